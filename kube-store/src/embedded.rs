@@ -35,7 +35,7 @@ impl EmbeddedStore {
     /// directories.
     #[cfg(feature = "rocksdb")]
     pub async fn open_rocksdb(dir: impl AsRef<Path>, config: Config) -> Result<Self> {
-        Self::in_dir(dir.as_ref(), crate::engine::RocksDbEngine::open, config).await
+        Self::open_with(dir.as_ref(), crate::engine::RocksDbEngine::open, config).await
     }
 
     /// Restores a snapshot from etcd or this crate's server into `dir`, which must not contain a store. Returns the
@@ -57,7 +57,7 @@ impl EmbeddedStore {
         snapshot: impl AsRef<Path>,
         check: crate::SnapshotCheck,
     ) -> Result<Revision> {
-        Self::fill(dir.as_ref(), crate::engine::RocksDbEngine::open, snapshot.as_ref(), check).await
+        Self::restore_with(dir.as_ref(), crate::engine::RocksDbEngine::open, snapshot.as_ref(), check).await
     }
 
     #[cfg(feature = "server")]

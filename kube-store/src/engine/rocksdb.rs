@@ -34,14 +34,14 @@ impl RocksDbEngine {
         let mut options = Options::default();
         options.create_if_missing(true);
         options.set_write_buffer_size(MEMTABLE_BYTES);
-        options.set_max_open_files(OPEN_FILES);
+        options.set_max_open_files(MAX_OPEN_FILES);
         options.set_keep_log_file_num(2);
         let mut table = BlockBasedOptions::default();
         table.set_block_cache(&Cache::new_lru_cache(CACHE_BYTES));
         options.set_block_based_table_factory(&table);
-        let mut synced = WriteOptions::default();
-        synced.set_sync(true);
-        Ok(Self { database: DB::open(&options, dir).map_err(to_io)?, synced })
+        let mut write_options = WriteOptions::default();
+        write_options.set_sync(true);
+        Ok(Self { database: DB::open(&options, dir).map_err(to_io_error)?, write_options })
     }
 }
 
@@ -51,7 +51,7 @@ impl Engine for RocksDbEngine {
         options.set_iterate_range(rocksdb::PrefixRange(prefix));
         options.set_readahead_size(2 << 20);
         for entry in self.database.iterator_opt(IteratorMode::Start, options) {
-            let (key, value) = entry.map_err(to_io)?;
+            let (key, value) = entry.map_err(to_io_error)?;
             visit(&key, &value)?;
         }
         Ok(())
@@ -65,11 +65,11 @@ impl Engine for RocksDbEngine {
                 None => write.delete(key),
             }
         }
-        self.database.write_opt(write, &self.synced).map_err(to_io)
+        self.database.write_opt(write, &self.write_options).map_err(to_io_error)
     }
 
     fn shrink(&mut self) -> io::Result<bool> {
-        self.database.flush().map_err(to_io)?;
+        self.database.flush().map_err(to_io_error)?;
         self.database.compact_range::<&[u8], &[u8]>(None, None);
         Ok(false)
     }

@@ -31,7 +31,7 @@ async fn embedded_store_passes_conformance() {
 #[cfg(feature = "rocksdb")]
 #[tokio::test(flavor = "multi_thread")]
 async fn rocksdb_store_passes_conformance() {
-    let dirs = dirs();
+    let dirs = temp_dir_factory();
     testing::conformance(async || EmbeddedStore::open_rocksdb(dirs(), Config::default()).await.unwrap())
         .await;
 }

@@ -72,7 +72,7 @@ impl Bucket {
         let bucket = bucket.map_err(|_| invalid_url())?;
         // Uses the origin exactly as it is signed, without a default port.
         let origin = bucket.base_url().origin().ascii_serialization();
-        let http = connect(kube::Config::new(origin.parse().map_err(failed)?)).map_err(failed)?;
+        let http = connect(kube::Config::new(origin.parse().map_err(bucket_error)?)).map_err(bucket_error)?;
         let credentials = match keys {
             (key, secret, Some(token)) => Credentials::new_with_token(key, secret, token),
             (key, secret, None) => Credentials::new(key, secret),
@@ -87,9 +87,9 @@ impl Bucket {
     pub async fn put(&self, name: &Name, file: &Path) -> Result<()> {
         let (key, credentials) = (self.key(name), Some(&self.credentials));
         let response = self
-            .text(Method::POST, &self.bucket.create_multipart_upload(credentials, &key), Vec::new())
+            .send_for_text(Method::POST, &self.bucket.create_multipart_upload(credentials, &key), Vec::new())
             .await?;
-        let upload = CreateMultipartUpload::parse_response(&response).map_err(failed)?;
+        let upload = CreateMultipartUpload::parse_response(&response).map_err(bucket_error)?;
         let result = self.put_parts(&key, upload.upload_id(), file).await;
         if result.is_err() {
             // Ignores a failed abort, because the upload's error is more informative.
@@ -104,15 +104,15 @@ impl Bucket {
     /// # Errors
     /// Returns [`Error::Bucket`] if the download fails, or [`Error::Io`] if the file cannot be written.
     pub async fn get(&self, name: &Name, file: &Path) -> Result<()> {
-        let (key, write_error) = (self.key(name), Error::at(file));
+        let (key, write_error) = (self.key(name), Error::io_at(file));
         let mut body = self
             .send(Method::GET, &self.bucket.get_object(Some(&self.credentials), &key), Vec::new())
             .await?
             .into_body();
         let mut out =
             tokio::fs::File::options().write(true).truncate(true).open(file).await.map_err(write_error)?;
-        while let Some(frame) = timeout(PATIENCE, body.frame()).await.map_err(failed)? {
-            out.write_all(&frame.map_err(failed)?.into_data().unwrap_or_default())
+        while let Some(frame) = timeout(REQUEST_TIMEOUT, body.frame()).await.map_err(bucket_error)? {
+            out.write_all(&frame.map_err(bucket_error)?.into_data().unwrap_or_default())
                 .await
                 .map_err(write_error)?;
         }
@@ -129,8 +129,9 @@ impl Bucket {
             let mut list = self.bucket.list_objects_v2(Some(&self.credentials));
             list.with_prefix(self.prefix.clone());
             next.into_iter().for_each(|token| list.with_continuation_token(token));
-            let page = ListObjectsV2::parse_response(&self.text(Method::GET, &list, Vec::new()).await?)
-                .map_err(failed)?;
+            let page =
+                ListObjectsV2::parse_response(&self.send_for_text(Method::GET, &list, Vec::new()).await?)
+                    .map_err(bucket_error)?;
             let name = |key: &str| key.rsplit('/').next()?.parse().ok().filter(|name| self.key(name) == key);
             names.extend(page.contents.iter().filter_map(|object| name(&object.key)));
             next = page.next_continuation_token;
@@ -158,10 +159,10 @@ impl Bucket {
 
     async fn put_parts(&self, key: &str, upload: &str, path: &Path) -> Result<()> {
         let (credentials, mut etags) = (Some(&self.credentials), Vec::new());
-        let mut file = tokio::fs::File::open(path).await.map_err(Error::at(path))?;
+        let mut file = tokio::fs::File::open(path).await.map_err(Error::io_at(path))?;
         for number in 1..=u16::MAX {
             let mut part = Vec::new();
-            if (&mut file).take(PART).read_to_end(&mut part).await.map_err(Error::at(path))? == 0 {
+            if (&mut file).take(PART_SIZE).read_to_end(&mut part).await.map_err(Error::io_at(path))? == 0 {
                 break;
             }
             let response = self
@@ -172,9 +173,14 @@ impl Bucket {
         }
         let complete =
             self.bucket.complete_multipart_upload(credentials, key, upload, etags.iter().map(String::as_str));
-        let response = self.text(Method::POST, &complete, complete.clone().body().into_bytes()).await?;
+        let response =
+            self.send_for_text(Method::POST, &complete, complete.clone().body().into_bytes()).await?;
         // CompleteMultipartUpload can report an error in the body of a 200 response.
-        if response.contains("<Error>") { Err(Error::Bucket(message(&response).to_owned())) } else { Ok(()) }
+        if response.contains("<Error>") {
+            Err(Error::Bucket(error_message(&response).to_owned()))
+        } else {
+            Ok(())
+        }
     }
 
     async fn send_for_text<'a>(
@@ -183,7 +189,7 @@ impl Bucket {
         action: &impl S3Action<'a>,
         body: Vec<u8>,
     ) -> Result<String> {
-        read(self.send(method, action, body).await?).await
+        read_body(self.send(method, action, body).await?).await
     }
 
     async fn send<'a>(
@@ -192,27 +198,32 @@ impl Bucket {
         action: &impl S3Action<'a>,
         body: Vec<u8>,
     ) -> Result<Response<Body>> {
-        let url = action.sign(PATIENCE);
+        let url = action.sign(REQUEST_TIMEOUT);
         let request = Request::builder().method(method).uri(format!(
             "{}?{}",
             url.path(),
             url.query().unwrap_or_default()
         ));
-        let request =
-            request.header(http::header::CONTENT_LENGTH, body.len()).body(body.into()).map_err(failed)?;
-        let response = timeout(PATIENCE, self.http.send(request)).await.map_err(failed)?.map_err(failed)?;
+        let request = request
+            .header(http::header::CONTENT_LENGTH, body.len())
+            .body(body.into())
+            .map_err(bucket_error)?;
+        let response = timeout(REQUEST_TIMEOUT, self.http.send(request))
+            .await
+            .map_err(bucket_error)?
+            .map_err(bucket_error)?;
         match response.status() {
             status if status.is_success() => Ok(response),
-            status => Err(Error::Bucket(format!("{status}: {}", message(&read(response).await?)))),
+            status => Err(Error::Bucket(format!("{status}: {}", error_message(&read_body(response).await?)))),
         }
     }
 }
 
 async fn read_body(response: Response<Body>) -> Result<String> {
-    let body = timeout(PATIENCE, Limited::new(response.into_body(), LARGEST_ANSWER).collect())
+    let body = timeout(REQUEST_TIMEOUT, Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect())
         .await
-        .map_err(failed)?;
-    Ok(String::from_utf8_lossy(&body.map_err(|error| failed(&*error))?.to_bytes()).into_owned())
+        .map_err(bucket_error)?;
+    Ok(String::from_utf8_lossy(&body.map_err(|error| bucket_error(&*error))?.to_bytes()).into_owned())
 }
 
 /// Extracts the `<Message>` text from an S3 error document.

@@ -148,7 +148,7 @@ fn embedded_engine_survives_crash_and_exchanges_etcd_snapshots() {
 #[cfg(feature = "rocksdb")]
 #[test]
 fn rocksdb_engine_survives_crash_and_exchanges_etcd_snapshots() {
-    check("rocksdb");
+    check_engine("rocksdb");
 }
 
 /// `kube-store` cannot read etcd's data files in place, and starting empty next to them would look like total
