@@ -77,7 +77,7 @@ impl CacheRecord {
         self.restore_args(&bare)
     }
 
-    /// Returns `current` with the CNI and capability arguments that `ADD` used.
+    /// Returns the attachment `current` with the `CNI_ARGS` and capability arguments that `ADD` used.
     pub(crate) fn restore_args(&self, current: &Attachment) -> Attachment {
         Attachment {
             args: self.cni_args.clone().unwrap_or_else(|| current.args.clone()),
@@ -104,7 +104,7 @@ pub(crate) struct CacheFile {
     network: String,
     attachment: Attachment,
     path: PathBuf,
-    /// The legacy path of the file, from versions that did not escape the name.
+    /// The cache file's path as written by earlier releases, which did not escape the file name.
     legacy_path: PathBuf,
 }
 
@@ -131,7 +131,8 @@ impl CacheFile {
         }
     }
 
-    /// Writes the entry atomically and durably. It must survive a power loss, because IPAM leases are on disk too.
+    /// Writes the cache file atomically and durably. The file must survive a power loss, because IPAM leases
+    /// are on disk too.
     pub(crate) async fn write(&self, network: &NetworkList, result: &Value) -> Result<()> {
         let context = format!("caching the result in {}", self.path.display());
         let record = CacheRecord::new(network, &self.attachment, result.clone());
@@ -192,7 +193,7 @@ fn parse(path: &Path, json: &[u8]) -> Option<CacheRecord> {
 fn write(path: &Path, content: &[u8]) -> io::Result<()> {
     let dir = path.parent().unwrap_or(path);
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-    // No escaped name ends with this suffix.
+    // The temporary file cannot collide with a cache file, because no escaped file name ends with this suffix.
     let mut temp_path = path.as_os_str().to_owned();
     temp_path.push("%new");
     let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&temp_path)?;

@@ -31,7 +31,7 @@ impl Client {
     /// a crash or a dropped future.
     ///
     /// # Errors
-    /// Any [`Error`] from validation, the cache or a plugin.
+    /// Returns an [`Error`] if validation, the result cache or a plugin fails.
     #[doc(alias = "AddNetworkList")]
     pub async fn add(&self, network: &NetworkList, attachment: &Attachment) -> Result<AddResult> {
         attachment.validate()?;
@@ -124,7 +124,8 @@ impl Client {
     /// which have no `CHECK`.
     ///
     /// # Errors
-    /// [`Error::NotAttached`] without a cached result; [`Error::Plugin`] from a plugin that finds a difference.
+    /// Returns [`Error::NotAttached`] if no `ADD` result is cached, or [`Error::Plugin`] if a plugin finds
+    /// that the attachment has changed.
     pub async fn check(&self, network: &NetworkList, attachment: &Attachment) -> Result<()> {
         attachment.validate()?;
         if network.disable_check {

@@ -69,14 +69,14 @@ impl PluginInvocation<'_> {
 
     fn parse_error(self, output: &Output) -> Error {
         #[derive(Deserialize)]
-        struct ErrorResult {
+        struct PluginErrorResult {
             code: u32,
             #[serde(default)]
             msg: String,
             #[serde(default)]
             details: String,
         }
-        let Ok(error_result) = serde_json::from_slice::<ErrorResult>(&output.stdout) else {
+        let Ok(error_result) = serde_json::from_slice::<PluginErrorResult>(&output.stdout) else {
             let printed = if output.stderr.is_empty() { &output.stdout } else { &output.stderr };
             return self.invalid_output(format!("{}: {}", output.status, excerpt(printed)));
         };

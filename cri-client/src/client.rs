@@ -34,7 +34,8 @@ impl Client {
     pub async fn connect(socket: impl AsRef<Path>, config: Config) -> Result<Self> {
         let socket = socket.as_ref().to_owned();
         let unreachable = |source| Error::Unreachable { socket: socket.clone(), source };
-        // The authority is never resolved, but grpc-go refuses requests whose authority is a path.
+        // The URI authority is a placeholder that is never resolved. The socket path cannot be used there,
+        // because grpc-go rejects an authority that is a path.
         let endpoint = Endpoint::from_static("http://localhost").connect_timeout(config.request_timeout);
         let channel = endpoint
             .connect_with_connector(unix_connector(socket.clone()))
@@ -55,7 +56,8 @@ impl Client {
     /// Subscribes to container events (`GetContainerEvents`).
     ///
     /// # Errors
-    /// [`Error::Unsupported`] from runtimes without it (containerd before 1.7): list periodically instead.
+    /// Returns [`Error::Unsupported`] if the runtime lacks `GetContainerEvents` (containerd before 1.7). List
+    /// containers periodically in that case.
     pub async fn container_events(&self) -> Result<Events> {
         const RPC: &str = "get_container_events";
         let after = self.config.request_timeout;

@@ -4,7 +4,7 @@ use std::time::Duration;
 /// The result of a CRI call.
 pub type Result<T> = std::result::Result<T, Error>;
 
-type Source = Box<dyn std::error::Error + Send + Sync>;
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// An error from a CRI call. Variants are grouped by how the caller can react.
 #[derive(Debug, thiserror::Error)]
@@ -16,7 +16,7 @@ pub enum Error {
         /// The socket that was tried.
         socket: PathBuf,
         /// The transport error.
-        source: Source,
+        source: BoxError,
     },
     /// The RPC timed out. It may still take effect: check the state before retrying.
     #[error("{rpc} timed out after {after:?}")]
@@ -79,7 +79,7 @@ pub enum Error {
         /// A description of the operation that failed.
         context: String,
         /// The transport error, if any.
-        source: Option<Source>,
+        source: Option<BoxError>,
     },
 }
 
@@ -101,7 +101,7 @@ impl Error {
         }
     }
 
-    pub(crate) fn stream(context: impl Into<String>, source: impl Into<Source>) -> Self {
+    pub(crate) fn stream(context: impl Into<String>, source: impl Into<BoxError>) -> Self {
         Self::Stream { context: context.into(), source: Some(source.into()) }
     }
 

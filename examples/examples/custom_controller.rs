@@ -82,7 +82,7 @@ struct WebsiteController {
 }
 
 /// The observed state for one reconcile: a `Website` and its ConfigMap, if that exists.
-struct View {
+struct WebsiteReconcileInput {
     site: Arc<Website>,
     page: Option<Arc<ConfigMap>>,
 }
@@ -114,7 +114,7 @@ fn desired_config_map(site: &Website) -> ConfigMap {
 }
 
 impl Reconcile for WebsiteController {
-    type View = View;
+    type View = WebsiteReconcileInput;
 
     fn name(&self) -> &'static str {
         "website-controller"
@@ -125,11 +125,11 @@ impl Reconcile for WebsiteController {
         wiring.watch::<ConfigMap>(owner_key);
     }
 
-    async fn observe(&self, key: &Key) -> kube_ctrl::Result<Option<View>> {
-        Ok(self.sites.get(key).map(|site| View { site, page: self.pages.get(key) }))
+    async fn observe(&self, key: &Key) -> kube_ctrl::Result<Option<WebsiteReconcileInput>> {
+        Ok(self.sites.get(key).map(|site| WebsiteReconcileInput { site, page: self.pages.get(key) }))
     }
 
-    fn plan(&self, view: &View, _: Timestamp) -> Plan {
+    fn plan(&self, view: &WebsiteReconcileInput, _: Timestamp) -> Plan {
         let desired = desired_config_map(&view.site);
         Plan::of(match &view.page {
             None => vec![Action::Create(desired.into(), None)],
@@ -160,15 +160,15 @@ async fn apply_crd(client: Client) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Gives every website its page.
+/// Run a controller that creates a ConfigMap with the page of every Website.
 #[derive(Parser)]
-struct Flags {
-    /// The kubeconfig to reach the cluster with.
+struct ControllerFlags {
+    /// Path to the kubeconfig file.
     kubeconfig: PathBuf,
 }
 
 fn main() -> ExitCode {
-    let flags = Flags::parse();
+    let flags = ControllerFlags::parse();
     roles::main(|shutdown| async move {
         let client = client::from_kubeconfig(&flags.kubeconfig).await?;
         apply_crd(client.clone()).await?;

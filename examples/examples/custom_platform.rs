@@ -8,8 +8,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use kube_cluster::machine::{self, Backends, MachineConfig};
-use kube_cluster::wrap::{RuntimeWrapper, StoreWrapper, Wrapped, async_trait};
+use kube_cluster::machine::{self, CustomBackends, MachineConfig};
+use kube_cluster::wrap::{RuntimeWrapper, StoreWrapper, WrapperAdapter, async_trait};
 use kube_node::seam::{ContainerConfig, ContainerId, Runtime, SandboxConfig, SandboxId};
 use kube_store::{Config, EmbeddedStore, Store, TxnRequest, TxnResponse};
 
@@ -37,10 +37,10 @@ impl StoreWrapper for CountingStore {
 }
 
 /// A runtime wrapper that sets the environment variable `PLATFORM` in every container.
-struct BrandedRuntime(Arc<dyn Runtime>);
+struct EnvInjectingRuntime(Arc<dyn Runtime>);
 
 #[async_trait]
-impl RuntimeWrapper for BrandedRuntime {
+impl RuntimeWrapper for EnvInjectingRuntime {
     fn inner(&self) -> &dyn Runtime {
         &*self.0
     }
@@ -61,13 +61,13 @@ fn main() -> ExitCode {
     machine::main(|shutdown| {
         let mut config = MachineConfig::new(std::env::args_os().nth(1).unwrap_or("/var/lib/platform".into()));
         config.cluster.ingress_class = vec!["platform".into()];
-        config.backends = Backends::default()
+        config.backends = CustomBackends::default()
             .store(|data_dir| async move {
                 let inner = EmbeddedStore::open(data_dir.join("objects"), Config::default()).await?;
-                Ok(Arc::new(Wrapped(CountingStore { inner, transactions: AtomicU64::new(0) }))
+                Ok(Arc::new(WrapperAdapter(CountingStore { inner, transactions: AtomicU64::new(0) }))
                     as Arc<dyn Store>)
             })
-            .wrap_runtime(|inner| Arc::new(Wrapped(BrandedRuntime(inner))));
+            .wrap_runtime(|inner| Arc::new(WrapperAdapter(EnvInjectingRuntime(inner))));
         machine::run(config, shutdown)
     })
 }

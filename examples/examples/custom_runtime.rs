@@ -32,12 +32,12 @@ use tokio::time::timeout;
 #[derive(Default)]
 struct ProcessRuntime {
     sandboxes: Mutex<BTreeMap<SandboxId, SandboxStatus>>,
-    containers: Mutex<BTreeMap<ContainerId, Container>>,
+    containers: Mutex<BTreeMap<ContainerId, ProcessContainer>>,
     counter: AtomicU32,
 }
 
 #[derive(Clone)]
-struct Container {
+struct ProcessContainer {
     config: ContainerConfig,
     status: watch::Sender<ContainerStatus>,
     group: Option<Pid>,
@@ -115,7 +115,7 @@ impl Runtime for ProcessRuntime {
             log_path: pod.log_dir.join(&config.log_path),
             ..Default::default()
         });
-        containers.insert(id.clone(), Container { config: config.clone(), status, group: None });
+        containers.insert(id.clone(), ProcessContainer { config: config.clone(), status, group: None });
         Ok(id)
     }
 
@@ -137,7 +137,7 @@ impl Runtime for ProcessRuntime {
 
     async fn stop_container(&self, id: &ContainerId, grace: Duration, _signal: Option<&str>) -> Result<()> {
         let container = self.containers.lock().await.get(id).cloned();
-        let Some(Container { status, group: Some(group), .. }) = container else { return Ok(()) };
+        let Some(ProcessContainer { status, group: Some(group), .. }) = container else { return Ok(()) };
         for (signal, wait) in [(Signal::TERM, grace), (Signal::KILL, Duration::MAX)] {
             if status.borrow().state == State::Running && !wait.is_zero() {
                 let _gone = kill_process_group(group, signal);

@@ -14,21 +14,21 @@ use kube_netproxy::Protocol;
 use kube_netproxy::policy::{Flow, Policies};
 use serde_json::{Value, from_value};
 
-/// Explains what network policies do with a connection.
+/// Explain whether NetworkPolicies allow a connection.
 #[derive(Parser)]
-struct Flags {
+struct PolicyExplainFlags {
     /// The output of `kubectl get pods,ns,netpol -A -o json`; `-` reads standard input.
     dump: PathBuf,
-    /// Who begins: NAMESPACE/POD or an address.
+    /// Source of the connection: NAMESPACE/POD or an IP address.
     from: String,
-    /// Who is to answer: NAMESPACE/POD or an address. Behind a Service that is one of its endpoints.
+    /// Destination of the connection: NAMESPACE/POD or an IP address. For a Service, give one of its endpoints.
     to: String,
-    /// The port there, as 80 or 53/udp.
+    /// Destination port, such as 80 or 53/udp.
     port: String,
 }
 
 fn main() -> Result<(), Failure> {
-    let flags = Flags::parse();
+    let flags = PolicyExplainFlags::parse();
     let mut text = String::new();
     if flags.dump.as_os_str() == "-" {
         std::io::stdin().read_to_string(&mut text)?;

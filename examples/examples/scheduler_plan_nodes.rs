@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::{Parser, Subcommand};
-use dump::Dump;
+use dump::ClusterDump;
 use examples::Failure;
 use fastrand::Rng;
 use kube_sched::framework::{EnabledPlugin, Profile};
@@ -22,9 +22,9 @@ use kube_sched::snapshot::NodeView;
 use kube_sched::{NodeInfo, PodInfo, Snapshot, schedule};
 use serde_json::json;
 
-/// Plans nodes on forks of a cluster's snapshot.
+/// Plan node capacity by simulating scheduling on a cluster dump.
 #[derive(Parser)]
-struct Flags {
+struct PlanNodesFlags {
     /// The output of `kubectl get nodes,pods -A -o json`; `-` reads standard input.
     dump: PathBuf,
     #[command(subcommand)]
@@ -35,31 +35,31 @@ struct Flags {
 enum PlanCommand {
     /// Adds nodes until all pending pods fit: first fit, largest pods first.
     Estimate {
-        /// The node whose shape the new ones have.
+        /// Name of the existing node to use as the template for new nodes.
         #[arg(long, value_name = "NODE")]
         like: String,
-        /// Never more than this.
+        /// Maximum number of nodes to add.
         #[arg(long, default_value_t = 100)]
         max: usize,
     },
-    /// Looks for places for all pods of a node.
+    /// Simulate draining a node, and show where each of its pods would be scheduled.
     Drain {
-        /// The node.
+        /// Name of the node to drain.
         node: String,
     },
-    /// Tells how full the nodes are, and on how few of them the pods would fit.
+    /// Show each node's utilization, and how few nodes the pods would fit on.
     Pack,
 }
 
 fn main() -> Result<(), Failure> {
-    let flags = Flags::parse();
-    for line in report(&flags.what, Dump::read(&flags.dump)?)? {
+    let flags = PlanNodesFlags::parse();
+    for line in report(&flags.what, ClusterDump::read(&flags.dump)?)? {
         println!("{line}");
     }
     Ok(())
 }
 
-fn report(command: &PlanCommand, dump: Dump) -> Result<Vec<String>, Failure> {
+fn report(command: &PlanCommand, dump: ClusterDump) -> Result<Vec<String>, Failure> {
     let snapshot = Snapshot::from_objects(&dump.nodes, &dump.pods)?;
     Ok(match command {
         PlanCommand::Estimate { like, max } => {
@@ -76,7 +76,7 @@ fn report(command: &PlanCommand, dump: Dump) -> Result<Vec<String>, Failure> {
             std::iter::once(first).chain(left).collect()
         }
         PlanCommand::Drain { node } => {
-            let line = |(pod, placement): Move| match placement {
+            let line = |(pod, placement): DrainedPodPlacement| match placement {
                 Ok(node) => format!("{} -> {node}", pod.key),
                 Err(message) => format!("{} stays: {message}", pod.key),
             };
@@ -115,7 +115,7 @@ fn estimate(
         if schedule_and_assume(&mut fork, &pod, &profile).is_ok() {
             continue;
         }
-        // Keep the new node only if the pod then fits; otherwise discard the fork.
+        // Keep the new node only if the pod then fits; otherwise discard the snapshot copy that contains the node.
         let mut larger = fork.fork();
         larger.upsert_node(Arc::new(numbered(template, added)));
         if added < max && schedule_and_assume(&mut larger, &pod, &profile).is_ok() {
@@ -138,10 +138,10 @@ fn numbered(template: &NodeInfo, number: usize) -> NodeInfo {
     node
 }
 
-type Move = (PodInfo, Result<Arc<str>, String>);
+type DrainedPodPlacement = (PodInfo, Result<Arc<str>, String>);
 
 /// Simulates draining a node and returns where each pod would go. Skips DaemonSet and static pods.
-fn drain(mut fork: Snapshot, name: &str) -> Result<Vec<Move>, Failure> {
+fn drain(mut fork: Snapshot, name: &str) -> Result<Vec<DrainedPodPlacement>, Failure> {
     let view = fork.node(name).ok_or_else(|| format!("there is no node {name}"))?;
     let info = view.info().map(|info| NodeInfo::clone(info)).unwrap_or_default();
     let mut pods: Vec<_> = view.pods().iter().filter(|pod| !is_tied_to_node(pod)).cloned().collect();
@@ -241,8 +241,8 @@ mod tests {
     use super::*;
 
     fn lines(args: &[&str]) -> Vec<String> {
-        let flags = Flags::parse_from([&["plan", "-"], args].concat());
-        report(&flags.what, Dump::parse(dump::SAMPLE).unwrap()).unwrap()
+        let flags = PlanNodesFlags::parse_from([&["plan", "-"], args].concat());
+        report(&flags.what, ClusterDump::parse(dump::SAMPLE).unwrap()).unwrap()
     }
 
     #[test]

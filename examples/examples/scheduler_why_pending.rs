@@ -10,35 +10,36 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Parser;
-use dump::Dump;
+use dump::ClusterDump;
 use examples::Failure;
 use fastrand::Rng;
 use kube_sched::framework::Profile;
 use kube_sched::snapshot::GateView;
 use kube_sched::{Decision, NodeInfo, PodInfo, Snapshot, schedule};
 
-/// Explains every pending pod of a cluster dump. Volumes and devices are left out: the dump does not say what there is of them.
+/// Explain why each pending pod in a cluster dump is not scheduled. Volumes and devices are not checked,
+/// because the dump does not include them.
 #[derive(Parser)]
-struct Flags {
+struct WhyPendingFlags {
     /// The output of `kubectl get nodes,pods -A -o json`; `-` reads standard input.
     dump: PathBuf,
-    /// Only this pod, `NAMESPACE/NAME`.
+    /// Explain only this pod, given as NAMESPACE/NAME.
     #[arg(long)]
     pod: Option<String>,
-    /// Also asks what would happen with one more node of the shape of this one, empty and ready.
+    /// Also simulate adding an empty, ready copy of this node.
     #[arg(long, value_name = "NODE")]
     add_node_like: Option<String>,
 }
 
 fn main() -> Result<(), Failure> {
-    let flags = Flags::parse();
-    for line in explanations(&flags, Dump::read(&flags.dump)?)? {
+    let flags = WhyPendingFlags::parse();
+    for line in explanations(&flags, ClusterDump::read(&flags.dump)?)? {
         println!("{line}");
     }
     Ok(())
 }
 
-fn explanations(flags: &Flags, dump: Dump) -> Result<Vec<String>, Failure> {
+fn explanations(flags: &WhyPendingFlags, dump: ClusterDump) -> Result<Vec<String>, Failure> {
     let snapshot = Snapshot::from_objects(&dump.nodes, &dump.pods)?;
     let larger = flags.add_node_like.as_deref().map(|name| with_node_like(&snapshot, name)).transpose()?;
     let (profile, mut lines) = (dump::profile(), Vec::new());
@@ -121,8 +122,8 @@ mod tests {
     #[test]
     fn why_pending_explains_every_pending_pod() {
         let lines = |args: &[&str]| {
-            let flags = Flags::parse_from([&["why", "-"], args].concat());
-            explanations(&flags, Dump::parse(dump::SAMPLE).unwrap()).unwrap()
+            let flags = WhyPendingFlags::parse_from([&["why", "-"], args].concat());
+            explanations(&flags, ClusterDump::parse(dump::SAMPLE).unwrap()).unwrap()
         };
         assert_eq!(
             lines(&["--add-node-like", "worker-1"]),

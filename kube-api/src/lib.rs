@@ -20,7 +20,7 @@
 //! ```
 //!
 //! # What it serves
-//! - The API of Kubernetes 1.35, or of a later [`Level`] selected with [`Builder::level`].
+//! - The API of Kubernetes 1.35, or of a later version ([`Level`]) selected with [`Builder::level`].
 //! - Kubernetes' stable kinds, custom resources defined by CRDs, and the embedding application's own kinds
 //!   ([`ApiServer::add_kinds`]). All share one code path, with patches, server-side apply, watches, tables,
 //!   discovery and OpenAPI.
@@ -44,8 +44,8 @@
 //!   ([`admission::AdmissionConfig`]), and custom plugins ([`Builder::admission`], [`Builder::admission_before`]).
 //!
 //! # Limits
-//! - A store that holds an upstream cluster's objects is rejected before the first write: keys and encoding differ from
-//!   upstream's.
+//! - The server refuses to write to a store that holds an upstream Kubernetes cluster's objects, because its
+//!   keys and encoding differ from upstream's.
 //! - A request body may take 168 MiB once decoded, and defaulting may add as much again, or 6 MiB of text; anything
 //!   larger gets a 413. A 422 lists at most 1,000 errors.
 //! - In-flight requests, bodies, patches and data buffered for slow clients are bounded: see [`Config`] for the server
@@ -53,10 +53,11 @@
 //!   not read costs little.
 //! - Webhooks and aggregated API servers are reached at the cluster IP of their Service, so the host needs a Service
 //!   proxy, or [`Config::dial_endpoints`].
-//! - The only alpha and beta kinds are `MutatingAdmissionPolicy` with its binding (`v1beta1`) and, at 1.35, `Workload`
-//!   (`v1alpha1`), which are enabled, and `StorageVersionMigration` (`v1beta1`), which is disabled:
-//!   [`kinds::Kinds::configured_at`]. [`FeatureGates`] control fields only: a gate that merely changes validation
-//!   upstream, such as `HPAScaleToZero`, follows the [`Level`], and no kind needs a gate.
+//! - The only alpha and beta kinds are `MutatingAdmissionPolicy` with its binding (`v1beta1`) and, at 1.35,
+//!   `Workload` (`v1alpha1`), which are enabled, and `StorageVersionMigration` (`v1beta1`), which is
+//!   disabled: [`kinds::Kinds::configured_at`]. [`FeatureGates`] control fields only: a gate that merely
+//!   changes validation upstream, such as `HPAScaleToZero`, follows the emulated Kubernetes version
+//!   ([`Level`]), and no kind needs a gate.
 //! - When a hundred or more watchers receive the same events, events in close succession are batched, so that
 //!   writers keep their share of the CPU. The delay is 20 µs for each watcher that a thread has to serve,
 //!   four times that while events keep coming, and 800 ms at most.
@@ -83,15 +84,17 @@
 //! - A client error gets a 400 or 422 with its cause even where upstream returns 500 or gives no cause, and decoding
 //!   errors omit Go's types. A patch with another object's UID is a conflict.
 //! - `HEAD` works wherever `GET` does. A body may omit the name and the kind that its URL gives.
-//! - List items include their kind, since they are the stored bytes. Responses to reviews have no `managedFields`.
-//! - Admission sees a new object with its UID, and cannot change it. Plugins in the process also see a generated name.
+//! - List items include their `kind`, because they are served as stored. Responses to review requests, such
+//!   as a TokenReview, have no `managedFields`.
+//! - Admission sees a new object with its UID, and cannot change the UID. In-process admission plugins also
+//!   see the name generated from `generateName`.
 //! - A pod that can be deleted immediately is removed in one write, so watchers see no intermediate version
 //!   with a `deletionTimestamp`.
 //! - Field errors show structures as JSON, without a diff. Warnings do not depend on the old object.
 //! - An empty string gets the field's default even where upstream rejects it. Device selectors are parsed, but not
 //!   type-checked.
-//! - So that no kubelet gets stuck, status validation accepts several addresses of one IP family, duplicate
-//!   addresses, and a terminated container that runs again.
+//! - Pod status validation accepts several addresses of one IP family, duplicate addresses, and a terminated
+//!   container that runs again, so that no kubelet gets stuck on a rejected status update.
 //! - The server does not set a PersistentVolume's `lastPhaseTransitionTime`.
 //! - At 1.35, restart rules on a sidecar container are rejected, as in the upstream release; upstream's early
 //!   1.35 builds dropped them instead.
@@ -155,4 +158,4 @@ pub use server::{ApiServer, AsUser, Builder, ResponseFuture};
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
-struct Readme;
+struct ReadmeDoctests;

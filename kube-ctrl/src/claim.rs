@@ -30,14 +30,14 @@ pub(crate) fn orphan_index_key(namespace: &str) -> String {
 }
 
 /// A workload that selects the objects it controls by label.
-pub(crate) trait SelectorOwner: Kind {
+pub(crate) trait WorkloadWithSelector: Kind {
     /// Returns the owner's label selector, or `None` if it selects nothing.
     fn selector(&self) -> Option<Cow<'_, LabelSelector>>;
 }
 
 macro_rules! owners {
     ($($owner:ty),*) => {$(
-        impl SelectorOwner for $owner {
+        impl WorkloadWithSelector for $owner {
             fn selector(&self) -> Option<Cow<'_, LabelSelector>> {
                 self.spec.given().map(|spec| Cow::Borrowed(&spec.selector))
             }
@@ -47,19 +47,19 @@ macro_rules! owners {
 
 owners!(ReplicaSet, Deployment, StatefulSet, DaemonSet);
 
-impl SelectorOwner for Job {
+impl WorkloadWithSelector for Job {
     fn selector(&self) -> Option<Cow<'_, LabelSelector>> {
         self.spec.as_ref()?.selector.as_ref().map(Cow::Borrowed)
     }
 }
 
-impl SelectorOwner for CronJob {
+impl WorkloadWithSelector for CronJob {
     fn selector(&self) -> Option<Cow<'_, LabelSelector>> {
         None
     }
 }
 
-impl SelectorOwner for ReplicationController {
+impl WorkloadWithSelector for ReplicationController {
     fn selector(&self) -> Option<Cow<'_, LabelSelector>> {
         let spec = self.spec.as_ref()?;
         Some(Cow::Owned(LabelSelector { match_labels: spec.selector.clone(), match_expressions: None }))
@@ -74,7 +74,7 @@ pub(crate) fn has_requirements(selector: &LabelSelector) -> bool {
 
 /// Returns a predicate that matches labels against an owner's selector. An absent, invalid or empty selector
 /// matches nothing, as for all workloads.
-pub(crate) fn owner_matcher<O: SelectorOwner>(
+pub(crate) fn owner_matcher<O: WorkloadWithSelector>(
     owner: &O,
 ) -> impl Fn(Option<&BTreeMap<String, String>>) -> bool {
     let selector = owner.selector().filter(|selector| has_requirements(selector));
@@ -98,7 +98,7 @@ pub(crate) fn selector_matches(selector: &LabelSelector, labels: Option<&BTreeMa
 }
 
 /// Returns the owners to reconcile for a changed object: its controller, or every owner that could adopt it.
-pub(crate) fn affected_owners<O: SelectorOwner, K: Kind>(
+pub(crate) fn affected_owners<O: WorkloadWithSelector, K: Kind>(
     owners: &Informer<O>,
     change: &Change<K>,
 ) -> Vec<Key> {
@@ -146,7 +146,7 @@ pub(crate) struct ClaimedObjects<K> {
 impl<K: Kind> ClaimedObjects<K> {
     /// Classifies the owner's dependents and the orphans in its namespace that pass `filter`. The informer
     /// must have the [`BY_CONTROLLER`] index.
-    pub(crate) async fn new<O: SelectorOwner>(
+    pub(crate) async fn new<O: WorkloadWithSelector>(
         informers: &Informers,
         owner: &O,
         objects: &Informer<K>,
@@ -164,7 +164,7 @@ impl<K: Kind> ClaimedObjects<K> {
         Ok(claim)
     }
 
-    fn classify<O: SelectorOwner>(owner: &O, candidates: Vec<Arc<K>>) -> Self {
+    fn classify<O: WorkloadWithSelector>(owner: &O, candidates: Vec<Arc<K>>) -> Self {
         let (selects, uid) = (owner_matcher(owner), owner.meta().uid.as_deref().unwrap_or_default());
         let is_deleting = owner.meta().deletion_timestamp.is_some();
         let mut claim = Self { owned: Vec::new(), adopt: Vec::new(), release: Vec::new() };
@@ -183,7 +183,8 @@ impl<K: Kind> ClaimedObjects<K> {
         claim
     }
 
-    /// Returns the ownerReference patches that adopt and release objects.
+    /// Returns the ownerReference patches that adopt matching orphans and release dependents that no longer
+    /// match the selector.
     pub(crate) fn actions<O: Kind>(&self, owner: &O) -> Vec<Action> {
         self.actions_with_finalizer(owner, None)
     }
@@ -197,7 +198,8 @@ impl<K: Kind> ClaimedObjects<K> {
         if patches.is_empty() { Vec::new() } else { vec![Action::Together(patches)] }
     }
 
-    /// Returns the objects that the owner controls once the patches are applied.
+    /// Returns the objects that the owner controls after adopting matching orphans and releasing dependents
+    /// that no longer match.
     pub(crate) fn members(&self) -> Vec<Arc<K>> {
         self.owned.iter().chain(&self.adopt).cloned().collect()
     }

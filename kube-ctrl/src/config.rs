@@ -35,8 +35,8 @@ pub const CONTROLLERS: [&str; 13] = [
 /// Settings of the [`ControllerManager`](crate::ControllerManager).
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The controllers to run, by name or by upstream's name for it in earlier releases; `*` stands for all, `-name` leaves one out.
-    /// Default: `["*"]`.
+    /// The controllers to run, by name or by upstream's legacy alias. `*` enables all, and `-name` disables
+    /// one. Default: `["*"]`.
     pub controllers: Vec<String>,
     /// The CA bundle, as PEM, for the `kube-root-ca.crt` ConfigMaps and the API server's ClusterTrustBundle. Default: empty, which publishes none.
     pub root_ca: String,

@@ -76,7 +76,7 @@ pub(crate) const CONTROLLER_DESCRIPTORS: &[ControllerDescriptor] = &[
     }),
     descriptor("persistentvolumeclaim-protection-controller", |s| {
         s.add(volumeprotection::ClaimProtectionController::new)?;
-        s.add(volumeprotection::UnusedClaimController::new)
+        s.add(volumeprotection::PvcUnusedConditionController::new)
     }),
     descriptor("persistentvolume-protection-controller", |s| {
         s.add(volumeprotection::VolumeProtectionController::new)

@@ -38,15 +38,15 @@ impl DiscoveredResource {
 
 /// The result of API discovery: the resources found, without subresources, and the group versions that failed.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Discovery {
+pub(crate) struct DiscoveryResult {
     /// The discovered resources, one per group and plural name.
     pub(crate) resources: Vec<DiscoveredResource>,
     /// An error message for each group version whose discovery failed.
     pub(crate) failures: Vec<String>,
 }
 
-impl Discovery {
-    /// Creates the result, keeping only the first version of a resource that is served in several.
+impl DiscoveryResult {
+    /// Creates a discovery result, keeping only the first version of a resource that is served in several.
     pub(crate) fn new(mut resources: Vec<DiscoveredResource>, failures: Vec<String>) -> Self {
         let mut seen = HashSet::new();
         resources.retain(|found| seen.insert(found.group_resource()));
@@ -69,8 +69,8 @@ fn group_versions(group: &APIGroup) -> Vec<String> {
 /// Discovers all resources with legacy discovery, using one request per group version.
 ///
 /// # Errors
-/// Fails if the API groups cannot be listed. The failure of a single group is reported in `Discovery::failures`.
-pub(crate) async fn discover(client: &Client) -> Result<Discovery> {
+/// Fails if the API groups cannot be listed. The failure of a single group is reported in `DiscoveryResult::failures`.
+pub(crate) async fn discover(client: &Client) -> Result<DiscoveryResult> {
     let core =
         async { ("v1".to_owned(), client.list_core_api_resources("v1").await.map(|list| list.resources)) };
     let groups = client.list_api_groups().await?.groups;
@@ -91,7 +91,7 @@ pub(crate) async fn discover(client: &Client) -> Result<Discovery> {
             Err(error) => failures.push(format!("{version}: {error}")),
         }
     }
-    Ok(Discovery::new(found, failures))
+    Ok(DiscoveryResult::new(found, failures))
 }
 
 fn to_discovered(group_version: &str, resource: APIResource) -> DiscoveredResource {

@@ -1,7 +1,7 @@
 //! Aggregated API discovery in two requests, cached by `ETag`.
 
 use crate::Result;
-use crate::discovery::{DiscoveredResource, Discovery, discover};
+use crate::discovery::{DiscoveredResource, DiscoveryResult, discover};
 use http::header::{ACCEPT, CONTENT_TYPE, ETAG, HeaderValue, IF_NONE_MATCH};
 use http::{Request, StatusCode};
 use kube::Client;
@@ -24,7 +24,7 @@ pub(crate) struct DiscoveryCache(Mutex<Option<CachedDiscovery>>);
 struct CachedDiscovery {
     etags: [HeaderValue; 2],
     groups: [Arc<Vec<GroupDiscovery>>; 2],
-    discovery: Arc<Discovery>,
+    discovery: Arc<DiscoveryResult>,
 }
 
 /// An aggregated discovery document: its `ETag` and its API groups.
@@ -38,13 +38,13 @@ struct GroupDiscoveryList {
 
 #[derive(Debug, Deserialize)]
 struct GroupDiscovery {
-    metadata: GroupMetadata,
+    metadata: ApiGroupMetadata,
     #[serde(default)]
     versions: Vec<VersionDiscovery>,
 }
 
 #[derive(Debug, Deserialize)]
-struct GroupMetadata {
+struct ApiGroupMetadata {
     /// The API group's name, which is empty for the core group.
     #[serde(default)]
     name: String,
@@ -63,14 +63,14 @@ struct VersionDiscovery {
 #[serde(rename_all = "camelCase")]
 struct ResourceDiscovery {
     resource: String,
-    response_kind: Option<ResponseKind>,
+    response_kind: Option<DiscoveryResponseKind>,
     scope: String,
     #[serde(default)]
     verbs: Vec<String>,
 }
 
 #[derive(Debug, Deserialize)]
-struct ResponseKind {
+struct DiscoveryResponseKind {
     kind: String,
 }
 
@@ -79,8 +79,8 @@ impl DiscoveryCache {
     ///
     /// # Errors
     /// Fails if the API groups cannot be listed. The failure of a single group is reported in
-    /// `Discovery::failures`.
-    pub(crate) async fn read(&self, client: &Client) -> Result<Arc<Discovery>> {
+    /// `DiscoveryResult::failures`.
+    pub(crate) async fn read(&self, client: &Client) -> Result<Arc<DiscoveryResult>> {
         let cached = self.0.lock().clone();
         let cached_document =
             |at: usize| cached.as_ref().map(|cached| (cached.etags[at].clone(), cached.groups[at].clone()));
@@ -124,7 +124,7 @@ async fn fetch_document(
     Ok(Some((tag, Arc::new(list.items))))
 }
 
-fn collect_resources<'a>(groups: impl Iterator<Item = &'a GroupDiscovery>) -> Discovery {
+fn collect_resources<'a>(groups: impl Iterator<Item = &'a GroupDiscovery>) -> DiscoveryResult {
     let (mut resources, mut failures) = (Vec::new(), Vec::new());
     for group in groups {
         let name = &group.metadata.name;
@@ -141,7 +141,7 @@ fn collect_resources<'a>(groups: impl Iterator<Item = &'a GroupDiscovery>) -> Di
             );
         }
     }
-    Discovery::new(resources, failures)
+    DiscoveryResult::new(resources, failures)
 }
 
 impl ResourceDiscovery {

@@ -5,7 +5,7 @@ use kube::core::Status;
 /// A `Result` with this crate's error type.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// An error from observing the cluster or executing an action.
+/// An error from reading cluster state or sending a write to the API server.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {

@@ -77,7 +77,8 @@ impl LeaderConfig {
 /// another candidate can take over without waiting.
 ///
 /// # Errors
-/// [`Error::Config`] only; an unreachable API server is retried.
+/// Returns [`Error::Config`] if the configuration is invalid. An unreachable API server is retried and causes
+/// no error.
 pub async fn run<F, W>(
     client: Client,
     config: LeaderConfig,

@@ -147,4 +147,4 @@ pub use metrics::Metrics;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
-struct Readme;
+struct ReadmeDoctests;

@@ -3,7 +3,7 @@
 use crate::certificates::{Authority, BUILTIN_SIGNERS};
 use crate::nodelifecycle::EvictionRates;
 use crate::runner::{
-    ControllerAdapter, DynController, DynWorker, Executor, Informers, Queue, Reconcile, Recorder, Wiring,
+    DynController, DynControllerAdapter, DynWorker, Executor, Informers, Queue, Reconcile, Recorder, Wiring,
 };
 use crate::{Config, Error, Metrics, Result, recent_kinds, upstream};
 use futures::future::{BoxFuture, join_all};
@@ -29,12 +29,12 @@ pub struct ControllerManager {
     client_factory: Option<ClientFactory>,
     metrics: Metrics,
     ready: watch::Sender<bool>,
-    custom_controllers: Vec<CustomController>,
+    custom_controllers: Vec<RegisterControllerFn>,
     decoders: Option<Handle>,
 }
 
 /// Registers a custom controller, one that is not in the built-in table.
-type CustomController = Box<dyn FnOnce(&mut ControllerContext) -> Result<()> + Send + Sync>;
+type RegisterControllerFn = Box<dyn FnOnce(&mut ControllerContext) -> Result<()> + Send + Sync>;
 /// Creates the client for a service account name.
 type ClientFactory = Arc<dyn Fn(&str) -> Client + Send + Sync>;
 
@@ -44,7 +44,7 @@ impl fmt::Debug for ControllerManager {
     }
 }
 
-type StartWorkers = Box<dyn FnOnce(&TaskTracker, &CancellationToken) + Send>;
+type StartWorkersFn = Box<dyn FnOnce(&TaskTracker, &CancellationToken) + Send>;
 
 /// The shared context in which controllers are constructed and started.
 pub(crate) struct ControllerContext {
@@ -72,7 +72,7 @@ struct PendingController {
     name: &'static str,
     /// The informers that the controller uses.
     informers: Arc<Informers>,
-    start: StartWorkers,
+    start: StartWorkersFn,
 }
 
 impl ControllerManager {
@@ -227,7 +227,7 @@ impl ControllerContext {
     /// Registers a controller. Its workers start once the informer caches that it requests have synced.
     pub(crate) fn add<R: Reconcile>(&mut self, make: impl FnOnce(&Arc<Informers>) -> R) -> Result<()> {
         let informers = Arc::new(self.informers.share(self.client(), self.is_custom));
-        self.wire(Arc::new(ControllerAdapter(Arc::new(make(&informers)))), informers);
+        self.wire(Arc::new(DynControllerAdapter(Arc::new(make(&informers)))), informers);
         Ok(())
     }
 
@@ -246,7 +246,7 @@ impl ControllerContext {
         let (workers, metrics) = (controller.workers(), self.metrics.clone());
         let worker = Arc::new(DynWorker { controller, queue, executor, clock, metrics: metrics.clone() });
         self.metrics.register_gauge_source(Arc::<DynWorker>::downgrade(&worker));
-        let start: StartWorkers = Box::new(move |tasks, shutdown| {
+        let start: StartWorkersFn = Box::new(move |tasks, shutdown| {
             metrics.set_running(name);
             for _ in 0..workers {
                 tasks.spawn(worker.clone().run(shutdown.clone()));

@@ -8,7 +8,7 @@ use k8s_openapi::{ClusterResourceScope, NamespaceResourceScope};
 use kube::{Api, Client};
 use serde::{Deserialize, Serialize};
 
-/// The recent kinds, whose absence from an API server is not logged as a warning.
+/// The kinds that became stable after Kubernetes 1.35. Their absence from an API server is not logged as a warning.
 pub(crate) const KINDS: [&str; 4] =
     ["ClusterTrustBundle", "DeviceTaintRule", "PodCertificateRequest", "StorageVersionMigration"];
 
@@ -73,19 +73,19 @@ pub(crate) struct PodCertificateRequest {
 #[serde(default)]
 pub(crate) struct DeviceTaintRule {
     pub(crate) metadata: ObjectMeta,
-    pub(crate) spec: TaintRuleSpec,
-    pub(crate) status: TaintRuleStatus,
+    pub(crate) spec: DeviceTaintRuleSpec,
+    pub(crate) status: DeviceTaintRuleStatus,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct TaintRuleSpec {
-    pub(crate) device_selector: Option<TaintSelector>,
+pub(crate) struct DeviceTaintRuleSpec {
+    pub(crate) device_selector: Option<DeviceTaintSelector>,
     pub(crate) taint: DeviceTaint,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct TaintSelector {
+pub(crate) struct DeviceTaintSelector {
     pub(crate) driver: Option<String>,
     pub(crate) pool: Option<String>,
     pub(crate) device: Option<String>,
@@ -93,7 +93,7 @@ pub(crate) struct TaintSelector {
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct TaintRuleStatus {
+pub(crate) struct DeviceTaintRuleStatus {
     pub(crate) conditions: Vec<Condition>,
 }
 

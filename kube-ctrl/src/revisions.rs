@@ -21,7 +21,7 @@ const MAX_NAME_PREFIX_LEN: usize = 223;
 
 /// The ControllerRevisions of one workload.
 #[derive(Debug)]
-pub(crate) struct Revisions {
+pub(crate) struct ControllerRevisionHistory {
     /// The existing revisions, oldest first.
     all: Vec<Arc<ControllerRevision>>,
     newest: Arc<ControllerRevision>,
@@ -58,7 +58,7 @@ pub(crate) fn matches_template(revision: &ControllerRevision, template: &PodTemp
     template_of(revision).is_some_and(|theirs| is_same_template(&theirs, template))
 }
 
-impl Revisions {
+impl ControllerRevisionHistory {
     /// Builds the owner's history, adding a revision if none matches `template`. `hash_label` is the label
     /// key for the new revision's hash.
     pub(crate) fn new<O: Kind>(
@@ -145,8 +145,8 @@ fn new_revision<O: Kind>(
     let mut labels = template.metadata.as_ref().and_then(|meta| meta.labels.clone()).unwrap_or_default();
     labels.insert(hash_label.to_owned(), hash);
     let mut content = serde_json::to_value(template).unwrap_or_default();
-    // Applying the data as a patch, as `kubectl rollout undo` does, must replace the previous template
-    // instead of merging with it.
+    // `kubectl rollout undo` applies a ControllerRevision's data as a patch, which must replace the previous
+    // pod template instead of merging with it.
     if let Value::Object(fields) = &mut content {
         fields.insert("$patch".into(), "replace".into());
     }

@@ -1,6 +1,6 @@
 //! Reads the `scale` subresource of objects of any kind.
 
-use crate::discovery::{DiscoveredResource, Discovery};
+use crate::discovery::{DiscoveredResource, DiscoveryResult};
 use crate::runner::Informers;
 use k8s_openapi::api::autoscaling::v1::Scale;
 use kube::Resource;
@@ -13,27 +13,27 @@ use std::sync::Arc;
 pub(crate) struct ScaleClient {
     informers: Arc<Informers>,
     /// The cached discovery result, refreshed whenever a kind is not found in it.
-    discovery: Mutex<Arc<Discovery>>,
+    discovery: Mutex<Arc<DiscoveryResult>>,
 }
 
 /// An error from reading a `scale` subresource.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum ScaleError {
+pub(crate) enum ScaleSubresourceError {
     /// The object or the subresource was not found. Holds the group resource and the API server's message.
     NotFound(String, String),
     /// Any other failure, with its message.
     Failed(String),
 }
 
-impl ScaleError {
+impl ScaleSubresourceError {
     pub(crate) fn message(self) -> String {
         let (Self::NotFound(_, message) | Self::Failed(message)) = self;
         message
     }
 }
 
-fn failed(error: impl ToString) -> ScaleError {
-    ScaleError::Failed(error.to_string())
+fn failed(error: impl ToString) -> ScaleSubresourceError {
+    ScaleSubresourceError::Failed(error.to_string())
 }
 
 impl ScaleClient {
@@ -47,22 +47,26 @@ impl ScaleClient {
         namespace: &str,
         (api_version, kind): (&str, &str),
         name: &str,
-    ) -> Result<(DiscoveredResource, Scale), ScaleError> {
+    ) -> Result<(DiscoveredResource, Scale), ScaleSubresourceError> {
         let kind = self.resolve_kind(api_version, kind).await?;
         let path = Request::new(DynamicObject::url_path(&kind.resource, Some(namespace)));
         let request = path.get_subresource("scale", name).map_err(failed)?;
         match self.informers.client().request::<Scale>(request).await {
             Ok(scale) => Ok((kind, scale)),
             Err(kube::Error::Api(status)) if status.code == 404 => {
-                Err(ScaleError::NotFound(kind.group_resource(), status.message))
+                Err(ScaleSubresourceError::NotFound(kind.group_resource(), status.message))
             }
             Err(error) => Err(failed(error)),
         }
     }
 
-    async fn resolve_kind(&self, api_version: &str, kind: &str) -> Result<DiscoveredResource, ScaleError> {
+    async fn resolve_kind(
+        &self,
+        api_version: &str,
+        kind: &str,
+    ) -> Result<DiscoveredResource, ScaleSubresourceError> {
         let group = api_version.split_once('/').map_or("", |(group, _)| group);
-        let find = |all: &Discovery| {
+        let find = |all: &DiscoveryResult| {
             all.resources
                 .iter()
                 .find(|cached| cached.resource.group == group && cached.resource.kind == kind)
@@ -74,7 +78,8 @@ impl ScaleClient {
         }
         let all = self.informers.resources().await.map_err(failed)?;
         *self.discovery.lock() = all.clone();
-        find(&all)
-            .ok_or_else(|| ScaleError::Failed(format!("no matches for kind {kind:?} in group {group:?}")))
+        find(&all).ok_or_else(|| {
+            ScaleSubresourceError::Failed(format!("no matches for kind {kind:?} in group {group:?}"))
+        })
     }
 }

@@ -2,7 +2,7 @@
 
 /// Upstream's service account and work queue names for one controller.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct UpstreamNames {
+pub(crate) struct UpstreamControllerNames {
     /// The controller's service account in `kube-system`. Empty for the token controller, which uses the
     /// controller manager's own credentials.
     pub(crate) account: &'static str,
@@ -101,12 +101,12 @@ const NODES: &str = "node-controller";
 const ROOT_CA: &str = "root-ca-cert-publisher";
 
 /// Looks up a controller's service account and work queue names.
-pub(crate) fn names(controller: &str) -> UpstreamNames {
+pub(crate) fn names(controller: &str) -> UpstreamControllerNames {
     let Some((name, _, account, queues)) = UPSTREAM_NAMES.iter().find(|(name, ..)| *name == controller)
     else {
-        return UpstreamNames::default();
+        return UpstreamControllerNames::default();
     };
-    UpstreamNames { account: if *account == SAME { name } else { account }, queues }
+    UpstreamControllerNames { account: if *account == SAME { name } else { account }, queues }
 }
 
 /// Resolves a legacy `--controllers` alias to the controller's canonical name.
@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_controller_has_upstream_names() {
+    fn every_controller_has_upstream_service_account_and_queue_names() {
         for row in crate::controllers::CONTROLLER_DESCRIPTORS {
             assert!(!names(row.name).queues.is_empty(), "{}", row.name);
         }

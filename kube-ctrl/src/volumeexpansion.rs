@@ -1,7 +1,7 @@
 //! Records an event on each expanded PVC, saying that an external controller must resize the volume.
 
 use crate::Result;
-use crate::runner::{Informer, Informers, Key, Plan, PlannedEvent, Reconcile, Severity, Wiring, reference};
+use crate::runner::{EventToRecord, Informer, Informers, Key, Plan, Reconcile, Severity, Wiring, reference};
 use crate::storage::{requested_size, size};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -43,7 +43,7 @@ impl Reconcile for VolumeExpansionController {
     }
 
     fn plan(&self, claim: &Self::View, _: Timestamp) -> Plan {
-        let event = PlannedEvent {
+        let event = EventToRecord {
             about: reference(claim.as_ref()),
             severity: Severity::Normal,
             reason: "ExternalExpanding",

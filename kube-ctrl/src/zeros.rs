@@ -10,9 +10,9 @@ use serde_json::{Map, Value};
 /// The pod template fields that are Go pointers to a string, number or bool in v1.35, so that their zero
 /// value differs from their absence.
 ///
-/// A few names are a pointer in one type and a plain value in another (`fsType`, `namespace`, `readOnly`,
-/// `restartPolicy`, `type`, `value`). They are not listed, since their zero value is equivalent to absence
-/// even as a pointer.
+/// A few field names are a Go pointer in one type and a plain value in another (`fsType`, `namespace`,
+/// `readOnly`, `restartPolicy`, `type`, `value`). They are not listed, since their zero value is equivalent
+/// to absence even as a pointer.
 const POINTER_FIELDS: [&str; 49] = [
     "activeDeadlineSeconds",
     "allowPrivilegeEscalation",

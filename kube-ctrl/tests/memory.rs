@@ -82,9 +82,9 @@ fn resident_bytes() -> usize {
 }
 
 /// A no-op controller that makes the manager cache full pods.
-struct FullPodConsumer(#[expect(dead_code, reason = "to ask for it is enough")] Informer<Pod>);
+struct FullPodCachingController(#[expect(dead_code, reason = "to ask for it is enough")] Informer<Pod>);
 
-impl Reconcile for FullPodConsumer {
+impl Reconcile for FullPodCachingController {
     type View = ();
 
     fn name(&self) -> &'static str {
@@ -108,7 +108,7 @@ async fn bytes_per_pod(full_pods: bool) -> usize {
     let config = Config { controllers: vec!["pod-garbage-collector-controller".into()], ..Config::default() };
     let mut manager = ControllerManager::new(client(), config);
     if full_pods {
-        manager = manager.with(|informers: &Arc<Informers>| FullPodConsumer(informers.get()));
+        manager = manager.with(|informers: &Arc<Informers>| FullPodCachingController(informers.get()));
     }
     let (mut ready, shutdown) = (manager.ready(), CancellationToken::new());
     let running = tokio::spawn(manager.run(shutdown.clone()));
@@ -121,7 +121,7 @@ async fn bytes_per_pod(full_pods: bool) -> usize {
 
 #[tokio::test]
 async fn cached_pod_uses_less_than_six_kilobytes() {
-    // The allocator reuses freed memory, so the stripped pods must be measured first.
+    // The allocator reuses freed memory, so the pods with stripped fields must be measured before the full pods.
     let (lean, whole) = (bytes_per_pod(false).await, bytes_per_pod(true).await);
     assert!(lean < 6_000, "{lean} bytes for a pod, {whole} more for a whole one");
 }

@@ -13,9 +13,9 @@ use crate::{Error, Result, Ruleset};
 pub struct Applied {
     /// Whether this was a full rebuild rather than an incremental update.
     pub rebuilt: bool,
-    /// The number of entries added.
+    /// The number of dataplane entries, such as nftables map elements, that the sync added.
     pub added: usize,
-    /// The number of entries removed.
+    /// The number of dataplane entries, such as nftables map elements, that the sync removed.
     pub removed: usize,
 }
 
@@ -63,8 +63,8 @@ pub trait Dataplane: Debug + Send + Sync {
     #[doc(alias = "syncProxyRules")]
     async fn apply(&self, ruleset: &Ruleset) -> Result<Applied>;
 
-    /// Whether the dataplane enforces `loadBalancerSourceRanges` ([`Ruleset::guarded`]). A dataplane that
-    /// does not drops all traffic to such addresses, as their ordinary frontends specify. Default: false.
+    /// Whether the dataplane enforces `loadBalancerSourceRanges` (see [`Ruleset::guarded`]). If not, all
+    /// traffic to a load balancer IP with source ranges is dropped. Default: false.
     fn honours_sources(&self) -> bool {
         false
     }

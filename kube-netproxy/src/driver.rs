@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::service_watcher::{ServiceWatcher, WatchScope};
+use crate::service_watcher::{ServiceWatchScope, ServiceWatcher};
 use crate::trackers::{ChangeTracker, NodeWatcher, ServiceCidrWatcher};
 use crate::{Config, Dataplane, Error, HealthPorts, Metrics, Result};
 
@@ -31,7 +31,7 @@ pub struct Status {
     pub last_sync: Option<Instant>,
     /// Number of Services that have rules.
     pub services: usize,
-    /// Total number of entries added and removed by all syncs.
+    /// Total number of dataplane entries, such as nftables map elements, that all syncs have added and removed.
     pub changes: u64,
     /// The time at which the oldest unsynced change arrived.
     pub pending_since: Option<Instant>,
@@ -182,7 +182,7 @@ impl Proxy {
             self.sync_service_cidrs().await?;
         }
         self.prepare().await?;
-        let mut feed = ServiceWatcher::new(&self.client, WatchScope::ForProxies, seed);
+        let mut feed = ServiceWatcher::new(&self.client, ServiceWatchScope::ForProxies, seed);
         let mut node = NodeWatcher::new(&self.client, self.with_node.then_some(&self.config.node_name));
         let mut tracker = ChangeTracker::new(self.config.clone(), self.metrics.clone());
         // The next sync runs immediately after a quiet period, and otherwise once `min_sync_period` has passed.
@@ -254,8 +254,8 @@ impl Proxy {
         }
     }
 
-    /// Blocks Service traffic from leaving the node until the rules are known. After a transient failure, the
-    /// first sync takes over.
+    /// Blocks Service traffic from leaving the node until the rules are known. A transient failure is
+    /// ignored, since the first sync follows.
     async fn prepare(&self) -> Result<()> {
         match self.dataplane.prepare().await {
             Err(error) if is_permanent(&error) => Err(error),

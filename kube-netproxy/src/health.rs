@@ -58,7 +58,7 @@ impl HealthPorts {
                 Some(listener) => listener.local_endpoints.store(check.local_endpoints, Ordering::Relaxed),
                 None => match self.open(name, *check, status).await {
                     Ok(listener) => _ = self.listeners.insert(name.clone(), listener),
-                    // The next sync retries.
+                    // Only log a failure to open the health check listener, since the next sync tries again.
                     Err(error) => {
                         tracing::warn!(service = name, port = check.port, %error, "failed to start healthcheck");
                     }

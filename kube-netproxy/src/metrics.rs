@@ -13,14 +13,14 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
 use crate::Applied;
-use crate::compile::{NoLocalEndpoints, PortsByFamily};
+use crate::compile::{NoLocalEndpointsCounts, PortCountsByIpFamily};
 
-type FamilyLabels = [(&'static str, &'static str); 1];
+type IpFamilyLabels = [(&'static str, &'static str); 1];
 type TrafficPolicyLabels = [(&'static str, &'static str); 2];
 type TimestampGauge = Gauge<f64, AtomicU64>;
 
-/// A sync covers both IP families, so it is recorded under both labels.
-const IP_FAMILIES: [FamilyLabels; 2] = [[("ip_family", "IPv4")], [("ip_family", "IPv6")]];
+/// The `ip_family` label values. A sync covers both IP families, so it is recorded under both.
+const IP_FAMILIES: [IpFamilyLabels; 2] = [[("ip_family", "IPv4")], [("ip_family", "IPv6")]];
 
 /// The proxy's Prometheus metrics. Clones share their values; [`register`](Metrics::register) exposes them.
 ///
@@ -34,17 +34,17 @@ pub struct Metrics(Arc<ProxyMetrics>);
 struct ProxyMetrics {
     /// The start time, and a wall clock driven by tokio's clock so that it stops when tests pause time.
     started: (Timestamp, Clock),
-    sync: Family<FamilyLabels, Histogram>,
-    full_sync: Family<FamilyLabels, Histogram>,
-    partial_sync: Family<FamilyLabels, Histogram>,
-    last_sync: Family<FamilyLabels, TimestampGauge>,
-    last_queued: Family<FamilyLabels, TimestampGauge>,
-    network_programming: Family<FamilyLabels, Histogram>,
+    sync: Family<IpFamilyLabels, Histogram>,
+    full_sync: Family<IpFamilyLabels, Histogram>,
+    partial_sync: Family<IpFamilyLabels, Histogram>,
+    last_sync: Family<IpFamilyLabels, TimestampGauge>,
+    last_queued: Family<IpFamilyLabels, TimestampGauge>,
+    network_programming: Family<IpFamilyLabels, Histogram>,
     endpoint_changes: Counter,
     endpoint_changes_pending: Gauge,
     service_changes: Counter,
     service_changes_pending: Gauge,
-    failures: Family<FamilyLabels, Counter>,
+    failures: Family<IpFamilyLabels, Counter>,
     no_local_endpoints: Family<TrafficPolicyLabels, Gauge>,
 }
 
@@ -142,8 +142,8 @@ impl Metrics {
         IP_FAMILIES.iter().for_each(|family| _ = self.0.last_queued.get_or_create(family).set(now));
     }
 
-    /// Whether a trigger time counts toward network programming latency. Changes from before the proxy
-    /// started do not.
+    /// Whether an EndpointSlice's `last-change-trigger-time` counts toward network programming latency.
+    /// Changes from before the proxy started do not.
     pub(crate) fn is_after_start(&self, trigger: Timestamp) -> bool {
         let (started, clock) = self.0.started;
         trigger >= clock.wall(started)
@@ -154,7 +154,7 @@ impl Metrics {
         applied: Applied,
         duration: Duration,
         triggers: &[Timestamp],
-        unserved: NoLocalEndpoints,
+        unserved: NoLocalEndpointsCounts,
     ) {
         let (all, now) = (&*self.0, self.now());
         for family in &IP_FAMILIES {
@@ -170,7 +170,7 @@ impl Metrics {
         }
         all.endpoint_changes_pending.set(0);
         all.service_changes_pending.set(0);
-        for (policy, PortsByFamily { v4, v6 }) in
+        for (policy, PortCountsByIpFamily { v4, v6 }) in
             [("internal", unserved.internal), ("external", unserved.external)]
         {
             for (family, count) in [("IPv4", v4), ("IPv6", v6)] {

@@ -27,7 +27,7 @@ pub(crate) trait ServiceSink {
 
 /// Selects which Services and EndpointSlices are watched.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum WatchScope {
+pub(crate) enum ServiceWatchScope {
     /// All Services and EndpointSlices.
     Everything,
     /// Only the objects that a Service proxy handles.
@@ -80,10 +80,10 @@ struct ListProgress {
 
 impl ServiceWatcher {
     /// Starts the watches. `seed` jitters the retry backoff, so that many clients do not retry at once.
-    pub(crate) fn new(client: &Client, selection: WatchScope, seed: u64) -> Self {
+    pub(crate) fn new(client: &Client, selection: ServiceWatchScope, seed: u64) -> Self {
         let select_from = |source: Source| match selection {
-            WatchScope::Everything => source,
-            WatchScope::ForProxies => source.labels(PROXY_LABEL_SELECTOR),
+            ServiceWatchScope::Everything => source,
+            ServiceWatchScope::ForProxies => source.labels(PROXY_LABEL_SELECTOR),
         };
         let services = select_from(Source::all::<Service>(client.clone(), seed)).events(|text| {
             let mut service: Box<Service> = decode(text)?;

@@ -17,13 +17,15 @@ use crate::{Compiler, Config, Metrics};
 
 /// Annotation with the time of the pod or Service change that triggered an EndpointSlice update.
 const TRIGGER_TIME_ANNOTATION: &str = "endpoints.kubernetes.io/last-change-trigger-time";
-/// Maximum number of trigger times recorded per sync.
+/// Maximum number of EndpointSlice `last-change-trigger-time` values recorded per sync, for the network
+/// programming latency metric.
 const MAX_TRIGGER_TIMES: usize = 1000;
 const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 /// Taint that the cluster autoscaler puts on nodes it is about to remove.
 const TO_BE_DELETED_TAINT: &str = "ToBeDeletedByClusterAutoscaler";
 
-/// Passes changes to the compiler, counting them and collecting their trigger times for metrics.
+/// Passes Service and EndpointSlice changes to the rule compiler, counting them and collecting their
+/// `last-change-trigger-time` for metrics.
 pub(crate) struct ChangeTracker {
     pub(crate) compiler: Compiler,
     pub(crate) trigger_times: Vec<Timestamp>,
@@ -76,7 +78,7 @@ impl ServiceSink for ChangeTracker {
     }
 }
 
-/// The properties of its Node that the proxy uses.
+/// The zone and load balancer eligibility of the proxy's own Node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct NodeState {
     pub(crate) zone: String,
@@ -130,21 +132,21 @@ impl NodeWatcher {
     }
 }
 
-type CidrsByName = BTreeMap<String, Vec<IpNet>>;
+type ServiceCidrsByName = BTreeMap<String, Vec<IpNet>>;
 
 /// An optional watch of the cluster's ServiceCIDRs.
 pub(crate) struct ServiceCidrWatcher {
     events: Option<BoxStream<'static, Event<ServiceCIDR>>>,
     /// The ServiceCIDRs seen so far in the list in progress.
-    listed: Option<CidrsByName>,
-    cached: CidrsByName,
+    listed: Option<ServiceCidrsByName>,
+    cached: ServiceCidrsByName,
 }
 
 impl ServiceCidrWatcher {
     pub(crate) fn new(client: &Client, enabled: bool, seed: u64) -> Self {
         let source = Source::all::<ServiceCIDR>(client.clone(), seed ^ 3);
         let events = enabled.then(|| source.events(decode::<ServiceCIDR>));
-        Self { events: events.map(StreamExt::boxed), listed: None, cached: CidrsByName::new() }
+        Self { events: events.map(StreamExt::boxed), listed: None, cached: ServiceCidrsByName::new() }
     }
 
     /// Waits for a change or a completed list, and returns all CIDRs.
@@ -154,7 +156,7 @@ impl ServiceCidrWatcher {
         let Some(events) = &mut self.events else { return std::future::pending().await };
         while let Some(event) = events.next().await {
             match event {
-                Event::Begun => self.listed = Some(CidrsByName::new()),
+                Event::Begun => self.listed = Some(ServiceCidrsByName::new()),
                 Event::Applied(object) => {
                     let ranges = object.spec.iter().flat_map(|spec| spec.cidrs.iter().flatten());
                     let ranges = ranges.filter_map(|range| range.parse().ok()).collect();

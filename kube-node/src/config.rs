@@ -126,8 +126,8 @@ pub struct Config {
     pub webhook_auth: bool,
     /// The kubelet version to report, starting with `v`. Default: `v1.35.0`, which suits every API server.
     pub version: String,
-    /// Whether to report the API server's version instead of `version`, for a single-binary cluster whose
-    /// Kubernetes version can be raised. Default: false.
+    /// Whether to report the API server's version as the kubelet version instead of `version`, for a
+    /// single-binary cluster whose emulated Kubernetes version can be upgraded. Default: false.
     pub reports_server_version: bool,
     /// The interval between renewals of the node's Lease. Default: 10 s.
     pub lease_renew: Duration,

@@ -19,7 +19,7 @@ use crate::{
 /// The inputs for resolving environment variables: the ConfigMaps and Secrets named by [`references`] (`None`
 /// if missing), Services and downward API fields.
 #[derive(Debug, Default)]
-pub(crate) struct EnvContext {
+pub(crate) struct EnvVarSources {
     pub(crate) config_maps: BTreeMap<String, Option<ConfigMap>>,
     pub(crate) secrets: BTreeMap<String, Option<Secret>>,
     pub(crate) services: Vec<std::sync::Arc<Service>>,
@@ -48,7 +48,7 @@ pub(crate) fn references(container: &Container) -> BTreeSet<ObjectDependency> {
 pub(crate) fn resolve(
     pod: &Pod,
     container: &Container,
-    context: &EnvContext,
+    context: &EnvVarSources,
 ) -> Result<Vec<(String, String)>> {
     let mut own: Vec<(String, String)> = Vec::new();
     resolve_env_from(pod, container, context, &mut own)?;
@@ -78,7 +78,7 @@ pub(crate) fn resolve(
 fn resolve_env_from(
     pod: &Pod,
     container: &Container,
-    context: &EnvContext,
+    context: &EnvVarSources,
     out: &mut Vec<(String, String)>,
 ) -> Result<()> {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
@@ -124,7 +124,7 @@ fn resolve_value_from(
     container: &Container,
     var: &EnvVar,
     source: &EnvVarSource,
-    context: &EnvContext,
+    context: &EnvVarSources,
 ) -> Result<Option<String>> {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     if let Some(selector) = &source.field_ref {

@@ -14,12 +14,12 @@ const COMPONENT: &str = "kubelet";
 
 /// Records events without blocking; a background task sends them to the API server.
 #[derive(Debug, Clone)]
-pub(crate) struct Recorder {
+pub(crate) struct KubeletEventRecorder {
     recorder: events::Recorder,
     host: String,
 }
 
-impl Recorder {
+impl KubeletEventRecorder {
     /// Returns a recorder and the future that writes its events to the API server.
     pub(crate) fn new(
         client: Client,

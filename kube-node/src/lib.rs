@@ -107,10 +107,10 @@
 //! - [`seam`] defines the pluggable traits and their data types: [`seam::Runtime`], [`seam::ImageService`],
 //!   [`seam::NetworkPlugin`], [`seam::StoragePlugin`], [`seam::ShutdownSource`].
 //! - [`runtime`] has self-contained implementations of `Runtime` and `ImageService`: [`runtime::embedded`],
-//!   with container supervisors ([`shim`]), an [`image`] store and a routed [`network`], and
-//!   [`runtime::fake`], which runs nothing. [`adapter`] implements the traits over external components:
-//!   [`adapter::cri`] for containerd and CRI-O, with a CRI server for any runtime, [`adapter::cni`] for CNI
-//!   plugins, and `adapter::logind` for graceful node shutdown.
+//!   with container shims ([`shim`]), an [`image`] store and a routed [`network`], and [`runtime::fake`],
+//!   which runs nothing. [`adapter`] implements the traits over external components: [`adapter::cri`] for
+//!   containerd and CRI-O, with a CRI server for any runtime, [`adapter::cni`] for CNI plugins, and
+//!   `adapter::logind` for graceful node shutdown.
 //! - `agent` dispatches API server pods and static pods to pod workers. `worker` syncs one pod, and keeps it
 //!   compressed while it is idle. `pod` holds the workers' decision logic as pure functions.
 //! - `devices` allocates devices from device plugins, and `claims` prepares ResourceClaims with DRA drivers.

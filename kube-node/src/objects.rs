@@ -57,18 +57,18 @@ pub(crate) struct ObjectWatch {
     _watch: AbortOnDropHandle<()>,
 }
 
-type ActiveWatches = Mutex<HashMap<(String, ObjectDependency), Weak<ObjectWatch>>>;
+type ObjectWatchMap = Mutex<HashMap<(String, ObjectDependency), Weak<ObjectWatch>>>;
 
 /// Fetches and watches the objects that pods reference. All pods on the node share one watch per object.
 #[derive(Clone)]
-pub(crate) struct ReferencedObjects {
+pub(crate) struct ReferencedObjectManager {
     client: Client,
-    watched: Arc<ActiveWatches>,
+    watched: Arc<ObjectWatchMap>,
     services: Informer<Service>,
     seed: u64,
 }
 
-impl ReferencedObjects {
+impl ReferencedObjectManager {
     /// Starts the cluster-wide Service watch, which is needed for containers' service link variables.
     pub(crate) fn new(client: Client, node: &str, shutdown: CancellationToken) -> Self {
         let (services, seed) = (Informer::default(), seed_for(node));
@@ -87,13 +87,13 @@ impl ReferencedObjects {
 
     pub(crate) async fn trust_bundles(&self) -> Result<Vec<TrustBundle>> {
         #[derive(Deserialize)]
-        struct List {
+        struct TrustBundleList {
             items: Vec<TrustBundle>,
         }
         for path in TRUST_BUNDLE_PATHS {
             let request =
                 Request::new(path).list(&ListParams::default()).map_err(kube::Error::BuildRequest)?;
-            match self.client.request::<List>(request).await {
+            match self.client.request::<TrustBundleList>(request).await {
                 Err(kube::Error::Api(status)) if status.code == 404 => {}
                 response => return Ok(response?.items),
             }
@@ -111,7 +111,7 @@ impl ReferencedObjects {
         services
     }
 
-    /// Subscribes to future changes of an object.
+    /// Subscribes to future changes of a ConfigMap, a Secret or the ClusterTrustBundles.
     pub(crate) fn changes(&self, namespace: &str, reference: &ObjectDependency) -> Arc<ObjectWatch> {
         let namespace = if *reference == ObjectDependency::TrustBundles { "" } else { namespace };
         let key = (namespace.to_owned(), reference.clone());

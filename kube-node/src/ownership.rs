@@ -22,15 +22,14 @@ use crate::{
     volumes::{blocking, make_private},
 };
 
-/// A set of pod UIDs.
-pub(crate) type PodUids = BTreeSet<String>;
+pub(crate) type PodUidSet = BTreeSet<String>;
 
 /// The pod ownership records of one kubelet. Clones share the same records.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct OwnershipRecords(Option<Arc<OwnershipDirs>>);
+pub(crate) struct PodOwnershipRecords(Option<Arc<PodOwnershipDirs>>);
 
 #[derive(Debug)]
-struct OwnershipDirs {
+struct PodOwnershipDirs {
     /// The directory with the records of all kubelets. `own` is this kubelet's subdirectory.
     owners: PathBuf,
     own: PathBuf,
@@ -40,29 +39,29 @@ struct OwnershipDirs {
 
 /// The pods found in the kubelet's directories.
 #[derive(Debug, Default)]
-pub(crate) struct PodInventory {
+pub(crate) struct PodDirInventory {
     /// The pods that this kubelet has recorded as its own.
-    pub(crate) owned: PodUids,
+    pub(crate) owned: PodUidSet,
     /// The pods that have a directory under `<root>/pods`.
-    pub(crate) pods: PodUids,
+    pub(crate) pods: PodUidSet,
     /// The pod log directories, each with its pod's UID.
     pub(crate) logs: Vec<(String, PathBuf)>,
-    /// Pods that had a directory or logs before this kubelet first ran here, and that no kubelet has
-    /// recorded. Empty after the first orphan cleanup.
-    pub(crate) unclaimed: PodUids,
+    /// Pods that had a directory or logs before this kubelet first ran here, and for which no kubelet has an
+    /// ownership record. Empty after the first cleanup of orphaned pods.
+    pub(crate) unclaimed: PodUidSet,
 }
 
-impl OwnershipRecords {
+impl PodOwnershipRecords {
     /// Opens the ownership records for this configuration and runtime. On the very first start, also returns
-    /// the pods for [`PodInventory::unclaimed`].
-    pub(crate) async fn open(config: &Config, runtime: &str) -> (Self, PodUids) {
+    /// the pods for [`PodDirInventory::unclaimed`].
+    pub(crate) async fn open(config: &Config, runtime: &str) -> (Self, PodUidSet) {
         if config.files == Files::Skip {
             return Default::default();
         }
         let owners = config.root_dir.join("owners");
         let sanitize = |name: &str| name.replace(['/', '\0'], "_").replace("..", "_");
         let own = owners.join(sanitize(runtime)).join(sanitize(&config.node_name));
-        let dirs = Arc::new(OwnershipDirs {
+        let dirs = Arc::new(PodOwnershipDirs {
             owners,
             own,
             pods: config.root_dir.join("pods"),
@@ -73,7 +72,7 @@ impl OwnershipRecords {
     }
 
     /// Records these pods as owned by this kubelet.
-    pub(crate) async fn claim(&self, uids: PodUids) -> Result<()> {
+    pub(crate) async fn claim(&self, uids: PodUidSet) -> Result<()> {
         self.with_dirs("record the node's pods", move |dirs| {
             make_private(&dirs.own)?;
             dirs.record_paths(&uids)
@@ -84,7 +83,7 @@ impl OwnershipRecords {
     }
 
     /// Deletes the records of pods that have been fully removed.
-    pub(crate) async fn release(&self, uids: PodUids) -> Result<()> {
+    pub(crate) async fn release(&self, uids: PodUidSet) -> Result<()> {
         self.with_dirs("delete the records of removed pods", move |dirs| {
             dirs.record_paths(&uids).try_for_each(fs::remove_file)
         })
@@ -93,19 +92,19 @@ impl OwnershipRecords {
 
     /// Records that the first orphan cleanup has decided which preexisting pods to adopt.
     pub(crate) async fn mark_adoption_done(&self) -> Result<()> {
-        self.claim(PodUids::from([ADOPTION_DONE_MARKER.to_owned()])).await
+        self.claim(PodUidSet::from([ADOPTION_DONE_MARKER.to_owned()])).await
     }
 
     /// Lists the ownership records, pod directories and log directories.
-    pub(crate) async fn inventory(&self) -> Result<PodInventory> {
+    pub(crate) async fn inventory(&self) -> Result<PodDirInventory> {
         self.with_dirs("list the node's pods", |dirs| {
             let mut owned = file_names(&dirs.own);
             owned.remove(ADOPTION_DONE_MARKER);
-            Ok(PodInventory {
+            Ok(PodDirInventory {
                 owned,
                 pods: file_names(&dirs.pods),
                 logs: dirs.logs(),
-                unclaimed: PodUids::new(),
+                unclaimed: PodUidSet::new(),
             })
         })
         .await
@@ -114,7 +113,7 @@ impl OwnershipRecords {
     async fn with_dirs<T: Default + Send + 'static>(
         &self,
         action: &'static str,
-        work: impl FnOnce(&OwnershipDirs) -> io::Result<T> + Send + 'static,
+        work: impl FnOnce(&PodOwnershipDirs) -> io::Result<T> + Send + 'static,
     ) -> Result<T> {
         let Some(dirs) = self.0.clone() else { return Ok(T::default()) };
         blocking(move || work(&dirs).map_err(Error::io(format!("{action} in {}", dirs.own.display())))).await
@@ -124,20 +123,20 @@ impl OwnershipRecords {
 /// The marker file that says that adoption of preexisting pods is complete.
 const ADOPTION_DONE_MARKER: &str = ".settled";
 
-impl OwnershipDirs {
+impl PodOwnershipDirs {
     /// Returns the record paths for these UIDs. A sandbox's creator chooses its UID, so a UID that is not a
     /// single path component is skipped.
-    fn record_paths<'a>(&'a self, uids: &'a PodUids) -> impl Iterator<Item = PathBuf> + 'a {
+    fn record_paths<'a>(&'a self, uids: &'a PodUidSet) -> impl Iterator<Item = PathBuf> + 'a {
         let is_name = |uid: &&String| Path::new(uid).file_name().is_some_and(|name| name == uid.as_str());
         uids.iter().filter(is_name).map(|uid| self.own.join(uid))
     }
 
-    fn unclaimed(&self) -> PodUids {
+    fn unclaimed(&self) -> PodUidSet {
         if self.own.join(ADOPTION_DONE_MARKER).exists() {
-            return PodUids::new();
+            return PodUidSet::new();
         }
         let kubelets = subdirs(&self.owners).flat_map(|runtime| subdirs(&runtime));
-        let recorded: PodUids = kubelets.flat_map(|kubelet| file_names(&kubelet)).collect();
+        let recorded: PodUidSet = kubelets.flat_map(|kubelet| file_names(&kubelet)).collect();
         let existing = file_names(&self.pods).into_iter().chain(self.logs().into_iter().map(|(uid, _)| uid));
         existing.filter(|uid| !recorded.contains(uid)).collect()
     }
@@ -161,6 +160,6 @@ fn subdirs(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     entries(dir).filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())).map(|entry| entry.path())
 }
 
-fn file_names(dir: &Path) -> PodUids {
+fn file_names(dir: &Path) -> PodUidSet {
     entries(dir).filter_map(|entry| entry.file_name().into_string().ok()).collect()
 }

@@ -1,4 +1,4 @@
-//! Stores idle values as compressed JSON. This halves the memory use of a simulated pod.
+//! Stores rarely used values, such as idle pods, as compressed JSON. This halves the memory use of a simulated pod.
 
 use std::marker::PhantomData;
 use std::sync::{Arc, OnceLock};
@@ -9,26 +9,27 @@ use serde::{Serialize, de::DeserializeOwned};
 /// The maximum size of the compression dictionary in bytes.
 const MAX_DICTIONARY_BYTES: usize = 16 << 10;
 
-/// A compression dictionary: the JSON of the first value packed with it. Any two pods share most of their JSON.
+/// A compression dictionary: the JSON of the first value compressed with it. Any two pods share most of their JSON.
 #[derive(Debug, Default)]
 pub(crate) struct CompressionDictionary(OnceLock<Arc<[u8]>>);
 
 /// A `T` stored as compressed JSON, with the dictionary needed to decompress it.
 #[derive(Debug)]
-pub(crate) struct Packed<T>(Box<[u8]>, Arc<[u8]>, PhantomData<fn() -> T>);
+pub(crate) struct CompressedJson<T>(Box<[u8]>, Arc<[u8]>, PhantomData<fn() -> T>);
 
 impl CompressionDictionary {
     /// Compresses a value. Returns `None` if it would not deserialize again, in which case the caller keeps
     /// it uncompressed.
-    pub(crate) fn pack<T: Serialize + DeserializeOwned>(&self, value: &T) -> Option<Packed<T>> {
+    pub(crate) fn pack<T: Serialize + DeserializeOwned>(&self, value: &T) -> Option<CompressedJson<T>> {
         let text = serde_json::to_vec(value).ok()?;
         let dictionary = self.0.get_or_init(|| text.get(..MAX_DICTIONARY_BYTES).unwrap_or(&text).into());
         let bytes = compress_prepend_size_with_dict(&text, dictionary)[..].into();
-        Some(Packed(bytes, Arc::clone(dictionary), PhantomData)).filter(|packed| packed.decode().is_some())
+        Some(CompressedJson(bytes, Arc::clone(dictionary), PhantomData))
+            .filter(|packed| packed.decode().is_some())
     }
 }
 
-impl<T: DeserializeOwned> Packed<T> {
+impl<T: DeserializeOwned> CompressedJson<T> {
     pub(crate) fn unpack(&self) -> T {
         self.decode().expect("`pack` has decoded the same bytes")
     }

@@ -20,13 +20,14 @@ pub enum Error {
         /// The validation errors, with field paths relative to the arguments.
         complaints: Vec<FieldError>,
     },
-    /// A document is not well-formed: a configuration, or an object that an extender or a benchmark is to read.
+    /// Decoding or encoding failed for a scheduler configuration, or for an object passed to an extender or a
+    /// benchmark.
     #[error("failed to decode document")]
     Decode(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// A quantity such as `100m` or `1Gi` is malformed; the object that holds it is at fault.
     #[error("invalid quantity {0:?}")]
     Quantity(String),
-    /// The object no longer exists; drop the work.
+    /// The object no longer exists; do not retry.
     #[error("{0} no longer exists")]
     Gone(String),
     /// The object was modified concurrently; read it again and retry.

@@ -35,9 +35,9 @@ impl EncodeLabelValue for MetricLabel {
     }
 }
 
-type Labels<const N: usize> = [(&'static str, MetricLabel); N];
+type MetricLabelSet<const N: usize> = [(&'static str, MetricLabel); N];
 
-fn labels<const N: usize>(labels: [(&'static str, &'static str); N]) -> Labels<N> {
+fn labels<const N: usize>(labels: [(&'static str, &'static str); N]) -> MetricLabelSet<N> {
     labels.map(|(name, value)| (name, MetricLabel::Static(value)))
 }
 
@@ -46,41 +46,42 @@ fn labels<const N: usize>(labels: [(&'static str, &'static str); N]) -> Labels<N
 /// All of upstream's scheduling metrics are present. The stable `kube_pod_resource_request` and `…_limit` are not: they
 /// describe pods, not the scheduler.
 ///
-/// A scheduling cycle has no clock, so the driver [observes](crate::framework::Observer) it. As upstream, plugins in
-/// the cycle are timed for every tenth pod. Compiling a filter counts as PreFilter, and compiling a score as PreScore.
-/// Nodes with a verdict cached from the previous pod are not timed, nor are the filters in preemption's dry runs;
-/// neither counts as an evaluation. One in ten queueing hints is timed.
+/// A scheduling cycle has no clock, so the driver times it through an [observer](crate::framework::Observer).
+/// As upstream, plugins in the cycle are timed for every tenth pod. Precomputing a plugin's filter counts as
+/// PreFilter, and precomputing its scorer as PreScore. Nodes with a filter result cached from the previous
+/// pod are not timed, nor are the filters in preemption's dry runs; neither counts as an evaluation. One in
+/// ten queueing hints is timed.
 #[derive(Debug, Clone, Default)]
 pub struct Metrics(Arc<MetricFamilies>);
 
 #[derive(Debug)]
 struct MetricFamilies {
     profiles: RwLock<Vec<Arc<str>>>,
-    attempts: Family<Labels<2>, Counter>,
-    attempt_duration: Family<Labels<2>, Histogram>,
+    attempts: Family<MetricLabelSet<2>, Counter>,
+    attempt_duration: Family<MetricLabelSet<2>, Histogram>,
     algorithm_duration: Histogram,
-    pod_duration: Family<Labels<1>, Histogram>,
+    pod_duration: Family<MetricLabelSet<1>, Histogram>,
     pod_attempts: Histogram,
-    pending: Family<Labels<1>, Gauge>,
-    incoming: Family<Labels<2>, Counter>,
-    point_duration: Family<Labels<3>, Histogram>,
-    plugin_duration: Family<Labels<3>, Histogram>,
-    permit_wait: Family<Labels<1>, Histogram>,
+    pending: Family<MetricLabelSet<1>, Gauge>,
+    incoming: Family<MetricLabelSet<2>, Counter>,
+    point_duration: Family<MetricLabelSet<3>, Histogram>,
+    plugin_duration: Family<MetricLabelSet<3>, Histogram>,
+    permit_wait: Family<MetricLabelSet<1>, Histogram>,
     preemption_attempts: Counter,
     preemption_victims: Histogram,
-    tasks: Family<Labels<1>, Gauge>,
+    tasks: Family<MetricLabelSet<1>, Gauge>,
     alpha: AlphaMetrics,
 }
 
 /// The result of a scheduling attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum AttemptResult {
+pub(crate) enum SchedulingAttemptResult {
     Scheduled,
     Unschedulable,
     Error,
 }
 
-impl AttemptResult {
+impl SchedulingAttemptResult {
     fn as_str(self) -> &'static str {
         match self {
             Self::Scheduled => "scheduled",
@@ -176,7 +177,7 @@ impl Metrics {
         MetricLabel::Shared(new)
     }
 
-    pub(crate) fn record_attempt(&self, result: AttemptResult, profile: &str, duration: Duration) {
+    pub(crate) fn record_attempt(&self, result: SchedulingAttemptResult, profile: &str, duration: Duration) {
         let labels =
             [("result", MetricLabel::Static(result.as_str())), ("profile", self.profile_label(profile))];
         self.0.attempts.get_or_create(&labels).inc();
@@ -277,7 +278,7 @@ pub(crate) const WAIT: &str = "Wait";
 /// The `status` label value for an error.
 pub(crate) const ERROR: &str = "Error";
 
-/// Returns upstream's `status` label value for a verdict.
+/// Returns upstream's `status` label value for the result of a plugin or extension point.
 pub(crate) fn status(verdict: Verdict) -> &'static str {
     match verdict {
         None => SUCCESS,

@@ -10,7 +10,8 @@ use crate::Error;
 use crate::resources::Resources;
 use crate::shared::NameInterner;
 
-/// A parsed Node. It holds only the fields that affect scheduling, so a heartbeat leaves it equal.
+/// A parsed Node. It holds only the fields that affect scheduling, so it compares equal before and after a
+/// kubelet heartbeat.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct NodeInfo {
     /// The node's name.

@@ -16,9 +16,9 @@ use crate::terms::PodTerms;
 
 /// A parsed Pod: the values that scheduling reads, computed once when the object arrives.
 ///
-/// It holds only the per-pod fields. The rest, which is most of it, is its [template](PodTemplate), shared with
-/// equivalent pods if they were parsed by the [`Scheduler`](crate::Scheduler) or
-/// [`Snapshot::from_objects`](crate::Snapshot::from_objects).
+/// `PodInfo` holds only the fields that differ from pod to pod. The spec and remaining metadata, which are
+/// most of the data, are in a [`PodTemplate`], shared with equivalent pods if they were parsed by the
+/// [`Scheduler`](crate::Scheduler) or [`Snapshot::from_objects`](crate::Snapshot::from_objects).
 #[derive(Clone)]
 pub struct PodInfo {
     /// The pod's `namespace/name` key.
@@ -51,7 +51,7 @@ pub struct PodInfo {
     pub status: Option<Arc<PodStatus>>,
     /// The pod's annotations.
     pub annotations: Option<Arc<BTreeMap<String, String>>>,
-    /// The remaining metadata and the spec, shared with equivalent pods.
+    /// The pod's spec and remaining metadata, stored once for all pods in which they are identical.
     pub template: Arc<PodTemplate>,
 }
 
@@ -95,7 +95,8 @@ impl PodInfo {
         Self::parse_interned(object, &mut TemplateInterner::default())
     }
 
-    /// Parses a pod, sharing its template with identical pods that were parsed through `templates`.
+    /// Parses a pod, sharing its spec and common metadata with identical pods that were parsed through the
+    /// interner `templates`.
     pub(crate) fn parse_interned(mut object: Pod, templates: &mut TemplateInterner) -> Result<Self, Error> {
         let mut requests = effective_requests(&object)?;
         let nonzero = nonzero_requests(&object)?.base;
@@ -222,7 +223,7 @@ impl PodInfo {
     }
 
     /// Whether an update is irrelevant to the scheduling of other pods: the node, requests, terminating
-    /// state, template and annotations are unchanged.
+    /// state, spec, shared metadata such as labels, and annotations are unchanged.
     pub(crate) fn is_equivalent_for_scheduling(&self, updated: &Self) -> bool {
         self.node_name == updated.node_name
             && self.requests == updated.requests
@@ -230,7 +231,7 @@ impl PodInfo {
             && self.has_same_template(updated)
     }
 
-    /// Whether two pods have the same template and the same annotations.
+    /// Whether two pods have the same spec, shared metadata and annotations.
     pub(crate) fn has_same_template(&self, other: &Self) -> bool {
         self.annotations == other.annotations
             && (Arc::ptr_eq(&self.template, &other.template) || self.template == other.template)
@@ -277,14 +278,14 @@ mod tests {
 
     use super::*;
 
-    /// There is one `PodInfo` per pod, and a second while the pod is being scheduled.
+    /// The size of `PodInfo` matters because there is one per pod, and a second while the pod is being scheduled.
     #[test]
     fn pod_info_size_is_at_most_320_bytes() {
         assert!(size_of::<PodInfo>() <= 320, "{} bytes", size_of::<PodInfo>());
     }
 
     #[test]
-    fn pod_info_to_object_rebuilds_pod() {
+    fn pod_info_converts_back_to_pod_object() {
         let volume = json!({"name": "kube-api-access-abcde", "projected": {"sources": []}});
         let claim = json!({"name": "data", "persistentVolumeClaim": {"claimName": "data"}});
         let object = |volumes: &[&serde_json::Value], managed: Option<&str>, status: serde_json::Value| {
@@ -331,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn pod_status_update_matters_only_if_requests_change() {
+    fn pod_status_update_affects_scheduling_only_if_requests_change() {
         let object = json!({"metadata": {"name": "p", "labels": {"a": "b"}}, "spec": {"nodeName": "n", "containers": [
             {"name": "c", "resources": {"requests": {"cpu": "1"}}}]}});
         let parse = |object| PodInfo::parse(from_value::<Pod>(object).unwrap()).unwrap();

@@ -8,12 +8,12 @@ use kube::core::request::Error;
 use serde_json::Value;
 
 /// An untyped client for one resource, in one namespace if it is namespaced.
-pub(crate) struct RawApi<'a> {
+pub(crate) struct UntypedApi<'a> {
     client: &'a Client,
     path: Request,
 }
 
-impl<'a> RawApi<'a> {
+impl<'a> UntypedApi<'a> {
     pub(crate) fn pods(client: &'a Client, namespace: &str) -> Self {
         Self::with_path(client, format!("/api/v1/namespaces/{namespace}/pods"))
     }

@@ -4,8 +4,8 @@ use k8s_openapi::api::core::v1::Pod;
 
 use crate::pod::PodInfo;
 
-/// The annotation that carries `spec.workloadRef` when the Pod type lacks that field. It is not a valid key,
-/// so no stored pod has it.
+/// The annotation that carries `spec.workloadRef` when the Pod type lacks that field. It is not a valid
+/// annotation key, so no stored pod has it.
 pub(crate) const ANNOTATION: &str = "spec workloadRef";
 
 k8s_openapi::k8s_if_1_35! {

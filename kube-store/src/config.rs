@@ -9,17 +9,19 @@ use crate::{Error, InvalidRequest, Result};
 pub struct Config {
     /// Maximum total size of the keys and values in one request, in bytes. Default 1.5 MiB, as in etcd.
     pub max_request_bytes: usize,
-    /// Maximum number of operations in one list of a transaction. Default 128, as in etcd.
+    /// Maximum number of operations in each of a transaction's lists, such as its success or failure branch.
+    /// Default 128, as in etcd.
     pub max_txn_ops: usize,
     /// The storage quota in bytes: a put is rejected if keys, values and retained history would exceed it. Default 8
     /// GiB.
     #[doc(alias = "quota-backend-bytes")]
     pub quota_bytes: u64,
     /// Extra bytes beyond the quota for puts that overwrite a key and grow it by at most 1 KiB. This lets a
-    /// full store still accept heartbeats and the updates that start a deletion. Default 0, as in etcd.
+    /// full store still accept heartbeats and the updates that mark an object for deletion. Default 0, as in
+    /// etcd.
     pub quota_reserve_bytes: u64,
-    /// Key prefixes under which any put may use the quota reserve, such as those that the store's clients
-    /// need to run. Default none.
+    /// Key prefixes under which any put may use the extra `quota_reserve_bytes`, such as the keys without
+    /// which the store's clients cannot run. Default none.
     pub quota_reserve_prefixes: Vec<String>,
     /// How many bytes of keys and values a watcher takes from the shared history at once, and thus the most that it
     /// buffers for a slow reader. Default 1 MiB.
@@ -42,7 +44,7 @@ pub struct Config {
     pub seed: Option<u64>,
 }
 
-/// When history is compacted automatically. Until then, it is held in memory.
+/// The policy for compacting history automatically. History is held in memory until it is compacted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AutoCompaction {
     /// No auto-compaction: the caller has to call `compact`.

@@ -6,7 +6,7 @@ use std::path::Path;
 use async_trait::async_trait;
 use tokio::time::Instant;
 
-use crate::driver::Driver;
+use crate::driver::MvccDriver;
 use crate::engine::{Engine, LogEngine};
 use crate::mvcc::MvccState;
 use crate::{
@@ -20,9 +20,9 @@ use crate::{
 /// Writes wait for a background thread, which tokio's paused clock does not know about: simulations should use
 /// [`MemoryStore`](crate::MemoryStore).
 ///
-/// Dropping it waits for the batch being written; after that the directory can be opened again.
+/// Dropping the store blocks until the batch being written is done; after that the directory can be opened again.
 #[derive(Debug)]
-pub struct EmbeddedStore(Driver);
+pub struct EmbeddedStore(MvccDriver);
 
 impl EmbeddedStore {
     /// Opens or creates the store in `dir`, and locks the directory against other processes. Call it within a tokio
@@ -31,8 +31,8 @@ impl EmbeddedStore {
         Self::open_with(dir.as_ref(), LogEngine::open, config).await
     }
 
-    /// Opens or creates a store in `dir` with the RocksDB engine. It and the default engine cannot read each other's
-    /// directories.
+    /// Opens or creates a store in `dir` with the RocksDB engine. RocksDB and the default engine cannot read
+    /// each other's directories.
     #[cfg(feature = "rocksdb")]
     pub async fn open_rocksdb(dir: impl AsRef<Path>, config: Config) -> Result<Self> {
         Self::open_with(dir.as_ref(), crate::engine::RocksDbEngine::open, config).await
@@ -100,7 +100,7 @@ impl EmbeddedStore {
         let now = Instant::now();
         let load = move || MvccState::load(&engine, now).map(|state| (state, engine));
         let (state, engine) = tokio::task::spawn_blocking(load).await.map_err(|_| Error::closed())??;
-        let driver = Driver::start_durable(state, config, Box::new(engine))?;
+        let driver = MvccDriver::start_durable(state, config, Box::new(engine))?;
         driver.flush().await?;
         Ok(Self(driver))
     }

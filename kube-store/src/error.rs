@@ -81,7 +81,7 @@ pub enum InvalidRequest {
     /// A transaction changes one key twice.
     #[error("duplicate key given in txn request: {:?}", String::from_utf8_lossy(.0))]
     DuplicateKey(Bytes),
-    /// Too many operations in one list of a transaction.
+    /// One of a transaction's lists, such as its success or failure branch, has too many operations.
     #[error("too many operations in txn request: {found}, at most {limit}")]
     TooManyOps {
         /// The number of operations in the list.
@@ -109,7 +109,7 @@ pub enum InvalidRequest {
     /// A put has both a lease and `ignore_lease`.
     #[error("lease is provided")]
     LeaseProvided,
-    /// This store does not support metadata records.
+    /// This store does not support metadata records, which hold server state outside the keyspace.
     #[error("store does not support metadata records")]
     NoRecords,
     /// A lease's time to live is zero or more than 9,000,000,000 seconds.

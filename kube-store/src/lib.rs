@@ -102,4 +102,4 @@ pub use watch::{Event, EventFilter, EventKind, WatchProgress, WatchRequest, Watc
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
-struct Readme;
+struct ReadmeDoctests;

@@ -14,8 +14,8 @@ use lz4_flex::block::{compress_with_dict, decompress_with_dict};
 const PACKED_SIZES: RangeInclusive<usize> = 256..=32 << 10;
 /// The maximum number of candidate dictionaries.
 const MAX_DICTIONARIES: usize = 64;
-/// Once a dictionary's compressed output reaches this multiple of a value's size, that value becomes a
-/// dictionary too. It may be a better one, and the relative cost of trying is small.
+/// Once a dictionary's total compressed output reaches this multiple of the next value's size, that value
+/// becomes an additional dictionary. It may compress better, and trying costs comparatively little.
 const RENEWAL_FACTOR: usize = 16;
 
 /// Compresses values in memory using similar earlier values as LZ4 dictionaries, as
@@ -32,20 +32,20 @@ const RENEWAL_FACTOR: usize = 16;
 #[derive(Debug, Default)]
 pub struct Packer {
     /// The candidate dictionaries, each with the compressed bytes it has produced since a newer one was tried.
-    dictionaries: VecDeque<(Arc<Dictionary>, usize)>,
+    dictionaries: VecDeque<(Arc<CompressionDictionary>, usize)>,
 }
 
 /// A value compressed to a third of its size or less.
 #[derive(Debug, Clone)]
 pub struct Packed {
     pub(crate) bytes: Bytes,
-    pub(crate) dictionary: Arc<Dictionary>,
+    pub(crate) dictionary: Arc<CompressionDictionary>,
     pub(crate) length: u32,
 }
 
 /// A value that serves as a compression dictionary, with its key. It lives as long as any value compressed with it.
 #[derive(Debug)]
-pub(crate) struct Dictionary {
+pub(crate) struct CompressionDictionary {
     key: Bytes,
     value: Bytes,
 }
@@ -60,7 +60,7 @@ impl Packer {
         }
         // Consider only dictionaries of similar size, so that a value never keeps much more memory alive than
         // its own size.
-        let distance = |dictionary: &Dictionary| dictionary.value.len().abs_diff(value.len());
+        let distance = |dictionary: &CompressionDictionary| dictionary.value.len().abs_diff(value.len());
         let candidates =
             self.dictionaries.iter_mut().filter(|(dictionary, _)| distance(dictionary) <= value.len() / 4);
         if let Some((dictionary, output_bytes)) = candidates.max_by_key(|(dictionary, _)| {
@@ -76,7 +76,8 @@ impl Packer {
         if self.dictionaries.len() == MAX_DICTIONARIES {
             self.dictionaries.pop_front();
         }
-        self.dictionaries.push_back((Arc::new(Dictionary { key: key.clone(), value: value.clone() }), 0));
+        self.dictionaries
+            .push_back((Arc::new(CompressionDictionary { key: key.clone(), value: value.clone() }), 0));
         None
     }
 }
@@ -89,7 +90,7 @@ impl Packed {
     }
 }
 
-impl Dictionary {
+impl CompressionDictionary {
     /// Decompresses a value. This cannot fail, because every compressed value was verified by a round trip.
     pub(crate) fn unpack(&self, packed: &[u8], length: u32) -> Bytes {
         decompress_with_dict(packed, length as usize, &self.value).unwrap_or_default().into()

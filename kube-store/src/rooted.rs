@@ -150,7 +150,7 @@ mod tests {
     use crate::{MemoryStore, StoreExt, testing};
 
     #[tokio::test(start_paused = true)]
-    async fn rooted_store_passes_conformance_and_isolates_prefixes() {
+    async fn key_prefix_store_passes_conformance_and_isolates_prefixes() {
         testing::conformance(async || {
             let inner = Arc::new(MemoryStore::new());
             RootedStore::new(inner, "/a/")

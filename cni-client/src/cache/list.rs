@@ -32,7 +32,7 @@ fn list(config: &Config, only: Option<&Attachment>) -> io::Result<Vec<CacheRecor
             continue;
         };
         let entry = CacheFile::new(config, &record.network_name, &record.attachment());
-        // The path check skips temporary files left by an interrupted write.
+        // Comparing the file's path with the record's own path skips temporary files left by an interrupted write.
         if record.belongs_to(&entry.network, only.unwrap_or(&entry.attachment))
             && [entry.path, entry.legacy_path].contains(&path)
         {

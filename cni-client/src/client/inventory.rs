@@ -65,7 +65,7 @@ impl Client {
     pub async fn gc_plugins(&self, network: &NetworkList, valid: &[Attachment]) -> Result<()> {
         let keep = |a: &Attachment| json!({"containerID": a.container_id, "ifname": a.ifname});
         let (valid, mut result) = (Value::Array(valid.iter().map(keep).collect()), Ok(()));
-        // Send both the specification's key and the older one that libcni used.
+        // Send the valid attachments under both the specification's key and the older key that libcni used.
         let names = ["cni.dev/valid-attachments", "cni.dev/attachments"];
         for plugin in
             network.plugins.iter().filter(|_| network.is_version_at_least("1.1.0") && !network.disable_gc)

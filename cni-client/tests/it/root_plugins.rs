@@ -8,7 +8,7 @@ use test_support::{require, require_programs, require_root};
 const PLUGIN_DIRS: [&str; 2] = ["/usr/lib/cni", "/opt/cni/bin"];
 
 /// Two named network namespaces, acting as the host and the container. Deleted on drop.
-struct Namespaces {
+struct NetworkNamespaces {
     host: String,
     container: String,
 }
@@ -17,7 +17,7 @@ fn ip(args: &[&str]) -> bool {
     Command::new("ip").args(args).output().is_ok_and(|o| o.status.success())
 }
 
-impl Namespaces {
+impl NetworkNamespaces {
     fn new() -> Self {
         let name = |role: &str| format!("cni-{}-{role}", std::process::id());
         let namespaces = Self { host: name("h"), container: name("c") };
@@ -26,7 +26,7 @@ impl Namespaces {
     }
 }
 
-impl Drop for Namespaces {
+impl Drop for NetworkNamespaces {
     fn drop(&mut self) {
         ip(&["netns", "del", &self.container]);
         ip(&["netns", "del", &self.host]);
@@ -67,7 +67,7 @@ async fn root_reference_plugins_add_check_and_del() {
         return;
     }
     let dir = tempfile::tempdir().unwrap();
-    let namespaces = Namespaces::new();
+    let namespaces = NetworkNamespaces::new();
     let bin = wrap_plugins(dir.path(), &namespaces.host, &["bridge", "tuning", "host-local"]);
     let client = Client::new(Config {
         plugin_dirs: vec![bin],

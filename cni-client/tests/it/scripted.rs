@@ -140,7 +140,8 @@ async fn legacy_unescaped_cache_files_are_found() {
         std::fs::write(results.join(format!("net-{id}-eth0")), entry).unwrap();
     }
     let (client, now) = (client(dir.path()), network(r#"{"type":"one"}"#));
-    // This attachment's file name collides with the legacy name of `c-1`.
+    // This attachment's cache file name collides with the legacy (unescaped) cache file name of the container
+    // `c-1`.
     let other = NetworkList { name: "net-c".into(), ..now.clone() };
     client.add(&other, &Attachment::new("1", "/ns", "eth0")).await.unwrap();
     for id in ["c", "c-1"] {

@@ -22,11 +22,11 @@ pub(super) fn data(channel: u8, payload: &[u8]) -> Vec<u8> {
 pub(super) fn resize(size: TerminalSize) -> Vec<u8> {
     #[derive(Serialize)]
     #[serde(rename_all = "PascalCase")]
-    struct Size {
+    struct ResizeMessage {
         width: u16,
         height: u16,
     }
-    let json = serde_json::to_vec(&Size { width: size.width, height: size.height });
+    let json = serde_json::to_vec(&ResizeMessage { width: size.width, height: size.height });
     data(RESIZE, &json.unwrap_or_default())
 }
 
@@ -34,23 +34,23 @@ pub(super) fn resize(size: TerminalSize) -> Vec<u8> {
 pub(super) fn parse_exit_status(status: &[u8]) -> Exit {
     #[derive(Deserialize, Default)]
     #[serde(default)]
-    struct Status {
+    struct ExecStatus {
         status: String,
         message: String,
-        details: Option<Details>,
+        details: Option<ExecStatusDetails>,
     }
     #[derive(Deserialize, Default)]
     #[serde(default)]
-    struct Details {
-        causes: Vec<Cause>,
+    struct ExecStatusDetails {
+        causes: Vec<ExecStatusCause>,
     }
     #[derive(Deserialize, Default)]
     #[serde(default)]
-    struct Cause {
+    struct ExecStatusCause {
         reason: String,
         message: String,
     }
-    let Ok(status) = serde_json::from_slice::<Status>(status) else {
+    let Ok(status) = serde_json::from_slice::<ExecStatus>(status) else {
         return Exit::Failed(String::from_utf8_lossy(status).into_owned());
     };
     if status.status == "Success" {

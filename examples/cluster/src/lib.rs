@@ -39,7 +39,7 @@
 //! | Goal | Entry point |
 //! |---|---|
 //! | Everything that the `cluster` binary does (PKI, pod network, join, backups), from a typed configuration | `machine::run` with a `machine::MachineConfig` |
-//! | The complete command line of the `cluster` binary | `cli::cluster::Runner` |
+//! | The complete command line of the `cluster` binary | `cli::cluster::CliRunner` |
 //!
 //! Both entry points accept custom `machine::Backends`.
 //!
@@ -74,11 +74,11 @@ pub mod cli;
 #[cfg(feature = "backup")]
 pub use kube_cluster_backup as backup;
 pub use kube_cluster_compose::{
-    Assembly, Builder, Cluster, Dns, Error, Failure, NetworkPolicies, Node, Result, RunningNode, Startup,
-    Supervisor, certificates, kubelets, volumes, wrap,
+    Builder, Cluster, ClusterDnsServer, ComponentAssembler, Error, Failure, NetworkPolicyEnforcer, Node,
+    Result, RunningNode, StartingCluster, TaskSupervisor, certificates, kubelets, volumes, wrap,
 };
 #[cfg(feature = "ingress")]
-pub use kube_cluster_compose::{Ingress, ingress};
+pub use kube_cluster_compose::{IngressController, ingress};
 #[cfg(feature = "testing")]
 pub use kube_cluster_compose::{testing, testing::TestCluster};
 #[cfg(feature = "machine")]

@@ -3,7 +3,7 @@
 use http::{HeaderMap, Uri, header, uri::Authority};
 use subtle::ConstantTimeEq;
 
-use crate::error::{Error, Result};
+use crate::error::{ConsoleError, Result};
 
 /// The checks that console requests must pass. The `Host` check prevents DNS rebinding, the
 /// `Origin` check blocks cross-site scripts, and the token blocks other local users.
@@ -44,14 +44,14 @@ impl Access {
         let from_header = || Authority::try_from(headers.get(header::HOST)?.as_bytes()).ok();
         let is_allowed = |it: &Authority| self.hosts.iter().any(|host| host.eq_ignore_ascii_case(it.host()));
         let authority = uri.authority().cloned().or_else(from_header).filter(is_allowed);
-        authority.ok_or(Error::Forbidden("this Host is not allowed"))
+        authority.ok_or(ConsoleError::Forbidden("this Host is not allowed"))
     }
 
     pub(crate) fn check_api_request(&self, host: &Authority, headers: &HeaderMap) -> Result<()> {
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
         let origin = text(header::ORIGIN).and_then(|origin| origin.split_once("://"));
         if origin.is_none_or(|(_, authority)| host != authority) {
-            return Err(Error::Forbidden("this Origin is not allowed"));
+            return Err(ConsoleError::Forbidden("this Origin is not allowed"));
         }
         let Some(token) = &self.token else { return Ok(()) };
         let presented = text(header::AUTHORIZATION).and_then(|value| value.strip_prefix("Bearer "));
@@ -59,7 +59,7 @@ impl Access {
             !presented.is_empty() && presented.as_bytes().ct_eq(token.as_bytes()).into()
         }) {
             true => Ok(()),
-            false => Err(Error::Token),
+            false => Err(ConsoleError::Token),
         }
     }
 }

@@ -11,7 +11,7 @@ use http_body_util::{BodyExt, Full, Limited, combinators::UnsyncBoxBody};
 use kube::Client;
 use serde_json::json;
 
-use crate::error::{Error, Result, invalid};
+use crate::error::{ConsoleError, Result, invalid};
 use crate::{Access, assets, calls};
 
 /// The body of the console's responses.
@@ -72,10 +72,10 @@ impl Console {
                 calls::call(self.client, &self.title, name, &input).await
             }
             (Method::GET | Method::HEAD, None) => {
-                let (content_type, content) = assets::find(head.uri.path()).ok_or(Error::NotFound)?;
+                let (content_type, content) = assets::find(head.uri.path()).ok_or(ConsoleError::NotFound)?;
                 Ok((content_type, full_body(content)))
             }
-            _ => Err(Error::NotFound),
+            _ => Err(ConsoleError::NotFound),
         }
     }
 }
@@ -99,7 +99,7 @@ where
 }
 
 fn respond(result: Result<(&'static str, Body)>) -> Response<Body> {
-    let status = result.as_ref().map_or_else(Error::status, |_| http::StatusCode::OK);
+    let status = result.as_ref().map_or_else(ConsoleError::status, |_| http::StatusCode::OK);
     let (content_type, body) = result
         .unwrap_or_else(|error| (calls::JSON, full_body(json!({"error": error.to_string()}).to_string())));
     let mut response = Response::new(body);

@@ -2,10 +2,10 @@
 
 use http::StatusCode;
 
-pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
+pub(crate) type Result<T, E = ConsoleError> = std::result::Result<T, E>;
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Error {
+pub(crate) enum ConsoleError {
     #[error("the token is missing or wrong: open the link that the console printed")]
     Token,
     #[error("{0}")]
@@ -21,7 +21,7 @@ pub(crate) enum Error {
     Unavailable(String),
 }
 
-impl Error {
+impl ConsoleError {
     pub(crate) fn status(&self) -> StatusCode {
         match self {
             Self::Token => StatusCode::UNAUTHORIZED,
@@ -43,7 +43,7 @@ impl Error {
     }
 }
 
-impl From<kube::Error> for Error {
+impl From<kube::Error> for ConsoleError {
     fn from(error: kube::Error) -> Self {
         match error {
             kube::Error::Api(status) => Self::from_status(status.code, status.message),
@@ -55,13 +55,13 @@ impl From<kube::Error> for Error {
     }
 }
 
-impl From<std::io::Error> for Error {
+impl From<std::io::Error> for ConsoleError {
     fn from(error: std::io::Error) -> Self {
         Self::Unavailable(error.to_string())
     }
 }
 
 /// Returns a 400 error for a request, response or object that cannot be decoded or encoded.
-pub(crate) fn invalid(error: impl std::fmt::Display) -> Error {
-    Error::Invalid(error.to_string())
+pub(crate) fn invalid(error: impl std::fmt::Display) -> ConsoleError {
+    ConsoleError::Invalid(error.to_string())
 }

@@ -1,6 +1,6 @@
 //! A live web view of any Kubernetes cluster: [`Console`] is a [`tower::Service`] over a [`kube::Client`].
 //!
-//! It does not listen, keep state, create or edit objects, or open shells.
+//! The console does not open a listener, keep state, create or edit objects, or open shells.
 //!
 //! ```
 //! use kube_console::{Access, Console};
@@ -47,4 +47,4 @@ pub use console::{Body, Console};
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
-struct Readme;
+struct ReadmeDoctests;

@@ -6,7 +6,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
-use crate::error::{Error, Result, invalid};
+use crate::error::{ConsoleError, Result, invalid};
 
 pub(crate) const JSON: &str = "application/json";
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b':');
@@ -41,8 +41,8 @@ impl ResourceRef {
         Self { namespace: namespace.into(), name: name.into(), ..self }
     }
 
-    /// Builds a request with the non-empty query parameters. The target's fields cannot redirect it to
-    /// another path, such as a subresource.
+    /// Builds an API request with the non-empty query parameters. The values in the `ResourceRef` cannot
+    /// redirect it to another path, such as a subresource.
     pub(crate) fn request(&self, subresource: &str, query: &[(&str, &str)]) -> Result<Request<Vec<u8>>> {
         let root = if self.group.is_empty() { "api" } else { "apis" };
         let scope = if self.namespace.is_empty() { "" } else { "namespaces" };
@@ -121,7 +121,7 @@ pub(crate) fn with_json_body(
 /// Sends a request and returns the response, which must be a JSON object.
 pub(crate) async fn fetch(client: &Client, request: Request<Vec<u8>>) -> Result<Value> {
     let response = serde_json::from_str(&client.request_text(request).await?).ok().filter(Value::is_object);
-    response.ok_or_else(|| Error::Unavailable("its answer is no JSON object".into()))
+    response.ok_or_else(|| ConsoleError::Unavailable("its answer is no JSON object".into()))
 }
 
 pub(crate) fn text(value: &Value) -> &str {

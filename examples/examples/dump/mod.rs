@@ -8,7 +8,8 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use kube_sched::framework::Profile;
 use serde_json::{Value, from_value};
 
-/// The scheduler plugins that need objects that the dump lacks. They would report every claim as missing.
+/// The scheduler plugins that need objects other than nodes and pods. On a cluster dump they would report
+/// every PVC and ResourceClaim as missing.
 const UNSUPPORTED_PLUGINS: [&str; 5] =
     ["VolumeBinding", "VolumeRestrictions", "VolumeZone", "NodeVolumeLimits", "DynamicResources"];
 
@@ -21,14 +22,14 @@ pub(crate) fn profile() -> Profile {
 
 /// The nodes and pods of a cluster dump.
 #[derive(Debug, Default)]
-pub(crate) struct Dump {
+pub(crate) struct ClusterDump {
     /// All nodes of the cluster.
     pub(crate) nodes: Vec<Node>,
     /// The pods of all namespaces.
     pub(crate) pods: Vec<Pod>,
 }
 
-impl Dump {
+impl ClusterDump {
     /// Reads a dump from a file, or from stdin if `path` is `-`.
     ///
     /// # Errors
@@ -74,9 +75,9 @@ mod tests {
     fn dump_parses_nodes_and_pods_and_skips_other_kinds() {
         let text = r#"{"kind": "List", "items": [
             {"kind": "Node", "metadata": {"name": "n"}}, {"kind": "Pod", "metadata": {"name": "p"}}, {"kind": "Secret"}]}"#;
-        let dump = Dump::parse(text).unwrap();
+        let dump = ClusterDump::parse(text).unwrap();
         assert_eq!(dump.nodes[0].metadata.name.as_deref(), Some("n"));
         assert_eq!(dump.pods[0].metadata.name.as_deref(), Some("p"));
-        assert!(Dump::parse("{}").is_err());
+        assert!(ClusterDump::parse("{}").is_err());
     }
 }

@@ -29,8 +29,8 @@ const GROUP: &str = "kube-rs.example.com";
 const TIMEOUT: Duration = Duration::from_secs(50);
 
 #[derive(Parser)]
-struct Flags {
-    /// The kubeconfig to reach the cluster with.
+struct OperatorFlags {
+    /// Path to the kubeconfig file.
     kubeconfig: PathBuf,
 }
 
@@ -168,7 +168,7 @@ async fn check_pod_streams(client: &Client) -> Result<(), Failure> {
 }
 
 fn main() -> ExitCode {
-    let flags = Flags::parse();
+    let flags = OperatorFlags::parse();
     roles::main(|_| async move {
         let client = client::from_kubeconfig(&flags.kubeconfig).await?;
         install_crd(&client).await?;

@@ -127,8 +127,8 @@ async fn rbac_and_node_authorizer_allow_component_requests() {
     tokio::time::timeout(TIMEOUT, gone).await.expect("the pod goes").unwrap();
     // Gives the kubelet time to update its Lease and the node status.
     tokio::time::sleep(Duration::from_millis(500)).await;
-    // No role covers alpha resources, because this server does not serve them. Some upstream roles do not
-    // allow Events.
+    // Ignore two expected kinds of 403: no RBAC role covers alpha resources, which this server does not
+    // serve, and some upstream roles do not allow Events.
     forbidden
         .lock()
         .unwrap()

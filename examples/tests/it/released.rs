@@ -71,7 +71,7 @@ fn assert_subset(recorded: &Value, actual: &Value, path: &str) {
 }
 
 #[tokio::test]
-async fn released_store_objects_are_intact_and_patchable() {
+async fn objects_stored_by_previous_release_are_intact_and_patchable() {
     let dir = tempfile::tempdir().unwrap();
     let (client, responses) = (open_released_store(dir.path()).await, recorded_responses());
     assert!(responses.contains_key(WEB));
@@ -85,7 +85,7 @@ async fn released_store_objects_are_intact_and_patchable() {
 }
 
 #[tokio::test]
-async fn released_deployment_scales_without_new_rollout() {
+async fn deployment_from_previous_release_scales_without_new_rollout() {
     let dir = tempfile::tempdir().unwrap();
     let (client, shutdown) = (open_released_store(dir.path()).await, CancellationToken::new());
     tokio::spawn(ControllerManager::new(client.clone(), kube_ctrl::Config::default()).run(shutdown.clone()));

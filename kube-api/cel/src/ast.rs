@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::functions::Function;
+use crate::functions::BuiltinFunction;
 use crate::value::Value;
 
 /// An expression and its byte offset in the source text.
@@ -39,8 +39,8 @@ pub(crate) enum ExprKind {
     /// Logical OR. A true operand takes precedence over errors.
     Or(Vec<Expr>),
     Conditional(Box<[Expr; 3]>),
-    Binary(Operator, Box<[Expr; 2]>),
-    Call(Function, Vec<Expr>),
+    Binary(BinaryOperator, Box<[Expr; 2]>),
+    Call(BuiltinFunction, Vec<Expr>),
     Comprehension(Box<Comprehension>),
     /// A variable binding: the value, and the expression that uses it.
     Bind(Box<[Expr; 2]>),
@@ -58,7 +58,7 @@ pub(crate) struct MemberAccess {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Operator {
+pub(crate) enum BinaryOperator {
     Equal,
     NotEqual,
     Less,
@@ -73,7 +73,7 @@ pub(crate) enum Operator {
     Remainder,
 }
 
-impl Operator {
+impl BinaryOperator {
     /// Returns the operator's name in signatures and error messages.
     pub(crate) fn name(self) -> &'static str {
         match self {

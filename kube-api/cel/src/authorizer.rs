@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use crate::evaluate::Evaluator;
-use crate::functions::{CallResult, Function};
+use crate::functions::{BuiltinFunction, FunctionCallResult};
 use crate::value::Value;
 use crate::{Failure, Text};
 
@@ -15,7 +15,8 @@ use crate::{Failure, Text};
 pub struct AuthorizerCheck {
     /// Namespace and name of the service account to check; `None` for the requesting user.
     pub service_account: Option<(String, String)>,
-    /// A non-resource path. If it is set, only it and the verb are used.
+    /// A non-resource path. If it is set, the resource attributes are ignored, and only the path and the verb
+    /// are checked.
     pub path: String,
     /// The API group.
     pub group: String,
@@ -56,12 +57,12 @@ impl AuthorizerDecision {
     }
 }
 
-/// The decisions that are already known, by check.
+/// The authorization decisions that the caller has already obtained, keyed by authorization check.
 pub type AuthorizerDecisions = HashMap<AuthorizerCheck, Arc<AuthorizerDecision>>;
 
 /// The builder stage of an authorization check, which determines the methods available next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AuthorizerStage {
+pub enum AuthorizerBuilderStage {
     /// The principal is set, but no path or API group yet.
     Principal,
     /// A non-resource path is set.
@@ -76,54 +77,58 @@ pub enum AuthorizerStage {
 const CHECK_COST: usize = 3_499_990;
 
 pub(crate) fn call<'d>(
-    function: Function,
+    function: BuiltinFunction,
     run: &mut Evaluator<'d, '_>,
-    (check, stage): (&AuthorizerCheck, AuthorizerStage),
+    (check, stage): (&AuthorizerCheck, AuthorizerBuilderStage),
     rest: &[Value<'d>],
-) -> CallResult<'d> {
+) -> FunctionCallResult<'d> {
     let mut next = check.clone();
     let next_stage = match (function, stage, rest) {
-        (Function::Check, AuthorizerStage::Path | AuthorizerStage::Resource, [Value::Text(verb)]) => {
+        (
+            BuiltinFunction::Check,
+            AuthorizerBuilderStage::Path | AuthorizerBuilderStage::Resource,
+            [Value::Text(verb)],
+        ) => {
             next.verb = verb.to_string();
             return run_check(run, next).map(Some);
         }
         (
-            Function::ServiceAccount,
-            AuthorizerStage::Principal,
+            BuiltinFunction::ServiceAccount,
+            AuthorizerBuilderStage::Principal,
             [Value::Text(namespace), Value::Text(name)],
         ) => {
             next.service_account = Some(validate_service_account(namespace, name)?);
-            AuthorizerStage::Principal
+            AuthorizerBuilderStage::Principal
         }
-        (Function::Path, AuthorizerStage::Principal, [path]) => {
+        (BuiltinFunction::Path, AuthorizerBuilderStage::Principal, [path]) => {
             next.path = non_empty_text(path, "path")?;
-            AuthorizerStage::Path
+            AuthorizerBuilderStage::Path
         }
-        (Function::Group, AuthorizerStage::Principal, [Value::Text(group)]) => {
+        (BuiltinFunction::Group, AuthorizerBuilderStage::Principal, [Value::Text(group)]) => {
             next.group = group.to_string();
-            AuthorizerStage::Group
+            AuthorizerBuilderStage::Group
         }
-        (Function::Resource, AuthorizerStage::Group, [resource]) => {
+        (BuiltinFunction::Resource, AuthorizerBuilderStage::Group, [resource]) => {
             next.resource = non_empty_text(resource, "resource")?;
-            AuthorizerStage::Resource
+            AuthorizerBuilderStage::Resource
         }
-        (_, AuthorizerStage::Resource, [Value::Text(text)]) => {
+        (_, AuthorizerBuilderStage::Resource, [Value::Text(text)]) => {
             let Some(attribute) = attribute_mut(&mut next, function) else { return Ok(None) };
             *attribute = text.to_string();
-            AuthorizerStage::Resource
+            AuthorizerBuilderStage::Resource
         }
         _ => return Ok(None),
     };
     Ok(Some(Value::Authorizer(Arc::new(next), next_stage)))
 }
 
-fn attribute_mut(check: &mut AuthorizerCheck, function: Function) -> Option<&mut String> {
+fn attribute_mut(check: &mut AuthorizerCheck, function: BuiltinFunction) -> Option<&mut String> {
     Some(match function {
-        Function::Subresource => &mut check.subresource,
-        Function::Namespace => &mut check.namespace,
-        Function::Name => &mut check.name,
-        Function::FieldSelector => &mut check.field_selector,
-        Function::LabelSelector => &mut check.label_selector,
+        BuiltinFunction::Subresource => &mut check.subresource,
+        BuiltinFunction::Namespace => &mut check.namespace,
+        BuiltinFunction::Name => &mut check.name,
+        BuiltinFunction::FieldSelector => &mut check.field_selector,
+        BuiltinFunction::LabelSelector => &mut check.label_selector,
         _ => return None,
     })
 }
@@ -156,14 +161,14 @@ fn run_check<'d>(run: &mut Evaluator<'d, '_>, check: AuthorizerCheck) -> Result<
 }
 
 pub(crate) fn call_decision_method<'d>(
-    function: Function,
+    function: BuiltinFunction,
     decision: &AuthorizerDecision,
 ) -> Option<Value<'d>> {
     Some(match function {
-        Function::Allowed => Value::Bool(decision.allowed),
-        Function::Reason => Value::text(decision.reason.as_str()),
-        Function::Errored => Value::Bool(decision.error.is_some()),
-        Function::Error => Value::text(decision.error.as_deref().unwrap_or_default()),
+        BuiltinFunction::Allowed => Value::Bool(decision.allowed),
+        BuiltinFunction::Reason => Value::text(decision.reason.as_str()),
+        BuiltinFunction::Errored => Value::Bool(decision.error.is_some()),
+        BuiltinFunction::Error => Value::text(decision.error.as_deref().unwrap_or_default()),
         _ => return None,
     })
 }

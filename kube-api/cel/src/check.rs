@@ -4,22 +4,22 @@ use crate::ast::{Comprehension, Expr, ExprKind as Node, MacroKind, MemberAccess}
 use crate::cost;
 use crate::environment::Environment;
 use crate::error::CompileIssue;
-use crate::functions::Function;
-use crate::path::{PathStep, SchemaPath};
+use crate::functions::BuiltinFunction;
+use crate::path::{SchemaPath, SchemaPathStep};
 use crate::signatures;
-use crate::types::{Kind, Type};
+use crate::types::{CelTypeKind, Type};
 use crate::value::Value;
 
 /// Returns the type and the maximum cost of an expression, or all of its type errors.
 pub(crate) fn check(expr: &Expr, environment: &Environment) -> Result<(Type, u64), Vec<CompileIssue>> {
     let root = environment.variables.iter().find(|(name, _)| &**name == "self").map(|(_, of)| of);
     let mut checker =
-        Checker { environment, root, variables: Vec::new(), format_depth: 0, faults: Vec::new() };
+        TypeChecker { environment, root, variables: Vec::new(), format_depth: 0, faults: Vec::new() };
     let CheckedExpr { ty: of, cost, .. } = checker.check(expr);
     if checker.faults.is_empty() { Ok((of, cost)) } else { Err(checker.faults) }
 }
 
-struct Checker<'e> {
+struct TypeChecker<'e> {
     environment: &'e Environment,
     /// The type of `self`.
     root: Option<&'e Type>,
@@ -49,24 +49,24 @@ fn checked_at(path: SchemaPath, of: Type, cost: u64) -> CheckedExpr {
 fn constant_type(value: &Value<'static>) -> Type {
     let size = |size: usize| u64::try_from(size).unwrap_or(u64::MAX);
     match value {
-        Value::Null => Type::new(Kind::Null).with_max_size(1),
+        Value::Null => Type::new(CelTypeKind::Null).with_max_size(1),
         Value::Bool(_) => Type::bool(),
         Value::Int(_) => Type::int(),
-        Value::Uint(_) => Type::new(Kind::Uint),
-        Value::Double(_) => Type::new(Kind::Double),
+        Value::Uint(_) => Type::new(CelTypeKind::Uint),
+        Value::Double(_) => Type::new(CelTypeKind::Double),
         Value::Text(text) => Type::text().with_max_size(size(text.chars().count())),
         Value::Pattern(regex) => Type::text().with_max_size(size(regex.as_str().chars().count())),
-        Value::Bytes(bytes) => Type::new(Kind::Bytes).with_max_size(size(bytes.len())),
-        Value::Type(_) => Type::new(Kind::Type),
-        Value::Format(_) => Type::new(Kind::Opaque(signatures::FORMAT)),
+        Value::Bytes(bytes) => Type::new(CelTypeKind::Bytes).with_max_size(size(bytes.len())),
+        Value::Type(_) => Type::new(CelTypeKind::Type),
+        Value::Format(_) => Type::new(CelTypeKind::Opaque(signatures::FORMAT)),
         _ => Type::dynamic(),
     }
 }
 
-impl Checker<'_> {
+impl TypeChecker<'_> {
     fn report_error(&mut self, at: usize, message: String) -> Type {
         self.faults.push(CompileIssue::new(at, message));
-        Type::new(Kind::Error)
+        Type::new(CelTypeKind::Error)
     }
 
     fn mismatch(&mut self, at: usize, expected: &Type, actual: &Type) -> Type {
@@ -99,7 +99,7 @@ impl Checker<'_> {
             Node::Struct(name, fields) => {
                 let cost =
                     fields.iter().fold(40, |sum: u64, (_, value)| sum.saturating_add(self.check(value).cost));
-                checked(Type::new(Kind::Struct(name.clone())), cost)
+                checked(Type::new(CelTypeKind::Struct(name.clone())), cost)
             }
             Node::IfPresent(inner) => self.check(inner),
             Node::Not(operand) => self.operator(expr.offset, "!_", &[operand]),
@@ -126,7 +126,7 @@ impl Checker<'_> {
         found
     }
 
-    fn call(&mut self, at: usize, function: Function, args: &[Expr]) -> CheckedExpr {
+    fn call(&mut self, at: usize, function: BuiltinFunction, args: &[Expr]) -> CheckedExpr {
         let (name, method) = function.name();
         let name = if method { format!(".{name}") } else { name.to_owned() };
         let formats = usize::from(name == ".format");
@@ -156,7 +156,7 @@ impl Checker<'_> {
             _ => None,
         };
         let call =
-            cost::CallEstimate { name, args: &types, literals: operands.iter().map(literal).collect() };
+            cost::CallCostEstimator { name, args: &types, literals: operands.iter().map(literal).collect() };
         checked(call.with_result_size(of), sum.saturating_add(call.cost()))
     }
 
@@ -194,7 +194,7 @@ impl Checker<'_> {
         let (of, step, cost) = match &access.key.kind {
             Node::Constant(Value::Text(name)) if access.is_field => {
                 let is_free = !access.optional && (was_optional || inner.is_dynamic());
-                (self.field(at, inner, name), PathStep::Field(name), u64::from(!is_free))
+                (self.field(at, inner, name), SchemaPathStep::Field(name), u64::from(!is_free))
             }
             _ => {
                 let key = self.check(&access.key);
@@ -208,7 +208,7 @@ impl Checker<'_> {
                         )
                     }
                 };
-                (of, PathStep::Item, key.cost.saturating_add(1))
+                (of, SchemaPathStep::Item, key.cost.saturating_add(1))
             }
         };
         let of = if was_optional || access.optional { Type::optional(of) } else { of };
@@ -218,12 +218,14 @@ impl Checker<'_> {
 
     fn field(&mut self, at: usize, target: &Type, name: &str) -> Type {
         match &target.unwrap_optional().0.kind {
-            Kind::ObjectType(object) => match object.field(name) {
+            CelTypeKind::ObjectType(object) => match object.field(name) {
                 Some(field) => field.ty.clone(),
                 None => self.report_error(at, format!("undefined field '{name}'")),
             },
-            Kind::Map(of) => of[1].clone(),
-            Kind::Dyn | Kind::Error | Kind::Param(_) | Kind::Struct(_) => Type::dynamic(),
+            CelTypeKind::Map(of) => of[1].clone(),
+            CelTypeKind::Dyn | CelTypeKind::Error | CelTypeKind::Param(_) | CelTypeKind::Struct(_) => {
+                Type::dynamic()
+            }
             _ => self.report_error(at, format!("type '{target}' does not support field selection")),
         }
     }
@@ -268,7 +270,7 @@ impl Checker<'_> {
             values = Some(self.join(value, values, of_value.ty));
         }
         let of = [keys, values].map(|of| of.unwrap_or_else(Type::dynamic));
-        let map = Type::new(Kind::Map(of.into()));
+        let map = Type::new(CelTypeKind::Map(of.into()));
         checked(map.with_max_size(u64::try_from(entries.len()).unwrap_or(u64::MAX)), sum)
     }
 
@@ -283,9 +285,10 @@ impl Checker<'_> {
         }
         let [key, element] = self.iteration_types(over, &range.ty, *pairs);
         let variable = |step, of: &Type| checked_at(range.path.join(&step, self.root), of.clone(), 1);
-        let sees_keys = !*pairs && !matches!(range.ty.kind, Kind::List(..));
-        let last = variable(if sees_keys { PathStep::Key } else { PathStep::Item }, &element);
-        let names: Vec<_> = pairs.then(|| variable(PathStep::Key, &key)).into_iter().chain([last]).collect();
+        let sees_keys = !*pairs && !matches!(range.ty.kind, CelTypeKind::List(..));
+        let last = variable(if sees_keys { SchemaPathStep::Key } else { SchemaPathStep::Item }, &element);
+        let names: Vec<_> =
+            pairs.then(|| variable(SchemaPathStep::Key, &key)).into_iter().chain([last]).collect();
         let visible = self.variables.len();
         self.variables.extend(names);
         let condition = condition.as_ref().map(|condition| (condition, self.check(condition)));
@@ -304,13 +307,13 @@ impl Checker<'_> {
         checked(of, cost.saturating_add(range.cost))
     }
 
-    /// Returns the key or index type and the element type of a range. One-variable macros iterate over a
-    /// map's keys.
+    /// Returns the key or index type and the element type of the list or map that a macro iterates over.
+    /// One-variable macros iterate over a map's keys.
     fn iteration_types(&mut self, over: &Expr, range: &Type, pairs: bool) -> [Type; 2] {
         match &range.kind {
-            Kind::List(of, _) => [Type::int(), (**of).clone()],
-            Kind::Map(of) if pairs => (**of).clone(),
-            Kind::Map(of) => [of[0].clone(), of[0].clone()],
+            CelTypeKind::List(of, _) => [Type::int(), (**of).clone()],
+            CelTypeKind::Map(of) if pairs => (**of).clone(),
+            CelTypeKind::Map(of) => [of[0].clone(), of[0].clone()],
             _ if range.is_dynamic() => [Type::dynamic(), Type::dynamic()],
             _ => {
                 let rule = "cannot be range of a comprehension (must be list, map, or dynamic)";
@@ -340,7 +343,9 @@ fn macro_result_type(kind: MacroKind, range: &Type, key: Type, element: Type, bo
     match kind {
         MacroKind::All | MacroKind::Exists | MacroKind::ExistsOne => Type::bool(),
         MacroKind::Filter | MacroKind::SortBy => Type::list(element).with_max_size(range.max_size),
-        MacroKind::TransformMap => Type::new(Kind::Map([key, body].into())).with_max_size(range.max_size),
+        MacroKind::TransformMap => {
+            Type::new(CelTypeKind::Map([key, body].into())).with_max_size(range.max_size)
+        }
         MacroKind::TransformMapEntry => body.with_max_size(range.max_size),
         _ => Type::list(body).with_max_size(range.max_size),
     }

@@ -1,6 +1,6 @@
 //! Static cost estimates for function calls. They match upstream's, because CRDs are rejected based on them.
 
-use crate::types::{Kind, Type};
+use crate::types::{CelTypeKind, Type};
 
 /// The maximum length of a number, timestamp or IP address converted to a string.
 const MAX_CONVERTED: u64 = 64;
@@ -16,14 +16,14 @@ pub(crate) fn regex(text: u64, pattern: u64) -> u64 {
 }
 
 /// A function or operator call with its argument types. A method's receiver is the first argument.
-pub(crate) struct CallEstimate<'c> {
+pub(crate) struct CallCostEstimator<'c> {
     pub(crate) name: &'c str,
     pub(crate) args: &'c [&'c Type],
     /// For each literal argument, its value if it is an integer, and otherwise its size.
     pub(crate) literals: Vec<Option<u64>>,
 }
 
-impl CallEstimate<'_> {
+impl CallCostEstimator<'_> {
     /// Returns the cost of the call, excluding the evaluation of its arguments.
     pub(crate) fn cost(&self) -> u64 {
         let (first, second) = (self.size(0), self.size(1));
@@ -34,8 +34,8 @@ impl CallEstimate<'_> {
             ("url" | "jsonpatch.escapeKey" | ".lowerAscii" | ".upperAscii" | ".substring" | ".trim", _)
             | ("cidr" | "isCIDR" | "ip" | "isIP" | "quantity" | "isQuantity" | "semver" | "isSemver", _)
             | (".format" | "strings.quote", _)
-            | ("bytes", Kind::Text)
-            | ("string", Kind::Bytes) => traversal(first),
+            | ("bytes", CelTypeKind::Text)
+            | ("string", CelTypeKind::Bytes) => traversal(first),
             (".replace" | ".split" | "ip.isCanonical", _) => first.div_ceil(5),
             (".join", _) => traversal(self.joined_size()),
             (".find" | ".findAll" | ".matches", _) => regex(first, second),
@@ -44,10 +44,11 @@ impl CallEstimate<'_> {
             (".containsIP", _) => 4 + self.parse_cost(1),
             (".containsCIDR", _) => 7 + self.parse_cost(1),
             (".validate", _) => traversal(second).saturating_mul(32),
-            ("@in", _) if matches!(self.kind(1), Kind::List(..)) => second,
-            ("_+_", Kind::Text | Kind::Bytes) => traversal(first.saturating_add(second)),
-            ("_==_" | "_!=_", Kind::Opaque(_)) => 1,
-            ("_==_" | "_!=_", _) | ("_<_" | "_<=_" | "_>_" | "_>=_", Kind::Text | Kind::Bytes) => {
+            ("@in", _) if matches!(self.kind(1), CelTypeKind::List(..)) => second,
+            ("_+_", CelTypeKind::Text | CelTypeKind::Bytes) => traversal(first.saturating_add(second)),
+            ("_==_" | "_!=_", CelTypeKind::Opaque(_)) => 1,
+            ("_==_" | "_!=_", _)
+            | ("_<_" | "_<=_" | "_>_" | "_>=_", CelTypeKind::Text | CelTypeKind::Bytes) => {
                 traversal(first.min(second))
             }
             _ => 1,
@@ -58,7 +59,11 @@ impl CallEstimate<'_> {
     pub(crate) fn with_result_size(&self, result: Type) -> Type {
         let first = self.size(0);
         let max_size = match self.name {
-            _ if !matches!(result.kind, Kind::Text | Kind::Bytes | Kind::List(..) | Kind::Dyn) => {
+            _ if !matches!(
+                result.kind,
+                CelTypeKind::Text | CelTypeKind::Bytes | CelTypeKind::List(..) | CelTypeKind::Dyn
+            ) =>
+            {
                 result.max_size
             }
             ".split" | ".findAll" => {
@@ -80,8 +85,8 @@ impl CallEstimate<'_> {
             ".join" => self.joined_size(),
             "strings.quote" => first.saturating_mul(2).saturating_add(2),
             "bytes" => first.saturating_mul(4),
-            "string" if matches!(self.kind(0), Kind::Text | Kind::Bytes) => first,
-            "string" if matches!(self.kind(0), Kind::Dyn) => first.min(MAX_CONVERTED),
+            "string" if matches!(self.kind(0), CelTypeKind::Text | CelTypeKind::Bytes) => first,
+            "string" if matches!(self.kind(0), CelTypeKind::Dyn) => first.min(MAX_CONVERTED),
             "string" => MAX_CONVERTED,
             "_+_" => first.saturating_add(self.size(1)),
             _ => result.max_size,
@@ -93,8 +98,8 @@ impl CallEstimate<'_> {
         self.args.get(index).map_or(0, |of| of.max_size)
     }
 
-    fn kind(&self, index: usize) -> &Kind {
-        self.args.get(index).map_or(&Kind::Null, |of| &of.kind)
+    fn kind(&self, index: usize) -> &CelTypeKind {
+        self.args.get(index).map_or(&CelTypeKind::Null, |of| &of.kind)
     }
 
     fn literal(&self, index: usize) -> Option<u64> {
@@ -103,11 +108,11 @@ impl CallEstimate<'_> {
 
     /// Returns the cost of parsing an argument if it is passed as a string.
     fn parse_cost(&self, index: usize) -> u64 {
-        if matches!(self.kind(index), Kind::Text) { traversal(self.size(index)) } else { 0 }
+        if matches!(self.kind(index), CelTypeKind::Text) { traversal(self.size(index)) } else { 0 }
     }
 
     fn joined_size(&self) -> u64 {
-        let each = if let Kind::List(of, _) = self.kind(0) { of.max_size } else { 0 };
+        let each = if let CelTypeKind::List(of, _) = self.kind(0) { of.max_size } else { 0 };
         let separators = self.size(0).saturating_sub(1).saturating_mul(self.size(1));
         self.size(0).saturating_mul(each).saturating_add(separators)
     }
@@ -115,10 +120,10 @@ impl CallEstimate<'_> {
     /// Returns the cost of scanning each element of a list, or a whole string.
     fn scan_cost(&self) -> u64 {
         match self.kind(0) {
-            Kind::List(of, _) if matches!(of.kind, Kind::Text | Kind::Bytes) => {
+            CelTypeKind::List(of, _) if matches!(of.kind, CelTypeKind::Text | CelTypeKind::Bytes) => {
                 self.size(0).saturating_mul(traversal(of.max_size).saturating_add(1))
             }
-            Kind::List(..) => self.size(0),
+            CelTypeKind::List(..) => self.size(0),
             _ => traversal(self.size(0)),
         }
     }

@@ -63,7 +63,7 @@ impl Environment {
     /// Parses an expression without type checking.
     ///
     /// # Errors
-    /// On a syntax error or an undeclared reference.
+    /// Fails on a syntax error or an undeclared reference.
     pub fn parse(&self, text: &str) -> Result<Program, CompileError> {
         let parsed = parse(text, self).map_err(|issue| CompileError::new(text, vec![issue]))?;
         let uses = parsed.variables.iter().filter_map(|index| self.variables.get(*index));
@@ -107,7 +107,7 @@ impl Environment {
     /// composition). A variable that fails to compile can still be referenced, but fails to evaluate.
     ///
     /// # Errors
-    /// If the expression fails to compile.
+    /// Fails if the expression does not compile.
     pub fn define(&mut self, name: &str, text: &str) -> Result<(), Arc<CompileError>> {
         let program = self.compile(text).map_err(Arc::new);
         let ty = program.as_ref().map_or_else(|_| Type::dynamic(), |program| program.result_type.clone());

@@ -6,11 +6,11 @@ use crate::ast::{Expr, ExprKind, MemberAccess};
 use crate::authorizer::{AuthorizerCheck, AuthorizerDecision};
 use crate::environment::{Environment, Program};
 use crate::error::Failure;
-use crate::functions::Function;
+use crate::functions::BuiltinFunction;
 use crate::json::{self, JsonList, JsonObject};
 use crate::parser::MAX_DEPTH;
 use crate::scope::Scope;
-use crate::structure::Struct;
+use crate::structure::StructValue;
 use crate::value::Value;
 
 pub(crate) type EvalResult<'d> = Result<Value<'d>, Failure>;
@@ -102,8 +102,8 @@ impl<'d> Evaluator<'d, '_> {
                 let (left, right) = (self.eval(left)?, self.eval(right)?);
                 self.eval_binary(*operator, &left, &right)
             }
-            ExprKind::Call(Function::Or, args) => self.eval_optional_or(args, false),
-            ExprKind::Call(Function::OrValue, args) => self.eval_optional_or(args, true),
+            ExprKind::Call(BuiltinFunction::Or, args) => self.eval_optional_or(args, false),
+            ExprKind::Call(BuiltinFunction::OrValue, args) => self.eval_optional_or(args, true),
             ExprKind::Call(function, args) => {
                 let args = self.eval_all(args)?;
                 function.call(self, &args)
@@ -175,7 +175,7 @@ impl<'d> Evaluator<'d, '_> {
                 evaluated.push((Arc::clone(field), value));
             }
         }
-        Ok(Value::Struct(Arc::new(Struct { name: Arc::clone(name), fields: evaluated })))
+        Ok(Value::Struct(Arc::new(StructValue { name: Arc::clone(name), fields: evaluated })))
     }
 
     fn eval_all(&mut self, exprs: &[Expr]) -> Result<Vec<Value<'d>>, Failure> {

@@ -40,7 +40,8 @@ fn parse_precision(clause: &str) -> Result<(usize, &str), Failure> {
     let end = digits.find(|c: char| !c.is_ascii_digit()).unwrap_or(digits.len());
     let (digits, rest) = digits.split_at(end);
     match digits.parse() {
-        // 100 digits are more than a double has, and no more memory than the budget was charged for.
+        // Limit the precision to 100 digits: more than a double has, and the amount that the cost budget was
+        // charged for.
         Ok(digits @ 0..=100) => Ok((digits, rest)),
         _ => Err(Failure::Error(format!("error while parsing precision: {digits:?}"))),
     }

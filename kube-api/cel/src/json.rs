@@ -4,7 +4,7 @@ use serde_json::{Map, Value as Json};
 
 use crate::Text;
 use crate::timestamp::{CelTimestamp, parse_duration};
-use crate::types::{Kind, ListType, Type};
+use crate::types::{CelTypeKind, ListType, Type};
 use crate::value::Value;
 
 /// A borrowed JSON array, with the CEL type from its schema, if any.
@@ -39,7 +39,7 @@ impl<'d> Value<'d> {
             Json::Null => Self::Null,
             Json::Bool(value) => Self::Bool(*value),
             Json::Number(number) => match (number.as_i64(), ty.map(|ty| &ty.kind)) {
-                (Some(value), None | Some(Kind::Int | Kind::Dyn)) => Self::Int(value),
+                (Some(value), None | Some(CelTypeKind::Int | CelTypeKind::Dyn)) => Self::Int(value),
                 _ => Self::Double(number.as_f64().unwrap_or(f64::NAN)),
             },
             Json::String(text) => ty
@@ -53,14 +53,16 @@ impl<'d> Value<'d> {
 
 /// Parses a string that its schema types as bytes, a duration or a timestamp. Returns `None` for a malformed
 /// value, which stays a string.
-fn parse_formatted_string<'d>(text: &str, kind: &Kind) -> Option<Value<'d>> {
+fn parse_formatted_string<'d>(text: &str, kind: &CelTypeKind) -> Option<Value<'d>> {
     match kind {
-        Kind::Bytes => kube_api_compat::base64::decode(text).ok().map(|bytes| Value::Bytes(bytes.into())),
-        Kind::Duration => parse_duration(text).map(Value::Duration),
-        Kind::Timestamp if text.len() == 10 => {
+        CelTypeKind::Bytes => {
+            kube_api_compat::base64::decode(text).ok().map(|bytes| Value::Bytes(bytes.into()))
+        }
+        CelTypeKind::Duration => parse_duration(text).map(Value::Duration),
+        CelTypeKind::Timestamp if text.len() == 10 => {
             CelTimestamp::parse(&format!("{text}T00:00:00Z"))?.ok().map(Value::Timestamp)
         }
-        Kind::Timestamp => CelTimestamp::parse(text)?.ok().map(Value::Timestamp),
+        CelTypeKind::Timestamp => CelTimestamp::parse(text)?.ok().map(Value::Timestamp),
         _ => None,
     }
 }
@@ -72,7 +74,7 @@ impl<'d> JsonList<'d> {
 
     fn wrap_item(&self, item: &'d Json) -> Value<'d> {
         let ty = self.ty.and_then(|ty| match &ty.kind {
-            Kind::List(ty, _) => Some(&**ty),
+            CelTypeKind::List(ty, _) => Some(&**ty),
             _ => None,
         });
         Value::from_json_with_type(item, ty)
@@ -85,7 +87,7 @@ impl<'d> JsonList<'d> {
     /// Returns the list's `x-kubernetes-list-type`, which determines how its elements are identified.
     pub(crate) fn list_type(&self) -> &'d ListType {
         match self.ty.map(|ty| &ty.kind) {
-            Some(Kind::List(_, merge)) => merge,
+            Some(CelTypeKind::List(_, merge)) => merge,
             _ => &ListType::Atomic,
         }
     }
@@ -96,21 +98,21 @@ impl<'d> JsonObject<'d> {
     /// may differ from its JSON name.
     pub(crate) fn get(&self, key: &str) -> Option<Value<'d>> {
         match self.ty.map(|ty| &ty.kind) {
-            Some(Kind::ObjectType(object)) => {
+            Some(CelTypeKind::ObjectType(object)) => {
                 let field = object.field(key)?;
                 self.map
                     .get(&field.name)
                     .filter(|value| !value.is_null())
                     .map(|value| Value::typed(value, &field.ty))
             }
-            Some(Kind::Map(ty)) => self.map.get(key).map(|value| Value::typed(value, &ty[1])),
+            Some(CelTypeKind::Map(ty)) => self.map.get(key).map(|value| Value::typed(value, &ty[1])),
             _ => self.map.get(key).map(Value::json),
         }
     }
 
     pub(crate) fn keys(self) -> Vec<&'d str> {
         match self.ty.map(|ty| &ty.kind) {
-            Some(Kind::ObjectType(object)) => {
+            Some(CelTypeKind::ObjectType(object)) => {
                 let present = object
                     .fields
                     .iter()

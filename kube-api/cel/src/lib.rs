@@ -1,7 +1,8 @@
 //! The Common Expression Language (CEL) as used by Kubernetes v1.35.
 //!
-//! An [`Environment`] declares variables and compiles expressions; a [`FieldScope`] binds the variables and evaluates the
-//! expressions. The crate borrows [`serde_json::Value`]s without copying, does no I/O and uses no Kubernetes API types.
+//! An [`Environment`] declares variables and compiles expressions; a [`Scope`] binds the variables and
+//! evaluates the expressions. The crate borrows [`serde_json::Value`]s without copying, does no I/O and uses
+//! no Kubernetes API types.
 //!
 //! ```
 //! use kube_api_cel::{Environment, MAX_COST, Scope, Type, Value};
@@ -16,10 +17,10 @@
 //! ```
 //!
 //! # Supported features
-//! The core language, `cel.bind`, optional types, one- and two-variable comprehensions, and the libraries of a v1.35
-//! API server: strings, lists, sets, regex, quantity, semver, IP and CIDR, URL, format, JSON Patch and authorizer.
-//! Struct literals (`Object{…}`, `JSONPatch{…}`) are available if the environment
-//! [enables them](Environment::with_patches).
+//! The crate supports the core language, `cel.bind`, optional types, one- and two-variable comprehensions,
+//! and the libraries of a v1.35 API server: strings, lists, sets, regex, quantity, semver, IP and CIDR, URL,
+//! format, JSON Patch and authorizer. Struct literals (`Object{…}`, `JSONPatch{…}`) are available if the
+//! environment [enables them](Environment::with_patches).
 //!
 //! - [`Environment::compile`] type-checks: it reports unknown fields and type errors with their position, where the
 //!   variables' types are known, and estimates the cost. [`Environment::parse`] only parses, so adding a string to a
@@ -100,4 +101,4 @@ pub const MAX_COST: u64 = 1_000_000;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
-struct Readme;
+struct ReadmeDoctests;

@@ -9,7 +9,7 @@ use crate::functions::sort_by_keys;
 use crate::value::Value;
 
 /// The variables of one iteration of a comprehension: an element, or an index or key with its value.
-type Iteration<'d> = (Value<'d>, Option<Value<'d>>);
+type IterationVariables<'d> = (Value<'d>, Option<Value<'d>>);
 
 impl<'d> Evaluator<'d, '_> {
     pub(crate) fn eval_comprehension(&mut self, comprehension: &Comprehension) -> EvalResult<'d> {
@@ -55,7 +55,7 @@ impl<'d> Evaluator<'d, '_> {
     }
 
     /// Evaluates `body` with the variables of one iteration.
-    fn eval_iteration(&mut self, (first, second): Iteration<'d>, body: &Expr) -> EvalResult<'d> {
+    fn eval_iteration(&mut self, (first, second): IterationVariables<'d>, body: &Expr) -> EvalResult<'d> {
         match second {
             Some(second) => self.eval_with_locals([first, second], body),
             None => self.eval_with_locals([first], body),
@@ -65,14 +65,14 @@ impl<'d> Evaluator<'d, '_> {
     /// Evaluates one iteration of `all` or `exists`. Upstream charges 3 units or more per iteration, and this
     /// charges slightly less: expressions that upstream accepts stay within the limit, and those far above
     /// its limit are rejected here too.
-    fn eval_predicate(&mut self, iteration: Iteration<'d>, body: &Expr) -> EvalResult<'d> {
+    fn eval_predicate(&mut self, iteration: IterationVariables<'d>, body: &Expr) -> EvalResult<'d> {
         self.charge_read(200)?;
         self.eval_iteration(iteration, body)
     }
 
     fn map_iterations(
         &mut self,
-        iterations: Vec<Iteration<'d>>,
+        iterations: Vec<IterationVariables<'d>>,
         body: &Expr,
     ) -> Result<Vec<Value<'d>>, Failure> {
         iterations.into_iter().map(|iteration| self.eval_iteration(iteration, body)).collect()
@@ -80,9 +80,9 @@ impl<'d> Evaluator<'d, '_> {
 
     fn filter_iterations(
         &mut self,
-        iterations: Vec<Iteration<'d>>,
+        iterations: Vec<IterationVariables<'d>>,
         condition: &Expr,
-    ) -> Result<Vec<Iteration<'d>>, Failure> {
+    ) -> Result<Vec<IterationVariables<'d>>, Failure> {
         let mut matching = Vec::new();
         for iteration in iterations {
             match self.eval_iteration(iteration.clone(), condition)? {
@@ -95,7 +95,11 @@ impl<'d> Evaluator<'d, '_> {
     }
 
     /// Implements `transformMapEntry`: merges the maps that the iterations produce. A duplicate key is an error.
-    fn transform_map_entries(&mut self, iterations: Vec<Iteration<'d>>, body: &Expr) -> EvalResult<'d> {
+    fn transform_map_entries(
+        &mut self,
+        iterations: Vec<IterationVariables<'d>>,
+        body: &Expr,
+    ) -> EvalResult<'d> {
         let mut entries: Vec<(Value<'d>, Value<'d>)> = Vec::new();
         for iteration in iterations {
             let more = self.eval_iteration(iteration, body)?;
@@ -123,7 +127,7 @@ impl<'d> Evaluator<'d, '_> {
     }
 }
 
-fn collect_iterations<'d>(over: &Value<'d>, pairs: bool) -> Result<Vec<Iteration<'d>>, Failure> {
+fn collect_iterations<'d>(over: &Value<'d>, pairs: bool) -> Result<Vec<IterationVariables<'d>>, Failure> {
     if pairs {
         let pairs = over.pairs()?.ok_or_else(no_overload)?;
         return Ok(pairs.into_iter().map(|(key, value)| (key, Some(value))).collect());

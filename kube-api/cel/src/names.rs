@@ -6,7 +6,7 @@ use kube_api_compat::regexp::Regex;
 
 use crate::ast::{Comprehension, Expr, ExprKind, MacroKind, MemberAccess};
 use crate::evaluate::is_constant;
-use crate::functions::Function;
+use crate::functions::BuiltinFunction;
 use crate::lexer::Token;
 use crate::parser::{ExprWithDepth, Parser, parent_node, wrap_if_optional};
 use crate::value::{DURATION, TIMESTAMP, Value};
@@ -175,7 +175,7 @@ impl Parser<'_> {
         let (more, depth_of_more) = self.parse_expressions(")")?;
         depth = depth.max(depth_of_more);
         args.extend(more);
-        let Some(function) = Function::find(name, method, args.len()) else {
+        let Some(function) = BuiltinFunction::find(name, method, args.len()) else {
             return Err(self.error_at(at, undeclared_reference_error(name)));
         };
         self.check_literal_args(at, function, name, &mut args)?;
@@ -186,13 +186,13 @@ impl Parser<'_> {
     fn check_literal_args(
         &mut self,
         at: usize,
-        function: Function,
+        function: BuiltinFunction,
         name: &str,
         args: &mut [Expr],
     ) -> Result<(), String> {
         let invalid = || format!("invalid {name} argument");
         match (function, args) {
-            (Function::ToDuration | Function::ToTimestamp, [text])
+            (BuiltinFunction::ToDuration | BuiltinFunction::ToTimestamp, [text])
                 if matches!(text.kind, ExprKind::Constant(Value::Text(_)))
                     && !is_constant(&Expr {
                         offset: at,
@@ -202,11 +202,14 @@ impl Parser<'_> {
                 return Err(self.error_at(text.offset, invalid()));
             }
             (
-                Function::Matches | Function::MatchesOf | Function::Find | Function::FindAll,
+                BuiltinFunction::Matches
+                | BuiltinFunction::MatchesOf
+                | BuiltinFunction::Find
+                | BuiltinFunction::FindAll,
                 [_, Expr { offset: at, kind: ExprKind::Constant(pattern) }, ..],
             ) => {
                 let Value::Text(text) = &*pattern else { return Ok(()) };
-                let matches = matches!(function, Function::Matches | Function::MatchesOf);
+                let matches = matches!(function, BuiltinFunction::Matches | BuiltinFunction::MatchesOf);
                 let regex =
                     Regex::new(text).map_err(|error| if matches { invalid() } else { error.to_string() });
                 let regex = regex.map_err(|error| self.error_at(*at, error))?;

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use crate::ast::Operator;
+use crate::ast::BinaryOperator;
 use crate::error::Failure;
 use crate::evaluate::{EvalResult, Evaluator, no_overload, value_size};
 use crate::types::ListType;
@@ -11,21 +11,21 @@ use crate::value::Value;
 impl<'d> Evaluator<'d, '_> {
     pub(crate) fn eval_binary(
         &mut self,
-        operator: Operator,
+        operator: BinaryOperator,
         left: &Value<'d>,
         right: &Value<'d>,
     ) -> EvalResult<'d> {
         match operator {
-            Operator::Equal | Operator::NotEqual => {
+            BinaryOperator::Equal | BinaryOperator::NotEqual => {
                 self.charge_read(value_size(left).saturating_add(value_size(right)))?;
-                Ok(Value::Bool(left.equals(right) == (operator == Operator::Equal)))
+                Ok(Value::Bool(left.equals(right) == (operator == BinaryOperator::Equal)))
             }
-            Operator::Less => compare_with(left, right, Ordering::is_lt),
-            Operator::LessOrEqual => compare_with(left, right, Ordering::is_le),
-            Operator::Greater => compare_with(left, right, Ordering::is_gt),
-            Operator::GreaterOrEqual => compare_with(left, right, Ordering::is_ge),
-            Operator::In => self.contains(right, left).map(Value::Bool),
-            Operator::Add => self.add(left, right),
+            BinaryOperator::Less => compare_with(left, right, Ordering::is_lt),
+            BinaryOperator::LessOrEqual => compare_with(left, right, Ordering::is_le),
+            BinaryOperator::Greater => compare_with(left, right, Ordering::is_gt),
+            BinaryOperator::GreaterOrEqual => compare_with(left, right, Ordering::is_ge),
+            BinaryOperator::In => self.contains(right, left).map(Value::Bool),
+            BinaryOperator::Add => self.add(left, right),
             _ => arithmetic(operator, left, right),
         }
     }
@@ -58,7 +58,7 @@ impl<'d> Evaluator<'d, '_> {
             | (Value::Duration(nanos), Value::Timestamp(timestamp)) => {
                 Value::Timestamp(timestamp.add_nanos(i128::from(*nanos))?)
             }
-            _ => arithmetic(Operator::Add, left, right)?,
+            _ => arithmetic(BinaryOperator::Add, left, right)?,
         })
     }
 
@@ -112,16 +112,16 @@ fn compare_with<'d>(left: &Value<'d>, right: &Value<'d>, predicate: fn(Ordering)
 macro_rules! checked {
     ($operator:expr, $a:expr, $b:expr) => {
         match $operator {
-            Operator::Add => $a.checked_add(*$b),
-            Operator::Subtract => $a.checked_sub(*$b),
-            Operator::Multiply => $a.checked_mul(*$b),
-            Operator::Divide => $a.checked_div(*$b),
+            BinaryOperator::Add => $a.checked_add(*$b),
+            BinaryOperator::Subtract => $a.checked_sub(*$b),
+            BinaryOperator::Multiply => $a.checked_mul(*$b),
+            BinaryOperator::Divide => $a.checked_div(*$b),
             _ => $a.checked_rem(*$b),
         }
     };
 }
 
-fn arithmetic<'d>(operator: Operator, left: &Value<'d>, right: &Value<'d>) -> EvalResult<'d> {
+fn arithmetic<'d>(operator: BinaryOperator, left: &Value<'d>, right: &Value<'d>) -> EvalResult<'d> {
     match (left, right) {
         (Value::Int(a), Value::Int(b)) => {
             let result = checked!(operator, a, b);
@@ -132,27 +132,27 @@ fn arithmetic<'d>(operator: Operator, left: &Value<'d>, right: &Value<'d>) -> Ev
             integer_result(operator, *b == 0, result, "unsigned integer overflow").map(Value::Uint)
         }
         (Value::Double(a), Value::Double(b)) => Ok(Value::Double(match operator {
-            Operator::Add => a + b,
-            Operator::Subtract => a - b,
-            Operator::Multiply => a * b,
-            Operator::Divide => a / b,
+            BinaryOperator::Add => a + b,
+            BinaryOperator::Subtract => a - b,
+            BinaryOperator::Multiply => a * b,
+            BinaryOperator::Divide => a / b,
             _ => return Err(no_overload()),
         })),
         _ => time_arithmetic(operator, left, right),
     }
 }
 
-fn time_arithmetic<'d>(operator: Operator, left: &Value<'d>, right: &Value<'d>) -> EvalResult<'d> {
+fn time_arithmetic<'d>(operator: BinaryOperator, left: &Value<'d>, right: &Value<'d>) -> EvalResult<'d> {
     let span = |span: Option<i64>| {
         span.map(Value::Duration).ok_or_else(|| Failure::Error("duration overflow".to_owned()))
     };
     match (operator, left, right) {
-        (Operator::Add, Value::Duration(a), Value::Duration(b)) => span(a.checked_add(*b)),
-        (Operator::Subtract, Value::Duration(a), Value::Duration(b)) => span(a.checked_sub(*b)),
-        (Operator::Subtract, Value::Timestamp(a), Value::Timestamp(b)) => {
+        (BinaryOperator::Add, Value::Duration(a), Value::Duration(b)) => span(a.checked_add(*b)),
+        (BinaryOperator::Subtract, Value::Duration(a), Value::Duration(b)) => span(a.checked_sub(*b)),
+        (BinaryOperator::Subtract, Value::Timestamp(a), Value::Timestamp(b)) => {
             Ok(Value::Duration(a.nanos_since(*b)?))
         }
-        (Operator::Subtract, Value::Timestamp(timestamp), Value::Duration(span)) => {
+        (BinaryOperator::Subtract, Value::Timestamp(timestamp), Value::Duration(span)) => {
             Ok(Value::Timestamp(timestamp.add_nanos(-i128::from(*span))?))
         }
         _ => Err(no_overload()),
@@ -161,14 +161,14 @@ fn time_arithmetic<'d>(operator: Operator, left: &Value<'d>, right: &Value<'d>) 
 
 /// Converts the result of checked integer arithmetic: `None` becomes a division-by-zero or overflow error.
 fn integer_result<T>(
-    operator: Operator,
+    operator: BinaryOperator,
     by_zero: bool,
     result: Option<T>,
     overflow: &str,
 ) -> Result<T, Failure> {
     let error = match operator {
-        Operator::Divide if by_zero => "division by zero",
-        Operator::Remainder if by_zero => "modulus by zero",
+        BinaryOperator::Divide if by_zero => "division by zero",
+        BinaryOperator::Remainder if by_zero => "modulus by zero",
         _ => overflow,
     };
     result.ok_or_else(|| error.to_owned().into())

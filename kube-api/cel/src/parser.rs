@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::Text;
-use crate::ast::{Expr, ExprKind, MemberAccess, Operator};
+use crate::ast::{BinaryOperator, Expr, ExprKind, MemberAccess};
 use crate::environment::Environment;
 use crate::error::CompileIssue;
 use crate::lexer::{Token, tokenize};
@@ -63,7 +63,7 @@ pub(crate) struct Parser<'e> {
     nesting: usize,
     /// The byte offset of the error being returned, if it is not at the next token.
     error_offset: Option<usize>,
-    /// The comprehension and `cel.bind` variables in scope, in slot order.
+    /// The comprehension and `cel.bind` variables in scope, in the order of their variable indices.
     pub(crate) locals: Vec<Arc<str>>,
     /// The total size of the regular expressions precompiled so far.
     pub(crate) precompiled_regex_size: usize,
@@ -101,21 +101,21 @@ fn precedence(token: &Token) -> Option<u8> {
     })
 }
 
-fn operator(token: &Token) -> Option<Operator> {
+fn operator(token: &Token) -> Option<BinaryOperator> {
     Some(match token {
-        Token::Ident(_) => Operator::In,
+        Token::Ident(_) => BinaryOperator::In,
         Token::Punct(punct) => match *punct {
-            "==" => Operator::Equal,
-            "!=" => Operator::NotEqual,
-            "<" => Operator::Less,
-            "<=" => Operator::LessOrEqual,
-            ">" => Operator::Greater,
-            ">=" => Operator::GreaterOrEqual,
-            "+" => Operator::Add,
-            "-" => Operator::Subtract,
-            "*" => Operator::Multiply,
-            "/" => Operator::Divide,
-            "%" => Operator::Remainder,
+            "==" => BinaryOperator::Equal,
+            "!=" => BinaryOperator::NotEqual,
+            "<" => BinaryOperator::Less,
+            "<=" => BinaryOperator::LessOrEqual,
+            ">" => BinaryOperator::Greater,
+            ">=" => BinaryOperator::GreaterOrEqual,
+            "+" => BinaryOperator::Add,
+            "-" => BinaryOperator::Subtract,
+            "*" => BinaryOperator::Multiply,
+            "/" => BinaryOperator::Divide,
+            "%" => BinaryOperator::Remainder,
             _ => return None,
         },
         _ => return None,
@@ -312,7 +312,7 @@ impl Parser<'_> {
     ) -> Result<ExprWithDepth, String> {
         if let ExprKind::Global(index) = &of.kind
             && let Some((_, declared)) = self.environment.variables.get(*index)
-            && let types::Kind::ObjectType(object) = &declared.kind
+            && let types::CelTypeKind::ObjectType(object) = &declared.kind
             && object.field(&name).is_none()
         {
             return Err(self.error_at(at, format!("undefined field '{name}'")));

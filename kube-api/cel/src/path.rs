@@ -5,13 +5,13 @@
 //! `self.split('/')[0]`, get the size of `self`: zero, if that is an object. Released CRDs fit their cost
 //! budgets only because of this, so that size is an upper bound here too.
 
-use crate::types::{Kind, Type};
+use crate::types::{CelTypeKind, Type};
 
 /// The type that an expression's path resolves to in the schema; `None` for a computed value.
 #[derive(Clone, Default)]
 pub(crate) struct SchemaPath(Option<Type>);
 
-pub(crate) enum PathStep<'n> {
+pub(crate) enum SchemaPathStep<'n> {
     Field(&'n str),
     Item,
     Key,
@@ -23,15 +23,15 @@ impl SchemaPath {
     }
 
     /// Extends the path by one step. `root` is the type of `self`, if it is declared.
-    pub(crate) fn join(&self, step: &PathStep<'_>, root: Option<&Type>) -> Self {
+    pub(crate) fn join(&self, step: &SchemaPathStep<'_>, root: Option<&Type>) -> Self {
         let found = match (self.0.as_ref().map(|ty| &ty.unwrap_optional().0.kind), step) {
             (None, _) => root,
-            (Some(Kind::ObjectType(object)), PathStep::Field(name)) => {
+            (Some(CelTypeKind::ObjectType(object)), SchemaPathStep::Field(name)) => {
                 object.field(name).map(|field| &field.ty)
             }
-            (Some(Kind::List(ty, _)), PathStep::Item) => Some(&**ty),
-            (Some(Kind::Map(ty)), PathStep::Item) => Some(&ty[1]),
-            (Some(Kind::Map(ty)), PathStep::Key) => Some(&ty[0]),
+            (Some(CelTypeKind::List(ty, _)), SchemaPathStep::Item) => Some(&**ty),
+            (Some(CelTypeKind::Map(ty)), SchemaPathStep::Item) => Some(&ty[1]),
+            (Some(CelTypeKind::Map(ty)), SchemaPathStep::Key) => Some(&ty[0]),
             _ => None,
         };
         Self(Some(found.cloned().unwrap_or_else(Type::dynamic)))

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value as Json};
 
-use crate::types::{FieldDecl, Kind, ListType, ObjectType, Type};
+use crate::types::{CelTypeKind, FieldDecl, ListType, ObjectType, Type};
 
 /// The maximum size of a request body that the API server accepts, in bytes.
 const MAX_REQUEST_BYTES: u64 = 3 * 1024 * 1024;
@@ -107,7 +107,7 @@ fn schema_type(schema: &Json, is_resource: bool, name: &str, depth: usize) -> Op
         },
         Some("string") => string_type_of(schema),
         Some("boolean") => (Type::bool().with_max_size(0), 4),
-        Some("number") => (Type::new(Kind::Double).with_max_size(0), 1),
+        Some("number") => (Type::new(CelTypeKind::Double).with_max_size(0), 1),
         Some("integer") => (Type::int().with_max_size(0), 1),
         _ => return None,
     })
@@ -122,7 +122,7 @@ fn list_type_of(schema: &Json, name: &str, depth: usize) -> Option<TypeWithMinSi
         Some("map") => ListType::Map(keys.filter_map(|key| Some(key.as_str()?.to_owned())).collect()),
         _ => ListType::Atomic,
     };
-    Some((Type::new(Kind::List(Arc::new(of), list_type)).with_max_size(max_size), 2))
+    Some((Type::new(CelTypeKind::List(Arc::new(of), list_type)).with_max_size(max_size), 2))
 }
 
 fn map_type_of(schema: &Json, of: &Json, name: &str, depth: usize) -> Option<TypeWithMinSize> {
@@ -160,7 +160,7 @@ fn object_type_of(schema: &Json, is_resource: bool, name: &str, depth: usize) ->
         let names = Type::object("metadata", ["name", "generateName"].map(name));
         fields.insert("metadata".to_owned(), FieldDecl { name: "metadata".to_owned(), ty: names });
     }
-    (Type::new(Kind::ObjectType(Arc::new(ObjectType { name: name.to_owned(), fields }))), min_size)
+    (Type::new(CelTypeKind::ObjectType(Arc::new(ObjectType { name: name.to_owned(), fields }))), min_size)
 }
 
 /// Returns a string's maximum size in bytes. `maxLength` counts characters, which take up to four bytes each.
@@ -171,15 +171,17 @@ fn max_string_bytes(schema: &Json, default: u64) -> u64 {
 fn string_type_of(schema: &Json) -> TypeWithMinSize {
     let kind = |kind, max_size, min_size| (Type::new(kind).with_max_size(max_size), min_size);
     match schema.get("format").and_then(Json::as_str) {
-        Some("byte") => kind(Kind::Bytes, get_u64(schema, "maxLength").unwrap_or(MAX_REQUEST_BYTES - 2), 2),
-        Some("duration") => kind(Kind::Duration, 32, 3),
-        Some("date") => kind(Kind::Timestamp, 12, 12),
-        Some("date-time") => kind(Kind::Timestamp, 32, 21),
+        Some("byte") => {
+            kind(CelTypeKind::Bytes, get_u64(schema, "maxLength").unwrap_or(MAX_REQUEST_BYTES - 2), 2)
+        }
+        Some("duration") => kind(CelTypeKind::Duration, 32, 3),
+        Some("date") => kind(CelTypeKind::Timestamp, 12, 12),
+        Some("date-time") => kind(CelTypeKind::Timestamp, 32, 21),
         _ => {
             let values = schema.get("enum").and_then(Json::as_array);
             let longest = values.and_then(|all| all.iter().filter_map(Json::as_str).map(str::len).max());
             let default = longest.map_or(MAX_REQUEST_BYTES - 2, |length| length as u64);
-            kind(Kind::Text, max_string_bytes(schema, default), 2)
+            kind(CelTypeKind::Text, max_string_bytes(schema, default), 2)
         }
     }
 }

@@ -45,7 +45,8 @@ impl<'d> Scope<'d> {
     /// that the budget was exhausted.
     ///
     /// # Errors
-    /// See [`Failure`].
+    /// Returns a [`Failure`] on a runtime error, when the cost limit is exceeded, or when an authorization
+    /// decision is missing.
     pub fn evaluate(&mut self, program: &Program, budget: &mut u64) -> Result<Value<'d>, Failure> {
         let allowed = (*budget).min(MAX_COST);
         let mut remaining = allowed;

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 /// A semantic version. Build metadata after `+` is ignored.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Version {
+pub struct SemanticVersion {
     pub(crate) numbers: [u64; 3],
     prerelease: Vec<PrereleaseIdentifier>,
 }
@@ -16,7 +16,7 @@ enum PrereleaseIdentifier {
     Text(String),
 }
 
-impl Version {
+impl SemanticVersion {
     /// Parses a version. The error messages match upstream's.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         if text.is_empty() {
@@ -71,7 +71,7 @@ fn strip_leading_zeros(part: &str) -> String {
     }
 }
 
-impl Ord for Version {
+impl Ord for SemanticVersion {
     fn cmp(&self, other: &Self) -> Ordering {
         // A release sorts after all of its pre-releases.
         let released = |version: &Self| version.prerelease.is_empty();
@@ -80,7 +80,7 @@ impl Ord for Version {
     }
 }
 
-impl PartialOrd for Version {
+impl PartialOrd for SemanticVersion {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }

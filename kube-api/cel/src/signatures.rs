@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use crate::types::{Kind, Type};
+use crate::types::{CelTypeKind, Type};
 
 pub(crate) const AUTHORIZER: &str = "kubernetes.authorization.Authorizer";
 pub(crate) const PATH: &str = "kubernetes.authorization.PathCheck";
@@ -19,13 +19,13 @@ pub(crate) const FORMAT: &str = "kubernetes.NamedFormat";
 /// `A` and `B` are type parameters.
 const SIGNATURE_TABLE: &str = include_str!("signatures.txt");
 
-struct Signature {
+struct FunctionSignature {
     /// The allowed types of each argument.
     args: Vec<Vec<Type>>,
     result: Type,
 }
 
-static SIGNATURES: LazyLock<HashMap<&'static str, Vec<Signature>>> = LazyLock::new(|| {
+static SIGNATURES: LazyLock<HashMap<&'static str, Vec<FunctionSignature>>> = LazyLock::new(|| {
     let mut all: HashMap<_, Vec<_>> = HashMap::new();
     for line in SIGNATURE_TABLE.lines() {
         let Some(((name, args), result)) =
@@ -36,7 +36,9 @@ static SIGNATURES: LazyLock<HashMap<&'static str, Vec<Signature>>> = LazyLock::n
         let args = split_top_level(args, ',')
             .into_iter()
             .map(|arg| split_top_level(arg, '|').into_iter().map(parse_type).collect());
-        all.entry(name).or_default().push(Signature { args: args.collect(), result: parse_type(result) });
+        all.entry(name)
+            .or_default()
+            .push(FunctionSignature { args: args.collect(), result: parse_type(result) });
     }
     all
 });
@@ -57,35 +59,35 @@ fn parse_type(text: &str) -> Type {
         let mut inner = split_top_level(inner, ',').into_iter().map(parse_type);
         let first = inner.next().unwrap_or_else(Type::dynamic);
         return match (outer, inner.next()) {
-            ("map", Some(value)) => Type::new(Kind::Map([first, value].into())),
+            ("map", Some(value)) => Type::new(CelTypeKind::Map([first, value].into())),
             ("optional", _) => Type::optional(first),
             _ => Type::list(first),
         };
     }
     Type::new(match text {
-        "A" => Kind::Param(0),
-        "B" => Kind::Param(1),
-        "bool" => Kind::Bool,
-        "int" => Kind::Int,
-        "uint" => Kind::Uint,
-        "double" => Kind::Double,
-        "string" => Kind::Text,
-        "bytes" => Kind::Bytes,
-        "duration" => Kind::Duration,
-        "timestamp" => Kind::Timestamp,
-        "type" => Kind::Type,
-        "ip" => Kind::Opaque("net.IP"),
-        "cidr" => Kind::Opaque("net.CIDR"),
-        "url" => Kind::Opaque(URL),
-        "format" => Kind::Opaque(FORMAT),
-        "quantity" => Kind::Opaque(QUANTITY),
-        "semver" => Kind::Opaque(SEMVER),
-        "authorizer" => Kind::Opaque(AUTHORIZER),
-        "path" => Kind::Opaque(PATH),
-        "group" => Kind::Opaque(GROUP),
-        "resource" => Kind::Opaque(RESOURCE),
-        "decision" => Kind::Opaque(DECISION),
-        _ => Kind::Dyn,
+        "A" => CelTypeKind::Param(0),
+        "B" => CelTypeKind::Param(1),
+        "bool" => CelTypeKind::Bool,
+        "int" => CelTypeKind::Int,
+        "uint" => CelTypeKind::Uint,
+        "double" => CelTypeKind::Double,
+        "string" => CelTypeKind::Text,
+        "bytes" => CelTypeKind::Bytes,
+        "duration" => CelTypeKind::Duration,
+        "timestamp" => CelTypeKind::Timestamp,
+        "type" => CelTypeKind::Type,
+        "ip" => CelTypeKind::Opaque("net.IP"),
+        "cidr" => CelTypeKind::Opaque("net.CIDR"),
+        "url" => CelTypeKind::Opaque(URL),
+        "format" => CelTypeKind::Opaque(FORMAT),
+        "quantity" => CelTypeKind::Opaque(QUANTITY),
+        "semver" => CelTypeKind::Opaque(SEMVER),
+        "authorizer" => CelTypeKind::Opaque(AUTHORIZER),
+        "path" => CelTypeKind::Opaque(PATH),
+        "group" => CelTypeKind::Opaque(GROUP),
+        "resource" => CelTypeKind::Opaque(RESOURCE),
+        "decision" => CelTypeKind::Opaque(DECISION),
+        _ => CelTypeKind::Dyn,
     })
 }
 
@@ -123,7 +125,7 @@ pub(crate) fn resolve_overload(name: &str, args: &[&Type]) -> Option<Type> {
 
 fn unify(param: &Type, arg: &Type, bindings: &mut TypeBindings) -> bool {
     match (&param.kind, &arg.kind) {
-        (Kind::Param(index), _) => match bindings.get_mut(*index) {
+        (CelTypeKind::Param(index), _) => match bindings.get_mut(*index) {
             Some(Some(bound_type)) => bound_type.is_compatible_with(arg),
             Some(free) => {
                 *free = Some(arg.clone());
@@ -131,10 +133,9 @@ fn unify(param: &Type, arg: &Type, bindings: &mut TypeBindings) -> bool {
             }
             None => false,
         },
-        (Kind::List(param, _), Kind::List(arg, _)) | (Kind::Optional(param), Kind::Optional(arg)) => {
-            unify(param, arg, bindings)
-        }
-        (Kind::Map(param), Kind::Map(arg)) => {
+        (CelTypeKind::List(param, _), CelTypeKind::List(arg, _))
+        | (CelTypeKind::Optional(param), CelTypeKind::Optional(arg)) => unify(param, arg, bindings),
+        (CelTypeKind::Map(param), CelTypeKind::Map(arg)) => {
             unify(&param[0], &arg[0], bindings) && unify(&param[1], &arg[1], bindings)
         }
         _ => param.is_compatible_with(arg),
@@ -143,12 +144,16 @@ fn unify(param: &Type, arg: &Type, bindings: &mut TypeBindings) -> bool {
 
 fn substitute(result: &Type, bindings: &TypeBindings) -> Type {
     let kind = match &result.kind {
-        Kind::Param(index) => {
+        CelTypeKind::Param(index) => {
             return bindings.get(*index).cloned().flatten().unwrap_or_else(Type::dynamic);
         }
-        Kind::List(of, list_type) => Kind::List(substitute(of, bindings).into(), list_type.clone()),
-        Kind::Optional(of) => Kind::Optional(substitute(of, bindings).into()),
-        Kind::Map(of) => Kind::Map([substitute(&of[0], bindings), substitute(&of[1], bindings)].into()),
+        CelTypeKind::List(of, list_type) => {
+            CelTypeKind::List(substitute(of, bindings).into(), list_type.clone())
+        }
+        CelTypeKind::Optional(of) => CelTypeKind::Optional(substitute(of, bindings).into()),
+        CelTypeKind::Map(of) => {
+            CelTypeKind::Map([substitute(&of[0], bindings), substitute(&of[1], bindings)].into())
+        }
         _ => return result.clone(),
     };
     Type::new(kind)
@@ -158,26 +163,26 @@ impl Type {
     /// Whether the two types are assignable to each other, as far as is known statically.
     pub(crate) fn is_compatible_with(&self, other: &Self) -> bool {
         match (&self.kind, &other.kind) {
-            (Kind::Dyn | Kind::Error | Kind::Param(_), _) | (_, Kind::Dyn | Kind::Error | Kind::Param(_)) => {
-                true
-            }
-            (Kind::Null, kind) | (kind, Kind::Null) => matches!(
+            (CelTypeKind::Dyn | CelTypeKind::Error | CelTypeKind::Param(_), _)
+            | (_, CelTypeKind::Dyn | CelTypeKind::Error | CelTypeKind::Param(_)) => true,
+            (CelTypeKind::Null, kind) | (kind, CelTypeKind::Null) => matches!(
                 kind,
-                Kind::Null
-                    | Kind::Duration
-                    | Kind::Timestamp
-                    | Kind::ObjectType(_)
-                    | Kind::Opaque(_)
-                    | Kind::Struct(_)
-                    | Kind::Optional(_)
+                CelTypeKind::Null
+                    | CelTypeKind::Duration
+                    | CelTypeKind::Timestamp
+                    | CelTypeKind::ObjectType(_)
+                    | CelTypeKind::Opaque(_)
+                    | CelTypeKind::Struct(_)
+                    | CelTypeKind::Optional(_)
             ),
-            (Kind::List(a, _), Kind::List(b, _)) | (Kind::Optional(a), Kind::Optional(b)) => {
-                a.is_compatible_with(b)
+            (CelTypeKind::List(a, _), CelTypeKind::List(b, _))
+            | (CelTypeKind::Optional(a), CelTypeKind::Optional(b)) => a.is_compatible_with(b),
+            (CelTypeKind::Map(a), CelTypeKind::Map(b)) => {
+                a[0].is_compatible_with(&b[0]) && a[1].is_compatible_with(&b[1])
             }
-            (Kind::Map(a), Kind::Map(b)) => a[0].is_compatible_with(&b[0]) && a[1].is_compatible_with(&b[1]),
-            (Kind::ObjectType(a), Kind::ObjectType(b)) => a.name == b.name,
-            (Kind::Opaque(a), Kind::Opaque(b)) => a == b,
-            (Kind::Struct(a), Kind::Struct(b)) => a == b,
+            (CelTypeKind::ObjectType(a), CelTypeKind::ObjectType(b)) => a.name == b.name,
+            (CelTypeKind::Opaque(a), CelTypeKind::Opaque(b)) => a == b,
+            (CelTypeKind::Struct(a), CelTypeKind::Struct(b)) => a == b,
             (a, b) => std::mem::discriminant(a) == std::mem::discriminant(b),
         }
     }

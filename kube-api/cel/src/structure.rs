@@ -7,7 +7,7 @@ use crate::json::{JsonList, JsonObject};
 
 /// A typed struct with its fields.
 #[derive(Debug)]
-pub struct Struct<'d> {
+pub struct StructValue<'d> {
     pub(crate) name: std::sync::Arc<str>,
     pub(crate) fields: Vec<(std::sync::Arc<str>, Value<'d>)>,
 }
@@ -16,7 +16,7 @@ impl Value<'_> {
     /// Converts the value to JSON.
     ///
     /// # Errors
-    /// If the value has no JSON representation.
+    /// Fails if the value has no JSON representation.
     pub fn to_json(&self) -> Result<Json, String> {
         Ok(match self {
             Self::Null | Self::Optional(None) => Json::Null,
@@ -53,7 +53,7 @@ impl Value<'_> {
     }
 }
 
-impl Struct<'_> {
+impl StructValue<'_> {
     fn to_json(&self) -> Result<Json, String> {
         let mut map = Map::new();
         for (field, value) in &self.fields {

@@ -12,13 +12,13 @@ pub(crate) const UNKNOWN_SIZE: u64 = u64::MAX;
 /// The type of a variable or of an expression.
 #[derive(Debug, Clone)]
 pub struct Type {
-    pub(crate) kind: Kind,
+    pub(crate) kind: CelTypeKind,
     /// The maximum number of elements, characters or bytes in a value of this type.
     pub(crate) max_size: u64,
 }
 
 #[derive(Debug, Clone)]
-pub(crate) enum Kind {
+pub(crate) enum CelTypeKind {
     /// Any type; checked only at evaluation.
     Dyn,
     /// The type of an expression with a type error, so that the error is reported only once.
@@ -82,17 +82,17 @@ pub(crate) struct FieldDecl {
 }
 
 impl Type {
-    pub(crate) fn new(kind: Kind) -> Self {
+    pub(crate) fn new(kind: CelTypeKind) -> Self {
         let max_size = match kind {
-            Kind::Bool
-            | Kind::Int
-            | Kind::Uint
-            | Kind::Double
-            | Kind::Duration
-            | Kind::Timestamp
-            | Kind::Type => 1,
-            Kind::Optional(ref ty) => ty.max_size,
-            Kind::ObjectType(_) => 0,
+            CelTypeKind::Bool
+            | CelTypeKind::Int
+            | CelTypeKind::Uint
+            | CelTypeKind::Double
+            | CelTypeKind::Duration
+            | CelTypeKind::Timestamp
+            | CelTypeKind::Type => 1,
+            CelTypeKind::Optional(ref ty) => ty.max_size,
+            CelTypeKind::ObjectType(_) => 0,
             _ => UNKNOWN_SIZE,
         };
         Self { kind, max_size }
@@ -106,51 +106,51 @@ impl Type {
     #[doc(alias = "dyn")]
     #[must_use]
     pub fn dynamic() -> Self {
-        Self::new(Kind::Dyn)
+        Self::new(CelTypeKind::Dyn)
     }
 
     /// CEL's `string`.
     #[doc(alias = "string")]
     #[must_use]
     pub fn text() -> Self {
-        Self::new(Kind::Text)
+        Self::new(CelTypeKind::Text)
     }
 
     /// CEL's `int`.
     #[must_use]
     pub fn int() -> Self {
-        Self::new(Kind::Int)
+        Self::new(CelTypeKind::Int)
     }
 
     /// CEL's `bool`.
     #[must_use]
     pub fn bool() -> Self {
-        Self::new(Kind::Bool)
+        Self::new(CelTypeKind::Bool)
     }
 
     /// CEL's timestamp type.
     #[must_use]
     pub fn timestamp() -> Self {
-        Self::new(Kind::Timestamp)
+        Self::new(CelTypeKind::Timestamp)
     }
 
     /// A list type with the given element type.
     #[must_use]
     pub fn list(ty: Self) -> Self {
-        Self::new(Kind::List(Arc::new(ty), ListType::Atomic))
+        Self::new(CelTypeKind::List(Arc::new(ty), ListType::Atomic))
     }
 
     /// A map type from strings to the given value type. No schema can limit the length of keys, so cost
     /// estimates count them as empty, as upstream's do.
     #[must_use]
     pub fn map(ty: Self) -> Self {
-        Self::new(Kind::Map(Arc::new([Self::text().with_max_size(0), ty])))
+        Self::new(CelTypeKind::Map(Arc::new([Self::text().with_max_size(0), ty])))
     }
 
     /// CEL's optional type.
     #[must_use]
     pub fn optional(ty: Self) -> Self {
-        Self::new(Kind::Optional(Arc::new(ty)))
+        Self::new(CelTypeKind::Optional(Arc::new(ty)))
     }
 
     /// An object type with exactly these fields.
@@ -158,43 +158,43 @@ impl Type {
     pub fn object<'f>(name: &str, fields: impl IntoIterator<Item = (&'f str, Self)>) -> Self {
         let field = |(name, ty): (&str, Self)| (name.to_owned(), FieldDecl { name: name.to_owned(), ty });
         let fields = fields.into_iter().map(field).collect();
-        Self::new(Kind::ObjectType(Arc::new(ObjectType { name: name.to_owned(), fields })))
+        Self::new(CelTypeKind::ObjectType(Arc::new(ObjectType { name: name.to_owned(), fields })))
     }
 
     /// The type of the `authorizer` variable.
     #[must_use]
     pub fn authorizer() -> Self {
-        Self::new(Kind::Opaque(crate::signatures::AUTHORIZER))
+        Self::new(CelTypeKind::Opaque(crate::signatures::AUTHORIZER))
     }
 
     /// The type of an authorizer resource check that lacks only the verb.
     #[must_use]
     pub fn resource_check() -> Self {
-        Self::new(Kind::Opaque(crate::signatures::RESOURCE))
+        Self::new(CelTypeKind::Opaque(crate::signatures::RESOURCE))
     }
 
     /// Whether this is `bool`.
     #[must_use]
     pub fn is_bool(&self) -> bool {
-        matches!(self.kind, Kind::Bool)
+        matches!(self.kind, CelTypeKind::Bool)
     }
 
     /// Whether this is `string`.
     #[must_use]
     pub fn is_text(&self) -> bool {
-        matches!(self.kind, Kind::Text)
+        matches!(self.kind, CelTypeKind::Text)
     }
 
     /// Whether this is `dyn`.
     #[must_use]
     pub fn is_dynamic(&self) -> bool {
-        matches!(self.kind, Kind::Dyn | Kind::Error)
+        matches!(self.kind, CelTypeKind::Dyn | CelTypeKind::Error)
     }
 
     /// Returns the inner type and `true` for an optional type; otherwise the type itself and `false`.
     pub(crate) fn unwrap_optional(&self) -> (&Self, bool) {
         match &self.kind {
-            Kind::Optional(inner) => (inner, true),
+            CelTypeKind::Optional(inner) => (inner, true),
             _ => (self, false),
         }
     }
@@ -203,25 +203,25 @@ impl Type {
 impl fmt::Display for Type {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match &self.kind {
-            Kind::Dyn => "dyn",
-            Kind::Error => "!error!",
-            Kind::Null => "null",
-            Kind::Bool => "bool",
-            Kind::Int => "int",
-            Kind::Uint => "uint",
-            Kind::Double => "double",
-            Kind::Text => "string",
-            Kind::Bytes => "bytes",
-            Kind::Duration => "duration",
-            Kind::Timestamp => "timestamp",
-            Kind::Type => "type",
-            Kind::Opaque(name) => name,
-            Kind::Struct(name) => name,
-            Kind::ObjectType(object) => &object.name,
-            Kind::Param(_) => "dyn",
-            Kind::List(ty, _) => return write!(f, "list({ty})"),
-            Kind::Optional(ty) => return write!(f, "optional_type({ty})"),
-            Kind::Map(ty) => return write!(f, "map({}, {})", ty[0], ty[1]),
+            CelTypeKind::Dyn => "dyn",
+            CelTypeKind::Error => "!error!",
+            CelTypeKind::Null => "null",
+            CelTypeKind::Bool => "bool",
+            CelTypeKind::Int => "int",
+            CelTypeKind::Uint => "uint",
+            CelTypeKind::Double => "double",
+            CelTypeKind::Text => "string",
+            CelTypeKind::Bytes => "bytes",
+            CelTypeKind::Duration => "duration",
+            CelTypeKind::Timestamp => "timestamp",
+            CelTypeKind::Type => "type",
+            CelTypeKind::Opaque(name) => name,
+            CelTypeKind::Struct(name) => name,
+            CelTypeKind::ObjectType(object) => &object.name,
+            CelTypeKind::Param(_) => "dyn",
+            CelTypeKind::List(ty, _) => return write!(f, "list({ty})"),
+            CelTypeKind::Optional(ty) => return write!(f, "optional_type({ty})"),
+            CelTypeKind::Map(ty) => return write!(f, "map({}, {})", ty[0], ty[1]),
         })
     }
 }

@@ -9,11 +9,11 @@ use ipnet::IpNet;
 use kube_api_compat::regexp::Regex;
 
 use crate::Text;
-use crate::authorizer::{AuthorizerCheck, AuthorizerDecision, AuthorizerStage};
+use crate::authorizer::{AuthorizerBuilderStage, AuthorizerCheck, AuthorizerDecision};
 use crate::json::{JsonList, JsonObject};
 use crate::named_format::NamedFormat;
-use crate::semver::Version;
-use crate::structure::Struct;
+use crate::semver::SemanticVersion;
+use crate::structure::StructValue;
 use crate::timestamp::CelTimestamp;
 use crate::types::ListType;
 use crate::url::Url;
@@ -57,7 +57,7 @@ pub enum Value<'d> {
     /// A resource quantity in units of 10⁻⁹.
     Quantity(i128),
     /// A semantic version.
-    Version(Arc<Version>),
+    Version(Arc<SemanticVersion>),
     /// An IP address.
     Ip(IpAddr),
     /// A CIDR.
@@ -73,11 +73,11 @@ pub enum Value<'d> {
     /// A position in a caller-provided object.
     Foreign(&'d dyn Foreign, ForeignPosition),
     /// A partly built authorization check.
-    Authorizer(Arc<AuthorizerCheck>, AuthorizerStage),
+    Authorizer(Arc<AuthorizerCheck>, AuthorizerBuilderStage),
     /// An authorization decision.
     Decision(Arc<AuthorizerDecision>),
     /// A struct constructed by the expression.
-    Struct(Arc<Struct<'d>>),
+    Struct(Arc<StructValue<'d>>),
 }
 
 /// A caller-provided object that is not JSON and is accessed in place.
@@ -88,7 +88,7 @@ pub trait Foreign: Debug + Send + Sync {
     /// Looks up `key` at `place`.
     ///
     /// # Errors
-    /// If the entry exists but its value cannot be read; the error gives the reason.
+    /// Fails with the reason if the entry exists but its value cannot be read.
     fn get(&self, place: &ForeignPosition, key: &str) -> Result<Option<Value<'_>>, String>;
 
     /// The keys at `place`; `None` if it is not a map.
@@ -100,7 +100,7 @@ pub trait Foreign: Debug + Send + Sync {
 pub struct ForeignPosition {
     /// Identifies a part of the [`Foreign`] object.
     pub part: u8,
-    /// An optional key within that part.
+    /// An optional key within the part of the object that `part` identifies.
     pub name: Option<Arc<str>>,
 }
 
@@ -113,9 +113,9 @@ impl<'d> Value<'d> {
     /// Parses a semantic version.
     ///
     /// # Errors
-    /// If the string is not a semantic version.
+    /// Fails if the string is not a semantic version.
     pub fn version(text: &str) -> Result<Self, String> {
-        match Version::parse(text) {
+        match SemanticVersion::parse(text) {
             Ok(version) => Ok(Self::Version(Arc::new(version))),
             Err(reason) => Err(format!("parse semantic version: {reason}")),
         }
@@ -124,13 +124,13 @@ impl<'d> Value<'d> {
     /// The value of the `authorizer` variable.
     #[must_use]
     pub fn authorizer() -> Self {
-        Self::Authorizer(Arc::default(), AuthorizerStage::Principal)
+        Self::Authorizer(Arc::default(), AuthorizerBuilderStage::Principal)
     }
 
     /// An authorizer resource check that lacks only the verb.
     #[must_use]
     pub fn resource_check(question: AuthorizerCheck) -> Self {
-        Self::Authorizer(Arc::new(question), AuthorizerStage::Resource)
+        Self::Authorizer(Arc::new(question), AuthorizerBuilderStage::Resource)
     }
 
     pub(crate) fn list(items: Vec<Self>) -> Self {
@@ -161,10 +161,10 @@ impl<'d> Value<'d> {
             Self::Format(_) => crate::signatures::FORMAT,
             Self::Optional(_) => "optional_type",
             Self::Foreign(object, place) => object.type_name(place),
-            Self::Authorizer(_, AuthorizerStage::Principal) => crate::signatures::AUTHORIZER,
-            Self::Authorizer(_, AuthorizerStage::Path) => crate::signatures::PATH,
-            Self::Authorizer(_, AuthorizerStage::Group) => crate::signatures::GROUP,
-            Self::Authorizer(_, AuthorizerStage::Resource) => crate::signatures::RESOURCE,
+            Self::Authorizer(_, AuthorizerBuilderStage::Principal) => crate::signatures::AUTHORIZER,
+            Self::Authorizer(_, AuthorizerBuilderStage::Path) => crate::signatures::PATH,
+            Self::Authorizer(_, AuthorizerBuilderStage::Group) => crate::signatures::GROUP,
+            Self::Authorizer(_, AuthorizerBuilderStage::Resource) => crate::signatures::RESOURCE,
             Self::Decision(_) => crate::signatures::DECISION,
             Self::Struct(_) => "Object",
         }

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use step::ClockReading;
 
-/// How often a timer polls for clock steps, and the smallest step that it reacts to.
+/// How often a timer polls for steps (jumps) of the system clock, and the smallest step that it reacts to.
 const STEP_POLL_INTERVAL: Duration = Duration::from_secs(2);
 const MIN_STEP: SignedDuration = SignedDuration::from_millis(500);
 
@@ -21,12 +21,12 @@ const MIN_STEP: SignedDuration = SignedDuration::from_millis(500);
 pub struct Clock {
     wall: Timestamp,
     started_at: Instant,
-    step_source: StepSource,
+    step_source: ClockStepSource,
 }
 
-/// The source of a clock's steps: none, the system clock, or a test.
+/// The source of a clock's steps (jumps in wall-clock time): none, the system clock, or a test.
 #[derive(Clone, Copy, Debug)]
-enum StepSource {
+enum ClockStepSource {
     Never,
     System(ClockReading),
     Simulated(fn() -> SignedDuration),
@@ -35,7 +35,7 @@ enum StepSource {
 impl Clock {
     /// A clock that starts at `wall` and is never stepped.
     pub fn starting_at(wall: Timestamp) -> Self {
-        Self { wall, started_at: Instant::now(), step_source: StepSource::Never }
+        Self { wall, started_at: Instant::now(), step_source: ClockStepSource::Never }
     }
 
     /// A clock that starts at `wall`; an alias of [`Clock::starting_at`].
@@ -46,13 +46,13 @@ impl Clock {
     /// The system clock, including its steps. While tokio's time is paused, it follows only tokio's clock.
     pub fn system() -> Self {
         let reading = ClockReading::now();
-        Self { step_source: StepSource::System(reading), ..Self::starting_at(reading.wall) }
+        Self { step_source: ClockStepSource::System(reading), ..Self::starting_at(reading.wall) }
     }
 
     /// A clock that a test can step: `step` returns the total offset.
     #[must_use]
     pub fn with_steps(self, step: fn() -> SignedDuration) -> Self {
-        Self { step_source: StepSource::Simulated(step), ..self }
+        Self { step_source: ClockStepSource::Simulated(step), ..self }
     }
 
     /// Whether tokio's clock is paused on this thread.
@@ -88,12 +88,12 @@ impl Clock {
         self.steady_at(Instant::now())
     }
 
-    /// The sum of all steps since the clock was created.
+    /// The sum of all steps (jumps in wall-clock time) since the clock was created.
     pub fn step(&self) -> SignedDuration {
         match self.step_source {
-            StepSource::Never => SignedDuration::ZERO,
-            StepSource::System(first) => ClockReading::now().step_since(first),
-            StepSource::Simulated(step) => step(),
+            ClockStepSource::Never => SignedDuration::ZERO,
+            ClockStepSource::System(first) => ClockReading::now().step_since(first),
+            ClockStepSource::Simulated(step) => step(),
         }
     }
 
@@ -138,9 +138,10 @@ impl Clock {
     pub async fn stepped_since(&self, last_step: SignedDuration) {
         while !self.has_stepped_since(last_step) {
             match self.step_source {
-                // Do not poll: a periodic timer would slow down tests that advance time by days.
-                StepSource::Never => std::future::pending().await,
-                StepSource::System(first) if first.is_paused => std::future::pending().await,
+                // A clock that is never stepped needs no polling, and a periodic timer would slow down tests
+                // that advance time by days.
+                ClockStepSource::Never => std::future::pending().await,
+                ClockStepSource::System(first) if first.is_paused => std::future::pending().await,
                 _ => tokio::time::sleep(STEP_POLL_INTERVAL).await,
             }
         }

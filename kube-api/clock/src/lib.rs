@@ -9,4 +9,4 @@ pub use clock::Clock;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
-struct Readme;
+struct ReadmeDoctests;

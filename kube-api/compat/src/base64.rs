@@ -17,7 +17,7 @@ pub struct Error(usize);
 /// Decodes a base64 string.
 ///
 /// # Errors
-/// If the input has a character outside the alphabet, or its padding is missing or misplaced.
+/// Fails if the input has a character outside the alphabet, or its padding is missing or misplaced.
 pub fn decode(text: &str) -> Result<Vec<u8>, Error> {
     LENIENT.decode(text).or_else(|_| LENIENT.decode(text.replace(['\r', '\n'], ""))).map_err(|_| {
         let is_invalid = |byte: u8| !byte.is_ascii_alphanumeric() && !b"+/\r\n".contains(&byte);

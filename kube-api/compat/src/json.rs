@@ -7,7 +7,7 @@ use serde_json::{Result, Value};
 /// Deserializes a `T`, treating `null` fields as absent so that their serde defaults apply.
 ///
 /// # Errors
-/// If the input is not valid JSON or does not match `T`.
+/// Fails if the input is not valid JSON or does not match `T`.
 pub fn from_slice<T: DeserializeOwned>(json: &[u8]) -> Result<T> {
     from_value(serde_json::from_slice(json)?)
 }
@@ -15,7 +15,7 @@ pub fn from_slice<T: DeserializeOwned>(json: &[u8]) -> Result<T> {
 /// Like [`from_slice`], for JSON that is already parsed.
 ///
 /// # Errors
-/// If the value does not match `T`.
+/// Fails if the value does not match `T`.
 pub fn from_value<T: DeserializeOwned>(mut value: Value) -> Result<T> {
     drop_nulls(&mut value);
     serde_json::from_value(value)
@@ -36,13 +36,13 @@ fn drop_nulls(value: &mut Value) {
 mod tests {
     #[derive(Debug, Default, PartialEq, serde::Deserialize)]
     #[serde(default)]
-    struct List {
-        items: Vec<List>,
+    struct NestedTestList {
+        items: Vec<NestedTestList>,
     }
 
     #[test]
     fn json_null_fields_are_absent_at_any_depth() {
-        let read: List = super::from_slice(br#"{"items": [{"items": null}]}"#).unwrap();
-        assert_eq!(read, List { items: vec![List::default()] });
+        let read: NestedTestList = super::from_slice(br#"{"items": [{"items": null}]}"#).unwrap();
+        assert_eq!(read, NestedTestList { items: vec![NestedTestList::default()] });
     }
 }

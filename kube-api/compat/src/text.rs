@@ -16,7 +16,7 @@ const BOM: &str = "\u{feff}";
 /// Reads a text file.
 ///
 /// # Errors
-/// If [`std::fs::read`] or [`decode`] fails.
+/// Fails if [`std::fs::read`] or [`decode`] fails.
 pub fn read(path: impl AsRef<Path>) -> Result<String> {
     decode(std::fs::read(path)?)
 }
@@ -24,7 +24,8 @@ pub fn read(path: impl AsRef<Path>) -> Result<String> {
 /// Decodes the contents of a text file.
 ///
 /// # Errors
-/// [`ErrorKind::InvalidData`] for any other encoding, with the number of the first invalid line.
+/// Returns [`ErrorKind::InvalidData`] if the text is neither UTF-8 nor UTF-16, with the number of the first
+/// invalid line.
 pub fn decode(bytes: impl Into<Vec<u8>>) -> Result<String> {
     let bytes = to_utf8(bytes.into());
     let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());

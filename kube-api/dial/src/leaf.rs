@@ -19,7 +19,8 @@ const VERSION_3: [u8; 5] = [0xa0, 3, 2, 1, 2];
 
 pub(crate) struct LeafCertificate<'c> {
     pub(crate) original: X509Certificate<'c>,
-    /// The DER that is passed to webpki: the patched copy, if one is needed.
+    /// The DER that is passed to webpki: the original certificate, or a patched copy if webpki would reject
+    /// the original.
     pub(crate) der: CertificateDer<'c>,
 }
 
@@ -37,25 +38,27 @@ impl<'c> LeafCertificate<'c> {
     }
 
     /// Wraps the signature algorithms so that they verify the original certificate when webpki passes them
-    /// the patched copy.
+    /// the copy that was patched for it.
     pub(crate) fn algorithms(
         &self,
         all: &[&'static dyn SignatureVerificationAlgorithm],
-    ) -> Vec<OriginalBytesAlgorithm<'_>> {
+    ) -> Vec<OriginalCertSignatureVerifier<'_>> {
         let copy = split_tbs_certificate(&self.der).map_or(&[][..], |(signed, _)| signed);
         let original = self.original.tbs_certificate.as_ref();
-        all.iter().map(|algorithm| OriginalBytesAlgorithm { algorithm: *algorithm, copy, original }).collect()
+        all.iter()
+            .map(|algorithm| OriginalCertSignatureVerifier { algorithm: *algorithm, copy, original })
+            .collect()
     }
 }
 
 #[derive(Debug)]
-pub(crate) struct OriginalBytesAlgorithm<'l> {
+pub(crate) struct OriginalCertSignatureVerifier<'l> {
     algorithm: &'static dyn SignatureVerificationAlgorithm,
     copy: &'l [u8],
     original: &'l [u8],
 }
 
-impl SignatureVerificationAlgorithm for OriginalBytesAlgorithm<'_> {
+impl SignatureVerificationAlgorithm for OriginalCertSignatureVerifier<'_> {
     fn verify_signature(&self, key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
         self.algorithm.verify_signature(
             key,

@@ -39,4 +39,4 @@ pub use verifier::Verifier;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
-struct Readme;
+struct ReadmeDoctests;

@@ -55,7 +55,7 @@ impl Proxies {
     /// The proxy for `https://host:port`; `None` to connect directly.
     ///
     /// # Errors
-    /// If `HTTPS_PROXY` applies and is not a valid proxy URL.
+    /// Fails if `HTTPS_PROXY` applies and is not a valid proxy URL.
     pub fn for_https(&self, host: &str, port: u16) -> io::Result<Option<&Proxy>> {
         self.select(&self.https, host, port)
     }
@@ -63,7 +63,7 @@ impl Proxies {
     /// The proxy for `http://host:port`; `None` to connect directly.
     ///
     /// # Errors
-    /// If `HTTP_PROXY` applies and is not a valid proxy URL.
+    /// Fails if `HTTP_PROXY` applies and is not a valid proxy URL.
     pub fn for_http(&self, host: &str, port: u16) -> io::Result<Option<&Proxy>> {
         self.select(&self.http, host, port)
     }

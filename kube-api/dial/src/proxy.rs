@@ -29,7 +29,7 @@ impl Proxy {
     /// or `socks5h`.
     ///
     /// # Errors
-    /// If the URL is malformed or has an unsupported scheme.
+    /// Fails if the URL is malformed or has an unsupported scheme.
     pub fn parse(url: &str) -> io::Result<Self> {
         let invalid = |cause: String| io::Error::new(io::ErrorKind::InvalidInput, cause);
         let (scheme, rest) = url.trim().split_once("://").unwrap_or(("http", url.trim()));
@@ -56,7 +56,7 @@ impl Proxy {
     /// timeout.
     ///
     /// # Errors
-    /// If the proxy is unreachable or refuses the tunnel; the error names the proxy.
+    /// Fails if the proxy is unreachable or refuses the tunnel; the error names the proxy.
     pub async fn tunnel(&self, host: &str, port: u16) -> io::Result<Stream> {
         let host = host.trim_matches(['[', ']']);
         let tunnel = async {
@@ -75,7 +75,7 @@ impl Proxy {
     /// client uses on this connection, and need the [`authorization`](Self::authorization) header.
     ///
     /// # Errors
-    /// If the proxy cannot be reached.
+    /// Fails if the proxy cannot be reached.
     pub async fn forward(&self, host: &str, port: u16) -> io::Result<Stream> {
         match self.scheme {
             "socks5" => self.tunnel(host, port).await,

@@ -12,14 +12,14 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-trait Io: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+trait AsyncReadWrite: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 
-impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Io for T {}
+impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> AsyncReadWrite for T {}
 
 /// An outbound connection: direct or through a proxy, with or without TLS. Wrapped in a `TokioIo`, it can be
 /// returned from a connector for hyper's client.
 pub struct Stream {
-    io: Box<dyn Io>,
+    io: Box<dyn AsyncReadWrite>,
     /// Whether requests go to a forwarding HTTP proxy rather than through a tunnel.
     is_forwarding: bool,
 }
@@ -28,7 +28,7 @@ impl Stream {
     /// Opens a direct TCP connection. It has no timeout.
     ///
     /// # Errors
-    /// If the name does not resolve, or no address accepts the connection.
+    /// Fails if the host name does not resolve, or no address accepts the connection.
     pub async fn connect(host: &str, port: u16) -> io::Result<Self> {
         let stream = TcpStream::connect((host.trim_matches(['[', ']']), port)).await?;
         stream.set_nodelay(true)?;
@@ -38,7 +38,7 @@ impl Stream {
     /// Performs a TLS handshake with the server `host` over this connection.
     ///
     /// # Errors
-    /// If the handshake fails.
+    /// Fails if the TLS handshake fails.
     #[doc(alias = "tls")]
     pub async fn secure(self, host: &str, config: Arc<ClientConfig>) -> io::Result<Self> {
         let name =

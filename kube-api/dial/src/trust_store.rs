@@ -13,9 +13,9 @@ use x509_parser::x509::X509Version;
 use crate::ecdsa::algorithms;
 use crate::leaf::LeafCertificate;
 
-/// The role of the peer that presents a certificate.
+/// Whether the peer that presents a certificate is the TLS client or the server.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum PeerRole {
+pub(crate) enum TlsPeerSide {
     Client,
     Server,
 }
@@ -48,7 +48,7 @@ impl TrustStore {
     pub(crate) fn verify<'c>(
         &self,
         (der, intermediates): (&'c CertificateDer<'_>, &[CertificateDer<'_>]),
-        peer: PeerRole,
+        peer: TlsPeerSide,
         now: UnixTime,
     ) -> Result<LeafCertificate<'c>, CertificateError> {
         let (leaf, seconds) =
@@ -75,7 +75,7 @@ impl TrustStore {
     }
 }
 
-impl webpki::ExtendedKeyUsageValidator for PeerRole {
+impl webpki::ExtendedKeyUsageValidator for TlsPeerSide {
     /// Checks the extended key usage. Unlike webpki, this accepts `anyExtendedKeyUsage`.
     fn validate(&self, purposes: webpki::KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
         const ANY: &[usize] = &[2, 5, 29, 37, 0];
@@ -111,13 +111,13 @@ fn validity(certificate: &X509Certificate<'_>) -> RangeInclusive<i64> {
 /// Checks a certificate's validity period and extended key usage.
 fn check_validity_and_usage(
     certificate: &X509Certificate<'_>,
-    peer: PeerRole,
+    peer: TlsPeerSide,
     now: i64,
 ) -> Result<(), CertificateError> {
     let usage = certificate.extended_key_usage().map_err(|_| CertificateError::BadEncoding)?;
     let is_allowed = usage.is_none_or(|usage| match peer {
-        PeerRole::Client => usage.value.any || usage.value.client_auth,
-        PeerRole::Server => usage.value.any || usage.value.server_auth,
+        TlsPeerSide::Client => usage.value.any || usage.value.client_auth,
+        TlsPeerSide::Server => usage.value.any || usage.value.server_auth,
     });
     match validity(certificate) {
         validity if now < *validity.start() => Err(CertificateError::NotValidYet),

@@ -11,7 +11,7 @@ use rustls::{ClientConfig, ConfigBuilder, DigitallySignedStruct, DistinguishedNa
 
 use crate::ecdsa::algorithms;
 use crate::leaf::LeafCertificate;
-use crate::trust_store::{PeerRole, TrustStore};
+use crate::trust_store::{TlsPeerSide, TrustStore};
 
 /// Verifies certificates as Go does: a certificate is accepted if a trusted CA signed it, or if it is itself
 /// in the trust store.
@@ -53,14 +53,18 @@ impl Verifier {
     /// methods of [`ServerCertVerifier`] verify handshake signatures for both clients and servers.
     ///
     /// # Errors
-    /// If the certificate is not accepted. An [insecure](Self::insecure) verifier rejects every client.
+    /// Fails if the certificate is not accepted. An [insecure](Self::insecure) verifier rejects every client.
     pub fn verify_client(
         &self,
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        self.trust_store.clone().unwrap_or_default().verify((leaf, intermediates), PeerRole::Client, now)?;
+        self.trust_store.clone().unwrap_or_default().verify(
+            (leaf, intermediates),
+            TlsPeerSide::Client,
+            now,
+        )?;
         Ok(())
     }
 
@@ -68,7 +72,7 @@ impl Verifier {
     /// be configured.
     ///
     /// # Errors
-    /// If rustls was built without a usable TLS version.
+    /// Fails if rustls was built without a usable TLS version.
     pub fn client_config(self) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
         let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
         Ok(builder
@@ -88,7 +92,7 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         if let Some(trust) = &self.trust_store {
-            let leaf = trust.verify((leaf, intermediates), PeerRole::Server, now)?;
+            let leaf = trust.verify((leaf, intermediates), TlsPeerSide::Server, now)?;
             verify_server_name(&ParsedCertificate::try_from(&leaf.der)?, name)?;
         }
         Ok(ServerCertVerified::assertion())

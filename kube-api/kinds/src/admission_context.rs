@@ -110,8 +110,8 @@ pub fn options(kind: &str, is_dry_run: bool) -> Value {
     options
 }
 
-/// Marks the request as admitted by webhooks and policies, so that they are skipped for the writes that carry
-/// it out.
+/// Marks the request as admitted by webhooks and policies, so that they are skipped for the internal writes
+/// that execute the request.
 pub fn mark_admitted() {
     with_context(|context| context.is_admitted = true);
 }
@@ -146,8 +146,8 @@ impl ReinvocationContext {
         !self.is_reinvocation || self.to_reinvoke.iter().any(|due| due == name)
     }
 
-    /// Called before a plugin runs. In the second pass, marks its webhooks or policies for reinvocation if
-    /// other plugins have changed the object since.
+    /// Called before an admission plugin runs. In the reinvocation pass, marks the plugin's webhooks or
+    /// policies for reinvocation if other plugins have changed the object since it last ran.
     pub fn begin(&mut self, plugin: &'static str, object: &Value) {
         if self.is_reinvocation && self.last_output.get(plugin).is_some_and(|last| last != object) {
             self.to_reinvoke.append(&mut self.previously_invoked);

@@ -7,7 +7,7 @@ use serde_json::Value;
 pub const CHUNK_SIZE: usize = 16 * 1024;
 
 /// An encoded item of a [`ChunkedList`].
-pub trait ChunkItem {
+pub trait ChunkedListItem {
     /// Returns the item's encoded length in bytes.
     fn length(&self) -> usize;
 
@@ -18,7 +18,7 @@ pub trait ChunkItem {
     fn split(self, head: &mut Vec<u8>) -> Bytes;
 }
 
-impl ChunkItem for Bytes {
+impl ChunkedListItem for Bytes {
     fn length(&self) -> usize {
         self.len()
     }
@@ -45,7 +45,7 @@ pub struct ChunkedList<I> {
     tail: Option<Bytes>,
 }
 
-impl<I: Iterator<Item: ChunkItem>> ChunkedList<I> {
+impl<I: Iterator<Item: ChunkedListItem>> ChunkedList<I> {
     /// Creates a JSON list: the object `fields`, with the items appended as an array under the key `name`.
     pub fn new(fields: &Value, name: &str, items: I) -> Self {
         let mut head = fields.to_string();
@@ -72,7 +72,7 @@ impl<I: Iterator<Item: ChunkItem>> ChunkedList<I> {
     }
 }
 
-impl<I: Iterator<Item: ChunkItem>> Iterator for ChunkedList<I> {
+impl<I: Iterator<Item: ChunkedListItem>> Iterator for ChunkedList<I> {
     type Item = Bytes;
 
     fn next(&mut self) -> Option<Bytes> {
@@ -91,7 +91,7 @@ impl<I: Iterator<Item: ChunkItem>> Iterator for ChunkedList<I> {
                 self.large_item = Some(item.split(&mut self.buffer));
                 break;
             }
-            // Leave two bytes for the closing `]}`.
+            // Leave two bytes in the chunk for the list's closing `]}`.
             if self.buffer.len() + item.length() + 2 > CHUNK_SIZE {
                 let mut next = Vec::with_capacity(CHUNK_SIZE);
                 item.write(&mut next);
@@ -111,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn large_items_are_emitted_without_separator() {
+    fn chunked_list_emits_large_items_without_separator() {
         let items = vec![Bytes::from(vec![b'x'; CHUNK_SIZE]); 3];
         let list = ChunkedList::with_separator(
             b"<".to_vec(),

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::fmt;
 
-use crate::budget::BudgetExceeded;
+use crate::budget::MemoryBudgetExceeded;
 use crate::decode::DecodeError;
 use crate::field::FieldError;
 
@@ -22,7 +22,7 @@ pub struct Target {
 }
 
 impl Target {
-    /// Creates a target from an API group, a resource and an object name.
+    /// Identifies an object by its API group, resource and name.
     pub fn new(group: impl Into<String>, resource: impl Into<String>, name: impl Into<String>) -> Self {
         Self { group: group.into(), resource: resource.into(), name: name.into() }
     }
@@ -137,7 +137,7 @@ pub enum Error {
     #[error("Request entity too large: limit is {0}")]
     TooLarge(usize),
     /// The body is within the size limit, but exceeds the memory budget once decoded and defaulted.
-    #[error("Request entity too large: {}", BudgetExceeded)]
+    #[error("Request entity too large: {}", MemoryBudgetExceeded)]
     TooComplex,
     /// The body's content type is not supported.
     #[error("{0}")]
@@ -161,7 +161,7 @@ pub enum Error {
     /// There are too many concurrent requests. The client should back off and retry.
     #[error("{0}")]
     TooManyRequests(String),
-    /// The request's priority level has no free seats.
+    /// The request's API Priority and Fairness priority level has no free seats.
     #[error("Too many requests, please try again later.")]
     Overloaded {
         /// The number of seconds to wait before retrying.
@@ -170,9 +170,9 @@ pub enum Error {
     /// Evicting the pod now would violate its `PodDisruptionBudget`.
     #[error("Cannot evict pod as it would violate the pod's disruption budget.")]
     Disruption {
-        /// The reason why the budget does not allow the eviction.
+        /// The reason why the PodDisruptionBudget does not allow the eviction.
         message: String,
-        /// The number of seconds to wait before retrying, or 0 to retry whenever the budget allows.
+        /// The number of seconds to wait before retrying, or 0 to retry whenever the PodDisruptionBudget allows.
         retry_after: u32,
     },
     /// An admission webhook or policy denied the request with this `Status`.
@@ -251,8 +251,8 @@ impl Error {
     }
 }
 
-impl From<BudgetExceeded> for Error {
-    fn from(_: BudgetExceeded) -> Self {
+impl From<MemoryBudgetExceeded> for Error {
+    fn from(_: MemoryBudgetExceeded) -> Self {
         Self::TooComplex
     }
 }

@@ -28,19 +28,20 @@ pub enum Level {
 }
 
 /// The embedded schema files of one Kubernetes version.
-pub(crate) struct VersionTables {
+pub(crate) struct EmbeddedSchemaFiles {
     minor: u8,
     version: &'static str,
     pub(crate) structure: &'static str,
     pub(crate) descriptions: &'static [u8],
-    /// Defaults that this version adds to those of older versions. `roles` is cumulative in the same way.
+    /// The field defaults that this Kubernetes version adds to those of older versions. `roles` likewise
+    /// holds only the added RBAC roles.
     defaults: &'static str,
     roles: &'static str,
 }
 
 macro_rules! tables {
     ($minor:literal, $defaults:expr) => {
-        VersionTables {
+        EmbeddedSchemaFiles {
             minor: $minor,
             version: concat!("v1.", $minor, ".0"),
             structure: include_str!(concat!("../schemas/v1.", $minor, "/structure.txt")),
@@ -52,7 +53,7 @@ macro_rules! tables {
 }
 
 pub(crate) const LEVEL_COUNT: usize = Level::ALL.len();
-static TABLES: [VersionTables; LEVEL_COUNT] = [
+static TABLES: [EmbeddedSchemaFiles; LEVEL_COUNT] = [
     tables!(35, include_str!("../schemas/v1.35/defaults.txt")),
     tables!(36, ""),
     tables!(37, include_str!("../schemas/v1.37/defaults.txt")),
@@ -74,20 +75,20 @@ impl Level {
         self.tables().version
     }
 
-    /// Returns the paragraphs of `defaults.txt` that apply to this version.
+    /// Returns the field defaulting rules of this Kubernetes version, as paragraphs of `defaults.txt`.
     #[doc(hidden)]
     pub fn defaults(self) -> impl Iterator<Item = &'static str> {
         TABLES[..=self as usize].iter().flat_map(|tables| tables.defaults.split("\n\n"))
     }
 
-    /// Returns the lines of `roles.txt` that apply to this version.
+    /// Returns the default RBAC roles of this Kubernetes version, as lines of `roles.txt`.
     #[doc(hidden)]
     pub fn roles(self) -> impl Iterator<Item = &'static str> {
         let lines = TABLES[..=self as usize].iter().flat_map(|tables| tables.roles.lines());
         lines.filter(|line| !line.starts_with('#'))
     }
 
-    pub(crate) const fn tables(self) -> &'static VersionTables {
+    pub(crate) const fn tables(self) -> &'static EmbeddedSchemaFiles {
         &TABLES[self as usize]
     }
 }

@@ -43,4 +43,4 @@ pub mod versioned_object;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
-struct Readme;
+struct ReadmeDoctests;

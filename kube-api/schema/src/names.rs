@@ -24,7 +24,8 @@ impl NameRule {
     /// Returns the validation errors for a name. If `prefix` is true, the name is a `generateName` prefix and
     /// may end in a dash.
     pub fn validate(self, name: &str, prefix: bool) -> Vec<String> {
-        // Mask a trailing dash as upstream does, because the generated suffix will follow it.
+        // Replace the trailing dash of a `generateName` prefix before validating, as upstream does, because
+        // the random suffix will follow it.
         let masked = match name.strip_suffix('-') {
             Some(rest) if prefix && self != Self::PathSegment => &format!("{rest}a"),
             _ => name,
@@ -77,8 +78,8 @@ fn is_lower_alphanumeric(b: u8) -> bool {
     b.is_ascii_lowercase() || b.is_ascii_digit()
 }
 
-/// Returns whether `text` is non-empty, starts and ends with an `edge` byte, and contains only `edge` and
-/// `inner` bytes.
+/// Returns whether `text` is non-empty, starts and ends with a byte that satisfies `edge`, and otherwise
+/// contains only such bytes and those in `inner`.
 fn matches_charset(text: &str, edge: fn(u8) -> bool, inner: &[u8]) -> bool {
     let bytes = text.as_bytes();
     let (Some(first), Some(last)) = (bytes.first(), bytes.last()) else { return false };

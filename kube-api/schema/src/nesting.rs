@@ -53,8 +53,8 @@ pub fn parse(json: &[u8]) -> Result<Value> {
     serde_json::from_slice(json).or_else(|_| parse_members(serde_json::from_slice(json)?, PARSER_LIMIT))
 }
 
-/// Parses each member separately, which resets the parser's depth counter. Disabling the limit instead would
-/// leave the recursion unbounded.
+/// Parses each child of a JSON object or array separately, which resets the parser's depth counter. Disabling
+/// the limit instead would leave the recursion unbounded.
 fn parse_members(json: &RawValue, levels: usize) -> Result<Value> {
     let member = |json: &RawValue| match serde_json::from_str(json.get()) {
         Err(_) if levels > 1 => parse_members(json, levels - 1),

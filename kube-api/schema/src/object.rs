@@ -11,15 +11,16 @@ use serde_json::{Map, Value};
 
 use crate::error::{Error, Result};
 use crate::nesting;
-use crate::pointer::ValueExt;
+use crate::pointer::JsonLookupExt;
 use crate::versioned_object::VersionedObject;
 
 const METADATA_PREFIX: &[u8] = b"\"metadata\":{";
 /// The fields that every stored object starts with, in order.
 const LEADING_FIELDS: [&str; 3] = ["kind", "apiVersion", "metadata"];
-/// The first key of stored metadata, if the object has `managedFields`.
+/// The JSON key that comes first in the `metadata` of a stored object that has `managedFields`.
 const MANAGED_FIELDS_KEY: &[u8] = b"\"managedFields\":";
-/// Metadata fields that the generic loop skips: two are never stored, and `managedFields` is written first.
+/// Metadata fields that are not encoded with the others: `resourceVersion` and `selfLink` are never stored,
+/// and `managedFields` is written first.
 const SPECIAL_METADATA_FIELDS: [&str; 3] = ["resourceVersion", "selfLink", "managedFields"];
 
 /// Encodes an object for the store, omitting its `resourceVersion`.
@@ -27,8 +28,8 @@ pub fn encode(object: &Value) -> Result<Bytes> {
     encode_with_managed_fields(object, "")
 }
 
-/// Encodes an object for the store, with `managedFields` given separately as raw JSON. If that is empty, the
-/// object's own are used.
+/// Encodes an object for the store, with `managedFields` given separately as raw JSON. If `managed_fields` is
+/// empty, the object's own `managedFields` are used.
 pub fn encode_with_managed_fields(object: &Value, managed_fields: &str) -> Result<Bytes> {
     let map = object.as_object().ok_or_else(|| Error::internal("not an object"))?;
     let mut out = Vec::with_capacity(4096 + managed_fields.len());
@@ -38,7 +39,7 @@ pub fn encode_with_managed_fields(object: &Value, managed_fields: &str) -> Resul
         write_field(&mut out, key, value).map_err(Error::internal)?;
     }
     out.push(b'}');
-    // Copy into an exact-size buffer, since it stays in memory for the object's lifetime.
+    // Copy the encoded object into an exact-size buffer, since that stays in memory for the object's lifetime.
     Ok(Bytes::copy_from_slice(&out))
 }
 

@@ -8,7 +8,7 @@ use ref_cast::RefCast;
 use serde_json::Value;
 
 /// Faster equivalents of [`Value::get`] and [`Value::pointer`].
-pub trait ValueExt {
+pub trait JsonLookupExt {
     /// Returns the value of an object's field, like [`Value::get`].
     fn field(&self, name: &str) -> Option<&Value>;
 
@@ -16,7 +16,7 @@ pub trait ValueExt {
     fn at(&self, pointer: &str) -> Option<&Value>;
 }
 
-impl ValueExt for Value {
+impl JsonLookupExt for Value {
     fn field(&self, name: &str) -> Option<&Value> {
         self.as_object()?.get(map_key(name))
     }
@@ -39,30 +39,30 @@ impl ValueExt for Value {
     }
 }
 
-/// A map key that orders like `str` but compares the first byte inline, which usually decides.
+/// A JSON object key that orders like `str`, but compares the first byte inline, which decides most comparisons.
 #[derive(Debug, PartialEq, Eq, Hash, RefCast)]
 #[repr(transparent)]
-pub struct MapKey(str);
+pub struct JsonMapKey(str);
 
-/// Wraps a string as a [`MapKey`] for fast map lookups.
-pub fn map_key(name: &str) -> &MapKey {
-    MapKey::ref_cast(name)
+/// Wraps a string as a [`JsonMapKey`] for fast map lookups.
+pub fn map_key(name: &str) -> &JsonMapKey {
+    JsonMapKey::ref_cast(name)
 }
 
-impl Borrow<MapKey> for String {
-    fn borrow(&self) -> &MapKey {
+impl Borrow<JsonMapKey> for String {
+    fn borrow(&self) -> &JsonMapKey {
         map_key(self)
     }
 }
 
-impl Ord for MapKey {
+impl Ord for JsonMapKey {
     #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         self.0.as_bytes().first().cmp(&other.0.as_bytes().first()).then_with(|| self.0.cmp(&other.0))
     }
 }
 
-impl PartialOrd for MapKey {
+impl PartialOrd for JsonMapKey {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }

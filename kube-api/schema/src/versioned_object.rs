@@ -5,7 +5,7 @@ use std::io::Write;
 use bytes::Bytes;
 use kube_store::Revision;
 
-use crate::chunked::{CHUNK_SIZE, ChunkItem};
+use crate::chunked::{CHUNK_SIZE, ChunkedListItem};
 use crate::object::metadata_start;
 
 /// The JSON prefix of the `resourceVersion` field, which is inserted at the start of `metadata`.
@@ -70,7 +70,7 @@ impl VersionedObject {
     }
 }
 
-impl ChunkItem for VersionedObject {
+impl ChunkedListItem for VersionedObject {
     fn length(&self) -> usize {
         let digits = self.revision.unsigned_abs().checked_ilog10().map_or(1, |log| log as usize + 1);
         let version =
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn resource_version_splicing_matches_in_buffer_and_chunks() {
+    fn spliced_resource_version_is_identical_in_buffer_and_chunks() {
         let large = format!(r#""a":"{}""#, "x".repeat(CHUNK_SIZE));
         for (fields, revision) in [("", 0), ("", 9), (r#""name":"a""#, 10), (&large, i64::MAX)] {
             let object = VersionedObject::new(format!(r#"{{"metadata":{{{fields}}}}}"#).into(), revision);

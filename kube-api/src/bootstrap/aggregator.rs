@@ -4,16 +4,16 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use kube_api_kinds::apply::LiveObject;
-use kube_api_kinds::kinds::UpdateTarget;
+use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_schema::error::Result;
 use kube_api_storage::user::User;
 use serde_json::json;
 
-use crate::catalog::view::View;
+use crate::catalog::view::MaterializedView;
 use crate::policy::auth::rbac::GROUP;
 use crate::policy::auth::rbac::aggregate::{AggregatedRoleUpdate, pending_aggregations};
 use crate::registry::server_write_options;
-use crate::registry::{Registry, RequestSubject};
+use crate::registry::{Registry, ResourceRequestContext};
 
 /// The delay that lets a write reach the watch cache before the next pass.
 const CACHE_SYNC_DELAY: Duration = Duration::from_millis(50);
@@ -22,7 +22,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Updates the rules of aggregated ClusterRoles whenever the ClusterRoles that they select change.
 #[derive(Debug)]
-pub(crate) struct ClusterRoleAggregator(View<Vec<AggregatedRoleUpdate>>);
+pub(crate) struct ClusterRoleAggregator(MaterializedView<Vec<AggregatedRoleUpdate>>);
 
 impl ClusterRoleAggregator {
     pub(crate) fn new(registry: &Registry) -> Self {
@@ -51,7 +51,7 @@ impl ClusterRoleAggregator {
 
 async fn update_rules(registry: &Registry, due: &AggregatedRoleUpdate) -> Result<()> {
     let kind = registry.kind(GROUP, "v1", "clusterroles")?.clone();
-    let subject = RequestSubject::new(&kind, "", &due.name, User::server());
+    let subject = ResourceRequestContext::new(&kind, "", &due.name, User::server());
     let rules = json!(due.rules);
     let mutate = |live: &LiveObject| {
         let mut role = live.object.clone();
@@ -59,7 +59,7 @@ async fn update_rules(registry: &Registry, due: &AggregatedRoleUpdate) -> Result
         Ok(role.into())
     };
     registry
-        .guaranteed_update(&subject, UpdateTarget::MainResource, &server_write_options()?, mutate)
+        .guaranteed_update(&subject, ResourceOrSubresource::MainResource, &server_write_options()?, mutate)
         .await
         .map(drop)
 }

@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use kube_api_kinds::apply::LiveObject;
-use kube_api_kinds::kinds::UpdateTarget;
+use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_schema::decode::Decoded;
 use kube_api_schema::error::{Error, Result};
-use kube_api_storage::request::{Query, WriteOptions};
+use kube_api_storage::request::{QueryParams, WriteOptions};
 use kube_api_storage::user::User;
 
-use crate::catalog::view::View;
+use crate::catalog::view::MaterializedView;
 use crate::policy::flow::reconcile::{FlowObjectChange, PendingFlowWrite, with_dangling_condition};
 use crate::policy::flow::{CompiledFlowConfig, FlowController};
-use crate::registry::{Registry, RequestSubject};
+use crate::registry::{Registry, ResourceRequestContext};
 
 /// The delay that lets a write reach the watch cache before the next pass.
 const CACHE_SYNC_DELAY: Duration = Duration::from_millis(50);
@@ -24,14 +24,14 @@ const MAX_CONCURRENT_WRITES: usize = 64;
 
 /// A controller that keeps the default FlowSchemas and priority levels, and FlowSchema conditions, up to date.
 #[derive(Debug)]
-pub(crate) struct FlowConfigController(View<CompiledFlowConfig>);
+pub(crate) struct FlowControlConfigController(MaterializedView<CompiledFlowConfig>);
 
 /// Starts API Priority and Fairness and creates the default FlowSchemas and PriorityLevelConfigurations.
 pub(super) async fn start(registry: &Registry) -> Result<FlowController> {
     FlowController::start(registry, |due| async move { _ = write_all(registry, &due).await }).await
 }
 
-impl FlowConfigController {
+impl FlowControlConfigController {
     pub(crate) fn new(flow: &FlowController) -> Self {
         Self(flow.view.clone())
     }
@@ -66,9 +66,9 @@ async fn write_all(registry: &Registry, due: &[PendingFlowWrite]) -> bool {
 
 async fn write(registry: &Registry, due: &PendingFlowWrite) -> Result<()> {
     let kind = registry.kind(due.kind.0, "v1", due.kind.1)?;
-    let subject = RequestSubject::new(&kind, "", &due.name, User::server());
+    let subject = ResourceRequestContext::new(&kind, "", &due.name, User::server());
     let options = |role: &str| {
-        WriteOptions::parse(&Query::parse(&format!(
+        WriteOptions::parse(&QueryParams::parse(&format!(
             "fieldManager=api-priority-and-fairness-config-{role}-v1"
         )))
     };
@@ -78,13 +78,17 @@ async fn write(registry: &Registry, due: &PendingFlowWrite) -> Result<()> {
             registry.create(&subject, body(object), &options("producer")?).await
         }
         FlowObjectChange::Replace(object) => {
-            registry.update(&subject, UpdateTarget::MainResource, body(object), &options("producer")?).await
+            registry
+                .update(&subject, ResourceOrSubresource::MainResource, body(object), &options("producer")?)
+                .await
         }
         FlowObjectChange::Condition(condition) => {
             let now = registry.config.clock.rfc3339();
             let mutate =
                 |live: &LiveObject| Ok(with_dangling_condition(live.object.clone(), condition, &now).into());
-            registry.guaranteed_update(&subject, UpdateTarget::Status, &options("consumer")?, mutate).await
+            registry
+                .guaranteed_update(&subject, ResourceOrSubresource::Status, &options("consumer")?, mutate)
+                .await
         }
     }
     .map(drop)

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use futures::future::try_join_all;
 use kube_api_kinds::apply::LiveObject;
-use kube_api_kinds::kinds::UpdateTarget;
+use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_schema::decode::Decoded;
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::keys;
@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use crate::bootstrap::advertise::{EndpointAdvertiser, EndpointReconciler};
 use crate::policy::flow::FlowController;
-use crate::registry::{Registry, RequestSubject, server_write_options};
+use crate::registry::{Registry, ResourceRequestContext, server_write_options};
 
 pub(crate) use aggregator::ClusterRoleAggregator;
 
@@ -29,9 +29,9 @@ const MAX_ATTEMPTS: usize = 3;
 
 /// Creates the system namespaces once. Bootstrap steps for namespaced objects wait on it.
 #[derive(Debug, Default)]
-pub(crate) struct SystemNamespaces(OnceCell<()>);
+pub(crate) struct SystemNamespaceInitializer(OnceCell<()>);
 
-impl SystemNamespaces {
+impl SystemNamespaceInitializer {
     /// Creates the system namespaces, or waits for the task that is already creating them.
     pub(crate) async fn ensure_created(&self, registry: &Registry) -> Result<()> {
         self.0.get_or_try_init(|| ensure_namespaces(registry)).await.copied()
@@ -54,7 +54,7 @@ pub(crate) async fn run(
     registry: &Registry,
     options: BootstrapOptions,
 ) -> Result<(Option<Arc<EndpointAdvertiser>>, Option<FlowController>)> {
-    let namespaces = SystemNamespaces::default();
+    let namespaces = SystemNamespaceInitializer::default();
     let roles = async {
         if options.create_rbac_defaults { roles::reconcile(registry, &namespaces).await } else { Ok(()) }
     };
@@ -123,7 +123,7 @@ async fn ensure_priority_classes(registry: &Registry) -> Result<()> {
 
 /// Creates the ConfigMap that records since when the use of legacy service account tokens is tracked. Without
 /// it, no controller may treat a token as unused.
-async fn ensure_token_tracking(registry: &Registry, namespaces: &SystemNamespaces) -> Result<()> {
+async fn ensure_token_tracking(registry: &Registry, namespaces: &SystemNamespaceInitializer) -> Result<()> {
     if registry.config.service_account_key.is_none() {
         return Ok(());
     }
@@ -134,7 +134,7 @@ async fn ensure_token_tracking(registry: &Registry, namespaces: &SystemNamespace
         .await
 }
 
-async fn bootstrap_services(registry: &Registry, namespaces: &SystemNamespaces) -> Result<()> {
+async fn bootstrap_services(registry: &Registry, namespaces: &SystemNamespaceInitializer) -> Result<()> {
     registry.repair_allocations().await?;
     tokio::try_join!(ensure_service_cidr(registry), ensure_kubernetes_service(registry, namespaces)).map(drop)
 }
@@ -166,10 +166,13 @@ async fn ensure_service_cidr(registry: &Registry) -> Result<()> {
         "lastTransitionTime": registry.config.clock.rfc3339(),
     }]});
     let body = Decoded { value: ready, duplicates: Vec::new() };
-    registry.update(&subject, UpdateTarget::Status, body, &server_write_options()?).await.map(drop)
+    registry.update(&subject, ResourceOrSubresource::Status, body, &server_write_options()?).await.map(drop)
 }
 
-async fn ensure_kubernetes_service(registry: &Registry, namespaces: &SystemNamespaces) -> Result<()> {
+async fn ensure_kubernetes_service(
+    registry: &Registry,
+    namespaces: &SystemNamespaceInitializer,
+) -> Result<()> {
     namespaces.ensure_created(registry).await?;
     let config = &registry.config;
     let first = registry
@@ -188,16 +191,21 @@ async fn ensure_kubernetes_service(registry: &Registry, namespaces: &SystemNames
     ensure(registry, "services", "default", service).await
 }
 
-fn subject(registry: &Registry, plural: &str, namespace: &str, object: &Value) -> Result<RequestSubject> {
+fn subject(
+    registry: &Registry,
+    plural: &str,
+    namespace: &str,
+    object: &Value,
+) -> Result<ResourceRequestContext> {
     let (group, version) =
         object["apiVersion"].as_str().and_then(|v| v.split_once('/')).unwrap_or(("", "v1"));
     let user = User::server();
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
-    Ok(RequestSubject::new(&registry.kind(group, version, plural)?, namespace, name, user))
+    Ok(ResourceRequestContext::new(&registry.kind(group, version, plural)?, namespace, name, user))
 }
 
 /// Returns whether an object exists according to the watch cache, after waiting for its initial list.
-async fn exists(registry: &Registry, subject: &RequestSubject) -> Result<bool> {
+async fn exists(registry: &Registry, subject: &ResourceRequestContext) -> Result<bool> {
     let (kind, namespace, name) = (&subject.kind, &subject.namespace, &subject.name);
     let cache = registry.cache(kind)?;
     cache.wait_ready().await?;
@@ -222,7 +230,7 @@ async fn ensure(registry: &Registry, plural: &str, namespace: &str, object: Valu
 /// exist. Skips the write if nothing changes, and returns the resulting object.
 pub(crate) async fn create_or_update(
     registry: &Registry,
-    subject: &RequestSubject,
+    subject: &ResourceRequestContext,
     mutate: impl Fn(&Value) -> Value + Send + Sync,
 ) -> Result<Value> {
     let (kind, options) = (&subject.kind, server_write_options()?);
@@ -235,8 +243,9 @@ pub(crate) async fn create_or_update(
                 return Ok(desired);
             }
             let change = |live: &LiveObject| Ok(mutate(&live.object).into());
-            let written =
-                registry.guaranteed_update(subject, UpdateTarget::MainResource, &options, change).await?;
+            let written = registry
+                .guaranteed_update(subject, ResourceOrSubresource::MainResource, &options, change)
+                .await?;
             return Ok(written.object());
         }
         let body = Decoded { value: mutate(&Value::Null), duplicates: Vec::new() };

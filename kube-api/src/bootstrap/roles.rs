@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use futures::{StreamExt, stream};
-use kube_api_kinds::kinds::UpdateTarget;
+use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_schema::decode::Decoded;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::meta;
@@ -11,19 +11,19 @@ use kube_api_storage::request::DeleteOptions;
 use kube_api_storage::user::User;
 use serde_json::Value;
 
-use crate::bootstrap::SystemNamespaces;
+use crate::bootstrap::SystemNamespaceInitializer;
 use crate::policy::auth::rbac::defaults::{BootstrapRbacObject, defaults};
-use crate::policy::auth::rbac::reconcile::{ReconcileAction, reconcile_action};
+use crate::policy::auth::rbac::reconcile::{RbacReconcileAction, reconcile_action};
 use crate::policy::auth::rbac::{GROUP, KINDS};
 use crate::registry::server_write_options;
-use crate::registry::{Registry, RequestSubject};
+use crate::registry::{Registry, ResourceRequestContext};
 
 /// The maximum number of concurrent writes. Syncing each write to disk separately would slow down startup.
 const MAX_CONCURRENT_WRITES: usize = 64;
 
 /// Creates missing default roles and bindings and restores what was removed from existing ones, unless an
 /// annotation disables auto-update. A failed write is logged and does not block the others.
-pub(crate) async fn reconcile(registry: &Registry, namespaces: &SystemNamespaces) -> Result<()> {
+pub(crate) async fn reconcile(registry: &Registry, namespaces: &SystemNamespaceInitializer) -> Result<()> {
     let mut stored = HashMap::new();
     for kind in KINDS {
         for object in registry.list_synced(*kind).await? {
@@ -42,11 +42,11 @@ pub(crate) async fn reconcile(registry: &Registry, namespaces: &SystemNamespaces
         let key = (default_object.plural, default_object.namespace.clone(), default_object.name.clone());
         let change = match stored.get(&key) {
             Some(existing) => reconcile_action(existing, &default_object.object)?,
-            None => ReconcileAction::Create,
+            None => RbacReconcileAction::Create,
         };
         Some((default_object, change))
     });
-    let write = async |(default_object, change): (BootstrapRbacObject, ReconcileAction)| {
+    let write = async |(default_object, change): (BootstrapRbacObject, RbacReconcileAction)| {
         let (plural, name) = (default_object.plural, default_object.name.clone());
         match write(registry, namespaces, default_object, change).await {
             // Another server is starting concurrently and wrote the object first.
@@ -60,22 +60,25 @@ pub(crate) async fn reconcile(registry: &Registry, namespaces: &SystemNamespaces
 
 async fn write(
     registry: &Registry,
-    namespaces: &SystemNamespaces,
+    namespaces: &SystemNamespaceInitializer,
     default_object: BootstrapRbacObject,
-    change: ReconcileAction,
+    change: RbacReconcileAction,
 ) -> Result<()> {
     if !default_object.namespace.is_empty() {
         namespaces.ensure_created(registry).await?;
     }
     let kind = registry.kind(GROUP, "v1", default_object.plural)?.clone();
     let user = User::server();
-    let subject = RequestSubject::new(&kind, &default_object.namespace, &default_object.name, user);
+    let subject = ResourceRequestContext::new(&kind, &default_object.namespace, &default_object.name, user);
     let options = server_write_options()?;
     let body = |value: Value| Decoded { value, duplicates: Vec::new() };
-    if let ReconcileAction::Update(object) = change {
-        return registry.update(&subject, UpdateTarget::MainResource, body(object), &options).await.map(drop);
+    if let RbacReconcileAction::Update(object) = change {
+        return registry
+            .update(&subject, ResourceOrSubresource::MainResource, body(object), &options)
+            .await
+            .map(drop);
     }
-    if change == ReconcileAction::Replace {
+    if change == RbacReconcileAction::Replace {
         registry.delete(&subject, &DeleteOptions::default()).await?;
     }
     registry.create(&subject, body(default_object.object), &options).await.map(drop)

@@ -16,14 +16,14 @@ use tokio_util::sync::CancellationToken;
 /// The converted watch caches of one stored resource, by version. Each starts on first use, and all stop when
 /// any version of the resource changes.
 #[derive(Debug)]
-pub(super) struct ConvertedCaches {
+pub(super) struct ConvertedWatchCaches {
     caches: Mutex<HashMap<String, WatchCache>>,
     services: Arc<StoreLookup>,
     config: Config,
     stop: CancellationToken,
 }
 
-impl ConvertedCaches {
+impl ConvertedWatchCaches {
     pub(super) fn new(store: &Arc<dyn Store>, config: &Config, stop: CancellationToken) -> Self {
         let services = Arc::new(StoreLookup::new(Arc::clone(store), config));
         Self { caches: Mutex::default(), services, config: config.clone(), stop }

@@ -1,11 +1,12 @@
-//! A cache of decoded objects that every write looks up, so that each revision is decoded only once.
+//! A cache of the decoded objects that are looked up during every write, so that each revision is decoded
+//! only once.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use kube_api_kinds::kinds::Kind;
-use kube_api_storage::stored::Stored;
+use kube_api_storage::stored::StoredObject;
 use kube_store::Revision;
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -29,7 +30,7 @@ impl DecodeCache {
         kind: &Kind,
         key: Bytes,
         revision: Revision,
-        read: impl FnOnce() -> Stored,
+        read: impl FnOnce() -> StoredObject,
     ) -> Arc<Value> {
         if let Some((cached, value)) = self.0.lock().get(&key)
             && *cached == revision

@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 
 use kube_api_kinds::kinds::Kinds;
-use kube_api_storage::encode::Format;
+use kube_api_storage::encode::ResponseFormat;
 use sha2::{Digest, Sha512};
 
 use crate::catalog::aggregated::AggregatedApis;
@@ -12,7 +12,7 @@ use crate::catalog::openapi::Document;
 
 /// The encoded aggregated discovery documents of `/apis` and `/api` in each format, built on first use.
 #[derive(Debug, Default)]
-pub(crate) struct DiscoveryCache([[OnceLock<Document>; Format::ALL.len()]; 2]);
+pub(crate) struct DiscoveryCache([[OnceLock<Document>; ResponseFormat::ALL.len()]; 2]);
 
 impl DiscoveryCache {
     /// Returns the aggregated discovery document for `/api` if `core` is set, otherwise for `/apis`.
@@ -21,11 +21,11 @@ impl DiscoveryCache {
         kinds: &Kinds,
         apis: &AggregatedApis,
         core: bool,
-        format: Format,
+        format: ResponseFormat,
     ) -> &Document {
         let [groups, core_group] = &self.0;
         let slots = if core { core_group } else { groups };
-        let at = Format::ALL.iter().position(|candidate| *candidate == format).unwrap_or_default();
+        let at = ResponseFormat::ALL.iter().position(|candidate| *candidate == format).unwrap_or_default();
         slots[at].get_or_init(|| {
             let value = discovery::aggregated_with_apis(kinds, apis, core);
             let bytes = format.encode(&value).unwrap_or_else(|| value.to_string().into());

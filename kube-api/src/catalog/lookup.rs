@@ -14,13 +14,13 @@ use kube_api_schema::object::{is_deleting, labels};
 use kube_api_schema::versioned_object::VersionedObject;
 use kube_api_storage::cache::WatchCache;
 use kube_api_storage::keys;
-use kube_api_storage::stored::Stored;
+use kube_api_storage::stored::StoredObject;
 use kube_store::{KeyValue, StoreExt};
 use serde_json::{Map, Value};
 
-use super::Reader;
+use super::ApiStateReader;
 
-impl Reader {
+impl ApiStateReader {
     /// Returns the watch cache of a kind, if its objects are byte-identical to those in the store.
     pub(crate) fn verbatim_cache(&self, kind: &Kind) -> Option<WatchCache> {
         let is_verbatim = !kind.converts() && kind.strategy.converter().is_none();
@@ -58,7 +58,7 @@ impl Reader {
     }
 
     /// Converts an object read from the store to the version of `kind`.
-    pub(crate) async fn convert_stored(&self, kind: &Kind, stored: Stored) -> Result<Stored> {
+    pub(crate) async fn convert_stored(&self, kind: &Kind, stored: StoredObject) -> Result<StoredObject> {
         let Some(converter) = kind.strategy.converter() else { return Ok(stored) };
         let LiveObject { object, managed_fields: owners, .. } =
             LiveObject::read(&stored.bytes, stored.revision)?;
@@ -106,7 +106,7 @@ impl Reader {
 }
 
 #[async_trait]
-impl Lookup for Reader {
+impl Lookup for ApiStateReader {
     async fn get(
         &self,
         group: &str,

@@ -26,7 +26,7 @@ use kube_api_storage::cache::WatchCache;
 use crate::catalog::aggregated::AggregatedApis;
 use crate::catalog::openapi::OpenApi;
 
-pub(crate) use reader::{Reader, validate_field_selector};
+pub(crate) use reader::{ApiStateReader, validate_field_selector};
 pub(crate) use shared::SharedCatalog;
 
 use discovery_cache::DiscoveryCache;
@@ -34,7 +34,7 @@ use resource::{StorageResourceKey, StoredResource, storage_resource_key};
 
 /// An immutable snapshot of the served kinds, aggregated APIs and watch caches.
 #[derive(Debug)]
-pub(crate) struct Catalog {
+pub(crate) struct ServedApiCatalog {
     /// The served kinds, in discovery order.
     pub(crate) kinds: Arc<Kinds>,
     pub(crate) openapi: OpenApi,
@@ -44,7 +44,7 @@ pub(crate) struct Catalog {
     resources: HashMap<StorageResourceKey, StoredResource>,
 }
 
-impl Catalog {
+impl ServedApiCatalog {
     /// Returns the watch cache that serves a kind's objects in the kind's own version.
     ///
     /// # Errors

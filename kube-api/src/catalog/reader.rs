@@ -15,16 +15,16 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::decode_cache::DecodeCache;
-use super::{Catalog, SharedCatalog};
+use super::{ServedApiCatalog, SharedCatalog};
 
 /// The store, the configuration and the served kinds with their watch caches: all the server state that
 /// authentication, authorization and admission may access. Writes go through the registry, which is the layer
 /// above them.
 #[derive(Debug)]
-pub(crate) struct Reader {
+pub(crate) struct ApiStateReader {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) config: Config,
-    /// The current catalog, which may be replaced at any time. A request takes one snapshot and keeps it.
+    /// The catalog of served APIs, which may be replaced at any time. A request takes one snapshot and keeps it.
     pub(crate) shared_catalog: SharedCatalog,
     /// Cancels the background tasks.
     pub(crate) stop: CancellationToken,
@@ -32,7 +32,7 @@ pub(crate) struct Reader {
     random: Mutex<fastrand::Rng>,
 }
 
-impl Reader {
+impl ApiStateReader {
     /// Creates a reader and starts the watch caches for `kinds`.
     pub(crate) fn start(store: Arc<dyn Store>, kinds: Arc<Kinds>, config: Config) -> Self {
         let stop = CancellationToken::new();
@@ -79,7 +79,7 @@ impl Reader {
     }
 
     /// Returns a snapshot of the currently served APIs.
-    pub(crate) fn catalog(&self) -> Arc<Catalog> {
+    pub(crate) fn catalog(&self) -> Arc<ServedApiCatalog> {
         self.shared_catalog.current()
     }
 

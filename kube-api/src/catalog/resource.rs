@@ -7,7 +7,7 @@ use std::sync::Arc;
 use kube_api_kinds::kinds::{Kind, Kinds};
 use kube_api_storage::cache::WatchCache;
 
-use super::converted::ConvertedCaches;
+use super::converted::ConvertedWatchCaches;
 
 /// The group and plural resource name that objects are stored under. The core group is `None`.
 pub(super) type StorageResourceKey = (Option<Cow<'static, str>>, Cow<'static, str>);
@@ -22,7 +22,7 @@ pub(super) struct StoredResource {
     pub(super) versions: Vec<Arc<Kind>>,
     pub(super) cache: WatchCache,
     /// The watch caches for versions that require a conversion webhook.
-    pub(super) converted: Arc<ConvertedCaches>,
+    pub(super) converted: Arc<ConvertedWatchCaches>,
 }
 
 impl StoredResource {
@@ -32,7 +32,8 @@ impl StoredResource {
         self.versions.len() == versions.len() && pairs.all(|(a, b)| Arc::ptr_eq(a, b))
     }
 
-    /// Whether the kind `reader` decodes stored objects exactly as the current watch cache does.
+    /// Whether `reader`, the kind used to read from the store, decodes stored objects exactly as the current
+    /// watch cache does.
     pub(super) fn decodes_like(&self, reader: &Kind) -> bool {
         let kind = self.cache.kind();
         kind.strategy.reading() == reader.strategy.reading()

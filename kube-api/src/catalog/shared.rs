@@ -1,4 +1,4 @@
-//! The replaceable catalog of a running API server.
+//! Holds the catalog of APIs that a running API server serves, and replaces it when they change.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,17 +12,18 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::Catalog;
-use super::converted::ConvertedCaches;
+use super::ServedApiCatalog;
+use super::converted::ConvertedWatchCaches;
 use super::discovery_cache::DiscoveryCache;
 use super::resource::{StorageResourceKey, StoredResource, group_by_storage_resource};
 use crate::catalog::aggregated::{AggregatedApi, AggregatedApis};
 use crate::catalog::openapi::OpenApi;
 
-/// Holds the current catalog. A read costs only a read lock and a reference count, and updates are serialized.
+/// Holds the current catalog of served APIs. A read costs only a read lock and a reference count, and updates
+/// are serialized.
 #[derive(Debug)]
 pub(crate) struct SharedCatalog {
-    current: RwLock<Arc<Catalog>>,
+    current: RwLock<Arc<ServedApiCatalog>>,
     sources: Mutex<CatalogSources>,
     changes: watch::Sender<()>,
     store: Arc<dyn Store>,
@@ -30,7 +31,7 @@ pub(crate) struct SharedCatalog {
     stop: CancellationToken,
 }
 
-/// The sources from which a catalog is built.
+/// The built-in kinds, CRD kinds and aggregated APIs from which the catalog of served APIs is built.
 #[derive(Debug, Default)]
 struct CatalogSources {
     /// The kinds that the server was started with or was given later, excluding those of CRDs.
@@ -80,7 +81,7 @@ impl SharedCatalog {
         config: Config,
         stop: CancellationToken,
     ) -> Self {
-        let empty = Catalog {
+        let empty = ServedApiCatalog {
             kinds: Arc::default(),
             openapi: OpenApi::new(Arc::default()),
             discovery: DiscoveryCache::default(),
@@ -93,12 +94,12 @@ impl SharedCatalog {
         shared
     }
 
-    /// Returns the current catalog.
-    pub(crate) fn current(&self) -> Arc<Catalog> {
+    /// Returns the current catalog of served APIs.
+    pub(crate) fn current(&self) -> Arc<ServedApiCatalog> {
         Arc::clone(&self.current.read())
     }
 
-    /// Returns a receiver that is notified whenever the catalog is replaced.
+    /// Returns a receiver that is notified whenever the catalog of served APIs is replaced.
     pub(crate) fn changes(&self) -> watch::Receiver<()> {
         self.changes.subscribe()
     }
@@ -162,7 +163,7 @@ impl SharedCatalog {
         }
     }
 
-    fn build_catalog(&self, sources: &CatalogSources, before: &Catalog) -> Catalog {
+    fn build_catalog(&self, sources: &CatalogSources, before: &ServedApiCatalog) -> ServedApiCatalog {
         let kinds = Arc::new(sources.kinds());
         let resources = group_by_storage_resource(&kinds, &sources.crd_storage_kinds())
             .into_iter()
@@ -173,7 +174,7 @@ impl SharedCatalog {
         let resources: HashMap<StorageResourceKey, StoredResource> = resources.collect();
         let apis = AggregatedApis::new(sources.remote.iter().chain(&sources.in_process));
         let openapi = before.openapi.updated(Arc::clone(&kinds), apis.iter());
-        Catalog { kinds, openapi, discovery: DiscoveryCache::default(), apis, resources }
+        ServedApiCatalog { kinds, openapi, discovery: DiscoveryCache::default(), apis, resources }
     }
 
     fn build_resource(
@@ -192,7 +193,8 @@ impl SharedCatalog {
             }
             _ => self.start_cache(reader),
         };
-        let converted = Arc::new(ConvertedCaches::new(&self.store, &self.config, self.stop.child_token()));
+        let converted =
+            Arc::new(ConvertedWatchCaches::new(&self.store, &self.config, self.stop.child_token()));
         Some(StoredResource { versions, cache, converted })
     }
 

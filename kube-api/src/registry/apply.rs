@@ -2,18 +2,20 @@
 
 use kube_api_compat::yaml::Document;
 use kube_api_kinds::apply;
-use kube_api_kinds::apply::{ApplyError, CrossVersionChanges, FieldScope, LiveObject, Operation};
-use kube_api_kinds::kinds::UpdateTarget;
+use kube_api_kinds::apply::{
+    ApplyError, CrossVersionChanges, LiveObject, ManagedFieldsOperation, ManagedFieldsScope,
+};
+use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_schema::decode;
 use kube_api_schema::decode::Decoded;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::meta;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_schema::schema::{CheckError, FieldValidation};
 use kube_api_storage::request::WriteOptions;
 use serde_json::Value;
 
-use super::{BodyType, ProposedObject, Registry, RequestSubject, WriteResult};
+use super::{ExpectedBodyKind, Registry, ResourceRequestContext, SubmittedObject, WriteResult};
 
 /// A decoded apply configuration and the warnings for the client.
 #[derive(Debug)]
@@ -24,7 +26,7 @@ pub(crate) struct ApplyConfiguration {
 
 impl ApplyConfiguration {
     /// Decodes the body of an apply request and checks that it has the expected kind.
-    pub(crate) fn decode(form: &BodyType<'_>, body: &[u8], options: &WriteOptions) -> Result<Self> {
+    pub(crate) fn decode(form: &ExpectedBodyKind<'_>, body: &[u8], options: &WriteOptions) -> Result<Self> {
         let Decoded { value, duplicates } = decode::yaml_or_json(body)
             .map_err(|error| Error::from_decode_error("error decoding YAML: ", &error))?;
         let text = |key: &str| value.get(key).and_then(Value::as_str).unwrap_or_default();
@@ -58,13 +60,13 @@ impl Registry {
     /// Applies a configuration to an existing object.
     pub(super) async fn apply(
         &self,
-        subject: &RequestSubject,
-        part: UpdateTarget,
+        subject: &ResourceRequestContext,
+        part: ResourceOrSubresource,
         body: &[u8],
         options: &WriteOptions,
     ) -> Result<WriteResult> {
         let ApplyConfiguration { value, warnings } =
-            ApplyConfiguration::decode(&BodyType::for_kind(&subject.kind), body, options)?;
+            ApplyConfiguration::decode(&ExpectedBodyKind::for_kind(&subject.kind), body, options)?;
         let make = |live: &LiveObject| self.merge_applied(subject, part, Some(live), &value, options);
         self.guaranteed_update(subject, part, options, make)
             .await
@@ -74,12 +76,12 @@ impl Registry {
     /// Creates an object from an apply configuration. The caller must have authorized the `create` verb.
     pub(crate) async fn apply_new(
         &self,
-        subject: &RequestSubject,
+        subject: &ResourceRequestContext,
         body: &[u8],
         options: &WriteOptions,
     ) -> Result<WriteResult> {
         let ApplyConfiguration { value, warnings } =
-            ApplyConfiguration::decode(&BodyType::for_kind(&subject.kind), body, options)?;
+            ApplyConfiguration::decode(&ExpectedBodyKind::for_kind(&subject.kind), body, options)?;
         let uid = meta(&value, "uid");
         if !uid.is_empty() {
             let detail = format!(
@@ -87,19 +89,20 @@ impl Registry {
             );
             return Err(Error::Conflict { target: subject.target(), detail });
         }
-        let proposal = self.merge_applied(subject, UpdateTarget::MainResource, None, &value, options)?;
+        let proposal =
+            self.merge_applied(subject, ResourceOrSubresource::MainResource, None, &value, options)?;
         self.create_proposed(subject, proposal, options).await.map(|written| written.with_warnings(warnings))
     }
 
     /// Merges an apply configuration into the live object, if any, and returns the result.
     pub(crate) fn merge_applied(
         &self,
-        subject: &RequestSubject,
-        part: UpdateTarget,
+        subject: &ResourceRequestContext,
+        part: ResourceOrSubresource,
         live: Option<&LiveObject>,
         config: &Value,
         options: &WriteOptions,
-    ) -> Result<ProposedObject> {
+    ) -> Result<SubmittedObject> {
         let empty = CrossVersionChanges::default();
         let compared = live.map_or(&empty, |live| &live.cross_version);
         let diff_in_version = |version: &str, old: &Value, new: &Value| {
@@ -108,21 +111,21 @@ impl Registry {
         let applied = apply::apply(
             live.map(|live| (&live.object, live.managed_fields.as_str())),
             config,
-            &FieldScope::new(&subject.kind, part),
-            &self.field_writer(subject, options, Operation::Apply),
+            &ManagedFieldsScope::new(&subject.kind, part),
+            &self.field_writer(subject, options, ManagedFieldsOperation::Apply),
             &diff_in_version,
             options.force,
         );
         match applied {
             Ok(applied) => {
-                Ok(ProposedObject { managed_fields: Some(applied.managed_fields), ..applied.object.into() })
+                Ok(SubmittedObject { managed_fields: Some(applied.managed_fields), ..applied.object.into() })
             }
             Err(refusal) => Err(apply_error(subject, config, refusal)),
         }
     }
 }
 
-fn apply_error(subject: &RequestSubject, config: &Value, refusal: ApplyError) -> Error {
+fn apply_error(subject: &ResourceRequestContext, config: &Value, refusal: ApplyError) -> Error {
     match refusal {
         ApplyError::Conflicts(conflicts) => Error::ApplyConflict(conflicts),
         ApplyError::SchemaMismatch(_) if is_too_large(subject, config) => Error::TooComplex,
@@ -137,7 +140,7 @@ fn apply_error(subject: &RequestSubject, config: &Value, refusal: ApplyError) ->
 }
 
 /// Whether an ill-typed configuration also exceeds the size limit, which is a more useful error than a 500.
-fn is_too_large(subject: &RequestSubject, config: &Value) -> bool {
-    BodyType::for_kind(&subject.kind).check(&mut config.clone(), &[], FieldValidation::Ignore)
+fn is_too_large(subject: &ResourceRequestContext, config: &Value) -> bool {
+    ExpectedBodyKind::for_kind(&subject.kind).check(&mut config.clone(), &[], FieldValidation::Ignore)
         == Err(CheckError::TooLarge)
 }

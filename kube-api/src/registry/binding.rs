@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use kube_api_kinds::apply::LiveObject;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{field_mut, is_deleting, map_mut, meta, text};
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_storage::request::WriteOptions;
 use serde_json::{Value, json};
 
 use super::commit::AdmittedWrite;
 use super::update::MAX_CONFLICT_ATTEMPTS;
-use super::{Registry, RequestSubject};
+use super::{Registry, ResourceRequestContext};
 
 /// A scheduler's request to bind a pod to a node.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ impl Registry {
     /// Binds a pod to a node, unless it is already bound or is being deleted.
     pub(crate) async fn bind_pod(
         &self,
-        subject: &RequestSubject,
+        subject: &ResourceRequestContext,
         binding: &PodBinding,
         options: &WriteOptions,
     ) -> Result<()> {

@@ -8,11 +8,11 @@ use kube_api_schema::schema::{CheckError, FieldValidation, SchemaRef};
 use kube_api_storage::request::WriteOptions;
 use serde_json::Value;
 
-use super::ProposedObject;
+use super::SubmittedObject;
 
 /// The expected type of a request body: a resource's kind, or a subresource's own kind such as `Scale`.
 #[derive(Debug)]
-pub(crate) struct BodyType<'k> {
+pub(crate) struct ExpectedBodyKind<'k> {
     pub(crate) group: &'k str,
     pub(crate) version: &'k str,
     pub(crate) kind: &'k str,
@@ -21,7 +21,7 @@ pub(crate) struct BodyType<'k> {
     strategy: Option<&'k dyn Strategy>,
 }
 
-impl<'k> BodyType<'k> {
+impl<'k> ExpectedBodyKind<'k> {
     pub(crate) fn for_kind(kind: &'k Kind) -> Self {
         let schema = kind.schema.clone();
         let strategy = Some(kind.strategy.as_ref());
@@ -29,8 +29,8 @@ impl<'k> BodyType<'k> {
     }
 
     pub(crate) fn for_subresource(subresource: &'k Subresource) -> Result<Self> {
-        // Later API levels only add `attestations` to `TokenRequest`. It is not implemented, so it stays an
-        // unknown field.
+        // Use the 1.35 schema: later Kubernetes versions only add `attestations` to `TokenRequest`, which is
+        // not implemented and so stays an unknown field.
         let schema = subresource.schema(kube_api_schema::Level::V1_35).ok_or(Error::MethodNotAllowed)?;
         Ok(Self {
             group: &subresource.group,
@@ -70,13 +70,13 @@ impl<'k> BodyType<'k> {
         Ok(())
     }
 
-    /// Checks and normalizes a proposed object against the schema. Returns it with warnings.
+    /// Checks and normalizes a submitted object against the schema. Returns it with warnings.
     pub(crate) fn normalize(
         &self,
-        proposal: ProposedObject,
+        proposal: SubmittedObject,
         options: &WriteOptions,
     ) -> Result<(Value, Vec<String>)> {
-        let ProposedObject { mut object, duplicates, patch, .. } = proposal;
+        let SubmittedObject { mut object, duplicates, patch, .. } = proposal;
         self.check_type_meta(&object)?;
         let checked = self.check(&mut object, &duplicates, options.validation);
         let warnings = checked.map_err(|error| self.malformed_error(patch.as_deref(), &error))?;

@@ -1,26 +1,37 @@
 //! Optimistic reads from the watch cache. The cache has all of this server's writes and may only lack recent
 //! writes of other servers. A write that starts from the cache therefore commits with a revision check, and
-//! rechecks the store before it is rejected. Reads that must be consistent go to the store (`Reader::lookup`,
-//! `Reader::list_from_store`).
+//! rechecks the store before it is rejected. Reads that must be consistent go to the store (`ApiStateReader::lookup`,
+//! `ApiStateReader::list_from_store`).
 
 use bytes::Bytes;
 use kube_api_kinds::kinds::Kind;
 use kube_api_schema::error::Result;
 use kube_api_storage::keys;
-use kube_api_storage::stored::Stored;
+use kube_api_storage::stored::StoredObject;
 use kube_store::Revision;
 
-use super::{Registry, RequestSubject};
+use super::{Registry, ResourceRequestContext};
 
 impl Registry {
     /// Returns the cached object for a write to start from, or `None` if the store must be read.
-    pub(super) fn cached_for_write(&self, subject: &RequestSubject, dry_run: bool) -> Option<Stored> {
+    pub(super) fn cached_for_write(
+        &self,
+        subject: &ResourceRequestContext,
+        dry_run: bool,
+    ) -> Option<StoredObject> {
         let key = keys::key(&subject.kind, &subject.namespace, &subject.name);
-        self.verbatim_cache(&subject.kind).filter(|_| !dry_run)?.get_with_own_writes(&key).map(Stored::from)
+        self.verbatim_cache(&subject.kind)
+            .filter(|_| !dry_run)?
+            .get_with_own_writes(&key)
+            .map(StoredObject::from)
     }
 
     /// Whether an object read from the cache differs from the store, so that decisions based on it must be redone.
-    pub(super) async fn is_outdated(&self, subject: &RequestSubject, stored: &Stored) -> Result<bool> {
+    pub(super) async fn is_outdated(
+        &self,
+        subject: &ResourceRequestContext,
+        stored: &StoredObject,
+    ) -> Result<bool> {
         if !stored.is_cached {
             return Ok(false);
         }

@@ -4,20 +4,20 @@ use bytes::Bytes;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object;
 use kube_api_storage::keys;
-use kube_api_storage::stored::Stored;
+use kube_api_storage::stored::StoredObject;
 use kube_store::{PutRequest, Revision, Swap};
 use serde_json::Value;
 
 use super::graceful::is_ready_for_removal;
 use super::quota_write::ConditionalWrite;
 use super::readable::check_encoded;
-use super::{Registry, RequestSubject, WriteResult};
+use super::{Registry, ResourceRequestContext, WriteResult};
 
 /// A write that has passed validation and admission.
 #[derive(Debug)]
 pub(super) struct AdmittedWrite<'d> {
     /// The stored object that the write replaces.
-    pub(super) stored: Option<&'d Stored>,
+    pub(super) stored: Option<&'d StoredObject>,
     /// The decoded old object. Also `None` if the change cannot affect quotas or Service allocations.
     pub(super) old: Option<Value>,
     pub(super) new: Value,
@@ -31,7 +31,7 @@ impl Registry {
     /// write conflict.
     pub(super) async fn commit(
         &self,
-        subject: &RequestSubject,
+        subject: &ResourceRequestContext,
         admitted: AdmittedWrite<'_>,
     ) -> Result<Option<WriteResult>> {
         let AdmittedWrite { stored, old, new, managed_fields, dry_run } = admitted;
@@ -65,7 +65,8 @@ impl Registry {
         }
         if let Some(stored) = finalized {
             let revision = Box::pin(self.remove(subject, stored, old)).await?;
-            // Also release the ClusterIPs and NodePorts that this write allocated.
+            // The object was deleted instead of updated, so also release the ClusterIPs and NodePorts that
+            // the update allocated.
             if let (Some(_), Some(new)) = (revision, &new) {
                 self.release(subject, new, None).await;
             }
@@ -74,7 +75,8 @@ impl Registry {
         let Some((bytes, revision)) = self.put(subject, stored, bytes, [old, new]).await? else {
             return Ok(None);
         };
-        // An update started from a defaulted object, but a new object's status has not been defaulted yet.
+        // An update started from a defaulted object, so its stored bytes can be returned unchanged. A new
+        // object's status still needs defaulting.
         if kind.is_storage_version() && stored.is_some() {
             return Ok(Some(WriteResult::new(bytes, revision)));
         }
@@ -87,7 +89,7 @@ impl Registry {
     /// Keeps the decoded objects only if quotas or Service allocations need them, and otherwise drops them
     /// before the store is awaited. A decoded object is ten times the size of its JSON, so those of all
     /// pending writes would thrash the CPU caches.
-    pub(super) fn retain_if_needed<T: Default>(&self, subject: &RequestSubject, values: T) -> T {
+    pub(super) fn retain_if_needed<T: Default>(&self, subject: &ResourceRequestContext, values: T) -> T {
         let is_needed =
             subject.kind.strategy.lifecycle().allocates_ips_and_ports || self.may_have_quotas(subject);
         if is_needed { values } else { T::default() }
@@ -96,8 +98,8 @@ impl Registry {
     /// Checks a write without performing it. Returns the object's unchanged revision, or `None` on a conflict.
     async fn dry_run_write(
         &self,
-        subject: &RequestSubject,
-        stored: Option<&Stored>,
+        subject: &ResourceRequestContext,
+        stored: Option<&StoredObject>,
         [old, new]: [Option<Value>; 2],
     ) -> Result<Option<Revision>> {
         let has_conflict = match stored {
@@ -114,8 +116,8 @@ impl Registry {
     /// Deletes an object from the store.
     pub(super) async fn remove(
         &self,
-        subject: &RequestSubject,
-        stored: &Stored,
+        subject: &ResourceRequestContext,
+        stored: &StoredObject,
         old: Option<Value>,
     ) -> Result<Option<Revision>> {
         let key = keys::key(&subject.kind, &subject.namespace, &subject.name);
@@ -130,8 +132,8 @@ impl Registry {
     /// Stores an object and returns the stored bytes and revision.
     async fn put(
         &self,
-        subject: &RequestSubject,
-        stored: Option<&Stored>,
+        subject: &ResourceRequestContext,
+        stored: Option<&StoredObject>,
         mut bytes: Bytes,
         [old, new]: [Option<Value>; 2],
     ) -> Result<Option<(Bytes, Revision)>> {
@@ -164,7 +166,7 @@ impl Registry {
     }
 
     /// Whether the object must be re-encrypted, which forces a write even if it is unchanged.
-    async fn needs_reencryption(&self, subject: &RequestSubject) -> Result<bool> {
+    async fn needs_reencryption(&self, subject: &ResourceRequestContext) -> Result<bool> {
         let Some(store) = &self.encrypted else { return Ok(false) };
         Ok(store.is_stale(&keys::key(&subject.kind, &subject.namespace, &subject.name)).await?)
     }

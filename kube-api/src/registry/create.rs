@@ -9,10 +9,10 @@ use kube_api_storage::request::WriteOptions;
 use serde_json::Value;
 
 use super::commit::AdmittedWrite;
-use super::proposal::ensure_name_matches_url;
 use super::readable::check_proposed;
-use super::{BodyType, ProposedObject, Registry, RequestSubject, WriteResult};
-use crate::policy::admission::{ExternalView, Operation};
+use super::submitted_object::ensure_name_matches_url;
+use super::{ExpectedBodyKind, Registry, ResourceRequestContext, SubmittedObject, WriteResult};
+use crate::policy::admission::{Operation, WebhookVisibleMetadata};
 
 /// The maximum number of attempts to generate an unused name.
 const NAME_ATTEMPTS: usize = 8;
@@ -25,22 +25,23 @@ impl Registry {
     /// Creates an object.
     pub(crate) async fn create(
         &self,
-        subject: &RequestSubject,
+        subject: &ResourceRequestContext,
         body: Decoded,
         options: &WriteOptions,
     ) -> Result<WriteResult> {
         self.create_proposed(subject, body.into(), options).await
     }
 
-    /// Creates an object from a proposal, which may already carry `managedFields`.
+    /// Creates an object from the submitted object, which may already carry `managedFields`.
     pub(super) async fn create_proposed(
         &self,
-        subject: &RequestSubject,
-        mut proposal: ProposedObject,
+        subject: &ResourceRequestContext,
+        mut proposal: SubmittedObject,
         options: &WriteOptions,
     ) -> Result<WriteResult> {
         let managed_fields = proposal.managed_fields.take();
-        let (mut object, warnings) = BodyType::for_kind(&subject.kind).normalize(proposal, options)?;
+        let (mut object, warnings) =
+            ExpectedBodyKind::for_kind(&subject.kind).normalize(proposal, options)?;
         clear_meta(&mut object, "managedFields");
         ensure_name_matches_url(subject, &mut object)?;
         admission_context::set_name_in_url(!subject.name.is_empty());
@@ -64,11 +65,11 @@ impl Registry {
     /// context for admission.
     async fn admit_new(
         &self,
-        url_subject: &RequestSubject,
+        url_subject: &ResourceRequestContext,
         object: &mut Value,
         managed_fields: Option<String>,
         options: &WriteOptions,
-    ) -> Result<ExternalView<'static>> {
+    ) -> Result<WebhookVisibleMetadata<'static>> {
         let is_name_generated = needs_generated_name(object);
         if is_name_generated {
             self.generate_name(object);
@@ -80,7 +81,7 @@ impl Registry {
             managed_fields.unwrap_or_else(|| self.initial_managed_fields(&subject, object, options));
         check_proposed(object, &managers, None)?;
         let mut context =
-            ExternalView { managed_fields: managers, old_managed_fields: "", is_name_generated };
+            WebhookVisibleMetadata { managed_fields: managers, old_managed_fields: "", is_name_generated };
         let review = subject.review(Operation::Create, options.dry_run);
         let system_fields = SYSTEM_FIELDS.map(|key| object["metadata"].get(key).cloned());
         self.admission.admit(&*self.reader, &review, object, None, &mut context).await?;
@@ -106,13 +107,13 @@ impl Registry {
         Ok(context)
     }
 
-    fn init_new_object(&self, subject: &RequestSubject, object: &mut Value) -> Result<()> {
+    fn init_new_object(&self, subject: &ResourceRequestContext, object: &mut Value) -> Result<()> {
         let kind = &subject.kind;
         if kind.strategy.lifecycle().is_ending {
             let detail = "create not allowed while custom resource definition is terminating";
             return Err(Error::forbidden(subject.target(), detail));
         }
-        // Some defaults depend on the name.
+        // Apply defaults after the name is set, because some defaults depend on it.
         budget::with_default_budget(|| kind.default(object))?;
         for key in ["deletionTimestamp", "deletionGracePeriodSeconds", "selfLink"] {
             clear_meta(object, key);
@@ -124,7 +125,7 @@ impl Registry {
 
     async fn create_once(
         &self,
-        url_subject: &RequestSubject,
+        url_subject: &ResourceRequestContext,
         mut object: Value,
         managed_fields: Option<String>,
         options: &WriteOptions,
@@ -134,7 +135,7 @@ impl Registry {
         let (kind, review) = (&subject.kind, subject.review(Operation::Create, options.dry_run));
         let mut warnings = self.disabled_fields.apply(&kind.schema, &mut object, None);
         kind.prepare_create(&mut object);
-        BodyType::for_kind(kind).validate(&subject.name, || kind.validate(&object))?;
+        ExpectedBodyKind::for_kind(kind).validate(&subject.name, || kind.validate(&object))?;
         self.admission.validate(&*self.reader, &review, Some(&object), None, &context).await?;
         if resource_version_precondition(&object).is_some() {
             return Err(Error::bad_request("resourceVersion should not be set on objects to be created"));
@@ -160,6 +161,6 @@ fn needs_generated_name(object: &Value) -> bool {
     meta(object, "name").is_empty() && !meta(object, "generateName").is_empty()
 }
 
-fn subject_with_name(url_subject: &RequestSubject, object: &Value) -> RequestSubject {
-    RequestSubject { name: meta(object, "name").to_owned(), ..url_subject.clone() }
+fn subject_with_name(url_subject: &ResourceRequestContext, object: &Value) -> ResourceRequestContext {
+    ResourceRequestContext { name: meta(object, "name").to_owned(), ..url_subject.clone() }
 }

@@ -8,14 +8,14 @@ use kube_api_schema::object::meta;
 use kube_api_schema::status;
 use kube_api_storage::keys;
 use kube_api_storage::request::{DeleteOptions, ListOptions};
-use kube_api_storage::stored::Stored;
+use kube_api_storage::stored::StoredObject;
 use serde_json::{Value, json};
 
 use super::commit::AdmittedWrite;
 use super::graceful::{DeletionOutcome, deletion_outcome, orphans_by_default};
 use super::update::MAX_CONFLICT_ATTEMPTS;
-use super::{Registry, RequestSubject, WriteResult};
-use crate::policy::admission::{ExternalView, Operation};
+use super::{Registry, ResourceRequestContext, WriteResult};
+use crate::policy::admission::{Operation, WebhookVisibleMetadata};
 
 /// The number of concurrent deletions in `deletecollection`, so that they share the store's fsyncs.
 const DELETE_CONCURRENCY: usize = 32;
@@ -25,7 +25,7 @@ impl Registry {
     /// upstream returns one.
     pub(crate) async fn delete(
         &self,
-        subject: &RequestSubject,
+        subject: &ResourceRequestContext,
         options: &DeleteOptions,
     ) -> Result<WriteResult> {
         let mut cached = self.cached_for_write(subject, options.dry_run);
@@ -48,9 +48,9 @@ impl Registry {
     /// Makes one deletion attempt. Returns `None` on a write conflict.
     async fn delete_once(
         &self,
-        subject: &RequestSubject,
+        subject: &ResourceRequestContext,
         options: &DeleteOptions,
-        stored: &Stored,
+        stored: &StoredObject,
     ) -> Result<Option<WriteResult>> {
         let (kind, dry_run) = (&subject.kind, options.dry_run);
         let live = stored.live(kind).map(|live| (live.object, live.managed_fields));
@@ -59,7 +59,10 @@ impl Registry {
         check_preconditions(subject, &current, options)?;
         let review = subject.review(Operation::Delete, options.dry_run);
         if !options.skip_admission {
-            let context = ExternalView { old_managed_fields: &managed_fields, ..ExternalView::default() };
+            let context = WebhookVisibleMetadata {
+                old_managed_fields: &managed_fields,
+                ..WebhookVisibleMetadata::default()
+            };
             self.admission.validate(&*self.reader, &review, None, Some(&current), &context).await?;
         }
         if orphans_by_default(kind, &current, options) {
@@ -94,8 +97,8 @@ impl Registry {
     /// Removes an object that has no finalizers or grace period left.
     async fn delete_immediately(
         &self,
-        subject: &RequestSubject,
-        stored: &Stored,
+        subject: &ResourceRequestContext,
+        stored: &StoredObject,
         (last, managed_fields): (Value, &str),
         dry_run: bool,
     ) -> Result<Option<WriteResult>> {
@@ -115,7 +118,7 @@ impl Registry {
     /// Deletes all objects that the list options select, and returns them as a list.
     pub(crate) async fn delete_collection(
         &self,
-        subject: &RequestSubject,
+        subject: &ResourceRequestContext,
         list: &ListOptions,
         options: &DeleteOptions,
     ) -> Result<super::ListPage> {
@@ -126,11 +129,11 @@ impl Registry {
             .filter_map(|entry| keys::namespace_and_name(&subject.kind, &entry.key))
             .collect();
         let deletions = stream::iter(names).map(|(namespace, name)| async move {
-            self.delete(&RequestSubject { namespace, name, ..subject.clone() }, options).await
+            self.delete(&ResourceRequestContext { namespace, name, ..subject.clone() }, options).await
         });
         let (mut deletions, mut first_error) = (deletions.buffered(DELETE_CONCURRENCY), None);
         while let Some(deleted) = deletions.next().await {
-            // One failed deletion does not stop the others.
+            // One failed deletion does not stop the rest of the collection from being deleted.
             first_error = first_error.or(deleted.err().filter(|error| !matches!(error, Error::NotFound(_))));
         }
         first_error.map_or(Ok(page), Err)
@@ -138,12 +141,16 @@ impl Registry {
 }
 
 /// Builds a stub for a stored object that is not valid JSON, so that it can still be deleted.
-fn stub_for_undecodable(subject: &RequestSubject) -> Value {
+fn stub_for_undecodable(subject: &ResourceRequestContext) -> Value {
     let metadata = json!({"name": subject.name, "namespace": subject.namespace});
     json!({"kind": subject.kind.kind, "apiVersion": subject.kind.api_version(), "metadata": metadata})
 }
 
-fn check_preconditions(subject: &RequestSubject, current: &Value, options: &DeleteOptions) -> Result<()> {
+fn check_preconditions(
+    subject: &ResourceRequestContext,
+    current: &Value,
+    options: &DeleteOptions,
+) -> Result<()> {
     let checks = [
         ("UID", "uid", &options.uid, "deleted and then recreated"),
         ("ResourceVersion", "resourceVersion", &options.version, "modified"),

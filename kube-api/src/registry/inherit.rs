@@ -4,10 +4,14 @@ use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{clear_meta, is_deleting, meta, resource_version_precondition, set_meta};
 use serde_json::Value;
 
-use super::RequestSubject;
+use super::ResourceRequestContext;
 
 /// Copies omitted system metadata from the current object, and checks the UID precondition.
-pub(super) fn inherit_metadata(subject: &RequestSubject, object: &mut Value, current: &Value) -> Result<()> {
+pub(super) fn inherit_metadata(
+    subject: &ResourceRequestContext,
+    object: &mut Value,
+    current: &Value,
+) -> Result<()> {
     let (given, actual) = (meta(object, "uid").to_owned(), meta(current, "uid"));
     if !given.is_empty() && given != actual {
         let detail =

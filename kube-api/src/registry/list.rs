@@ -10,12 +10,12 @@ use kube_api_schema::error::{Error, Result};
 use kube_api_storage::body::Body;
 use kube_api_storage::cache::{CacheEntry, ObjectFilter};
 use kube_api_storage::keys;
-use kube_api_storage::request::{ListOptions, VersionMatch};
+use kube_api_storage::request::{ListOptions, ResourceVersionMatch};
 use kube_store::{Revision, StoreExt};
 use serde_json::json;
 
 use super::continue_token::ContinueToken;
-use super::{Registry, RequestSubject};
+use super::{Registry, ResourceRequestContext};
 
 /// The number of keys read from the store per batch while filling a filtered page.
 const SCAN_BATCH_SIZE: usize = 500;
@@ -31,7 +31,11 @@ pub(crate) struct ListPage {
 
 impl Registry {
     /// Lists one page. Objects that cannot be decoded are skipped with a warning.
-    pub(crate) async fn list(&self, subject: &RequestSubject, options: &ListOptions) -> Result<ListPage> {
+    pub(crate) async fn list(
+        &self,
+        subject: &ResourceRequestContext,
+        options: &ListOptions,
+    ) -> Result<ListPage> {
         let page = self.list_decodable(subject, options).await?;
         if let Ok(cache) = self.cache(&subject.kind) {
             warn_omitted(cache.undecodable(&keys::prefix(&subject.kind, &subject.namespace)));
@@ -41,7 +45,11 @@ impl Registry {
 
     /// Serves a list from the watch cache where possible. Exact revisions, continuation pages and Events are
     /// read from the store.
-    async fn list_decodable(&self, subject: &RequestSubject, options: &ListOptions) -> Result<ListPage> {
+    async fn list_decodable(
+        &self,
+        subject: &ResourceRequestContext,
+        options: &ListOptions,
+    ) -> Result<ListPage> {
         let filter = self.filter(&subject.kind, &subject.namespace, &subject.name, options)?;
         let cache = self.versioned_cache(&subject.kind)?;
         if !options.continue_token.is_empty() {
@@ -55,10 +63,10 @@ impl Registry {
         }
         cache.wait_ready().await?;
         match options.version {
-            VersionMatch::Latest if !cache.is_history_only() => cache.wait_fresh().await?,
-            VersionMatch::Latest | VersionMatch::Any => {}
-            VersionMatch::NotOlderThan(revision) => cache.wait_for(revision).await?,
-            VersionMatch::Exact(revision) => {
+            ResourceVersionMatch::Latest if !cache.is_history_only() => cache.wait_fresh().await?,
+            ResourceVersionMatch::Latest | ResourceVersionMatch::Any => {}
+            ResourceVersionMatch::NotOlderThan(revision) => cache.wait_for(revision).await?,
+            ResourceVersionMatch::Exact(revision) => {
                 let page = self.list_at(&filter, revision, None, options.limit).await?;
                 return Ok(page.into_served_version(&subject.kind));
             }
@@ -75,7 +83,7 @@ impl Registry {
     /// Returns a replacement for an expired continue token, which resumes the list at the latest revision.
     pub(crate) fn inconsistent_continue_token(
         &self,
-        subject: &RequestSubject,
+        subject: &ResourceRequestContext,
         options: &ListOptions,
     ) -> Result<String> {
         let prefix = keys::prefix(&subject.kind, &subject.namespace);

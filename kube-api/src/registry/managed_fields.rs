@@ -1,22 +1,22 @@
 //! Maintains `managedFields` on writes.
 
 use kube_api_kinds::apply::{
-    CrossVersionChanges, FieldChanges, FieldManager, FieldManagers, FieldScope, Operation,
-    managed_fields_after_create, managed_fields_after_update,
+    CrossVersionChanges, FieldChanges, FieldManager, FieldManagers, ManagedFieldsOperation,
+    ManagedFieldsScope, managed_fields_after_create, managed_fields_after_update,
 };
-use kube_api_kinds::kinds::{Kind, UpdateTarget};
+use kube_api_kinds::kinds::{Kind, ResourceOrSubresource};
 use kube_api_storage::request::WriteOptions;
 use serde_json::Value;
 
-use super::{Registry, RequestSubject};
+use super::{Registry, ResourceRequestContext};
 
 impl Registry {
     /// Describes the field manager of a write.
     pub(super) fn field_writer<'w>(
         &self,
-        subject: &'w RequestSubject,
+        subject: &'w ResourceRequestContext,
         options: &'w WriteOptions,
-        operation: Operation,
+        operation: ManagedFieldsOperation,
     ) -> FieldManager<'w> {
         FieldManager {
             name: if options.manager.is_empty() { "unknown" } else { &options.manager },
@@ -30,14 +30,14 @@ impl Registry {
     /// Returns the `managedFields` of a new object, in which its creator owns every field.
     pub(super) fn initial_managed_fields(
         &self,
-        subject: &RequestSubject,
+        subject: &ResourceRequestContext,
         object: &Value,
         options: &WriteOptions,
     ) -> String {
-        let writer = self.field_writer(subject, options, Operation::Update);
+        let writer = self.field_writer(subject, options, ManagedFieldsOperation::Update);
         managed_fields_after_create(
             object,
-            &FieldScope::new(&subject.kind, UpdateTarget::MainResource),
+            &ManagedFieldsScope::new(&subject.kind, ResourceOrSubresource::MainResource),
             &writer,
         )
     }
@@ -46,8 +46,8 @@ impl Registry {
     /// ignored for subresources.
     pub(super) async fn updated_managed_fields(
         &self,
-        subject: &RequestSubject,
-        part: UpdateTarget,
+        subject: &ResourceRequestContext,
+        part: ResourceOrSubresource,
         options: &WriteOptions,
         (managed_fields, given): (String, Option<FieldManagers>),
         change: (&Value, &Value),
@@ -56,7 +56,7 @@ impl Registry {
             Some(given) if subject.subresource.is_empty() => given.into_json(),
             _ => managed_fields,
         };
-        let writer = self.field_writer(subject, options, Operation::Update);
+        let writer = self.field_writer(subject, options, ManagedFieldsOperation::Update);
         let compared = CrossVersionChanges::default();
         loop {
             let diff_in_version = |version: &str, old: &Value, new: &Value| {
@@ -65,11 +65,12 @@ impl Registry {
             let next = managed_fields_after_update(
                 &managed_fields,
                 change,
-                &FieldScope::new(&subject.kind, part),
+                &ManagedFieldsScope::new(&subject.kind, part),
                 &writer,
                 &diff_in_version,
             );
-            // If conversion fails, the fields keep their manager, so that the write still succeeds.
+            // If version conversion fails, the changed fields keep their field manager, so that the write
+            // still succeeds.
             if !self.resolve_missing_diffs(&subject.kind, part, &compared).await.unwrap_or_default() {
                 return next;
             }
@@ -80,7 +81,7 @@ impl Registry {
     pub(super) fn changes_in_version(
         &self,
         kind: &Kind,
-        part: UpdateTarget,
+        part: ResourceOrSubresource,
         api_version: &str,
         (old, new): (&Value, &Value),
         compared: &CrossVersionChanges,
@@ -96,6 +97,6 @@ impl Registry {
             other.from_storage(&mut object);
             object
         };
-        Some(FieldScope::new(other.as_ref(), part).changes(&converted(old), &converted(new)))
+        Some(ManagedFieldsScope::new(other.as_ref(), part).changes(&converted(old), &converted(new)))
     }
 }

@@ -1,4 +1,5 @@
-//! The generic registry over the store. Each verb has one implementation, and each kind is a table row.
+//! The generic registry over the store. Each verb has one implementation, shared by all kinds, which differ
+//! only in their `Kind` definition.
 
 pub(crate) mod allocate;
 mod apply;
@@ -16,11 +17,11 @@ mod list;
 mod managed_fields;
 mod objects;
 mod patch;
-mod proposal;
 mod quota_write;
 mod read;
 mod readable;
 mod stream;
+mod submitted_object;
 pub(crate) mod subresource;
 mod update;
 mod version;
@@ -35,7 +36,7 @@ use bytes::Bytes;
 use kube_api_kinds::crd;
 use kube_api_kinds::kinds::{Kind, Kinds};
 use kube_api_schema::error::{Result, Target};
-use kube_api_schema::gates::DisabledFields;
+use kube_api_schema::gates::DisabledFieldDropper;
 use kube_api_schema::object;
 use kube_api_storage::config::Config;
 use kube_api_storage::encode::WatchFrameCache;
@@ -47,31 +48,31 @@ use serde_json::Value;
 use tokio::sync::watch;
 use tokio_util::sync::DropGuard;
 
-use crate::catalog::Reader;
+use crate::catalog::ApiStateReader;
 use crate::policy::admission::{Admission, AdmissionChain, Operation, Review};
-use crate::registry::allocate::AllocationPool;
+use crate::registry::allocate::ServiceIpPortRanges;
 
 pub(crate) use apply::ApplyConfiguration;
 pub(crate) use binding::PodBinding;
-pub(crate) use body_type::BodyType;
+pub(crate) use body_type::ExpectedBodyKind;
 pub(crate) use list::ListPage;
 pub(crate) use objects::server_write_options;
 pub(crate) use patch::{PatchType, apply as apply_patch};
-pub(crate) use proposal::{ProposedObject, ensure_name_matches_url};
+pub(crate) use submitted_object::{SubmittedObject, ensure_name_matches_url};
 pub(crate) use write_result::WriteResult;
 
 /// The maximum time that a CRD write waits for the CRD to be served.
 const CRD_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The server's write path. Dereferences to the read path.
+/// The registry that performs the API server's writes. Dereferences to the `Reader`, which serves reads.
 #[derive(Debug)]
 pub(crate) struct Registry {
-    pub(crate) reader: Arc<Reader>,
+    pub(crate) reader: Arc<ApiStateReader>,
     /// The encrypting store, if encryption at rest is enabled.
     pub(crate) encrypted: Option<Arc<EncryptedStore>>,
-    pub(crate) pool: AllocationPool,
+    pub(crate) pool: ServiceIpPortRanges,
     pub(crate) admission: AdmissionChain,
-    disabled_fields: DisabledFields,
+    disabled_fields: DisabledFieldDropper,
     quota_locks: quota_write::QuotaLocks,
     event_lease: Mutex<Option<(i64, tokio::time::Instant)>>,
     pub(crate) frames: Arc<WatchFrameCache>,
@@ -84,7 +85,7 @@ pub(crate) struct Registry {
 
 /// The object that a request addresses, and the requesting user.
 #[derive(Debug, Clone)]
-pub(crate) struct RequestSubject {
+pub(crate) struct ResourceRequestContext {
     pub(crate) kind: Arc<Kind>,
     pub(crate) namespace: String,
     pub(crate) name: String,
@@ -92,7 +93,7 @@ pub(crate) struct RequestSubject {
     pub(crate) user: User,
 }
 
-impl RequestSubject {
+impl ResourceRequestContext {
     pub(crate) fn new(kind: &Arc<Kind>, namespace: &str, name: &str, user: User) -> Self {
         let (namespace, name) = (namespace.to_owned(), name.to_owned());
         Self { kind: Arc::clone(kind), namespace, name, subresource: String::new(), user }
@@ -117,10 +118,10 @@ impl Registry {
         config: Config,
         admission: Vec<Arc<dyn Admission>>,
     ) -> Self {
-        let reader = Arc::new(Reader::start(store, kinds, config));
+        let reader = Arc::new(ApiStateReader::start(store, kinds, config));
         Self {
-            pool: AllocationPool::new(&reader.config),
-            disabled_fields: DisabledFields::new(&reader.config.feature_gates),
+            pool: ServiceIpPortRanges::new(&reader.config),
+            disabled_fields: DisabledFieldDropper::new(&reader.config.feature_gates),
             quota_locks: quota_write::QuotaLocks::default(),
             event_lease: Mutex::default(),
             frames: Arc::default(),
@@ -140,16 +141,16 @@ impl Registry {
             return;
         }
         let mut receiver = self.crd_revision.subscribe();
-        // The client gets its response even after a timeout.
+        // The CRD write succeeds even if this wait times out.
         let _served =
             tokio::time::timeout(CRD_TIMEOUT, receiver.wait_for(|settled| *settled >= revision)).await;
     }
 }
 
 impl Deref for Registry {
-    type Target = Reader;
+    type Target = ApiStateReader;
 
-    fn deref(&self) -> &Reader {
+    fn deref(&self) -> &ApiStateReader {
         &self.reader
     }
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kube_api_kinds::apply::LiveObject;
-use kube_api_kinds::kinds::UpdateTarget;
+use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_schema::budget;
 use kube_api_schema::decode;
 use kube_api_schema::decode::MediaType;
@@ -11,7 +11,7 @@ use kube_api_schema::patch::{PatchError, json_patch, merge_patch, strategic_merg
 use kube_api_storage::request::WriteOptions;
 use serde_json::Value;
 
-use super::{BodyType, ProposedObject, Registry, RequestSubject, WriteResult};
+use super::{ExpectedBodyKind, Registry, ResourceRequestContext, SubmittedObject, WriteResult};
 
 /// The supported patch content types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,15 +41,15 @@ impl Registry {
     /// Patches an object.
     pub(crate) async fn patch(
         &self,
-        subject: &RequestSubject,
-        part: UpdateTarget,
+        subject: &ResourceRequestContext,
+        part: ResourceOrSubresource,
         patch: (PatchType, Bytes),
         options: &WriteOptions,
     ) -> Result<WriteResult> {
         if patch.0 == PatchType::Apply {
             return self.apply(subject, part, &patch.1, options).await;
         }
-        let body_type = BodyType::for_kind(&subject.kind);
+        let body_type = ExpectedBodyKind::for_kind(&subject.kind);
         // `managedFields` are kept outside the object. Only a JSON Patch needs them present, to address them
         // by path.
         let needs_managed_fields = patch.0 == PatchType::Json && may_touch_managed_fields(&patch.1);
@@ -68,17 +68,17 @@ fn may_touch_managed_fields(patch: &[u8]) -> bool {
 
 /// Applies a JSON, merge or strategic merge patch to an object.
 pub(crate) fn apply(
-    body_type: &BodyType<'_>,
+    body_type: &ExpectedBodyKind<'_>,
     name: &str,
     current: &Value,
     patch_type: PatchType,
     patch: &Bytes,
-) -> Result<ProposedObject> {
+) -> Result<SubmittedObject> {
     if patch_type == PatchType::Json {
         let mut object = current.clone();
         budget::with_decode_budget(patch.len(), || json_patch(&mut object, patch))?
             .map_err(|e| patch_error(body_type, name, &e))?;
-        return Ok(ProposedObject { patch: Some(patch.clone()), ..object.into() });
+        return Ok(SubmittedObject { patch: Some(patch.clone()), ..object.into() });
     }
     let body = decode::decode(patch, MediaType::Json)
         .map_err(|e| Error::from_decode_error("error decoding patch: ", &e))?;
@@ -95,10 +95,10 @@ pub(crate) fn apply(
         strategic_merge(current, &body.value, &body_type.schema)
             .map_err(|e| patch_error(body_type, name, &e))?
     };
-    Ok(ProposedObject { duplicates: body.duplicates, patch: Some(patch.clone()), ..object.into() })
+    Ok(SubmittedObject { duplicates: body.duplicates, patch: Some(patch.clone()), ..object.into() })
 }
 
-fn patch_error(body_type: &BodyType<'_>, name: &str, error: &PatchError) -> Error {
+fn patch_error(body_type: &ExpectedBodyKind<'_>, name: &str, error: &PatchError) -> Error {
     match error {
         PatchError::TooMany { max, .. } => Error::TooLarge(*max),
         PatchError::Unprocessable(_) => Error::Invalid {

@@ -7,7 +7,7 @@ use kube_api_kinds::kinds::Kind;
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::object::meta;
 use kube_api_storage::keys;
-use kube_api_storage::stored::Stored;
+use kube_api_storage::stored::StoredObject;
 use kube_store::{
     Compare, DeleteRequest, KeyValue, Op, OpResult, PutRequest, RangeRequest, Revision, StoreExt, Swap,
     TxnRequest,
@@ -15,10 +15,10 @@ use kube_store::{
 use serde_json::Value;
 use tokio::sync::Mutex;
 
-use super::{Registry, RequestSubject, stored_bytes};
+use super::{Registry, ResourceRequestContext, stored_bytes};
 use crate::policy::admission::ensure_not_terminating;
 use crate::policy::admission::quota::{
-    QuotaChange, calculate_usage, charge, check_constraints, is_counted, resources_without_usage,
+    QuotaObjectChange, calculate_usage, charge, check_constraints, is_counted, resources_without_usage,
 };
 
 /// The maximum number of attempts when a quota or the namespace changes concurrently.
@@ -69,7 +69,7 @@ impl Registry {
     /// Writes an object if its revision matches and the namespace's quotas allow it.
     pub(super) async fn write_conditional(
         &self,
-        subject: &RequestSubject,
+        subject: &ResourceRequestContext,
         write: ConditionalWrite<'_>,
     ) -> Result<Swap> {
         let stored = match &write.op {
@@ -84,7 +84,11 @@ impl Registry {
         Ok(swap)
     }
 
-    async fn write_with_quota(&self, subject: &RequestSubject, write: ConditionalWrite<'_>) -> Result<Swap> {
+    async fn write_with_quota(
+        &self,
+        subject: &ResourceRequestContext,
+        write: ConditionalWrite<'_>,
+    ) -> Result<Swap> {
         let key = keys::key(&subject.kind, &subject.namespace, &subject.name);
         let quota_change = self.quota_change(subject, &write).await?;
         let _guard = match &quota_change {
@@ -115,7 +119,7 @@ impl Registry {
     /// reads from the watch cache.
     async fn namespace_guard(
         &self,
-        subject: &RequestSubject,
+        subject: &ResourceRequestContext,
         write: &ConditionalWrite<'_>,
         is_retry: bool,
     ) -> Result<Option<Compare>> {
@@ -137,7 +141,7 @@ impl Registry {
     /// Checks a write against the namespace's quotas without performing it.
     pub(super) async fn check_quota(
         &self,
-        subject: &RequestSubject,
+        subject: &ResourceRequestContext,
         old: Option<&Value>,
         new: Option<&Value>,
     ) -> Result<()> {
@@ -154,19 +158,19 @@ impl Registry {
     /// concurrent write, as if it had been created slightly later.
     async fn quota_change<'s>(
         &self,
-        subject: &'s RequestSubject,
+        subject: &'s ResourceRequestContext,
         write: &ConditionalWrite<'s>,
-    ) -> Result<Option<(Arc<Kind>, QuotaChange<'s>)>> {
+    ) -> Result<Option<(Arc<Kind>, QuotaObjectChange<'s>)>> {
         let quotas = write.old.or(write.new).and_then(|_| self.catalog().resource("", "resourcequotas"));
         let Some(quotas) = quotas else { return Ok(None) };
         self.cache(&quotas)?.wait_ready().await?;
         let kind = (subject.kind.group.as_ref(), subject.kind.plural.as_ref());
-        let change = QuotaChange { kind, old: write.old, new: write.new, now: self.config.clock.now() };
+        let change = QuotaObjectChange { kind, old: write.old, new: write.new, now: self.config.clock.now() };
         Ok((self.may_have_quotas(subject) && !change.is_quota_neutral()).then_some((quotas, change)))
     }
 
     /// Returns `false` if no ResourceQuota can apply to the object.
-    pub(super) fn may_have_quotas(&self, subject: &RequestSubject) -> bool {
+    pub(super) fn may_have_quotas(&self, subject: &ResourceRequestContext) -> bool {
         if !self.admission.has_quotas
             || subject.namespace.is_empty()
             || !is_counted((&subject.kind.group, &subject.kind.plural))
@@ -181,22 +185,22 @@ impl Registry {
     /// Returns each quota that a change affects, as stored and with its updated usage.
     async fn charge_quotas(
         &self,
-        subject: &RequestSubject,
+        subject: &ResourceRequestContext,
         kind: &Kind,
-        change: &QuotaChange<'_>,
+        change: &QuotaObjectChange<'_>,
         key: &Bytes,
     ) -> Result<Vec<(KeyValue, Bytes)>> {
         let stored = self.store.list(keys::prefix(kind, &subject.namespace)).await?;
         let (mut charged, mut exceeded) = (Vec::new(), None);
         // Skip the quota that is itself being written.
         for found in stored.kvs.into_iter().filter(|found| found.key != *key) {
-            let Ok(mut quota) = Stored::from(found.clone()).value(kind) else { continue };
+            let Ok(mut quota) = StoredObject::from(found.clone()).value(kind) else { continue };
             let names = resources_without_usage(&quota, change.kind);
-            // Usage that is not computed yet is counted on the first create.
+            // Quota usage that is not computed yet is counted when the first object is created.
             if !names.is_empty() && change.new.is_some() && change.old.is_none() {
                 let objects = self.store.list(keys::prefix(&subject.kind, &subject.namespace)).await?;
                 let objects =
-                    objects.kvs.into_iter().filter_map(|kv| Stored::from(kv).value(&subject.kind).ok());
+                    objects.kvs.into_iter().filter_map(|kv| StoredObject::from(kv).value(&subject.kind).ok());
                 let objects: Vec<Value> = objects.collect();
                 calculate_usage(&mut quota, &names, change.kind, objects.iter(), change.now);
             }

@@ -4,30 +4,35 @@ use kube_api_kinds::kinds::Kind;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::versioned_object::VersionedObject;
 use kube_api_storage::keys;
-use kube_api_storage::stored::Stored;
+use kube_api_storage::stored::StoredObject;
 use kube_store::{RangeRequest, StoreExt};
 
-use super::{Registry, RequestSubject};
+use super::{Registry, ResourceRequestContext};
 
 impl Registry {
     /// Reads an object from the store, or returns `None` if it does not exist.
-    pub(crate) async fn find(&self, kind: &Kind, namespace: &str, name: &str) -> Result<Option<Stored>> {
+    pub(crate) async fn find(
+        &self,
+        kind: &Kind,
+        namespace: &str,
+        name: &str,
+    ) -> Result<Option<StoredObject>> {
         let kv = self.store.get(keys::key(kind, namespace, name)).await?;
-        Ok(kv.map(Stored::from))
+        Ok(kv.map(StoredObject::from))
     }
 
     /// Reads an object from the store, or fails with `NotFound`.
-    pub(crate) async fn get(&self, subject: &RequestSubject) -> Result<Stored> {
+    pub(crate) async fn get(&self, subject: &ResourceRequestContext) -> Result<StoredObject> {
         let found = self.find(&subject.kind, &subject.namespace, &subject.name).await?;
         let stored = found.ok_or_else(|| Error::NotFound(subject.target()))?;
         self.convert_stored(&subject.kind, stored).await
     }
 
     /// Returns the object from the watch cache after confirming its revision with the store. If the store has
-    /// a newer version, the same request returns it.
+    /// a newer version, that one store request also returns it.
     pub(crate) async fn get_cached_consistent(
         &self,
-        subject: &RequestSubject,
+        subject: &ResourceRequestContext,
     ) -> Result<Option<VersionedObject>> {
         let kind = &subject.kind;
         if !kind.is_storage_version() || kind.strategy.converter().is_some() {

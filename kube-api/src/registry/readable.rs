@@ -1,10 +1,10 @@
 //! Rejects writes whose result clients could not decode.
 //!
-//! Existing violations in a stored object are tolerated, so that its finalizers can be removed.
+//! A stored object that clients already cannot decode may still be updated, so that its finalizers can be removed.
 
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::nesting::{MAX_DEPTH, depth, value_depth};
-use kube_api_storage::stored::Stored;
+use kube_api_storage::stored::StoredObject;
 use serde_json::Value;
 
 /// `serde_json` treats an object that starts with this key as its own encoding of a `RawValue`.
@@ -12,13 +12,18 @@ const RESERVED_KEY: &str = "\"$serde_json::private::RawValue\":";
 /// The nesting depth of `managedFields`, which lies inside the object and its `metadata`.
 const ABOVE_MANAGED_FIELDS: usize = 2;
 
-/// Checks an object before admission, so that no webhook is sent a review that it cannot decode.
-pub(super) fn check_proposed(object: &Value, managed_fields: &str, stored: Option<&Stored>) -> Result<()> {
+/// Checks that an object is decodable before admission, so that no webhook is sent an AdmissionReview that it
+/// cannot decode.
+pub(super) fn check_proposed(
+    object: &Value,
+    managed_fields: &str,
+    stored: Option<&StoredObject>,
+) -> Result<()> {
     check_depth(value_depth(object).max(ABOVE_MANAGED_FIELDS + depth(managed_fields.as_bytes())), stored)
 }
 
-/// Checks the final encoding, after defaults, mutation and conversion.
-pub(super) fn check_encoded(json: &[u8], stored: Option<&Stored>) -> Result<()> {
+/// Checks that clients can decode the object's final JSON, after defaults, mutation and conversion.
+pub(super) fn check_encoded(json: &[u8], stored: Option<&StoredObject>) -> Result<()> {
     if has_reserved_key(json) && !stored.is_some_and(|stored| has_reserved_key(&stored.bytes)) {
         let key = RESERVED_KEY.trim_end_matches(':');
         return Err(Error::bad_request(format!("the object has the reserved key {key}")));
@@ -26,7 +31,7 @@ pub(super) fn check_encoded(json: &[u8], stored: Option<&Stored>) -> Result<()> 
     check_depth(depth(json), stored)
 }
 
-fn check_depth(levels: usize, stored: Option<&Stored>) -> Result<()> {
+fn check_depth(levels: usize, stored: Option<&StoredObject>) -> Result<()> {
     let mut versions = stored.into_iter().flat_map(|stored| stored.converted.iter().chain([&stored.bytes]));
     if levels <= MAX_DEPTH || versions.any(|json| levels <= depth(json)) {
         return Ok(());

@@ -9,21 +9,21 @@ use futures::Stream;
 use kube_api_kinds::kinds::Kind;
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::cache::{
-    ObjectFilter, SharedWatchEvent, WatchCache, WatchMessage, WatchStart, Watcher,
+    CacheWatcher, ObjectFilter, SharedWatchEvent, WatchCache, WatchMessage, WatchStart,
 };
 use kube_api_storage::encode::WatchFrameCache;
-use kube_api_storage::request::{ListOptions, VersionMatch};
+use kube_api_storage::request::{ListOptions, ResourceVersionMatch};
 use tokio::time::Sleep;
 
-use super::{Registry, RequestSubject};
-use crate::server::present::Presenter;
+use super::{Registry, ResourceRequestContext};
+use crate::server::present::ResponseRenderer;
 
 /// The state of one open watch request.
 #[derive(Debug)]
 struct WatchSession {
     kind: Arc<Kind>,
-    watcher: Watcher,
-    presenter: Presenter,
+    watcher: CacheWatcher,
+    presenter: ResponseRenderer,
     frames: Arc<WatchFrameCache>,
     deadline: Pin<Box<Sleep>>,
     stage: WatchStage,
@@ -42,30 +42,33 @@ impl Registry {
     /// Starts a watch. An expired resourceVersion yields a stream with a single `ERROR` event.
     pub(crate) async fn watch(
         &self,
-        subject: &RequestSubject,
+        subject: &ResourceRequestContext,
         options: &ListOptions,
-        presenter: Presenter,
+        presenter: ResponseRenderer,
     ) -> Result<impl Stream<Item = Bytes> + Send + 'static> {
         let filter = self.filter(&subject.kind, &subject.namespace, &subject.name, options)?;
         let cache = self.versioned_cache(&subject.kind)?;
         cache.wait_ready().await?;
         let initial = options.send_initial;
         let start = match (options.version, initial) {
-            (VersionMatch::Latest, Some(false)) => {
+            (ResourceVersionMatch::Latest, Some(false)) => {
                 cache.wait_fresh().await?;
                 WatchStart::Now
             }
-            (VersionMatch::Latest, _) => {
+            (ResourceVersionMatch::Latest, _) => {
                 cache.wait_fresh().await?;
                 WatchStart::Current
             }
-            (VersionMatch::Any, Some(false)) => WatchStart::Now,
-            (VersionMatch::Any, _) => WatchStart::Current,
-            (VersionMatch::NotOlderThan(revision) | VersionMatch::Exact(revision), Some(true)) => {
+            (ResourceVersionMatch::Any, Some(false)) => WatchStart::Now,
+            (ResourceVersionMatch::Any, _) => WatchStart::Current,
+            (
+                ResourceVersionMatch::NotOlderThan(revision) | ResourceVersionMatch::Exact(revision),
+                Some(true),
+            ) => {
                 cache.wait_for(revision).await?;
                 WatchStart::Current
             }
-            (VersionMatch::NotOlderThan(revision) | VersionMatch::Exact(revision), _) => {
+            (ResourceVersionMatch::NotOlderThan(revision) | ResourceVersionMatch::Exact(revision), _) => {
                 WatchStart::After(revision)
             }
         };
@@ -101,11 +104,12 @@ impl Registry {
         filter: ObjectFilter,
         start: WatchStart,
         bookmarks: bool,
-    ) -> Result<Watcher> {
+    ) -> Result<CacheWatcher> {
         match start {
             WatchStart::After(revision) => cache.watch_after(filter, revision, bookmarks).await,
             WatchStart::Current if cache.is_history_only() => {
-                // The store may have compacted the revision of an idle cache.
+                // Let the watch cache catch up first, because the store may have compacted the revision of an
+                // idle cache.
                 cache.wait_fresh().await?;
                 let mut watcher = cache.watch(filter.clone(), WatchStart::Now, bookmarks)?;
                 let entries = self.list_at(&filter, watcher.revision, None, 0).await?.entries;

@@ -1,19 +1,19 @@
 //! The read, modify, validate and compare-and-swap loop behind updates, patches and subresource writes.
 
 use kube_api_kinds::apply::{LiveObject, ignore_timestamp_only_change};
-use kube_api_kinds::kinds::UpdateTarget;
+use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_schema::budget;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{clear_meta, meta, resource_version_precondition};
 use kube_api_storage::request::WriteOptions;
-use kube_api_storage::stored::Stored;
+use kube_api_storage::stored::StoredObject;
 
 use super::commit::AdmittedWrite;
 use super::inherit::inherit_metadata;
-use super::proposal::{NormalizedUpdate, ensure_name_matches_url};
 use super::readable::check_proposed;
-use super::{BodyType, ProposedObject, Registry, RequestSubject, WriteResult};
-use crate::policy::admission::{ExternalView, Operation};
+use super::submitted_object::{NormalizedUpdate, ensure_name_matches_url};
+use super::{ExpectedBodyKind, Registry, ResourceRequestContext, SubmittedObject, WriteResult};
+use crate::policy::admission::{Operation, WebhookVisibleMetadata};
 
 /// The maximum number of attempts on write conflicts. Each conflict means that another writer succeeded, so
 /// this roughly bounds the concurrent writers of one object. The request timeout usually expires first.
@@ -23,14 +23,14 @@ impl Registry {
     /// Replaces an object (the `update` verb).
     pub(crate) async fn update(
         &self,
-        subject: &RequestSubject,
-        part: UpdateTarget,
-        body: impl Into<ProposedObject>,
+        subject: &ResourceRequestContext,
+        part: ResourceOrSubresource,
+        body: impl Into<SubmittedObject>,
         options: &WriteOptions,
     ) -> Result<WriteResult> {
-        let body: ProposedObject = body.into();
+        let body: SubmittedObject = body.into();
         let version = resource_version_precondition(&body.object).map(str::to_owned);
-        let matches_version = |cached: &Stored| {
+        let matches_version = |cached: &StoredObject| {
             version.as_ref().is_none_or(|expected| *expected == cached.revision.to_string())
         };
         let cached = self.cached_for_write(subject, options.dry_run).filter(matches_version);
@@ -48,10 +48,10 @@ impl Registry {
     /// result has no resourceVersion precondition, or when it needs a diff in another API version.
     pub(crate) async fn guaranteed_update(
         &self,
-        subject: &RequestSubject,
-        part: UpdateTarget,
+        subject: &ResourceRequestContext,
+        part: ResourceOrSubresource,
         options: &WriteOptions,
-        try_update: impl FnMut(&LiveObject) -> Result<ProposedObject> + Send,
+        try_update: impl FnMut(&LiveObject) -> Result<SubmittedObject> + Send,
     ) -> Result<WriteResult> {
         self.guaranteed_update_from(
             self.cached_for_write(subject, options.dry_run),
@@ -65,11 +65,11 @@ impl Registry {
 
     async fn guaranteed_update_from(
         &self,
-        mut cached: Option<Stored>,
-        subject: &RequestSubject,
-        part: UpdateTarget,
+        mut cached: Option<StoredObject>,
+        subject: &ResourceRequestContext,
+        part: ResourceOrSubresource,
         options: &WriteOptions,
-        mut try_update: impl FnMut(&LiveObject) -> Result<ProposedObject> + Send,
+        mut try_update: impl FnMut(&LiveObject) -> Result<SubmittedObject> + Send,
     ) -> Result<WriteResult> {
         for _ in 0..MAX_CONFLICT_ATTEMPTS {
             let stored = match cached.take() {
@@ -89,11 +89,11 @@ impl Registry {
     /// Makes one update attempt. Returns `None` on a write conflict.
     async fn attempt_update(
         &self,
-        subject: &RequestSubject,
-        part: UpdateTarget,
+        subject: &ResourceRequestContext,
+        part: ResourceOrSubresource,
         options: &WriteOptions,
-        stored: &Stored,
-        try_update: &mut (impl FnMut(&LiveObject) -> Result<ProposedObject> + Send),
+        stored: &StoredObject,
+        try_update: &mut (impl FnMut(&LiveObject) -> Result<SubmittedObject> + Send),
     ) -> Result<Option<WriteResult>> {
         let live = stored.live(&subject.kind)?;
         let mut proposal = try_update(&live);
@@ -110,12 +110,12 @@ impl Registry {
 
     async fn admit_and_commit_update(
         &self,
-        subject: &RequestSubject,
-        part: UpdateTarget,
+        subject: &ResourceRequestContext,
+        part: ResourceOrSubresource,
         options: &WriteOptions,
-        stored: &Stored,
+        stored: &StoredObject,
         LiveObject { object: current, managed_fields: owners, .. }: LiveObject,
-        mut proposal: ProposedObject,
+        mut proposal: SubmittedObject,
     ) -> Result<Option<WriteResult>> {
         let kind = &subject.kind;
         let (decided, given) =
@@ -123,7 +123,7 @@ impl Registry {
         let NormalizedUpdate { mut object, current, mut warnings } =
             proposal.normalize_update(kind, current, options)?;
         ensure_name_matches_url(subject, &mut object)?;
-        // Some defaults depend on the name.
+        // Apply defaults after the name is set, because some defaults depend on it.
         budget::with_default_budget(|| kind.default(&mut object))?;
         inherit_metadata(subject, &mut object, &current)?;
         clear_meta(&mut object, "managedFields");
@@ -141,16 +141,20 @@ impl Registry {
             }
         };
         check_proposed(&object, &managers, Some(stored))?;
-        let mut context =
-            ExternalView { managed_fields: managers, old_managed_fields: &owners, is_name_generated: false };
+        let mut context = WebhookVisibleMetadata {
+            managed_fields: managers,
+            old_managed_fields: &owners,
+            is_name_generated: false,
+        };
         let review = subject.review(Operation::Update, options.dry_run);
         self.admission.admit(&*self.reader, &review, &mut object, Some(&current), &mut context).await?;
         warnings.extend(self.disabled_fields.apply(&kind.schema, &mut object, Some(&current)));
         part.prepare(kind, &mut object, &current);
-        BodyType::for_kind(kind).validate(&subject.name, || part.validate(kind, &object, &current))?;
+        ExpectedBodyKind::for_kind(kind)
+            .validate(&subject.name, || part.validate(kind, &object, &current))?;
         self.admission.validate(&*self.reader, &review, Some(&object), Some(&current), &context).await?;
         warnings.extend(self.admission.warnings(&*self.reader, &review, &object, Some(&current)).await?);
-        if part == UpdateTarget::MainResource {
+        if part == ResourceOrSubresource::MainResource {
             warnings.extend(kind.warnings(&object));
         }
         let dry_run = options.dry_run;

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kube_api_kinds::apply::{CrossVersionChanges, FieldChanges, FieldScope, LiveObject};
+use kube_api_kinds::apply::{CrossVersionChanges, FieldChanges, LiveObject, ManagedFieldsScope};
 use kube_api_kinds::convert;
-use kube_api_kinds::kinds::{Kind, UpdateTarget};
+use kube_api_kinds::kinds::{Kind, ResourceOrSubresource};
 use kube_api_schema::error::Result;
 use kube_api_schema::object;
 use kube_api_storage::cache::CacheEntry;
-use kube_api_storage::stored::Stored;
+use kube_api_storage::stored::StoredObject;
 use kube_store::{KeyValue, Revision};
 use serde_json::Value;
 
@@ -39,7 +39,7 @@ impl Registry {
         if kind.strategy.reading() == 0 {
             return kind.is_storage_version().then_some(value);
         }
-        let stored = Stored::from(KeyValue { value, mod_revision: revision, ..KeyValue::default() });
+        let stored = StoredObject::from(KeyValue { value, mod_revision: revision, ..KeyValue::default() });
         if kind.strategy.converter().is_some() {
             return Box::pin(self.convert_stored(kind, stored)).await.ok()?.converted;
         }
@@ -72,12 +72,12 @@ impl Registry {
         Ok(kvs.into_iter().map(entry).collect())
     }
 
-    /// Computes the cross-version diffs that `compared` is missing. Returns whether there were any, in which
-    /// case the caller must recompute its result.
+    /// Computes the `managedFields` diffs in other API versions that `compared` is missing. Returns whether
+    /// there were any, in which case the caller must recompute its result.
     pub(super) async fn resolve_missing_diffs(
         &self,
         kind: &Kind,
-        part: UpdateTarget,
+        part: ResourceOrSubresource,
         compared: &CrossVersionChanges,
     ) -> Result<bool> {
         let missing = compared.pending();
@@ -89,7 +89,8 @@ impl Registry {
                     let both = vec![comparison.old.clone(), comparison.new.clone()];
                     let both = convert::convert_stored(&other, both, &*self.reader).await?;
                     let pair = both.first().zip(both.last());
-                    pair.map(|(old, new)| FieldScope::new(&other, part).changes(old, new)).unwrap_or_default()
+                    pair.map(|(old, new)| ManagedFieldsScope::new(&other, part).changes(old, new))
+                        .unwrap_or_default()
                 }
                 Err(_) => FieldChanges::default(),
             };

@@ -12,13 +12,13 @@ use http_body_util::BodyStream;
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::body::Body;
 use kube_api_storage::request::Verb;
-use kube_api_storage::user::InProcess;
+use kube_api_storage::user::InProcessUser;
 use tokio::sync::OwnedSemaphorePermit;
 use tower::util::BoxCloneSyncService;
 use tower::{Service, ServiceExt};
 
 use super::call::{ApiRequest, RequestBody, timed_out};
-use super::{ApiServer, Inner, respond};
+use super::{ApiServer, ApiServerState, respond};
 use crate::catalog::aggregated::{AggregatedApi, ApiBackend, identity_headers};
 use crate::net::node::{
     NodeBody, NodeError, asks_for_upgrade, strip_identity_headers, strip_token_subprotocol,
@@ -93,9 +93,9 @@ impl ApiServer {
     }
 }
 
-impl Inner {
-    /// Proxies a request to an aggregated API. Only a response of bounded size holds its seats until it is
-    /// read, because a client could hold them forever by not reading a stream. Watches end when the server
+impl ApiServerState {
+    /// Proxies a request to an aggregated API. Only a response of bounded size holds its APF seats until it
+    /// is read, because a client could hold them forever by not reading a stream. Watches end when the server
     /// shuts down.
     pub(super) async fn proxy_to_aggregated(
         &self,
@@ -105,7 +105,7 @@ impl Inner {
         (permit, seat): (Option<OwnedSemaphorePermit>, Option<SeatGuard>),
     ) -> Result<Response<Body>> {
         let is_watch = call.info.verb == Verb::Watch;
-        // The backend may delay a watch response until the first event, so release the seat first.
+        // The backend may delay a watch response until the first event, so release the APF seat first.
         let seat = seat.filter(|_| !is_watch);
         let response = self.forward_to_backend(api, call, body).await?;
         if is_watch {
@@ -177,7 +177,7 @@ fn in_process_request(call: ApiRequest, body: Bytes) -> Request<Body> {
     let ApiRequest { user, mut parts, .. } = call;
     strip_identity_headers(&mut parts.headers);
     strip_token_subprotocol(&mut parts.headers);
-    parts.extensions.insert(InProcess(user.clone()));
+    parts.extensions.insert(InProcessUser(user.clone()));
     parts.extensions.insert(user);
     Request::from_parts(parts, Body::from(body))
 }

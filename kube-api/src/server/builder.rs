@@ -12,22 +12,22 @@ use kube_api_schema::error::{Error, Result};
 use kube_api_storage::body::Body;
 use kube_api_storage::config::Config;
 use kube_api_storage::encrypt::{EncryptedStore, Encryption};
-use kube_api_storage::level::LevelRecord;
+use kube_api_storage::level::ClusterVersionRecord;
 use kube_api_storage::reload;
-use kube_api_storage::reload::{ReloadMetrics, WatchedFile};
-use kube_api_storage::stock::{self, Translation, UpstreamKeys, Values};
-use kube_api_storage::survey::StartupScan;
+use kube_api_storage::reload::{ConfigReloadMetrics, WatchedConfigFile};
+use kube_api_storage::stock::{self, StoreTranslation, UpstreamKeyTranslation, UpstreamValueTranslation};
+use kube_api_storage::survey::StartupStoreScan;
 use kube_store::Store;
 use tokio::sync::watch;
 use tower::Service;
 use tower::util::BoxCloneSyncService;
 
-use super::components::LocalComponents;
-use super::heavy::HeavyRequestPool;
+use super::components::InProcessComponentChecks;
+use super::heavy::CpuHeavyRequestPool;
 use super::inflight::InFlightLimiter;
-use super::level::LevelSettings;
+use super::level::EmulatedVersionSettings;
 use super::shutdown::ShutdownState;
-use super::{ApiServer, Inner};
+use super::{ApiServer, ApiServerState};
 use crate::bootstrap::advertise::EndpointReconciler;
 use crate::bootstrap::{self, BootstrapOptions, ClusterRoleAggregator, timed_phase};
 use crate::catalog::aggregated::{AggregatedApi, InProcessService};
@@ -43,18 +43,18 @@ use crate::policy::auth::{
     RequestHeaders,
 };
 use crate::registry::Registry;
-use crate::server::metrics::{MeasuredStore, Metrics};
+use crate::server::metrics::{ApiServerMetrics, InstrumentedStore};
 
 /// Builds an [`ApiServer`].
 #[derive(Debug)]
 pub struct Builder {
     store: Arc<dyn Store>,
     config: Config,
-    level_settings: LevelSettings,
+    level_settings: EmulatedVersionSettings,
     authentication: Authentication,
     authorizer: Option<Arc<dyn Authorizer>>,
     authorization_steps: Vec<AuthorizationStep>,
-    authorization_config_file: Option<WatchedFile>,
+    authorization_config_file: Option<WatchedConfigFile>,
     admission: AdmissionChainBuilder,
     nodes: Option<Arc<dyn NodeConnector>>,
     apis: Vec<(String, String, InProcessService)>,
@@ -66,7 +66,7 @@ pub struct Builder {
     requires_keys: bool,
     stock_prefix: Option<String>,
     apf_enabled: bool,
-    local_components: LocalComponents,
+    local_components: InProcessComponentChecks,
     endpoints: EndpointReconciler,
 }
 
@@ -75,7 +75,7 @@ impl Builder {
         Self {
             store,
             config: Config::default(),
-            level_settings: LevelSettings::default(),
+            level_settings: EmulatedVersionSettings::default(),
             authentication: Authentication::default(),
             authorizer: None,
             authorization_steps: Vec::new(),
@@ -91,7 +91,7 @@ impl Builder {
             requires_keys: false,
             stock_prefix: None,
             apf_enabled: false,
-            local_components: LocalComponents::default(),
+            local_components: InProcessComponentChecks::default(),
             endpoints: EndpointReconciler::default(),
         }
     }
@@ -116,9 +116,9 @@ impl Builder {
         self
     }
 
-    /// Sets the Kubernetes minor version (API level) to serve. It is recorded in the store and permanently
-    /// raises the level of an existing cluster. A server configured below its cluster's level logs a warning
-    /// and serves the cluster's level. Default: the cluster's level, or [`Builder::initial_level`] for an
+    /// Sets the Kubernetes minor version to serve. It is recorded in the store and permanently upgrades an
+    /// existing cluster to that version. A server configured below its cluster's version logs a warning and
+    /// serves the cluster's version. Default: the cluster's version, or [`Builder::initial_level`] for an
     /// empty store.
     #[doc(alias = "emulated_version")]
     #[must_use]
@@ -127,7 +127,8 @@ impl Builder {
         self
     }
 
-    /// Sets the API level of a new cluster. An existing cluster keeps its own. Default: 1.35.
+    /// Sets the Kubernetes minor version that a new cluster serves. An existing cluster keeps its own.
+    /// Default: 1.35.
     #[must_use]
     pub fn initial_level(mut self, level: Level) -> Self {
         self.level_settings.initial = level;
@@ -135,14 +136,14 @@ impl Builder {
     }
 
     /// Sets the kinds served at startup; [`ApiServer::add_kinds`] adds more later. Built-in kinds must match
-    /// the server's API level. Default: [`Kinds::at`] that level. Behavior that depends on an omitted kind is
-    /// disabled: without Namespaces, for example, objects can be created in any namespace.
+    /// the served Kubernetes minor version. Default: [`Kinds::at`] that version. Behavior that depends on an
+    /// omitted kind is disabled: without Namespaces, for example, objects can be created in any namespace.
     #[must_use]
     pub fn kinds(self, kinds: Arc<Kinds>) -> Self {
         self.kinds_at(move |_| Ok(Arc::clone(&kinds)))
     }
 
-    /// Like [`Builder::kinds`], but chooses the kinds by the API level found in the store.
+    /// Like [`Builder::kinds`], but chooses the kinds by the Kubernetes minor version recorded in the store.
     #[must_use]
     pub fn kinds_at(mut self, kinds: impl Fn(Level) -> Result<Arc<Kinds>> + Send + Sync + 'static) -> Self {
         self.level_settings.kinds = Box::new(kinds);
@@ -313,8 +314,8 @@ impl Builder {
         self
     }
 
-    /// Serves the upstream cluster whose data is in the store under this `--etcd-prefix`, and fails to start
-    /// if there is none. A cluster under `/registry` is detected without this option.
+    /// Serves an existing upstream Kubernetes cluster whose data is in the store under this `--etcd-prefix`,
+    /// and fails to start if there is none. A cluster under `/registry` is detected without this option.
     ///
     /// An upstream cluster's data keeps upstream's keys and encodings, so a kube-apiserver can run alongside
     /// this server or replace it later.
@@ -350,24 +351,29 @@ impl Builder {
     /// Fails if the settings are invalid or the store is unreachable. Fails before any write if the store
     /// holds another server's data.
     pub fn build(self) -> BoxFuture<'static, Result<ApiServer>> {
-        // An async function is compiled in the crate that polls it. Boxing it here compiles it once, in this crate.
+        // An async function is compiled in the crate that polls it. Boxing the future here compiles it once,
+        // in this crate.
         Box::pin(self.start())
     }
 
     /// Returns the reload statistics of the watched configuration files.
-    fn reloads(&self) -> [Option<Arc<ReloadMetrics>>; 3] {
+    fn reloads(&self) -> [Option<Arc<ConfigReloadMetrics>>; 3] {
         [
             self.authentication.file.as_ref().map(|file| file.reloads()),
-            self.authorization_config_file.as_ref().map(WatchedFile::reloads),
+            self.authorization_config_file.as_ref().map(WatchedConfigFile::reloads),
             self.encryption.as_ref().map(Encryption::reloads),
         ]
     }
 
-    /// Checks that all stored data is readable and determines the API level. Wraps an upstream cluster's
-    /// store to translate its keys. Returns the kinds, and whether the store is an upstream cluster's.
+    /// Checks that all stored data is readable and determines the Kubernetes version to serve. Wraps the
+    /// store of a cluster created by upstream Kubernetes to translate its keys. Returns the kinds, and
+    /// whether the store is such a cluster's.
     async fn preflight(&mut self) -> Result<(Arc<Kinds>, bool)> {
-        let keys =
-            UpstreamKeys::detect(&*self.store, self.stock_prefix.as_deref().unwrap_or(stock::PREFIX)).await?;
+        let keys = UpstreamKeyTranslation::detect(
+            &*self.store,
+            self.stock_prefix.as_deref().unwrap_or(stock::PREFIX),
+        )
+        .await?;
         match (&keys, &self.stock_prefix) {
             (Some(keys), _) => self.store = keys.clone().over(Arc::clone(&self.store)),
             (None, Some(prefix)) => {
@@ -376,11 +382,11 @@ impl Builder {
             (None, None) => {}
         }
         self.encryption = self.encryption.take().map(|encryption| encryption.with_keys(keys.clone()));
-        let record = LevelRecord::read(&*self.store).await?;
+        let record = ClusterVersionRecord::read(&*self.store).await?;
         let level = record.choose(self.level_settings.level, self.level_settings.initial);
         self.config.feature_gates = self.config.feature_gates.clone().at(level)?;
         let (kinds, encryption) = (self.level_settings.kinds(level)?, self.encryption.as_ref());
-        let survey = StartupScan {
+        let survey = StartupStoreScan {
             kinds: &kinds,
             encryption,
             requires_keys: self.requires_keys,
@@ -410,11 +416,15 @@ impl Builder {
         let clock = self.config.clock;
         let reloads = self.reloads();
         let (has_rbac, bootstrap_options) = (self.has_rbac(), self.bootstrap_options());
-        let (plain, calls) = MeasuredStore::wrap(self.store);
+        let (plain, calls) = InstrumentedStore::wrap(self.store);
         let encrypted =
             self.encryption.map(|encryption| Arc::new(EncryptedStore::new(Arc::clone(&plain), encryption)));
         let store = encrypted.clone().map_or(plain, |store| store as Arc<dyn Store>);
-        let store = if is_stock { Values::new(self.config.feature_gates.level()).over(store) } else { store };
+        let store = if is_stock {
+            UpstreamValueTranslation::new(self.config.feature_gates.level()).over(store)
+        } else {
+            store
+        };
         let admission_plugins = self.admission.static_plugins(&self.config);
         let mut registry = Registry::start(store, kinds, self.config, admission_plugins);
         (registry.encrypted, registry.pool.has_bitmap) = (encrypted, is_stock);
@@ -437,7 +447,7 @@ impl Builder {
         tokio::spawn(self.trust.publish(Arc::downgrade(&registry)));
         timed_phase("aggregation", aggregate::start(&registry, self.nodes.clone(), self.proxy_client))
             .await?;
-        let mut metrics = Metrics::new(&registry, calls);
+        let mut metrics = ApiServerMetrics::new(&registry, calls);
         reload::register(metrics.registry(), reloads.into_iter().flatten());
         match &flow {
             Some(flow) => flow.register_metrics(metrics.registry()),
@@ -445,13 +455,13 @@ impl Builder {
         }
         let auditing = |(policy, sink)| Arc::new(Auditor::new(policy, sink, clock, metrics.registry()));
         let audit = self.audit.map(auditing);
-        let inner = Arc::new(Inner {
+        let inner = Arc::new(ApiServerState {
             registry,
             authenticator,
             authorizer,
             node_connector: self.nodes,
             in_flight,
-            heavy_pool: HeavyRequestPool::new(),
+            heavy_pool: CpuHeavyRequestPool::new(),
             metrics,
             audit,
             flow,
@@ -465,9 +475,9 @@ impl Builder {
 }
 
 /// Spawns the reconcilers of the mandatory FlowSchemas and the aggregated ClusterRoles.
-fn spawn_reconcilers(inner: &Arc<Inner>, aggregator: Option<ClusterRoleAggregator>) {
+fn spawn_reconcilers(inner: &Arc<ApiServerState>, aggregator: Option<ClusterRoleAggregator>) {
     if let Some(flow) = &inner.flow {
-        tokio::spawn(bootstrap::flow::FlowConfigController::new(flow).run(Arc::downgrade(inner)));
+        tokio::spawn(bootstrap::flow::FlowControlConfigController::new(flow).run(Arc::downgrade(inner)));
     }
     if let Some(aggregator) = aggregator {
         tokio::spawn(aggregator.run(Arc::downgrade(inner)));

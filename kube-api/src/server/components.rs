@@ -7,15 +7,15 @@ use http::{Response, StatusCode};
 use jiff::Timestamp;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_storage::body::Body;
 use kube_api_storage::request::{ListOptions, Verb};
 use serde_json::{Value, json};
 
 use super::call::ApiRequest;
-use super::{Inner, respond};
+use super::{ApiServerState, respond};
 use crate::catalog::validate_field_selector;
-use crate::registry::RequestSubject;
+use crate::registry::ResourceRequestContext;
 
 const DEPRECATION_WARNING: &str = "v1 ComponentStatus is deprecated in v1.19+";
 
@@ -25,13 +25,13 @@ const LEADER_LEASES: [(&str, &str); 2] =
     [("controller-manager", "kube-controller-manager"), ("scheduler", "kube-scheduler")];
 
 /// A component health check, which returns the reason for a failure.
-type ComponentCheck = dyn Fn() -> std::result::Result<(), String> + Send + Sync;
+type ComponentHealthCheck = dyn Fn() -> std::result::Result<(), String> + Send + Sync;
 
 /// The health checks of in-process components, by name.
 #[derive(Clone, Default)]
-pub(super) struct LocalComponents(Vec<(String, Arc<ComponentCheck>)>);
+pub(super) struct InProcessComponentChecks(Vec<(String, Arc<ComponentHealthCheck>)>);
 
-impl LocalComponents {
+impl InProcessComponentChecks {
     pub(super) fn add(
         &mut self,
         name: String,
@@ -41,17 +41,17 @@ impl LocalComponents {
     }
 }
 
-impl fmt::Debug for LocalComponents {
+impl fmt::Debug for InProcessComponentChecks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.0.iter().map(|(name, _)| name)).finish()
     }
 }
 
-impl Inner {
+impl ApiServerState {
     pub(super) async fn component_statuses(
         &self,
         call: &ApiRequest,
-        subject: &RequestSubject,
+        subject: &ResourceRequestContext,
     ) -> Result<Response<Body>> {
         if !subject.subresource.is_empty() {
             return Err(Error::UnknownResource);

@@ -3,18 +3,18 @@
 use kube_api_schema::error::Result;
 use serde_json::{Map, Value};
 
-use super::Inner;
+use super::ApiServerState;
 use super::call::ApiRequest;
 use crate::policy::admission::Operation;
-use crate::registry::RequestSubject;
+use crate::registry::ResourceRequestContext;
 
-impl Inner {
+impl ApiServerState {
     /// Runs admission for a `CONNECT` request. Log requests are not subject to it.
     pub(super) async fn admit_connection(&self, call: &ApiRequest) -> Result<()> {
         let info = &call.info;
         let Some(infix) = options_kind_infix(&info.subresource) else { return Ok(()) };
         let kind = self.registry.kind(&info.group, &info.version, &info.resource)?;
-        let mut subject = RequestSubject::new(&kind, &info.namespace, &info.name, call.user.clone());
+        let mut subject = ResourceRequestContext::new(&kind, &info.namespace, &info.name, call.user.clone());
         subject.subresource.clone_from(&info.subresource);
         let mut options = Map::new();
         options.insert("kind".to_owned(), format!("{}{infix}Options", kind.kind).into());

@@ -91,13 +91,15 @@ async fn managed_fields_write_overhead() {
     statuses("status without owners", 2).await;
     labels("label without owners", "2").await;
     let kind = Arc::clone(kube_api_kinds::kinds::Kinds::builtin().find("", "v1", "pods").unwrap());
-    let scope =
-        kube_api_kinds::apply::FieldScope::new(&kind, kube_api_kinds::kinds::UpdateTarget::MainResource);
+    let scope = kube_api_kinds::apply::ManagedFieldsScope::new(
+        &kind,
+        kube_api_kinds::kinds::ResourceOrSubresource::MainResource,
+    );
     let mut object = pod(0);
     kind.default(&mut object);
     let writer = kube_api_kinds::apply::FieldManager {
         name: "kubelet",
-        operation: kube_api_kinds::apply::Operation::Update,
+        operation: kube_api_kinds::apply::ManagedFieldsOperation::Update,
         api_version: "v1".to_owned(),
         subresource: "",
         time: "2026-01-02T03:04:05Z".to_owned(),

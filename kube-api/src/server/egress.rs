@@ -7,7 +7,7 @@ use futures::{FutureExt, TryFutureExt};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::ApiServer;
-use crate::net::outbound::egress::{PROXY, Stream};
+use crate::net::outbound::egress::{EgressStream, PROXY};
 
 impl ApiServer {
     /// Sets the proxy that all servers in this process use for the URLs of admission, conversion, audit,
@@ -22,7 +22,7 @@ impl ApiServer {
     ) where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
-        let boxed = |stream: S| Box::new(stream) as Box<dyn Stream>;
+        let boxed = |stream: S| Box::new(stream) as Box<dyn EgressStream>;
         PROXY.get_or_init(|| Box::new(move |host, port| Some(tunnel(host, port)?.map_ok(boxed).boxed())));
     }
 }

@@ -4,7 +4,7 @@ use http::{HeaderValue, Response, StatusCode};
 use kube_api_storage::body::Body;
 
 use super::call::ApiRequest;
-use super::{Inner, respond};
+use super::{ApiServerState, respond};
 
 /// The names of upstream's post-start hooks. They always pass, because this server finishes that work before
 /// it serves requests.
@@ -36,7 +36,7 @@ const POST_START_HOOKS: &[&str] = &[
 /// A health check's name and, if it failed, the reason.
 type HealthCheckResult = (String, Option<&'static str>);
 
-impl Inner {
+impl ApiServerState {
     pub(super) async fn health(&self, call: &ApiRequest, parts: &[&str]) -> Response<Body> {
         let (endpoint, check_name) =
             parts.split_first().map_or(("", String::new()), |(endpoint, rest)| (*endpoint, rest.join("/")));

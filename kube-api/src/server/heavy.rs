@@ -13,8 +13,8 @@ use tokio::sync::Semaphore;
 use super::call::{ApiRequest, timed_out};
 use crate::registry::Registry;
 
-/// The size in bytes from which an object counts as heavy. Decoding, updating, validating and encoding it
-/// takes milliseconds, and much longer for some patches.
+/// The object size in bytes from which a request counts as CPU-heavy. Decoding, updating, validating and
+/// encoding such an object takes milliseconds, and much longer for some patches.
 pub(crate) const HEAVY_MIN_BYTES: usize = kube_api_storage::body::LARGE_BODY_BYTES;
 
 /// Whether a request may block a thread for long: it has a large body, patches a large object, or fetches an
@@ -33,11 +33,11 @@ pub(super) fn is_heavy(registry: &Registry, call: &ApiRequest, body: usize) -> b
     }
 }
 
-/// Limits heavy requests to half the number of CPU cores. The rest wait in a queue.
+/// Limits concurrent CPU-heavy requests to half the number of CPU cores. The rest wait in a queue.
 #[derive(Debug)]
-pub(super) struct HeavyRequestPool(Arc<Semaphore>);
+pub(super) struct CpuHeavyRequestPool(Arc<Semaphore>);
 
-impl HeavyRequestPool {
+impl CpuHeavyRequestPool {
     pub(super) fn new() -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self(Arc::new(Semaphore::new(cores.div_ceil(2))))
@@ -68,8 +68,8 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn heavy_request_times_out_when_pool_is_full() {
-        let heavy = HeavyRequestPool::new();
+    async fn cpu_heavy_request_times_out_when_pool_is_full() {
+        let heavy = CpuHeavyRequestPool::new();
         let permits = u32::try_from(heavy.0.available_permits()).unwrap();
         let taken = heavy.0.acquire_many(permits).await.unwrap();
         let late = heavy.run(Duration::from_millis(1), async { Ok(()) }).await.unwrap_err();

@@ -11,7 +11,7 @@ use kube_api_schema::schema::FieldValidation;
 use kube_api_storage::request::{DeleteOptions, SupportedEncodings};
 
 use super::call::ApiRequest;
-use crate::registry::{PatchType, ProposedObject};
+use crate::registry::{PatchType, SubmittedObject};
 
 /// Returns the request's patch type, or an error if the kind does not support it.
 pub(super) fn patch_type(call: &ApiRequest, kind: &Kind) -> Result<PatchType> {
@@ -31,13 +31,13 @@ pub(super) fn parse(call: &ApiRequest, body: &Bytes) -> Result<Decoded> {
 
 /// Decodes the body of an update, leaving `managedFields` unparsed. A body with duplicate keys is decoded in
 /// full, to determine which value wins.
-pub(super) fn parse_update(call: &ApiRequest, body: &Bytes) -> Result<ProposedObject> {
+pub(super) fn parse_update(call: &ApiRequest, body: &Bytes) -> Result<SubmittedObject> {
     let is_json = MediaType::from_content_type(call.content_type()) == Some(MediaType::Json);
     match is_json.then(|| decode::decode_splitting_managed_fields(body)) {
         Some(Ok((object, given))) if object.duplicates.is_empty() => {
-            Ok(ProposedObject { client_managed_fields: given, ..object.into() })
+            Ok(SubmittedObject { client_managed_fields: given, ..object.into() })
         }
-        _ => parse(call, body).map(ProposedObject::from),
+        _ => parse(call, body).map(SubmittedObject::from),
     }
 }
 

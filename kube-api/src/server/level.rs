@@ -1,4 +1,4 @@
-//! The API level and the kinds that a server starts with.
+//! The Kubernetes minor version and the kinds that a server serves at startup.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,14 +7,14 @@ use kube_api_kinds::kinds::Kinds;
 use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
 
-/// The builder's settings for the API level and the served kinds.
-pub(super) struct LevelSettings {
+/// The builder's settings for the served Kubernetes minor version and kinds.
+pub(super) struct EmulatedVersionSettings {
     pub(super) level: Option<Level>,
     pub(super) initial: Level,
     pub(super) kinds: Box<dyn Fn(Level) -> Result<Arc<Kinds>> + Send + Sync>,
 }
 
-impl Default for LevelSettings {
+impl Default for EmulatedVersionSettings {
     fn default() -> Self {
         Self {
             level: None,
@@ -24,9 +24,9 @@ impl Default for LevelSettings {
     }
 }
 
-impl LevelSettings {
-    /// Returns the kinds to serve at `level`. Kinds of another level are rejected, because they would drop
-    /// this level's fields or accept unknown ones.
+impl EmulatedVersionSettings {
+    /// Returns the kinds to serve for the Kubernetes minor version `level`. Kinds of another version are
+    /// rejected, because they would drop this version's fields or accept unknown ones.
     pub(super) fn kinds(&self, level: Level) -> Result<Arc<Kinds>> {
         let kinds = (self.kinds)(level)?;
         match kinds.level().filter(|kinds_level| *kinds_level != level) {
@@ -38,9 +38,9 @@ impl LevelSettings {
     }
 }
 
-impl fmt::Debug for LevelSettings {
+impl fmt::Debug for EmulatedVersionSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("LevelSettings")
+        f.debug_struct("EmulatedVersionSettings")
             .field("level", &self.level)
             .field("initial", &self.initial)
             .finish_non_exhaustive()

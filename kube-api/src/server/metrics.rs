@@ -22,8 +22,8 @@ use crate::net::outbound;
 use crate::net::serve::{METRICS_CONTENT_TYPE, metrics_text};
 use requests::RequestMetrics;
 
-pub(crate) use requests::{RequestOutcome, ResponseObserver};
-pub(crate) use store::{MeasuredStore, StoreMetrics};
+pub(crate) use requests::{RequestOutcome, ResponseMetricsRecorder};
+pub(crate) use store::{InstrumentedStore, StoreMetrics};
 
 type LabelValue = Cow<'static, str>;
 
@@ -92,18 +92,18 @@ impl RequestLabels {
 
 /// The API server's metrics.
 #[derive(Debug)]
-pub(crate) struct Metrics {
+pub(crate) struct ApiServerMetrics {
     registry: Registry,
     requests: RequestMetrics,
     /// The object registry and the store request metrics, used to prune the series of deleted CRDs.
     stored: Option<(Arc<crate::registry::Registry>, StoreMetrics)>,
 }
 
-impl Metrics {
+impl ApiServerMetrics {
     /// Creates the metrics for a server's object registry and its store requests.
     pub(crate) fn new(objects: &Arc<crate::registry::Registry>, calls: StoreMetrics) -> Self {
         let mut metrics = Self::empty();
-        metrics.registry.register_collector(Box::new(storage::StorageCollector(Arc::clone(objects))));
+        metrics.registry.register_collector(Box::new(storage::StorageMetricsCollector(Arc::clone(objects))));
         metrics.registry.register_collector(Box::new(calls.clone()));
         metrics.stored = Some((Arc::clone(objects), calls));
         metrics.registry.register_collector(Box::new(process::ProcessCollector(objects.level())));
@@ -129,8 +129,8 @@ impl Metrics {
     }
 
     /// Records a request. The returned observer tracks the response until it is dropped.
-    pub(crate) fn observe(&self, target: RequestLabels, outcome: RequestOutcome) -> ResponseObserver {
-        // Prune here too, in case the metrics are never scraped.
+    pub(crate) fn observe(&self, target: RequestLabels, outcome: RequestOutcome) -> ResponseMetricsRecorder {
+        // Also prune the series of deleted CRDs here, in case the metrics are never scraped.
         if target.verb == "DELETE" && target.resource == "customresourcedefinitions" {
             self.prune_deleted_crd_series();
         }
@@ -209,13 +209,13 @@ mod tests {
         }
     }
 
-    fn scrape(metrics: &Metrics) -> String {
+    fn scrape(metrics: &ApiServerMetrics) -> String {
         metrics_text(&metrics.registry)
     }
 
     #[test]
     fn request_metrics_use_upstream_names_and_labels() {
-        let metrics = Metrics::empty();
+        let metrics = ApiServerMetrics::empty();
         let target = |method: &Method, path: &str, query: &str| {
             let info = RequestInfo::parse(method, path, query).unwrap();
             RequestLabels::new(Kinds::builtin(), Some(&info), method, query.contains("dryRun"))
@@ -254,7 +254,7 @@ mod tests {
 
     #[test]
     fn security_metric_labels_never_come_from_client_input() {
-        let (metrics, mut seen) = (Metrics::empty(), HashSet::new());
+        let (metrics, mut seen) = (ApiServerMetrics::empty(), HashSet::new());
         let mut observe = |method: &str, path: &str, code: u16| {
             let method = Method::from_bytes(method.as_bytes()).unwrap();
             let info = RequestInfo::parse(&method, path, "").ok();

@@ -37,7 +37,7 @@ use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::BodyExt;
 use kube_api_storage::body::Body;
-use kube_api_storage::user::{InProcess, User};
+use kube_api_storage::user::{InProcessUser, User};
 use tower::Service;
 
 pub use builder::Builder;
@@ -48,7 +48,7 @@ use crate::policy::audit::Auditor;
 use crate::policy::auth::{Authenticator, Authorizer};
 use crate::policy::flow::FlowController;
 use crate::registry::Registry;
-use crate::server::metrics::Metrics;
+use crate::server::metrics::ApiServerMetrics;
 
 /// A Kubernetes API server: a [`tower::Service`] over HTTP requests. Cheap to clone. Its background tasks
 /// stop when the last clone is dropped.
@@ -56,17 +56,17 @@ use crate::server::metrics::Metrics;
 /// Requests are authenticated by a [`crate::net::serve::ClientCertificate`] in their extensions or by a
 /// bearer token. In-process callers use [`ApiServer::as_user`].
 #[derive(Debug, Clone)]
-pub struct ApiServer(Arc<Inner>);
+pub struct ApiServer(Arc<ApiServerState>);
 
 #[derive(Debug)]
-struct Inner {
+struct ApiServerState {
     registry: Arc<Registry>,
     authenticator: Authenticator,
     authorizer: Arc<dyn Authorizer>,
     node_connector: Option<Arc<dyn NodeConnector>>,
     in_flight: inflight::InFlightLimiter,
-    heavy_pool: heavy::HeavyRequestPool,
-    metrics: Metrics,
+    heavy_pool: heavy::CpuHeavyRequestPool,
+    metrics: ApiServerMetrics,
     /// `None` if audit logging is disabled.
     audit: Option<Arc<Auditor>>,
     /// `None` if APF is disabled, in which case [`inflight::InFlightLimiter`] limits requests.
@@ -75,10 +75,10 @@ struct Inner {
     /// `None` if this server is not an endpoint of the `kubernetes` Service.
     advertiser: Option<Arc<EndpointAdvertiser>>,
     /// The control plane components that run in this process.
-    local_components: components::LocalComponents,
+    local_components: components::InProcessComponentChecks,
 }
 
-impl AsRef<Registry> for Inner {
+impl AsRef<Registry> for ApiServerState {
     fn as_ref(&self) -> &Registry {
         &self.registry
     }
@@ -150,7 +150,7 @@ where
 
 impl AsUser {
     fn handle_request(&self, mut request: Request<call::RequestBody>) -> ResponseFuture {
-        request.extensions_mut().insert(InProcess(self.user.clone()));
+        request.extensions_mut().insert(InProcessUser(self.user.clone()));
         Arc::clone(&self.server.0).handle_request(request)
     }
 }

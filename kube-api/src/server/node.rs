@@ -12,13 +12,13 @@ use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, BodyStream, Limited};
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_storage::body::Body;
-use kube_api_storage::request::{Query, RequestInfo, Verb};
+use kube_api_storage::request::{QueryParams, RequestInfo, Verb};
 use serde_json::Value;
 
 use super::call::{ApiRequest, RequestBody};
-use super::{Inner, respond};
+use super::{ApiServerState, respond};
 use crate::net::node::{NodeAddress, NodeBody, NodeError, asks_for_upgrade, forward};
 use crate::policy::admission::AuditAnnotations;
 
@@ -52,7 +52,7 @@ pub(super) fn is_node_proxy_upgrade(info: &RequestInfo, parts: &Parts) -> bool {
         && asks_for_upgrade(&parts.headers)
 }
 
-impl Inner {
+impl ApiServerState {
     /// Proxies a request and adds admission warnings to the response. Only followed logs are ended at
     /// shutdown, because any other truncated response would look complete.
     pub(super) async fn node_request(
@@ -100,7 +100,7 @@ impl Inner {
         let (namespace, name) = (&info.namespace, &info.name);
         let pod = self.registry.lookup("", "pods", namespace, name).await?;
         let pod = pod.ok_or_else(|| Error::NotFound(Target::new("", "pods", name)))?;
-        let path = kubelet_path(&info, &pod, &Query::parse(parts.uri.query().unwrap_or_default()))?;
+        let path = kubelet_path(&info, &pod, &QueryParams::parse(parts.uri.query().unwrap_or_default()))?;
         let is_log = info.subresource == "log";
         if !is_log && !upgrade {
             return Err(Error::bad_request("Upgrade request required"));

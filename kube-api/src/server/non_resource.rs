@@ -6,25 +6,25 @@ use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::body::Body;
 use kube_api_storage::encode;
-use kube_api_storage::encode::Format;
+use kube_api_storage::encode::ResponseFormat;
 use kube_api_storage::request::{NegotiatedEncoding, SupportedEncodings, accepts_gzip, preferred_media_type};
 use serde_json::{Value, json};
 
 use super::call::ApiRequest;
-use super::{Inner, respond};
-use crate::catalog::Catalog;
+use super::{ApiServerState, respond};
+use crate::catalog::ServedApiCatalog;
 use crate::catalog::discovery;
 use crate::catalog::openapi::Document;
 
 /// The media type of aggregated discovery in each format.
-const AGGREGATED_DISCOVERY_TYPES: [(Format, &str); 4] = [
-    (Format::Json, "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"),
-    (Format::Yaml, "application/yaml;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"),
+const AGGREGATED_DISCOVERY_TYPES: [(ResponseFormat, &str); 4] = [
+    (ResponseFormat::Json, "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"),
+    (ResponseFormat::Yaml, "application/yaml;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"),
     (
-        Format::Protobuf,
+        ResponseFormat::Protobuf,
         "application/vnd.kubernetes.protobuf;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList",
     ),
-    (Format::Cbor, "application/cbor;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"),
+    (ResponseFormat::Cbor, "application/cbor;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"),
 ];
 
 /// The media types accepted for `/openapi/v2`. The second is the legacy name of the third.
@@ -34,7 +34,7 @@ const OPENAPI_V2_TYPES: [&str; 3] = [
     "application/com.github.proto-openapi.spec.v2.v1.0+protobuf",
 ];
 
-impl Inner {
+impl ApiServerState {
     pub(super) async fn serve_non_resource(&self, call: &ApiRequest) -> Result<Response<Body>> {
         let path = call.parts.uri.path();
         if !matches!(call.parts.method, http::Method::GET | http::Method::HEAD) {
@@ -68,7 +68,12 @@ impl Inner {
         }
     }
 
-    fn discover(&self, call: &ApiRequest, catalog: &Catalog, parts: &[&str]) -> Result<Response<Body>> {
+    fn discover(
+        &self,
+        call: &ApiRequest,
+        catalog: &ServedApiCatalog,
+        parts: &[&str],
+    ) -> Result<Response<Body>> {
         let kinds = &catalog.kinds;
         let config = &self.registry.config;
         let address = std::net::SocketAddr::new(config.advertise_address, config.advertise_port).to_string();
@@ -155,14 +160,15 @@ pub(super) fn not_found() -> Response<Body> {
 }
 
 /// Returns the format and media type if the client asks for aggregated discovery.
-fn accepted_aggregated_discovery(call: &ApiRequest, cbor: bool) -> Option<(Format, &'static str)> {
+fn accepted_aggregated_discovery(call: &ApiRequest, cbor: bool) -> Option<(ResponseFormat, &'static str)> {
     let headers = call.parts.headers.get_all(http::header::ACCEPT).into_iter();
     let mut accepted = headers.filter_map(|h| h.to_str().ok()).flat_map(|h| h.split(','));
     accepted.find_map(|media_range| {
         let (media_type, given) = media_range.trim().split_once(';')?;
         let given: Vec<&str> = given.split(';').map(str::trim).collect();
-        let offered =
-            AGGREGATED_DISCOVERY_TYPES.into_iter().filter(|(format, _)| cbor || *format != Format::Cbor);
+        let offered = AGGREGATED_DISCOVERY_TYPES
+            .into_iter()
+            .filter(|(format, _)| cbor || *format != ResponseFormat::Cbor);
         offered.into_iter().find(|(format, ty)| {
             let mut parameters = ty.split(';').skip(1);
             media_type.trim() == format.media_type() && parameters.all(|parameter| given.contains(&parameter))
@@ -171,7 +177,7 @@ fn accepted_aggregated_discovery(call: &ApiRequest, cbor: bool) -> Option<(Forma
 }
 
 /// Builds the `/version` response. Upstream reports its binary version and the emulated version. Here both
-/// are the API level, because Helm charts and clients check the binary version.
+/// are the emulated version, because Helm charts and clients check the binary version.
 fn version_info(level: Level) -> Value {
     let [minor, previous] = [level.minor(), level.minor() - 1].map(|minor| minor.to_string());
     let arch = std::env::consts::ARCH.replace("x86_64", "amd64").replace("aarch64", "arm64");
@@ -183,7 +189,7 @@ fn version_info(level: Level) -> Value {
     })
 }
 
-fn root_paths(catalog: &Catalog) -> Value {
+fn root_paths(catalog: &ServedApiCatalog) -> Value {
     let fixed = "/.well-known/openid-configuration /api /api/v1 /apis /healthz /livez /metrics /metrics/slis \
         /openapi/v2 /openapi/v3 /openid/v1/jwks /readyz /version";
     let mut paths: Vec<String> = fixed.split(' ').map(str::to_owned).collect();

@@ -10,8 +10,8 @@ use kube_api_schema::nesting;
 use kube_api_storage::body::Body;
 use kube_api_storage::cache::SharedWatchEvent;
 use kube_api_storage::encode;
-use kube_api_storage::encode::{Format, ListHeader, WatchFrameCache};
-use kube_api_storage::request::{NegotiatedEncoding, Representation};
+use kube_api_storage::encode::{ListEnvelope, ResponseFormat, WatchFrameCache};
+use kube_api_storage::request::{NegotiatedEncoding, ObjectRepresentation};
 use kube_store::Revision;
 use serde_json::{Value, json};
 
@@ -19,9 +19,9 @@ use crate::registry::ListPage;
 
 /// Converts objects to the negotiated representation.
 #[derive(Debug)]
-pub(crate) struct Presenter {
-    form: Representation,
-    format: Format,
+pub(crate) struct ResponseRenderer {
+    form: ObjectRepresentation,
+    format: ResponseFormat,
     /// Whether Tables and PartialObjectMetadata use `meta.k8s.io/v1beta1`.
     beta: bool,
     clock: Clock,
@@ -30,7 +30,7 @@ pub(crate) struct Presenter {
     has_sent_columns: bool,
 }
 
-impl Presenter {
+impl ResponseRenderer {
     pub(crate) fn new(accept: &NegotiatedEncoding, include: IncludeObject, clock: Clock) -> Self {
         Self {
             form: accept.form,
@@ -44,21 +44,21 @@ impl Presenter {
 
     /// Returns the encoding of lists and watch events. Single objects stay JSON until the whole response is
     /// re-encoded.
-    pub(crate) fn format(&self) -> Format {
+    pub(crate) fn format(&self) -> ResponseFormat {
         self.format
     }
 
     /// Whether the client wants full objects, so that the stored bytes can be sent unchanged.
     pub(crate) fn is_plain(&self) -> bool {
-        self.form == Representation::Object
+        self.form == ObjectRepresentation::Object
     }
 
     /// Renders one object.
     pub(crate) fn render_object(&mut self, kind: &Kind, object: Value) -> Value {
         let rendered = match self.form {
-            Representation::Object => object,
-            Representation::Metadata => partial_object(&object),
-            Representation::Table => {
+            ObjectRepresentation::Object => object,
+            ObjectRepresentation::Metadata => partial_object(&object),
+            ObjectRepresentation::Table => {
                 let metadata = json!({"resourceVersion": object["metadata"]["resourceVersion"]});
                 self.table(kind, &[object], metadata)
             }
@@ -70,19 +70,19 @@ impl Presenter {
     pub(crate) fn render_objects(&mut self, kind: &Kind, objects: &[Value]) -> Value {
         let metadata = json!({});
         let rendered = match self.form {
-            Representation::Object => {
+            ObjectRepresentation::Object => {
                 let (name, version) = (format!("{}List", kind.kind), kind.api_version());
                 json!({"kind": name, "apiVersion": version, "metadata": metadata, "items": objects})
             }
-            Representation::Metadata => partial_list(objects, metadata),
-            Representation::Table => self.table(kind, objects, metadata),
+            ObjectRepresentation::Metadata => partial_list(objects, metadata),
+            ObjectRepresentation::Table => self.table(kind, objects, metadata),
         };
         self.with_meta_version(rendered)
     }
 
     /// Renders a list page, encoding it while the client reads it.
     pub(crate) async fn render_page(&mut self, kind: &Arc<Kind>, page: &ListPage) -> Body {
-        if self.is_plain() && self.format == Format::Json {
+        if self.is_plain() && self.format == ResponseFormat::Json {
             return page.body(kind);
         }
         let (form, include, now) = (self.form, self.include, self.clock.now());
@@ -90,9 +90,9 @@ impl Presenter {
         let (kind, beta) = (Arc::clone(kind), self.beta);
         let render = move |object: Value| {
             let mut rendered = match form {
-                Representation::Object => object,
-                Representation::Metadata => partial_object(&object),
-                Representation::Table => row(&kind, &object, include, now),
+                ObjectRepresentation::Object => object,
+                ObjectRepresentation::Metadata => partial_object(&object),
+                ObjectRepresentation::Table => row(&kind, &object, include, now),
             };
             if beta {
                 convert_to_v1beta1(&mut rendered);
@@ -102,15 +102,15 @@ impl Presenter {
         encode::encode_list(self.format, heading, page.entries.clone(), render).await
     }
 
-    fn list_header(&mut self, kind: &Kind, page: &ListPage) -> ListHeader {
+    fn list_header(&mut self, kind: &Kind, page: &ListPage) -> ListEnvelope {
         let metadata = page.metadata();
         let (fields, items) = match self.form {
-            Representation::Object => (page.fields(kind), "items"),
-            Representation::Metadata => {
+            ObjectRepresentation::Object => (page.fields(kind), "items"),
+            ObjectRepresentation::Metadata => {
                 let (kind, version) = ("PartialObjectMetadataList", "meta.k8s.io/v1");
                 (json!({"kind": kind, "apiVersion": version, "metadata": metadata}), "items")
             }
-            Representation::Table => {
+            ObjectRepresentation::Table => {
                 let mut fields = self.table(kind, &[], metadata);
                 if let Some(fields) = fields.as_object_mut() {
                     fields.remove("rows");
@@ -118,11 +118,11 @@ impl Presenter {
                 (fields, "rows")
             }
         };
-        ListHeader { form: self.form, fields: self.with_meta_version(fields), items_field: items }
+        ListEnvelope { form: self.form, fields: self.with_meta_version(fields), items_field: items }
     }
 
-    /// Encodes a change as a watch event. Live events are shared with concurrent watchers through the `live`
-    /// frame cache.
+    /// Encodes a change as a watch event. The encoding of a live event is shared with concurrent watchers
+    /// through the `live` cache.
     pub(crate) fn encode_event(
         &mut self,
         kind: &Kind,
@@ -130,7 +130,7 @@ impl Presenter {
         live: Option<&WatchFrameCache>,
     ) -> Option<Bytes> {
         let (change, entry) = (event.kind, &event.entry);
-        if self.is_plain() && self.format == Format::Json {
+        if self.is_plain() && self.format == ResponseFormat::Json {
             return Some(event.json_line());
         }
         let (form, live) = ((self.form, self.format), live.filter(|_| !self.beta));
@@ -139,8 +139,9 @@ impl Presenter {
             form.1.encode_watch_event(change.name(), &self.render_object(kind, value))
         };
         match live {
-            // Tables are not shared, because the first Table of a watch includes the column definitions.
-            Some(frames) if form.0 != Representation::Table => frames.get(entry, change, form, encode),
+            // Encoded Table events are not shared between watchers, because the first Table of a watch
+            // includes the column definitions.
+            Some(frames) if form.0 != ObjectRepresentation::Table => frames.get(entry, change, form, encode),
             _ => encode(),
         }
     }
@@ -152,9 +153,11 @@ impl Presenter {
             metadata["annotations"] = json!({"k8s.io/initial-events-end": "true"});
         }
         let (name, version) = match self.form {
-            Representation::Object => (kind.kind.to_string(), kind.api_version()),
-            Representation::Metadata => ("PartialObjectMetadata".to_owned(), "meta.k8s.io/v1".to_owned()),
-            Representation::Table => {
+            ObjectRepresentation::Object => (kind.kind.to_string(), kind.api_version()),
+            ObjectRepresentation::Metadata => {
+                ("PartialObjectMetadata".to_owned(), "meta.k8s.io/v1".to_owned())
+            }
+            ObjectRepresentation::Table => {
                 return self.with_meta_version(json!({
                     "kind": "Table", "apiVersion": "meta.k8s.io/v1", "columnDefinitions": null, "rows": [{
                         "cells": [],

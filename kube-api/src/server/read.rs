@@ -6,26 +6,30 @@ use kube_api_kinds::table::IncludeObject;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::nesting;
 use kube_api_storage::body::Body;
-use kube_api_storage::encode::Format;
-use kube_api_storage::request::{ListOptions, Representation};
+use kube_api_storage::encode::ResponseFormat;
+use kube_api_storage::request::{ListOptions, ObjectRepresentation};
 
 use super::call::ApiRequest;
-use super::{Inner, respond};
-use crate::registry::{ListPage, RequestSubject};
-use crate::server::present::Presenter;
+use super::{ApiServerState, respond};
+use crate::registry::{ListPage, ResourceRequestContext};
+use crate::server::present::ResponseRenderer;
 
 /// The media types that a watch supports.
 const WATCH_MEDIA_TYPES: &str =
     "application/json;stream=watch, application/vnd.kubernetes.protobuf;stream=watch";
 
-impl Inner {
-    pub(super) async fn get(&self, call: &ApiRequest, subject: &RequestSubject) -> Result<Response<Body>> {
+impl ApiServerState {
+    pub(super) async fn get(
+        &self,
+        call: &ApiRequest,
+        subject: &ResourceRequestContext,
+    ) -> Result<Response<Body>> {
         if let Some(revision) = call.query().revision()?.filter(|revision| *revision > 0) {
             Box::pin(self.registry.cache(&subject.kind)?.wait_for(revision)).await?;
         }
         let bytes = match self.registry.get_cached_consistent(subject).await? {
-            Some(object) if object.is_large() && call.accept.form == Representation::Object => {
-                let ty = HeaderValue::from_static(Format::Json.media_type());
+            Some(object) if object.is_large() && call.accept.form == ObjectRepresentation::Object => {
+                let ty = HeaderValue::from_static(ResponseFormat::Json.media_type());
                 return Ok(respond::with_content_type(
                     StatusCode::OK,
                     ty,
@@ -38,7 +42,11 @@ impl Inner {
         self.object_response(call, subject, StatusCode::OK, bytes)
     }
 
-    pub(super) async fn list(&self, call: &ApiRequest, subject: &RequestSubject) -> Result<Response<Body>> {
+    pub(super) async fn list(
+        &self,
+        call: &ApiRequest,
+        subject: &ResourceRequestContext,
+    ) -> Result<Response<Body>> {
         let options = ListOptions::parse(&call.query(), false)?;
         let page = match self.registry.list(subject, &options).await {
             Err(expired @ Error::Expired(_)) if !options.continue_token.is_empty() => {
@@ -55,7 +63,7 @@ impl Inner {
     pub(super) async fn list_response(
         &self,
         call: &ApiRequest,
-        subject: &RequestSubject,
+        subject: &ResourceRequestContext,
         page: &ListPage,
     ) -> Result<Response<Body>> {
         let body = self.presenter(call)?.render_page(&subject.kind, page).await;
@@ -63,17 +71,23 @@ impl Inner {
         Ok(respond::with_content_type(StatusCode::OK, ty, body))
     }
 
-    pub(super) async fn watch(&self, call: &ApiRequest, subject: &RequestSubject) -> Result<Response<Body>> {
+    pub(super) async fn watch(
+        &self,
+        call: &ApiRequest,
+        subject: &ResourceRequestContext,
+    ) -> Result<Response<Body>> {
         let options = ListOptions::parse(&call.query(), true)?;
         let content_type = match (call.accept.format, call.accept.form) {
-            (Format::Json, Representation::Table) if call.accept.beta => {
+            (ResponseFormat::Json, ObjectRepresentation::Table) if call.accept.beta => {
                 "application/json;as=Table;v=v1beta1;g=meta.k8s.io"
             }
-            (Format::Json, Representation::Metadata) if call.accept.beta => {
+            (ResponseFormat::Json, ObjectRepresentation::Metadata) if call.accept.beta => {
                 "application/json;as=PartialObjectMetadata;v=v1beta1;g=meta.k8s.io"
             }
-            (Format::Json, Representation::Table) => "application/json;as=Table;v=v1;g=meta.k8s.io",
-            (Format::Json, Representation::Metadata) => {
+            (ResponseFormat::Json, ObjectRepresentation::Table) => {
+                "application/json;as=Table;v=v1;g=meta.k8s.io"
+            }
+            (ResponseFormat::Json, ObjectRepresentation::Metadata) => {
                 "application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io"
             }
             (format, _) => {
@@ -92,11 +106,11 @@ impl Inner {
     pub(super) fn object_response(
         &self,
         call: &ApiRequest,
-        subject: &RequestSubject,
+        subject: &ResourceRequestContext,
         code: StatusCode,
         bytes: Bytes,
     ) -> Result<Response<Body>> {
-        if call.accept.form == Representation::Object {
+        if call.accept.form == ObjectRepresentation::Object {
             return Ok(respond::json(code, bytes));
         }
         let object = nesting::parse(&bytes).map_err(Error::internal)?;
@@ -107,10 +121,10 @@ impl Inner {
         ))
     }
 
-    pub(super) fn presenter(&self, call: &ApiRequest) -> Result<Presenter> {
+    pub(super) fn presenter(&self, call: &ApiRequest) -> Result<ResponseRenderer> {
         let text = call.query().text("includeObject").to_owned();
         let include = IncludeObject::from_parameter(&text)
             .ok_or_else(|| Error::bad_request(format!("unrecognized includeObject value: {text:?}")))?;
-        Ok(Presenter::new(&call.accept, include, self.registry.config.clock))
+        Ok(ResponseRenderer::new(&call.accept, include, self.registry.config.clock))
     }
 }

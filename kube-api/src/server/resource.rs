@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use http::{Response, StatusCode};
-use kube_api_kinds::kinds::{Kind, UpdateTarget};
+use kube_api_kinds::kinds::{Kind, ResourceOrSubresource};
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::meta;
 use kube_api_storage::body::Body;
@@ -10,10 +10,10 @@ use kube_api_storage::request::{ListOptions, RequestInfo, Verb};
 
 use super::call::ApiRequest;
 use super::input::{delete_options, parse};
-use super::{Inner, respond, write};
+use super::{ApiServerState, respond, write};
 use crate::registry::subresource;
 use crate::registry::subresource::SubresourceBody;
-use crate::registry::{PatchType, RequestSubject};
+use crate::registry::{PatchType, ResourceRequestContext};
 
 /// Rejects a path that the kind does not have, or a verb that is not allowed on it. Requests across all
 /// namespaces are read-only.
@@ -31,16 +31,18 @@ fn check_path_and_verb(info: &RequestInfo, kind: &Kind) -> Result<()> {
     }
 }
 
-impl Inner {
+impl ApiServerState {
     /// Handles a resource request. Large futures are boxed, so that a small request does not carry the state
     /// of the largest handler.
     pub(super) async fn handle_resource(&self, call: &ApiRequest, body: Bytes) -> Result<Response<Body>> {
         let info = &call.info;
         let kind = &self.registry.kind(&info.group, &info.version, &info.resource)?;
         check_path_and_verb(info, kind)?;
-        let mut subject = RequestSubject::new(kind, info.object_namespace(), &info.name, call.user.clone());
+        let mut subject =
+            ResourceRequestContext::new(kind, info.object_namespace(), &info.name, call.user.clone());
         subject.subresource.clone_from(&info.subresource);
-        let mut response = match (kind.is_virtual, UpdateTarget::from_subresource(&info.subresource)) {
+        let mut response = match (kind.is_virtual, ResourceOrSubresource::from_subresource(&info.subresource))
+        {
             (true, _) if kind.has_verb("list") => Box::pin(self.component_statuses(call, &subject)).await,
             (true, _) if kind.group.is_empty() => {
                 Box::pin(self.handle_legacy_binding(call, subject, body)).await
@@ -59,7 +61,7 @@ impl Inner {
     async fn handle_legacy_binding(
         &self,
         call: &ApiRequest,
-        subject: RequestSubject,
+        subject: ResourceRequestContext,
         body: Bytes,
     ) -> Result<Response<Body>> {
         if call.info.verb != Verb::Create || subject.namespace.is_empty() || !subject.name.is_empty() {
@@ -69,7 +71,7 @@ impl Inner {
             (self.registry.kind("", "v1", "pods")?, meta(&parse(call, &body)?.value, "name").to_owned());
         self.handle_subresource(
             call,
-            &RequestSubject { kind, name, subresource: "binding".to_owned(), ..subject },
+            &ResourceRequestContext { kind, name, subresource: "binding".to_owned(), ..subject },
             body,
         )
         .await
@@ -78,7 +80,7 @@ impl Inner {
     async fn handle_subresource(
         &self,
         call: &ApiRequest,
-        subject: &RequestSubject,
+        subject: &ResourceRequestContext,
         body: Bytes,
     ) -> Result<Response<Body>> {
         let options = write::write_options(call)?;
@@ -99,8 +101,8 @@ impl Inner {
     async fn handle_verb(
         &self,
         call: &ApiRequest,
-        subject: &RequestSubject,
-        part: UpdateTarget,
+        subject: &ResourceRequestContext,
+        part: ResourceOrSubresource,
         body: Bytes,
     ) -> Result<Response<Body>> {
         let verbs = match subject.subresource.as_str() {
@@ -129,7 +131,7 @@ impl Inner {
     async fn delete(
         &self,
         call: &ApiRequest,
-        subject: &RequestSubject,
+        subject: &ResourceRequestContext,
         body: Bytes,
     ) -> Result<Response<Body>> {
         let options = delete_options(call, &body)?;
@@ -146,7 +148,7 @@ impl Inner {
     async fn delete_collection(
         &self,
         call: &ApiRequest,
-        subject: &RequestSubject,
+        subject: &ResourceRequestContext,
         body: Bytes,
     ) -> Result<Response<Body>> {
         let (list, options) = (ListOptions::parse(&call.query(), false)?, delete_options(call, &body)?);

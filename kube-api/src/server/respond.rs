@@ -9,7 +9,7 @@ use http::header::{CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER, VARY};
 use http::{HeaderValue, Response, StatusCode};
 use kube_api_schema::chunked::CHUNK_SIZE;
 use kube_api_schema::error::Error;
-use kube_api_storage::body::{Body, ChunkIter};
+use kube_api_storage::body::{Body, BodyChunkIter};
 use serde_json::Value;
 
 /// The maximum number of `Warning` headers per response.
@@ -88,7 +88,7 @@ pub(super) fn compress(response: Response<Body>, min_bytes: usize) -> Response<B
 
 /// An iterator that gzips body chunks.
 struct GzipChunks {
-    chunks: ChunkIter,
+    chunks: BodyChunkIter,
     rest: Bytes,
     encoder: Option<GzEncoder<Vec<u8>>>,
 }
@@ -124,7 +124,8 @@ mod tests {
 
     #[test]
     fn warning_headers_stay_within_size_limit() {
-        // Each case is the number of warnings, the length of each, and the number sent.
+        // Each test case holds the number of warnings, the length of each, and the expected number of
+        // `Warning` headers.
         for (many, long, sent) in [(2, 2_000, 2), (1_000, 1_000, 16), (1_000, 1, MAX_WARNINGS)] {
             let mut response = json(StatusCode::OK, "{}");
             add_warnings(&mut response, &vec!["x".repeat(long); many]);

@@ -8,7 +8,7 @@ use kube_api_kinds::kinds::Kind;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_schema::selector::{FieldRequirement, FieldSelector};
 use kube_api_storage::body::Body;
 use kube_api_storage::request::{Verb, WriteOptions};
@@ -17,11 +17,11 @@ use serde_json::{Map, Value, json};
 
 use super::call::ApiRequest;
 use super::input::parse;
-use super::{Inner, respond};
+use super::{ApiServerState, respond};
 use crate::policy::auth::{Question, Verdict};
-use crate::registry::BodyType;
+use crate::registry::ExpectedBodyKind;
 
-impl Inner {
+impl ApiServerState {
     pub(super) async fn handle_review(
         &self,
         call: &ApiRequest,
@@ -111,7 +111,7 @@ impl AccessReview<'_> {
     /// Validates the review and builds its authorization request. A SelfSubjectAccessReview is about the caller.
     fn to_authorization_request(&self, caller: &User) -> Result<Question> {
         let is_self_review = self.kind.kind == "SelfSubjectAccessReview";
-        BodyType::for_kind(self.kind).fail_if_invalid("", self.validate(is_self_review))?;
+        ExpectedBodyKind::for_kind(self.kind).fail_if_invalid("", self.validate(is_self_review))?;
         let user = if is_self_review { caller.clone() } else { self.reviewed_user() };
         let attribute = |field: &str| text(self.object, &format!("/spec/resourceAttributes/{field}"));
         if self.spec_attributes("resourceAttributes").is_none() {

@@ -21,7 +21,8 @@ impl ShutdownState {
         self.has_begun.load(Ordering::Relaxed)
     }
 
-    /// Ends a watch immediately if it starts after all others were closed, so that it cannot delay shutdown.
+    /// Ends a watch immediately if it starts after shutdown has closed all other watches, so that it cannot
+    /// delay shutdown.
     pub(super) fn end_if_shut_down(&self, response: Response<Body>) -> Response<Body> {
         match self.streams_token.is_cancelled() {
             true => response.map(|body| body.until_cancelled(self.streams_token())),

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use kube_api_kinds::admission_context;
-use kube_api_kinds::kinds::UpdateTarget;
+use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_schema::decode::Decoded;
 use kube_api_schema::decode::MediaType;
 use kube_api_schema::error::{Error, Result};
@@ -12,11 +12,11 @@ use kube_api_schema::object::{is_deleting, resource_version_precondition};
 use kube_api_schema::schema::FieldValidation;
 use kube_api_storage::request::{Verb, WriteOptions};
 
-use super::Inner;
+use super::ApiServerState;
 use super::call::ApiRequest;
 use super::input::{parse, parse_update, patch_type};
 use crate::policy::auth::{Attributes, Question};
-use crate::registry::{PatchType, RequestSubject, WriteResult};
+use crate::registry::{PatchType, ResourceRequestContext, WriteResult};
 
 /// The maximum number of attempts when the object is created or deleted concurrently.
 const MAX_ATTEMPTS: usize = 5;
@@ -90,12 +90,12 @@ enum UpsertBody {
     Replace(Decoded),
 }
 
-impl Inner {
+impl ApiServerState {
     /// Creates an object. The `AlreadyExists` error says so if the existing object is being deleted.
     pub(super) async fn handle_create(
         &self,
         call: &ApiRequest,
-        subject: &RequestSubject,
+        subject: &ResourceRequestContext,
         body: &Bytes,
     ) -> Result<WriteResult> {
         let result = self.registry.create(subject, parse(call, body)?, &write_options(call)?).await;
@@ -117,13 +117,13 @@ impl Inner {
     pub(super) async fn handle_patch(
         &self,
         call: &ApiRequest,
-        subject: &RequestSubject,
-        part: UpdateTarget,
+        subject: &ResourceRequestContext,
+        part: ResourceOrSubresource,
         body: Bytes,
     ) -> Result<WriteResult> {
         let patch = patch_type(call, &subject.kind)?;
         let options = write_options(call)?;
-        if (patch, part) != (PatchType::Apply, UpdateTarget::MainResource) {
+        if (patch, part) != (PatchType::Apply, ResourceOrSubresource::MainResource) {
             return self.registry.patch(subject, part, (patch, body), &options).await;
         }
         Box::pin(self.upsert(call, subject, &UpsertBody::Apply(body), &options)).await
@@ -134,15 +134,15 @@ impl Inner {
     pub(super) async fn handle_update(
         &self,
         call: &ApiRequest,
-        subject: &RequestSubject,
-        part: UpdateTarget,
+        subject: &ResourceRequestContext,
+        part: ResourceOrSubresource,
         body: &Bytes,
     ) -> Result<WriteResult> {
         let options = write_options(call)?;
         let proposal = parse_update(call, body)?;
         let creates = subject.kind.strategy.lifecycle().create_on_update;
         if !creates
-            || part != UpdateTarget::MainResource
+            || part != ResourceOrSubresource::MainResource
             || resource_version_precondition(&proposal.object).is_some()
         {
             return self.registry.update(subject, part, proposal, &options).await;
@@ -154,11 +154,11 @@ impl Inner {
     async fn upsert(
         &self,
         call: &ApiRequest,
-        subject: &RequestSubject,
+        subject: &ResourceRequestContext,
         edit: &UpsertBody,
         options: &WriteOptions,
     ) -> Result<WriteResult> {
-        let (whole, registry) = (UpdateTarget::MainResource, &self.registry);
+        let (whole, registry) = (ResourceOrSubresource::MainResource, &self.registry);
         let mut result = Err(Error::modified(subject.target()));
         for _ in 0..MAX_ATTEMPTS {
             result = match edit {
@@ -167,7 +167,8 @@ impl Inner {
                 }
                 UpsertBody::Replace(body) => registry.update(subject, whole, body.clone(), options).await,
             };
-            // Only create if the object itself is missing, not another one such as a binding's role.
+            // Fall back to a create only if the requested object itself is missing, rather than a related
+            // object such as a binding's role.
             if !matches!(&result, Err(Error::NotFound(missing)) if *missing == subject.target()) {
                 break;
             }

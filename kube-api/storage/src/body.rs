@@ -17,14 +17,14 @@ use tokio_util::sync::CancellationToken;
 pub const LARGE_BODY_BYTES: usize = 128 * 1024;
 /// Larger chunks are split into frames of this size, so that a client that stops reading is noticed.
 const MAX_FRAME_BYTES: usize = 256 * 1024;
-/// Up to this many bytes of a body of unknown size are generated up front, so that a short body gets an exact
-/// length.
+/// Up to this many bytes of a response body of unknown size are generated up front, so that a short body gets
+/// a `Content-Length`.
 const PREFETCH_BYTES: usize = 128 * 1024;
 
-type ChunkStream = Pin<Box<dyn Stream<Item = Bytes> + Send>>;
+type BodyChunkStream = Pin<Box<dyn Stream<Item = Bytes> + Send>>;
 /// Lazily generated, non-empty chunks of a body.
 #[doc(hidden)]
-pub type ChunkIter = Box<dyn Iterator<Item = Bytes> + Send>;
+pub type BodyChunkIter = Box<dyn Iterator<Item = Bytes> + Send>;
 
 /// An HTTP response body: buffered chunks, chunks that are generated lazily as the client reads, or an
 /// unbounded stream.
@@ -32,8 +32,8 @@ pub struct Body {
     inner: BodySource,
     /// Keeps the request counted as in flight until its response has been read.
     permit: Option<OwnedSemaphorePermit>,
-    /// Guards that are dropped when the response is complete, such as the audit event and the request's flow
-    /// control seats.
+    /// Guards that are dropped when the response is complete, such as the audit event and the request's API
+    /// Priority and Fairness seats.
     guards: Vec<Box<dyn Send + Sync>>,
     /// An observer that counts the chunks that are sent.
     observer: Option<Box<dyn BodyObserver>>,
@@ -49,8 +49,8 @@ pub trait BodyObserver: Send + Sync {
 enum BodySource {
     Buffered(VecDeque<Bytes>),
     /// Lazily generated chunks, with the number of remaining bytes if known.
-    Lazy(ChunkIter, Option<u64>),
-    Stream(ChunkStream),
+    Lazy(BodyChunkIter, Option<u64>),
+    Stream(BodyChunkStream),
 }
 
 impl From<BodySource> for Body {
@@ -150,7 +150,7 @@ impl Body {
 
     /// Converts the body into an iterator over its chunks, or returns it as the error if it is a stream.
     #[doc(hidden)]
-    pub fn into_chunks(self) -> Result<ChunkIter, Self> {
+    pub fn into_chunks(self) -> Result<BodyChunkIter, Self> {
         match self.inner {
             BodySource::Buffered(chunks) => Ok(Box::new(chunks.into_iter())),
             BodySource::Lazy(pieces, _) => Ok(pieces),
@@ -234,7 +234,7 @@ impl http_body::Body for Body {
         match &self.inner {
             BodySource::Buffered(chunks) => SizeHint::with_exact(chunks.iter().map(|c| c.len() as u64).sum()),
             BodySource::Lazy(_, Some(remaining)) => SizeHint::with_exact(*remaining),
-            // An upper bound marks the body as finite, unlike a stream.
+            // An upper bound in the size hint marks the body as finite, unlike a stream.
             BodySource::Lazy(_, None) => {
                 let mut hint = SizeHint::new();
                 hint.set_upper(u64::MAX);

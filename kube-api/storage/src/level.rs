@@ -1,6 +1,7 @@
 //! Records the cluster's Kubernetes version in its store, so that all API servers and backups agree on it.
 //!
-//! A cluster without a record is at 1.35, which predates the record, so nothing is written for that version.
+//! A cluster whose store records no version is at Kubernetes 1.35, which predates this record, so nothing is
+//! written for that version.
 
 use kube_api_kinds::kinds::Kinds;
 use kube_api_schema::Level;
@@ -13,17 +14,18 @@ const KEY: &str = "/registry/level/version";
 
 /// The Kubernetes version that is recorded in a store.
 #[derive(Debug)]
-pub struct LevelRecord {
+pub struct ClusterVersionRecord {
     /// The cluster's version, or `None` if the store holds no cluster yet.
     level: Option<Level>,
     revision: Revision,
 }
 
-impl LevelRecord {
+impl ClusterVersionRecord {
     /// # Errors
-    /// Fails if the recorded version is newer than this release supports.
+    /// Fails if the Kubernetes version recorded in the store is newer than this release supports.
     pub async fn read(store: &dyn Store) -> Result<Self> {
-        // The order matters: another server that bootstraps a cluster writes the record before any namespace.
+        // Check for namespaces before reading the version: another server that bootstraps a cluster records
+        // the version before it creates any namespace.
         let has_cluster = has_keys_with_prefix(store, "/registry/core/namespaces/".into()).await?;
         let Some(found) = store.get(KEY).await? else {
             return Ok(Self { level: has_cluster.then(Level::default), revision: 0 });
@@ -38,8 +40,8 @@ impl LevelRecord {
         Ok(Self { level: Some(text.parse().map_err(newer)?), revision: found.mod_revision })
     }
 
-    /// Chooses the version to serve. It is never lower than the cluster's, because writes would then drop the
-    /// newer fields.
+    /// Chooses the Kubernetes version to serve. It is never lower than the cluster's, because writes would
+    /// then drop the newer fields.
     pub fn choose(&self, requested: Option<Level>, initial: Level) -> Level {
         match (self.level, requested) {
             (Some(level), Some(requested)) if requested < level => {
@@ -57,10 +59,11 @@ impl LevelRecord {
         self.level
     }
 
-    /// Checks whether [raising](Self::raise) the version would succeed, without writing anything.
+    /// Checks whether [upgrading](Self::raise) the cluster's recorded Kubernetes version would succeed,
+    /// without writing anything.
     ///
     /// # Errors
-    /// Fails if stored objects would no longer be served.
+    /// Fails if the new Kubernetes version would no longer serve some of the stored objects.
     pub async fn check_raise(&self, store: &dyn Store, level: Level) -> Result<()> {
         match self.level {
             Some(before) if before < level => ensure_no_removed_kinds_in_use(store, before, level).await,
@@ -68,7 +71,7 @@ impl LevelRecord {
         }
     }
 
-    /// Records `level` as the cluster's version, if it is higher than the current one.
+    /// Records `level` as the cluster's Kubernetes version, if it is higher than the current one.
     ///
     /// # Errors
     /// Fails if stored objects would no longer be served, or if another server has concurrently recorded a

@@ -1,4 +1,5 @@
-//! Looks up built-in objects for converters that run in the background.
+//! Looks up built-in objects, such as a conversion webhook's Service, for API version conversions that run in
+//! the background.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use kube_store::{KeyValue, Store, StoreExt};
 use serde_json::Value;
 
 use crate::keys;
-use crate::stored::Stored;
+use crate::stored::StoredObject;
 
 /// A `Lookup` for converters that reads built-in objects, such as Services, directly from the store.
 #[derive(Debug)]
@@ -31,7 +32,7 @@ fn builtin_kind(group: &str, plural: &str) -> Option<&'static Arc<Kind>> {
 }
 
 fn decode_object(kind: &Kind, found: KeyValue) -> Result<Arc<Value>> {
-    Stored::from(found).value(kind).map(Arc::new)
+    StoredObject::from(found).value(kind).map(Arc::new)
 }
 
 #[async_trait]

@@ -11,17 +11,17 @@ use serde_json::Value;
 
 /// A serialized object in its storage version, with its revision and lease.
 #[derive(Debug, Clone)]
-pub struct Stored {
+pub struct StoredObject {
     pub bytes: Bytes,
     pub revision: Revision,
     pub lease: i64,
     /// Whether the object came from the watch cache, and so may be stale after a write by another API server.
     pub is_cached: bool,
-    /// The object in the requested version, if producing that version took a converter.
+    /// The object in the requested API version, if a converter such as a conversion webhook produced that version.
     pub converted: Option<Bytes>,
 }
 
-impl Stored {
+impl StoredObject {
     /// Returns the object in the version of `kind`, with its `managedFields` split off.
     pub fn live(&self, kind: &Kind) -> Result<LiveObject> {
         if let Some(converted) = &self.converted {
@@ -42,7 +42,8 @@ impl Stored {
         Ok(value)
     }
 
-    /// Sets the converted form, which is then returned instead of the stored bytes.
+    /// Sets the object as converted to the requested API version, which is then returned instead of the
+    /// stored bytes.
     pub fn with(self, converted: Bytes) -> Self {
         Self { converted: Some(converted), ..self }
     }
@@ -59,14 +60,14 @@ impl Stored {
     }
 }
 
-impl From<KeyValue> for Stored {
+impl From<KeyValue> for StoredObject {
     fn from(kv: KeyValue) -> Self {
         let (bytes, revision) = (kv.value, kv.mod_revision);
         Self { bytes, revision, lease: kv.lease, is_cached: false, converted: None }
     }
 }
 
-impl From<VersionedObject> for Stored {
+impl From<VersionedObject> for StoredObject {
     fn from(cached: VersionedObject) -> Self {
         Self { bytes: cached.stored, revision: cached.revision, lease: 0, is_cached: true, converted: None }
     }

@@ -58,4 +58,4 @@ impl User {
 /// cannot set.
 #[derive(Debug, Clone)]
 #[doc(hidden)]
-pub struct InProcess(pub User);
+pub struct InProcessUser(pub User);

@@ -59,7 +59,7 @@ async fn in_process_aggregated_api_serves_its_group() {
     assert_eq!(other_admin.get(&format!("{NOTES}/a")).await.ok()["data"], json!({"a": "b"}));
     let service = wait_for_api_service(&admin, "v1.example.com", "Local").await;
     assert_eq!(service["spec"]["groupPriorityMinimum"], 100);
-    // Both servers authorize the request.
+    // Both the main server and the aggregated server authorize the request.
     let ann =
         AdminFixture { service: admin.server.as_user(User::new("ann", ["people"])), server: admin.server };
     assert_eq!(ann.get(NOTES).await.code, 403);

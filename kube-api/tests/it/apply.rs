@@ -236,10 +236,10 @@ async fn update_can_rewrite_managed_fields_and_reports_duplicates() {
 
 /// Allows every verb except `create`.
 #[derive(Debug)]
-struct NoCreateAuthorizer;
+struct DenyCreateAuthorizer;
 
 #[async_trait::async_trait]
-impl Authorizer for NoCreateAuthorizer {
+impl Authorizer for DenyCreateAuthorizer {
     async fn authorize(&self, attributes: &Attributes) -> Decision {
         match attributes.info.verb {
             Verb::Create => Decision::NoOpinion(String::new()),
@@ -250,7 +250,7 @@ impl Authorizer for NoCreateAuthorizer {
 
 #[tokio::test]
 async fn server_side_apply_needs_create_permission_for_new_object() {
-    let server = ApiServer::builder(Arc::new(MemoryStore::new())).authorizer(Arc::new(NoCreateAuthorizer));
+    let server = ApiServer::builder(Arc::new(MemoryStore::new())).authorizer(Arc::new(DenyCreateAuthorizer));
     let service = server.build().await.unwrap().as_user(User::admin());
     let body = Bytes::from(config_map(json!({"k": "1"})).to_string());
     let request = Request::patch(format!("{CONFIG_MAPS}/a?fieldManager=one"));

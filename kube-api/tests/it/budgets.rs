@@ -1,5 +1,5 @@
-//! Memory budgets for decoding: bodies within the size limit that would expand to gigabytes are rejected, and
-//! dense ones are accepted.
+//! Memory limits for decoding: small request bodies that would expand to gigabytes are rejected, and
+//! legitimate objects with many small values are accepted.
 
 use http::Method;
 use serde_json::{Value, json};
@@ -51,7 +51,7 @@ fn thing(spec: &str) -> String {
 }
 
 #[tokio::test]
-async fn decode_budget_rejects_million_containers_in_every_format() {
+async fn decode_memory_limit_rejects_million_containers_in_every_format() {
     let (admin, containers) = (admin().await, repeated_array("{}", 1_000_000));
     admin.client().await;
     admin.call(Method::POST, PODS, JSON, pod(r#"[{"name":"c","image":"i"}]"#)).await.ok();
@@ -95,7 +95,7 @@ async fn validation_error_list_is_truncated() {
 }
 
 #[tokio::test]
-async fn decode_budget_rejects_exponential_crd_defaults() {
+async fn decode_memory_limit_rejects_exponential_crd_defaults() {
     let mut nested = json!({"type": "string", "default": "x".repeat(1000)});
     for _ in 0..4 {
         let items = json!({"type": "object", "properties": {"a": nested}});
@@ -107,7 +107,7 @@ async fn decode_budget_rejects_exponential_crd_defaults() {
 }
 
 #[tokio::test]
-async fn decode_budget_accepts_dense_objects() {
+async fn decode_memory_limit_accepts_objects_with_many_small_values() {
     let either =
         json!({"x-kubernetes-int-or-string": true, "anyOf": [{"type": "integer"}, {"type": "string"}]});
     let items = json!({"type": "object", "properties": {"a": either}});

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::unread::connector;
 
-type Stream = TlsStream<TcpStream>;
+type ClientTlsStream = TlsStream<TcpStream>;
 
 struct TlsServerFixture {
     address: SocketAddr,
@@ -44,7 +44,7 @@ async fn start_server() -> TlsServerFixture {
 }
 
 impl TlsServerFixture {
-    async fn connect(&self, client: Option<&Identity>, protocol: &[u8]) -> Stream {
+    async fn connect(&self, client: Option<&Identity>, protocol: &[u8]) -> ClientTlsStream {
         let stream = TcpStream::connect(self.address).await.unwrap();
         connector(&self.ca_pem, client, protocol)
             .connect("localhost".try_into().unwrap(), stream)
@@ -54,7 +54,7 @@ impl TlsServerFixture {
 }
 
 /// Sends a request in chunks and returns the response head.
-async fn exchange(stream: &mut Stream, pieces: &[&str]) -> String {
+async fn exchange(stream: &mut ClientTlsStream, pieces: &[&str]) -> String {
     for piece in pieces {
         stream.write_all(piece.as_bytes()).await.unwrap();
     }

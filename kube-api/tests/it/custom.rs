@@ -10,7 +10,7 @@ use kube_api::Config;
 use kube_store::MemoryStore;
 use serde_json::{Value, json};
 
-use crate::kubectl::Kubectl;
+use crate::kubectl::KubectlFixture;
 use crate::raw::{AdminFixture, TestResponse, admin};
 use crate::watch::WatchReader;
 
@@ -209,7 +209,7 @@ async fn crd_with_conflicting_names_is_not_established() {
         (&json!("ListKindConflict"), &json!("False"))
     );
     assert_eq!(admin.get("/apis/example.com/v1/wheels").await.code, 404);
-    // The names become available once the conflicting CRD is deleted.
+    // The resource names become available once the CRD that conflicts with them is deleted.
     admin.delete(&format!("{CRDS}/widgets.example.com")).await.ok();
     wait_for_crd_deletion(&admin, "widgets.example.com").await;
     let mut lines = WatchReader::start_at(&admin, CRDS, "").await;
@@ -268,7 +268,7 @@ async fn crd_schema_defaults_apply_to_existing_objects() {
     assert_eq!(admin.get(&format!("{WIDGETS}/a")).await.ok()["spec"]["size"], "m");
     assert_eq!(admin.get(WIDGETS).await.ok()["items"][0]["spec"]["size"], "m");
     drop(admin);
-    // A server restarted on the same store returns the same result.
+    // A server restarted on the same store applies the same CRD defaults.
     let admin = AdminFixture::with_store(store, Config::default()).await;
     assert_eq!(admin.get(WIDGETS).await.ok()["items"][0]["spec"]["size"], "m");
 }
@@ -294,7 +294,7 @@ async fn kube_rs_creates_crd_and_custom_resource() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kubectl_manages_crd_and_custom_resources() {
-    let Some(kubectl) = Kubectl::try_start().await else { return };
+    let Some(kubectl) = KubectlFixture::try_start().await else { return };
     let write =
         |name: &str, object: Value| std::fs::write(kubectl.path().join(name), object.to_string()).unwrap();
     write("definition.json", definition());

@@ -66,7 +66,7 @@ async fn secrets_are_encrypted_at_rest_and_rewritten_with_new_key() {
                 .starts_with("k8s:enc:aesgcm:v1:two:")
         );
     }
-    // With the key missing, reads fail instead of returning an empty result.
+    // With the encryption key missing, reads fail instead of returning an empty result.
     let admin = server_with_keys(&store, one).await;
     let (code, _, message) = admin.get(SECRETS).await.status();
     let expected = "Internal error occurred: unable to transform key \"/registry/core/secrets/default/new\": no matching key was found for the provided AES transformer";

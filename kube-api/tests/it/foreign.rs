@@ -1,4 +1,4 @@
-//! Startup checks on stores with foreign, undecryptable or corrupt data.
+//! Startup checks on stores with another server's data, or with undecryptable or corrupt data.
 
 use std::sync::Arc;
 
@@ -52,7 +52,7 @@ fn provider(kind: &str, name: &str, secret: &str) -> String {
 }
 
 #[tokio::test]
-async fn startup_rejects_foreign_data_before_first_write() {
+async fn startup_rejects_other_servers_data_before_first_write() {
     for (key, value, named) in [
         ("/registry/namespaces/default", "k8s\0", "stock Kubernetes"),
         ("/registry/minions/a", "{}", "stock Kubernetes"),

@@ -161,7 +161,7 @@ impl ProtobufWatch {
 }
 
 #[tokio::test]
-async fn protobuf_watch_frames_are_length_prefixed_and_shared() {
+async fn protobuf_watch_frames_are_length_prefixed_and_shared_by_watchers() {
     let admin = admin().await;
     create_config_maps(&admin, 1).await;
     let (mut one, mut other) =

@@ -17,17 +17,17 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 /// Maps a path and a review's `request` to its `response` without the UID. `None` makes the webhook hang.
-type Responder = dyn Fn(&str, &Value) -> Option<Value> + Send + Sync;
+type FakeWebhookHandler = dyn Fn(&str, &Value) -> Option<Value> + Send + Sync;
 
 /// The path and the review's `request` of each call.
-type RecordedCalls = Vec<(String, Value)>;
+type RecordedWebhookCalls = Vec<(String, Value)>;
 
 /// A running webhook server that records its calls.
 pub(crate) struct FakeWebhookServer {
     port: u16,
     ca: String,
     /// The path and the review's `request` of each call.
-    pub(crate) calls: Arc<Mutex<RecordedCalls>>,
+    pub(crate) calls: Arc<Mutex<RecordedWebhookCalls>>,
     /// The complete request bodies received.
     pub(crate) bodies: Arc<Mutex<Vec<Value>>>,
 }
@@ -44,7 +44,8 @@ impl FakeWebhookServer {
         let tls = tokio_rustls::TlsAcceptor::from(tls_config(&identity, pki.ca_pem()).unwrap());
         let listener = TcpListener::bind((address, 0)).await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let (calls, script): (Arc<Mutex<Vec<_>>>, Arc<Responder>) = (Arc::default(), Arc::new(script));
+        let (calls, script): (Arc<Mutex<Vec<_>>>, Arc<FakeWebhookHandler>) =
+            (Arc::default(), Arc::new(script));
         let (seen, bodies) = (Arc::clone(&calls), Arc::<Mutex<Vec<Value>>>::default());
         let sent = Arc::clone(&bodies);
         tokio::spawn(async move {
@@ -85,8 +86,8 @@ impl FakeWebhookServer {
 
 async fn handle_request(
     request: Request<hyper::body::Incoming>,
-    (seen, sent): (&Mutex<RecordedCalls>, &Mutex<Vec<Value>>),
-    script: &Responder,
+    (seen, sent): (&Mutex<RecordedWebhookCalls>, &Mutex<Vec<Value>>),
+    script: &FakeWebhookHandler,
 ) -> Result<Response<Full<Bytes>>, std::convert::Infallible> {
     let path = request.uri().path().trim_start_matches('/').to_owned();
     let body = request.into_body().collect().await.unwrap().to_bytes();

@@ -16,12 +16,12 @@ use tokio::net::TcpListener;
 use tokio::process::Command;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) struct Kubectl {
+pub(crate) struct KubectlFixture {
     dir: tempfile::TempDir,
     _stop: tokio_util::sync::DropGuard,
 }
 
-impl Kubectl {
+impl KubectlFixture {
     /// Starts a server and a kubectl configured for it. Returns `None` if kubectl is not installed.
     pub(crate) async fn try_start() -> Option<Self> {
         if !require_programs(&["kubectl"]) {
@@ -112,7 +112,7 @@ spec: {selector: {app: web}, ports: [{port: 80}]}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kubectl_common_commands_work_end_to_end() {
-    let Some(kubectl) = Kubectl::try_start().await else { return };
+    let Some(kubectl) = KubectlFixture::try_start().await else { return };
     assert!(kubectl.ok("version").await.contains("Server Version: v1.35"));
     assert!(kubectl.ok("api-resources").await.contains("deployments"));
     assert!(kubectl.ok("get --raw /readyz?verbose").await.contains("[+]etcd ok"));
@@ -134,7 +134,7 @@ async fn kubectl_common_commands_work_end_to_end() {
     assert!(kubectl.ok("get namespaces").await.contains("kube-system"));
 }
 
-async fn check_errors(kubectl: &Kubectl) {
+async fn check_errors(kubectl: &KubectlFixture) {
     let monitor = "apiVersion: monitoring.coreos.com/v1\nkind: ServiceMonitor\nmetadata: {name: web}\n";
     std::fs::write(kubectl.path().join("unknown.yaml"), monitor).unwrap();
     for command in ["apply", "create"] {
@@ -164,7 +164,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: reader}
 subjects: [{apiGroup: rbac.authorization.k8s.io, kind: User, name: alice}]
 ";
 
-async fn check_rbac_commands(kubectl: &Kubectl) {
+async fn check_rbac_commands(kubectl: &KubectlFixture) {
     kubectl.ok("create rolebinding alice --clusterrole=view --user=alice").await;
     let deadline = Deadline::start();
     // RBAC changes take effect asynchronously.
@@ -187,7 +187,7 @@ async fn check_rbac_commands(kubectl: &Kubectl) {
 }
 
 /// Checks the `kubectl create` commands, which send protobuf.
-async fn check_create_commands(kubectl: &Kubectl) {
+async fn check_create_commands(kubectl: &KubectlFixture) {
     kubectl.ok("create serviceaccount default").await;
     kubectl.ok("create configmap plain --from-literal=a=b").await;
     assert_eq!(kubectl.ok("get cm plain -o jsonpath={.data.a}").await, "b");
@@ -208,7 +208,7 @@ async fn check_create_commands(kubectl: &Kubectl) {
     kubectl.ok("run single --image=x").await;
 }
 
-async fn check_apply(kubectl: &Kubectl) {
+async fn check_apply(kubectl: &KubectlFixture) {
     let file = kubectl.path().join("m.yaml");
     std::fs::write(&file, MANIFEST.replace("COLOR", "red")).unwrap();
     assert!(kubectl.ok("apply -f m.yaml").await.contains("deployment.apps/web created"));
@@ -223,7 +223,7 @@ async fn check_apply(kubectl: &Kubectl) {
     assert!(stderr.contains("unknown field \"datum\""), "{stderr}");
 }
 
-async fn check_edit_commands(kubectl: &Kubectl) {
+async fn check_edit_commands(kubectl: &KubectlFixture) {
     kubectl.ok("scale deploy/web --replicas=5").await;
     kubectl.ok("label deploy/web tier=front").await;
     kubectl.ok("annotate deploy/web note=x").await;

@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 use test_support::require_programs;
 
-use crate::kubectl::Kubectl;
+use crate::kubectl::KubectlFixture;
 
-impl Kubectl {
+impl KubectlFixture {
     /// Applies a ConfigMap with this data.
     async fn apply(&self, flags: &str, data: Value) -> Result<String, String> {
         let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}, "data": data});
@@ -22,7 +22,7 @@ impl Kubectl {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kubectl_server_side_apply_detects_and_forces_conflicts() {
-    let Some(kubectl) = Kubectl::try_start().await else { return };
+    let Some(kubectl) = KubectlFixture::try_start().await else { return };
     let applied = kubectl.apply("--server-side", json!({"color": "red", "size": "1"})).await;
     assert!(applied.unwrap().contains("configmap/a serverside-applied"));
     let shown = kubectl.ok("get cm a -o yaml --show-managed-fields").await;
@@ -50,10 +50,10 @@ async fn kubectl_server_side_apply_detects_and_forces_conflicts() {
     assert!(refused.contains("conflict with \"kubectl-edit\" using v1: .data.color"), "{refused}");
 }
 
-/// Follows the steps of upstream's test for this migration.
+/// Follows the steps of upstream's test for migrating between client-side and server-side apply.
 #[tokio::test(flavor = "multi_thread")]
 async fn kubectl_migrates_between_client_and_server_side_apply() {
-    let Some(kubectl) = Kubectl::try_start().await else { return };
+    let Some(kubectl) = KubectlFixture::try_start().await else { return };
     kubectl.apply("", json!({"key": "value", "legacy": "unused"})).await.unwrap();
     kubectl.apply("--server-side", json!({"key": "value", "legacy": "unused"})).await.unwrap();
     kubectl.apply("--server-side", json!({"key": "value", "server": "1"})).await.unwrap();
@@ -74,7 +74,7 @@ async fn kubectl_migrates_between_client_and_server_side_apply() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kubectl_scale_takes_ownership_of_replicas() {
-    let Some(kubectl) = Kubectl::try_start().await else { return };
+    let Some(kubectl) = KubectlFixture::try_start().await else { return };
     let container = json!({"name": "web", "image": "web"});
     let spec = json!({
         "replicas": 2, "selector": {"matchLabels": {"app": "web"}},
@@ -116,7 +116,7 @@ spec:
 
 #[tokio::test(flavor = "multi_thread")]
 async fn helm_installs_upgrades_and_rolls_back_release() {
-    let Some(kubectl) = Kubectl::try_start().await else { return };
+    let Some(kubectl) = KubectlFixture::try_start().await else { return };
     if !require_programs(&["helm"]) {
         return;
     }

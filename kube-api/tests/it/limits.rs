@@ -61,7 +61,7 @@ async fn max_in_flight_counts_request_until_response_is_read() {
 }
 
 #[tokio::test]
-async fn get_request_does_not_wait_for_announced_body() {
+async fn get_request_with_unsent_body_does_not_block() {
     let admin =
         AdminFixture::with_config(Config { request_timeout: Duration::from_secs(5), ..Config::default() })
             .await;
@@ -71,7 +71,7 @@ async fn get_request_does_not_wait_for_announced_body() {
 }
 
 #[tokio::test]
-async fn heavy_request_does_not_block_other_requests() {
+async fn cpu_heavy_request_does_not_block_other_requests() {
     let admin = admin().await;
     admin.client().await;
     let deployments = "/apis/apps/v1/namespaces/default/deployments";

@@ -80,7 +80,7 @@ async fn mutating_webhook_sees_and_can_change_managed_fields() {
 }
 
 #[tokio::test]
-async fn webhook_redirects_stop_after_ten() {
+async fn webhook_call_follows_at_most_ten_redirects() {
     let (admin, hooks) = server_with_patching_webhook().await;
     let (code, _, message) = admin.post(MAPS, json!({"metadata": {"name": "a"}})).await.status();
     assert!(code == 500 && message.ends_with("stopped after 10 redirects"), "{message}");

@@ -103,7 +103,7 @@ fn assert_too_deep(response: &TestResponse) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn deepest_accepted_object_is_readable_with_serde_json() {
+async fn object_at_nesting_limit_is_readable_with_serde_json() {
     let admin = with_trees(admin().await).await;
     admin.post(TREES, tree("deep", MAX_OBJECT_DEPTH)).await.ok();
     for response in read_all_representations(&admin, TREES, "deep").await {
@@ -114,7 +114,7 @@ async fn deepest_accepted_object_is_readable_with_serde_json() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn too_deep_object_is_rejected_by_every_verb_and_format() {
+async fn object_over_nesting_limit_is_rejected_by_every_verb_and_format() {
     let admin = with_trees(AdminFixture::with_config(with_cbor()).await).await;
     let version = admin.post(TREES, tree("t", 2)).await.ok()["metadata"]["resourceVersion"].clone();
     let (one, status) = (format!("{TREES}/t?fieldManager=m"), format!("{TREES}/t/status"));
@@ -142,7 +142,7 @@ async fn too_deep_object_is_rejected_by_every_verb_and_format() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn deep_managed_fields_and_reserved_keys_are_rejected() {
+async fn deeply_nested_managed_fields_and_serde_reserved_keys_are_rejected() {
     let admin = with_trees(admin().await).await;
     let maps = "/api/v1/namespaces/default/configmaps";
     let mut map = admin.post(maps, json!({"metadata": {"name": "m"}, "data": {"a": "b"}})).await.ok();
@@ -188,7 +188,7 @@ async fn webhooks_cannot_exceed_nesting_limit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stored_deep_object_is_served_in_every_version_and_format() {
+async fn stored_deeply_nested_object_is_served_in_every_version_and_format() {
     let admin = with_stored_tree().await;
     for collection in [TREES, TREES_V2] {
         let bodies = read_all_representations(&admin, collection, "old").await;
@@ -207,7 +207,7 @@ async fn stored_deep_object_is_served_in_every_version_and_format() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stored_deep_object_can_be_finalized_by_every_verb() {
+async fn finalizer_of_deeply_nested_object_is_removable_by_every_verb() {
     let target = format!("{TREES}/old");
     for verb in ["merge-patch", "json-patch", "update"] {
         let admin = with_stored_tree().await;

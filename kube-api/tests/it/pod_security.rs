@@ -45,7 +45,7 @@ async fn pod_security_label_change_warns_about_existing_pods() {
     let warned = admin.patch(NAMESPACE, "merge-patch", label("baseline")).await;
     let warnings: Vec<_> = warned.headers.get_all("warning").iter().map(|w| w.to_str().unwrap()).collect();
     assert_eq!(warnings[1], "299 - \"p: host namespaces\"", "{warnings:?}");
-    // The existing pod remains, and its labels can still be updated.
+    // An existing pod that violates the new Pod Security level remains, and its labels can still be updated.
     let patched = admin
         .patch(&format!("{NAMESPACE}/pods/p"), "merge-patch", json!({"metadata": {"labels": {"a": "b"}}}))
         .await;

@@ -6,7 +6,7 @@ use kube_api::admission::AuditAnnotations;
 use serde_json::{Value, json};
 use test_support::Deadline;
 
-use crate::kubectl::Kubectl;
+use crate::kubectl::KubectlFixture;
 use crate::raw::{AdminFixture, admin};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -182,7 +182,7 @@ async fn invalid_cel_expression_is_rejected_on_write() {
 
 #[tokio::test]
 async fn kubectl_shows_admission_policy_denial() {
-    let kubectl = Kubectl::start().await;
+    let kubectl = KubectlFixture::start().await;
     let rule = json!({"apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"], "operations": ["CREATE"]});
     let spec = json!({
         "matchConstraints": {"resourceRules": [rule]},

@@ -128,7 +128,7 @@ async fn apf_default_objects_are_created_once_and_restored() {
 
 #[tokio::test]
 async fn apf_queues_request_until_seat_is_free() {
-    // With a limit of 1, every priority level has one seat.
+    // With a server concurrency limit of 1, every priority level has one seat.
     let admin = server(&Arc::new(MemoryStore::new()), 1).await;
     let first = external_get(&admin, SERVICES).await;
     let mut second = Box::pin(external_get(&admin, SERVICES));
@@ -142,7 +142,7 @@ async fn apf_queues_request_until_seat_is_free() {
 }
 
 #[tokio::test]
-async fn drain_fails_readyz_and_ends_watches() {
+async fn graceful_shutdown_fails_readyz_and_ends_watches() {
     let admin = server(&Arc::new(MemoryStore::new()), 600).await;
     let ready = admin.get("/readyz?verbose").await;
     let text = String::from_utf8(ready.bytes.to_vec()).unwrap();

@@ -61,7 +61,7 @@ async fn limit_range_applies_defaults_and_enforces_bounds() {
     assert_eq!((refused.0, refused.1.as_str()), (403, "Forbidden"));
     let reason = "pods \"pod\" is forbidden: [minimum cpu usage per Container is 50m, but request is 10m, ";
     assert!(refused.2.starts_with(reason), "{}", refused.2);
-    // The default limit is below this request, which makes the pod invalid.
+    // The LimitRange's default limit is below the pod's resource request, which makes the pod invalid.
     assert_eq!(create_pod(&admin, "pod", large(), none()).await.code, 422);
     let beyond = create_pod(&admin, "pod", large(), large()).await.status();
     assert!(beyond.2.contains("maximum cpu usage per Container is 500m, but limit is 600m"), "{}", beyond.2);

@@ -44,7 +44,7 @@ async fn service_type_change_releases_cluster_ip_and_node_port() {
 }
 
 #[tokio::test]
-async fn local_load_balancer_allocates_health_check_node_port() {
+async fn load_balancer_with_local_traffic_policy_allocates_health_check_node_port() {
     let admin = admin().await;
     let local = json!({"type": "LoadBalancer", "externalTrafficPolicy": "Local", "ports": [{"port": 53, "name": "t"}, {"port": 53, "name": "u", "protocol": "UDP"}]});
     let spec = admin.post(SERVICES, service("a", local)).await.ok()["spec"].take();

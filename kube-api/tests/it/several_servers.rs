@@ -45,7 +45,7 @@ async fn stale_cache_never_decides_write_outcome() {
     for round in 0..10 {
         one.delete(&target).await.ok();
         let created = other.post(MAPS, json!({"metadata": {"name": "a"}, "data": {"a": "c"}})).await.ok();
-        // This server may still have the deleted immutable object cached, but the new one is mutable.
+        // The server may still have the deleted immutable object cached, but the recreated object is mutable.
         let mut changed = created.clone();
         changed["data"]["a"] = format!("{round}").into();
         let put = one.call(Method::PUT, &target, "application/json", changed.to_string()).await.ok();
@@ -61,7 +61,7 @@ async fn stale_cache_never_decides_write_outcome() {
 }
 
 #[tokio::test]
-async fn admission_sees_own_servers_latest_writes() {
+async fn admission_sees_latest_writes_made_through_same_server() {
     let [one, _] = two_servers().await;
     for round in 0..10 {
         let name = format!("n{round}");

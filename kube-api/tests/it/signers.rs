@@ -19,10 +19,10 @@ const CSRS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
 
 /// Allows everything, except that only `alice` may approve, and only for signers in the `a.b` domain.
 #[derive(Debug)]
-struct SignerAuthorizer;
+struct CsrApprovalAuthorizer;
 
 #[async_trait]
-impl Authorizer for SignerAuthorizer {
+impl Authorizer for CsrApprovalAuthorizer {
     async fn authorize(&self, attributes: &Attributes) -> Decision {
         let info = &attributes.info;
         if info.resource != "signers" || (attributes.user.name == "alice" && info.name == "a.b/*") {
@@ -50,7 +50,7 @@ fn request(organization: &str, signer: &str) -> Value {
 #[tokio::test]
 async fn csr_approval_needs_permission_on_signer() {
     let server = ApiServer::builder(Arc::new(MemoryStore::new()))
-        .authorizer(Arc::new(SignerAuthorizer))
+        .authorizer(Arc::new(CsrApprovalAuthorizer))
         .build()
         .await
         .unwrap();
@@ -90,7 +90,7 @@ async fn csr_approval_needs_permission_on_signer() {
 #[tokio::test]
 async fn csr_for_system_masters_group_is_rejected() {
     let server = ApiServer::builder(Arc::new(MemoryStore::new()))
-        .authorizer(Arc::new(SignerAuthorizer))
+        .authorizer(Arc::new(CsrApprovalAuthorizer))
         .build()
         .await
         .unwrap();

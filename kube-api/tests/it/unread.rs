@@ -104,7 +104,7 @@ async fn unread_list_responses_use_bounded_memory() {
             readers.push(start_request(address, &connector, &request).await);
         }
         let grown = resident_bytes().saturating_sub(before);
-        // One copy per reader would take 1.5 GB.
+        // One copy of the list response per slow client would take 1.5 GB.
         assert!(grown < 300 << 20, "{} MB for {READERS} readers", grown >> 20);
     }
 }

@@ -222,7 +222,7 @@ async fn uncached_events_can_be_listed_and_watched() {
     const EVENTS: &str = "/api/v1/namespaces/default/events";
     let admin = admin().await;
     let before = admin.get(EVENTS).await.ok()["metadata"]["resourceVersion"].as_str().unwrap().to_owned();
-    // These Events exceed the change history that the cache keeps.
+    // Create more Events than fit in the watch cache's history.
     for name in ["a", "b", "c"] {
         let about = json!({"kind": "Pod", "namespace": "default", "name": name});
         let one =

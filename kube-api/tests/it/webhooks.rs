@@ -26,7 +26,8 @@ pub(crate) async fn register_webhooks(admin: &AdminFixture, kind: &str, webhooks
     let mut all = webhooks;
     let marker = json!({"kube-api.test/marker": name});
     let selector = json!({"matchLabels": marker});
-    // This webhook rejects the marker object through its failing match condition, without being called.
+    // The marker webhook rejects the probe object through its failing match condition, without being called,
+    // which shows that the configuration is active.
     let mut gate = all[0].clone();
     gate["name"] = "gate.example.com".into();
     gate["objectSelector"] = selector;

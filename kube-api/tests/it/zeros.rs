@@ -51,7 +51,7 @@ async fn explicit_zero_values_make_update_a_no_op() {
     assert_eq!(first["spec"]["template"], template);
 }
 
-/// Earlier versions stored objects exactly as clients sent them.
+/// Earlier server versions stored objects exactly as clients sent them, including explicit zero values.
 #[tokio::test]
 async fn stored_zero_values_do_not_bump_generation() {
     let store = Arc::new(MemoryStore::new());

@@ -10,7 +10,7 @@ const MAX_NANOS: i128 = i64::MAX as i128 * NANO;
 
 /// The suffix format that a quantity was parsed from, and is serialized in.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Format {
+enum QuantityFormat {
     Binary,
     Decimal,
     Exponent,
@@ -28,7 +28,7 @@ enum Format {
 #[derive(Debug, Clone, Copy)]
 pub struct Quantity {
     nanos: i128,
-    format: Format,
+    format: QuantityFormat,
 }
 
 /// An error from parsing a quantity.
@@ -89,7 +89,7 @@ fn div_up(n: i128, by: i128) -> i128 {
 
 impl From<i64> for Quantity {
     fn from(number: i64) -> Self {
-        Self { nanos: i128::from(number) * NANO, format: Format::Decimal }
+        Self { nanos: i128::from(number) * NANO, format: QuantityFormat::Decimal }
     }
 }
 
@@ -149,7 +149,7 @@ fn is_well_formed_suffix(suffix: &str) -> bool {
 }
 
 /// Parses a suffix into its base, exponent and format.
-fn parse_suffix(suffix: &str) -> Option<(i128, i32, Format)> {
+fn parse_suffix(suffix: &str) -> Option<(i128, i32, QuantityFormat)> {
     const DECIMAL: [(&str, i32); 10] = [
         ("n", -9),
         ("u", -6),
@@ -164,20 +164,20 @@ fn parse_suffix(suffix: &str) -> Option<(i128, i32, Format)> {
     ];
     const BINARY: [&str; 6] = ["Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
     if let Some((_, exponent)) = DECIMAL.iter().find(|(s, _)| *s == suffix) {
-        return Some((10, *exponent, Format::Decimal));
+        return Some((10, *exponent, QuantityFormat::Decimal));
     }
     if let Some(at) = BINARY.iter().position(|s| *s == suffix) {
-        return Some((2, 10 * (i32::try_from(at).ok()? + 1), Format::Binary));
+        return Some((2, 10 * (i32::try_from(at).ok()? + 1), QuantityFormat::Binary));
     }
     let digits = suffix.strip_prefix(['e', 'E'])?;
-    digits.parse().ok().map(|exponent| (10, exponent, Format::Exponent))
+    digits.parse().ok().map(|exponent| (10, exponent, QuantityFormat::Exponent))
 }
 
 /// Computes the magnitude in units of 10⁻⁹, rounded up and capped at `MAX_NANOS`.
 fn nanos(whole: &str, fraction: &str, base: i128, exponent: i32) -> i128 {
     let fraction = fraction.trim_end_matches('0');
     let mut digits = whole.bytes().chain(fraction.bytes()).skip_while(|digit| *digit == b'0');
-    // 38 digits fit an i128; no more than the first 30 can matter below the cap.
+    // An `i128` holds 38 digits, and only the first 30 can affect a quantity that does not exceed `MAX_NANOS`.
     let mantissa = digits.by_ref().take(30).fold(0, |sum, digit| sum * 10 + i128::from(digit - b'0'));
     if mantissa == 0 {
         return 0;
@@ -215,8 +215,8 @@ impl fmt::Display for Quantity {
         }
         let small = self.nanos.abs() < 1024 * NANO || self.is_fractional();
         match self.format {
-            Format::Binary if !small => write_binary(self.nanos / NANO, f),
-            Format::Exponent => write_decimal(self.nanos, f, |f, exponent| write!(f, "e{exponent}")),
+            QuantityFormat::Binary if !small => write_binary(self.nanos / NANO, f),
+            QuantityFormat::Exponent => write_decimal(self.nanos, f, |f, exponent| write!(f, "e{exponent}")),
             _ => write_decimal(self.nanos, f, |f, exponent| {
                 let suffixes = ["n", "u", "m", "", "k", "M", "G", "T", "P", "E"];
                 let at = usize::try_from(exponent / 3 + 3).unwrap_or_default();

@@ -16,7 +16,8 @@ const DEVICE_CLASS_SUFFIX: &str = ".deviceclass.resource.k8s.io/devices";
 /// Resources whose object count also has a legacy quota name without the `count/` prefix.
 const LEGACY_COUNTED_RESOURCES: [&str; 4] =
     ["configmaps", "replicationcontrollers", "resourcequotas", "secrets"];
-/// The number of devices charged for a request with `allocationMode: All`, which is the most it can be allocated.
+/// The number of devices charged to a quota for a device request with `allocationMode: All`, which is the
+/// most that such a request can be allocated.
 const MAX_DEVICES_PER_REQUEST: i64 = 32;
 
 /// The quota resource name for the object count of a kind.
@@ -78,7 +79,7 @@ fn add_service_usage(spec: &Value, usage: &mut Amounts) {
     let ports = || spec["ports"].as_array().into_iter().flatten();
     let is_load_balancer = spec["type"] == "LoadBalancer";
     let node_ports = match spec["type"].as_str() {
-        // Only explicitly requested NodePorts count.
+        // Without `allocateLoadBalancerNodePorts`, only explicitly requested NodePorts count towards the quota.
         Some("LoadBalancer") if spec["allocateLoadBalancerNodePorts"] == false => {
             ports().filter(|port| port["nodePort"].as_i64().is_some_and(|port| port != 0)).count()
         }

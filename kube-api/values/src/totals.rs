@@ -25,7 +25,8 @@ pub fn is_shared(name: &str) -> bool {
     matches!(name, "cpu" | "memory") || name.starts_with("hugepages-")
 }
 
-/// The total over a pod's containers; init containers count only where they need more.
+/// Sums the requests or limits of a pod's containers. Init containers count only for resources of which they
+/// need more.
 pub fn of_containers(spec: &Value, field: &str) -> Amounts {
     sum_containers(spec, |container| amounts(&container["resources"][field]))
 }
@@ -47,13 +48,14 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-/// The total of a pod: pod-level resources take precedence over the containers' total, and the pod's overhead is added.
+/// Returns a pod's effective requests or limits: pod-level resources take precedence over the containers'
+/// total, and the pod's overhead is added.
 pub fn of_pod(spec: &Value, field: &str) -> Amounts {
     apply_pod_level_and_overhead(spec, field, of_containers(spec, field))
 }
 
-/// The total of a pod during an in-place resize, using its status: a decrease counts only once the kubelet has applied
-/// it, and an infeasible resize does not count.
+/// Returns a pod's effective requests or limits during an in-place resize, using its status: a decrease
+/// counts only once the kubelet has applied it, and an infeasible resize does not count.
 pub fn held(pod: &Value, field: &str) -> Amounts {
     let status = &pod["status"];
     let is_infeasible =

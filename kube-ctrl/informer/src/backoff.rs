@@ -19,7 +19,7 @@ pub(crate) struct WatchBackoff {
     delay: Duration,
     /// The time at which the last attempt started.
     attempt_started: Instant,
-    /// Whether the last attempt has ended, so that the next one must back off first.
+    /// Whether the last list or watch attempt has ended, so that the next attempt must back off first.
     pub(crate) stopped: bool,
     pub(crate) random: Rng,
 }

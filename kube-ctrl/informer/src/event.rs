@@ -59,7 +59,7 @@ const GO_ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 /// Decodes an object as type `K`.
 ///
 /// # Errors
-/// Fails if the JSON does not match the type.
+/// Fails if the JSON cannot be deserialized as `K`.
 pub fn decode<K: DeserializeOwned>(text: &RawValue) -> Result<K, ReadError> {
     serde_json::from_str(text.get()).or_else(|error| {
         let mut object: Value = serde_json::from_str(text.get())?;
@@ -88,7 +88,7 @@ fn fill_null_transition_times(value: &mut Value) {
 /// Decodes the metadata of any object, dropping invalid fields and `managedFields`.
 ///
 /// # Errors
-/// Never fails.
+/// Never returns an error, despite the `Result` type.
 pub fn decode_metadata(text: &RawValue) -> Result<PartialObjectMeta, ReadError> {
     Ok(ObjectMeta { managed_fields: None, ..lenient_metadata(text.get()) }.into_response_partial())
 }
@@ -96,8 +96,8 @@ pub fn decode_metadata(text: &RawValue) -> Result<PartialObjectMeta, ReadError> 
 impl Source {
     /// Lists and watches the objects as an endless stream, retrying forever on failure.
     ///
-    /// `read` is called once per version of an object. At most one list page is prefetched. Cancelling a wait for the
-    /// next event loses none.
+    /// The decoder `read` is called once per version of an object. At most one list page is prefetched.
+    /// Waiting for the next event is cancel safe.
     #[doc(alias("watch", "watcher"))]
     pub fn events<T, R>(self, mut read: R) -> BoxStream<'static, Event<T>>
     where

@@ -1,15 +1,15 @@
 //! A shared, indexed cache of one kind, fed by a watch and by the responses to the client's own writes.
 
 mod cache;
-mod feed;
-mod follow;
+mod cache_updates;
 mod index;
+mod list_watch;
 mod listing;
 mod object;
 mod state;
 
 use crate::{Head, Key, ReadError, Source, Unreadable};
-use cache::{SharedCache, SyncStatus};
+use cache::{CacheSyncStatus, SharedInformerCache};
 use kube::Resource;
 use object::{CachedObject, downcast, downcast_ref};
 use serde_json::value::RawValue;
@@ -60,7 +60,7 @@ pub type IndexFn<K> = fn(&K) -> Vec<String>;
 /// [`Informer::unreadable`].
 #[doc(alias("SharedInformer", "reflector", "Store"))]
 pub struct Informer<K> {
-    cache: Arc<SharedCache>,
+    cache: Arc<SharedInformerCache>,
     kind: PhantomData<K>,
 }
 
@@ -80,7 +80,7 @@ impl<K> fmt::Debug for Informer<K> {
 
 impl<K: Cached> Default for Informer<K> {
     fn default() -> Self {
-        Self { cache: SharedCache::new(), kind: PhantomData }
+        Self { cache: SharedInformerCache::new(), kind: PhantomData }
     }
 }
 
@@ -121,8 +121,8 @@ impl<K: Cached> Informer<K> {
         self.cache.state.read().count(index, index_key)
     }
 
-    /// Like [`Informer::by_index`], for the index key with the fewest objects. The result includes every
-    /// object that has all of the keys.
+    /// Like [`Informer::by_index`], for whichever of the index keys has the fewest objects. The result is a
+    /// superset of the objects that have all of the keys.
     pub fn by_rarest(&self, index: &str, index_keys: &[String]) -> Vec<Arc<K>> {
         Self::all(self.cache.state.read().rarest(index, index_keys))
     }
@@ -164,17 +164,17 @@ impl<K: Cached> Informer<K> {
     /// Waits for the cache to sync its initial list.
     #[doc(alias = "wait_for_cache_sync")]
     pub async fn synced(&self) {
-        self.cache.wait_until(|progress| *progress == SyncStatus::Synced).await;
+        self.cache.wait_until(|progress| *progress == CacheSyncStatus::Synced).await;
     }
 
     /// Whether the cache has not synced because the API server does not serve the kind.
     pub fn is_absent(&self) -> bool {
-        *self.cache.progress.borrow() == SyncStatus::Absent
+        *self.cache.progress.borrow() == CacheSyncStatus::Absent
     }
 
     /// Waits until the cache has synced, or the API server is known not to serve the kind.
     pub async fn settled(&self) {
-        self.cache.wait_until(|progress| *progress != SyncStatus::Waiting).await;
+        self.cache.wait_until(|progress| *progress != CacheSyncStatus::Waiting).await;
     }
 
     /// Resyncs the informer: calls every handler with every cached object, as if each had just changed.
@@ -194,7 +194,7 @@ impl<K: Cached> Informer<K> {
         self.cache.run(source, Arc::new(move |text| Ok(Arc::new(read(serde_json::from_str(text)?)?)))).await;
     }
 
-    /// Keeps the cache in sync like [`Self::follow`], with a decoder that validates the JSON itself, which saves a
+    /// Keeps the cache in sync like [`Self::list_watch`], with a decoder that validates the JSON itself, which saves a
     /// pass.
     pub async fn follow_text(&self, source: Source, read: fn(&str) -> Result<K, ReadError>) {
         self.cache.run(source, Arc::new(move |text| Ok(Arc::new(read(text)?)))).await;

@@ -36,10 +36,11 @@
 //! ```
 //!
 //! # Objects that fail to decode
-//! A store may hold objects that do not match their type. Each is logged as a warning, once per resourceVersion, and
-//! delivered as [`Event::Unreadable`]; other objects are unaffected. Consumers that have an earlier version keep it,
-//! since the object still exists. An [`Informer`] does so. An object that it has never decoded is not in its cache;
-//! [`Informer::unreadable`] returns what can still be read of it.
+//! The API server may return objects that do not match their Rust type. Each is logged as a warning, once per
+//! resourceVersion, and delivered as [`Event::Unreadable`]; other objects are unaffected. Consumers that have
+//! an earlier version keep it, since the object still exists, and so does an [`Informer`]. An object that was
+//! never decoded is not in the informer's cache; [`Informer::unreadable`] returns the fields that can still
+//! be read.
 //!
 //! # Behaviour
 //! - Each version of an object is decoded once, by the caller's decoder. An [`Informer`] skips decoding for versions it

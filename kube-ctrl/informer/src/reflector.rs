@@ -12,7 +12,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::backoff::WatchBackoff;
 use crate::source::{IDLE_TIMEOUT, WatchLines};
 use crate::warnings::WarningLog;
-use crate::wire::{self, ListPage, StopReason, WatchEventType};
+use crate::wire::{self, ListPage, ListWatchStopReason, WatchEventType};
 use crate::{Head, Source, Unreadable};
 
 /// An undecoded list or watch event. Objects are byte ranges into [`Reflector::text`], valid until the next
@@ -28,7 +28,7 @@ pub(crate) enum RawEvent {
 
 /// The state of the list-and-watch loop.
 enum ReflectorState {
-    /// A list is needed, either initially or because the resourceVersion has expired.
+    /// The reflector must list, either for the first time or because the resourceVersion has expired.
     NeedsList,
     /// Listing. Holds the continue token for the next page, or `None` for the first page.
     Listing(Option<String>),
@@ -58,7 +58,7 @@ pub(crate) struct Reflector {
     /// The items of the current page that have not been yielded yet.
     page: std::vec::IntoIter<Range<usize>>,
     /// The prefetch of the next page, which runs while the current page is decoded.
-    prefetch: Option<AbortOnDropHandle<Result<String, StopReason>>>,
+    prefetch: Option<AbortOnDropHandle<Result<String, ListWatchStopReason>>>,
     lines: Option<WatchLines>,
     /// Whether to list without pagination, because a paginated list outlived its continue token.
     unpaginated: bool,
@@ -109,9 +109,9 @@ impl Reflector {
     }
 
     /// Advances the state machine after the text in `buffer` has been consumed.
-    async fn advance(&mut self, buffer: String) -> Result<Option<RawEvent>, StopReason> {
-        // Allocating fresh memory costs more than reading, so a list alternates between two buffers. A watch
-        // may idle for long and keeps no buffer.
+    async fn advance(&mut self, buffer: String) -> Result<Option<RawEvent>, ListWatchStopReason> {
+        // Allocating fresh memory costs more than reading a response, so list pages alternate between two
+        // buffers. A watch may idle for long and keeps no buffer.
         let spare = Some(buffer)
             .filter(|_| matches!(self.state, ReflectorState::Listing(Some(_))))
             .unwrap_or_default();
@@ -133,24 +133,30 @@ impl Reflector {
                 let lines = match &mut self.lines {
                     Some(lines) => lines,
                     None => {
-                        // This cannot happen earlier: the last pages may be decoded after the end of the list
-                        // has been reported.
+                        // Prune the logged decode warnings only when the watch starts, since the last pages
+                        // may be decoded after the end of the list has been reported.
                         self.warnings.on_list_complete();
                         self.backoff.start_attempt().await;
                         self.lines.insert(self.source.watch(version, &mut self.backoff.random).await?)
                     }
                 };
-                let line = timeout(IDLE_TIMEOUT, lines.try_next()).await.map_err(|_| StopReason::TimedOut)?;
-                self.text = line.map_err(kube::Error::ReadEvents)?.ok_or(StopReason::Closed)?;
+                let line = timeout(IDLE_TIMEOUT, lines.try_next())
+                    .await
+                    .map_err(|_| ListWatchStopReason::TimedOut)?;
+                self.text = line.map_err(kube::Error::ReadEvents)?.ok_or(ListWatchStopReason::Closed)?;
                 self.parse_watch_line()
             }
         }
     }
 
-    async fn fetch_page(&mut self, token: Option<String>, mut buffer: Vec<u8>) -> Result<(), StopReason> {
+    async fn fetch_page(
+        &mut self,
+        token: Option<String>,
+        mut buffer: Vec<u8>,
+    ) -> Result<(), ListWatchStopReason> {
         self.backoff.start_attempt().await;
         self.text = match self.prefetch.take() {
-            Some(prefetch) => prefetch.await.map_err(|_| StopReason::TimedOut)??,
+            Some(prefetch) => prefetch.await.map_err(|_| ListWatchStopReason::TimedOut)??,
             None => {
                 Box::pin(self.source.clone().list_page(token.clone(), self.unpaginated, Vec::new())).await?
             }
@@ -173,7 +179,7 @@ impl Reflector {
         Ok(())
     }
 
-    fn parse_watch_line(&mut self) -> Result<Option<RawEvent>, StopReason> {
+    fn parse_watch_line(&mut self) -> Result<Option<RawEvent>, ListWatchStopReason> {
         match wire::parse_watch_event(&self.text)? {
             (WatchEventType::Added | WatchEventType::Modified, at) => Ok(Some(RawEvent::Applied(at))),
             (WatchEventType::Deleted, at) => Ok(Some(RawEvent::Deleted(at))),
@@ -182,7 +188,7 @@ impl Reflector {
                 Ok((!version.is_empty()).then(|| RawEvent::Bookmark(version.into())))
             }
             (WatchEventType::Error, at) => {
-                Err(StopReason::from_status(serde_json::from_str(self.text(&at))?))
+                Err(ListWatchStopReason::from_status(serde_json::from_str(self.text(&at))?))
             }
         }
     }
@@ -197,8 +203,8 @@ impl Reflector {
         (std::mem::take(&mut self.text), std::mem::take(&mut self.page))
     }
 
-    /// Returns a page to the reflector. It is the [`Reflector::text`] until the next event is requested, and
-    /// is then reused as a buffer.
+    /// Hands a list page's JSON back to the reflector. [`Reflector::text`] reads from that page until the
+    /// next event is requested; its buffer is then reused.
     pub(crate) fn return_page(&mut self, text: String) {
         self.text = text;
     }
@@ -232,28 +238,30 @@ impl Reflector {
     }
 
     /// Decides how to continue after a list or watch has ended or failed.
-    fn handle_stop(&mut self, stop: StopReason) -> Option<RawEvent> {
+    fn handle_stop(&mut self, stop: ListWatchStopReason) -> Option<RawEvent> {
         (self.lines, self.backoff.stopped) = (None, true);
         match stop.for_path(self.source.path()) {
-            StopReason::Closed => {}
-            StopReason::TimedOut => tracing::debug!(path = self.source.path(), "list or watch timed out"),
-            StopReason::Expired => {
+            ListWatchStopReason::Closed => {}
+            ListWatchStopReason::TimedOut => {
+                tracing::debug!(path = self.source.path(), "list or watch timed out")
+            }
+            ListWatchStopReason::Expired => {
                 self.unpaginated = matches!(self.state, ReflectorState::Listing(Some(_)));
                 self.state = ReflectorState::NeedsList;
                 self.backoff.on_relist();
             }
-            StopReason::Absent if matches!(self.state, ReflectorState::Listing(None)) => {
+            ListWatchStopReason::Absent if matches!(self.state, ReflectorState::Listing(None)) => {
                 return (!std::mem::replace(&mut self.absent, true)).then_some(RawEvent::Absent);
             }
-            StopReason::Absent => self.state = ReflectorState::NeedsList,
-            StopReason::Rejected(error) => {
+            ListWatchStopReason::Absent => self.state = ReflectorState::NeedsList,
+            ListWatchStopReason::Rejected(error) => {
                 self.warnings.warn_failure(&error);
                 // The API server may have rejected the resourceVersion or the continue token, so relist.
                 if !matches!(self.state, ReflectorState::Listing(None)) {
                     self.state = ReflectorState::NeedsList;
                 }
             }
-            StopReason::Failed(error) => {
+            ListWatchStopReason::Failed(error) => {
                 if matches!(error, kube::Error::Service(_) | kube::Error::HyperError(_)) {
                     self.backoff.on_unreachable();
                 }

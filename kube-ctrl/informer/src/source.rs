@@ -10,7 +10,7 @@ use kube::{Client, Resource, core::Request};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-use crate::wire::StopReason;
+use crate::wire::ListWatchStopReason;
 
 /// The number of objects requested per list page.
 const PAGE_SIZE: u32 = 500;
@@ -135,7 +135,7 @@ impl Source {
         token: Option<String>,
         unpaginated: bool,
         mut text: Vec<u8>,
-    ) -> Result<String, StopReason> {
+    ) -> Result<String, ListWatchStopReason> {
         let params = ListParams {
             label_selector: self.labels.clone(),
             field_selector: self.fields.clone(),
@@ -151,7 +151,7 @@ impl Source {
             futures::io::copy_buf(body, &mut text).await.map_err(kube::Error::ReadEvents)?;
             String::from_utf8(text).map_err(kube::Error::FromUtf8)
         };
-        Ok(timeout(IDLE_TIMEOUT, response).await.map_err(|_| StopReason::TimedOut)??)
+        Ok(timeout(IDLE_TIMEOUT, response).await.map_err(|_| ListWatchStopReason::TimedOut)??)
     }
 
     /// Starts a watch from a resourceVersion.
@@ -159,7 +159,7 @@ impl Source {
         &self,
         version: &str,
         random: &mut fastrand::Rng,
-    ) -> Result<WatchLines, StopReason> {
+    ) -> Result<WatchLines, ListWatchStopReason> {
         let params = WatchParams {
             label_selector: self.labels.clone(),
             field_selector: self.fields.clone(),
@@ -171,11 +171,11 @@ impl Source {
             self.path.watch_metadata(&params, version)
         };
         let mut request = request.map_err(kube::Error::BuildRequest)?;
-        // API servers compress each watch event separately, and the client's decompressor would take the end
-        // of the first for the end of the stream.
+        // Request the watch uncompressed: API servers compress each event separately, and the client's
+        // decompressor would treat the end of the first event as the end of the stream.
         request.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
         let stream = timeout(IDLE_TIMEOUT, self.client.request_stream(request)).await;
-        let stream = stream.map_err(|_| StopReason::TimedOut)??;
+        let stream = stream.map_err(|_| ListWatchStopReason::TimedOut)??;
         Ok((Box::pin(stream) as std::pin::Pin<Box<dyn AsyncBufRead + Send>>).lines())
     }
 }

@@ -14,11 +14,11 @@ pub(crate) struct WarningLog {
     /// Whether the previous list or watch attempt failed.
     failing: bool,
     /// The undecodable objects already logged. An entry is removed when its object is deleted.
-    logged: HashMap<Key, LoggedObject>,
+    logged: HashMap<Key, LoggedDecodeFailure>,
 }
 
 #[derive(Debug)]
-struct LoggedObject {
+struct LoggedDecodeFailure {
     version: Option<String>,
     /// Whether the latest list contains the object.
     listed: bool,
@@ -40,7 +40,7 @@ impl WarningLog {
         }
     }
 
-    /// Finishes a list by dropping the entries of objects that it did not contain.
+    /// Drops the logged warnings of undecodable objects that the completed list did not contain.
     pub(crate) fn on_list_complete(&mut self) {
         self.logged.retain(|_, entry| entry.listed);
     }
@@ -63,7 +63,8 @@ impl WarningLog {
     }
 
     fn record_if_new(&mut self, key: Key, version: Option<String>) -> bool {
-        let previous = self.logged.insert(key, LoggedObject { version: version.clone(), listed: true });
+        let previous =
+            self.logged.insert(key, LoggedDecodeFailure { version: version.clone(), listed: true });
         previous.is_none_or(|previous| previous.version != version)
     }
 

@@ -1,4 +1,4 @@
-//! A watched map that holds one derived value per object.
+//! A map that a watch keeps up to date, with one value derived from each object.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

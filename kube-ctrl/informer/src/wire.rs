@@ -22,7 +22,7 @@ pub(crate) struct ListPage {
 }
 
 impl ListPage {
-    pub(crate) fn parse(text: &str) -> Result<Self, StopReason> {
+    pub(crate) fn parse(text: &str) -> Result<Self, ListWatchStopReason> {
         let (mut page, mut metadata) = (Self::default(), "");
         let read = JsonScanner::new(text).members(|scan, name| match name {
             "kind" => scan.string().map(|kind| page.kind = kind.into()),
@@ -46,7 +46,7 @@ pub(crate) struct ListPageMeta {
 }
 
 /// Parses a watch line into the event type and the byte range of its object.
-pub(crate) fn parse_watch_event(line: &str) -> Result<(WatchEventType, Range<usize>), StopReason> {
+pub(crate) fn parse_watch_event(line: &str) -> Result<(WatchEventType, Range<usize>), ListWatchStopReason> {
     let (mut kind, mut object) = ("", None);
     let read = JsonScanner::new(line).members(|scan, name| match name {
         "type" => scan.value().map(|text| kind = text),
@@ -57,7 +57,7 @@ pub(crate) fn parse_watch_event(line: &str) -> Result<(WatchEventType, Range<usi
     Ok((serde_json::from_str(kind)?, object))
 }
 
-fn malformed(expected: &str) -> StopReason {
+fn malformed(expected: &str) -> ListWatchStopReason {
     <serde_json::Error as serde::de::Error>::custom(format!("expected {expected}")).into()
 }
 
@@ -73,7 +73,7 @@ pub(crate) enum WatchEventType {
 
 /// The reason why a list or watch ended.
 #[derive(Debug)]
-pub(crate) enum StopReason {
+pub(crate) enum ListWatchStopReason {
     /// The API server closed the watch cleanly.
     Closed,
     /// The request timed out, so the connection is presumed dead.
@@ -84,11 +84,11 @@ pub(crate) enum StopReason {
     Absent,
     /// The API server rejected the request with a client error, and would reject a retry too.
     Rejected(kube::Error),
-    /// Any other error, which may be transient.
+    /// The list or watch failed with any other error, which may be transient.
     Failed(kube::Error),
 }
 
-impl StopReason {
+impl ListWatchStopReason {
     pub(crate) fn from_status(status: Box<Status>) -> Self {
         match status.code {
             410 => Self::Expired,
@@ -113,7 +113,7 @@ impl StopReason {
     }
 }
 
-impl From<kube::Error> for StopReason {
+impl From<kube::Error> for ListWatchStopReason {
     fn from(error: kube::Error) -> Self {
         match error {
             kube::Error::Api(status) => Self::from_status(status),
@@ -122,7 +122,7 @@ impl From<kube::Error> for StopReason {
     }
 }
 
-impl From<serde_json::Error> for StopReason {
+impl From<serde_json::Error> for ListWatchStopReason {
     fn from(error: serde_json::Error) -> Self {
         Self::Failed(kube::Error::SerdeError(error))
     }

@@ -52,7 +52,7 @@ impl MetricsServer {
                 Ok(Err(error)) => error.to_string(),
                 Err(_) => "request timed out".to_owned(),
             };
-        // Warn only on the first failure after a node had metrics.
+        // Warn only when a node that had metrics starts failing; log repeated scrape failures at debug level.
         match self.store().read().node(&name) {
             Some(_) => tracing::warn!(node = name, why, "node metrics scrape started failing"),
             None => tracing::debug!(node = name, why, "node metrics scrape failed"),

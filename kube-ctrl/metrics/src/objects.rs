@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use crate::route::{GROUP, MetricsKind, VERSION};
 use crate::source::NodeOrPod;
-use crate::store::Usage;
+use crate::store::ResourceUsage;
 
 /// A node with its usage, or a pod with the usage of each container.
 #[derive(Debug)]
@@ -14,11 +14,11 @@ pub(crate) struct ObjectUsage {
     pub(crate) kind: MetricsKind,
     pub(crate) object: NodeOrPod,
     /// Usage by container name. A node has one entry without a name.
-    pub(crate) usage: Vec<(Option<String>, Usage)>,
+    pub(crate) usage: Vec<(Option<String>, ResourceUsage)>,
 }
 
 fn quantities(cpu: u64, memory: u64) -> [(&'static str, String); 2] {
-    // A quantity's format can only be set by parsing, so parse one with a binary suffix.
+    // Parse a quantity with a binary suffix, since parsing is the only way to get the `BinarySI` format.
     let binary: Quantity = "1Ki".parse().unwrap_or(Quantity::from(0));
     [
         ("cpu", Quantity::from(0).with_nanos(cpu.into()).to_string()),
@@ -26,7 +26,7 @@ fn quantities(cpu: u64, memory: u64) -> [(&'static str, String); 2] {
     ]
 }
 
-fn resources(usage: &Usage) -> Value {
+fn resources(usage: &ResourceUsage) -> Value {
     Value::Object(
         quantities(usage.cpu, usage.memory)
             .map(|(name, value)| (name.to_owned(), value.into()))
@@ -137,7 +137,7 @@ pub(crate) fn list_metadata(measured: &[ObjectUsage]) -> Value {
 /// row carries.
 pub(crate) fn table(measured: &[ObjectUsage], include: &str) -> Value {
     let row = |one: &ObjectUsage| {
-        let sum = |of: fn(&Usage) -> u64| one.usage.iter().map(|(_, usage)| of(usage)).sum();
+        let sum = |of: fn(&ResourceUsage) -> u64| one.usage.iter().map(|(_, usage)| of(usage)).sum();
         let [cpu, memory] = quantities(sum(|usage| usage.cpu), sum(|usage| usage.memory));
         let mut row = json!({"cells": [one.object.metadata.name, cpu.1, memory.1, format_duration(one.timestamp_and_window().1)]});
         match include {

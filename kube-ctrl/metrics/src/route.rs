@@ -20,7 +20,7 @@ pub(crate) struct MetricsTarget<'a> {
 
 /// The endpoint that a request path resolves to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Route<'a> {
+pub(crate) enum MetricsApiRoute<'a> {
     /// The group list, at `/apis`.
     Groups,
     /// The API group, at `/apis/GROUP`.
@@ -36,7 +36,7 @@ pub(crate) enum Route<'a> {
     Objects(MetricsTarget<'a>),
 }
 
-impl<'a> Route<'a> {
+impl<'a> MetricsApiRoute<'a> {
     pub(crate) fn parse(path: &'a str) -> Option<Self> {
         let parts: Vec<&str> = path.trim_matches('/').split('/').collect();
         let objects = |kind, namespace, name| Some(Self::Objects(MetricsTarget { kind, namespace, name }));
@@ -74,11 +74,12 @@ mod tests {
 
     #[test]
     fn route_parses_metrics_api_paths() {
-        let objects = |kind, namespace, name| Some(Route::Objects(MetricsTarget { kind, namespace, name }));
+        let objects =
+            |kind, namespace, name| Some(MetricsApiRoute::Objects(MetricsTarget { kind, namespace, name }));
         for (path, expected) in [
-            ("/apis", Some(Route::Groups)),
-            ("/apis/metrics.k8s.io/", Some(Route::Group)),
-            ("/apis/metrics.k8s.io/v1beta1", Some(Route::Resources)),
+            ("/apis", Some(MetricsApiRoute::Groups)),
+            ("/apis/metrics.k8s.io/", Some(MetricsApiRoute::Group)),
+            ("/apis/metrics.k8s.io/v1beta1", Some(MetricsApiRoute::Resources)),
             ("/apis/metrics.k8s.io/v1beta1/nodes", objects(MetricsKind::Node, None, None)),
             (
                 "/apis/metrics.k8s.io/v1beta1/nodes/n1.local",
@@ -97,7 +98,7 @@ mod tests {
             ("/api/v1/nodes", None),
             ("/", None),
         ] {
-            assert_eq!(Route::parse(path), expected, "{path}");
+            assert_eq!(MetricsApiRoute::parse(path), expected, "{path}");
         }
     }
 }

@@ -18,7 +18,7 @@ use tower::Service;
 use crate::Config;
 use crate::accept::ResponseFormat;
 use crate::objects::{self, ObjectUsage};
-use crate::route::{GROUP, MetricsKind, MetricsTarget, Route};
+use crate::route::{GROUP, MetricsApiRoute, MetricsKind, MetricsTarget};
 use crate::source::{self, NodeOrPod};
 use crate::store::MetricsStore;
 use crate::{discovery, openapi, text};
@@ -26,14 +26,14 @@ use crate::{discovery, openapi, text};
 /// The HTTP response body of a [`MetricsServer`].
 pub type Body = Full<Bytes>;
 
-type JsonResult = Result<Value, Box<Status>>;
+type JsonResponseResult = Result<Value, Box<Status>>;
 
 /// Serves the resource metrics API under `/apis/metrics.k8s.io`; see [the crate's documentation](crate). Clones share
 /// the metrics.
 #[derive(Clone)]
-pub struct MetricsServer(Arc<ServerState>);
+pub struct MetricsServer(Arc<MetricsServerState>);
 
-struct ServerState {
+struct MetricsServerState {
     config: Config,
     /// The API client, set only while the server runs, since the API server behind it may itself be built
     /// around this service.
@@ -42,9 +42,9 @@ struct ServerState {
 }
 
 /// Clears the client on drop, which breaks the reference cycle with an API server that embeds this service.
-struct ClientGuard<'a>(&'a ServerState);
+struct ClientResetGuard<'a>(&'a MetricsServerState);
 
-impl Drop for ClientGuard<'_> {
+impl Drop for ClientResetGuard<'_> {
     fn drop(&mut self) {
         self.0.client.write().take();
     }
@@ -59,7 +59,7 @@ impl std::fmt::Debug for MetricsServer {
 impl MetricsServer {
     /// Creates a server without metrics: until [`run`](Self::run) is called, requests for node and pod metrics get 503.
     pub fn new(config: Config) -> Self {
-        Self(Arc::new(ServerState { config, client: RwLock::default(), store: RwLock::default() }))
+        Self(Arc::new(MetricsServerState { config, client: RwLock::default(), store: RwLock::default() }))
     }
 
     /// Scrapes the kubelets until `shutdown`, then discards the metrics. The service also uses `client`, an API server
@@ -68,7 +68,7 @@ impl MetricsServer {
         // An async function is compiled in every crate that polls it. Boxing compiles it once, in this crate.
         Box::pin(async move {
             *self.0.client.write() = Some(client.clone());
-            let _running = ClientGuard(&self.0);
+            let _running = ClientResetGuard(&self.0);
             shutdown.run_until_cancelled(self.collect(&client)).await;
         })
     }
@@ -92,9 +92,9 @@ impl MetricsServer {
         response
     }
 
-    async fn dispatch(&self, parts: &Parts) -> JsonResult {
+    async fn dispatch(&self, parts: &Parts) -> JsonResponseResult {
         let unknown = || error_status(404, "NotFound", "the server could not find the requested resource");
-        let route = Route::parse(parts.uri.path()).ok_or_else(unknown)?;
+        let route = MetricsApiRoute::parse(parts.uri.path()).ok_or_else(unknown)?;
         if parts.method != Method::GET {
             let message = "the server does not allow this method on the requested resource";
             return Err(error_status(405, "MethodNotAllowed", message));
@@ -104,20 +104,25 @@ impl MetricsServer {
             error_status(406, "NotAcceptable", message)
         })?;
         match route {
-            Route::Groups if format == ResponseFormat::Discovery => Ok(discovery::aggregated()),
-            Route::Groups => Ok(discovery::groups()),
-            Route::Group => Ok(discovery::api_group()),
-            Route::Resources => Ok(discovery::resources()),
-            Route::OpenApi => Ok(openapi::v2()),
-            Route::OpenApiIndex => Ok(openapi::index()),
-            Route::OpenApi3 => Ok(openapi::v3()),
-            Route::Objects(target) => {
+            MetricsApiRoute::Groups if format == ResponseFormat::Discovery => Ok(discovery::aggregated()),
+            MetricsApiRoute::Groups => Ok(discovery::groups()),
+            MetricsApiRoute::Group => Ok(discovery::api_group()),
+            MetricsApiRoute::Resources => Ok(discovery::resources()),
+            MetricsApiRoute::OpenApi => Ok(openapi::v2()),
+            MetricsApiRoute::OpenApiIndex => Ok(openapi::index()),
+            MetricsApiRoute::OpenApi3 => Ok(openapi::v3()),
+            MetricsApiRoute::Objects(target) => {
                 self.objects(&target, format, parts.uri.query().unwrap_or_default()).await
             }
         }
     }
 
-    async fn objects(&self, target: &MetricsTarget<'_>, format: ResponseFormat, query: &str) -> JsonResult {
+    async fn objects(
+        &self,
+        target: &MetricsTarget<'_>,
+        format: ResponseFormat,
+        query: &str,
+    ) -> JsonResponseResult {
         let (kind, resource) = match target.kind {
             MetricsKind::Node => (MetricsKind::Node, "nodemetrics"),
             MetricsKind::Pod => (MetricsKind::Pod, "podmetrics"),
@@ -198,7 +203,7 @@ impl<B> Service<Request<B>> for MetricsServer {
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        // No request to this API has a body.
+        // Drop the request body, since the metrics API has no requests with a body.
         let (server, parts) = (self.clone(), request.into_parts().0);
         Box::pin(async move { Ok(server.respond(parts).await) })
     }

@@ -20,9 +20,9 @@ const MAX_RESPONSE_BYTES: usize = 16 << 20;
 pub(crate) struct NodeOrPod {
     pub(crate) metadata: PartialMetadata,
     #[serde(default)]
-    pub(crate) spec: PartialSpec,
+    pub(crate) spec: PartialPodSpec,
     #[serde(default)]
-    pub(crate) status: PartialStatus,
+    pub(crate) status: PartialNodeOrPodStatus,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -35,14 +35,14 @@ pub(crate) struct PartialMetadata {
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct PartialSpec {
+pub(crate) struct PartialPodSpec {
     #[serde(default)]
     pub(crate) node_name: String,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct PartialStatus {
+pub(crate) struct PartialNodeOrPodStatus {
     #[serde(default)]
     pub(crate) phase: String,
     daemon_endpoints: Option<DaemonEndpoints>,
@@ -71,12 +71,12 @@ impl NodeOrPod {
 #[derive(Deserialize)]
 struct ListPage {
     #[serde(default)]
-    metadata: PageMetadata,
+    metadata: ListPageMeta,
     items: Option<Vec<NodeOrPod>>,
 }
 
 #[derive(Default, Deserialize)]
-struct PageMetadata {
+struct ListPageMeta {
     #[serde(rename = "continue")]
     next: Option<String>,
 }

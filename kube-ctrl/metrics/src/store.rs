@@ -17,7 +17,7 @@ struct SamplePair {
 
 /// The CPU and memory usage of a node or container over a time window.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Usage {
+pub(crate) struct ResourceUsage {
     /// The end of the window, in milliseconds since the Unix epoch. `window` is its length in milliseconds.
     pub(crate) at: i64,
     pub(crate) window: i64,
@@ -47,12 +47,12 @@ impl SamplePair {
         Self::with_sample(stored.filter(|stored| last.start < stored.last.at), last)
     }
 
-    fn usage(&self) -> Option<Usage> {
+    fn usage(&self) -> Option<ResourceUsage> {
         let (last, before) = (self.last, self.previous?);
         let window = last.at - before.at;
         let used = last.cpu_nanos.checked_sub(before.cpu_nanos).filter(|_| last.start >= before.start)?;
         let cpu = u128::from(used) * 1000 / u128::try_from(window).ok().filter(|window| *window > 0)?;
-        Some(Usage { at: last.at, window, cpu: u64::try_from(cpu).ok()?, memory: last.memory })
+        Some(ResourceUsage { at: last.at, window, cpu: u64::try_from(cpu).ok()?, memory: last.memory })
     }
 }
 
@@ -99,12 +99,12 @@ impl MetricsStore {
         self.0.values().any(|node| node.node.is_some_and(|own| own.previous.is_none()))
     }
 
-    pub(crate) fn node(&self, name: &str) -> Option<Usage> {
+    pub(crate) fn node(&self, name: &str) -> Option<ResourceUsage> {
         self.0.get(name)?.node?.usage()
     }
 
     /// Returns the usage of a pod's containers, if its node has two samples for each container.
-    pub(crate) fn pod(&self, node: &str, name: &PodKey) -> Option<Vec<(&str, Usage)>> {
+    pub(crate) fn pod(&self, node: &str, name: &PodKey) -> Option<Vec<(&str, ResourceUsage)>> {
         let containers = self.0.get(node)?.pods.get(name)?;
         if containers.iter().any(|(_, pair)| pair.previous.is_none()) {
             return None;
@@ -125,7 +125,7 @@ mod tests {
     }
 
     /// A test case: its name, the samples, and the expected usage.
-    type Case<'a> = (&'a str, &'a [MetricsPoint], Option<(u64, i64)>);
+    type UsageTestCase<'a> = (&'a str, &'a [MetricsPoint], Option<(u64, i64)>);
 
     /// Returns a container's CPU usage in millicores after these samples, and the window in seconds.
     fn usage(points: &[MetricsPoint]) -> Option<(u64, i64)> {
@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     fn container_usage_is_rate_between_two_samples() {
-        let cases: [Case<'_>; 8] = [
+        let cases: [UsageTestCase<'_>; 8] = [
             ("seen once", &[point(1, 100, 500)], None),
             ("seen twice", &[point(1, 100, 500), point(1, 115, 2000)], Some((100, 15))),
             ("the same measurement again", &[point(1, 100, 500), point(1, 100, 500)], None),
@@ -172,7 +172,7 @@ mod tests {
         scrape(&mut store, 10);
         assert!(store.has_new_node() && store.node("n1").is_none());
         scrape(&mut store, 12);
-        let expected = Usage { at: 12_000, window: 2000, cpu: 100_000_000, memory: 5 };
+        let expected = ResourceUsage { at: 12_000, window: 2000, cpu: 100_000_000, memory: 5 };
         assert_eq!((store.has_new_node(), store.node("n1")), (false, Some(expected)));
         store.update(Vec::new(), 15_000);
         assert_eq!(store.node("n1"), None);

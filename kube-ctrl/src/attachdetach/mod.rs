@@ -54,7 +54,7 @@ pub struct AttachDetachController {
 /// Per-node state kept between reconciles.
 #[derive(Clone, Debug, Default)]
 struct NodeAttachState {
-    /// The time at which each attachment stopped being desired, by attachment name.
+    /// The time since which no pod has needed each attachment, by `VolumeAttachment` name.
     detach_requested_at: BTreeMap<String, Timestamp>,
     /// The messages of attach failures already reported as Events.
     reported: BTreeSet<String>,
@@ -62,7 +62,7 @@ struct NodeAttachState {
 
 /// A node with its actual and desired volume attachments.
 #[derive(Debug)]
-pub struct View {
+pub struct AttachDetachReconcileInput {
     name: String,
     node: Option<Arc<Node>>,
     /// The desired attachments, by `VolumeAttachment` name.
@@ -73,6 +73,10 @@ pub struct View {
     /// The time after which a mounted volume is force-detached if the node is not ready.
     force_detach_timeout: Option<Duration>,
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `AttachDetachReconcileInput`")]
+pub use self::AttachDetachReconcileInput as View;
 
 /// A volume that pods on the node need attached.
 #[derive(Debug)]
@@ -89,7 +93,7 @@ struct DesiredAttachment {
 struct ActualAttachment {
     attachment: Arc<VolumeAttachment>,
     volume: Option<Arc<PersistentVolume>>,
-    /// The time at which the attachment stopped being desired.
+    /// The time since which no pod on the node has needed the attachment.
     detach_requested_at: Option<Timestamp>,
 }
 
@@ -178,7 +182,7 @@ impl AttachDetachController {
         Some(users.into_iter().filter(elsewhere).collect())
     }
 
-    /// Returns the node's `VolumeAttachment`s, and records when each stopped being desired.
+    /// Returns the node's `VolumeAttachment`s, and records since when no pod has needed each of them.
     fn actual_attachments(
         &self,
         node: &str,
@@ -204,7 +208,7 @@ impl AttachDetachController {
 }
 
 impl Reconcile for AttachDetachController {
-    type View = View;
+    type View = AttachDetachReconcileInput;
 
     fn name(&self) -> &'static str {
         "attachdetach-controller"
@@ -255,7 +259,7 @@ impl Reconcile for AttachDetachController {
         wiring.watch::<CSIDriver>(move |_| nodes.list().iter().map(|node| Key::of(node.as_ref())).collect());
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    async fn observe(&self, key: &Key) -> Result<Option<AttachDetachReconcileInput>> {
         let (name, node) = (key.name.clone(), self.nodes.get(key));
         let desired = node.as_ref().map(|node| self.desired_attachments(node, &name)).unwrap_or_default();
         let mut state = self.node_states.lock().remove(&name).unwrap_or_default();
@@ -267,7 +271,7 @@ impl Reconcile for AttachDetachController {
         if !actual.is_empty() || !state.reported.is_empty() {
             self.node_states.lock().insert(name.clone(), state);
         }
-        Ok(Some(View {
+        Ok(Some(AttachDetachReconcileInput {
             name,
             node,
             desired,
@@ -277,11 +281,15 @@ impl Reconcile for AttachDetachController {
         }))
     }
 
-    fn plan(&self, view: &View, now: Timestamp) -> Plan {
+    fn plan(&self, view: &AttachDetachReconcileInput, now: Timestamp) -> Plan {
         plan::plan(view, now)
     }
 
-    fn count(&self, view: &View, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+    fn count(
+        &self,
+        view: &AttachDetachReconcileInput,
+        reconciliation: &ReconcileSummary<'_>,
+    ) -> Vec<MetricSample> {
         let reasons = if reconciliation.outcome.is_ok() {
             plan::force_detach_reasons(view, reconciliation.now)
         } else {

@@ -1,9 +1,9 @@
 //! Decides which volumes to attach to a node and which to detach.
 
-use super::{ActualAttachment, DesiredAttachment, View};
+use super::{ActualAttachment, AttachDetachReconcileInput, DesiredAttachment};
 use crate::nodelifecycle;
 use crate::pods::{self, Pod};
-use crate::runner::{Action, Delete, Patch, Plan, PlannedEvent, Target};
+use crate::runner::{Action, Delete, EventToRecord, Patch, Plan, Target};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{AttachedVolume, PersistentVolume};
 use k8s_openapi::api::storage::v1::{VolumeAttachment, VolumeAttachmentSource, VolumeAttachmentSpec};
@@ -109,7 +109,7 @@ fn multi_attach_message(desired: &DesiredAttachment, users: &[Arc<Pod>]) -> Stri
 /// mounted. Returns `None` if the kubelet must unmount it first, or if the volume has no unique name to
 /// look up in `volumesInUse`.
 fn detach_time(
-    view: &View,
+    view: &AttachDetachReconcileInput,
     actual: &ActualAttachment,
     now: Timestamp,
 ) -> Option<(Timestamp, Option<&'static str>)> {
@@ -130,7 +130,7 @@ fn detach_time(
 }
 
 /// Returns the reason for each force detach that is due.
-pub(super) fn force_detach_reasons(view: &View, now: Timestamp) -> Vec<&'static str> {
+pub(super) fn force_detach_reasons(view: &AttachDetachReconcileInput, now: Timestamp) -> Vec<&'static str> {
     let actual = view.actual.iter().filter(|actual| !is_detaching(actual));
     let detaches = actual.filter_map(|actual| detach_time(view, actual, now));
     detaches.filter(|(at, _)| *at <= now).filter_map(|(_, reason)| reason).collect()
@@ -146,7 +146,7 @@ pub(super) fn is_attached(attachment: &VolumeAttachment) -> bool {
 
 /// Plans the attaches and detaches of a node. The node status is patched first, so that the kubelet does not
 /// mount a volume that is about to be detached.
-pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
+pub(super) fn plan(view: &AttachDetachReconcileInput, now: Timestamp) -> Plan {
     let (mut plan, mut detaches, mut attached) = (Plan::nothing(), Vec::new(), Vec::new());
     for actual in &view.actual {
         let due = detach_time(view, actual, now).map(|(at, _)| at);
@@ -177,14 +177,15 @@ pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
         .iter()
         .flat_map(|failure| failure.pods.iter().map(move |pod| (pod, &failure.message)));
     let events = failures
-        .map(|(pod, message)| PlannedEvent::warning(pod.as_ref(), "FailedAttachVolume", message).into());
+        .map(|(pod, message)| EventToRecord::warning(pod.as_ref(), "FailedAttachVolume", message).into());
     plan.actions.extend(events);
     plan
 }
 
-/// Returns the `volumesAttached` entries to keep for attachments whose unique name is unknown. If there is
-/// such an attachment, every entry that matches no other attachment is kept.
-fn unmatched_status_entries(view: &View, reported: &[&AttachedVolume]) -> Vec<String> {
+/// Returns the `volumesAttached` entries to keep because they may belong to a `VolumeAttachment` whose unique
+/// volume name is unknown. If there is such an attachment, every entry that matches no other attachment is
+/// kept.
+fn unmatched_status_entries(view: &AttachDetachReconcileInput, reported: &[&AttachedVolume]) -> Vec<String> {
     let names = view.actual.iter().map(|actual| actual.volume.as_deref().and_then(unique_name));
     let names: Vec<Option<String>> = names.collect();
     if !names.contains(&None) {
@@ -195,7 +196,7 @@ fn unmatched_status_entries(view: &View, reported: &[&AttachedVolume]) -> Vec<St
 }
 
 /// Patches `volumesAttached` in the node's status, and records an Event on each pod whose volume is newly attached.
-fn update_node_status(view: &View, mut attached: Vec<String>) -> Vec<Action> {
+fn update_node_status(view: &AttachDetachReconcileInput, mut attached: Vec<String>) -> Vec<Action> {
     let Some(node) = view.node.as_deref() else { return Vec::new() };
     let reported = node.status.iter().flat_map(|status| status.volumes_attached.iter().flatten());
     let mut reported: Vec<&AttachedVolume> = reported.collect();
@@ -213,8 +214,8 @@ fn update_node_status(view: &View, mut attached: Vec<String>) -> Vec<Action> {
     let list: Vec<_> = list.collect();
     let mut body = json!({"metadata": {"uid": node.metadata.uid}, "status": {"volumesAttached": list}});
     if reported.iter().any(|volume| !attached.contains(&volume.name)) {
-        // The resourceVersion precondition fails the removal if the kubelet has started to use the volume
-        // meanwhile.
+        // The resourceVersion precondition makes the removal from `volumesAttached` fail if the kubelet has
+        // started to use the volume meanwhile.
         body["metadata"]["resourceVersion"] = json!(node.metadata.resource_version);
     }
     let patch = Patch { target: Target::of(node), subresource: Some("status"), body };
@@ -227,7 +228,7 @@ fn update_node_status(view: &View, mut attached: Vec<String>) -> Vec<Action> {
     let events = view.desired.values().filter(is_new).flat_map(|desired| {
         let message = format!("AttachVolume.Attach succeeded for volume {:?} ", volume_name(&desired.volume));
         let event = move |pod: &Arc<Pod>| {
-            PlannedEvent::normal(pod.as_ref(), "SuccessfulAttachVolume", message.as_str()).into()
+            EventToRecord::normal(pod.as_ref(), "SuccessfulAttachVolume", message.as_str()).into()
         };
         desired.pods.iter().map(event)
     });

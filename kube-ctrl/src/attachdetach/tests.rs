@@ -1,5 +1,5 @@
 use super::plan::{self, attachment_name, plan};
-use super::{ActualAttachment, DesiredAttachment, View};
+use super::{ActualAttachment, AttachDetachReconcileInput, DesiredAttachment};
 use crate::pods::Pod;
 use crate::runner::{Action, Plan};
 use jiff::Timestamp;
@@ -50,7 +50,7 @@ fn view(
     node: Option<Arc<Node>>,
     desired: BTreeMap<String, DesiredAttachment>,
     status: Option<(Value, Option<i64>)>,
-) -> View {
+) -> AttachDetachReconcileInput {
     let actual = status.map(|(status, since)| ActualAttachment {
         attachment: attachment(status),
         volume: Some(volume()),
@@ -58,7 +58,7 @@ fn view(
     });
     let actual: Vec<ActualAttachment> = actual.into_iter().collect();
     let new_failures = plan::attach_failures(&desired, &actual);
-    View {
+    AttachDetachReconcileInput {
         name: "n".into(),
         node,
         desired,
@@ -140,7 +140,10 @@ fn disabled_force_detach_keeps_volume_on_unready_node() {
     let status = json!({"volumesAttached": [{"name": DISK, "devicePath": ""}], "volumesInUse": [DISK]});
     for node in [node(false, status), None] {
         let view = view(node, BTreeMap::new(), Some((json!({"attached": true}), Some(0))));
-        assert_eq!(plan(&View { force_detach_timeout: None, ..view }, at(99)), Plan::nothing());
+        assert_eq!(
+            plan(&AttachDetachReconcileInput { force_detach_timeout: None, ..view }, at(99)),
+            Plan::nothing()
+        );
     }
 }
 
@@ -164,7 +167,7 @@ fn detach_status_patch_has_resource_version_precondition() {
 }
 
 #[test]
-fn force_detach_reason_is_counted() {
+fn force_detach_reason_is_timeout_or_out_of_service() {
     let check = |taint: &str, minute, expected: &[&str]| {
         let mut node = node(false, json!({"volumesInUse": [DISK]})).unwrap();
         let taints = json!({"taints": [{"key": taint, "effect": "NoExecute"}]});

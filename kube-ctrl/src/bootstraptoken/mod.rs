@@ -159,7 +159,7 @@ impl Reconcile for TokenCleaner {
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<Arc<Secret>>> {
-        // The expiring token may have been replaced by a Secret of another type with the same name.
+        // The Secret of an expiring token may have been replaced by a Secret of another type with the same name.
         let is_live_token =
             |secret: &Arc<Secret>| is_token(secret) && secret.metadata.deletion_timestamp.is_none();
         Ok(self.secrets.get(key).filter(is_live_token))

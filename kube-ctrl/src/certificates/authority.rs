@@ -29,11 +29,11 @@ const SUBJECT_ALT_NAME_OID: [u64; 4] = [2, 5, 29, 17];
 #[doc(alias("CA", "CertificateAuthority"))]
 #[derive(Clone)]
 pub struct Authority {
-    inner: Arc<AuthorityInner>,
+    inner: Arc<CaSigningMaterial>,
     max_lifetime: SignedDuration,
 }
 
-struct AuthorityInner {
+struct CaSigningMaterial {
     issuer: Issuer<'static, KeyPair>,
     /// The CA's subject as raw DER, exactly as encoded in its certificate.
     subject: Vec<u8>,
@@ -56,7 +56,7 @@ impl Authority {
         let (_, pem) = x509_parser::pem::parse_x509_pem(cert_pem.as_bytes()).map_err(|_| invalid())?;
         let (_, cert) = X509Certificate::from_der(&pem.contents).map_err(|_| invalid())?;
         let key = match x509_parser::pem::parse_x509_pem(key_pem.as_bytes()) {
-            // A PKCS#1 key, as written by kubeadm and openssl.
+            // The CA key is in PKCS#1 format, as written by kubeadm and openssl.
             Ok((_, pem)) if pem.label == "RSA PRIVATE KEY" => {
                 KeyPair::try_from(pkcs1_to_pkcs8(&pem.contents))
             }
@@ -67,7 +67,7 @@ impl Authority {
             Timestamp::from_second(cert.validity().not_after.timestamp()).unwrap_or(Timestamp::MAX);
         let subject = cert.subject().as_raw().to_vec();
         let issuer = Issuer::from_ca_cert_pem(cert_pem, key).map_err(|_| invalid())?;
-        Ok(Self { inner: Arc::new(AuthorityInner { issuer, subject, not_after }), max_lifetime: YEAR })
+        Ok(Self { inner: Arc::new(CaSigningMaterial { issuer, subject, not_after }), max_lifetime: YEAR })
     }
 
     /// Sets the maximum validity of signed certificates. Default: one year.
@@ -149,7 +149,7 @@ fn certificate_params(
             "email protection" => params.insert_extended_key_usage(ExtendedKeyUsagePurpose::EmailProtection),
             "timestamping" => params.insert_extended_key_usage(ExtendedKeyUsagePurpose::TimeStamping),
             "ocsp signing" => params.insert_extended_key_usage(ExtendedKeyUsagePurpose::OcspSigning),
-            // Other usages are ignored, so that an issued certificate can never sign certificates.
+            // Other key usages are ignored, so that an issued certificate can never act as a CA.
             _ => {}
         }
     }

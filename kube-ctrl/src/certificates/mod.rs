@@ -149,7 +149,7 @@ impl Reconcile for CsrApprover {
                 return Ok(Some(CsrUpdate { request, subresource: "approval", status }));
             }
         }
-        // Retry, because the permission may be granted later.
+        // Retry the CSR, because its requester may be granted the permission later.
         Err(Error::Pending(format!("the requester of CSR {key} is not authorized for auto-approval")))
     }
 
@@ -187,7 +187,8 @@ impl Reconcile for CsrSigner {
         wiring.primary::<Csr>();
     }
 
-    /// Signs here rather than in `plan`, because signatures are not deterministic.
+    /// Reads a CSR and signs it. Signing cannot be done in the pure `plan` method, because signatures are not
+    /// deterministic.
     async fn observe(&self, key: &Key) -> Result<Option<CsrUpdate>> {
         let approved = |request: &Arc<Csr>| {
             let open = !has_certificate(request)

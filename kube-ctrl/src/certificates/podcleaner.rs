@@ -6,8 +6,8 @@ use crate::runner::{Delete, Informer, Informers, Key, Plan, Reconcile, Target, W
 use jiff::{SignedDuration, Timestamp};
 use std::sync::Arc;
 
-/// How long a request is kept. Signers respond much sooner, and a kubelet that is still waiting creates a new
-/// request.
+/// How long a PodCertificateRequest is kept. Signers respond much sooner, and a kubelet that is still waiting
+/// creates a new request.
 const RETENTION: SignedDuration = SignedDuration::from_mins(15);
 
 /// The controller `podcertificaterequest-cleaner-controller`: deletes a PodCertificateRequest 15 minutes after its creation.

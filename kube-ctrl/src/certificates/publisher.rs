@@ -26,8 +26,8 @@ impl TrustBundlePublisher {
     }
 }
 
-/// Builds the bundle. Its name has the same content hash as upstream's, so that each implementation
-/// recognizes the other's bundle.
+/// Builds the ClusterTrustBundle for a CA. Its name has the same content hash as upstream's, so that each
+/// implementation recognizes the other's bundle.
 fn build_bundle(pem: &str) -> ClusterTrustBundle {
     let hash: String =
         digest(&SHA256, pem.as_bytes()).as_ref().iter().take(12).map(|byte| format!("{byte:02x}")).collect();

@@ -14,7 +14,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest as Csr;
 use k8s_openapi::api::core::v1::{ConfigMap, Endpoints, Node, Service};
 use kube::api::Api;
-use reserved::ReservedNames;
+use reserved::ManualApprovalSans;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -37,8 +37,8 @@ pub struct ServingApprover {
     requests: Informer<Csr>,
     nodes: Informer<Node>,
     services: Informer<Service>,
-    reserved: ReservedNames,
-    /// A ConfigMap that lists additional reserved names.
+    reserved: ManualApprovalSans,
+    /// A ConfigMap that lists additional DNS names and IPs that are never auto-approved.
     reserved_config_map: Option<Key>,
 }
 
@@ -51,7 +51,7 @@ impl ServingApprover {
             requests,
             nodes,
             services,
-            reserved: ReservedNames::default(),
+            reserved: ManualApprovalSans::default(),
             reserved_config_map: None,
         }
     }
@@ -64,14 +64,15 @@ impl ServingApprover {
         self
     }
 
-    /// Also [reserves](Self::reserving) the whitespace-separated names in all values of a ConfigMap, if that exists. It is read for
-    /// each CSR, and nothing is approved while the read fails.
+    /// Also [leaves to manual approval](Self::reserving) the whitespace-separated names in all values of a
+    /// ConfigMap, if that exists. The ConfigMap is read for each CSR, and nothing is approved while the read
+    /// fails.
     #[must_use]
     pub fn reserving_from(self, namespace: &str, name: &str) -> Self {
         Self { reserved_config_map: Some(Key::new(namespace, name)), ..self }
     }
 
-    async fn load_reserved_names(&self) -> Result<ReservedNames> {
+    async fn load_reserved_names(&self) -> Result<ManualApprovalSans> {
         let mut reserved = self.reserved.clone();
         if let Some(key) = &self.reserved_config_map {
             let maps = Api::<ConfigMap>::namespaced(self.informers.client(), &key.namespace);
@@ -125,7 +126,7 @@ impl Reconcile for ServingApprover {
             node.ok_or_else(|| Error::Pending(format!("node {name} is not in the informer cache yet")))?;
         let (api_server_ips, reserved) = (self.api_server_ips().await?, self.load_reserved_names().await?);
         let (nodes, services) = (self.nodes.list(), self.services.list());
-        // Retry, because the node may report its addresses later.
+        // Retry the CSR, because the node may report its addresses later.
         manual_approval_reason(
             &request,
             &node,
@@ -157,7 +158,7 @@ fn manual_approval_reason(
     node: &Node,
     owners: AddressOwners<'_>,
     api_server_ips: &BTreeSet<IpAddr>,
-    reserved: &ReservedNames,
+    reserved: &ManualApprovalSans,
 ) -> Option<String> {
     let usages = request.spec.usages.as_deref().unwrap_or_default();
     let Some(requested) = ParsedCsr::parse(&request.spec.request.0) else {

@@ -5,8 +5,8 @@ use super::{CloudProvider, Instance};
 use crate::Result;
 use crate::nodelifecycle::{is_ready, taints};
 use crate::runner::{
-    Action, Delete, Informer, Informers, Key, OutcomeEvents, Patch, Plan, PlannedEvent, Reconcile, Severity,
-    Target, Wiring, reference,
+    Action, Delete, EventToRecord, Informer, Informers, Key, Patch, Plan, Reconcile, Severity,
+    SuccessFailureEvents, Target, Wiring, reference,
 };
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, Taint};
@@ -27,14 +27,14 @@ pub struct CloudNodeLifecycleController {
 
 /// A node, and its instance if the cloud provider was queried.
 #[derive(Debug)]
-pub struct View {
+pub struct CloudNodeLifecycleReconcileInput {
     pub(super) node: Arc<Node>,
-    pub(super) instance_state: InstanceState,
+    pub(super) instance_state: CloudInstanceState,
 }
 
 /// The state of a node's cloud instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum InstanceState {
+pub(super) enum CloudInstanceState {
     Running,
     ShutDown,
     NotFound,
@@ -48,7 +48,7 @@ impl CloudNodeLifecycleController {
 }
 
 impl Reconcile for CloudNodeLifecycleController {
-    type View = View;
+    type View = CloudNodeLifecycleReconcileInput;
 
     fn name(&self) -> &'static str {
         "cloud-node-lifecycle-controller"
@@ -58,45 +58,45 @@ impl Reconcile for CloudNodeLifecycleController {
         wiring.primary::<Node>();
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    async fn observe(&self, key: &Key) -> Result<Option<CloudNodeLifecycleReconcileInput>> {
         let Some(node) = self.nodes.get(key) else { return Ok(None) };
         let instance_state = match is_ready(&node) {
-            true => InstanceState::Running,
+            true => CloudInstanceState::Running,
             false => match find_instance(self.cloud.as_ref(), &node).await? {
-                None => InstanceState::NotFound,
-                Some(Instance { is_shut_down: true, .. }) => InstanceState::ShutDown,
-                Some(_) => InstanceState::Running,
+                None => CloudInstanceState::NotFound,
+                Some(Instance { is_shut_down: true, .. }) => CloudInstanceState::ShutDown,
+                Some(_) => CloudInstanceState::Running,
             },
         };
-        Ok(Some(View { node, instance_state }))
+        Ok(Some(CloudNodeLifecycleReconcileInput { node, instance_state }))
     }
 
-    fn plan(&self, view: &View, now: Timestamp) -> Plan {
+    fn plan(&self, view: &CloudNodeLifecycleReconcileInput, now: Timestamp) -> Plan {
         let plan = Plan::of(plan_actions(view, now));
         if is_ready(&view.node) { plan } else { plan.again_after(self.period) }
     }
 }
 
-pub(super) fn plan_actions(view: &View, now: Timestamp) -> Vec<Action> {
+pub(super) fn plan_actions(view: &CloudNodeLifecycleReconcileInput, now: Timestamp) -> Vec<Action> {
     let node = view.node.as_ref();
     let is_tainted = taints(node).iter().any(|taint| taint.key == SHUTDOWN_TAINT);
     let mut taints: Vec<Taint> =
         taints(node).iter().filter(|taint| taint.key != SHUTDOWN_TAINT).cloned().collect();
     match view.instance_state {
-        InstanceState::NotFound => {
+        CloudInstanceState::NotFound => {
             let name = node.metadata.name.as_deref().unwrap_or_default();
             let message = format!("Deleting node {name} because it does not exist in the cloud provider");
-            let event = PlannedEvent {
+            let event = EventToRecord {
                 about: reference(node),
                 severity: Severity::Normal,
                 reason: "DeletingNode",
                 message,
             };
             let failed = ("DeletingNodeFailed", format!("Failed deleting node {name}: ").into());
-            let announce = Some(OutcomeEvents { about: reference(node), done: None, failed });
+            let announce = Some(SuccessFailureEvents { about: reference(node), done: None, failed });
             return vec![event.into(), Delete { announce, ..Delete::of(Target::of(node)) }.into()];
         }
-        InstanceState::ShutDown if !is_tainted => {
+        CloudInstanceState::ShutDown if !is_tainted => {
             let since = Some(k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(now));
             taints.push(Taint {
                 key: SHUTDOWN_TAINT.to_owned(),
@@ -105,7 +105,7 @@ pub(super) fn plan_actions(view: &View, now: Timestamp) -> Vec<Action> {
                 ..Taint::default()
             });
         }
-        InstanceState::Running if is_tainted => {}
+        CloudInstanceState::Running if is_tainted => {}
         _ => return Vec::new(),
     }
     let body =

@@ -21,20 +21,20 @@ const MAX_SCANNED_IPS: usize = 1 << 16;
 #[derive(Debug)]
 pub struct LocalBalancers {
     services: Informer<Service>,
-    range: IpPool,
+    range: LoadBalancerIpPool,
     /// Assigned IPs by Service UID, kept because a Service's status may not show its IP yet.
     assigned: Mutex<HashMap<String, IpAddr>>,
 }
 
 /// The pool of load balancer IPs.
 #[derive(Debug)]
-enum IpPool {
+enum LoadBalancerIpPool {
     Cidr(IpNet),
     /// An inclusive range, given by its first and last IP.
     Range(IpAddr, IpAddr),
 }
 
-impl IpPool {
+impl LoadBalancerIpPool {
     fn contains(&self, address: &IpAddr) -> bool {
         match self {
             Self::Cidr(network) => network.contains(address),
@@ -53,7 +53,7 @@ impl IpPool {
     }
 }
 
-impl std::fmt::Display for IpPool {
+impl std::fmt::Display for LoadBalancerIpPool {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Cidr(network) => network.fmt(f),
@@ -81,12 +81,12 @@ fn uid(service: &Service) -> String {
 impl LocalBalancers {
     /// Creates a provider that assigns IPs from `range` to the Services of this informer.
     pub fn new(services: Informer<Service>, range: IpNet) -> Self {
-        Self { services, range: IpPool::Cidr(range), assigned: Mutex::default() }
+        Self { services, range: LoadBalancerIpPool::Cidr(range), assigned: Mutex::default() }
     }
 
     /// Creates a provider that assigns the IPs from `first` to `last`, which are of one IP family.
     pub fn between(services: Informer<Service>, first: IpAddr, last: IpAddr) -> Self {
-        Self { services, range: IpPool::Range(first, last), assigned: Mutex::default() }
+        Self { services, range: LoadBalancerIpPool::Range(first, last), assigned: Mutex::default() }
     }
 
     /// Allocates the IP that the Service requests or already has, or else the first free IP.

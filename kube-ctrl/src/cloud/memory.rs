@@ -53,7 +53,7 @@ impl MemoryCloud {
         self.state.lock().routes.clone()
     }
 
-    /// Runs an operation on the state, or returns the next injected failure instead.
+    /// Runs an operation on the fake cloud's state, or returns the next injected failure instead.
     fn run_or_fail<T>(&self, operation: impl FnOnce(&mut MemoryCloudState) -> T) -> Result<T, CloudError> {
         let mut state = self.state.lock();
         match state.failures.pop_front() {

@@ -3,7 +3,7 @@
 use super::{CloudProvider, Instance};
 use crate::nodelifecycle::{REGION_LABEL, ZONE_LABEL, taints};
 use crate::runner::{
-    Action, Informer, Informers, Key, Patch, Plan, PlannedEvent, Reconcile, Severity, Target, Wiring,
+    Action, EventToRecord, Informer, Informers, Key, Patch, Plan, Reconcile, Severity, Target, Wiring,
     reference,
 };
 use crate::{Error, Result};
@@ -27,7 +27,7 @@ pub struct CloudNodeController {
 
 /// A node and its cloud instance.
 #[derive(Debug)]
-pub struct View {
+pub struct CloudNodeReconcileInput {
     pub(super) node: Arc<Node>,
     pub(super) instance: Instance,
 }
@@ -48,7 +48,7 @@ pub(super) async fn find_instance(cloud: &dyn CloudProvider, node: &Node) -> Res
 }
 
 impl Reconcile for CloudNodeController {
-    type View = View;
+    type View = CloudNodeReconcileInput;
 
     fn name(&self) -> &'static str {
         "cloud-node-controller"
@@ -63,10 +63,10 @@ impl Reconcile for CloudNodeController {
         });
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    async fn observe(&self, key: &Key) -> Result<Option<CloudNodeReconcileInput>> {
         let Some(node) = self.nodes.get(key) else { return Ok(None) };
         match find_instance(self.cloud.as_ref(), &node).await? {
-            Some(instance) => Ok(Some(View { node, instance })),
+            Some(instance) => Ok(Some(CloudNodeReconcileInput { node, instance })),
             None => Err(Error::Pending(format!(
                 "cloud provider {} has no instance for node {key}",
                 self.cloud.name()
@@ -74,7 +74,7 @@ impl Reconcile for CloudNodeController {
         }
     }
 
-    fn plan(&self, view: &View, _: Timestamp) -> Plan {
+    fn plan(&self, view: &CloudNodeReconcileInput, _: Timestamp) -> Plan {
         Plan::of(plan_actions(view)).again_after(self.period)
     }
 }
@@ -90,7 +90,7 @@ fn instance_labels(instance: &Instance) -> Map<String, Value> {
     well_known.chain(instance.labels.iter().map(|(name, value)| (name.clone(), json!(value)))).collect()
 }
 
-pub(super) fn plan_actions(view: &View) -> Vec<Action> {
+pub(super) fn plan_actions(view: &CloudNodeReconcileInput) -> Vec<Action> {
     let (node, instance) = (view.node.as_ref(), &view.instance);
     let mut actions = Vec::new();
     let current = node.status.as_ref().and_then(|status| status.addresses.as_deref()).unwrap_or_default();
@@ -112,7 +112,8 @@ pub(super) fn plan_actions(view: &View) -> Vec<Action> {
     actions.push(Patch { target: Target::of(node), subresource: None, body }.into());
     let message = "Node synced successfully".to_owned();
     actions.push(
-        PlannedEvent { about: reference(node), severity: Severity::Normal, reason: "Synced", message }.into(),
+        EventToRecord { about: reference(node), severity: Severity::Normal, reason: "Synced", message }
+            .into(),
     );
     actions
 }

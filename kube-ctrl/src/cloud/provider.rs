@@ -80,8 +80,8 @@ pub trait Instances: Send + Sync {
 /// Provisions one cloud load balancer per Service.
 #[async_trait]
 pub trait LoadBalancers: Send + Sync {
-    /// Whether a Service that was never passed to this provider gets its load balancer elsewhere, and is skipped.
-    /// Default: false.
+    /// Whether a Service that this provider has not handled before is served by another load balancer
+    /// implementation, and should be skipped. Default: false.
     fn is_elsewhere(&self, _service: &Service) -> bool {
         false
     }

@@ -1,7 +1,9 @@
 //! Maintains a cloud route to each node's pod CIDRs.
 
 use super::{CloudConfig, CloudError, CloudProvider, Route};
-use crate::runner::{Action, Informer, Informers, Key, Patch, Plan, PlannedEvent, Reconcile, Target, Wiring};
+use crate::runner::{
+    Action, EventToRecord, Informer, Informers, Key, Patch, Plan, Reconcile, Target, Wiring,
+};
 use crate::{Error, Result};
 use ipnet::IpNet;
 use jiff::Timestamp;
@@ -14,7 +16,8 @@ use std::time::Duration;
 
 const NETWORK_UNAVAILABLE: &str = "NetworkUnavailable";
 
-/// The controller `node-route-controller`. It has a single key, because routes can only be reconciled together.
+/// The controller `node-route-controller`. It uses a single work queue key, because all routes must be
+/// reconciled together.
 #[derive(Debug)]
 pub struct RouteController {
     nodes: Informer<Node>,
@@ -25,7 +28,7 @@ pub struct RouteController {
 
 /// The nodes with a pod CIDR, each with the error message if its route could not be created.
 #[derive(Debug)]
-pub struct View(pub(super) Vec<(Arc<Node>, Option<String>)>);
+pub struct RoutesReconcileInput(pub(super) Vec<(Arc<Node>, Option<String>)>);
 
 impl RouteController {
     /// Creates a controller for routes within the configured cluster CIDRs.
@@ -57,7 +60,7 @@ pub(super) fn diff_routes(
 }
 
 impl Reconcile for RouteController {
-    type View = View;
+    type View = RoutesReconcileInput;
 
     fn name(&self) -> &'static str {
         "route-controller"
@@ -79,7 +82,7 @@ impl Reconcile for RouteController {
     }
 
     /// Lists the cloud routes, and also creates and deletes routes to match the nodes.
-    async fn observe(&self, _: &Key) -> Result<Option<View>> {
+    async fn observe(&self, _: &Key) -> Result<Option<RoutesReconcileInput>> {
         let Some(routes) = self.cloud.routes() else { return Ok(None) };
         let pending = |error: CloudError| {
             Error::Pending(format!("failed to list routes of cloud provider {}: {error}", self.cloud.name()))
@@ -109,14 +112,14 @@ impl Reconcile for RouteController {
             let name = node.metadata.name.as_deref().unwrap_or_default();
             desired_routes(&node).next().map(|_| (node.clone(), failures.get(name).cloned()))
         };
-        Ok(Some(View(nodes.into_iter().filter_map(state).collect())))
+        Ok(Some(RoutesReconcileInput(nodes.into_iter().filter_map(state).collect())))
     }
 
-    fn plan(&self, view: &View, now: Timestamp) -> Plan {
+    fn plan(&self, view: &RoutesReconcileInput, now: Timestamp) -> Plan {
         let actions = view.0.iter().flat_map(|(node, failure)| {
             let events = failure
                 .iter()
-                .map(|why| PlannedEvent::warning(node.as_ref(), "FailedToCreateRoute", why).into());
+                .map(|why| EventToRecord::warning(node.as_ref(), "FailedToCreateRoute", why).into());
             events.chain(network_condition_patch(node, failure.is_none(), now))
         });
         Plan::of(actions.collect()).again_after(self.period)

@@ -1,4 +1,4 @@
-use super::lifecycle::{self, InstanceState};
+use super::lifecycle::{self, CloudInstanceState};
 use super::route::diff_routes;
 use super::{service, *};
 use crate::runner::{Action, Informer, Informers, Key, Plan, Reconcile};
@@ -35,34 +35,38 @@ fn cloud_node_controller_initializes_new_node() {
         addresses: vec![serde_json::from_value(address.clone()).unwrap()],
         ..Instance::default()
     };
-    let mut view = node::View { node: node("n", json!({"taints": uninitialized})), instance };
+    let mut view =
+        node::CloudNodeReconcileInput { node: node("n", json!({"taints": uninitialized})), instance };
     let steps = node::plan_actions(&view);
     let spec = json!({"taints": [{"key": "mine", "effect": "NoSchedule"}], "providerID": "memory://1"});
     assert_eq!(summarize(&steps), [json!({"addresses": [address]}), spec, json!("Node synced successfully")]);
     let Action::Patch(patch) = &steps[1] else { panic!() };
     let labels = json!({"topology.kubernetes.io/zone": "z", "failure-domain.beta.kubernetes.io/zone": "z"});
     assert_eq!(patch.body["metadata"]["labels"], labels);
-    view = node::View { node: node("n", json!({})), instance: Instance::default() };
+    view = node::CloudNodeReconcileInput { node: node("n", json!({})), instance: Instance::default() };
     assert_eq!(node::plan_actions(&view), []);
 }
 
 #[test]
 fn cloud_node_lifecycle_taints_or_deletes_by_instance_state() {
     let now = "2026-01-01T00:00:00Z".parse().unwrap();
-    let check = |spec: Value, instance_state: InstanceState, expected: &[Value]| {
-        let view = lifecycle::View { node: node("n", spec), instance_state };
+    let check = |spec: Value, instance_state: CloudInstanceState, expected: &[Value]| {
+        let view = lifecycle::CloudNodeLifecycleReconcileInput { node: node("n", spec), instance_state };
         assert_eq!(summarize(&lifecycle::plan_actions(&view, now)), expected, "{instance_state:?}");
     };
     let taint = json!({"key": "node.cloudprovider.kubernetes.io/shutdown", "effect": "NoSchedule", "timeAdded": "2026-01-01T00:00:00Z"});
     let marked = json!({"taints": [taint]});
-    check(json!({}), InstanceState::Running, &[]);
-    check(json!({}), InstanceState::ShutDown, std::slice::from_ref(&marked));
-    check(marked.clone(), InstanceState::ShutDown, &[]);
-    check(marked, InstanceState::Running, &[json!({"taints": []})]);
+    check(json!({}), CloudInstanceState::Running, &[]);
+    check(json!({}), CloudInstanceState::ShutDown, std::slice::from_ref(&marked));
+    check(marked.clone(), CloudInstanceState::ShutDown, &[]);
+    check(marked, CloudInstanceState::Running, &[json!({"taints": []})]);
     let gone = "Deleting node n because it does not exist in the cloud provider";
-    check(json!({}), InstanceState::NotFound, &[json!(gone), json!("n")]);
+    check(json!({}), CloudInstanceState::NotFound, &[json!(gone), json!("n")]);
     let last = lifecycle::plan_actions(
-        &lifecycle::View { node: node("n", json!({})), instance_state: InstanceState::NotFound },
+        &lifecycle::CloudNodeLifecycleReconcileInput {
+            node: node("n", json!({})),
+            instance_state: CloudInstanceState::NotFound,
+        },
         now,
     )
     .pop();
@@ -123,7 +127,7 @@ async fn local_load_balancer_assigns_unique_ips() {
 }
 
 #[tokio::test]
-async fn service_with_foreign_load_balancer_is_skipped() {
+async fn service_served_by_another_load_balancer_is_skipped() {
     let informers = Informers::unresponsive();
     let (services, spec) = (informers.get::<Service>(), json!({"type": "LoadBalancer"}));
     services.replace(
@@ -134,23 +138,23 @@ async fn service_with_foreign_load_balancer_is_skipped() {
     let controller = ServiceController::new(&informers, Arc::new(cloud));
     assert!(controller.observe(&Key::new("ns", "theirs")).await.unwrap().is_none());
     let new = controller.observe(&Key::new("ns", "new")).await.unwrap();
-    assert!(matches!(new, Some(service::View::Unprotected(_))), "{new:?}");
+    assert!(matches!(new, Some(service::LoadBalancerReconcileInput::Unprotected(_))), "{new:?}");
 }
 
 #[test]
 fn load_balancer_result_updates_service_status_and_events() {
     let service = Arc::new(service_with_ip("a", json!({}), ""));
     let retry = Duration::from_secs(5);
-    let summary = |view: service::View| -> (Vec<Value>, Option<Duration>) {
+    let summary = |view: service::LoadBalancerReconcileInput| -> (Vec<Value>, Option<Duration>) {
         let Plan { actions, requeue } = service::plan_service(&view);
         (summarize(&actions), requeue)
     };
     let finalizer = json!(["service.kubernetes.io/load-balancer-cleanup"]);
     assert_eq!(
-        summary(service::View::Unprotected(service.clone())).0,
+        summary(service::LoadBalancerReconcileInput::Unprotected(service.clone())).0,
         [json!("Ensuring load balancer"), finalizer]
     );
-    let with_request = |result, is_update| service::View::Balanced {
+    let with_request = |result, is_update| service::LoadBalancerReconcileInput::Balanced {
         service: service.clone(),
         answer: result,
         has_nodes: true,
@@ -173,7 +177,8 @@ fn load_balancer_result_updates_service_status_and_events() {
         (vec![failure], Some(retry))
     );
     assert_eq!(summary(ready(Err(CloudError::Elsewhere))), (vec![], None));
-    let removed = service::View::Removed { service: service.clone(), answer: Ok(()), retry };
+    let removed =
+        service::LoadBalancerReconcileInput::Removed { service: service.clone(), answer: Ok(()), retry };
     let [deleting, deleted] = ["Deleting", "Deleted"].map(|word| json!(format!("{word} load balancer")));
     assert_eq!(summary(removed).0, [deleting, json!({"loadBalancer": null}), deleted, json!([])]);
 }
@@ -197,7 +202,7 @@ async fn route_creation_failure_sets_condition_and_emits_event() {
         Arc::new(super::MemoryCloud::default()),
         &Default::default(),
     );
-    let view = super::route::View(vec![(node("a", json!({})), Some("no".into()))]);
+    let view = super::route::RoutesReconcileInput(vec![(node("a", json!({})), Some("no".into()))]);
     let summary = format!("{:?}", routes.plan(&view, jiff::Timestamp::UNIX_EPOCH));
     assert!(summary.contains("FailedToCreateRoute") && summary.contains("NoRouteCreated"), "{summary}");
 }

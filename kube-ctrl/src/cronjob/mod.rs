@@ -26,11 +26,15 @@ pub struct CronJobController {
 
 /// The observed state of one CronJob.
 #[derive(Debug)]
-pub struct View {
+pub struct CronJobReconcileInput {
     cron_job: Arc<CronJob>,
     /// The Jobs that the CronJob controls.
     jobs: Vec<Arc<Job>>,
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `CronJobReconcileInput`")]
+pub use self::CronJobReconcileInput as View;
 
 impl CronJobController {
     /// Creates the controller from shared informers.
@@ -42,7 +46,7 @@ impl CronJobController {
 }
 
 impl Reconcile for CronJobController {
-    type View = View;
+    type View = CronJobReconcileInput;
 
     fn name(&self) -> &'static str {
         "cronjob-controller"
@@ -54,17 +58,21 @@ impl Reconcile for CronJobController {
         wiring.watch::<Job>(move |change| claim::affected_owners(&cron_jobs, change));
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    async fn observe(&self, key: &Key) -> Result<Option<CronJobReconcileInput>> {
         let Some(cron) = self.cron_jobs.get(key) else { return Ok(None) };
         let jobs = self.jobs.by_index(BY_CONTROLLER, cron.metadata.uid.as_deref().unwrap_or_default());
-        Ok(Some(View { cron_job: cron, jobs }))
+        Ok(Some(CronJobReconcileInput { cron_job: cron, jobs }))
     }
 
-    fn plan(&self, view: &View, now: Timestamp) -> Plan {
+    fn plan(&self, view: &CronJobReconcileInput, now: Timestamp) -> Plan {
         plan::plan(view, now)
     }
 
-    fn count(&self, view: &View, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+    fn count(
+        &self,
+        view: &CronJobReconcileInput,
+        reconciliation: &ReconcileSummary<'_>,
+    ) -> Vec<MetricSample> {
         let started = reconciliation.steps.created > 0 && reconciliation.outcome.is_ok();
         let due = if started { plan::due_time(view, reconciliation.now) } else { None };
         let skew = |at| {

@@ -1,11 +1,11 @@
 //! Plans the actions for one CronJob.
 
-use super::View;
+use super::CronJobReconcileInput;
 use super::schedule::{CronSchedule, time_zone};
-use super::timing::{DueRun, ScheduleTiming};
+use super::timing::{ScheduleTimeCalculator, UnmetScheduleTime};
 use crate::job::{finished_condition, is_finished};
 use crate::runner::{
-    Action, Delete, OutcomeEvents, Plan, PlannedEvent, Target, controller_reference, reference,
+    Action, Delete, EventToRecord, Plan, SuccessFailureEvents, Target, controller_reference, reference,
 };
 use jiff::{SignedDuration, Timestamp, tz::TimeZone};
 use k8s_openapi::api::batch::v1::{CronJob, CronJobSpec, CronJobStatus, Job};
@@ -26,9 +26,9 @@ struct CronJobPlanner<'a> {
     actions: Vec<Action>,
 }
 
-/// Plans one reconcile of a CronJob. The status is written before a new Job is created, and lists that Job
-/// only in a later reconcile.
-pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
+/// Plans one reconcile of a CronJob. The status is written before a new Job is created, so `status.active`
+/// lists that Job only after a later reconcile.
+pub(super) fn plan(view: &CronJobReconcileInput, now: Timestamp) -> Plan {
     let cron = view.cron_job.as_ref();
     let Some(spec) = cron.spec.given() else { return Plan::nothing() };
     let status = cron.status.clone().unwrap_or_default();
@@ -43,7 +43,7 @@ pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
             Ok((schedule, zone)) => {
                 let last_scheduled =
                     planner.status.last_schedule_time.as_ref().or(cron.metadata.creation_timestamp.as_ref());
-                let timing = ScheduleTiming {
+                let timing = ScheduleTimeCalculator {
                     schedule: &schedule,
                     last_scheduled: last_scheduled.map_or(now, |time| time.0),
                     now,
@@ -64,14 +64,15 @@ pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
 }
 
 /// Returns the scheduled time of the Job that is due now.
-pub(super) fn due_time(view: &View, now: Timestamp) -> Option<Timestamp> {
+pub(super) fn due_time(view: &CronJobReconcileInput, now: Timestamp) -> Option<Timestamp> {
     let (cron, spec) = (view.cron_job.as_ref(), view.cron_job.spec.given()?);
     let status = cron.status.clone().unwrap_or_default();
     let last_scheduled =
         status.last_schedule_time.as_ref().or(cron.metadata.creation_timestamp.as_ref()).map(|time| time.0);
     let mut planner = CronJobPlanner { cron, spec, jobs: &[], status, actions: Vec::new() };
     let (schedule, _) = planner.parse_schedule().ok()?;
-    let timing = ScheduleTiming { schedule: &schedule, last_scheduled: last_scheduled.unwrap_or(now), now };
+    let timing =
+        ScheduleTimeCalculator { schedule: &schedule, last_scheduled: last_scheduled.unwrap_or(now), now };
     timing.due(spec.starting_deadline_seconds).map(|due| due.at)
 }
 
@@ -85,7 +86,7 @@ fn scheduled_time(job: &Job) -> Option<Timestamp> {
 }
 
 impl CronJobPlanner<'_> {
-    fn record_event(&mut self, event: PlannedEvent) {
+    fn record_event(&mut self, event: EventToRecord) {
         self.actions.push(event.into());
     }
 
@@ -101,14 +102,14 @@ impl CronJobPlanner<'_> {
                     active.remove(at);
                     let message =
                         format!("Saw completed job: {}, condition: {}", job_name(job), condition.type_);
-                    self.record_event(PlannedEvent::normal(self.cron, "SawCompletedJob", message));
+                    self.record_event(EventToRecord::normal(self.cron, "SawCompletedJob", message));
                 }
                 // The controller created this Job, but has not recorded it in the status yet.
                 (None, None) if new.is_some() => active.push(reference(job.as_ref())),
                 (None, None) => {
                     let message =
                         format!("Saw a job that the controller did not create or forgot: {}", job_name(job));
-                    self.record_event(PlannedEvent::warning(self.cron, "UnexpectedJob", message));
+                    self.record_event(EventToRecord::warning(self.cron, "UnexpectedJob", message));
                 }
                 _ => {}
             }
@@ -129,7 +130,7 @@ impl CronJobPlanner<'_> {
         self.status.active = Some(left).filter(|left| !left.is_empty());
         for job in gone {
             let message = format!("Active job went missing: {}", job.name.unwrap_or_default());
-            self.record_event(PlannedEvent::normal(self.cron, "MissingJob", message));
+            self.record_event(EventToRecord::normal(self.cron, "MissingJob", message));
         }
     }
 
@@ -152,21 +153,21 @@ impl CronJobPlanner<'_> {
         }
     }
 
-    fn parse_schedule(&mut self) -> Result<(CronSchedule, TimeZone), Box<PlannedEvent>> {
+    fn parse_schedule(&mut self) -> Result<(CronSchedule, TimeZone), Box<EventToRecord>> {
         let (text, name) = (&self.spec.schedule, self.spec.time_zone.as_deref());
         let zone = time_zone(name).map_err(|why| {
             let message = format!("invalid timeZone: {:?}: {why}", name.unwrap_or_default());
-            Box::new(PlannedEvent::warning(self.cron, "UnknownTimeZone", message))
+            Box::new(EventToRecord::warning(self.cron, "UnknownTimeZone", message))
         })?;
         if text.contains("TZ") {
             let message = format!(
                 "CRON_TZ or TZ used in schedule {text:?} is not officially supported, see https://kubernetes.io/docs/concepts/workloads/controllers/cron-jobs/ for more details"
             );
-            self.record_event(PlannedEvent::warning(self.cron, "UnsupportedSchedule", message));
+            self.record_event(EventToRecord::warning(self.cron, "UnsupportedSchedule", message));
         }
         let schedule = CronSchedule::parse(text, zone.clone()).map_err(|why| {
             let message = format!("unparseable schedule: {text:?} : {why}");
-            Box::new(PlannedEvent::warning(self.cron, "UnparseableSchedule", message))
+            Box::new(EventToRecord::warning(self.cron, "UnparseableSchedule", message))
         })?;
         let created =
             self.cron.metadata.creation_timestamp.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0);
@@ -174,24 +175,25 @@ impl CronJobPlanner<'_> {
             let message = format!(
                 "invalid schedule: {text} : time difference between two schedules is less than 1 second"
             );
-            return Err(Box::new(PlannedEvent::warning(self.cron, "InvalidSchedule", message)));
+            return Err(Box::new(EventToRecord::warning(self.cron, "InvalidSchedule", message)));
         }
         Ok((schedule, zone))
     }
 
     /// Returns the action that creates the Job now due, unless the starting deadline has passed or the
     /// concurrency policy forbids it.
-    fn start_due_job(&mut self, timing: &ScheduleTiming<'_>, zone: &TimeZone) -> Option<Action> {
-        let DueRun { at, too_many_missed: many_missed } = timing.due(self.spec.starting_deadline_seconds)?;
+    fn start_due_job(&mut self, timing: &ScheduleTimeCalculator<'_>, zone: &TimeZone) -> Option<Action> {
+        let UnmetScheduleTime { at, too_many_missed: many_missed } =
+            timing.due(self.spec.starting_deadline_seconds)?;
         if many_missed {
             let message = "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check clock skew";
-            self.record_event(PlannedEvent::warning(self.cron, "TooManyMissedTimes", message));
+            self.record_event(EventToRecord::warning(self.cron, "TooManyMissedTimes", message));
         }
         let deadline = self.spec.starting_deadline_seconds.map(SignedDuration::from_secs);
         if deadline.is_some_and(|deadline| timing.now.duration_since(at) > deadline) {
             let message =
                 format!("Missed scheduled time to start a job: {}", at.strftime("%a, %d %b %Y %H:%M:%S %z"));
-            self.record_event(PlannedEvent::warning(self.cron, "MissSchedule", message));
+            self.record_event(EventToRecord::warning(self.cron, "MissSchedule", message));
             return None;
         }
         let running: Vec<Arc<Job>> = self.jobs.iter().filter(|job| self.is_active(job)).cloned().collect();
@@ -199,7 +201,7 @@ impl CronJobPlanner<'_> {
             Some("Forbid") if !running.is_empty() => {
                 let message =
                     "Not starting job because prior execution is running and concurrency policy is Forbid";
-                self.record_event(PlannedEvent::normal(self.cron, "JobAlreadyActive", message));
+                self.record_event(EventToRecord::normal(self.cron, "JobAlreadyActive", message));
                 return None;
             }
             Some("Replace") => {
@@ -210,7 +212,7 @@ impl CronJobPlanner<'_> {
         }
         let (done, failed) =
             (("SuccessfulCreate", "Created job "), ("FailedCreate", "Error creating job: ".into()));
-        let announce = OutcomeEvents { about: reference(self.cron), done: Some(done), failed };
+        let announce = SuccessFailureEvents { about: reference(self.cron), done: Some(done), failed };
         Some(Action::Create(self.build_job(at, zone).into(), Some(Box::new(announce))))
     }
 
@@ -245,7 +247,7 @@ fn delete_job(cron: &CronJob, job: &Arc<Job>) -> Option<Action> {
         return None;
     }
     let (done, failed) = (("SuccessfulDelete", "Deleted job "), ("FailedDelete", "Deleted job: ".into()));
-    let announce = Some(OutcomeEvents { about: reference(cron), done: Some(done), failed });
+    let announce = Some(SuccessFailureEvents { about: reference(cron), done: Some(done), failed });
     let propagation = Some(PropagationPolicy::Background);
     Some(Delete { announce, propagation, ..Delete::of(Target::of(job.as_ref())) }.into())
 }

@@ -16,12 +16,12 @@ const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 /// A parsed cron schedule with its time zone.
 #[derive(Clone, Debug)]
 pub(super) struct CronSchedule {
-    recurrence: Recurrence,
+    recurrence: CronOrInterval,
     zone: TimeZone,
 }
 
 #[derive(Clone, Debug)]
-enum Recurrence {
+enum CronOrInterval {
     Every(SignedDuration),
     Cron(CronFields),
 }
@@ -61,10 +61,10 @@ impl CronSchedule {
             fields => fields,
         };
         let recurrence = match fields.strip_prefix("@every ") {
-            Some(interval) => Recurrence::Every(
+            Some(interval) => CronOrInterval::Every(
                 parse_duration(interval).ok_or_else(|| format!("failed to parse duration {interval}"))?,
             ),
-            None => Recurrence::Cron(CronFields::parse(fields)?),
+            None => CronOrInterval::Cron(CronFields::parse(fields)?),
         };
         Ok(Self { recurrence, zone })
     }
@@ -72,10 +72,10 @@ impl CronSchedule {
     /// Returns the first scheduled time after `after`, or `None` if there is none within `MAX_SEARCH_YEARS`.
     pub(super) fn next(&self, after: Timestamp) -> Option<Timestamp> {
         match &self.recurrence {
-            Recurrence::Every(interval) => {
+            CronOrInterval::Every(interval) => {
                 Timestamp::from_second(after.as_second()).ok()?.checked_add(*interval).ok()
             }
-            Recurrence::Cron(fields) => fields.next(after, &self.zone),
+            CronOrInterval::Cron(fields) => fields.next(after, &self.zone),
         }
     }
 }

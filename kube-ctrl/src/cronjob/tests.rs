@@ -1,6 +1,6 @@
 use super::schedule::{CronSchedule, time_zone};
-use super::timing::ScheduleTiming;
-use super::{View, plan};
+use super::timing::ScheduleTimeCalculator;
+use super::{CronJobReconcileInput, plan};
 use crate::runner::Action;
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::{CronJob, Job};
@@ -41,8 +41,11 @@ fn cron_schedule_next_time_follows_fields_and_time_zone() {
 fn cronjob_runs_most_recent_missed_schedule() {
     let check = |text: &str, now: &str, deadline: Option<i64>, expected: Option<(&str, bool)>| {
         let schedule = CronSchedule::parse(text, time_zone(None).unwrap()).unwrap();
-        let timing =
-            ScheduleTiming { schedule: &schedule, last_scheduled: at("2026-01-01T00:00:00Z"), now: at(now) };
+        let timing = ScheduleTimeCalculator {
+            schedule: &schedule,
+            last_scheduled: at("2026-01-01T00:00:00Z"),
+            now: at(now),
+        };
         let due = timing.due(deadline).map(|due| (due.at, due.too_many_missed));
         assert_eq!(due, expected.map(|(time, many)| (at(time), many)), "{text} {now}");
     };
@@ -54,7 +57,7 @@ fn cronjob_runs_most_recent_missed_schedule() {
     check("0 * * * *", "2026-01-01T05:30:00Z", Some(60), None);
 }
 
-fn view(spec: Value, status: Value, jobs: &[(&str, &str)]) -> View {
+fn view(spec: Value, status: Value, jobs: &[(&str, &str)]) -> CronJobReconcileInput {
     let mut cron = json!({
         "metadata": {"name": "tick", "namespace": "ns", "uid": "c", "creationTimestamp": "2026-01-01T00:00:30Z"},
         "spec": {"schedule": "* * * * *", "jobTemplate": {"spec": {"template": {"spec": {"containers": []}}}}},
@@ -71,12 +74,12 @@ fn view(spec: Value, status: Value, jobs: &[(&str, &str)]) -> View {
         let job = json!({"metadata": {"name": name, "namespace": "ns", "uid": name, "annotations": due}, "status": {"conditions": conditions}});
         Arc::new(serde_json::from_value::<Job>(job).unwrap())
     };
-    View { cron_job: Arc::new(cron), jobs: jobs.iter().map(job).collect() }
+    CronJobReconcileInput { cron_job: Arc::new(cron), jobs: jobs.iter().map(job).collect() }
 }
 
 /// Summarizes a plan: `+name` for a create, `-name` for a delete, `=` plus the active Jobs for a status
 /// update, and the reason for an Event.
-fn summarize_plan(view: &View, now: &str) -> Vec<String> {
+fn summarize_plan(view: &CronJobReconcileInput, now: &str) -> Vec<String> {
     let active = |cron: &CronJob| {
         let active = cron.status.iter().flat_map(|status| status.active.iter().flatten());
         active.filter_map(|job| job.name.clone()).collect::<Vec<_>>().join(",")

@@ -8,7 +8,7 @@ const MAX_MISSED_SCHEDULES: i64 = 100;
 
 /// The most recent scheduled time that has passed without a Job being started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct DueRun {
+pub(super) struct UnmetScheduleTime {
     pub(super) at: Timestamp,
     /// Whether more than `MAX_MISSED_SCHEDULES` start times were missed.
     pub(super) too_many_missed: bool,
@@ -16,16 +16,16 @@ pub(super) struct DueRun {
 
 /// The inputs for computing a CronJob's schedule times.
 #[derive(Debug)]
-pub(super) struct ScheduleTiming<'a> {
+pub(super) struct ScheduleTimeCalculator<'a> {
     pub(super) schedule: &'a CronSchedule,
     /// The last schedule time, or the creation time if the CronJob has never run.
     pub(super) last_scheduled: Timestamp,
     pub(super) now: Timestamp,
 }
 
-impl ScheduleTiming<'_> {
+impl ScheduleTimeCalculator<'_> {
     /// Returns the scheduled time for which a Job is due now, ignoring times older than the starting deadline.
-    pub(super) fn due(&self, deadline: Option<i64>) -> Option<DueRun> {
+    pub(super) fn due(&self, deadline: Option<i64>) -> Option<UnmetScheduleTime> {
         let oldest =
             deadline.and_then(|seconds| self.now.checked_sub(SignedDuration::from_secs(seconds)).ok());
         self.latest_since(self.last_scheduled.max(oldest.unwrap_or(Timestamp::MIN)))
@@ -37,17 +37,19 @@ impl ScheduleTiming<'_> {
         self.schedule.next(last)?.checked_add(SignedDuration::from_millis(100)).ok()
     }
 
-    fn latest_since(&self, since: Timestamp) -> Option<DueRun> {
+    fn latest_since(&self, since: Timestamp) -> Option<UnmetScheduleTime> {
         let first = self.schedule.next(since).filter(|first| *first <= self.now)?;
         let second = self.schedule.next(first).filter(|second| *second <= self.now);
-        let Some(second) = second else { return Some(DueRun { at: first, too_many_missed: false }) };
+        let Some(second) = second else {
+            return Some(UnmetScheduleTime { at: first, too_many_missed: false });
+        };
         let interval = second.duration_since(first).as_secs().max(1);
         let missed = self.now.duration_since(first).as_secs() / interval + 1;
-        // Skip ahead to just before now, since a schedule that fires every few seconds may have been
-        // suspended for years.
+        // Skip ahead to just before the current time instead of iterating over every missed run, since a
+        // CronJob that fires every few seconds may have been suspended for years.
         let near = first.checked_add(SignedDuration::from_secs((missed - 2) * interval)).ok();
         let at = near.and_then(|near| self.last_after(near)).or_else(|| self.last_after(second));
-        Some(DueRun { at: at.unwrap_or(second), too_many_missed: missed > MAX_MISSED_SCHEDULES })
+        Some(UnmetScheduleTime { at: at.unwrap_or(second), too_many_missed: missed > MAX_MISSED_SCHEDULES })
     }
 
     fn last_after(&self, from: Timestamp) -> Option<Timestamp> {

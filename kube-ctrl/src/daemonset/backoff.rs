@@ -15,10 +15,10 @@ const MAX_ENTRIES: usize = 10_000;
 /// The backoff state by DaemonSet UID and node. It is kept only in memory, so a restarted controller begins
 /// with the initial delay.
 #[derive(Debug, Default)]
-pub(super) struct FailedPodBackoff(Mutex<HashMap<(String, String), BackoffEntry>>);
+pub(super) struct FailedPodBackoff(Mutex<HashMap<(String, String), FailedPodBackoffEntry>>);
 
 #[derive(Debug)]
-struct BackoffEntry {
+struct FailedPodBackoffEntry {
     pod: String,
     /// The earliest time at which the failed pod may be replaced.
     replace_at: Instant,
@@ -36,13 +36,13 @@ impl FailedPodBackoff {
             }
         }
         let key = (set.to_owned(), node.to_owned());
-        let first = || BackoffEntry { pod: pod.to_owned(), replace_at: now, delay: INITIAL_BACKOFF };
+        let first = || FailedPodBackoffEntry { pod: pod.to_owned(), replace_at: now, delay: INITIAL_BACKOFF };
         let entry = entries.entry(key).or_insert_with(first);
         if entry.replace_at + 2 * MAX_BACKOFF < now {
             *entry = first();
         } else if entry.pod != pod {
             let due = now.max(entry.replace_at + entry.delay);
-            *entry = BackoffEntry {
+            *entry = FailedPodBackoffEntry {
                 pod: pod.to_owned(),
                 replace_at: due,
                 delay: (entry.delay * 2).min(MAX_BACKOFF),

@@ -38,7 +38,7 @@ pub struct DaemonSetController {
 
 /// The observed state of one DaemonSet.
 #[derive(Debug)]
-pub struct View {
+pub struct DaemonSetReconcileInput {
     set: Arc<DaemonSet>,
     pods: ClaimedObjects<Pod>,
     revisions: ClaimedObjects<ControllerRevision>,
@@ -48,6 +48,10 @@ pub struct View {
     /// The remaining backoff before each failed pod is replaced, by pod UID.
     remaining_backoff: HashMap<String, Duration>,
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `DaemonSetReconcileInput`")]
+pub use self::DaemonSetReconcileInput as View;
 
 impl DaemonSetController {
     /// Creates the controller from shared informers.
@@ -83,7 +87,7 @@ fn affected_daemon_sets(sets: &Informer<DaemonSet>, change: &Change<Node>) -> Ve
     let taints = |node: &Node| node.spec.as_ref().and_then(|spec| spec.taints.clone()).unwrap_or_default();
     let is_affected = |set: &DaemonSet| match (&change.old, &change.new) {
         (Some(old), Some(new)) => {
-            let requirements = node::NodeRequirements::new(set);
+            let requirements = node::DaemonPodNodeConstraints::new(set);
             requirements.eligibility(old) != requirements.eligibility(new)
         }
         _ => true,
@@ -100,7 +104,7 @@ fn affected_daemon_sets(sets: &Informer<DaemonSet>, change: &Change<Node>) -> Ve
 }
 
 impl Reconcile for DaemonSetController {
-    type View = View;
+    type View = DaemonSetReconcileInput;
 
     fn name(&self) -> &'static str {
         "daemonset-controller"
@@ -116,7 +120,7 @@ impl Reconcile for DaemonSetController {
         wiring.watch::<Node>(move |change| affected_daemon_sets(&sets, change));
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    async fn observe(&self, key: &Key) -> Result<Option<DaemonSetReconcileInput>> {
         let Some(set) = self.sets.get(key) else { return Ok(None) };
         let Some(spec) = set.spec.given() else { return Ok(None) };
         let pods = ClaimedObjects::new(&self.informers, set.as_ref(), &self.pods, |_| true).await?;
@@ -126,14 +130,21 @@ impl Reconcile for DaemonSetController {
         let same_name_revision = self.revisions.get(&Key::new(&key.namespace, name));
         let remaining_backoff = self.failed_pod_backoffs(&set, &pods);
         let nodes = self.nodes.list();
-        Ok(Some(View { remaining_backoff, pods, revisions, same_name_revision, nodes, set: set.clone() }))
+        Ok(Some(DaemonSetReconcileInput {
+            remaining_backoff,
+            pods,
+            revisions,
+            same_name_revision,
+            nodes,
+            set: set.clone(),
+        }))
     }
 
-    fn plan(&self, view: &View, now: Timestamp) -> Plan {
+    fn plan(&self, view: &DaemonSetReconcileInput, now: Timestamp) -> Plan {
         plan::plan(view, now)
     }
 
-    fn report(&self, view: &View, outcome: &Result<()>, now: Timestamp) -> Plan {
+    fn report(&self, view: &DaemonSetReconcileInput, outcome: &Result<()>, now: Timestamp) -> Plan {
         status::report(view, outcome, now)
     }
 }

@@ -24,12 +24,12 @@ pub(super) enum NodeEligibility {
 
 /// A DaemonSet's requirements on nodes: node name, selector, affinity and tolerations.
 #[derive(Debug)]
-pub(super) struct NodeRequirements {
+pub(super) struct DaemonPodNodeConstraints {
     pod: PodSpec,
     tolerations: Vec<Toleration>,
 }
 
-impl NodeRequirements {
+impl DaemonPodNodeConstraints {
     pub(super) fn new(set: &DaemonSet) -> Self {
         let pod = set.spec.given().and_then(|spec| spec.template.spec.clone()).unwrap_or_default();
         Self { tolerations: tolerations(&pod), pod }

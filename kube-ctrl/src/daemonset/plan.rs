@@ -1,12 +1,12 @@
 //! Plans the actions for one DaemonSet.
 
-use super::node::{NodeEligibility, NodeRequirements};
-use super::{View, pod};
+use super::node::{DaemonPodNodeConstraints, NodeEligibility};
+use super::{DaemonSetReconcileInput, pod};
 use crate::claim;
 use crate::pods::{self, Pod};
 use crate::replicaset::{delete_pod, pod_create_events};
-use crate::revisions::{self, REVISION_HASH_LABEL, Revisions};
-use crate::runner::{Action, Patch, Plan, PlannedEvent, Target};
+use crate::revisions::{self, ControllerRevisionHistory, REVISION_HASH_LABEL};
+use crate::runner::{Action, EventToRecord, Patch, Plan, Target};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::DaemonSetSpec;
 use k8s_openapi::api::core::v1::Node;
@@ -22,9 +22,9 @@ const BURST_REPLICAS: usize = 250;
 /// The derived state of a DaemonSet, used to plan one reconcile.
 #[derive(Debug)]
 pub(super) struct DaemonSetPlanner<'a> {
-    pub(super) view: &'a View,
+    pub(super) view: &'a DaemonSetReconcileInput,
     pub(super) spec: &'a DaemonSetSpec,
-    pub(super) revisions: Revisions,
+    pub(super) revisions: ControllerRevisionHistory,
     /// The `controller-revision-hash` label value of up-to-date pods.
     pub(super) revision_hash: String,
     pub(super) now: Timestamp,
@@ -36,7 +36,7 @@ pub(super) struct DaemonSetPlanner<'a> {
 
 /// The nodes that need a new pod, and the pods to delete.
 #[derive(Debug, Default)]
-pub(super) struct PodChanges {
+pub(super) struct DaemonPodChanges {
     pub(super) create: Vec<String>,
     pub(super) delete: Vec<Arc<Pod>>,
     pub(super) events: Vec<Action>,
@@ -44,7 +44,7 @@ pub(super) struct PodChanges {
 }
 
 /// Plans one reconcile of a DaemonSet.
-pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
+pub(super) fn plan(view: &DaemonSetReconcileInput, now: Timestamp) -> Plan {
     let set = view.set.as_ref();
     let mut actions = view.pods.actions(set);
     actions.extend(view.revisions.actions(set));
@@ -53,7 +53,7 @@ pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
     };
     if !claim::has_requirements(&spec.selector) {
         let message = "This daemon set is selecting all pods. A non-empty selector is required.";
-        return Plan::of(vec![PlannedEvent::warning(set, "SelectingAll", message).into()]);
+        return Plan::of(vec![EventToRecord::warning(set, "SelectingAll", message).into()]);
     }
     let planner = DaemonSetPlanner::new(view, spec, now);
     actions.extend(planner.revisions.write.clone());
@@ -61,7 +61,7 @@ pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
     let mut changes = planner.manage();
     if changes.create.is_empty() && changes.delete.is_empty() {
         let rolled = planner.rolling_update();
-        changes = PodChanges { create: rolled.create, delete: rolled.delete, ..changes };
+        changes = DaemonPodChanges { create: rolled.create, delete: rolled.delete, ..changes };
     }
     let requeue_after = changes.requeue_after;
     actions.extend(planner.pod_actions(changes));
@@ -72,12 +72,18 @@ pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
 }
 
 impl<'a> DaemonSetPlanner<'a> {
-    pub(super) fn new(view: &'a View, spec: &'a DaemonSetSpec, now: Timestamp) -> Self {
+    pub(super) fn new(view: &'a DaemonSetReconcileInput, spec: &'a DaemonSetSpec, now: Timestamp) -> Self {
         let set = view.set.as_ref();
         let collisions = set.status.as_ref().and_then(|status| status.collision_count);
-        let revisions = Revisions::new(set, &view.revisions, &spec.template, collisions, REVISION_HASH_LABEL);
+        let revisions = ControllerRevisionHistory::new(
+            set,
+            &view.revisions,
+            &spec.template,
+            collisions,
+            REVISION_HASH_LABEL,
+        );
         let version = revisions::revision_hash(revisions.newest()).unwrap_or_default().to_owned();
-        let requirements = NodeRequirements::new(set);
+        let requirements = DaemonPodNodeConstraints::new(set);
         let name =
             |node: &'a Arc<Node>| Some((node.metadata.name.as_deref()?, requirements.eligibility(node)));
         let nodes = view.nodes.iter().filter_map(name).collect();
@@ -127,8 +133,8 @@ impl<'a> DaemonSetPlanner<'a> {
     }
 
     /// Plans a pod for each eligible node that has none, and the deletion of surplus pods.
-    fn manage(&self) -> PodChanges {
-        let mut changes = PodChanges::default();
+    fn manage(&self) -> DaemonPodChanges {
+        let mut changes = DaemonPodChanges::default();
         for (node, eligibility) in &self.nodes {
             match (eligibility, self.pods.get(*node)) {
                 (NodeEligibility::ShouldRun, None) => changes.create.push((*node).to_owned()),
@@ -151,8 +157,8 @@ impl<'a> DaemonSetPlanner<'a> {
         changes
     }
 
-    /// Counts active pods without a target node, whose node affinity was mutated on creation. They are
-    /// subtracted from the creations, which would otherwise repeat without bound.
+    /// Counts the active daemon pods that target no node because their node affinity was mutated on creation.
+    /// That many fewer pods are created, since such pods would otherwise be created without bound.
     fn count_pods_without_node(&self) -> usize {
         let members = self.view.pods.members();
         members.iter().filter(|pod| pods::is_active(pod) && pod::target_node(pod).is_none()).count()
@@ -163,7 +169,7 @@ impl<'a> DaemonSetPlanner<'a> {
         node: &str,
         eligibility: NodeEligibility,
         pods: &[Arc<Pod>],
-        changes: &mut PodChanges,
+        changes: &mut DaemonPodChanges,
     ) {
         let mut running = Vec::new();
         for pod in pods.iter().filter(|pod| !pods::is_terminating(pod)) {
@@ -197,13 +203,13 @@ impl<'a> DaemonSetPlanner<'a> {
         let set = self.view.set.as_ref();
         if pods::phase(pod) == "Failed" {
             let message = format!("Found failed daemon pod {name} on node {node}, will try to kill it");
-            return PlannedEvent::warning(set, "FailedDaemonPod", message).into();
+            return EventToRecord::warning(set, "FailedDaemonPod", message).into();
         }
         let message = format!("Found succeeded daemon pod {name} on node {node}, will try to delete it");
-        PlannedEvent::normal(set, "SucceededDaemonPod", message).into()
+        EventToRecord::normal(set, "SucceededDaemonPod", message).into()
     }
 
-    fn pod_actions(&self, changes: PodChanges) -> Vec<Action> {
+    fn pod_actions(&self, changes: DaemonPodChanges) -> Vec<Action> {
         let set = self.view.set.as_ref();
         let mut actions = changes.events;
         let deletes: Vec<Action> =

@@ -1,14 +1,14 @@
 //! Rolling updates of DaemonSets.
 
 use super::node::NodeEligibility;
-use super::plan::{DaemonSetPlanner, PodChanges};
+use super::plan::{DaemonPodChanges, DaemonSetPlanner};
 use crate::int_or_percent::scaled_value;
 use crate::pods::{self, Pod};
 use k8s_openapi::api::apps::v1::RollingUpdateDaemonSet;
 use std::sync::Arc;
 
 /// A node's up-to-date pod and its old pod, each of which may be absent.
-struct NodePods<'a> {
+struct OldAndNewDaemonPods<'a> {
     node: &'a str,
     new: Option<&'a Arc<Pod>>,
     old: Option<&'a Arc<Pod>>,
@@ -35,10 +35,10 @@ impl DaemonSetPlanner<'_> {
     }
 
     /// Plans the next step of a rolling update.
-    pub(super) fn rolling_update(&self) -> PodChanges {
+    pub(super) fn rolling_update(&self) -> DaemonPodChanges {
         let strategy = self.spec.update_strategy.as_ref().and_then(|strategy| strategy.type_.as_deref());
         if strategy == Some("OnDelete") {
-            return PodChanges::default();
+            return DaemonPodChanges::default();
         }
         let desired =
             self.nodes.values().filter(|eligibility| **eligibility == NodeEligibility::ShouldRun).count();
@@ -50,7 +50,7 @@ impl DaemonSetPlanner<'_> {
 
     /// Returns the new and old pod of each node that has pods, and the number of nodes left out because they
     /// have several new or several old pods.
-    fn pods_per_node(&self) -> (Vec<NodePods<'_>>, usize) {
+    fn pods_per_node(&self) -> (Vec<OldAndNewDaemonPods<'_>>, usize) {
         let (mut pairs, mut ambiguous) = (Vec::new(), 0);
         for (node, pods) in &self.pods {
             let active = pods.iter().filter(|pod| !pods::is_terminating(pod));
@@ -58,14 +58,19 @@ impl DaemonSetPlanner<'_> {
             if new.len() > 1 || old.len() > 1 {
                 ambiguous += 1;
             } else {
-                pairs.push(NodePods { node, new: new.first().copied(), old: old.first().copied() });
+                pairs.push(OldAndNewDaemonPods {
+                    node,
+                    new: new.first().copied(),
+                    old: old.first().copied(),
+                });
             }
         }
         (pairs, ambiguous)
     }
 
-    /// Rolls without surge: deletes old pods within `maxUnavailable`. A later reconcile creates their replacements.
-    fn roll_without_surge(&self, desired: usize) -> PodChanges {
+    /// Plans a rolling update without `maxSurge`: deletes old pods within `maxUnavailable`. A later reconcile
+    /// creates their replacements.
+    fn roll_without_surge(&self, desired: usize) -> DaemonPodChanges {
         let (pairs, ambiguous) = self.pods_per_node();
         let empty = self.nodes.iter().filter(|(node, eligibility)| {
             **eligibility == NodeEligibility::ShouldRun && !self.pods.contains_key(**node)
@@ -85,16 +90,16 @@ impl DaemonSetPlanner<'_> {
         }
         let budget = self.max_unavailable(desired).saturating_sub(unavailable);
         to_delete.extend(available_old.into_iter().take(budget));
-        PodChanges { delete: to_delete, ..PodChanges::default() }
+        DaemonPodChanges { delete: to_delete, ..DaemonPodChanges::default() }
     }
 
-    /// Rolls with surge: creates new pods next to the old pods, and deletes each old pod once its replacement
-    /// is available.
-    fn roll_with_surge(&self, desired: usize, surge: usize) -> PodChanges {
+    /// Plans a rolling update with `maxSurge`: creates new pods next to the old pods, and deletes each old
+    /// pod once its replacement is available.
+    fn roll_with_surge(&self, desired: usize, surge: usize) -> DaemonPodChanges {
         let (pairs, ambiguous) = self.pods_per_node();
         let (mut surging, mut available) = (ambiguous, 0);
-        let (mut changes, mut retired, mut next) = (PodChanges::default(), Vec::new(), Vec::new());
-        for NodePods { node, new, old } in pairs {
+        let (mut changes, mut retired, mut next) = (DaemonPodChanges::default(), Vec::new(), Vec::new());
+        for OldAndNewDaemonPods { node, new, old } in pairs {
             available += usize::from(old.or(new).is_some_and(|pod| self.is_available(pod)));
             let should_run = self.nodes.get(node) == Some(&NodeEligibility::ShouldRun);
             match (new, old) {

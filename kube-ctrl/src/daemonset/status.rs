@@ -1,6 +1,6 @@
 //! Computes the status of a DaemonSet.
 
-use super::View;
+use super::DaemonSetReconcileInput;
 use super::node::NodeEligibility;
 use super::plan::DaemonSetPlanner;
 use crate::runner::{Action, Plan};
@@ -10,7 +10,7 @@ use k8s_openapi::api::apps::v1::{DaemonSet, DaemonSetStatus};
 use kube_ctrl_informer::Field;
 
 /// Plans the status update, and a requeue for when the next pod passes `minReadySeconds`.
-pub(super) fn report(view: &View, outcome: &Result<()>, now: Timestamp) -> Plan {
+pub(super) fn report(view: &DaemonSetReconcileInput, outcome: &Result<()>, now: Timestamp) -> Plan {
     let set = view.set.as_ref();
     let is_deleting = set.metadata.deletion_timestamp.is_some();
     let Some(spec) = set.spec.given().filter(|_| !is_deleting) else { return Plan::nothing() };

@@ -1,5 +1,5 @@
-use super::node::{NodeEligibility, NodeRequirements};
-use super::{View, plan, pod, status};
+use super::node::{DaemonPodNodeConstraints, NodeEligibility};
+use super::{DaemonSetReconcileInput, plan, pod, status};
 use crate::claim::ClaimedObjects;
 use crate::pods::Pod;
 use crate::runner::{Action, Object};
@@ -58,7 +58,7 @@ fn owned<K>(owned: Vec<Arc<K>>) -> ClaimedObjects<K> {
     ClaimedObjects { owned, adopt: Vec::new(), release: Vec::new() }
 }
 
-fn view(strategy: Value, pods: Vec<Arc<Pod>>) -> View {
+fn view(strategy: Value, pods: Vec<Arc<Pod>>) -> DaemonSetReconcileInput {
     let set = daemon_set(json!({"updateStrategy": strategy}), json!({}));
     let template = serde_json::to_value(&set.spec.given().unwrap().template).unwrap();
     let revision: ControllerRevision = serde_json::from_value(json!({
@@ -67,7 +67,7 @@ fn view(strategy: Value, pods: Vec<Arc<Pod>>) -> View {
     }))
     .unwrap();
     let nodes = ["a", "b", "c"].iter().map(|name| Arc::new(node(name, json!([])))).collect();
-    View {
+    DaemonSetReconcileInput {
         set: Arc::new(set),
         pods: owned(pods),
         revisions: owned(vec![Arc::new(revision)]),
@@ -151,7 +151,7 @@ fn daemonset_failed_pod_backoff_grows_and_resets() {
 #[test]
 fn daemonset_node_eligibility_follows_name_labels_and_taints() {
     let check = |pod: Value, taints: Value, expected: NodeEligibility| {
-        let eligibility = NodeRequirements::new(&daemon_set(json!({}), pod.clone()))
+        let eligibility = DaemonPodNodeConstraints::new(&daemon_set(json!({}), pod.clone()))
             .eligibility(&node("a", taints.clone()));
         assert_eq!(eligibility, expected, "{pod} {taints}");
     };

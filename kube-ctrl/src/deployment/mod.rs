@@ -35,7 +35,7 @@ pub struct DeploymentController {
 
 /// The observed state of one Deployment.
 #[derive(Debug)]
-pub struct View {
+pub struct DeploymentReconcileInput {
     deployment: Arc<Deployment>,
     claim: ClaimedObjects<ReplicaSet>,
     /// The existing ReplicaSet with the name that the new ReplicaSet would get, used to detect hash collisions.
@@ -43,6 +43,10 @@ pub struct View {
     /// The UIDs of ReplicaSets that still have non-terminal pods.
     sets_with_running_pods: Vec<String>,
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `DeploymentReconcileInput`")]
+pub use self::DeploymentReconcileInput as View;
 
 impl DeploymentController {
     /// Creates the controller from shared informers.
@@ -58,8 +62,8 @@ impl DeploymentController {
 
     async fn find_sets_with_running_pods(&self, claim: &ClaimedObjects<ReplicaSet>) -> Result<Vec<String>> {
         if !self.pods.is_synced() {
-            // Wait for the cache sync, since retry backoff alone could double the delay. Then fail and retry,
-            // because the state read before the wait is stale.
+            // Wait for the pod cache to sync, since relying on retry backoff could double the delay. Then
+            // return an error to retry the reconcile, because the state read before the wait is stale.
             self.pods.synced().await;
             return Err(Error::Pending("pods were not synced".to_owned()));
         }
@@ -83,7 +87,7 @@ fn deployment_of_terminated_pod(sets: &Informer<ReplicaSet>, change: &Change<Pod
 }
 
 impl Reconcile for DeploymentController {
-    type View = View;
+    type View = DeploymentReconcileInput;
 
     fn name(&self) -> &'static str {
         "deployment-controller"
@@ -97,7 +101,7 @@ impl Reconcile for DeploymentController {
         wiring.watch::<Pod>(move |change| deployment_of_terminated_pod(&sets, change).into_iter().collect());
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    async fn observe(&self, key: &Key) -> Result<Option<DeploymentReconcileInput>> {
         let Some(deployment) = self.deployments.get(key) else { return Ok(None) };
         let Some(spec) = deployment.spec.given() else { return Ok(None) };
         let claim =
@@ -111,7 +115,7 @@ impl Reconcile for DeploymentController {
         } else {
             self.find_sets_with_running_pods(&claim).await?
         };
-        Ok(Some(View {
+        Ok(Some(DeploymentReconcileInput {
             claim,
             same_name_replica_set,
             sets_with_running_pods,
@@ -119,11 +123,11 @@ impl Reconcile for DeploymentController {
         }))
     }
 
-    fn plan(&self, view: &View, now: Timestamp) -> Plan {
+    fn plan(&self, view: &DeploymentReconcileInput, now: Timestamp) -> Plan {
         plan::plan(view, now)
     }
 
-    fn report(&self, view: &View, outcome: &Result<()>, now: Timestamp) -> Plan {
+    fn report(&self, view: &DeploymentReconcileInput, outcome: &Result<()>, now: Timestamp) -> Plan {
         plan::report(view, outcome, now)
     }
 }

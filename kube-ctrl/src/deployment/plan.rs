@@ -3,8 +3,8 @@
 use super::conditions::{self, PROGRESSING, TIMED_OUT};
 use super::replica_sets::{self, PlannedReplicaSets};
 use super::strategy::{is_rolling, progress_deadline};
-use super::{View, history, rollback, rollout, scale, status, template};
-use crate::runner::{Action, Delete, Patch, Plan, PlannedEvent, Target, controller_reference};
+use super::{DeploymentReconcileInput, history, rollback, rollout, scale, status, template};
+use crate::runner::{Action, Delete, EventToRecord, Patch, Plan, Target, controller_reference};
 use crate::{Error, Result, claim};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{
@@ -16,12 +16,12 @@ use serde_json::json;
 
 /// Plans one reconcile of a Deployment. Each plan makes the decisions that the observed state allows, and its
 /// writes trigger the next reconcile.
-pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
+pub(super) fn plan(view: &DeploymentReconcileInput, now: Timestamp) -> Plan {
     let deployment = view.deployment.as_ref();
     let Some(spec) = deployment.spec.given() else { return Plan::nothing() };
     if !claim::has_requirements(&spec.selector) {
         let message = "This deployment is selecting all pods. A non-empty selector is required.";
-        return Plan::of(vec![PlannedEvent::warning(deployment, "SelectingAll", message).into()]);
+        return Plan::of(vec![EventToRecord::warning(deployment, "SelectingAll", message).into()]);
     }
     let mut sets = PlannedReplicaSets::new(view, spec);
     let mut actions = view.claim.actions(deployment);
@@ -52,7 +52,7 @@ pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
 }
 
 fn plan_rollout(
-    view: &View,
+    view: &DeploymentReconcileInput,
     sets: &mut PlannedReplicaSets<'_>,
     mut actions: Vec<Action>,
     now: Timestamp,
@@ -81,7 +81,11 @@ fn plan_rollout(
 
 /// Plans the writes that must precede any scaling: creates the new ReplicaSet, and syncs the revision
 /// annotation on that ReplicaSet and on the Deployment.
-fn sync_revision(view: &View, sets: &mut PlannedReplicaSets<'_>, now: Timestamp) -> Option<Vec<Action>> {
+fn sync_revision(
+    view: &DeploymentReconcileInput,
+    sets: &mut PlannedReplicaSets<'_>,
+    now: Timestamp,
+) -> Option<Vec<Action>> {
     let (deployment, spec) = (sets.deployment, sets.spec);
     let paused = spec.paused == Some(true);
     let Some(newest) = sets.newest() else {
@@ -111,13 +115,17 @@ fn sync_revision(view: &View, sets: &mut PlannedReplicaSets<'_>, now: Timestamp)
     (!actions.is_empty()).then_some(actions)
 }
 
-fn create_new_replica_set(view: &View, sets: &PlannedReplicaSets<'_>, now: Timestamp) -> Vec<Action> {
+fn create_new_replica_set(
+    view: &DeploymentReconcileInput,
+    sets: &PlannedReplicaSets<'_>,
+    now: Timestamp,
+) -> Vec<Action> {
     let deployment = sets.deployment;
     let (set, size) = build_replica_set(sets);
     let name = set.metadata.name.clone().unwrap_or_default();
     let revision = history::revision(&set).to_string();
-    // If a foreign or different ReplicaSet has this name, the create fails and `report` increments
-    // `collisionCount`.
+    // If a ReplicaSet with another owner or template already has this name, the create fails and `report`
+    // increments `collisionCount`.
     let mut actions = vec![Action::Create(set.into(), None)];
     if size > 0 {
         actions.push(replica_sets::scaling_event(deployment, &name, 0, size));
@@ -156,7 +164,7 @@ fn build_replica_set(sets: &PlannedReplicaSets<'_>) -> (ReplicaSet, i32) {
 }
 
 /// Whether any old ReplicaSet still has running pods.
-fn has_running_old_pods(view: &View, sets: &PlannedReplicaSets<'_>) -> bool {
+fn has_running_old_pods(view: &DeploymentReconcileInput, sets: &PlannedReplicaSets<'_>) -> bool {
     let newest = sets.newest().and_then(|set| set.metadata.uid.clone());
     sets.old().any(|set| set.status.as_ref().is_some_and(|status| status.replicas > 0))
         || view.sets_with_running_pods.iter().any(|uid| Some(uid) != newest.as_ref())
@@ -229,8 +237,8 @@ fn set_deployment_revision(deployment: &Deployment, revision: &str) -> Option<Ac
     (current.map(String::as_str) != Some(revision)).then_some(patch.amend())
 }
 
-/// Sets a condition with a patch, because the same plan has just changed the Deployment and its new
-/// resourceVersion is unknown.
+/// Sets a Deployment condition with a patch instead of an update, because an earlier action in this reconcile
+/// has changed the Deployment and its new resourceVersion is unknown.
 fn patch_condition(
     deployment: &Deployment,
     condition: DeploymentCondition,
@@ -246,7 +254,7 @@ fn patch_condition(
 }
 
 /// Reports a failure to create the new ReplicaSet, with an Event and a condition or by bumping `collisionCount`.
-pub(super) fn report(view: &View, outcome: &Result<()>, now: Timestamp) -> Plan {
+pub(super) fn report(view: &DeploymentReconcileInput, outcome: &Result<()>, now: Timestamp) -> Plan {
     let deployment = view.deployment.as_ref();
     match outcome {
         Ok(()) | Err(Error::Conflict(_) | Error::Terminating(_) | Error::NotFound(_)) => Plan::nothing(),
@@ -258,7 +266,7 @@ pub(super) fn report(view: &View, outcome: &Result<()>, now: Timestamp) -> Plan 
             if exists {
                 return Plan::nothing();
             }
-            let event = PlannedEvent::warning(deployment, "ReplicaSetCreateError", message.clone());
+            let event = EventToRecord::warning(deployment, "ReplicaSetCreateError", message.clone());
             let failed = conditions::new(PROGRESSING, "False", "ReplicaSetCreateError", message, now);
             let patch = progress_deadline(deployment).map(|_| patch_condition(deployment, failed, None));
             Plan::of(patch.into_iter().chain([event.into()]).collect())
@@ -268,7 +276,7 @@ pub(super) fn report(view: &View, outcome: &Result<()>, now: Timestamp) -> Plan 
 
 /// Increments `collisionCount` if another ReplicaSet has the name meant for the new ReplicaSet, so that the
 /// next hash differs.
-fn handle_collision(view: &View) -> Plan {
+fn handle_collision(view: &DeploymentReconcileInput) -> Plan {
     let (deployment, Some(existing)) = (view.deployment.as_ref(), &view.same_name_replica_set) else {
         return Plan::nothing();
     };

@@ -1,13 +1,13 @@
 //! A working copy of a Deployment's ReplicaSets, used during planning.
 
-use super::{View, history, strategy::RolloutBounds, template};
-use crate::runner::{Action, PlannedEvent, Severity, reference};
+use super::{DeploymentReconcileInput, history, strategy::RolloutBounds, template};
+use crate::runner::{Action, EventToRecord, Severity, reference};
 use k8s_openapi::api::apps::v1::{Deployment, DeploymentSpec, ReplicaSet};
 use kube_ctrl_informer::Field;
 use std::sync::Arc;
 
-/// A Deployment's ReplicaSets with the changes planned so far. Each is written at most once, however often
-/// the plan modifies it.
+/// A Deployment's ReplicaSets with the changes made so far in this reconcile. Each ReplicaSet is written at
+/// most once, however often it is modified.
 #[derive(Debug)]
 pub(super) struct PlannedReplicaSets<'a> {
     pub(super) deployment: &'a Deployment,
@@ -34,7 +34,7 @@ pub(super) fn available_replicas(set: &ReplicaSet) -> i32 {
 }
 
 impl<'a> PlannedReplicaSets<'a> {
-    pub(super) fn new(view: &'a View, spec: &'a DeploymentSpec) -> Self {
+    pub(super) fn new(view: &'a DeploymentReconcileInput, spec: &'a DeploymentSpec) -> Self {
         let mut members = view.claim.members();
         let age = |set: &Arc<ReplicaSet>| {
             (set.metadata.creation_timestamp.as_ref().map(|time| time.0), set.metadata.name.clone())
@@ -131,7 +131,7 @@ impl<'a> PlannedReplicaSets<'a> {
 /// Builds the `ScalingReplicaSet` Event.
 pub(super) fn scaling_event(deployment: &Deployment, name: &str, from: i32, to: i32) -> Action {
     let direction = if from < to { "up" } else { "down" };
-    Action::from(PlannedEvent {
+    Action::from(EventToRecord {
         about: reference(deployment),
         severity: Severity::Normal,
         reason: "ScalingReplicaSet",

@@ -3,7 +3,7 @@
 
 use super::history::{ANNOTATIONS_TO_SKIP, ROLLBACK_TO, revision};
 use super::template::{HASH_LABEL, has_template};
-use crate::runner::{Action, PlannedEvent};
+use crate::runner::{Action, EventToRecord};
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use kube_ctrl_informer::Field;
 use std::sync::Arc;
@@ -23,9 +23,9 @@ pub(super) fn plan_rollback(deployment: &Deployment, sets: &[Arc<ReplicaSet>]) -
         sets.iter().find(|set| revision(set) == to_revision)
     } {
         None if to_revision == 0 => {
-            PlannedEvent::warning(deployment, REVISION_NOT_FOUND, "Unable to find last revision.")
+            EventToRecord::warning(deployment, REVISION_NOT_FOUND, "Unable to find last revision.")
         }
-        None => PlannedEvent::warning(
+        None => EventToRecord::warning(
             deployment,
             REVISION_NOT_FOUND,
             "Unable to find the revision to rollback to.",
@@ -33,12 +33,12 @@ pub(super) fn plan_rollback(deployment: &Deployment, sets: &[Arc<ReplicaSet>]) -
         Some(set) if has_template(set, template) => {
             let message =
                 format!("The rollback revision contains the same template as current deployment {name:?}");
-            PlannedEvent::warning(deployment, "DeploymentRollbackTemplateUnchanged", message)
+            EventToRecord::warning(deployment, "DeploymentRollbackTemplateUnchanged", message)
         }
         Some(set) => {
             restore(&mut updated, set);
             let message = format!("Rolled back deployment {name:?} to revision {}", revision(set));
-            PlannedEvent::normal(deployment, "DeploymentRollback", message)
+            EventToRecord::normal(deployment, "DeploymentRollback", message)
         }
     };
     updated.metadata.annotations.as_mut()?.remove(ROLLBACK_TO);

@@ -93,7 +93,7 @@ fn fraction(sets: &PlannedReplicaSets<'_>, set: &ReplicaSet) -> i32 {
     if before == 0 {
         return 0;
     }
-    // Round half away from zero; all operands are positive.
+    // Round the proportional replica count half away from zero. All operands are positive.
     let scaled =
         (2 * i64::from(spec_replicas(set)) * i64::from(sets.bounds.max_total()) + before) / (2 * before);
     i32::try_from(scaled).unwrap_or(i32::MAX) - spec_replicas(set)

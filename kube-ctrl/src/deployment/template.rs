@@ -8,12 +8,12 @@ use kube_ctrl_informer::Field;
 
 /// The label that distinguishes the pods of a Deployment's ReplicaSets.
 pub(super) const HASH_LABEL: &str = "pod-template-hash";
-/// The alphabet of hashes. It has no vowels or vowel-like digits, so that a hash cannot spell a word.
+/// The alphabet of pod template hashes. It has no vowels or vowel-like digits, so that a hash cannot spell a word.
 const SAFE_ALPHABET: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
 /// The maximum length of a generated ReplicaSet name.
 const MAX_NAME_LEN: usize = 63;
 
-/// Hashes a pod template and the collision count into at most ten characters of the safe alphabet.
+/// Hashes a pod template and the collision count into at most ten characters of `SAFE_ALPHABET`.
 pub(crate) fn hash(template: &PodTemplateSpec, collisions: Option<i32>) -> String {
     // Maps are ordered and zero values are omitted, so equal templates serialize to the same bytes.
     let bytes = serde_json::to_vec(&without_zeros(template)).unwrap_or_default();
@@ -59,8 +59,8 @@ pub(super) fn selector_with_hash(selector: &LabelSelector, hash: &str) -> LabelS
     selector
 }
 
-/// Whether two pod templates are equal, ignoring the `pod-template-hash` label and zero values that depend on
-/// who serialized them.
+/// Whether two pod templates are equal, ignoring the `pod-template-hash` label and zero values that some
+/// serializers omit.
 pub(crate) fn is_same_template(one: &PodTemplateSpec, other: &PodTemplateSpec) -> bool {
     // Fast paths: most differing templates differ in their images, and most equal templates are identical.
     // Only the rest need normalizing.

@@ -1,6 +1,6 @@
 use super::plan::{plan, report};
 use super::strategy::RolloutBounds;
-use super::{View, history, replica_sets::PlannedReplicaSets, rollout, scale, template};
+use super::{DeploymentReconcileInput, history, replica_sets::PlannedReplicaSets, rollout, scale, template};
 use crate::Error;
 use crate::claim::ClaimedObjects;
 use crate::runner::{Action, Object};
@@ -54,10 +54,10 @@ fn replica_set(name: &str, image: &str, size: i32, available: i32, max: i32) -> 
     .unwrap()
 }
 
-fn view(deployment: Deployment, sets: Vec<ReplicaSet>) -> View {
+fn view(deployment: Deployment, sets: Vec<ReplicaSet>) -> DeploymentReconcileInput {
     let owned = sets.into_iter().map(Arc::new).collect();
     let claim = ClaimedObjects { owned, adopt: Vec::new(), release: Vec::new() };
-    View {
+    DeploymentReconcileInput {
         deployment: Arc::new(deployment),
         claim,
         same_name_replica_set: None,
@@ -204,7 +204,7 @@ proptest! {
             }
             let planned = sizes(&sets);
             prop_assert!(planned.iter().sum::<i32>() <= bounds.max_total().max(old.size + new.size));
-            // Unavailable pods are deleted first.
+            // A ReplicaSet that scales down deletes its unavailable pods first.
             let left = |known: &SimulatedReplicaSet, size: i32| known.available.min(size);
             let after = left(&old, planned[0]) + left(&new, planned[1]);
             prop_assert!(after >= bounds.min_available().min(before), "{before} -> {after}: {old:?} {new:?} {planned:?}");

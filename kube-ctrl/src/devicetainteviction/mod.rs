@@ -13,7 +13,7 @@ use crate::resourceclaim::claim_keys;
 use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring};
 use jiff::Timestamp;
 use k8s_openapi::api::resource::v1::{ResourceClaim, ResourceSlice};
-use plan::{DeviceEviction, allocated_devices};
+use plan::{DeviceTaintEviction, allocated_devices};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -75,7 +75,7 @@ impl DeviceTaintEvictionController {
 }
 
 impl Reconcile for DeviceTaintEvictionController {
-    type View = DeviceEviction;
+    type View = DeviceTaintEviction;
 
     fn name(&self) -> &'static str {
         "device-taint-eviction-controller"
@@ -102,15 +102,15 @@ impl Reconcile for DeviceTaintEvictionController {
         });
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<DeviceEviction>> {
+    async fn observe(&self, key: &Key) -> Result<Option<DeviceTaintEviction>> {
         let Some(claim) = self.claims.get(key) else { return Ok(None) };
         let slices: Vec<_> =
             claim_pool_keys(&claim).iter().flat_map(|pool| self.slices.by_index(BY_POOL, pool)).collect();
         Ok(plan::eviction_time(&claim, &slices, &self.rules.list())
-            .map(|due| DeviceEviction { due, pods: self.consuming_pods(&claim) }))
+            .map(|due| DeviceTaintEviction { due, pods: self.consuming_pods(&claim) }))
     }
 
-    fn plan(&self, eviction: &DeviceEviction, now: Timestamp) -> Plan {
+    fn plan(&self, eviction: &DeviceTaintEviction, now: Timestamp) -> Plan {
         plan::evict(eviction, now)
     }
 }

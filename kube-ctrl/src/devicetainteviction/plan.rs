@@ -2,7 +2,7 @@
 
 use crate::pods::{self, Pod};
 use crate::recent_kinds::DeviceTaintRule;
-use crate::runner::{Action, Delete, Patch, Plan, PlannedEvent, Target};
+use crate::runner::{Action, Delete, EventToRecord, Patch, Plan, Target};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::resource::v1::{
     DeviceRequestAllocationResult as Allocated, DeviceTaint, DeviceToleration, ResourceClaim, ResourceSlice,
@@ -16,7 +16,7 @@ const IN_PROGRESS: &str = "EvictionInProgress";
 
 /// The pods of a ResourceClaim with a tainted device, and the time at which they are evicted.
 #[derive(Debug)]
-pub(crate) struct DeviceEviction {
+pub(crate) struct DeviceTaintEviction {
     pub(super) due: Timestamp,
     pub(super) pods: Vec<Arc<Pod>>,
 }
@@ -88,14 +88,14 @@ fn toleration_expiry(taint: &DeviceTaint, tolerations: &[DeviceToleration]) -> O
     since.checked_add(SignedDuration::from_secs(seconds.max(0))).ok()
 }
 
-pub(super) fn evict(DeviceEviction { due, pods }: &DeviceEviction, now: Timestamp) -> Plan {
+pub(super) fn evict(DeviceTaintEviction { due, pods }: &DeviceTaintEviction, now: Timestamp) -> Plan {
     if *due > now {
         return Plan::nothing().again_at(Some(*due), now);
     }
     let evict = |pod: &Arc<Pod>| {
         let message = "Device Taint manager: deleting due to NoExecute taint";
         let condition = pods::disruption_target_condition("DeletionByDeviceTaintManager", message, now);
-        let event = PlannedEvent::normal(pod.as_ref(), "DeviceTaintManagerEviction", "Marking for deletion");
+        let event = EventToRecord::normal(pod.as_ref(), "DeviceTaintManagerEviction", "Marking for deletion");
         Action::InOrder(vec![
             event.into(),
             pods::patch_status(pod, Some(condition), None),

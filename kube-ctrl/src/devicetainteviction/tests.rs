@@ -7,8 +7,8 @@ fn taint(effect: &str) -> Value {
     json!({"key": "broken", "effect": effect, "timeAdded": Timestamp::constant(100, 0)})
 }
 
-/// Returns the eviction time of a claim for the device `d/p/a`, given the device's taints in each pool
-/// generation and a rule's selector.
+/// Returns the eviction time of a ResourceClaim for device `a` in pool `p` of driver `d`, given the device's
+/// taints in each pool generation and a DeviceTaintRule's selector.
 fn check(tolerations: Value, generations: &[Value], rule: Value) -> Option<Timestamp> {
     let result =
         json!({"driver": "d", "pool": "p", "device": "a", "request": "r", "tolerations": tolerations});

@@ -24,19 +24,24 @@ pub struct DisruptionController {
     owners: scale::ControllerFinder,
 }
 
-/// The observed state for one key of the disruption controller.
+/// The observed state that the disruption controller reconciles: a PDB, or a pod with a `DisruptionTarget`
+/// condition.
 #[derive(Debug)]
-pub struct View(DisruptionItem);
+pub struct DisruptionBudgetReconcileInput(PdbOrDisruptedPod);
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `DisruptionBudgetReconcileInput`")]
+pub use self::DisruptionBudgetReconcileInput as View;
 
 #[derive(Debug)]
-enum DisruptionItem {
+enum PdbOrDisruptedPod {
     /// A PDB, its pods, and the total scale of their controllers or the error from looking it up.
     Budget(Arc<PodDisruptionBudget>, Vec<Arc<Pod>>, Result<scale::ExpectedScale, String>),
     /// A pod with a `DisruptionTarget` condition.
     Pod(Arc<Pod>),
 }
 
-/// The prefix that distinguishes pod keys from PDB keys. A PDB name cannot contain this character.
+/// The prefix that distinguishes pods from PDBs in the work queue. A PDB name cannot contain this character.
 const POD_KEY_PREFIX: char = '/';
 
 impl DisruptionController {
@@ -69,7 +74,7 @@ fn affected_keys(budgets: &Informer<PodDisruptionBudget>, change: &Change<Pod>) 
 }
 
 impl Reconcile for DisruptionController {
-    type View = View;
+    type View = DisruptionBudgetReconcileInput;
 
     /// Returns the source component of the controller's Events.
     fn name(&self) -> &'static str {
@@ -82,9 +87,13 @@ impl Reconcile for DisruptionController {
         wiring.watch::<Pod>(move |change| affected_keys(&budgets, change));
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    async fn observe(&self, key: &Key) -> Result<Option<DisruptionBudgetReconcileInput>> {
         if let Some(name) = key.name.strip_prefix(POD_KEY_PREFIX) {
-            return Ok(self.pods.get(&Key::new(&key.namespace, name)).map(DisruptionItem::Pod).map(View));
+            return Ok(self
+                .pods
+                .get(&Key::new(&key.namespace, name))
+                .map(PdbOrDisruptedPod::Pod)
+                .map(DisruptionBudgetReconcileInput));
         }
         let Some(budget) = self.budgets.get(key) else { return Ok(None) };
         let mut pods = self.pods.in_namespace(&key.namespace);
@@ -94,13 +103,13 @@ impl Reconcile for DisruptionController {
         } else {
             Ok(scale::ExpectedScale::default())
         };
-        Ok(Some(View(DisruptionItem::Budget(budget, pods, scale))))
+        Ok(Some(DisruptionBudgetReconcileInput(PdbOrDisruptedPod::Budget(budget, pods, scale))))
     }
 
-    fn plan(&self, view: &View, now: Timestamp) -> Plan {
+    fn plan(&self, view: &DisruptionBudgetReconcileInput, now: Timestamp) -> Plan {
         match &view.0 {
-            DisruptionItem::Budget(budget, pods, scale) => plan::plan(budget, pods, scale, now),
-            DisruptionItem::Pod(pod) => stale::plan(pod, now),
+            PdbOrDisruptedPod::Budget(budget, pods, scale) => plan::plan(budget, pods, scale, now),
+            PdbOrDisruptedPod::Pod(pod) => stale::plan(pod, now),
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::scale::ExpectedScale;
 use crate::int_or_percent::scaled_value;
 use crate::pods::{self, Pod};
-use crate::runner::{Action, Plan, PlannedEvent};
+use crate::runner::{Action, EventToRecord, Plan};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetStatus};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
@@ -31,7 +31,7 @@ pub(super) fn plan(
 ) -> Plan {
     let mut actions = Vec::new();
     if pods.is_empty() {
-        actions.push(PlannedEvent::normal(budget, "NoPods", "No matching pods found").into());
+        actions.push(EventToRecord::normal(budget, "NoPods", "No matching pods found").into());
     }
     let (status, requeue_at) = match scale {
         Ok(scale) => {
@@ -44,7 +44,7 @@ pub(super) fn plan(
         }
         Err(error) => {
             let message = format!("Failed to calculate the number of expected pods: {error}");
-            actions.push(PlannedEvent::warning(budget, "CalculateExpectedPodCountFailed", message).into());
+            actions.push(EventToRecord::warning(budget, "CalculateExpectedPodCountFailed", message).into());
             (fail_safe_status(budget, error, now), None)
         }
     };
@@ -84,7 +84,7 @@ fn not_deleted_event(budget: &PodDisruptionBudget, pod: &Arc<Pod>) -> Action {
     let name =
         [&budget.metadata.namespace, &budget.metadata.name].map(|part| part.as_deref().unwrap_or_default());
     let message = format!("Pod was expected by PDB {} to be deleted but it wasn't", name.join("/"));
-    PlannedEvent::warning(pod.as_ref(), "NotDeleted", message).into()
+    EventToRecord::warning(pod.as_ref(), "NotDeleted", message).into()
 }
 
 fn unmanaged_pods_event(budget: &PodDisruptionBudget) -> Action {
@@ -93,7 +93,7 @@ fn unmanaged_pods_event(budget: &PodDisruptionBudget) -> Action {
     let message = format!(
         "Pods selected by this PodDisruptionBudget (selector: {selector}) were found to be unmanaged. As a result, the status of the PDB cannot be calculated correctly, which may result in undefined behavior. To account for these pods please set \".spec.minAvailable\" field of the PDB to an integer value."
     );
-    PlannedEvent::warning(budget, "UnmanagedPods", message).into()
+    EventToRecord::warning(budget, "UnmanagedPods", message).into()
 }
 
 /// Returns a PDB's `expectedPods` and `desiredHealthy`.

@@ -2,7 +2,7 @@
 
 use crate::pods::Pod;
 use crate::runner::{Informer, Informers, Key, Kind, controller_of};
-use crate::scales::{ScaleClient, ScaleError};
+use crate::scales::{ScaleClient, ScaleSubresourceError};
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet, StatefulSet};
 use k8s_openapi::api::core::v1::ReplicationController;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -10,7 +10,7 @@ use kube_ctrl_informer::Field;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The combined scale of the controllers of a set of pods.
+/// The total desired replicas of the controllers that own a PDB's pods.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct ExpectedScale {
     /// The sum of the controllers' desired replicas.
@@ -119,10 +119,10 @@ impl ControllerFinder {
             Ok((_, scale)) => {
                 Ok(Some((owner.uid.clone(), scale.spec.and_then(|spec| spec.replicas).unwrap_or(0))))
             }
-            Err(ScaleError::NotFound(resource, _)) => {
+            Err(ScaleSubresourceError::NotFound(resource, _)) => {
                 Err(format!("{resource} does not implement the scale subresource"))
             }
-            Err(ScaleError::Failed(why)) => Err(why),
+            Err(ScaleSubresourceError::Failed(why)) => Err(why),
         }
     }
 }

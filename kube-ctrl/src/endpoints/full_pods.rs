@@ -1,7 +1,7 @@
-//! The public Endpoints controller, whose views hold complete Pod objects. The controller manager runs a
-//! variant that uses trimmed pods.
+//! The public Endpoints controller, which exposes complete Pod objects. The controller manager runs a variant
+//! that caches only the pod fields that it needs.
 
-use super::{EndpointsReconciler, EndpointsView, plan};
+use super::{EndpointsReconcileInput, EndpointsReconciler, plan};
 use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring};
 use crate::{Result, backends};
 use jiff::Timestamp;
@@ -17,7 +17,7 @@ pub struct EndpointsController {
 
 /// A Service, or the leftover Endpoints of a deleted one.
 #[derive(Debug)]
-pub enum View {
+pub enum ServiceEndpointsReconcileInput {
     /// The Endpoints of a deleted Service.
     Left(Arc<Endpoints>),
     /// A Service, its selected pods and its current Endpoints.
@@ -32,7 +32,7 @@ impl EndpointsController {
 }
 
 impl Reconcile for EndpointsController {
-    type View = View;
+    type View = ServiceEndpointsReconcileInput;
 
     fn name(&self) -> &'static str {
         self.inner.name()
@@ -40,31 +40,36 @@ impl Reconcile for EndpointsController {
 
     fn wire(&self, wiring: &Wiring) {
         self.inner.wire(wiring);
-        // Watch the full pod cache too, since either pod cache may be the last to see a change.
+        // Also watch the cache of complete Pod objects, since either that cache or the one of trimmed pods
+        // may be the last to see a change.
         let services = self.inner.services.clone();
         wiring.watch::<Pod>(move |change| backends::services_selecting(&services, change));
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    async fn observe(&self, key: &Key) -> Result<Option<ServiceEndpointsReconcileInput>> {
         Ok(self.inner.observe(key).await?.map(|view| match view {
-            EndpointsView::Orphaned(endpoints) => View::Left(endpoints),
-            EndpointsView::Service(service, pods, endpoints) => {
+            EndpointsReconcileInput::Orphaned(endpoints) => ServiceEndpointsReconcileInput::Left(endpoints),
+            EndpointsReconcileInput::Service(service, pods, endpoints) => {
                 let pods = pods.iter().filter_map(|pod| self.pods.get(&Key::of(pod.as_ref())));
-                View::Service(service, pods.collect(), endpoints)
+                ServiceEndpointsReconcileInput::Service(service, pods.collect(), endpoints)
             }
         }))
     }
 
-    fn plan(&self, view: &View, _: Timestamp) -> Plan {
+    fn plan(&self, view: &ServiceEndpointsReconcileInput, _: Timestamp) -> Plan {
         let trim =
             |pod: &Arc<Pod>| serde_json::from_slice(&serde_json::to_vec(&**pod).ok()?).ok().map(Arc::new);
         plan::plan(&match view {
-            View::Left(endpoints) => EndpointsView::Orphaned(endpoints.clone()),
-            View::Service(service, pods, endpoints) => EndpointsView::Service(
-                service.clone(),
-                pods.iter().filter_map(trim).collect(),
-                endpoints.clone(),
-            ),
+            ServiceEndpointsReconcileInput::Left(endpoints) => {
+                EndpointsReconcileInput::Orphaned(endpoints.clone())
+            }
+            ServiceEndpointsReconcileInput::Service(service, pods, endpoints) => {
+                EndpointsReconcileInput::Service(
+                    service.clone(),
+                    pods.iter().filter_map(trim).collect(),
+                    endpoints.clone(),
+                )
+            }
         })
     }
 }

@@ -5,7 +5,10 @@ mod plan;
 #[cfg(test)]
 mod tests;
 
-pub use full_pods::{EndpointsController, View};
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ServiceEndpointsReconcileInput`")]
+pub use self::ServiceEndpointsReconcileInput as View;
+pub use full_pods::{EndpointsController, ServiceEndpointsReconcileInput};
 
 use crate::pods::Pod;
 use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring};
@@ -14,7 +17,8 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Endpoints, Service};
 use std::sync::Arc;
 
-/// The `endpoint-controller` as the controller manager runs it, on the trimmed pod cache.
+/// The `endpoint-controller` as the controller manager runs it, on the cache of pods with only the fields
+/// that controllers read.
 #[derive(Debug)]
 pub(crate) struct EndpointsReconciler {
     services: Informer<Service>,
@@ -24,7 +28,7 @@ pub(crate) struct EndpointsReconciler {
 
 /// The observed state of a Service, or the leftover Endpoints of a deleted Service.
 #[derive(Debug)]
-pub(crate) enum EndpointsView {
+pub(crate) enum EndpointsReconcileInput {
     /// The Endpoints of a deleted Service.
     Orphaned(Arc<Endpoints>),
     /// A Service, its selected pods and its current Endpoints.
@@ -40,7 +44,7 @@ impl EndpointsReconciler {
 }
 
 impl Reconcile for EndpointsReconciler {
-    type View = EndpointsView;
+    type View = EndpointsReconcileInput;
 
     fn name(&self) -> &'static str {
         "endpoint-controller"
@@ -52,24 +56,27 @@ impl Reconcile for EndpointsReconciler {
         wiring.watch::<Pod>(move |change| backends::affected_services(&services, change));
         wiring.watch::<Endpoints>(|change| {
             let deleted = change.old.as_ref().filter(|_| change.new.is_none());
-            // The Service may have been deleted while no controller was running.
+            // Enqueue newly seen Endpoints, because their Service may have been deleted while no controller
+            // was running.
             let added =
                 change.new.as_ref().filter(|endpoints| change.old.is_none() && plan::is_managed(endpoints));
             deleted.or(added).map(|endpoints| Key::of(endpoints.as_ref())).into_iter().collect()
         });
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<EndpointsView>> {
+    async fn observe(&self, key: &Key) -> Result<Option<EndpointsReconcileInput>> {
         let endpoints = self.endpoints.get(key);
-        let Some(service) = self.services.get(key) else { return Ok(endpoints.map(EndpointsView::Orphaned)) };
+        let Some(service) = self.services.get(key) else {
+            return Ok(endpoints.map(EndpointsReconcileInput::Orphaned));
+        };
         if backends::selector(&service).is_none() {
             return Ok(None);
         }
         let pods = backends::selected_pods(&self.pods, &service);
-        Ok(Some(EndpointsView::Service(service, pods, endpoints)))
+        Ok(Some(EndpointsReconcileInput::Service(service, pods, endpoints)))
     }
 
-    fn plan(&self, view: &EndpointsView, _: Timestamp) -> Plan {
+    fn plan(&self, view: &EndpointsReconcileInput, _: Timestamp) -> Plan {
         plan::plan(view)
     }
 }

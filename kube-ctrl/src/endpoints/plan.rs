@@ -1,9 +1,9 @@
 //! Computes the desired Endpoints object of a Service.
 
-use super::EndpointsView;
+use super::EndpointsReconcileInput;
 use crate::backends;
 use crate::pods::{self, Pod};
-use crate::runner::{Action, Delete, Key, OutcomeEvents, Plan, Target, reference};
+use crate::runner::{Action, Delete, Key, Plan, SuccessFailureEvents, Target, reference};
 use k8s_openapi::api::core::v1::{
     EndpointAddress, EndpointPort, EndpointSubset, Endpoints, ObjectReference, Service,
 };
@@ -18,12 +18,12 @@ const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";
 /// The maximum number of addresses in an Endpoints object.
 const MAX_ADDRESSES: usize = 1000;
 
-pub(super) fn plan(view: &EndpointsView) -> Plan {
+pub(super) fn plan(view: &EndpointsReconcileInput) -> Plan {
     let (service, pods, current) = match view {
-        EndpointsView::Orphaned(endpoints) => {
+        EndpointsReconcileInput::Orphaned(endpoints) => {
             return Plan::of(vec![Action::from(Delete::of(Target::of(endpoints.as_ref())))]);
         }
-        EndpointsView::Service(service, pods, current) => (service, pods, current),
+        EndpointsReconcileInput::Service(service, pods, current) => (service, pods, current),
     };
     let mut subsets = subsets(service, pods);
     let truncated = truncate(&mut subsets);
@@ -49,7 +49,7 @@ pub(super) fn plan(view: &EndpointsView) -> Plan {
     let failed = (reason, format!("Failed to {operation} {}: ", Key::of(service.as_ref())).into());
     Plan::of(vec![Action::Announced(
         write.into(),
-        OutcomeEvents { about: reference(service.as_ref()), done: None, failed }.into(),
+        SuccessFailureEvents { about: reference(service.as_ref()), done: None, failed }.into(),
     )])
 }
 

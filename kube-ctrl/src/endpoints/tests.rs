@@ -1,4 +1,4 @@
-use super::EndpointsView;
+use super::EndpointsReconcileInput;
 use super::plan::plan;
 use crate::pods::Pod;
 use crate::runner::{Action, Object};
@@ -23,7 +23,7 @@ fn pod(name: &str, ip: &str, ready: bool) -> Arc<Pod> {
     Arc::new(serde_json::from_value(pod).unwrap())
 }
 
-fn written(view: &EndpointsView) -> Option<Endpoints> {
+fn written(view: &EndpointsReconcileInput) -> Option<Endpoints> {
     let Action::Announced(write, _) = plan(view).actions.into_iter().next()? else { panic!("{view:?}") };
     match *write {
         Action::Create(Object::Endpoints(endpoints), _) | Action::Update(Object::Endpoints(endpoints)) => {
@@ -40,7 +40,7 @@ fn endpoints_addresses_are_split_by_readiness_and_sorted() {
         "ports": [{"name": "a", "port": 80, "targetPort": 8080}, {"name": "b", "port": 81}],
     }));
     let pods = vec![pod("x", "10.0.0.10", true), pod("y", "10.0.0.9", true), pod("z", "10.0.0.1", false)];
-    let endpoints = written(&EndpointsView::Service(service.clone(), pods.clone(), None)).unwrap();
+    let endpoints = written(&EndpointsReconcileInput::Service(service.clone(), pods.clone(), None)).unwrap();
     let subsets = endpoints.subsets.clone().unwrap();
     assert_eq!(subsets.len(), 1);
     let ips = |addresses: &Option<Vec<k8s_openapi::api::core::v1::EndpointAddress>>| {
@@ -51,7 +51,7 @@ fn endpoints_addresses_are_split_by_readiness_and_sorted() {
     let ports: Vec<i32> = subsets[0].ports.iter().flatten().map(|port| port.port).collect();
     assert_eq!(ports, [8080, 81]);
     assert_eq!(
-        written(&EndpointsView::Service(service, pods, Some(Arc::new(endpoints)))),
+        written(&EndpointsReconcileInput::Service(service, pods, Some(Arc::new(endpoints)))),
         None,
         "nothing to do"
     );
@@ -61,7 +61,7 @@ fn endpoints_addresses_are_split_by_readiness_and_sorted() {
 fn headless_service_without_ports_gets_endpoints() {
     let service = service(json!({"selector": {"app": "web"}, "clusterIP": "None"}));
     let endpoints =
-        written(&EndpointsView::Service(service, vec![pod("x", "10.0.0.10", true)], None)).unwrap();
+        written(&EndpointsReconcileInput::Service(service, vec![pod("x", "10.0.0.10", true)], None)).unwrap();
     assert_eq!(endpoints.subsets.unwrap()[0].ports, None);
     assert_eq!(endpoints.metadata.labels.unwrap()["service.kubernetes.io/headless"], "");
 }

@@ -3,9 +3,9 @@
 //! A Service prefers nearby endpoints with `spec.trafficDistribution`, or uses the topology mode annotation
 //! to allocate endpoints to zones in proportion to their CPU.
 
-use super::View;
+use super::EndpointSliceReconcileInput;
 use crate::nodelifecycle::{ZONE_LABEL, is_ready};
-use crate::runner::{PlannedEvent, Severity, reference};
+use crate::runner::{EventToRecord, Severity, reference};
 use k8s_openapi::api::core::v1::{Node, Service};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointHints, ForNode, ForZone};
 use kube_api_values::quantity::Quantity;
@@ -30,11 +30,11 @@ pub(super) fn is_topology_mode_auto(service: &Service) -> bool {
 /// Sets the hints on the endpoints of one address type, and returns an Event for the Service if one is due.
 /// `had_hints` tells whether any endpoint had hints before.
 pub(super) fn add_hints(
-    view: &View,
+    view: &EndpointSliceReconcileInput,
     address_type: &str,
     had_hints: bool,
     endpoints: Vec<&mut Endpoint>,
-) -> Option<PlannedEvent> {
+) -> Option<EventToRecord> {
     let is_ready_endpoint = |endpoint: &&mut Endpoint| {
         endpoint.conditions.as_ref().is_some_and(|conditions| conditions.ready == Some(true))
     };
@@ -49,7 +49,7 @@ pub(super) fn add_hints(
             Err(why) => (Severity::Warning, "TopologyAwareHintsDisabled", why),
         };
         let message = format!("{message}, addressType: {address_type}");
-        return Some(PlannedEvent { about: reference(view.service.as_ref()), severity, reason, message });
+        return Some(EventToRecord { about: reference(view.service.as_ref()), severity, reason, message });
     }
     let distribution = view.service.spec.as_ref().and_then(|spec| spec.traffic_distribution.as_deref());
     if let Some("PreferClose" | "PreferSameZone" | "PreferSameNode") = distribution {

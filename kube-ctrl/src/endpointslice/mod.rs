@@ -38,7 +38,7 @@ pub struct EndpointSliceController {
 
 /// A Service with its selected pods and its existing EndpointSlices.
 #[derive(Debug)]
-pub struct View {
+pub struct EndpointSliceReconcileInput {
     service: Arc<Service>,
     pods: Vec<Arc<Pod>>,
     slices: Vec<Arc<EndpointSlice>>,
@@ -48,6 +48,10 @@ pub struct View {
     nodes: Vec<Arc<Node>>,
     max_endpoints_per_slice: usize,
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `EndpointSliceReconcileInput`")]
+pub use self::EndpointSliceReconcileInput as View;
 
 impl EndpointSliceController {
     /// Creates the controller from shared informers.
@@ -88,7 +92,7 @@ pub(crate) fn service_of(slice: &EndpointSlice, manager: &str) -> Option<Key> {
 }
 
 impl Reconcile for EndpointSliceController {
-    type View = View;
+    type View = EndpointSliceReconcileInput;
 
     fn name(&self) -> &'static str {
         "endpoint-slice-controller"
@@ -111,7 +115,7 @@ impl Reconcile for EndpointSliceController {
         });
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    async fn observe(&self, key: &Key) -> Result<Option<EndpointSliceReconcileInput>> {
         let is_managed = |service: &Arc<Service>| {
             backends::selector(service).is_some() && service.metadata.deletion_timestamp.is_none()
         };
@@ -121,7 +125,7 @@ impl Reconcile for EndpointSliceController {
         slices.retain(|slice| slice.metadata.deletion_timestamp.is_none());
         let zones = self.zones(&pods);
         let nodes = if hints::is_topology_mode_auto(&service) { self.nodes.list() } else { Vec::new() };
-        Ok(Some(View {
+        Ok(Some(EndpointSliceReconcileInput {
             service,
             pods,
             slices,
@@ -131,11 +135,15 @@ impl Reconcile for EndpointSliceController {
         }))
     }
 
-    fn plan(&self, view: &View, _: Timestamp) -> Plan {
+    fn plan(&self, view: &EndpointSliceReconcileInput, _: Timestamp) -> Plan {
         plan::plan(view)
     }
 
-    fn count(&self, _: &View, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+    fn count(
+        &self,
+        _: &EndpointSliceReconcileInput,
+        reconciliation: &ReconcileSummary<'_>,
+    ) -> Vec<MetricSample> {
         let result = if reconciliation.outcome.is_ok() { "success" } else { "error" };
         let mut tallies = reconciliation.operation_samples("endpoint_slice_controller_changes");
         tallies.push(MetricSample::one("endpoint_slice_controller_syncs", [("result", result)]));

@@ -1,9 +1,11 @@
 //! Reconciles a Service's EndpointSlices with as few writes as possible.
 
-use super::{MANAGED_BY, SERVICE_NAME, View, hints};
+use super::{EndpointSliceReconcileInput, MANAGED_BY, SERVICE_NAME, hints};
 use crate::backends;
 use crate::pods::{self, Pod};
-use crate::runner::{Action, Delete, Object, OutcomeEvents, Plan, Target, controller_reference, reference};
+use crate::runner::{
+    Action, Delete, Object, Plan, SuccessFailureEvents, Target, controller_reference, reference,
+};
 use k8s_openapi::api::core::v1::{ObjectReference, Service};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointConditions, EndpointPort, EndpointSlice};
 use kube::api::ObjectMeta;
@@ -20,13 +22,13 @@ type EndpointKey = (Option<String>, Vec<String>);
 
 /// The endpoints of one address type that have the same ports.
 #[derive(Debug)]
-struct PortGroup {
+struct EndpointsWithSamePorts {
     ports: Vec<EndpointPort>,
     endpoints: BTreeMap<EndpointKey, Endpoint>,
 }
 
 /// Plans the EndpointSlice writes for all address types of a Service.
-pub(super) fn plan(view: &View) -> Plan {
+pub(super) fn plan(view: &EndpointSliceReconcileInput) -> Plan {
     let types = address_types(&view.service);
     let (supported, unsupported): (Vec<_>, Vec<_>) =
         view.slices.iter().partition(|slice| types.contains(&slice.address_type.as_str()));
@@ -63,9 +65,9 @@ fn address_types(service: &Service) -> Vec<&'static str> {
 }
 
 fn plan_address_type(
-    view: &View,
+    view: &EndpointSliceReconcileInput,
     address_type: &'static str,
-    groups: Vec<PortGroup>,
+    groups: Vec<EndpointsWithSamePorts>,
     slices: Vec<Arc<EndpointSlice>>,
 ) -> Vec<Action> {
     let mut actions = Vec::new();
@@ -81,7 +83,8 @@ fn plan_address_type(
         rest.iter().for_each(|slice| recycle_or_delete(slice, &mut actions));
         return actions;
     }
-    // A Service without endpoints keeps one empty placeholder slice, so that consumers know there are none.
+    // A Service without endpoints keeps one empty placeholder EndpointSlice, so that consumers know that it
+    // has no endpoints.
     let mut rest = rest.into_iter();
     match rest.next() {
         Some(first) => actions.extend(update(view, &first, Vec::new(), Vec::new())),
@@ -91,7 +94,8 @@ fn plan_address_type(
     actions
 }
 
-/// Reuses an obsolete slice for a planned create, which saves one write, or else deletes the slice.
+/// Turns the creation of a new EndpointSlice into an update of an obsolete one, which saves one write, or
+/// else deletes the obsolete slice.
 fn recycle_or_delete(slice: &Arc<EndpointSlice>, actions: &mut Vec<Action>) {
     let new = actions.iter().position(|action| matches!(action, Action::Create(..)));
     let action = match new.map(|at| actions.remove(at)) {
@@ -108,12 +112,12 @@ fn has_ports(slice: &EndpointSlice, ports: &[EndpointPort]) -> bool {
     slice.ports.as_deref().unwrap_or_default() == ports
 }
 
-/// Distributes a group's endpoints over its slices, without moving any between slices. Returns the resulting
-/// number of slices.
+/// Distributes endpoints that have the same ports over their EndpointSlices, without moving any between
+/// slices. Returns the resulting number of slices.
 fn plan_port_group(
-    view: &View,
+    view: &EndpointSliceReconcileInput,
     address_type: &'static str,
-    mut group: PortGroup,
+    mut group: EndpointsWithSamePorts,
     slices: &[Arc<EndpointSlice>],
     actions: &mut Vec<Action>,
 ) -> usize {
@@ -154,13 +158,13 @@ fn plan_port_group(
     count
 }
 
-fn group_by_ports(view: &View, address_type: &str) -> Vec<PortGroup> {
-    let mut groups: Vec<PortGroup> = Vec::new();
+fn group_by_ports(view: &EndpointSliceReconcileInput, address_type: &str) -> Vec<EndpointsWithSamePorts> {
+    let mut groups: Vec<EndpointsWithSamePorts> = Vec::new();
     for pod in &view.pods {
         let Some(endpoint) = endpoint(view, pod, address_type) else { continue };
         let ports = ports(&view.service, pod);
         let at = groups.iter().position(|group| group.ports == ports).unwrap_or_else(|| {
-            groups.push(PortGroup { ports, endpoints: BTreeMap::new() });
+            groups.push(EndpointsWithSamePorts { ports, endpoints: BTreeMap::new() });
             groups.len() - 1
         });
         if let Some(group) = groups.get_mut(at) {
@@ -177,7 +181,7 @@ fn endpoint_key(endpoint: &Endpoint) -> EndpointKey {
     }
 }
 
-fn endpoint(view: &View, pod: &Pod, address_type: &str) -> Option<Endpoint> {
+fn endpoint(view: &EndpointSliceReconcileInput, pod: &Pod, address_type: &str) -> Option<Endpoint> {
     let has_family = |ip: &IpAddr| ip.is_ipv4() == (address_type == "IPv4");
     let addresses: Vec<String> =
         backends::pod_ips(pod).into_iter().filter(has_family).map(|ip| ip.to_string()).collect();
@@ -234,7 +238,12 @@ fn labels(service: &Service) -> BTreeMap<String, String> {
     labels
 }
 
-fn create(view: &View, address_type: &str, endpoints: Vec<Endpoint>, ports: Vec<EndpointPort>) -> Action {
+fn create(
+    view: &EndpointSliceReconcileInput,
+    address_type: &str,
+    endpoints: Vec<Endpoint>,
+    ports: Vec<EndpointPort>,
+) -> Action {
     let service = view.service.as_ref();
     let metadata = ObjectMeta {
         generate_name: Some(format!("{}-", service.metadata.name.as_deref().unwrap_or_default())),
@@ -253,14 +262,14 @@ fn create(view: &View, address_type: &str, endpoints: Vec<Endpoint>, ports: Vec<
 }
 
 /// Configures Events for failed slice writes only, since successful writes are routine.
-fn failure_event(service: &Service) -> OutcomeEvents {
+fn failure_event(service: &Service) -> SuccessFailureEvents {
     let failed = ("FailedToUpdateEndpointSlices", "Error updating Endpoint Slices for Service: ".into());
-    OutcomeEvents { about: reference(service), done: None, failed }
+    SuccessFailureEvents { about: reference(service), done: None, failed }
 }
 
 /// Returns the update that gives a slice these endpoints and ports, or `None` if it is up to date.
 fn update(
-    view: &View,
+    view: &EndpointSliceReconcileInput,
     slice: &EndpointSlice,
     endpoints: Vec<Endpoint>,
     ports: Vec<EndpointPort>,

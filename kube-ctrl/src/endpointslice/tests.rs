@@ -1,4 +1,4 @@
-use super::View;
+use super::EndpointSliceReconcileInput;
 use super::plan::plan;
 use crate::pods::Pod;
 use crate::runner::{Action, Object};
@@ -35,8 +35,12 @@ fn pod(number: usize, port: i32, ready: bool, deleting: bool) -> Arc<Pod> {
     Arc::new(serde_json::from_value(pod).unwrap())
 }
 
-fn view(service: Arc<Service>, pods: Vec<Arc<Pod>>, slices: Vec<Arc<EndpointSlice>>) -> View {
-    View {
+fn view(
+    service: Arc<Service>,
+    pods: Vec<Arc<Pod>>,
+    slices: Vec<Arc<EndpointSlice>>,
+) -> EndpointSliceReconcileInput {
+    EndpointSliceReconcileInput {
         service,
         pods,
         slices,
@@ -46,7 +50,7 @@ fn view(service: Arc<Service>, pods: Vec<Arc<Pod>>, slices: Vec<Arc<EndpointSlic
     }
 }
 
-fn writes(view: &View) -> Vec<Action> {
+fn writes(view: &EndpointSliceReconcileInput) -> Vec<Action> {
     let Some(Action::Announced(writes, _)) = plan(view).actions.pop() else { return Vec::new() };
     match *writes {
         Action::Together(actions) => actions,
@@ -184,7 +188,7 @@ fn topology_mode_auto_allocates_endpoints_by_zone_cpu() {
     let service = Arc::new(service);
     let view_with = |pods: usize, slices| {
         let pods = (0..pods).map(|number| pod(number, 8080, true, false)).collect();
-        View { nodes: nodes.clone(), ..view(service.clone(), pods, slices) }
+        EndpointSliceReconcileInput { nodes: nodes.clone(), ..view(service.clone(), pods, slices) }
     };
     let event_message = |actions: &[Action]| match actions.first() {
         Some(Action::Event(note)) => note.message.clone(),
@@ -206,7 +210,7 @@ fn endpointslice_splits_by_ip_family_and_capacity() {
     let mut pods: Vec<_> = (1..=3).map(|number| pod(number, 80, true, false)).collect();
     let addresses = Arc::make_mut(&mut pods[0]).status.as_mut().unwrap().pod_ips.as_mut().unwrap();
     *addresses = serde_json::from_value(json!([addresses[0], {"ip": "fd00::1"}])).unwrap();
-    let both = View {
+    let both = EndpointSliceReconcileInput {
         max_endpoints_per_slice: 2,
         ..view(service(json!({"ipFamilies": ["IPv6", "IPv4"]})), pods.clone(), vec![])
     };

@@ -32,10 +32,14 @@ pub struct EndpointSliceMirroringController {
 
 /// The Endpoints to mirror, if any, and the existing mirrored EndpointSlices.
 #[derive(Debug)]
-pub struct View {
+pub struct MirroringReconcileInput {
     endpoints: Option<Arc<Endpoints>>,
     slices: Vec<Arc<EndpointSlice>>,
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `MirroringReconcileInput`")]
+pub use self::MirroringReconcileInput as View;
 
 impl EndpointSliceMirroringController {
     /// Creates the controller from shared informers.
@@ -70,7 +74,7 @@ fn should_mirror(endpoints: &Endpoints) -> bool {
 }
 
 impl Reconcile for EndpointSliceMirroringController {
-    type View = View;
+    type View = MirroringReconcileInput;
 
     fn name(&self) -> &'static str {
         "endpoint-slice-mirroring-controller"
@@ -84,19 +88,20 @@ impl Reconcile for EndpointSliceMirroringController {
         });
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    async fn observe(&self, key: &Key) -> Result<Option<MirroringReconcileInput>> {
         let slices = self.slices.by_index(BY_SERVICE, &key.to_string());
         let selectorless = self.services.get(key).filter(|service| backends::selector(service).is_none());
         let endpoints =
             selectorless.and_then(|_| self.endpoints.get(key)).filter(|found| should_mirror(found));
-        Ok((endpoints.is_some() || !slices.is_empty()).then_some(View { endpoints, slices }))
+        Ok((endpoints.is_some() || !slices.is_empty())
+            .then_some(MirroringReconcileInput { endpoints, slices }))
     }
 
-    fn plan(&self, view: &View, _: Timestamp) -> Plan {
+    fn plan(&self, view: &MirroringReconcileInput, _: Timestamp) -> Plan {
         plan::plan(view, self.max_endpoints_per_subset)
     }
 
-    fn count(&self, _: &View, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+    fn count(&self, _: &MirroringReconcileInput, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
         let mut tallies = reconciliation.operation_samples("endpoint_slice_mirroring_controller_changes");
         let seconds = reconciliation.took.as_secs_f64();
         tallies.push(MetricSample::of(

@@ -1,8 +1,8 @@
 //! Plans one mirrored EndpointSlice per set of ports and address type.
 
-use super::View;
+use super::MirroringReconcileInput;
 use crate::endpointslice::{MANAGED_BY, SERVICE_NAME};
-use crate::runner::{Action, Delete, Plan, PlannedEvent, Severity, Target, controller_reference, reference};
+use crate::runner::{Action, Delete, EventToRecord, Plan, Severity, Target, controller_reference, reference};
 use k8s_openapi::api::core::v1::{EndpointAddress, EndpointSubset, Endpoints};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointConditions, EndpointPort, EndpointSlice};
 use kube::api::ObjectMeta;
@@ -18,7 +18,7 @@ const UNMIRRORED_ANNOTATIONS: [&str; 2] =
 
 /// The desired content of one mirrored EndpointSlice.
 #[derive(Debug)]
-struct DesiredSlice {
+struct DesiredEndpointSlice {
     address_type: &'static str,
     ports: Vec<EndpointPort>,
     endpoints: Vec<Endpoint>,
@@ -31,13 +31,14 @@ struct SkippedAddresses {
     too_many: usize,
 }
 
-pub(super) fn plan(view: &View, capacity: usize) -> Plan {
+pub(super) fn plan(view: &MirroringReconcileInput, capacity: usize) -> Plan {
     let mut skipped = SkippedAddresses::default();
     let desired =
         view.endpoints.as_ref().map_or_else(Vec::new, |found| desired_slices(found, capacity, &mut skipped));
     let mut rest = view.slices.clone();
     let (mut actions, mut unmatched) = (Vec::new(), Vec::new());
-    // First match existing slices by ports and address type, then reuse the leftover slices for the rest.
+    // First match existing EndpointSlices by ports and address type, then reuse the unmatched slices for the
+    // remaining endpoints.
     for desired in desired {
         match take_matching(&mut rest, |slice| {
             has_address_type(slice, &desired) && slice.ports.as_deref() == Some(&desired.ports)
@@ -56,7 +57,7 @@ pub(super) fn plan(view: &View, capacity: usize) -> Plan {
     Plan::of(steps)
 }
 
-fn has_address_type(slice: &EndpointSlice, desired: &DesiredSlice) -> bool {
+fn has_address_type(slice: &EndpointSlice, desired: &DesiredEndpointSlice) -> bool {
     slice.address_type == desired.address_type
 }
 
@@ -71,19 +72,22 @@ fn desired_slices(
     endpoints: &Endpoints,
     capacity: usize,
     skipped: &mut SkippedAddresses,
-) -> Vec<DesiredSlice> {
-    let mut all: Vec<DesiredSlice> = Vec::new();
+) -> Vec<DesiredEndpointSlice> {
+    let mut all: Vec<DesiredEndpointSlice> = Vec::new();
     for subset in endpoints.subsets.iter().flatten() {
         let ports = ports(subset);
         for (address_type, endpoint) in subset_endpoints(subset, skipped) {
-            let same =
-                |desired: &&mut DesiredSlice| desired.address_type == address_type && desired.ports == ports;
+            let same = |desired: &&mut DesiredEndpointSlice| {
+                desired.address_type == address_type && desired.ports == ports
+            };
             match all.iter_mut().find(same) {
                 Some(desired) if desired.endpoints.len() >= capacity => skipped.too_many += 1,
                 Some(desired) => desired.endpoints.push(endpoint),
-                None => {
-                    all.push(DesiredSlice { address_type, ports: ports.clone(), endpoints: vec![endpoint] })
-                }
+                None => all.push(DesiredEndpointSlice {
+                    address_type,
+                    ports: ports.clone(),
+                    endpoints: vec![endpoint],
+                }),
             }
         }
     }
@@ -129,7 +133,11 @@ fn endpoint(address: &EndpointAddress, ready: bool) -> Option<(&'static str, End
 }
 
 /// Returns the update of an existing slice to the desired content, or a create if there is no slice to reuse.
-fn create_or_update(view: &View, desired: DesiredSlice, slice: Option<&EndpointSlice>) -> Option<Action> {
+fn create_or_update(
+    view: &MirroringReconcileInput,
+    desired: DesiredEndpointSlice,
+    slice: Option<&EndpointSlice>,
+) -> Option<Action> {
     let endpoints = view.endpoints.as_ref()?;
     let mut labels = endpoints.metadata.labels.clone().unwrap_or_default();
     labels.insert(SERVICE_NAME.to_owned(), endpoints.metadata.name.clone().unwrap_or_default());
@@ -143,7 +151,7 @@ fn create_or_update(view: &View, desired: DesiredSlice, slice: Option<&EndpointS
         owner_references: Some(vec![controller_reference(endpoints.as_ref())]),
         ..base
     };
-    let DesiredSlice { address_type, ports, endpoints } = desired;
+    let DesiredEndpointSlice { address_type, ports, endpoints } = desired;
     let new = EndpointSlice {
         metadata,
         address_type: address_type.to_owned(),
@@ -167,7 +175,7 @@ fn new_metadata(endpoints: &Endpoints) -> ObjectMeta {
 
 fn warning_events(endpoints: &Endpoints, capacity: usize, skipped: &SkippedAddresses) -> Vec<Action> {
     let warning = |reason, message| -> Action {
-        PlannedEvent { about: reference(endpoints), severity: Severity::Warning, reason, message }.into()
+        EventToRecord { about: reference(endpoints), severity: Severity::Warning, reason, message }.into()
     };
     let mut events = Vec::new();
     if skipped.invalid > 0 {

@@ -11,7 +11,7 @@ fn endpoints(subsets: Value) -> Option<Arc<Endpoints>> {
 }
 
 /// Returns the slices that the plan creates or updates, and a description of each other action, in order.
-fn writes(view: &View) -> (Vec<Arc<EndpointSlice>>, Vec<String>) {
+fn writes(view: &MirroringReconcileInput) -> (Vec<Arc<EndpointSlice>>, Vec<String>) {
     let (mut slices, mut messages) = (Vec::new(), Vec::new());
     for action in plan(view, 2).actions {
         let inner = if let Action::Together(inner) = action { inner } else { vec![action] };
@@ -34,7 +34,7 @@ fn writes(view: &View) -> (Vec<Arc<EndpointSlice>>, Vec<String>) {
 fn mirroring_creates_one_slice_per_address_type() {
     let addresses = json!([{"ip": "10.0.0.1"}, {"ip": "fd00::1"}]);
     let subsets = json!([{"addresses": addresses, "notReadyAddresses": [{"ip": "10.0.0.2"}, {"ip": "10.0.0.x"}], "ports": [{"port": 80}]}]);
-    let mut view = View { endpoints: endpoints(subsets), slices: Vec::new() };
+    let mut view = MirroringReconcileInput { endpoints: endpoints(subsets), slices: Vec::new() };
     let (slices, messages) = writes(&view);
     assert_eq!(messages, ["Skipped 1 invalid IP addresses when mirroring to EndpointSlices"]);
     let shown = slices.iter().map(|slice| {
@@ -68,10 +68,10 @@ fn mirroring_creates_one_slice_per_address_type() {
 #[test]
 fn mirroring_reuses_slice_when_ports_change() {
     let of = |port: u16| endpoints(json!([{"addresses": [{"ip": "10.0.0.1"}], "ports": [{"port": port}]}]));
-    let mut view = View { endpoints: of(80), slices: Vec::new() };
+    let mut view = MirroringReconcileInput { endpoints: of(80), slices: Vec::new() };
     let mut first = writes(&view).0.remove(0).as_ref().clone();
     first.metadata.name = Some("db-1".into());
-    view = View { endpoints: of(81), slices: vec![Arc::new(first)] };
+    view = MirroringReconcileInput { endpoints: of(81), slices: vec![Arc::new(first)] };
     let (slices, messages) = writes(&view);
     assert_eq!((slices.len(), messages.len()), (1, 0));
     assert_eq!(slices[0].metadata.name.as_deref(), Some("db-1"));
@@ -91,8 +91,10 @@ fn mirroring_skips_leader_locks_and_skip_mirror_label() {
 #[test]
 fn mirroring_skips_and_reports_addresses_over_limit() {
     let addresses: Vec<_> = (1..=5).map(|n| json!({"ip": format!("10.0.0.{n}")})).collect();
-    let (slices, messages) =
-        writes(&View { endpoints: endpoints(json!([{"addresses": addresses}])), slices: Vec::new() });
+    let (slices, messages) = writes(&MirroringReconcileInput {
+        endpoints: endpoints(json!([{"addresses": addresses}])),
+        slices: Vec::new(),
+    });
     let expected = "A max of 2 addresses can be mirrored to EndpointSlices per Endpoints subset. 3 addresses were skipped";
     assert_eq!((slices[0].endpoints.items().len(), messages), (2, vec![expected.to_owned()]));
 }

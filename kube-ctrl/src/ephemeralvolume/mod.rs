@@ -7,8 +7,8 @@ use crate::Result;
 use crate::metrics::MetricSample;
 use crate::pods::Pod;
 use crate::runner::{
-    Action, Informer, Informers, Key, OutcomeEvents, Plan, PlannedEvent, Reconcile, ReconcileSummary,
-    Severity, Wiring, controller_of, controller_reference, reference,
+    Action, EventToRecord, Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Severity,
+    SuccessFailureEvents, Wiring, controller_of, controller_reference, reference,
 };
 use crate::storage::{self, BY_CLAIM};
 use jiff::Timestamp;
@@ -25,10 +25,14 @@ pub struct EphemeralVolumeController {
 
 /// A pod, and the PVC of each of its ephemeral volumes.
 #[derive(Debug)]
-pub struct View {
+pub struct EphemeralVolumeReconcileInput {
     pod: Arc<Pod>,
     claims: Vec<(Volume, Option<Arc<PersistentVolumeClaim>>)>,
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `EphemeralVolumeReconcileInput`")]
+pub use self::EphemeralVolumeReconcileInput as View;
 
 impl EphemeralVolumeController {
     /// Creates the controller from shared informers.
@@ -40,7 +44,7 @@ impl EphemeralVolumeController {
 }
 
 impl Reconcile for EphemeralVolumeController {
-    type View = View;
+    type View = EphemeralVolumeReconcileInput;
 
     fn name(&self) -> &'static str {
         "ephemeral_volume"
@@ -62,7 +66,7 @@ impl Reconcile for EphemeralVolumeController {
         });
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    async fn observe(&self, key: &Key) -> Result<Option<EphemeralVolumeReconcileInput>> {
         let alive = |pod: &Arc<Pod>| pod.metadata.deletion_timestamp.is_none();
         let Some(pod) = self.pods.get(key).filter(alive) else { return Ok(None) };
         let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
@@ -72,16 +76,20 @@ impl Reconcile for EphemeralVolumeController {
             (volume.clone(), self.claims.get(&Key::new(&key.namespace, name)))
         });
         let claims = claims.collect();
-        Ok(Some(View { pod, claims }))
+        Ok(Some(EphemeralVolumeReconcileInput { pod, claims }))
     }
 
-    fn plan(&self, view: &View, _: Timestamp) -> Plan {
+    fn plan(&self, view: &EphemeralVolumeReconcileInput, _: Timestamp) -> Plan {
         Plan::of(
             view.claims.iter().filter_map(|(volume, claim)| plan_volume(&view.pod, volume, claim)).collect(),
         )
     }
 
-    fn count(&self, _: &View, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+    fn count(
+        &self,
+        _: &EphemeralVolumeReconcileInput,
+        reconciliation: &ReconcileSummary<'_>,
+    ) -> Vec<MetricSample> {
         let created =
             MetricSample::of("ephemeral_volume_controller_create", [], reconciliation.steps.created as f64);
         let failed = MetricSample::one("ephemeral_volume_controller_create_failures", []);
@@ -103,7 +111,7 @@ fn plan_volume(pod: &Pod, volume: &Volume, claim: &Option<Arc<PersistentVolumeCl
         let key = Key::of(pod);
         let message =
             format!("{prefix}PVC {}/{name} was not created for pod {key} (pod is not owner)", key.namespace);
-        let event = PlannedEvent {
+        let event = EventToRecord {
             about: reference(pod),
             severity: Severity::Warning,
             reason: "FailedBinding",
@@ -122,7 +130,7 @@ fn plan_volume(pod: &Pod, volume: &Volume, claim: &Option<Arc<PersistentVolumeCl
         ..ObjectMeta::default()
     };
     let failed = ("FailedBinding", format!("{prefix}create PVC {name}: ").into());
-    let announce = OutcomeEvents { about: reference(pod), done: None, failed };
+    let announce = SuccessFailureEvents { about: reference(pod), done: None, failed };
     let claim = PersistentVolumeClaim { metadata, spec: Some(template.spec), status: None };
     Some(Action::Create(claim.into(), Some(Box::new(announce))))
 }

@@ -2,7 +2,7 @@ use super::*;
 use crate::runner::Object;
 use serde_json::json;
 
-fn view(owner: Option<&str>) -> View {
+fn view(owner: Option<&str>) -> EphemeralVolumeReconcileInput {
     let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
     let template = json!({"metadata": {"labels": {"a": "b"}}, "spec": spec});
     let volumes = json!([{"name": "scratch", "ephemeral": {"volumeClaimTemplate": template}}]);
@@ -16,10 +16,10 @@ fn view(owner: Option<&str>) -> View {
         Arc::new(serde_json::from_value(claim).unwrap())
     });
     let volume = pod.spec.as_ref().unwrap().volumes.as_ref().unwrap()[0].clone();
-    View { pod: Arc::new(pod), claims: vec![(volume, claim)] }
+    EphemeralVolumeReconcileInput { pod: Arc::new(pod), claims: vec![(volume, claim)] }
 }
 
-fn actions(view: &View) -> Vec<Action> {
+fn actions(view: &EphemeralVolumeReconcileInput) -> Vec<Action> {
     view.claims.iter().filter_map(|(volume, claim)| plan_volume(&view.pod, volume, claim)).collect()
 }
 

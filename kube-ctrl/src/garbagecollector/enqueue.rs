@@ -17,7 +17,8 @@ pub(super) fn key_to_process(old: Option<&ObjectMeta>, new: &ObjectMeta) -> Opti
     needs_processing.then(|| Key::cluster(new.uid.clone().unwrap_or_default()))
 }
 
-/// Enqueues the keys affected by a change: the object itself, the owners that it blocked, and its dependents.
+/// Enqueues the objects affected by a change: the object itself, the owners whose deletion it blocked, and
+/// its dependents.
 pub(super) fn enqueue_change(
     graph: &DependencyGraph,
     old: Option<&ObjectMeta>,

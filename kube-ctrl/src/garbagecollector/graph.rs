@@ -3,7 +3,7 @@
 
 use super::enqueue::{enqueue_change, key_to_process};
 use super::node::{GraphNode, owners};
-use crate::discovery::{DiscoveredResource, Discovery};
+use crate::discovery::{DiscoveredResource, DiscoveryResult};
 use crate::runner::{Informer, Informers, Keys, MetadataCache, Queue};
 use crate::{Error, Result};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
@@ -21,15 +21,15 @@ use tokio_util::task::TaskTracker;
 /// How long to wait for a resource's cache to sync before continuing without it.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The garbage collector's view of all objects and their ownerReferences.
+/// The garbage collector's graph of all objects and their ownerReferences.
 #[derive(Default)]
 pub(super) struct DependencyGraph {
     monitors: RwLock<Vec<ResourceMonitor>>,
-    /// The `has_owners` flag of each shared cache with a registered change handler. Handlers cannot be
-    /// removed, so each is registered once.
+    /// Whether any object has had an owner, for each shared informer cache with a registered change handler.
+    /// Handlers cannot be removed, so each is registered once.
     shared_handlers: Mutex<HashMap<String, Arc<AtomicBool>>>,
     /// The last discovery result.
-    last_discovery: Mutex<Option<Arc<Discovery>>>,
+    last_discovery: Mutex<Option<Arc<DiscoveryResult>>>,
 }
 
 struct ResourceMonitor {
@@ -84,7 +84,7 @@ impl DependencyGraph {
         self.monitors.try_read().is_none_or(|all| all.iter().any(|monitor| !monitor.owned_by(uid).is_empty()))
     }
 
-    /// Whether an object's owner is cached and not being deleted. Returns `false` rather than block.
+    /// Whether an object's owner is cached and not being deleted. Returns `false` rather than wait for a lock.
     pub(super) fn is_owner_known_alive(&self, owner: &OwnerReference, dependent: &ObjectMeta) -> bool {
         let Some(all) = self.monitors.try_read() else { return false };
         let caches = all.iter().filter(|monitor| monitor.resource.resource.kind == owner.kind);
@@ -150,7 +150,8 @@ impl DependencyGraph {
         let desired: Vec<&DiscoveredResource> =
             found.resources.iter().filter(|found| collectable(found)).collect();
         let mut monitors = self.monitors.write();
-        // Keep all monitors after a partial discovery failure, since the failed group may still exist.
+        // Keep watching all resources after a partial discovery failure, since the failed API group may still
+        // exist.
         monitors.retain(|monitor| {
             let keep = !complete || desired.iter().any(|resource| resource.is_same(&monitor.resource));
             if !keep {

@@ -9,6 +9,9 @@ mod node;
 mod plan;
 mod view;
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `GarbageCollectorReconcileInput`")]
+pub use self::GarbageCollectorReconcileInput as View;
 use crate::Result;
 use crate::metrics::{MetricSample, Metrics};
 use crate::runner::{Informers, Key, Plan, Queue, Reconcile, Wiring};
@@ -19,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-pub use view::View;
+pub use view::GarbageCollectorReconcileInput;
 
 /// The interval between API discovery runs.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(30);
@@ -74,7 +77,7 @@ impl GarbageCollector {
 }
 
 impl Reconcile for GarbageCollector {
-    type View = View;
+    type View = GarbageCollectorReconcileInput;
 
     fn name(&self) -> &'static str {
         "garbage-collector-controller"
@@ -92,11 +95,11 @@ impl Reconcile for GarbageCollector {
         wiring.add_key_source(move || graph.candidate_keys());
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    async fn observe(&self, key: &Key) -> Result<Option<GarbageCollectorReconcileInput>> {
         view::observe(&self.graph, &self.informers, &key.name).await
     }
 
-    fn plan(&self, view: &View, _: Timestamp) -> Plan {
+    fn plan(&self, view: &GarbageCollectorReconcileInput, _: Timestamp) -> Plan {
         plan::plan(view)
     }
 }

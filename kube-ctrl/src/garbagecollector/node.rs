@@ -1,7 +1,7 @@
 //! A node in the garbage collector's dependency graph.
 
 use crate::discovery::DiscoveredResource;
-use crate::runner::AnyObject;
+use crate::runner::DynObjectMetadata;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use std::fmt;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ pub(super) const ORPHAN_FINALIZER: &str = "orphan";
 #[derive(Clone)]
 pub(super) struct GraphNode {
     pub(super) resource: Arc<DiscoveredResource>,
-    pub(super) object: Arc<dyn AnyObject>,
+    pub(super) object: Arc<dyn DynObjectMetadata>,
 }
 
 impl fmt::Debug for GraphNode {

@@ -1,34 +1,38 @@
 //! Plans the deletion or orphaning of objects whose owners are deleted or being deleted.
 
 use super::node::{FOREGROUND_FINALIZER, GraphNode, ORPHAN_FINALIZER};
-use super::view::{GcItem, OwnerState, View};
-use crate::runner::{Action, Delete, Key, Patch, Plan, PlannedEvent, Severity, Target};
+use super::view::{GarbageCollectorReconcileInput, GcClassification, OwnerState};
+use crate::runner::{Action, Delete, EventToRecord, Key, Patch, Plan, Severity, Target};
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::PropagationPolicy;
 use serde_json::{Value, json};
 
-pub(super) fn plan(view: &View) -> Plan {
+pub(super) fn plan(view: &GarbageCollectorReconcileInput) -> Plan {
     // Run the actions independently, so that one failing object does not block the others.
     let plan = Plan::of(vec![Action::Together(view.0.iter().filter_map(item_action).collect())]);
-    let has_unresolved = view.0.iter().any(|item| matches!(item, GcItem::Unresolved));
+    let has_unresolved = view.0.iter().any(|item| matches!(item, GcClassification::Unresolved));
     if has_unresolved { plan.again_after(super::DISCOVERY_INTERVAL / 3) } else { plan }
 }
 
-fn item_action(item: &GcItem) -> Option<Action> {
+fn item_action(item: &GcClassification) -> Option<Action> {
     Some(match item {
-        GcItem::Orphaning { object, dependents } => orphan_dependents(object, dependents),
-        GcItem::Unblocked(object) => remove_finalizer(object, FOREGROUND_FINALIZER),
-        GcItem::OwnerGone { object, dependents, owners } => attempt_to_delete(object, dependents, owners),
-        GcItem::InvalidOwnerNamespace(object, owner) => invalid_namespace_event(object, owner).into(),
-        GcItem::Unresolved => return None,
+        GcClassification::Orphaning { object, dependents } => orphan_dependents(object, dependents),
+        GcClassification::Unblocked(object) => remove_finalizer(object, FOREGROUND_FINALIZER),
+        GcClassification::OwnerGone { object, dependents, owners } => {
+            attempt_to_delete(object, dependents, owners)
+        }
+        GcClassification::InvalidOwnerNamespace(object, owner) => {
+            invalid_namespace_event(object, owner).into()
+        }
+        GcClassification::Unresolved => return None,
     })
 }
 
 fn invalid_namespace_event(
     object: &GraphNode,
     OwnerReference { api_version, kind, name, uid, .. }: &OwnerReference,
-) -> PlannedEvent {
+) -> EventToRecord {
     let (resource, meta, namespace) = (&object.resource.resource, object.metadata(), object.namespace());
     let about = ObjectReference {
         api_version: Some(resource.api_version.clone()),
@@ -40,7 +44,7 @@ fn invalid_namespace_event(
     };
     let owner = format!("[{api_version}/{kind}, namespace: {namespace}, name: {name}, uid: {uid}]");
     let message = format!("ownerRef {owner} does not exist in namespace {namespace:?}");
-    PlannedEvent { about, severity: Severity::Warning, reason: "OwnerRefInvalidNamespace", message }
+    EventToRecord { about, severity: Severity::Warning, reason: "OwnerRefInvalidNamespace", message }
 }
 
 /// Removes the ownerReference from all dependents, and only then removes the owner's `orphan` finalizer.
@@ -61,7 +65,8 @@ fn attempt_to_delete(
     };
     let any = |expected| owners.iter().any(|(_, state)| *state == expected);
     if any(OwnerState::Solid) {
-        // An owner still exists, so remove only the references to the other owners.
+        // At least one owner still exists, so keep the object and remove only its references to owners that
+        // are absent or being deleted.
         return retain_owner_references(object, |owner| has_state(owner, OwnerState::Solid));
     }
     if any(OwnerState::WaitingForDependents) && !dependents.is_empty() {

@@ -1,4 +1,4 @@
-//! Classifies the object or dependents behind one garbage collector queue key.
+//! Classifies an object, or the dependents of a deleted owner, by the action that the garbage collector must take.
 
 use super::graph::DependencyGraph;
 use super::node::{FOREGROUND_FINALIZER, GraphNode, ORPHAN_FINALIZER};
@@ -12,15 +12,15 @@ pub(super) const DEPENDENTS_OF: &str = "dependents of ";
 
 /// The state of one object, or of the dependents of a deleted one.
 #[derive(Clone, Debug)]
-pub struct View(pub(super) Vec<GcItem>);
+pub struct GarbageCollectorReconcileInput(pub(super) Vec<GcClassification>);
 
-// A view only reads its objects, so it is unwind safe.
-impl std::panic::UnwindSafe for View {}
-impl std::panic::RefUnwindSafe for View {}
+// The objects are only read, so a panic cannot leave them inconsistent.
+impl std::panic::UnwindSafe for GarbageCollectorReconcileInput {}
+impl std::panic::RefUnwindSafe for GarbageCollectorReconcileInput {}
 
 /// The garbage collector's classification of one object.
 #[derive(Clone, Debug)]
-pub(super) enum GcItem {
+pub(super) enum GcClassification {
     /// The object is being deleted with the `orphan` finalizer, so its dependents must be orphaned first.
     Orphaning { object: GraphNode, dependents: Vec<GraphNode> },
     /// The object is in foreground deletion and has no blocking dependents left.
@@ -56,7 +56,7 @@ pub(super) async fn observe(
     graph: &DependencyGraph,
     informers: &Informers,
     key: &str,
-) -> Result<Option<View>> {
+) -> Result<Option<GarbageCollectorReconcileInput>> {
     graph.check_synced()?;
     let items = match key.strip_prefix(DEPENDENTS_OF) {
         Some(uid) => classify_dependents(graph, informers, graph.dependents(uid)).await?,
@@ -65,16 +65,16 @@ pub(super) async fn observe(
             None => Vec::new(),
         },
     };
-    Ok(Some(View(items)).filter(|view| !view.0.is_empty()))
+    Ok(Some(GarbageCollectorReconcileInput(items)).filter(|view| !view.0.is_empty()))
 }
 
 async fn classify_object(
     graph: &DependencyGraph,
     informers: &Informers,
     object: GraphNode,
-) -> Result<Vec<GcItem>> {
+) -> Result<Vec<GcClassification>> {
     if object.is_deleting() && object.has_finalizer(ORPHAN_FINALIZER) {
-        return Ok(vec![GcItem::Orphaning { dependents: graph.dependents(object.uid()), object }]);
+        return Ok(vec![GcClassification::Orphaning { dependents: graph.dependents(object.uid()), object }]);
     }
     if !object.is_deleting_dependents() {
         return classify_dependents(graph, informers, vec![object]).await;
@@ -82,7 +82,7 @@ async fn classify_object(
     let dependents = graph.dependents(object.uid());
     match dependents.iter().any(|dependent| blocks_owner_deletion(dependent, object.uid())) {
         true => classify_dependents(graph, informers, dependents).await,
-        false => Ok(vec![GcItem::Unblocked(object)]),
+        false => Ok(vec![GcClassification::Unblocked(object)]),
     }
 }
 
@@ -92,11 +92,11 @@ async fn classify_dependents(
     graph: &DependencyGraph,
     informers: &Informers,
     objects: Vec<GraphNode>,
-) -> Result<Vec<GcItem>> {
+) -> Result<Vec<GcClassification>> {
     let (mut owner_states, mut items) = (OwnerStateCache::new(), Vec::new());
     for object in objects.into_iter().filter(|object| !object.is_deleting()) {
         match classify_references(graph, informers, object, &mut owner_states).await {
-            Err(Error::Pending(_)) => items.push(GcItem::Unresolved),
+            Err(Error::Pending(_)) => items.push(GcClassification::Unresolved),
             found => items.extend(found?),
         }
     }
@@ -113,7 +113,7 @@ async fn classify_references(
     informers: &Informers,
     object: GraphNode,
     owner_states: &mut OwnerStateCache,
-) -> Result<Vec<GcItem>> {
+) -> Result<Vec<GcClassification>> {
     let mut owners = Vec::new();
     for owner in object.owners() {
         owners.push((owner.clone(), owner_state(graph, informers, &object, owner, owner_states).await?));
@@ -121,13 +121,18 @@ async fn classify_references(
     let invalid = owners
         .iter()
         .filter(|(_, state)| matches!(state, OwnerState::OtherNamespace | OwnerState::Unresolvable));
-    let mut items: Vec<_> =
-        invalid.map(|(owner, _)| GcItem::InvalidOwnerNamespace(object.clone(), owner.clone())).collect();
+    let mut items: Vec<_> = invalid
+        .map(|(owner, _)| GcClassification::InvalidOwnerNamespace(object.clone(), owner.clone()))
+        .collect();
     let states = || owners.iter().map(|(_, state)| *state);
     if states().any(|state| state != OwnerState::Solid)
         && states().all(|state| state != OwnerState::Unresolvable)
     {
-        items.push(GcItem::OwnerGone { dependents: graph.dependents(object.uid()), object, owners });
+        items.push(GcClassification::OwnerGone {
+            dependents: graph.dependents(object.uid()),
+            object,
+            owners,
+        });
     }
     Ok(items)
 }

@@ -9,7 +9,7 @@ const NOT_FOUND: &str = "the server could not find the requested resource";
 
 /// An error from fetching metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum FetchError {
+pub(super) enum MetricsFetchError {
     /// The API group version is not served.
     NotServed,
     /// The aggregated API server for the group is unavailable.
@@ -18,7 +18,7 @@ pub(super) enum FetchError {
     Other(String),
 }
 
-impl FetchError {
+impl MetricsFetchError {
     pub(super) fn from_kube_error(error: Error) -> Self {
         let status = match error {
             Error::Api(status) => status,
@@ -52,7 +52,7 @@ mod tests {
     fn metrics_api_errors_match_upstream_messages() {
         let describe = |code, message: &str, reason: &str| {
             let status = Status::failure(message, reason).with_code(code);
-            FetchError::from_kube_error(Error::Api(status.boxed())).into_message("pods.metrics.k8s.io")
+            MetricsFetchError::from_kube_error(Error::Api(status.boxed())).into_message("pods.metrics.k8s.io")
         };
         let missing = "the server could not find the requested resource (get pods.metrics.k8s.io)";
         assert_eq!(describe(404, "404 page not found", UNPARSED_REASON), missing);

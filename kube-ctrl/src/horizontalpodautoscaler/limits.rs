@@ -13,7 +13,7 @@ pub(super) struct ScalingHistory {
     recommendations: Vec<(Timestamp, i32)>,
     /// Scale events, each with its time and the change in replicas.
     scale_events: Vec<(Timestamp, i32)>,
-    /// The wall clock offset at which these timestamps were recorded.
+    /// The total of the wall clock's jumps at the time when the recommendations were recorded.
     clock_offset: SignedDuration,
 }
 
@@ -25,7 +25,8 @@ impl ScalingHistory {
         self.recommendations.iter_mut().for_each(|(at, _)| *at = at.saturating_add(jump).unwrap_or(*at));
     }
 
-    /// Prunes entries older than `MAX_WINDOW`, and seeds empty recommendations with the current replicas.
+    /// Removes history entries older than `MAX_WINDOW`, and records the current replicas as a recommendation
+    /// if there is none.
     pub(super) fn prune_and_seed(&mut self, now: Timestamp, replicas: i32) {
         let recent = |at: &Timestamp| now.duration_since(*at) <= MAX_WINDOW;
         self.recommendations.retain(|(at, _)| recent(at));
@@ -63,7 +64,7 @@ impl ScalingHistory {
 }
 
 /// A replica count, with the reason and message of the condition that explains it.
-pub(super) type LimitedReplicas = (i32, &'static str, &'static str);
+pub(super) type ReplicasWithReason = (i32, &'static str, &'static str);
 
 /// An HPA's scaling behavior, with the history and current replicas that it applies to.
 pub(super) struct ScalingLimits<'a> {
@@ -93,7 +94,7 @@ impl ScalingLimits<'_> {
     }
 
     /// Applies the scale-up and scale-down stabilization windows to the desired replicas.
-    pub(super) fn stabilize(&self, desired: i32) -> LimitedReplicas {
+    pub(super) fn stabilize(&self, desired: i32) -> ReplicasWithReason {
         let up = self.scale_up_rules().stabilization_window_seconds.unwrap_or(0);
         let default_window = i32::try_from(self.config.downscale_stabilization.as_secs()).unwrap_or(i32::MAX);
         let down = self.scale_down_rules().stabilization_window_seconds.unwrap_or(default_window);
@@ -115,7 +116,7 @@ impl ScalingLimits<'_> {
     }
 
     /// Clamps the desired replicas by the scaling policies and by `minReplicas` and `maxReplicas`.
-    pub(super) fn limit(&self, desired: i32) -> LimitedReplicas {
+    pub(super) fn limit(&self, desired: i32) -> ReplicasWithReason {
         let (lower_bound, upper_bound) = super::replica_bounds(self.spec);
         let (up, down) = (self.scale_up_limit().max(self.current), self.scale_down_limit().min(self.current));
         if desired > self.current && desired > upper_bound.min(up) {

@@ -1,7 +1,7 @@
 //! A client for the resource, custom and external metrics APIs.
 
 use super::ScaleTarget;
-use super::fetch_error::FetchError;
+use super::fetch_error::MetricsFetchError;
 use super::quantity::parse_milli;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::autoscaling::v2::{CrossVersionObjectReference, MetricIdentifier, MetricSpec};
@@ -18,7 +18,7 @@ const DEFAULT_WINDOW: SignedDuration = SignedDuration::from_mins(1);
 
 /// One pod's metric value in milli-units, with its timestamp and sampling window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct PodSample {
+pub(super) struct PodMetricSample {
     pub(super) value: i64,
     pub(super) at: Timestamp,
     pub(super) window: SignedDuration,
@@ -28,7 +28,7 @@ pub(super) struct PodSample {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum MetricReading {
     /// One sample per pod, by pod name.
-    Pods(BTreeMap<String, PodSample>),
+    Pods(BTreeMap<String, PodMetricSample>),
     /// A single value for the whole target, in milli-units.
     Total(i64),
 }
@@ -49,7 +49,7 @@ struct MetricList<T> {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct PodMetrics {
-    metadata: NamedObject,
+    metadata: ObjectNameRef,
     timestamp: Timestamp,
     window: Option<String>,
     #[serde(default)]
@@ -57,7 +57,7 @@ struct PodMetrics {
 }
 
 #[derive(Deserialize)]
-struct NamedObject {
+struct ObjectNameRef {
     name: String,
 }
 
@@ -71,7 +71,7 @@ struct ContainerMetrics {
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct MetricValue {
-    described_object: Option<NamedObject>,
+    described_object: Option<ObjectNameRef>,
     timestamp: Timestamp,
     #[serde(alias = "window")]
     window_seconds: Option<i64>,
@@ -148,7 +148,7 @@ impl MetricsClient<'_> {
         let failed = |why: &str| format!("unable to get metrics for resource {resource}: {why}");
         let list = self.list::<PodMetrics>(request).await;
         let list = list.map_err(|error| {
-            let why = FetchError::from_kube_error(error).into_message("pods.metrics.k8s.io");
+            let why = MetricsFetchError::from_kube_error(error).into_message("pods.metrics.k8s.io");
             failed(&format!("unable to fetch metrics from resource metrics API: {why}"))
         })?;
         if list.items.is_empty() {
@@ -159,17 +159,22 @@ impl MetricsClient<'_> {
                 usage.window.as_ref().and_then(|window| window.parse().ok()).unwrap_or(DEFAULT_WINDOW);
             Some((
                 usage.metadata.name.clone(),
-                PodSample { value: usage.resource_usage(resource, container)?, at: usage.timestamp, window },
+                PodMetricSample {
+                    value: usage.resource_usage(resource, container)?,
+                    at: usage.timestamp,
+                    window,
+                },
             ))
         };
         Ok(MetricReading::Pods(list.items.iter().filter_map(sample).collect()))
     }
 
-    async fn list_values(&self, path: &str, query: &str) -> Result<Vec<MetricValue>, FetchError> {
+    async fn list_values(&self, path: &str, query: &str) -> Result<Vec<MetricValue>, MetricsFetchError> {
         let uri = if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") };
-        let request =
-            http::Request::get(uri).body(Vec::new()).map_err(|error| FetchError::Other(error.to_string()))?;
-        Ok(self.list::<MetricValue>(request).await.map_err(FetchError::from_kube_error)?.items)
+        let request = http::Request::get(uri)
+            .body(Vec::new())
+            .map_err(|error| MetricsFetchError::Other(error.to_string()))?;
+        Ok(self.list::<MetricValue>(request).await.map_err(MetricsFetchError::from_kube_error)?.items)
     }
 
     /// Fetches values from `custom.metrics.k8s.io`, using the newest version that is served.
@@ -182,7 +187,7 @@ impl MetricsClient<'_> {
                     return Err("no metrics returned from custom metrics API".into());
                 }
                 Ok(values) => return Ok(values),
-                Err(FetchError::NotServed) => continue,
+                Err(MetricsFetchError::NotServed) => continue,
                 Err(why) => why.into_message("pods.custom.metrics.k8s.io"),
             };
             return Err(format!("unable to fetch metrics from custom metrics API: {why}"));
@@ -200,7 +205,7 @@ impl MetricsClient<'_> {
             .map_err(|why| format!("unable to get metric {}: {why}", metric.name))?;
         let sample = |value: &MetricValue| {
             let window = value.window_seconds.map_or(DEFAULT_WINDOW, SignedDuration::from_secs);
-            let sample = PodSample { value: parse_milli(&value.value)?, at: value.timestamp, window };
+            let sample = PodMetricSample { value: parse_milli(&value.value)?, at: value.timestamp, window };
             Some((value.described_object.as_ref()?.name.clone(), sample))
         };
         Ok(MetricReading::Pods(values.iter().filter_map(sample).collect()))

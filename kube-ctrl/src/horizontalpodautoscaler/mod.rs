@@ -25,7 +25,7 @@ pub use config::AutoscalingConfig;
 use crate::metrics::MetricSample;
 use crate::pods::Pod;
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Wiring};
-use crate::scales::{ScaleClient, ScaleError};
+use crate::scales::{ScaleClient, ScaleSubresourceError};
 use crate::{Clock, Config, Error, Result};
 use jiff::Timestamp;
 use k8s_openapi::api::autoscaling::v2::{HorizontalPodAutoscaler, HorizontalPodAutoscalerSpec};
@@ -34,7 +34,7 @@ use kube::core::{Selector, SelectorExt};
 use kube_ctrl_informer::Field;
 use limits::ScalingHistory;
 use parking_lot::Mutex;
-use proposal::{MetricFailure, ProposalResult};
+use proposal::{MetricFailure, ReplicaProposalResult};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,17 +62,21 @@ struct HpaState {
 
 /// The observed state of one HorizontalPodAutoscaler.
 #[derive(Debug)]
-pub struct View {
+pub struct AutoscalerReconcileInput {
     hpa: Arc<HorizontalPodAutoscaler>,
     /// The scale target, or the error from reading its `scale` subresource.
     target: Result<ScaleTarget, String>,
-    /// The replica proposal of each metric. Empty if no metrics had to be fetched.
-    proposals: Vec<ProposalResult>,
-    /// The time taken to compute each metric's proposal.
+    /// The replica count computed from each metric. Empty if no metrics had to be fetched.
+    proposals: Vec<ReplicaProposalResult>,
+    /// The time taken to compute the replica count for each metric.
     computation_times: Vec<Duration>,
     history: ScalingHistory,
     config: AutoscalingConfig,
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `AutoscalerReconcileInput`")]
+pub use self::AutoscalerReconcileInput as View;
 
 /// An HPA's scale target, as read from its `scale` subresource.
 #[derive(Clone, Debug)]
@@ -123,8 +127,11 @@ impl HorizontalPodAutoscalerController {
     ) -> Result<ScaleTarget, String> {
         let target_ref = &spec.scale_target_ref;
         let kind = (target_ref.api_version.as_deref().unwrap_or_default(), target_ref.kind.as_str());
-        let (kind, scale) =
-            self.scales.get(namespace, kind, &target_ref.name).await.map_err(ScaleError::message)?;
+        let (kind, scale) = self
+            .scales
+            .get(namespace, kind, &target_ref.name)
+            .await
+            .map_err(ScaleSubresourceError::message)?;
         let status = scale.status.unwrap_or_default();
         Ok(ScaleTarget {
             resource: kind.resource,
@@ -170,13 +177,13 @@ impl HorizontalPodAutoscalerController {
         Err(MetricFailure::new("AmbiguousSelector", why.clone(), why))
     }
 
-    /// Computes the replica proposal of each metric, and measures how long each takes.
+    /// Computes the desired replica count for each metric, and measures how long each computation takes.
     async fn compute_proposals(
         &self,
         key: &Key,
         spec: &HorizontalPodAutoscalerSpec,
         target: &ScaleTarget,
-    ) -> (Vec<ProposalResult>, Vec<Duration>) {
+    ) -> (Vec<ReplicaProposalResult>, Vec<Duration>) {
         let (min_replicas, max_replicas) = replica_bounds(spec);
         // Metrics are irrelevant while the replicas are outside `minReplicas` and `maxReplicas`.
         if target.spec_replicas > max_replicas || target.spec_replicas < min_replicas {
@@ -205,7 +212,7 @@ impl HorizontalPodAutoscalerController {
         key: &Key,
         hpa: &HorizontalPodAutoscaler,
         target: &ScaleTarget,
-        proposals: &[ProposalResult],
+        proposals: &[ReplicaProposalResult],
     ) -> ScalingHistory {
         let (now, mut states) = (self.clock.now(), self.states.lock());
         let history = &mut states.entry(key.clone()).or_default().history;
@@ -229,7 +236,7 @@ fn is_spec_change(change: &Change<HorizontalPodAutoscaler>) -> bool {
 }
 
 impl Reconcile for HorizontalPodAutoscalerController {
-    type View = View;
+    type View = AutoscalerReconcileInput;
 
     /// Returns the source component of the controller's Events.
     fn name(&self) -> &'static str {
@@ -243,7 +250,7 @@ impl Reconcile for HorizontalPodAutoscalerController {
         });
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    async fn observe(&self, key: &Key) -> Result<Option<AutoscalerReconcileInput>> {
         let Some(hpa) = self.hpas.get(key) else {
             self.states.lock().remove(key);
             return Ok(None);
@@ -258,7 +265,7 @@ impl Reconcile for HorizontalPodAutoscalerController {
             }
             history = self.update_history(key, &hpa, target, &proposals);
         }
-        Ok(Some(View {
+        Ok(Some(AutoscalerReconcileInput {
             target,
             proposals,
             computation_times,
@@ -268,18 +275,22 @@ impl Reconcile for HorizontalPodAutoscalerController {
         }))
     }
 
-    fn plan(&self, view: &View, now: Timestamp) -> Plan {
+    fn plan(&self, view: &AutoscalerReconcileInput, now: Timestamp) -> Plan {
         plan::plan(view, now)
     }
 
-    fn report(&self, view: &View, outcome: &Result<()>, now: Timestamp) -> Plan {
+    fn report(&self, view: &AutoscalerReconcileInput, outcome: &Result<()>, now: Timestamp) -> Plan {
         match outcome {
             Ok(()) | Err(Error::Conflict(_)) => Plan::nothing(),
             Err(error) => plan::report_failure(view, error, now),
         }
     }
 
-    fn count(&self, view: &View, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+    fn count(
+        &self,
+        view: &AutoscalerReconcileInput,
+        reconciliation: &ReconcileSummary<'_>,
+    ) -> Vec<MetricSample> {
         telemetry::reconcile_metrics(view, reconciliation)
     }
 }

@@ -2,8 +2,8 @@
 
 use super::limits::ScalingLimits;
 use super::proposal::highest_proposal;
-use super::{ScaleTarget, View, is_paused, replica_bounds};
-use crate::runner::{Action, Key, Patch, Plan, PlannedEvent, Target as Object};
+use super::{AutoscalerReconcileInput, ScaleTarget, is_paused, replica_bounds};
+use crate::runner::{Action, EventToRecord, Key, Patch, Plan, Target as Object};
 use jiff::Timestamp;
 use k8s_openapi::api::autoscaling::v2::{
     HorizontalPodAutoscaler, HorizontalPodAutoscalerCondition, HorizontalPodAutoscalerSpec,
@@ -16,12 +16,12 @@ use serde_json::json;
 pub(super) const SCALED_TO_ZERO: &str = "ScaledToZero";
 
 /// Builds an HPA's new status and conditions.
-struct StatusBuilder {
+struct HpaStatusBuilder {
     status: HorizontalPodAutoscalerStatus,
     now: Timestamp,
 }
 
-impl StatusBuilder {
+impl HpaStatusBuilder {
     fn set_condition(&mut self, type_: &str, status: bool, reason: &str, message: impl Into<String>) {
         let status = if status { "True" } else { "False" };
         let all = self.status.conditions.get_or_insert_default();
@@ -46,15 +46,15 @@ impl StatusBuilder {
 }
 
 /// Plans one reconcile of an HPA, and requeues it after the sync period.
-pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
+pub(super) fn plan(view: &AutoscalerReconcileInput, now: Timestamp) -> Plan {
     let hpa = view.hpa.as_ref();
     let Some(spec) = hpa.spec.given() else { return Plan::nothing() };
-    let mut builder = StatusBuilder { status: hpa.status.clone().unwrap_or_default(), now };
+    let mut builder = HpaStatusBuilder { status: hpa.status.clone().unwrap_or_default(), now };
     let mut actions = Vec::new();
     match &view.target {
         Ok(target) => reconcile_target(view, spec, target, &mut builder, &mut actions),
         Err(why) => {
-            actions.push(PlannedEvent::warning(hpa, "FailedGetScale", why.clone()).into());
+            actions.push(EventToRecord::warning(hpa, "FailedGetScale", why.clone()).into());
             let message = format!("the HPA controller was unable to get the target's current scale: {why}");
             builder.set_condition("AbleToScale", false, "FailedGetScale", message);
         }
@@ -67,28 +67,28 @@ pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
 }
 
 /// Plans the Event and condition that report a failed rescale or status update.
-pub(super) fn report_failure(view: &View, error: &crate::Error, now: Timestamp) -> Plan {
+pub(super) fn report_failure(view: &AutoscalerReconcileInput, error: &crate::Error, now: Timestamp) -> Plan {
     let hpa = view.hpa.as_ref();
     let rescale_message = plan(view, now).actions.into_iter().find_map(|action| match action {
         Action::Event(event) if event.reason == "SuccessfulRescale" => Some(event.message),
         _ => None,
     });
     let Some(rescale_message) = rescale_message else {
-        return Plan::of(vec![PlannedEvent::warning(hpa, "FailedUpdateStatus", error.to_string()).into()]);
+        return Plan::of(vec![EventToRecord::warning(hpa, "FailedUpdateStatus", error.to_string()).into()]);
     };
-    let mut builder = StatusBuilder { status: hpa.status.clone().unwrap_or_default(), now };
+    let mut builder = HpaStatusBuilder { status: hpa.status.clone().unwrap_or_default(), now };
     let message = format!("the HPA controller was unable to update the target scale: {error}");
     builder.set_condition("AbleToScale", false, "FailedUpdateScale", message);
-    let event = PlannedEvent::warning(hpa, "FailedRescale", format!("{rescale_message}; error: {error}"));
+    let event = EventToRecord::warning(hpa, "FailedRescale", format!("{rescale_message}; error: {error}"));
     let updated = HorizontalPodAutoscaler { status: Some(builder.status), ..hpa.clone() };
     Plan::of(vec![event.into(), Action::UpdateStatus(updated.into())])
 }
 
 fn reconcile_target(
-    view: &View,
+    view: &AutoscalerReconcileInput,
     spec: &HorizontalPodAutoscalerSpec,
     target: &ScaleTarget,
-    builder: &mut StatusBuilder,
+    builder: &mut HpaStatusBuilder,
     actions: &mut Vec<Action>,
 ) {
     let message = "the HPA controller was able to get the target's current scale";
@@ -98,7 +98,7 @@ fn reconcile_target(
     builder.status.current_replicas = Some(target.spec_replicas);
     for failure in view.proposals.iter().filter_map(|proposal| proposal.as_ref().err()) {
         actions.push(
-            PlannedEvent::warning(view.hpa.as_ref(), failure.event_reason, failure.cause.clone()).into(),
+            EventToRecord::warning(view.hpa.as_ref(), failure.event_reason, failure.cause.clone()).into(),
         );
     }
     let Some((size, reason)) = desired_replicas(view, spec, target, builder, actions) else { return };
@@ -111,7 +111,7 @@ fn reconcile_target(
     let body = json!({"spec": {"replicas": size}});
     actions.push(Patch { target: object, subresource: Some("scale"), body }.amend());
     let message = format!("New size: {size}; reason: {reason}");
-    actions.push(PlannedEvent::normal(view.hpa.as_ref(), "SuccessfulRescale", message).into());
+    actions.push(EventToRecord::normal(view.hpa.as_ref(), "SuccessfulRescale", message).into());
     let message = format!("the HPA controller was able to update the target scale to {size}");
     builder.set_condition("AbleToScale", true, "SucceededRescale", message);
     builder.status.last_scale_time = Some(Time(builder.now));
@@ -120,7 +120,7 @@ fn reconcile_target(
 /// Updates the `ScaledToZero` condition, and returns whether the target may be scaled now. The condition is
 /// written one sync period before scaling to zero, because a target at zero without it would be treated as
 /// paused forever.
-fn update_scaled_to_zero(builder: &mut StatusBuilder, size: i32, is_active: bool) -> bool {
+fn update_scaled_to_zero(builder: &mut HpaStatusBuilder, size: i32, is_active: bool) -> bool {
     let existing =
         builder.status.conditions.iter().flatten().find(|existing| existing.type_ == SCALED_TO_ZERO);
     let was_scaled_to_zero = existing.is_some_and(|existing| existing.status == "True");
@@ -144,10 +144,10 @@ fn update_scaled_to_zero(builder: &mut StatusBuilder, size: i32, is_active: bool
 
 /// Returns the desired replicas and the reason for rescaling, or `None` if the metrics could not be computed.
 fn desired_replicas(
-    view: &View,
+    view: &AutoscalerReconcileInput,
     spec: &HorizontalPodAutoscalerSpec,
     target: &ScaleTarget,
-    builder: &mut StatusBuilder,
+    builder: &mut HpaStatusBuilder,
     actions: &mut Vec<Action>,
 ) -> Option<(i32, String)> {
     let ((min_replicas, max_replicas), current) = (replica_bounds(spec), target.spec_replicas);
@@ -170,7 +170,7 @@ fn desired_replicas(
             let first = format!("{}{}", failure.summary_prefix, failure.cause);
             let message = format!("invalid metrics ({count} invalid out of {all}), first error is: {first}");
             actions.push(
-                PlannedEvent::warning(view.hpa.as_ref(), "FailedComputeMetricsReplicas", message).into(),
+                EventToRecord::warning(view.hpa.as_ref(), "FailedComputeMetricsReplicas", message).into(),
             );
             return None;
         }

@@ -1,8 +1,8 @@
-//! Computes the replica count that each HPA metric proposes, and combines the proposals.
+//! Computes the desired replica count for each HPA metric, and selects the highest.
 
 use super::metrics::MetricReading;
 use super::quantity::{format_milli, parse_milli};
-use super::replicas::{self, PodTarget, PodUsage, Tolerance};
+use super::replicas::{self, PerPodMetricTarget, PodMetricUsage, ScalingTolerance};
 use super::{AutoscalingConfig, ScaleTarget};
 use crate::pods::Pod;
 use jiff::Timestamp;
@@ -35,7 +35,7 @@ pub(super) struct MetricFailure {
     pub(super) summary_prefix: String,
 }
 
-pub(super) type ProposalResult = Result<ReplicaProposal, MetricFailure>;
+pub(super) type ReplicaProposalResult = Result<ReplicaProposal, MetricFailure>;
 
 impl MetricFailure {
     pub(super) fn new(reason: &'static str, message: String, cause: String) -> Self {
@@ -43,31 +43,31 @@ impl MetricFailure {
     }
 }
 
-fn tolerance(spec: &HorizontalPodAutoscalerSpec, default: f64) -> Tolerance {
+fn tolerance(spec: &HorizontalPodAutoscalerSpec, default: f64) -> ScalingTolerance {
     let behavior = spec.behavior.as_ref();
     let configured = |rules: Option<&HPAScalingRules>| {
         let configured = rules.and_then(|rules| rules.tolerance.as_ref()).and_then(parse_milli);
         configured.map_or(default, |configured| configured as f64 / 1000.0)
     };
-    Tolerance {
+    ScalingTolerance {
         up: configured(behavior.and_then(|behavior| behavior.scale_up.as_ref())),
         down: configured(behavior.and_then(|behavior| behavior.scale_down.as_ref())),
     }
 }
 
 /// The proposed replicas, a description of the metric, and its current value.
-type Calculation = (i32, String, MetricValueStatus);
+type ReplicaCalculation = (i32, String, MetricValueStatus);
 
 /// Computes replica counts from metrics, given the target's pods and the tolerance.
 struct ReplicaCalculator<'a> {
     target: &'a ScaleTarget,
     pods: &'a [Arc<Pod>],
-    tolerance: Tolerance,
+    tolerance: ScalingTolerance,
     config: &'a AutoscalingConfig,
     now: Timestamp,
 }
 
-/// Computes one metric's replica proposal from its fetched values.
+/// Computes the desired replica count for one metric from its fetched values.
 pub(super) fn propose(
     spec: &HorizontalPodAutoscalerSpec,
     metric: &MetricSpec,
@@ -75,7 +75,7 @@ pub(super) fn propose(
     target: &ScaleTarget,
     pods: &[Arc<Pod>],
     (config, now): (&AutoscalingConfig, Timestamp),
-) -> ProposalResult {
+) -> ReplicaProposalResult {
     let calculator =
         ReplicaCalculator { target, pods, tolerance: tolerance(spec, config.tolerance), config, now };
     let found = reading.and_then(|reading| calculator.calculate(metric, &reading));
@@ -151,7 +151,7 @@ fn metric_status(metric: &MetricSpec, current: MetricValueStatus) -> MetricStatu
 }
 
 impl ReplicaCalculator<'_> {
-    fn calculate(&self, metric: &MetricSpec, reading: &MetricReading) -> Result<Calculation, String> {
+    fn calculate(&self, metric: &MetricSpec, reading: &MetricReading) -> Result<ReplicaCalculation, String> {
         if let Some(resource) = &metric.resource {
             return self.replicas_for_resource(&resource.target, &resource.name, None, reading);
         }
@@ -164,7 +164,7 @@ impl ReplicaCalculator<'_> {
             );
         }
         if let Some(pods) = &metric.pods {
-            let goal = PodTarget::Average(target_average_value(&pods.target)?);
+            let goal = PerPodMetricTarget::Average(target_average_value(&pods.target)?);
             let (replicas, usage) = self.replicas_for_pods(&goal, false, reading)?;
             return Ok((
                 replicas,
@@ -188,10 +188,10 @@ impl ReplicaCalculator<'_> {
 
     fn replicas_for_pods(
         &self,
-        goal: &PodTarget,
+        goal: &PerPodMetricTarget,
         cpu_config: bool,
         reading: &MetricReading,
-    ) -> Result<(i32, PodUsage), String> {
+    ) -> Result<(i32, PodMetricUsage), String> {
         let MetricReading::Pods(samples) = reading else { return Err("no pod metrics".into()) };
         let cpu_config = cpu_config.then_some(self.config);
         replicas::for_pod_samples(
@@ -203,7 +203,7 @@ impl ReplicaCalculator<'_> {
         )
     }
 
-    fn value_status(&self, usage: PodUsage, binary: bool) -> MetricValueStatus {
+    fn value_status(&self, usage: PodMetricUsage, binary: bool) -> MetricValueStatus {
         let average = Some(format_milli(usage.average, binary));
         MetricValueStatus { average_value: average, average_utilization: usage.utilization, value: None }
     }
@@ -214,14 +214,16 @@ impl ReplicaCalculator<'_> {
         name: &str,
         container: Option<&str>,
         reading: &MetricReading,
-    ) -> Result<Calculation, String> {
+    ) -> Result<ReplicaCalculation, String> {
         let (goal, description) = match (&target.average_value, target.average_utilization) {
-            (Some(_), _) => (PodTarget::Average(target_average_value(target)?), format!("{name} resource")),
+            (Some(_), _) => {
+                (PerPodMetricTarget::Average(target_average_value(target)?), format!("{name} resource"))
+            }
             (None, Some(percent)) => {
                 let what = if container.is_some() { "container resource" } else { "resource" };
                 let description = format!("{name} {what} utilization (percentage of request)");
                 (
-                    PodTarget::Utilization(percent, replicas::requests(self.pods, name, container)?),
+                    PerPodMetricTarget::Utilization(percent, replicas::requests(self.pods, name, container)?),
                     description,
                 )
             }
@@ -238,7 +240,7 @@ impl ReplicaCalculator<'_> {
         target: &MetricTarget,
         name: String,
         reading: &MetricReading,
-    ) -> Result<Calculation, String> {
+    ) -> Result<ReplicaCalculation, String> {
         let MetricReading::Total(value) = reading else {
             return Err("the metric is not a single value".into());
         };
@@ -266,10 +268,10 @@ fn target_average_value(target: &MetricTarget) -> Result<i64, String> {
     goal.ok_or_else(|| "neither a value target nor an average value target was set".into())
 }
 
-/// Returns the highest proposed replica count and its metric. If some metrics failed, the others may not
-/// scale down, and the first failure is returned with the failure count.
+/// Returns the highest replica count of all metrics, and its metric. If some metrics failed, the others may
+/// not scale down; the first failure is then returned with the number of failures.
 pub(super) fn highest_proposal(
-    proposals: &[ProposalResult],
+    proposals: &[ReplicaProposalResult],
     current: i32,
 ) -> Result<(i32, &str), (&MetricFailure, usize)> {
     let highest = proposals.iter().flatten().max_by_key(|proposal| proposal.replicas);

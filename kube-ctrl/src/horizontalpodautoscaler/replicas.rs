@@ -1,7 +1,7 @@
 //! The HPA's replica calculation from metric values.
 
 use super::AutoscalingConfig;
-use super::metrics::PodSample;
+use super::metrics::PodMetricSample;
 use super::quantity::parse_milli;
 use crate::pods::{self, Container, Pod};
 use jiff::Timestamp;
@@ -11,12 +11,12 @@ use std::time::Duration;
 
 /// The fractions by which usage may be above or below the target without scaling.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Tolerance {
+pub(super) struct ScalingTolerance {
     pub(super) up: f64,
     pub(super) down: f64,
 }
 
-impl Tolerance {
+impl ScalingTolerance {
     fn allows(self, ratio: f64) -> bool {
         (1.0 - self.down..=1.0 + self.up).contains(&ratio)
     }
@@ -24,7 +24,7 @@ impl Tolerance {
 
 /// The per-pod target of a metric.
 #[derive(Clone, Debug)]
-pub(super) enum PodTarget {
+pub(super) enum PerPodMetricTarget {
     /// A target average value, in milli-units.
     Average(i64),
     /// A target utilization in percent of the request, with each pod's request.
@@ -33,14 +33,14 @@ pub(super) enum PodTarget {
 
 /// The pods' usage: its ratio to the target, its utilization and its average value.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct PodUsage {
+pub(super) struct PodMetricUsage {
     pub(super) ratio: f64,
     pub(super) utilization: Option<i32>,
     pub(super) average: i64,
 }
 
-impl PodTarget {
-    fn usage(&self, values: &BTreeMap<&str, i64>) -> Result<PodUsage, String> {
+impl PerPodMetricTarget {
+    fn usage(&self, values: &BTreeMap<&str, i64>) -> Result<PodMetricUsage, String> {
         let count = i64::try_from(values.len()).unwrap_or(i64::MAX).max(1);
         let sum = |values: &BTreeMap<&str, i64>| {
             values.values().fold(0_i64, |sum, value| sum.saturating_add(*value))
@@ -48,7 +48,7 @@ impl PodTarget {
         match self {
             Self::Average(target) => {
                 let average = sum(values) / count;
-                Ok(PodUsage { ratio: average as f64 / *target as f64, utilization: None, average })
+                Ok(PodMetricUsage { ratio: average as f64 / *target as f64, utilization: None, average })
             }
             Self::Utilization(target, requests) => {
                 let requested = values
@@ -60,7 +60,7 @@ impl PodTarget {
                 }
                 let percent = i32::try_from(sum(values).saturating_mul(100) / requested).unwrap_or(i32::MAX);
                 let ratio = f64::from(percent) / f64::from(*target);
-                Ok(PodUsage { ratio, utilization: Some(percent), average: sum(values) / count })
+                Ok(PodMetricUsage { ratio, utilization: Some(percent), average: sum(values) / count })
             }
         }
     }
@@ -79,7 +79,7 @@ impl PodTarget {
 
 /// Pods grouped as ready with a metric value, unready, or missing metrics.
 #[derive(Debug, Default)]
-struct PodGroups<'a> {
+struct PodsByReadiness<'a> {
     ready: BTreeMap<&'a str, i64>,
     unready: Vec<&'a str>,
     missing: Vec<&'a str>,
@@ -87,11 +87,11 @@ struct PodGroups<'a> {
 
 fn group_pods<'a>(
     pods: &'a [Arc<Pod>],
-    samples: &BTreeMap<String, PodSample>,
+    samples: &BTreeMap<String, PodMetricSample>,
     cpu_config: Option<&AutoscalingConfig>,
     now: Timestamp,
-) -> PodGroups<'a> {
-    let mut groups = PodGroups::default();
+) -> PodsByReadiness<'a> {
+    let mut groups = PodsByReadiness::default();
     for pod in pods.iter().filter(|pod| !pods::is_terminating(pod) && pods::phase(pod) != "Failed") {
         let name = pod.metadata.name.as_deref().unwrap_or_default();
         match samples.get(name) {
@@ -106,7 +106,7 @@ fn group_pods<'a>(
     groups
 }
 
-fn is_starting(pod: &Pod, sample: PodSample, config: &AutoscalingConfig, now: Timestamp) -> bool {
+fn is_starting(pod: &Pod, sample: PodMetricSample, config: &AutoscalingConfig, now: Timestamp) -> bool {
     let start = pod.status.as_ref().and_then(|status| status.start_time.as_ref()).map(|time| time.0);
     let (Some(start), Some(ready)) = (start, pods::condition(pod, "Ready")) else { return true };
     let changed = ready.last_transition_time.as_ref().map_or(start, |time| time.0);
@@ -126,15 +126,15 @@ fn ceil_replicas(replicas: f64) -> i32 {
 /// ignore pods that are still starting.
 pub(super) fn for_pod_samples(
     pods: &[Arc<Pod>],
-    samples: &BTreeMap<String, PodSample>,
-    (target, cpu_config): (&PodTarget, Option<&AutoscalingConfig>),
-    (current, tolerance): (i32, Tolerance),
+    samples: &BTreeMap<String, PodMetricSample>,
+    (target, cpu_config): (&PerPodMetricTarget, Option<&AutoscalingConfig>),
+    (current, tolerance): (i32, ScalingTolerance),
     now: Timestamp,
-) -> Result<(i32, PodUsage), String> {
+) -> Result<(i32, PodMetricUsage), String> {
     if pods.is_empty() {
         return Err("no pods returned by selector while calculating replica count".into());
     }
-    let PodGroups { ready, unready, missing } = group_pods(pods, samples, cpu_config, now);
+    let PodsByReadiness { ready, unready, missing } = group_pods(pods, samples, cpu_config, now);
     if ready.is_empty() {
         return Err("did not receive metrics for targeted pods (pods might be unready)".into());
     }
@@ -166,7 +166,7 @@ pub(super) fn for_value_target(
     value: i64,
     target: i64,
     current: i32,
-    tolerance: Tolerance,
+    tolerance: ScalingTolerance,
 ) -> i32 {
     let ratio = value as f64 / target as f64;
     let ready = pods.iter().filter(|pod| pods::phase(pod) == "Running" && pods::is_ready(pod)).count();
@@ -178,7 +178,12 @@ pub(super) fn for_value_target(
 }
 
 /// Computes the desired replicas for an object or external metric with an `AverageValue` target.
-pub(super) fn for_average_value_target(value: i64, target: i64, actual: i32, tolerance: Tolerance) -> i32 {
+pub(super) fn for_average_value_target(
+    value: i64,
+    target: i64,
+    actual: i32,
+    tolerance: ScalingTolerance,
+) -> i32 {
     let ratio = value as f64 / (target as f64 * f64::from(actual));
     if tolerance.allows(ratio) { actual } else { ceil_replicas(value as f64 / target as f64) }
 }

@@ -1,6 +1,6 @@
 //! Prometheus metrics about HPA reconciles.
 
-use super::{View, plan};
+use super::{AutoscalerReconcileInput, plan};
 use crate::metrics::MetricSample;
 use crate::runner::{Action, ReconcileSummary};
 use kube_ctrl_informer::Field;
@@ -25,7 +25,10 @@ fn count_and_duration<const N: usize>(
     [MetricSample::one(total, labels), MetricSample::of(duration, labels, elapsed.as_secs_f64())]
 }
 
-pub(super) fn reconcile_metrics(view: &View, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+pub(super) fn reconcile_metrics(
+    view: &AutoscalerReconcileInput,
+    reconciliation: &ReconcileSummary<'_>,
+) -> Vec<MetricSample> {
     let names = [
         "horizontal_pod_autoscaler_controller_reconciliations",
         "horizontal_pod_autoscaler_controller_reconciliation_duration_seconds",
@@ -40,7 +43,10 @@ pub(super) fn reconcile_metrics(view: &View, reconciliation: &ReconcileSummary<'
 }
 
 /// Returns the `action` label for the scaling that a reconcile performed.
-fn performed_action_label(view: &View, reconciliation: &ReconcileSummary<'_>) -> &'static str {
+fn performed_action_label(
+    view: &AutoscalerReconcileInput,
+    reconciliation: &ReconcileSummary<'_>,
+) -> &'static str {
     let Some(target) = view.target.as_ref().ok().filter(|_| reconciliation.outcome.is_ok()) else {
         return "none";
     };
@@ -53,7 +59,7 @@ fn performed_action_label(view: &View, reconciliation: &ReconcileSummary<'_>) ->
 }
 
 /// Returns the `error` label of a reconcile: `none`, `spec` for an invalid HPA, or `internal`.
-fn error_label(view: &View, reconciliation: &ReconcileSummary<'_>) -> &'static str {
+fn error_label(view: &AutoscalerReconcileInput, reconciliation: &ReconcileSummary<'_>) -> &'static str {
     let version = view.hpa.spec.given().and_then(|spec| spec.scale_target_ref.api_version.as_deref());
     if version.is_some_and(|version| version.matches('/').count() > 1) {
         return "spec";
@@ -63,7 +69,7 @@ fn error_label(view: &View, reconciliation: &ReconcileSummary<'_>) -> &'static s
     if is_ok { "none" } else { "internal" }
 }
 
-fn computation_metrics(view: &View) -> Vec<MetricSample> {
+fn computation_metrics(view: &AutoscalerReconcileInput) -> Vec<MetricSample> {
     let names = [
         "horizontal_pod_autoscaler_controller_metric_computation",
         "horizontal_pod_autoscaler_controller_metric_computation_duration_seconds",

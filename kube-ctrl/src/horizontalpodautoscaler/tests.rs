@@ -1,9 +1,9 @@
 use super::AutoscalingConfig;
 use super::limits::{ScalingHistory, ScalingLimits};
-use super::metrics::{MetricReading, PodSample};
-use super::proposal::{ProposalResult, highest_proposal, propose};
+use super::metrics::{MetricReading, PodMetricSample};
+use super::proposal::{ReplicaProposalResult, highest_proposal, propose};
 use super::quantity::{format_milli, parse_milli};
-use super::{ScaleTarget, View, plan, selector, telemetry};
+use super::{AutoscalerReconcileInput, ScaleTarget, plan, selector, telemetry};
 use crate::pods::Pod;
 use crate::runner::{Action, ActionCounts, Plan, ReconcileSummary};
 use jiff::{SignedDuration, Timestamp};
@@ -94,11 +94,16 @@ fn target(replicas: i32) -> ScaleTarget {
 }
 
 fn cpu(values: &[(&str, i64)]) -> MetricReading {
-    let sample = |value| PodSample { value, at: now(), window: SignedDuration::from_secs(30) };
+    let sample = |value| PodMetricSample { value, at: now(), window: SignedDuration::from_secs(30) };
     MetricReading::Pods(values.iter().map(|(name, value)| ((*name).to_owned(), sample(*value))).collect())
 }
 
-fn proposal(metrics: Value, reading: MetricReading, pods: &[Arc<Pod>], replicas: i32) -> ProposalResult {
+fn proposal(
+    metrics: Value,
+    reading: MetricReading,
+    pods: &[Arc<Pod>],
+    replicas: i32,
+) -> ReplicaProposalResult {
     let spec = spec(json!({"metrics": [metrics]}));
     let metric = &spec.metrics.as_ref().unwrap()[0];
     propose(&spec, metric, Ok(reading), &target(replicas), pods, (&AutoscalingConfig::default(), now()))
@@ -204,7 +209,7 @@ fn hpa_rescale_updates_status_events_and_metrics() {
     };
     let percent = json!({"type": "Resource", "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 50}}});
     let proposals = vec![proposal(percent, cpu(&[("a", 150)]), &[pod("a", true)], 1)];
-    let view = View {
+    let view = AutoscalerReconcileInput {
         hpa: hpa(json!({})),
         target: Ok(target(1)),
         proposals,
@@ -235,7 +240,7 @@ fn hpa_rescale_updates_status_events_and_metrics() {
         took,
         now: now(),
     };
-    let labels = |view: &View| -> Vec<String> {
+    let labels = |view: &AutoscalerReconcileInput| -> Vec<String> {
         let words = |labels: &[(&str, String)]| {
             labels.iter().map(|(_, word)| word.as_str()).collect::<Vec<_>>().join(" ")
         };
@@ -246,7 +251,7 @@ fn hpa_rescale_updates_status_events_and_metrics() {
     };
     let resource = ["scale_up none Resource 1", "scale_up none Resource 0.003"];
     assert_eq!(labels(&view), [["scale_up none 1"; 2], resource].concat());
-    let lost = View { target: Err("gone".into()), proposals: Vec::new(), ..view };
+    let lost = AutoscalerReconcileInput { target: Err("gone".into()), proposals: Vec::new(), ..view };
     assert_eq!(labels(&lost), ["none internal 1"; 2]);
     let result = plan::plan(&lost, now());
     let Some(Action::UpdateStatus(object)) = result.actions.last() else { panic!("{result:?}") };
@@ -264,7 +269,7 @@ fn hpa_failed_rescale_sets_condition_and_emits_event() {
         spec: Field::of(spec(json!({"minReplicas": 2}))),
         ..Default::default()
     });
-    let view = View {
+    let view = AutoscalerReconcileInput {
         hpa,
         target: Ok(target(1)),
         proposals: Vec::new(),
@@ -291,7 +296,7 @@ fn hpa_scales_from_zero_only_with_scaled_to_zero_condition() {
     let mut step = |current: i32, queue: i64| {
         let proposals = vec![proposal(metric.clone(), MetricReading::Total(queue * 1000), &[], current)];
         let (took, history, config) = Default::default();
-        let view = View {
+        let view = AutoscalerReconcileInput {
             hpa: Arc::new(hpa.clone()),
             target: Ok(target(current)),
             proposals,

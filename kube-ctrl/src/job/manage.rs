@@ -15,7 +15,7 @@ const MAX_BACKOFF: SignedDuration = SignedDuration::from_secs(600);
 
 /// The pods to create and delete for a Job.
 #[derive(Debug, Default)]
-pub(super) struct PodChanges {
+pub(super) struct JobPodChanges {
     /// One entry per pod to create, with its completion index in an Indexed Job.
     pub(super) create: Vec<Option<i32>>,
     pub(super) delete: Vec<Arc<Pod>>,
@@ -36,13 +36,13 @@ fn backoff_end(failures: i32, last: Option<Timestamp>) -> Option<Timestamp> {
 
 impl JobSyncContext<'_> {
     /// Plans the pod creations and deletions of an unfinished Job.
-    pub(super) fn manage_pods(&self) -> PodChanges {
+    pub(super) fn manage_pods(&self) -> JobPodChanges {
         let (active, desired) = (to_i32(self.active.len()), self.desired_active());
         let delete = self.pods_to_delete(usize::try_from(active - desired).unwrap_or(0));
         let terminating =
             if self.replaces_only_terminal_pods() { self.terminating + to_i32(delete.len()) } else { 0 };
         let missing = desired - terminating - (active - to_i32(delete.len()));
-        let mut changes = PodChanges { delete, ..PodChanges::default() };
+        let mut changes = JobPodChanges { delete, ..JobPodChanges::default() };
         if missing > 0 {
             self.plan_creations(
                 usize::try_from(missing).unwrap_or(0).min(MAX_POD_CHANGES_PER_SYNC),
@@ -64,7 +64,7 @@ impl JobSyncContext<'_> {
         }
     }
 
-    fn plan_creations(&self, missing: usize, changes: &mut PodChanges) {
+    fn plan_creations(&self, missing: usize, changes: &mut JobPodChanges) {
         let per_index = self.spec.backoff_limit_per_index.is_some();
         let backoff = self.job_backoff_end().filter(|at| !per_index && *at > self.now);
         if backoff.is_some() {
@@ -102,12 +102,14 @@ impl JobSyncContext<'_> {
         self.failed_indexes.as_ref().map_or_else(|| taken.clone(), |failed| taken.union(failed))
     }
 
-    /// Whether a pod's failure adds to the backoff. Pods that the controller itself deleted do not.
+    /// Whether a pod's failure increases the backoff before new pods are created. Pods that the controller
+    /// itself deleted do not count.
     fn counts_for_backoff(&self, pod: &Pod) -> bool {
         crate::pods::phase(pod) == "Failed" || (super::is_tracked(pod) && self.has_failed(pod))
     }
 
-    /// Returns when the backoff ends for the failures since the last successful pod.
+    /// Returns the earliest time at which new pods may be created, given the failures since the Job's last
+    /// successful pod.
     fn job_backoff_end(&self) -> Option<Timestamp> {
         let succeeded = self.pods.iter().filter(|pod| crate::pods::phase(pod) == "Succeeded");
         let success = succeeded.filter_map(|pod| finish_time(pod)).max();

@@ -50,12 +50,16 @@ pub struct JobController {
 
 /// The observed state of one Job.
 #[derive(Debug)]
-pub struct View {
+pub struct JobReconcileInput {
     /// The Job and its pods, unless the Job is finished or deleted.
     running: Option<(Arc<Job>, ClaimedObjects<Pod>)>,
     /// Pods with the tracking finalizer that no Job will count.
     orphan_pods: Vec<Arc<Pod>>,
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `JobReconcileInput`")]
+pub use self::JobReconcileInput as View;
 
 fn is_tracked(pod: &Pod) -> bool {
     pod.metadata.finalizers.iter().flatten().any(|finalizer| finalizer == TRACKING_FINALIZER)
@@ -99,8 +103,8 @@ impl JobController {
     }
 }
 
-/// Whether a pod update may be batched, like the kubelet's status updates: it changes neither the tracking
-/// finalizer nor the controller.
+/// Whether the reconcile after a pod update may be delayed for batching, as for the kubelet's status updates:
+/// the update changes neither the tracking finalizer nor the controller ownerReference.
 fn can_batch(change: &Change<Pod>) -> bool {
     change.old.as_ref().zip(change.new.as_ref()).is_some_and(|(old, new)| {
         is_tracked(old) == is_tracked(new) && controller_of(old.as_ref()) == controller_of(new.as_ref())
@@ -117,7 +121,7 @@ fn affected_jobs(jobs: &Informer<Job>, change: &Change<Pod>) -> Vec<Key> {
 }
 
 impl Reconcile for JobController {
-    type View = View;
+    type View = JobReconcileInput;
 
     fn name(&self) -> &'static str {
         "job-controller"
@@ -131,7 +135,7 @@ impl Reconcile for JobController {
         });
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    async fn observe(&self, key: &Key) -> Result<Option<JobReconcileInput>> {
         let job = self.jobs.get(key);
         let manager = job.as_ref().and_then(|job| job.spec.as_ref()?.managed_by.as_deref());
         if manager.is_some_and(|manager| manager != CONTROLLER_NAME) {
@@ -146,18 +150,18 @@ impl Reconcile for JobController {
                 Some((job, claim))
             }
         };
-        Ok(Some(View { running, orphan_pods }))
+        Ok(Some(JobReconcileInput { running, orphan_pods }))
     }
 
-    fn plan(&self, view: &View, now: Timestamp) -> Plan {
+    fn plan(&self, view: &JobReconcileInput, now: Timestamp) -> Plan {
         plan::plan(view, now)
     }
 
-    fn report(&self, view: &View, outcome: &Result<()>, now: Timestamp) -> Plan {
+    fn report(&self, view: &JobReconcileInput, outcome: &Result<()>, now: Timestamp) -> Plan {
         status::report(view, outcome, now)
     }
 
-    fn count(&self, view: &View, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+    fn count(&self, view: &JobReconcileInput, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
         view.running.as_ref().map(|(job, _)| metrics::sync_metrics(job, reconciliation)).unwrap_or_default()
     }
 }

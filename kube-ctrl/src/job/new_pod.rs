@@ -50,7 +50,8 @@ impl JobSyncContext<'_> {
             .for_each(add_completion_index_env);
     }
 
-    /// Returns the counted and the ignored failures of an index so far.
+    /// Returns how many failures of a completion index the pod failure policy has counted so far, and how
+    /// many it has ignored.
     fn index_failure_counts(&self, index: i32) -> (i32, i32) {
         let Some(last) = self.last_failed_pods.get(&index) else { return (0, 0) };
         let existing = |name| int_annotation(last, name).unwrap_or(0);

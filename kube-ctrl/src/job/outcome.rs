@@ -15,7 +15,8 @@ pub(super) struct JobOutcome {
 }
 
 impl JobOutcome {
-    /// Returns the types of the interim and the terminal condition for this outcome.
+    /// Returns the Job's interim and terminal condition types: `SuccessCriteriaMet` and `Complete`, or
+    /// `FailureTarget` and `Failed`.
     pub(super) fn condition_types(&self) -> [&'static str; 2] {
         if self.success { ["SuccessCriteriaMet", "Complete"] } else { ["FailureTarget", "Failed"] }
     }
@@ -62,7 +63,7 @@ fn failure(reason: &str, message: &str) -> JobOutcome {
 }
 
 impl JobSyncContext<'_> {
-    /// Returns the outcome that ends the Job now, even if pods are still running.
+    /// Returns the success or failure that ends the Job now, even if pods are still running.
     pub(super) fn early_outcome(&self) -> Option<JobOutcome> {
         self.interim_outcome().or_else(|| self.failure()).or_else(|| self.indexed_outcome())
     }

@@ -1,17 +1,17 @@
 //! Plans the pod actions for one Job.
 
-use super::manage::PodChanges;
+use super::manage::JobPodChanges;
 use super::sync_context::JobSyncContext;
-use super::{TRACKING_FINALIZER, View, is_tracked};
+use super::{JobReconcileInput, TRACKING_FINALIZER, is_tracked};
 use crate::pods::{self, Pod};
 use crate::replicaset::{delete_pod, pod_create_events};
-use crate::runner::{Action, Patch, Plan, PlannedEvent, Target};
+use crate::runner::{Action, EventToRecord, Patch, Plan, Target};
 use jiff::Timestamp;
 use serde_json::json;
 use std::sync::Arc;
 
 /// Plans one reconcile of a Job: finalizer removals, pod deletions and pod creations.
-pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
+pub(super) fn plan(view: &JobReconcileInput, now: Timestamp) -> Plan {
     let mut actions = together(view.orphan_pods.iter().map(|pod| remove_tracking_finalizer(pod)).collect());
     let (Some((job, claim)), Some(context)) = (&view.running, JobSyncContext::new(view, now)) else {
         return Plan::of(actions);
@@ -19,7 +19,7 @@ pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
     let mode = context.spec.completion_mode.as_deref().unwrap_or("NonIndexed");
     if !matches!(mode, "NonIndexed" | "Indexed") {
         let message = "Skipped Job sync because completion mode is unknown";
-        return Plan::of(vec![PlannedEvent::warning(job.as_ref(), "UnknownCompletionMode", message).into()]);
+        return Plan::of(vec![EventToRecord::warning(job.as_ref(), "UnknownCompletionMode", message).into()]);
     }
     actions.extend(claim.actions_with_finalizer(job.as_ref(), Some(TRACKING_FINALIZER)));
     actions.extend(together(
@@ -32,7 +32,7 @@ pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
     if job.metadata.deletion_timestamp.is_some() {
         return Plan::of(actions);
     }
-    let PodChanges { create: make, delete: to_delete, requeue_at: again } = context.manage_pods();
+    let JobPodChanges { create: make, delete: to_delete, requeue_at: again } = context.manage_pods();
     let untrack_and_delete =
         |pod: &Arc<Pod>| Action::InOrder(vec![remove_tracking_finalizer(pod), delete_pod(context.job, pod)]);
     actions.extend(together(to_delete.iter().map(untrack_and_delete).collect()));

@@ -3,10 +3,10 @@
 use super::outcome::{JobOutcome, condition};
 use super::policy::{PodFailureAction, match_pod_failure_policy};
 use super::sync_context::JobSyncContext;
-use super::{View, is_tracked};
+use super::{JobReconcileInput, is_tracked};
 use crate::Result;
 use crate::pods::{self, Pod};
-use crate::runner::{Action, Plan, PlannedEvent};
+use crate::runner::{Action, EventToRecord, Plan};
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::{Job, JobStatus, UncountedTerminatedPods};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -16,7 +16,7 @@ use std::collections::HashSet;
 const MAX_UNCOUNTED_PODS: usize = 500;
 
 /// Plans the Job's status update, if the status changed, and the accompanying Events.
-pub(super) fn report(view: &View, outcome: &Result<()>, now: Timestamp) -> Plan {
+pub(super) fn report(view: &JobReconcileInput, outcome: &Result<()>, now: Timestamp) -> Plan {
     let Some(context) = JobSyncContext::new(view, now) else { return Plan::nothing() };
     let mut events = Vec::new();
     let status = context.next_status(outcome.is_ok(), &mut events);
@@ -29,7 +29,8 @@ pub(super) fn report(view: &View, outcome: &Result<()>, now: Timestamp) -> Plan 
 }
 
 impl JobSyncContext<'_> {
-    /// Whether the Job treats a pod as finished, and does not need it to carry an index's failure count.
+    /// Whether a pod's tracking finalizer may be removed: the Job treats the pod as finished, and does not
+    /// need its annotation with the failure count of its completion index.
     pub(super) fn can_remove_finalizer(&self, pod: &Pod) -> bool {
         let kept = || {
             let waiting = self.completion_index(pod).and_then(|index| self.last_failed_pods.get(&index));
@@ -49,7 +50,7 @@ impl JobSyncContext<'_> {
             && match_pod_failure_policy(self.spec, pod) != PodFailureAction::Ignore
     }
 
-    fn next_status(&self, plan_succeeded: bool, events: &mut Vec<PlannedEvent>) -> JobStatus {
+    fn next_status(&self, plan_succeeded: bool, events: &mut Vec<EventToRecord>) -> JobStatus {
         let mut status = self.status.clone();
         self.update_counters(&mut status);
         if status.start_time.is_none() && !self.is_suspended() {
@@ -68,8 +69,8 @@ impl JobSyncContext<'_> {
             .filter(|_| plan_succeeded)
         {
             Some(outcome) => {
-                // The API server rejects a finished Job without `startTime`, and the pods of a suspended Job
-                // may still finish it.
+                // Set `startTime`: the API server rejects a finished Job without it, and even a suspended Job
+                // can finish when its pods do.
                 status.start_time.get_or_insert(Time(self.now));
                 self.finish_job(&outcome, &mut status, events);
             }
@@ -79,7 +80,8 @@ impl JobSyncContext<'_> {
         status
     }
 
-    /// Returns the numbers of active, ready and terminating pods after the plan has been executed.
+    /// Returns the numbers of active, ready and terminating pods after this reconcile's pod creations and
+    /// deletions.
     fn pod_counts_after_plan(&self, plan_succeeded: bool) -> (i32, i32, i32) {
         let size = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
         let ready =
@@ -157,7 +159,7 @@ impl JobSyncContext<'_> {
 
     /// Adds the interim condition (`SuccessCriteriaMet` or `FailureTarget`), and the terminal condition once
     /// all pods are terminated and counted.
-    fn finish_job(&self, outcome: &JobOutcome, status: &mut JobStatus, events: &mut Vec<PlannedEvent>) {
+    fn finish_job(&self, outcome: &JobOutcome, status: &mut JobStatus, events: &mut Vec<EventToRecord>) {
         let [interim, terminal] = outcome.condition_types();
         let uncounted = status.uncounted_terminated_pods.as_ref();
         let has_uncounted =
@@ -176,15 +178,15 @@ impl JobSyncContext<'_> {
         conditions.push(outcome.condition(terminal, self.now));
         if !outcome.success {
             let reason = event_reason(&outcome.reason);
-            events.push(PlannedEvent::warning(self.job, reason, outcome.message.clone()));
+            events.push(EventToRecord::warning(self.job, reason, outcome.message.clone()));
             return;
         }
         status.completion_time = Some(Time(self.now));
         if self.spec.completions.is_some_and(|completions| status.succeeded.unwrap_or(0) > completions) {
             let message = "Too many succeeded pods running after completion count reached";
-            events.push(PlannedEvent::warning(self.job, "TooManySucceededPods", message));
+            events.push(EventToRecord::warning(self.job, "TooManySucceededPods", message));
         }
-        events.push(PlannedEvent::normal(self.job, "Completed", "Job completed"));
+        events.push(EventToRecord::normal(self.job, "Completed", "Job completed"));
     }
 
     /// Whether a pod's result is kept in `completedIndexes`, so that its finalizer can be removed after the
@@ -193,7 +195,7 @@ impl JobSyncContext<'_> {
         pods::phase(pod) == "Succeeded" && self.is_indexed()
     }
 
-    fn update_suspended_condition(&self, status: &mut JobStatus, events: &mut Vec<PlannedEvent>) {
+    fn update_suspended_condition(&self, status: &mut JobStatus, events: &mut Vec<EventToRecord>) {
         let conditions = status.conditions.get_or_insert_default();
         let existing = conditions.iter().position(|existing| existing.type_ == "Suspended");
         let was_suspended =
@@ -206,7 +208,7 @@ impl JobSyncContext<'_> {
             };
             existing.into_iter().for_each(|at| drop(conditions.remove(at)));
             conditions.push(condition("Suspended", state, reason, message, self.now));
-            events.push(PlannedEvent::normal(self.job, event, message));
+            events.push(EventToRecord::normal(self.job, event, message));
             // Suspending clears `startTime`, so that the Job's resources and scheduling directives can be changed.
             status.start_time = was_suspended.then_some(Time(self.now));
         }
@@ -214,7 +216,7 @@ impl JobSyncContext<'_> {
     }
 }
 
-/// Maps a failure reason to the static reason of its Event.
+/// Maps the reason of a Job's failure condition to the `&'static str` reason of its Event.
 fn event_reason(reason: &str) -> &'static str {
     let existing = [
         "PodFailurePolicy",

@@ -3,7 +3,7 @@
 use super::indexes::CompletionIndexes;
 use super::outcome::JobOutcome;
 use super::policy::{PodFailureAction, match_pod_failure_policy};
-use super::{View, is_tracked};
+use super::{JobReconcileInput, is_tracked};
 use crate::pods::{self, Pod};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::batch::v1::{Job, JobSpec, JobStatus};
@@ -78,7 +78,7 @@ pub(super) fn finish_time(pod: &Pod) -> Option<Timestamp> {
 }
 
 impl<'a> JobSyncContext<'a> {
-    pub(super) fn new(view: &'a View, now: Timestamp) -> Option<Self> {
+    pub(super) fn new(view: &'a JobReconcileInput, now: Timestamp) -> Option<Self> {
         let (job, claim) = view.running.as_ref()?;
         let spec = job.spec.as_ref()?;
         let (status, members) = (job.status.clone().unwrap_or_default(), claim.members());
@@ -136,7 +136,8 @@ impl<'a> JobSyncContext<'a> {
         }
     }
 
-    /// Counts the UIDs in `uncounted`, plus the other tracked pods that match the predicate.
+    /// Counts the pod UIDs in `uncounted`, plus the other pods that have the tracking finalizer and match the
+    /// predicate.
     fn count_unrecorded(&self, uncounted: Option<Vec<String>>, predicate: impl Fn(&Pod) -> bool) -> i32 {
         let uncounted: HashSet<String> = uncounted.into_iter().flatten().collect();
         let is_unlisted = |pod: &Pod| pod.metadata.uid.as_ref().is_some_and(|uid| !uncounted.contains(uid));

@@ -1,6 +1,6 @@
 use super::policy::{PodFailureAction, match_pod_failure_policy};
 use super::sync_context::JobSyncContext;
-use super::{View, plan, status};
+use super::{JobReconcileInput, plan, status};
 use crate::claim::ClaimedObjects;
 use crate::pods::Pod;
 use crate::runner::{Action, Object};
@@ -54,9 +54,9 @@ fn pod(name: &str, index: i32, state: char) -> Arc<Pod> {
     Arc::new(serde_json::from_value(pod).unwrap())
 }
 
-fn view(job: Arc<Job>, pods: Vec<Arc<Pod>>) -> View {
+fn view(job: Arc<Job>, pods: Vec<Arc<Pod>>) -> JobReconcileInput {
     let claim = ClaimedObjects { owned: pods, adopt: Vec::new(), release: Vec::new() };
-    View { running: Some((job, claim)), orphan_pods: Vec::new() }
+    JobReconcileInput { running: Some((job, claim)), orphan_pods: Vec::new() }
 }
 
 /// Summarizes the pod actions of a plan: `+index` for a create, `-name` for a delete, `~name` for a finalizer
@@ -232,7 +232,7 @@ fn indexed_job_pod_gets_index_in_hostname_and_env() {
 }
 
 #[test]
-fn job_finished_metrics_follow_status_update() {
+fn job_completion_is_counted_in_finished_metrics() {
     use crate::metrics::MetricSample;
     use crate::runner::{Action, ActionCounts, Plan, ReconcileSummary};
     let job = |status: serde_json::Value| -> Job {

@@ -7,8 +7,8 @@ use std::fmt::Debug;
 
 /// The directories that back local-path volumes, by volume name.
 ///
-/// Both methods must be idempotent: they may be called again after success or failure. An error is a message for the
-/// user.
+/// Creating and removing a directory must both be idempotent: they may be called again after success or
+/// failure. An error is a message for the user.
 #[async_trait]
 pub trait Folders: Debug + Send + Sync + 'static {
     /// Creates an empty, world-writable directory unless it exists, and returns its path on the node.
@@ -44,7 +44,7 @@ pub struct Provision {
     pub bytes: Option<u64>,
     /// Whether the volume is a raw block device, which always has a size.
     pub block: bool,
-    /// The file system of a sized volume; empty for the default.
+    /// The file system type of a volume with an enforced size; empty for the default.
     pub fs_type: String,
 }
 

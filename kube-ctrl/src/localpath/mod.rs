@@ -40,7 +40,7 @@ use std::sync::Arc;
 /// The provisioner name for StorageClasses.
 pub const PROVISIONER: &str = "kube-node/local-path";
 
-/// The CSI driver of sized volumes: that of `kube_node::LocalVolumes`.
+/// The CSI driver of volumes with an enforced size, which `kube_node::LocalVolumes` implements.
 pub const DRIVER: &str = "local.kube-node";
 
 /// The local-path provisioner for a set of nodes.
@@ -52,7 +52,8 @@ pub struct LocalPathProvisioner {
     classes: Informer<StorageClass>,
     nodes: Informer<Node>,
     served: BTreeSet<String>,
-    /// A label whose nodes are served in addition to those named in `served`.
+    /// A node label. Volumes are also provisioned on nodes that have this label, in addition to the nodes
+    /// named in `served`.
     label: Option<String>,
     directories: Arc<dyn Folders>,
 }
@@ -60,7 +61,7 @@ pub struct LocalPathProvisioner {
 /// The observed state of a PVC or PV that the local-path provisioner must act on.
 #[derive(Debug)]
 #[non_exhaustive]
-pub enum View {
+pub enum LocalPathReconcileInput {
     /// A PVC needs a volume; its directory has been created, or creating it failed.
     Wanted {
         /// The PVC to provision a volume for.
@@ -79,6 +80,10 @@ pub enum View {
     /// A PV was deleted, and its directory is retained.
     Parted(Arc<PersistentVolume>),
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `LocalPathReconcileInput`")]
+pub use self::LocalPathReconcileInput as View;
 
 impl LocalPathProvisioner {
     /// Creates a provisioner for the named nodes, which creates volumes in `directories`.
@@ -99,7 +104,8 @@ impl LocalPathProvisioner {
         }
     }
 
-    /// Also serves every node that has this label. A released PV whose Node no longer exists is deleted, and its data is left alone.
+    /// Also provisions volumes on every node that has this label. A released PV whose Node no longer exists
+    /// is deleted, and its data is left alone.
     #[must_use]
     pub fn with_labelled_nodes(self, label: impl Into<String>) -> Self {
         Self { label: Some(label.into()), ..self }
@@ -113,14 +119,17 @@ impl LocalPathProvisioner {
         self.served.contains(node) || self.label.as_ref().is_some_and(has_label)
     }
 
-    async fn observe_claim(&self, claim: Arc<PersistentVolumeClaim>) -> Result<Option<View>> {
+    async fn observe_claim(
+        &self,
+        claim: Arc<PersistentVolumeClaim>,
+    ) -> Result<Option<LocalPathReconcileInput>> {
         let volume_name = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_ref());
         if let Some(volume) = volume_name.filter(|name| !name.is_empty()) {
             let volume =
                 self.volumes.get(&Key::cluster(volume)).filter(|volume| self.is_provisioned_here(volume));
             return Ok(volume
                 .filter(|volume| plan::needs_expansion(&claim, volume))
-                .map(|v| View::Grown(claim, v)));
+                .map(|v| LocalPathReconcileInput::Grown(claim, v)));
         }
         let is_requested = ASKED.iter().any(|key| annotation(&claim.metadata, key) == Some(PROVISIONER));
         let node =
@@ -147,12 +156,12 @@ impl LocalPathProvisioner {
             Ok(request) => self.directories.provision(&request).await,
             Err(why) => Err(why),
         };
-        Ok(Some(View::Wanted { claim, class, host, folder }))
+        Ok(Some(LocalPathReconcileInput::Wanted { claim, class, host, folder }))
     }
 
     /// Removes a released volume's directory. This is irreversible, so the PV and PVC are first read from the
     /// API server: the PV may have been retained meanwhile, or a restored PVC may reference it again.
-    async fn remove_released_volume(&self, name: &str) -> Result<Option<View>> {
+    async fn remove_released_volume(&self, name: &str) -> Result<Option<LocalPathReconcileInput>> {
         let client = self.informers.client();
         let volume = Api::<PersistentVolume>::all(client.clone()).get_opt(name).await?;
         let Some(volume) =
@@ -171,10 +180,10 @@ impl LocalPathProvisioner {
         } else {
             self.directories.remove_from(node, name).await
         };
-        Ok(Some(View::Released(Arc::new(volume), removed)))
+        Ok(Some(LocalPathReconcileInput::Released(Arc::new(volume), removed)))
     }
 
-    /// Whether this provisioner created a PV, on a node that it serves.
+    /// Whether this provisioner created a PV, on a node that it is responsible for.
     fn is_provisioned_here(&self, volume: &PersistentVolume) -> bool {
         let node = annotation(&volume.metadata, plan::NODE_ANNOTATION);
         annotation(&volume.metadata, PROVISIONED_BY) == Some(PROVISIONER)
@@ -190,7 +199,7 @@ fn volume_and_claim_keys(change: &Change<PersistentVolume>) -> Vec<Key> {
 }
 
 impl Reconcile for LocalPathProvisioner {
-    type View = View;
+    type View = LocalPathReconcileInput;
 
     fn name(&self) -> &'static str {
         PROVISIONER
@@ -201,9 +210,9 @@ impl Reconcile for LocalPathProvisioner {
         wiring.watch::<PersistentVolume>(volume_and_claim_keys);
     }
 
-    /// Also creates and removes directories, which is idempotent. A PV is created after its directory exists,
-    /// and deleted after its directory is removed.
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    /// Reads a PVC or PV, and creates or removes its directory, which is idempotent. A PV is created after
+    /// its directory exists, and deleted after its directory is removed.
+    async fn observe(&self, key: &Key) -> Result<Option<LocalPathReconcileInput>> {
         if !key.namespace.is_empty() {
             return match self.claims.get(key) {
                 Some(claim) => self.observe_claim(claim).await,
@@ -212,12 +221,14 @@ impl Reconcile for LocalPathProvisioner {
         }
         match self.volumes.get(key).filter(|volume| self.is_provisioned_here(volume)) {
             Some(volume) if plan::is_released(&volume) => self.remove_released_volume(&key.name).await,
-            Some(volume) if plan::is_deleted_with_retained_data(&volume) => Ok(Some(View::Parted(volume))),
+            Some(volume) if plan::is_deleted_with_retained_data(&volume) => {
+                Ok(Some(LocalPathReconcileInput::Parted(volume)))
+            }
             _ => Ok(None),
         }
     }
 
-    fn plan(&self, view: &View, _: Timestamp) -> Plan {
+    fn plan(&self, view: &LocalPathReconcileInput, _: Timestamp) -> Plan {
         plan::plan(view)
     }
 }

@@ -1,7 +1,7 @@
 //! Plans the PV and PVC writes of the local-path provisioner.
 
-use super::{DRIVER, PROVISIONER, Provision, View};
-use crate::runner::{Action, Delete, Kind, Patch, Plan, PlannedEvent, Severity, Target, reference};
+use super::{DRIVER, LocalPathReconcileInput, PROVISIONER, Provision};
+use crate::runner::{Action, Delete, EventToRecord, Kind, Patch, Plan, Severity, Target, reference};
 use crate::storage::{
     PROVISIONED_BY, SELECTED_NODE, annotation, claim_of, requested_class, requested_size, size,
 };
@@ -88,34 +88,39 @@ pub(super) fn needs_expansion(claim: &PersistentVolumeClaim, volume: &Persistent
     let volume_capacity = size(volume.spec.as_ref().and_then(|spec| spec.capacity.as_ref()));
     let claim_capacity = size(claim.status.as_ref().and_then(|status| status.capacity.as_ref()));
     let bound = claim.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Bound"));
-    // The PVC capacity of a sized volume lags until the kubelet has expanded the volume.
+    // For a volume with an enforced size, the PVC's capacity is updated only once the kubelet has expanded
+    // the volume.
     let claim_capacity = claim_capacity.filter(|_| !is_csi_volume(volume));
     bound
         && [volume_capacity, claim_capacity].into_iter().any(|size| size.is_some_and(|size| size < requested))
 }
 
 fn event<K: Kind>(about: &K, severity: Severity, reason: &'static str, message: String) -> Action {
-    PlannedEvent { about: reference(about), severity, reason, message }.into()
+    EventToRecord { about: reference(about), severity, reason, message }.into()
 }
 
 /// The retry interval after a failure to remove a directory.
 const REMOVE_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
-pub(super) fn plan(view: &View) -> Plan {
+pub(super) fn plan(view: &LocalPathReconcileInput) -> Plan {
     let plan = Plan::of(plan_actions(view));
-    if matches!(view, View::Released(_, Err(_))) { plan.again_after(REMOVE_RETRY_INTERVAL) } else { plan }
+    if matches!(view, LocalPathReconcileInput::Released(_, Err(_))) {
+        plan.again_after(REMOVE_RETRY_INTERVAL)
+    } else {
+        plan
+    }
 }
 
-fn plan_actions(view: &View) -> Vec<Action> {
+fn plan_actions(view: &LocalPathReconcileInput) -> Vec<Action> {
     match view {
-        View::Wanted { claim, class, host, folder: Ok(path) } => {
+        LocalPathReconcileInput::Wanted { claim, class, host, folder: Ok(path) } => {
             let message = format!("Successfully provisioned volume {}", volume_name(claim));
             vec![
                 Action::Ensure(build_volume(claim, class, host, path).into()),
                 event(claim.as_ref(), Severity::Normal, "ProvisioningSucceeded", message),
             ]
         }
-        View::Wanted { claim, class, folder: Err(why), .. } => {
+        LocalPathReconcileInput::Wanted { claim, class, folder: Err(why), .. } => {
             let class = class.metadata.name.as_deref().unwrap_or_default();
             let message = format!("failed to provision volume with StorageClass {class:?}: {why}");
             // Clear the selected node, so that the scheduler can pick another.
@@ -123,13 +128,13 @@ fn plan_actions(view: &View) -> Vec<Action> {
             let reschedule = Patch { target: Target::of(claim.as_ref()), subresource: None, body };
             vec![event(claim.as_ref(), Severity::Warning, "ProvisioningFailed", message), reschedule.into()]
         }
-        View::Grown(claim, volume) => expand(claim, volume),
+        LocalPathReconcileInput::Grown(claim, volume) => expand(claim, volume),
         // A PV that is already terminating disappears when its last finalizer is removed.
-        View::Released(volume, Ok(())) => {
+        LocalPathReconcileInput::Released(volume, Ok(())) => {
             vec![remove_finalizer(volume), Delete::of(Target::of(volume.as_ref())).into()]
         }
-        View::Parted(volume) => vec![remove_finalizer(volume)],
-        View::Released(volume, Err(why)) => {
+        LocalPathReconcileInput::Parted(volume) => vec![remove_finalizer(volume)],
+        LocalPathReconcileInput::Released(volume, Err(why)) => {
             vec![event(volume.as_ref(), Severity::Warning, "VolumeFailedDelete", why.clone())]
         }
     }
@@ -172,8 +177,8 @@ fn build_volume(
     serde_json::from_value(volume).unwrap_or_default()
 }
 
-/// Expands a volume. A directory has no size limit, so only the PV and PVC capacities change. A sized volume
-/// is marked for expansion by the kubelet.
+/// Expands a volume. A plain directory has no size limit, so only the PV and PVC capacities change. A volume
+/// with an enforced size is marked for expansion by the kubelet.
 fn expand(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Vec<Action> {
     let size = json!({"storage": requested_size(claim).to_string()});
     let waiting = json!({"type": "FileSystemResizePending", "status": "True", "message": "Waiting for a pod on the node to finish the file system resize."});
@@ -183,7 +188,8 @@ fn expand(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Vec<Actio
         }
         false => json!({"capacity": size}),
     };
-    // For a sized volume, patch the PVC first, because nothing is retried once the PV has grown.
+    // For a volume with an enforced size, patch the PVC before the PV, because the expansion is not retried
+    // once the PV has grown.
     let claim_patch =
         Patch { target: Target::of(claim), subresource: Some("status"), body: json!({"status": status}) };
     let volume_patch =

@@ -10,11 +10,16 @@ fn claim(size: &str, status: Value) -> Arc<PersistentVolumeClaim> {
     Arc::new(serde_json::from_value(json!({"metadata": meta, "spec": spec, "status": status})).unwrap())
 }
 
-fn provisioning_view(directory: std::result::Result<String, String>) -> View {
+fn provisioning_view(directory: std::result::Result<String, String>) -> LocalPathReconcileInput {
     let class =
         json!({"metadata": {"name": "local-path"}, "provisioner": PROVISIONER, "reclaimPolicy": "Retain"});
     let class = Arc::new(serde_json::from_value(class).unwrap());
-    View::Wanted { claim: claim("1Gi", json!({})), class, host: "host-1".into(), folder: directory }
+    LocalPathReconcileInput::Wanted {
+        claim: claim("1Gi", json!({})),
+        class,
+        host: "host-1".into(),
+        folder: directory,
+    }
 }
 
 fn provisioned_volume() -> PersistentVolume {
@@ -70,9 +75,9 @@ fn local_path_deletes_released_pv_after_its_directory() {
     saved.spec.as_mut().unwrap().claim_ref.as_mut().unwrap().uid = None;
     assert!(!is_released(&saved), "it is for another claim of that name");
     let released = Arc::new(in_phase("Released", "Delete"));
-    let gone = plan(&View::Released(released.clone(), Ok(())));
+    let gone = plan(&LocalPathReconcileInput::Released(released.clone(), Ok(())));
     assert!(matches!(&gone.actions[..], [Action::Patch(_), Action::Delete(_)]), "{gone:?}");
-    let kept = plan(&View::Released(released, Err("busy".into())));
+    let kept = plan(&LocalPathReconcileInput::Released(released, Err("busy".into())));
     assert!(matches!(&kept.actions[..], [Action::Event(_)]), "{kept:?}");
 }
 
@@ -95,7 +100,7 @@ fn local_path_deleted_pv_with_retained_data_loses_finalizer() {
         is_deleted_with_retained_data(&retained)
             && is_deleted_with_retained_data(&deleted("Available", "Delete"))
     );
-    let plan = plan(&View::Parted(Arc::new(retained)));
+    let plan = plan(&LocalPathReconcileInput::Parted(Arc::new(retained)));
     let [Action::Patch(patch)] = &plan.actions[..] else { panic!("{plan:?}") };
     assert_eq!(patch.body["metadata"]["finalizers"], json!([]));
 }
@@ -106,7 +111,7 @@ fn local_path_expansion_updates_pv_and_pvc_capacity() {
     assert!(!needs_expansion(&claim("1Gi", bound.clone()), &provisioned_volume()));
     let large = claim("2Gi", bound);
     assert!(needs_expansion(&large, &provisioned_volume()));
-    let grown = plan(&View::Grown(large, Arc::new(provisioned_volume())));
+    let grown = plan(&LocalPathReconcileInput::Grown(large, Arc::new(provisioned_volume())));
     let sizes = grown.actions.iter().map(|action| match action {
         Action::Patch(patch) => patch.body.to_string(),
         other => panic!("{other:?}"),
@@ -119,11 +124,11 @@ fn local_path_expansion_updates_pv_and_pvc_capacity() {
 }
 
 #[tokio::test]
-async fn local_path_sized_volume_requires_backend_support() {
+async fn local_path_size_limit_requires_backend_support() {
     #[derive(Debug)]
-    struct UnsizedBackend;
+    struct BackendWithoutSizeLimits;
     #[async_trait::async_trait]
-    impl Folders for UnsizedBackend {
+    impl Folders for BackendWithoutSizeLimits {
         async fn make(&self, volume: &str) -> std::result::Result<String, String> {
             Ok(volume.to_owned())
         }
@@ -138,9 +143,9 @@ async fn local_path_sized_volume_requires_backend_support() {
     let sized = request_for(json!({"sized": "true", "fsType": "xfs"})).unwrap();
     assert_eq!((sized.bytes, sized.fs_type.as_str()), (Some(1024), "xfs"));
     assert_eq!(
-        UnsizedBackend.provision(&sized).await.unwrap_err(),
+        BackendWithoutSizeLimits.provision(&sized).await.unwrap_err(),
         "this node does not support sized volumes"
     );
-    assert_eq!(UnsizedBackend.provision(&request_for(json!({})).unwrap()).await.unwrap(), "pvc-u");
+    assert_eq!(BackendWithoutSizeLimits.provision(&request_for(json!({})).unwrap()).await.unwrap(), "pvc-u");
     assert!(request_for(json!({"sized": "yes"})).is_err() && request_for(json!({"fsType": "xfs"})).is_err());
 }

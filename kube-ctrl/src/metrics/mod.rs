@@ -51,7 +51,7 @@ pub use self::MetricSample as Tally;
 use crate::runner::{Informers, Queue};
 pub(crate) use gauges::GaugeSource;
 use gauges::GaugeSources;
-use object_counts::ObjectCounts;
+use object_counts::ObjectCountGauges;
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, MetricEncoder};
@@ -59,8 +59,8 @@ use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::registry::Registry;
-use queues::QueueMetricFamilies;
-pub(crate) use queues::QueueMetrics;
+use queues::WorkQueueMetricFamilies;
+pub(crate) use queues::WorkQueueMetrics;
 use samples::ControllerMetrics;
 pub use samples::MetricSample;
 use std::fmt;
@@ -69,14 +69,14 @@ use std::sync::{Arc, Weak};
 /// The Prometheus metrics of a [`ControllerManager`](crate::ControllerManager). Clones share the values;
 /// [`register`](Metrics::register) exposes them.
 #[derive(Clone, Debug, Default)]
-pub struct Metrics(Arc<MetricsInner>);
+pub struct Metrics(Arc<ControllerMetricsState>);
 
 #[derive(Debug, Default)]
-struct MetricsInner {
-    queues: QueueMetricFamilies,
+struct ControllerMetricsState {
+    queues: WorkQueueMetricFamilies,
     samples: ControllerMetrics,
     running: Family<[(&'static str, &'static str); 2], Gauge>,
-    object_counts: Mutex<Option<ObjectCounts>>,
+    object_counts: Mutex<Option<ObjectCountGauges>>,
     gauge_sources: GaugeSources,
 }
 
@@ -95,7 +95,7 @@ impl Metrics {
     }
 
     /// Returns the metrics for a work queue. Queues with the same name share their metrics, as upstream's do.
-    pub(crate) fn queue_metrics(&self, name: &'static str) -> QueueMetrics {
+    pub(crate) fn queue_metrics(&self, name: &'static str) -> WorkQueueMetrics {
         self.0.queues.add(name)
     }
 
@@ -122,7 +122,7 @@ impl Metrics {
 
     /// Enables the object count gauges for these informer caches.
     pub(crate) fn count_objects(&self, informers: &Informers) {
-        *self.0.object_counts.lock() = Some(ObjectCounts::new(informers));
+        *self.0.object_counts.lock() = Some(ObjectCountGauges::new(informers));
     }
 }
 

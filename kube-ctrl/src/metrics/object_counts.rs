@@ -13,14 +13,14 @@ use std::fmt;
 
 /// The informer caches whose objects are counted at scrape time.
 #[derive(Debug)]
-pub(super) struct ObjectCounts {
+pub(super) struct ObjectCountGauges {
     nodes: Option<Informer<Node>>,
     volumes: Option<Informer<PersistentVolume>>,
     claims: Option<Informer<PersistentVolumeClaim>>,
     hpas: Option<Informer<HorizontalPodAutoscaler>>,
 }
 
-/// Object counts by label, as a pair of the ready or bound objects and the others.
+/// Object counts by metric label: the number of ready nodes or bound volumes, and the number of all others.
 type CountsByLabel<L> = BTreeMap<L, (usize, usize)>;
 
 fn count_by_label<L: Ord>(found: impl Iterator<Item = (L, bool)>) -> CountsByLabel<L> {
@@ -32,8 +32,9 @@ fn count_by_label<L: Ord>(found: impl Iterator<Item = (L, bool)>) -> CountsByLab
     counts
 }
 
-impl ObjectCounts {
-    /// Uses only the informer caches that a controller has already requested.
+impl ObjectCountGauges {
+    /// Creates the gauges from the informer caches that controllers have already requested, without starting
+    /// new informers.
     pub(super) fn new(informers: &Informers) -> Self {
         Self {
             nodes: informers.find(),

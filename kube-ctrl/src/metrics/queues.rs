@@ -17,11 +17,11 @@ use std::time::Duration;
 const UNFINISHED_WORK_METRIC: &str = "workqueue_unfinished_work_seconds";
 const LONGEST_RUNNING_METRIC: &str = "workqueue_longest_running_processor_seconds";
 
-type NameLabel = [(&'static str, &'static str); 1];
+type QueueNameLabel = [(&'static str, &'static str); 1];
 
 /// The metrics of one work queue.
 #[derive(Clone, Debug)]
-pub(crate) struct QueueMetrics {
+pub(crate) struct WorkQueueMetrics {
     pub(crate) adds: Counter,
     pub(crate) retries: Counter,
     pub(crate) depth: Gauge,
@@ -29,7 +29,7 @@ pub(crate) struct QueueMetrics {
     pub(crate) work_duration: Histogram,
 }
 
-impl Default for QueueMetrics {
+impl Default for WorkQueueMetrics {
     fn default() -> Self {
         Self {
             adds: Counter::default(),
@@ -42,16 +42,16 @@ impl Default for QueueMetrics {
 }
 
 #[derive(Debug)]
-pub(super) struct QueueMetricFamilies {
-    adds: Family<NameLabel, Counter>,
-    retries: Family<NameLabel, Counter>,
-    depth: Family<NameLabel, Gauge>,
-    queue_duration: Family<NameLabel, Histogram>,
-    work_duration: Family<NameLabel, Histogram>,
+pub(super) struct WorkQueueMetricFamilies {
+    adds: Family<QueueNameLabel, Counter>,
+    retries: Family<QueueNameLabel, Counter>,
+    depth: Family<QueueNameLabel, Gauge>,
+    queue_duration: Family<QueueNameLabel, Histogram>,
+    work_duration: Family<QueueNameLabel, Histogram>,
     queues: Mutex<Vec<(&'static str, Weak<Queue>)>>,
 }
 
-impl Default for QueueMetricFamilies {
+impl Default for WorkQueueMetricFamilies {
     fn default() -> Self {
         Self {
             adds: Family::default(),
@@ -69,7 +69,7 @@ fn duration_histogram() -> Histogram {
     Histogram::new(exponential_buckets(1e-8, 10.0, 10))
 }
 
-impl QueueMetricFamilies {
+impl WorkQueueMetricFamilies {
     pub(super) fn register(&self, registry: &mut Registry) {
         let registry = registry.sub_registry_with_prefix("workqueue");
         registry.register("adds", "Total number of adds handled by workqueue", self.adds.clone());
@@ -81,9 +81,9 @@ impl QueueMetricFamilies {
         registry.register("work_duration_seconds", help, self.work_duration.clone());
     }
 
-    pub(super) fn add(&self, name: &'static str) -> QueueMetrics {
+    pub(super) fn add(&self, name: &'static str) -> WorkQueueMetrics {
         let labels = [("name", name)];
-        QueueMetrics {
+        WorkQueueMetrics {
             adds: self.adds.get_or_create(&labels).clone(),
             retries: self.retries.get_or_create(&labels).clone(),
             depth: self.depth.get_or_create(&labels).clone(),

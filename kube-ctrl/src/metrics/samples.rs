@@ -9,7 +9,7 @@ use prometheus_client::registry::Registry;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 
-type Labels = Vec<(&'static str, String)>;
+type MetricLabels = Vec<(&'static str, String)>;
 
 /// A sample that a controller records in one of this crate's metrics.
 #[doc(alias = "Sample")]
@@ -19,7 +19,7 @@ pub struct MetricSample {
     /// The metric's name, without the suffix `_total`. Unknown names are ignored.
     pub metric: &'static str,
     /// The sample's label names and values.
-    pub labels: Labels,
+    pub labels: MetricLabels,
     /// The counter's increment, or the histogram's observation.
     pub amount: f64,
 }
@@ -188,9 +188,9 @@ const METRIC_DEFINITIONS: &[(&str, MetricKind, &str)] = &[
 /// The metric family of one entry in `METRIC_DEFINITIONS`.
 #[derive(Clone, Debug)]
 enum MetricFamily {
-    Counter(Family<Labels, Counter>),
-    UnsuffixedCounter(Family<Labels, Gauge<f64, AtomicU64>>),
-    Histogram(Family<Labels, Histogram, MetricKind>),
+    Counter(Family<MetricLabels, Counter>),
+    UnsuffixedCounter(Family<MetricLabels, Gauge<f64, AtomicU64>>),
+    Histogram(Family<MetricLabels, Histogram, MetricKind>),
 }
 
 impl std::fmt::Debug for MetricKind {

@@ -27,20 +27,24 @@ pub struct NamespaceController {
 
 /// A terminating namespace and its remaining content.
 #[derive(Debug)]
-pub struct View {
+pub struct NamespaceReconcileInput {
     namespace: Arc<Namespace>,
-    contents: Vec<RemainingResource>,
+    contents: Vec<RemainingResourceObjects>,
     discovery_failures: Vec<String>,
     list_failures: Vec<String>,
 }
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `NamespaceReconcileInput`")]
+pub use self::NamespaceReconcileInput as View;
+
 /// The remaining objects of one resource in a terminating namespace.
 #[derive(Debug)]
-struct RemainingResource {
+struct RemainingResourceObjects {
     resource: DiscoveredResource,
     items: Vec<RemainingObject>,
-    /// The list's `remainingItemCount`. These objects are not listed, because one `deletecollection` request
-    /// deletes them all.
+    /// The list's `remainingItemCount`. The objects beyond the fetched page are not listed, because one
+    /// `deletecollection` request deletes them all.
     unlisted: usize,
 }
 
@@ -62,7 +66,7 @@ impl NamespaceController {
         &self,
         namespace: &str,
         resource: DiscoveredResource,
-    ) -> Result<RemainingResource> {
+    ) -> Result<RemainingResourceObjects> {
         let client = self.informers.client();
         let (mut items, mut unlisted) = (Vec::new(), 0);
         let mut params = ListParams::default().limit(FIRST_PAGE_SIZE);
@@ -92,7 +96,7 @@ impl NamespaceController {
                 None => break,
             }
         }
-        Ok(RemainingResource { resource, items, unlisted })
+        Ok(RemainingResourceObjects { resource, items, unlisted })
     }
 }
 
@@ -102,7 +106,7 @@ fn is_finalized(namespace: &Namespace) -> bool {
 }
 
 impl Reconcile for NamespaceController {
-    type View = View;
+    type View = NamespaceReconcileInput;
 
     fn name(&self) -> &'static str {
         "namespace-controller"
@@ -130,7 +134,7 @@ impl Reconcile for NamespaceController {
         });
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    async fn observe(&self, key: &Key) -> Result<Option<NamespaceReconcileInput>> {
         let is_terminating = |namespace: &Arc<Namespace>| {
             namespace.metadata.deletion_timestamp.is_some() && !is_finalized(namespace)
         };
@@ -140,7 +144,7 @@ impl Reconcile for NamespaceController {
             |resource: &&DiscoveredResource| resource.namespaced && resource.supports(&["delete", "list"]);
         let resources = discovery.resources.iter().filter(deletable).cloned();
         let lists = join_all(resources.map(|resource| self.list_remaining(&key.name, resource))).await;
-        let mut view = View {
+        let mut view = NamespaceReconcileInput {
             namespace,
             contents: Vec::new(),
             discovery_failures: discovery.failures.clone(),
@@ -156,11 +160,11 @@ impl Reconcile for NamespaceController {
         Ok(Some(view))
     }
 
-    fn plan(&self, view: &View, now: Timestamp) -> Plan {
+    fn plan(&self, view: &NamespaceReconcileInput, now: Timestamp) -> Plan {
         plan::plan(view, now)
     }
 
-    fn report(&self, view: &View, outcome: &Result<()>, now: Timestamp) -> Plan {
+    fn report(&self, view: &NamespaceReconcileInput, outcome: &Result<()>, now: Timestamp) -> Plan {
         plan::report(view, outcome, now)
     }
 }
@@ -171,7 +175,7 @@ impl RemainingObject {
     }
 }
 
-impl RemainingResource {
+impl RemainingResourceObjects {
     fn is_resource(&self, group: &str, plural: &str) -> bool {
         self.resource.resource.group == group && self.resource.resource.plural == plural
     }

@@ -1,6 +1,6 @@
 //! Plans the deletions in a terminating namespace, and computes the namespace's conditions.
 
-use super::{RemainingObject, RemainingResource, View};
+use super::{NamespaceReconcileInput, RemainingObject, RemainingResourceObjects};
 use crate::runner::{Action, Delete, Plan, Target};
 use crate::{Error, Result};
 use jiff::Timestamp;
@@ -19,10 +19,10 @@ const SLOW_REQUEUE: Duration = Duration::from_secs(2);
 
 /// Plans the next deletions: pods first, since they may still use other objects, then all other content, and
 /// finally the namespace's finalizer.
-pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
-    let pods: Vec<&RemainingResource> =
+pub(super) fn plan(view: &NamespaceReconcileInput, now: Timestamp) -> Plan {
+    let pods: Vec<&RemainingResourceObjects> =
         view.contents.iter().filter(|content| content.is_resource("", "pods")).collect();
-    let mut next: Vec<&RemainingResource> =
+    let mut next: Vec<&RemainingResourceObjects> =
         if pods.is_empty() { view.contents.iter().collect() } else { pods };
     // The core and `events.k8s.io` groups serve the same, often numerous, Events. Delete them only once.
     if next.iter().any(|content| content.is_resource("", "events")) {
@@ -38,7 +38,7 @@ pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
 }
 
 /// Deletes a resource's objects with one `deletecollection` request, or individually if that verb is unsupported.
-fn deletions(view: &View, content: &RemainingResource) -> Vec<Action> {
+fn deletions(view: &NamespaceReconcileInput, content: &RemainingResourceObjects) -> Vec<Action> {
     let alive: Vec<&RemainingObject> = content.items.iter().filter(|item| !item.deleting).collect();
     if alive.is_empty() {
         return Vec::new();
@@ -64,8 +64,8 @@ fn finalize(namespace: &Namespace, now: Timestamp) -> Plan {
     let others = spec.finalizers.as_ref().is_some_and(|finalizers| !finalizers.is_empty());
     let mut actions = vec![Action::Finalize(finalized.into())];
     if others && let Some(status) = status_update(namespace, Vec::new(), now) {
-        // Other finalizers keep the namespace, so report that its content is gone. Do this before finalizing,
-        // which changes the resourceVersion.
+        // Other finalizers keep the namespace from being deleted, so report in its status that its content is
+        // gone. Do this before finalizing, which changes the resourceVersion.
         actions.insert(0, status);
         actions.truncate(1);
     }
@@ -73,7 +73,7 @@ fn finalize(namespace: &Namespace, now: Timestamp) -> Plan {
 }
 
 /// Updates the namespace's conditions after a deletion attempt.
-pub(super) fn report(view: &View, outcome: &Result<()>, now: Timestamp) -> Plan {
+pub(super) fn report(view: &NamespaceReconcileInput, outcome: &Result<()>, now: Timestamp) -> Plan {
     let deletion_began = view.contents.iter().any(|content| content.items.iter().any(|item| item.deleting));
     let failed = outcome.is_err() || !view.list_failures.is_empty() || !view.discovery_failures.is_empty();
     if !deletion_began && !failed {
@@ -89,9 +89,9 @@ pub(super) fn report(view: &View, outcome: &Result<()>, now: Timestamp) -> Plan 
 }
 
 /// The type, reason and message of a namespace condition whose status is `True`.
-type TrueCondition = (&'static str, &'static str, String);
+type NamespaceDeletionCondition = (&'static str, &'static str, String);
 
-fn discovery_failure(view: &View) -> Option<TrueCondition> {
+fn discovery_failure(view: &NamespaceReconcileInput) -> Option<NamespaceDeletionCondition> {
     let failures = &view.discovery_failures;
     let list = failures.join(", ");
     let message = format!(
@@ -101,7 +101,10 @@ fn discovery_failure(view: &View) -> Option<TrueCondition> {
     (!failures.is_empty()).then_some((DISCOVERY_FAILURE, "DiscoveryFailed", message))
 }
 
-fn content_failure(view: &View, outcome: &Result<()>) -> Option<TrueCondition> {
+fn content_failure(
+    view: &NamespaceReconcileInput,
+    outcome: &Result<()>,
+) -> Option<NamespaceDeletionCondition> {
     let mut failures = view.list_failures.clone();
     if let Err(error) = outcome
         && !matches!(error, Error::Conflict(_))
@@ -114,8 +117,8 @@ fn content_failure(view: &View, outcome: &Result<()>) -> Option<TrueCondition> {
     (count > 0).then_some((CONTENT_FAILURE, "ContentDeletionFailed", message))
 }
 
-fn content_remaining(view: &View) -> Option<TrueCondition> {
-    let count = |content: &RemainingResource| {
+fn content_remaining(view: &NamespaceReconcileInput) -> Option<NamespaceDeletionCondition> {
+    let count = |content: &RemainingResourceObjects| {
         format!(
             "{} has {} resource instances",
             content.resource.group_resource(),
@@ -128,7 +131,7 @@ fn content_remaining(view: &View) -> Option<TrueCondition> {
     (!counts.is_empty()).then_some((CONTENT_REMAINING, "SomeResourcesRemain", message))
 }
 
-fn finalizers_remaining(view: &View) -> Option<TrueCondition> {
+fn finalizers_remaining(view: &NamespaceReconcileInput) -> Option<NamespaceDeletionCondition> {
     let mut by_finalizer: BTreeMap<&str, usize> = BTreeMap::new();
     for item in
         view.contents.iter().flat_map(|content| &content.items).filter(|item| item.is_blocked_by_finalizers())
@@ -160,7 +163,11 @@ const OK_CONDITIONS: [(&str, &str, &str); 5] = [
 ];
 
 /// Returns the namespace's status update, or `None` if the status is unchanged.
-fn status_update(namespace: &Namespace, found: Vec<TrueCondition>, now: Timestamp) -> Option<Action> {
+fn status_update(
+    namespace: &Namespace,
+    found: Vec<NamespaceDeletionCondition>,
+    now: Timestamp,
+) -> Option<Action> {
     let old = namespace.status.clone().unwrap_or_default();
     let existing = old.conditions.clone().unwrap_or_default();
     let condition = |(type_, ok_reason, message): &(&str, &str, &str)| {

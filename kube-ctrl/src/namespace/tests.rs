@@ -1,5 +1,5 @@
 use super::plan::{plan, report};
-use super::{RemainingObject, RemainingResource, View};
+use super::{NamespaceReconcileInput, RemainingObject, RemainingResourceObjects};
 use crate::Error;
 use crate::discovery::DiscoveredResource;
 use crate::runner::{Action, Key, Object};
@@ -13,7 +13,12 @@ fn now() -> Timestamp {
     "2026-01-01T00:10:00Z".parse().unwrap()
 }
 
-fn content(kind: &str, plural: &str, collection: bool, items: &[(&str, bool, &[&str])]) -> RemainingResource {
+fn content(
+    kind: &str,
+    plural: &str,
+    collection: bool,
+    items: &[(&str, bool, &[&str])],
+) -> RemainingResourceObjects {
     let item = |(name, deleting, finalizers): &(&str, bool, &[&str])| RemainingObject {
         key: Key::new("ns", *name),
         uid: (*name).into(),
@@ -30,16 +35,16 @@ fn content(kind: &str, plural: &str, collection: bool, items: &[(&str, bool, &[&
     let verbs =
         if collection { vec!["delete".into(), "deletecollection".into()] } else { vec!["delete".into()] };
     let resource = DiscoveredResource { resource, namespaced: true, verbs };
-    RemainingResource { resource, items: items.iter().map(item).collect(), unlisted: 0 }
+    RemainingResourceObjects { resource, items: items.iter().map(item).collect(), unlisted: 0 }
 }
 
-fn view(finalizers: Value, contents: Vec<RemainingResource>) -> View {
+fn view(finalizers: Value, contents: Vec<RemainingResourceObjects>) -> NamespaceReconcileInput {
     let namespace: Namespace = serde_json::from_value(json!({
         "metadata": {"name": "ns", "deletionTimestamp": "2026-01-01T00:00:00Z"},
         "spec": {"finalizers": finalizers},
     }))
     .unwrap();
-    View {
+    NamespaceReconcileInput {
         namespace: Arc::new(namespace),
         contents,
         discovery_failures: Vec::new(),
@@ -47,7 +52,7 @@ fn view(finalizers: Value, contents: Vec<RemainingResource>) -> View {
     }
 }
 
-fn deleted(view: &View) -> Vec<String> {
+fn deleted(view: &NamespaceReconcileInput) -> Vec<String> {
     let name = |action: &Action| match action {
         Action::DeleteCollection(target) => format!("all {}", target.resource.plural),
         Action::Delete(delete) => format!("{} {}", delete.target.resource.kind, delete.target.key),
@@ -60,7 +65,7 @@ fn deleted(view: &View) -> Vec<String> {
 }
 
 #[test]
-fn namespace_deletion_deletes_events_through_one_group() {
+fn namespace_deletion_deletes_events_through_only_one_api_group() {
     let events = |group: &str| {
         let mut events = content("Event", "events", true, &[("e", false, &[])]);
         events.resource.resource.group = group.into();
@@ -96,7 +101,7 @@ fn empty_namespace_is_finalized_unless_discovery_failed() {
     assert_eq!(deleted(&unknown), [""; 0], "what cannot be seen may still be there");
 }
 
-fn conditions(view: &View, outcome: crate::Result<()>) -> Vec<(String, String, String)> {
+fn conditions(view: &NamespaceReconcileInput, outcome: crate::Result<()>) -> Vec<(String, String, String)> {
     let triple = report(view, &outcome, now());
     let [Action::UpdateStatus(Object::Namespace(namespace))] = triple.actions.as_slice() else {
         panic!("{triple:?}")

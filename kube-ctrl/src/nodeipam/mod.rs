@@ -8,7 +8,7 @@ pub use pool::Pool;
 
 use crate::metrics::{MetricSample, Metrics};
 use crate::runner::{
-    Action, Change, Informer, Informers, Key, Patch, Plan, PlannedEvent, Reconcile, ReconcileSummary,
+    Action, Change, EventToRecord, Informer, Informers, Key, Patch, Plan, Reconcile, ReconcileSummary,
     Severity, Target, Wiring, reference,
 };
 use crate::{Config, Result};
@@ -38,10 +38,14 @@ pub struct NodeIpamController {
 
 /// A node without a pod CIDR, and the allocated CIDRs.
 #[derive(Debug)]
-pub struct View {
+pub struct NodeIpamReconcileInput {
     node: Arc<Node>,
     allocated: BTreeSet<IpNet>,
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `NodeIpamReconcileInput`")]
+pub use self::NodeIpamReconcileInput as View;
 
 impl NodeIpamController {
     /// Creates a controller that allocates pod CIDRs from a pool.
@@ -89,7 +93,7 @@ fn pod_cidrs(spec: Option<&NodeSpec>) -> Vec<IpNet> {
 }
 
 impl Reconcile for NodeIpamController {
-    type View = View;
+    type View = NodeIpamReconcileInput;
 
     fn name(&self) -> &'static str {
         "cidrAllocator"
@@ -114,15 +118,15 @@ impl Reconcile for NodeIpamController {
         });
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    async fn observe(&self, key: &Key) -> Result<Option<NodeIpamReconcileInput>> {
         let needs_cidr = |node: &Arc<Node>| {
             pod_cidrs(node.spec.as_ref()).is_empty() && node.metadata.deletion_timestamp.is_none()
         };
         let Some(node) = self.nodes.get(key).filter(needs_cidr) else { return Ok(None) };
-        Ok(Some(View { node, allocated: self.allocated_cidrs() }))
+        Ok(Some(NodeIpamReconcileInput { node, allocated: self.allocated_cidrs() }))
     }
 
-    fn plan(&self, view: &View, _: Timestamp) -> Plan {
+    fn plan(&self, view: &NodeIpamReconcileInput, _: Timestamp) -> Plan {
         let node = view.node.as_ref();
         let free = self.pools.iter().map(|pool| Some(pool.first_free(&view.allocated)?.1.to_string()));
         // Allocate CIDRs for all IP families or for none, because `podCIDRs` is immutable.
@@ -133,7 +137,7 @@ impl Reconcile for NodeIpamController {
             }
             None => {
                 let name = node.metadata.name.as_deref().unwrap_or_default();
-                let event = PlannedEvent {
+                let event = EventToRecord {
                     about: reference(node),
                     severity: Severity::Normal,
                     reason: "CIDRNotAvailable",
@@ -144,7 +148,11 @@ impl Reconcile for NodeIpamController {
         }
     }
 
-    fn count(&self, view: &View, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+    fn count(
+        &self,
+        view: &NodeIpamReconcileInput,
+        reconciliation: &ReconcileSummary<'_>,
+    ) -> Vec<MetricSample> {
         let tries = |pool: &Pool| {
             let (tries, _) = pool.first_free(&view.allocated).filter(|_| reconciliation.outcome.is_ok())?;
             Some(pool_sample(pool, "node_ipam_controller_cidrset_allocation_tries_per_request", tries.into()))

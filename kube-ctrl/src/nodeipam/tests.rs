@@ -1,4 +1,4 @@
-use super::{NodeIpamController, Pool, View};
+use super::{NodeIpamController, NodeIpamReconcileInput, Pool};
 use crate::runner::{Action, Informers, Reconcile};
 use crate::{Config, Metrics};
 use serde_json::json;
@@ -15,7 +15,7 @@ fn check(cidr: &str, others: &[&str], expected: &[&str]) {
         Metrics::default(),
     );
     ipam.nodes.apply(serde_json::from_value(json!({"spec": {"podCIDRs": others}})).unwrap());
-    let view = View { node: Default::default(), allocated: ipam.allocated_cidrs() };
+    let view = NodeIpamReconcileInput { node: Default::default(), allocated: ipam.allocated_cidrs() };
     match &ipam.plan(&view, jiff::Timestamp::MIN).actions[..] {
         [Action::Patch(patch)] => {
             assert_eq!(patch.body["spec"], json!({"podCIDR": expected[0], "podCIDRs": expected}))

@@ -24,7 +24,8 @@ pub struct EvictionRates {
     /// The number of nodes per second whose pods are evicted while a large zone is unhealthy. Default: 0.01.
     #[doc(alias = "secondary-node-eviction-rate")]
     pub reduced: f64,
-    /// The fraction of unhealthy nodes, if more than two, at which a zone is unhealthy. Default: 0.55.
+    /// The fraction of unhealthy nodes at which a zone counts as unhealthy, provided that more than two nodes
+    /// are unhealthy. Default: 0.55.
     #[doc(alias = "unhealthy-zone-threshold")]
     pub unhealthy: f64,
     /// The node count up to which a zone is small; evictions stop while a small zone is unhealthy. Default: 50.

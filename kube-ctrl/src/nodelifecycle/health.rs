@@ -10,7 +10,7 @@ const MONITORED_CONDITIONS: [&str; 4] = ["Ready", "MemoryPressure", "DiskPressur
 
 /// How long a node may go without a heartbeat before it is marked unreachable.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct GracePeriods {
+pub(super) struct HeartbeatGracePeriods {
     pub(super) monitor: Duration,
     /// The grace period from creation for a node that has never reported its status.
     pub(super) startup: Duration,
@@ -25,7 +25,8 @@ pub(super) struct ObservedHeartbeat {
 }
 
 impl ObservedHeartbeat {
-    /// Returns a copy whose observation time is shifted by `step`.
+    /// Returns a copy of the heartbeat whose observation time is shifted by `step`, to compensate for a wall
+    /// clock jump.
     pub(super) fn shifted(&self, step: SignedDuration) -> Self {
         Self {
             observed_at: self.observed_at.saturating_add(step).unwrap_or(self.observed_at),
@@ -81,7 +82,7 @@ pub(super) fn observe_heartbeat(
 pub(super) fn is_heartbeat_expired(
     node: &Node,
     heartbeat: &ObservedHeartbeat,
-    grace: GracePeriods,
+    grace: HeartbeatGracePeriods,
     now: Timestamp,
 ) -> bool {
     let grace = if condition(node, "Ready").is_none() { grace.startup } else { grace.monitor };

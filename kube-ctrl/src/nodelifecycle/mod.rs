@@ -37,26 +37,30 @@ pub struct NodeLifecycleController {
     leases: Informer<Lease>,
     pods: Informer<Pod>,
     clock: Clock,
-    grace: health::GracePeriods,
+    grace: health::HeartbeatGracePeriods,
     period: Duration,
-    /// Each node's last heartbeat, in [steady](Clock::steady) time so that a wall clock jump does not look
-    /// like missed heartbeats.
+    /// Each node's last heartbeat, timed on a [monotonic clock](Clock::steady) so that a wall clock jump does
+    /// not look like missed heartbeats.
     heartbeats: Mutex<HashMap<String, health::ObservedHeartbeat>>,
     eviction_limiter: Mutex<EvictionLimiter>,
 }
 
 /// A node, the time of its last heartbeat, and its pods.
 #[derive(Debug)]
-pub struct View {
+pub struct NodeLifecycleReconcileInput {
     node: Arc<Node>,
     heartbeat: health::ObservedHeartbeat,
-    grace: health::GracePeriods,
+    grace: health::HeartbeatGracePeriods,
     pods: Vec<Arc<Pod>>,
     /// Whether pods may be evicted from this node now, given the cluster's health and the zone's rate limit.
     eviction: eviction_limiter::EvictionDecision,
     /// Whether this is the first time that the controller sees the node.
     is_new: bool,
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `NodeLifecycleReconcileInput`")]
+pub use self::NodeLifecycleReconcileInput as View;
 
 impl NodeLifecycleController {
     /// Creates the controller from shared informers.
@@ -71,7 +75,7 @@ impl NodeLifecycleController {
             leases: informers.get(),
             pods,
             clock: config.clock,
-            grace: health::GracePeriods {
+            grace: health::HeartbeatGracePeriods {
                 monitor: config.node_monitor_grace,
                 startup: config.node_startup_grace,
             },
@@ -117,7 +121,7 @@ impl NodeLifecycleController {
 }
 
 impl Reconcile for NodeLifecycleController {
-    type View = View;
+    type View = NodeLifecycleReconcileInput;
 
     fn name(&self) -> &'static str {
         "node-controller"
@@ -135,7 +139,7 @@ impl Reconcile for NodeLifecycleController {
         });
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    async fn observe(&self, key: &Key) -> Result<Option<NodeLifecycleReconcileInput>> {
         let Some(node) = self.nodes.get(key) else {
             self.heartbeats.lock().remove(&key.name);
             return Ok(None);
@@ -154,14 +158,18 @@ impl Reconcile for NodeLifecycleController {
         let count = |index_key: &str| self.nodes.count_by_index(eviction_limiter::BY_HEALTH, index_key);
         let eviction = self.eviction_limiter.lock().allow(&node, count, self.clock.steady());
         let pods = if health::is_ready(&node) { Vec::new() } else { self.pods.by_index(BY_NODE, &key.name) };
-        Ok(Some(View { node, heartbeat, grace: self.grace, pods, eviction, is_new }))
+        Ok(Some(NodeLifecycleReconcileInput { node, heartbeat, grace: self.grace, pods, eviction, is_new }))
     }
 
-    fn plan(&self, view: &View, now: Timestamp) -> Plan {
+    fn plan(&self, view: &NodeLifecycleReconcileInput, now: Timestamp) -> Plan {
         plan::plan(view, now).again_after(self.period)
     }
 
-    fn count(&self, _: &View, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+    fn count(
+        &self,
+        _: &NodeLifecycleReconcileInput,
+        reconciliation: &ReconcileSummary<'_>,
+    ) -> Vec<MetricSample> {
         let seconds = reconciliation.took.as_secs_f64();
         vec![MetricSample::of("node_collector_update_node_health_duration_seconds", [], seconds)]
     }

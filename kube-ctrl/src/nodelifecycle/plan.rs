@@ -1,10 +1,10 @@
 //! Plans the status, taint and pod updates for one node.
 
 use super::eviction_limiter::EvictionDecision;
-use super::taints::{self, NoExecuteMode};
-use super::{View, health};
+use super::taints::{self, NoExecuteTaintUpdate};
+use super::{NodeLifecycleReconcileInput, health};
 use crate::pods::{self, Pod};
-use crate::runner::{Action, Patch, Plan, PlannedEvent, Severity, Target, reference};
+use crate::runner::{Action, EventToRecord, Patch, Plan, Severity, Target, reference};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 /// Plans one reconcile of a node. If its heartbeat has expired, only its conditions are updated; taints and
 /// pod readiness follow in the next reconcile.
-pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
+pub(super) fn plan(view: &NodeLifecycleReconcileInput, now: Timestamp) -> Plan {
     let node = view.node.as_ref();
     let registered = view.is_new.then(|| {
         node_event(node, "RegisteredNode", |name| {
@@ -34,9 +34,9 @@ pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
         return Plan::of(actions);
     }
     let mode = match view.eviction {
-        EvictionDecision::Allowed => NoExecuteMode::Apply,
-        EvictionDecision::RateLimited => NoExecuteMode::KeepExisting,
-        EvictionDecision::Disabled => NoExecuteMode::Remove,
+        EvictionDecision::Allowed => NoExecuteTaintUpdate::Apply,
+        EvictionDecision::RateLimited => NoExecuteTaintUpdate::KeepExisting,
+        EvictionDecision::Disabled => NoExecuteTaintUpdate::Remove,
     };
     if let Some(taints) = taints::desired_taints(node, mode, now) {
         let body = json!({"metadata": {"resourceVersion": node.metadata.resource_version}, "spec": {"taints": taints}});
@@ -53,7 +53,7 @@ pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
 
 fn node_event(node: &Node, reason: &'static str, message: impl FnOnce(&str) -> String) -> Action {
     let message = message(node.metadata.name.as_deref().unwrap_or_default());
-    PlannedEvent { about: reference(node), severity: Severity::Normal, reason, message }.into()
+    EventToRecord { about: reference(node), severity: Severity::Normal, reason, message }.into()
 }
 
 /// Sets a pod's `Ready` condition to false, which removes it from Service endpoints, because its state is unknown.
@@ -63,7 +63,7 @@ fn mark_pod_not_ready(pod: &Arc<Pod>, now: Timestamp) -> [Action; 2] {
         last_transition_time: Some(Time(now)),
         ..ready
     });
-    let event = PlannedEvent {
+    let event = EventToRecord {
         about: reference(pod.as_ref()),
         severity: Severity::Warning,
         reason: "NodeNotReady",

@@ -41,32 +41,33 @@ pub(crate) fn taints(node: &Node) -> &[Taint] {
 
 /// How to update a node's `not-ready` and `unreachable` `NoExecute` taints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NoExecuteMode {
-    /// Add the required taint and remove the other.
+pub(super) enum NoExecuteTaintUpdate {
+    /// Add the `not-ready` or `unreachable` taint that the node's `Ready` condition requires, and remove the
+    /// other one.
     Apply,
-    /// Add no taint, but remove any that is no longer required.
+    /// Add no `NoExecute` taint, but remove any that the node's `Ready` condition no longer requires.
     KeepExisting,
-    /// Remove both taints.
+    /// Remove both the `not-ready` and the `unreachable` taint.
     Remove,
 }
 
 /// Returns a node's desired taints, or `None` if they are up to date. Taints that this controller does not
 /// manage are kept in order.
-pub(super) fn desired_taints(node: &Node, mode: NoExecuteMode, now: Timestamp) -> Option<Vec<Taint>> {
+pub(super) fn desired_taints(node: &Node, mode: NoExecuteTaintUpdate, now: Timestamp) -> Option<Vec<Taint>> {
     let unschedulable = node.spec.as_ref().and_then(|spec| spec.unschedulable) == Some(true);
     let bad =
         CONDITION_TAINTS.iter().filter(|(type_, bad, _)| health::condition_status(node, type_) == Some(bad));
     let mut keys: Vec<&str> = bad.map(|(.., key)| *key).collect();
     keys.extend(unschedulable.then_some(UNSCHEDULABLE));
     let mut desired: Vec<(&str, &str)> = keys.into_iter().map(|key| (key, "NoSchedule")).collect();
-    if mode != NoExecuteMode::Remove {
+    if mode != NoExecuteTaintUpdate::Remove {
         desired.extend(no_execute_taint_key(node).map(|key| (key, "NoExecute")));
     }
     let same = |taint: &Taint, (key, effect): &(&str, &str)| taint.key == *key && taint.effect == *effect;
     let mut result: Vec<Taint> = taints(node).to_vec();
     result.retain(|taint| !is_managed(taint) || desired.iter().any(|desired| same(taint, desired)));
     for next in desired {
-        let is_deferred = next.1 == "NoExecute" && mode == NoExecuteMode::KeepExisting;
+        let is_deferred = next.1 == "NoExecute" && mode == NoExecuteTaintUpdate::KeepExisting;
         if !is_deferred && !result.iter().any(|taint| same(taint, &next)) {
             result.push(Taint {
                 key: next.0.into(),

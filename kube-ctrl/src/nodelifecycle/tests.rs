@@ -1,6 +1,6 @@
 use super::eviction_limiter::{EvictionDecision, EvictionLimiter, EvictionRates};
 use super::health::{self, observe_heartbeat};
-use super::taints::{NoExecuteMode, desired_taints};
+use super::taints::{NoExecuteTaintUpdate, desired_taints};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 
-const GRACE: health::GracePeriods =
-    health::GracePeriods { monitor: Duration::from_secs(40), startup: Duration::from_secs(60) };
+const GRACE: health::HeartbeatGracePeriods =
+    health::HeartbeatGracePeriods { monitor: Duration::from_secs(40), startup: Duration::from_secs(60) };
 
 fn at(time: &str) -> Timestamp {
     format!("2026-01-01T{time}Z").parse().unwrap()
@@ -27,7 +27,7 @@ fn node(conditions: &[(&str, &str)], taints: Value) -> Node {
 }
 
 #[test]
-fn node_taints_follow_conditions_and_keep_foreign_taints() {
+fn node_taints_follow_conditions_and_keep_unmanaged_taints() {
     let check = |conditions: &[(&str, &str)], mode, before: &[(&str, &str)], expected: Option<&[&str]>| {
         let taints: Vec<Value> =
             before.iter().map(|(key, effect)| json!({"key": key, "effect": effect})).collect();
@@ -40,30 +40,30 @@ fn node_taints_follow_conditions_and_keep_foreign_taints() {
     let (unreachable, not_ready) = ("node.kubernetes.io/unreachable", "node.kubernetes.io/not-ready");
     let no_schedule = "node.kubernetes.io/unreachable:NoSchedule";
     let no_execute = "node.kubernetes.io/unreachable:NoExecute";
-    check(&[("Ready", "True")], NoExecuteMode::Apply, &[], None);
-    check(&[("Ready", "Unknown")], NoExecuteMode::Apply, &[], Some(&[no_schedule, no_execute]));
-    check(&[("Ready", "Unknown")], NoExecuteMode::KeepExisting, &[], Some(&[no_schedule]));
+    check(&[("Ready", "True")], NoExecuteTaintUpdate::Apply, &[], None);
+    check(&[("Ready", "Unknown")], NoExecuteTaintUpdate::Apply, &[], Some(&[no_schedule, no_execute]));
+    check(&[("Ready", "Unknown")], NoExecuteTaintUpdate::KeepExisting, &[], Some(&[no_schedule]));
     check(
         &[("Ready", "Unknown")],
-        NoExecuteMode::Remove,
+        NoExecuteTaintUpdate::Remove,
         &[(unreachable, "NoSchedule"), (unreachable, "NoExecute")],
         Some(&[no_schedule]),
     );
     check(
         &[("Ready", "Unknown")],
-        NoExecuteMode::KeepExisting,
+        NoExecuteTaintUpdate::KeepExisting,
         &[(unreachable, "NoSchedule"), (unreachable, "NoExecute")],
         None,
     );
     check(
         &[("Ready", "True")],
-        NoExecuteMode::KeepExisting,
+        NoExecuteTaintUpdate::KeepExisting,
         &[("mine", "NoExecute"), (not_ready, "NoExecute")],
         Some(&["mine:NoExecute"]),
     );
     check(
         &[("Ready", "True"), ("DiskPressure", "True")],
-        NoExecuteMode::Apply,
+        NoExecuteTaintUpdate::Apply,
         &[],
         Some(&["node.kubernetes.io/disk-pressure:NoSchedule"]),
     );
@@ -159,7 +159,7 @@ fn node_eviction_rate_limit_is_per_zone() {
 }
 
 #[test]
-fn node_eviction_ignores_excluded_and_bypasses_limit_when_tainted() {
+fn node_eviction_ignores_excluded_nodes_and_skips_rate_limit_if_tainted() {
     let node = |ready: &str, mut node: Value| -> Arc<Node> {
         node["status"] = json!({"conditions": [{"type": "Ready", "status": ready}]});
         Arc::new(serde_json::from_value(node).unwrap())

@@ -3,7 +3,7 @@
 use super::bind::{bind, set_status};
 use super::find::{find_best_match, is_bound_to_claim, mismatch};
 use super::{ClaimView, is_bound};
-use crate::runner::{Action, Plan, PlannedEvent, Severity, reference};
+use crate::runner::{Action, EventToRecord, Plan, Severity, reference};
 use crate::storage::{PROVISIONER, SELECTED_NODE, annotation, claim_of, requested_class};
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::api::storage::v1::StorageClass;
@@ -21,7 +21,7 @@ pub(super) fn plan(view: &ClaimView) -> Plan {
 }
 
 fn event(claim: &PersistentVolumeClaim, severity: Severity, reason: &'static str, message: String) -> Action {
-    PlannedEvent { about: reference(claim), severity, reason, message }.into()
+    EventToRecord { about: reference(claim), severity, reason, message }.into()
 }
 
 /// Sets a PVC's phase and clears the volume details from its status. Returns `None` if the status is up to date.

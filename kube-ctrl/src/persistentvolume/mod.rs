@@ -1,10 +1,10 @@
 //! Binds PersistentVolumeClaims (PVCs) to PersistentVolumes (PVs), requests dynamic provisioning, and reclaims released
 //! PVs.
 //!
-//! Three controllers share the work, for PVCs, for PVs and for the reclaim policy `Recycle`; one name enables all. They
-//! neither provision nor delete volumes: that is up to the StorageClass's provisioner, whether this workspace's node
-//! side or an external one. Unlike upstream, a PV that is pre-bound to a PVC wins over any other match. Bindings made
-//! manually, not by a controller, are kept.
+//! Three controllers share the work, for PVCs, for PVs and for the reclaim policy `Recycle`; one
+//! `--controllers` name enables all three. They neither provision nor delete volumes: that is up to the
+//! StorageClass's provisioner, whether built in or external. Unlike upstream, a PV that is pre-bound to a PVC
+//! wins over any other match. Bindings made manually, not by a controller, are kept.
 
 mod bind;
 mod claim;

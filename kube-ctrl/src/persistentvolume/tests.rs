@@ -221,8 +221,8 @@ fn pv_phase_follows_pvc_and_reclaim_policy() {
     let (ours, bound) = (claim_ref_field("data", json!("c")), ("status/phase", json!("Bound")));
     let on = |volume: &str| ClaimRefState::Exists(claim(&[("spec/volumeName", json!(volume))]));
     let failed = "VolumeFailedDelete: error getting deleter volume plugin for volume \"v\": no deletable volume plugin matched";
-    type Case<'a> = (&'a [(&'static str, Value)], ClaimRefState, &'a [&'a str]);
-    let cases: [Case<'_>; 9] = [
+    type PvPhaseTestCase<'a> = (&'a [(&'static str, Value)], ClaimRefState, &'a [&'a str]);
+    let cases: [PvPhaseTestCase<'_>; 9] = [
         (&[("status", Value::Null)], ClaimRefState::Unbound, &["v Available"]),
         (std::slice::from_ref(&ours), on("v"), &["v Bound"]),
         (&[ours.clone(), bound.clone()], on("v"), &[]),

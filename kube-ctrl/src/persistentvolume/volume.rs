@@ -3,7 +3,7 @@
 use super::bind::{set_status, unbind};
 use super::find::{has_same_volume_mode, phase};
 use super::{ClaimRefState, VolumeView};
-use crate::runner::{Action, Kind, Plan, PlannedEvent, Severity, reference};
+use crate::runner::{Action, EventToRecord, Kind, Plan, Severity, reference};
 use crate::storage::{PROVISIONED_BY, annotation};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use serde_json::{Value, json};
@@ -19,7 +19,7 @@ pub(super) fn plan(view: &VolumeView) -> Plan {
                     set_phase(volume, "Bound").into_iter().collect()
                 }
                 Some(name) if !name.is_empty() => bound_elsewhere(volume),
-                // The PVC's reconcile completes the binding.
+                // Nothing to do for the PV: the binding is completed when the PVC is reconciled.
                 _ if has_same_volume_mode(volume, claim) => Vec::new(),
                 _ => volume_mode_mismatch_events(volume, claim),
             }
@@ -88,7 +88,7 @@ fn reclaim_failure(volume: &PersistentVolume) -> Option<(&'static str, String)> 
 }
 
 fn warning_event<K: Kind>(about: &K, reason: &'static str, message: String) -> Action {
-    PlannedEvent { about: reference(about), severity: Severity::Warning, reason, message }.into()
+    EventToRecord { about: reference(about), severity: Severity::Warning, reason, message }.into()
 }
 
 /// Records `VolumeMismatch` Events for a pre-bound PV and PVC whose `volumeMode` differs, which can never be bound.

@@ -32,7 +32,7 @@ pub struct PodGcController {
 
 /// All pods, and the names of deleted and out-of-service nodes.
 #[derive(Debug)]
-pub struct View {
+pub struct PodGcReconcileInput {
     pods: Vec<Arc<Pod>>,
     threshold: usize,
     /// The nodes that pods are bound to and that the API server confirms do not exist.
@@ -40,6 +40,10 @@ pub struct View {
     /// The nodes that have the `out-of-service` taint and are not ready.
     out_of_service: BTreeSet<String>,
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `PodGcReconcileInput`")]
+pub use self::PodGcReconcileInput as View;
 
 impl PodGcController {
     /// Creates the controller from shared informers.
@@ -84,7 +88,7 @@ impl PodGcController {
 }
 
 impl Reconcile for PodGcController {
-    type View = View;
+    type View = PodGcReconcileInput;
 
     fn name(&self) -> &'static str {
         "pod-garbage-collector"
@@ -98,20 +102,20 @@ impl Reconcile for PodGcController {
         wiring.once(Key::default());
     }
 
-    async fn observe(&self, _: &Key) -> Result<Option<View>> {
+    async fn observe(&self, _: &Key) -> Result<Option<PodGcReconcileInput>> {
         let pods = self.pods.list();
         let deleted_nodes = self.find_deleted_nodes(&pods).await?;
         let out =
             |node: &Arc<Node>| plan::is_out_of_service(node).then(|| node.metadata.name.clone()).flatten();
         let out_of_service = self.nodes.list().iter().filter_map(out).collect();
-        Ok(Some(View { pods, threshold: self.threshold, deleted_nodes, out_of_service }))
+        Ok(Some(PodGcReconcileInput { pods, threshold: self.threshold, deleted_nodes, out_of_service }))
     }
 
-    fn plan(&self, view: &View, now: Timestamp) -> Plan {
+    fn plan(&self, view: &PodGcReconcileInput, now: Timestamp) -> Plan {
         plan::plan(view, now).again_after(GC_PERIOD)
     }
 
-    fn count(&self, view: &View, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+    fn count(&self, view: &PodGcReconcileInput, reconciliation: &ReconcileSummary<'_>) -> Vec<MetricSample> {
         let deleted = if reconciliation.steps.deleted > 0 { plan::pods_to_delete(view) } else { Vec::new() };
         let to_sample = |(pod, reason): &(Arc<Pod>, plan::PodGcReason)| {
             let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();

@@ -1,6 +1,6 @@
 //! Selects the pods that the pod garbage collector deletes.
 
-use super::View;
+use super::PodGcReconcileInput;
 use crate::pods::{self, Pod};
 use crate::runner::{Action, Delete, Plan, Target};
 use jiff::Timestamp;
@@ -18,7 +18,7 @@ pub(super) fn is_out_of_service(node: &Node) -> bool {
     !ready && tainted.into_iter().any(|taint| taint.key == OUT_OF_SERVICE_TAINT)
 }
 
-pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
+pub(super) fn plan(view: &PodGcReconcileInput, now: Timestamp) -> Plan {
     let orphaned_condition =
         || pods::disruption_target_condition("DeletionByPodGC", "PodGC: node no longer exists", now);
     let remove = |(pod, reason): &(Arc<Pod>, PodGcReason)| {
@@ -51,7 +51,7 @@ impl PodGcReason {
 }
 
 /// Returns the pods to delete, each with the reason.
-pub(super) fn pods_to_delete(view: &View) -> Vec<(Arc<Pod>, PodGcReason)> {
+pub(super) fn pods_to_delete(view: &PodGcReconcileInput) -> Vec<(Arc<Pod>, PodGcReason)> {
     let reason = |pod: &Arc<Pod>| match (pods::node_name(pod), pods::is_terminating(pod)) {
         (node, true) if view.out_of_service.contains(node) => Some(PodGcReason::OutOfService),
         (node, _) if view.deleted_nodes.contains(node) => Some(PodGcReason::Orphaned),
@@ -67,7 +67,7 @@ pub(super) fn pods_to_delete(view: &View) -> Vec<(Arc<Pod>, PodGcReason)> {
 }
 
 /// Returns the terminated pods beyond the threshold: evicted pods first, then the oldest.
-fn excess_terminated_pods(view: &View) -> Vec<Arc<Pod>> {
+fn excess_terminated_pods(view: &PodGcReconcileInput) -> Vec<Arc<Pod>> {
     let mut terminated: Vec<Arc<Pod>> = view
         .pods
         .iter()

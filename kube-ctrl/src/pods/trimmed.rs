@@ -12,7 +12,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// An optional list, stored as a boxed slice to avoid spare capacity.
-type CompactList<T> = Option<Box<[T]>>;
+type OptionalBoxedSlice<T> = Option<Box<[T]>>;
 
 /// A Pod with only the fields that the built-in controllers read. It must never be written to the API server,
 /// which would drop the other fields.
@@ -31,27 +31,27 @@ pub(crate) struct PodSpec {
     pub(crate) affinity: Option<Box<core::Affinity>>,
     #[serde(deserialize_with = "null_as_empty")]
     pub(crate) containers: Box<[Container]>,
-    pub(crate) ephemeral_containers: CompactList<Container>,
+    pub(crate) ephemeral_containers: OptionalBoxedSlice<Container>,
     pub(crate) hostname: Option<String>,
-    pub(crate) image_pull_secrets: CompactList<core::LocalObjectReference>,
-    pub(crate) init_containers: CompactList<Container>,
+    pub(crate) image_pull_secrets: OptionalBoxedSlice<core::LocalObjectReference>,
+    pub(crate) init_containers: OptionalBoxedSlice<Container>,
     pub(crate) node_name: Option<String>,
     pub(crate) overhead: Option<BTreeMap<String, Quantity>>,
     pub(crate) priority_class_name: Option<String>,
-    pub(crate) resource_claims: CompactList<core::PodResourceClaim>,
+    pub(crate) resource_claims: OptionalBoxedSlice<core::PodResourceClaim>,
     pub(crate) resources: Option<Box<core::ResourceRequirements>>,
     pub(crate) subdomain: Option<String>,
     pub(crate) tolerations: Option<Cow<'static, [core::Toleration]>>,
-    pub(crate) volumes: CompactList<core::Volume>,
+    pub(crate) volumes: OptionalBoxedSlice<core::Volume>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Container {
-    pub(crate) env: CompactList<core::EnvVar>,
-    pub(crate) env_from: CompactList<core::EnvFromSource>,
+    pub(crate) env: OptionalBoxedSlice<core::EnvVar>,
+    pub(crate) env_from: OptionalBoxedSlice<core::EnvFromSource>,
     pub(crate) name: String,
-    pub(crate) ports: CompactList<core::ContainerPort>,
+    pub(crate) ports: OptionalBoxedSlice<core::ContainerPort>,
     pub(crate) resources: Option<core::ResourceRequirements>,
     pub(crate) restart_policy: Option<String>,
 }
@@ -59,18 +59,18 @@ pub(crate) struct Container {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct PodStatus {
-    pub(crate) conditions: CompactList<core::PodCondition>,
-    pub(crate) container_statuses: CompactList<core::ContainerStatus>,
+    pub(crate) conditions: OptionalBoxedSlice<core::PodCondition>,
+    pub(crate) container_statuses: OptionalBoxedSlice<core::ContainerStatus>,
     pub(crate) extended_resource_claim_status: Option<Box<core::PodExtendedResourceClaimStatus>>,
-    pub(crate) init_container_statuses: CompactList<core::ContainerStatus>,
+    pub(crate) init_container_statuses: OptionalBoxedSlice<core::ContainerStatus>,
     pub(crate) phase: Option<String>,
     #[serde(rename = "podIP")]
     pub(crate) pod_ip: Option<String>,
     #[serde(rename = "podIPs")]
-    pub(crate) pod_ips: CompactList<core::PodIP>,
+    pub(crate) pod_ips: OptionalBoxedSlice<core::PodIP>,
     pub(crate) qos_class: Option<String>,
     pub(crate) reason: Option<String>,
-    pub(crate) resource_claim_statuses: CompactList<core::PodResourceClaimStatus>,
+    pub(crate) resource_claim_statuses: OptionalBoxedSlice<core::PodResourceClaimStatus>,
     pub(crate) start_time: Option<Time>,
 }
 

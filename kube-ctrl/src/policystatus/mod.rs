@@ -33,10 +33,14 @@ pub struct PolicyStatusController {
 
 /// A changed policy and its type-checking warnings.
 #[derive(Debug)]
-pub struct View {
+pub struct PolicyStatusReconcileInput {
     policy: Arc<ValidatingAdmissionPolicy>,
     warnings: Vec<ExpressionWarning>,
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `PolicyStatusReconcileInput`")]
+pub use self::PolicyStatusReconcileInput as View;
 
 /// A kind that a policy matches, with its CEL type.
 #[derive(Debug)]
@@ -171,7 +175,7 @@ fn type_check(
 }
 
 impl Reconcile for PolicyStatusController {
-    type View = View;
+    type View = PolicyStatusReconcileInput;
 
     fn name(&self) -> &'static str {
         "validatingadmissionpolicy-status"
@@ -181,7 +185,7 @@ impl Reconcile for PolicyStatusController {
         wiring.primary::<ValidatingAdmissionPolicy>();
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    async fn observe(&self, key: &Key) -> Result<Option<PolicyStatusReconcileInput>> {
         let observed = |policy: &Arc<ValidatingAdmissionPolicy>| {
             let observed = policy.status.as_ref().and_then(|status| status.observed_generation);
             observed.unwrap_or(0) >= policy.metadata.generation.unwrap_or(0)
@@ -190,10 +194,14 @@ impl Reconcile for PolicyStatusController {
         let Some(spec) = &policy.spec else { return Ok(None) };
         let (matched, params) = (self.matched_kinds(spec).await?, self.params_type(spec).await?);
         let warnings = type_check(spec, &matched, params.as_ref());
-        Ok(Some(View { policy, warnings }))
+        Ok(Some(PolicyStatusReconcileInput { policy, warnings }))
     }
 
-    fn plan(&self, View { policy, warnings }: &View, _: Timestamp) -> Plan {
+    fn plan(
+        &self,
+        PolicyStatusReconcileInput { policy, warnings }: &PolicyStatusReconcileInput,
+        _: Timestamp,
+    ) -> Plan {
         let checked = if warnings.is_empty() { json!({}) } else { json!({"expressionWarnings": warnings}) };
         let meta = &policy.metadata;
         let body = json!({

@@ -1,6 +1,6 @@
 //! Reads the state of a ReplicaSet or ReplicationController from the informer caches.
 
-use super::View;
+use super::ReplicaSetReconcileInput;
 use super::replicating::ReplicaSetLike;
 use crate::Result;
 use crate::claim::{self, BY_CONTROLLER, ClaimedObjects};
@@ -11,13 +11,13 @@ use std::sync::Arc;
 
 /// The informer caches of the ReplicaSet or ReplicationController controller.
 #[derive(Debug)]
-pub(crate) struct ReplicaCaches<S> {
+pub(crate) struct ReplicaSetInformers<S> {
     informers: Arc<Informers>,
     sets: Informer<S>,
     pods: Informer<Pod>,
 }
 
-impl<S: ReplicaSetLike> ReplicaCaches<S> {
+impl<S: ReplicaSetLike> ReplicaSetInformers<S> {
     pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         let (sets, pods): (Informer<S>, Informer<Pod>) = (informers.get(), informers.get());
         pods.index(BY_CONTROLLER, claim::controller_index_keys);
@@ -31,7 +31,7 @@ impl<S: ReplicaSetLike> ReplicaCaches<S> {
         wiring.watch::<Pod>(move |change| claim::affected_owners(&sets, change));
     }
 
-    pub(crate) async fn observe(&self, key: &Key) -> Result<Option<View<S>>> {
+    pub(crate) async fn observe(&self, key: &Key) -> Result<Option<ReplicaSetReconcileInput<S>>> {
         let Some(set) = self.sets.get(key).filter(|set| set.replica_spec().is_some()) else {
             return Ok(None);
         };
@@ -44,7 +44,7 @@ impl<S: ReplicaSetLike> ReplicaCaches<S> {
             .is_some_and(|desired| claim.owned.len() + claim.adopt.len() > desired.replicas);
         let pods_per_node = if has_too_many { self.related_pods_per_node(&set) } else { HashMap::new() };
         let unreadable = self.count_undecodable_pods(set.meta().uid.as_deref().unwrap_or_default());
-        Ok(Some(View { set, claim, unreadable, pods_per_node }))
+        Ok(Some(ReplicaSetReconcileInput { set, claim, unreadable, pods_per_node }))
     }
 
     fn count_undecodable_pods(&self, uid: &str) -> usize {

@@ -17,7 +17,7 @@ use k8s_openapi::api::apps::v1::ReplicaSet;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-pub(crate) use caches::ReplicaCaches;
+pub(crate) use caches::ReplicaSetInformers;
 pub(crate) use plan::{delete_pod, plan, pod_create_events, pod_from_template};
 pub(crate) use rank::select_pods_to_delete;
 pub(crate) use status::report;
@@ -25,12 +25,12 @@ pub(crate) use status::report;
 /// The `replicaset-controller`, which creates and deletes pods to match `spec.replicas`.
 #[derive(Debug)]
 pub struct ReplicaSetController {
-    caches: ReplicaCaches<ReplicaSet>,
+    caches: ReplicaSetInformers<ReplicaSet>,
 }
 
 /// The observed state of one ReplicaSet or ReplicationController.
 #[derive(Debug)]
-pub struct View<S = ReplicaSet> {
+pub struct ReplicaSetReconcileInput<S = ReplicaSet> {
     set: Arc<S>,
     claim: ClaimedObjects<Pod>,
     /// The number of owned pods that have never been decoded successfully.
@@ -39,15 +39,19 @@ pub struct View<S = ReplicaSet> {
     pods_per_node: HashMap<String, usize>,
 }
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ReplicaSetReconcileInput`")]
+pub use self::ReplicaSetReconcileInput as View;
+
 impl ReplicaSetController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
-        Self { caches: ReplicaCaches::new(informers) }
+        Self { caches: ReplicaSetInformers::new(informers) }
     }
 }
 
 impl Reconcile for ReplicaSetController {
-    type View = View;
+    type View = ReplicaSetReconcileInput;
 
     fn name(&self) -> &'static str {
         "replicaset-controller"
@@ -57,15 +61,15 @@ impl Reconcile for ReplicaSetController {
         self.caches.wire(wiring);
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    async fn observe(&self, key: &Key) -> Result<Option<ReplicaSetReconcileInput>> {
         self.caches.observe(key).await
     }
 
-    fn plan(&self, view: &View, now: Timestamp) -> Plan {
+    fn plan(&self, view: &ReplicaSetReconcileInput, now: Timestamp) -> Plan {
         plan(view, now)
     }
 
-    fn report(&self, view: &View, outcome: &Result<()>, now: Timestamp) -> Plan {
+    fn report(&self, view: &ReplicaSetReconcileInput, outcome: &Result<()>, now: Timestamp) -> Plan {
         report(view, outcome, now)
     }
 }

@@ -1,9 +1,11 @@
 //! Plans the pod creations and deletions of a ReplicaSet.
 
 use super::replicating::{ReplicaSetLike, ReplicaSpec};
-use super::{View, rank};
+use super::{ReplicaSetReconcileInput, rank};
 use crate::pods::Pod;
-use crate::runner::{Action, Delete, Kind, OutcomeEvents, Plan, Target, controller_reference, reference};
+use crate::runner::{
+    Action, Delete, Kind, Plan, SuccessFailureEvents, Target, controller_reference, reference,
+};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{self as core, PodTemplateSpec};
 use kube::api::ObjectMeta;
@@ -16,7 +18,7 @@ const BURST_REPLICAS: usize = 500;
 const UNDECODABLE_RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Plans the pod creations or deletions that bring a ReplicaSet to its desired replicas.
-pub(crate) fn plan<S: ReplicaSetLike>(view: &View<S>, now: Timestamp) -> Plan {
+pub(crate) fn plan<S: ReplicaSetLike>(view: &ReplicaSetReconcileInput<S>, now: Timestamp) -> Plan {
     let set = view.set.as_ref();
     let mut actions = view.claim.actions(set);
     let Some(ReplicaSpec { replicas: desired, template, .. }) =
@@ -45,15 +47,15 @@ pub(crate) fn plan<S: ReplicaSetLike>(view: &View<S>, now: Timestamp) -> Plan {
 }
 
 /// Configures the `SuccessfulCreate` and `FailedCreate` Events for an owner's pod creation.
-pub(crate) fn pod_create_events<O: Kind>(owner: &O) -> OutcomeEvents {
+pub(crate) fn pod_create_events<O: Kind>(owner: &O) -> SuccessFailureEvents {
     let (done, failed) = (("SuccessfulCreate", "Created pod: "), ("FailedCreate", "Error creating: ".into()));
-    OutcomeEvents { about: reference(owner), done: Some(done), failed }
+    SuccessFailureEvents { about: reference(owner), done: Some(done), failed }
 }
 
 /// Returns the action that deletes a pod and records an Event on its owner.
 pub(crate) fn delete_pod<O: Kind>(owner: &O, pod: &Arc<Pod>) -> Action {
     let (done, failed) = (("SuccessfulDelete", "Deleted pod: "), ("FailedDelete", "Error deleting: ".into()));
-    let announce = OutcomeEvents { about: reference(owner), done: Some(done), failed };
+    let announce = SuccessFailureEvents { about: reference(owner), done: Some(done), failed };
     Action::from(Delete { announce: Some(announce), ..Delete::of(Target::of(pod.as_ref())) })
 }
 

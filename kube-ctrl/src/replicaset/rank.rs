@@ -13,7 +13,7 @@ const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 /// Ages are compared on a base-2 logarithmic scale and then by UID, so that a scale-down does not always
 /// delete the newest pods, which may all be in one zone.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct DeletionRank {
+struct PodDeletionRank {
     bound: bool,
     phase: u8,
     ready: bool,
@@ -33,14 +33,14 @@ fn log2_age(since: Option<Timestamp>, now: Timestamp) -> Option<Log2Age> {
     Some(u128::try_from(nanoseconds).ok().and_then(u128::checked_ilog2).unwrap_or(0))
 }
 
-fn deletion_rank(pod: &Pod, pods_per_node: &HashMap<String, usize>, now: Timestamp) -> DeletionRank {
+fn deletion_rank(pod: &Pod, pods_per_node: &HashMap<String, usize>, now: Timestamp) -> PodDeletionRank {
     let node = pods::node_name(pod);
     let annotations = pod.metadata.annotations.as_ref();
     let cost = annotations.and_then(|annotations| annotations.get(DELETION_COST)?.parse::<i32>().ok());
     let statuses = pod.status.iter().flat_map(|status| {
         status.container_statuses.iter().flatten().chain(status.init_container_statuses.iter().flatten())
     });
-    DeletionRank {
+    PodDeletionRank {
         bound: !node.is_empty(),
         phase: match pods::phase(pod) {
             "Running" => 2,
@@ -68,7 +68,7 @@ pub(crate) fn select_pods_to_delete(
     count: usize,
     now: Timestamp,
 ) -> Vec<Arc<Pod>> {
-    let mut ranked: Vec<(DeletionRank, Arc<Pod>)> =
+    let mut ranked: Vec<(PodDeletionRank, Arc<Pod>)> =
         pods.into_iter().map(|pod| (deletion_rank(&pod, pods_per_node, now), pod)).collect();
     ranked.sort_by(|(a, _), (b, _)| -> Ordering { a.cmp(b) });
     ranked.into_iter().take(count).map(|(_, pod)| pod).collect()

@@ -1,6 +1,6 @@
 //! The common interface of ReplicaSets and ReplicationControllers.
 
-use crate::claim::SelectorOwner;
+use crate::claim::WorkloadWithSelector;
 use k8s_openapi::api::apps::v1::{ReplicaSet, ReplicaSetCondition, ReplicaSetStatus};
 use k8s_openapi::api::core::v1::{
     PodTemplateSpec, ReplicationController, ReplicationControllerCondition, ReplicationControllerStatus,
@@ -16,7 +16,7 @@ pub(crate) struct ReplicaSpec<'a> {
 }
 
 /// A ReplicaSet or ReplicationController, with its status converted to the ReplicaSet types.
-pub(crate) trait ReplicaSetLike: SelectorOwner {
+pub(crate) trait ReplicaSetLike: WorkloadWithSelector {
     fn replica_spec(&self) -> Option<ReplicaSpec<'_>>;
     fn conditions(&self) -> Vec<ReplicaSetCondition>;
     #[must_use]

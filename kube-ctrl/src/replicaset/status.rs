@@ -1,6 +1,6 @@
 //! Computes the status of a ReplicaSet.
 
-use super::View;
+use super::ReplicaSetReconcileInput;
 use super::replicating::{ReplicaSetLike, ReplicaSpec};
 use crate::pods::{self, Pod};
 use crate::runner::{Action, Plan};
@@ -12,14 +12,18 @@ use kube_ctrl_informer::Field;
 use std::sync::Arc;
 
 /// Returns the active pods, which count as replicas.
-pub(super) fn active_pods<S>(view: &View<S>) -> Vec<Arc<Pod>> {
+pub(super) fn active_pods<S>(view: &ReplicaSetReconcileInput<S>) -> Vec<Arc<Pod>> {
     let mut members = view.claim.members();
     members.retain(|pod| pods::is_active(pod));
     members
 }
 
 /// Plans the status update, and a requeue for when the next pod passes `minReadySeconds`.
-pub(crate) fn report<S: ReplicaSetLike>(view: &View<S>, outcome: &Result<()>, now: Timestamp) -> Plan {
+pub(crate) fn report<S: ReplicaSetLike>(
+    view: &ReplicaSetReconcileInput<S>,
+    outcome: &Result<()>,
+    now: Timestamp,
+) -> Plan {
     let set = view.set.as_ref();
     let Some(spec) = set.replica_spec() else { return Plan::nothing() };
     let active = active_pods(view);
@@ -33,7 +37,7 @@ pub(crate) fn report<S: ReplicaSetLike>(view: &View<S>, outcome: &Result<()>, no
 }
 
 fn calculate_status<S: ReplicaSetLike>(
-    view: &View<S>,
+    view: &ReplicaSetReconcileInput<S>,
     spec: ReplicaSpec<'_>,
     active: &[Arc<Pod>],
     outcome: &Result<()>,
@@ -49,7 +53,8 @@ fn calculate_status<S: ReplicaSetLike>(
     };
     let min_ready = spec.min_ready_seconds;
     let non_zero = |count: i32| Some(count).filter(|count| *count > 0);
-    // Count in a single pass, because thousands of pods do not fit in the CPU cache.
+    // Count the total, fully labelled, ready and available pods in a single pass, because thousands of pods
+    // do not fit in the CPU cache.
     let [replicas, labelled, ready, available] = active.iter().fold([0; 4], |counts, pod| {
         let is = [true, labelled(pod), pods::is_ready(pod), pods::is_available(pod, min_ready, now)];
         std::array::from_fn(|at| counts[at] + i32::from(is[at]))
@@ -67,7 +72,7 @@ fn calculate_status<S: ReplicaSetLike>(
 }
 
 fn conditions<S: ReplicaSetLike>(
-    view: &View<S>,
+    view: &ReplicaSetReconcileInput<S>,
     spec: ReplicaSpec<'_>,
     active: usize,
     outcome: &Result<()>,

@@ -1,4 +1,4 @@
-use super::{View, plan, rank, status};
+use super::{ReplicaSetReconcileInput, plan, rank, status};
 use crate::claim::ClaimedObjects;
 use crate::pods::Pod;
 use crate::runner::{Action, Object};
@@ -35,7 +35,7 @@ fn pod(name: &str, patch: Value) -> Arc<Pod> {
     Arc::new(serde_json::from_value(merged(base, patch)).unwrap())
 }
 
-fn view(replicas: i32, min_ready: i32, pods: Vec<Arc<Pod>>) -> View {
+fn view(replicas: i32, min_ready: i32, pods: Vec<Arc<Pod>>) -> ReplicaSetReconcileInput {
     let set: ReplicaSet = serde_json::from_value(json!({
         "metadata": {"name": "web-x", "namespace": "ns", "uid": "rs", "generation": 2},
         "spec": {"replicas": replicas, "minReadySeconds": min_ready, "selector": {"matchLabels": {"app": "web"}},
@@ -44,7 +44,7 @@ fn view(replicas: i32, min_ready: i32, pods: Vec<Arc<Pod>>) -> View {
     .unwrap();
     let claim = ClaimedObjects { owned: pods, adopt: Vec::new(), release: Vec::new() };
     let pods_per_node = HashMap::from([("n1".into(), 3), ("n2".into(), 1)]);
-    View { set: Arc::new(set), claim, unreadable: 0, pods_per_node }
+    ReplicaSetReconcileInput { set: Arc::new(set), claim, unreadable: 0, pods_per_node }
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn replicaset_creates_missing_pods_and_ignores_terminating() {
 #[test]
 fn replicaset_replacement_of_undecodable_pods_is_bounded() {
     for (unreadable, created) in [(0, 3), (1, 3), (3, 3), (4, 2), (6, 0), (100, 0)] {
-        let plan = plan::plan(&View { unreadable, ..view(3, 0, vec![]) }, now());
+        let plan = plan::plan(&ReplicaSetReconcileInput { unreadable, ..view(3, 0, vec![]) }, now());
         let creates = match plan.actions.as_slice() {
             [Action::SlowStart(creates)] => creates.len(),
             _ => 0,
@@ -106,7 +106,10 @@ fn replicaset_scale_down_follows_pod_deletion_ranking() {
     check(json!({"metadata": {"creationTimestamp": "2026-01-01T00:59:59Z"}}), json!({}));
 }
 
-fn reported_status(view: &View, outcome: Result<()>) -> (ReplicaSet, Option<std::time::Duration>) {
+fn reported_status(
+    view: &ReplicaSetReconcileInput,
+    outcome: Result<()>,
+) -> (ReplicaSet, Option<std::time::Duration>) {
     let report = status::report(view, &outcome, now());
     match report.actions.into_iter().next() {
         Some(Action::UpdateStatus(Object::ReplicaSet(set))) => (*set, report.requeue),

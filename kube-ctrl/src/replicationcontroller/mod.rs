@@ -1,7 +1,7 @@
 //! Keeps the number of pods of each ReplicationController at `spec.replicas`, as if it were a ReplicaSet.
 
 use crate::Result;
-use crate::replicaset::{self, ReplicaCaches, View};
+use crate::replicaset::{self, ReplicaSetInformers, ReplicaSetReconcileInput};
 use crate::runner::{Informers, Key, Plan, Reconcile, Wiring};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ReplicationController;
@@ -11,18 +11,18 @@ use std::sync::Arc;
 /// ReplicationControllers.
 #[derive(Debug)]
 pub struct ReplicationControllerController {
-    caches: ReplicaCaches<ReplicationController>,
+    caches: ReplicaSetInformers<ReplicationController>,
 }
 
 impl ReplicationControllerController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
-        Self { caches: ReplicaCaches::new(informers) }
+        Self { caches: ReplicaSetInformers::new(informers) }
     }
 }
 
 impl Reconcile for ReplicationControllerController {
-    type View = View<ReplicationController>;
+    type View = ReplicaSetReconcileInput<ReplicationController>;
 
     fn name(&self) -> &'static str {
         "replication-controller"

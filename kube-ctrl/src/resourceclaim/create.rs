@@ -4,7 +4,8 @@ use super::PodView;
 use super::references::{self, POD_CLAIM_NAME_ANNOTATION, ResolvedClaim};
 use crate::pods::{self, Pod};
 use crate::runner::{
-    Action, OutcomeEvents, Patch, Plan, PlannedEvent, Severity, Target, controller_reference, reference,
+    Action, EventToRecord, Patch, Plan, Severity, SuccessFailureEvents, Target, controller_reference,
+    reference,
 };
 use k8s_openapi::api::core::v1::PodResourceClaim;
 use k8s_openapi::api::resource::v1::{ResourceClaim, ResourceClaimConsumerReference, ResourceClaimTemplate};
@@ -17,8 +18,8 @@ const CREATION_FAILED_REASON: &str = "FailedResourceClaimCreation";
 /// The maximum length of a `generateName` prefix, which leaves room for a hyphen and five random characters.
 const MAX_GENERATE_NAME_LEN: usize = 57;
 
-/// Creates a pod's missing ResourceClaims, records existing ones in its status, and reserves those that the
-/// scheduler did not.
+/// Creates a pod's missing ResourceClaims, records existing ones in its status, and adds the pod to the
+/// `reservedFor` of claims that the scheduler did not reserve.
 pub(super) fn plan(view: &PodView) -> Plan {
     let pod = view.pod.as_ref();
     let (mut actions, mut found) = (Vec::new(), BTreeMap::new());
@@ -40,7 +41,7 @@ pub(super) fn plan(view: &PodView) -> Plan {
     Plan::of(actions)
 }
 
-/// Whether a pod's claim entry already has its ResourceClaim, or needs none.
+/// Whether an entry of a pod's `spec.resourceClaims` already has its ResourceClaim, or needs none.
 fn is_settled(view: &PodView, entry: &PodResourceClaim) -> bool {
     match references::resolve_claim(&view.pod, entry) {
         Some(ResolvedClaim { generated: false, .. }) => true,
@@ -51,14 +52,15 @@ fn is_settled(view: &PodView, entry: &PodResourceClaim) -> bool {
     }
 }
 
-/// Finds the ResourceClaim generated for a claim entry, even if the pod's status does not list it yet.
+/// Finds the ResourceClaim generated for an entry of a pod's `spec.resourceClaims`, even if the pod's status
+/// does not list it yet.
 fn find_generated_claim<'a>(view: &'a PodView, entry: &PodResourceClaim) -> Option<&'a str> {
     let is_match = |claim: &&ResourceClaim| {
         let annotations = claim.metadata.annotations.as_ref();
         let entry_name = annotations.and_then(|annotations| annotations.get(POD_CLAIM_NAME_ANNOTATION));
         references::is_owned_by_pod(&view.pod, claim) && entry_name == Some(&entry.name)
     };
-    // If there are several, pick the first by name so that the choice is stable.
+    // If several ResourceClaims match, pick the first by name so that the choice is stable.
     let claims = view.claims.values().map(AsRef::as_ref).filter(is_match);
     claims.filter_map(|claim| claim.metadata.name.as_deref()).min()
 }
@@ -79,10 +81,10 @@ fn create_claim(pod: &Pod, entry: &PodResourceClaim, template: &ResourceClaimTem
         ..ObjectMeta::default()
     };
     let claim = ResourceClaim { metadata, spec: template.spec.clone().value().spec, status: None };
-    let announce = OutcomeEvents {
+    let announce = SuccessFailureEvents {
         about: reference(pod),
         done: None,
-        // The claim has no name yet, so the name in upstream's message format is empty.
+        // The ResourceClaim has only a `generateName`, so the name in upstream's Event message is empty.
         failed: (
             CREATION_FAILED_REASON,
             format!("PodResourceClaim {}: create ResourceClaim : ", entry.name).into(),
@@ -108,7 +110,7 @@ fn missing_template_event(pod: &Pod, entry: &PodResourceClaim, template: &str) -
         "PodResourceClaim {}: resource claim template {template:?}: resourceclaimtemplate.resource.k8s.io {template:?} not found",
         entry.name
     );
-    PlannedEvent {
+    EventToRecord {
         about: reference(pod),
         severity: Severity::Warning,
         reason: CREATION_FAILED_REASON,

@@ -1,7 +1,8 @@
 //! ResourceClaims for Dynamic Resource Allocation (DRA): created from the templates that pods reference, reserved for
 //! pods that were bound without the scheduler, and released when their pods finish.
 //!
-//! Two controllers share the work, as pods and claims have different keys; one name enables both.
+//! Two controllers share the work, one reconciling pods and the other ResourceClaims; one `--controllers`
+//! name enables both.
 
 mod create;
 mod references;
@@ -59,7 +60,8 @@ pub struct ClaimView {
     claim: Arc<ResourceClaim>,
     /// The `reservedFor` entries to keep: pods that run or will run, and consumers that are not pods.
     consumers: Vec<ResourceClaimConsumerReference>,
-    /// Whether the pod that the claim was generated for is done or has been replaced.
+    /// Whether the pod that the ResourceClaim was generated for will never run again, or was replaced by a
+    /// pod with the same name.
     orphaned: bool,
 }
 

@@ -32,8 +32,8 @@ pub(super) fn pod_claim_entries(pod: &Pod) -> impl Iterator<Item = &PodResourceC
     pod.spec.iter().flat_map(|spec| spec.resource_claims.iter().flatten())
 }
 
-/// Resolves a pod's claim entry to its ResourceClaim. Returns `None` if the claim is not generated yet or
-/// not needed.
+/// Resolves an entry of a pod's `spec.resourceClaims` to its ResourceClaim. Returns `None` if the claim is
+/// not generated yet or not needed.
 pub(super) fn resolve_claim<'a>(pod: &'a Pod, entry: &'a PodResourceClaim) -> Option<ResolvedClaim<'a>> {
     if let Some(name) = &entry.resource_claim_name {
         return Some(ResolvedClaim { name, generated: false });
@@ -42,7 +42,7 @@ pub(super) fn resolve_claim<'a>(pod: &'a Pod, entry: &'a PodResourceClaim) -> Op
     Some(ResolvedClaim { name, generated: true })
 }
 
-/// Whether the pod's status says that a claim entry needs no ResourceClaim.
+/// Whether the pod's status says that an entry of `spec.resourceClaims` needs no ResourceClaim.
 pub(super) fn is_unneeded(pod: &Pod, entry: &PodResourceClaim) -> bool {
     claim_name_from_status(pod, entry) == Some(None)
 }

@@ -8,8 +8,8 @@ use k8s_openapi::api::resource::v1::ResourceClaim;
 /// Removes finished pods from `reservedFor`. Once it is empty, deallocates the devices, deletes a claim
 /// generated for a finished pod, and removes the finalizer of a claim that is being deleted.
 ///
-/// The finalizer stays on a claim that is not being deleted. The scheduler adds it before allocating, so
-/// removing it could race with a new allocation and leave that unprotected.
+/// The finalizer stays on a ResourceClaim that is not being deleted. The scheduler adds the finalizer before
+/// allocating, so removing it could race with a new allocation and leave the claim unprotected.
 pub(super) fn plan(view: &ClaimView) -> Plan {
     let claim = view.claim.as_ref();
     let has_finalizer = claim.metadata.finalizers.iter().flatten().any(|finalizer| finalizer == FINALIZER);

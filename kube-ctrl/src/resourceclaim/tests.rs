@@ -90,7 +90,7 @@ fn pod_status_records_generated_resource_claim() {
     let both =
         json!([{"name": "other", "resourceClaimName": "x"}, {"name": "gpu", "resourceClaimName": "p-gpu-1"}]);
     assert_eq!(patch(other, vec![own("p-gpu-1")]), both, "what others say stays");
-    // The recorded name belongs to a claim that another pod owns.
+    // The pod's status names a ResourceClaim that another pod owns.
     let foreign = claim("p-gpu-1", "other", json!({}));
     assert_eq!(patch(claim_statuses("p-gpu-1"), vec![foreign, own("p-gpu-2")]), claim_statuses("p-gpu-2"));
     assert_eq!(patch(json!([{"name": "gpu"}]), vec![]), Value::Null, "no claim is needed");
@@ -203,7 +203,7 @@ fn resource_claim_is_released_when_consumers_finish() {
 }
 
 #[test]
-fn pod_is_done_when_terminal_or_deleted_unscheduled() {
+fn pod_needs_no_devices_when_terminal_or_deleted_before_scheduling() {
     let done = |node: &str, phase: &str, terminating: bool| {
         let mut pod = pod(node, json!([]));
         pod.status.as_mut().unwrap().phase = Some(phase.to_owned());

@@ -82,7 +82,8 @@ impl DynamicInformers {
         let (group, plural) = (discovered.resource.group.clone(), discovered.resource.plural.clone());
         let path = DynamicObject::url_path(&discovered.resource, None);
         let source = Source::new(self.informers.client(), path, seed_for(&plural));
-        // Only ResourceClaims are charged for more than their count, so metadata is enough for other resources.
+        // The quota usage of a ResourceClaim depends on its spec. Other resources are only counted, so their
+        // metadata is enough.
         let source = if plural == "resourceclaims" { source } else { source.metadata_only() };
         if let Some(queue) = self.queue.lock().clone() {
             informer.on_change(move |change| {

@@ -49,15 +49,19 @@ pub struct ResourceQuotaController {
 
 /// A ResourceQuota and its usage.
 #[derive(Debug)]
-pub struct View {
+pub struct ResourceQuotaReconcileInput {
     quota: Arc<ResourceQuota>,
     /// Usage by resource name in `spec.hard`, except for resources that the API server does not serve.
     used: Amounts,
 }
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ResourceQuotaReconcileInput`")]
+pub use self::ResourceQuotaReconcileInput as View;
+
 impl ResourceQuotaController {
-    /// Creates the controller from shared informers. Kinds that only some quota counts are watched by tasks in `tasks`
-    /// until `shutdown`.
+    /// Creates the controller from shared informers. Other kinds that a quota counts are watched on demand,
+    /// by tasks in `tasks` that run until `shutdown`.
     pub fn new(
         informers: &Arc<Informers>,
         clock: crate::Clock,
@@ -166,7 +170,7 @@ fn affected_quotas<K: Resource + Serialize>(
 }
 
 impl Reconcile for ResourceQuotaController {
-    type View = View;
+    type View = ResourceQuotaReconcileInput;
 
     fn name(&self) -> &'static str {
         "resourcequota-controller"
@@ -192,7 +196,7 @@ impl Reconcile for ResourceQuotaController {
         });
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    async fn observe(&self, key: &Key) -> Result<Option<ResourceQuotaReconcileInput>> {
         let alive = |quota: &Arc<ResourceQuota>| quota.metadata.deletion_timestamp.is_none();
         let Some(quota) = self.quotas.get(key).filter(alive) else { return Ok(None) };
         let spec = quota.spec.as_ref().map_or_else(|| json!({}), to_json);
@@ -205,10 +209,10 @@ impl Reconcile for ResourceQuotaController {
                 of_kind.map(|name| (name.clone(), total.get(name).copied().unwrap_or(Amount::from(0)))),
             );
         }
-        Ok(Some(View { quota, used }))
+        Ok(Some(ResourceQuotaReconcileInput { quota, used }))
     }
 
-    fn plan(&self, view: &View, _: Timestamp) -> Plan {
+    fn plan(&self, view: &ResourceQuotaReconcileInput, _: Timestamp) -> Plan {
         plan(view).again_after(RESYNC_PERIOD)
     }
 }
@@ -228,7 +232,7 @@ fn resource_lists_equal(
     current.is_some_and(|current| read(current) == read(desired))
 }
 
-fn plan(view: &View) -> Plan {
+fn plan(view: &ResourceQuotaReconcileInput) -> Plan {
     let (quota, hard) = (view.quota.as_ref(), hard(&view.quota));
     let known = quota.status.clone().unwrap_or_default();
     // Resources that cannot be counted at the moment keep their previous usage.

@@ -11,7 +11,7 @@ fn quota_status_is_updated_only_when_values_differ() {
     let check = |status: Value, used: &[(&str, &str)], expected: Option<Value>| {
         let hard = json!({"pods": "5", "requests.memory": "1Gi", "count/gone.x.y": "1"});
         let used = used.iter().map(|(name, amount)| ((*name).to_owned(), amount.parse().unwrap())).collect();
-        let found = plan(&View { quota: quota(hard, status.clone()), used });
+        let found = plan(&ResourceQuotaReconcileInput { quota: quota(hard, status.clone()), used });
         let written = found.actions.first().map(|action| match action {
             Action::UpdateStatus(object) => to_json(&object.get::<ResourceQuota>().unwrap().status),
             other => panic!("{other:?}"),

@@ -8,12 +8,13 @@ use serde_json::Value;
 use std::borrow::Cow;
 use std::time::Duration;
 
-/// One step of a plan. Steps run in order; the first that fails ends the plan.
+/// An API request, or a group of them, that a reconcile returns for execution. Actions run in order, and the
+/// first failure skips the rest.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Action {
-    /// Creates an object. With [`OutcomeEvents`], records an event for the outcome.
-    Create(Object, Option<Box<OutcomeEvents>>),
+    /// Creates an object. With [`SuccessFailureEvents`], records an event for the outcome.
+    Create(Object, Option<Box<SuccessFailureEvents>>),
     /// Creates an object unless one of that name exists already.
     Ensure(Object),
     /// Replaces an object; its resourceVersion must still be current.
@@ -32,15 +33,16 @@ pub enum Action {
     /// Replaces a namespace's finalizers through its `finalize` subresource.
     Finalize(Object),
     /// Records an event.
-    Event(Box<PlannedEvent>),
-    /// Runs all steps in slow-start batches of one, two, four and so on, and stops after a batch with a failure.
+    Event(Box<EventToRecord>),
+    /// Runs all actions in slow-start batches of one, two, four and so on, and stops after a batch with a failure.
     SlowStart(Vec<Action>),
-    /// Runs the steps sequentially and stops at the first failure. Groups them into one step of an enclosing list.
+    /// Runs the actions sequentially and stops at the first failure. An enclosing list treats them as one action.
     InOrder(Vec<Action>),
-    /// Runs all steps concurrently; the first failure is reported after all have finished.
+    /// Runs all actions concurrently; the first failure is reported after all have finished.
     Together(Vec<Action>),
-    /// Runs a step and records an event if it fails. Conflicts get no event: the next plan sees the newer object.
-    Announced(Box<Action>, Box<OutcomeEvents>),
+    /// Runs an action and records an Event if it fails. A conflict records no Event, since the next reconcile
+    /// sees the newer object.
+    Announced(Box<Action>, Box<SuccessFailureEvents>),
     /// Applies a strategic merge patch to an object of a built-in kind: list items that the patch omits, such as other
     /// conditions, are kept.
     StrategicPatch(Box<Patch>),
@@ -69,7 +71,7 @@ pub struct Delete {
     /// The propagation policy for dependents; `None` for the kind's default.
     pub propagation: Option<PropagationPolicy>,
     /// The events to record for the deletion's outcome.
-    pub announce: Option<OutcomeEvents>,
+    pub announce: Option<SuccessFailureEvents>,
 }
 
 impl Patch {
@@ -98,8 +100,8 @@ impl From<Delete> for Action {
     }
 }
 
-impl From<PlannedEvent> for Action {
-    fn from(note: PlannedEvent) -> Self {
+impl From<EventToRecord> for Action {
+    fn from(note: EventToRecord) -> Self {
         Self::Event(Box::new(note))
     }
 }
@@ -107,7 +109,7 @@ impl From<PlannedEvent> for Action {
 /// A Kubernetes Event to record.
 #[doc(alias = "Event")]
 #[derive(Clone, Debug, PartialEq)]
-pub struct PlannedEvent {
+pub struct EventToRecord {
     /// The object the event is about.
     pub about: ObjectReference,
     /// The event type: `Normal` or `Warning`.
@@ -118,7 +120,7 @@ pub struct PlannedEvent {
     pub message: String,
 }
 
-impl PlannedEvent {
+impl EventToRecord {
     /// Creates an event of type `Normal` about an object.
     pub fn normal<K: Kind>(about: &K, reason: &'static str, message: impl Into<String>) -> Self {
         Self { about: reference(about), severity: Severity::Normal, reason, message: message.into() }
@@ -132,7 +134,7 @@ impl PlannedEvent {
 
 /// Events that report an action's outcome: the message prefix is followed by the object's name or by the error.
 #[derive(Clone, Debug, PartialEq)]
-pub struct OutcomeEvents {
+pub struct SuccessFailureEvents {
     /// The object the events are about.
     pub about: ObjectReference,
     /// The reason and message prefix on success, or `None` to record no event on success.
@@ -180,7 +182,7 @@ impl Plan {
 }
 
 impl Target {
-    /// Creates a target for an object of any resource.
+    /// Identifies an object of any resource by its key and UID.
     pub fn new(resource: kube::api::ApiResource, key: Key, uid: impl Into<String>) -> Self {
         Self { resource, key, uid: uid.into() }
     }

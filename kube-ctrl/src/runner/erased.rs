@@ -12,12 +12,12 @@ pub(crate) trait DynController: Send + Sync {
     fn name(&self) -> &'static str;
     fn workers(&self) -> usize;
     fn wire(&self, wiring: &Wiring);
-    fn observe<'a>(&'a self, key: &'a Key) -> BoxFuture<'a, Result<Option<Box<dyn ObservedState + 'a>>>>;
+    fn observe<'a>(&'a self, key: &'a Key) -> BoxFuture<'a, Result<Option<Box<dyn DynObservedState + 'a>>>>;
     fn measure(&self) -> Vec<MetricSample>;
 }
 
 /// A controller paired with the state that it observed for one key.
-pub(crate) trait ObservedState: Send + Sync {
+pub(crate) trait DynObservedState: Send + Sync {
     fn plan(&self, now: Timestamp) -> Plan;
     fn report(&self, outcome: &Result<()>, now: Timestamp) -> Plan;
     fn count(&self, summary: &ReconcileSummary<'_>) -> Vec<MetricSample>;
@@ -25,9 +25,9 @@ pub(crate) trait ObservedState: Send + Sync {
 
 /// Adapts a [`Reconcile`] implementation to [`DynController`]. A blanket implementation would make `name` and
 /// the other methods ambiguous.
-pub(crate) struct ControllerAdapter<R>(pub(crate) std::sync::Arc<R>);
+pub(crate) struct DynControllerAdapter<R>(pub(crate) std::sync::Arc<R>);
 
-impl<R: Reconcile> DynController for ControllerAdapter<R> {
+impl<R: Reconcile> DynController for DynControllerAdapter<R> {
     fn name(&self) -> &'static str {
         self.0.name()
     }
@@ -40,7 +40,7 @@ impl<R: Reconcile> DynController for ControllerAdapter<R> {
         self.0.wire(wiring);
     }
 
-    fn observe<'a>(&'a self, key: &'a Key) -> BoxFuture<'a, Result<Option<Box<dyn ObservedState + 'a>>>> {
+    fn observe<'a>(&'a self, key: &'a Key) -> BoxFuture<'a, Result<Option<Box<dyn DynObservedState + 'a>>>> {
         Box::pin(async move { Ok(self.0.observe(key).await?.map(|view| Box::new((&*self.0, view)) as _)) })
     }
 
@@ -49,7 +49,7 @@ impl<R: Reconcile> DynController for ControllerAdapter<R> {
     }
 }
 
-impl<R: Reconcile> ObservedState for (&R, R::View) {
+impl<R: Reconcile> DynObservedState for (&R, R::View) {
     fn plan(&self, now: Timestamp) -> Plan {
         self.0.plan(&self.1, now)
     }

@@ -1,8 +1,8 @@
 //! Executes actions against the API server and writes the responses through to the informer caches.
 
 use super::{
-    Action, Delete, Informers, Key, Object, OutcomeEvents, Patch, PlannedEvent, Recorder, Severity, Target,
-    lean,
+    Action, Delete, EventToRecord, Informers, Key, Object, Patch, Recorder, Severity, SuccessFailureEvents,
+    Target, lean,
 };
 use crate::{Error, Result};
 use futures::future::{BoxFuture, FutureExt};
@@ -18,7 +18,7 @@ use kube_ctrl_informer::Head;
 use serde_json::Value;
 use std::sync::Arc;
 
-/// The one subresource whose body has a different kind than its parent object.
+/// The `scale` subresource, the only one whose body has a different kind than its parent object.
 const SCALE: &str = "scale";
 /// The maximum number of concurrent actions in a batch. Over HTTP/1.1 each needs its own connection, which
 /// costs more than the request.
@@ -106,7 +106,7 @@ impl Executor {
         Ok(())
     }
 
-    async fn create(&self, object: Object, announce: Option<OutcomeEvents>) -> Result<()> {
+    async fn create(&self, object: Object, announce: Option<SuccessFailureEvents>) -> Result<()> {
         let outcome = self.write(&object, WriteVerb::Create).await;
         match &outcome {
             // Creation always fails in a terminating namespace, so an event would only be noise.
@@ -229,10 +229,10 @@ impl Executor {
         Err(kube::Error::Api(serde_json::from_slice(&text).unwrap_or_else(plain).boxed()).into())
     }
 
-    fn record_outcome(&self, announce: Option<OutcomeEvents>, outcome: Result<String, &Error>) {
-        let Some(OutcomeEvents { about, done, failed }) = announce else { return };
+    fn record_outcome(&self, announce: Option<SuccessFailureEvents>, outcome: Result<String, &Error>) {
+        let Some(SuccessFailureEvents { about, done, failed }) = announce else { return };
         let note = |about: ObjectReference, severity, (reason, text): (&'static str, &str), rest: String| {
-            PlannedEvent { about, severity, reason, message: format!("{text}{rest}") }
+            EventToRecord { about, severity, reason, message: format!("{text}{rest}") }
         };
         let note = match outcome {
             Ok(name) => match done {
@@ -245,7 +245,7 @@ impl Executor {
     }
 }
 
-/// Returns the request builder for a target's resource and namespace.
+/// Returns the request builder for an object's resource and namespace.
 fn path(target: &Target) -> Request {
     let Target { resource, key: Key { namespace, .. }, .. } = target;
     let namespace = Some(namespace.as_str()).filter(|namespace| !namespace.is_empty());

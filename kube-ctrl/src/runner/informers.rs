@@ -2,7 +2,7 @@
 
 use super::{Informer, Kind, MetadataCache, Object, Target, lean};
 use crate::Result;
-use crate::discovery::Discovery;
+use crate::discovery::DiscoveryResult;
 use crate::discovery_cache::DiscoveryCache;
 use crate::pods::Pod;
 use crate::server_version::ServerVersionCache;
@@ -25,7 +25,7 @@ use tokio_util::task::TaskTracker;
 #[doc(alias = "SharedInformerFactory")]
 pub struct Informers {
     client: Client,
-    shared: Arc<Mutex<FactoryState>>,
+    shared: Arc<Mutex<InformerFactoryState>>,
     /// The informers requested through this handle. Its controller waits only for these to sync.
     requested: Mutex<HashMap<TypeId, Arc<dyn DynInformer>>>,
     /// The requested kinds that the controller does not wait for before starting.
@@ -35,7 +35,7 @@ pub struct Informers {
 }
 
 #[derive(Default)]
-struct FactoryState {
+struct InformerFactoryState {
     typed: HashMap<TypeId, Box<dyn Any + Send + Sync>>,
     /// Informers by `(apiVersion, kind)`, for write responses whose Rust type is unknown. Pods are cached as
     /// two types.
@@ -120,7 +120,7 @@ impl<K: Kind> DynInformer for Informer<K> {
     fn cached_json(&self, target: &Target) -> Option<Value> {
         let object = self.get(&target.key)?;
         let uid_matches = target.uid.is_empty() || object.meta().uid.as_deref() == Some(&target.uid);
-        // Converts through JSON text, since instantiating a `Value` serializer for every kind is
+        // Convert the object through JSON text, since instantiating a `Value` serializer for every kind is
         // expensive to compile.
         uid_matches
             .then(|| serde_json::from_slice(&Object::from(K::clone(&object)).json().ok()?).ok())
@@ -132,7 +132,7 @@ impl<K: Kind> DynInformer for Informer<K> {
     }
 }
 
-impl FactoryState {
+impl InformerFactoryState {
     fn caches_full_objects(&self, kind: TypeId) -> bool {
         self.full_kinds.as_ref().is_none_or(|full_objects| full_objects.contains(&kind))
     }
@@ -161,15 +161,19 @@ impl fmt::Debug for Informers {
 impl Informers {
     /// Creates the shared informers for a client. `seed` seeds their retry jitter.
     pub fn new(client: Client, seed: u64) -> Self {
-        let shared = Arc::new(Mutex::new(FactoryState { seed, ..FactoryState::default() }));
+        let shared = Arc::new(Mutex::new(InformerFactoryState { seed, ..InformerFactoryState::default() }));
         Self { client, shared, requested: Mutex::default(), optional: Mutex::default(), full_objects: true }
     }
 
     /// Creates informers that cache only the fields that the built-in controllers read, except for kinds that
     /// other controllers request.
     pub(crate) fn lean(client: Client, seed: u64, decoders: Option<Handle>) -> Self {
-        let state =
-            FactoryState { seed, decoders, full_kinds: Some(HashSet::new()), ..FactoryState::default() };
+        let state = InformerFactoryState {
+            seed,
+            decoders,
+            full_kinds: Some(HashSet::new()),
+            ..InformerFactoryState::default()
+        };
         Self { shared: Arc::new(Mutex::new(state)), full_objects: false, ..Self::new(client, seed) }
     }
 
@@ -192,7 +196,7 @@ impl Informers {
     }
 
     /// Returns the API discovery result. The `Arc` stays the same while the served resources do not change.
-    pub(crate) async fn resources(&self) -> Result<Arc<Discovery>> {
+    pub(crate) async fn resources(&self) -> Result<Arc<DiscoveryResult>> {
         let directory = self.shared.lock().directory.clone();
         directory.read(&self.client).await
     }
@@ -263,7 +267,8 @@ impl Informers {
         });
     }
 
-    /// Returns a metadata view of the shared informer for a resource, if a controller has requested one.
+    /// Returns metadata-only access to the shared informer for a resource, if a controller has requested that
+    /// informer.
     pub(crate) fn metadata_cache(&self, resource: &ApiResource) -> Option<Arc<dyn MetadataCache>> {
         let name = (resource.api_version.clone(), resource.kind.clone());
         self.shared.lock().erased.get(&name)?.first().map(|informer| informer.as_metadata_cache())
@@ -354,7 +359,7 @@ impl Informers {
         self.shared.lock().erased.get(&name).cloned().unwrap_or_default()
     }
 
-    /// Creates a list-watch source with its own jitter seed.
+    /// Creates the list-and-watch configuration for a URL path, with its own seed for retry jitter.
     fn source(&self, path: String) -> Source {
         let mut state = self.shared.lock();
         state.seed = state.seed.wrapping_add(1);

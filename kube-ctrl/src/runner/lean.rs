@@ -13,8 +13,8 @@ use std::any::{Any, TypeId};
 use std::borrow::Cow;
 use std::sync::LazyLock;
 
-/// Builds a projection that drops the fields before the semicolon and applies nested projections to the
-/// fields after it.
+/// Builds a JSON field filter that drops the fields listed before the semicolon, and applies nested filters
+/// to the fields listed after it.
 macro_rules! without {
     ($($lost:literal)* ; $($name:literal: $sieve:expr),*) => { Within(&[$(($lost, Nothing),)* $(($name, $sieve),)*]) };
 }
@@ -105,7 +105,8 @@ fn is_steady(pod: &str) -> bool {
     };
     ["deletionTimestamp", "terminated", "waiting", "Failed"].iter().all(|needle| after(needle).next().is_none())
         && after("restartCount\":").all(|count| count.starts_with('0'))
-        // Quota counts the resources that the containers of a resized pod still hold.
+        // Keep the container statuses of a resized pod, since ResourceQuota usage counts the resources that
+        // its containers still hold.
         && after("\"generation\":").next().is_none_or(|number| number.starts_with("1,"))
 }
 

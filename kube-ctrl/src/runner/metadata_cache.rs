@@ -13,11 +13,11 @@ const BY_UID: &str = "any uid";
 const BY_OWNER: &str = "any owner";
 
 /// An object of any kind, seen only through its metadata.
-pub(crate) trait AnyObject: Send + Sync {
+pub(crate) trait DynObjectMetadata: Send + Sync {
     fn metadata(&self) -> &ObjectMeta;
 }
 
-impl<K: Cached> AnyObject for K {
+impl<K: Cached> DynObjectMetadata for K {
     fn metadata(&self) -> &ObjectMeta {
         self.meta()
     }
@@ -32,11 +32,11 @@ pub(crate) trait MetadataCache: Send + Sync {
     /// Adds indexes by UID and by owner UID.
     fn index_owners(&self);
     /// Lists all cached objects.
-    fn all(&self) -> Vec<Arc<dyn AnyObject>>;
+    fn all(&self) -> Vec<Arc<dyn DynObjectMetadata>>;
     /// Returns the objects with this UID, at most one.
-    fn by_uid(&self, uid: &str) -> Vec<Arc<dyn AnyObject>>;
+    fn by_uid(&self, uid: &str) -> Vec<Arc<dyn DynObjectMetadata>>;
     /// Returns the objects that have an ownerReference to this UID.
-    fn owned_by(&self, uid: &str) -> Vec<Arc<dyn AnyObject>>;
+    fn owned_by(&self, uid: &str) -> Vec<Arc<dyn DynObjectMetadata>>;
     /// Registers a change handler and replays the cached objects to it.
     fn add_metadata_handler(&self, handler: MetadataHandler);
     /// Whether the cache has synced, or the API server does not serve the kind.
@@ -53,13 +53,13 @@ fn with_undecodable<K: Cached>(
     objects: &Informer<K>,
     decoded: Vec<Arc<K>>,
     predicate: impl Fn(&ObjectMeta) -> bool,
-) -> Vec<Arc<dyn AnyObject>> {
+) -> Vec<Arc<dyn DynObjectMetadata>> {
     let undecodable = objects.unreadable();
     let is_stale =
         |object: &Arc<K>| undecodable.iter().any(|undecodable| undecodable.metadata.uid == object.meta().uid);
     let decoded = decoded.into_iter().filter(|object| !is_stale(object));
-    let decoded = decoded.map(|object| object as Arc<dyn AnyObject>);
-    let metadata_only = |object: &Arc<Unreadable>| -> Arc<dyn AnyObject> {
+    let decoded = decoded.map(|object| object as Arc<dyn DynObjectMetadata>);
+    let metadata_only = |object: &Arc<Unreadable>| -> Arc<dyn DynObjectMetadata> {
         Arc::new(object.metadata.clone().into_response_partial::<DynamicObject>())
     };
     decoded
@@ -73,15 +73,15 @@ impl<K: Cached> MetadataCache for Informer<K> {
         self.index(BY_OWNER, |object| owners(object.meta()).cloned().collect());
     }
 
-    fn all(&self) -> Vec<Arc<dyn AnyObject>> {
+    fn all(&self) -> Vec<Arc<dyn DynObjectMetadata>> {
         with_undecodable(self, self.list(), |_| true)
     }
 
-    fn by_uid(&self, uid: &str) -> Vec<Arc<dyn AnyObject>> {
+    fn by_uid(&self, uid: &str) -> Vec<Arc<dyn DynObjectMetadata>> {
         with_undecodable(self, self.by_index(BY_UID, uid), |metadata| metadata.uid.as_deref() == Some(uid))
     }
 
-    fn owned_by(&self, uid: &str) -> Vec<Arc<dyn AnyObject>> {
+    fn owned_by(&self, uid: &str) -> Vec<Arc<dyn DynObjectMetadata>> {
         with_undecodable(self, self.by_index(BY_OWNER, uid), |metadata| {
             owners(metadata).any(|owner| owner == uid)
         })

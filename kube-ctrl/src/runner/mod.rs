@@ -34,21 +34,21 @@ mod worker;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use metadata_cache::{AnyObject, MetadataCache};
+pub(crate) use metadata_cache::{DynObjectMetadata, MetadataCache};
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `ActionCounts`")]
 pub use self::ActionCounts as Steps;
 #[doc(hidden)]
-#[deprecated(note = "renamed to `OutcomeEvents`")]
-pub use self::OutcomeEvents as Announce;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `PlannedEvent`")]
-pub use self::PlannedEvent as Note;
+#[deprecated(note = "renamed to `EventToRecord`")]
+pub use self::EventToRecord as Note;
 #[doc(hidden)]
 #[deprecated(note = "renamed to `ReconcileSummary`")]
 pub use self::ReconcileSummary as Look;
-pub use action::{Action, Delete, OutcomeEvents, Patch, Plan, PlannedEvent};
+#[doc(hidden)]
+#[deprecated(note = "renamed to `SuccessFailureEvents`")]
+pub use self::SuccessFailureEvents as Announce;
+pub use action::{Action, Delete, EventToRecord, Patch, Plan, SuccessFailureEvents};
 pub use executor::Executor;
 pub use informers::Informers;
 pub use kube_ctrl_informer::events::{EventWriter, Severity};
@@ -61,7 +61,7 @@ pub use refill::Keys;
 pub use summary::{ActionCounts, ReconcileSummary};
 pub use worker::Worker;
 
-pub(crate) use erased::{ControllerAdapter, DynController};
+pub(crate) use erased::{DynController, DynControllerAdapter};
 pub(crate) use object::scoped;
 pub(crate) use unknown_fields::preserve_in_template;
 pub(crate) use worker::DynWorker;

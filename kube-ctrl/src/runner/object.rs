@@ -1,4 +1,4 @@
-//! The [`Kind`] trait, and the containers in which plans carry objects of any kind.
+//! The [`Kind`] trait, and the wrappers in which actions carry objects of any kind.
 
 use super::{Key, unknown_fields};
 use k8s_openapi::api::core::v1::ObjectReference;
@@ -20,7 +20,7 @@ use std::any::Any;
 use std::fmt::{self, Debug};
 use std::sync::Arc;
 
-/// A kind that informers cache and plans handle as a typed object.
+/// A Kubernetes kind that informers can cache and controllers can write as a typed object.
 ///
 /// Every built-in kind implements it. For a custom resource (CRD), implement it by providing the kind's API:
 ///
@@ -285,7 +285,7 @@ pub struct Target {
 }
 
 impl Target {
-    /// Returns the target for this object, including its UID.
+    /// Identifies this object by its resource, key and UID.
     pub fn of<K: Kind>(object: &K) -> Self {
         let uid = object.meta().uid.clone().unwrap_or_default();
         Self { resource: ApiResource::erase::<K>(&()), key: Key::of(object), uid }

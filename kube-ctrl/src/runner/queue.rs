@@ -3,7 +3,7 @@
 use super::Key;
 use super::occupancy::QueueOccupancy;
 use crate::Clock;
-use crate::metrics::QueueMetrics;
+use crate::metrics::WorkQueueMetrics;
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
@@ -24,25 +24,26 @@ const MAX_DELAY: Duration = Duration::from_secs(1000);
 #[doc(alias = "workqueue")]
 #[derive(Debug)]
 pub struct Queue {
-    state: Mutex<QueueState>,
+    state: Mutex<WorkQueueState>,
     wake: Notify,
     full: Notify,
     capacity: usize,
-    metrics: QueueMetrics,
+    metrics: WorkQueueMetrics,
 }
 
 // The queue shares only metric counters with other code, so a panic cannot leave shared state inconsistent.
 impl std::panic::UnwindSafe for Queue {}
 
 #[derive(Debug, Default)]
-struct QueueState {
+struct WorkQueueState {
     ready: VecDeque<Key>,
     /// The time at which each queued key was added.
     waiting: HashMap<Key, Instant>,
     occupancy: QueueOccupancy,
-    /// The time at which processing of each key started, or `None` for a key in its cooldown.
+    /// The time at which processing of each key started, or `None` for a processed key that is still withheld
+    /// from the workers.
     processing: HashMap<Key, Option<Instant>>,
-    /// The keys in cooldown, ordered by the time at which the cooldown ends.
+    /// The processed keys that are withheld from the workers for a cooldown, ordered by the time at which it ends.
     cooling_down: BTreeSet<(Instant, Key)>,
     delayed: BTreeSet<(Instant, Key)>,
     delayed_occupancy: QueueOccupancy,
@@ -56,11 +57,11 @@ struct QueueState {
 impl Queue {
     /// Creates an empty queue that holds at most `capacity` keys.
     pub fn new(capacity: usize) -> Self {
-        Self::with_metrics(capacity, QueueMetrics::default())
+        Self::with_metrics(capacity, WorkQueueMetrics::default())
     }
 
     /// Creates an empty queue that records workqueue metrics.
-    pub(crate) fn with_metrics(capacity: usize, metrics: QueueMetrics) -> Self {
+    pub(crate) fn with_metrics(capacity: usize, metrics: WorkQueueMetrics) -> Self {
         Self { state: Mutex::default(), wake: Notify::new(), full: Notify::new(), capacity, metrics }
     }
 
@@ -99,8 +100,8 @@ impl Queue {
         self.add_after(key, delay);
     }
 
-    /// Makes every delayed key due whenever `clock` is stepped, since most delays end at a wall-clock time. Never
-    /// returns.
+    /// Makes every delayed key ready whenever the wall clock jumps, since most delays end at a wall-clock
+    /// time. Never returns.
     pub async fn follow(&self, clock: Clock) {
         let mut last_step = clock.step();
         loop {
@@ -175,14 +176,14 @@ impl Queue {
         self.wake.notify_one();
     }
 
-    /// Closes the queue. Every pending and future [`Queue::virtual_start`] returns `None`.
+    /// Closes the queue. Every pending and future [`Queue::next`] returns `None`.
     pub fn close(&self) {
         self.state.lock().closed = true;
         self.wake.notify_waiters();
         self.wake.notify_one();
     }
 
-    /// Whether keys were dropped since the last call.
+    /// Whether the queue has dropped keys for lack of capacity since the last call.
     pub fn overflowed(&self) -> bool {
         std::mem::take(&mut self.state.lock().overflowed)
     }
@@ -214,7 +215,7 @@ impl Queue {
         self.state.lock().processing.values().flatten().map(Instant::elapsed).collect()
     }
 
-    fn push(&self, state: &mut QueueState, key: Key) {
+    fn push(&self, state: &mut WorkQueueState, key: Key) {
         if state.push(key, self.capacity) {
             self.metrics.adds.inc();
             self.metrics.depth.inc();
@@ -224,7 +225,7 @@ impl Queue {
     }
 }
 
-impl QueueState {
+impl WorkQueueState {
     /// Adds a key. Returns false if the key is already queued or the queue is full.
     fn push(&mut self, key: Key, capacity: usize) -> bool {
         if self.waiting.contains_key(&key) {
@@ -258,7 +259,7 @@ impl QueueState {
         }
     }
 
-    /// Removes and returns a key whose cooldown has ended.
+    /// Removes and returns a key that was withheld from the workers after processing, and whose cooldown has ended.
     fn pop_cooled_down(&mut self, now: Instant) -> Option<Key> {
         self.cooling_down.first().filter(|(at, _)| *at <= now)?;
         self.cooling_down.pop_first().map(|(_, key)| key)

@@ -1,6 +1,6 @@
 //! The [`Reconcile`] trait that every controller implements, and the setup of its watches.
 
-use super::refill::{KeySource, refill};
+use super::refill::{ListKeysFn, refill};
 use super::{Change, Informer, Informers, Key, Keys, Kind, Plan, Queue, ReconcileSummary};
 use crate::Result;
 use crate::metrics::MetricSample;
@@ -19,7 +19,7 @@ use std::time::Duration;
 /// it immediately.
 #[doc(alias("Controller", "Reconciler"))]
 pub trait Reconcile: Send + Sync + 'static {
-    /// The observed state that the plan is computed from.
+    /// The observed cluster state from which the reconcile's actions are computed.
     type View: Send + Sync;
 
     /// Upstream's name of the controller, for example `deployment-controller`. Events carry it as their source.
@@ -60,11 +60,11 @@ pub trait Reconcile: Send + Sync + 'static {
 pub struct Wiring {
     informers: Arc<Informers>,
     queue: Arc<Queue>,
-    key_sources: Mutex<Vec<KeySource>>,
+    key_sources: Mutex<Vec<ListKeysFn>>,
 }
 
 /// Maps a watch event to a delay and the keys to enqueue after that delay.
-type KeyMapper<K> = Arc<dyn Fn(&Change<K>) -> (Duration, Vec<Key>) + Send + Sync>;
+type ChangeToKeysFn<K> = Arc<dyn Fn(&Change<K>) -> (Duration, Vec<Key>) + Send + Sync>;
 
 impl fmt::Debug for Wiring {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -73,7 +73,7 @@ impl fmt::Debug for Wiring {
 }
 
 impl Wiring {
-    /// Creates the wiring for one controller's work queue.
+    /// Creates the connection between the informers and one controller's work queue.
     pub fn new(informers: Arc<Informers>, queue: Arc<Queue>) -> Self {
         Self { informers, queue, key_sources: Mutex::default() }
     }
@@ -106,8 +106,9 @@ impl Wiring {
         self.add_watch(Arc::new(keys))
     }
 
-    /// Takes a trait object, so that it is monomorphized once per kind instead of once per caller.
-    fn add_watch<K: Kind>(&self, keys: KeyMapper<K>) -> Informer<K> {
+    /// Registers a watch handler. The handler is a trait object, so that this method is monomorphized once
+    /// per kind instead of once per caller.
+    fn add_watch<K: Kind>(&self, keys: ChangeToKeysFn<K>) -> Informer<K> {
         let (informer, queue) = (self.informers.get::<K>(), self.queue.clone());
         let (objects, mapper) = (informer.clone(), keys.clone());
         self.add_key_source(move || {
@@ -125,7 +126,8 @@ impl Wiring {
         informer
     }
 
-    /// Registers a function that lists all keys from other sources. It is called after the work queue has overflowed.
+    /// Registers a function that lists all work queue keys that do not come from watches. It is called after
+    /// the work queue has overflowed.
     pub fn add_key_source(&self, keys: impl Fn() -> Keys + Send + Sync + 'static) {
         self.key_sources.lock().push(Box::new(keys));
     }

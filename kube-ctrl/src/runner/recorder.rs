@@ -1,6 +1,6 @@
 //! Records Kubernetes Events on behalf of controllers.
 
-use super::PlannedEvent;
+use super::EventToRecord;
 use crate::Clock;
 use kube::Client;
 use kube_ctrl_informer::events::{self, EventRecord, EventWriter};
@@ -18,8 +18,8 @@ impl Recorder {
     }
 
     /// Records an event with `component` as its source.
-    pub fn record(&self, component: &'static str, event: PlannedEvent) {
-        let PlannedEvent { about, severity, reason, message } = event;
+    pub fn record(&self, component: &'static str, event: EventToRecord) {
+        let EventToRecord { about, severity, reason, message } = event;
         self.0.record(EventRecord::new(component, about, severity, reason, message));
     }
 }

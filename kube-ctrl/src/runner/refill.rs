@@ -4,21 +4,21 @@ use super::{Key, Queue};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The minimum time between two passes over all keys.
+/// The minimum time between two requeues of all keys after work queue overflows.
 const MIN_REFILL_INTERVAL: Duration = Duration::from_secs(1);
-/// The interval at which a pass checks whether the queue has room again.
+/// The interval at which a full work queue is checked for room while dropped keys are requeued.
 const ROOM_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A lazy iterator of keys.
 pub type Keys = Box<dyn Iterator<Item = Key> + Send>;
 
-/// Lists all keys that one of a controller's sources can produce.
-pub(super) type KeySource = Box<dyn Fn() -> Keys + Send + Sync>;
+/// Lists all work queue keys that one of a controller's watches or other sources can produce.
+pub(super) type ListKeysFn = Box<dyn Fn() -> Keys + Send + Sync>;
 
 /// Requeues every key after each overflow, waiting for room in the queue as needed. Never returns.
 ///
 /// The dropped keys are not recorded, since that would take the memory that the queue's bound saves.
-pub(super) async fn refill(queue: Arc<Queue>, key_sources: Vec<KeySource>) {
+pub(super) async fn refill(queue: Arc<Queue>, key_sources: Vec<ListKeysFn>) {
     loop {
         queue.wait_for_overflow().await;
         tracing::debug!("work queue overflowed, requeueing all keys");

@@ -6,7 +6,8 @@ use crate::metrics::MetricSample;
 use jiff::Timestamp;
 use std::time::Duration;
 
-/// A summary of one reconciliation, taken after the plan has been executed and before the report is executed.
+/// A summary of one reconciliation, taken after its actions have run and before its status updates and Events
+/// are written.
 #[doc(alias = "Reconciliation")]
 #[derive(Debug)]
 #[non_exhaustive]
@@ -15,7 +16,7 @@ pub struct ReconcileSummary<'a> {
     pub steps: ActionCounts,
     /// The result of executing the plan.
     pub outcome: &'a Result<()>,
-    /// The plan that reports the outcome.
+    /// The follow-up actions that report the outcome, such as status updates and Events.
     pub report: &'a Plan,
     /// The duration of the reconciliation.
     pub took: Duration,

@@ -20,22 +20,22 @@ const ANNOTATION: &str = "unknown fields of the spec";
 /// number of earlier items with that name.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(untagged)]
-enum PathSegment {
+enum JsonPathSegment {
     Field(String),
     Item(Value, usize),
 }
 
 /// A field dropped by decoding: the path to its parent object, its name and its value.
-type UnknownField = (Vec<PathSegment>, String, Value);
+type UnknownField = (Vec<JsonPathSegment>, String, Value);
 
-/// The parts of a workload that lead to the spec of its pod template.
+/// The fields of a workload that lie on the path to its pod template's spec.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct WorkloadEnvelope<'a> {
+struct WorkloadTemplateFields<'a> {
     #[serde(borrow)]
-    spec: Option<Box<WorkloadEnvelope<'a>>>,
+    spec: Option<Box<WorkloadTemplateFields<'a>>>,
     #[serde(borrow)]
-    job_template: Option<Box<WorkloadEnvelope<'a>>>,
+    job_template: Option<Box<WorkloadTemplateFields<'a>>>,
     #[serde(borrow)]
     template: Option<RawPodTemplate<'a>>,
 }
@@ -46,7 +46,7 @@ struct RawPodTemplate<'a> {
     spec: Option<&'a RawValue>,
 }
 
-impl<'a> WorkloadEnvelope<'a> {
+impl<'a> WorkloadTemplateFields<'a> {
     fn pod_spec(self) -> Option<&'a RawValue> {
         match self.template {
             Some(template) => template.spec,
@@ -58,7 +58,7 @@ impl<'a> WorkloadEnvelope<'a> {
 /// Annotates a workload's pod template with the fields that were dropped when decoding `text`.
 pub(super) fn preserve(object: &mut dyn Any, text: &str) {
     let Some(template) = template_of(object) else { return };
-    if let Some(spec) = serde_json::from_str(text).ok().and_then(WorkloadEnvelope::pod_spec) {
+    if let Some(spec) = serde_json::from_str(text).ok().and_then(WorkloadTemplateFields::pod_spec) {
         preserve_in_template(template, spec.get());
     }
 }
@@ -89,8 +89,8 @@ fn template_of(object: &mut dyn Any) -> Option<&mut PodTemplateSpec> {
 /// Annotates a pod template with the fields that were dropped when decoding its JSON `spec`.
 pub(crate) fn preserve_in_template(template: &mut PodTemplateSpec, spec: &str) {
     let decoded = serde_json::to_string(&template.spec).unwrap_or_default();
-    // Fast path: the two texts nearly always differ only in field order. Comparing length and byte sum is far
-    // cheaper than comparing JSON trees.
+    // Fast path: the original and the re-serialized JSON nearly always differ only in field order. Comparing
+    // length and byte sum is far cheaper than comparing JSON trees.
     let sum = |text: &str| text.bytes().map(u64::from).sum::<u64>();
     if decoded.len() == spec.len() && sum(&decoded) == sum(spec) {
         return;
@@ -108,7 +108,7 @@ pub(crate) fn preserve_in_template(template: &mut PodTemplateSpec, spec: &str) {
 fn collect_unknown_fields(
     original: &Value,
     decoded: &Value,
-    path: &mut Vec<PathSegment>,
+    path: &mut Vec<JsonPathSegment>,
     unknown_fields: &mut Vec<UnknownField>,
 ) {
     for (name, value) in original.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null()) {
@@ -116,20 +116,21 @@ fn collect_unknown_fields(
             unknown_fields.push((path.clone(), name.clone(), value.clone()));
             continue;
         };
-        path.push(PathSegment::Field(name.clone()));
+        path.push(JsonPathSegment::Field(name.clone()));
         collect_unknown_fields(value, decoded, path, unknown_fields);
         path.pop();
     }
     let items = original.as_array().map_or(&[][..], Vec::as_slice);
     for (index, item) in items.iter().enumerate().filter(|(_, item)| item.is_object()) {
         let same_name_count = items.iter().take(index).filter(|other| other["name"] == item["name"]).count();
-        path.push(PathSegment::Item(item["name"].clone(), same_name_count));
+        path.push(JsonPathSegment::Item(item["name"].clone(), same_name_count));
         collect_unknown_fields(item, &decoded[index], path, unknown_fields);
         path.pop();
     }
 }
 
-/// Moves the annotated fields back into the spec of a serialized object in API group `group`.
+/// Moves the unknown fields from their annotation back into the pod spec of a serialized object in API group
+/// `group`.
 pub(super) fn restore_in_json(group: &str, text: Vec<u8>) -> serde_json::Result<Vec<u8>> {
     if !["", "apps", "batch"].contains(&group) || memmem::find(&text, ANNOTATION.as_bytes()).is_none() {
         return Ok(text);
@@ -157,10 +158,10 @@ fn restore(object: &mut Value) {
     }
 }
 
-fn step<'a>(value: &'a mut Value, step: &PathSegment) -> Option<&'a mut Value> {
+fn step<'a>(value: &'a mut Value, step: &JsonPathSegment) -> Option<&'a mut Value> {
     match step {
-        PathSegment::Field(name) => value.get_mut(name),
-        PathSegment::Item(name, nth) => {
+        JsonPathSegment::Field(name) => value.get_mut(name),
+        JsonPathSegment::Item(name, nth) => {
             value.as_array_mut()?.iter_mut().filter(|item| item["name"] == *name).nth(*nth)
         }
     }

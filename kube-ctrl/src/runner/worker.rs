@@ -1,6 +1,6 @@
 //! The worker loop that reconciles keys from a controller's work queue.
 
-use super::erased::{ControllerAdapter, DynController};
+use super::erased::{DynController, DynControllerAdapter};
 use super::{ActionCounts, Executor, Key, Queue, Reconcile, ReconcileSummary};
 use crate::metrics::{GaugeSource, MetricSample};
 use crate::{Clock, Error, Metrics, Result};
@@ -13,12 +13,13 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// A key's cooldown as a multiple of the time its reconciliation occupied a thread. This limits the CPU share
-/// of a key with thousands of changing objects. Time spent waiting for actions counts towards the cooldown.
+/// The minimum delay before a key is reconciled again, as a multiple of the time that its reconciliation
+/// occupied a thread. This limits the CPU share of a key with thousands of changing objects. Time spent
+/// waiting for API requests counts towards the delay.
 const COOLDOWN_FACTOR: u32 = 20;
-/// The upper bound of a key's cooldown.
+/// The upper bound of the cooldown between two reconciliations of one key.
 const MAX_COOLDOWN: Duration = Duration::from_millis(500);
-/// Reconciliations that occupy a thread for less than this get no cooldown.
+/// A key whose reconciliation occupied a thread for less than this may be reconciled again without a cooldown.
 const COOLDOWN_THRESHOLD: Duration = Duration::from_micros(200);
 /// The timeout for one reconciliation, including its actions. After it, the key is requeued with backoff.
 const RECONCILE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -40,7 +41,7 @@ impl<R> fmt::Debug for Worker<R> {
 impl<R: Reconcile> Worker<R> {
     /// Creates a worker for a controller whose watches feed `queue`.
     pub fn new(controller: Arc<R>, queue: Arc<Queue>, executor: Executor, clock: Clock) -> Self {
-        let controller = Arc::new(ControllerAdapter(controller));
+        let controller = Arc::new(DynControllerAdapter(controller));
         let driver = DynWorker { controller, queue, executor, clock, metrics: Metrics::default() };
         Self { inner: Arc::new(driver), controller: PhantomData }
     }
@@ -94,7 +95,8 @@ impl DynWorker {
         let Some(view) = timed(self.controller.observe(key), busy).await? else { return Ok(None) };
         let plan = timed(async { view.plan(self.clock.now()) }, busy).await;
         if self.clock.has_stepped_since(step) {
-            // The wall clock was stepped, so the observed timestamps and the plan's are not comparable.
+            // The wall clock jumped during the reconcile, so the observed timestamps cannot be compared with
+            // the current time. Requeue the key.
             return Ok(Some(Duration::ZERO));
         }
         let steps = ActionCounts::from_actions(&plan.actions);

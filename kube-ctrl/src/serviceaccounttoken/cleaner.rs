@@ -17,7 +17,8 @@ const INVALID_SINCE: &str = "kubernetes.io/legacy-token-invalid-since";
 const TRACKING_CONFIG_MAP: (&str, &str) =
     ("kube-system", "kube-apiserver-legacy-service-account-token-tracking");
 const DAY: Duration = Duration::from_hours(24);
-/// The default clean-up period.
+/// The default time for which a legacy token must be unused before it is invalidated, and again before it is
+/// deleted.
 pub(crate) const DEFAULT_CLEAN_UP_PERIOD: Duration = Duration::from_hours(24 * 365);
 
 /// The controller `legacy-serviceaccount-token-cleaner-controller`.
@@ -122,7 +123,7 @@ pub(super) fn next_action(view: &UnreferencedToken, period: Duration, now: Times
         secret.metadata.labels.as_ref().is_some_and(|labels| labels.contains_key(name))
     });
     let created = secret.metadata.creation_timestamp.as_ref().map_or(now, |time| time.0);
-    // Uses on the first day of tracking may have been missed.
+    // The API servers may have missed uses of the token on the first day of usage tracking.
     let too_early = view.tracked_since.to_string() > date(before(period.saturating_add(DAY)))
         || created >= before(period);
     let used = match label(LAST_USED) {

@@ -40,7 +40,7 @@ pub struct TokenController {
 /// The observed state of a token Secret, or of the ServiceAccounts that reference a deleted Secret.
 #[derive(Debug)]
 #[non_exhaustive]
-pub enum View {
+pub enum TokenSecretReconcileInput {
     /// The Secret's ServiceAccount does not exist.
     Orphan(Arc<Secret>),
     /// The Secret's ServiceAccount exists, and the Secret's data may need populating.
@@ -55,6 +55,10 @@ pub enum View {
     /// The Secret was deleted, but these ServiceAccounts still reference it.
     Gone(String, Vec<Arc<ServiceAccount>>),
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `TokenSecretReconcileInput`")]
+pub use self::TokenSecretReconcileInput as View;
 
 fn is_token(secret: &Secret) -> bool {
     secret.type_.as_deref() == Some(TOKEN_SECRET_TYPE)
@@ -121,7 +125,7 @@ impl TokenController {
 }
 
 impl Reconcile for TokenController {
-    type View = View;
+    type View = TokenSecretReconcileInput;
 
     fn name(&self) -> &'static str {
         "serviceaccount-token-controller"
@@ -143,36 +147,37 @@ impl Reconcile for TokenController {
         });
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    async fn observe(&self, key: &Key) -> Result<Option<TokenSecretReconcileInput>> {
         let Some(secret) = self.secrets.get(key) else {
             let referencing = self.accounts.by_index(TOKEN_INDEX, &key.to_string());
-            return Ok((!referencing.is_empty()).then(|| View::Gone(key.name.clone(), referencing)));
+            return Ok((!referencing.is_empty())
+                .then(|| TokenSecretReconcileInput::Gone(key.name.clone(), referencing)));
         };
         let terminating = secret.metadata.deletion_timestamp.is_some();
         let Some(account_key) = account_of(&secret).filter(|_| !terminating) else { return Ok(None) };
         let Some(account) = self.account(&account_key, &secret).await? else {
-            return Ok(Some(View::Orphan(secret)));
+            return Ok(Some(TokenSecretReconcileInput::Orphan(secret)));
         };
         let token = if has_data(&secret, "token") {
             None
         } else {
             Some(self.request_token(&account_key, &secret).await?)
         };
-        Ok(Some(View::Incomplete { secret, account, token }))
+        Ok(Some(TokenSecretReconcileInput::Incomplete { secret, account, token }))
     }
 
-    fn plan(&self, view: &View, _: Timestamp) -> Plan {
+    fn plan(&self, view: &TokenSecretReconcileInput, _: Timestamp) -> Plan {
         plan(view, &self.root_ca)
     }
 }
 
-fn plan(view: &View, root_ca: &str) -> Plan {
+fn plan(view: &TokenSecretReconcileInput, root_ca: &str) -> Plan {
     Plan::of(match view {
-        View::Orphan(secret) => vec![Delete::of(Target::of(secret.as_ref())).into()],
-        View::Gone(name, accounts) => {
+        TokenSecretReconcileInput::Orphan(secret) => vec![Delete::of(Target::of(secret.as_ref())).into()],
+        TokenSecretReconcileInput::Gone(name, accounts) => {
             accounts.iter().map(|account| remove_secret_reference(account, name)).collect()
         }
-        View::Incomplete { secret, account, token } => {
+        TokenSecretReconcileInput::Incomplete { secret, account, token } => {
             let filled = populate(secret, account, token.as_deref(), root_ca);
             filled.map(|secret| Action::Update(secret.into())).into_iter().collect()
         }

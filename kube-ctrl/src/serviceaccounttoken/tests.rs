@@ -20,7 +20,7 @@ fn account() -> Arc<ServiceAccount> {
 
 #[test]
 fn token_secret_is_populated_once() {
-    let incomplete = |secret: Arc<Secret>, token: Option<&str>| View::Incomplete {
+    let incomplete = |secret: Arc<Secret>, token: Option<&str>| TokenSecretReconcileInput::Incomplete {
         secret,
         account: account(),
         token: token.map(str::to_owned),
@@ -37,12 +37,12 @@ fn token_secret_is_populated_once() {
 
 #[test]
 fn orphaned_token_secret_is_deleted_and_reference_removed() {
-    let orphan = plan(&View::Orphan(secret(json!({}), json!({}))), "");
+    let orphan = plan(&TokenSecretReconcileInput::Orphan(secret(json!({}), json!({}))), "");
     assert!(
         matches!(&orphan.actions[..], [Action::Delete(delete)] if delete.target.uid == "s"),
         "{orphan:?}"
     );
-    let gone = plan(&View::Gone("tok".into(), vec![account()]), "");
+    let gone = plan(&TokenSecretReconcileInput::Gone("tok".into(), vec![account()]), "");
     let [Action::Update(Object::ServiceAccount(account))] = &gone.actions[..] else { panic!("{gone:?}") };
     assert_eq!(secrets_of(account), [Key::new("ns", "other")]);
 }

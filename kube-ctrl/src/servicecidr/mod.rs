@@ -29,10 +29,14 @@ pub struct ServiceCidrController {
 
 /// A ServiceCIDR, and whether deleting it would orphan Service IPs.
 #[derive(Debug)]
-pub struct View {
+pub struct ServiceCidrReconcileInput {
     range: Arc<ServiceCIDR>,
     needed: bool,
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ServiceCidrReconcileInput`")]
+pub use self::ServiceCidrReconcileInput as View;
 
 impl ServiceCidrController {
     /// Creates the controller from shared informers.
@@ -66,7 +70,7 @@ fn is_needed(range: &ServiceCIDR, all: &[Arc<ServiceCIDR>], addresses: &[Arc<IPA
 }
 
 impl Reconcile for ServiceCidrController {
-    type View = View;
+    type View = ServiceCidrReconcileInput;
 
     fn name(&self) -> &'static str {
         "service-cidr-controller"
@@ -85,19 +89,19 @@ impl Reconcile for ServiceCidrController {
         });
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    async fn observe(&self, key: &Key) -> Result<Option<ServiceCidrReconcileInput>> {
         let Some(range) = self.ranges.get(key) else { return Ok(None) };
         let needed = range.metadata.deletion_timestamp.is_some()
             && is_needed(&range, &self.ranges.list(), &self.addresses.list());
-        Ok(Some(View { range, needed }))
+        Ok(Some(ServiceCidrReconcileInput { range, needed }))
     }
 
-    fn plan(&self, view: &View, now: Timestamp) -> Plan {
+    fn plan(&self, view: &ServiceCidrReconcileInput, now: Timestamp) -> Plan {
         plan(view, now)
     }
 }
 
-fn plan(view: &View, now: Timestamp) -> Plan {
+fn plan(view: &ServiceCidrReconcileInput, now: Timestamp) -> Plan {
     let range = view.range.as_ref();
     let finalizers = range.metadata.finalizers.clone().unwrap_or_default();
     let has_finalizer = finalizers.iter().any(|name| name == FINALIZER);

@@ -12,7 +12,7 @@ fn address(name: &str, manager: &str) -> Arc<IPAddress> {
 }
 
 #[test]
-fn service_cidr_is_needed_while_solely_covering_service_ip() {
+fn service_cidr_is_protected_while_no_other_covers_its_service_ips() {
     let check = |others: &[&str], addresses: &[Arc<IPAddress>], expected: bool| {
         let own = service_cidr("own", &["10.0.0.0/24"], json!({}));
         let mut all: Vec<_> = others.iter().map(|cidr| service_cidr(cidr, &[cidr], json!({}))).collect();
@@ -29,7 +29,7 @@ fn service_cidr_is_needed_while_solely_covering_service_ip() {
 
 #[test]
 fn service_cidr_finalizer_is_removed_after_grace_period() {
-    let steps = |view: &View, now: &str| {
+    let steps = |view: &ServiceCidrReconcileInput, now: &str| {
         let plan = plan(view, format!("2026-01-01T00:00:{now}Z").parse().unwrap());
         let describe = |action: &Action| match action {
             Action::Patch(patch) if patch.subresource.is_some() => {
@@ -40,7 +40,10 @@ fn service_cidr_finalizer_is_removed_after_grace_period() {
         };
         (plan.actions.iter().map(describe).collect::<Vec<_>>(), plan.requeue.map(|delay| delay.as_secs()))
     };
-    let view = |meta: Value, needed: bool| View { range: service_cidr("r", &["10.0.0.0/24"], meta), needed };
+    let view = |meta: Value, needed: bool| ServiceCidrReconcileInput {
+        range: service_cidr("r", &["10.0.0.0/24"], meta),
+        needed,
+    };
     let ours = format!("[\"{FINALIZER}\"]");
     assert_eq!(steps(&view(json!({}), false), "00"), (vec![ours, "\"True\"".to_owned()], None));
     let terminating = json!({"finalizers": ["x/y", FINALIZER], "deletionTimestamp": "2026-01-01T00:00:00Z"});

@@ -1,9 +1,9 @@
 //! Creates the PVCs of StatefulSet pods from `volumeClaimTemplates`, and applies the PVC retention policy.
 
-use super::{View, events, member};
+use super::{StatefulSetReconcileInput, events, member};
 use crate::claim::owner_references_patch;
 use crate::pods::Pod;
-use crate::runner::{Action, Kind, PlannedEvent, controller_reference};
+use crate::runner::{Action, EventToRecord, Kind, controller_reference};
 use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimVolumeSource, Volume};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -66,7 +66,7 @@ fn new_claim(set: &StatefulSet, template: &PersistentVolumeClaim, ordinal: i32) 
 
 /// Returns the actions that create the missing PVCs for an ordinal. The error explains why the pod cannot be
 /// created yet.
-pub(super) fn create_missing(view: &View, ordinal: i32) -> Result<Vec<Action>, String> {
+pub(super) fn create_missing(view: &StatefulSetReconcileInput, ordinal: i32) -> Result<Vec<Action>, String> {
     let (set, pod) = (view.set.as_ref(), member::name(&view.set, ordinal));
     let mut actions = Vec::new();
     for template in templates(set) {
@@ -94,7 +94,7 @@ fn refers_to<O: Kind>(owner: &OwnerReference, object: &O) -> bool {
 }
 
 /// Whether a PVC is still owned by an earlier pod of the same name, and will be garbage collected with that pod.
-pub(super) fn is_stale(view: &View, ordinal: i32) -> bool {
+pub(super) fn is_stale(view: &StatefulSetReconcileInput, ordinal: i32) -> bool {
     let scaled = view.set.spec.given().is_some_and(|spec| retention_policy(spec).1);
     let name_of_pod = member::name(&view.set, ordinal);
     let is_owned_by_pod = |claim: &PersistentVolumeClaim| {
@@ -107,7 +107,7 @@ pub(super) fn is_stale(view: &View, ordinal: i32) -> bool {
 
 /// Updates the ownerReferences of a pod's PVCs for the retention policy: the owner is the StatefulSet, or the
 /// pod if it is being scaled down.
-pub(super) fn update_owner_refs(view: &View, pod: &Pod, ordinal: i32) -> Vec<Action> {
+pub(super) fn update_owner_refs(view: &StatefulSetReconcileInput, pod: &Pod, ordinal: i32) -> Vec<Action> {
     let set = view.set.as_ref();
     let names = templates(set).map(|template| name(set, template, ordinal));
     let existing = names.filter_map(|name| view.claims.get(&name));
@@ -150,7 +150,7 @@ fn update_claim_owner_refs(
         let message = format!(
             "PersistentVolumeClaim {name} has a conflicting OwnerReference that acts as a manging controller, the retention policy is ignored for this claim"
         );
-        actions.push(PlannedEvent::warning(set, "ConflictingController", message).into());
+        actions.push(EventToRecord::warning(set, "ConflictingController", message).into());
     }
     actions
 }

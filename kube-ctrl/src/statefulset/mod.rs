@@ -39,7 +39,7 @@ pub struct StatefulSetController {
 
 /// The observed state of one StatefulSet.
 #[derive(Debug)]
-pub struct View {
+pub struct StatefulSetReconcileInput {
     set: Arc<StatefulSet>,
     pods: ClaimedObjects<Pod>,
     revisions: ClaimedObjects<ControllerRevision>,
@@ -48,6 +48,10 @@ pub struct View {
     /// The PVCs of the StatefulSet's pods, by name.
     claims: HashMap<String, Arc<PersistentVolumeClaim>>,
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `StatefulSetReconcileInput`")]
+pub use self::StatefulSetReconcileInput as View;
 
 impl StatefulSetController {
     /// Creates the controller from shared informers.
@@ -81,7 +85,7 @@ impl StatefulSetController {
 
 /// Returns the owners to enqueue for a changed ControllerRevision. A new revision with a controller
 /// ownerReference is ignored, since the controller created it.
-pub(crate) fn owners_of_revision<O: claim::SelectorOwner>(
+pub(crate) fn owners_of_revision<O: claim::WorkloadWithSelector>(
     owners: &Informer<O>,
     change: &Change<ControllerRevision>,
 ) -> Vec<Key> {
@@ -91,7 +95,7 @@ pub(crate) fn owners_of_revision<O: claim::SelectorOwner>(
 }
 
 impl Reconcile for StatefulSetController {
-    type View = View;
+    type View = StatefulSetReconcileInput;
 
     fn name(&self) -> &'static str {
         "statefulset-controller"
@@ -105,7 +109,7 @@ impl Reconcile for StatefulSetController {
         wiring.watch::<ControllerRevision>(move |change| owners_of_revision(&sets, change));
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    async fn observe(&self, key: &Key) -> Result<Option<StatefulSetReconcileInput>> {
         let Some(set) = self.sets.get(key) else { return Ok(None) };
         let Some(spec) = set.spec.given() else { return Ok(None) };
         let member = |pod: &Pod| member::ordinal(&set, pod).is_some();
@@ -115,14 +119,20 @@ impl Reconcile for StatefulSetController {
         let (name, _) = revisions::name(set.as_ref(), &spec.template, collisions);
         let conflicting_revision = self.revisions.get(&Key::new(&key.namespace, name));
         let claims = self.claims(&set, spec, &pods);
-        Ok(Some(View { claims, pods, revisions, conflicting_revision, set: set.clone() }))
+        Ok(Some(StatefulSetReconcileInput {
+            claims,
+            pods,
+            revisions,
+            conflicting_revision,
+            set: set.clone(),
+        }))
     }
 
-    fn plan(&self, view: &View, now: Timestamp) -> Plan {
+    fn plan(&self, view: &StatefulSetReconcileInput, now: Timestamp) -> Plan {
         plan::plan(view, now)
     }
 
-    fn report(&self, view: &View, outcome: &Result<()>, now: Timestamp) -> Plan {
+    fn report(&self, view: &StatefulSetReconcileInput, outcome: &Result<()>, now: Timestamp) -> Plan {
         status::report(view, outcome, now)
     }
 

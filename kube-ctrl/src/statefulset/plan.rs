@@ -2,7 +2,7 @@
 
 use super::events::{self, CREATE, DELETE, UPDATE};
 use super::rollout::RolloutState;
-use super::{View, claims, member};
+use super::{StatefulSetReconcileInput, claims, member};
 use crate::pods::{self, Pod};
 use crate::runner::{Action, Delete, Patch, Plan, Target};
 use jiff::Timestamp;
@@ -19,7 +19,7 @@ const CLAIM_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The working state while the actions for a StatefulSet are planned.
 #[derive(Debug)]
 pub(super) struct StatefulSetPlanner<'a> {
-    pub(super) view: &'a View,
+    pub(super) view: &'a StatefulSetReconcileInput,
     pub(super) rollout: RolloutState<'a>,
     /// The desired ordinals, each with its pod if the pod exists.
     pub(super) replicas: Vec<(i32, Option<Arc<Pod>>)>,
@@ -31,13 +31,13 @@ pub(super) struct StatefulSetPlanner<'a> {
 }
 
 /// The actions for one pod, and whether later pods must wait for it.
-struct PodStep {
+struct OrdinalPodActions {
     actions: Vec<Action>,
     wait: bool,
 }
 
 /// Plans the next actions for a StatefulSet.
-pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
+pub(super) fn plan(view: &StatefulSetReconcileInput, now: Timestamp) -> Plan {
     let set = view.set.as_ref();
     let mut actions = view.pods.actions(set);
     actions.extend(view.revisions.actions(set));
@@ -53,7 +53,7 @@ pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
 }
 
 impl<'a> StatefulSetPlanner<'a> {
-    fn new(view: &'a View, spec: &'a StatefulSetSpec, now: Timestamp) -> Self {
+    fn new(view: &'a StatefulSetReconcileInput, spec: &'a StatefulSetSpec, now: Timestamp) -> Self {
         let members = view.pods.members().into_iter();
         let mut pods: BTreeMap<i32, Arc<Pod>> =
             members.filter_map(|pod| Some((member::ordinal(&view.set, &pod)?, pod))).collect();
@@ -77,7 +77,8 @@ impl<'a> StatefulSetPlanner<'a> {
                 .iter()
                 .flat_map(|(ordinal, pod)| claims::update_owner_refs(self.view, pod, *ordinal)),
         );
-        // The unavailable condemned pod with the lowest ordinal may be deleted despite being unavailable.
+        // Among the pods to scale down that are unavailable, the one with the lowest ordinal may be deleted
+        // without waiting for it to become available.
         let first = self.condemned.iter().rev().find(|(_, pod)| !self.is_available(pod)).map(|(at, _)| *at);
         let steps =
             self.condemned.iter().map(|(ordinal, pod)| self.process_condemned(pod, first == Some(*ordinal)));
@@ -89,9 +90,9 @@ impl<'a> StatefulSetPlanner<'a> {
         actions
     }
 
-    /// Combines per-pod steps: in order up to the first blocking step for `OrderedReady`, or all of them in
-    /// slow-start batches for `Parallel`.
-    fn combine(&self, steps: impl Iterator<Item = PodStep>) -> (Vec<Action>, bool) {
+    /// Combines the actions of all pods: in order up to the first pod that must be waited for with
+    /// `OrderedReady`, or all of them in slow-start batches with `Parallel`.
+    fn combine(&self, steps: impl Iterator<Item = OrdinalPodActions>) -> (Vec<Action>, bool) {
         if !self.ordered {
             let all = steps.map(|step| step.actions).filter(|actions| !actions.is_empty());
             let all: Vec<Action> = all.map(Action::InOrder).collect();
@@ -115,22 +116,22 @@ impl<'a> StatefulSetPlanner<'a> {
             && !pods::is_terminating(pod)
     }
 
-    fn process_replica(&self, ordinal: i32, pod: Option<&Pod>) -> PodStep {
-        let Some(pod) = pod else { return PodStep { actions: self.create(ordinal), wait: true } };
+    fn process_replica(&self, ordinal: i32, pod: Option<&Pod>) -> OrdinalPodActions {
+        let Some(pod) = pod else { return OrdinalPodActions { actions: self.create(ordinal), wait: true } };
         if pods::is_terminal(pod) {
             let actions = if pods::is_terminating(pod) { Vec::new() } else { self.delete(pod) };
-            return PodStep { actions, wait: true };
+            return OrdinalPodActions { actions, wait: true };
         }
         let mut actions = match pods::phase(pod) {
             "Pending" => claims::create_missing(self.view, ordinal).unwrap_or_default(),
             _ => Vec::new(),
         };
         if self.ordered && !self.is_available(pod) {
-            return PodStep { actions, wait: true };
+            return OrdinalPodActions { actions, wait: true };
         }
         actions.extend(self.update_identity(ordinal, pod));
         actions.extend(claims::update_owner_refs(self.view, pod, ordinal));
-        PodStep { actions, wait: false }
+        OrdinalPodActions { actions, wait: false }
     }
 
     fn waits_for_claims(&self) -> bool {
@@ -179,10 +180,10 @@ impl<'a> StatefulSetPlanner<'a> {
         vec![patch.into(), events::success(&self.view.set, UPDATE, name)]
     }
 
-    fn process_condemned(&self, pod: &Pod, first_unavailable: bool) -> PodStep {
+    fn process_condemned(&self, pod: &Pod, first_unavailable: bool) -> OrdinalPodActions {
         if pods::is_terminating(pod) || (self.ordered && !first_unavailable && !self.is_available(pod)) {
-            return PodStep { actions: Vec::new(), wait: true };
+            return OrdinalPodActions { actions: Vec::new(), wait: true };
         }
-        PodStep { actions: self.delete(pod), wait: true }
+        OrdinalPodActions { actions: self.delete(pod), wait: true }
     }
 }

@@ -1,10 +1,10 @@
 //! StatefulSet rolling updates: selects each pod's revision and the pods to replace next.
 
 use super::plan::StatefulSetPlanner;
-use super::{View, member, status};
+use super::{StatefulSetReconcileInput, member, status};
 use crate::int_or_percent::scaled_value;
 use crate::pods::{self, Pod};
-use crate::revisions::{Revisions, template_of};
+use crate::revisions::{ControllerRevisionHistory, template_of};
 use crate::runner::Action;
 use k8s_openapi::api::apps::v1::{RollingUpdateStatefulSetStrategy, StatefulSetSpec};
 use k8s_openapi::api::core::v1::PodTemplateSpec;
@@ -14,7 +14,7 @@ const CONTROLLER_HASH_LABEL: &str = "controller.kubernetes.io/hash";
 /// A StatefulSet's current and update revisions, and its update strategy.
 #[derive(Debug)]
 pub(super) struct RolloutState<'a> {
-    pub(super) revisions: Revisions,
+    pub(super) revisions: ControllerRevisionHistory,
     /// The name of the revision that the rollout moves away from (`currentRevision`).
     pub(super) current: String,
     /// The name of the revision that the rollout moves to (`updateRevision`).
@@ -32,10 +32,10 @@ pub(super) fn max_unavailable(strategy: Option<&RollingUpdateStatefulSetStrategy
 }
 
 impl<'a> RolloutState<'a> {
-    pub(super) fn new(view: &View, spec: &'a StatefulSetSpec) -> Self {
+    pub(super) fn new(view: &StatefulSetReconcileInput, spec: &'a StatefulSetSpec) -> Self {
         let set_status = view.set.status.as_ref();
         let collisions = set_status.and_then(|status| status.collision_count);
-        let revisions = Revisions::new(
+        let revisions = ControllerRevisionHistory::new(
             view.set.as_ref(),
             &view.revisions,
             &spec.template,
@@ -60,7 +60,7 @@ impl<'a> RolloutState<'a> {
     /// otherwise the update revision.
     pub(super) fn revision_for_new_pod(
         &self,
-        view: &View,
+        view: &StatefulSetReconcileInput,
         spec: &StatefulSetSpec,
         ordinal: i32,
     ) -> (String, PodTemplateSpec) {
@@ -80,7 +80,7 @@ impl<'a> RolloutState<'a> {
     }
 
     /// Deletes unused ControllerRevisions beyond `revisionHistoryLimit`.
-    pub(super) fn truncate(&self, view: &View, spec: &StatefulSetSpec) -> Vec<Action> {
+    pub(super) fn truncate(&self, view: &StatefulSetReconcileInput, spec: &StatefulSetSpec) -> Vec<Action> {
         let members = view.pods.members();
         self.revisions.truncate(spec.revision_history_limit, |revision| {
             let name = revision.metadata.name.as_deref();

@@ -1,7 +1,7 @@
 //! Computes the status of a StatefulSet.
 
 use super::rollout::RolloutState;
-use super::{View, member};
+use super::{StatefulSetReconcileInput, member};
 use crate::pods::{self, Pod};
 use crate::runner::{Action, Plan};
 use crate::{Error, Result, revisions};
@@ -15,7 +15,7 @@ pub(super) fn saturating_i32(count: usize) -> i32 {
 }
 
 /// Plans the status update, if any, and a requeue for when the next pod passes `minReadySeconds`.
-pub(super) fn report(view: &View, outcome: &Result<()>, now: Timestamp) -> Plan {
+pub(super) fn report(view: &StatefulSetReconcileInput, outcome: &Result<()>, now: Timestamp) -> Plan {
     let set = view.set.as_ref();
     let Some(spec) = set.spec.given() else { return Plan::nothing() };
     if let Err(Error::AlreadyExists(_)) = outcome {
@@ -38,7 +38,7 @@ pub(super) fn report(view: &View, outcome: &Result<()>, now: Timestamp) -> Plan 
     report.again_at(pods::next_available(&view.pods.members(), ready, now), now)
 }
 
-fn status(view: &View, spec: &StatefulSetSpec, now: Timestamp) -> StatefulSetStatus {
+fn status(view: &StatefulSetReconcileInput, spec: &StatefulSetSpec, now: Timestamp) -> StatefulSetStatus {
     let versions = RolloutState::new(view, spec);
     let members = view.pods.members();
     let count = |predicate: &dyn Fn(&Pod) -> bool| {

@@ -1,4 +1,4 @@
-use super::{View, gauges, plan, status};
+use super::{StatefulSetReconcileInput, gauges, plan, status};
 use crate::claim::ClaimedObjects;
 use crate::pods::Pod;
 use crate::runner::{Action, Object};
@@ -61,9 +61,9 @@ fn owned<K>(owned: Vec<Arc<K>>) -> ClaimedObjects<K> {
     ClaimedObjects { owned, adopt: Vec::new(), release: Vec::new() }
 }
 
-fn view(spec: Value, pods: Vec<Arc<Pod>>) -> View {
+fn view(spec: Value, pods: Vec<Arc<Pod>>) -> StatefulSetReconcileInput {
     let revisions = owned(vec![revision("old", 1), revision("new", 2)]);
-    View {
+    StatefulSetReconcileInput {
         set: Arc::new(set(spec)),
         pods: owned(pods),
         revisions,
@@ -186,7 +186,7 @@ fn pvcs_are_created_and_owned_per_retention_policy() {
 }
 
 #[test]
-fn new_template_creates_revision_and_rollback_reuses_one() {
+fn statefulset_template_change_creates_revision_and_rollback_reuses_it() {
     let mut view = view(json!({"template": template("newer")}), vec![]);
     let plan = plan::plan(&view, now());
     let created = plan.actions[0..1].iter().find_map(|action| match action {

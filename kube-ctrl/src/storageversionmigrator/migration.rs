@@ -11,32 +11,32 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Migration {
+pub(super) struct StorageVersionMigration {
     #[serde(flatten)]
     pub(super) types: Option<TypeMeta>,
     pub(super) metadata: ObjectMeta,
     pub(super) spec: serde_json::Value,
-    pub(super) status: MigrationStatus,
+    pub(super) status: StorageVersionMigrationStatus,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(super) struct MigrationStatus {
+pub(super) struct StorageVersionMigrationStatus {
     pub(super) conditions: Vec<Condition>,
     /// The resourceVersion at which the migration started. Objects written later need no migration.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) resource_version: String,
 }
 
-impl Migration {
+impl StorageVersionMigration {
     pub(super) fn has_condition(&self, condition: &str) -> bool {
         self.status.conditions.iter().any(|existing| existing.type_ == condition && existing.status == "True")
     }
 
-    /// Wraps the migration for writing, in the API version in which it was read.
+    /// Wraps the StorageVersionMigration for an update request, in the API version in which it was read.
     pub(super) fn into_served(self) -> Object {
-        match self.types == Some(TypeMeta::resource::<MigrationV1beta1>()) {
-            true => MigrationV1beta1(self).into(),
+        match self.types == Some(TypeMeta::resource::<StorageVersionMigrationV1beta1>()) {
+            true => StorageVersionMigrationV1beta1(self).into(),
             false => Self { types: Some(TypeMeta::resource::<Self>()), ..self }.into(),
         }
     }
@@ -50,7 +50,7 @@ impl Migration {
 /// A StorageVersionMigration in `v1beta1`, the API version of Kubernetes 1.35 and 1.36.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(super) struct MigrationV1beta1(pub(super) Migration);
+pub(super) struct StorageVersionMigrationV1beta1(pub(super) StorageVersionMigration);
 
-kind!(Migration: "storagemigration.k8s.io" / "v1", "StorageVersionMigration", "storageversionmigrations", ClusterResourceScope, metadata);
-kind!(MigrationV1beta1: "storagemigration.k8s.io" / "v1beta1", "StorageVersionMigration", "storageversionmigrations", ClusterResourceScope, 0.metadata);
+kind!(StorageVersionMigration: "storagemigration.k8s.io" / "v1", "StorageVersionMigration", "storageversionmigrations", ClusterResourceScope, metadata);
+kind!(StorageVersionMigrationV1beta1: "storagemigration.k8s.io" / "v1beta1", "StorageVersionMigration", "storageversionmigrations", ClusterResourceScope, 0.metadata);

@@ -15,7 +15,7 @@ use jiff::Timestamp;
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::{Api, ApiResource, ListParams, ObjectList, PartialObjectMeta};
 use kube::core::TypeMeta;
-use migration::{Migration, MigrationV1beta1};
+use migration::{StorageVersionMigration, StorageVersionMigrationV1beta1};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -23,40 +23,45 @@ use std::sync::Arc;
 const PAGE_SIZE: u32 = 200;
 const REQUIRED_VERBS: [&str; 3] = ["update", "patch", "list"];
 
-type MetadataPage = ObjectList<PartialObjectMeta>;
+type ObjectMetadataListPage = ObjectList<PartialObjectMeta>;
 
 /// The controller `storage-version-migrator-controller`.
 #[derive(Debug)]
 pub struct Migrator {
     informers: Arc<Informers>,
-    migrations: Informer<Migration>,
-    betas: Informer<MigrationV1beta1>,
+    migrations: Informer<StorageVersionMigration>,
+    betas: Informer<StorageVersionMigrationV1beta1>,
     /// The continue token for each migration's next page, keyed by the migration's UID.
     continue_tokens: Mutex<HashMap<Option<String>, String>>,
 }
 
 /// An unfinished migration and the next page of objects to migrate.
 #[derive(Debug)]
-pub struct View {
-    migration: Arc<Migration>,
-    target: MigrationTarget,
+pub struct MigrationReconcileInput {
+    migration: Arc<StorageVersionMigration>,
+    target: MigratedResourceState,
     /// The CRD of the migrated resource, fetched only for the last page.
     crd: Option<Box<CustomResourceDefinition>>,
 }
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `MigrationReconcileInput`")]
+pub use self::MigrationReconcileInput as View;
+
 #[derive(Debug)]
-enum MigrationTarget {
+enum MigratedResourceState {
     NotServed,
     ReadOnly(ApiResource),
-    Objects(ApiResource, Box<MetadataPage>),
+    Objects(ApiResource, Box<ObjectMetadataListPage>),
 }
 
 impl Migrator {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
-        // An API server may serve either version or both, so do not wait for either informer to sync.
-        informers.skip_sync_wait::<Migration>();
-        informers.skip_sync_wait::<MigrationV1beta1>();
+        // An API server may serve StorageVersionMigrations in `v1`, `v1beta1` or both, so do not wait for
+        // either informer to sync.
+        informers.skip_sync_wait::<StorageVersionMigration>();
+        informers.skip_sync_wait::<StorageVersionMigrationV1beta1>();
         Self {
             informers: informers.clone(),
             migrations: informers.get(),
@@ -65,20 +70,23 @@ impl Migrator {
         }
     }
 
-    fn list_migrations(&self) -> Vec<Arc<Migration>> {
+    fn list_migrations(&self) -> Vec<Arc<StorageVersionMigration>> {
         let stable = self.migrations.list();
-        let beta = |beta: &Arc<MigrationV1beta1>| {
-            Arc::new(Migration { types: Some(TypeMeta::resource::<MigrationV1beta1>()), ..beta.0.clone() })
+        let beta = |beta: &Arc<StorageVersionMigrationV1beta1>| {
+            Arc::new(StorageVersionMigration {
+                types: Some(TypeMeta::resource::<StorageVersionMigrationV1beta1>()),
+                ..beta.0.clone()
+            })
         };
         if stable.is_empty() { self.betas.list().iter().map(beta).collect() } else { stable }
     }
 
     async fn fetch_crd(
         &self,
-        migration: &Migration,
-        target: &MigrationTarget,
+        migration: &StorageVersionMigration,
+        target: &MigratedResourceState,
     ) -> Result<Option<Box<CustomResourceDefinition>>> {
-        if !matches!(target, MigrationTarget::Objects(_, page) if page.metadata.continue_.as_ref().is_none_or(String::is_empty))
+        if !matches!(target, MigratedResourceState::Objects(_, page) if page.metadata.continue_.as_ref().is_none_or(String::is_empty))
         {
             return Ok(None);
         }
@@ -87,23 +95,27 @@ impl Migrator {
         Ok(Api::all(self.informers.client()).list(&named).await?.items.pop().map(Box::new))
     }
 
-    async fn resolve_target(&self, migration: &Migration) -> Result<MigrationTarget> {
+    async fn resolve_target(&self, migration: &StorageVersionMigration) -> Result<MigratedResourceState> {
         let (all, group_resource) = (self.informers.resources().await?, migration.group_resource());
         let Some(discovered) =
             all.resources.iter().find(|discovered| discovered.group_resource() == group_resource)
         else {
-            return Ok(MigrationTarget::NotServed);
+            return Ok(MigratedResourceState::NotServed);
         };
         Ok(match discovered.supports(&REQUIRED_VERBS) {
-            true => MigrationTarget::Objects(
+            true => MigratedResourceState::Objects(
                 discovered.resource.clone(),
                 Box::new(self.list_page(migration, &discovered.resource).await?),
             ),
-            false => MigrationTarget::ReadOnly(discovered.resource.clone()),
+            false => MigratedResourceState::ReadOnly(discovered.resource.clone()),
         })
     }
 
-    async fn list_page(&self, migration: &Migration, resource: &ApiResource) -> Result<MetadataPage> {
+    async fn list_page(
+        &self,
+        migration: &StorageVersionMigration,
+        resource: &ApiResource,
+    ) -> Result<ObjectMetadataListPage> {
         let continue_token = self.continue_tokens.lock().get(&migration.metadata.uid).cloned();
         let params = ListParams { continue_token, limit: Some(PAGE_SIZE), ..ListParams::default() };
         let page = metadata::list(&self.informers.client(), resource, None, &params).await;
@@ -117,7 +129,7 @@ impl Migrator {
         page
     }
 
-    fn set_continue_token(&self, migration: &Migration, token: Option<&str>) {
+    fn set_continue_token(&self, migration: &StorageVersionMigration, token: Option<&str>) {
         let (uid, mut tokens) = (migration.metadata.uid.clone(), self.continue_tokens.lock());
         match token.filter(|token| !token.is_empty()) {
             Some(token) => tokens.insert(uid, token.to_owned()),
@@ -127,18 +139,18 @@ impl Migrator {
 }
 
 impl Reconcile for Migrator {
-    type View = View;
+    type View = MigrationReconcileInput;
 
     fn name(&self) -> &'static str {
         "storage-version-migrator-controller"
     }
 
     fn wire(&self, wiring: &Wiring) {
-        wiring.primary::<Migration>();
-        wiring.primary::<MigrationV1beta1>();
+        wiring.primary::<StorageVersionMigration>();
+        wiring.primary::<StorageVersionMigrationV1beta1>();
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    async fn observe(&self, key: &Key) -> Result<Option<MigrationReconcileInput>> {
         let mut unfinished = self.list_migrations();
         unfinished.retain(|migration| {
             !migration.has_condition(plan::SUCCEEDED.0) && !migration.has_condition(plan::FAILED.0)
@@ -151,14 +163,18 @@ impl Reconcile for Migrator {
             return Ok(None);
         };
         let target = self.resolve_target(&migration).await?;
-        Ok(Some(View { crd: self.fetch_crd(&migration, &target).await?, target, migration }))
+        Ok(Some(MigrationReconcileInput {
+            crd: self.fetch_crd(&migration, &target).await?,
+            target,
+            migration,
+        }))
     }
 
-    fn plan(&self, view: &View, now: Timestamp) -> Plan {
+    fn plan(&self, view: &MigrationReconcileInput, now: Timestamp) -> Plan {
         plan::plan(view, now)
     }
 
-    fn report(&self, view: &View, outcome: &Result<()>, now: Timestamp) -> Plan {
+    fn report(&self, view: &MigrationReconcileInput, outcome: &Result<()>, now: Timestamp) -> Plan {
         if let (Some(page), Ok(())) = (plan::current_page(view), outcome) {
             self.set_continue_token(&view.migration, page.metadata.continue_.as_deref());
         }

@@ -1,6 +1,9 @@
 //! Plans the next step of a StorageVersionMigration.
 
-use super::{MetadataPage, Migration, MigrationTarget, REQUIRED_VERBS, View};
+use super::{
+    MigratedResourceState, MigrationReconcileInput, ObjectMetadataListPage, REQUIRED_VERBS,
+    StorageVersionMigration,
+};
 use crate::runner::{Action, Key, Patch, Plan, Target, revision_of};
 use crate::{Error, Result};
 use jiff::{SignedDuration, Timestamp};
@@ -10,28 +13,33 @@ use serde_json::json;
 use std::time::Duration;
 
 /// A condition's type and reason.
-type MigrationPhase = (&'static str, &'static str);
+type MigrationConditionReason = (&'static str, &'static str);
 
-const RUNNING: MigrationPhase = ("Running", "StorageVersionMigrationInProgress");
-pub(super) const SUCCEEDED: MigrationPhase = ("Succeeded", "StorageVersionMigrationSucceeded");
-pub(super) const FAILED: MigrationPhase = ("Failed", "StorageVersionMigrationFailed");
+const RUNNING: MigrationConditionReason = ("Running", "StorageVersionMigrationInProgress");
+pub(super) const SUCCEEDED: MigrationConditionReason = ("Succeeded", "StorageVersionMigrationSucceeded");
+pub(super) const FAILED: MigrationConditionReason = ("Failed", "StorageVersionMigrationFailed");
 /// How long to wait for the resource to appear in discovery, since its CRD may have been created together
 /// with the migration.
 const DISCOVERY_TIMEOUT: SignedDuration = SignedDuration::from_mins(1);
 const DISCOVERY_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-pub(super) fn plan(View { migration, target: found, .. }: &View, now: Timestamp) -> Plan {
+pub(super) fn plan(
+    MigrationReconcileInput { migration, target: found, .. }: &MigrationReconcileInput,
+    now: Timestamp,
+) -> Plan {
     let is_recent = migration
         .metadata
         .creation_timestamp
         .as_ref()
         .is_some_and(|at| now.duration_since(at.0) < DISCOVERY_TIMEOUT);
     match found {
-        MigrationTarget::NotServed if is_recent => Plan::nothing().again_after(DISCOVERY_RETRY_INTERVAL),
-        MigrationTarget::NotServed => {
+        MigratedResourceState::NotServed if is_recent => {
+            Plan::nothing().again_after(DISCOVERY_RETRY_INTERVAL)
+        }
+        MigratedResourceState::NotServed => {
             transition_to(migration, FAILED, "resource does not exist in discovery", now)
         }
-        MigrationTarget::ReadOnly(ApiResource { group, version, plural, .. }) => {
+        MigratedResourceState::ReadOnly(ApiResource { group, version, plural, .. }) => {
             let (name, verbs) = (format!("{group}/{version}, Resource={plural}"), REQUIRED_VERBS.join(" "));
             transition_to(
                 migration,
@@ -40,11 +48,11 @@ pub(super) fn plan(View { migration, target: found, .. }: &View, now: Timestamp)
                 now,
             )
         }
-        MigrationTarget::Objects(resource, page) if migration.has_condition(RUNNING.0) => {
+        MigratedResourceState::Objects(resource, page) if migration.has_condition(RUNNING.0) => {
             rewrite(migration, resource, page)
         }
-        MigrationTarget::Objects(_, page) => {
-            let mut begun = Migration::clone(migration);
+        MigratedResourceState::Objects(_, page) => {
+            let mut begun = StorageVersionMigration::clone(migration);
             if begun.status.resource_version.is_empty() {
                 begun.status.resource_version = page.metadata.resource_version.clone().unwrap_or_default();
             }
@@ -54,14 +62,14 @@ pub(super) fn plan(View { migration, target: found, .. }: &View, now: Timestamp)
 }
 
 /// Returns the page of objects that is being rewritten, if the migration is running.
-pub(super) fn current_page(view: &View) -> Option<&MetadataPage> {
+pub(super) fn current_page(view: &MigrationReconcileInput) -> Option<&ObjectMetadataListPage> {
     match &view.target {
-        MigrationTarget::Objects(_, page) if view.migration.has_condition(RUNNING.0) => Some(page),
+        MigratedResourceState::Objects(_, page) if view.migration.has_condition(RUNNING.0) => Some(page),
         _ => None,
     }
 }
 
-pub(super) fn report(view: &View, outcome: &Result<()>, now: Timestamp) -> Plan {
+pub(super) fn report(view: &MigrationReconcileInput, outcome: &Result<()>, now: Timestamp) -> Plan {
     let Some(page) = current_page(view) else { return Plan::nothing() };
     match outcome {
         Ok(()) if page.metadata.continue_.as_ref().is_none_or(String::is_empty) => {
@@ -83,7 +91,9 @@ pub(super) fn report(view: &View, outcome: &Result<()>, now: Timestamp) -> Plan 
 
 /// Removes old versions from a CRD's `storedVersions`, unless the CRD changed during the migration and may
 /// have a new storage version.
-fn trim_stored_versions(View { migration, crd: definition, .. }: &View) -> Option<Action> {
+fn trim_stored_versions(
+    MigrationReconcileInput { migration, crd: definition, .. }: &MigrationReconcileInput,
+) -> Option<Action> {
     let begin: u64 = migration.status.resource_version.parse().ok()?;
     let crd = definition.as_deref().filter(|crd| revision_of(*crd) <= begin)?;
     let stored = [crd.spec.versions.iter().find(|version| version.storage)?.name.clone()];
@@ -92,7 +102,11 @@ fn trim_stored_versions(View { migration, crd: definition, .. }: &View) -> Optio
     (*current != stored).then(|| Patch { target: Target::of(crd), subresource: Some("status"), body }.into())
 }
 
-fn rewrite(migration: &Migration, resource: &ApiResource, page: &MetadataPage) -> Plan {
+fn rewrite(
+    migration: &StorageVersionMigration,
+    resource: &ApiResource,
+    page: &ObjectMetadataListPage,
+) -> Plan {
     let begin = migration.status.resource_version.parse().unwrap_or(u64::MAX);
     let old = page.iter().filter(|object| revision_of(*object) <= begin);
     let targets = old.map(|object| Target::new(resource.clone(), Key::of(object), ""));
@@ -101,8 +115,8 @@ fn rewrite(migration: &Migration, resource: &ApiResource, page: &MetadataPage) -
 }
 
 fn transition_to(
-    migration: &Migration,
-    (type_, reason): MigrationPhase,
+    migration: &StorageVersionMigration,
+    (type_, reason): MigrationConditionReason,
     message: &str,
     now: Timestamp,
 ) -> Plan {

@@ -1,5 +1,5 @@
 use super::plan::{plan, report};
-use super::{Migration, MigrationTarget, View};
+use super::{MigratedResourceState, MigrationReconcileInput, StorageVersionMigration};
 use crate::runner::{Action, Plan};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
@@ -10,19 +10,19 @@ use std::sync::Arc;
 
 const BEGIN: Timestamp = Timestamp::UNIX_EPOCH;
 
-fn view(is_running: bool, found: MigrationTarget) -> View {
+fn view(is_running: bool, found: MigratedResourceState) -> MigrationReconcileInput {
     let running = json!({"type": "Running", "status": "True", "lastTransitionTime": BEGIN});
     let status =
         if is_running { json!({"resourceVersion": "5", "conditions": [running]}) } else { json!({}) };
     let migration = json!({"metadata": {"creationTimestamp": BEGIN}, "status": status});
-    View { migration: Arc::new(from_value(migration).unwrap()), target: found, crd: None }
+    MigrationReconcileInput { migration: Arc::new(from_value(migration).unwrap()), target: found, crd: None }
 }
 
-fn page(token: &str) -> MigrationTarget {
+fn page(token: &str) -> MigratedResourceState {
     let items = [("old", "5"), ("new", "6")]
         .map(|(name, at)| json!({"metadata": {"name": name, "resourceVersion": at}}));
     let page = json!({"metadata": {"resourceVersion": "7", "continue": token}, "items": items});
-    MigrationTarget::Objects(ApiResource::erase::<Secret>(&()), from_value(page).unwrap())
+    MigratedResourceState::Objects(ApiResource::erase::<Secret>(&()), from_value(page).unwrap())
 }
 
 fn summarize(actions: &[Action]) -> String {
@@ -30,7 +30,7 @@ fn summarize(actions: &[Action]) -> String {
         Action::SlowStart(all) => summarize(all),
         Action::Patch(patch) => patch.target.key.name.clone(),
         Action::UpdateStatus(object) => {
-            let status = &object.get::<Migration>().unwrap().status;
+            let status = &object.get::<StorageVersionMigration>().unwrap().status;
             let holding = status.conditions.iter().filter(|known| known.status == "True");
             holding.fold(status.resource_version.clone(), |all, known| all + " " + &known.type_)
         }
@@ -46,9 +46,12 @@ fn check(plan: Plan, expected: &str) {
 
 #[test]
 fn storage_migration_advances_through_its_conditions() {
-    check(plan(&view(false, MigrationTarget::NotServed), BEGIN), "again");
-    check(plan(&view(false, MigrationTarget::NotServed), Timestamp::constant(60, 0)), " Failed");
-    check(plan(&view(false, MigrationTarget::ReadOnly(ApiResource::erase::<Secret>(&()))), BEGIN), " Failed");
+    check(plan(&view(false, MigratedResourceState::NotServed), BEGIN), "again");
+    check(plan(&view(false, MigratedResourceState::NotServed), Timestamp::constant(60, 0)), " Failed");
+    check(
+        plan(&view(false, MigratedResourceState::ReadOnly(ApiResource::erase::<Secret>(&()))), BEGIN),
+        " Failed",
+    );
     check(plan(&view(false, page("")), BEGIN), "7 Running");
     check(report(&view(false, page("")), &Ok(()), BEGIN), "");
     check(plan(&view(true, page("")), BEGIN), "old");

@@ -23,18 +23,22 @@ pub struct TaintEvictionController {
     nodes: Informer<Node>,
     pods: Informer<Pod>,
     clock: Clock,
-    /// The UID of each pod on a tainted node and the [steady](Clock::steady) time at which its toleration
-    /// period began. Manually added taints have no `timeAdded`.
+    /// The UID of each pod on a tainted node, and the [monotonic](Clock::steady) time at which its toleration
+    /// period began. The controller tracks this time because manually added taints have no `timeAdded`.
     tainted_since: Arc<Mutex<HashMap<Key, (String, Timestamp)>>>,
 }
 
 /// A pod on a node with `NoExecute` taints.
 #[derive(Debug)]
-pub struct View {
+pub struct TaintEvictionReconcileInput {
     pod: Arc<Pod>,
     taints: Vec<Taint>,
     tainted_since: Timestamp,
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `TaintEvictionReconcileInput`")]
+pub use self::TaintEvictionReconcileInput as View;
 
 impl TaintEvictionController {
     /// Creates the controller from shared informers.
@@ -64,7 +68,7 @@ fn no_execute_taints(node: &Node) -> Vec<Taint> {
 }
 
 impl Reconcile for TaintEvictionController {
-    type View = View;
+    type View = TaintEvictionReconcileInput;
 
     fn name(&self) -> &'static str {
         "taint-eviction-controller"
@@ -95,15 +99,17 @@ impl Reconcile for TaintEvictionController {
         });
     }
 
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    async fn observe(&self, key: &Key) -> Result<Option<TaintEvictionReconcileInput>> {
         let is_active = |pod: &Arc<Pod>| !pods::is_terminating(pod) && !pods::is_terminal(pod);
         let pod = self.pods.get(key).filter(is_active);
         let node = pod.as_ref().and_then(|pod| self.nodes.get(&Key::cluster(pods::node_name(pod))));
         let taints = node.map(|node| no_execute_taints(&node)).unwrap_or_default();
         match pod.filter(|_| !taints.is_empty()) {
-            Some(pod) => {
-                Ok(Some(View { tainted_since: self.clock.wall(self.tainted_since(key, &pod)), pod, taints }))
-            }
+            Some(pod) => Ok(Some(TaintEvictionReconcileInput {
+                tainted_since: self.clock.wall(self.tainted_since(key, &pod)),
+                pod,
+                taints,
+            })),
             None => {
                 self.tainted_since.lock().remove(key);
                 Ok(None)
@@ -111,11 +117,11 @@ impl Reconcile for TaintEvictionController {
         }
     }
 
-    fn plan(&self, view: &View, now: Timestamp) -> Plan {
+    fn plan(&self, view: &TaintEvictionReconcileInput, now: Timestamp) -> Plan {
         plan::plan(view, now)
     }
 
-    fn count(&self, view: &View, summary: &ReconcileSummary<'_>) -> Vec<MetricSample> {
+    fn count(&self, view: &TaintEvictionReconcileInput, summary: &ReconcileSummary<'_>) -> Vec<MetricSample> {
         if summary.steps.deleted == 0 || summary.outcome.is_err() {
             return Vec::new();
         }

@@ -1,8 +1,8 @@
 //! Decides when a pod must be evicted from a tainted node.
 
-use super::View;
+use super::TaintEvictionReconcileInput;
 use crate::pods::{self, Pod};
-use crate::runner::{Action, Delete, Plan, PlannedEvent, Severity, Target, reference};
+use crate::runner::{Action, Delete, EventToRecord, Plan, Severity, Target, reference};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Taint, Toleration};
 use std::time::Duration;
@@ -14,7 +14,7 @@ pub(super) enum TolerationTime {
     For(SignedDuration),
 }
 
-pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
+pub(super) fn plan(view: &TaintEvictionReconcileInput, now: Timestamp) -> Plan {
     let limit = match min_toleration_time(&view.pod, &view.taints) {
         TolerationTime::Forever => return Plan::nothing(),
         TolerationTime::For(limit) => limit,
@@ -27,7 +27,7 @@ pub(super) fn plan(view: &View, now: Timestamp) -> Plan {
 }
 
 /// Returns the time at which the pod must be evicted, or `None` if it tolerates the taints forever.
-pub(super) fn eviction_time(view: &View) -> Option<Timestamp> {
+pub(super) fn eviction_time(view: &TaintEvictionReconcileInput) -> Option<Timestamp> {
     match min_toleration_time(&view.pod, &view.taints) {
         TolerationTime::Forever => None,
         TolerationTime::For(limit) => view.tainted_since.checked_add(limit).ok(),
@@ -64,7 +64,7 @@ pub(crate) fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
 
 fn evict(pod: &Pod, now: Timestamp) -> Vec<Action> {
     let (namespace, name) = (pod.metadata.namespace.as_deref(), pod.metadata.name.as_deref());
-    let event = PlannedEvent {
+    let event = EventToRecord {
         about: reference(pod),
         severity: Severity::Normal,
         reason: "TaintManagerEviction",

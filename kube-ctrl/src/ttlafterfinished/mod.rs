@@ -49,7 +49,7 @@ impl Reconcile for TtlAfterFinishedController {
     fn plan(&self, job: &Arc<Job>, now: Timestamp) -> Plan {
         match expiration_time(job) {
             Some(at) if at <= now => {
-                // The precondition guards against a TTL that was extended after the Job was cached.
+                // The resourceVersion precondition guards against a TTL that was extended after the Job was cached.
                 let resource_version = job.metadata.resource_version.clone();
                 let propagation = Some(PropagationPolicy::Foreground);
                 let target = Target::of(job.as_ref());

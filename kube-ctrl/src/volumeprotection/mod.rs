@@ -8,7 +8,7 @@
 mod tests;
 mod unused;
 
-pub(crate) use unused::UnusedClaimController;
+pub(crate) use unused::PvcUnusedConditionController;
 
 use crate::pods::{self, Pod};
 use crate::runner::{Action, Informer, Informers, Key, Kind, Object, Plan, Reconcile, Wiring};
@@ -86,7 +86,8 @@ impl ClaimProtectionController {
                 _ => {}
             }
         }
-        // The stream never ends before the list is complete. If it does, assume that the PVC is in use.
+        // The event stream should never end before the pod list is complete. If it does, assume that the PVC
+        // is in use.
         Ok(true)
     }
 }

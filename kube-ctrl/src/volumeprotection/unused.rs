@@ -12,13 +12,13 @@ const UNUSED: &str = "Unused";
 
 /// Sets a PVC's `Unused` condition according to whether any non-terminal pod references the PVC.
 #[derive(Debug)]
-pub(crate) struct UnusedClaimController {
+pub(crate) struct PvcUnusedConditionController {
     informers: Arc<Informers>,
     claims: Informer<PersistentVolumeClaim>,
     pods: Informer<Pod>,
 }
 
-impl UnusedClaimController {
+impl PvcUnusedConditionController {
     pub(crate) fn new(informers: &Arc<Informers>) -> Self {
         let pods: Informer<Pod> = informers.get();
         pods.index(storage::BY_CLAIM, storage::claim_index_values);
@@ -26,7 +26,7 @@ impl UnusedClaimController {
     }
 }
 
-impl Reconcile for UnusedClaimController {
+impl Reconcile for PvcUnusedConditionController {
     /// A PVC whose `Unused` condition is out of date, and the condition's desired status.
     type View = (Arc<PersistentVolumeClaim>, &'static str);
 

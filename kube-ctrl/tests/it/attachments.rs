@@ -1,7 +1,7 @@
 //! Tests CSI volume attachment, VolumeAttributesClass protection and admission policy status against the real
 //! API server.
 
-use super::cluster::{Cluster, ServerKind, from};
+use super::cluster::{ApiServerVariant, TestCluster, from};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::{CSIDriver, VolumeAttachment, VolumeAttributesClass};
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams};
@@ -15,12 +15,12 @@ const CONTROLLERS: [&str; 5] = [
     "validatingadmissionpolicy-status-controller",
 ];
 
-async fn attachments(cluster: &Cluster) -> Vec<VolumeAttachment> {
+async fn attachments(cluster: &TestCluster) -> Vec<VolumeAttachment> {
     Api::all(cluster.client.clone()).list(&ListParams::default()).await.unwrap().items
 }
 
 /// Creates a PV of a CSI driver, a PVC bound to it, and a pod on `node-1` that uses the PVC.
-async fn pod_with_volume(cluster: &Cluster, name: &str, driver: &str) {
+async fn pod_with_volume(cluster: &TestCluster, name: &str, driver: &str) {
     let volumes: Api<PersistentVolume> = Api::all(cluster.client.clone());
     let spec = json!({"accessModes": ["ReadWriteOnce"], "storageClassName": "", "capacity": {"storage": "1Gi"},
         "claimRef": {"namespace": "default", "name": name}, "csi": {"driver": driver, "volumeHandle": name}});
@@ -34,14 +34,14 @@ async fn pod_with_volume(cluster: &Cluster, name: &str, driver: &str) {
     cluster.create::<Pod>(json!({"metadata": {"name": name}, "spec": spec})).await;
 }
 
-async fn attached_to(cluster: &Cluster) -> Value {
+async fn attached_to(cluster: &TestCluster) -> Value {
     let node = Api::<Node>::all(cluster.client.clone()).get("node-1").await.unwrap();
     json!(node.status.unwrap().volumes_attached)
 }
 
 #[tokio::test(start_paused = true)]
 async fn csi_volume_attaches_for_pod_and_detaches_after_deletion() {
-    let cluster = Cluster::start(ServerKind::Real, &CONTROLLERS).await;
+    let cluster = TestCluster::start(ApiServerVariant::Real, &CONTROLLERS).await;
     cluster.create_node("node-1").await;
     let nodes: Api<Node> = Api::all(cluster.client.clone());
     let managed = json!({"metadata": {"annotations": {"volumes.kubernetes.io/controller-managed-attach-detach": "true"}}});
@@ -75,7 +75,7 @@ async fn csi_volume_attaches_for_pod_and_detaches_after_deletion() {
 
 #[tokio::test(start_paused = true)]
 async fn volume_attributes_class_is_protected_while_pvc_uses_it() {
-    let cluster = Cluster::start(ServerKind::Real, &CONTROLLERS).await;
+    let cluster = TestCluster::start(ApiServerVariant::Real, &CONTROLLERS).await;
     let classes: Api<VolumeAttributesClass> = Api::all(cluster.client.clone());
     let class =
         json!({"metadata": {"name": "fast"}, "driverName": "disk.example.com", "parameters": {"iops": "9"}});
@@ -103,7 +103,7 @@ async fn volume_attributes_class_is_protected_while_pvc_uses_it() {
 #[tokio::test(start_paused = true)]
 async fn admission_policy_status_reports_type_check_warnings() {
     use k8s_openapi::api::admissionregistration::v1::ValidatingAdmissionPolicy;
-    let cluster = Cluster::start(ServerKind::Real, &CONTROLLERS).await;
+    let cluster = TestCluster::start(ApiServerVariant::Real, &CONTROLLERS).await;
     let policies: Api<ValidatingAdmissionPolicy> = Api::all(cluster.client.clone());
     let rule = json!({"apiGroups": ["apps"], "apiVersions": ["v1"], "operations": ["*"], "resources": ["deployments"]});
     let checked = async |name: &str, expression: &str| {

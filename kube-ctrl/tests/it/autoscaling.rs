@@ -1,6 +1,6 @@
 //! HorizontalPodAutoscaler tests against the real API server, with a fake metrics API.
 
-use super::cluster::{Cluster, ServerKind};
+use super::cluster::{ApiServerVariant, TestCluster};
 use super::workloads::{is_rolled_out, web_deployment};
 use http::{Request, Response};
 use k8s_openapi::api::apps::v1::Deployment;
@@ -42,7 +42,7 @@ fn with_metrics_api(client: kube::Client, load: Arc<AtomicUsize>) -> kube::Clien
 
 #[tokio::test(start_paused = true)]
 async fn hpa_scales_up_on_load_and_down_after_stabilization() {
-    let cluster = Cluster::bare(ServerKind::Real).await;
+    let cluster = TestCluster::bare(ApiServerVariant::Real).await;
     let (load, shutdown) = (Arc::new(AtomicUsize::new(300)), CancellationToken::new());
     let _stop = shutdown.clone().drop_guard();
     let names = ["deployment-controller", "replicaset-controller", "horizontal-pod-autoscaler-controller"];
@@ -71,7 +71,7 @@ async fn hpa_scales_up_on_load_and_down_after_stabilization() {
 
 #[tokio::test(start_paused = true)]
 async fn hpa_reports_missing_metrics_apis() {
-    let cluster = Cluster::bare(ServerKind::Real).await;
+    let cluster = TestCluster::bare(ApiServerVariant::Real).await;
     let shutdown = CancellationToken::new();
     let _stop = shutdown.clone().drop_guard();
     let names = ["deployment-controller", "replicaset-controller", "horizontal-pod-autoscaler-controller"];
@@ -106,7 +106,7 @@ async fn hpa_reports_missing_metrics_apis() {
 #[tokio::test(start_paused = true)]
 async fn hpas_selecting_same_pods_report_ambiguous_selector() {
     let names = ["deployment-controller", "replicaset-controller", "horizontal-pod-autoscaler-controller"];
-    let cluster = Cluster::start(ServerKind::Real, &names).await;
+    let cluster = TestCluster::start(ApiServerVariant::Real, &names).await;
     cluster.run_pods();
     cluster.create::<Deployment>(web_deployment(1)).await;
     let target = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"});
@@ -120,7 +120,7 @@ async fn hpas_selecting_same_pods_report_ambiguous_selector() {
 }
 
 /// Whether each expected suffix ends the message of some event.
-async fn has_events(cluster: &Cluster, expected: &[&str]) -> bool {
+async fn has_events(cluster: &TestCluster, expected: &[&str]) -> bool {
     let events = cluster.events().await;
     expected.iter().all(|suffix| events.iter().any(|event| event.ends_with(suffix)))
 }

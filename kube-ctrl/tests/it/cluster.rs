@@ -1,7 +1,7 @@
 //! A test cluster with running controllers and a fake kubelet that starts and stops pods.
 
 use super::accounts::ControllerClients;
-use super::external::{EXTERNAL_CONTROLLERS, ExternalSystems};
+use super::external::{EXTERNAL_CONTROLLERS, FakeCloudAndVolumes};
 use super::fake::FakeApiServer;
 use super::identity;
 use super::recent::{ROOT_CA, TRUST_BUNDLE_PUBLISHER};
@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 /// The API server implementation that a test runs against.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum ServerKind {
+pub(crate) enum ApiServerVariant {
     Fake,
     Real,
     /// The real API server, behaving as Kubernetes 1.37.
@@ -32,14 +32,14 @@ pub(crate) enum ServerKind {
 }
 
 /// An object written directly to the store before the API server starts, bypassing validation.
-pub(crate) struct SeededObject {
+pub(crate) struct PreloadedObject {
     /// The API group, or `core` for the core group.
     pub(crate) group: &'static str,
     pub(crate) plural: &'static str,
     pub(crate) object: Value,
 }
 
-impl SeededObject {
+impl PreloadedObject {
     /// Returns the storage key under which kube-api keeps the object.
     fn key(&self) -> String {
         let (name, namespace) = (&self.object["metadata"]["name"], &self.object["metadata"]["namespace"]);
@@ -48,8 +48,8 @@ impl SeededObject {
     }
 }
 
-impl ServerKind {
-    /// Starts a new API server and returns an admin client.
+impl ApiServerVariant {
+    /// Starts a new API server of this variant and returns an admin client.
     pub(crate) async fn admin(self, clock: Clock) -> kube::Client {
         self.client(clock, Vec::new()).await.0
     }
@@ -58,7 +58,7 @@ impl ServerKind {
     async fn client(
         self,
         clock: Clock,
-        stored: Vec<SeededObject>,
+        stored: Vec<PreloadedObject>,
     ) -> (kube::Client, Option<ControllerClients>) {
         match self {
             Self::Fake => {
@@ -94,34 +94,34 @@ impl ServerKind {
 macro_rules! on_both {
     ($($scenario:ident),* $(,)?) => {$(
         mod $scenario {
-            use crate::cluster::ServerKind;
+            use crate::cluster::ApiServerVariant;
 
             #[tokio::test(start_paused = true)]
             async fn fake() {
-                super::$scenario(ServerKind::Fake).await;
+                super::$scenario(ApiServerVariant::Fake).await;
             }
 
             #[tokio::test(start_paused = true)]
             async fn real() {
-                super::$scenario(ServerKind::Real).await;
+                super::$scenario(ApiServerVariant::Real).await;
             }
         }
     )*};
 }
 pub(crate) use on_both;
 
-pub(crate) struct Cluster {
+pub(crate) struct TestCluster {
     pub(crate) client: kube::Client,
     pub(crate) clock: Clock,
     /// The capacity of each controller's work queue.
     pub(crate) queue_capacity: usize,
     /// The fake external systems used by the controllers that [`EXTERNAL_CONTROLLERS`] selects.
-    pub(crate) outside: ExternalSystems,
+    pub(crate) outside: FakeCloudAndVolumes,
     accounts: Option<ControllerClients>,
     shutdown: CancellationToken,
 }
 
-impl Drop for Cluster {
+impl Drop for TestCluster {
     fn drop(&mut self) {
         self.shutdown.cancel();
         if let Some(accounts) = self.accounts.as_ref().filter(|_| !std::thread::panicking()) {
@@ -130,16 +130,16 @@ impl Drop for Cluster {
     }
 }
 
-impl Cluster {
+impl TestCluster {
     /// Starts a cluster with the named controllers.
-    pub(crate) async fn start(server: ServerKind, controllers: &[&str]) -> Self {
+    pub(crate) async fn start(server: ApiServerVariant, controllers: &[&str]) -> Self {
         Self::start_seeded(server, Vec::new(), controllers).await
     }
 
     /// Starts a cluster whose store is pre-populated with `stored`.
     pub(crate) async fn start_seeded(
-        server: ServerKind,
-        stored: Vec<SeededObject>,
+        server: ApiServerVariant,
+        stored: Vec<PreloadedObject>,
         controllers: &[&str],
     ) -> Self {
         let clock = Clock::anchored("2026-01-01T00:00:00Z".parse().unwrap());
@@ -177,14 +177,14 @@ impl Cluster {
             client,
             clock,
             queue_capacity,
-            outside: ExternalSystems::default(),
+            outside: FakeCloudAndVolumes::default(),
             accounts: None,
             shutdown: CancellationToken::new(),
         }
     }
 
     /// Starts an API server without controllers.
-    pub(crate) async fn bare(server: ServerKind) -> Self {
+    pub(crate) async fn bare(server: ApiServerVariant) -> Self {
         let clock = Clock::anchored("2026-01-01T00:00:00Z".parse().unwrap());
         Self::idle(server.client(clock, Vec::new()).await.0, clock)
     }

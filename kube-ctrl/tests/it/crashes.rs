@@ -1,6 +1,6 @@
 //! Tests that workloads converge despite controller crashes and API failures.
 
-use super::cluster::{Cluster, ServerKind};
+use super::cluster::{ApiServerVariant, TestCluster};
 use super::faults::{assert_converges_under_faults, settle};
 use super::workloads::{is_rolled_out, web_deployment};
 use super::{daemonsets, jobs, stateful};
@@ -13,7 +13,7 @@ use kube_ctrl_informer::Field;
 use serde_json::json;
 use std::time::Duration;
 
-async fn revisions(cluster: &Cluster) -> Vec<i64> {
+async fn revisions(cluster: &TestCluster) -> Vec<i64> {
     let mut numbers: Vec<i64> =
         cluster.list::<ControllerRevision>().await.iter().map(|revision| revision.revision.value()).collect();
     numbers.sort_unstable();
@@ -22,7 +22,7 @@ async fn revisions(cluster: &Cluster) -> Vec<i64> {
 
 #[tokio::test(start_paused = true)]
 async fn statefulset_converges_under_fault_injection() {
-    assert_converges_under_faults(ServerKind::Fake, &["statefulset-controller", "disruption-controller"], |cluster| {
+    assert_converges_under_faults(ApiServerVariant::Fake, &["statefulset-controller", "disruption-controller"], |cluster| {
         async move {
             let claim = json!([{"metadata": {"name": "data"}, "spec": {"accessModes": ["ReadWriteOnce"]}}]);
             let budget = json!({"metadata": {"name": "b"}, "spec": {"maxUnavailable": 1, "selector": {"matchLabels": {"app": "db"}}}});
@@ -44,7 +44,7 @@ async fn statefulset_converges_under_fault_injection() {
 
 #[tokio::test(start_paused = true)]
 async fn daemonset_converges_under_fault_injection() {
-    assert_converges_under_faults(ServerKind::Fake, &["daemonset-controller"], |cluster| {
+    assert_converges_under_faults(ApiServerVariant::Fake, &["daemonset-controller"], |cluster| {
         async move {
             cluster.create_node("a").await;
             cluster.create_node("b").await;
@@ -61,7 +61,7 @@ async fn daemonset_converges_under_fault_injection() {
     .await;
 }
 
-async fn finished_job_summary(cluster: &Cluster) -> String {
+async fn finished_job_summary(cluster: &TestCluster) -> String {
     cluster.wait_until("it is over", || async { jobs::terminal_condition(cluster).await.is_some() }).await;
     settle().await;
     let (end, status) = (jobs::terminal_condition(cluster).await, jobs::status(cluster).await);
@@ -74,7 +74,7 @@ async fn finished_job_summary(cluster: &Cluster) -> String {
 
 #[tokio::test(start_paused = true)]
 async fn job_converges_under_fault_injection() {
-    assert_converges_under_faults(ServerKind::Fake, &["job-controller"], |cluster| {
+    assert_converges_under_faults(ApiServerVariant::Fake, &["job-controller"], |cluster| {
         async move {
             cluster.create::<Job>(jobs::job_manifest(json!({"backoffLimit": 9}), "well")).await;
             finished_job_summary(&cluster).await
@@ -86,7 +86,7 @@ async fn job_converges_under_fault_injection() {
 
 #[tokio::test(start_paused = true)]
 async fn indexed_job_converges_under_fault_injection() {
-    assert_converges_under_faults(ServerKind::Fake, &["job-controller"], |cluster| {
+    assert_converges_under_faults(ApiServerVariant::Fake, &["job-controller"], |cluster| {
         async move {
             let spec = json!({"completionMode": "Indexed", "completions": 2, "backoffLimitPerIndex": 1, "backoffLimit": 99});
             cluster.create::<Job>(jobs::job_manifest(spec, "evenly")).await;
@@ -99,7 +99,7 @@ async fn indexed_job_converges_under_fault_injection() {
 
 #[tokio::test(start_paused = true)]
 async fn cronjob_converges_under_fault_injection() {
-    assert_converges_under_faults(ServerKind::Fake, &["cronjob-controller"], |cluster| {
+    assert_converges_under_faults(ApiServerVariant::Fake, &["cronjob-controller"], |cluster| {
         async move {
             cluster.create::<CronJob>(jobs::cron_job_manifest(json!({"concurrencyPolicy": "Replace"}))).await;
             tokio::time::sleep(Duration::from_secs(150)).await;
@@ -117,7 +117,7 @@ async fn cronjob_converges_under_fault_injection() {
 #[tokio::test(start_paused = true)]
 async fn deployment_converges_under_fault_injection() {
     assert_converges_under_faults(
-        ServerKind::Fake,
+        ApiServerVariant::Fake,
         &["deployment-controller", "replicaset-controller"],
         |cluster| {
             async move {

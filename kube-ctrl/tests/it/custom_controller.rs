@@ -6,7 +6,7 @@ use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::api::{Api, ObjectMeta, PostParams};
 use kube::{Client, Resource};
-use kube_ctrl::endpoints::{EndpointsController, View};
+use kube_ctrl::endpoints::{EndpointsController, ServiceEndpointsReconcileInput};
 use kube_ctrl::runner::{Action, Informer, Informers, Key, Kind, Object, Plan, Reconcile, Wiring};
 use kube_ctrl::{Clock, Config, ControllerManager, Result};
 use serde::{Deserialize, Serialize};
@@ -66,17 +66,17 @@ impl Kind for Widget {
 }
 
 /// A custom controller that copies each Widget's desired size into its status.
-struct Resizer {
+struct WidgetController {
     widgets: Informer<Widget>,
 }
 
-impl Resizer {
+impl WidgetController {
     fn new(informers: &Arc<Informers>) -> Self {
         Self { widgets: informers.get() }
     }
 }
 
-impl Reconcile for Resizer {
+impl Reconcile for WidgetController {
     type View = Arc<Widget>;
 
     fn name(&self) -> &'static str {
@@ -110,7 +110,7 @@ async fn custom_controller_reconciles_custom_resource() {
     let clock = Clock::anchored("2026-01-01T00:00:00Z".parse().unwrap());
     let (client, shutdown) = (FakeApiServer::new(clock).client(), CancellationToken::new());
     let config = Config { controllers: Vec::new(), clock, ..Config::default() };
-    let manager = ControllerManager::new(client.clone(), config).with(Resizer::new);
+    let manager = ControllerManager::new(client.clone(), config).with(WidgetController::new);
     let mut ready = manager.ready();
     let running = tokio::spawn(manager.run(shutdown.clone()));
     ready.wait_for(|ready| *ready).await.unwrap();
@@ -140,7 +140,7 @@ fn custom_kind_objects_compare_and_downcast() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn standalone_endpoints_controller_sees_full_pods() {
+async fn standalone_endpoints_controller_exposes_all_pod_fields() {
     let client = FakeApiServer::new(Clock::anchored("2026-01-01T00:00:00Z".parse().unwrap())).client();
     let service =
         json!({"metadata": {"name": "web"}, "spec": {"selector": {"app": "web"}, "ports": [{"port": 80}]}});
@@ -155,7 +155,7 @@ async fn standalone_endpoints_controller_sees_full_pods() {
     tokio::time::sleep(Duration::from_secs(1)).await;
 
     let view = controller.observe(&Key::new("default", "web")).await.unwrap().unwrap();
-    let View::Service(_, pods, None) = &view else { panic!("{view:?}") };
+    let ServiceEndpointsReconcileInput::Service(_, pods, None) = &view else { panic!("{view:?}") };
     assert_eq!(pods[0].spec.as_ref().unwrap().containers[0].image.as_deref(), Some("shop"));
     assert!(format!("{:?}", controller.plan(&view, Timestamp::UNIX_EPOCH)).contains("10.0.0.7"));
 }

@@ -1,6 +1,6 @@
 //! DaemonSet tests against the fake and the real API server.
 
-use super::cluster::{Cluster, ServerKind, on_both};
+use super::cluster::{ApiServerVariant, TestCluster, on_both};
 use super::stateful::image_patch;
 use k8s_openapi::api::apps::v1::{ControllerRevision, DaemonSet};
 use k8s_openapi::api::core::v1::{Node, Pod};
@@ -26,7 +26,7 @@ pub(crate) fn daemon_set(spec: Value, pod: Value) -> Value {
 }
 
 /// Returns `<node> <image>` for each pod, sorted.
-pub(crate) async fn pod_placements(cluster: &Cluster) -> Vec<String> {
+pub(crate) async fn pod_placements(cluster: &TestCluster) -> Vec<String> {
     let pods: Vec<Pod> = cluster.list().await;
     let describe = |pod: &Pod| {
         let spec = pod.spec.as_ref().unwrap();
@@ -38,7 +38,7 @@ pub(crate) async fn pod_placements(cluster: &Cluster) -> Vec<String> {
     all
 }
 
-pub(crate) async fn is_settled(cluster: &Cluster, nodes: i32) -> bool {
+pub(crate) async fn is_settled(cluster: &TestCluster, nodes: i32) -> bool {
     let set = cluster.api::<DaemonSet>().get("log").await.unwrap();
     let status = set.status.unwrap_or_default();
     let scheduled = [status.desired_number_scheduled, status.current_number_scheduled, status.number_ready];
@@ -46,21 +46,21 @@ pub(crate) async fn is_settled(cluster: &Cluster, nodes: i32) -> bool {
     status.observed_generation == set.metadata.generation && scheduled == [nodes; 3] && updated == nodes
 }
 
-async fn patch(cluster: &Cluster, patch: Value) {
+async fn patch(cluster: &TestCluster, patch: Value) {
     let sets = cluster.api::<DaemonSet>();
     sets.patch("log", &PatchParams::default(), &Patch::Merge(patch)).await.unwrap();
 }
 
 /// Creates a node and removes the not-ready taint that the API server adds to new nodes.
-pub(crate) async fn create_schedulable_node(cluster: &Cluster, name: &str) {
+pub(crate) async fn create_schedulable_node(cluster: &TestCluster, name: &str) {
     cluster.create_node(name).await;
     let ready = Patch::Merge(json!({"spec": {"taints": null}}));
     let nodes: Api<Node> = Api::all(cluster.client.clone());
     nodes.patch(name, &PatchParams::default(), &ready).await.unwrap();
 }
 
-async fn daemonset_runs_one_pod_per_node(server: ServerKind) {
-    let cluster = Cluster::start(server, &["daemonset-controller"]).await;
+async fn daemonset_runs_one_pod_per_node(server: ApiServerVariant) {
+    let cluster = TestCluster::start(server, &["daemonset-controller"]).await;
     cluster.run_pods();
     create_schedulable_node(&cluster, "a").await;
     cluster.create::<DaemonSet>(daemon_set(json!({}), json!({}))).await;
@@ -70,8 +70,8 @@ async fn daemonset_runs_one_pod_per_node(server: ServerKind) {
     assert_eq!(pod_placements(&cluster).await, ["a demo:1", "b demo:1"]);
 }
 
-async fn daemonset_rolling_update_replaces_one_pod_at_a_time(server: ServerKind) {
-    let cluster = Cluster::start(server, &["daemonset-controller"]).await;
+async fn daemonset_rolling_update_replaces_one_pod_at_a_time(server: ApiServerVariant) {
+    let cluster = TestCluster::start(server, &["daemonset-controller"]).await;
     cluster.run_pods();
     for name in ["a", "b", "c"] {
         create_schedulable_node(&cluster, name).await;
@@ -92,8 +92,8 @@ async fn daemonset_rolling_update_replaces_one_pod_at_a_time(server: ServerKind)
     assert_eq!(cluster.list::<ControllerRevision>().await.len(), 2);
 }
 
-async fn daemonset_follows_node_labels_and_replaces_failed_pod(server: ServerKind) {
-    let cluster = Cluster::start(server, &["daemonset-controller"]).await;
+async fn daemonset_follows_node_labels_and_replaces_failed_pod(server: ApiServerVariant) {
+    let cluster = TestCluster::start(server, &["daemonset-controller"]).await;
     cluster.run_pods();
     create_schedulable_node(&cluster, "a").await;
     cluster.create::<DaemonSet>(daemon_set(json!({}), json!({"nodeSelector": {"color": "blue"}}))).await;

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-struct ElectionFixture {
+struct LeaderElectionFixture {
     client: kube::Client,
     clock: Clock,
     leaders: Arc<Mutex<Vec<&'static str>>>,
 }
 
-impl ElectionFixture {
+impl LeaderElectionFixture {
     fn new() -> Self {
         let clock = Clock::anchored("2026-01-01T00:00:00Z".parse().unwrap());
         Self { client: FakeApiServer::new(clock).client(), clock, leaders: Arc::default() }
@@ -50,7 +50,7 @@ impl ElectionFixture {
 
 #[tokio::test(start_paused = true)]
 async fn leader_election_hands_over_immediately_on_shutdown() {
-    let candidates = ElectionFixture::new();
+    let candidates = LeaderElectionFixture::new();
     let (stop, first) = candidates.add("first");
     tokio::time::sleep(Duration::from_secs(1)).await;
     let _second = candidates.add("second");
@@ -68,7 +68,7 @@ async fn leader_election_hands_over_immediately_on_shutdown() {
 
 #[tokio::test(start_paused = true)]
 async fn leader_election_replaces_crashed_leader_after_lease_duration() {
-    let candidates = ElectionFixture::new();
+    let candidates = LeaderElectionFixture::new();
     let (_, first) = candidates.add("first");
     tokio::time::sleep(Duration::from_secs(1)).await;
     let _second = candidates.add("second");

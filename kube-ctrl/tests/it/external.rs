@@ -1,6 +1,6 @@
 //! Fault injection tests for controllers that manage external state: a cloud provider and local volume directories.
 
-use super::cluster::ServerKind;
+use super::cluster::ApiServerVariant;
 use super::faults::{assert_converges_under_faults, settle};
 use super::survivors::create_cluster_scoped;
 use futures::FutureExt;
@@ -17,12 +17,12 @@ use std::sync::Arc;
 pub(crate) const EXTERNAL_CONTROLLERS: &str = "cloud and folders";
 
 #[derive(Default)]
-pub(crate) struct ExternalSystems {
+pub(crate) struct FakeCloudAndVolumes {
     cloud: Arc<MemoryCloud>,
     volume_dirs: Arc<MemoryFolders>,
 }
 
-impl ExternalSystems {
+impl FakeCloudAndVolumes {
     pub(crate) fn attach(&self, manager: ControllerManager) -> ControllerManager {
         let (mut config, volume_dirs) = (CloudConfig::default(), self.volume_dirs.clone());
         config.cluster_cidrs = vec!["10.244.0.0/16".parse().unwrap(), "fd00::/48".parse().unwrap()];
@@ -33,7 +33,7 @@ impl ExternalSystems {
 
 #[tokio::test(start_paused = true)]
 async fn dual_stack_cloud_controllers_converge_under_fault_injection() {
-    assert_converges_under_faults(ServerKind::Real, &[EXTERNAL_CONTROLLERS], |cluster| {
+    assert_converges_under_faults(ApiServerVariant::Real, &[EXTERNAL_CONTROLLERS], |cluster| {
         async move {
             let (cloud, mut instance) = (&cluster.outside.cloud, Instance::default());
             let (nodes, services) = (Api::<Node>::all(cluster.client.clone()), cluster.api::<Service>());
@@ -67,7 +67,7 @@ async fn dual_stack_cloud_controllers_converge_under_fault_injection() {
 
 #[tokio::test(start_paused = true)]
 async fn local_path_provisioner_converges_under_fault_injection() {
-    assert_converges_under_faults(ServerKind::Real, &[EXTERNAL_CONTROLLERS, "persistentvolume-binder-controller"], |cluster| {
+    assert_converges_under_faults(ApiServerVariant::Real, &[EXTERNAL_CONTROLLERS, "persistentvolume-binder-controller"], |cluster| {
         async move {
             let (volume_dirs, claims) = (&cluster.outside.volume_dirs, cluster.api::<PersistentVolumeClaim>());
             cluster.outside.cloud.start("a", Instance::default());

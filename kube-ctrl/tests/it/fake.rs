@@ -41,7 +41,7 @@ const KINDS: [(&str, &str, &str, bool); 25] = [
     ("example.com/v1", "widgets", "Widget", true),
 ];
 
-type ObjectId = (String, String, String);
+type StoredObjectKey = (String, String, String);
 type ApiResult = Result<Value, (u16, &'static str, String)>;
 
 /// An in-memory fake API server. Cheap to clone.
@@ -54,14 +54,14 @@ pub(crate) struct FakeApiServer {
 
 #[derive(Default)]
 struct FakeStore {
-    objects: BTreeMap<ObjectId, Value>,
-    log: Vec<(u64, &'static str, ObjectId, Value)>,
+    objects: BTreeMap<StoredObjectKey, Value>,
+    log: Vec<(u64, &'static str, StoredObjectKey, Value)>,
     revision: u64,
     /// The group versions that are currently not served.
     hidden: Vec<&'static str>,
 }
 
-struct RequestPath {
+struct ParsedRequestPath {
     group_version: String,
     plural: String,
     namespace: String,
@@ -113,8 +113,8 @@ impl FakeApiServer {
         if let Some(result) = discovery(parts.uri.path(), &hidden) {
             return Ok(respond(Ok(result)));
         }
-        let served = |path: &RequestPath| !hidden.contains(&path.group_version.as_str());
-        let Some(path) = RequestPath::parse(parts.uri.path()).filter(served) else {
+        let served = |path: &ParsedRequestPath| !hidden.contains(&path.group_version.as_str());
+        let Some(path) = ParsedRequestPath::parse(parts.uri.path()).filter(served) else {
             return Ok(respond(Err((404, "NotFound", parts.uri.path().to_owned()))));
         };
         if query.contains_key("watch") {
@@ -126,7 +126,7 @@ impl FakeApiServer {
         Ok(respond(result))
     }
 
-    fn watch(&self, path: RequestPath, from: u64) -> Response<ResponseBody> {
+    fn watch(&self, path: ParsedRequestPath, from: u64) -> Response<ResponseBody> {
         let (state, log_len) = (self.state.clone(), self.log_len.subscribe());
         let begin = state.lock().log.partition_point(|(revision, ..)| *revision <= from);
         let frames = stream::unfold((begin, log_len), move |(at, mut log_len)| {
@@ -144,7 +144,7 @@ impl FakeApiServer {
         Response::new(StreamBody::new(frames.boxed()))
     }
 
-    fn handle(&self, method: &Method, path: &RequestPath, body: Value) -> ApiResult {
+    fn handle(&self, method: &Method, path: &ParsedRequestPath, body: Value) -> ApiResult {
         let mut state = self.state.lock();
         let now = self.clock.now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
         match (method.as_str(), path.name.is_empty()) {
@@ -170,7 +170,7 @@ impl FakeApiServer {
             ("DELETE", false) => state.delete(path, &body, &now),
             ("DELETE", true) => {
                 for (_, namespace, name) in state.ids(path) {
-                    let one = RequestPath { namespace, name, ..path.clone() };
+                    let one = ParsedRequestPath { namespace, name, ..path.clone() };
                     state.delete(&one, &body, &now)?;
                 }
                 Ok(state.list(path))
@@ -180,7 +180,7 @@ impl FakeApiServer {
     }
 }
 
-impl Clone for RequestPath {
+impl Clone for ParsedRequestPath {
     fn clone(&self) -> Self {
         let Self { group_version, plural, namespace, name, subresource } = self;
         let (group_version, plural, namespace) = (group_version.clone(), plural.clone(), namespace.clone());
@@ -188,7 +188,7 @@ impl Clone for RequestPath {
     }
 }
 
-impl RequestPath {
+impl ParsedRequestPath {
     fn parse(path: &str) -> Option<Self> {
         let parts: Vec<&str> = path.trim_matches('/').split('/').collect();
         let (group_version, rest) = match parts.as_slice() {
@@ -212,32 +212,33 @@ impl RequestPath {
         })
     }
 
-    fn id(&self) -> ObjectId {
+    fn id(&self) -> StoredObjectKey {
         (self.plural.clone(), self.namespace.clone(), self.name.clone())
     }
 }
 
 impl FakeStore {
-    fn ids(&self, path: &RequestPath) -> Vec<ObjectId> {
-        let here =
-            |id: &&ObjectId| id.0 == path.plural && (path.namespace.is_empty() || id.1 == path.namespace);
+    fn ids(&self, path: &ParsedRequestPath) -> Vec<StoredObjectKey> {
+        let here = |id: &&StoredObjectKey| {
+            id.0 == path.plural && (path.namespace.is_empty() || id.1 == path.namespace)
+        };
         self.objects.keys().filter(here).cloned().collect()
     }
 
-    fn list(&self, path: &RequestPath) -> Value {
+    fn list(&self, path: &ParsedRequestPath) -> Value {
         let items: Vec<&Value> = self.ids(path).iter().filter_map(|id| self.objects.get(id)).collect();
         let kind = KINDS.iter().find(|kind| kind.1 == path.plural).map_or("", |kind| kind.2);
         json!({"apiVersion": path.group_version, "kind": format!("{kind}List"), "items": items,
                "metadata": {"resourceVersion": self.revision.to_string()}})
     }
 
-    fn get(&self, path: &RequestPath) -> Result<&Value, (u16, &'static str, String)> {
+    fn get(&self, path: &ParsedRequestPath) -> Result<&Value, (u16, &'static str, String)> {
         self.objects
             .get(&path.id())
             .ok_or_else(|| (404, "NotFound", format!("{} {:?} not found", path.plural, path.name)))
     }
 
-    fn write(&mut self, event: &'static str, id: ObjectId, mut object: Value) -> Value {
+    fn write(&mut self, event: &'static str, id: StoredObjectKey, mut object: Value) -> Value {
         self.revision += 1;
         object["metadata"]["resourceVersion"] = self.revision.to_string().into();
         match event {
@@ -248,13 +249,14 @@ impl FakeStore {
         object
     }
 
-    fn create(&mut self, path: &RequestPath, mut object: Value, now: &str) -> ApiResult {
+    fn create(&mut self, path: &ParsedRequestPath, mut object: Value, now: &str) -> ApiResult {
         let serial = self.revision + 1;
         let meta = &mut object["metadata"];
         if meta["name"].is_null() {
             meta["name"] = format!("{}{serial:05}", meta["generateName"].as_str().unwrap_or_default()).into();
         }
-        let path = RequestPath { name: meta["name"].as_str().unwrap_or_default().into(), ..path.clone() };
+        let path =
+            ParsedRequestPath { name: meta["name"].as_str().unwrap_or_default().into(), ..path.clone() };
         if self.objects.contains_key(&path.id()) {
             return Err((409, "AlreadyExists", format!("{} {:?} already exists", path.plural, path.name)));
         }
@@ -271,9 +273,9 @@ impl FakeStore {
     }
 
     /// Deletes a pod, unless a PodDisruptionBudget forbids the eviction.
-    fn evict(&mut self, path: &RequestPath, now: &str) -> ApiResult {
+    fn evict(&mut self, path: &ParsedRequestPath, now: &str) -> ApiResult {
         let labels = self.get(path)?["metadata"]["labels"].clone();
-        for id in self.ids(&RequestPath { plural: "poddisruptionbudgets".into(), ..path.clone() }) {
+        for id in self.ids(&ParsedRequestPath { plural: "poddisruptionbudgets".into(), ..path.clone() }) {
             let mut budget = self.objects[&id].clone();
             let selector = budget["spec"]["selector"]["matchLabels"].as_object().cloned().unwrap_or_default();
             if !selector.iter().all(|(name, value)| labels[name] == *value) {
@@ -289,7 +291,7 @@ impl FakeStore {
         self.delete(path, &Value::Null, now)
     }
 
-    fn update(&mut self, path: &RequestPath, mut object: Value) -> ApiResult {
+    fn update(&mut self, path: &ParsedRequestPath, mut object: Value) -> ApiResult {
         let old = self.get(path)?.clone();
         let expected = &object["metadata"]["resourceVersion"];
         if !expected.is_null() && *expected != old["metadata"]["resourceVersion"] {
@@ -316,7 +318,7 @@ impl FakeStore {
         Ok(self.write(event, path.id(), object))
     }
 
-    fn delete(&mut self, path: &RequestPath, options: &Value, now: &str) -> ApiResult {
+    fn delete(&mut self, path: &ParsedRequestPath, options: &Value, now: &str) -> ApiResult {
         let mut object = self.get(path)?.clone();
         let uid = &options["preconditions"]["uid"];
         if !uid.is_null() && *uid != object["metadata"]["uid"] {

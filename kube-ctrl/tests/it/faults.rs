@@ -1,7 +1,7 @@
 //! Fault injection for controllers: crashes before or after any write, lost writes, delayed and duplicated
 //! watch events, and overflowing work queues.
 
-use super::cluster::{Cluster, ServerKind};
+use super::cluster::{ApiServerVariant, TestCluster};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{self, StreamExt};
@@ -16,12 +16,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// The number of unreliable-watch runs per scenario. The real API server, which is slower, gets half as many.
+/// The number of runs per scenario with delayed and duplicated watch events. The real API server, which is
+/// slower, gets half as many.
 const FLAKY_WATCH_RUNS: u64 = 6;
 
 /// A fault to inject into the controllers.
 #[derive(Clone, Copy, Debug)]
-enum Fault {
+enum InjectedFault {
     /// The controllers crash at one write, before or after the API server receives it, and are restarted.
     Crash { write: usize, after: bool },
     /// One write never reaches the API server, and the controllers continue with their in-memory state.
@@ -33,10 +34,10 @@ enum Fault {
 }
 
 /// A test scenario that drives a cluster until it converges and returns a summary of the final state.
-pub(crate) type Scenario = fn(Arc<Cluster>) -> BoxFuture<'static, String>;
+pub(crate) type ConvergenceScenario = fn(Arc<TestCluster>) -> BoxFuture<'static, String>;
 
-type Failure = Box<dyn std::error::Error + Send + Sync>;
-type BoxedResponse = Response<UnsyncBoxBody<Bytes, Failure>>;
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
+type BoxedResponse = Response<UnsyncBoxBody<Bytes, BoxError>>;
 
 fn passthrough(response: Response<Body>) -> BoxedResponse {
     response.map(|body| body.map_err(Into::into).boxed_unsync())
@@ -58,7 +59,7 @@ fn make_flaky(response: Response<Body>, seed: u64) -> BoxedResponse {
                 };
                 tokio::time::sleep(Duration::from_millis(rng.u64(..3000))).await;
                 let duplicate = rng.bool().then(|| part.clone());
-                Some((Ok::<_, Failure>(Frame::data(part)), (parts, rng, duplicate)))
+                Some((Ok::<_, BoxError>(Frame::data(part)), (parts, rng, duplicate)))
             });
         StreamBody::new(parts).boxed_unsync()
     })
@@ -73,7 +74,7 @@ fn is_write(request: &Request<Body>) -> bool {
 #[derive(Clone)]
 struct FaultyTransport {
     client: kube::Client,
-    fault: Option<Fault>,
+    fault: Option<InjectedFault>,
     requests: Arc<AtomicUsize>,
     writes: Arc<AtomicUsize>,
     crashed: CancellationToken,
@@ -87,17 +88,17 @@ impl FaultyTransport {
             return Err(kube::Error::Service("the process has ended".into()));
         }
         match self.fault {
-            Some(Fault::Crash { write, after }) if at == Some(write) => {
+            Some(InjectedFault::Crash { write, after }) if at == Some(write) => {
                 if after {
                     let _ = self.client.send(request).await;
                 }
                 self.crashed.cancel();
                 std::future::pending().await
             }
-            Some(Fault::LostWrite { write }) if at == Some(write) => {
+            Some(InjectedFault::LostWrite { write }) if at == Some(write) => {
                 Err(kube::Error::Service("no connection".into()))
             }
-            Some(Fault::FlakyWatch { seed })
+            Some(InjectedFault::FlakyWatch { seed })
                 if request.uri().query().is_some_and(|query| query.contains("watch=")) =>
             {
                 Ok(make_flaky(self.client.send(request).await?, seed * 1000 + count as u64))
@@ -109,16 +110,16 @@ impl FaultyTransport {
 
 /// Runs a scenario with an optional fault. Returns the final state's summary and the number of controller writes.
 async fn run(
-    server: ServerKind,
+    server: ApiServerVariant,
     controllers: &'static [&'static str],
-    scenario: Scenario,
-    fault: Option<Fault>,
+    scenario: ConvergenceScenario,
+    fault: Option<InjectedFault>,
 ) -> (String, usize) {
     let clock = Clock::anchored("2026-01-01T00:00:00Z".parse().unwrap());
     let client = server.admin(clock).await;
     let (writes, crashed) = (Arc::new(AtomicUsize::new(0)), CancellationToken::new());
-    let mut cluster = Cluster::idle(client.clone(), clock);
-    if matches!(fault, Some(Fault::TinyQueues)) {
+    let mut cluster = TestCluster::idle(client.clone(), clock);
+    if matches!(fault, Some(InjectedFault::TinyQueues)) {
         cluster.queue_capacity = 1;
     }
     let cluster = Arc::new(cluster);
@@ -151,16 +152,19 @@ async fn run(
 /// write, the loss of each write, unreliable watches and tiny work queues.
 #[expect(clippy::print_stdout, reason = "how much was tried is worth knowing")]
 pub(crate) async fn assert_converges_under_faults(
-    server: ServerKind,
+    server: ApiServerVariant,
     controllers: &'static [&'static str],
-    scenario: Scenario,
+    scenario: ConvergenceScenario,
 ) {
     let (expected, writes) = run(server, controllers, scenario, None).await;
     assert!(writes > 0, "nothing was written");
-    let flaky_runs = if matches!(server, ServerKind::Fake) { FLAKY_WATCH_RUNS } else { FLAKY_WATCH_RUNS / 2 };
-    let crashes = (0..writes).flat_map(|write| [false, true].map(|after| Fault::Crash { write, after }));
-    let others = (1..=flaky_runs).map(|seed| Fault::FlakyWatch { seed }).chain([Fault::TinyQueues]);
-    for fault in crashes.chain((0..writes).map(|write| Fault::LostWrite { write })).chain(others) {
+    let flaky_runs =
+        if matches!(server, ApiServerVariant::Fake) { FLAKY_WATCH_RUNS } else { FLAKY_WATCH_RUNS / 2 };
+    let crashes =
+        (0..writes).flat_map(|write| [false, true].map(|after| InjectedFault::Crash { write, after }));
+    let others =
+        (1..=flaky_runs).map(|seed| InjectedFault::FlakyWatch { seed }).chain([InjectedFault::TinyQueues]);
+    for fault in crashes.chain((0..writes).map(|write| InjectedFault::LostWrite { write })).chain(others) {
         let (summary, _) = run(server, controllers, scenario, Some(fault)).await;
         assert_eq!(summary, expected, "{fault:?}, {writes} writes");
     }

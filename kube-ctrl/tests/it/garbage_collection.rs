@@ -1,6 +1,6 @@
 //! Integration tests for the garbage collector.
 
-use super::cluster::{Cluster, ServerKind, from, on_both};
+use super::cluster::{ApiServerVariant, TestCluster, from, on_both};
 use super::workloads::{is_rolled_out, web_deployment};
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
@@ -15,33 +15,33 @@ on_both!(
     gc_keeps_object_until_last_owner_is_deleted,
 );
 
-async fn cluster_with_deployment(server: ServerKind) -> Cluster {
+async fn cluster_with_deployment(server: ApiServerVariant) -> TestCluster {
     let names = ["garbage-collector-controller", "deployment-controller", "replicaset-controller"];
-    let cluster = Cluster::start(server, &names).await;
+    let cluster = TestCluster::start(server, &names).await;
     cluster.run_pods();
     cluster.create::<Deployment>(web_deployment(2)).await;
     cluster.wait_until("rolled out", || is_rolled_out(&cluster, 2)).await;
     cluster
 }
 
-async fn delete(cluster: &Cluster, policy: PropagationPolicy) {
+async fn delete(cluster: &TestCluster, policy: PropagationPolicy) {
     let params = DeleteParams { propagation_policy: Some(policy), ..DeleteParams::default() };
     cluster.api::<Deployment>().delete("web", &params).await.unwrap();
 }
 
-async fn count(cluster: &Cluster) -> [usize; 3] {
+async fn count(cluster: &TestCluster) -> [usize; 3] {
     let deployments = cluster.list::<Deployment>().await.len();
     [deployments, cluster.list::<ReplicaSet>().await.len(), cluster.list::<Pod>().await.len()]
 }
 
-async fn background_deletion_removes_dependents(server: ServerKind) {
+async fn background_deletion_removes_dependents(server: ApiServerVariant) {
     let cluster = cluster_with_deployment(server).await;
     delete(&cluster, PropagationPolicy::Background).await;
     assert!(cluster.list::<Pod>().await.len() == 2, "nobody has looked yet");
     cluster.wait_until("all gone", || async { count(&cluster).await == [0, 0, 0] }).await;
 }
 
-async fn foreground_deletion_removes_dependents_before_owner(server: ServerKind) {
+async fn foreground_deletion_removes_dependents_before_owner(server: ApiServerVariant) {
     let cluster = cluster_with_deployment(server).await;
     delete(&cluster, PropagationPolicy::Foreground).await;
     for _ in 0..600 {
@@ -56,7 +56,7 @@ async fn foreground_deletion_removes_dependents_before_owner(server: ServerKind)
     panic!("the deployment never went");
 }
 
-async fn orphan_deletion_keeps_dependents_and_removes_owner_references(server: ServerKind) {
+async fn orphan_deletion_keeps_dependents_and_removes_owner_references(server: ApiServerVariant) {
     let cluster = cluster_with_deployment(server).await;
     delete(&cluster, PropagationPolicy::Orphan).await;
     cluster.wait_until("the deployment is gone", || async { count(&cluster).await == [0, 1, 2] }).await;
@@ -66,8 +66,8 @@ async fn orphan_deletion_keeps_dependents_and_removes_owner_references(server: S
     assert!(set.metadata.owner_references.is_none_or(|owners| owners.is_empty()));
 }
 
-async fn gc_keeps_object_until_last_owner_is_deleted(server: ServerKind) {
-    let cluster = Cluster::start(server, &["garbage-collector-controller"]).await;
+async fn gc_keeps_object_until_last_owner_is_deleted(server: ApiServerVariant) {
+    let cluster = TestCluster::start(server, &["garbage-collector-controller"]).await;
     let owner = |name: &str| json!({"metadata": {"name": name}});
     let first: ConfigMap = cluster.create(owner("first")).await;
     let second: ConfigMap = cluster.create(owner("second")).await;
@@ -95,7 +95,7 @@ async fn gc_keeps_object_until_last_owner_is_deleted(server: ServerKind) {
 
 #[tokio::test(start_paused = true)]
 async fn gc_reports_cross_namespace_owner_and_tolerates_unknown_kind() {
-    let cluster = Cluster::start(ServerKind::Real, &["garbage-collector-controller"]).await;
+    let cluster = TestCluster::start(ApiServerVariant::Real, &["garbage-collector-controller"]).await;
     let public = kube::Api::<ConfigMap>::namespaced(cluster.client.clone(), "kube-public");
     let map = |name: &str, owners| json!({"metadata": {"name": name, "ownerReferences": owners}});
     let far = public.create(&Default::default(), &from(map("far", json!([])))).await.unwrap();

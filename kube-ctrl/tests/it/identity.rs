@@ -1,6 +1,6 @@
 //! Service account token and CSR tests against the real API server.
 
-use super::cluster::{Cluster, SeededObject, ServerKind};
+use super::cluster::{ApiServerVariant, PreloadedObject, TestCluster};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
 use k8s_openapi::api::core::v1::{Secret, ServiceAccount};
@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 #[tokio::test(start_paused = true)]
 async fn token_secret_is_populated_and_deleted_with_service_account() {
-    let cluster = Cluster::start(ServerKind::Real, &["serviceaccount-token-controller"]).await;
+    let cluster = TestCluster::start(ApiServerVariant::Real, &["serviceaccount-token-controller"]).await;
     cluster.create::<ServiceAccount>(json!({"metadata": {"name": "bot"}})).await;
     let annotations = json!({"kubernetes.io/service-account.name": "bot"});
     let secret = json!({"metadata": {"name": "tok", "annotations": annotations}, "type": "kubernetes.io/service-account-token"});
@@ -59,19 +59,19 @@ pub(crate) fn node_csr_pem() -> ByteString {
 }
 
 /// Returns an approved CertificateSigningRequest for a kubelet client certificate.
-fn approved_csr() -> SeededObject {
+fn approved_csr() -> PreloadedObject {
     let spec = json!({"request": node_csr_pem(), "usages": ["digital signature", "client auth"],
         "signerName": "kubernetes.io/kube-apiserver-client-kubelet"});
     let condition = json!({"type": "Approved", "status": "True", "lastUpdateTime": "2026-01-01T00:00:00Z"});
     let metadata = json!({"name": "r", "uid": "1", "creationTimestamp": "2026-01-01T00:00:00Z"});
     let object = json!({"apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest", "metadata": metadata,
         "spec": spec, "status": {"conditions": [condition]}});
-    SeededObject { group: "certificates.k8s.io", plural: "certificatesigningrequests", object }
+    PreloadedObject { group: "certificates.k8s.io", plural: "certificatesigningrequests", object }
 }
 
 #[tokio::test(start_paused = true)]
 async fn approved_csr_is_signed_then_cleaned_up() {
-    let cluster = Cluster::start_seeded(ServerKind::Real, vec![approved_csr()], &[]).await;
+    let cluster = TestCluster::start_seeded(ApiServerVariant::Real, vec![approved_csr()], &[]).await;
     let config = Config {
         controllers: ["signing", "cleaner"]
             .map(|name| format!("certificatesigningrequest-{name}-controller"))

@@ -1,6 +1,6 @@
 //! Tests that controllers do not write to an idle cluster.
 
-use super::cluster::{Cluster, ServerKind, on_both};
+use super::cluster::{ApiServerVariant, TestCluster, on_both};
 use super::workloads::{is_rolled_out, web_deployment};
 use super::{daemonsets, jobs, stateful, survivors};
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
@@ -19,17 +19,17 @@ on_both!(idle_cluster_causes_no_writes);
 
 #[tokio::test(start_paused = true)]
 async fn idle_cluster_causes_no_writes_on_1_37() {
-    idle_cluster_causes_no_writes(ServerKind::Recent).await;
+    idle_cluster_causes_no_writes(ApiServerVariant::Recent).await;
 }
 
 /// Returns the store's revision, which every write increments.
-async fn revision(cluster: &Cluster) -> u64 {
+async fn revision(cluster: &TestCluster) -> u64 {
     let list = Api::<Pod>::all(cluster.client.clone()).list(&ListParams::default()).await.unwrap();
     list.metadata.resource_version.unwrap().parse().unwrap()
 }
 
 /// Creates objects of the kinds that only the real API server supports.
-async fn create_real_server_objects(cluster: &Cluster) {
+async fn create_real_server_objects(cluster: &TestCluster) {
     let hard = json!({"pods": "99", "count/configmaps": "99"});
     cluster.create::<ResourceQuota>(json!({"metadata": {"name": "q"}, "spec": {"hard": hard}})).await;
     let spec = json!({"accessModes": ["ReadWriteOnce"], "storageClassName": "", "capacity": {"storage": "1Gi"}, "hostPath": {"path": "/srv"}});
@@ -46,8 +46,8 @@ async fn create_real_server_objects(cluster: &Cluster) {
     survivors::create_cluster_scoped::<ServiceCIDR>(cluster, range).await;
 }
 
-async fn idle_cluster_causes_no_writes(server: ServerKind) {
-    let cluster = Cluster::start(server, &["*"]).await;
+async fn idle_cluster_causes_no_writes(server: ApiServerVariant) {
+    let cluster = TestCluster::start(server, &["*"]).await;
     cluster.create_node("node-1").await;
     cluster.keep_node_alive("node-1");
     let kubelet = cluster.run_pods();
@@ -72,7 +72,7 @@ async fn idle_cluster_causes_no_writes(server: ServerKind) {
         json!({"clusterIP": "10.96.0.8", "ipFamilies": ["IPv4"], "ports": [{"port": 80, "protocol": "TCP"}]});
     cluster.create::<Service>(json!({"metadata": {"name": "outside"}, "spec": outside})).await;
     cluster.create::<Endpoints>(json!({"metadata": {"name": "outside"}, "subsets": subsets})).await;
-    if !matches!(server, ServerKind::Fake) {
+    if !matches!(server, ApiServerVariant::Fake) {
         create_real_server_objects(&cluster).await;
     }
     cluster.wait_until("the set is there", || stateful::is_settled(&cluster, 2)).await;

@@ -1,6 +1,6 @@
 //! Job and CronJob tests against the fake and the real API server.
 
-use super::cluster::{Cluster, ServerKind, on_both};
+use super::cluster::{ApiServerVariant, TestCluster, on_both};
 use k8s_openapi::api::batch::v1::{CronJob, Job, JobStatus};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, Patch, PatchParams};
@@ -29,19 +29,19 @@ pub(crate) fn job_manifest(spec: Value, ends: &str) -> Value {
     job
 }
 
-pub(crate) async fn status(cluster: &Cluster) -> JobStatus {
+pub(crate) async fn status(cluster: &TestCluster) -> JobStatus {
     cluster.api::<Job>().get("sum").await.unwrap().status.unwrap_or_default()
 }
 
 /// Returns the type and reason of the Job's terminal condition, if it has finished.
-pub(crate) async fn terminal_condition(cluster: &Cluster) -> Option<(String, String)> {
+pub(crate) async fn terminal_condition(cluster: &TestCluster) -> Option<(String, String)> {
     let conditions = status(cluster).await.conditions.unwrap_or_default();
     let terminal =
         conditions.into_iter().find(|condition| matches!(condition.type_.as_str(), "Complete" | "Failed"))?;
     Some((terminal.type_, terminal.reason.unwrap()))
 }
 
-async fn assert_finished(cluster: &Cluster, condition_type: &str, reason: &str) {
+async fn assert_finished(cluster: &TestCluster, condition_type: &str, reason: &str) {
     cluster.wait_until("it is over", || async { terminal_condition(cluster).await.is_some() }).await;
     assert_eq!(terminal_condition(cluster).await, Some((condition_type.into(), reason.into())));
     let tracked =
@@ -51,8 +51,8 @@ async fn assert_finished(cluster: &Cluster, condition_type: &str, reason: &str) 
         .await;
 }
 
-async fn job_runs_until_completions_are_reached(server: ServerKind) {
-    let cluster = Cluster::start(server, &["job-controller"]).await;
+async fn job_runs_until_completions_are_reached(server: ApiServerVariant) {
+    let cluster = TestCluster::start(server, &["job-controller"]).await;
     cluster.run_pods();
     cluster.create::<Job>(job_manifest(json!({}), "well")).await;
     assert_finished(&cluster, "Complete", "CompletionsReached").await;
@@ -63,8 +63,8 @@ async fn job_runs_until_completions_are_reached(server: ServerKind) {
     assert!(cluster.events().await.contains(&"Completed Job completed".into()));
 }
 
-async fn indexed_job_retries_and_reports_failed_indexes(server: ServerKind) {
-    let cluster = Cluster::start(server, &["job-controller"]).await;
+async fn indexed_job_retries_and_reports_failed_indexes(server: ApiServerVariant) {
+    let cluster = TestCluster::start(server, &["job-controller"]).await;
     cluster.run_pods();
     let spec = json!({"completionMode": "Indexed", "completions": 4, "backoffLimitPerIndex": 1});
     cluster.create::<Job>(job_manifest(spec, "evenly")).await;
@@ -81,17 +81,17 @@ async fn indexed_job_retries_and_reports_failed_indexes(server: ServerKind) {
     );
 }
 
-async fn job_fails_when_backoff_limit_is_exceeded(server: ServerKind) {
-    let cluster = Cluster::start(server, &["job-controller"]).await;
+async fn job_fails_when_backoff_limit_is_exceeded(server: ApiServerVariant) {
+    let cluster = TestCluster::start(server, &["job-controller"]).await;
     cluster.run_pods();
     cluster.create::<Job>(job_manifest(json!({"backoffLimit": 1, "parallelism": 1}), "badly")).await;
     assert_finished(&cluster, "Failed", "BackoffLimitExceeded").await;
     assert_eq!(status(&cluster).await.failed, Some(2));
 }
 
-async fn suspended_job_resumes_and_is_deleted_after_ttl(server: ServerKind) {
+async fn suspended_job_resumes_and_is_deleted_after_ttl(server: ApiServerVariant) {
     let names = ["job-controller", "ttl-after-finished-controller", "garbage-collector-controller"];
-    let cluster = Cluster::start(server, &names).await;
+    let cluster = TestCluster::start(server, &names).await;
     cluster.run_pods();
     cluster
         .create::<Job>(job_manifest(json!({"suspend": true, "ttlSecondsAfterFinished": 60}), "well"))
@@ -120,8 +120,8 @@ pub(crate) fn cron_job_manifest(spec: Value) -> Value {
     cron
 }
 
-async fn cronjob_replaces_job_every_minute(server: ServerKind) {
-    let cluster = Cluster::start(server, &["cronjob-controller"]).await;
+async fn cronjob_replaces_job_every_minute(server: ApiServerVariant) {
+    let cluster = TestCluster::start(server, &["cronjob-controller"]).await;
     cluster.create::<CronJob>(cron_job_manifest(json!({"concurrencyPolicy": "Replace"}))).await;
     let names = || async {
         let jobs: Vec<Job> = cluster.list().await;
@@ -138,8 +138,8 @@ async fn cronjob_replaces_job_every_minute(server: ServerKind) {
         .await;
 }
 
-async fn job_adopts_orphaned_pod_and_releases_relabeled_pod(server: ServerKind) {
-    let cluster = Cluster::start(server, &["job-controller"]).await;
+async fn job_adopts_orphaned_pod_and_releases_relabeled_pod(server: ApiServerVariant) {
+    let cluster = TestCluster::start(server, &["job-controller"]).await;
     cluster.run_pods();
     cluster.create::<Job>(job_manifest(json!({}), "")).await;
     cluster.wait_until("two pods", || async { status(&cluster).await.ready == Some(2) }).await;

@@ -1,6 +1,6 @@
 //! Tests LoadBalancer Services and EndpointSlice mirroring against the real API server.
 
-use super::cluster::{Cluster, ServerKind};
+use super::cluster::{ApiServerVariant, TestCluster};
 use k8s_openapi::api::core::v1::{Endpoints, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::{DeleteParams, Patch, PatchParams};
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-fn run(cluster: &Cluster, with: impl FnOnce(ControllerManager) -> ControllerManager) -> DropGuard {
+fn run(cluster: &TestCluster, with: impl FnOnce(ControllerManager) -> ControllerManager) -> DropGuard {
     let config = Config { controllers: Vec::new(), clock: cluster.clock, ..Config::default() };
     let shutdown = CancellationToken::new();
     tokio::spawn(with(ControllerManager::new(cluster.client.clone(), config)).run(shutdown.clone()));
@@ -22,14 +22,14 @@ fn service(name: &str) -> Value {
     json!({"metadata": {"name": name}, "spec": {"type": "LoadBalancer", "selector": {"app": name}, "ports": [{"port": 80}]}})
 }
 
-async fn address(cluster: &Cluster, name: &str) -> Option<String> {
+async fn address(cluster: &TestCluster, name: &str) -> Option<String> {
     let service = cluster.api::<Service>().get(name).await.unwrap();
     service.status?.load_balancer?.ingress?.remove(0).ip
 }
 
 #[tokio::test(start_paused = true)]
 async fn local_load_balancer_allocates_and_reuses_ips() {
-    let cluster = Cluster::start(ServerKind::Real, &[]).await;
+    let cluster = TestCluster::start(ApiServerVariant::Real, &[]).await;
     let _stop = run(&cluster, |manager| {
         manager.with(|informers| {
             let balancers = LocalBalancers::new(informers.get(), "192.0.2.0/29".parse().unwrap());
@@ -55,7 +55,7 @@ async fn local_load_balancer_allocates_and_reuses_ips() {
 
 #[tokio::test(start_paused = true)]
 async fn load_balancer_sync_retries_after_cloud_error() {
-    let cluster = Cluster::start(ServerKind::Real, &[]).await;
+    let cluster = TestCluster::start(ApiServerVariant::Real, &[]).await;
     let memory = Arc::new(MemoryCloud::default());
     memory.fail([CloudError::Failed("no money".into()), CloudError::Failed("no money".into())]);
     let (provider, config) = (memory.clone(), CloudConfig::default());
@@ -75,7 +75,7 @@ async fn load_balancer_sync_retries_after_cloud_error() {
 
 #[tokio::test(start_paused = true)]
 async fn custom_endpoints_are_mirrored_to_endpoint_slice() {
-    let cluster = Cluster::start(ServerKind::Real, &["endpointslice-mirroring-controller"]).await;
+    let cluster = TestCluster::start(ApiServerVariant::Real, &["endpointslice-mirroring-controller"]).await;
     cluster
         .create::<Service>(
             json!({"metadata": {"name": "db"}, "spec": {"ports": [{"port": 5432, "targetPort": 8080}]}}),

@@ -1,7 +1,7 @@
 //! Storage version migration tests, including an API server that gains the StorageVersionMigration kind after
 //! the controllers have started.
 
-use super::cluster::{Cluster, ServerKind};
+use super::cluster::{ApiServerVariant, TestCluster};
 use super::faults::assert_converges_under_faults;
 use futures::FutureExt;
 use http::{Method, Request};
@@ -13,7 +13,7 @@ const MIGRATIONS: &str = "/apis/storagemigration.k8s.io/v1beta1/storageversionmi
 const WIDGETS: &str = "/apis/example.com/v1/widgets";
 
 pub(crate) async fn send_json(
-    cluster: &Cluster,
+    cluster: &TestCluster,
     method: Method,
     path: &str,
     body: Value,
@@ -23,7 +23,7 @@ pub(crate) async fn send_json(
     cluster.client.request(request.body(body.to_string().into_bytes()).unwrap()).await
 }
 
-pub(crate) async fn list_items(cluster: &Cluster, path: &str) -> Option<Vec<Value>> {
+pub(crate) async fn list_items(cluster: &TestCluster, path: &str) -> Option<Vec<Value>> {
     send_json(cluster, Method::GET, path, Value::Null).await.ok()?["items"].as_array().cloned()
 }
 
@@ -34,7 +34,7 @@ fn version(name: &str, storage: bool) -> Value {
 
 /// Creates a CRD for the resource at `path`, and `count` custom resources of it.
 async fn create_crd_with_objects(
-    cluster: &Cluster,
+    cluster: &TestCluster,
     path: &str,
     kind: &str,
     count: usize,
@@ -51,7 +51,7 @@ async fn create_crd_with_objects(
     }
 }
 
-async fn migrate(cluster: &Cluster, count: usize) -> String {
+async fn migrate(cluster: &TestCluster, count: usize) -> String {
     create_crd_with_objects(cluster, WIDGETS, "Widget", count, json!({"size": 1})).await;
     let newer = json!({"spec": {"versions": [version("v1", false), version("v2", true)]}});
     send_json(cluster, Method::PATCH, &format!("{CRDS}/widgets.example.com"), newer).await.unwrap();
@@ -72,14 +72,14 @@ async fn migrate(cluster: &Cluster, count: usize) -> String {
 
 #[tokio::test(start_paused = true)]
 async fn storage_migration_rewrites_objects_on_every_page() {
-    let cluster = Cluster::bare(ServerKind::Real).await;
+    let cluster = TestCluster::bare(ApiServerVariant::Real).await;
     cluster.run_controllers(cluster.client.clone(), MIGRATOR, Default::default()).await;
     assert_eq!(migrate(&cluster, 210).await, "210");
 }
 
 #[tokio::test(start_paused = true)]
 async fn storage_migration_converges_under_fault_injection() {
-    assert_converges_under_faults(ServerKind::Real, MIGRATOR, |cluster| {
+    assert_converges_under_faults(ApiServerVariant::Real, MIGRATOR, |cluster| {
         async move { migrate(&cluster, 2).await }.boxed()
     })
     .await;
@@ -88,7 +88,7 @@ async fn storage_migration_converges_under_fault_injection() {
 #[tokio::test(start_paused = true)]
 async fn storage_migration_trims_crd_stored_versions() {
     const STABLE: &str = "/apis/storagemigration.k8s.io/v1/storageversionmigrations";
-    let cluster = Cluster::start(ServerKind::Recent, MIGRATOR).await;
+    let cluster = TestCluster::start(ApiServerVariant::Recent, MIGRATOR).await;
     create_crd_with_objects(&cluster, WIDGETS, "Widget", 2, json!({"size": 1})).await;
     let newer = json!({"spec": {"versions": [version("v1", false), version("v2", true)]}});
     send_json(&cluster, Method::PATCH, &format!("{CRDS}/widgets.example.com"), newer).await.unwrap();

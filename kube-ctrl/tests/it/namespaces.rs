@@ -1,6 +1,6 @@
 //! Namespace lifecycle tests against the fake and the real API server.
 
-use super::cluster::{Cluster, ServerKind, from, on_both};
+use super::cluster::{ApiServerVariant, TestCluster, from, on_both};
 use k8s_openapi::api::core::v1::{ConfigMap, Namespace, Pod, ServiceAccount};
 use kube::api::{Api, DeleteParams, ListParams, PostParams};
 use serde_json::json;
@@ -13,8 +13,8 @@ on_both!(
 const NAMESPACES: [&str; 3] =
     ["namespace-controller", "serviceaccount-controller", "root-ca-certificate-publisher-controller"];
 
-async fn default_service_account_and_root_ca_are_recreated(server: ServerKind) {
-    let cluster = Cluster::start(server, &NAMESPACES).await;
+async fn default_service_account_and_root_ca_are_recreated(server: ApiServerVariant) {
+    let cluster = TestCluster::start(server, &NAMESPACES).await;
     let complete = || async {
         let accounts: Vec<ServiceAccount> = cluster.list().await;
         let maps: Vec<ConfigMap> = cluster.list().await;
@@ -26,8 +26,8 @@ async fn default_service_account_and_root_ca_are_recreated(server: ServerKind) {
     cluster.wait_until("made again", complete).await;
 }
 
-async fn namespace_deletion_removes_pods_before_other_content(server: ServerKind) {
-    let cluster = Cluster::start(server, &NAMESPACES).await;
+async fn namespace_deletion_removes_pods_before_other_content(server: ApiServerVariant) {
+    let cluster = TestCluster::start(server, &NAMESPACES).await;
     cluster.namespace("team").await;
     let (pods, maps): (Api<Pod>, Api<ConfigMap>) =
         (Api::namespaced(cluster.client.clone(), "team"), Api::namespaced(cluster.client.clone(), "team"));

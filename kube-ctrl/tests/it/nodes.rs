@@ -1,6 +1,6 @@
 //! Node lifecycle, taint eviction, node IPAM and pod garbage collection tests.
 
-use super::cluster::{Cluster, ServerKind, on_both};
+use super::cluster::{ApiServerVariant, TestCluster, on_both};
 use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{Api, DeleteParams, Patch, PatchParams};
@@ -28,7 +28,7 @@ fn pod(name: &str, node: &str, seconds: u32) -> Value {
     })
 }
 
-async fn create_running_pod(cluster: &Cluster, name: &str, node: &str, seconds: u32) {
+async fn create_running_pod(cluster: &TestCluster, name: &str, node: &str, seconds: u32) {
     cluster.create::<Pod>(pod(name, node, seconds)).await;
     let conditions = ["Ready", "Initialized"].map(|type_| json!({"type": type_, "status": "True"}));
     let status = json!({"status": {"phase": "Running", "conditions": conditions}});
@@ -46,8 +46,9 @@ fn taints(node: &Node) -> Vec<(String, String)> {
     taints.map(|taint| (taint.key.clone(), taint.effect.clone())).collect()
 }
 
-async fn unreachable_node_is_tainted_evicts_pods_and_recovers(server: ServerKind) {
-    let cluster = Cluster::start(server, &["node-lifecycle-controller", "taint-eviction-controller"]).await;
+async fn unreachable_node_is_tainted_evicts_pods_and_recovers(server: ApiServerVariant) {
+    let cluster =
+        TestCluster::start(server, &["node-lifecycle-controller", "taint-eviction-controller"]).await;
     let nodes: Api<Node> = Api::all(cluster.client.clone());
     cluster.create_node("alive").await;
     cluster.create_node("dead").await;
@@ -67,7 +68,9 @@ async fn unreachable_node_is_tainted_evicts_pods_and_recovers(server: ServerKind
     let conditions = lost.status.unwrap().conditions.unwrap();
     let has = |type_: &str, status: &str| conditions.iter().any(|c| c.type_ == type_ && c.status == status);
     // The fake API server replaces lists instead of merging them, which drops the other conditions.
-    assert!(has("Ready", "False") && (has("Initialized", "True") || matches!(server, ServerKind::Fake)));
+    assert!(
+        has("Ready", "False") && (has("Initialized", "True") || matches!(server, ApiServerVariant::Fake))
+    );
 
     tokio::time::sleep(Duration::from_secs(280)).await;
     assert!(cluster.api::<Pod>().get("lost").await.unwrap().metadata.deletion_timestamp.is_none());
@@ -93,7 +96,7 @@ async fn unreachable_node_is_tainted_evicts_pods_and_recovers(server: ServerKind
 
 #[tokio::test(start_paused = true)]
 async fn stale_lease_cache_does_not_mark_node_not_ready() {
-    let cluster = Cluster::start(ServerKind::Recent, &["node-ipam-controller"]).await;
+    let cluster = TestCluster::start(ApiServerVariant::Recent, &["node-ipam-controller"]).await;
     // These informers are never started, so their Lease cache stays stale.
     let informers = Arc::new(Informers::new(cluster.client.clone(), 1));
     let controller =
@@ -113,8 +116,9 @@ async fn stale_lease_cache_does_not_mark_node_not_ready() {
     assert_eq!([is_marked("alive").await, is_marked("dead").await], [false, true]);
 }
 
-async fn full_node_disruption_evicts_no_pods(server: ServerKind) {
-    let cluster = Cluster::start(server, &["node-lifecycle-controller", "taint-eviction-controller"]).await;
+async fn full_node_disruption_evicts_no_pods(server: ApiServerVariant) {
+    let cluster =
+        TestCluster::start(server, &["node-lifecycle-controller", "taint-eviction-controller"]).await;
     cluster.create_node("a").await;
     cluster.create_node("b").await;
     create_running_pod(&cluster, "p", "a", 1).await;
@@ -128,8 +132,8 @@ async fn full_node_disruption_evicts_no_pods(server: ServerKind) {
     assert!(cluster.api::<Pod>().get("p").await.unwrap().metadata.deletion_timestamp.is_none());
 }
 
-async fn node_ipam_allocates_distinct_pod_cidrs(server: ServerKind) {
-    let cluster = Cluster::start(server, &["node-ipam-controller"]).await;
+async fn node_ipam_allocates_distinct_pod_cidrs(server: ApiServerVariant) {
+    let cluster = TestCluster::start(server, &["node-ipam-controller"]).await;
     for name in ["a", "b", "c"] {
         cluster.create_node(name).await;
     }
@@ -145,8 +149,8 @@ async fn node_ipam_allocates_distinct_pod_cidrs(server: ServerKind) {
     assert_eq!(networks().await, ["10.244.0.0/24", "10.244.1.0/24", "10.244.2.0/24"]);
 }
 
-async fn pod_gc_deletes_orphaned_pods_after_quarantine(server: ServerKind) {
-    let cluster = Cluster::start(server, &["pod-garbage-collector-controller"]).await;
+async fn pod_gc_deletes_orphaned_pods_after_quarantine(server: ApiServerVariant) {
+    let cluster = TestCluster::start(server, &["pod-garbage-collector-controller"]).await;
     cluster.create_node("here").await;
     create_running_pod(&cluster, "kept", "here", 300).await;
     create_running_pod(&cluster, "orphan", "gone", 300).await;
@@ -167,12 +171,13 @@ async fn pod_gc_deletes_orphaned_pods_after_quarantine(server: ServerKind) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn clock_step_affects_neither_node_readiness_nor_toleration_time() {
+async fn wall_clock_jump_affects_neither_node_readiness_nor_toleration_time() {
     thread_local!(static HOURS: Cell<i64> = const { Cell::new(0) });
     let clock = Clock::anchored("2026-01-01T00:00:00Z".parse().unwrap());
     let clock = clock.with_steps(|| SignedDuration::from_hours(HOURS.get()));
     let controllers = ["node-lifecycle-controller", "taint-eviction-controller"];
-    let cluster = Cluster::with_client(ServerKind::Fake.admin(clock).await, None, clock, &controllers).await;
+    let cluster =
+        TestCluster::with_client(ApiServerVariant::Fake.admin(clock).await, None, clock, &controllers).await;
     cluster.create_node("alive").await;
     cluster.create_node("dead").await;
     cluster.keep_node_alive("alive");

@@ -1,17 +1,17 @@
 //! ResourceQuota tests against the real API server.
 
-use super::cluster::{Cluster, ServerKind};
+use super::cluster::{ApiServerVariant, TestCluster};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, ResourceQuota, Service};
 use kube::api::{Api, DeleteParams, Patch, PatchParams};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-async fn used(cluster: &Cluster, quota: &str) -> Value {
+async fn used(cluster: &TestCluster, quota: &str) -> Value {
     let quota = cluster.api::<ResourceQuota>().get(quota).await.unwrap();
     json!(quota.status.and_then(|status| status.used))
 }
 
-async fn wait_for_usage(cluster: &Cluster, quota: &str, expected: Value) {
+async fn wait_for_usage(cluster: &TestCluster, quota: &str, expected: Value) {
     let matches_expected = || async { used(cluster, quota).await == expected };
     for _ in 0..600 {
         if matches_expected().await {
@@ -24,7 +24,7 @@ async fn wait_for_usage(cluster: &Cluster, quota: &str, expected: Value) {
 
 #[tokio::test(start_paused = true)]
 async fn quota_usage_follows_object_creation_and_deletion() {
-    let cluster = Cluster::start(ServerKind::Real, &["resourcequota-controller"]).await;
+    let cluster = TestCluster::start(ApiServerVariant::Real, &["resourcequota-controller"]).await;
     let quota = |name: &str, spec: Value| json!({"metadata": {"name": name}, "spec": spec});
     let hard = json!({"pods": "9", "requests.cpu": "9", "services.nodeports": "9", "count/configmaps": "9"});
     cluster.create::<ResourceQuota>(quota("all", json!({"hard": hard}))).await;
@@ -62,8 +62,8 @@ async fn quota_usage_follows_object_creation_and_deletion() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn quota_keeps_admission_charge_until_cache_catches_up() {
-    let cluster = Cluster::start(ServerKind::Real, &["resourcequota-controller"]).await;
+async fn quota_usage_from_admission_is_kept_until_cache_catches_up() {
+    let cluster = TestCluster::start(ApiServerVariant::Real, &["resourcequota-controller"]).await;
     cluster
         .create::<ResourceQuota>(json!({"metadata": {"name": "q"}, "spec": {"hard": {"pods": "1"}}}))
         .await;

@@ -1,6 +1,6 @@
 //! Tests for features added after Kubernetes 1.35.
 
-use super::cluster::{Cluster, ServerKind};
+use super::cluster::{ApiServerVariant, TestCluster};
 use super::faults::{assert_converges_under_faults, settle};
 use super::migration::{list_items, send_json};
 use super::{survivors, workloads};
@@ -32,17 +32,17 @@ fn self_signed_ca_pem() -> String {
     params.self_signed(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()).unwrap().pem()
 }
 
-async fn post(cluster: &Cluster, path: &str, name: &str, spec: Value) -> Value {
+async fn post(cluster: &TestCluster, path: &str, name: &str, spec: Value) -> Value {
     send_json(cluster, Method::POST, path, json!({"metadata": {"name": name}, "spec": spec})).await.unwrap()
 }
 
 /// Lists the objects at `path` and returns each object's value at a JSON pointer.
-async fn field_values(cluster: &Cluster, path: &str, pointer: &str) -> Vec<Value> {
+async fn field_values(cluster: &TestCluster, path: &str, pointer: &str) -> Vec<Value> {
     let all = list_items(cluster, path).await.unwrap();
     all.iter().map(|one| one.pointer(pointer).cloned().unwrap_or_default()).collect()
 }
 
-async fn wait_for_values(cluster: &Cluster, path: &str, pointer: &str, expected: Value) {
+async fn wait_for_values(cluster: &TestCluster, path: &str, pointer: &str, expected: Value) {
     let description = format!("{path} {pointer} {expected}");
     cluster
         .wait_until(&description, || async { json!(field_values(cluster, path, pointer).await) == expected })
@@ -55,7 +55,7 @@ fn pod(more: &Value) -> Value {
     spec
 }
 
-async fn trust_bundle_scenario(cluster: &Cluster) -> String {
+async fn trust_bundle_scenario(cluster: &TestCluster) -> String {
     let spec =
         json!({"signerName": "kubernetes.io/kube-apiserver-serving", "trustBundle": self_signed_ca_pem()});
     post(cluster, BUNDLES, "kubernetes.io:kube-apiserver-serving:old", spec).await;
@@ -74,7 +74,7 @@ async fn trust_bundle_scenario(cluster: &Cluster) -> String {
 }
 
 /// Allocates a device to each of two pods, taints one device with a DeviceTaintRule, and waits for the eviction.
-async fn device_eviction_scenario(cluster: &Cluster) -> String {
+async fn device_eviction_scenario(cluster: &TestCluster) -> String {
     for name in ["a", "b"] {
         let requests = json!([{"name": "r", "exactly": {"deviceClassName": "gpu"}}]);
         post(cluster, CLAIMS, name, json!({"devices": {"requests": requests}})).await;
@@ -100,7 +100,7 @@ async fn device_eviction_scenario(cluster: &Cluster) -> String {
 
 #[tokio::test(start_paused = true)]
 async fn trust_bundle_controllers_converge_under_fault_injection() {
-    assert_converges_under_faults(ServerKind::Recent, TRUST_CONTROLLERS, |cluster| {
+    assert_converges_under_faults(ApiServerVariant::Recent, TRUST_CONTROLLERS, |cluster| {
         async move { trust_bundle_scenario(&cluster).await }.boxed()
     })
     .await;
@@ -108,7 +108,7 @@ async fn trust_bundle_controllers_converge_under_fault_injection() {
 
 #[tokio::test(start_paused = true)]
 async fn device_taint_eviction_converges_under_fault_injection() {
-    assert_converges_under_faults(ServerKind::Recent, DEVICE_CONTROLLERS, |cluster| {
+    assert_converges_under_faults(ApiServerVariant::Recent, DEVICE_CONTROLLERS, |cluster| {
         async move { device_eviction_scenario(&cluster).await }.boxed()
     })
     .await;
@@ -116,7 +116,8 @@ async fn device_taint_eviction_converges_under_fault_injection() {
 
 #[tokio::test(start_paused = true)]
 async fn default_rbac_roles_cover_controllers_of_1_37() {
-    let cluster = Cluster::start(ServerKind::Recent, &[TRUST_CONTROLLERS, DEVICE_CONTROLLERS].concat()).await;
+    let cluster =
+        TestCluster::start(ApiServerVariant::Recent, &[TRUST_CONTROLLERS, DEVICE_CONTROLLERS].concat()).await;
     trust_bundle_scenario(&cluster).await;
     cluster.run_pods();
     device_eviction_scenario(&cluster).await;
@@ -125,9 +126,9 @@ async fn default_rbac_roles_cover_controllers_of_1_37() {
 #[tokio::test(start_paused = true)]
 async fn pvc_unused_condition_is_set_only_from_1_37() {
     for (server, [idle, busy]) in
-        [(ServerKind::Real, [None, None]), (ServerKind::Recent, [Some("True"), Some("False")])]
+        [(ApiServerVariant::Real, [None, None]), (ApiServerVariant::Recent, [Some("True"), Some("False")])]
     {
-        let cluster = Cluster::start(server, &["persistentvolumeclaim-protection-controller"]).await;
+        let cluster = TestCluster::start(server, &["persistentvolumeclaim-protection-controller"]).await;
         let assert_condition = async |status: Option<&str>| {
             settle().await;
             assert_eq!(
@@ -150,7 +151,7 @@ async fn pvc_unused_condition_is_set_only_from_1_37() {
 
 #[tokio::test(start_paused = true)]
 async fn deployment_propagates_unknown_template_fields_to_pods() {
-    let cluster = Cluster::start(ServerKind::Fake, &["*"]).await;
+    let cluster = TestCluster::start(ApiServerVariant::Fake, &["*"]).await;
     let mut web = workloads::web_deployment(1);
     web["spec"]["template"]["spec"]["novelty"] = json!({"name": "w"});
     web["spec"]["template"]["spec"]["containers"][0]["novelty"] = json!(1);

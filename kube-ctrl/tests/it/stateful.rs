@@ -1,6 +1,6 @@
 //! StatefulSet, ReplicationController and PodDisruptionBudget tests against the fake and the real API server.
 
-use super::cluster::{Cluster, ServerKind, on_both};
+use super::cluster::{ApiServerVariant, TestCluster, on_both};
 use k8s_openapi::api::apps::v1::{ControllerRevision, StatefulSet};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, ReplicationController};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -27,7 +27,7 @@ pub(crate) fn stateful_set(spec: Value) -> Value {
     set
 }
 
-pub(crate) async fn patch(cluster: &Cluster, patch: Value) {
+pub(crate) async fn patch(cluster: &TestCluster, patch: Value) {
     let sets = cluster.api::<StatefulSet>();
     sets.patch("db", &PatchParams::default(), &Patch::Merge(patch)).await.unwrap();
 }
@@ -37,7 +37,7 @@ pub(crate) fn image_patch(tag: &str) -> Value {
 }
 
 /// Returns `<name> <image>` for each pod, sorted.
-pub(crate) async fn images(cluster: &Cluster) -> Vec<String> {
+pub(crate) async fn images(cluster: &TestCluster) -> Vec<String> {
     let pods: Vec<Pod> = cluster.list().await;
     let mut all: Vec<String> = pods
         .iter()
@@ -51,7 +51,7 @@ pub(crate) async fn images(cluster: &Cluster) -> Vec<String> {
 }
 
 /// Whether the StatefulSet's status shows all `replicas` pods as ready and at the update revision.
-pub(crate) async fn is_settled(cluster: &Cluster, replicas: i32) -> bool {
+pub(crate) async fn is_settled(cluster: &TestCluster, replicas: i32) -> bool {
     let set = cluster.api::<StatefulSet>().get("db").await.unwrap();
     let status = set.status.unwrap_or_default();
     status.observed_generation == set.metadata.generation
@@ -59,8 +59,8 @@ pub(crate) async fn is_settled(cluster: &Cluster, replicas: i32) -> bool {
         && status.current_revision == status.update_revision
 }
 
-async fn statefulset_creates_in_order_and_updates_in_reverse(server: ServerKind) {
-    let cluster = Cluster::start(server, &["statefulset-controller"]).await;
+async fn statefulset_creates_in_order_and_updates_in_reverse(server: ApiServerVariant) {
+    let cluster = TestCluster::start(server, &["statefulset-controller"]).await;
     cluster.run_pods();
     cluster.create::<StatefulSet>(stateful_set(json!({}))).await;
     cluster.wait_until("three pods", || is_settled(&cluster, 3)).await;
@@ -91,8 +91,8 @@ async fn statefulset_creates_in_order_and_updates_in_reverse(server: ServerKind)
     );
 }
 
-async fn statefulset_partition_limits_rollout_to_canary(server: ServerKind) {
-    let cluster = Cluster::start(server, &["statefulset-controller"]).await;
+async fn statefulset_partition_limits_rollout_to_canary(server: ApiServerVariant) {
+    let cluster = TestCluster::start(server, &["statefulset-controller"]).await;
     cluster.run_pods();
     cluster.create::<StatefulSet>(stateful_set(json!({}))).await;
     cluster.wait_until("three pods", || is_settled(&cluster, 3)).await;
@@ -107,8 +107,8 @@ async fn statefulset_partition_limits_rollout_to_canary(server: ServerKind) {
     cluster.wait_until("all are new", || is_settled(&cluster, 3)).await;
 }
 
-async fn statefulset_pvcs_follow_retention_policy_on_scale_down(server: ServerKind) {
-    let cluster = Cluster::start(server, &["statefulset-controller"]).await;
+async fn statefulset_pvcs_follow_retention_policy_on_scale_down(server: ApiServerVariant) {
+    let cluster = TestCluster::start(server, &["statefulset-controller"]).await;
     cluster.run_pods();
     let claim = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
     let templates = json!([{"metadata": {"name": "data"}, "spec": claim}]);
@@ -124,15 +124,16 @@ async fn statefulset_pvcs_follow_retention_policy_on_scale_down(server: ServerKi
     let owners: Vec<_> =
         claims.iter().map(|claim| (claim.metadata.name.clone().unwrap(), owner(claim))).collect();
     assert_eq!(owners, ["data-db-0", "data-db-1"].map(|name| (name.to_owned(), "StatefulSet".to_owned())));
-    // This changes the owner of an existing PVC, which must work with the permissions of upstream's RBAC role.
+    // Changing the retention policy changes the owner of an existing PVC, which must work with the
+    // permissions of upstream's RBAC role.
     let policy = json!({"whenScaled": "Delete"});
     patch(&cluster, json!({"spec": {"replicas": 0, "persistentVolumeClaimRetentionPolicy": policy}})).await;
     cluster.wait_until("no pod", || async { images(&cluster).await.is_empty() }).await;
     assert_eq!(owner(&cluster.list::<PersistentVolumeClaim>().await[0]), "Pod");
 }
 
-async fn replication_controller_releases_and_replaces_relabeled_pod(server: ServerKind) {
-    let cluster = Cluster::start(server, &["replicationcontroller-controller"]).await;
+async fn replication_controller_releases_and_replaces_relabeled_pod(server: ApiServerVariant) {
+    let cluster = TestCluster::start(server, &["replicationcontroller-controller"]).await;
     cluster.run_pods();
     let spec = stateful_set(json!({"replicas": 2, "selector": {"app": "db"}}))["spec"].clone();
     let spec =
@@ -153,8 +154,8 @@ async fn replication_controller_releases_and_replaces_relabeled_pod(server: Serv
     assert!(released.metadata.owner_references.is_none_or(|owners| owners.is_empty()));
 }
 
-async fn pdb_status_tracks_ready_pods(server: ServerKind) {
-    let cluster = Cluster::start(server, &["statefulset-controller", "disruption-controller"]).await;
+async fn pdb_status_tracks_ready_pods(server: ApiServerVariant) {
+    let cluster = TestCluster::start(server, &["statefulset-controller", "disruption-controller"]).await;
     let budget = json!({"metadata": {"name": "db"}, "spec": {"maxUnavailable": 1, "selector": {"matchLabels": {"app": "db"}}}});
     cluster.create::<PodDisruptionBudget>(budget).await;
     cluster.create::<StatefulSet>(stateful_set(json!({"podManagementPolicy": "Parallel"}))).await;

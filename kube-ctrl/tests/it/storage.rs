@@ -1,6 +1,6 @@
 //! PVC and PV tests against the real API server.
 
-use super::cluster::{Cluster, ServerKind, from};
+use super::cluster::{ApiServerVariant, TestCluster, from};
 use super::faults::{assert_converges_under_faults, settle};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
@@ -24,19 +24,19 @@ fn claim(name: &str, class: &str) -> Value {
     json!({"metadata": {"name": name}, "spec": spec})
 }
 
-async fn phase(cluster: &Cluster, name: &str) -> String {
+async fn phase(cluster: &TestCluster, name: &str) -> String {
     let claim = cluster.api::<PersistentVolumeClaim>().get(name).await.unwrap();
     claim.status.and_then(|status| status.phase).unwrap_or_default()
 }
 
-async fn volume_phase(cluster: &Cluster, name: &str) -> String {
+async fn volume_phase(cluster: &TestCluster, name: &str) -> String {
     let volume = Api::<PersistentVolume>::all(cluster.client.clone()).get_opt(name).await.unwrap();
     volume.map_or("gone".to_owned(), |volume| volume.status.unwrap().phase.unwrap_or_default())
 }
 
 #[tokio::test(start_paused = true)]
-async fn pvc_binds_smallest_fitting_pv_which_is_retained() {
-    let cluster = Cluster::start(ServerKind::Real, &STORAGE).await;
+async fn pvc_binds_smallest_fitting_pv_and_released_pv_is_not_reused() {
+    let cluster = TestCluster::start(ApiServerVariant::Real, &STORAGE).await;
     let volumes: Api<PersistentVolume> = Api::all(cluster.client.clone());
     for (name, size) in [("large", "9Gi"), ("fit", "2Gi"), ("small", "1Mi")] {
         let spec = json!({"accessModes": ["ReadWriteOnce"], "storageClassName": "by-hand", "capacity": {"storage": size},
@@ -59,7 +59,7 @@ async fn pvc_binds_smallest_fitting_pv_which_is_retained() {
     assert_eq!(volume_phase(&cluster, "large").await, "Bound", "what is released is nobody's");
 }
 
-async fn start_provisioner(cluster: &Cluster) -> (Arc<MemoryFolders>, CancellationToken) {
+async fn start_provisioner(cluster: &TestCluster) -> (Arc<MemoryFolders>, CancellationToken) {
     let classes: Api<StorageClass> = Api::all(cluster.client.clone());
     let class = json!({"metadata": {"name": "local-path"}, "provisioner": PROVISIONER, "reclaimPolicy": "Delete",
         "volumeBindingMode": "WaitForFirstConsumer", "allowVolumeExpansion": true});
@@ -74,7 +74,7 @@ async fn start_provisioner(cluster: &Cluster) -> (Arc<MemoryFolders>, Cancellati
     (volume_dirs, shutdown)
 }
 
-async fn select_node(cluster: &Cluster, claim: &str) {
+async fn select_node(cluster: &TestCluster, claim: &str) {
     let chosen = json!({"metadata": {"annotations": {"volume.kubernetes.io/selected-node": "node-1"}}});
     let claims = cluster.api::<PersistentVolumeClaim>();
     claims.patch(claim, &PatchParams::default(), &Patch::Merge(chosen)).await.unwrap();
@@ -82,7 +82,7 @@ async fn select_node(cluster: &Cluster, claim: &str) {
 
 #[tokio::test(start_paused = true)]
 async fn local_path_volume_is_provisioned_expanded_and_deleted() {
-    let cluster = Cluster::start(ServerKind::Real, &STORAGE).await;
+    let cluster = TestCluster::start(ApiServerVariant::Real, &STORAGE).await;
     let (volume_dirs, _stop) = start_provisioner(&cluster).await;
     cluster.create::<PersistentVolumeClaim>(claim("data", "local-path")).await;
     let expected_event = "WaitForFirstConsumer waiting for first consumer to be created before binding";
@@ -112,7 +112,7 @@ async fn local_path_volume_is_provisioned_expanded_and_deleted() {
 
 #[tokio::test(start_paused = true)]
 async fn local_path_directory_is_kept_for_restored_pvc() {
-    let cluster = Cluster::start(ServerKind::Real, &STORAGE).await;
+    let cluster = TestCluster::start(ApiServerVariant::Real, &STORAGE).await;
     let (volume_dirs, _stop) = start_provisioner(&cluster).await;
     volume_dirs.make("old").await.unwrap();
     let mut restored = claim("data", "local-path");
@@ -136,7 +136,7 @@ async fn local_path_directory_is_kept_for_restored_pvc() {
 
 #[tokio::test(start_paused = true)]
 async fn ephemeral_volume_pvc_is_created_and_bound() {
-    let cluster = Cluster::start(ServerKind::Real, &STORAGE).await;
+    let cluster = TestCluster::start(ApiServerVariant::Real, &STORAGE).await;
     let (_volume_dirs, _stop) = start_provisioner(&cluster).await;
     let template = json!({"spec": claim("", "local-path")["spec"]});
     let volumes = json!([{"name": "scratch", "ephemeral": {"volumeClaimTemplate": template}}]);
@@ -151,7 +151,7 @@ async fn ephemeral_volume_pvc_is_created_and_bound() {
 }
 
 /// Creates a PV with the `Recycle` policy that the PVC `first` has released and the PVC `second` is waiting for.
-async fn release_recyclable_volume(cluster: &Cluster) {
+async fn release_recyclable_volume(cluster: &TestCluster) {
     let spec = json!({"accessModes": ["ReadWriteOnce"], "storageClassName": "by-hand", "capacity": {"storage": "1Gi"},
         "persistentVolumeReclaimPolicy": "Recycle", "hostPath": {"path": "/srv"}});
     let volume = from(json!({"metadata": {"name": "v"}, "spec": spec}));
@@ -167,7 +167,7 @@ async fn release_recyclable_volume(cluster: &Cluster) {
 
 #[tokio::test(start_paused = true)]
 async fn pv_recycling_converges_under_fault_injection() {
-    assert_converges_under_faults(ServerKind::Real, &STORAGE, |cluster| {
+    assert_converges_under_faults(ApiServerVariant::Real, &STORAGE, |cluster| {
         Box::pin(async move {
             release_recyclable_volume(&cluster).await;
             let pods: Api<Pod> = Api::namespaced(cluster.client.clone(), "default");
@@ -188,7 +188,7 @@ async fn pv_recycling_converges_under_fault_injection() {
 
 #[tokio::test(start_paused = true)]
 async fn recycled_pv_binds_next_pvc_after_recycler_succeeds() {
-    let cluster = Cluster::start(ServerKind::Real, &STORAGE).await;
+    let cluster = TestCluster::start(ApiServerVariant::Real, &STORAGE).await;
     release_recyclable_volume(&cluster).await;
     let pods: Api<Pod> = Api::namespaced(cluster.client.clone(), "default");
     let recycler = || async { pods.get_opt("recycler-for-v").await.unwrap() };

@@ -1,6 +1,6 @@
 //! Tests that start the controllers on a pre-populated store.
 
-use super::cluster::{Cluster, SeededObject, ServerKind, on_both};
+use super::cluster::{ApiServerVariant, PreloadedObject, TestCluster, on_both};
 use super::workloads::{is_rolled_out, web_deployment};
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use k8s_openapi::api::coordination::v1::Lease;
@@ -57,29 +57,29 @@ fn with_fields(mut object: Value, fields: Value) -> Value {
 }
 
 /// Returns one undecodable object for each watched resource.
-fn malformed() -> Vec<SeededObject> {
+fn malformed() -> Vec<PreloadedObject> {
     let malformed_object = |(group, plural, namespaced)| {
         let wrong = json!({"spec": "x", "data": "x", "subsets": "x", "endpoints": "x", "secrets": "x"});
         let name = format!("odd-{plural}");
-        SeededObject { group, plural, object: with_fields(object_named(&name, namespaced), wrong) }
+        PreloadedObject { group, plural, object: with_fields(object_named(&name, namespaced), wrong) }
     };
     WATCHED.into_iter().map(malformed_object).collect()
 }
 
-async fn malformed_objects_do_not_block_controllers(server: ServerKind) {
+async fn malformed_objects_do_not_block_controllers(server: ApiServerVariant) {
     let mut stored = malformed();
     // Dependents of an undecodable owner must not be garbage collected.
     let owner = json!([{"apiVersion": "apps/v1", "kind": "Deployment", "name": "odd-deployments", "uid": "uid-odd-deployments"}]);
     let mut child = object_named("child", true);
     child["metadata"]["ownerReferences"] = owner;
-    stored.push(SeededObject { group: "core", plural: "configmaps", object: child });
+    stored.push(PreloadedObject { group: "core", plural: "configmaps", object: child });
     let malformed_node = with_fields(
         object_named("taken", false),
         json!({"spec": {"podCIDR": "10.244.0.0/24", "taints": "x"}}),
     );
-    stored.push(SeededObject { group: "core", plural: "nodes", object: malformed_node });
+    stored.push(PreloadedObject { group: "core", plural: "nodes", object: malformed_node });
 
-    let cluster = Cluster::start_seeded(server, stored, &["*"]).await;
+    let cluster = TestCluster::start_seeded(server, stored, &["*"]).await;
     cluster.run_pods();
     cluster.create_node("node-1").await;
     let service =
@@ -104,8 +104,8 @@ async fn malformed_objects_do_not_block_controllers(server: ServerKind) {
     assert!(cluster.api::<ConfigMap>().get_opt("child").await.unwrap().is_some());
 }
 
-async fn pvc_protection_honors_malformed_pod(server: ServerKind) {
-    let pod = |name: &str, spec: Value| SeededObject {
+async fn pvc_protection_honors_malformed_pod(server: ApiServerVariant) {
+    let pod = |name: &str, spec: Value| PreloadedObject {
         group: "core",
         plural: "pods",
         object: with_fields(object_named(name, true), json!({"spec": spec})),
@@ -114,7 +114,7 @@ async fn pvc_protection_honors_malformed_pod(server: ServerKind) {
     let user = json!({"nodeName": "n", "containers": "x", "volumes": [volume]});
     let stored = vec![pod("odd", "x".into()), pod("user", user)];
     let cluster =
-        Cluster::start_seeded(server, stored, &["persistentvolumeclaim-protection-controller"]).await;
+        TestCluster::start_seeded(server, stored, &["persistentvolumeclaim-protection-controller"]).await;
     let claims = cluster.api::<PersistentVolumeClaim>();
     for name in ["used", "free"] {
         let metadata = json!({"name": name, "finalizers": ["kubernetes.io/pvc-protection"]});
@@ -128,7 +128,7 @@ async fn pvc_protection_honors_malformed_pod(server: ServerKind) {
 }
 
 /// Returns a Deployment, its ReplicaSet and its pod as stored by an API server that kept zero values.
-fn with_zeros() -> Vec<SeededObject> {
+fn with_zeros() -> Vec<PreloadedObject> {
     let owned = |name: &str, owner: [&str; 2], labels: &Value| {
         let [kind, owner] = owner;
         let reference = json!({"apiVersion": "apps/v1", "kind": kind, "name": owner, "uid": format!("uid-{owner}"),
@@ -163,7 +163,7 @@ fn with_zeros() -> Vec<SeededObject> {
     set["metadata"]["annotations"] = json!({"deployment.kubernetes.io/revision": "1",
         "deployment.kubernetes.io/desired-replicas": "1", "deployment.kubernetes.io/max-replicas": "2"});
     let pod = with_fields(owned("roll-old-1", ["ReplicaSet", "roll-old"], &hashed), json!({"spec": spec}));
-    let of = |group, plural, object, api_version: &str, kind: &str| SeededObject {
+    let of = |group, plural, object, api_version: &str, kind: &str| PreloadedObject {
         group,
         plural,
         object: with_fields(object, json!({"apiVersion": api_version, "kind": kind})),
@@ -185,9 +185,9 @@ fn container() -> Value {
         "terminationMessagePath": "/dev/termination-log", "terminationMessagePolicy": "File"})
 }
 
-async fn zero_values_in_stored_template_trigger_no_rollout(server: ServerKind) {
+async fn zero_values_in_stored_template_trigger_no_rollout(server: ApiServerVariant) {
     let cluster =
-        Cluster::start_seeded(server, with_zeros(), &["deployment-controller", "replicaset-controller"])
+        TestCluster::start_seeded(server, with_zeros(), &["deployment-controller", "replicaset-controller"])
             .await;
     cluster.run_pods();
     let sets = || async { cluster.list::<ReplicaSet>().await.len() };
@@ -220,10 +220,11 @@ async fn malformed_lease_still_counts_as_node_heartbeat() {
     let ready = json!({"type": "Ready", "status": "True", "lastHeartbeatTime": "2026-01-01T00:00:00Z"});
     let node = with_fields(object_named("n1", false), json!({"status": {"conditions": [ready]}}));
     let stored = vec![
-        SeededObject { group: "coordination.k8s.io", plural: "leases", object: lease },
-        SeededObject { group: "core", plural: "nodes", object: node },
+        PreloadedObject { group: "coordination.k8s.io", plural: "leases", object: lease },
+        PreloadedObject { group: "core", plural: "nodes", object: node },
     ];
-    let cluster = Cluster::start_seeded(ServerKind::Fake, stored, &["node-lifecycle-controller"]).await;
+    let cluster =
+        TestCluster::start_seeded(ApiServerVariant::Fake, stored, &["node-lifecycle-controller"]).await;
     let kind = ApiResource::erase::<Lease>(&());
     let leases: Api<DynamicObject> = Api::namespaced_with(cluster.client.clone(), "kube-node-lease", &kind);
     for _ in 0..12 {
@@ -239,15 +240,16 @@ async fn malformed_lease_still_counts_as_node_heartbeat() {
 async fn malformed_node_does_not_block_pod_gc() {
     let mut malformed_node = object_named("odd", false);
     malformed_node["metadata"]["labels"] = 7.into();
-    let pod = |name: &str, node: &str| SeededObject {
+    let pod = |name: &str, node: &str| PreloadedObject {
         group: "core",
         plural: "pods",
         object: with_fields(object_named(name, true), json!({"spec": {"nodeName": node, "containers": []}})),
     };
-    let node = SeededObject { group: "core", plural: "nodes", object: malformed_node };
+    let node = PreloadedObject { group: "core", plural: "nodes", object: malformed_node };
     let stored = vec![node, pod("stays", "odd"), pod("goes", "never")];
     let cluster =
-        Cluster::start_seeded(ServerKind::Fake, stored, &["pod-garbage-collector-controller"]).await;
+        TestCluster::start_seeded(ApiServerVariant::Fake, stored, &["pod-garbage-collector-controller"])
+            .await;
     let pods = cluster.api::<Pod>();
     cluster.wait_until("the pod is gone", || async { pods.get_opt("goes").await.unwrap().is_none() }).await;
     assert!(pods.get_opt("stays").await.unwrap().is_some());
@@ -255,7 +257,7 @@ async fn malformed_node_does_not_block_pod_gc() {
 
 #[tokio::test(start_paused = true)]
 async fn missing_api_group_blocks_only_dependent_controllers() {
-    let (cluster, fake) = Cluster::start_without(&["discovery.k8s.io/v1", "resource.k8s.io/v1"]).await;
+    let (cluster, fake) = TestCluster::start_without(&["discovery.k8s.io/v1", "resource.k8s.io/v1"]).await;
     cluster.run_pods();
     let service =
         json!({"metadata": {"name": "web"}, "spec": {"selector": {"app": "web"}, "ports": [{"port": 80}]}});
@@ -272,12 +274,13 @@ async fn missing_api_group_blocks_only_dependent_controllers() {
 async fn endpoints_orphaned_before_startup_are_deleted() {
     let mut left = object_named("left", true);
     left["metadata"]["labels"] = json!({"endpoints.kubernetes.io/managed-by": "endpoint-controller"});
-    let stored = [left, object_named("written", true)].map(|object| SeededObject {
+    let stored = [left, object_named("written", true)].map(|object| PreloadedObject {
         group: "core",
         plural: "endpoints",
         object,
     });
-    let cluster = Cluster::start_seeded(ServerKind::Fake, stored.into(), &["endpoints-controller"]).await;
+    let cluster =
+        TestCluster::start_seeded(ApiServerVariant::Fake, stored.into(), &["endpoints-controller"]).await;
     super::faults::settle().await;
     let names: Vec<_> =
         cluster.list::<Endpoints>().await.into_iter().filter_map(|known| known.metadata.name).collect();

@@ -1,6 +1,6 @@
 //! Fault injection tests for the controllers that maintain cluster-wide state.
 
-use super::cluster::{Cluster, ServerKind, from};
+use super::cluster::{ApiServerVariant, TestCluster, from};
 use super::faults::{assert_converges_under_faults, settle};
 use super::identity;
 use super::workloads::{is_rolled_out, web_deployment};
@@ -100,28 +100,28 @@ fn every_controller_has_fault_injection_test() {
     assert_eq!(missing, [""; 0]);
 }
 
-pub(crate) async fn create_cluster_scoped<K>(cluster: &Cluster, object: Value)
+pub(crate) async fn create_cluster_scoped<K>(cluster: &TestCluster, object: Value)
 where
     K: Resource<DynamicType = ()> + Clone + DeserializeOwned + Serialize + Debug,
 {
     Api::<K>::all(cluster.client.clone()).create(&PostParams::default(), &from(object)).await.unwrap();
 }
 
-async fn list_all<K>(cluster: &Cluster) -> Vec<K>
+async fn list_all<K>(cluster: &TestCluster) -> Vec<K>
 where
     K: Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug,
 {
     Api::<K>::all(cluster.client.clone()).list(&ListParams::default()).await.unwrap().items
 }
 
-async fn names<K>(cluster: &Cluster) -> Vec<String>
+async fn names<K>(cluster: &TestCluster) -> Vec<String>
 where
     K: Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug,
 {
     list_all::<K>(cluster).await.iter().filter_map(|object| object.meta().name.clone()).collect()
 }
 
-async fn exists<K>(cluster: &Cluster, name: &str) -> bool
+async fn exists<K>(cluster: &TestCluster, name: &str) -> bool
 where
     K: Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug,
 {
@@ -141,7 +141,7 @@ fn zero_grace_period() -> DeleteParams {
 
 #[tokio::test(start_paused = true)]
 async fn namespace_controllers_converge_under_fault_injection() {
-    assert_converges_under_faults(ServerKind::Fake, NAMESPACES, |cluster| {
+    assert_converges_under_faults(ApiServerVariant::Fake, NAMESPACES, |cluster| {
         async move {
             cluster.namespace("team").await;
             cluster
@@ -167,7 +167,7 @@ async fn namespace_controllers_converge_under_fault_injection() {
 
 #[tokio::test(start_paused = true)]
 async fn garbage_collector_converges_under_fault_injection() {
-    assert_converges_under_faults(ServerKind::Fake, GARBAGE_COLLECTION, |cluster| {
+    assert_converges_under_faults(ApiServerVariant::Fake, GARBAGE_COLLECTION, |cluster| {
         async move {
             let owner: ConfigMap = cluster.create(json!({"metadata": {"name": "owner"}})).await;
             let owners = json!([{"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": owner.metadata.uid, "blockOwnerDeletion": true}]);
@@ -190,7 +190,7 @@ async fn garbage_collector_converges_under_fault_injection() {
 }
 
 /// Returns the Service name, the `managed-by` label and the endpoint count of each EndpointSlice.
-async fn slices(cluster: &Cluster) -> Vec<(String, String, usize)> {
+async fn slices(cluster: &TestCluster) -> Vec<(String, String, usize)> {
     let label = |slice: &EndpointSlice, name: &str| {
         slice.metadata.labels.as_ref().and_then(|labels| labels.get(name).cloned()).unwrap_or_default()
     };
@@ -208,7 +208,7 @@ async fn slices(cluster: &Cluster) -> Vec<(String, String, usize)> {
 
 #[tokio::test(start_paused = true)]
 async fn endpoint_controllers_converge_under_fault_injection() {
-    assert_converges_under_faults(ServerKind::Fake, SERVICES, |cluster| {
+    assert_converges_under_faults(ApiServerVariant::Fake, SERVICES, |cluster| {
         async move {
             let ports = json!([{"port": 80, "protocol": "TCP"}]);
             let service = |name: &str, selector: Value| json!({"metadata": {"name": name}, "spec": {"selector": selector, "clusterIP": "10.96.0.9", "ipFamilies": ["IPv4"], "ports": ports}});
@@ -236,7 +236,7 @@ async fn endpoint_controllers_converge_under_fault_injection() {
 
 #[tokio::test(start_paused = true)]
 async fn node_controllers_converge_under_fault_injection() {
-    assert_converges_under_faults(ServerKind::Fake, NODES, |cluster| {
+    assert_converges_under_faults(ApiServerVariant::Fake, NODES, |cluster| {
         async move {
             cluster.create_node("alive").await;
             cluster.create_node("dead").await;
@@ -266,7 +266,7 @@ pub(crate) fn claim(name: &str, volume: &str, size: &str) -> Value {
     json!({"metadata": {"name": name}, "spec": spec})
 }
 
-async fn phases(cluster: &Cluster) -> Vec<(Option<String>, Option<String>)> {
+async fn phases(cluster: &TestCluster) -> Vec<(Option<String>, Option<String>)> {
     let volumes = list_all::<PersistentVolume>(cluster).await;
     volumes
         .into_iter()
@@ -276,7 +276,7 @@ async fn phases(cluster: &Cluster) -> Vec<(Option<String>, Option<String>)> {
 
 #[tokio::test(start_paused = true)]
 async fn volume_controllers_converge_under_fault_injection() {
-    assert_converges_under_faults(ServerKind::Real, VOLUMES, |cluster| {
+    assert_converges_under_faults(ApiServerVariant::Real, VOLUMES, |cluster| {
         async move {
             cluster.create_node("node-1").await;
             let managed = json!({"metadata": {"annotations": {"volumes.kubernetes.io/controller-managed-attach-detach": "true"}}});
@@ -310,7 +310,7 @@ async fn volume_controllers_converge_under_fault_injection() {
 
 #[tokio::test(start_paused = true)]
 async fn token_controllers_converge_under_fault_injection() {
-    assert_converges_under_faults(ServerKind::Real, TOKENS, |cluster| {
+    assert_converges_under_faults(ApiServerVariant::Real, TOKENS, |cluster| {
         async move {
             cluster.create::<ServiceAccount>(json!({"metadata": {"name": "bot"}})).await;
             let annotations = json!({"kubernetes.io/service-account.name": "bot"});
@@ -337,7 +337,7 @@ async fn token_controllers_converge_under_fault_injection() {
 #[tokio::test(start_paused = true)]
 #[ignore = "it takes minutes: .ci/long runs it"]
 async fn csr_controllers_converge_under_fault_injection() {
-    assert_converges_under_faults(ServerKind::Real, CERTIFICATES, |cluster| {
+    assert_converges_under_faults(ApiServerVariant::Real, CERTIFICATES, |cluster| {
         async move {
             let spec = json!({"request": identity::node_csr_pem(), "usages": ["digital signature", "client auth"],
                 "signerName": "kubernetes.io/kube-apiserver-client-kubelet"});
@@ -373,7 +373,7 @@ async fn csr_controllers_converge_under_fault_injection() {
 
 #[tokio::test(start_paused = true)]
 async fn quota_rbac_and_policy_controllers_converge_under_fault_injection() {
-    assert_converges_under_faults(ServerKind::Real, POLICIES, |cluster| {
+    assert_converges_under_faults(ApiServerVariant::Real, POLICIES, |cluster| {
         async move {
             cluster.create::<ResourceQuota>(json!({"metadata": {"name": "q"}, "spec": {"hard": {"count/configmaps": "9", "pods": "9"}}})).await;
             create_cluster_scoped::<ClusterRole>(&cluster, json!({"metadata": {"name": "part", "labels": {"sum": "yes"}}, "rules": [{"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]}]})).await;
@@ -403,7 +403,7 @@ async fn quota_rbac_and_policy_controllers_converge_under_fault_injection() {
 #[tokio::test(start_paused = true)]
 #[ignore = "it takes minutes: .ci/long runs it"]
 async fn hpa_converges_under_fault_injection() {
-    assert_converges_under_faults(ServerKind::Real, AUTOSCALING, |cluster| {
+    assert_converges_under_faults(ApiServerVariant::Real, AUTOSCALING, |cluster| {
         async move {
             cluster.create::<Deployment>(web_deployment(1)).await;
             cluster.wait_until("one pod", || is_rolled_out(&cluster, 1)).await;

@@ -1,6 +1,6 @@
 //! Deployment, ReplicaSet and Service tests against the fake and the real API server.
 
-use super::cluster::{Cluster, ServerKind, on_both};
+use super::cluster::{ApiServerVariant, TestCluster, on_both};
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use k8s_openapi::api::core::v1::{Endpoints, Pod, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -41,14 +41,14 @@ fn image_patch(tag: &str) -> Value {
     json!({"spec": {"template": {"spec": {"containers": [{"name": "c", "image": tag}]}}}})
 }
 
-pub(crate) async fn is_rolled_out(cluster: &Cluster, replicas: i32) -> bool {
+pub(crate) async fn is_rolled_out(cluster: &TestCluster, replicas: i32) -> bool {
     let deployment = cluster.deployment().await;
     let status = deployment.status.unwrap_or_default();
     let counts = [status.replicas, status.updated_replicas, status.ready_replicas, status.available_replicas];
     status.observed_generation == deployment.metadata.generation && counts == [Some(replicas); 4]
 }
 
-async fn slices(cluster: &Cluster) -> Vec<EndpointSlice> {
+async fn slices(cluster: &TestCluster) -> Vec<EndpointSlice> {
     let mut slices: Vec<EndpointSlice> = cluster.list().await;
     slices.retain(|slice| slice.metadata.name.as_ref().unwrap().starts_with("web-"));
     slices
@@ -57,8 +57,8 @@ async fn slices(cluster: &Cluster) -> Vec<EndpointSlice> {
 const WORKLOADS: [&str; 4] =
     ["deployment-controller", "replicaset-controller", "endpointslice-controller", "endpoints-controller"];
 
-async fn deployment_rolls_out_and_reports_conditions_and_events(server: ServerKind) {
-    let cluster = Cluster::start(server, &WORKLOADS).await;
+async fn deployment_rolls_out_and_reports_conditions_and_events(server: ApiServerVariant) {
+    let cluster = TestCluster::start(server, &WORKLOADS).await;
     cluster.run_pods();
     cluster.create::<Deployment>(web_deployment(3)).await;
     cluster.wait_until("rolled out", || is_rolled_out(&cluster, 3)).await;
@@ -101,8 +101,8 @@ async fn deployment_rolls_out_and_reports_conditions_and_events(server: ServerKi
     );
 }
 
-async fn deployment_rollback_reuses_old_replicaset(server: ServerKind) {
-    let cluster = Cluster::start(server, &WORKLOADS).await;
+async fn deployment_rollback_reuses_old_replicaset(server: ApiServerVariant) {
+    let cluster = TestCluster::start(server, &WORKLOADS).await;
     cluster.run_pods();
     cluster.create::<Deployment>(web_deployment(4)).await;
     cluster.wait_until("rolled out", || is_rolled_out(&cluster, 4)).await;
@@ -124,8 +124,8 @@ async fn deployment_rollback_reuses_old_replicaset(server: ServerKind) {
     assert_eq!(annotations["deployment.kubernetes.io/revision-history"], "2");
 }
 
-async fn deployment_scales_replaces_pods_and_recreates(server: ServerKind) {
-    let cluster = Cluster::start(server, &WORKLOADS).await;
+async fn deployment_scales_replaces_pods_and_recreates(server: ApiServerVariant) {
+    let cluster = TestCluster::start(server, &WORKLOADS).await;
     cluster.run_pods();
     cluster.create::<Deployment>(web_deployment(2)).await;
     cluster.wait_until("rolled out", || is_rolled_out(&cluster, 2)).await;
@@ -151,8 +151,8 @@ async fn deployment_scales_replaces_pods_and_recreates(server: ServerKind) {
     cluster.wait_until("scaled down", || is_rolled_out(&cluster, 1)).await;
 }
 
-async fn stuck_rollout_exceeds_progress_deadline(server: ServerKind) {
-    let cluster = Cluster::start(server, &WORKLOADS).await;
+async fn stuck_rollout_exceeds_progress_deadline(server: ApiServerVariant) {
+    let cluster = TestCluster::start(server, &WORKLOADS).await;
     cluster.create::<Deployment>(web_deployment(1)).await;
     let mut deployment = cluster.deployment().await;
     for _ in 0..700 {
@@ -165,8 +165,8 @@ async fn stuck_rollout_exceeds_progress_deadline(server: ServerKind) {
     assert_eq!(progressing.status.clone().value(), "False");
 }
 
-async fn stuck_rollout_scales_proportionally(server: ServerKind) {
-    let cluster = Cluster::start(server, &WORKLOADS).await;
+async fn stuck_rollout_scales_proportionally(server: ApiServerVariant) {
+    let cluster = TestCluster::start(server, &WORKLOADS).await;
     cluster.run_pods();
     let mut deployment = web_deployment(10);
     deployment["spec"]["strategy"]["rollingUpdate"] = json!({"maxSurge": 3, "maxUnavailable": 2});
@@ -181,8 +181,8 @@ async fn stuck_rollout_scales_proportionally(server: ServerKind) {
     cluster.wait_until("both grow", || async { cluster.replica_set_sizes().await == sizes(20, 13) }).await;
 }
 
-async fn template_change_during_rollout_starts_new_rollout(server: ServerKind) {
-    let cluster = Cluster::start(server, &WORKLOADS).await;
+async fn template_change_during_rollout_starts_new_rollout(server: ApiServerVariant) {
+    let cluster = TestCluster::start(server, &WORKLOADS).await;
     cluster.run_pods();
     cluster.create::<Deployment>(web_deployment(4)).await;
     for tag in ["demo:2", "demo:3", "demo:4"] {
@@ -198,8 +198,8 @@ async fn template_change_during_rollout_starts_new_rollout(server: ServerKind) {
     );
 }
 
-async fn service_endpoints_track_pods(server: ServerKind) {
-    let cluster = Cluster::start(server, &WORKLOADS).await;
+async fn service_endpoints_track_pods(server: ApiServerVariant) {
+    let cluster = TestCluster::start(server, &WORKLOADS).await;
     let service = json!({
         "metadata": {"name": "web"},
         "spec": {"selector": {"app": "web"}, "clusterIP": "10.96.0.9", "ipFamilies": ["IPv4"],
@@ -240,7 +240,7 @@ async fn service_endpoints_track_pods(server: ServerKind) {
 
 #[tokio::test(start_paused = true)]
 async fn only_recreate_deployment_waits_for_pod_cache_sync() {
-    let cluster = Cluster::bare(ServerKind::Real).await;
+    let cluster = TestCluster::bare(ApiServerVariant::Real).await;
     cluster.create_defaults(&[]).await;
     let mut recreating = web_deployment(1);
     (recreating["metadata"]["name"], recreating["spec"]["strategy"]) =

@@ -14,7 +14,7 @@ use k8s_openapi::api::networking::v1::IngressServiceBackend;
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Backend {
-    /// `namespace/service:port`.
+    /// The backend's name, as `namespace/service:port`.
     pub name: String,
     /// The ready endpoints or, if there are none, the terminating endpoints that are still serving.
     pub endpoints: Vec<SocketAddr>,

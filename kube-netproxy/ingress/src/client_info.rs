@@ -14,7 +14,7 @@ use crate::upstream::ConnectionPool;
 
 /// A client's address, listener and connection pool. It counts toward the connection limit for as long as it
 /// lives, including after an upgrade.
-pub(crate) struct ClientInfo {
+pub(crate) struct ClientConnectionState {
     pub(crate) peer: SocketAddr,
     /// The client's IP address, as sent to endpoints in `X-Forwarded-For`.
     pub(crate) address: HeaderValue,
@@ -26,7 +26,7 @@ pub(crate) struct ClientInfo {
     _permit: OwnedSemaphorePermit,
 }
 
-impl ClientInfo {
+impl ClientConnectionState {
     pub(crate) fn new(
         peer: SocketAddr,
         listener_key: ListenerKey,

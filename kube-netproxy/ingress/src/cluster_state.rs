@@ -16,10 +16,11 @@ use kube_ctrl_informer::{Cached, Informer, Key, Source, decode};
 use tokio::sync::Notify;
 
 use crate::Config;
-use crate::destinations::{DestinationCaches, DestinationChecker};
+use crate::destinations::{BackendAddressAuthorizer, DestinationInformers};
 use crate::gateway::{
-    ClassSpec, GatewayApiObject, GatewayPlan, GatewayRoute, GatewaySpec, GrantSpec, GrpcRouteSpec,
-    HttpRouteSpec, PlanInput, RegexCache, SharedPorts, build_plan,
+    GatewayApiObject, GatewayClassSpec, GatewayDesiredState, GatewayReconcileInput, GatewayRoute,
+    GatewaySpec, GrpcRouteSpec, HttpRouteSpec, ReferenceGrantSpec, RegexCache, SharedListenerPorts,
+    build_plan,
 };
 use crate::secrets::CertificateCache;
 
@@ -29,10 +30,10 @@ const POLICY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The informers for all objects that the ingress proxy watches.
 #[derive(Default)]
-pub(crate) struct ClusterState {
+pub(crate) struct IngressInformers {
     pub(crate) ingresses: Informer<Ingress>,
     pub(crate) classes: Informer<IngressClass>,
-    pub(crate) caches: DestinationCaches,
+    pub(crate) caches: DestinationInformers,
     pub(crate) secrets: Informer<Secret>,
     gateways: GatewayInformers,
 }
@@ -40,24 +41,24 @@ pub(crate) struct ClusterState {
 /// The informers for the Gateway API kinds.
 #[derive(Default)]
 struct GatewayInformers {
-    classes: Informer<GatewayApiObject<ClassSpec>>,
+    classes: Informer<GatewayApiObject<GatewayClassSpec>>,
     gateways: Informer<GatewayApiObject<GatewaySpec>>,
     http_routes: Informer<GatewayApiObject<HttpRouteSpec>>,
     grpc_routes: Informer<GatewayApiObject<GrpcRouteSpec>>,
-    grants: Informer<GatewayApiObject<GrantSpec>>,
+    grants: Informer<GatewayApiObject<ReferenceGrantSpec>>,
 }
 
 /// The parsed certificates and compiled regexes of Gateways and routes, reused across rebuilds.
 #[derive(Default)]
-pub(crate) struct GatewayCache {
+pub(crate) struct GatewayCertAndRegexCache {
     certificates: CertificateCache,
     patterns: RegexCache,
 }
 
-impl ClusterState {
+impl IngressInformers {
     /// Runs all watches, notifying `changed` on every change. Never returns.
     pub(crate) async fn run_informers(&self, client: &Client, config: &Config, changed: &Arc<Notify>) {
-        let DestinationCaches { services, slices, namespaces, .. } = &self.caches;
+        let DestinationInformers { services, slices, namespaces, .. } = &self.caches;
         let namespaces = || run_informer(namespaces, Source::all::<Namespace>(client.clone(), 12), changed);
         let seed = 11;
         let secrets = Source::all::<Secret>(client.clone(), seed).fields("type=kubernetes.io/tls");
@@ -115,13 +116,13 @@ impl ClusterState {
     pub(crate) fn plan_gateways(
         &self,
         config: &Config,
-        (ports, addresses): (SharedPorts, &[IpAddr]),
-        destinations: &DestinationChecker,
+        (ports, addresses): (SharedListenerPorts, &[IpAddr]),
+        destinations: &BackendAddressAuthorizer,
         secret: &dyn Fn(&Key) -> Option<Arc<Secret>>,
-        cache: &mut GatewayCache,
-    ) -> GatewayPlan {
+        cache: &mut GatewayCertAndRegexCache,
+    ) -> GatewayDesiredState {
         if !config.gateways {
-            return GatewayPlan::default();
+            return GatewayDesiredState::default();
         }
         let used = RefCell::new(BTreeSet::new());
         cache.patterns.next_generation();
@@ -131,7 +132,7 @@ impl ClusterState {
         let http = gateways.http_routes.list();
         let grpc = gateways.grpc_routes.list();
         let routes = http.iter().map(|route| GatewayRoute::from(&**route));
-        let plan = build_plan(&PlanInput {
+        let plan = build_plan(&GatewayReconcileInput {
             controller: &config.controller,
             addresses,
             ports,
@@ -164,7 +165,7 @@ impl GatewayInformers {
         tokio::join!(
             run_informer(
                 &self.classes,
-                Source::all::<GatewayApiObject<ClassSpec>>(client.clone(), seed),
+                Source::all::<GatewayApiObject<GatewayClassSpec>>(client.clone(), seed),
                 changed
             ),
             run_informer(
@@ -184,7 +185,7 @@ impl GatewayInformers {
             ),
             run_informer(
                 &self.grants,
-                Source::all::<GatewayApiObject<GrantSpec>>(client.clone(), seed),
+                Source::all::<GatewayApiObject<ReferenceGrantSpec>>(client.clone(), seed),
                 changed
             ),
         );

@@ -15,8 +15,8 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
 use crate::Config;
-use crate::client_info::ClientInfo;
-use crate::forward::Forwarder;
+use crate::client_info::ClientConnectionState;
+use crate::forward::RequestForwarder;
 use crate::upstream::BoxError;
 
 /// Maximum number of concurrent HTTP/2 streams per connection.
@@ -24,8 +24,8 @@ const MAX_CONCURRENT_STREAMS: u32 = 128;
 
 /// An accepted client connection, with the state needed to serve it.
 pub(crate) struct ClientConnection {
-    pub(crate) forwarder: Arc<Forwarder>,
-    pub(crate) client_info: Arc<ClientInfo>,
+    pub(crate) forwarder: Arc<RequestForwarder>,
+    pub(crate) client_info: Arc<ClientConnectionState>,
     pub(crate) shutdown: CancellationToken,
 }
 

@@ -18,10 +18,10 @@ use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::certificates::{CertificateResolver, parse_certified_key};
-use crate::cluster_state::ClusterState;
-use crate::gateway::{ListenerKey, SharedPorts};
+use crate::cluster_state::IngressInformers;
+use crate::gateway::{ListenerKey, SharedListenerPorts};
 use crate::listen::ProxyServer;
-use crate::problems::ProblemReporter;
+use crate::problems::WarningEventReporter;
 use crate::{Config, Error, Metrics, Peers};
 
 /// An ingress controller and reverse proxy for a cluster's Ingresses and, optionally, its Gateways.
@@ -149,15 +149,15 @@ impl IngressProxy {
             );
             port
         };
-        let ports = SharedPorts {
+        let ports = SharedListenerPorts {
             http: http.map(|socket| open(socket, false)),
             https: https.map(|socket| open(socket, true)),
         };
-        let (state, changed) = (ClusterState::default(), Arc::new(Notify::new()));
+        let (state, changed) = (IngressInformers::default(), Arc::new(Notify::new()));
         let watches = state.run_informers(&self.client, &self.config, &changed);
         ports.https.inspect(|port| server.forwarder.https_port.store(*port, Ordering::Relaxed));
         let (recorder, events) = Recorder::new(self.client.clone(), Clock::system());
-        let rebuilds = self.rebuild(&state, &changed, &server, ports, ProblemReporter::new(recorder));
+        let rebuilds = self.rebuild(&state, &changed, &server, ports, WarningEventReporter::new(recorder));
         let work = futures::future::join4(watches, rebuilds, server.sweep_pools(), events.run(stop.clone()));
         shutdown.run_until_cancelled(work).await;
         server.tasks.close();

@@ -12,12 +12,12 @@ use parking_lot::RwLock;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use crate::access::{self, AccessDenied, AccessGuard};
-use crate::client_info::ClientInfo;
-use crate::gateway::{GatewayTables, ListenerKey, RequestAttributes, RouteRule};
+use crate::access::{self, AccessDenied, IngressAccessRules};
+use crate::client_info::ClientConnectionState;
+use crate::gateway::{GatewayRoutingTables, ListenerKey, RequestAttributes, RouteRule};
 use crate::headers::request_host;
-use crate::ownership::RuleGroup;
-use crate::routes::{IngressTarget, normalize_host};
+use crate::ownership::NamespaceRouteSet;
+use crate::routes::{IngressRuleBackend, normalize_host};
 use crate::upstream_request::UpstreamRequest;
 use crate::{Config, Routes};
 
@@ -28,8 +28,8 @@ const MAX_MIRRORED_REQUESTS: usize = 1024;
 const DEFAULT_HTTPS_PORT: u16 = 443;
 
 /// Routes requests and forwards them to backends.
-pub(crate) struct Forwarder {
-    pub(crate) rules: RwLock<(GatewayTables, Routes)>,
+pub(crate) struct RequestForwarder {
+    pub(crate) rules: RwLock<(GatewayRoutingTables, Routes)>,
     pub(crate) mirrors: Arc<Semaphore>,
     pub(crate) config: Config,
     /// The port that HTTP to HTTPS redirects point to.
@@ -39,14 +39,14 @@ pub(crate) struct Forwarder {
 /// The Gateway rule or Ingress target that matches a request.
 pub(crate) enum RouteMatch {
     Gateway(Arc<RouteRule>),
-    Ingress(IngressTarget, Vec<Arc<AccessGuard>>),
+    Ingress(IngressRuleBackend, Vec<Arc<IngressAccessRules>>),
 }
 
 impl RouteMatch {
     /// Finds the route for a request. On a Gateway's dedicated address only its own routes apply; on the
-    /// shared address the routes of the host's owner come first.
+    /// shared address the routes of the namespace that owns the host name come first.
     pub(crate) fn find(
-        gateways: &GatewayTables,
+        gateways: &GatewayRoutingTables,
         ingresses: &Routes,
         listener_key: &ListenerKey,
         attributes: &RequestAttributes<'_>,
@@ -55,10 +55,10 @@ impl RouteMatch {
             return gateways.find(listener_key, &gateway.namespace, attributes).map(Self::Gateway);
         }
         ingresses.candidates(attributes.host).find_map(|candidate| match candidate {
-            RuleGroup::Gateways(namespace) => {
+            NamespaceRouteSet::Gateways(namespace) => {
                 gateways.find(listener_key, namespace, attributes).map(Self::Gateway)
             }
-            RuleGroup::Ingresses(namespaces) => {
+            NamespaceRouteSet::Ingresses(namespaces) => {
                 let target = ingresses.target(namespaces, attributes.host, attributes.path)?;
                 Some(Self::Ingress(target.clone(), ingresses.guards(attributes.host, attributes.path)))
             }
@@ -66,7 +66,7 @@ impl RouteMatch {
     }
 }
 
-impl Forwarder {
+impl RequestForwarder {
     pub(crate) fn new(config: Config) -> Self {
         let mirrors = Arc::new(Semaphore::new(MAX_MIRRORED_REQUESTS));
         Self { rules: RwLock::default(), mirrors, config, https_port: AtomicU16::new(DEFAULT_HTTPS_PORT) }
@@ -74,7 +74,7 @@ impl Forwarder {
 
     fn match_route<B>(
         &self,
-        client_info: &ClientInfo,
+        client_info: &ClientConnectionState,
         host: &str,
         request: &Request<B>,
     ) -> Option<RouteMatch> {
@@ -94,7 +94,7 @@ impl Forwarder {
     /// Handles a request. Always returns a response, including for errors.
     pub(crate) async fn handle(
         &self,
-        client_info: &Arc<ClientInfo>,
+        client_info: &Arc<ClientConnectionState>,
         request: Request<Incoming>,
     ) -> ProxyResponse {
         let (started, host_header) = (Instant::now(), request_host(&request));
@@ -105,7 +105,7 @@ impl Forwarder {
             Some(RouteMatch::Gateway(rule)) => {
                 Box::pin(self.handle_gateway_rule(client_info, &host_header, &rule, request)).await
             }
-            Some(RouteMatch::Ingress(IngressTarget { backend, tuning: None, .. }, guards))
+            Some(RouteMatch::Ingress(IngressRuleBackend { backend, tuning: None, .. }, guards))
                 if guards.is_empty() =>
             {
                 (
@@ -128,13 +128,13 @@ impl Forwarder {
         response
     }
 
-    /// Handles a request for an annotated Ingress: checks all access guards, then forwards it as the
+    /// Handles a request for an annotated Ingress: checks all access rules, then forwards the request as the
     /// annotations specify.
     async fn handle_annotated(
         &self,
-        client_info: &Arc<ClientInfo>,
+        client_info: &Arc<ClientConnectionState>,
         host_header: &HeaderValue,
-        (target, guards): (&IngressTarget, &[Arc<AccessGuard>]),
+        (target, guards): (&IngressRuleBackend, &[Arc<IngressAccessRules>]),
         mut request: Request<Incoming>,
     ) -> ProxyResponse {
         let tuning = target.tuning.clone().unwrap_or_default();
@@ -157,13 +157,14 @@ impl Forwarder {
         response
     }
 
-    /// Checks all access guards, and returns the cookies set by external authentication. A CORS preflight
-    /// needs no authentication, since browsers send it without credentials and it never reaches a backend.
+    /// Checks a request against all access rules, and returns the cookies set by external authentication. A
+    /// CORS preflight needs no authentication, since browsers send it without credentials and it never
+    /// reaches a backend.
     async fn check_access(
         &self,
-        client_info: &Arc<ClientInfo>,
+        client_info: &Arc<ClientConnectionState>,
         host_header: &HeaderValue,
-        (guards, is_preflight): (&[Arc<AccessGuard>], bool),
+        (guards, is_preflight): (&[Arc<IngressAccessRules>], bool),
         request: &mut Request<Incoming>,
     ) -> Result<HeaderMap, Box<ProxyResponse>> {
         let host = normalize_host(host_header.to_str().unwrap_or_default());
@@ -219,7 +220,7 @@ impl Forwarder {
     /// Creates an upstream request with default settings and no modifications.
     pub(crate) fn upstream_request<'a>(
         &self,
-        client_info: &'a Arc<ClientInfo>,
+        client_info: &'a Arc<ClientConnectionState>,
         host: &'a HeaderValue,
     ) -> UpstreamRequest<'a> {
         UpstreamRequest {

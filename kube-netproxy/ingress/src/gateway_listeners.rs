@@ -12,8 +12,8 @@ use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::certificates::{CertificateResolver, CertificateSource, HostCertificates};
-use crate::cluster_state::ClusterState;
-use crate::gateway::{GatewayService, ListenerKey, SharedPorts};
+use crate::cluster_state::IngressInformers;
+use crate::gateway::{GatewayService, ListenerKey, SharedListenerPorts};
 use crate::listen::ProxyServer;
 use crate::upstream::BoxError;
 use crate::writer::ApiWriter;
@@ -81,7 +81,8 @@ impl GatewayListeners {
         succeeded
     }
 
-    /// Opens the sockets that the leader has published in the EndpointSlices. Returns whether all could be opened.
+    /// Opens the Gateway sockets on the ports that the leader replica has published in the EndpointSlices.
+    /// Returns whether all could be opened.
     pub(crate) async fn follow_leader(&mut self, gateway_services: &[GatewayService]) -> bool {
         self.close_unused(gateway_services);
         let mut succeeded = true;
@@ -107,8 +108,8 @@ impl GatewayListeners {
     /// port. Returns whether the slice is up to date.
     pub(crate) async fn publish_sockets(
         &self,
-        shared: SharedPorts,
-        state: &ClusterState,
+        shared: SharedListenerPorts,
+        state: &IngressInformers,
         (endpoints, writer): (&Value, &ApiWriter),
     ) -> bool {
         let shared = [("http", shared.http), ("https", shared.https)];

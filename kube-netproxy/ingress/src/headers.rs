@@ -4,7 +4,7 @@ use http::header::{CONNECTION, COOKIE, FORWARDED, HOST, HeaderMap, HeaderName, H
 use http::uri::{PathAndQuery, Scheme};
 use http::{Request, Uri, Version, request};
 
-use crate::client_info::ClientInfo;
+use crate::client_info::ClientConnectionState;
 
 /// Hop-by-hop headers, which a proxy must not forward.
 const HOP_BY_HOP: [&str; 7] =
@@ -57,7 +57,11 @@ pub(crate) fn strip_hop_by_hop(headers: &mut HeaderMap) {
 
 /// Removes hop-by-hop headers, and replaces client-supplied forwarding headers with the values that the proxy
 /// observed.
-pub(crate) fn set_forwarding_headers(headers: &mut HeaderMap, client_info: &ClientInfo, host: &HeaderValue) {
+pub(crate) fn set_forwarding_headers(
+    headers: &mut HeaderMap,
+    client_info: &ClientConnectionState,
+    host: &HeaderValue,
+) {
     strip_hop_by_hop(headers);
     headers.remove(FORWARDED);
     let scheme = HeaderValue::from_static(client_info.scheme());

@@ -13,16 +13,16 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::certificates::CertificateResolver;
-use crate::client_info::ClientInfo;
+use crate::client_info::ClientConnectionState;
 use crate::connection::ClientConnection;
-use crate::forward::Forwarder;
+use crate::forward::RequestForwarder;
 use crate::gateway::ListenerKey;
 use crate::upstream::ConnectionPool;
 use crate::{Config, Metrics};
 
 /// The state shared by all listeners and client connections.
 pub(crate) struct ProxyServer {
-    pub(crate) forwarder: Arc<Forwarder>,
+    pub(crate) forwarder: Arc<RequestForwarder>,
     pub(crate) tasks: TaskTracker,
     metrics: Metrics,
     connection_permits: Arc<Semaphore>,
@@ -37,7 +37,7 @@ impl ProxyServer {
     pub(crate) fn new(config: &Config, metrics: Metrics, runtimes: &[Handle]) -> Self {
         let runtimes = runtimes.iter().cloned().chain(runtimes.is_empty().then(Handle::current));
         Self {
-            forwarder: Arc::new(Forwarder::new(config.clone())),
+            forwarder: Arc::new(RequestForwarder::new(config.clone())),
             tasks: TaskTracker::new(),
             metrics,
             connection_permits: Arc::new(Semaphore::new(config.connections.clamp(1, Semaphore::MAX_PERMITS))),
@@ -63,7 +63,8 @@ impl ProxyServer {
                 .await
             {
                 if let Err(error) = accepted {
-                    // Usually the file descriptor limit: back off so that other connections can close.
+                    // `accept` usually fails because of the file descriptor limit, so back off until other
+                    // connections have closed.
                     tracing::debug!(%error, "failed to accept connection");
                     sleep(Duration::from_millis(50)).await;
                 }
@@ -80,13 +81,19 @@ impl ProxyServer {
         shutdown: &CancellationToken,
     ) -> std::io::Result<()> {
         let (stream, peer) = listener.accept().await?;
-        // Further connections wait in the listen backlog. The permit is acquired after accepting, since
-        // otherwise every idle listener would hold one.
+        // Wait for a permit under the connection limit; further connections stay in the listen backlog
+        // meanwhile. The permit is acquired after accepting, since otherwise every idle listener would hold
+        // one.
         let permit = self.connection_permits.clone().acquire_owned().await.map_err(std::io::Error::other)?;
         let (runtime, pool) =
             &self.workers[self.accepted.fetch_add(1, Ordering::Relaxed) % self.workers.len()];
-        let client_info =
-            Arc::new(ClientInfo::new(peer, listener_key.clone(), pool.clone(), &self.metrics, permit));
+        let client_info = Arc::new(ClientConnectionState::new(
+            peer,
+            listener_key.clone(),
+            pool.clone(),
+            &self.metrics,
+            permit,
+        ));
         // Polling a cancellation token takes a lock, so each connection gets its own child token.
         let connection = ClientConnection {
             forwarder: self.forwarder.clone(),

@@ -14,41 +14,42 @@ pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(1800);
 
 /// A problem with an object, as the reason and message of a warning Event.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Problem {
+pub(crate) struct WarningEvent {
     pub(crate) reason: &'static str,
     pub(crate) message: String,
 }
 
-impl Problem {
+impl WarningEvent {
     pub(crate) fn new(reason: &'static str, message: String) -> Self {
         Self { reason, message }
     }
 }
 
 /// Returns a problem for each Secret in `spec.tls` that does not exist.
-pub(crate) fn missing_certificates(ingress: &Ingress, exists: impl Fn(&Key) -> bool) -> Vec<Problem> {
+pub(crate) fn missing_certificates(ingress: &Ingress, exists: impl Fn(&Key) -> bool) -> Vec<WarningEvent> {
     let entries = ingress.spec.iter().flat_map(|spec| spec.tls.iter().flatten());
     let namespace = ingress.metadata.namespace.as_deref().unwrap_or_default();
     let keys = entries.filter_map(|tls| Some(Key::new(namespace, tls.secret_name.as_ref()?)));
-    let missing =
-        |key| Problem::new("SecretNotFound", format!("Secret {key} of type kubernetes.io/tls not found"));
+    let missing = |key| {
+        WarningEvent::new("SecretNotFound", format!("Secret {key} of type kubernetes.io/tls not found"))
+    };
     keys.filter(|key| !exists(key)).map(missing).collect()
 }
 
 /// Records each problem as an Event once per report interval, however often routes are rebuilt.
-pub(crate) struct ProblemReporter {
+pub(crate) struct WarningEventReporter {
     recorder: Recorder,
-    reported: HashSet<(Option<String>, Problem)>,
+    reported: HashSet<(Option<String>, WarningEvent)>,
     since: Instant,
 }
 
-impl ProblemReporter {
+impl WarningEventReporter {
     pub(crate) fn new(recorder: Recorder) -> Self {
         Self { recorder, reported: HashSet::new(), since: Instant::now() }
     }
 
     /// Takes the complete list of current problems, and records those not yet reported.
-    pub(crate) fn report(&mut self, problems: Vec<(ObjectReference, Problem)>) {
+    pub(crate) fn report(&mut self, problems: Vec<(ObjectReference, WarningEvent)>) {
         let mut previous = std::mem::take(&mut self.reported);
         if self.since.elapsed() >= REPORT_INTERVAL {
             (previous, self.since) = (HashSet::new(), Instant::now());
@@ -56,7 +57,7 @@ impl ProblemReporter {
         for (object, problem) in problems {
             let key = (object.uid.clone(), problem.clone());
             if !previous.contains(&key) && !self.reported.contains(&key) {
-                let Problem { reason, message } = problem;
+                let WarningEvent { reason, message } = problem;
                 self.recorder.record(EventRecord::new("ingress", object, Severity::Warning, reason, message));
             }
             self.reported.insert(key);

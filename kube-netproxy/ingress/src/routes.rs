@@ -10,8 +10,8 @@ use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 
-use crate::access::{AccessGuard, path_interpretations};
-use crate::ownership::{HostOwners, NamespaceScope, RuleGroup};
+use crate::access::{IngressAccessRules, path_interpretations};
+use crate::ownership::{HostOwners, MergedIngressNamespaces, NamespaceRouteSet};
 use crate::tuning::{NginxOptions, PathRegex};
 use crate::{Backend, Config};
 
@@ -32,7 +32,7 @@ pub struct Routes {
     empty_backend: Arc<Backend>,
 }
 
-// The inner locks only guard caches of verified passwords, which remain valid after a panic.
+// The locks inside `Routes` only protect caches of verified passwords, which remain valid after a panic.
 impl std::panic::UnwindSafe for Routes {}
 impl std::panic::RefUnwindSafe for Routes {}
 
@@ -41,25 +41,25 @@ struct HostRoutes {
     /// The path rules, highest precedence first.
     paths: Vec<PathRoute>,
     /// The default backends, oldest Ingress first.
-    defaults: Vec<IngressTarget>,
-    guards: Vec<PrefixGuard>,
+    defaults: Vec<IngressRuleBackend>,
+    guards: Vec<PathPrefixAccessRules>,
 }
 
-/// An access guard that applies to all paths with a given string prefix.
+/// An Ingress's access rules that apply to all paths with a given string prefix.
 #[derive(Debug)]
-struct PrefixGuard {
+struct PathPrefixAccessRules {
     namespace: Arc<str>,
     prefix: String,
-    /// The guard applies only if the matching rule's path is at most this long.
+    /// The access rules apply only if the path of the Ingress rule that matches the request is at most this long.
     max_rule_len: usize,
-    guard: Arc<AccessGuard>,
+    guard: Arc<IngressAccessRules>,
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct IngressTarget {
+pub(crate) struct IngressRuleBackend {
     namespace: Arc<str>,
     pub(crate) backend: Arc<Backend>,
-    guard: Option<Arc<AccessGuard>>,
+    guard: Option<Arc<IngressAccessRules>>,
     pub(crate) tuning: Option<Arc<NginxOptions>>,
     /// The rule's compiled path, if it is a regular expression.
     pub(crate) pattern: Option<PathRegex>,
@@ -69,7 +69,7 @@ pub(crate) struct IngressTarget {
 struct PathRoute {
     path: String,
     exact: bool,
-    target: IngressTarget,
+    target: IngressRuleBackend,
 }
 
 impl PathRoute {
@@ -141,20 +141,22 @@ impl Routes {
         Some(if is_restricted { &self.empty_backend } else { &target.backend })
     }
 
-    /// Sets the host ownership, which is resolved across all Ingresses and Gateways.
+    /// Sets which namespace owns each host name, as resolved across all Ingresses and Gateways.
     pub(crate) fn with_owners(self, owners: Arc<HostOwners>) -> Self {
         Self { owners, ..self }
     }
 
-    /// Returns the groups of Ingresses and Gateways that may handle requests for a host, in order.
-    pub(crate) fn candidates<'r>(&'r self, host: &'r str) -> impl Iterator<Item = RuleGroup<'r>> {
+    /// Returns the sets of Ingress or Gateway rules that may handle requests for a host, in the order in
+    /// which they are tried.
+    pub(crate) fn candidates<'r>(&'r self, host: &'r str) -> impl Iterator<Item = NamespaceRouteSet<'r>> {
         self.owners.candidates(host)
     }
 
-    /// Returns the access guards that a request must pass: those of the Ingress group that matches it and of
-    /// all earlier groups, but not of later groups.
-    pub(crate) fn guards(&self, host: &str, path: &str) -> Vec<Arc<AccessGuard>> {
-        let mut guards: Vec<Arc<AccessGuard>> = Vec::new();
+    /// Returns the access rules that a request must pass. The namespaces that claim its host are tried in
+    /// order; the rules of the first whose Ingress matches and of all earlier namespaces apply, but not those
+    /// of later ones.
+    pub(crate) fn guards(&self, host: &str, path: &str) -> Vec<Arc<IngressAccessRules>> {
+        let mut guards: Vec<Arc<IngressAccessRules>> = Vec::new();
         if !self.has_guards {
             return guards;
         }
@@ -173,9 +175,14 @@ impl Routes {
         guards
     }
 
-    /// Returns the guard of the rule that matches a path, plus the prefix guards that cover it. A prefix
-    /// guard does not apply if the matching rule has a more specific host or a longer path.
-    fn path_guards(&self, namespaces: NamespaceScope<'_>, name: &str, path: &str) -> Vec<&Arc<AccessGuard>> {
+    /// Returns the access rules of the Ingress rule that matches a path, plus those that cover the path by
+    /// string prefix. The latter do not apply if the matching rule has a more specific host or a longer path.
+    fn path_guards(
+        &self,
+        namespaces: MergedIngressNamespaces<'_>,
+        name: &str,
+        path: &str,
+    ) -> Vec<&Arc<IngressAccessRules>> {
         let has_prefix =
             |prefix: &str| path.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix));
         let mut guards = Vec::new();
@@ -197,10 +204,10 @@ impl Routes {
         guards
     }
 
-    fn ingress_groups<'r>(&'r self, host: &'r str) -> impl Iterator<Item = NamespaceScope<'r>> {
+    fn ingress_groups<'r>(&'r self, host: &'r str) -> impl Iterator<Item = MergedIngressNamespaces<'r>> {
         self.candidates(host).filter_map(|candidate| match candidate {
-            RuleGroup::Ingresses(namespaces) => Some(namespaces),
-            RuleGroup::Gateways(_) => None,
+            NamespaceRouteSet::Ingresses(namespaces) => Some(namespaces),
+            NamespaceRouteSet::Gateways(_) => None,
         })
     }
 
@@ -212,10 +219,10 @@ impl Routes {
     /// Returns the rule or default backend that matches a request, among the Ingresses of `namespaces`.
     pub(crate) fn target(
         &self,
-        namespaces: NamespaceScope<'_>,
+        namespaces: MergedIngressNamespaces<'_>,
         host: &str,
         path: &str,
-    ) -> Option<&IngressTarget> {
+    ) -> Option<&IngressRuleBackend> {
         let route = self.hosts(host).find_map(|host| host.route(namespaces, path));
         let mut defaults = self.hosts(host).flat_map(|host| &host.defaults);
         route
@@ -225,7 +232,7 @@ impl Routes {
 }
 
 impl HostRoutes {
-    fn route(&self, namespaces: NamespaceScope<'_>, path: &str) -> Option<&PathRoute> {
+    fn route(&self, namespaces: MergedIngressNamespaces<'_>, path: &str) -> Option<&PathRoute> {
         self.paths.iter().find(|route| route.matches(path) && namespaces.contains(&route.target.namespace))
     }
 }

@@ -9,7 +9,7 @@ use kube_ctrl_informer::Key;
 use rustls::sign::CertifiedKey;
 
 use crate::certificates::parse_certified_key;
-use crate::ownership::{ClaimApi, Claimant, ClaimedCertificate, HostClaim};
+use crate::ownership::{HostClaim, HostClaimCertificate, HostClaimSource, HostClaimant};
 
 /// Caches parsed TLS Secrets by resourceVersion, so that each version is parsed once and an invalid version
 /// keeps the previous certificate.
@@ -35,7 +35,7 @@ impl CertificateCache {
         &mut self,
         ingresses: &[Arc<Ingress>],
         find: &dyn Fn(&Key) -> Option<Arc<Secret>>,
-    ) -> Vec<ClaimedCertificate> {
+    ) -> Vec<HostClaimCertificate> {
         let (mut hosts, mut in_use) = (Vec::new(), HashMap::new());
         for ingress in ingresses {
             let Some(spec) = &ingress.spec else { continue };
@@ -49,10 +49,10 @@ impl CertificateCache {
                 let tls_hosts: Vec<_> = tls.hosts.iter().flatten().collect();
                 let rule_hosts = spec.rules.iter().flatten().filter_map(|rule| rule.host.as_ref());
                 let names = if tls_hosts.is_empty() { rule_hosts.collect() } else { tls_hosts };
-                let claimant = Arc::new(Claimant::new(ClaimApi::Ingress, &**ingress));
+                let claimant = Arc::new(HostClaimant::new(HostClaimSource::Ingress, &**ingress));
                 let claims =
                     names.iter().filter(|host| !host.is_empty()).map(|host| HostClaim::new(host, &claimant));
-                hosts.extend(claims.map(|claim| ClaimedCertificate { claim, key: certificate.clone() }));
+                hosts.extend(claims.map(|claim| HostClaimCertificate { claim, key: certificate.clone() }));
             }
         }
         self.0 = in_use;

@@ -42,7 +42,7 @@ fn assert_routes_to(routes: &Routes, host: &str, path: &str, expected: &str) {
     assert_eq!(found.trim_start_matches("shop/").trim_end_matches(":80"), expected, "{host}{path}");
 }
 
-/// The cases come from the table in the Ingress API documentation.
+/// Checks the `pathType` examples from the Ingress API documentation.
 #[test]
 fn ingress_path_types_match_documented_examples() {
     for (kind, path, request_path, matches) in [

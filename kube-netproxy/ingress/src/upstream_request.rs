@@ -15,7 +15,7 @@ use hyper_util::rt::TokioIo;
 use tokio::time::timeout;
 
 use crate::Backend;
-use crate::client_info::ClientInfo;
+use crate::client_info::ClientConnectionState;
 use crate::forward::{ProxyResponse, text_response};
 use crate::gateway::{HeaderEdits, MirrorSender, TeeBody};
 use crate::headers::{convert_http_version, requested_upgrade, set_forwarding_headers, strip_hop_by_hop};
@@ -23,7 +23,7 @@ use crate::upstream::UpstreamBody;
 
 /// The settings for proxying one request to a backend.
 pub(crate) struct UpstreamRequest<'a> {
-    pub(crate) client_info: &'a Arc<ClientInfo>,
+    pub(crate) client_info: &'a Arc<ClientConnectionState>,
     /// The host that the client requested.
     pub(crate) host: &'a HeaderValue,
     /// The `Host` header to send to the endpoint instead of the client's.
@@ -38,13 +38,13 @@ pub(crate) struct UpstreamRequest<'a> {
     pub(crate) mirrors: Vec<MirrorSender>,
     /// The maximum request body size, in bytes.
     pub(crate) body_limit: Option<u64>,
-    /// Set for session affinity, with the index of the endpoint to try first, if any. The response then
-    /// carries the chosen endpoint in its extensions.
+    /// `Some` with session affinity, holding the index of the endpoint to try first, if any. The response
+    /// then carries the chosen endpoint in its extensions.
     pub(crate) sticky: Option<Option<usize>>,
 }
 
 /// A flag that is set whenever a frame of the request body is forwarded.
-type ProgressFlag = Arc<AtomicBool>;
+type BodyProgressFlag = Arc<AtomicBool>;
 
 impl UpstreamRequest<'_> {
     /// Sends the request to one of the backend's endpoints.
@@ -121,20 +121,21 @@ fn limit_body(body: UpstreamBody, limit: Option<u64>) -> (UpstreamBody, Option<A
     (UpstreamBody(Some(body.boxed_unsync())), Some(exceeded))
 }
 
-fn tee_body(body: Incoming, mirrors: Vec<MirrorSender>) -> (UpstreamBody, Option<ProgressFlag>) {
+fn tee_body(body: Incoming, mirrors: Vec<MirrorSender>) -> (UpstreamBody, Option<BodyProgressFlag>) {
     if body.is_end_stream() {
         return (UpstreamBody::default(), None);
     }
-    let progress = ProgressFlag::default();
+    let progress = BodyProgressFlag::default();
     (UpstreamBody(Some(TeeBody::new(body, mirrors, progress.clone()).boxed_unsync())), Some(progress))
 }
 
 fn finish_response(
     mut response: Response<Incoming>,
     client: Option<OnUpgrade>,
-    client_info: &Arc<ClientInfo>,
+    client_info: &Arc<ClientConnectionState>,
 ) -> ProxyResponse {
-    // Passing on an endpoint's HTTP/1.0 version would also close the client's connection.
+    // Always respond as HTTP/1.1, since passing on an endpoint's HTTP/1.0 version would also close the
+    // client's connection.
     *response.version_mut() = http::Version::HTTP_11;
     if response.status() != StatusCode::SWITCHING_PROTOCOLS {
         strip_hop_by_hop(response.headers_mut());
@@ -150,7 +151,7 @@ fn finish_response(
     response.map(|_| Either::Right(Full::default()))
 }
 
-async fn tunnel(client: OnUpgrade, endpoint: OnUpgrade, _counted: Arc<ClientInfo>) {
+async fn tunnel(client: OnUpgrade, endpoint: OnUpgrade, _counted: Arc<ClientConnectionState>) {
     if let Ok((client, endpoint)) = tokio::try_join!(client, endpoint) {
         // Either side may close or reset the tunnel, so errors are not worth reporting.
         let _ = tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(endpoint)).await;

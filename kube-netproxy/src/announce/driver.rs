@@ -1,4 +1,5 @@
-//! Runs the virtual IP elections, and sends the resulting claims and advertisements.
+//! Runs the elections for virtual IPs, and sends the resulting claims (the holder's heartbeat frames) and ARP
+//! or NDP advertisements.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -10,17 +11,18 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::election::ElectionState;
-use super::frame::{self, MAX_ADDRESSES_PER_CLAIM, Mac};
-use super::link::{Link, Sockets, links};
+use super::frame::{self, MAX_ADDRESSES_PER_CLAIM, MacAddress};
+use super::link::{EthernetSubnet, VirtualIpSockets, links};
 use crate::{Error, Result};
 
-/// The interval at which received claims are processed.
+/// The interval for processing the virtual IP claim frames that other machines have sent.
 const POLL_INTERVAL: Duration = Duration::from_millis(125);
-/// The interval between this machine's claim broadcasts.
+/// The interval between this machine's broadcasts that claim its virtual IPs.
 const CLAIM_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval at which the interfaces are listed. It is long because a node has one interface per pod.
 const LINK_REFRESH_INTERVAL: Duration = Duration::from_secs(5);
-/// The maximum number of frames read per tick, so that a flood cannot keep this machine from sending its claims.
+/// The maximum number of Ethernet frames read per tick, so that a flood cannot keep this machine from
+/// broadcasting its virtual IP claims.
 const MAX_FRAMES_PER_TICK: usize = 4096;
 
 /// Takes part in the election for each address in `offered`, and releases the held addresses on `shutdown`.
@@ -28,8 +30,8 @@ const MAX_FRAMES_PER_TICK: usize = 4096;
 /// # Errors
 /// Fails if the sockets cannot be opened. Later failures are logged and retried.
 pub async fn run(offered: watch::Receiver<BTreeSet<IpAddr>>, shutdown: CancellationToken) -> Result<()> {
-    let sockets = Sockets::open().map_err(Error::io("open a packet socket"))?;
-    let mut announcer = Announcer { sockets, addresses: BTreeMap::new() };
+    let sockets = VirtualIpSockets::open().map_err(Error::io("open a packet socket"))?;
+    let mut announcer = VirtualIpAnnouncer { sockets, addresses: BTreeMap::new() };
     let (mut interfaces, mut links_refreshed, mut claimed) = (Vec::new(), None::<Instant>, Instant::now());
     let mut last_error = None;
     while shutdown.run_until_cancelled(sleep(POLL_INTERVAL)).await.is_some() {
@@ -50,14 +52,15 @@ pub async fn run(offered: watch::Receiver<BTreeSet<IpAddr>>, shutdown: Cancellat
     Ok(())
 }
 
-struct Announcer {
-    sockets: Sockets,
-    addresses: BTreeMap<IpAddr, (Link, ElectionState)>,
+struct VirtualIpAnnouncer {
+    sockets: VirtualIpSockets,
+    addresses: BTreeMap<IpAddr, (EthernetSubnet, ElectionState)>,
 }
 
-impl Announcer {
-    /// Joins the elections for the offered addresses, and leaves all other elections.
-    fn offer(&mut self, offered: &BTreeSet<IpAddr>, links: &[Link]) {
+impl VirtualIpAnnouncer {
+    /// Joins the elections for the virtual IPs in `offered`, which this machine can serve, and leaves all
+    /// other elections.
+    fn offer(&mut self, offered: &BTreeSet<IpAddr>, links: &[EthernetSubnet]) {
         let mut before = std::mem::take(&mut self.addresses);
         for address in offered {
             let Some(link) = links.iter().find(|link| link.network.contains(address)) else { continue };
@@ -70,7 +73,8 @@ impl Announcer {
         }
     }
 
-    /// Processes received claims and timeouts. Returns whether this machine has acquired an address.
+    /// Processes other machines' virtual IP claims and the takeover timeouts. Returns whether this machine
+    /// has acquired a virtual IP.
     fn elect(&mut self, now: Instant) -> bool {
         let mut buffer = [0; 1514];
         for _ in 0..MAX_FRAMES_PER_TICK {
@@ -91,7 +95,7 @@ impl Announcer {
         has_won
     }
 
-    fn on_claim(&mut self, other: Mac, address: IpAddr, now: Instant) {
+    fn on_claim(&mut self, other: MacAddress, address: IpAddr, now: Instant) {
         let Some((link, state)) = self.addresses.get_mut(&address).filter(|(link, _)| link.mac != other)
         else {
             return;
@@ -99,17 +103,18 @@ impl Announcer {
         if std::mem::replace(state, state.on_claim(link.mac, other, address, now)).is_holding()
             && !state.is_holding()
         {
-            // Send one last claim: the winner may not have noticed the conflict, and must advertise the
-            // address again.
+            // Send one last claim before yielding the virtual IP: the winner may not have noticed the
+            // conflict, and must advertise the address again.
             let _ = self.sockets.send(link, &frame::claim(link.mac, &[address]));
             release(&self.sockets, link, address);
         }
     }
 
-    /// Renews the held addresses and broadcasts claims for them. A failure for one address does not affect
-    /// the others.
+    /// Renews the lifetime of the virtual IPs that this machine holds, and broadcasts claims for them. A
+    /// failure for one address does not affect the others.
     fn claim(&self, now: Instant) -> io::Result<()> {
-        let (mut result, mut by_link) = (Ok(()), BTreeMap::<Mac, (&Link, Vec<IpAddr>)>::new());
+        let (mut result, mut by_link) =
+            (Ok(()), BTreeMap::<MacAddress, (&EthernetSubnet, Vec<IpAddr>)>::new());
         for (address, (link, state)) in self.addresses.iter().filter(|(_, (_, state))| state.is_holding()) {
             if let Err(error) = self.sockets.add(link, *address) {
                 result = Err(error);
@@ -130,7 +135,7 @@ impl Announcer {
 }
 
 /// Removes a virtual IP from its interface. If that fails, the address expires with its lifetime.
-fn release(sockets: &Sockets, link: &Link, address: IpAddr) {
+fn release(sockets: &VirtualIpSockets, link: &EthernetSubnet, address: IpAddr) {
     let error = sockets.remove(link, address).err().map(tracing::field::display);
     tracing::info!(%address, error, "released virtual IP");
 }

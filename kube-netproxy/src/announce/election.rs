@@ -5,13 +5,15 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::frame::{Mac, octets};
+use super::frame::{MacAddress, octets};
 
-/// The time without a claim after which the highest-ranked machine takes over an address.
+/// The time without a claim (heartbeat) from the holder after which the highest-ranked machine takes over a
+/// virtual IP.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_millis(1750);
 /// The additional time that the lowest-ranked machine waits before taking over.
 const TAKEOVER_SPREAD: Duration = Duration::from_secs(1);
-/// The time for which a new holder advertises an address. It outlasts the address's lifetime on a killed holder.
+/// The time for which a new holder advertises a virtual IP by ARP or NDP. It is longer than the address can
+/// stay on the interface of a previous holder that was killed.
 const ADVERTISE_PERIOD: Duration = Duration::from_secs(5);
 
 /// This machine's state in the election for one virtual IP.
@@ -25,7 +27,7 @@ pub(super) enum ElectionState {
 
 /// Returns a machine's rank for an address. It varies by address, to spread addresses over machines. The hash
 /// is FNV-1a, and must be the same in every release.
-fn rank(machine: Mac, address: IpAddr) -> (u8, Mac) {
+fn rank(machine: MacAddress, address: IpAddr) -> (u8, MacAddress) {
     let bytes = machine.into_iter().chain(octets(address));
     let hash = bytes.fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
     (hash.to_le_bytes().into_iter().fold(0, |all, byte| all ^ byte), machine)
@@ -33,7 +35,7 @@ fn rank(machine: Mac, address: IpAddr) -> (u8, Mac) {
 
 impl ElectionState {
     /// Returns the state after another machine has claimed the address.
-    pub(super) fn on_claim(self, own: Mac, other: Mac, address: IpAddr, now: Instant) -> Self {
+    pub(super) fn on_claim(self, own: MacAddress, other: MacAddress, address: IpAddr, now: Instant) -> Self {
         match self {
             Self::Holding(_) if rank(own, address) > rank(other, address) => Self::Holding(now),
             _ => Self::Standby(now),
@@ -41,7 +43,7 @@ impl ElectionState {
     }
 
     /// Returns the state at `now`, taking over the address if the takeover timeout has passed.
-    pub(super) fn on_tick(self, own: Mac, address: IpAddr, now: Instant) -> Self {
+    pub(super) fn on_tick(self, own: MacAddress, address: IpAddr, now: Instant) -> Self {
         let timeout = TAKEOVER_TIMEOUT + TAKEOVER_SPREAD * u32::from(u8::MAX - rank(own, address).0) / 255;
         match self {
             Self::Standby(since) if now >= since + timeout => Self::Holding(now),
@@ -63,7 +65,7 @@ impl ElectionState {
 mod tests {
     use super::*;
 
-    const MACHINES: [Mac; 2] = [[2, 0, 0, 0, 0, 1], [2, 0, 0, 0, 0, 2]];
+    const MACHINES: [MacAddress; 2] = [[2, 0, 0, 0, 0, 1], [2, 0, 0, 0, 0, 2]];
 
     #[test]
     fn unclaimed_vip_is_taken_over_and_conflict_has_one_winner() {

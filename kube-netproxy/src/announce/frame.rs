@@ -3,15 +3,15 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-pub(super) type Mac = [u8; 6];
+pub(super) type MacAddress = [u8; 6];
 
 /// The EtherType of claim frames, which IEEE 802 reserves for local use.
 pub(super) const CLAIM_ETHER_TYPE: u16 = 0x88b5;
-/// The payload prefix that distinguishes claims from other uses of the EtherType.
+/// The payload prefix that distinguishes virtual IP claim frames from other uses of the EtherType.
 const MAGIC: &[u8] = b"kubevip1";
 /// The maximum number of addresses in a claim frame, so that it fits the minimum IPv6 MTU.
 pub(super) const MAX_ADDRESSES_PER_CLAIM: usize = 72;
-const BROADCAST: Mac = [0xff; 6];
+const BROADCAST: MacAddress = [0xff; 6];
 const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
 const ICMPV6: u8 = 58;
 
@@ -23,37 +23,37 @@ pub(super) fn octets(address: IpAddr) -> [u8; 16] {
     }
 }
 
-fn frame(to: Mac, from: Mac, kind: u16, payload: &[&[u8]]) -> Vec<u8> {
+fn frame(to: MacAddress, from: MacAddress, kind: u16, payload: &[&[u8]]) -> Vec<u8> {
     [&to[..], &from, &kind.to_be_bytes(), &payload.concat()].concat()
 }
 
 /// Builds a frame in which `from` claims these addresses, at most [`MAX_ADDRESSES_PER_CLAIM`].
-pub(super) fn claim(from: Mac, addresses: &[IpAddr]) -> Vec<u8> {
+pub(super) fn claim(from: MacAddress, addresses: &[IpAddr]) -> Vec<u8> {
     let listed: Vec<u8> = addresses.iter().copied().flat_map(octets).collect();
     frame(BROADCAST, from, CLAIM_ETHER_TYPE, &[MAGIC, &listed])
 }
 
 /// Parses a claim frame into its sender and addresses. Padding parses as the unspecified address, which no
 /// machine holds.
-pub(super) fn parse_claim(frame: &[u8]) -> Option<(Mac, impl Iterator<Item = IpAddr>)> {
+pub(super) fn parse_claim(frame: &[u8]) -> Option<(MacAddress, impl Iterator<Item = IpAddr>)> {
     let (from, listed) = (frame.get(6..12)?.try_into().ok()?, frame.get(14..)?.strip_prefix(MAGIC)?);
     Some((from, listed.as_chunks::<16>().0.iter().map(|octets| IpAddr::from(*octets).to_canonical())))
 }
 
 /// Builds a gratuitous ARP request or a neighbor advertisement that maps `address` to the MAC address `from`.
-pub(super) fn advertisement(from: Mac, address: IpAddr) -> Vec<u8> {
+pub(super) fn advertisement(from: MacAddress, address: IpAddr) -> Vec<u8> {
     match address {
         IpAddr::V4(address) => gratuitous_arp(from, address),
         IpAddr::V6(address) => neighbor_advertisement(from, address),
     }
 }
 
-fn gratuitous_arp(from: Mac, address: Ipv4Addr) -> Vec<u8> {
+fn gratuitous_arp(from: MacAddress, address: Ipv4Addr) -> Vec<u8> {
     const REQUEST: [u8; 8] = [0, 1, 8, 0, 6, 4, 0, 1];
     frame(BROADCAST, from, 0x0806, &[&REQUEST, &from, &address.octets(), &[0; 6], &address.octets()])
 }
 
-fn neighbor_advertisement(from: Mac, address: Ipv6Addr) -> Vec<u8> {
+fn neighbor_advertisement(from: MacAddress, address: Ipv6Addr) -> Vec<u8> {
     const OVERRIDE: [u8; 4] = [0x20, 0, 0, 0];
     let (source, target) = (address.octets(), ALL_NODES.octets());
     let body = [&OVERRIDE[..], &source, &[2, 1], &from].concat();

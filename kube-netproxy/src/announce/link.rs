@@ -10,7 +10,7 @@ use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use nix::sys::socket::{LinkAddr, MsgFlags, SockaddrStorage, sendto};
 use rustix::net::{self, AddressFamily, Protocol, RecvFlags, SendFlags, SocketFlags, SocketType};
 
-use super::frame::{CLAIM_ETHER_TYPE, Mac};
+use super::frame::{CLAIM_ETHER_TYPE, MacAddress};
 
 const ETHERNET: u16 = 1;
 /// The valid lifetime of a virtual IP, in seconds. The kernel removes the address unless it is renewed in time.
@@ -20,22 +20,22 @@ const DELETE_ADDRESS: u16 = 21;
 
 /// An Ethernet interface and one of its subnets.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Link {
+pub(super) struct EthernetSubnet {
     pub(super) network: IpNet,
-    pub(super) mac: Mac,
+    pub(super) mac: MacAddress,
     address: LinkAddr,
 }
 
 /// Lists the subnets of all Ethernet interfaces. Addresses with a full-length prefix, such as virtual IPs,
 /// are skipped.
-pub(super) fn links() -> io::Result<Vec<Link>> {
+pub(super) fn links() -> io::Result<Vec<EthernetSubnet>> {
     let all: Vec<_> = getifaddrs()?.collect();
     let link = |one: &InterfaceAddress| {
         let network = IpNet::with_netmask(ip(one.address?)?, ip(one.netmask?)?).ok()?;
         let mut same = all.iter().filter(|other| other.interface_name == one.interface_name);
         let address = same.find_map(|other| other.address?.as_link_addr().copied())?;
         let is_usable = address.hatype() == ETHERNET && network.prefix_len() < network.max_prefix_len();
-        is_usable.then_some(Link { network, mac: address.addr()?, address })
+        is_usable.then_some(EthernetSubnet { network, mac: address.addr()?, address })
     };
     Ok(all.iter().filter_map(link).collect())
 }
@@ -47,12 +47,12 @@ fn ip(address: SockaddrStorage) -> Option<IpAddr> {
 
 /// A packet socket and an rtnetlink socket, both non-blocking.
 #[derive(Debug)]
-pub(super) struct Sockets {
+pub(super) struct VirtualIpSockets {
     packets: OwnedFd,
     netlink: OwnedFd,
 }
 
-impl Sockets {
+impl VirtualIpSockets {
     pub(super) fn open() -> io::Result<Self> {
         let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
         let claims = NonZeroU32::new(CLAIM_ETHER_TYPE.to_be().into()).map(Protocol::from_raw);
@@ -62,11 +62,11 @@ impl Sockets {
         })
     }
 
-    pub(super) fn send(&self, link: &Link, frame: &[u8]) -> io::Result<()> {
+    pub(super) fn send(&self, link: &EthernetSubnet, frame: &[u8]) -> io::Result<()> {
         Ok(sendto(self.packets.as_raw_fd(), frame, &link.address, MsgFlags::empty()).map(drop)?)
     }
 
-    /// Returns the next received frame with the claim EtherType, if any.
+    /// Returns the next received Ethernet frame with the EtherType of virtual IP claims, if any.
     pub(super) fn receive<'b>(&self, buffer: &'b mut [u8]) -> Option<&'b [u8]> {
         let (length, _) = net::recv(&self.packets, &mut *buffer, RecvFlags::empty()).ok()?;
         buffer.get(..length)
@@ -74,12 +74,12 @@ impl Sockets {
 
     /// Adds an address or renews its lifetime. Its preferred lifetime is zero, so that IPv6 does not select
     /// it as a source address.
-    pub(super) fn add(&self, link: &Link, address: IpAddr) -> io::Result<()> {
+    pub(super) fn add(&self, link: &EthernetSubnet, address: IpAddr) -> io::Result<()> {
         const CREATE_OR_REPLACE: u16 = 0x500;
         self.request(&address_message(NEW_ADDRESS, CREATE_OR_REPLACE, link, address))
     }
 
-    pub(super) fn remove(&self, link: &Link, address: IpAddr) -> io::Result<()> {
+    pub(super) fn remove(&self, link: &EthernetSubnet, address: IpAddr) -> io::Result<()> {
         self.request(&address_message(DELETE_ADDRESS, 0, link, address))
     }
 
@@ -97,7 +97,7 @@ impl Sockets {
 }
 
 /// Encodes an rtnetlink `ifaddrmsg` with its attributes.
-fn address_message(kind: u16, flags: u16, link: &Link, address: IpAddr) -> Vec<u8> {
+fn address_message(kind: u16, flags: u16, link: &EthernetSubnet, address: IpAddr) -> Vec<u8> {
     const REQUEST_AND_ACK: u16 = 5;
     const NO_DAD: u8 = 2;
     let (family, prefix, octets) = match address {

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use super::health::{HealthCheck, NoLocalEndpoints};
+use super::health::{HealthCheck, NoLocalEndpointsCounts};
 use super::service::{CompiledService, compile_all};
 use crate::{Config, Ruleset};
 
@@ -48,9 +48,9 @@ pub struct Compiler {
     dirty: BTreeSet<String>,
     ruleset: Ruleset,
     health_checks: BTreeMap<String, HealthCheck>,
-    /// Each Service's non-zero contribution to the total of ports without local endpoints.
-    unserved: HashMap<String, NoLocalEndpoints>,
-    unserved_sum: NoLocalEndpoints,
+    /// The number of ports without local endpoints, for each Service that has any.
+    unserved: HashMap<String, NoLocalEndpointsCounts>,
+    unserved_sum: NoLocalEndpointsCounts,
 }
 
 impl Compiler {
@@ -66,7 +66,7 @@ impl Compiler {
             ruleset: Ruleset::default(),
             health_checks: BTreeMap::new(),
             unserved: HashMap::new(),
-            unserved_sum: NoLocalEndpoints::default(),
+            unserved_sum: NoLocalEndpointsCounts::default(),
         }
     }
 
@@ -159,7 +159,7 @@ impl Compiler {
             Some(health) => self.health_checks.insert(name.to_owned(), health),
             None => self.health_checks.remove(name),
         };
-        let old = match unserved == NoLocalEndpoints::default() {
+        let old = match unserved == NoLocalEndpointsCounts::default() {
             true => self.unserved.remove(name),
             false => self.unserved.insert(name.to_owned(), unserved),
         };
@@ -174,7 +174,7 @@ impl Compiler {
     }
 
     /// Counts the Service ports with a `Local` traffic policy whose endpoints are all on other nodes.
-    pub(crate) fn unserved(&self) -> NoLocalEndpoints {
+    pub(crate) fn unserved(&self) -> NoLocalEndpointsCounts {
         self.unserved_sum
     }
 

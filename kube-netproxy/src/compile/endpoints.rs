@@ -84,7 +84,8 @@ impl PortEndpoints {
         merged.zone = merged.zone.max(state.zone);
     }
 
-    /// Returns the target for the `Cluster` traffic policy, honoring topology hints.
+    /// Returns the endpoints to use under the `Cluster` traffic policy, honoring topology hints, or the
+    /// action to take if there are none.
     pub(super) fn cluster_target(&self) -> Target {
         let near = self
             .applicable_hint()
@@ -103,7 +104,7 @@ impl PortEndpoints {
         })
     }
 
-    /// Returns the target for the `Local` traffic policy.
+    /// Returns the endpoints to use under the `Local` traffic policy, or the action to take if there are none.
     pub(super) fn local_target(&self) -> Target {
         match self.usable(|state| state.local) {
             Some(backends) => Target::Balance(backends),

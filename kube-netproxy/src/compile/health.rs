@@ -29,12 +29,12 @@ impl HealthCheck {
 
 /// A count of Service ports per IP family.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct PortsByFamily {
+pub(crate) struct PortCountsByIpFamily {
     pub(crate) v4: usize,
     pub(crate) v6: usize,
 }
 
-impl PortsByFamily {
+impl PortCountsByIpFamily {
     pub(super) fn increment_if(&mut self, family: Family, condition: bool) {
         match family {
             Family::V4 => self.v4 += usize::from(condition),
@@ -50,12 +50,12 @@ impl PortsByFamily {
 
 /// Counts of Service ports with a `Local` traffic policy whose endpoints are all on other nodes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct NoLocalEndpoints {
-    pub(crate) internal: PortsByFamily,
-    pub(crate) external: PortsByFamily,
+pub(crate) struct NoLocalEndpointsCounts {
+    pub(crate) internal: PortCountsByIpFamily,
+    pub(crate) external: PortCountsByIpFamily,
 }
 
-impl NoLocalEndpoints {
+impl NoLocalEndpointsCounts {
     pub(super) fn replace(&mut self, old: Self, new: Self) {
         self.internal.replace(old.internal, new.internal);
         self.external.replace(old.external, new.external);

@@ -9,7 +9,7 @@ mod service;
 pub(crate) use compiler::key;
 pub use compiler::{Compiler, compile};
 pub use health::HealthCheck;
-pub(crate) use health::{NoLocalEndpoints, PortsByFamily};
+pub(crate) use health::{NoLocalEndpointsCounts, PortCountsByIpFamily};
 pub use service::compile_service;
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ struct ModelEndpoint {
 }
 
 #[derive(Debug, Clone)]
-struct ServiceCase {
+struct ServiceTestCase {
     internal_local: bool,
     external_local: bool,
     has_source_ranges: bool,
@@ -33,18 +33,18 @@ struct ServiceCase {
 
 /// The origin of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum ClientKind {
+enum ConnectionOrigin {
     Pod,
     Node,
     AllowedExternal,
     OtherExternal,
 }
 
-const CLIENTS: [(ClientKind, [u8; 4]); 4] = [
-    (ClientKind::Pod, [10, 0, 3, 3]),
-    (ClientKind::Node, [192, 168, 0, 1]),
-    (ClientKind::AllowedExternal, [198, 51, 100, 7]),
-    (ClientKind::OtherExternal, [203, 0, 113, 7]),
+const CLIENTS: [(ConnectionOrigin, [u8; 4]); 4] = [
+    (ConnectionOrigin::Pod, [10, 0, 3, 3]),
+    (ConnectionOrigin::Node, [192, 168, 0, 1]),
+    (ConnectionOrigin::AllowedExternal, [198, 51, 100, 7]),
+    (ConnectionOrigin::OtherExternal, [203, 0, 113, 7]),
 ];
 
 /// The outcome of a connection attempt.
@@ -56,7 +56,7 @@ enum ConnectionOutcome {
     NoService,
 }
 
-fn case() -> impl Strategy<Value = ServiceCase> {
+fn case() -> impl Strategy<Value = ServiceTestCase> {
     let flag = any::<bool>;
     let endpoint = (1..20_u8, flag(), flag(), flag(), flag(), proptest::option::weighted(0.9, flag()));
     let endpoint = endpoint.prop_map(|(host, ready, serving, terminating, here, zone)| ModelEndpoint {
@@ -71,12 +71,12 @@ fn case() -> impl Strategy<Value = ServiceCase> {
         |(internal_local, external_local, limited, proxied, mut endpoints)| {
             endpoints.sort_by_key(|endpoint| endpoint.host);
             endpoints.dedup_by_key(|endpoint| endpoint.host);
-            ServiceCase { internal_local, external_local, has_source_ranges: limited, proxied, endpoints }
+            ServiceTestCase { internal_local, external_local, has_source_ranges: limited, proxied, endpoints }
         },
     )
 }
 
-impl ServiceCase {
+impl ServiceTestCase {
     fn rules(&self) -> Ruleset {
         let policy = |local| if local { "Local" } else { "Cluster" };
         let mode = if self.proxied { "Proxy" } else { "VIP" };
@@ -133,12 +133,12 @@ impl ServiceCase {
     }
 
     /// Returns the outcome that the API documentation specifies.
-    fn expected_outcome(&self, client: ClientKind, address: &str) -> ConnectionOutcome {
-        let outside = matches!(client, ClientKind::AllowedExternal | ClientKind::OtherExternal);
+    fn expected_outcome(&self, client: ConnectionOrigin, address: &str) -> ConnectionOutcome {
+        let outside = matches!(client, ConnectionOrigin::AllowedExternal | ConnectionOrigin::OtherExternal);
         match address {
             "10.96.0.1" if self.internal_local => self.local_outcome(),
             "192.0.2.2" if self.proxied => ConnectionOutcome::NoService,
-            "192.0.2.2" if self.has_source_ranges && client != ClientKind::AllowedExternal => {
+            "192.0.2.2" if self.has_source_ranges && client != ConnectionOrigin::AllowedExternal => {
                 ConnectionOutcome::Dropped
             }
             "192.0.2.1" | "192.0.2.2" | "node" if self.external_local && outside => self.local_outcome(),
@@ -148,7 +148,12 @@ impl ServiceCase {
 }
 
 /// Returns the outcome that the ruleset produces, interpreted as [`Frontend`] documents.
-fn actual_outcome(ruleset: &Ruleset, source: IpAddr, client: ClientKind, address: &str) -> ConnectionOutcome {
+fn actual_outcome(
+    ruleset: &Ruleset,
+    source: IpAddr,
+    client: ConnectionOrigin,
+    address: &str,
+) -> ConnectionOutcome {
     let destination = match address {
         "node" => Destination::NodePort(Family::V4),
         address => Destination::Address(address.parse().unwrap()),
@@ -163,7 +168,7 @@ fn actual_outcome(ruleset: &Ruleset, source: IpAddr, client: ClientKind, address
         }
         Some(_) => return ConnectionOutcome::Dropped,
     };
-    let inside = matches!(client, ClientKind::Pod | ClientKind::Node);
+    let inside = matches!(client, ConnectionOrigin::Pod | ConnectionOrigin::Node);
     match frontend.local.as_ref().filter(|_| !inside).unwrap_or(&frontend.target) {
         Target::Reject => ConnectionOutcome::Refused,
         Target::Drop => ConnectionOutcome::Dropped,

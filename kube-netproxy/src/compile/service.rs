@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 
 use super::endpoints::PortEndpoints;
-use super::health::{HealthCheck, NoLocalEndpoints};
+use super::health::{HealthCheck, NoLocalEndpointsCounts};
 use crate::{
     Config, Destination, Family, Frontend, FrontendKey, Guarded, Masquerade, Protocol, ServiceRules, Target,
 };
@@ -23,7 +23,7 @@ pub(super) struct CompiledService {
     pub(super) rules: ServiceRules,
     pub(super) guarded: BTreeMap<FrontendKey, Guarded>,
     pub(super) health: Option<HealthCheck>,
-    pub(super) unserved: NoLocalEndpoints,
+    pub(super) unserved: NoLocalEndpointsCounts,
 }
 
 /// Compiles one Service with its EndpointSlices; `None` if this proxy has nothing to do for it.
@@ -81,7 +81,7 @@ fn cluster_ips(spec: &ServiceSpec) -> BTreeMap<Family, IpAddr> {
     addresses
 }
 
-/// One Service port in one IP family.
+/// Compiles the rules of one Service port in one IP family.
 struct PortCompiler<'a> {
     spec: &'a ServiceSpec,
     port: &'a ServicePort,

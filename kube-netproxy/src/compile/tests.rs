@@ -168,7 +168,7 @@ fn session_affinity_uses_default_or_configured_timeout() {
 }
 
 #[test]
-fn load_balancer_ips_are_programmed_unless_proxy_mode() {
+fn load_balancer_ip_with_ip_mode_proxy_is_skipped() {
     let mut balanced = service("web", http(json!({"type": "LoadBalancer"})));
     let status = json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}, {"ip": "192.0.2.2", "ipMode": "Proxy"},
         {"ip": "192.0.2.3", "ipMode": "VIP"}, {"hostname": "lb.example"}]}});
@@ -240,7 +240,7 @@ fn zone_change_recompiles_all_services() {
 }
 
 #[test]
-fn health_check_exists_only_for_local_load_balancer() {
+fn health_check_node_port_requires_local_external_traffic_policy() {
     let spec = |kind: &str, policy: &str| {
         http(json!({"type": kind, "externalTrafficPolicy": policy, "healthCheckNodePort": 31000}))
     };

@@ -6,7 +6,7 @@ use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::{Name, RecordType};
 use k8s_openapi::api::core::v1::Pod;
 
-use super::forward::Forwarder;
+use super::forward::DnsForwarder;
 use super::{Answer, Records};
 
 /// How far a pod's DNS search path is resolved server-side, like CoreDNS's `autopath`.
@@ -20,17 +20,17 @@ use super::{Answer, Records};
 pub enum Shortcuts {
     /// Disables server-side search path resolution.
     None,
-    /// Resolves to cluster names only.
+    /// Resolves the search path server-side only if it ends at a name in the cluster domain.
     #[default]
     Cluster,
-    /// Resolves to cluster names and external names. A pod that queries `db-0.app.shop.svc.cluster.local`
-    /// while there is no Service `app` then gets the public `db-0.app`: the two queries are
-    /// indistinguishable.
+    /// Resolves the search path server-side for both cluster names and external names. A pod that queries
+    /// `db-0.app.shop.svc.cluster.local` while there is no Service `app` then gets the public `db-0.app`,
+    /// since the query looks like the first step of a search for that name.
     All,
 }
 
 /// The result of walking a pod's search path through the cluster's domains.
-pub(super) enum SearchResult {
+pub(super) enum SearchPathResult {
     Cluster(Name),
     /// The name the pod looked up, without the search suffix. It is not a cluster name.
     External(Name),
@@ -50,12 +50,12 @@ pub(super) fn autopath_client(pod: &Pod) -> Option<(String, Vec<IpAddr>)> {
 
 /// Continues the search path from a name that does not exist. Returns `None` if the pod has to continue the
 /// search itself.
-pub(super) fn search_cluster(records: &Records, namespace: &str, queried: &Name) -> Option<SearchResult> {
+pub(super) fn search_cluster(records: &Records, namespace: &str, queried: &Name) -> Option<SearchPathResult> {
     let services = records.domain.prepend_label("svc").ok()?;
     let first = services.prepend_label(namespace).ok().filter(|first| first.zone_of(queried))?;
     let labels: Vec<_> = queried.iter().take(queried.iter().len() - first.iter().len()).collect();
-    // A single label is a missing Service, and a name below an existing Service is one of its endpoints:
-    // neither is expanded.
+    // Do not continue the search path for a single label, which names a missing Service, or for a name below
+    // an existing Service, which names one of its endpoints.
     let [_, .., last] = labels[..] else { return None };
     if records.has_service(namespace, &String::from_utf8_lossy(last).to_lowercase()) {
         return None;
@@ -65,13 +65,13 @@ pub(super) fn search_cluster(records: &Records, namespace: &str, queried: &Name)
         let name = relative_name.clone().append_domain(domain).ok()?;
         match records.lookup(&name, RecordType::ANY) {
             Answer::NoName => {}
-            Answer::Foreign => return Some(SearchResult::External(relative_name)),
-            // Stop only at a name with addresses: resolvers differ in how they treat a name without any, and
-            // a CNAME may lead to such a name.
+            Answer::Foreign => return Some(SearchPathResult::External(relative_name)),
+            // End the search path only at a name with A or AAAA records: resolvers differ in how they treat a
+            // name without any, and a CNAME may lead to such a name.
             Answer::Records { answers, .. }
                 if answers.iter().any(|record| record.record_type().is_ip_addr()) =>
             {
-                return Some(SearchResult::Cluster(name));
+                return Some(SearchPathResult::Cluster(name));
             }
             _ => return None,
         }
@@ -82,7 +82,7 @@ pub(super) fn search_cluster(records: &Records, namespace: &str, queried: &Name)
 /// Tries the host's search domains upstream. Returns the first name that exists and its response, if that
 /// name has an A or AAAA record.
 pub(super) async fn search_upstream(
-    forwarder: &Forwarder,
+    forwarder: &DnsForwarder,
     relative_name: &Name,
     kind: RecordType,
 ) -> Option<(Name, Message)> {

@@ -20,8 +20,8 @@ pub struct Config {
     /// Stub domains and their nameservers: queries for `corp.example` and all names below it go only to the servers
     /// listed for it. Default: none.
     pub stub_domains: BTreeMap<String, Vec<SocketAddr>>,
-    /// How far the search path is resolved server-side for [watched pods](super::Dns::with_pods_of). Default: to
-    /// cluster names.
+    /// The extent of server-side search path resolution (autopath) for [watched
+    /// pods](super::Dns::with_pods_of). Default: cluster names only.
     pub shortcuts: Shortcuts,
     /// The node's search domains, which follow the cluster's in its pods' search path. Default: none.
     pub search_domains: Vec<String>,

@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn dns_config_map_defaults_ports_and_names_invalid_keys() {
+    fn dns_config_map_defaults_port_and_reports_invalid_key() {
         let with =
             |key: &str, text: &str| Config::default().with_overrides(&[(key.into(), text.into())].into());
         let read = with("upstreamNameservers", r#"["192.0.2.1", "fd00::1", "192.0.2.2:54"]"#).unwrap();

@@ -14,11 +14,11 @@ use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::forward::Forwarder;
-use super::resolver::Resolver;
+use super::forward::DnsForwarder;
+use super::resolver::DnsResolver;
 use super::watches::{self, LockedRecords};
 use super::{Config, Records, Upstreams, listen};
-use crate::service_watcher::{ServiceWatcher, WatchScope};
+use crate::service_watcher::{ServiceWatchScope, ServiceWatcher};
 use crate::{Error, Result};
 
 /// The cluster DNS server.
@@ -26,7 +26,7 @@ use crate::{Error, Result};
 pub struct Dns {
     client: Client,
     config: Config,
-    resolver: Arc<Resolver>,
+    resolver: Arc<DnsResolver>,
     ready: watch::Sender<bool>,
     pods: Option<Source>,
     config_map: Option<Source>,
@@ -55,14 +55,14 @@ impl Dns {
     /// Returns [`Error::Invalid`] if the configuration is invalid.
     pub fn with_random(client: Client, config: Config, mut random: fastrand::Rng) -> Result<Self> {
         config.validate()?;
-        let resolver = Resolver {
+        let resolver = DnsResolver {
             records: RwLock::new(Records::new(&config)?),
             synced: AtomicBool::new(false),
             random: Mutex::new(random.fork()),
             clients: config.clients.clone(),
             extra_clients: None,
             pod_namespaces: RwLock::default(),
-            forwarder: RwLock::new(Arc::new(Forwarder::new(&config, random)?)),
+            forwarder: RwLock::new(Arc::new(DnsForwarder::new(&config, random)?)),
         };
         Ok(Self {
             client,
@@ -94,7 +94,8 @@ impl Dns {
         self
     }
 
-    /// Watches the pods of `node`, which enables [`Config::shortcuts`] for them.
+    /// Watches the pods of `node`, which enables server-side search path resolution ([`Config::shortcuts`])
+    /// for their queries.
     #[must_use]
     pub fn with_pods_of(mut self, node: &str) -> Self {
         self.pods = Some(
@@ -143,8 +144,11 @@ impl Dns {
 
     async fn serve(mut self, udp: UdpSocket, tcp: TcpListener, shutdown: CancellationToken) -> Result<()> {
         let limits = (self.config.connections, self.config.idle_timeout);
-        let feed =
-            ServiceWatcher::new(&self.client, WatchScope::Everything, self.resolver.random.lock().get_seed());
+        let feed = ServiceWatcher::new(
+            &self.client,
+            ServiceWatchScope::Everything,
+            self.resolver.random.lock().get_seed(),
+        );
         let (pods, settings, upstreams) = (self.pods.take(), self.config_map.take(), self.upstreams.take());
         tokio::select! {
             biased;

@@ -7,10 +7,10 @@ use std::net::IpAddr;
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 
-/// The DNS view of one Service: its type, endpoint hostnames and ports.
+/// The data behind one Service's DNS records: its type, endpoint hostnames and ports.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct ServiceEntry {
-    pub(super) kind: ServiceKind,
+pub(super) struct ServiceDnsEntry {
+    pub(super) kind: ServiceDnsTarget,
     /// Addresses of ready endpoints, keyed by their hostname label under the Service's name.
     pub(super) hosts: BTreeMap<String, Vec<IpAddr>>,
     /// Ports for SRV records. For a headless Service these are the endpoints' ports.
@@ -19,7 +19,7 @@ pub(super) struct ServiceEntry {
 
 /// The target that a Service's DNS name resolves to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum ServiceKind {
+pub(super) enum ServiceDnsTarget {
     /// Resolves to the Service's cluster IPs.
     ClusterIps(Vec<IpAddr>),
     /// A headless Service, which resolves to its endpoint addresses.
@@ -40,7 +40,7 @@ pub(super) struct SrvPort {
     pub(super) host: Option<String>,
 }
 
-impl ServiceEntry {
+impl ServiceDnsEntry {
     pub(super) fn new<'a>(
         service: &Service,
         slices: impl Iterator<Item = &'a EndpointSlice>,
@@ -49,7 +49,7 @@ impl ServiceEntry {
         if spec.type_.as_deref() == Some("ExternalName") {
             let target = spec.external_name.clone().filter(|name| !name.is_empty())?;
             return Some(Self {
-                kind: ServiceKind::ExternalName(target),
+                kind: ServiceDnsTarget::ExternalName(target),
                 hosts: BTreeMap::new(),
                 ports: vec![],
             });
@@ -63,7 +63,7 @@ impl ServiceEntry {
             return None;
         }
         let mut entry = Self {
-            kind: if headless { ServiceKind::Headless } else { ServiceKind::ClusterIps(addresses) },
+            kind: if headless { ServiceDnsTarget::Headless } else { ServiceDnsTarget::ClusterIps(addresses) },
             hosts: BTreeMap::new(),
             ports: vec![],
         };
@@ -100,9 +100,9 @@ impl ServiceEntry {
     /// Returns the addresses that the Service's own name resolves to.
     pub(super) fn addresses(&self) -> Vec<IpAddr> {
         match &self.kind {
-            ServiceKind::ClusterIps(addresses) => addresses.clone(),
-            ServiceKind::Headless => self.hosts.values().flatten().copied().collect(),
-            ServiceKind::ExternalName(_) => vec![],
+            ServiceDnsTarget::ClusterIps(addresses) => addresses.clone(),
+            ServiceDnsTarget::Headless => self.hosts.values().flatten().copied().collect(),
+            ServiceDnsTarget::ExternalName(_) => vec![],
         }
     }
 }

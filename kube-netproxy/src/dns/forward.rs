@@ -28,7 +28,7 @@ const MAX_DATAGRAM: usize = 4096;
 
 /// Forwards queries to upstream servers, with a response cache, a timeout and a concurrency limit.
 #[derive(Debug)]
-pub(super) struct Forwarder {
+pub(super) struct DnsForwarder {
     pub(super) shortcuts: Shortcuts,
     /// Search domains that pods try after the cluster's domains, ending with the root.
     pub(super) search_domains: Vec<Name>,
@@ -43,7 +43,7 @@ pub(super) struct Forwarder {
     random: Mutex<fastrand::Rng>,
 }
 
-impl Forwarder {
+impl DnsForwarder {
     /// # Errors
     /// Returns [`crate::Error::Invalid`] if a stub domain is invalid.
     pub(super) fn new(config: &Config, random: fastrand::Rng) -> Settled<Self> {
@@ -213,7 +213,8 @@ mod tests {
         let read = |id: u8, flags: u8, length: usize| {
             let mut bytes = request.to_vec().unwrap();
             (bytes[1], bytes[2]) = (id, flags);
-            // The header announces one answer record, which is missing or consists of `0xff` bytes.
+            // Make the DNS header announce one answer record, although the record is missing or consists of
+            // `0xff` bytes.
             bytes[7] = 1;
             bytes.resize(length, 0xff);
             UdpResponse::parse(&bytes, &request).map(|found| matches!(found, UdpResponse::Truncated(None)))

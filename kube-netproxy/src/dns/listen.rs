@@ -11,14 +11,14 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::message::{self, ParsedRequest};
-use super::resolver::{Resolution, Resolver};
+use super::resolver::{DnsResolver, QueryResolution};
 
 /// Serves DNS over UDP until the future is dropped.
-pub(super) async fn serve_udp(socket: UdpSocket, resolver: Arc<Resolver>) {
+pub(super) async fn serve_udp(socket: UdpSocket, resolver: Arc<DnsResolver>) {
     let socket = Arc::new(socket);
     let mut buffer = [0; 4096];
     loop {
-        // Receive errors report earlier responses that could not be delivered, so they are ignored.
+        // Ignore UDP receive errors, which only report that an earlier response could not be delivered.
         let Ok((length, client)) = socket.recv_from(&mut buffer).await else { continue };
         match message::parse_request(buffer.get(..length).unwrap_or_default()) {
             ParsedRequest::Ignore => {}
@@ -26,8 +26,8 @@ pub(super) async fn serve_udp(socket: UdpSocket, resolver: Arc<Resolver>) {
             ParsedRequest::Valid(request, query) => {
                 let limit = message::udp_limit(&request);
                 match resolver.resolve(client.ip(), request, query) {
-                    Resolution::Ready(response) => send(&socket, client, response, limit).await,
-                    Resolution::Pending(pending) => {
+                    QueryResolution::Ready(response) => send(&socket, client, response, limit).await,
+                    QueryResolution::Pending(pending) => {
                         let socket = socket.clone();
                         tokio::spawn(async move {
                             let response = pending.await;
@@ -51,7 +51,7 @@ async fn send(socket: &UdpSocket, client: SocketAddr, response: Message, limit: 
 /// Serves DNS over TCP until the future is dropped.
 pub(super) async fn serve_tcp(
     listener: TcpListener,
-    resolver: Arc<Resolver>,
+    resolver: Arc<DnsResolver>,
     max_connections: usize,
     idle_timeout: Duration,
 ) {
@@ -66,7 +66,8 @@ pub(super) async fn serve_tcp(
                     drop(permit);
                 });
             }
-            // Usually the file descriptor limit: back off so that other connections can close.
+            // `accept` usually fails because of the file descriptor limit, so back off until other
+            // connections have closed.
             Err(error) => {
                 tracing::debug!(%error, "failed to accept DNS connection");
                 tokio::time::sleep(Duration::from_millis(50)).await;
@@ -79,7 +80,7 @@ pub(super) async fn serve_tcp(
 async fn serve_connection(
     mut stream: TcpStream,
     client: IpAddr,
-    resolver: &Resolver,
+    resolver: &DnsResolver,
     idle_timeout: Duration,
 ) -> Option<()> {
     let _ = stream.set_nodelay(true);
@@ -89,8 +90,8 @@ async fn serve_connection(
             ParsedRequest::Ignore => return None,
             ParsedRequest::Rejected(response) => response,
             ParsedRequest::Valid(request, query) => match resolver.resolve(client, request, query) {
-                Resolution::Ready(response) => response,
-                Resolution::Pending(pending) => pending.await,
+                QueryResolution::Ready(response) => response,
+                QueryResolution::Pending(pending) => pending.await,
             },
         };
         let bytes = message::encode_response(response, u16::MAX)?;

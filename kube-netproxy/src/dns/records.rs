@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 
 use super::Config;
-use super::entry::{ServiceEntry, ServiceKind, SrvPort};
+use super::entry::{ServiceDnsEntry, ServiceDnsTarget, SrvPort};
 use crate::Result;
 use crate::compile::key;
 use crate::service_watcher::ServiceSink;
@@ -53,7 +53,7 @@ pub struct Records {
     services: HashMap<String, Service>,
     slices: HashMap<String, BTreeMap<String, EndpointSlice>>,
     slice_owners: HashMap<String, String>,
-    entries: HashMap<String, ServiceEntry>,
+    entries: HashMap<String, ServiceDnsEntry>,
     namespaces: HashMap<String, usize>,
     reverse: HashMap<IpAddr, BTreeSet<String>>,
 }
@@ -119,10 +119,10 @@ impl Records {
         self.refresh(&owner);
     }
 
-    /// Rebuilds a Service's entry and PTR records, and bumps the SOA serial if they changed.
+    /// Rebuilds a Service's DNS data and PTR records, and bumps the SOA serial if they changed.
     fn refresh(&mut self, name: &str) {
         let slices = self.slices.get(name).into_iter().flat_map(BTreeMap::values);
-        let entry = self.services.get(name).and_then(|service| ServiceEntry::new(service, slices));
+        let entry = self.services.get(name).and_then(|service| ServiceDnsEntry::new(service, slices));
         let old = match &entry {
             Some(entry) => self.entries.insert(name.to_owned(), entry.clone()),
             None => self.entries.remove(name),
@@ -169,7 +169,8 @@ impl Records {
                     answers.extend(more);
                     return Answer::Records { answers, additionals };
                 }
-                // Return this result only if no CNAME was followed: a CNAME exists even when its target does not.
+                // Report a missing or external name as such only if no CNAME was followed, since a CNAME
+                // record exists even when its target does not.
                 other if answers.is_empty() => return other,
                 Answer::Foreign => return Answer::Alias { answers, target: name },
                 Answer::NoName => break,
@@ -222,14 +223,14 @@ impl Records {
         &self,
         name: &Name,
         subdomain: &[&str],
-        entry: &ServiceEntry,
+        entry: &ServiceDnsEntry,
         kind: RecordType,
     ) -> Answer {
-        if let ServiceKind::ExternalName(target) = &entry.kind {
+        if let ServiceDnsTarget::ExternalName(target) = &entry.kind {
             return self.lookup_external_name(name, subdomain, target);
         }
         match subdomain {
-            _ if entry.kind == ServiceKind::Headless && entry.hosts.is_empty() => Answer::NoName,
+            _ if entry.kind == ServiceDnsTarget::Headless && entry.hosts.is_empty() => Answer::NoName,
             [] if kind == RecordType::SRV => self.srv_records(name, name, entry, &|_| true),
             [] => self.address_records(name, &entry.addresses(), kind),
             [port, protocol] => match (port.strip_prefix('_'), protocol.strip_prefix('_')) {
@@ -265,7 +266,7 @@ impl Records {
         name: &Name,
         port: &str,
         protocol: &str,
-        entry: &ServiceEntry,
+        entry: &ServiceDnsEntry,
         kind: RecordType,
     ) -> Answer {
         let is_match = |candidate: &SrvPort| candidate.name == port && candidate.protocol == protocol;
@@ -284,7 +285,7 @@ impl Records {
         &self,
         name: &Name,
         service: &Name,
-        entry: &ServiceEntry,
+        entry: &ServiceDnsEntry,
         is_match: &dyn Fn(&SrvPort) -> bool,
     ) -> Answer {
         let (mut answers, mut additionals) = (Vec::new(), Vec::new());
@@ -377,12 +378,12 @@ fn address_rdata(address: IpAddr) -> RData {
 }
 
 /// Returns a Service's PTR entries: each address with its name, relative to the cluster domain.
-fn ptr_entries(entry: &ServiceEntry, namespace: &str, service: &str) -> Vec<(IpAddr, String)> {
+fn ptr_entries(entry: &ServiceDnsEntry, namespace: &str, service: &str) -> Vec<(IpAddr, String)> {
     match &entry.kind {
-        ServiceKind::ClusterIps(addresses) => {
+        ServiceDnsTarget::ClusterIps(addresses) => {
             addresses.iter().map(|address| (*address, format!("{service}.{namespace}.svc"))).collect()
         }
-        ServiceKind::Headless => {
+        ServiceDnsTarget::Headless => {
             let hosts = entry.hosts.iter();
             hosts
                 .flat_map(|(host, addresses)| {
@@ -391,7 +392,7 @@ fn ptr_entries(entry: &ServiceEntry, namespace: &str, service: &str) -> Vec<(IpA
                 })
                 .collect()
         }
-        ServiceKind::ExternalName(_) => vec![],
+        ServiceDnsTarget::ExternalName(_) => vec![],
     }
 }
 

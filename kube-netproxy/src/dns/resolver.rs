@@ -13,14 +13,14 @@ use ipnet::IpNet;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
-use super::autopath::{self, SearchResult};
-use super::forward::Forwarder;
+use super::autopath::{self, SearchPathResult};
+use super::forward::DnsForwarder;
 use super::message::{authoritative_response, empty_response};
 use super::{Answer, Records, Shortcuts};
 
 /// The query resolver, shared by the UDP and TCP listeners.
 #[derive(Debug)]
-pub(super) struct Resolver {
+pub(super) struct DnsResolver {
     pub(super) records: RwLock<Records>,
     pub(super) synced: AtomicBool,
     pub(super) random: Mutex<fastrand::Rng>,
@@ -28,18 +28,19 @@ pub(super) struct Resolver {
     pub(super) extra_clients: Option<watch::Receiver<Vec<IpAddr>>>,
     /// Maps a pod IP to its namespace, for pods that use the default search path.
     pub(super) pod_namespaces: RwLock<HashMap<IpAddr, String>>,
-    /// Replaced when the settings change, which also drops the responses cached from the previous upstreams.
-    pub(super) forwarder: RwLock<Arc<Forwarder>>,
+    /// The forwarder to upstream nameservers. It is replaced when the settings change, which also drops the
+    /// responses cached from the previous upstreams.
+    pub(super) forwarder: RwLock<Arc<DnsForwarder>>,
 }
 
 /// A DNS response that is either available immediately or still pending.
-pub(super) enum Resolution {
+pub(super) enum QueryResolution {
     Ready(Message),
     /// The response requires an upstream query.
     Pending(BoxFuture<'static, Message>),
 }
 
-impl Resolver {
+impl DnsResolver {
     /// Whether the client is allowed to query this server.
     fn is_allowed(&self, client: IpAddr) -> bool {
         let client = client.to_canonical();
@@ -49,15 +50,15 @@ impl Resolver {
     }
 
     /// Resolves a query from the cluster's records, forwarding names outside the cluster.
-    pub(super) fn resolve(&self, client: IpAddr, request: Message, query: Query) -> Resolution {
+    pub(super) fn resolve(&self, client: IpAddr, request: Message, query: Query) -> QueryResolution {
         if !self.is_allowed(client) {
-            return Resolution::Ready(empty_response(&request, ResponseCode::Refused));
+            return QueryResolution::Ready(empty_response(&request, ResponseCode::Refused));
         }
         let records = self.records.read();
         let (answers, additionals) = match records.lookup(&query.name, query.query_type) {
             Answer::Foreign => return self.forward(request, vec![], query),
             _ if !self.synced.load(Ordering::Relaxed) => {
-                return Resolution::Ready(empty_response(&request, ResponseCode::ServFail));
+                return QueryResolution::Ready(empty_response(&request, ResponseCode::ServFail));
             }
             Answer::NoName => return self.resolve_missing_name(&records, client, request, query),
             Answer::Records { answers, additionals } => (self.shuffled(answers), additionals),
@@ -68,7 +69,7 @@ impl Resolver {
         };
         let mut response = authoritative_response(&request, ResponseCode::NoError, answers, || records.soa());
         response.insert_additionals(additionals);
-        Resolution::Ready(response)
+        QueryResolution::Ready(response)
     }
 
     /// Responds with `NXDOMAIN`, unless the name is the first step of a pod's search path and autopath finds
@@ -79,7 +80,7 @@ impl Resolver {
         client: IpAddr,
         request: Message,
         query: Query,
-    ) -> Resolution {
+    ) -> QueryResolution {
         let nxdomain = authoritative_response(&request, ResponseCode::NXDomain, vec![], || records.soa());
         let (forwarder, pod_namespaces, kind) =
             (self.forwarder.read().clone(), self.pod_namespaces.read(), query.query_type);
@@ -87,35 +88,38 @@ impl Resolver {
             .get(&client.to_canonical())
             .filter(|_| kind.is_ip_addr() && forwarder.shortcuts != Shortcuts::None);
         match namespace.and_then(|namespace| autopath::search_cluster(records, namespace, &query.name)) {
-            Some(SearchResult::Cluster(name)) => {
+            Some(SearchPathResult::Cluster(name)) => {
                 let Answer::Records { answers, .. } = records.lookup(&name, kind) else {
-                    return Resolution::Ready(nxdomain);
+                    return QueryResolution::Ready(nxdomain);
                 };
                 let answers = [autopath_cname(query.name, name), self.shuffled(answers)].concat();
-                Resolution::Ready(authoritative_response(&request, ResponseCode::NoError, answers, || {
-                    records.soa()
-                }))
+                QueryResolution::Ready(authoritative_response(
+                    &request,
+                    ResponseCode::NoError,
+                    answers,
+                    || records.soa(),
+                ))
             }
-            Some(SearchResult::External(relative_name)) if forwarder.shortcuts == Shortcuts::All => {
-                Resolution::Pending(Box::pin(async move {
+            Some(SearchPathResult::External(relative_name)) if forwarder.shortcuts == Shortcuts::All => {
+                QueryResolution::Pending(Box::pin(async move {
                     let found = autopath::search_upstream(&forwarder, &relative_name, kind).await;
                     found.map_or(nxdomain, |(name, found)| {
                         relay(&request, autopath_cname(query.name, name), found)
                     })
                 }))
             }
-            _ => Resolution::Ready(nxdomain),
+            _ => QueryResolution::Ready(nxdomain),
         }
     }
 
     /// Forwards a query upstream, and puts the `prefix` records before the upstream's answers.
-    fn forward(&self, request: Message, prefix: Vec<Record>, query: Query) -> Resolution {
+    fn forward(&self, request: Message, prefix: Vec<Record>, query: Query) -> QueryResolution {
         let forwarder = self.forwarder.read().clone();
         let dnssec_ok = request.edns.as_ref().is_some_and(|edns| edns.flags().dnssec_ok);
         if let Some(response) = forwarder.cached(&query, dnssec_ok) {
-            return Resolution::Ready(relay(&request, prefix, response));
+            return QueryResolution::Ready(relay(&request, prefix, response));
         }
-        Resolution::Pending(Box::pin(async move {
+        QueryResolution::Pending(Box::pin(async move {
             // If the upstream query fails, still return the local CNAME records, if there are any.
             let failed =
                 |code| empty_response(&request, if prefix.is_empty() { code } else { ResponseCode::NoError });

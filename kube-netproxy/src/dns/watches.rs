@@ -13,13 +13,13 @@ use tokio::sync::watch;
 
 use super::autopath::autopath_client;
 use super::config_map::ConfigMapData;
-use super::forward::Forwarder;
-use super::resolver::Resolver;
+use super::forward::DnsForwarder;
+use super::resolver::DnsResolver;
 use super::{Config, Records, Upstreams};
 use crate::service_watcher::ServiceSink;
 
 /// Keeps the resolver's map from pod IP to namespace up to date. Never returns.
-pub(super) async fn watch_pods(source: Option<Source>, resolver: &Resolver) {
+pub(super) async fn watch_pods(source: Option<Source>, resolver: &DnsResolver) {
     let Some(source) = source else { return std::future::pending().await };
     let mut pods = WatchedMap::<Pod, _>::of(source, autopath_client);
     loop {
@@ -34,7 +34,7 @@ pub(super) async fn watch_settings(
     source: Option<Source>,
     upstreams: Option<watch::Receiver<Upstreams>>,
     config: &Config,
-    resolver: &Resolver,
+    resolver: &DnsResolver,
 ) {
     let maps = source.map(|source| WatchedMap::of(source, |map: &ConfigMap| map.data.clone()));
     let maps = stream::unfold(maps, async |mut maps| {
@@ -68,12 +68,16 @@ pub(super) async fn watch_settings(
     std::future::pending().await
 }
 
-fn build_forwarder(config: &Config, maps: &[ConfigMapData], resolver: &Resolver) -> crate::Result<Forwarder> {
+fn build_forwarder(
+    config: &Config,
+    maps: &[ConfigMapData],
+    resolver: &DnsResolver,
+) -> crate::Result<DnsForwarder> {
     let amended = maps.iter().try_fold(config.clone(), Config::with_overrides)?;
-    Forwarder::new(&amended, resolver.random.lock().fork())
+    DnsForwarder::new(&amended, resolver.random.lock().fork())
 }
 
-/// A `Sink` for the shared records that holds the write lock for one change at a time.
+/// A `ServiceSink` that updates the shared DNS records, holding the write lock for one change at a time.
 pub(super) struct LockedRecords<'a>(pub(super) &'a RwLock<Records>);
 
 impl ServiceSink for LockedRecords<'_> {

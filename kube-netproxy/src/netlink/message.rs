@@ -86,16 +86,16 @@ impl<'a> AttributeWriter<'a> {
     }
 }
 
-/// Netlink messages that are sent together. A batch started with [`Batch::transaction`] is applied atomically.
+/// Netlink messages that are sent together. A batch started with [`NetlinkBatch::transaction`] is applied atomically.
 #[derive(Debug)]
-pub(crate) struct Batch {
+pub(crate) struct NetlinkBatch {
     buffer: Vec<u8>,
     count: u32,
     last: usize,
     subsystem: Option<u16>,
 }
 
-impl Batch {
+impl NetlinkBatch {
     /// Creates a batch of independent messages, without a transaction.
     pub(crate) fn non_atomic() -> Self {
         Self { buffer: Vec::new(), count: 0, last: 0, subsystem: None }

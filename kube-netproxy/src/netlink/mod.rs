@@ -7,6 +7,6 @@ mod message;
 mod monitor;
 mod socket;
 
-pub(crate) use message::{AttributeWriter, Batch, MessageHeader, flags};
+pub(crate) use message::{AttributeWriter, MessageHeader, NetlinkBatch, flags};
 pub(crate) use monitor::NftablesMonitor;
 pub(crate) use socket::NetlinkSocket;

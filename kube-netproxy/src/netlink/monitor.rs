@@ -37,7 +37,8 @@ impl NftablesMonitor {
             .map_err(|e| Error::io("open a netfilter socket")(e.into()))?;
         net::bind(&fd, &SocketAddrNetlink::new(0, 0))
             .map_err(|e| Error::io("bind a netfilter socket")(e.into()))?;
-        // Best effort: a smaller buffer overflows more often, and each overflow is treated as an external change.
+        // Enlarge the receive buffer if permitted. A smaller buffer overflows more often, and each overflow
+        // is treated as an external change to the rules.
         let _ = sockopt::set_socket_recv_buffer_size_force(&fd, 4 << 20);
         Ok(Self { port_id: socket_port_id(&fd)?, fd, subscribed: AtomicBool::new(false) })
     }

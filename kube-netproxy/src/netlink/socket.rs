@@ -6,7 +6,7 @@ use std::os::fd::OwnedFd;
 use rustix::io::Errno;
 use rustix::net::{self, AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink, sockopt};
 
-use super::Batch;
+use super::NetlinkBatch;
 use crate::{Error, Result};
 
 const ERROR: u16 = 2;
@@ -34,8 +34,8 @@ impl NetlinkSocket {
         })?;
         net::bind(&fd, &netlink::SocketAddrNetlink::new(0, 0))
             .map_err(|e| Error::io("bind a netfilter socket")(e.into()))?;
-        // Best effort: without permission to exceed the system's buffer limit, errors are only reported less
-        // precisely.
+        // Enlarge the receive buffer beyond the system limit if permitted. Otherwise the kernel's errors are
+        // only reported less precisely.
         let _ = sockopt::set_socket_recv_buffer_size_force(&fd, 1 << 20);
         Ok(Self { fd, send_buffer: 0 })
     }
@@ -49,8 +49,8 @@ impl NetlinkSocket {
     /// reading the replies never blocks.
     ///
     /// # Errors
-    /// Returns [`Error::Rejected`] for the first message that the kernel rejected.
-    pub(crate) fn execute(&mut self, batch: Batch) -> Result<()> {
+    /// Returns [`Error::Refused`] for the first message that the kernel rejected.
+    pub(crate) fn execute(&mut self, batch: NetlinkBatch) -> Result<()> {
         let (bytes, last) = batch.finish();
         self.send(&bytes)?;
         let mut buffer = vec![0; 128 * 1024];
@@ -77,7 +77,7 @@ impl NetlinkSocket {
     }
 
     /// Sends a dump request and passes each response message, without its headers, to `each`.
-    pub(crate) fn dump(&mut self, batch: Batch, mut each: impl FnMut(&[u8])) -> Result<()> {
+    pub(crate) fn dump(&mut self, batch: NetlinkBatch, mut each: impl FnMut(&[u8])) -> Result<()> {
         let (bytes, _) = batch.finish();
         self.send(&bytes)?;
         let mut buffer = vec![0; 128 * 1024];

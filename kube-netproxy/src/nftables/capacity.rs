@@ -4,10 +4,10 @@
 //! takes two thirds of the kernel's time for 250,000 endpoints. A map with a declared size never grows: when
 //! it is full the kernel rejects the transaction, and the table is rebuilt.
 
-use super::diff::DesiredChange;
+use super::diff::ServiceTableChange;
 use super::layout::map;
 
-/// Minimum number of frontends for which the maps get a fixed size.
+/// Minimum number of frontends (Service addresses and ports) for which the nftables maps get a fixed size.
 const MIN_FRONTENDS: usize = 4096;
 /// Headroom: the factor by which the cluster can grow before the maps are full.
 const GROWTH_FACTOR: usize = 4;
@@ -20,12 +20,12 @@ pub(super) struct MapCapacity {
 }
 
 impl MapCapacity {
-    /// Computes the capacity for a new table with the given contents. Returns `None` if there are too few
-    /// frontends to need one.
-    pub(super) fn for_changes(changes: &[DesiredChange]) -> Option<Self> {
+    /// Computes the map sizes for a new table with the given contents. Returns `None` if the table has too
+    /// few Service addresses and ports to need fixed sizes.
+    pub(super) fn for_changes(changes: &[ServiceTableChange]) -> Option<Self> {
         let (mut frontends, mut endpoints) = (0, 0);
         for change in changes {
-            let DesiredChange::Frontend(_, Some(desired)) = change else { continue };
+            let ServiceTableChange::Frontend(_, Some(desired)) = change else { continue };
             let targets = std::iter::once(&desired.frontend.target).chain(&desired.frontend.local);
             frontends += 1;
             endpoints += targets.map(|target| target.backends().len().max(1)).sum::<usize>();

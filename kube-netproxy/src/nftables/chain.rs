@@ -1,12 +1,13 @@
-//! The nftables chains that Service addresses dispatch to, one per class of Services.
+//! The nftables chains that Service addresses dispatch to. Services with the same endpoint count and options
+//! share a chain.
 
 use std::fmt::{self, Display, Formatter};
 
-use super::expr::{AddressField, Dynamic, Expr, lookup_number};
+use super::expr::{AddressField, DynsetOp, Expr, lookup_number};
 use super::layout::{TableLayout, map};
 
-/// First slot index of the node-local endpoints, used for external traffic. Slots for in-cluster traffic
-/// start at zero.
+/// The index in the `endpoints` map at which a Service's node-local endpoints start, for external traffic.
+/// The endpoints for in-cluster traffic start at zero.
 pub(super) const LOCAL_SLOTS: u32 = 1 << 16;
 
 /// Selects the clients whose source address is masqueraded (SNAT).
@@ -19,8 +20,8 @@ pub(super) enum SnatScope {
 
 /// The properties shared by all Services that use the same load-balancing chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct ServiceClass {
-    /// The number of endpoints.
+pub(super) struct BalancingChainSpec {
+    /// The number of endpoints that the chain balances over.
     pub(super) endpoints: u32,
     /// Whether the chain picks from the node-local endpoints, for external traffic.
     pub(super) local: bool,
@@ -39,7 +40,7 @@ pub(super) enum ServiceChain {
     /// Determines whether the source is inside or outside the cluster.
     Origin { node_port: bool },
     /// Picks an endpoint and DNATs to it.
-    Balance(ServiceClass),
+    Balance(BalancingChainSpec),
 }
 
 impl Display for ServiceChain {
@@ -53,7 +54,7 @@ impl Display for ServiceChain {
     }
 }
 
-impl Display for ServiceClass {
+impl Display for BalancingChainSpec {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "b{}", self.endpoints)?;
         if self.local {
@@ -74,8 +75,8 @@ impl Display for ServiceClass {
     }
 }
 
-impl ServiceClass {
-    /// Builds the rules of this class's load-balancing chain.
+impl BalancingChainSpec {
+    /// Builds the nftables rules of the load-balancing chain with these properties.
     pub(super) fn rules(&self, layout: &TableLayout) -> Vec<Vec<Expr>> {
         let mut rules = match self.snat {
             SnatScope::Never => vec![],
@@ -93,8 +94,8 @@ impl ServiceClass {
         rules
     }
 
-    /// Loads the Service key, preceded by the client address if `client` is set, into the registers in map
-    /// key order.
+    /// Loads the Service's address, protocol and port, preceded by the client address if `client` is set,
+    /// into the registers in map key order.
     fn load_key(&self, layout: &TableLayout, client: bool) -> Vec<Expr> {
         let registers = layout.registers();
         let mut load = layout.service_key(self.node_port);
@@ -118,7 +119,7 @@ impl ServiceClass {
     fn affinity_delete_rule(&self, layout: &TableLayout) -> Vec<Expr> {
         let registers = layout.registers();
         let mut rule = self.load_key(layout, true);
-        let delete = Dynamic::Delete { data: registers.protocol };
+        let delete = DynsetOp::Delete { data: registers.protocol };
         rule.push(Expr::Dynamic(registers.client, map::AFFINITY, delete));
         rule
     }
@@ -140,13 +141,14 @@ impl ServiceClass {
         rule
     }
 
-    /// Builds the DNAT to the endpoint whose slot or ID is in the slot register.
+    /// Builds the DNAT to the endpoint that the `slot` register selects, by its index within the Service or
+    /// by its session affinity ID.
     fn dnat_to_endpoint(&self, layout: &TableLayout, remember: Option<u32>) -> Vec<Expr> {
         let registers = layout.registers();
         let (address, port) = (registers.slot + 1, registers.slot + 1 + registers.width);
         let mut rule = vec![Expr::Lookup(registers.address, map::ENDPOINTS, address)];
         rule.extend(remember.map(|seconds| {
-            let update = Dynamic::Update { data: registers.slot, seconds };
+            let update = DynsetOp::Update { data: registers.slot, seconds };
             Expr::Dynamic(registers.client, map::AFFINITY, update)
         }));
         rule.push(Expr::Dnat(layout.family, address, port));

@@ -8,11 +8,11 @@ use async_trait::async_trait;
 use ipnet::IpNet;
 use parking_lot::Mutex;
 
-use super::conntrack::{ConntrackSweeper, StaleEntries, delete_with_filters};
-use super::diff::{ChangeCount, DesiredChange, DesiredFrontend, ServiceTable};
+use super::conntrack::{ConntrackSweeper, StaleConntrackEntries, delete_with_filters};
+use super::diff::{DesiredFrontend, ElementChangeCount, ServiceTable, ServiceTableChange};
 use super::object::{POLICY_TABLE, SUBSYSTEM, TABLE};
 use super::policy::PolicyTable;
-use crate::netlink::{Batch, NetlinkSocket, NftablesMonitor};
+use crate::netlink::{NetlinkBatch, NetlinkSocket, NftablesMonitor};
 use crate::policy::PolicyRules;
 use crate::{
     Applied, Change, Changes, Config, Dataplane, Error, Family, FrontendKey, Result, Ruleset, Version,
@@ -29,7 +29,7 @@ use crate::{
 /// memory for each element of a transaction.
 #[derive(Debug)]
 pub struct Nftables {
-    inner: Arc<Mutex<Inner>>,
+    inner: Arc<Mutex<NftablesState>>,
     monitor: Arc<NftablesMonitor>,
     /// The netlink port ID that identifies this dataplane's own changes in nftables events.
     port_id: u32,
@@ -57,18 +57,18 @@ impl TableOwnership {
 }
 
 #[derive(Debug)]
-struct Inner {
+struct NftablesState {
     socket: NetlinkSocket,
     monitor: Arc<NftablesMonitor>,
     config: Config,
-    state: KernelState,
+    state: CachedServiceTables,
     /// The network policy tables for IPv4 and IPv6.
     policies: [PolicyTable; 2],
 }
 
 /// The last known state of the Service tables in the kernel.
 #[derive(Debug)]
-struct KernelState {
+struct CachedServiceTables {
     version: Option<Version>,
     /// The Service tables for IPv4 and IPv6.
     tables: [ServiceTable; 2],
@@ -76,7 +76,7 @@ struct KernelState {
 
 const FAMILIES: [Family; 2] = [Family::V4, Family::V6];
 
-impl KernelState {
+impl CachedServiceTables {
     fn new(config: &Config) -> Self {
         Self { version: None, tables: FAMILIES.map(|family| ServiceTable::new(family, config)) }
     }
@@ -84,9 +84,9 @@ impl KernelState {
 
 /// Changes copied out of a ruleset, so that a blocking thread can apply them.
 #[derive(Debug)]
-struct SyncJob {
+struct RulesetSyncJob {
     version: Version,
-    changes: Vec<DesiredChange>,
+    changes: Vec<ServiceTableChange>,
     /// Whether the changes describe the whole ruleset (a full sync).
     is_full: bool,
 }
@@ -101,10 +101,10 @@ impl Nftables {
         config.validate()?;
         let (socket, monitor) = (NetlinkSocket::open()?, Arc::new(NftablesMonitor::open()?));
         let port_id = socket.port_id()?;
-        let inner = Inner {
+        let inner = NftablesState {
             socket,
             monitor: monitor.clone(),
-            state: KernelState::new(&config),
+            state: CachedServiceTables::new(&config),
             config,
             policies: Default::default(),
         };
@@ -121,7 +121,7 @@ impl Nftables {
 
     async fn blocking<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&mut Inner) -> Result<T> + Send + 'static,
+        work: impl FnOnce(&mut NftablesState) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let inner = self.inner.clone();
         let result = tokio::task::spawn_blocking(move || work(&mut inner.lock())).await;
@@ -133,7 +133,7 @@ impl Nftables {
 impl Dataplane for Nftables {
     async fn prepare(&self) -> Result<()> {
         let _sync_guard = self.sync_lock.lock().await;
-        self.blocking(Inner::prepare).await
+        self.blocking(NftablesState::prepare).await
     }
 
     async fn guard(&self, ranges: &[IpNet]) -> Result<()> {
@@ -152,13 +152,13 @@ impl Dataplane for Nftables {
             self.inner.lock().invalidate();
         }
         let base = self.inner.lock().state.version;
-        let job = SyncJob::new(ruleset, base);
+        let job = RulesetSyncJob::new(ruleset, base);
         let result = match self.blocking(move |inner| inner.run(job)).await {
             // The table is full or was modified externally, for example by `nft flush ruleset`. Rebuild it
             // immediately.
             Err(Error::Refused { message, source }) if base.is_some() => {
                 tracing::warn!(message, %source, "nftables tables are full or were modified externally, rebuilding them");
-                let job = SyncJob::new(ruleset, None);
+                let job = RulesetSyncJob::new(ruleset, None);
                 self.blocking(move |inner| inner.run(job)).await
             }
             result => result,
@@ -185,7 +185,8 @@ impl Dataplane for Nftables {
                 inner.policies = Default::default();
             }
             match inner.apply_policies(&rules) {
-                // The tables were modified externally, and the event has not arrived yet.
+                // The kernel rejected the transaction, so the tables were modified externally and the
+                // nftables event has not arrived yet.
                 Err(Error::Refused { .. }) if !disturbed => inner.apply_policies(&rules),
                 result => result,
             }
@@ -198,7 +199,7 @@ impl Dataplane for Nftables {
         let managed: Vec<_> =
             ownership.iter().filter(|(ownership, _)| ownership.managed.load(Ordering::Relaxed)).collect();
         let names: Vec<_> = managed.iter().map(|(_, name)| *name).collect();
-        // If events are unavailable, the next sync detects the external change instead.
+        // If nftables events are unavailable, the next sync detects an external change to the tables instead.
         if self.monitor.changed(self.port_id, &names).await.is_err() {
             std::future::pending::<()>().await;
         }
@@ -207,11 +208,11 @@ impl Dataplane for Nftables {
 
     async fn cleanup(&self) -> Result<()> {
         let _sync_guard = self.sync_lock.lock().await;
-        self.blocking(Inner::cleanup).await
+        self.blocking(NftablesState::cleanup).await
     }
 }
 
-impl SyncJob {
+impl RulesetSyncJob {
     fn new(ruleset: &Ruleset, base: Option<Version>) -> Self {
         let version = ruleset.version();
         let (changes, complete) = match ruleset.changes_since(base) {
@@ -221,8 +222,9 @@ impl SyncJob {
             Changes::All => {
                 let frontends =
                     ruleset.frontends().map(|(key, _)| desired_change(ruleset, Change::Frontend(*key)));
-                let endpoints =
-                    ruleset.local_endpoints().map(|address| DesiredChange::LocalEndpoint(*address, true));
+                let endpoints = ruleset
+                    .local_endpoints()
+                    .map(|address| ServiceTableChange::LocalEndpoint(*address, true));
                 (frontends.chain(endpoints).collect(), true)
             }
         };
@@ -230,11 +232,11 @@ impl SyncJob {
     }
 }
 
-fn desired_change(ruleset: &Ruleset, change: Change) -> DesiredChange {
+fn desired_change(ruleset: &Ruleset, change: Change) -> ServiceTableChange {
     match change {
-        Change::Frontend(key) => DesiredChange::Frontend(key, desired_frontend(ruleset, &key)),
+        Change::Frontend(key) => ServiceTableChange::Frontend(key, desired_frontend(ruleset, &key)),
         Change::LocalEndpoint(address) => {
-            DesiredChange::LocalEndpoint(address, ruleset.is_local_endpoint(&address))
+            ServiceTableChange::LocalEndpoint(address, ruleset.is_local_endpoint(&address))
         }
     }
 }
@@ -252,27 +254,27 @@ fn desired_frontend(ruleset: &Ruleset, key: &FrontendKey) -> Option<DesiredFront
 /// Number of changes from which a transaction is applied with the event monitor unsubscribed.
 const MONITOR_PAUSE_THRESHOLD: usize = 256;
 
-impl Inner {
+impl NftablesState {
     /// Discards the cached state of the Service tables, which forces a rebuild.
     fn invalidate(&mut self) {
-        self.state = KernelState::new(&self.config);
+        self.state = CachedServiceTables::new(&self.config);
     }
 
-    fn run(&mut self, job: SyncJob) -> Result<(Applied, StaleEntries)> {
+    fn run(&mut self, job: RulesetSyncJob) -> Result<(Applied, StaleConntrackEntries)> {
         self.monitor.set_subscribed(!job.is_full && job.changes.len() < MONITOR_PAUSE_THRESHOLD);
         let result = self.apply_changes(job);
         self.monitor.set_subscribed(true);
         result
     }
 
-    /// Applies a job in one transaction. Returns the sync statistics and the stale conntrack entries left for
-    /// the sweeper.
-    fn apply_changes(&mut self, mut job: SyncJob) -> Result<(Applied, StaleEntries)> {
+    /// Applies ruleset changes in one transaction. Returns the sync statistics and the stale conntrack
+    /// entries that remain to be deleted in the background.
+    fn apply_changes(&mut self, mut job: RulesetSyncJob) -> Result<(Applied, StaleConntrackEntries)> {
         let rebuilt = self.state.version.is_none();
-        let mut batch = Batch::transaction(SUBSYSTEM);
+        let mut batch = NetlinkBatch::transaction(SUBSYSTEM);
         let empty = batch.count();
         // An IP family's table is touched only when needed, because the kernel may lack IPv6.
-        let (mut cost, mut stale) = (ChangeCount::default(), StaleEntries::default());
+        let (mut cost, mut stale) = (ElementChangeCount::default(), StaleConntrackEntries::default());
         for (family, table) in FAMILIES.into_iter().zip(&mut self.state.tables) {
             let mut changes: Vec<_> =
                 job.changes.extract_if(.., |change| change.family() == family).collect();
@@ -285,7 +287,8 @@ impl Inner {
             cost.added += more.added;
             cost.removed += more.removed;
         }
-        // The state is unknown until the kernel commits, so a panic or an error in between causes a rebuild.
+        // The tables' contents are unknown until the kernel commits the transaction, so a panic or an error
+        // in between causes a rebuild.
         let version = job.version;
         self.state.version = None;
         if batch.count() > empty
@@ -303,10 +306,10 @@ impl Inner {
     }
 
     fn apply_policies(&mut self, rules: &PolicyRules) -> Result<Applied> {
-        let mut batch = Batch::transaction(SUBSYSTEM);
+        let mut batch = NetlinkBatch::transaction(SUBSYSTEM);
         let (empty, mut applied) = (batch.count(), Applied::default());
-        // The state is unknown until the kernel commits, so after a panic or an error in between the tables
-        // are recreated.
+        // The policy tables' contents are unknown until the kernel commits the transaction, so after a panic
+        // or an error in between they are recreated.
         let mut tables = std::mem::take(&mut self.policies);
         for (family, table) in FAMILIES.into_iter().zip(&mut tables) {
             applied.rebuilt |= !table.is_known();
@@ -332,7 +335,7 @@ impl Inner {
         }
         for (family, cached) in FAMILIES.into_iter().zip(&mut self.state.tables) {
             let (mut table, mut batch) =
-                (ServiceTable::new(family, &self.config), Batch::transaction(SUBSYSTEM));
+                (ServiceTable::new(family, &self.config), NetlinkBatch::transaction(SUBSYSTEM));
             if !table.create_empty(&mut batch) {
                 continue;
             }
@@ -366,8 +369,8 @@ impl Inner {
         })
     }
 
-    fn destroy(&mut self, family: Family, write: fn(Family, &mut Batch)) -> Result<()> {
-        let mut batch = Batch::transaction(SUBSYSTEM);
+    fn destroy(&mut self, family: Family, write: fn(Family, &mut NetlinkBatch)) -> Result<()> {
+        let mut batch = NetlinkBatch::transaction(SUBSYSTEM);
         write(family, &mut batch);
         match self.socket.execute(batch) {
             // A kernel without IPv6 has no IPv6 table to delete.

@@ -7,24 +7,25 @@ use std::sync::Arc;
 use ipnet::IpNet;
 
 use super::capacity::MapCapacity;
-use super::chain::{LOCAL_SLOTS, ServiceChain, ServiceClass, SnatScope};
+use super::chain::{BalancingChainSpec, LOCAL_SLOTS, ServiceChain, SnatScope};
 use super::element::{
     DispatchTarget, EncodedElements, MapElement, encode_address, encode_chain, encode_hairpin,
 };
 use super::expr::Verdict;
 use super::layout::{TableLayout, map};
-use super::object::{Operation, TABLE, TableWriter};
-use crate::netlink::Batch;
+use super::object::{NftMessageType, TABLE, TableWriter};
+use crate::netlink::NetlinkBatch;
 use crate::{Backend, Config, Destination, Family, Frontend, FrontendKey, Masquerade, Target};
 
-/// A frontend as installed in the kernel, with its endpoints in slot order.
+/// A frontend (a Service address and port) as installed in the kernel, with its endpoints in the order of
+/// their map indexes.
 #[derive(Debug, Clone)]
 struct InstalledFrontend {
     frontend: Arc<Frontend>,
     sources: Option<Arc<[IpNet]>>,
     cluster: Vec<Backend>,
     local: Vec<Backend>,
-    /// The endpoint IDs; empty without session affinity.
+    /// The stable IDs that session affinity entries use to refer to the endpoints; empty without session affinity.
     endpoint_ids: EndpointIds,
 }
 
@@ -47,7 +48,7 @@ impl EndpointIds {
         Self(numbers, next)
     }
 
-    /// Returns the map elements for an endpoint in a slot.
+    /// Returns the map elements for the endpoint at index `slot` of a Service's endpoint list.
     fn assign_slots(&self, slot: u32, backend: Backend) -> [Option<MapElement>; 2] {
         match self.0.get(&backend) {
             Some(number) => {
@@ -67,12 +68,12 @@ pub(super) struct DesiredFrontend {
 
 /// A desired change to a frontend or to a local endpoint.
 #[derive(Debug, Clone)]
-pub(super) enum DesiredChange {
+pub(super) enum ServiceTableChange {
     Frontend(FrontendKey, Option<DesiredFrontend>),
     LocalEndpoint(IpAddr, bool),
 }
 
-impl DesiredChange {
+impl ServiceTableChange {
     pub(super) fn family(&self) -> Family {
         match self {
             Self::Frontend(key, _) => key.destination.family(),
@@ -91,17 +92,17 @@ pub(super) struct ServiceTable {
     hairpin: BTreeSet<IpAddr>,
     /// Cluster IPs, each with its number of frontends.
     addresses: HashMap<IpAddr, usize>,
-    chains: BTreeMap<DispatchTarget, ChainRef>,
-    /// The ID for the next chain.
+    chains: BTreeMap<DispatchTarget, RefCountedChain>,
+    /// The numeric ID that the next new nftables chain gets.
     next_chain_id: u32,
     /// Number of chains that no element refers to.
     idle_chains: usize,
-    classes: BTreeSet<ServiceClass>,
+    classes: BTreeSet<BalancingChainSpec>,
 }
 
 /// A chain's ID and the number of elements that refer to it.
 #[derive(Debug, Clone, Copy)]
-struct ChainRef {
+struct RefCountedChain {
     id: u32,
     ref_count: usize,
 }
@@ -112,7 +113,7 @@ const MAX_IDLE_CHAINS: usize = 64;
 
 /// The number of elements that a change adds and removes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct ChangeCount {
+pub(super) struct ElementChangeCount {
     pub(super) added: usize,
     pub(super) removed: usize,
 }
@@ -120,10 +121,10 @@ pub(super) struct ChangeCount {
 /// The chains and elements that one transaction adds and removes.
 #[derive(Debug, Default)]
 struct TransactionPlan {
-    classes: Vec<ServiceClass>,
+    classes: Vec<BalancingChainSpec>,
     chains: Vec<(DispatchTarget, u32)>,
-    /// Service classes whose chains are deleted.
-    unused_classes: BTreeSet<ServiceClass>,
+    /// The unreferenced load-balancing chains that the transaction deletes.
+    unused_classes: BTreeSet<BalancingChainSpec>,
     removed: BTreeMap<&'static str, EncodedElements>,
     added: BTreeMap<&'static str, EncodedElements>,
 }
@@ -155,14 +156,19 @@ impl ServiceTable {
 
     /// Writes the changes into `batch` and updates the cached state as if they had succeeded. If the batch
     /// fails, this value must be discarded.
-    pub(super) fn write_changes(&mut self, desired: &[DesiredChange], batch: &mut Batch) -> ChangeCount {
+    pub(super) fn write_changes(
+        &mut self,
+        desired: &[ServiceTableChange],
+        batch: &mut NetlinkBatch,
+    ) -> ElementChangeCount {
         let mut writer = TableWriter { batch, family: self.layout.family, table: TABLE };
-        // A table that has only blocked traffic so far can be recreated without losing state.
+        // A table without Service chains or hairpin entries only blocks the Service CIDRs, so it can be
+        // recreated without losing state.
         let is_unused = self.chains.is_empty() && self.hairpin.is_empty();
         let capacity = is_unused.then(|| MapCapacity::for_changes(desired)).flatten();
         if !self.exists || capacity.is_some() {
             if desired.is_empty() && !self.layout.has_service_cidrs() {
-                return ChangeCount::default();
+                return ElementChangeCount::default();
             }
             // Delete any table left by an earlier process in the same transaction.
             writer.new_table();
@@ -173,10 +179,10 @@ impl ServiceTable {
         let mut plan = TransactionPlan::default();
         for change in desired {
             match change {
-                DesiredChange::Frontend(key, frontend) => {
+                ServiceTableChange::Frontend(key, frontend) => {
                     self.update_frontend(*key, frontend.clone(), &mut plan)
                 }
-                DesiredChange::LocalEndpoint(address, present) => {
+                ServiceTableChange::LocalEndpoint(address, present) => {
                     self.update_local_endpoint(*address, *present, &mut plan)
                 }
             }
@@ -189,7 +195,7 @@ impl ServiceTable {
 
     /// Writes the creation of the table without Services, which fails if it already exists. Returns false,
     /// writing nothing, if there are no Service CIDRs to block.
-    pub(super) fn create_empty(&mut self, batch: &mut Batch) -> bool {
+    pub(super) fn create_empty(&mut self, batch: &mut NetlinkBatch) -> bool {
         if !self.layout.has_service_cidrs() {
             return false;
         }
@@ -215,7 +221,7 @@ impl ServiceTable {
     }
 
     /// Deletes the table, whether it exists or not.
-    pub(super) fn destroy(family: Family, batch: &mut Batch) {
+    pub(super) fn destroy(family: Family, batch: &mut NetlinkBatch) {
         let mut writer = TableWriter { batch, family, table: TABLE };
         writer.new_table();
         writer.delete_table();
@@ -283,7 +289,7 @@ impl ServiceTable {
             plan.chains.push((chain, self.next_chain_id));
             self.idle_chains += 1;
             self.next_chain_id = self.next_chain_id.wrapping_add(1);
-            ChainRef { id: self.next_chain_id.wrapping_sub(1), ref_count: 0 }
+            RefCountedChain { id: self.next_chain_id.wrapping_sub(1), ref_count: 0 }
         });
         self.idle_chains -= usize::from(chain_ref.ref_count == 0);
         chain_ref.ref_count += 1;
@@ -303,7 +309,7 @@ impl ServiceTable {
         for ((map, _), chain_ref) in self.chains.extract_if(.., |_, chain_ref| chain_ref.ref_count == 0) {
             plan.removed(map).push(|out| encode_chain(chain_ref.id, None, out));
         }
-        let used = |class: &ServiceClass| {
+        let used = |class: &BalancingChainSpec| {
             let target = Verdict::Goto(ServiceChain::Balance(*class));
             [map::CHAINS, map::TARGETS].into_iter().any(|map| self.chains.contains_key(&(map, target)))
         };
@@ -311,21 +317,21 @@ impl ServiceTable {
         (self.classes, plan.unused_classes, self.idle_chains) = (kept, unused_classes, 0);
     }
 
-    /// Returns deletions for everything in the table that `desired` does not mention.
-    pub(super) fn stale_entries(&self, desired: &[DesiredChange]) -> Vec<DesiredChange> {
+    /// Returns a deletion for each Service address and local endpoint in the table that is missing from `desired`.
+    pub(super) fn stale_entries(&self, desired: &[ServiceTableChange]) -> Vec<ServiceTableChange> {
         let mut keys = BTreeSet::new();
         let mut addresses = BTreeSet::new();
         for change in desired {
             match change {
-                DesiredChange::Frontend(key, _) => drop(keys.insert(*key)),
-                DesiredChange::LocalEndpoint(address, _) => drop(addresses.insert(*address)),
+                ServiceTableChange::Frontend(key, _) => drop(keys.insert(*key)),
+                ServiceTableChange::LocalEndpoint(address, _) => drop(addresses.insert(*address)),
             }
         }
         let frontends = self.frontends.keys().filter(|key| !keys.contains(*key));
         let hairpins = self.hairpin.iter().filter(|address| !addresses.contains(*address));
         frontends
-            .map(|key| DesiredChange::Frontend(*key, None))
-            .chain(hairpins.map(|address| DesiredChange::LocalEndpoint(*address, false)))
+            .map(|key| ServiceTableChange::Frontend(*key, None))
+            .chain(hairpins.map(|address| ServiceTableChange::LocalEndpoint(*address, false)))
             .collect()
     }
 }
@@ -362,7 +368,8 @@ impl InstalledFrontend {
             entries.extend(sources.iter().copied().map(MapElement::Source));
         }
         entries.sort_unstable();
-        // An endpoint may occupy both a cluster slot and a local slot.
+        // Remove duplicate map elements: an endpoint may be in both the cluster-wide and the node-local
+        // endpoint list.
         entries.dedup();
         entries
     }
@@ -390,7 +397,7 @@ impl InstalledFrontend {
         match target {
             Target::Reject => Verdict::Goto(ServiceChain::Reject),
             Target::Drop => Verdict::Drop,
-            Target::Balance(_) => Verdict::Goto(ServiceChain::Balance(ServiceClass {
+            Target::Balance(_) => Verdict::Goto(ServiceChain::Balance(BalancingChainSpec {
                 endpoints: u32::try_from(endpoints).unwrap_or(LOCAL_SLOTS),
                 local,
                 node_port,
@@ -401,7 +408,8 @@ impl InstalledFrontend {
     }
 }
 
-/// Assigns a slot to every endpoint, moving as few as possible. Endpoints beyond the number of slots are dropped.
+/// Orders a Service's endpoints so that as few as possible change their index in the `endpoints` map.
+/// Endpoints beyond the first `LOCAL_SLOTS` are dropped.
 fn assign_slots(old: &[Backend], desired: &[Backend]) -> Vec<Backend> {
     let desired = desired.get(..LOCAL_SLOTS as usize).unwrap_or(desired);
     let mut slots: Vec<Option<Backend>> = vec![None; desired.len()];
@@ -425,17 +433,18 @@ impl TransactionPlan {
         self.added.entry(map).or_default()
     }
 
-    /// Writes the plan. Removals come first, because changing a key's value is a removal followed by an addition.
-    fn write(mut self, layout: &TableLayout, writer: &mut TableWriter<'_>) -> ChangeCount {
+    /// Writes the planned chain and element changes to the batch. Removals come first, because changing a
+    /// key's value is a removal followed by an addition.
+    fn write(mut self, layout: &TableLayout, writer: &mut TableWriter<'_>) -> ElementChangeCount {
         self.write_chains(layout, writer);
         for (map, elements) in &self.removed {
-            elements.write(Operation::DeleteElements, map, writer);
+            elements.write(NftMessageType::DeleteElements, map, writer);
         }
         for (map, elements) in &self.added {
-            elements.write(Operation::NewElements, map, writer);
+            elements.write(NftMessageType::NewElements, map, writer);
         }
         self.unused_classes.iter().for_each(|class| writer.delete_chain(&class.to_string()));
-        ChangeCount {
+        ElementChangeCount {
             added: self.added.values().map(|elements| elements.count).sum(),
             removed: self.removed.values().map(|elements| elements.count).sum(),
         }

@@ -5,30 +5,31 @@ use ipnet::IpNet;
 use super::chain::ServiceChain;
 use super::expr::{Verdict, encode_data, encode_verdict};
 use super::layout::{address_bytes, map};
-use super::object::{Operation, TableWriter};
+use super::object::{NftMessageType, TableWriter};
 use crate::netlink::AttributeWriter;
 use crate::{Backend, FrontendKey};
 
 /// The name of a verdict map and a verdict stored in it.
 pub(super) type DispatchTarget = (&'static str, Verdict<ServiceChain>);
 
-/// A map element that belongs to a frontend. Its key is the frontend's key plus any slot, ID or range in the
-/// variant.
+/// An nftables map element for one Service address and port. Its key is the address, protocol and port, plus
+/// any endpoint index, endpoint ID or source range in the variant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum MapElement {
-    /// The first dispatch target for all traffic to the frontend.
+    /// The verdict that all traffic to the Service address and port gets first.
     Service(Verdict<ServiceChain>),
-    /// The dispatch target for traffic from inside the cluster.
+    /// The verdict for traffic from inside the cluster, with `externalTrafficPolicy: Local`.
     Internal(Verdict<ServiceChain>),
-    /// The dispatch target for traffic from outside the cluster.
+    /// The verdict for traffic from outside the cluster, with `externalTrafficPolicy: Local`.
     External(Verdict<ServiceChain>),
-    /// Maps a slot, or an endpoint ID with session affinity, to its endpoint.
+    /// Maps an index in the Service's endpoint list, or with session affinity a stable endpoint ID, to the
+    /// endpoint's address and port.
     Endpoint(u32, Backend),
-    /// Maps a slot to the ID of its endpoint, for session affinity.
+    /// Maps an index in the Service's endpoint list to that endpoint's stable ID, for session affinity.
     Member(u32, u32),
     /// Marks the frontend as restricted by `loadBalancerSourceRanges`.
     Restricted,
-    /// An allowed source range of a restricted frontend.
+    /// One CIDR of the Service's `loadBalancerSourceRanges`.
     Source(IpNet),
 }
 
@@ -189,7 +190,7 @@ impl EncodedElements {
         }
     }
 
-    pub(super) fn write(&self, operation: Operation, map: &str, writer: &mut TableWriter<'_>) {
+    pub(super) fn write(&self, operation: NftMessageType, map: &str, writer: &mut TableWriter<'_>) {
         for chunk in &self.chunks {
             writer.elements(operation, map, chunk);
         }

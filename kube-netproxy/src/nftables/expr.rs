@@ -26,8 +26,8 @@ pub(super) enum Verdict<C> {
 
 /// An operation on a dynamic set, which is updated from the packet path.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Dynamic {
-    /// Adds the element, with the value in register `data`, or refreshes its timeout of `seconds`.
+pub(super) enum DynsetOp {
+    /// Adds an element to the dynamic set, with the value in register `data`, or resets its timeout to `seconds`.
     Update { data: Register, seconds: u32 },
     /// Deletes the element. The kernel still requires a data register; any initialized register works. `nft`
     /// 1.0.6 crashes on a constant that is longer than the map's value.
@@ -82,7 +82,7 @@ pub(super) enum Expr {
     /// Loads a random number below `modulus`, plus `offset`.
     Random { to: Register, modulus: u32, offset: u32 },
     /// Updates a dynamic set from the packet path.
-    Dynamic(Register, &'static str, Dynamic),
+    Dynamic(Register, &'static str, DynsetOp),
     /// DNATs to the address and port in the given registers.
     Dnat(Family, Register, Register),
     /// SNATs to the outgoing interface's address.
@@ -276,14 +276,14 @@ fn encode_lookup(out: &mut AttributeWriter<'_>, key: Register, set: &str, to: Op
     }
 }
 
-fn encode_dynset(out: &mut AttributeWriter<'_>, key: Register, set: &str, change: Dynamic) {
+fn encode_dynset(out: &mut AttributeWriter<'_>, key: Register, set: &str, change: DynsetOp) {
     out.string(1, set);
     match change {
-        Dynamic::Update { data, seconds } => {
+        DynsetOp::Update { data, seconds } => {
             encode_u32s(out, &[(3, 1), (4, wire_register(key)), (5, wire_register(data))]);
             out.put_u64(6, u64::from(seconds) * 1000);
         }
-        Dynamic::Delete { data } => {
+        DynsetOp::Delete { data } => {
             encode_u32s(out, &[(3, 2), (4, wire_register(key)), (5, wire_register(data))])
         }
     }

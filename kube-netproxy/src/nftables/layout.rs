@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use ipnet::IpNet;
 
 use super::expr::{AddressField, Expr, Register, Verdict, lookup_number};
-use super::object::{Hook, MapSpec};
+use super::object::{BaseChainHook, MapSpec};
 use crate::{Config, Family};
 
 /// Names of the maps and sets. Like chain names, they avoid `nft` keywords, since `nft` could not list them
@@ -46,24 +46,25 @@ pub(super) struct TableLayout {
     mark: u32,
 }
 
-/// The register allocation: client address, Service address, protocol, port, slot and endpoint, in
-/// consecutive registers.
+/// The nftables register allocation: client address, Service address, protocol, port, endpoint index and
+/// endpoint, in consecutive registers.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Registers {
+pub(super) struct RegisterLayout {
     /// Number of registers that one IP address occupies.
     pub(super) width: u32,
     pub(super) client: Register,
     pub(super) address: Register,
     pub(super) protocol: Register,
     port: Register,
-    /// The slot register, followed by the endpoint. If no slot is used, the endpoint starts here.
+    /// The register for the index into the Service's endpoint list, followed by the endpoint. In a rule that
+    /// uses no index, the endpoint starts in this register.
     pub(super) slot: Register,
 }
 
 /// A chain that exists regardless of the Services.
 pub(super) struct StaticChain {
     pub(super) name: &'static str,
-    pub(super) hook: Option<Hook>,
+    pub(super) hook: Option<BaseChainHook>,
     pub(super) rules: Vec<Vec<Expr>>,
 }
 
@@ -87,12 +88,12 @@ impl TableLayout {
     }
 
     /// Returns the register allocation for this IP family. IPv6 uses all of the registers.
-    pub(super) fn registers(&self) -> Registers {
+    pub(super) fn registers(&self) -> RegisterLayout {
         let width = match self.family {
             Family::V4 => 1,
             Family::V6 => 4,
         };
-        Registers {
+        RegisterLayout {
             width,
             client: 0,
             address: width,
@@ -116,11 +117,11 @@ impl TableLayout {
             plain("origin-node", self.origin_rules(true)),
             plain("dispatch", self.dispatch_rules()),
             plain("stray", self.unmatched_rules()),
-            hooked("prerouting", Hook::PREROUTING, jump("dispatch")),
-            hooked("output", Hook::OUTPUT, jump("dispatch")),
-            hooked("postrouting", Hook::POSTROUTING, self.postrouting_rules()),
-            hooked("forward", Hook::FORWARD, jump("stray")),
-            hooked("sent", Hook::OUTPUT_FILTER, jump("stray")),
+            hooked("prerouting", BaseChainHook::PREROUTING, jump("dispatch")),
+            hooked("output", BaseChainHook::OUTPUT, jump("dispatch")),
+            hooked("postrouting", BaseChainHook::POSTROUTING, self.postrouting_rules()),
+            hooked("forward", BaseChainHook::FORWARD, jump("stray")),
+            hooked("sent", BaseChainHook::OUTPUT_FILTER, jump("stray")),
         ]
     }
 
@@ -256,8 +257,9 @@ impl TableLayout {
         vec![address, Expr::Protocol(registers.protocol), Expr::Port(registers.port)]
     }
 
-    /// Dispatches to the chain for the Service key. The Service map holds chain IDs instead of verdicts,
-    /// because on every change to a verdict map the kernel checks all of its chains for loops.
+    /// Dispatches a packet to the chain for its Service address, protocol and port. The Service map holds
+    /// chain IDs instead of verdicts, because on every change to a verdict map the kernel checks all of its
+    /// chains for loops.
     fn goto_service_chain(&self, services: &'static str, chains: &'static str) -> Vec<Expr> {
         let registers = self.registers();
         let mut exprs = lookup_number(registers.address, services, registers.slot).to_vec();

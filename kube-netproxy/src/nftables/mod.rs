@@ -6,14 +6,14 @@
 //!
 //! - `services` (map): address, protocol and port → ID of the chain for that number of endpoints, or of the
 //!   reject chain. Node ports are keyed by the unspecified address. `steps` (map): chain ID → chain.
-//! - `endpoints` (map): address, protocol, port and slot → endpoint. For example, chain `b3` serves all
-//!   Services with three endpoints, with one rule: DNAT to the endpoint in a random slot out of three.
+//! - `endpoints` (map): address, protocol, port and endpoint index → endpoint. For example, chain `b3` serves
+//!   all Services with three endpoints, with one rule: DNAT to the endpoint at a random index out of three.
 //! - `inside`, `outside` (maps): for `externalTrafficPolicy: Local`, the chain IDs for internal and external
 //!   traffic. `targets` (map) resolves these IDs as `steps` does for `services`; a single map for both would
 //!   form a loop.
 //! - With `sessionAffinity: ClientIP` each endpoint has a stable ID that is never reused, and `endpoints` is
-//!   keyed by that ID. `members` (map): address, protocol, port and slot → endpoint ID. `affinity` (dynamic
-//!   map): client and Service → endpoint ID.
+//!   keyed by that ID. `members` (map): address, protocol, port and endpoint index → endpoint ID. `affinity`
+//!   (dynamic map): client and Service → endpoint ID.
 //! - `hairpin` (set): endpoints on this node, whose traffic is masqueraded when they connect to themselves
 //!   through a Service.
 //!

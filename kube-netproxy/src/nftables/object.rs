@@ -4,7 +4,7 @@ use super::capacity::MapCapacity;
 use super::expr::{Expr, nfproto};
 use super::layout::map;
 use crate::Family;
-use crate::netlink::{AttributeWriter, Batch, MessageHeader, flags};
+use crate::netlink::{AttributeWriter, MessageHeader, NetlinkBatch, flags};
 
 /// Name of the Service table.
 pub(super) const TABLE: &str = "kube-netproxy";
@@ -15,7 +15,7 @@ pub(super) const SUBSYSTEM: u16 = 10;
 
 /// nftables message types (`NFT_MSG_*`).
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Operation {
+pub(super) enum NftMessageType {
     NewTable = 0,
     DeleteTable = 2,
     NewChain = 3,
@@ -28,13 +28,13 @@ pub(super) enum Operation {
 
 /// The netfilter hook of a base chain, with its chain type and priority.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Hook {
+pub(super) struct BaseChainHook {
     kind: &'static str,
     number: u32,
     priority: i32,
 }
 
-impl Hook {
+impl BaseChainHook {
     pub(super) const PREROUTING: Self = Self { kind: "nat", number: 0, priority: -100 };
     pub(super) const OUTPUT: Self = Self { kind: "nat", number: 3, priority: -100 };
     pub(super) const POSTROUTING: Self = Self { kind: "nat", number: 4, priority: 100 };
@@ -50,7 +50,7 @@ impl Hook {
 
 /// The value type of a map; `None` for a set.
 #[derive(Debug, Clone, Copy)]
-enum ValueType {
+enum MapValueType {
     None,
     Verdict,
     Number,
@@ -63,7 +63,7 @@ pub(super) struct MapSpec<'a> {
     name: &'a str,
     family: Family,
     key: &'static [KeyField],
-    data: ValueType,
+    data: MapValueType,
     /// Maximum number of elements of a dynamic map, which is filled from the packet path.
     limit: Option<u32>,
     /// Fixed capacity of a non-dynamic map; `None` lets the map grow.
@@ -78,7 +78,7 @@ enum KeyField {
     Address,
     Protocol,
     Port,
-    /// A 32-bit number in host byte order.
+    /// A 32-bit number in host byte order, such as an endpoint index or a chain ID.
     Slot,
 }
 
@@ -124,7 +124,7 @@ impl<'a> MapSpec<'a> {
             name,
             family,
             key: &[KeyField::Address],
-            data: ValueType::None,
+            data: MapValueType::None,
             limit: None,
             size: None,
             is_interval: false,
@@ -138,7 +138,7 @@ impl<'a> MapSpec<'a> {
 
     /// Defines a verdict map from addresses to chains.
     pub(super) fn verdict_map(name: &'a str, family: Family) -> Self {
-        Self { data: ValueType::Verdict, ..Self::addresses(name, family) }
+        Self { data: MapValueType::Verdict, ..Self::addresses(name, family) }
     }
 
     /// Defines all maps and sets of the Service table.
@@ -148,23 +148,23 @@ impl<'a> MapSpec<'a> {
         let map =
             |name, key, data| Self { name, family, key, data, limit: None, size: None, is_interval: false };
         vec![
-            map(map::CHAINS, &[Slot], ValueType::Verdict),
-            map(map::TARGETS, &[Slot], ValueType::Verdict),
-            map(map::SERVICES, service, ValueType::Number),
-            map(map::INSIDE, service, ValueType::Number),
-            map(map::OUTSIDE, service, ValueType::Number),
-            map(map::ENDPOINTS, &[Address, Protocol, Port, Slot], ValueType::Endpoint),
-            map(map::MEMBERS, &[Address, Protocol, Port, Slot], ValueType::Number),
-            map(map::HAIRPIN, &[Address, Address], ValueType::None),
-            map(map::ADDRESSES, &[Address], ValueType::None),
-            map(map::GUARDED, service, ValueType::None),
+            map(map::CHAINS, &[Slot], MapValueType::Verdict),
+            map(map::TARGETS, &[Slot], MapValueType::Verdict),
+            map(map::SERVICES, service, MapValueType::Number),
+            map(map::INSIDE, service, MapValueType::Number),
+            map(map::OUTSIDE, service, MapValueType::Number),
+            map(map::ENDPOINTS, &[Address, Protocol, Port, Slot], MapValueType::Endpoint),
+            map(map::MEMBERS, &[Address, Protocol, Port, Slot], MapValueType::Number),
+            map(map::HAIRPIN, &[Address, Address], MapValueType::None),
+            map(map::ADDRESSES, &[Address], MapValueType::None),
+            map(map::GUARDED, service, MapValueType::None),
             Self {
                 is_interval: true,
-                ..map(map::SOURCES, &[Address, Protocol, Port, Address], ValueType::None)
+                ..map(map::SOURCES, &[Address, Protocol, Port, Address], MapValueType::None)
             },
             Self {
                 limit: Some(limit),
-                ..map(map::AFFINITY, &[Address, Address, Protocol, Port], ValueType::Number)
+                ..map(map::AFFINITY, &[Address, Address, Protocol, Port], MapValueType::Number)
             },
         ]
     }
@@ -181,8 +181,8 @@ impl<'a> MapSpec<'a> {
         const CONCATENATED: u32 = 0x80;
         let (length, kind) = shape(self.key, self.family);
         let mut set_flags = match self.data {
-            ValueType::None => 0,
-            ValueType::Verdict | ValueType::Number | ValueType::Endpoint => MAP,
+            MapValueType::None => 0,
+            MapValueType::Verdict | MapValueType::Number | MapValueType::Endpoint => MAP,
         };
         if self.limit.is_some() {
             set_flags |= TIMEOUT | EVALUATED;
@@ -196,10 +196,12 @@ impl<'a> MapSpec<'a> {
         out.put_u32(4, kind);
         out.put_u32(5, length);
         match self.data {
-            ValueType::None => {}
-            ValueType::Verdict => out.put_u32(6, 0xffff_ff00),
-            ValueType::Number => encode_value_type(out, &[KeyField::Slot], self.family),
-            ValueType::Endpoint => encode_value_type(out, &[KeyField::Address, KeyField::Port], self.family),
+            MapValueType::None => {}
+            MapValueType::Verdict => out.put_u32(6, 0xffff_ff00),
+            MapValueType::Number => encode_value_type(out, &[KeyField::Slot], self.family),
+            MapValueType::Endpoint => {
+                encode_value_type(out, &[KeyField::Address, KeyField::Port], self.family)
+            }
         }
         if let Some(limit) = self.limit.or(self.size) {
             out.nested(9, |desc| desc.put_u32(1, limit));
@@ -219,7 +221,7 @@ impl MapSpec<'_> {
     }
 }
 
-fn header(operation: Operation, family: Family, extra_flags: u16) -> MessageHeader {
+fn header(operation: NftMessageType, family: Family, extra_flags: u16) -> MessageHeader {
     MessageHeader {
         kind: SUBSYSTEM << 8 | operation as u16,
         flags: extra_flags,
@@ -229,7 +231,7 @@ fn header(operation: Operation, family: Family, extra_flags: u16) -> MessageHead
 
 /// Writes the netlink messages for one nftables table into a batch.
 pub(super) struct TableWriter<'a> {
-    pub(super) batch: &'a mut Batch,
+    pub(super) batch: &'a mut NetlinkBatch,
     pub(super) family: Family,
     pub(super) table: &'static str,
 }
@@ -237,7 +239,7 @@ pub(super) struct TableWriter<'a> {
 impl TableWriter<'_> {
     fn message(
         &mut self,
-        operation: Operation,
+        operation: NftMessageType,
         extra_flags: u16,
         fill: impl FnOnce(&mut AttributeWriter<'_>),
     ) {
@@ -247,7 +249,7 @@ impl TableWriter<'_> {
     /// Creates the table if it does not exist.
     pub(super) fn new_table(&mut self) {
         let table = self.table;
-        self.message(Operation::NewTable, flags::CREATE, |out| {
+        self.message(NftMessageType::NewTable, flags::CREATE, |out| {
             out.string(1, table);
             out.put_u32(2, 0);
         });
@@ -256,7 +258,7 @@ impl TableWriter<'_> {
     /// Creates the table, failing if it already exists.
     pub(super) fn new_table_exclusive(&mut self) {
         let table = self.table;
-        self.message(Operation::NewTable, flags::CREATE | flags::EXCLUSIVE, |out| {
+        self.message(NftMessageType::NewTable, flags::CREATE | flags::EXCLUSIVE, |out| {
             out.string(1, table);
             out.put_u32(2, 0);
         });
@@ -265,17 +267,17 @@ impl TableWriter<'_> {
     /// Deletes the table and its contents. The table must exist.
     pub(super) fn delete_table(&mut self) {
         let table = self.table;
-        self.message(Operation::DeleteTable, 0, |out| out.string(1, table));
+        self.message(NftMessageType::DeleteTable, 0, |out| out.string(1, table));
     }
 
     pub(super) fn map(&mut self, map: &MapSpec<'_>, id: u32) {
         let table = self.table;
-        self.message(Operation::NewSet, flags::CREATE, |out| map.encode(table, id, out));
+        self.message(NftMessageType::NewSet, flags::CREATE, |out| map.encode(table, id, out));
     }
 
-    pub(super) fn chain(&mut self, name: &str, hook: Option<Hook>) {
+    pub(super) fn chain(&mut self, name: &str, hook: Option<BaseChainHook>) {
         let table = self.table;
-        self.message(Operation::NewChain, flags::CREATE, |out| {
+        self.message(NftMessageType::NewChain, flags::CREATE, |out| {
             out.string(1, table);
             out.string(3, name);
             if let Some(hook) = hook {
@@ -291,7 +293,7 @@ impl TableWriter<'_> {
     /// Deletes a chain and its rules. The chain must be unreferenced.
     pub(super) fn delete_chain(&mut self, name: &str) {
         let table = self.table;
-        self.message(Operation::DeleteChain, 0, |out| {
+        self.message(NftMessageType::DeleteChain, 0, |out| {
             out.string(1, table);
             out.string(3, name);
         });
@@ -305,7 +307,7 @@ impl TableWriter<'_> {
     /// if it has characters that `nft` could parse as syntax.
     pub(super) fn rule_with_comment(&mut self, chain: &str, expressions: &[Expr], comment: &str) {
         let table = self.table;
-        self.message(Operation::NewRule, flags::CREATE | flags::APPEND, |out| {
+        self.message(NftMessageType::NewRule, flags::CREATE | flags::APPEND, |out| {
             out.string(1, table);
             out.string(2, chain);
             out.nested(4, |out| expressions.iter().for_each(|expr| expr.encode(out)));
@@ -319,9 +321,9 @@ impl TableWriter<'_> {
     }
 
     /// Adds or deletes elements of one map. `encoded` must be under 64 KiB.
-    pub(super) fn elements(&mut self, operation: Operation, map: &str, encoded: &[u8]) {
+    pub(super) fn elements(&mut self, operation: NftMessageType, map: &str, encoded: &[u8]) {
         let extra_flags = match operation {
-            Operation::NewElements => flags::CREATE,
+            NftMessageType::NewElements => flags::CREATE,
             _ => 0,
         };
         let table = self.table;

@@ -15,13 +15,13 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::diff::ChangeCount;
+use super::diff::ElementChangeCount;
 use super::element::{EncodedElements, encode_address, encode_address_verdict, encode_hairpin};
 use super::expr::{AddressField, Expr, Verdict};
 use super::layout::{host_order_bytes, match_cidr};
-use super::object::{Hook, MapSpec, Operation, POLICY_TABLE, TableWriter};
+use super::object::{BaseChainHook, MapSpec, NftMessageType, POLICY_TABLE, TableWriter};
 use crate::Family;
-use crate::netlink::Batch;
+use crate::netlink::NetlinkBatch;
 use crate::policy::{Allowance, Peers, PolicyRules, PortRange};
 
 const RECEIVERS: &str = "receivers";
@@ -37,11 +37,11 @@ const MAX_STALE_OBJECTS: usize = 256;
 /// The cached contents of the policy table of one IP family.
 #[derive(Debug, Default)]
 pub(super) struct PolicyTable {
-    snapshot: Option<PolicySnapshot>,
+    snapshot: Option<PolicyTableContents>,
 }
 
 #[derive(Debug, Default)]
-struct PolicySnapshot {
+struct PolicyTableContents {
     chains: BTreeMap<String, (AddressField, Arc<[Allowance]>)>,
     sets: BTreeMap<String, BTreeSet<IpAddr>>,
     senders: BTreeMap<IpAddr, String>,
@@ -55,7 +55,7 @@ fn hashed_name(kind: &str, definition: &impl Hash) -> String {
     format!("{kind}-{:016x}", hasher.finish())
 }
 
-impl PolicySnapshot {
+impl PolicyTableContents {
     fn from_rules(rules: &PolicyRules, family: Family) -> Self {
         let mut image = Self { egress_to_node: rules.egress_to_node, ..Self::default() };
         for (pods, side, kind) in [
@@ -100,18 +100,18 @@ impl PolicyTable {
         &mut self,
         rules: &PolicyRules,
         family: Family,
-        batch: &mut Batch,
-    ) -> ChangeCount {
-        let mut new = PolicySnapshot::from_rules(rules, family);
-        if new.is_empty() && self.snapshot.as_ref().is_some_and(PolicySnapshot::is_empty) {
-            return ChangeCount::default();
+        batch: &mut NetlinkBatch,
+    ) -> ElementChangeCount {
+        let mut new = PolicyTableContents::from_rules(rules, family);
+        if new.is_empty() && self.snapshot.as_ref().is_some_and(PolicyTableContents::is_empty) {
+            return ElementChangeCount::default();
         }
         let mut writer = TableWriter { batch, family, table: POLICY_TABLE };
-        let stale = |old: &PolicySnapshot| {
+        let stale = |old: &PolicyTableContents| {
             let chains = old.chains.keys().filter(|name| !new.chains.contains_key(*name)).count();
             chains + old.sets.keys().filter(|name| !new.sets.contains_key(*name)).count()
         };
-        let is_reusable = |old: &PolicySnapshot| {
+        let is_reusable = |old: &PolicyTableContents| {
             !old.is_empty() && old.egress_to_node == new.egress_to_node && stale(old) < MAX_STALE_OBJECTS
         };
         let old = self.snapshot.take().filter(|old| !new.is_empty() && is_reusable(old));
@@ -119,7 +119,8 @@ impl PolicyTable {
             // Delete any previous table, including one left by an earlier process, in the same transaction.
             writer.new_table();
             writer.delete_table();
-            let cost = if new.is_empty() { ChangeCount::default() } else { create_table(&new, &mut writer) };
+            let cost =
+                if new.is_empty() { ElementChangeCount::default() } else { create_table(&new, &mut writer) };
             self.snapshot = Some(new);
             return cost;
         };
@@ -141,7 +142,7 @@ impl PolicyTable {
     }
 
     /// Deletes the table, whether it exists or not.
-    pub(super) fn destroy(family: Family, batch: &mut Batch) {
+    pub(super) fn destroy(family: Family, batch: &mut NetlinkBatch) {
         let mut writer = TableWriter { batch, family, table: POLICY_TABLE };
         writer.new_table();
         writer.delete_table();
@@ -149,7 +150,7 @@ impl PolicyTable {
 }
 
 /// Creates the table with its maps, base chains and contents.
-fn create_table(new: &PolicySnapshot, writer: &mut TableWriter<'_>) -> ChangeCount {
+fn create_table(new: &PolicyTableContents, writer: &mut TableWriter<'_>) -> ElementChangeCount {
     writer.new_table();
     for (id, shape) in (1..).zip([
         MapSpec::verdict_map(SENDERS, writer.family),
@@ -159,10 +160,11 @@ fn create_table(new: &PolicySnapshot, writer: &mut TableWriter<'_>) -> ChangeCou
         writer.map(&shape, id);
     }
     let forwarded = [
-        ("egress-check", Hook::EGRESS, AddressField::Source, SENDERS),
-        ("ingress-check", Hook::INGRESS, AddressField::Destination, RECEIVERS),
+        ("egress-check", BaseChainHook::EGRESS, AddressField::Source, SENDERS),
+        ("ingress-check", BaseChainHook::INGRESS, AddressField::Destination, RECEIVERS),
     ];
-    let local = new.egress_to_node.then_some((NODE_CHECK, Hook::INPUT, AddressField::Source, SENDERS));
+    let local =
+        new.egress_to_node.then_some((NODE_CHECK, BaseChainHook::INPUT, AddressField::Source, SENDERS));
     for (chain, hook, side, pod_map) in forwarded.into_iter().chain(local) {
         let family = writer.family;
         let width = if family == Family::V4 { 1 } else { 4 };
@@ -191,12 +193,17 @@ fn create_table(new: &PolicySnapshot, writer: &mut TableWriter<'_>) -> ChangeCou
         }
         writer.rule(chain, &[Expr::Address(0, family, side), Expr::VerdictMap(0, pod_map)]);
     }
-    change(&PolicySnapshot::default(), new, writer)
+    change(&PolicyTableContents::default(), new, writer)
 }
 
-/// Writes the difference between two snapshots. Removals come first, because changing a key's value is a
-/// removal followed by an addition. Chains and sets are created before the elements that refer to them.
-fn change(old: &PolicySnapshot, new: &PolicySnapshot, writer: &mut TableWriter<'_>) -> ChangeCount {
+/// Writes the difference between the old and new contents of the policy table. Removals come first, because
+/// changing a key's value is a removal followed by an addition. Chains and sets are created before the
+/// elements that refer to them.
+fn change(
+    old: &PolicyTableContents,
+    new: &PolicyTableContents,
+    writer: &mut TableWriter<'_>,
+) -> ElementChangeCount {
     let (mut removed, mut added) = (ElementsBySet::default(), ElementsBySet::default());
     for (map, old, new) in
         [(SENDERS, &old.senders, &new.senders), (RECEIVERS, &old.receivers, &new.receivers)]
@@ -223,7 +230,7 @@ fn change(old: &PolicySnapshot, new: &PolicySnapshot, writer: &mut TableWriter<'
             .for_each(|pod| removed.for_set(name).push(|out| encode_address(*pod, out)));
         members.difference(before).for_each(|pod| added.for_set(name).push(|out| encode_address(*pod, out)));
     }
-    removed.write(Operation::DeleteElements, writer);
+    removed.write(NftMessageType::DeleteElements, writer);
     let fresh = new.sets.keys().filter(|name| !old.sets.contains_key(*name));
     for (id, name) in (100..).zip(fresh) {
         writer.map(&MapSpec::addresses(name, writer.family), id);
@@ -237,8 +244,8 @@ fn change(old: &PolicySnapshot, new: &PolicySnapshot, writer: &mut TableWriter<'
         }
         writer.rule(name, &[Expr::Verdict(Verdict::Drop)]);
     }
-    added.write(Operation::NewElements, writer);
-    ChangeCount { added: added.count(), removed: removed.count() }
+    added.write(NftMessageType::NewElements, writer);
+    ElementChangeCount { added: added.count(), removed: removed.count() }
 }
 
 /// Builds the nftables rule for an allow rule. Returns `None` for an `ipBlock` of the other IP family.
@@ -278,7 +285,7 @@ impl<'a> ElementsBySet<'a> {
         self.0.entry(set).or_default()
     }
 
-    fn write(&self, operation: Operation, writer: &mut TableWriter<'_>) {
+    fn write(&self, operation: NftMessageType, writer: &mut TableWriter<'_>) {
         self.0.iter().for_each(|(set, elements)| elements.write(operation, set, writer));
     }
 

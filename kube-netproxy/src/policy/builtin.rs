@@ -32,7 +32,7 @@ const NAMED_PORTS: [(&str, u16); 4] = [("dns", 53), ("dns-tcp", 53), ("http", 80
 /// A built-in component: cluster DNS or the ingress proxy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct BuiltinComponent {
-    /// The pod that policies see in place of the component. It has no IPs.
+    /// The synthetic pod that NetworkPolicies select in place of the built-in DNS or ingress proxy. It has no IPs.
     pub(super) pod: PodInfo,
     pub(super) addresses: BTreeSet<IpAddr>,
     pub(super) port_mappings: Vec<PortMapping>,
@@ -47,8 +47,8 @@ pub(super) struct PortMapping {
 }
 
 impl BuiltinComponent {
-    /// Returns `None` unless the slice belongs to a built-in component. Only slices in `kube-system` count,
-    /// since otherwise a tenant could open any port of a node.
+    /// Reads the built-in DNS or ingress proxy from its EndpointSlice, or returns `None` for any other slice.
+    /// Only slices in `kube-system` count, since otherwise a tenant could open any port of a node.
     pub(super) fn from_slice(slice: &EndpointSlice) -> Option<Self> {
         let label = |key: &str| slice.metadata.labels.as_ref()?.get(key).map(String::as_str);
         let is_builtin = slice.metadata.namespace.as_deref() == Some(NAMESPACE)

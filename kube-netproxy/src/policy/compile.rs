@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use super::builtin::{BuiltinComponent, NAMESPACE};
 use super::pod_info::PodInfo;
-use super::policies::{Direction, Policies};
+use super::policies::{Policies, PolicyDirection};
 use super::rule::{ParsedRule, PodPeer, RulePeer, RulePort};
 use super::rules::{Allowance, Peers, PolicyRules, PortRange};
 use crate::Protocol;
 
-type PeerGroup = (Arc<str>, BTreeSet<IpAddr>);
+type NamedPeerIpSet = (Arc<str>, BTreeSet<IpAddr>);
 
 impl Policies {
     /// Compiles the policies into the rules for the pods of `node`.
@@ -23,11 +23,11 @@ impl Policies {
         }
         rules.egress_to_node = self.egress_to_node;
         for (name, pod) in self.pods.iter().filter(|(_, pod)| pod.node == node) {
-            for direction in [Direction::Ingress, Direction::Egress] {
+            for direction in [PolicyDirection::Ingress, PolicyDirection::Egress] {
                 let Some(allowances) = self.allowances(pod, direction, &mut rules.groups) else { continue };
                 let pods = match direction {
-                    Direction::Ingress => &mut rules.ingress,
-                    Direction::Egress => &mut rules.egress,
+                    PolicyDirection::Ingress => &mut rules.ingress,
+                    PolicyDirection::Egress => &mut rules.egress,
                 };
                 pods.extend(self.addresses_of(name, pod).map(|ip| (ip, allowances.clone())));
             }
@@ -39,7 +39,7 @@ impl Policies {
     fn allowances(
         &self,
         pod: &PodInfo,
-        direction: Direction,
+        direction: PolicyDirection,
         groups: &mut BTreeMap<Arc<str>, BTreeSet<IpAddr>>,
     ) -> Option<Arc<[Allowance]>> {
         let selecting = self.selecting_policies(pod, direction);
@@ -59,7 +59,7 @@ impl Policies {
         &self,
         rule: &ParsedRule,
         pod: &PodInfo,
-        direction: Direction,
+        direction: PolicyDirection,
         groups: &mut BTreeMap<Arc<str>, BTreeSet<IpAddr>>,
     ) -> Vec<(Peers, Option<PortRange>)> {
         let peers: Vec<Option<&RulePeer>> = match &rule.peers {
@@ -68,7 +68,7 @@ impl Policies {
         };
         let mut pairs = Vec::new();
         for peer in peers {
-            for builtin in self.builtins.iter().filter(|_| direction == Direction::Egress) {
+            for builtin in self.builtins.iter().filter(|_| direction == PolicyDirection::Egress) {
                 pairs.extend(self.expand_builtin(rule, peer, builtin, groups));
             }
             let Some(ports) = &rule.ports else {
@@ -81,7 +81,7 @@ impl Policies {
                         let range = PortRange { protocol: *protocol, first: *first, last: *last };
                         pairs.push((self.compile_peer(peer, groups), Some(range)));
                     }
-                    (RulePort::Named(protocol, name), Direction::Ingress) => {
+                    (RulePort::Named(protocol, name), PolicyDirection::Ingress) => {
                         if let Some(number) = pod.ports.get(&(name.clone(), *protocol)) {
                             pairs.push((
                                 self.compile_peer(peer, groups),
@@ -90,7 +90,7 @@ impl Policies {
                         }
                     }
                     // A named port resolves separately for each destination pod.
-                    (RulePort::Named(protocol, name), Direction::Egress) => {
+                    (RulePort::Named(protocol, name), PolicyDirection::Egress) => {
                         for (number, (group, members)) in self.group_by_named_port(peer, *protocol, name) {
                             groups.insert(group.clone(), members);
                             pairs.push((Peers::Group(group), Some(single_port(*protocol, number))));
@@ -174,7 +174,7 @@ impl Policies {
         peer: Option<&RulePeer>,
         protocol: Protocol,
         port: &str,
-    ) -> BTreeMap<u16, PeerGroup> {
+    ) -> BTreeMap<u16, NamedPeerIpSet> {
         let scope = match peer {
             None => "anywhere".into(),
             Some(RulePeer::Pods(pods)) => pods.key.to_string(),
@@ -184,7 +184,7 @@ impl Policies {
             Some(RulePeer::Pods(pods)) => self.selected_pods(pods),
             None | Some(RulePeer::IpBlock { .. }) => Box::new(self.pods.iter()),
         };
-        let mut groups: BTreeMap<u16, PeerGroup> = BTreeMap::new();
+        let mut groups: BTreeMap<u16, NamedPeerIpSet> = BTreeMap::new();
         for (name, pod) in pods {
             let Some(number) = pod.ports.get(&(port.to_owned(), protocol)) else { continue };
             let key = || (format!("{scope}, port {port} ({protocol:?} {number})").into(), BTreeSet::new());

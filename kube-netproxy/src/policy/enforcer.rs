@@ -19,7 +19,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::builtin::{MANAGED_BY, NAMESPACE};
-use super::gate::{AdmissionRequest, Gate};
+use super::gate::{Gate, PolicyEnforcementRequest};
 use super::policies::Policies;
 use crate::compile::key;
 use crate::{Dataplane, Error, Result};
@@ -33,7 +33,8 @@ pub struct EnforcerConfig {
     pub min_sync_period: Duration,
     /// Delay before a failed sync is retried. Default: 1 s.
     pub retry_period: Duration,
-    /// Maximum time the [`DelegatedAuth`] blocks a pod. Default: 20 s.
+    /// Maximum time for which the [`Gate`] delays a new pod's startup while its policies are applied.
+    /// Default: 20 s.
     #[doc(alias = "timeout")]
     pub patience: Duration,
 }
@@ -49,7 +50,8 @@ impl Default for EnforcerConfig {
     }
 }
 
-/// Capacity of the queue of pods waiting at the gate. Further callers block until there is space.
+/// Capacity of the queue of new pods that wait for their NetworkPolicies to be enforced. Further callers
+/// block until there is space.
 const ADMISSION_QUEUE_SIZE: usize = 256;
 /// How long the initial sync waits for EndpointSlices, which the client may lack permission to list.
 const SLICE_SYNC_TIMEOUT: Duration = Duration::from_secs(2);
@@ -60,7 +62,7 @@ pub struct Enforcer {
     dataplane: Arc<dyn Dataplane>,
     config: EnforcerConfig,
     gate: Gate,
-    admissions: mpsc::Receiver<AdmissionRequest>,
+    admissions: mpsc::Receiver<PolicyEnforcementRequest>,
     ready: watch::Sender<bool>,
 }
 
@@ -200,7 +202,8 @@ impl Enforcer {
         .boxed()
     }
 
-    /// Applies the current rules and releases the waiting pods. Returns whether the sync succeeded.
+    /// Applies the current policy rules, and unblocks the new pods that were waiting for them. Returns
+    /// whether the sync succeeded.
     async fn apply(&self, state: &mut EnforcerState) -> Result<bool> {
         let rules = state.policies.rules_for(&self.config.node_name);
         match self.dataplane.apply_policies(&rules).await {

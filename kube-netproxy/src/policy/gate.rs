@@ -23,13 +23,13 @@ pub struct NewPod {
 }
 
 /// A new pod, and the channel to notify once its policies are enforced.
-pub(super) type AdmissionRequest = (NewPod, oneshot::Sender<()>);
+pub(super) type PolicyEnforcementRequest = (NewPod, oneshot::Sender<()>);
 
 /// Blocks a new pod's startup until its network policies are enforced. Clones refer to the same
 /// [`Enforcer`](super::Enforcer).
 #[derive(Debug, Clone)]
 pub struct Gate {
-    pub(super) admissions: mpsc::Sender<AdmissionRequest>,
+    pub(super) admissions: mpsc::Sender<PolicyEnforcementRequest>,
     pub(super) admission_timeout: Duration,
 }
 

@@ -1,9 +1,9 @@
 //! NetworkPolicy (`networking.k8s.io/v1`) evaluation and enforcement.
 //!
-//! [`Policies`] holds pods, namespaces and policies, and [`Policies::decide`], a pure function, evaluates a connection
-//! against them. [`Policies::rules_for`] compiles them into the [`PolicyRules`] of one node, which a
-//! [`Dataplane`](crate::Dataplane) enforces. [`Enforcer`] watches a cluster and does this continuously, and its
-//! [`DelegatedAuth`] blocks a new pod until its policies are enforced.
+//! [`Policies`] holds pods, namespaces and policies, and [`Policies::decide`], a pure function, evaluates a
+//! connection against them. [`Policies::rules_for`] compiles them into the [`PolicyRules`] of one node, which
+//! a [`Dataplane`](crate::Dataplane) enforces. [`Enforcer`] watches a cluster and does this continuously, and
+//! its [`Gate`] blocks a new pod until its policies are enforced.
 //!
 //! ```
 //! use kube_netproxy::policy::{Flow, Policies};

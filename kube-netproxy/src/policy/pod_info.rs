@@ -17,14 +17,15 @@ pub(super) struct PodInfo {
     pub(super) node: String,
     /// The IPs of the pod's node.
     pub(super) node_ips: Vec<IpAddr>,
-    /// Whether the pod's IPs came from the gate and are not in the pod's status yet.
+    /// Whether the pod's IPs were reported locally during its network setup and are not in the pod's status yet.
     pub(super) admitted: bool,
     /// Whether the pod has been seen in the API server's list or watch.
     pub(super) listed: bool,
 }
 
 impl PodInfo {
-    /// Returns `None` for a pod without its own network: a `hostNetwork` pod or a terminated pod.
+    /// Extracts the data that NetworkPolicies need from a pod. Returns `None` for a pod without its own
+    /// network: a `hostNetwork` pod or a terminated pod.
     pub(super) fn from_pod(pod: &Pod) -> Option<Self> {
         let (spec, status) = (pod.spec.as_ref(), pod.status.as_ref());
         let terminated =

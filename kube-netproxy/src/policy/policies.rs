@@ -17,7 +17,7 @@ use crate::compile::key;
 
 /// The traffic direction that a policy applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Direction {
+pub(super) enum PolicyDirection {
     Ingress,
     Egress,
 }
@@ -32,7 +32,7 @@ pub struct Policies {
     ip_owners: HashMap<IpAddr, String>,
     /// Deleted policies that stay enforced because their namespace still has pods.
     retired: BTreeSet<Arc<str>>,
-    /// The built-in components, keyed by the `namespace/name` of their EndpointSlice.
+    /// The built-in cluster DNS and ingress proxy, keyed by the `namespace/name` of their EndpointSlice.
     pub(super) builtins: BTreeMap<String, BuiltinComponent>,
     pub(super) egress_to_node: bool,
 }
@@ -68,7 +68,8 @@ impl Policies {
     pub fn set_pod(&mut self, pod: &Pod) {
         let name = key(&pod.metadata);
         let Some(mut member) = PodInfo::from_pod(pod) else { return self.remove_pod(&name) };
-        // Keep the IPs reported through the gate until they appear in the pod's status.
+        // Keep the IPs that were reported locally during the pod's network setup until they appear in the
+        // pod's status.
         if let Some(cached) = self.pods.get(&name).filter(|cached| cached.admitted && member.ips.is_empty()) {
             (member.ips, member.admitted) = (cached.ips.clone(), true);
             if member.node.is_empty() {
@@ -101,7 +102,7 @@ impl Policies {
         self.pods.insert(name, member);
     }
 
-    /// Releases the IPs that a pod still owns.
+    /// Removes the IP-to-pod mappings that still point to this pod.
     fn release_ips(&mut self, name: &str) {
         for ip in self.pods.get(name).into_iter().flat_map(|pod| &pod.ips) {
             if self.ip_owners.get(ip).is_some_and(|owner| owner == name) {
@@ -166,7 +167,8 @@ impl Policies {
         self.namespaces.retain(|name, _| names.contains(name));
     }
 
-    /// Returns the policies that are neither retired nor in `names`.
+    /// Returns the policies that are missing from `names`, except deleted policies that stay enforced until
+    /// their namespace has no pods.
     pub(super) fn policies_not_in(&self, names: &BTreeSet<String>) -> Vec<String> {
         let active = self.policies.keys().filter(|name| !self.retired.contains(*name));
         active.map(ToString::to_string).filter(|name| !names.contains(name)).collect()
@@ -197,7 +199,7 @@ impl Policies {
     pub(super) fn selecting_policies(
         &self,
         pod: &PodInfo,
-        direction: Direction,
+        direction: PolicyDirection,
     ) -> Vec<(&ParsedPolicy, &Vec<ParsedRule>)> {
         let prefix = format!("{}/", pod.namespace);
         let in_namespace = self.policies.range(Arc::<str>::from(prefix.as_str())..);
@@ -205,8 +207,8 @@ impl Policies {
             in_namespace.take_while(|(name, _)| name.starts_with(&prefix)).map(|(_, policy)| policy);
         let with_rules = in_namespace.filter_map(|policy| {
             let rules = match direction {
-                Direction::Ingress => &policy.ingress,
-                Direction::Egress => &policy.egress,
+                PolicyDirection::Ingress => &policy.ingress,
+                PolicyDirection::Egress => &policy.egress,
             };
             Some((policy, rules.as_ref()?))
         });
@@ -220,8 +222,20 @@ impl Policies {
         let (sender, receiver) = (pod_by_ip(&flow.from), pod_by_ip(&flow.to));
         let name = |pod: Option<(&String, &PodInfo)>| pod.map(|(name, _)| name.clone());
         Verdict {
-            egress: self.decide_direction(sender, Direction::Egress, (flow.to, receiver), receiver, flow),
-            ingress: self.decide_direction(receiver, Direction::Ingress, (flow.from, sender), receiver, flow),
+            egress: self.decide_direction(
+                sender,
+                PolicyDirection::Egress,
+                (flow.to, receiver),
+                receiver,
+                flow,
+            ),
+            ingress: self.decide_direction(
+                receiver,
+                PolicyDirection::Ingress,
+                (flow.from, sender),
+                receiver,
+                flow,
+            ),
             sender: name(sender),
             receiver: name(receiver),
         }
@@ -230,13 +244,13 @@ impl Policies {
     fn decide_direction(
         &self,
         pod: Option<(&String, &PodInfo)>,
-        direction: Direction,
+        direction: PolicyDirection,
         (address, other): (IpAddr, Option<(&String, &PodInfo)>),
         receiver: Option<(&String, &PodInfo)>,
         flow: &Flow,
     ) -> Decision {
         let Some((_, pod)) = pod else { return Decision::NoPod };
-        let is_exempt = direction == Direction::Ingress || !self.egress_to_node;
+        let is_exempt = direction == PolicyDirection::Ingress || !self.egress_to_node;
         if flow.from == flow.to || (is_exempt && pod.node_ips.contains(&address)) {
             return Decision::Near;
         }
@@ -249,7 +263,7 @@ impl Policies {
         for (policy, rules) in &selecting {
             let allows = |rule: &ParsedRule| {
                 rule.allows((address, other), receiver, flow.protocol, flow.port)
-                    || (direction == Direction::Egress && self.allows_builtin(rule, flow))
+                    || (direction == PolicyDirection::Egress && self.allows_builtin(rule, flow))
             };
             if let Some(rule) = rules.iter().position(allows) {
                 return Decision::Allowed { policy: policy.name.clone(), rule };

@@ -118,7 +118,7 @@ fn policy_types_default_from_rules() {
 }
 
 #[test]
-fn verdict_names_deciding_policies() {
+fn policy_verdict_lists_policies_that_allow_or_deny() {
     let deny = policy("shop", "quiet", json!({"podSelector": {}}));
     let allow = policy(
         "shop",
@@ -232,7 +232,7 @@ fn assert_egress_to_node(egress: Value, expected: [bool; 4]) {
 }
 
 #[test]
-fn egress_treats_builtins_as_pods_and_node_as_ip() {
+fn egress_policy_matches_builtin_dns_as_pod_and_node_by_ip_block() {
     let system = json!({"matchLabels": {"kubernetes.io/metadata.name": "kube-system"}});
     let app = |name: &str| json!([{"namespaceSelector": system, "podSelector": {"matchLabels": {"k8s-app": name}}}]);
     let block = |cidr: &str| json!([{"ipBlock": {"cidr": cidr}}]);

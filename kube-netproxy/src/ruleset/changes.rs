@@ -28,7 +28,8 @@ pub enum Change {
 pub enum Changes {
     /// The earlier version is unknown or too old, so a full sync is needed.
     All,
-    /// Only these entries may have changed.
+    /// Only the listed frontends (Service addresses and ports) and local endpoints may have changed, so an
+    /// incremental sync is enough.
     These(BTreeSet<Change>),
 }
 

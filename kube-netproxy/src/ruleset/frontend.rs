@@ -123,9 +123,9 @@ impl fmt::Display for Backend {
 #[doc(alias = "SNAT")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Masquerade {
-    /// Sources outside the pod CIDRs ([`crate::Config::cluster_cidrs`]).
+    /// Masquerades only clients outside the pod CIDRs ([`crate::Config::cluster_cidrs`]).
     Outside,
-    /// All sources.
+    /// Masquerades all clients.
     Always,
 }
 

@@ -2,10 +2,10 @@
 
 mod changes;
 mod frontend;
-mod guarded;
 mod set;
+mod source_ranges;
 
 pub use changes::{Change, Changes, Version};
 pub use frontend::{Backend, Destination, Family, Frontend, FrontendKey, Masquerade, Protocol, Target};
-pub use guarded::Guarded;
 pub use set::{Ruleset, ServiceRules};
+pub use source_ranges::Guarded;

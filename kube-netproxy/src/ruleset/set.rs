@@ -18,7 +18,7 @@ pub struct ServiceRules {
 }
 
 /// A Service's `namespace/name` and the frontend that it requests for an address and port.
-type FrontendClaim = (Arc<str>, Arc<Frontend>);
+type ServiceFrontendCandidate = (Arc<str>, Arc<Frontend>);
 
 /// All Service rules of a node, updated one Service at a time.
 ///
@@ -27,7 +27,7 @@ type FrontendClaim = (Arc<str>, Arc<Frontend>);
 #[derive(Debug, Clone, Default)]
 pub struct Ruleset {
     services: BTreeMap<Arc<str>, Arc<ServiceRules>>,
-    claims: BTreeMap<FrontendKey, Vec<FrontendClaim>>,
+    claims: BTreeMap<FrontendKey, Vec<ServiceFrontendCandidate>>,
     /// Source-restricted frontends, keyed by the Service's `namespace/name`.
     guarded: BTreeMap<Arc<str>, BTreeMap<FrontendKey, Guarded>>,
     local_endpoints: BTreeMap<IpAddr, usize>,
@@ -143,8 +143,8 @@ impl Ruleset {
         self.claims.get(key)?.first().map(|(_, frontend)| frontend)
     }
 
-    /// Returns the source-restricted frontend for an address and port, if any. The ordinary frontend at that
-    /// key drops all traffic.
+    /// Returns the frontend that `loadBalancerSourceRanges` restricts at an address and port, if any. For
+    /// such a key, [`Ruleset::frontend`] returns a fallback that drops all traffic.
     #[must_use]
     pub fn guarded(&self, key: &FrontendKey) -> Option<&Guarded> {
         if self.guarded.is_empty() {
@@ -181,7 +181,7 @@ impl Ruleset {
         self.journal.version()
     }
 
-    /// Returns the entries that may have changed since version `base`.
+    /// Returns the frontends and local endpoints that may have changed since version `base`.
     #[must_use]
     pub fn changes_since(&self, base: Option<Version>) -> Changes {
         self.journal.since(base)

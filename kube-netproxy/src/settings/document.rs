@@ -25,11 +25,11 @@ pub(super) struct KubeProxyConfiguration {
     pub(super) detect_local_mode: String,
     pub(super) healthz_bind_address: String,
     pub(super) hostname_override: String,
-    pub(super) iptables: BackendConfig,
+    pub(super) iptables: ProxyModeConfig,
     pub(super) kind: String,
     pub(super) metrics_bind_address: String,
     pub(super) mode: String,
-    pub(super) nftables: BackendConfig,
+    pub(super) nftables: ProxyModeConfig,
     pub(super) node_port_addresses: Vec<String>,
     /// The remaining fields: conntrack limits, and settings that have no effect here (other modes, logging,
     /// profiling, feature gates).
@@ -54,7 +54,7 @@ pub(super) struct DetectLocal {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(super) struct BackendConfig {
+pub(super) struct ProxyModeConfig {
     pub(super) masquerade_all: bool,
     pub(super) masquerade_bit: Option<i32>,
     pub(super) min_sync_period: String,
@@ -76,11 +76,11 @@ impl Default for KubeProxyConfiguration {
             detect_local_mode: String::new(),
             healthz_bind_address: String::new(),
             hostname_override: String::new(),
-            iptables: BackendConfig::default(),
+            iptables: ProxyModeConfig::default(),
             kind: KIND.into(),
             metrics_bind_address: String::new(),
             mode: String::new(),
-            nftables: BackendConfig::default(),
+            nftables: ProxyModeConfig::default(),
             node_port_addresses: Vec::new(),
             rest: BTreeMap::new(),
         }

@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use crate::{Config, Error, Result};
 pub use conntrack::Tracking;
-use document::{API_VERSION, BackendConfig, KIND, KubeProxyConfiguration};
+use document::{API_VERSION, KIND, KubeProxyConfiguration, ProxyModeConfig};
 
 /// The settings of a proxy and its process, from a `KubeProxyConfiguration` (`kubeproxy.config.k8s.io/v1alpha1`).
 ///
@@ -60,7 +60,8 @@ pub struct Settings {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum Mode {
-    /// nftables rules. Upstream's other modes map to this one, as they behave alike.
+    /// Programs nftables rules. The other kube-proxy modes, such as `iptables` and `ipvs`, also select this
+    /// mode, as they behave alike.
     #[default]
     Nftables,
     /// An unprivileged userspace proxy; upstream has removed this mode.
@@ -268,7 +269,7 @@ fn parse_detect_local(
 }
 
 /// Parses `mode`. Returns the proxy mode and the configuration section that applies to it.
-fn parse_mode(document: &KubeProxyConfiguration, errors: &mut ValidationErrors) -> (Mode, BackendConfig) {
+fn parse_mode(document: &KubeProxyConfiguration, errors: &mut ValidationErrors) -> (Mode, ProxyModeConfig) {
     match document.mode.as_str() {
         "nftables" => (Mode::Nftables, document.nftables.clone()),
         "" | "iptables" | "ipvs" => (Mode::Nftables, document.iptables.clone()),
@@ -276,7 +277,7 @@ fn parse_mode(document: &KubeProxyConfiguration, errors: &mut ValidationErrors) 
         other => {
             let reason = "must be iptables, ipvs, nftables or blank (blank means the best-available proxy [currently nftables])";
             errors.invalid("ProxyMode", other, reason);
-            (Mode::Nftables, BackendConfig::default())
+            (Mode::Nftables, ProxyModeConfig::default())
         }
     }
 }

@@ -6,7 +6,7 @@ fn parse_config(fields: &str) -> Result<Settings> {
     Settings::from_yaml(&format!("{TYPE_META}{fields}"))
 }
 
-/// The input is a configuration as `kubeadm` writes it.
+/// Parses a `KubeProxyConfiguration` as `kubeadm` writes it.
 #[test]
 fn proxy_config_defaults_null_empty_and_zero_fields() {
     let settings = parse_config(

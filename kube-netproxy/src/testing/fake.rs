@@ -12,11 +12,11 @@ use crate::{Applied, Change, Changes, Dataplane, Error, Frontend, FrontendKey, R
 /// An in-memory dataplane that records the rules, updating them incrementally like a real one.
 #[derive(Debug, Default)]
 pub struct FakeDataplane {
-    state: Mutex<FakeState>,
+    state: Mutex<FakeDataplaneState>,
 }
 
 #[derive(Debug, Default)]
-struct FakeState {
+struct FakeDataplaneState {
     version: Option<Version>,
     entries: BTreeMap<Change, Option<Arc<Frontend>>>,
     history: Vec<Applied>,
@@ -64,12 +64,12 @@ impl Dataplane for FakeDataplane {
     }
 
     async fn cleanup(&self) -> Result<()> {
-        *self.state.lock() = FakeState::default();
+        *self.state.lock() = FakeDataplaneState::default();
         Ok(())
     }
 }
 
-impl FakeState {
+impl FakeDataplaneState {
     fn apply(&mut self, ruleset: &Ruleset) -> Result<Applied> {
         if self.failures > 0 {
             self.failures -= 1;

@@ -66,7 +66,8 @@ async fn applies_differences(dataplane: &dyn Dataplane) {
     dataplane.cleanup().await.unwrap();
 }
 
-/// A cloned ruleset has no shared journal, so the dataplane has to do a full comparison.
+/// A cloned ruleset does not share the original's change journal, so the dataplane has to compare all rules
+/// instead of syncing incrementally.
 async fn takes_another_ruleset(dataplane: &dyn Dataplane) {
     let mut other = apply_two_services(dataplane).await.clone();
     other.set("default/c", Some(service(3, &[4])));

@@ -14,13 +14,13 @@ const MAX_AFFINITY_ENTRIES: usize = 16 * 1024;
 
 /// The load-balancing state of one frontend.
 #[derive(Debug)]
-pub(super) struct Balancer {
+pub(super) struct RoundRobinBalancer {
     frontend: Arc<Frontend>,
     next: usize,
     clients: HashMap<IpAddr, (Backend, Instant)>,
 }
 
-impl Balancer {
+impl RoundRobinBalancer {
     pub(super) fn new(frontend: Arc<Frontend>) -> Self {
         Self { frontend, next: 0, clients: HashMap::new() }
     }
@@ -87,7 +87,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn balancer_picks_endpoints_round_robin() {
-        let mut balancer = Balancer::new(frontend(&[1, 2, 3], None));
+        let mut balancer = RoundRobinBalancer::new(frontend(&[1, 2, 3], None));
         let client = IpAddr::from([1, 1, 1, 1]);
         let mut picked: Vec<_> = (0..6).map_while(|_| balancer.pick(client, Instant::now(), false)).collect();
         picked.sort();
@@ -98,9 +98,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn session_affinity_ends_on_timeout_or_endpoint_removal() {
-        let mut balancer = Balancer::new(frontend(&[1, 2], Some(10)));
+        let mut balancer = RoundRobinBalancer::new(frontend(&[1, 2], Some(10)));
         let client = IpAddr::from([1, 1, 1, 1]);
-        let pick = |balancer: &mut Balancer, retry| balancer.pick(client, Instant::now(), retry).unwrap();
+        let pick =
+            |balancer: &mut RoundRobinBalancer, retry| balancer.pick(client, Instant::now(), retry).unwrap();
         let first = pick(&mut balancer, false);
         for _ in 0..5 {
             tokio::time::advance(Duration::from_secs(9)).await;

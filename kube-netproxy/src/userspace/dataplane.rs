@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::balancer::Balancer;
+use super::balancer::RoundRobinBalancer;
 use super::{tcp, udp};
 use crate::{
     Applied, Change, Changes, Dataplane, Destination, Error, Family, FrontendKey, Protocol, Result, Ruleset,
@@ -58,7 +58,7 @@ pub struct Userspace {
 struct FrontendListener {
     service: Arc<str>,
     address: SocketAddr,
-    balancer: Arc<Mutex<Balancer>>,
+    balancer: Arc<Mutex<RoundRobinBalancer>>,
     _shutdown: DropGuard,
 }
 
@@ -102,7 +102,7 @@ impl Userspace {
             applied.added += 1;
             return Ok(());
         }
-        let balancer = Arc::new(Mutex::new(Balancer::new(frontend.clone())));
+        let balancer = Arc::new(Mutex::new(RoundRobinBalancer::new(frontend.clone())));
         let shutdown = CancellationToken::new();
         let address = match key.protocol {
             Protocol::Tcp => {

@@ -11,12 +11,12 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::UserspaceConfig;
-use super::balancer::Balancer;
+use super::balancer::RoundRobinBalancer;
 
 /// Accepts connections until `shutdown`. Established connections stay open.
 pub(super) async fn serve(
     listener: TcpListener,
-    balancer: Arc<Mutex<Balancer>>,
+    balancer: Arc<Mutex<RoundRobinBalancer>>,
     permits: Arc<Semaphore>,
     config: UserspaceConfig,
     shutdown: CancellationToken,
@@ -42,7 +42,8 @@ pub(super) async fn serve(
                     drop(permit);
                 });
             }
-            // Usually the file descriptor limit: back off so that other connections can close.
+            // `accept` usually fails because of the file descriptor limit, so back off until other
+            // connections have closed.
             Some((_, Err(error))) => {
                 tracing::debug!(%error, "failed to accept connection");
                 tokio::time::sleep(config.connect_timeout / 100).await;
@@ -54,7 +55,7 @@ pub(super) async fn serve(
 async fn proxy_connection(
     mut client: TcpStream,
     peer: SocketAddr,
-    balancer: &Mutex<Balancer>,
+    balancer: &Mutex<RoundRobinBalancer>,
     config: &UserspaceConfig,
 ) {
     match connect(peer, balancer, config).await {
@@ -72,7 +73,7 @@ async fn proxy_connection(
 /// Connects to an endpoint, trying each at most once.
 async fn connect(
     peer: SocketAddr,
-    balancer: &Mutex<Balancer>,
+    balancer: &Mutex<RoundRobinBalancer>,
     config: &UserspaceConfig,
 ) -> Option<TcpStream> {
     let attempts = balancer.lock().len();

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::UserspaceConfig;
-use super::balancer::Balancer;
+use super::balancer::RoundRobinBalancer;
 use crate::Backend;
 
 const MAX_DATAGRAM: usize = 64 * 1024;
@@ -25,7 +25,7 @@ struct UdpSession {
 /// Proxies datagrams until `shutdown`.
 pub(super) async fn serve(
     listener: UdpSocket,
-    balancer: Arc<Mutex<Balancer>>,
+    balancer: Arc<Mutex<RoundRobinBalancer>>,
     config: UserspaceConfig,
     shutdown: CancellationToken,
 ) {
@@ -74,7 +74,7 @@ fn evict_sessions(sessions: &mut HashMap<SocketAddr, UdpSession>, config: &Users
 async fn open_session(
     listener: &Arc<UdpSocket>,
     client: SocketAddr,
-    balancer: &Mutex<Balancer>,
+    balancer: &Mutex<RoundRobinBalancer>,
     config: &UserspaceConfig,
 ) -> Option<UdpSession> {
     let now = Instant::now();

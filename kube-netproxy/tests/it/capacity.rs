@@ -1,4 +1,4 @@
-//! Tests of tables that are large enough to have fixed-size maps.
+//! Tests of nftables tables with so many Services that their maps are preallocated at a fixed size.
 
 use kube_netproxy::{Compiler, Config, Dataplane, Nftables};
 use serde_json::json;

@@ -67,7 +67,7 @@ async fn root_connections_survive_proxy_restart_and_rule_changes() {
 }
 
 #[tokio::test]
-async fn root_endpoint_removal_fails_no_new_connections() {
+async fn root_new_connections_succeed_during_endpoint_removal() {
     let Some(network) = TestNetwork::new(3) else { return };
     network.serve(8080);
     let mut compiler = Compiler::new(config());

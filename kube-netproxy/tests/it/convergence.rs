@@ -65,14 +65,14 @@ fn random_slice(random: &mut Rng, n: u8, is_ipv6: bool) -> EndpointSlice {
 }
 
 /// The current Services and EndpointSlices, and a compiler that receives every random change.
-struct RandomCluster {
+struct RandomizedServicesFixture {
     random: Rng,
     services: BTreeMap<String, Service>,
     slices: BTreeMap<String, EndpointSlice>,
     compiler: Compiler,
 }
 
-impl RandomCluster {
+impl RandomizedServicesFixture {
     fn new() -> Self {
         let compiler = Compiler::new(config_with_service_cidrs());
         Self { random: Rng::with_seed(15), services: BTreeMap::new(), slices: BTreeMap::new(), compiler }
@@ -120,7 +120,7 @@ async fn root_incremental_syncs_match_full_rebuild() {
     if !has_nft() {
         return;
     }
-    let (mut model, old) = (RandomCluster::new(), dataplane(&network.node));
+    let (mut model, old) = (RandomizedServicesFixture::new(), dataplane(&network.node));
     for change in 1..=CHANGES {
         model.apply_random_change();
         old.apply(model.compiler.refresh()).await.expect("applied");

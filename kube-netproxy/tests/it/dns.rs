@@ -146,7 +146,7 @@ async fn dns_truncates_large_udp_responses_but_not_tcp() {
     let name = "many.default.svc.cluster.local.";
     let truncated = lookup(server.udp, name, RecordType::A).await;
     assert!(truncated.metadata.truncation, "asks again over TCP");
-    // 12 bytes of header, 35 of question, and 16 for each answer.
+    // The response has 12 bytes of DNS header, 35 of question, and 16 for each answer record.
     assert_eq!(truncated.answers.len(), (512 - 12 - 35) / 16, "as many as fit, for who does not");
 
     let mut request = query_message(name, RecordType::A);
@@ -193,7 +193,7 @@ async fn dns_rejects_or_ignores_invalid_messages() {
     let answer = exchange(server.udp, &future.to_vec().unwrap()).await;
     assert_eq!((u16::from(answer.metadata.response_code), answer.answers.len()), (16, 0), "bad version");
 
-    // A response gets no reply, since two servers could otherwise loop forever.
+    // The server must not reply to a DNS response, since two servers could otherwise loop forever.
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let mut answer = query_message("cluster.local.", RecordType::SOA);
     answer.metadata.message_type = MessageType::Response;

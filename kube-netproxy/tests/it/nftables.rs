@@ -50,7 +50,7 @@ async fn root_cluster_ip_balances_across_endpoints() {
 
     let counts = count_by_endpoint(&network.pods[0], VIP, 90);
     assert_eq!(counts.len(), 3, "{counts:?}");
-    // Each count is binomially distributed, with mean 30 and standard deviation 4.5.
+    // The connection count of each endpoint is binomially distributed, with mean 30 and standard deviation 4.5.
     assert!(counts.values().all(|count| *count > 5), "{counts:?}");
     assert_eq!(count_by_endpoint(&network.node, VIP, 90).len(), 3);
 }
@@ -70,7 +70,7 @@ async fn root_hairpin_traffic_is_masqueraded() {
 }
 
 #[tokio::test]
-async fn root_external_sources_are_masqueraded() {
+async fn root_cluster_ip_masquerades_external_clients_but_not_pods() {
     let Some(network) = TestNetwork::new(2) else { return };
     network.serve(8080);
     let web = service(json!({"clusterIP": "10.96.0.10", "ports": [{"port": 80}]}));
@@ -397,12 +397,13 @@ async fn root_incremental_sync_touches_only_changed_elements() {
         let answered: Vec<_> = count_by_endpoint(&network.client, VIP, 40).into_keys().collect();
         (applied.rebuilt, applied.removed, applied.added, answered)
     };
-    // Six elements: one chain, one Service, two endpoints and two hairpin entries.
+    // The first sync adds six elements: one chain, one Service, two endpoints and two hairpin entries.
     assert_eq!(cost(&PODS[..2]).await, (true, 0, 6, vec![1, 2]));
     assert_eq!(cost(&PODS[..2]).await, (false, 0, 0, vec![1, 2]));
-    // Replacing an endpoint changes its slot and its hairpin entry.
+    // Replacing an endpoint changes one element of the `endpoints` map and one of the `hairpin` set.
     assert_eq!(cost(&PODS[1..]).await, (false, 2, 2, vec![2, 3]));
-    // Adding an endpoint adds its slot and hairpin entry, and moves the Service to a new chain.
+    // Adding an endpoint adds one element to the `endpoints` map and one to the `hairpin` set, and moves the
+    // Service to a new chain.
     assert_eq!(cost(&PODS).await, (false, 1, 4, vec![1, 2, 3]));
     assert_eq!(cost(&PODS[1..]).await, (false, 3, 1, vec![2, 3]));
 }

@@ -206,12 +206,12 @@ async fn check_random_policies(is_ipv6: bool) {
 }
 
 #[tokio::test]
-async fn root_network_policy_enforcement_matches_evaluation() {
+async fn root_network_policy_packet_delivery_matches_computed_verdicts() {
     check_random_policies(false).await;
 }
 
 #[tokio::test]
-async fn root_network_policy_enforcement_matches_evaluation_ipv6() {
+async fn root_network_policy_ipv6_packet_delivery_matches_computed_verdicts() {
     check_random_policies(true).await;
 }
 
@@ -233,7 +233,7 @@ async fn root_network_policy_allows_node_and_established_connections() {
     network.serve(8080);
     network.node.run(|| serve(9, 8081));
     let dataplane = dataplane(&network.node);
-    // The Service rules activate conntrack.
+    // Program a Service, because its NAT rules activate conntrack.
     let web = service(json!({"clusterIP": "10.96.0.10", "ports": [{"port": 80}]}));
     dataplane.apply(&crate::objects::rules(&web, None)).await.expect("applied");
     let socket = crate::network::udp_client(&network.pods[0], "10.0.2.2:8080");
@@ -256,7 +256,7 @@ async fn root_network_policy_allows_node_and_established_connections() {
 }
 
 #[tokio::test]
-async fn root_egress_policy_applies_to_node_when_enabled() {
+async fn root_egress_policy_restricts_pod_to_node_traffic() {
     let Some(network) = TestNetwork::new(2) else { return };
     network.serve(8080);
     network.node.run(|| [8081, 8082].map(|port| serve(9, port)));

@@ -27,7 +27,7 @@ fn checksum(bytes: &[u8]) -> u32 {
 /// Builds an SCTP packet with a single chunk.
 fn packet(source: u16, destination: u16, tag: u32, chunk: u8) -> Vec<u8> {
     let ports = [source.to_be_bytes(), destination.to_be_bytes()].concat();
-    // Initiate tag, receiver window, outbound and inbound stream counts, and initial TSN.
+    // The SCTP chunk body: initiate tag, receiver window, outbound and inbound stream counts, and initial TSN.
     let body = [VERIFICATION_TAG, 1 << 16, 1 << 16 | 1, 1].map(u32::to_be_bytes).concat();
     let mut bytes = [&ports, &tag.to_be_bytes()[..], &[0; 4], &[chunk, 0, 0, 20], &body].concat();
     let sum = checksum(&bytes);

@@ -105,7 +105,7 @@ async fn root_security_38_reused_pod_ip_gets_no_stale_traffic() {
     let client = udp_client(&network.client, "10.96.0.10:53");
     probe_udp(&client).expect("an answer");
 
-    // Both changes are applied in one sync, with no intermediate state.
+    // Both EndpointSlice changes are applied in one sync, so the kernel sees no intermediate state.
     compiler.set_slice(slice_for_service("web", "UDP", 5353, json!([])));
     compiler.set_slice(slice_for_service("new", "UDP", 5353, json!([{"addresses": ["10.0.1.2"]}])));
     dataplane.apply(compiler.refresh()).await.expect("applied");

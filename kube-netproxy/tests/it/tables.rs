@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::network::NetNs;
 
-/// First slot index of the node-local endpoints, used for external traffic.
+/// The index in the `endpoints` map at which a Service's node-local endpoints start, for external traffic.
 const LOCAL_SLOTS: u32 = 1 << 16;
 
 /// Whether the `nft` binary is available.
@@ -63,7 +63,7 @@ impl ParsedTable {
         self.elements_of(map).map(|(key, number)| (format!("{map} {key}"), chain(number).clone())).collect()
     }
 
-    /// Returns the slots and endpoints of each Service key, as unordered sets.
+    /// Returns the endpoint indexes and the endpoints of each Service address and port, as unordered sets.
     fn endpoints(&self) -> BTreeMap<(String, bool), (BTreeSet<u32>, BTreeSet<String>)> {
         let mut endpoints = BTreeMap::<_, (BTreeSet<_>, BTreeSet<_>)>::new();
         let sticky: BTreeSet<_> =
@@ -83,7 +83,7 @@ impl ParsedTable {
     }
 }
 
-/// Splits a map key into the Service key and the trailing slot.
+/// Splits an nftables map key into the Service's address, protocol and port, and the trailing endpoint index.
 fn service_and_slot(key: &str) -> (&str, u32) {
     let (service, slot) = key.rsplit_once(" . ").expect("a key with a slot");
     (service, parse_hex(slot))

@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-pub use counters::{BlockIo, CgroupCounters};
+pub use counters::{BlockIoCounters, CgroupCounters};
 pub use usage::CgroupUsage;
 pub use weights::shares_to_weight;
 
@@ -123,8 +123,8 @@ impl CgroupHierarchies {
         Ok(())
     }
 
-    /// Returns whether limits or device rules depend on a hierarchy. An irrelevant controller that this
-    /// process cannot use must not fail a pod.
+    /// Returns whether resource limits or device rules depend on a cgroup hierarchy. A failure in any other
+    /// hierarchy, which this process may be unable to use, must not fail a pod.
     fn is_required(&self, root: &Path) -> bool {
         let has_controller =
             |controller: &str| self.v1.get(controller).is_some_and(|mount_point| mount_point == root);

@@ -81,7 +81,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a.b");
         assert_eq!(read_json::<u32>(&path).unwrap(), None);
-        // A temporary file left over from an earlier write.
+        // Simulate a temporary file that an interrupted earlier write left behind.
         fs::write(dir.path().join("a.b.new"), "a longer text than the next one").unwrap();
         for number in [1, 2] {
             write_json(&path, &number).unwrap();

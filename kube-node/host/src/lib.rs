@@ -5,7 +5,8 @@
 
 pub mod oci;
 
-// For `kube-node` and `kube-node-runtime`, which are released together with this crate. Not a public API.
+// Internal module for `kube-node` and `kube-node-runtime`, which are released together with this crate. Not a
+// public API.
 #[doc(hidden)]
 pub mod cgroup;
 #[doc(hidden)]
@@ -25,4 +26,4 @@ pub mod usage;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
-struct Readme;
+struct ReadmeDoctests;

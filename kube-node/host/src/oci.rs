@@ -16,11 +16,11 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 #[doc(hidden)]
-pub use apparmor::AppArmor;
+pub use apparmor::AppArmorProfileName;
 #[doc(hidden)]
 pub use hooks::{Hook, Hooks};
 #[doc(hidden)]
-pub use seccomp::{Action, Arg, Operator, Seccomp, Syscall};
+pub use seccomp::{Seccomp, SeccompAction, SeccompArg, SeccompOperator, Syscall};
 
 /// The mount type for image layers. The `lowerdir` option lists the layers, and the source is a path inside them.
 #[doc(hidden)]

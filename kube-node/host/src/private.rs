@@ -1,4 +1,5 @@
-//! Owner-only files and directories. They describe containers, whose environment variables contain secrets.
+//! Creates files and directories that only their owner can access, for container state whose environment
+//! variables contain secrets.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io::{self, Write};
@@ -26,7 +27,7 @@ pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     let write_and_rename = || {
         let mut file = create_private_file(Path::new(&temp_path))?;
         file.write_all(content)?;
-        // Without this sync, the rename could reach the disk before the data.
+        // Sync the temporary file first, or the rename could reach the disk before the data.
         file.sync_data()?;
         fs::rename(&temp_path, path)
     };

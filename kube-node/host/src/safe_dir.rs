@@ -28,14 +28,14 @@ use rustix::{
     io::Errno,
 };
 
-use crate::sys::{self, O_PATH, PathTraversal};
+use crate::sys::{self, O_PATH, PathResolutionMode};
 
 /// The temporary name of a symlink before it is renamed into place.
 const TEMP_SYMLINK_NAME: &str = "..data_tmp";
 
 /// The mode and ownership to set on a file or directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct FileAccess {
+pub struct FileModeAndOwner {
     /// The permission bits, including special bits such as setgid.
     pub mode: u32,
     /// The UID to set. `None`, here or in `group`, leaves that ID unchanged.
@@ -76,7 +76,7 @@ impl SafeDir {
             path,
             flags | OFlags::NOFOLLOW | OFlags::CLOEXEC,
             mode,
-            PathTraversal::Nothing,
+            PathResolutionMode::Nothing,
         )
     }
 
@@ -128,7 +128,7 @@ impl SafeDir {
     }
 
     /// Creates a file. Fails if it already exists.
-    pub fn create_file(&self, path: &Path, data: &[u8], access: FileAccess) -> io::Result<()> {
+    pub fn create_file(&self, path: &Path, data: &[u8], access: FileModeAndOwner) -> io::Result<()> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL;
         let mut file = File::from(self.open_at(path, flags, Mode::from_raw_mode(0o600))?);
         file.write_all(data)?;
@@ -136,7 +136,7 @@ impl SafeDir {
     }
 
     /// Creates a directory. Fails if it already exists or its parent is missing.
-    pub fn create_dir(&self, path: &Path, access: FileAccess) -> io::Result<Self> {
+    pub fn create_dir(&self, path: &Path, access: FileModeAndOwner) -> io::Result<Self> {
         let (parent, name) = (path.parent().unwrap_or(path), path.file_name().unwrap_or_default());
         let parent = self.open_dir(parent)?;
         mkdirat(&parent, name, Mode::from_raw_mode(0o700))?;
@@ -153,7 +153,7 @@ impl SafeDir {
     }
 }
 
-impl FileAccess {
+impl FileModeAndOwner {
     /// Sets the ownership and mode of an open file.
     pub fn apply(self, file: impl AsFd) -> io::Result<()> {
         // Call chown first, because it clears the setuid and setgid bits.
@@ -168,7 +168,7 @@ impl FileAccess {
             return Ok(());
         }
         match sys::chown(file.as_fd(), owner, group) {
-            // Without root no containers run, so ownership does not matter.
+            // Ignore a denied chown when not root: no containers run then, so ownership does not matter.
             Err(Errno::PERM) if !rustix::process::geteuid().is_root() => Ok(()),
             result => Ok(result?),
         }

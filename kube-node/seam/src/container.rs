@@ -75,13 +75,13 @@ pub struct Mount {
     pub host_path: PathBuf,
     /// The mount target. The runtime creates the mount point as a file or directory, matching the source.
     pub container_path: PathBuf,
-    /// Whether the mount is read-only.
+    /// Whether the volume is mounted read-only in the container.
     pub read_only: bool,
     /// Whether submounts are read-only too.
     pub recursive_read_only: bool,
     /// The mount propagation mode between host and container.
     pub propagation: MountPropagation,
-    /// Whether to relabel for SELinux.
+    /// Whether the runtime relabels the mounted files for SELinux.
     pub selinux_relabel: bool,
     /// Whether the files are already owned by the host IDs of the pod's user namespace, so that the mount is
     /// not idmapped. Only relevant for pods with a user namespace.
@@ -108,7 +108,7 @@ pub struct ImageMount {
 /// Mount propagation as in `pod.spec.containers[].volumeMounts[].mountPropagation`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum MountPropagation {
-    /// No propagation (`rprivate`).
+    /// No mounts propagate between the host and the container (`rprivate`).
     #[default]
     Private,
     /// Mounts propagate from the host to the container (`rslave`).
@@ -163,7 +163,7 @@ pub struct Resources {
 }
 
 impl Resources {
-    /// Returns these resources, overridden by the fields that are set in `new`.
+    /// Returns a copy of these cgroup limits, overridden by the fields that are set in `new`.
     #[doc(hidden)]
     pub fn merged_with(&self, new: &Self) -> Self {
         let non_empty_or =
@@ -223,8 +223,8 @@ pub struct ContainerSecurity {
     /// The AppArmor profile; ignored if the kernel lacks AppArmor. It is `RuntimeDefault` if the pod
     /// specifies no profile.
     pub apparmor: SecurityProfile,
-    /// Whether the pod did not explicitly request `apparmor`, so the container may run unconfined if the
-    /// profile cannot be applied.
+    /// Whether the AppArmor profile is only a default that the pod did not request, so the container may run
+    /// unconfined if the profile cannot be applied.
     #[serde(default)]
     pub apparmor_optional: bool,
     /// The SELinux label; ignored if the kernel lacks SELinux. Runtimes report support in
@@ -359,7 +359,7 @@ impl ContainerFilter {
 pub struct ContainerStats {
     /// The container ID.
     pub id: ContainerId,
-    /// The time of the sample.
+    /// The time when the container's resource usage was sampled.
     pub at: Timestamp,
     /// Cumulative CPU time since the container started, in nanoseconds.
     pub cpu_nanos: u64,

@@ -34,7 +34,7 @@ pub enum Error {
     Unavailable {
         /// The name of the unavailable component.
         what: &'static str,
-        /// The cause, if known.
+        /// The reason why the component is unavailable, if known.
         reason: String,
     },
     /// The operation timed out, but may still complete.

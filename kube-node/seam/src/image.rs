@@ -74,9 +74,9 @@ impl ImageStatus {
 /// Credentials for a registry, from an image pull secret.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct RegistryAuth {
-    /// User name.
+    /// The user name for the registry.
     pub username: String,
-    /// Password or token.
+    /// The password or token for the registry.
     pub password: String,
     /// An OAuth2 identity token, used instead of the user name and password.
     pub identity_token: String,
@@ -93,8 +93,8 @@ impl std::fmt::Debug for RegistryAuth {
 /// File system usage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct FsUsage {
-    /// Bytes used.
+    /// The number of bytes used on the file system.
     pub used_bytes: u64,
-    /// Inodes used.
+    /// The number of inodes used on the file system.
     pub inodes_used: u64,
 }

@@ -33,8 +33,8 @@ pub struct Isolation {
     /// [`SandboxLinux::resources`](super::SandboxLinux::resources). The kubelet then manages the node-level
     /// and QoS cgroups above the pod cgroups.
     pub cgroups: Option<CgroupDriver>,
-    /// The runtime may list sandboxes of other kubelets. The kubelet then removes only the sandboxes that it
-    /// created.
+    /// Whether the runtime is shared, and may list sandboxes of other kubelets. The kubelet then removes only
+    /// the sandboxes that it created.
     pub shared: bool,
 }
 

@@ -32,7 +32,7 @@ mod stream;
 pub mod testing;
 mod volume;
 
-// Shared by the kubelet and the embedded runtime. Not a public API.
+// Image name normalization, shared by the kubelet and the embedded runtime. Not a public API.
 #[doc(hidden)]
 pub mod image_name;
 #[doc(hidden)]
@@ -66,7 +66,7 @@ pub use stream::{
     DuplexStream, ExecOutput, ExecRequest, ExecSession, InputStream, OutputStream, TerminalSize,
 };
 #[doc(hidden)]
-pub use sysctl::{SysctlScope, normalize_sysctl, sysctl_file};
+pub use sysctl::{SysctlNamespace, normalize_sysctl, sysctl_file};
 pub use volume::{AccessMode, ExpandVolume, NewVolume, NodeInfo, Secrets, VolumeOptions, VolumeProvisioner};
 
 #[cfg(doctest)]

@@ -51,7 +51,7 @@ pub struct PodNetwork {
     pub interface: String,
     /// The pod's host port mappings.
     pub port_mappings: Vec<PortMapping>,
-    /// Bandwidth limits.
+    /// The pod's ingress and egress bandwidth limits.
     pub bandwidth: Bandwidth,
     /// The pod's labels.
     pub labels: BTreeMap<String, String>,

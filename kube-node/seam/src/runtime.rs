@@ -158,7 +158,8 @@ pub trait Runtime: Send + Sync {
     }
 
     /// Handles an HTTP, TCP or gRPC probe or an HTTP lifecycle hook on behalf of the container; the error
-    /// message is the failure reason. With the default, `None`, the kubelet dials the pod IP.
+    /// message is the failure reason. The default returns `None`, and the kubelet then connects to the pod IP
+    /// itself.
     async fn probe(&self, id: &ContainerId, probe: &Probe) -> Option<Result<()>> {
         let _ = (id, probe);
         None

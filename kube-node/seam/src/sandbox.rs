@@ -137,11 +137,11 @@ pub enum SecurityProfile {
 /// The contents of `/etc/resolv.conf`. If all three fields are empty, the runtime uses the host's file.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct DnsConfig {
-    /// `nameserver` lines.
+    /// The DNS servers: the `nameserver` lines of `resolv.conf`.
     pub servers: Vec<String>,
-    /// The `search` line.
+    /// The DNS search domains: the `search` line of `resolv.conf`.
     pub searches: Vec<String>,
-    /// The `options` line.
+    /// The resolver options: the `options` line of `resolv.conf`.
     pub options: Vec<String>,
 }
 

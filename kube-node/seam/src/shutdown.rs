@@ -13,8 +13,8 @@ pub trait ShutdownSource: Send + Sync {
     /// Subscribes to node shutdown events. The host should wait up to `needed` for a [`ShutdownHold`]; events
     /// are still reported if the host allows a shorter delay.
     ///
-    /// The stream ends when the source loses its connection to the host. The kubelet resubscribes one second
-    /// later, as it does after an error. A hold that was returned earlier stays valid.
+    /// The event stream ends when the source loses its connection to the host. The kubelet resubscribes one
+    /// second later, as it does after an error. An inhibitor lock that was returned earlier stays valid.
     async fn follow(&self, needed: Duration) -> Result<BoxStream<'static, ShutdownEvent>>;
 }
 
@@ -22,7 +22,7 @@ pub trait ShutdownSource: Send + Sync {
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum ShutdownEvent {
-    /// The node is shutting down, and proceeds as soon as the hold is dropped.
+    /// The node is shutting down. The shutdown proceeds as soon as this inhibitor lock is dropped.
     Begins(ShutdownHold),
     /// The shutdown was cancelled.
     CalledOff,
@@ -35,8 +35,8 @@ pub struct ShutdownHold {
 }
 
 impl ShutdownHold {
-    /// Creates a hold that is released when `guard` is dropped. [`ShutdownHold::default`] does not delay the
-    /// shutdown.
+    /// Creates an inhibitor lock that is released when `guard` is dropped. [`ShutdownHold::default`] does not
+    /// delay the shutdown.
     pub fn new(guard: impl Send + Sync + 'static) -> Self {
         Self { _guard: Some(Box::new(guard)) }
     }

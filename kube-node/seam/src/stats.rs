@@ -1,4 +1,4 @@
-//! Stats of a node that is not the kubelet's own host.
+//! Node resource usage, reported by runtimes whose containers do not run on the kubelet's host.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct NodeStats {
-    /// The time of the sample.
+    /// The time when the node's resource usage was sampled.
     pub at: Timestamp,
     /// Cumulative CPU time since the node started, in nanoseconds; it never decreases.
     pub cpu_nanos: u64,

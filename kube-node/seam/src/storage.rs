@@ -17,13 +17,13 @@ pub trait StoragePlugin: Send + Sync {
     /// Returns the driver name, as in `spec.csi.driver`.
     fn name(&self) -> &str;
 
-    /// Stages the volume on this node for all pods. Plugins without a staging step keep the default.
+    /// Stages the volume on this node for all pods. Plugins without a staging step need not override this method.
     async fn stage(&self, request: &StageVolume) -> Result<()> {
         let _ = request;
         Ok(())
     }
 
-    /// Undoes `stage`.
+    /// Unstages the volume from this node, undoing `stage`.
     async fn unstage(&self, volume: &VolumeRef, staging_path: &std::path::Path) -> Result<()> {
         let _ = (volume, staging_path);
         Ok(())
@@ -125,10 +125,10 @@ pub struct PublishVolume {
 pub struct VolumeStats {
     /// Total capacity in bytes.
     pub capacity_bytes: u64,
-    /// Bytes used.
+    /// The number of bytes used on the volume.
     pub used_bytes: u64,
     /// Total number of inodes.
     pub inodes: u64,
-    /// Inodes used.
+    /// The number of inodes used on the volume.
     pub inodes_used: u64,
 }

@@ -4,14 +4,14 @@ use std::path::PathBuf;
 
 /// The Linux namespace that a sysctl belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SysctlScope {
+pub enum SysctlNamespace {
     /// The network namespace.
     Network,
     /// The IPC namespace.
     Ipc,
 }
 
-impl SysctlScope {
+impl SysctlNamespace {
     /// Returns the namespace name used in user-facing messages.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -31,7 +31,8 @@ impl SysctlScope {
             "kernel.msgmax",
             "kernel.msgmnb",
             "kernel.msgmni",
-            // The prefixes of the patterns `kernel.shm*` and `kernel.msg*`, which an operator may allow.
+            // These names are the prefixes of the wildcard patterns `kernel.shm*` and `kernel.msg*`, which an
+            // operator may allow as unsafe sysctls.
             "kernel.shm",
             "kernel.msg",
         ];
@@ -92,17 +93,17 @@ mod tests {
     }
 
     #[test]
-    fn sysctl_scope_is_none_for_node_level_sysctls() {
+    fn node_level_sysctls_belong_to_no_namespace() {
         for (name, expected) in [
-            ("net.ipv4.tcp_syncookies", Some(SysctlScope::Network)),
-            ("kernel.shm_rmid_forced", Some(SysctlScope::Ipc)),
-            ("fs.mqueue.msg_max", Some(SysctlScope::Ipc)),
+            ("net.ipv4.tcp_syncookies", Some(SysctlNamespace::Network)),
+            ("kernel.shm_rmid_forced", Some(SysctlNamespace::Ipc)),
+            ("fs.mqueue.msg_max", Some(SysctlNamespace::Ipc)),
             ("kernel.hostname", None),
             ("kernel.shmx", None),
             ("vm.swappiness", None),
             ("netx.y", None),
         ] {
-            assert_eq!(SysctlScope::from_name(name), expected, "{name}");
+            assert_eq!(SysctlNamespace::from_name(name), expected, "{name}");
         }
     }
 }

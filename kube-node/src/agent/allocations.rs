@@ -9,27 +9,27 @@ use k8s_openapi::api::core::v1::Pod;
 use crate::pod::{
     quantity,
     resize::{
-        PendingResize, ResourceAllocation, differs_from_allocation, initial_allocation, with_allocation,
+        PendingResize, PodResourceAllocation, differs_from_allocation, initial_allocation, with_allocation,
     },
     resources::{QosClass, pod_request, qos_class},
 };
 
 #[derive(Debug, Default)]
 struct PodAllocation {
-    resources: ResourceAllocation,
+    resources: PodResourceAllocation,
     /// Why the pod's resize is pending, and since when.
     refusal: Option<(PendingResize, Timestamp)>,
 }
 
 /// The allocated resources of each pod, by UID.
 #[derive(Debug, Default)]
-pub(super) struct Allocations(BTreeMap<String, PodAllocation>);
+pub(super) struct PodResourceAllocations(BTreeMap<String, PodAllocation>);
 
 fn uid(pod: &Pod) -> &str {
     pod.metadata.uid.as_deref().unwrap_or_default()
 }
 
-impl Allocations {
+impl PodResourceAllocations {
     /// Records a pod's allocation unless the pod is already tracked.
     pub(super) fn track(&mut self, pod: &Pod) {
         let initial = || PodAllocation { resources: initial_allocation(pod), refusal: None };
@@ -45,7 +45,8 @@ impl Allocations {
         self.0.values().any(|allocated| allocated.refusal.is_some())
     }
 
-    /// Returns whether this pod has a pending resize. Any other pod's allocation matches its spec.
+    /// Returns whether this pod has a pending resize. A pod without one has exactly the resources in its spec
+    /// allocated.
     pub(super) fn is_resize_pending(&self, uid: &str) -> bool {
         self.0.get(uid).is_some_and(|allocated| allocated.refusal.is_some())
     }

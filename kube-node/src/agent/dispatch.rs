@@ -18,73 +18,74 @@ use tokio::{
 
 use super::{
     PodTable,
-    allocations::Allocations,
+    allocations::PodResourceAllocations,
     manifest::StaticPods,
     mirrors::{MirrorPodManager, name_of},
 };
 use crate::{
-    ownership::PodUids,
+    ownership::PodUidSet,
     pod::{
         mirror::{is_mirror, is_static, static_uid, with_mirror_status, without_source},
         observed::PodTermination,
         phase::is_pod_terminal,
-        stored::StoredPod,
+        stored::CompressiblePod,
     },
     seam::{RuntimeEvent, RuntimeEventKind},
-    worker::{Admission, PodState, PodUpdate, TerminationStage, WorkerContext, supervise},
+    worker::{ApiPodState, PodAdmissionState, PodTerminationStage, PodUpdate, PodWorkerContext, supervise},
 };
 
-struct WorkerHandle {
+struct PodWorkerHandle {
     updates: watch::Sender<PodUpdate>,
     wakeup: Arc<Notify>,
     /// The namespace and name of the pod, if it is a static pod.
     static_name: Option<(String, String)>,
 }
 
-impl WorkerHandle {
+impl PodWorkerHandle {
     /// Sends the pod's latest state to its worker. A worker that has exited ignores it.
-    fn send_update(&self, latest: PodState) {
+    fn send_update(&self, latest: ApiPodState) {
         self.updates.send_modify(|news| news.state = latest);
     }
 }
 
 /// Runs one pod worker per pod.
-pub(super) struct Dispatcher {
-    context: Arc<WorkerContext>,
+pub(super) struct PodDispatcher {
+    context: Arc<PodWorkerContext>,
     table: PodTable,
-    workers: HashMap<String, WorkerHandle>,
+    workers: HashMap<String, PodWorkerHandle>,
     tasks: JoinSet<String>,
     /// The UIDs of the pods seen so far in a list that is in progress.
     listing: Option<BTreeSet<String>>,
     /// The UIDs of pods that have no worker because they cannot be deserialized.
     unreadable: BTreeSet<String>,
     /// Pods that were deleted from the API server but still have running containers.
-    deleted: BTreeMap<String, StoredPod>,
+    deleted: BTreeMap<String, CompressiblePod>,
     /// The UIDs of pods that get no worker until terminating pods release their resources.
     waiting: BTreeSet<String>,
     static_pods: StaticPods,
     mirrors: MirrorPodManager,
-    allocations: Allocations,
-    /// The UIDs of preexisting pods that no kubelet has recorded as its own, kept until the first orphan cleanup.
-    unclaimed: Option<PodUids>,
+    allocations: PodResourceAllocations,
+    /// The UIDs of pods that were on the node at startup without a record of which kubelet owns them. Kept
+    /// until the first orphan cleanup.
+    unclaimed: Option<PodUidSet>,
     /// The UIDs of static pods whose mirror pods show that they belong to this node, kept until the first
     /// orphan cleanup.
-    mirrored: PodUids,
+    mirrored: PodUidSet,
 }
 
 fn uid_of(pod: &Pod) -> String {
     pod.metadata.uid.clone().unwrap_or_default()
 }
 
-impl Dispatcher {
+impl PodDispatcher {
     pub(super) fn new(
-        context: Arc<WorkerContext>,
+        context: Arc<PodWorkerContext>,
         table: PodTable,
         mirrors: MirrorPodManager,
-        unclaimed: PodUids,
+        unclaimed: PodUidSet,
     ) -> Self {
         let (workers, tasks, statics) = (HashMap::new(), JoinSet::new(), StaticPods::new());
-        let (unreadable, allocations) = (BTreeSet::new(), Allocations::default());
+        let (unreadable, allocations) = (BTreeSet::new(), PodResourceAllocations::default());
         Self {
             context,
             table,
@@ -98,7 +99,7 @@ impl Dispatcher {
             mirrors,
             allocations,
             unclaimed: Some(unclaimed),
-            mirrored: PodUids::new(),
+            mirrored: PodUidSet::new(),
         }
     }
 
@@ -122,7 +123,7 @@ impl Dispatcher {
             let uid = uid_of(&pod);
             let pod = Arc::new(with_mirror_status(&pod, self.mirrors.mirror_of(&pod).as_deref()));
             self.table.insert(&uid, Arc::clone(&pod));
-            self.spawn(&uid, &pod, PodState::Pod(self.allocated_pod(&pod)));
+            self.spawn(&uid, &pod, ApiPodState::Pod(self.allocated_pod(&pod)));
         }
     }
 
@@ -131,11 +132,12 @@ impl Dispatcher {
         let Some(pod) = self.static_pods.get(&name_of(mirror)) else { return };
         let pod = Arc::new(with_mirror_status(pod, self.mirrors.mirror_of(pod).as_deref()));
         if let Some(handle) = self.workers.get(&uid_of(&pod)) {
-            handle.send_update(PodState::Pod(StoredPod::new(pod)));
+            handle.send_update(ApiPodState::Pod(CompressiblePod::new(pod)));
         }
     }
 
-    /// Starts a list. Pods that are missing from the completed list are treated as deleted.
+    /// Marks the start of a pod list from the API server. Pods that are missing from the completed list are
+    /// treated as deleted.
     pub(super) fn begin_list(&mut self) {
         self.listing = Some(BTreeSet::new());
         self.unreadable.clear();
@@ -183,7 +185,7 @@ impl Dispatcher {
         let pod = self.table.remove(uid);
         self.allocations.remove(uid);
         if let Some(handle) = self.workers.get(uid) {
-            handle.send_update(PodState::Deleted(self.context.clock.now()));
+            handle.send_update(ApiPodState::Deleted(self.context.clock.now()));
         }
         self.track_deleted(uid, pod);
         self.retry_pending_resizes();
@@ -198,43 +200,43 @@ impl Dispatcher {
 
     /// Runs pod admission. Forbidden settings are checked for every pod, but resource fit only for a pod that
     /// has not run on this node before.
-    fn admit(&self, pod: &Pod) -> Admission {
+    fn admit(&self, pod: &Pod) -> PodAdmissionState {
         if pod.spec.is_none() || pod.metadata.deletion_timestamp.is_some() || is_pod_terminal(pod) {
-            return Admission::Admitted;
+            return PodAdmissionState::Admitted;
         }
         if let Some((reason, message)) = self.context.check_node_features(pod) {
-            return Admission::Rejected(reason, message);
+            return PodAdmissionState::Rejected(reason, message);
         }
         let has_started = pod.status.as_ref().is_some_and(|s| s.start_time.is_some());
         if *self.context.shutting_down.borrow() && !has_started {
             let message = "Pod was rejected as the node is shutting down.";
-            return Admission::Rejected("NodeShutdown", message.to_owned());
+            return PodAdmissionState::Rejected("NodeShutdown", message.to_owned());
         }
         if is_static(pod) || has_started {
-            return Admission::Admitted;
+            return PodAdmissionState::Admitted;
         }
         match self.context.check_fit(pod, &self.other_active_pods(pod)) {
-            None => Admission::Fits,
-            Some((reason, message)) => Admission::Rejected(reason, message),
+            None => PodAdmissionState::Fits,
+            Some((reason, message)) => PodAdmissionState::Rejected(reason, message),
         }
     }
 
-    fn spawn(&mut self, uid: &str, pod: &Arc<Pod>, first: PodState) {
+    fn spawn(&mut self, uid: &str, pod: &Arc<Pod>, first: ApiPodState) {
         let admission = self.admit(pod);
         let refusal = self.pending_resize_reason(pod);
         let (news, mut receiver) =
             watch::channel(PodUpdate { resize_refusal: refusal, ..PodUpdate::from(first) });
-        if matches!(&receiver.borrow().state, PodState::Deleted(_)) {
+        if matches!(&receiver.borrow().state, ApiPodState::Deleted(_)) {
             receiver.mark_changed();
         }
         let wakeup = Arc::new(Notify::new());
-        self.context.stages.set(uid, TerminationStage::Running);
+        self.context.stages.set(uid, PodTerminationStage::Running);
         let (uid, ended) = (uid.to_owned(), uid.to_owned());
         let (context, pod_now) = (Arc::clone(&self.context), Arc::clone(pod));
         let run = supervise(context, pod_now, admission, receiver, Arc::clone(&wakeup));
         self.tasks.spawn(futures::FutureExt::map(run, |()| ended));
         let static_name = is_static(pod).then(|| name_of(pod));
-        self.workers.insert(uid, WorkerHandle { updates: news, wakeup, static_name });
+        self.workers.insert(uid, PodWorkerHandle { updates: news, wakeup, static_name });
     }
 
     /// Wakes the worker of the pod that a runtime event concerns, or all workers if events were lost.

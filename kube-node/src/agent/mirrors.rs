@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 use super::manifest::StaticPods;
 use crate::{
     Error, Result,
-    events::{Level, Recorder},
+    events::{KubeletEventRecorder, Level},
     pod::mirror::{MirrorAction, build_mirror_pod, next_mirror_action, static_uid},
 };
 
@@ -32,7 +32,7 @@ const RECREATE_DELAY: Duration = Duration::from_secs(1);
 type NamespacedName = (String, String);
 
 #[derive(Default)]
-struct MirrorState {
+struct MirrorPodState {
     static_pods: StaticPods,
     mirrors: BTreeMap<NamespacedName, Arc<Pod>>,
     /// The last reported error for each mirror pod that the API server rejects.
@@ -42,7 +42,7 @@ struct MirrorState {
 /// Tracks static pods and their mirror pods. Clones share the same state.
 #[derive(Clone, Default)]
 pub(super) struct MirrorPodManager {
-    state: Arc<Mutex<MirrorState>>,
+    state: Arc<Mutex<MirrorPodState>>,
     changed: Arc<Notify>,
 }
 
@@ -87,7 +87,7 @@ impl MirrorPodManager {
     }
 
     /// Creates and deletes mirror pods to match the static pods, whenever either changes. Never returns.
-    pub(super) async fn run(&self, client: &Client, node: &str, events: &Recorder) {
+    pub(super) async fn run(&self, client: &Client, node: &str, events: &KubeletEventRecorder) {
         loop {
             let succeeded = self.reconcile(client, node, events).await;
             tokio::select! {
@@ -98,7 +98,7 @@ impl MirrorPodManager {
     }
 
     /// Reconciles every mirror pod once. Returns `false` if a retry is needed.
-    async fn reconcile(&self, client: &Client, node: &str, events: &Recorder) -> bool {
+    async fn reconcile(&self, client: &Client, node: &str, events: &KubeletEventRecorder) -> bool {
         let names: BTreeSet<NamespacedName> = {
             let state = self.state.lock();
             state.static_pods.keys().chain(state.mirrors.keys()).cloned().collect()
@@ -125,7 +125,13 @@ impl MirrorPodManager {
     }
 
     /// Emits one event when the API server rejects a mirror pod. Transient errors get no event.
-    fn report_rejection(&self, name: NamespacedName, error: &Error, node: &str, events: &Recorder) {
+    fn report_rejection(
+        &self,
+        name: NamespacedName,
+        error: &Error,
+        node: &str,
+        events: &KubeletEventRecorder,
+    ) {
         let Error::Api(source) = error else { return };
         let kube::Error::Api(status) = &**source else { return };
         let text = format!(

@@ -6,22 +6,22 @@ use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
 use tokio::sync::Notify;
 
-use crate::pod::stored::{PodSummary, StoredPod};
+use crate::pod::stored::{CachedPodFields, CompressiblePod};
 
 /// The node's pods by UID.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct PodTable {
-    pods: Arc<RwLock<BTreeMap<String, StoredPod>>>,
+    pods: Arc<RwLock<BTreeMap<String, CompressiblePod>>>,
     changed: Arc<Notify>,
 }
 
 impl PodTable {
     pub(crate) fn insert(&self, uid: &str, pod: Arc<Pod>) {
-        self.pods.write().insert(uid.to_owned(), StoredPod::new(pod));
+        self.pods.write().insert(uid.to_owned(), CompressiblePod::new(pod));
         self.changed.notify_one();
     }
 
-    pub(crate) fn remove(&self, uid: &str) -> Option<StoredPod> {
+    pub(crate) fn remove(&self, uid: &str) -> Option<CompressiblePod> {
         self.pods.write().remove(uid).inspect(|_| self.changed.notify_one())
     }
 
@@ -32,16 +32,16 @@ impl PodTable {
     }
 
     /// Returns the pods whose summary matches `predicate`, without deserializing them.
-    pub(crate) fn matching(&self, predicate: impl Fn(&PodSummary) -> bool) -> Vec<StoredPod> {
+    pub(crate) fn matching(&self, predicate: impl Fn(&CachedPodFields) -> bool) -> Vec<CompressiblePod> {
         self.pods.read().values().filter(|pod| predicate(pod.summary())).cloned().collect()
     }
 
-    pub(crate) fn get_stored(&self, uid: &str) -> Option<StoredPod> {
+    pub(crate) fn get_stored(&self, uid: &str) -> Option<CompressiblePod> {
         self.pods.read().get(uid).cloned()
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<Pod>> {
-        self.matching(|_| true).iter().map(StoredPod::get).collect()
+        self.matching(|_| true).iter().map(CompressiblePod::get).collect()
     }
 
     pub(crate) fn get(&self, uid: &str) -> Option<Arc<Pod>> {
@@ -53,7 +53,7 @@ impl PodTable {
         let found = self.matching(|pod| pod.pod_ref.namespace == namespace && pod.pod_ref.name == name);
         found
             .iter()
-            .map(StoredPod::get)
+            .map(CompressiblePod::get)
             .max_by_key(|pod| pod.metadata.creation_timestamp.as_ref().map(|t| t.0))
     }
 }

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     PodTable,
-    dispatch::Dispatcher,
+    dispatch::PodDispatcher,
     eviction::{self, EvictionManager},
     graceful_shutdown::ShutdownManager,
     images::{ImageGcManager, ImageReclaimer},
@@ -27,12 +27,12 @@ use crate::{
     claims::DraManager,
     config::{Config, Files},
     devices::DeviceManager,
-    events::Recorder,
+    events::KubeletEventRecorder,
     image::ImagePullManager,
-    metrics::Metrics,
-    node::{Heartbeat, MachineInfo, report_features},
-    objects::ReferencedObjects,
-    ownership::OwnershipRecords,
+    metrics::KubeletMetrics,
+    node::{MachineInfo, NodeStatusUpdater, report_features},
+    objects::ReferencedObjectManager,
+    ownership::PodOwnershipRecords,
     packed::CompressionDictionary,
     plugins::{PluginHandler, PluginWatcher},
     pod::status::PodStatusContext,
@@ -40,7 +40,7 @@ use crate::{
     seam::{Runtime, ShutdownSource, StoragePlugin},
     server::{Allowed, KubeletServer},
     volumes::{AttachedVolumes, LocalVolumes, StoragePlugins, VolumeManager},
-    worker::{TerminationStages, WorkerContext},
+    worker::{PodTerminationTracker, PodWorkerContext},
 };
 
 /// Runs futures concurrently to completion. Only the woken future is polled, whereas `join!` would poll all
@@ -70,15 +70,15 @@ pub struct Agent {
     /// The source of node shutdown notifications.
     shutdown_source: Option<Arc<dyn ShutdownSource>>,
     claims: Arc<DraManager>,
-    metrics: Metrics,
+    metrics: KubeletMetrics,
 }
 
 /// State shared between the kubelet's components.
-struct SharedState {
+struct KubeletSharedState {
     pressures: watch::Receiver<[bool; 3]>,
     devices: Arc<DeviceManager>,
     closing: watch::Receiver<bool>,
-    ledger: OwnershipRecords,
+    ledger: PodOwnershipRecords,
 }
 
 impl std::fmt::Debug for Agent {
@@ -115,7 +115,7 @@ impl Agent {
             static_pods: Vec::new(),
             shutdown_source: None,
             claims,
-            metrics: Metrics::default(),
+            metrics: KubeletMetrics::default(),
         })
     }
 
@@ -174,14 +174,18 @@ impl Agent {
 
     async fn run_components(self, shutdown: CancellationToken) {
         shutdown.run_until_cancelled(crate::volumes::keep_private(&self.config)).await;
-        let (events, write_events) =
-            Recorder::new(self.client.clone(), self.clock, self.config.node_name.clone(), shutdown.clone());
+        let (events, write_events) = KubeletEventRecorder::new(
+            self.client.clone(),
+            self.clock,
+            self.config.node_name.clone(),
+            shutdown.clone(),
+        );
         let root = self.config.root_dir.clone();
         let machine = tokio::task::spawn_blocking(move || MachineInfo::read(&root)).await.unwrap_or_default();
         let (pressures, pressures_rx) = watch::channel([false; 3]);
         let devices = Arc::new(DeviceManager::open(&self.config.root_dir));
         let (shutting_down_tx, closing) = watch::channel(false);
-        let heartbeat = Heartbeat {
+        let heartbeat = NodeStatusUpdater {
             client: self.client.clone(),
             runtime: Arc::clone(&self.runtime),
             config: Arc::clone(&self.config),
@@ -197,13 +201,17 @@ impl Agent {
         };
         let pods = async {
             let Some(name) = shutdown.run_until_cancelled(self.wait_for_runtime()).await else { return };
-            let (ledger, unclaimed) = OwnershipRecords::open(&self.config, &name).await;
-            let shared =
-                SharedState { pressures: pressures_rx, devices: Arc::clone(&devices), closing, ledger };
+            let (ledger, unclaimed) = PodOwnershipRecords::open(&self.config, &name).await;
+            let shared = KubeletSharedState {
+                pressures: pressures_rx,
+                devices: Arc::clone(&devices),
+                closing,
+                ledger,
+            };
             let context = Arc::new(self.worker_context(&machine, events, name, shared, &shutdown).await);
             let collector = self.image_gc_manager(&context);
             let (table, mirrors) = (self.table.clone(), MirrorPodManager::default());
-            let dispatcher = Dispatcher::new(Arc::clone(&context), table, mirrors.clone(), unclaimed);
+            let dispatcher = PodDispatcher::new(Arc::clone(&context), table, mirrors.clone(), unclaimed);
             let housekeeping = self.run_housekeeping(&context, mirrors, &machine, &shutdown);
             let (images, requests) = ImageReclaimer::new();
             let image_gc = shutdown.run_until_cancelled(collector.run(requests));
@@ -226,10 +234,10 @@ impl Agent {
         );
     }
 
-    /// Runs the loops that keep QoS cgroups, staged volumes, mirror pods and container logs in order.
+    /// Runs the background loops that reconcile QoS cgroups, staged volumes, mirror pods and container logs.
     async fn run_housekeeping(
         &self,
-        context: &Arc<WorkerContext>,
+        context: &Arc<PodWorkerContext>,
         mirrors: MirrorPodManager,
         machine: &MachineInfo,
         shutdown: &CancellationToken,
@@ -261,7 +269,7 @@ impl Agent {
             [("DevicePlugin", plugins), ("DRAPlugin", self.claims.plugin_handler()), ("CSIPlugin", csi)],
         );
         let (pods, claims) = (self.table.clone(), Arc::clone(&self.claims));
-        let resources = podresources::PodResourcesSources { pods, devices: Arc::clone(devices), claims };
+        let resources = podresources::PodResourcesProviders { pods, devices: Arc::clone(devices), claims };
         tokio::join!(
             devices.serve(),
             registry.run(),
@@ -271,7 +279,7 @@ impl Agent {
         );
     }
 
-    fn image_gc_manager(&self, context: &WorkerContext) -> ImageGcManager {
+    fn image_gc_manager(&self, context: &PodWorkerContext) -> ImageGcManager {
         ImageGcManager {
             runtime: Arc::clone(&self.runtime),
             clock: self.clock,
@@ -284,7 +292,7 @@ impl Agent {
 
     fn eviction_manager(
         &self,
-        context: &WorkerContext,
+        context: &PodWorkerContext,
         images: ImageReclaimer,
         evictions_tx: mpsc::Sender<eviction::EvictionRequest>,
         pressures: watch::Sender<[bool; 3]>,
@@ -314,7 +322,7 @@ impl Agent {
 
     fn shutdown_manager(
         &self,
-        context: &WorkerContext,
+        context: &PodWorkerContext,
         evictions_tx: mpsc::Sender<eviction::EvictionRequest>,
         closing: watch::Sender<bool>,
     ) -> ShutdownManager {
@@ -344,13 +352,14 @@ impl Agent {
     async fn worker_context(
         &self,
         machine: &MachineInfo,
-        events: Recorder,
+        events: KubeletEventRecorder,
         name: String,
-        SharedState { pressures, devices, closing, ledger }: SharedState,
+        KubeletSharedState { pressures, devices, closing, ledger }: KubeletSharedState,
         shutdown: &CancellationToken,
-    ) -> WorkerContext {
-        let objects = ReferencedObjects::new(self.client.clone(), &self.config.node_name, shutdown.clone());
-        WorkerContext {
+    ) -> PodWorkerContext {
+        let objects =
+            ReferencedObjectManager::new(self.client.clone(), &self.config.node_name, shutdown.clone());
+        PodWorkerContext {
             client: self.client.clone(),
             runtime: Arc::clone(&self.runtime),
             clock: self.clock,
@@ -371,7 +380,7 @@ impl Agent {
             pressures,
             devices,
             shutting_down: closing,
-            stages: TerminationStages::default(),
+            stages: PodTerminationTracker::default(),
             metrics: self.metrics.clone(),
             model: CompressionDictionary::default(),
             claims: Arc::clone(&self.claims),
@@ -384,9 +393,9 @@ impl Agent {
     /// Dispatches pod updates and runtime events to the pod workers until shutdown.
     async fn run_pod_workers(
         &self,
-        mut dispatcher: Dispatcher,
+        mut dispatcher: PodDispatcher,
         evictions_rx: mpsc::Receiver<eviction::EvictionRequest>,
-        events: Recorder,
+        events: KubeletEventRecorder,
         shutdown: CancellationToken,
     ) {
         let (config, clock, given) = (Arc::clone(&self.config), self.clock, self.static_pods.clone());
@@ -412,7 +421,7 @@ impl Agent {
     /// The kubelet's main event loop, like upstream's `syncLoop`. Never returns.
     async fn sync_loop(
         &self,
-        dispatcher: &mut Dispatcher,
+        dispatcher: &mut PodDispatcher,
         mut manifests: watch::Receiver<StaticPods>,
         mut evictions_rx: mpsc::Receiver<eviction::EvictionRequest>,
     ) {
@@ -441,8 +450,8 @@ impl Agent {
                     }
                     _ => {}
                 },
-                // Restart the watch after a reconnect: the pods may have been marked not ready, and a dead
-                // watch would go unnoticed for minutes.
+                // Restart the pod watch after reconnecting to the API server: the pods may have been marked
+                // not ready, and a dead watch would go unnoticed for minutes.
                 Ok(()) = reconnected.changed() => pods = watch_pods(),
                 Ok(()) = devices.changed() => dispatcher.wake_all(),
                 Ok(()) = manifests.changed() => dispatcher.set_static_pods(manifests.borrow_and_update().clone()),

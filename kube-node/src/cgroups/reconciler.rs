@@ -12,21 +12,21 @@ use crate::{
     Capacity, Files, Result,
     agent::PodTable,
     events::Level,
-    metrics::Metric,
+    metrics::KubeletMetric,
     node::pid_availability,
     pod::{
         resize::is_resize_settled,
         resources::{QosClass, cgroup_parent, pod_cgroup_path},
     },
     seam::Resources,
-    worker::WorkerContext,
+    worker::PodWorkerContext,
 };
 
 /// The minimum interval between CPU weight updates, because pods arrive in bursts.
 const WEIGHT_UPDATE_INTERVAL: Duration = Duration::from_millis(100);
 
 struct CgroupReconciler<'a> {
-    context: &'a WorkerContext,
+    context: &'a PodWorkerContext,
     table: &'a PodTable,
     tree: CgroupTree,
     /// The host's real capacity, regardless of the capacity that the node is configured to report.
@@ -35,7 +35,7 @@ struct CgroupReconciler<'a> {
 
 /// Reconciles all cgroups every [`Config::relist`](crate::Config::relist), and the CPU weights whenever pods
 /// change. Returns only if pods do not run in this host's cgroups.
-pub(crate) async fn run_reconciler(context: &WorkerContext, table: &PodTable, capacity: Capacity) {
+pub(crate) async fn run_reconciler(context: &PodWorkerContext, table: &PodTable, capacity: Capacity) {
     let Some(tree) = open_cgroup_tree(context).await else { return };
     set_oom_score_adj(context.config.oom_score_adj);
     let (reconciler, mut last_error) = (CgroupReconciler { context, table, tree, capacity }, None);
@@ -57,7 +57,7 @@ pub(crate) async fn run_reconciler(context: &WorkerContext, table: &PodTable, ca
     }
 }
 
-async fn open_cgroup_tree(context: &WorkerContext) -> Option<CgroupTree> {
+async fn open_cgroup_tree(context: &PodWorkerContext) -> Option<CgroupTree> {
     if context.config.files == Files::Skip {
         return None;
     }
@@ -83,7 +83,7 @@ impl CgroupReconciler<'_> {
     async fn ensure(&self, group: &str, resources: &Resources) -> Result<()> {
         let started = Instant::now();
         let ensured = self.tree.ensure(group, resources).await;
-        self.context.metrics.observe(Metric::CgroupManager, "update", started.elapsed());
+        self.context.metrics.observe(KubeletMetric::CgroupManager, "update", started.elapsed());
         ensured
     }
 
@@ -124,7 +124,7 @@ impl CgroupReconciler<'_> {
         let mut applied = None;
         while timeout_at(deadline, self.table.changed()).await.is_ok() && Instant::now() < deadline {
             let pods = self.burstable_pods();
-            // An error is reported by the next full reconciliation.
+            // Ignore an error from updating the CPU weight, since the next full cgroup reconciliation reports it.
             if applied.as_ref() != Some(&pods) && self.update_burstable_weight(&pods).await.is_ok() {
                 applied = Some(pods);
             }

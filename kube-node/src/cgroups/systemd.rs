@@ -10,14 +10,14 @@ use crate::{Error, Result};
 
 const DBUS_TIMEOUT: Duration = Duration::from_secs(30);
 
-type Properties = Vec<(&'static str, Variant<'static>)>;
+type UnitProperties = Vec<(&'static str, Variant<'static>)>;
 
 /// Creates a transient slice at this path, or updates an existing one. The settings last until reboot.
 pub(super) async fn configure(path: &str, resources: &Resources, unified: bool) -> Result<()> {
     let (unit, values) = (unit_name(path), unit_properties(resources, unified));
-    let properties: Properties = values.into_iter().map(|(name, number)| (name, number.into())).collect();
+    let properties: UnitProperties = values.into_iter().map(|(name, number)| (name, number.into())).collect();
     with_timeout(unit, async {
-        let (systemd, others) = (manager().await?, Vec::<(&str, Properties)>::new());
+        let (systemd, others) = (manager().await?, Vec::<(&str, UnitProperties)>::new());
         match systemd.call_method("StartTransientUnit", &(unit, "replace", &properties, others)).await {
             Err(error) if is_dbus_error(&error, "UnitExists") => {
                 systemd.call_method("SetUnitProperties", &(unit, true, &properties)).await.map(drop)

@@ -29,7 +29,7 @@ pub(super) struct ClaimInfo {
     pub(super) namespace: String,
     /// The UIDs of the pods that use the claim.
     #[serde(rename = "PodUIDs", default, deserialize_with = "null_as_default")]
-    pub(super) pods: BTreeMap<String, SetMember>,
+    pub(super) pods: BTreeMap<String, EmptySetValue>,
     /// The prepared devices, by driver name.
     #[serde(rename = "DriverState", default, deserialize_with = "null_as_default")]
     pub(super) drivers: BTreeMap<String, DriverState>,
@@ -40,7 +40,7 @@ pub(super) struct ClaimInfo {
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct SetMember {}
+pub(super) struct EmptySetValue {}
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -69,13 +69,13 @@ fn null_as_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(fro
 /// The checkpoint file: the content as a nested JSON string, and that string's checksum.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Checkpoint {
+struct DraCheckpoint {
     data: String,
     checksum: u32,
 }
 
 #[derive(Serialize, Deserialize)]
-struct CheckpointData {
+struct DraCheckpointData {
     kind: String,
     #[serde(rename = "apiVersion")]
     version: String,
@@ -109,12 +109,12 @@ fn decode(text: &[u8]) -> Result<Vec<ClaimInfo>, String> {
     if text.len() > MAX_CHECKPOINT_BYTES {
         return Err(format!("larger than {MAX_CHECKPOINT_BYTES} bytes"));
     }
-    let Checkpoint { data, checksum: expected } =
+    let DraCheckpoint { data, checksum: expected } =
         serde_json::from_slice(text).map_err(|error| error.to_string())?;
     if checksum(&data) != expected {
         return Err("checkpoint is corrupted".to_owned());
     }
-    let content: CheckpointData = serde_json::from_str(&data).map_err(|error| error.to_string())?;
+    let content: DraCheckpointData = serde_json::from_str(&data).map_err(|error| error.to_string())?;
     match VERSIONS.contains(&content.version.as_str()) && content.kind == KIND {
         true => Ok(content.claims),
         false => Err(format!("{} {:?} is not known", content.version, content.kind)),
@@ -128,14 +128,14 @@ pub(super) fn write<'a>(path: &Path, claims: impl Iterator<Item = &'a ClaimInfo>
 }
 
 fn encode<'a>(claims: impl Iterator<Item = &'a ClaimInfo>) -> std::io::Result<Vec<u8>> {
-    let content = CheckpointData {
+    let content = DraCheckpointData {
         kind: KIND.to_owned(),
         version: VERSIONS[0].to_owned(),
         claims: claims.cloned().collect(),
     };
     let data = serde_json::to_string(&content)?;
-    let text = serde_json::to_vec(&Checkpoint { checksum: checksum(&data), data })?;
-    // The next kubelet would refuse to read a larger file.
+    let text = serde_json::to_vec(&DraCheckpoint { checksum: checksum(&data), data })?;
+    // Refuse to write a checkpoint above the size limit, since the next kubelet would refuse to read it.
     if text.len() > MAX_CHECKPOINT_BYTES { Err(ErrorKind::FileTooLarge.into()) } else { Ok(text) }
 }
 
@@ -163,7 +163,7 @@ mod tests {
         let path = dir.path().join("state");
         assert_eq!(read(&path).unwrap(), []);
         let newer = r#"{"kind":"DRACheckpoint","apiVersion":"checkpoint.dra.kubelet.k8s.io/v2"}"#;
-        let newer = serde_json::to_vec(&Checkpoint { checksum: checksum(newer), data: newer.to_owned() });
+        let newer = serde_json::to_vec(&DraCheckpoint { checksum: checksum(newer), data: newer.to_owned() });
         for (text, expected) in [
             (b"{".to_vec(), "EOF"),
             (SAMPLE.replace("CHECKSUM", "1").into_bytes(), "corrupted"),

@@ -61,7 +61,7 @@ impl PluginHandler for DraDriverRegistry {
         let mut drivers = self.instances.lock();
         let instances = drivers.entry(name.clone()).or_default();
         if instances.iter().any(|driver| driver.peer.socket() == endpoint) {
-            // A new instance must not replace a running one at the same endpoint.
+            // A new DRA driver instance must not replace a running instance at the same socket path.
             let text =
                 format!("endpoint {} already registered for DRA driver plugin {name}", endpoint.display());
             return Err(Error::Conflict(text));

@@ -17,7 +17,7 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::{
     cache::{ClaimInfoCache, ClaimKey},
-    checkpoint::{ClaimInfo, SetMember},
+    checkpoint::{ClaimInfo, EmptySetValue},
     drivers::DraDriverRegistry,
     reference::{self, ClaimReference, DriverDevice, claim_references},
     slices,
@@ -181,8 +181,8 @@ impl DraManager {
         }
     }
 
-    /// Maps each prepared claim of a container through `view`, which receives the claim's namespace, name and
-    /// devices.
+    /// Calls `view` with the namespace, name and devices of each prepared ResourceClaim that a container
+    /// uses, and collects the results.
     pub(crate) fn map_container_claims<T>(
         &self,
         pod: &Pod,
@@ -224,7 +224,7 @@ async fn add_pod_to_claims(
                     cached.name, cached.uid
                 )));
             }
-            cached.pods.insert(pod_uid.to_owned(), SetMember {});
+            cached.pods.insert(pod_uid.to_owned(), EmptySetValue {});
             if !cached.is_prepared {
                 unprepared.push(cached.clone());
             }

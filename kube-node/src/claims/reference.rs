@@ -27,7 +27,8 @@ pub(super) struct ClaimReference {
     pub(super) is_generated: bool,
 }
 
-/// Resolves all of a pod's claims to ResourceClaim objects. A claim that did not need an object is omitted.
+/// Resolves all of a pod's `resourceClaims` to ResourceClaim objects. An entry for which no ResourceClaim had
+/// to be generated is omitted.
 pub(super) fn claim_references(pod: &Pod) -> Result<Vec<ClaimReference>> {
     let claims = pod.spec.iter().flat_map(|spec| spec.resource_claims.iter().flatten());
     let extended =
@@ -194,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn container_naming_request_gets_only_its_devices() {
+    fn container_claim_with_request_name_gets_only_matching_devices() {
         let device = |name: &str, requests: &[&str]| checkpoint::PreparedDevice {
             device_name: name.to_owned(),
             request_names: requests.iter().map(|request| (*request).to_owned()).collect(),

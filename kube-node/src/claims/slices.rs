@@ -24,9 +24,9 @@ const MAX_BACKOFF: Duration = Duration::from_secs(300);
 
 /// The time at which each disconnected driver's slices are to be deleted, or `None` once they have been.
 #[derive(Debug, Default)]
-struct PendingWipes(BTreeMap<String, Option<Instant>>);
+struct ResourceSliceDeletionSchedule(BTreeMap<String, Option<Instant>>);
 
-impl PendingWipes {
+impl ResourceSliceDeletionSchedule {
     /// Returns the drivers whose slices are due for deletion, and the next deadline.
     fn take_due(
         &mut self,
@@ -48,7 +48,7 @@ impl PendingWipes {
 
 /// Deletes the node's ResourceSlices at startup, then those of each driver that stays disconnected. Never returns.
 pub(super) async fn run_cleanup(client: &Client, node: &str, drivers: &DraDriverRegistry) {
-    let (mut changes, mut wipes) = (drivers.changes(), PendingWipes::default());
+    let (mut changes, mut wipes) = (drivers.changes(), ResourceSliceDeletionSchedule::default());
     delete_slices(client, &format!("spec.nodeName={node}"), || true).await;
     loop {
         let (due, next) = wipes.take_due(&drivers.connection_states(), Instant::now());
@@ -92,8 +92,8 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn resource_slices_are_deleted_once_after_wiping_delay() {
-        let (mut wipes, start) = (PendingWipes::default(), Instant::now());
+    async fn resource_slices_of_disconnected_driver_are_deleted_after_delay() {
+        let (mut wipes, start) = (ResourceSliceDeletionSchedule::default(), Instant::now());
         let mut check = |seconds, is_connected, due: &[&str], next: Option<u64>| {
             let connected = [("a".to_owned(), true), ("b".to_owned(), is_connected)].into();
             let at = |seconds| start + Duration::from_secs(seconds);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tonic::{Code, Status};
 
-use super::messages::{Empty, EnumValue, MountVolume, VolumeCapability};
+use super::messages::{Empty, EnumWrapperMessage, MountVolume, VolumeCapability};
 use crate::Error;
 use crate::seam::{AccessMode, Secrets, VolumeOptions};
 
@@ -31,7 +31,7 @@ pub(super) fn encode(options: &VolumeOptions, mount: MountVolume, multi_writer: 
     VolumeCapability {
         block: options.block.then_some(Empty {}),
         mount: (!options.block).then_some(mount),
-        access_mode: Some(EnumValue { value }),
+        access_mode: Some(EnumWrapperMessage { value }),
     }
 }
 
@@ -54,7 +54,7 @@ pub(super) fn decode(
 /// progress; all other errors are final.
 pub(super) fn error_from_status(status: &Status) -> Error {
     let text = format!("rpc error: code = {:?} desc = {}", status.code(), status.message());
-    // A status with a source error was created locally, from a broken connection.
+    // A gRPC status with a source error comes from a broken connection on the client side, not from the CSI driver.
     let is_transport = std::error::Error::source(status).is_some();
     match status.code() {
         _ if is_transport => Error::Unavailable { what: "CSI driver", reason: text },

@@ -102,7 +102,8 @@ impl CsiServer {
     async fn plugin_capabilities(&self) -> RpcResult<m::CapabilitiesResponse> {
         let has_topology = node_info(&*self.plugin).await?.accessible_topology.is_some();
         let mut all = capabilities(&[(1, self.controller.is_some()), (2, has_topology)]);
-        let online = m::ServiceCapability { kind: None, volume_expansion: Some(m::EnumValue { value: 1 }) };
+        let online =
+            m::ServiceCapability { kind: None, volume_expansion: Some(m::EnumWrapperMessage { value: 1 }) };
         all.capabilities.extend(self.plugin.supports_expansion().then_some(online));
         Ok(all)
     }
@@ -120,7 +121,7 @@ impl CsiServer {
 
 pub(super) fn capabilities(all: &[(i32, bool)]) -> m::CapabilitiesResponse {
     let to_capability = |(value, _): &(i32, bool)| m::ServiceCapability {
-        kind: Some(m::EnumValue { value: *value }),
+        kind: Some(m::EnumWrapperMessage { value: *value }),
         volume_expansion: None,
     };
     m::CapabilitiesResponse {

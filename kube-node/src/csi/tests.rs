@@ -17,7 +17,7 @@ async fn start_driver(dir: &std::path::Path) -> (CsiPlugin, AbortOnDropHandle<()
 }
 
 #[tokio::test]
-async fn csi_round_trip_passes_storage_contract_suite() {
+async fn csi_client_and_server_pass_storage_plugin_contract_suite() {
     let dir = tempfile::tempdir().unwrap();
     let (plugin, _server) = start_driver(dir.path()).await;
     assert_eq!((plugin.name(), plugin.supports_expansion()), ("fake.example", false));

@@ -100,9 +100,9 @@ impl DeviceAllocation {
     }
 }
 
-/// The state of a resource that a device plugin provides or once provided.
+/// The state of an extended resource that a device plugin provides or once provided.
 #[derive(Debug, Default)]
-pub(super) struct PluginResource {
+pub(super) struct DevicePluginResource {
     pub(super) devices: BTreeMap<String, DeviceInfo>,
     plugin: Option<(DevicePluginClient, DevicePluginOptions)>,
     /// The generation of the current registration. Updates from older registrations are ignored.
@@ -123,7 +123,7 @@ struct DeviceCheckpoint {
 
 #[derive(Debug, Default)]
 pub(super) struct DeviceManagerState {
-    pub(super) resources: BTreeMap<String, PluginResource>,
+    pub(super) resources: BTreeMap<String, DevicePluginResource>,
     pub(super) allocations: PodDevices,
 }
 
@@ -147,7 +147,8 @@ impl DeviceManager {
             None
         });
         let saved = saved.unwrap_or_default();
-        let resources = saved.resources.into_iter().map(|name| (name, PluginResource::default())).collect();
+        let resources =
+            saved.resources.into_iter().map(|name| (name, DevicePluginResource::default())).collect();
         let state = Mutex::new(DeviceManagerState { resources, allocations: saved.grants });
         Self { dir, state, allocation_lock: tokio::sync::Mutex::default(), changed: watch::Sender::new(()) }
     }
@@ -179,7 +180,7 @@ impl DeviceManager {
 
     /// Returns the total and healthy device counts of each resource.
     pub(crate) fn device_counts(&self) -> BTreeMap<String, [usize; 2]> {
-        let count = |entry: &PluginResource| {
+        let count = |entry: &DevicePluginResource| {
             let healthy = entry.devices.values().filter(|device| device.is_healthy).count();
             [entry.devices.len(), healthy]
         };
@@ -268,7 +269,8 @@ impl DeviceManager {
         self.state.lock().allocations.insert(uid.clone(), grants);
         let saved = self.save().await;
         if saved.is_err() {
-            // Without a checkpoint, the next kubelet would allocate the same devices to other pods.
+            // Roll back the allocation if the checkpoint cannot be written, since the next kubelet would
+            // allocate the same devices to other pods.
             self.state.lock().allocations.remove(&uid);
         }
         saved

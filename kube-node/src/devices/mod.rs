@@ -7,17 +7,17 @@
 //!
 //! `messages` holds the protobuf types, `name` validates resource names, `plugin` is the gRPC client, and
 //! `registration` is the registration server. `selection` picks devices, `manager` tracks allocations, and
-//! `view` exposes them to other components.
+//! `queries` exposes them to other components.
 
 mod manager;
 mod messages;
 mod name;
 mod plugin;
+mod queries;
 mod registration;
 mod selection;
 #[cfg(test)]
 mod tests;
-mod view;
 
 pub(crate) use manager::DeviceManager;
-pub(crate) use view::DeviceView;
+pub(crate) use queries::DeviceWithTopology;

@@ -260,7 +260,8 @@ async fn device_plugin_registers_through_plugin_watcher() {
     PluginHandler::register(&devices, &plugin_info).await.unwrap();
     wait_for_counts(&devices, [2, 2]).await;
     devices.admit(&pod("one", 1)).await.unwrap();
-    let ids = |views: Vec<super::DeviceView>| views.into_iter().map(|view| view.id).collect::<Vec<_>>();
+    let ids =
+        |views: Vec<super::DeviceWithTopology>| views.into_iter().map(|view| view.id).collect::<Vec<_>>();
     assert_eq!(
         (ids(devices.allocatable_devices()), ids(devices.container_devices("one", "c"))),
         (vec!["a".into(), "b".into()], vec!["a".into()])

@@ -21,13 +21,13 @@ const MIN_ROTATION_INTERVAL: Duration = Duration::from_secs(10);
 /// The initial and maximum backoff between attempts to obtain a certificate.
 const RETRY_BACKOFF_RANGE: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(5 * 60)];
 
-type BuildFn<T> = Box<dyn Fn(&NodeCertificate) -> Result<T> + Send + Sync>;
+type BuildFromCertificateFn<T> = Box<dyn Fn(&NodeCertificate) -> Result<T> + Send + Sync>;
 
 /// Stores and rotates a certificate, and publishes a value built from it, such as an API client or a TLS key.
 pub(super) struct CertificateManager<T> {
     purpose: CertificateKind,
     config: IdentityConfig,
-    build: BuildFn<T>,
+    build: BuildFromCertificateFn<T>,
     certificate: Option<NodeCertificate>,
     current: watch::Sender<Option<T>>,
 }

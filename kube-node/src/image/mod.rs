@@ -14,5 +14,5 @@ pub use kube_node_seam::image_name::normalize;
 pub use kube_node_seam::progress::Progress;
 pub use provider::CredentialProviders;
 pub(crate) use pulls::ImagePullManager;
-pub(crate) use records::Fingerprint;
+pub(crate) use records::CredentialFingerprint;
 pub use verification::VerificationPolicy;

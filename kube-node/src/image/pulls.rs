@@ -1,8 +1,8 @@
 //! Persists the node's image pull records in `<root>/image-pulls/<runtime>.json`.
 //!
-//! A pull intent is written before any pull that uses a pod's credentials. An image is therefore never
-//! mistaken for a preloaded one while its pull is in progress, or after the pull was cancelled or the kubelet
-//! was killed.
+//! Before any pull that uses a pod's credentials, a pull intent (a marker for the image's repository) is
+//! written to disk. An image is therefore never mistaken for a preloaded one while its pull is in progress,
+//! or after the pull was cancelled or the kubelet was killed.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,7 +15,7 @@ use kube_node_host::files;
 use kube_node_seam::image_name::{normalize, repository};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-use super::records::{Fingerprint, PullRecord, PullRecords};
+use super::records::{CredentialFingerprint, PullRecord, PullRecords};
 use crate::{
     Error, Result,
     config::{Config, Files},
@@ -26,24 +26,25 @@ use crate::{
 /// The image pull records of one runtime. Clones share the same records, and the default value keeps them
 /// only in memory.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct ImagePullManager(Arc<Mutex<PullState>>);
+pub(crate) struct ImagePullManager(Arc<Mutex<ImagePullState>>);
 
 /// The pull records and intents. Locked while images are listed, so that the record of an image newer than
 /// the list is not pruned.
 #[derive(Debug, Default)]
-struct PullState {
+struct ImagePullState {
     path: Option<PathBuf>,
     records: PullRecords,
     saved: PullRecords,
     /// The intents of pulls in progress, by repository.
     active: BTreeMap<String, Weak<String>>,
-    /// Intents that had no pull in progress at the last prune.
+    /// The repositories whose pull intent (the on-disk marker of an unfinished pull) had no pull in progress
+    /// at the last prune.
     abandoned: BTreeSet<String>,
 }
 
-/// A guard for a pull in progress, which keeps its repository's intent alive.
+/// A guard for an image pull in progress, which keeps the on-disk pull intent of its repository from being removed.
 #[derive(Debug)]
-pub(crate) struct PullIntent(Arc<String>);
+pub(crate) struct PullIntentGuard(Arc<String>);
 
 impl ImagePullManager {
     /// Loads the pull records of `runtime`. Each runtime has its own records, because one runtime does not
@@ -60,11 +61,11 @@ impl ImagePullManager {
             tracing::error!(%error, "lost the image pull records, so every image will be verified again");
             PullRecords::lost()
         });
-        Self(Arc::new(Mutex::new(PullState {
+        Self(Arc::new(Mutex::new(ImagePullState {
             path: Some(path),
             saved: records.clone(),
             records,
-            ..PullState::default()
+            ..ImagePullState::default()
         })))
     }
 
@@ -73,7 +74,7 @@ impl ImagePullManager {
     }
 
     /// Persists the intent to pull with a pod's credentials. The pull must not start if this fails.
-    pub(crate) async fn begin_pull(&self, images: &dyn ImageService, image: &str) -> Result<PullIntent> {
+    pub(crate) async fn begin_pull(&self, images: &dyn ImageService, image: &str) -> Result<PullIntentGuard> {
         let mut state = self.lock().await;
         state.records.sync(&images.list().await?);
         let repository = repository(&normalize(image)).to_owned();
@@ -82,21 +83,21 @@ impl ImagePullManager {
         state.active.insert(repository.clone(), Arc::downgrade(&intent));
         state.abandoned.remove(&repository);
         state.records.intents.insert(repository);
-        save(state).await.map(|()| PullIntent(intent))
+        save(state).await.map(|()| PullIntentGuard(intent))
     }
 
     /// Records a successful pull.
-    pub(crate) async fn record_pulled(&self, id: &str, fingerprints: &[Fingerprint]) {
+    pub(crate) async fn record_pulled(&self, id: &str, fingerprints: &[CredentialFingerprint]) {
         let mut state = self.lock().await;
         state.records.record_pulled(id, fingerprints);
         save_or_warn(state).await;
     }
 
     /// Finishes a pull, whether it succeeded or not, and clears its intent.
-    pub(crate) async fn end_pull(&self, images: &dyn ImageService, intent: PullIntent) {
+    pub(crate) async fn end_pull(&self, images: &dyn ImageService, intent: PullIntentGuard) {
         let mut state = self.lock().await;
-        // A failed pull may still have stored its image. If the images cannot be listed, leave the intent for
-        // `prune`.
+        // A failed pull may still have stored its image. If the images cannot be listed, keep the on-disk
+        // pull intent, which `prune` removes later.
         let Ok(listed) = images.list().await else { return };
         state.records.sync(&listed);
         if let Some(repository) = Arc::into_inner(intent.0) {
@@ -106,12 +107,12 @@ impl ImagePullManager {
         save_or_warn(state).await;
     }
 
-    /// Removes the records of deleted images, and intents that had no pull in two consecutive prunes. The
-    /// delay allows for a cancelled pull that still completes.
+    /// Removes the pull records of deleted images, and the pull intents that had no pull in progress at two
+    /// consecutive calls. The delay allows for a cancelled pull that still completes.
     pub(crate) async fn prune(&self, images: &dyn ImageService) {
         let mut state = self.lock().await;
         let Ok(listed) = images.list().await else { return };
-        let PullState { records, active, abandoned, .. } = &mut *state;
+        let ImagePullState { records, active, abandoned, .. } = &mut *state;
         records.sync(&listed);
         active.retain(|_, intent| intent.strong_count() > 0);
         records.intents.retain(|intent| !abandoned.contains(intent));
@@ -119,7 +120,7 @@ impl ImagePullManager {
         save_or_warn(state).await;
     }
 
-    async fn lock(&self) -> OwnedMutexGuard<PullState> {
+    async fn lock(&self) -> OwnedMutexGuard<ImagePullState> {
         Arc::clone(&self.0).lock_owned().await
     }
 }
@@ -135,7 +136,7 @@ fn read(path: &Path) -> io::Result<PullRecords> {
 
 /// Writes the records if they have changed. The blocking task owns the lock, so that cancelling the caller
 /// cannot let a second writer in.
-async fn save(mut state: OwnedMutexGuard<PullState>) -> Result<()> {
+async fn save(mut state: OwnedMutexGuard<ImagePullState>) -> Result<()> {
     let Some(path) = state.path.clone().filter(|_| state.records != state.saved) else { return Ok(()) };
     blocking(move || {
         let written = path
@@ -149,8 +150,9 @@ async fn save(mut state: OwnedMutexGuard<PullState>) -> Result<()> {
     .await
 }
 
-/// Saves the records and only logs a failure. The intent on disk protects the image until a later write succeeds.
-async fn save_or_warn(state: OwnedMutexGuard<PullState>) {
+/// Saves the image pull records and only logs a failure. Until a later write succeeds, the pull intent on
+/// disk keeps the image from counting as preloaded.
+async fn save_or_warn(state: OwnedMutexGuard<ImagePullState>) {
     if let Err(error) = save(state).await {
         tracing::warn!(%error, "failed to save the image pull records");
     }

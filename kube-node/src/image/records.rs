@@ -14,7 +14,7 @@ const MAX_FINGERPRINTS: usize = 200;
 const ANY_REPOSITORY: &str = "*";
 
 /// Identifies a password, a Secret or a ServiceAccount without revealing the credential.
-pub(crate) type Fingerprint = String;
+pub(crate) type CredentialFingerprint = String;
 
 /// Records how an image came onto the node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,7 +25,7 @@ pub(crate) struct PullRecord {
     /// Whether the image was pulled anonymously or with the node's own credentials.
     pub(crate) public: bool,
     /// The fingerprints of the pod credentials that the image was pulled with, oldest first.
-    pub(crate) fingerprints: VecDeque<Fingerprint>,
+    pub(crate) fingerprints: VecDeque<CredentialFingerprint>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,7 +50,8 @@ impl PullRecords {
 
     fn may_be_pulled(&self, image: &ImageStatus) -> bool {
         let mut names = image.repo_tags.iter().chain(&image.repo_digests).peekable();
-        // containerd briefly lists a new image without its names.
+        // An image without names may come from any pull in progress, since containerd briefly lists a new
+        // image without its names.
         let matches = match names.peek() {
             None => !self.intents.is_empty(),
             Some(_) => names.any(|name| self.intents.contains(repository(&normalize(name)))),
@@ -58,14 +59,15 @@ impl PullRecords {
         !image.pinned && (matches || self.intents.contains(ANY_REPOSITORY))
     }
 
-    /// Keeps records for exactly these images, so that later changes to the intents do not reclassify them.
+    /// Keeps pull records for exactly these images, so that later changes to the pull intents do not change
+    /// whether an image counts as preloaded.
     pub(super) fn sync(&mut self, images: &[ImageStatus]) {
         self.images = images.iter().map(|image| (image.id.clone(), self.get(image))).collect();
         self.intents.remove(ANY_REPOSITORY);
     }
 
     /// Records a successful pull. Empty `fingerprints` mean that no pod credentials were used.
-    pub(super) fn record_pulled(&mut self, id: &str, fingerprints: &[Fingerprint]) {
+    pub(super) fn record_pulled(&mut self, id: &str, fingerprints: &[CredentialFingerprint]) {
         let record = self.images.entry(id.to_owned()).or_default();
         record.public |= fingerprints.is_empty();
         for fingerprint in fingerprints {

@@ -6,7 +6,7 @@ use super::entry::LogEntry;
 
 /// Whether the client wants more log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Flow {
+pub(super) enum LogStreamControl {
     More,
     Done,
 }
@@ -34,10 +34,10 @@ impl LogFormatter {
     }
 
     /// Formats one raw log entry, including its newline, according to the query, and appends it to `to`.
-    pub(super) fn format_entry(&mut self, entry: &[u8], to: &mut BytesMut) -> Flow {
-        let Some(entry) = LogEntry::parse(entry) else { return Flow::More };
+    pub(super) fn format_entry(&mut self, entry: &[u8], to: &mut BytesMut) -> LogStreamControl {
+        let Some(entry) = LogEntry::parse(entry) else { return LogStreamControl::More };
         if self.since.is_some_and(|since| entry.time < since) {
-            return Flow::More;
+            return LogStreamControl::More;
         }
         if self.timestamps && self.at_line_start {
             self.append(entry.raw_timestamp, to);
@@ -48,7 +48,7 @@ impl LogFormatter {
             self.append(b"\n", to);
         }
         self.at_line_start = !entry.is_partial;
-        if self.remaining == 0 { Flow::Done } else { Flow::More }
+        if self.remaining == 0 { LogStreamControl::Done } else { LogStreamControl::More }
     }
 
     fn append(&mut self, bytes: &[u8], to: &mut BytesMut) {
@@ -65,7 +65,7 @@ mod tests {
     fn check(query: &Query, entries: &[&str], expected: &str) {
         let (mut formatter, mut out) = (LogFormatter::new(query), BytesMut::new());
         for entry in entries {
-            if formatter.format_entry(entry.as_bytes(), &mut out) == Flow::Done {
+            if formatter.format_entry(entry.as_bytes(), &mut out) == LogStreamControl::Done {
                 break;
             }
         }

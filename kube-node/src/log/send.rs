@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncSeekExt};
 use tokio::sync::mpsc;
 
 use super::Query;
-use super::formatter::{Flow, LogFormatter};
+use super::formatter::{LogFormatter, LogStreamControl};
 use super::tail;
 use super::watcher::DirWatcher;
 use crate::{Error, Result};
@@ -36,15 +36,15 @@ pub async fn send(
     let (mut is_complete, mut ended) = (!query.follow, std::pin::pin!(ended));
     loop {
         match reader.read().await? {
-            ReadOutcome::Lines(lines) if lines.is_empty() => {}
-            ReadOutcome::Lines(lines) => {
+            LogReadOutcome::Lines(lines) if lines.is_empty() => {}
+            LogReadOutcome::Lines(lines) => {
                 if to.send(lines).await.is_err() {
                     return Ok(());
                 }
             }
-            ReadOutcome::LimitReached => return Ok(()),
-            ReadOutcome::Eof if is_complete => return Ok(()),
-            ReadOutcome::Eof => {
+            LogReadOutcome::LimitReached => return Ok(()),
+            LogReadOutcome::Eof if is_complete => return Ok(()),
+            LogReadOutcome::Eof => {
                 let changed = async {
                     match &mut watcher {
                         Some(watcher) => watcher.changed().await,
@@ -71,8 +71,9 @@ pub(crate) async fn send_lines(
     let tail = query.tail_lines.and_then(|lines| usize::try_from(lines).ok()).unwrap_or(usize::MAX);
     let (mut formatter, mut lines) = (LogFormatter::new(&query), BytesMut::new());
     let mut selected = log.iter().skip(log.len().saturating_sub(tail));
-    let is_done =
-        selected.any(|line| formatter.format_entry(format!("{line}\n").as_bytes(), &mut lines) == Flow::Done);
+    let is_done = selected.any(|line| {
+        formatter.format_entry(format!("{line}\n").as_bytes(), &mut lines) == LogStreamControl::Done
+    });
     if to.send(lines.freeze()).await.is_ok() && query.follow && !is_done {
         tokio::select! {
             () = ended => {}
@@ -81,8 +82,8 @@ pub(crate) async fn send_lines(
     }
 }
 
-enum ReadOutcome {
-    /// Part of the file was read, and these lines of it match the query.
+enum LogReadOutcome {
+    /// The formatted log lines that match the query, from the chunk of the file that was just read.
     Lines(Bytes),
     /// The end of the file was reached, but more may be written.
     Eof,
@@ -116,9 +117,9 @@ impl LogReader {
         Ok(Self { path, file, next: None, formatter, pending: BytesMut::new(), remaining })
     }
 
-    async fn read(&mut self) -> Result<ReadOutcome> {
+    async fn read(&mut self) -> Result<LogReadOutcome> {
         if self.formatter.is_finished() {
-            return Ok(ReadOutcome::LimitReached);
+            return Ok(LogReadOutcome::LimitReached);
         }
         self.pending.reserve(CHUNK_BYTES);
         let mut selected = (&mut self.file).take(self.remaining);
@@ -126,23 +127,24 @@ impl LogReader {
         self.remaining -= read as u64;
         if read == 0 {
             return Ok(if self.follow_rotation().await? {
-                ReadOutcome::Lines(Bytes::new())
+                LogReadOutcome::Lines(Bytes::new())
             } else {
-                ReadOutcome::Eof
+                LogReadOutcome::Eof
             });
         }
         let mut lines = BytesMut::new();
         while let Some(end) = self.pending.iter().position(|byte| *byte == b'\n') {
             let line = self.pending.split_to(end + 1);
-            if self.formatter.format_entry(&line, &mut lines) == Flow::Done {
-                return Ok(ReadOutcome::Lines(lines.freeze()));
+            if self.formatter.format_entry(&line, &mut lines) == LogStreamControl::Done {
+                return Ok(LogReadOutcome::Lines(lines.freeze()));
             }
         }
         if self.pending.len() > 2 * CHUNK_BYTES {
-            // No runtime writes such a long entry, so drop the malformed data instead of buffering it.
+            // No runtime writes a log entry longer than two read chunks, so drop the malformed data instead
+            // of buffering it.
             self.pending.clear();
         }
-        Ok(ReadOutcome::Lines(lines.freeze()))
+        Ok(LogReadOutcome::Lines(lines.freeze()))
     }
 
     /// Switches to the new file if the log was rotated. The old file is read once more first, because it may

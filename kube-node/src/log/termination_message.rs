@@ -33,7 +33,8 @@ pub(crate) fn read_termination_message(file: &Path, limit: u64, log: Option<&Pat
 fn log_tail(log: &Path) -> Option<String> {
     let mut file = std::fs::File::open(log).ok()?;
     let size = file.metadata().ok()?.len();
-    // Each entry has a prefix of about 40 bytes, so read four times the limit to fill it.
+    // Each CRI log entry has a prefix of about 40 bytes, so read four times the message size limit to get
+    // enough text.
     file.seek(SeekFrom::Start(size.saturating_sub(MAX_LOG_BYTES * 4))).ok()?;
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes).ok()?;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::stats::text::PrometheusText;
+use crate::stats::text::PrometheusTextWriter;
 
 /// The default Prometheus bucket bounds, in seconds.
 pub(super) const DEFAULT_BUCKETS: &[f64] = &[0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
@@ -31,7 +31,7 @@ impl Histogram {
 
     /// Writes the histogram's series in the Prometheus text format. A histogram without buckets is written as
     /// a counter.
-    pub(super) fn write(&self, text: &mut PrometheusText, name: &str, labels: &[(&str, &str)]) {
+    pub(super) fn write(&self, text: &mut PrometheusTextWriter, name: &str, labels: &[(&str, &str)]) {
         if self.bounds.is_empty() {
             return text.value(name, labels, self.count, None);
         }

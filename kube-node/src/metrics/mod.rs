@@ -10,13 +10,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::stats::text::{MetricType, PrometheusText};
+use crate::stats::text::{MetricType, PrometheusTextWriter};
 use histogram::{DEFAULT_BUCKETS, Histogram};
 pub(crate) use probes::ProbeLabels;
 
 /// A kubelet metric. Each has at most one label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Metric {
+pub(crate) enum KubeletMetric {
     CgroupManager,
     Evictions,
     PodStart,
@@ -35,50 +35,50 @@ const SLOW_BUCKETS: &[f64] = &[0.005, 0.025, 0.1, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0
 const OPERATION_LABEL: &str = "operation_type";
 
 /// A metric's name, label name, help text and, for a histogram, its buckets.
-type MetricDesc = (Metric, &'static str, &'static str, &'static str, &'static [f64]);
+type MetricDesc = (KubeletMetric, &'static str, &'static str, &'static str, &'static [f64]);
 
 #[rustfmt::skip]
 const METRIC_DESCS: [MetricDesc; 11] = [
-    (Metric::CgroupManager, "kubelet_cgroup_manager_duration_seconds", OPERATION_LABEL, "Time of cgroup operations", DEFAULT_BUCKETS),
-    (Metric::Evictions, "kubelet_evictions", "eviction_signal", "Pods evicted", &[]),
-    (Metric::PodStart, "kubelet_pod_start_duration_seconds", "", "Time from first seeing a pod until it runs", SLOW_BUCKETS),
-    (Metric::PodWorker, "kubelet_pod_worker_duration_seconds", OPERATION_LABEL, "Time of one sync of a pod", DEFAULT_BUCKETS),
-    (Metric::Relist, "kubelet_pleg_relist_duration_seconds", "", "Time of relisting the runtime", DEFAULT_BUCKETS),
-    (Metric::RelistInterval, "kubelet_pleg_relist_interval_seconds", "", "Time between two relists", SLOW_BUCKETS),
-    (Metric::Operations, "kubelet_runtime_operations_total", OPERATION_LABEL, "Runtime operations", &[]),
-    (Metric::OperationErrors, "kubelet_runtime_operations_errors_total", OPERATION_LABEL, "Runtime operations that failed", &[]),
-    (Metric::OperationDuration, "kubelet_runtime_operations_duration_seconds", OPERATION_LABEL, "Time of runtime operations", SLOW_BUCKETS),
-    (Metric::UserNamespaced, "kubelet_started_user_namespaced_pods_total", "", "Pods with a user namespace that were started", &[]),
-    (Metric::UserNamespacedErrors, "kubelet_started_user_namespaced_pods_errors_total", "", "Errors in starting them", &[]),
+    (KubeletMetric::CgroupManager, "kubelet_cgroup_manager_duration_seconds", OPERATION_LABEL, "Time of cgroup operations", DEFAULT_BUCKETS),
+    (KubeletMetric::Evictions, "kubelet_evictions", "eviction_signal", "Pods evicted", &[]),
+    (KubeletMetric::PodStart, "kubelet_pod_start_duration_seconds", "", "Time from first seeing a pod until it runs", SLOW_BUCKETS),
+    (KubeletMetric::PodWorker, "kubelet_pod_worker_duration_seconds", OPERATION_LABEL, "Time of one sync of a pod", DEFAULT_BUCKETS),
+    (KubeletMetric::Relist, "kubelet_pleg_relist_duration_seconds", "", "Time of relisting the runtime", DEFAULT_BUCKETS),
+    (KubeletMetric::RelistInterval, "kubelet_pleg_relist_interval_seconds", "", "Time between two relists", SLOW_BUCKETS),
+    (KubeletMetric::Operations, "kubelet_runtime_operations_total", OPERATION_LABEL, "Runtime operations", &[]),
+    (KubeletMetric::OperationErrors, "kubelet_runtime_operations_errors_total", OPERATION_LABEL, "Runtime operations that failed", &[]),
+    (KubeletMetric::OperationDuration, "kubelet_runtime_operations_duration_seconds", OPERATION_LABEL, "Time of runtime operations", SLOW_BUCKETS),
+    (KubeletMetric::UserNamespaced, "kubelet_started_user_namespaced_pods_total", "", "Pods with a user namespace that were started", &[]),
+    (KubeletMetric::UserNamespacedErrors, "kubelet_started_user_namespaced_pods_errors_total", "", "Errors in starting them", &[]),
 ];
 
 #[derive(Debug, Default)]
 struct MetricsState {
     /// The series by metric and label value. A counter is stored as a histogram without buckets.
-    series: BTreeMap<(Metric, &'static str), Histogram>,
+    series: BTreeMap<(KubeletMetric, &'static str), Histogram>,
     probes: probes::ProbeMetrics,
     last_relist: Option<Instant>,
 }
 
 /// The metrics registry of one kubelet. Clones share the same metrics.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Metrics(Arc<Mutex<MetricsState>>);
+pub(crate) struct KubeletMetrics(Arc<Mutex<MetricsState>>);
 
 impl MetricsState {
-    fn series(&mut self, metric: Metric, label: &'static str) -> &mut Histogram {
+    fn series(&mut self, metric: KubeletMetric, label: &'static str) -> &mut Histogram {
         let buckets = || METRIC_DESCS.iter().find(|row| row.0 == metric).map_or(&[][..], |row| row.4);
         self.series.entry((metric, label)).or_insert_with(|| Histogram::new(buckets()))
     }
 }
 
-impl Metrics {
+impl KubeletMetrics {
     /// Records one observation of this duration. `label` is empty for a metric without a label.
-    pub(crate) fn observe(&self, metric: Metric, label: &'static str, duration: Duration) {
+    pub(crate) fn observe(&self, metric: KubeletMetric, label: &'static str, duration: Duration) {
         self.0.lock().series(metric, label).observe(duration);
     }
 
     /// Initializes a series to 0, so that its first observation shows up as an increase.
-    pub(crate) fn declare(&self, metric: Metric, label: &'static str) {
+    pub(crate) fn declare(&self, metric: KubeletMetric, label: &'static str) {
         self.0.lock().series(metric, label);
     }
 
@@ -91,9 +91,9 @@ impl Metrics {
         let started_at = Instant::now();
         let result = call.await;
         let (duration, mut state) = (started_at.elapsed(), self.0.lock());
-        state.series(Metric::Operations, name).observe(duration);
-        state.series(Metric::OperationDuration, name).observe(duration);
-        let errors = state.series(Metric::OperationErrors, name);
+        state.series(KubeletMetric::Operations, name).observe(duration);
+        state.series(KubeletMetric::OperationDuration, name).observe(duration);
+        let errors = state.series(KubeletMetric::OperationErrors, name);
         if result.is_err() {
             errors.observe(duration);
         }
@@ -103,9 +103,9 @@ impl Metrics {
     /// Records a relist that started at `started_at`, and drops the probe metrics of pods that no longer exist.
     pub(crate) fn record_relist(&self, started_at: Instant, exists: impl Fn(&str) -> bool) {
         let mut state = self.0.lock();
-        state.series(Metric::Relist, "").observe(started_at.elapsed());
+        state.series(KubeletMetric::Relist, "").observe(started_at.elapsed());
         let before = state.last_relist.replace(started_at);
-        let intervals = state.series(Metric::RelistInterval, "");
+        let intervals = state.series(KubeletMetric::RelistInterval, "");
         before.into_iter().for_each(|before| intervals.observe(started_at - before));
         state.probes.retain(exists);
     }
@@ -122,7 +122,7 @@ impl Metrics {
 
     /// Renders these metrics for `/metrics`.
     pub(crate) fn render(&self) -> String {
-        let (state, mut text) = (self.0.lock(), PrometheusText::default());
+        let (state, mut text) = (self.0.lock(), PrometheusTextWriter::default());
         for (metric, name, label, help, buckets) in METRIC_DESCS {
             let kind = if buckets.is_empty() { MetricType::Counter } else { MetricType::Histogram };
             text.metric(name, kind, &format!("[ALPHA] {help}"));
@@ -131,7 +131,8 @@ impl Metrics {
                 series.write(&mut text, name, labels);
             }
         }
-        // Always 0, because a kubelet with an invalid configuration does not start.
+        // The configuration error metric is always 0, because a kubelet with an invalid configuration does
+        // not start.
         text.metric(
             "kubelet_node_config_error",
             MetricType::Gauge,
@@ -148,7 +149,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn runtime_operation_metrics_record_count_duration_and_errors() {
-        let metrics = Metrics::default();
+        let metrics = KubeletMetrics::default();
         let slow = async {
             tokio::time::sleep(Duration::from_millis(300)).await;
             Ok::<_, ()>(())

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::histogram::{DEFAULT_BUCKETS, Histogram};
-use crate::stats::text::{MetricType, PrometheusText};
+use crate::stats::text::{MetricType, PrometheusTextWriter};
 
 /// Identifies one probe of one container.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,7 +40,7 @@ impl ProbeMetrics {
     }
 
     pub(super) fn render(&self) -> String {
-        let mut text = PrometheusText::default();
+        let mut text = PrometheusTextWriter::default();
         text.metric("prober_probe_total", MetricType::Counter, "[BETA] Probes of a container by result");
         for (probe, results) in &self.0 {
             for (result, count) in [("successful", results.successful), ("failed", results.failed)] {

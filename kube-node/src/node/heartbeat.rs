@@ -21,30 +21,30 @@ use super::{
     addresses,
     lease::timeout_error,
     machine::MachineInfo,
-    object::{self, ConditionStatuses, NodeStatusInputs},
+    object::{self, NodeConditionStatuses, NodeStatusInputs},
     pod_cidrs,
 };
 use crate::{
     Clock, Result,
     config::{Config, Files},
     devices::DeviceManager,
-    events::{Level, Recorder},
+    events::{KubeletEventRecorder, Level},
     seam::{Runtime, RuntimeInfo},
     volumes::{AttachedVolumes, blocking, in_use},
 };
 
-/// How long the Node watch may lag behind a status update before a difference counts as an overwrite. Also
-/// rate-limits conflicts with another writer.
+/// How long the Node watch may lag behind the kubelet's status update before differing conditions count as
+/// overwritten by another component. Also limits how often the kubelet rewrites them.
 const WATCH_LAG_TOLERANCE: Duration = Duration::from_secs(1);
 
 /// Maintains the Node object: registration, status updates and Lease renewal.
-pub(crate) struct Heartbeat {
+pub(crate) struct NodeStatusUpdater {
     pub(crate) client: Client,
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) config: Arc<Config>,
     pub(crate) machine: MachineInfo,
     pub(crate) clock: Clock,
-    pub(crate) events: Recorder,
+    pub(crate) events: KubeletEventRecorder,
     /// The current memory, disk and PID pressure conditions.
     pub(crate) pressures: watch::Receiver<[bool; 3]>,
     pub(crate) devices: Arc<DeviceManager>,
@@ -58,11 +58,11 @@ pub(crate) struct Heartbeat {
     pub(crate) reconnected: watch::Sender<()>,
 }
 
-/// Parts of the Node object, as last seen by its watch.
+/// The Node's UID, conditions and pod CIDRs, as last seen by the kubelet's watch.
 #[derive(Default)]
 struct ObservedNode {
     uid: watch::Sender<Option<String>>,
-    conditions: watch::Sender<ConditionStatuses>,
+    conditions: watch::Sender<NodeConditionStatuses>,
     pod_cidrs: watch::Sender<Vec<IpNet>>,
 }
 
@@ -72,7 +72,7 @@ fn send_if_changed<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
     }
 }
 
-impl Heartbeat {
+impl NodeStatusUpdater {
     pub(super) fn nodes(&self) -> Api<Node> {
         Api::all(self.client.clone())
     }
@@ -90,7 +90,8 @@ impl Heartbeat {
     /// Creates the Node object, or updates the labels of an existing one.
     async fn register(&self) -> Result<Node> {
         let (nodes, name, labels) = (self.nodes(), &self.config.node_name, object::labels(&self.config));
-        // Read first: even a no-op write goes through admission, and an admission webhook may depend on this node.
+        // Get the Node before writing it: even a no-op write goes through admission, and an admission webhook
+        // may depend on this node.
         let Some(node) = nodes.get_opt(name).await? else {
             return Ok(nodes.create(&PostParams::default(), &object::initial_node(&self.config)).await?);
         };
@@ -105,7 +106,7 @@ impl Heartbeat {
     async fn run_status_loop(
         &self,
         mut reconnected: watch::Receiver<()>,
-        mut live: watch::Receiver<ConditionStatuses>,
+        mut live: watch::Receiver<NodeConditionStatuses>,
     ) {
         let name = self.config.node_name.clone();
         self.events.node(&name, Level::Normal, "Starting", "Starting kubelet.".to_owned());
@@ -122,7 +123,8 @@ impl Heartbeat {
                 Ok(ready) => {
                     last_error.clear();
                     self.ready.send_replace(ready);
-                    // Keep the short check interval until the node is ready.
+                    // Use the configured status check interval only once the node is ready; until then, check
+                    // more often.
                     wait = if ready { self.config.status_check } else { wait };
                 }
                 Err(error) => {
@@ -316,13 +318,13 @@ impl Heartbeat {
 /// Waits until the watched conditions differ from the `reported` ones, for example because the node lifecycle
 /// controller has set them to `Unknown`.
 async fn wait_until_overwritten(
-    live: &mut watch::Receiver<ConditionStatuses>,
-    reported: Option<ConditionStatuses>,
+    live: &mut watch::Receiver<NodeConditionStatuses>,
+    reported: Option<NodeConditionStatuses>,
 ) {
     let Some(reported) = reported else { return std::future::pending().await };
     loop {
         if live.borrow().is_empty() || *live.borrow() == reported {
-            // This cannot fail, because the sender outlives this future.
+            // Waiting on the watch channel cannot fail, because its sender outlives this future.
             let _ = live.changed().await;
             continue;
         }

@@ -12,12 +12,12 @@ use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Heartbeat;
+use super::NodeStatusUpdater;
 use crate::{Error, Result};
 
 const LEASE_NAMESPACE: &str = "kube-node-lease";
 
-impl Heartbeat {
+impl NodeStatusUpdater {
     /// Renews the Lease forever. After an outage it signals `reconnected`, because the node may have been
     /// marked unreachable and its watches may be dead.
     pub(super) async fn run_lease_loop(&self, node_uid: watch::Receiver<Option<String>>) {
@@ -28,8 +28,8 @@ impl Heartbeat {
             owner.take_if(|owner: &mut OwnerReference| {
                 node_uid.borrow().as_ref().is_some_and(|uid| *uid != owner.uid)
             });
-            // Use a timeout, because TCP's backoff would delay retransmitting a lost request by as long as
-            // the outage has already lasted.
+            // Time out the Lease renewal, because TCP's backoff would delay retransmitting a lost request by
+            // as long as the outage has already lasted.
             let result = timeout(period / 2, self.renew_lease(&mut owner)).await;
             if let Err(error) = result.unwrap_or_else(|_| Err(timeout_error())) {
                 tracing::debug!(node = self.config.node_name, %error, "failed to renew the node lease");

@@ -12,7 +12,7 @@ mod pressure;
 mod tests;
 
 pub(crate) use features::report_features;
-pub(crate) use heartbeat::Heartbeat;
+pub(crate) use heartbeat::NodeStatusUpdater;
 pub(crate) use machine::{
     Availability, MachineInfo, disk_availability, image_fs_availability, pid_availability,
     read_eviction_signals,
@@ -20,4 +20,4 @@ pub(crate) use machine::{
 pub(crate) use object::{allocatable, allocatable_amounts, labels};
 pub(crate) use pressure::SIGNALS;
 pub use pressure::{EvictionHard, EvictionSoft};
-pub(crate) use pressure::{MetThreshold, SignalObservations};
+pub(crate) use pressure::{MetEvictionThreshold, SignalObservations};

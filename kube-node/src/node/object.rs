@@ -117,7 +117,8 @@ fn is_extended(resource: &str) -> bool {
 /// The total and healthy device counts of each device plugin resource.
 pub(crate) type DeviceCounts = BTreeMap<String, [usize; 2]>;
 
-/// The inputs that are collected anew for each Node status update.
+/// The runtime state, images, pressure conditions and volumes in use that are collected for each Node status
+/// update.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct NodeStatusInputs {
     pub(crate) runtime: RuntimeInfo,
@@ -238,9 +239,9 @@ fn images(list: &[ImageStatus]) -> Vec<ContainerImage> {
 pub(crate) const KUBELET_CONDITIONS: [&str; 4] = ["MemoryPressure", "DiskPressure", "PIDPressure", "Ready"];
 
 /// The status of each kubelet-owned Node condition, by type.
-pub(crate) type ConditionStatuses = BTreeMap<String, String>;
+pub(crate) type NodeConditionStatuses = BTreeMap<String, String>;
 
-pub(crate) fn kubelet_conditions(status: &NodeStatus) -> ConditionStatuses {
+pub(crate) fn kubelet_conditions(status: &NodeStatus) -> NodeConditionStatuses {
     let own =
         status.conditions.iter().flatten().filter(|item| KUBELET_CONDITIONS.contains(&item.type_.as_str()));
     own.map(|item| (item.type_.clone(), item.status.clone())).collect()
@@ -325,7 +326,7 @@ fn condition(
     }
 }
 
-/// Returns the status without heartbeat times, for comparison.
+/// Returns the Node status without its conditions' heartbeat times, so that two statuses can be compared.
 pub(crate) fn without_heartbeats(status: &NodeStatus) -> NodeStatus {
     let mut status = status.clone();
     status.conditions.iter_mut().flatten().for_each(|c| c.last_heartbeat_time = None);

@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::NodeSpec;
 use kube_node_host::files;
 use tokio::{sync::watch, time::sleep};
 
-use super::Heartbeat;
+use super::NodeStatusUpdater;
 use crate::{
     Error, Result,
     config::Files,
@@ -28,7 +28,7 @@ pub(super) fn from_spec(spec: NodeSpec) -> Vec<IpNet> {
     texts.iter().filter_map(|text| text.parse().ok()).collect()
 }
 
-impl Heartbeat {
+impl NodeStatusUpdater {
     /// Applies each change of the `assigned` pod CIDRs, until the channel closes.
     pub(super) async fn sync_pod_cidrs(&self, mut assigned: watch::Receiver<Vec<IpNet>>) {
         let mut current = self.recorded_cidrs().await;
@@ -50,7 +50,7 @@ impl Heartbeat {
     pub(super) async fn prepare_network(&self, spec: NodeSpec) {
         let cidrs = from_spec(spec);
         if !cidrs.is_empty() && self.runtime.info().await.is_ok_and(|info| !info.network_ready) {
-            // Ignore a failure here; `sync_pod_cidrs` logs it and retries.
+            // Ignore a failure to set the pod CIDRs; `sync_pod_cidrs` logs it and retries.
             let _ = self.runtime.set_pod_cidrs(&cidrs).await;
         }
     }
@@ -62,7 +62,8 @@ impl Heartbeat {
         }
         if !former.is_empty() {
             self.stop_stale_sandboxes(former, cidrs).await?;
-            // Check again, because a sandbox that was being created had its IP but was not listed yet.
+            // Look for sandboxes with stale IPs a second time, because a sandbox that was being created had
+            // its IP but was not listed yet.
             sleep(self.config.status_check).await;
             self.stop_stale_sandboxes(former, cidrs).await?;
         }

@@ -26,7 +26,8 @@ impl Threshold {
         }
     }
 
-    /// Returns the threshold as an absolute amount if less than that is available.
+    /// Returns the eviction threshold as an absolute amount if less of the resource is available, and `None`
+    /// otherwise.
     fn violated_minimum(self, observed: Availability) -> Option<u64> {
         let minimum = self.amount_of(observed.capacity as f64);
         // A filesystem without inode accounting reports a capacity of 0, which is not pressure.
@@ -52,7 +53,7 @@ pub(crate) type SignalObservations = [Availability; 6];
 
 /// An eviction threshold that is met.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct MetThreshold {
+pub(crate) struct MetEvictionThreshold {
     /// The index of the threshold's signal in [`SIGNALS`].
     pub(crate) signal: usize,
     pub(crate) minimum: u64,
@@ -143,11 +144,11 @@ impl EvictionHard {
         }
     }
 
-    /// Returns the thresholds that are met.
-    pub(crate) fn thresholds_met(&self, observed: &SignalObservations) -> Vec<MetThreshold> {
+    /// Returns the hard eviction thresholds that the observed signals meet.
+    pub(crate) fn thresholds_met(&self, observed: &SignalObservations) -> Vec<MetEvictionThreshold> {
         let all = self.thresholds.iter().zip(observed).enumerate();
         let crossed = all.filter_map(|(signal, (threshold, observed))| {
-            Some(MetThreshold {
+            Some(MetEvictionThreshold {
                 signal,
                 minimum: (*threshold)?.violated_minimum(*observed)?,
                 available: observed.available,
@@ -206,8 +207,11 @@ impl EvictionSoft {
         Ok(Self { thresholds, grace_periods: periods.map(Option::unwrap_or_default) })
     }
 
-    /// Returns the thresholds that are met, each with its grace period.
-    pub(crate) fn thresholds_met(&self, observed: &SignalObservations) -> Vec<(MetThreshold, Duration)> {
+    /// Returns the soft eviction thresholds that the observed signals meet, each with its grace period.
+    pub(crate) fn thresholds_met(
+        &self,
+        observed: &SignalObservations,
+    ) -> Vec<(MetEvictionThreshold, Duration)> {
         self.thresholds
             .thresholds_met(observed)
             .into_iter()
@@ -256,7 +260,7 @@ mod tests {
             free.map(|free| Availability { available: free, capacity: 2000 })
         };
         assert_eq!(rules.thresholds_met(&observed(1024, 1000, 10)), []);
-        let crossed = |signal, minimum| MetThreshold { signal, minimum, available: minimum - 1 };
+        let crossed = |signal, minimum| MetEvictionThreshold { signal, minimum, available: minimum - 1 };
         let expected = [crossed(0, 1024), crossed(1, 1000), crossed(5, 10)];
         assert_eq!(rules.thresholds_met(&observed(1023, 999, 9)), expected);
     }

@@ -60,7 +60,7 @@ async fn try_register<'a>(
     let endpoint = if info.endpoint.is_empty() { socket.to_owned() } else { info.endpoint.into() };
     let plugin = DiscoveredPlugin { name: info.name, endpoint, versions: info.versions };
     let registered = match handlers.get(info.kind.as_str()) {
-        // Do not cancel this call, because the handler may already have registered the plugin.
+        // Do not cancel the handler's `register` call, because it may already have registered the plugin.
         Some(handler) => handler.register(&plugin).await.map(|()| handler),
         None => Err(Error::Invalid(format!("no handler registered for plugin type: {}", info.kind))),
     };

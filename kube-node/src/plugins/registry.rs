@@ -13,7 +13,7 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use super::{
     PluginHandler,
     registration::{PluginHandlers, run_plugin_registration},
-    sockets::{SocketIdentity, scan_sockets},
+    sockets::{SocketFileId, scan_sockets},
 };
 use crate::{Error, Result, log::DirWatcher, volumes::blocking};
 
@@ -26,8 +26,8 @@ const RESCAN_INTERVAL: Duration = Duration::from_secs(10);
 const WATCHED_EVENTS: InotifyEvents = InotifyEvents::Names;
 
 /// A discovered plugin socket, with the task that manages its registration.
-struct WatchedSocket {
-    identity: SocketIdentity,
+struct WatchedPluginSocket {
+    identity: SocketFileId,
     removed: CancellationToken,
     task: AbortOnDropHandle<()>,
 }
@@ -36,7 +36,7 @@ struct WatchedSocket {
 pub(crate) struct PluginWatcher {
     dir: PathBuf,
     handlers: Arc<PluginHandlers>,
-    plugins: BTreeMap<PathBuf, WatchedSocket>,
+    plugins: BTreeMap<PathBuf, WatchedPluginSocket>,
 }
 
 impl PluginWatcher {
@@ -82,9 +82,10 @@ impl PluginWatcher {
     }
 
     /// Deregisters the plugins whose sockets were removed or replaced, and registers the new ones.
-    async fn reconcile(&mut self, found: BTreeMap<PathBuf, SocketIdentity>) {
-        let is_gone = |path: &PathBuf, plugin: &mut WatchedSocket| found.get(path) != Some(&plugin.identity);
-        let removed: Vec<WatchedSocket> =
+    async fn reconcile(&mut self, found: BTreeMap<PathBuf, SocketFileId>) {
+        let is_gone =
+            |path: &PathBuf, plugin: &mut WatchedPluginSocket| found.get(path) != Some(&plugin.identity);
+        let removed: Vec<WatchedPluginSocket> =
             self.plugins.extract_if(.., is_gone).map(|(_, plugin)| plugin).collect();
         for plugin in removed {
             plugin.removed.cancel();
@@ -102,11 +103,11 @@ impl PluginWatcher {
 
 fn spawn_registration(
     socket: PathBuf,
-    identity: SocketIdentity,
+    identity: SocketFileId,
     handlers: Arc<PluginHandlers>,
-) -> WatchedSocket {
+) -> WatchedPluginSocket {
     let removed = CancellationToken::new();
     let token = removed.clone();
     let task = tokio::spawn(async move { run_plugin_registration(&socket, &handlers, &token).await });
-    WatchedSocket { identity, removed, task: AbortOnDropHandle::new(task) }
+    WatchedPluginSocket { identity, removed, task: AbortOnDropHandle::new(task) }
 }

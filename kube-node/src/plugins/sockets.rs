@@ -13,16 +13,16 @@ const MAX_DEPTH: usize = 4;
 
 /// Identifies a socket file, to detect its replacement: device, inode, and modification time in seconds and
 /// nanoseconds.
-pub(super) type SocketIdentity = (u64, u64, i64, i64);
+pub(super) type SocketFileId = (u64, u64, i64, i64);
 
 /// Lists the sockets in a directory and its subdirectories, skipping hidden entries.
-pub(super) fn scan_sockets(dir: &Path) -> io::Result<BTreeMap<PathBuf, SocketIdentity>> {
+pub(super) fn scan_sockets(dir: &Path) -> io::Result<BTreeMap<PathBuf, SocketFileId>> {
     let mut found = BTreeMap::new();
     scan_dir(dir, MAX_DEPTH, &mut found)?;
     Ok(found)
 }
 
-fn scan_dir(dir: &Path, depth: usize, found: &mut BTreeMap<PathBuf, SocketIdentity>) -> io::Result<()> {
+fn scan_dir(dir: &Path, depth: usize, found: &mut BTreeMap<PathBuf, SocketFileId>) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         // Skip an entry that is removed during the scan.

@@ -1,4 +1,5 @@
-//! Exponential backoff for restarts and pulls: 10 s, doubling up to 300 s, and reset after 600 s without a failure.
+//! Exponential backoff for container restarts and image pulls: 10 s, doubling up to 300 s, and reset after
+//! 600 s without a failure.
 
 use jiff::{SignedDuration, Timestamp};
 

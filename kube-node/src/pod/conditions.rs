@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::{ContainerStatus, PodCondition};
 
 use super::{
     phase::{PodPhase, is_terminal_phase},
-    plan::SyncInput,
+    plan::PodSyncInput,
     resize::is_resize_in_progress,
     restart_all,
     spec::{ContainerKind, PodContainer},
@@ -15,7 +15,7 @@ use super::{
 pub(crate) const RESIZE_CONDITIONS: [&str; 2] = ["PodResizePending", "PodResizeInProgress"];
 
 /// A computed pod condition, before its transition time is derived from the previous status.
-struct ComputedCondition {
+struct ComputedPodCondition {
     kind: &'static str,
     status: bool,
     reason: Option<&'static str>,
@@ -25,7 +25,7 @@ struct ComputedCondition {
 /// Returns the kubelet's pod conditions, followed by those of other components. A transition time changes
 /// only when the condition's status does.
 pub(crate) fn compute(
-    input: &SyncInput<'_>,
+    input: &PodSyncInput<'_>,
     phase: PodPhase,
     init: &[ContainerStatus],
     apps: &[ContainerStatus],
@@ -33,9 +33,11 @@ pub(crate) fn compute(
 ) -> Vec<PodCondition> {
     let containers_ready = containers_ready(input, phase, init, apps);
     let ready = match containers_ready.status {
-        false => {
-            ComputedCondition { kind: "Ready", message: containers_ready.message.clone(), ..containers_ready }
-        }
+        false => ComputedPodCondition {
+            kind: "Ready",
+            message: containers_ready.message.clone(),
+            ..containers_ready
+        },
         true => readiness_gates_condition(input, old),
     };
     let computed = [
@@ -57,8 +59,11 @@ pub(crate) fn compute(
 }
 
 /// Returns the conditions that most pods lack: `DisruptionTarget`, `PodResizePending` and `PodResizeInProgress`.
-fn transient_conditions(input: &SyncInput<'_>, phase: PodPhase) -> impl Iterator<Item = ComputedCondition> {
-    let active = |kind, reason, message| ComputedCondition { kind, status: true, reason, message };
+fn transient_conditions(
+    input: &PodSyncInput<'_>,
+    phase: PodPhase,
+) -> impl Iterator<Item = ComputedPodCondition> {
+    let active = |kind, reason, message| ComputedPodCondition { kind, status: true, reason, message };
     let state = input.memory;
     let ending = state.termination.as_ref().filter(|ending| ending.is_disruption && is_terminal_phase(phase));
     let disruption =
@@ -72,19 +77,19 @@ fn transient_conditions(input: &SyncInput<'_>, phase: PodPhase) -> impl Iterator
     disruption.into_iter().chain(pending).chain(in_progress)
 }
 
-fn restart_all_condition(input: &SyncInput<'_>) -> Option<ComputedCondition> {
+fn restart_all_condition(input: &PodSyncInput<'_>) -> Option<ComputedPodCondition> {
     let (kind, status) = (restart_all::RESTARTING_CONDITION, input.is_between_rounds());
     let reason = status.then_some("RestartAllContainersStarted");
-    input.may_restart_all().then_some(ComputedCondition { kind, status, reason, message: None })
+    input.may_restart_all().then_some(ComputedPodCondition { kind, status, reason, message: None })
 }
 
-fn simple_condition(kind: &'static str, status: bool) -> ComputedCondition {
-    ComputedCondition { kind, status, reason: None, message: None }
+fn simple_condition(kind: &'static str, status: bool) -> ComputedPodCondition {
+    ComputedPodCondition { kind, status, reason: None, message: None }
 }
 
 fn to_pod_condition(
-    input: &SyncInput<'_>,
-    computed: ComputedCondition,
+    input: &PodSyncInput<'_>,
+    computed: ComputedPodCondition,
     old: &[PodCondition],
 ) -> PodCondition {
     let status = if computed.status { "True" } else { "False" };
@@ -109,13 +114,13 @@ fn format_names<'a>(list: impl Iterator<Item = &'a PodContainer>) -> Option<Stri
 }
 
 fn containers_ready(
-    input: &SyncInput<'_>,
+    input: &PodSyncInput<'_>,
     phase: PodPhase,
     init: &[ContainerStatus],
     apps: &[ContainerStatus],
-) -> ComputedCondition {
+) -> ComputedPodCondition {
     let kind = "ContainersReady";
-    let done = |reason| ComputedCondition { kind, status: false, reason: Some(reason), message: None };
+    let done = |reason| ComputedPodCondition { kind, status: false, reason: Some(reason), message: None };
     match phase {
         PodPhase::Succeeded => return done("PodCompleted"),
         PodPhase::Failed => return done("PodFailed"),
@@ -126,7 +131,7 @@ fn containers_ready(
         input.containers.iter().filter(|c| matches!(c.kind, ContainerKind::Sidecar | ContainerKind::App));
     match format_names(counted.filter(|c| !is_ready(c))) {
         None => simple_condition(kind, true),
-        Some(unready) => ComputedCondition {
+        Some(unready) => ComputedPodCondition {
             kind,
             status: false,
             reason: Some("ContainersNotReady"),
@@ -135,13 +140,14 @@ fn containers_ready(
     }
 }
 
-fn initialized(input: &SyncInput<'_>, phase: PodPhase, init: &[ContainerStatus]) -> ComputedCondition {
+fn initialized(input: &PodSyncInput<'_>, phase: PodPhase, init: &[ContainerStatus]) -> ComputedPodCondition {
     let kind = "Initialized";
     if phase == PodPhase::Succeeded {
-        return ComputedCondition { kind, status: true, reason: Some("PodCompleted"), message: None };
+        return ComputedPodCondition { kind, status: true, reason: Some("PodCompleted"), message: None };
     }
     let mut apps = input.containers.iter().filter(|c| c.kind == ContainerKind::App);
-    // Trust the reported condition, because the containers of a terminated pod may have been garbage collected.
+    // Trust the `Initialized` condition in the pod's existing status, because the containers of a terminated
+    // pod may have been garbage collected.
     let mut reported = input.pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let was_initialized = is_terminal_phase(phase) && reported.any(|c| c.type_ == kind && c.status == "True");
     if was_initialized
@@ -158,7 +164,7 @@ fn initialized(input: &SyncInput<'_>, phase: PodPhase, init: &[ContainerStatus])
         input.containers.iter().filter(|c| matches!(c.kind, ContainerKind::Sidecar | ContainerKind::Init));
     match format_names(counted.filter(|c| !complete(c))) {
         None => simple_condition(kind, true),
-        Some(incomplete) => ComputedCondition {
+        Some(incomplete) => ComputedPodCondition {
             kind,
             status: false,
             reason: Some("ContainersNotInitialized"),
@@ -168,7 +174,7 @@ fn initialized(input: &SyncInput<'_>, phase: PodPhase, init: &[ContainerStatus])
 }
 
 /// Computes `Ready` from the readiness gates, for a pod whose containers are all ready.
-fn readiness_gates_condition(input: &SyncInput<'_>, old: &[PodCondition]) -> ComputedCondition {
+fn readiness_gates_condition(input: &PodSyncInput<'_>, old: &[PodCondition]) -> ComputedPodCondition {
     let gates = input.pod.spec.as_ref().and_then(|s| s.readiness_gates.as_deref()).unwrap_or_default();
     let problems = gates.iter().filter_map(|gate| {
         let name = &gate.condition_type;
@@ -183,7 +189,7 @@ fn readiness_gates_condition(input: &SyncInput<'_>, old: &[PodCondition]) -> Com
     let problems: Vec<String> = problems.collect();
     match problems.is_empty() {
         true => simple_condition("Ready", true),
-        false => ComputedCondition {
+        false => ComputedPodCondition {
             kind: "Ready",
             status: false,
             reason: Some("ReadinessGatesNotReady"),

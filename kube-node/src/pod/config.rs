@@ -133,9 +133,10 @@ fn port_mappings(spec: &PodSpec) -> Vec<PortMapping> {
     mapped.collect()
 }
 
-/// The inputs to a container's configuration other than the pod.
+/// The values besides the Pod object that a container's runtime configuration is built from, such as its
+/// image, environment and mounts.
 #[derive(Debug)]
-pub(crate) struct ContainerInputs {
+pub(crate) struct ContainerConfigInputs {
     pub(crate) attempt: u32,
     pub(crate) image: ImageStatus,
     pub(crate) envs: Vec<(String, String)>,
@@ -151,7 +152,7 @@ pub(crate) struct ContainerInputs {
 pub(crate) fn container_config(
     pod: &Pod,
     container: &PodContainer,
-    inputs: ContainerInputs,
+    inputs: ContainerConfigInputs,
 ) -> Result<ContainerConfig> {
     let spec = &container.spec;
     let security = container_security(pod, container, &inputs.image, inputs.target, &inputs.seccomp)?;

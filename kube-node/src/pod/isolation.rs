@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn security_pod_is_rejected_without_requested_isolation() {
+    fn security_pod_is_rejected_if_runtime_lacks_requested_isolation() {
         let none = Isolation::default();
         for (host_users, handler, supported, expected) in [
             (None, "", none, ""),
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn security_container_is_rejected_without_requested_isolation() {
+    fn security_container_is_rejected_if_runtime_lacks_requested_isolation() {
         for (apparmor, seccomp, privileged, supported, expected) in [
             (Value::Null, SecurityProfile::Unconfined, false, Isolation::default(), ""),
             (Value::Null, SecurityProfile::RuntimeDefault, true, Isolation::default(), ""),

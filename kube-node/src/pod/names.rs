@@ -15,6 +15,6 @@ pub(crate) const RUNTIME_HANDLER: &str = "io.kubernetes.pod.runtimeHandler";
 pub(crate) const GRACE_PERIOD: &str = "io.kubernetes.pod.terminationGracePeriod";
 /// The sandbox annotation with the root directory of the kubelet that created the sandbox.
 pub(crate) const KUBELET_ROOT_DIR: &str = "cluster.local/kubelet-root-dir";
-/// The container annotation with the number of `RestartAllContainers` rounds that the pod had been through
+/// The container annotation with the number of `RestartAllContainers` restarts that the pod had been through
 /// when the container was created. Absent for zero.
 pub(crate) const RESTART_ALL_ROUND: &str = "cluster.local/restart-all-containers-round";

@@ -22,8 +22,8 @@ impl ObservedPod {
     pub(crate) fn new(mut sandboxes: Vec<SandboxStatus>, mut containers: Vec<ContainerStatus>) -> Self {
         sandboxes.sort_by_key(|s| std::cmp::Reverse((s.attempt, s.created_at)));
         containers.sort_by_key(|c| std::cmp::Reverse((c.attempt, c.created_at)));
-        // Drop the labels and annotations: this value lives as long as the pod, and even the smallest map
-        // outweighs all other fields.
+        // Drop the sandboxes' labels and annotations: the observed state lives as long as the pod, and even
+        // the smallest map takes more memory than all other fields.
         for sandbox in &mut sandboxes {
             sandbox.labels.clear();
             sandbox.annotations =
@@ -46,7 +46,8 @@ impl ObservedPod {
         self.annotations_of(id)?.0.as_deref()
     }
 
-    /// Returns the `RestartAllContainers` round in which a container was created. See [`super::restart_all`].
+    /// Returns how many `RestartAllContainers` restarts the pod had been through when a container was
+    /// created. See [`super::restart_all`].
     pub(crate) fn round(&self, id: &ContainerId) -> u32 {
         self.annotations_of(id).map_or(0, |(_, round)| *round)
     }
@@ -105,9 +106,9 @@ pub(crate) fn is_alive(c: &ContainerStatus) -> bool {
 
 /// The key of an in-flight operation on a pod. Two operations with the same key never run concurrently.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum OperationKey {
+pub(crate) enum PodOperationKey {
     /// Volumes are being mounted or unmounted.
-    VolumeMountState,
+    Volumes,
     /// A sandbox is being created, stopped or removed.
     Sandbox,
     /// The container with this name is being started.
@@ -135,18 +136,18 @@ pub(crate) enum VolumeMountState {
 
 /// Why a container failed to start, and when to retry.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct StartFailure {
+pub(crate) struct ContainerStartFailure {
     /// The waiting reason, such as `ErrImagePull` or `CreateContainerConfigError`.
     pub(crate) reason: &'static str,
     pub(crate) message: String,
     /// The time of the next start attempt.
     pub(crate) retry_at: Timestamp,
-    /// The backoff reason (such as `ImagePullBackOff`) and message that replace the initial ones from the
-    /// given time on.
+    /// The backoff reason (such as `ImagePullBackOff`) and message, and the time from which they replace the
+    /// failure's own in the container status.
     pub(crate) backoff_reason: Option<(Timestamp, &'static str, String)>,
 }
 
-impl StartFailure {
+impl ContainerStartFailure {
     /// Returns the waiting reason and message to report at `now`.
     pub(crate) fn reason_at(&self, now: Timestamp) -> (&'static str, &str) {
         match &self.backoff_reason {
@@ -158,7 +159,7 @@ impl StartFailure {
 
 /// The probe results of a running container.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct ContainerHealth {
+pub(crate) struct ContainerProbeState {
     /// Whether the postStart hook has finished and the startup probe, if any, has succeeded.
     pub(crate) started: bool,
     /// Whether the readiness probe succeeds, or there is none.
@@ -190,15 +191,15 @@ pub(crate) struct PodTermination {
 pub(crate) struct PodWorkerState {
     /// When the pod worker started.
     pub(crate) started_at: Option<Timestamp>,
-    pub(crate) in_flight: BTreeSet<OperationKey>,
+    pub(crate) in_flight: BTreeSet<PodOperationKey>,
     pub(crate) volumes: VolumeMountState,
     /// The crash loop backoff of each container.
     pub(crate) crash_backoffs: BTreeMap<String, Backoff>,
     /// The last start failure of each container.
-    pub(crate) start_failures: BTreeMap<String, StartFailure>,
+    pub(crate) start_failures: BTreeMap<String, ContainerStartFailure>,
     /// The image pull backoff of each container.
     pub(crate) pull_backoffs: BTreeMap<String, Backoff>,
-    pub(crate) health: VecMap<ContainerId, ContainerHealth>,
+    pub(crate) health: VecMap<ContainerId, ContainerProbeState>,
     /// The grace period deadline of each container that is being stopped.
     pub(crate) stopping: BTreeMap<ContainerId, Timestamp>,
     /// The restart counts from the API server's status, for containers that the runtime no longer has.
@@ -231,7 +232,8 @@ pub(crate) struct PodWorkerState {
     pub(crate) pod_level_resources: Option<Box<ResourceRequirements>>,
     /// The health of each container's devices.
     pub(crate) device_health: Vec<(String, Vec<ResourceStatus>)>,
-    /// Whether the API server drops the status fields of Kubernetes 1.36, which would otherwise be resent forever.
+    /// Whether the API server is too old to store the pod status fields added in Kubernetes 1.36, which would
+    /// otherwise be resent forever.
     pub(crate) api_drops_new_fields: bool,
     /// The IPs of the last ready sandbox, kept while the pod terminates.
     pub(crate) pod_ips: Vec<std::net::IpAddr>,
@@ -239,14 +241,14 @@ pub(crate) struct PodWorkerState {
 
 impl PodWorkerState {
     pub(crate) fn is_starting(&self, name: &str) -> bool {
-        self.in_flight.contains(&OperationKey::Start(name.to_owned()))
+        self.in_flight.contains(&PodOperationKey::Start(name.to_owned()))
     }
 
     pub(crate) fn has_operation_on(&self, c: &ContainerStatus) -> bool {
         let keys = [
-            OperationKey::PreStop(c.id.clone()),
-            OperationKey::Stop(c.id.clone()),
-            OperationKey::Remove(c.id.clone()),
+            PodOperationKey::PreStop(c.id.clone()),
+            PodOperationKey::Stop(c.id.clone()),
+            PodOperationKey::Remove(c.id.clone()),
         ];
         self.is_starting(&c.name) || keys.iter().any(|key| self.in_flight.contains(key))
     }
@@ -263,9 +265,9 @@ impl PodWorkerState {
     /// Returns whether a container is being started, stopped or removed. Hooks and resizes do not count, so
     /// that a hung one cannot block the cleanup of a pod whose containers have exited.
     pub(crate) fn has_container_operation(&self) -> bool {
-        self.in_flight
-            .iter()
-            .any(|b| matches!(b, OperationKey::Start(_) | OperationKey::Stop(_) | OperationKey::Remove(_)))
+        self.in_flight.iter().any(|b| {
+            matches!(b, PodOperationKey::Start(_) | PodOperationKey::Stop(_) | PodOperationKey::Remove(_))
+        })
     }
 
     pub(crate) fn is_started(&self, id: &ContainerId) -> bool {
@@ -273,7 +275,7 @@ impl PodWorkerState {
     }
 
     pub(crate) fn is_sandbox_busy(&self) -> bool {
-        self.in_flight.contains(&OperationKey::Sandbox)
+        self.in_flight.contains(&PodOperationKey::Sandbox)
     }
 
     /// Returns the attempt number for a container's next instance.

@@ -4,8 +4,8 @@ use k8s_openapi::api::core::v1::{Pod, PodStatus};
 
 use super::{
     mirror::is_static,
-    observed::{OperationKey, is_alive},
-    plan::{SyncInput, should_restart},
+    observed::{PodOperationKey, is_alive},
+    plan::{PodSyncInput, should_restart},
     spec::{ContainerKind, PodContainer, RestartPolicy, pod_restart_policy},
 };
 use crate::seam::ContainerState;
@@ -46,7 +46,7 @@ pub(crate) fn is_pod_terminal(pod: &Pod) -> bool {
 }
 
 /// Returns the terminal phase that the API server already has for the pod, if any.
-pub(crate) fn reported_terminal_phase(input: &SyncInput<'_>) -> Option<PodPhase> {
+pub(crate) fn reported_terminal_phase(input: &PodSyncInput<'_>) -> Option<PodPhase> {
     match input.pod.status.as_ref().and_then(|s| s.phase.as_deref()) {
         Some("Succeeded") => Some(PodPhase::Succeeded),
         Some("Failed") => Some(PodPhase::Failed),
@@ -55,7 +55,7 @@ pub(crate) fn reported_terminal_phase(input: &SyncInput<'_>) -> Option<PodPhase>
 }
 
 #[derive(Default)]
-struct ContainerCounts {
+struct ContainerStateCounts {
     waiting: usize,
     running: usize,
     stopped: usize,
@@ -64,7 +64,7 @@ struct ContainerCounts {
 
 /// Returns the phase that a pod is heading for while it should be running. The phase is terminal as soon as
 /// only sidecars would keep running, and those are then stopped. A terminal phase never changes.
-pub(crate) fn target_phase(input: &SyncInput<'_>) -> PodPhase {
+pub(crate) fn target_phase(input: &PodSyncInput<'_>) -> PodPhase {
     if input.memory.termination.is_some() {
         return PodPhase::Failed;
     }
@@ -93,8 +93,8 @@ pub(crate) fn target_phase(input: &SyncInput<'_>) -> PodPhase {
 
 /// Returns the phase to report for a pod heading for `target`. A terminal phase is reported only once no
 /// container runs, because it frees the pod's resources and devices for other pods and completes its Job.
-pub(crate) fn phase_to_report(input: &SyncInput<'_>, target: PodPhase) -> PodPhase {
-    let starts = input.memory.in_flight.iter().any(|busy| matches!(busy, OperationKey::Start(_)));
+pub(crate) fn phase_to_report(input: &PodSyncInput<'_>, target: PodPhase) -> PodPhase {
+    let starts = input.memory.in_flight.iter().any(|busy| matches!(busy, PodOperationKey::Start(_)));
     let runs = starts || input.observed.containers().iter().any(is_alive);
     if !is_terminal_phase(target) || !runs || reported_terminal_phase(input).is_some() {
         return target;
@@ -108,8 +108,8 @@ pub(crate) fn phase_to_report(input: &SyncInput<'_>, target: PodPhase) -> PodPha
     }
 }
 
-/// Returns the phase of a pod that was told to stop and has stopped.
-pub(crate) fn stopped_phase(input: &SyncInput<'_>) -> PodPhase {
+/// Returns the phase of a pod that the kubelet has finished terminating.
+pub(crate) fn stopped_phase(input: &PodSyncInput<'_>) -> PodPhase {
     if let Some(phase) = reported_terminal_phase(input) {
         return phase;
     }
@@ -129,7 +129,7 @@ pub(crate) fn stopped_phase(input: &SyncInput<'_>) -> PodPhase {
 
 /// Returns `Pending` while init containers run, `Failed` if one has failed permanently, and `None` once they
 /// are done.
-fn init_phase(input: &SyncInput<'_>) -> Option<PodPhase> {
+fn init_phase(input: &PodSyncInput<'_>) -> Option<PodPhase> {
     let mut apps = input.containers.iter().filter(|c| c.kind == ContainerKind::App);
     if apps.clone().any(|c| input.current_instance(c.name()).is_some()) {
         return None;
@@ -148,8 +148,8 @@ fn init_phase(input: &SyncInput<'_>) -> Option<PodPhase> {
     None
 }
 
-fn count_app_containers(input: &SyncInput<'_>) -> ContainerCounts {
-    let mut counts = ContainerCounts::default();
+fn count_app_containers(input: &PodSyncInput<'_>) -> ContainerStateCounts {
+    let mut counts = ContainerStateCounts::default();
     for container in input.containers.iter().filter(|c| c.kind == ContainerKind::App) {
         match input.observed.latest(container.name()).filter(|c| !input.is_starting(c)) {
             Some(c) if is_alive(c) => counts.running += 1,
@@ -165,7 +165,7 @@ fn count_app_containers(input: &SyncInput<'_>) -> ContainerCounts {
     counts
 }
 
-fn will_restart(input: &SyncInput<'_>, container: &PodContainer) -> bool {
+fn will_restart(input: &PodSyncInput<'_>, container: &PodContainer) -> bool {
     match input.observed.latest(container.name()) {
         Some(c) if c.state == ContainerState::Exited => should_restart(input, container, c),
         Some(_) => true,

@@ -7,12 +7,12 @@ use k8s_openapi::api::core::v1::Pod;
 
 use super::{
     backoff::Backoff,
-    observed::{EVICTED, ObservedPod, OperationKey, PodWorkerState, VolumeMountState, is_alive},
+    observed::{EVICTED, ObservedPod, PodOperationKey, PodWorkerState, VolumeMountState, is_alive},
     phase::{has_terminal_phase, is_terminal_phase, target_phase},
     resize, restart_all,
     security::has_user_namespace,
     spec::{ContainerKind, PodContainer, RestartPolicy, pod_restart_policy},
-    stop::{StopRequest, remove_deleted_pod, remove_evicted, stop_container, stop_pod},
+    stop::{ContainerStopRequest, remove_deleted_pod, remove_evicted, stop_container, stop_pod},
 };
 use crate::seam::{ContainerId, ContainerState, ContainerStatus, SandboxId, SandboxState};
 
@@ -73,18 +73,18 @@ pub(crate) enum PodAction {
     Unmount,
     /// Delete the pod from the API server with a grace period of 0.
     DeletePod,
-    /// The pod is fully cleaned up, so its worker exits.
+    /// The pod is fully cleaned up, so its pod worker exits.
     Forget,
 }
 
 /// The actions to run for a pod, and the latest time for its next sync.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct SyncPlan {
+pub(crate) struct PodSyncPlan {
     pub(crate) actions: Vec<PodAction>,
     pub(crate) wake: Option<Timestamp>,
 }
 
-impl SyncPlan {
+impl PodSyncPlan {
     pub(super) fn wake_at(&mut self, at: Timestamp) {
         self.wake = Some(self.wake.map_or(at, |w| w.min(at)));
     }
@@ -92,7 +92,7 @@ impl SyncPlan {
 
 /// The inputs for computing a pod's actions and status.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct SyncInput<'a> {
+pub(crate) struct PodSyncInput<'a> {
     pub(crate) pod: &'a Pod,
     pub(crate) containers: &'a [PodContainer],
     pub(crate) observed: &'a ObservedPod,
@@ -100,7 +100,7 @@ pub(crate) struct SyncInput<'a> {
     pub(crate) now: Timestamp,
 }
 
-impl SyncInput<'_> {
+impl PodSyncInput<'_> {
     /// Returns whether a container is running but not fully started, because its `postStart` hook may still
     /// be running.
     pub(crate) fn is_starting(&self, c: &ContainerStatus) -> bool {
@@ -123,7 +123,7 @@ pub(crate) fn termination_grace_seconds(pod: &Pod) -> i64 {
 /// Returns a pod's desired state. `deleted_at` is when the pod disappeared from the API server, and
 /// `terminated_at` is when the kubelet decided to terminate it.
 pub(crate) fn desired_state(
-    input: &SyncInput<'_>,
+    input: &PodSyncInput<'_>,
     deleted_at: Option<Timestamp>,
     terminated_at: Option<Timestamp>,
 ) -> DesiredPodState {
@@ -150,8 +150,8 @@ pub(crate) fn desired_state(
 }
 
 /// Computes the actions that move a pod towards its desired state.
-pub(crate) fn plan(input: &SyncInput<'_>, desired: DesiredPodState) -> SyncPlan {
-    let mut plan = SyncPlan::default();
+pub(crate) fn plan(input: &PodSyncInput<'_>, desired: DesiredPodState) -> PodSyncPlan {
+    let mut plan = PodSyncPlan::default();
     match desired {
         DesiredPodState::Run if is_terminal_phase(target_phase(input)) => {
             stop_pod(input, &mut plan, input.now + SignedDuration::from_secs(30));
@@ -160,7 +160,7 @@ pub(crate) fn plan(input: &SyncInput<'_>, desired: DesiredPodState) -> SyncPlan 
         DesiredPodState::Run => plan_running(input, &mut plan),
         DesiredPodState::Stop { deadline } => {
             if stop_pod(input, &mut plan, deadline) && input.pod.metadata.deletion_timestamp.is_some() {
-                push_unless_busy(input, &mut plan, OperationKey::Delete, PodAction::DeletePod);
+                push_unless_busy(input, &mut plan, PodOperationKey::Delete, PodAction::DeletePod);
             }
             remove_evicted(input, &mut plan);
         }
@@ -173,14 +173,19 @@ pub(crate) fn plan(input: &SyncInput<'_>, desired: DesiredPodState) -> SyncPlan 
     plan
 }
 
-fn push_unless_busy(input: &SyncInput<'_>, plan: &mut SyncPlan, key: OperationKey, action: PodAction) {
+fn push_unless_busy(
+    input: &PodSyncInput<'_>,
+    plan: &mut PodSyncPlan,
+    key: PodOperationKey,
+    action: PodAction,
+) {
     if !input.memory.in_flight.contains(&key) {
         plan.actions.push(action);
     }
 }
 
 /// Plans the actions for a pod that should be running.
-fn plan_running(input: &SyncInput<'_>, plan: &mut SyncPlan) {
+fn plan_running(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
     remove_old_instances(input, plan);
     mount_volumes(input, plan);
     if !restart_all::kill_superseded(input, plan) {
@@ -209,7 +214,7 @@ fn plan_running(input: &SyncInput<'_>, plan: &mut SyncPlan) {
 
 /// Removes old container instances and sandboxes. Each container keeps its latest instance and the exited one
 /// before it, for logs and `lastState`.
-fn remove_old_instances(input: &SyncInput<'_>, plan: &mut SyncPlan) {
+fn remove_old_instances(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
     for container in input.containers {
         let exited = input.observed.instances(container.name()).skip(1).filter(|c| !is_alive(c));
         for old in exited.skip(1).filter(|c| !input.memory.has_operation_on(c)) {
@@ -221,18 +226,17 @@ fn remove_old_instances(input: &SyncInput<'_>, plan: &mut SyncPlan) {
     }
     let current = input.observed.ready_sandbox().map(|s| &s.id);
     let outdated = input.observed.sandboxes().iter().skip(1).find(|s| {
-        // Without a ready sandbox, the newest may still become ready. Dead sandboxes are removed anyway, or
-        // they would pile up in a crash loop.
+        // Without a ready sandbox, keep a sandbox that may still become ready. Dead sandboxes are removed
+        // anyway, or they would pile up in a crash loop.
         (current.is_some() || s.state == SandboxState::NotReady)
             && !input.observed.containers().iter().any(|c| c.sandbox == s.id)
     });
     plan.actions.extend(outdated.map(|s| PodAction::RemoveSandbox(s.id.clone())));
 }
 
-fn mount_volumes(input: &SyncInput<'_>, plan: &mut SyncPlan) {
+fn mount_volumes(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
     let state = input.memory;
-    if state.volumes == VolumeMountState::Mounted || state.in_flight.contains(&OperationKey::VolumeMountState)
-    {
+    if state.volumes == VolumeMountState::Mounted || state.in_flight.contains(&PodOperationKey::Volumes) {
         return;
     }
     match state.mount_retry.filter(|at| *at > input.now) {
@@ -242,14 +246,14 @@ fn mount_volumes(input: &SyncInput<'_>, plan: &mut SyncPlan) {
 }
 
 /// Creates a sandbox for a pod that has no ready one, after stopping the containers in broken sandboxes.
-fn create_sandbox(input: &SyncInput<'_>, plan: &mut SyncPlan) {
+fn create_sandbox(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
     let (observed, state) = (input.observed, input.memory);
     let mut alive = state.has_container_operation() || state.is_sandbox_busy();
     for status in observed.containers().iter().filter(|c| is_alive(c)) {
         alive = true;
         let message = "Pod sandbox changed, it will be killed and re-created.".to_owned();
         let deadline = input.now + SignedDuration::from_secs(30);
-        stop_container(input, plan, status, StopRequest { deadline, message, replaced: false });
+        stop_container(input, plan, status, ContainerStopRequest { deadline, message, replaced: false });
     }
     let removing = plan.actions.iter().any(|action| matches!(action, PodAction::RemoveSandbox(_)));
     if alive || removing {
@@ -264,7 +268,7 @@ fn create_sandbox(input: &SyncInput<'_>, plan: &mut SyncPlan) {
 
 /// Stops containers that failed a probe, whose image changed, or whose resize requires a restart. Their exit
 /// then triggers a new start.
-fn restart_unhealthy(input: &SyncInput<'_>, plan: &mut SyncPlan) {
+fn restart_unhealthy(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
     let grace = input.pod.spec.as_ref().and_then(|s| s.termination_grace_period_seconds).unwrap_or(30);
     for container in input.containers {
         let Some(status) = input.observed.latest(container.name()).filter(|c| is_alive(c)) else { continue };
@@ -284,15 +288,15 @@ fn restart_unhealthy(input: &SyncInput<'_>, plan: &mut SyncPlan) {
             None => continue,
         };
         let deadline = input.now + grace_duration(grace);
-        stop_container(input, plan, status, StopRequest { deadline, message, replaced });
+        stop_container(input, plan, status, ContainerStopRequest { deadline, message, replaced });
     }
 }
 
 /// Resizes running containers in place to their allocated resources.
-fn plan_resize(input: &SyncInput<'_>, plan: &mut SyncPlan) {
+fn plan_resize(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
     let changes = resize::in_place_resizes(input);
     if !changes.is_empty() || resize::pod_level_differs(input) {
-        push_unless_busy(input, plan, OperationKey::Resize, PodAction::Resize(changes));
+        push_unless_busy(input, plan, PodOperationKey::Resize, PodAction::Resize(changes));
     }
 }
 
@@ -301,14 +305,15 @@ fn plan_resize(input: &SyncInput<'_>, plan: &mut SyncPlan) {
 /// expect the pod to stay ready.
 const STATUS_HOLD_PERIOD: SignedDuration = SignedDuration::from_secs(1);
 
-/// Returns until when a replaced container's previous status is still reported.
-pub(super) fn status_held_until(input: &SyncInput<'_>, exited: &ContainerStatus) -> Option<Timestamp> {
+/// Returns the time until which the pod status keeps showing a stopped container as running while its
+/// replacement starts.
+pub(super) fn status_held_until(input: &PodSyncInput<'_>, exited: &ContainerStatus) -> Option<Timestamp> {
     let is_replaced = exited.state == ContainerState::Exited && input.memory.replaced.contains(&exited.id);
     let until = exited.finished_at.unwrap_or(exited.created_at) + STATUS_HOLD_PERIOD;
     (is_replaced && until > input.now).then_some(until)
 }
 
-fn has_spec_changed(input: &SyncInput<'_>, container: &PodContainer, status: &ContainerStatus) -> bool {
+fn has_spec_changed(input: &PodSyncInput<'_>, container: &PodContainer, status: &ContainerStatus) -> bool {
     let recorded_hash = input.observed.hash(&status.id);
     // An init container runs only once, with its original image, so it is not restarted.
     matches!(container.kind, ContainerKind::App | ContainerKind::Sidecar)
@@ -316,7 +321,7 @@ fn has_spec_changed(input: &SyncInput<'_>, container: &PodContainer, status: &Co
 }
 
 /// Starts init containers one at a time. Returns whether the app containers may start.
-fn start_init(input: &SyncInput<'_>, plan: &mut SyncPlan, sandbox: &SandboxId) -> bool {
+fn start_init(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan, sandbox: &SandboxId) -> bool {
     let in_sandbox = |c: &&ContainerStatus| c.sandbox == *sandbox;
     let apps = input.containers.iter().filter(|c| c.kind == ContainerKind::App);
     let initialised = apps.clone().any(|c| input.current_instance(c.name()).filter(in_sandbox).is_some());
@@ -344,7 +349,7 @@ fn start_init(input: &SyncInput<'_>, plan: &mut SyncPlan, sandbox: &SandboxId) -
 
 /// Starts app containers in order. A container that is starting blocks the later ones, while one that cannot
 /// start does not.
-fn start_apps(input: &SyncInput<'_>, plan: &mut SyncPlan, sandbox: &SandboxId) {
+fn start_apps(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan, sandbox: &SandboxId) {
     for container in input.containers.iter().filter(|c| c.kind == ContainerKind::App) {
         start_container(input, plan, container, sandbox);
         let is_planned =
@@ -355,7 +360,7 @@ fn start_apps(input: &SyncInput<'_>, plan: &mut SyncPlan, sandbox: &SandboxId) {
     }
 }
 
-fn start_ephemeral(input: &SyncInput<'_>, plan: &mut SyncPlan, sandbox: &SandboxId) {
+fn start_ephemeral(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan, sandbox: &SandboxId) {
     for container in input.containers.iter().filter(|c| c.kind == ContainerKind::Ephemeral) {
         if input.observed.latest(container.name()).is_none() {
             start_container(input, plan, container, sandbox);
@@ -365,8 +370,8 @@ fn start_ephemeral(input: &SyncInput<'_>, plan: &mut SyncPlan, sandbox: &Sandbox
 
 /// Starts a container if it should run, is not running and is not in backoff.
 fn start_container(
-    input: &SyncInput<'_>,
-    plan: &mut SyncPlan,
+    input: &PodSyncInput<'_>,
+    plan: &mut PodSyncPlan,
     container: &PodContainer,
     sandbox: &SandboxId,
 ) {
@@ -396,7 +401,7 @@ fn start_container(
         return plan.wake_at(problem.retry_at);
     }
     if let Some(created) = latest.filter(|c| c.state == ContainerState::Created) {
-        // A previous kubelet exited between creating and starting this container.
+        // Remove a container that a previous kubelet created but did not start before it exited.
         return plan.actions.push(PodAction::RemoveContainer(created.id.clone()));
     }
     plan.actions
@@ -405,7 +410,7 @@ fn start_container(
 
 /// Returns whether an exited container should be restarted.
 pub(super) fn should_restart(
-    input: &SyncInput<'_>,
+    input: &PodSyncInput<'_>,
     container: &PodContainer,
     exited: &ContainerStatus,
 ) -> bool {
@@ -415,7 +420,7 @@ pub(super) fn should_restart(
 }
 
 /// Returns the end of an exited container's crash loop backoff, if it is in backoff.
-pub(crate) fn crash_backoff_until(input: &SyncInput<'_>, exited: &ContainerStatus) -> Option<Timestamp> {
+pub(crate) fn crash_backoff_until(input: &PodSyncInput<'_>, exited: &ContainerStatus) -> Option<Timestamp> {
     if input.memory.replaced.contains(&exited.id) {
         return None;
     }

@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube_ctrl_informer::JsonProjection::{self, Nothing, Within};
 use kube_ctrl_informer::ReadError;
 
-/// A projection that drops `managedFields`, which takes more memory when decoded than the rest of the pod.
+/// A JSON filter that drops `managedFields`, which takes more memory when decoded than the rest of the pod.
 const WITHOUT_MANAGED_FIELDS: JsonProjection = Within(&[("metadata", Within(&[("managedFields", Nothing)]))]);
 
 /// Deserializes a pod without its `managedFields`.

@@ -9,7 +9,7 @@ use k8s_openapi::{
 
 use super::{
     conditions::RESIZE_CONDITIONS,
-    plan::SyncInput,
+    plan::PodSyncInput,
     quantity,
     resources::millicpu_to_shares,
     spec::{ContainerKind, PodContainer},
@@ -21,14 +21,14 @@ pub(crate) type PodLevelResources = Option<Box<ResourceRequirements>>;
 
 /// The resources that the kubelet has allocated to a pod.
 #[derive(Debug, Default)]
-pub(crate) struct ResourceAllocation {
+pub(crate) struct PodResourceAllocation {
     /// The resources by container name. A slice, because even the smallest `BTreeMap` allocates room for
     /// eleven entries.
     containers: Box<[(String, ResourceRequirements)]>,
     pod_level: PodLevelResources,
 }
 
-impl ResourceAllocation {
+impl PodResourceAllocation {
     fn get(&self, name: &str) -> Option<&ResourceRequirements> {
         self.containers
             .iter()
@@ -47,12 +47,12 @@ pub(crate) struct PendingResize {
 
 /// CPU in millicores and memory in bytes, each as `[request, limit]`. 0 means unset.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct ComputeResources {
+pub(crate) struct CpuMemoryResources {
     pub(crate) cpu: [i64; 2],
     pub(crate) memory: [i64; 2],
 }
 
-impl ComputeResources {
+impl CpuMemoryResources {
     pub(crate) fn from_requirements(resources: Option<&ResourceRequirements>) -> Self {
         let amount = |name: &str, read: fn(&Quantity) -> i64| {
             let of =
@@ -65,7 +65,8 @@ impl ComputeResources {
         Self { cpu: amount("cpu", quantity::millis), memory: amount("memory", quantity::value) }
     }
 
-    /// Returns the values for a container's cgroup, using the pod-level limits where the container has none.
+    /// Returns the requests and limits for a container's cgroup, using the pod-level limits where the
+    /// container has none.
     fn with_pod_limits(self, pod: Self) -> Self {
         let limited = |[request, own]: [i64; 2], [_, pod_level]: [i64; 2]| {
             [request, if own > 0 { own } else { pod_level }]
@@ -88,8 +89,8 @@ pub(crate) fn pod_level_resources(pod: &Pod) -> PodLevelResources {
     spec_pod_resources(pod).cloned().map(Box::new)
 }
 
-/// Returns the initial pod-level resources of a pod that this kubelet takes on: those in its status if it has
-/// run here before, otherwise those in its spec.
+/// Returns the pod-level resources that a pod starts with in this kubelet: those in its status if it has
+/// already run on this node, otherwise those in its spec.
 pub(crate) fn initial_pod_level_resources(pod: &Pod) -> PodLevelResources {
     let reported = pod.status.as_ref().and_then(|status| status.resources.as_ref());
     spec_pod_resources(pod).map(|own| Box::new(reported.unwrap_or(own).clone()))
@@ -101,9 +102,9 @@ fn find_container_status(pod: &Pod, predicate: impl Fn(&Told) -> bool) -> Option
     all.into_iter().find(|reported| predicate(reported))
 }
 
-/// Returns the initial allocation of a pod that this kubelet takes on. For a pod that has run here before it
-/// comes from the status, because a resize may have been pending.
-pub(crate) fn initial_allocation(pod: &Pod) -> ResourceAllocation {
+/// Returns the resources that are allocated to a pod when this kubelet first sees it. For a pod that has
+/// already run on this node they come from its status, because a resize may have been pending.
+pub(crate) fn initial_allocation(pod: &Pod) -> PodResourceAllocation {
     let of = |container: &Container| {
         let reported = find_container_status(pod, |reported| {
             reported.name == container.name && reported.container_id.is_some()
@@ -124,18 +125,18 @@ pub(crate) fn initial_allocation(pod: &Pod) -> ResourceAllocation {
     {
         pod_level.requests = Some(requests);
     }
-    ResourceAllocation { containers: resizable(pod).map(|c| (c.name.clone(), of(c))).collect(), pod_level }
+    PodResourceAllocation { containers: resizable(pod).map(|c| (c.name.clone(), of(c))).collect(), pod_level }
 }
 
 /// Returns whether a pod's desired resources differ from its allocation.
-pub(crate) fn differs_from_allocation(pod: &Pod, allocation: &ResourceAllocation) -> bool {
+pub(crate) fn differs_from_allocation(pod: &Pod, allocation: &PodResourceAllocation) -> bool {
     let is_changed = |c: &Container| {
-        ComputeResources::from_requirements(c.resources.as_ref())
-            != ComputeResources::from_requirements(allocation.get(&c.name))
+        CpuMemoryResources::from_requirements(c.resources.as_ref())
+            != CpuMemoryResources::from_requirements(allocation.get(&c.name))
     };
     resizable(pod).any(is_changed)
-        || ComputeResources::from_requirements(spec_pod_resources(pod))
-            != ComputeResources::from_requirements(allocation.pod_level.as_deref())
+        || CpuMemoryResources::from_requirements(spec_pod_resources(pod))
+            != CpuMemoryResources::from_requirements(allocation.pod_level.as_deref())
 }
 
 /// Returns whether a pod's status shows that no resize is pending or in progress.
@@ -147,7 +148,7 @@ pub(crate) fn is_resize_settled(pod: &Pod) -> bool {
 
 /// Returns the pod with the actual resources of its running containers, or `None` if those already match its
 /// allocation.
-pub(crate) fn with_actual_resources(input: &SyncInput<'_>) -> Option<Pod> {
+pub(crate) fn with_actual_resources(input: &PodSyncInput<'_>) -> Option<Pod> {
     let actual = |(_, change): (_, ContainerResize)| {
         Some((change.name, input.memory.applied_resources.get(&change.id)?.clone()))
     };
@@ -156,13 +157,13 @@ pub(crate) fn with_actual_resources(input: &SyncInput<'_>) -> Option<Pod> {
     differs.then(|| {
         with_allocation(
             input.pod,
-            &ResourceAllocation { containers, pod_level: input.memory.pod_level_resources.clone() },
+            &PodResourceAllocation { containers, pod_level: input.memory.pod_level_resources.clone() },
         )
     })
 }
 
 /// Returns the pod with its desired resources replaced by `allocation`.
-pub(crate) fn with_allocation(pod: &Pod, allocation: &ResourceAllocation) -> Pod {
+pub(crate) fn with_allocation(pod: &Pod, allocation: &PodResourceAllocation) -> Pod {
     let mut pod = pod.clone();
     if let Some(spec) = &mut pod.spec {
         spec.resources = allocation.pod_level.as_deref().cloned();
@@ -181,8 +182,8 @@ pub(crate) fn with_allocation(pod: &Pod, allocation: &ResourceAllocation) -> Pod
 pub(crate) struct ContainerResize {
     pub(crate) id: ContainerId,
     pub(crate) name: String,
-    pub(crate) from: ComputeResources,
-    pub(crate) to: ComputeResources,
+    pub(crate) from: CpuMemoryResources,
+    pub(crate) to: CpuMemoryResources,
 }
 
 impl ContainerResize {
@@ -195,31 +196,31 @@ impl ContainerResize {
 
 /// Returns the running containers, each with its actual and allocated resources.
 fn running_containers<'a>(
-    input: &'a SyncInput<'_>,
+    input: &'a PodSyncInput<'_>,
 ) -> impl Iterator<Item = (&'a PodContainer, ContainerResize)> {
     let containers = input.containers.iter().filter(|c| c.kind != ContainerKind::Ephemeral);
     containers.filter_map(|container| {
         let status = input.observed.latest(container.name())?;
         let is_up = status.state == ContainerState::Running && !input.is_starting(status);
-        let from = ComputeResources::from_requirements(Some(
+        let from = CpuMemoryResources::from_requirements(Some(
             input.memory.applied_resources.get(&status.id).filter(|_| is_up)?,
         ));
-        let to = ComputeResources::from_requirements(container.spec.resources.as_ref());
+        let to = CpuMemoryResources::from_requirements(container.spec.resources.as_ref());
         Some((container, ContainerResize { id: status.id.clone(), name: status.name.clone(), from, to }))
     })
 }
 
 /// Returns the running containers whose actual resources differ from their allocation.
 fn outdated_containers<'a>(
-    input: &'a SyncInput<'_>,
+    input: &'a PodSyncInput<'_>,
 ) -> impl Iterator<Item = (&'a PodContainer, ContainerResize)> {
     running_containers(input).filter(|(_, change)| change.from != change.to)
 }
 
 /// Returns whether the pod cgroup's actual pod-level resources differ from the allocated ones.
-pub(super) fn pod_level_differs(input: &SyncInput<'_>) -> bool {
-    ComputeResources::from_requirements(input.memory.pod_level_resources.as_deref())
-        != ComputeResources::from_requirements(spec_pod_resources(input.pod))
+pub(super) fn pod_level_differs(input: &PodSyncInput<'_>) -> bool {
+    CpuMemoryResources::from_requirements(input.memory.pod_level_resources.as_deref())
+        != CpuMemoryResources::from_requirements(spec_pod_resources(input.pod))
 }
 
 /// Returns whether the container's `resizePolicy` requires a restart for this resize.
@@ -235,7 +236,7 @@ fn needs_restart(container: &PodContainer, change: &ContainerResize) -> bool {
 
 /// Returns whether a running container must be restarted to get its allocated resources.
 pub(super) fn requires_restart(
-    input: &SyncInput<'_>,
+    input: &PodSyncInput<'_>,
     container: &PodContainer,
     status: &ContainerStatus,
 ) -> bool {
@@ -246,10 +247,10 @@ pub(super) fn requires_restart(
 
 /// Returns the in-place resizes to apply, including those caused by changed pod-level limits. Memory
 /// decreases come first.
-pub(super) fn in_place_resizes(input: &SyncInput<'_>) -> Vec<ContainerResize> {
+pub(super) fn in_place_resizes(input: &PodSyncInput<'_>) -> Vec<ContainerResize> {
     let [old_pod_level, new_pod_level] =
         [input.memory.pod_level_resources.as_deref(), spec_pod_resources(input.pod)]
-            .map(ComputeResources::from_requirements);
+            .map(CpuMemoryResources::from_requirements);
     let in_place = running_containers(input).filter(|(container, change)| !needs_restart(container, change));
     let limited = |change: ContainerResize| ContainerResize {
         from: change.from.with_pod_limits(old_pod_level),
@@ -268,18 +269,18 @@ pub(super) fn in_place_resizes(input: &SyncInput<'_>) -> Vec<ContainerResize> {
 }
 
 /// Returns whether a resize is in progress: the pod or a container does not have its allocated resources yet.
-pub(crate) fn is_resize_in_progress(input: &SyncInput<'_>) -> bool {
+pub(crate) fn is_resize_in_progress(input: &PodSyncInput<'_>) -> bool {
     outdated_containers(input).next().is_some() || pod_level_differs(input)
 }
 
 /// Returns the pod-level status fields: the pod's actual resources and its allocated requests.
 pub(super) fn pod_level_status(
-    input: &SyncInput<'_>,
+    input: &PodSyncInput<'_>,
 ) -> Option<(ResourceRequirements, Option<BTreeMap<String, Quantity>>)> {
     let allocated = spec_pod_resources(input.pod).filter(|_| {
         !input.memory.api_drops_new_fields
-            && ComputeResources::from_requirements(spec_pod_resources(input.pod))
-                != ComputeResources::default()
+            && CpuMemoryResources::from_requirements(spec_pod_resources(input.pod))
+                != CpuMemoryResources::default()
     })?;
     let actual = input.memory.pod_level_resources.as_deref().filter(|_| pod_level_differs(input));
     Some((actual.unwrap_or(allocated).clone(), allocated.requests.clone()))
@@ -287,7 +288,7 @@ pub(super) fn pod_level_status(
 
 /// Returns the resources to report in a container's status, which are its actual ones while it runs.
 pub(super) fn status_resources(
-    input: &SyncInput<'_>,
+    input: &PodSyncInput<'_>,
     container: &PodContainer,
     status: &ContainerStatus,
 ) -> ResourceRequirements {
@@ -296,8 +297,8 @@ pub(super) fn status_resources(
         input.memory.applied_resources.get(&status.id).filter(|_| status.state == ContainerState::Running);
     actual
         .filter(|actual| {
-            ComputeResources::from_requirements(Some(actual))
-                != ComputeResources::from_requirements(Some(&allocated))
+            CpuMemoryResources::from_requirements(Some(actual))
+                != CpuMemoryResources::from_requirements(Some(&allocated))
         })
         .cloned()
         .unwrap_or(allocated)
@@ -328,7 +329,7 @@ pub(crate) fn adopted_resources(
 const MIN_CPU_LIMIT_MILLIS: i64 = 10;
 
 fn merge_runtime_resources(mut reported: ResourceRequirements, found: &Resources) -> ResourceRequirements {
-    let share = ComputeResources::from_requirements(Some(&reported));
+    let share = CpuMemoryResources::from_requirements(Some(&reported));
     let mut set = |limit: bool, name: &str, amount: Quantity| {
         let list = if limit { &mut reported.limits } else { &mut reported.requests };
         list.get_or_insert_default().insert(name.to_owned(), amount);
@@ -385,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn runtime_resources_override_reported_status() {
+    fn adopted_container_resources_prefer_runtime_over_pod_status() {
         let found = |memory_limit, cpu_quota, cpu_shares| Resources {
             memory_limit: Some(memory_limit),
             cpu_quota: Some(cpu_quota),

@@ -16,7 +16,7 @@ use k8s_openapi::{
 use super::{
     backoff, conditions,
     phase::{PodPhase, has_terminal_phase, is_terminal_phase, phase_to_report, stopped_phase, target_phase},
-    plan::{DesiredPodState, SyncInput, crash_backoff_until, should_restart, status_held_until},
+    plan::{DesiredPodState, PodSyncInput, crash_backoff_until, should_restart, status_held_until},
     resize,
     resources::qos_class,
     restart_all,
@@ -39,7 +39,7 @@ pub(crate) fn api_time(at: Timestamp) -> Time {
 
 /// Computes the pod's status. `stopped` means that all containers have been stopped permanently.
 pub(crate) fn compute(
-    input: &SyncInput<'_>,
+    input: &PodSyncInput<'_>,
     desired: DesiredPodState,
     stopped: bool,
     node: &PodStatusContext,
@@ -91,7 +91,7 @@ pub(crate) fn compute(
     }
 }
 
-fn pod_ips(input: &SyncInput<'_>, node: &PodStatusContext) -> Vec<IpAddr> {
+fn pod_ips(input: &PodSyncInput<'_>, node: &PodStatusContext) -> Vec<IpAddr> {
     match input.observed.sandbox() {
         Some(_) if host_network(input.pod) => node.node_ips.clone(),
         Some(sandbox) if !sandbox.ips.is_empty() => sandbox.ips.clone(),
@@ -100,7 +100,7 @@ fn pod_ips(input: &SyncInput<'_>, node: &PodStatusContext) -> Vec<IpAddr> {
 }
 
 fn container_status(
-    input: &SyncInput<'_>,
+    input: &PodSyncInput<'_>,
     container: &PodContainer,
     stopped: bool,
     node: &PodStatusContext,
@@ -159,7 +159,7 @@ fn container_status(
 
 /// Returns the already reported `lastState` of the container with this ID, whose previous instance may have
 /// been garbage collected since.
-fn reported_last_state(input: &SyncInput<'_>, id: &str) -> Option<ContainerStateTerminated> {
+fn reported_last_state(input: &PodSyncInput<'_>, id: &str) -> Option<ContainerStateTerminated> {
     let last = reported_container_status(input.pod, id)?.last_state.as_ref()?.terminated.as_ref()?;
     (last.container_id.as_deref() != Some(id)).then(|| last.clone())
 }
@@ -171,7 +171,7 @@ pub(crate) fn reported_container_status<'a>(pod: &'a Pod, id: &str) -> Option<&'
     all.find(|c| c.container_id.as_deref().is_some_and(|reported| reported.ends_with(id)))
 }
 
-fn device_health(input: &SyncInput<'_>, container: &str) -> Option<Vec<ResourceStatus>> {
+fn device_health(input: &PodSyncInput<'_>, container: &str) -> Option<Vec<ResourceStatus>> {
     let found = input.memory.device_health.iter().find(|(name, _)| name == container);
     found.filter(|_| !input.memory.api_drops_new_fields).map(|(_, devices)| devices.clone())
 }
@@ -184,7 +184,7 @@ pub(crate) fn has_newer_fields(status: &PodStatus) -> bool {
 
 /// Returns whether a container could have been started. A container still blocked by an init container stays
 /// `waiting`, even after the pod is deleted.
-fn could_have_started(input: &SyncInput<'_>, container: &PodContainer) -> bool {
+fn could_have_started(input: &PodSyncInput<'_>, container: &PodContainer) -> bool {
     let is_init = |c: &&PodContainer| matches!(c.kind, ContainerKind::Init | ContainerKind::Sidecar);
     let latest = |c: &PodContainer| input.observed.latest(c.name());
     let before = input.containers.iter().filter(is_init).take_while(|c| c.name() != container.name());
@@ -198,8 +198,8 @@ fn could_have_started(input: &SyncInput<'_>, container: &PodContainer) -> bool {
     has_apps || latest(container).is_some() || before.last().is_none_or(has_completed)
 }
 
-/// Returns the last reported status of a container whose replacement is starting.
-fn held_status(input: &SyncInput<'_>, name: &str) -> Option<ApiContainerStatus> {
+/// Returns the last reported status of a stopped container, which is still shown while its replacement starts.
+fn held_status(input: &PodSyncInput<'_>, name: &str) -> Option<ApiContainerStatus> {
     let is_terminating =
         input.pod.metadata.deletion_timestamp.is_some() || input.memory.termination.is_some();
     if is_terminating || input.memory.start_failures.contains_key(name) {
@@ -222,7 +222,7 @@ fn held_status(input: &SyncInput<'_>, name: &str) -> Option<ApiContainerStatus> 
 
 /// Returns a terminal pod's last reported container status if the runtime has lost the container, through a
 /// reboot or garbage collection.
-fn last_known_status(input: &SyncInput<'_>, name: &str) -> Option<ApiContainerStatus> {
+fn last_known_status(input: &PodSyncInput<'_>, name: &str) -> Option<ApiContainerStatus> {
     let status = input
         .pod
         .status
@@ -256,7 +256,7 @@ fn container_id(node: &PodStatusContext, c: &ContainerStatus) -> String {
 
 /// Returns a container's state, and whether it is waiting to be started or restarted.
 fn container_state(
-    input: &SyncInput<'_>,
+    input: &PodSyncInput<'_>,
     container: &PodContainer,
     latest: Option<&ContainerStatus>,
     node: &PodStatusContext,
@@ -277,7 +277,7 @@ fn container_state(
 
 /// Returns the waiting reason and message of an exited container that is due to restart but has not yet.
 fn restart_wait_reason(
-    input: &SyncInput<'_>,
+    input: &PodSyncInput<'_>,
     container: &PodContainer,
     ended: &ContainerStatus,
 ) -> Option<(&'static str, String)> {
@@ -297,7 +297,7 @@ fn restart_wait_reason(
 }
 
 pub(crate) fn crash_backoff_message(
-    input: &SyncInput<'_>,
+    input: &PodSyncInput<'_>,
     name: &str,
     delay: jiff::SignedDuration,
 ) -> String {
@@ -305,7 +305,7 @@ pub(crate) fn crash_backoff_message(
     format!("back-off {} restarting failed container={name} pod={pod}", backoff::format_delay(delay))
 }
 
-fn waiting_to_start(input: &SyncInput<'_>, container: &PodContainer) -> ApiState {
+fn waiting_to_start(input: &PodSyncInput<'_>, container: &PodContainer) -> ApiState {
     if let Some(problem) = input.memory.start_failures.get(container.name()) {
         let (reason, message) = problem.reason_at(input.now);
         return waiting(reason, Some(message.to_owned()));

@@ -5,8 +5,8 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 
 use super::{
-    observed::{OperationKey, VolumeMountState, is_alive},
-    plan::{PodAction, SyncInput, SyncPlan},
+    observed::{PodOperationKey, VolumeMountState, is_alive},
+    plan::{PodAction, PodSyncInput, PodSyncPlan},
     spec::{ContainerKind, PodContainer},
 };
 use crate::seam::{ContainerStatus, SandboxState};
@@ -17,21 +17,21 @@ const MIN_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(2);
 
 /// The reason and deadline for stopping a container.
 #[derive(Debug, Clone)]
-pub(super) struct StopRequest {
+pub(super) struct ContainerStopRequest {
     pub(super) deadline: Timestamp,
     pub(super) message: String,
     /// Whether a new instance replaces the container, regardless of the restart policy.
     pub(super) replaced: bool,
 }
 
-impl StopRequest {
+impl ContainerStopRequest {
     fn for_termination(status: &ContainerStatus, deadline: Timestamp) -> Self {
         Self { deadline, message: format!("Stopping container {}", status.name), replaced: false }
     }
 }
 
 /// Stops the pod's containers and sandbox, then unmounts its volumes. Returns whether all of that is done.
-pub(super) fn stop_pod(input: &SyncInput<'_>, plan: &mut SyncPlan, deadline: Timestamp) -> bool {
+pub(super) fn stop_pod(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan, deadline: Timestamp) -> bool {
     let (observed, state) = (input.observed, input.memory);
     if stop_containers(input, plan, deadline) || state.has_container_operation() || state.is_sandbox_busy() {
         return false;
@@ -41,7 +41,7 @@ pub(super) fn stop_pod(input: &SyncInput<'_>, plan: &mut SyncPlan, deadline: Tim
         plan.actions.push(PodAction::StopSandbox(sandbox.id.clone()));
         return false;
     }
-    if state.in_flight.contains(&OperationKey::VolumeMountState) {
+    if state.in_flight.contains(&PodOperationKey::Volumes) {
         return false;
     }
     if state.volumes != VolumeMountState::Unmounted {
@@ -56,16 +56,21 @@ pub(super) fn stop_pod(input: &SyncInput<'_>, plan: &mut SyncPlan, deadline: Tim
 
 /// Stops the pod's containers, and returns whether any are still running. Sidecars stop last, in reverse
 /// order, but their preStop hooks run at the same time as all others.
-fn stop_containers(input: &SyncInput<'_>, plan: &mut SyncPlan, deadline: Timestamp) -> bool {
+fn stop_containers(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan, deadline: Timestamp) -> bool {
     let observed = input.observed;
     let mut alive = false;
-    let mut needed = input.memory.in_flight.iter().any(|b| matches!(b, OperationKey::Start(_)));
+    let mut needed = input.memory.in_flight.iter().any(|b| matches!(b, PodOperationKey::Start(_)));
     for container in input.containers.iter().rev() {
         for status in observed.instances(container.name()).filter(|c| is_alive(c)) {
             alive = true;
             match container.kind == ContainerKind::Sidecar && needed {
                 true => run_pre_stop_hook(input, plan, container, status, deadline),
-                false => stop_container(input, plan, status, StopRequest::for_termination(status, deadline)),
+                false => stop_container(
+                    input,
+                    plan,
+                    status,
+                    ContainerStopRequest::for_termination(status, deadline),
+                ),
             }
         }
         needed |= matches!(container.kind, ContainerKind::App | ContainerKind::Sidecar)
@@ -73,23 +78,23 @@ fn stop_containers(input: &SyncInput<'_>, plan: &mut SyncPlan, deadline: Timesta
     }
     for unknown in observed.containers().iter().filter(|c| is_alive(c) && !is_in_spec(input, c)) {
         alive = true;
-        stop_container(input, plan, unknown, StopRequest::for_termination(unknown, deadline));
+        stop_container(input, plan, unknown, ContainerStopRequest::for_termination(unknown, deadline));
     }
     alive
 }
 
-fn is_in_spec(input: &SyncInput<'_>, status: &ContainerStatus) -> bool {
+fn is_in_spec(input: &PodSyncInput<'_>, status: &ContainerStatus) -> bool {
     input.containers.iter().any(|c| c.name() == status.name)
 }
 
-fn time_left(input: &SyncInput<'_>, deadline: Timestamp) -> SignedDuration {
+fn time_left(input: &PodSyncInput<'_>, deadline: Timestamp) -> SignedDuration {
     deadline.duration_since(input.now).max(SignedDuration::ZERO)
 }
 
 /// Runs the preStop hook of a sidecar that cannot be stopped yet.
 fn run_pre_stop_hook(
-    input: &SyncInput<'_>,
-    plan: &mut SyncPlan,
+    input: &PodSyncInput<'_>,
+    plan: &mut PodSyncPlan,
     container: &PodContainer,
     status: &ContainerStatus,
     deadline: Timestamp,
@@ -110,10 +115,10 @@ fn run_pre_stop_hook(
 
 /// Stops one container, or shortens its remaining grace period.
 pub(super) fn stop_container(
-    input: &SyncInput<'_>,
-    plan: &mut SyncPlan,
+    input: &PodSyncInput<'_>,
+    plan: &mut PodSyncPlan,
     status: &ContainerStatus,
-    request: StopRequest,
+    request: ContainerStopRequest,
 ) {
     let state = input.memory;
     let (stop_deadline, hook_deadline) =
@@ -123,12 +128,12 @@ pub(super) fn stop_container(
         request.deadline + SignedDuration::from_secs(1) < *stop_deadline
             && input.now + MIN_GRACE_PERIOD < *stop_deadline
     };
-    let keeps_running = |busy: OperationKey, until: Option<&Timestamp>| {
+    let keeps_running = |busy: PodOperationKey, until: Option<&Timestamp>| {
         state.in_flight.contains(&busy) && !until.is_some_and(can_shorten)
     };
-    if state.in_flight.contains(&OperationKey::Remove(status.id.clone()))
-        || keeps_running(OperationKey::PreStop(status.id.clone()), hook_deadline)
-        || keeps_running(OperationKey::Stop(status.id.clone()), stop_deadline)
+    if state.in_flight.contains(&PodOperationKey::Remove(status.id.clone()))
+        || keeps_running(PodOperationKey::PreStop(status.id.clone()), hook_deadline)
+        || keeps_running(PodOperationKey::Stop(status.id.clone()), stop_deadline)
     {
         return;
     }
@@ -147,7 +152,7 @@ pub(super) fn stop_container(
 /// Removes the stopped containers and sandboxes of an evicted pod, without waiting for volumes or the API
 /// server, which may be stuck on the same full disk. Containers are removed first, because removing a sandbox
 /// can need free space.
-pub(super) fn remove_evicted(input: &SyncInput<'_>, plan: &mut SyncPlan) {
+pub(super) fn remove_evicted(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
     let (containers, sandboxes) = (input.observed.containers(), input.observed.sandboxes());
     let is_running =
         containers.iter().any(is_alive) || sandboxes.iter().any(|s| s.state == SandboxState::Ready);
@@ -164,7 +169,7 @@ pub(super) fn remove_evicted(input: &SyncInput<'_>, plan: &mut SyncPlan) {
 }
 
 /// Removes the remaining containers and sandboxes of a deleted pod.
-pub(super) fn remove_deleted_pod(input: &SyncInput<'_>, plan: &mut SyncPlan) {
+pub(super) fn remove_deleted_pod(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
     if input.memory.is_sandbox_busy() || input.memory.has_container_operation() {
         return;
     }

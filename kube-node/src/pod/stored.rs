@@ -14,18 +14,18 @@ use super::{
     spec::pod_ref,
 };
 use crate::{
-    packed::{CompressionDictionary, Packed},
+    packed::{CompressedJson, CompressionDictionary},
     seam::PodRef,
 };
 
 /// One version of a pod, which is compressed while the pod is idle. A decoded pod takes twenty times as much
 /// memory, and most pods are idle. Clones share the same storage.
 #[derive(Debug, Clone)]
-pub(crate) struct StoredPod(Arc<(PodSummary, Mutex<PodStorage>)>);
+pub(crate) struct CompressiblePod(Arc<(CachedPodFields, Mutex<PodRepresentation>)>);
 
 /// The fields needed for node-wide queries over all pods, kept uncompressed so that no pod has to be decoded.
 #[derive(Debug)]
-pub(crate) struct PodSummary {
+pub(crate) struct CachedPodFields {
     pub(crate) pod_ref: PodRef,
     /// Whether the pod is in a terminal phase.
     pub(crate) is_terminal: bool,
@@ -39,12 +39,12 @@ pub(crate) struct PodSummary {
 }
 
 #[derive(Debug)]
-enum PodStorage {
+enum PodRepresentation {
     Decoded(Arc<Pod>),
-    Packed(Packed<Pod>),
+    Packed(CompressedJson<Pod>),
 }
 
-impl PodSummary {
+impl CachedPodFields {
     pub(crate) fn new(pod: &Pod) -> Self {
         let (cpu_millis, allocation) = (pod_request(pod, "cpu", quantity::millis), initial_allocation(pod));
         let before = differs_from_allocation(pod, &allocation).then(|| with_allocation(pod, &allocation));
@@ -61,12 +61,12 @@ impl PodSummary {
     }
 }
 
-impl StoredPod {
+impl CompressiblePod {
     pub(crate) fn new(pod: Arc<Pod>) -> Self {
-        Self(Arc::new((PodSummary::new(&pod), Mutex::new(PodStorage::Decoded(pod)))))
+        Self(Arc::new((CachedPodFields::new(&pod), Mutex::new(PodRepresentation::Decoded(pod)))))
     }
 
-    pub(crate) fn summary(&self) -> &PodSummary {
+    pub(crate) fn summary(&self) -> &CachedPodFields {
         &self.0.0
     }
 
@@ -83,15 +83,15 @@ impl StoredPod {
         if !Arc::ptr_eq(&own, pod) && own != *pod {
             return false;
         }
-        if let PodStorage::Decoded(_) = *storage {
+        if let PodRepresentation::Decoded(_) = *storage {
             let Some(packed) = dictionary.pack(&*own) else { return false };
-            *storage = PodStorage::Packed(packed);
+            *storage = PodRepresentation::Packed(packed);
         }
         true
     }
 }
 
-impl PodStorage {
+impl PodRepresentation {
     fn get(&self) -> Arc<Pod> {
         match self {
             Self::Decoded(pod) => Arc::clone(pod),
@@ -115,19 +115,19 @@ mod tests {
     }
 
     fn packed_len(pod: &Arc<Pod>, dictionary: &CompressionDictionary) -> usize {
-        let stored = StoredPod::new(Arc::clone(pod));
+        let stored = CompressiblePod::new(Arc::clone(pod));
         assert!(
             stored.clone().pack(pod, dictionary)
                 && stored.pack(pod, dictionary)
                 && !stored.pack(&Arc::default(), dictionary)
         );
         assert_eq!((Arc::strong_count(pod), &stored.get(), stored.summary().cpu_millis), (1, pod, 250));
-        let PodStorage::Packed(packed) = &*stored.0.1.lock() else { panic!("it is packed") };
+        let PodRepresentation::Packed(packed) = &*stored.0.1.lock() else { panic!("it is packed") };
         packed.compressed_len()
     }
 
     #[test]
-    fn packed_pod_round_trips_with_any_dictionary() {
+    fn compressed_pod_round_trips_with_any_dictionary() {
         for first in [0, 50, 10_000] {
             let dictionary = CompressionDictionary::default();
             for args in [first, 0, 50, 10_000] {
@@ -144,18 +144,18 @@ mod tests {
     }
 
     #[test]
-    fn pod_that_fails_round_trip_stays_decoded() {
+    fn pod_that_fails_json_round_trip_stays_uncompressed() {
         let nested = (0..200).fold(json!({}), |inner, _| json!({"f:a": inner}));
         let metadata = json!({"name": "p", "managedFields": [{"fieldsV1": nested}]});
         let pod: Arc<Pod> = Arc::new(from_value(json!({"metadata": metadata})).unwrap());
-        let stored = StoredPod::new(Arc::clone(&pod));
+        let stored = CompressiblePod::new(Arc::clone(&pod));
         assert!(!stored.pack(&pod, &CompressionDictionary::default()) && stored.get() == pod);
     }
 
     #[test]
-    fn pack_ignores_different_pod() {
+    fn compression_is_skipped_if_stored_pod_differs() {
         let own = pod("p", 0);
-        let stored = StoredPod::new(Arc::clone(&own));
+        let stored = CompressiblePod::new(Arc::clone(&own));
         assert!(
             !stored.pack(&pod("q", 0), &CompressionDictionary::default()) && Arc::ptr_eq(&stored.get(), &own)
         );

@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::Pod;
 use kube_node_host::kernel::KernelVersion;
 
-use crate::seam::{SysctlScope, normalize_sysctl};
+use crate::seam::{SysctlNamespace, normalize_sysctl};
 
 /// The safe sysctls, which cannot affect other pods, each with the kernel version since which it is namespaced.
 const SAFE_SYSCTLS: [(&str, KernelVersion); 14] = [
@@ -35,12 +35,12 @@ pub(crate) fn rejection_message(pod: &Pod, allowed: &[String], kernel: KernelVer
     let spec = pod.spec.as_ref()?;
     let requested = spec.security_context.as_ref()?.sysctls.iter().flatten();
     let shared = |scope| match scope {
-        SysctlScope::Network => spec.host_network == Some(true),
-        SysctlScope::Ipc => spec.host_ipc == Some(true),
+        SysctlNamespace::Network => spec.host_network == Some(true),
+        SysctlNamespace::Ipc => spec.host_ipc == Some(true),
     };
     let reject = |name: String| {
         let is_safe = SAFE_SYSCTLS.iter().any(|(safe, since)| *safe == name && kernel >= *since);
-        let scope = SysctlScope::from_name(&name)
+        let scope = SysctlNamespace::from_name(&name)
             .filter(|_| is_safe || allowed.iter().any(|p| matches_pattern(p, &name)));
         match scope {
             None => Some(format!("forbidden sysctl: {name:?} not allowlisted")),
@@ -78,7 +78,7 @@ pub(crate) fn check_pattern(pattern: &str) -> Result<(), String> {
         return Err(format!("{pattern:?} is not a sysctl or the beginning of one and *"));
     }
     let normal = normalize_sysctl(pattern);
-    match SysctlScope::from_name(normal.split('*').next().unwrap_or_default()) {
+    match SysctlNamespace::from_name(normal.split('*').next().unwrap_or_default()) {
         Some(_) => Ok(()),
         None => Err(format!("the sysctls {pattern:?} are not known to be namespaced")),
     }
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn allowed_unsafe_sysctls_exclude_host_namespaces() {
+    fn allowed_unsafe_sysctls_are_rejected_in_host_namespaces() {
         let rejected = Some("\"net.core.somaxconn\" not allowed with host Net enabled");
         check("net.core.somaxconn", "hostIPC", &["net.core.*"], KERNEL, None);
         check("net.core.somaxconn", "hostIPC", &["net/core/somaxconn"], KERNEL, None);

@@ -6,9 +6,9 @@ use serde_json::json;
 use super::{
     backoff::{Backoff, format_delay},
     expand::expand,
-    observed::{ObservedPod, OperationKey, PodWorkerState, VolumeMountState},
+    observed::{ObservedPod, PodOperationKey, PodWorkerState, VolumeMountState},
     phase::{PodPhase, phase_to_report, target_phase},
-    plan::{DesiredPodState, PodAction, SyncInput, plan},
+    plan::{DesiredPodState, PodAction, PodSyncInput, plan},
     quantity,
     resources::{QosClass, container_resources, millicpu_to_shares, pod_request, pod_resources, qos_class},
     spec::{PodContainer, containers},
@@ -161,11 +161,11 @@ fn planned_actions(
     desired: DesiredPodState,
 ) -> Vec<PodAction> {
     let containers = containers(pod);
-    plan(&SyncInput { pod, containers: &containers, observed, memory, now: at(100) }, desired).actions
+    plan(&PodSyncInput { pod, containers: &containers, observed, memory, now: at(100) }, desired).actions
 }
 
 #[test]
-fn plan_for_single_container_follows_restart_policy() {
+fn single_container_restart_follows_restart_policy() {
     let mounted = PodWorkerState { volumes: VolumeMountState::Mounted, ..PodWorkerState::default() };
     let start = |attempt| vec![PodAction::Start { name: "c".to_owned(), attempt }];
     let check = |policy: &str,
@@ -242,7 +242,7 @@ fn sidecars_stop_last_in_reverse_order() {
     assert_eq!(steps(&["s1", "s2"], &hooked), ["stop s2"]);
     assert_eq!(steps(&["s1"], &hooked), ["stop s1"]);
     let busy = PodWorkerState {
-        in_flight: [OperationKey::PreStop(ContainerId("s1-0".to_owned()))].into(),
+        in_flight: [PodOperationKey::PreStop(ContainerId("s1-0".to_owned()))].into(),
         ..hooked
     };
     assert_eq!(steps(&["s1"], &busy), ["stop s1"], "there is less time than its hook was told");
@@ -255,7 +255,7 @@ fn sidecars_stop_last_in_reverse_order() {
 /// A container gets a minimum grace period between its stop signal and SIGKILL, even if the pod's grace
 /// period is used up.
 #[test]
-fn minimum_grace_period_is_granted_once_in_full() {
+fn container_stop_gets_full_minimum_grace_period_once() {
     let pod = pod(json!({"containers": [{"name": "c"}]}));
     let observed = ObservedPod::new(vec![sandbox(SandboxState::Ready)], vec![running("c")]);
     let late = DesiredPodState::Stop { deadline: at(90) };
@@ -263,7 +263,7 @@ fn minimum_grace_period_is_granted_once_in_full() {
     assert!(matches!(found[..], [PodAction::Stop { grace, .. }] if grace.as_secs() == 2), "{found:?}");
     let id = ContainerId("c-0".to_owned());
     let stopping_until = |until| PodWorkerState {
-        in_flight: [OperationKey::Stop(id.clone())].into(),
+        in_flight: [PodOperationKey::Stop(id.clone())].into(),
         stopping: [(id.clone(), at(until))].into(),
         ..PodWorkerState::default()
     };
@@ -283,7 +283,7 @@ fn terminal_phase_is_reported_only_after_all_containers_exit() {
         let (observed, memory) =
             (ObservedPod::new(vec![sandbox(SandboxState::Ready)], list.clone()), PodWorkerState::default());
         let containers = containers(&pod);
-        let input = SyncInput {
+        let input = PodSyncInput {
             pod: &pod,
             containers: &containers,
             observed: &observed,
@@ -327,7 +327,7 @@ proptest! {
     /// For any observed state, a plan never starts a container that may be running, starts none twice, and
     /// starts none in a terminating pod.
     #[test]
-    fn plan_never_starts_second_instance_of_container(
+    fn pod_sync_never_starts_second_instance_of_container(
         list in prop::collection::vec((0..3usize, 0..4u32, any_state(), 0..2i32), 0..8),
         policy in any_policy(),
         busy in prop::collection::vec(0..3usize, 0..3),
@@ -345,7 +345,7 @@ proptest! {
         all.dedup_by(|a, b| a.id == b.id);
         let state = if ready { SandboxState::Ready } else { SandboxState::NotReady };
         let observed = ObservedPod::new(vec![sandbox(state)], all.clone());
-        let busy = busy.iter().map(|n| OperationKey::Start(names[*n].to_owned())).collect();
+        let busy = busy.iter().map(|n| PodOperationKey::Start(names[*n].to_owned())).collect();
         let memory = PodWorkerState { volumes: VolumeMountState::Mounted, in_flight: busy, ..PodWorkerState::default() };
         let desired = match ends {
             0 => DesiredPodState::Run,
@@ -366,7 +366,7 @@ proptest! {
 }
 
 #[test]
-fn node_critical_oom_score_and_inherited_pod_limits() {
+fn container_resources_reflect_node_critical_priority_and_pod_level_limits() {
     let resources = |spec: serde_json::Value| {
         let mut spec = spec;
         spec["containers"] = serde_json::json!([{"name": "c"}]);

@@ -11,5 +11,5 @@ mod server;
 
 #[cfg(test)]
 pub(crate) use messages::{Empty, GetPodResourcesRequest, GetPodResourcesResponse, ListPodResourcesResponse};
-pub(crate) use responses::PodResourcesSources;
+pub(crate) use responses::PodResourcesProviders;
 pub(crate) use server::serve;

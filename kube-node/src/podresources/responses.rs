@@ -13,7 +13,7 @@ use crate::{
     Error, Result,
     agent::PodTable,
     claims::{DraManager, DriverDevice},
-    devices::{DeviceManager, DeviceView},
+    devices::{DeviceManager, DeviceWithTopology},
     pod::{
         phase::is_pod_terminal,
         spec::{ContainerKind, containers, pod_ref},
@@ -22,13 +22,13 @@ use crate::{
 
 /// The kubelet state from which PodResources responses are built.
 #[derive(Clone)]
-pub(crate) struct PodResourcesSources {
+pub(crate) struct PodResourcesProviders {
     pub(crate) pods: PodTable,
     pub(crate) devices: Arc<DeviceManager>,
     pub(crate) claims: Arc<DraManager>,
 }
 
-impl PodResourcesSources {
+impl PodResourcesProviders {
     /// Lists the resources of all pods that are not in a terminal phase.
     pub(super) fn list(&self) -> ListPodResourcesResponse {
         ListPodResourcesResponse {
@@ -81,8 +81,8 @@ impl PodResourcesSources {
 }
 
 /// Returns one entry for each NUMA node that the device is attached to, or a single entry if it has no topology.
-fn entries_per_numa_node(device: DeviceView) -> Vec<Group> {
-    let DeviceView { resource, id, numa_nodes: nodes } = device;
+fn entries_per_numa_node(device: DeviceWithTopology) -> Vec<Group> {
+    let DeviceWithTopology { resource, id, numa_nodes: nodes } = device;
     let group = |topology| Group { resource: resource.clone(), ids: vec![id.clone()], topology };
     match nodes.is_empty() {
         true => vec![group(None)],

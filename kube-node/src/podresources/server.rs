@@ -7,7 +7,7 @@ use tonic::{Status, body::Body};
 
 use super::{
     messages::{Empty, GetPodResourcesRequest},
-    responses::PodResourcesSources,
+    responses::PodResourcesProviders,
 };
 use crate::{Error, Result, rpc, volumes::blocking};
 
@@ -15,7 +15,7 @@ use crate::{Error, Result, rpc, volumes::blocking};
 const LISTEN_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Serves the PodResources API on its socket under the kubelet's `root` directory. Never returns.
-pub(crate) async fn serve(root: &Path, sources: PodResourcesSources) {
+pub(crate) async fn serve(root: &Path, sources: PodResourcesProviders) {
     loop {
         match listen(root).await {
             Ok(listener) => {
@@ -24,7 +24,7 @@ pub(crate) async fn serve(root: &Path, sources: PodResourcesSources) {
             }
             Err(error) => tracing::warn!(%error, "failed to serve the PodResources API"),
         }
-        // Retry, because the failure may be temporary, such as a full disk.
+        // Retry binding the socket, because the failure may be temporary, such as a full disk.
         tokio::time::sleep(LISTEN_RETRY_DELAY).await;
     }
 }
@@ -41,7 +41,7 @@ async fn listen(root: &Path) -> Result<tokio::net::UnixListener> {
 }
 
 async fn handle_request(
-    sources: PodResourcesSources,
+    sources: PodResourcesProviders,
     request: http::Request<Incoming>,
 ) -> http::Response<Body> {
     match request.uri().path() {

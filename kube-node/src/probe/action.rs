@@ -13,7 +13,7 @@ use crate::seam::{self, ContainerId, Runtime};
 use crate::{Error, Result};
 
 /// The warning message of a probe that succeeded with a warning.
-pub(crate) type Warning = String;
+pub(crate) type ProbeWarning = String;
 
 /// The container that a probe or lifecycle handler runs against.
 #[derive(Clone)]
@@ -26,7 +26,7 @@ pub(crate) struct ProbeTarget {
 
 impl ProbeTarget {
     /// Runs a probe once. On failure, the error text matches upstream's message.
-    pub(crate) async fn probe(&self, probe: &Probe) -> Result<Option<Warning>> {
+    pub(crate) async fn probe(&self, probe: &Probe) -> Result<Option<ProbeWarning>> {
         let timeout =
             Duration::from_secs(u64::try_from(probe.timeout_seconds.unwrap_or(1)).unwrap_or(1).max(1));
         if let Some(exec) = &probe.exec {
@@ -129,7 +129,7 @@ impl ProbeTarget {
         }
     }
 
-    async fn http(&self, get: &HTTPGetAction, user_agent: &str) -> Result<Option<Warning>> {
+    async fn http(&self, get: &HTTPGetAction, user_agent: &str) -> Result<Option<ProbeWarning>> {
         let (host, port) = (self.address(get.host.as_deref())?, self.port(&get.port)?);
         let path = get.path.clone().unwrap_or_default();
         let path = if path.starts_with('/') { path } else { format!("/{path}") };

@@ -2,14 +2,14 @@
 
 /// Counts consecutive probe results against the success and failure thresholds.
 #[derive(Debug, Clone)]
-pub(crate) struct ThresholdCounter {
+pub(crate) struct ProbeThresholdCounter {
     success_threshold: u32,
     failure_threshold: u32,
     last: Option<bool>,
     consecutive: u32,
 }
 
-impl ThresholdCounter {
+impl ProbeThresholdCounter {
     pub(crate) fn new(success_threshold: i32, failure_threshold: i32) -> Self {
         let at_least_one = |n: i32| u32::try_from(n).unwrap_or(1).max(1);
         Self {

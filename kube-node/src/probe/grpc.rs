@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 
 use crate::{Error, Result};
 
-/// `HealthCheckResponse.SERVING`.
+/// The value of the `SERVING` status in a gRPC `HealthCheckResponse`.
 const SERVING: u8 = 1;
 
 /// Runs a gRPC health check. Any status other than `SERVING` is a failure.

@@ -7,7 +7,7 @@ use http_body_util::{BodyExt, Empty, Limited};
 use hyper_util::rt::TokioIo;
 use k8s_openapi::api::core::v1::HTTPHeader;
 
-use super::action::{Warning, connect};
+use super::action::{ProbeWarning, connect};
 use super::url::{ProbeUrl, is_absolute};
 use crate::{Error, Result};
 
@@ -19,7 +19,7 @@ pub(super) async fn get(
     mut url: ProbeUrl,
     headers: &[HTTPHeader],
     user_agent: &str,
-) -> Result<Option<Warning>> {
+) -> Result<Option<ProbeWarning>> {
     let mut headers: Vec<&HTTPHeader> = headers.iter().collect();
     for _ in 0..MAX_REQUESTS {
         let request = build_request(&url, &headers, user_agent)?;
@@ -48,7 +48,7 @@ fn redirect_location(response: &Response<Bytes>) -> Option<String> {
     location.map(|location| String::from_utf8_lossy(location.as_bytes()).into_owned())
 }
 
-fn probe_result(response: &Response<Bytes>) -> Result<Option<Warning>> {
+fn probe_result(response: &Response<Bytes>) -> Result<Option<ProbeWarning>> {
     match response.status().as_u16() {
         200..=299 => Ok(None),
         300..=399 => Ok(Some(format!(
@@ -112,7 +112,8 @@ mod tests {
 
     use super::*;
 
-    /// `/to/X` redirects to X, `/loop` redirects to itself, and `/N` responds with status code N.
+    /// Builds the test server's response: `/to/X` redirects to X, `/loop` redirects to itself, and `/N`
+    /// responds with status code N.
     fn respond(path: &str) -> http::Result<Response<Empty<Bytes>>> {
         match path.strip_prefix("/to/").or((path == "/loop").then_some(path)) {
             Some(location) => Response::builder().status(302).header("location", location),

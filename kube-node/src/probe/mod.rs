@@ -11,5 +11,5 @@ mod tls;
 mod url;
 
 pub(crate) use action::ProbeTarget;
-pub(crate) use counter::ThresholdCounter;
+pub(crate) use counter::ProbeThresholdCounter;
 pub(crate) use task::{ProbeResult, ProbeTasks, ProbeType, Prober};

@@ -5,10 +5,10 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::{ObjectReference, Probe};
 use tokio::{sync::mpsc, task::JoinSet};
 
-use super::{ProbeTarget, ThresholdCounter};
+use super::{ProbeTarget, ProbeThresholdCounter};
 use crate::{
-    events::{Level, Recorder},
-    metrics::{Metrics, ProbeLabels},
+    events::{KubeletEventRecorder, Level},
+    metrics::{KubeletMetrics, ProbeLabels},
     seam::ContainerId,
 };
 
@@ -52,8 +52,8 @@ pub(crate) struct Prober {
     pub(crate) target: ProbeTarget,
     /// The container's object reference, for events.
     pub(crate) object_ref: ObjectReference,
-    pub(crate) events: Recorder,
-    pub(crate) metrics: Metrics,
+    pub(crate) events: KubeletEventRecorder,
+    pub(crate) metrics: KubeletMetrics,
     pub(crate) results: mpsc::Sender<ProbeResult>,
 }
 
@@ -111,8 +111,10 @@ impl Prober {
             .await;
         let mut ticks = tokio::time::interval(period);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut counter =
-            ThresholdCounter::new(probe.success_threshold.unwrap_or(1), probe.failure_threshold.unwrap_or(3));
+        let mut counter = ProbeThresholdCounter::new(
+            probe.success_threshold.unwrap_or(1),
+            probe.failure_threshold.unwrap_or(3),
+        );
         let mut may_be_early = kind == ProbeType::Readiness;
         let labels = self.metric_labels(kind);
         loop {

@@ -1,9 +1,9 @@
-use super::ThresholdCounter;
+use super::ProbeThresholdCounter;
 
 #[test]
 fn probe_threshold_counts_only_consecutive_results() {
     let check = |success, failure, results: &[bool], expected: &[Option<bool>]| {
-        let mut counter = ThresholdCounter::new(success, failure);
+        let mut counter = ProbeThresholdCounter::new(success, failure);
         let found: Vec<_> = results.iter().map(|r| counter.record(*r)).collect();
         assert_eq!(found, expected, "thresholds {success}/{failure}, results {results:?}");
     };

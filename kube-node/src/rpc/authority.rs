@@ -22,7 +22,7 @@ const PRIORITY: u8 = 0x20;
 const MAX_FRAME_SIZE: usize = 16_384;
 const MAX_HEADER_TABLE_SIZE: usize = 4096;
 
-struct Frame {
+struct Http2Frame {
     kind: u8,
     flags: u8,
     stream: [u8; 4],
@@ -40,7 +40,7 @@ pub(super) async fn strip(
     from.read_exact(&mut preface).await?;
     to.write_all(&preface).await?;
     loop {
-        let mut frame = Frame::read(&mut from).await?;
+        let mut frame = Http2Frame::read(&mut from).await?;
         if frame.kind == HEADERS {
             let block = header_block(&frame, &mut from).await?;
             frame.payload = without_authority(&mut decoder, &block)?;
@@ -50,7 +50,7 @@ pub(super) async fn strip(
     }
 }
 
-impl Frame {
+impl Http2Frame {
     async fn read(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Self> {
         let mut head = [0; 9];
         from.read_exact(&mut head).await?;
@@ -71,14 +71,14 @@ fn check_frame_size(length: usize) -> io::Result<usize> {
 }
 
 /// Reads the whole header block that starts in a HEADERS frame, without its padding and priority fields.
-async fn header_block(first: &Frame, from: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+async fn header_block(first: &Http2Frame, from: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
     let has = |flag| usize::from(first.flags & flag != 0);
     let padding = has(PADDED) * usize::from(first.payload.first().copied().unwrap_or_default());
     let part =
         first.payload.get(has(PADDED) + 5 * has(PRIORITY)..first.payload.len().saturating_sub(padding));
     let (mut block, mut flags) = (part.ok_or(ErrorKind::InvalidData)?.to_vec(), first.flags);
     while flags & END_HEADERS == 0 {
-        let next = Frame::read(from).await?;
+        let next = Http2Frame::read(from).await?;
         if (next.kind, next.stream) != (CONTINUATION, first.stream) {
             return Err(ErrorKind::InvalidData.into());
         }
@@ -113,10 +113,10 @@ mod tests {
         let headers: [(&[u8], &[u8]); 3] =
             [(b":path", b"/a/B"), (b":authority", b"/var/lib/kubelet/kubelet.sock"), (b"x-mine", b"1")];
         let mut encoder = loona_hpack::Encoder::new();
-        // The second block refers to dynamic table entries that the first block added.
+        // The second header block refers to HPACK dynamic table entries that the first block added.
         let (first, second) = (encoder.encode(headers), encoder.encode(headers));
         let frame = |kind, flags, payload: &[u8]| {
-            Frame { kind, flags, stream: [0, 0, 0, 1], payload: payload.into() }.bytes()
+            Http2Frame { kind, flags, stream: [0, 0, 0, 1], payload: payload.into() }.bytes()
         };
         let sent = [
             vec![b'P'; PREFACE_LEN],

@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::mpsc;
 
 use super::channel::{STDOUT, channel_message};
-use super::route::ContainerPath;
+use super::route::ContainerPathParams;
 use crate::log::{self, Query};
 use crate::pod::spec::containers;
 use crate::seam::{ContainerState, ContainerStatus, ExecRequest, ExecSession, Runtime};
@@ -18,7 +18,7 @@ use crate::{Error, Result};
 /// has just started the container and wants all its output, but may attach after it was printed.
 pub(super) fn stdin_once_log_path(
     pod: &Pod,
-    target: &ContainerPath,
+    target: &ContainerPathParams,
     container: &ContainerStatus,
 ) -> Option<PathBuf> {
     let containers = containers(pod);
@@ -43,7 +43,7 @@ pub(super) async fn open_session(
     }
     match runtime.attach(&container.id, request).await {
         Ok(session) => Ok(ignore_exit_code(session)),
-        // The container exited after its status was read.
+        // The attach failed because the container exited after its status was read.
         Err(Error::NotFound { .. } | Error::Conflict(_)) if allow_exited => Ok(empty_session),
         Err(error) => Err(error),
     }
@@ -60,7 +60,7 @@ pub(super) async fn replay_log(log: &Path, to: &mpsc::Sender<Bytes>) {
     let (lines, mut read) = mpsc::channel::<Bytes>(1);
     let forward = async {
         while let Some(lines) = read.recv().await {
-            // A client disconnect is detected elsewhere.
+            // Ignore a failed send: the session relay detects a client disconnect on its own.
             let _gone = to.send(channel_message(STDOUT, &lines)).await;
         }
     };

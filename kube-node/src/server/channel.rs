@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::Message;
 
-use super::upgrade::{Subprotocol, Transport};
+use super::upgrade::{Subprotocol, UpgradeProtocol};
 use crate::Error;
 use crate::seam::TerminalSize;
 
@@ -37,16 +37,16 @@ impl ChannelProtocol {
         Self::new("v4.base64.channel.k8s.io", 4, true),
         Self::new("channel.k8s.io", 1, false),
         Self::new("base64.channel.k8s.io", 1, true),
-        // For clients that request no subprotocol.
+        // The unnamed default protocol, for clients that request no subprotocol.
         Self::new("", 1, false),
     ];
 
     /// The supported subprotocols: all of them over WebSocket, and `v4.channel.k8s.io` over SPDY.
     pub(super) const SUPPORTED: [Subprotocol; 7] = {
-        let mut spoken = [(Transport::Spdy, "v4.channel.k8s.io"); 7];
+        let mut spoken = [(UpgradeProtocol::Spdy, "v4.channel.k8s.io"); 7];
         let mut at = 0;
         while at < Self::ALL.len() {
-            spoken[at] = (Transport::WebSocket, Self::ALL[at].name);
+            spoken[at] = (UpgradeProtocol::WebSocket, Self::ALL[at].name);
             at += 1;
         }
         spoken
@@ -85,7 +85,7 @@ impl ChannelProtocol {
 
 /// A message from an exec or attach client.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum ClientMessage {
+pub(super) enum ExecClientMessage {
     Stdin(Bytes),
     StdinEof,
     Resize(TerminalSize),
@@ -93,7 +93,7 @@ pub(super) enum ClientMessage {
     Ignored,
 }
 
-impl ClientMessage {
+impl ExecClientMessage {
     pub(super) fn parse(protocol: ChannelProtocol, message: Bytes) -> Self {
         let mut message = protocol.decode(message);
         if message.is_empty() {
@@ -111,11 +111,11 @@ impl ClientMessage {
 pub(super) fn parse_terminal_size(json: &[u8]) -> Option<TerminalSize> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]
-    struct Size {
+    struct ResizeMessage {
         width: u16,
         height: u16,
     }
-    let size: Size = serde_json::from_slice(json).ok()?;
+    let size: ResizeMessage = serde_json::from_slice(json).ok()?;
     Some(TerminalSize { width: size.width, height: size.height })
 }
 
@@ -161,8 +161,8 @@ mod tests {
     #[test]
     fn channel_messages_parse_by_channel_number() {
         let parse =
-            |name, message: &'static [u8]| ClientMessage::parse(named(name), Bytes::from_static(message));
-        let input = || ClientMessage::Stdin(Bytes::from_static(b"input"));
+            |name, message: &'static [u8]| ExecClientMessage::parse(named(name), Bytes::from_static(message));
+        let input = || ExecClientMessage::Stdin(Bytes::from_static(b"input"));
         for (name, message) in [
             ("v4.channel.k8s.io", &b"\0input"[..]),
             ("", b"\0input"),
@@ -171,13 +171,20 @@ mod tests {
         ] {
             assert_eq!(parse(name, message), input(), "{name}");
         }
-        assert_eq!(parse("v5.channel.k8s.io", b"\xff\0"), ClientMessage::StdinEof);
-        assert_eq!(parse("v4.channel.k8s.io", b"\xff\0"), ClientMessage::Ignored);
+        assert_eq!(parse("v5.channel.k8s.io", b"\xff\0"), ExecClientMessage::StdinEof);
+        assert_eq!(parse("v4.channel.k8s.io", b"\xff\0"), ExecClientMessage::Ignored);
         let size = TerminalSize { width: 80, height: 24 };
-        assert_eq!(parse("channel.k8s.io", b"\x04{\"Width\":80,\"Height\":24}"), ClientMessage::Resize(size));
+        assert_eq!(
+            parse("channel.k8s.io", b"\x04{\"Width\":80,\"Height\":24}"),
+            ExecClientMessage::Resize(size)
+        );
         for malformed in [&b""[..], b"\x04{}", b"\x04x", b"\x09", b"\xff", b"\x01x"] {
-            assert_eq!(parse("v5.channel.k8s.io", malformed), ClientMessage::Ignored, "{malformed:?}");
-            assert_eq!(parse("base64.channel.k8s.io", malformed), ClientMessage::Ignored, "{malformed:?}");
+            assert_eq!(parse("v5.channel.k8s.io", malformed), ExecClientMessage::Ignored, "{malformed:?}");
+            assert_eq!(
+                parse("base64.channel.k8s.io", malformed),
+                ExecClientMessage::Ignored,
+                "{malformed:?}"
+            );
         }
     }
 

@@ -16,18 +16,18 @@ use hyper_util::rt::TokioIo;
 use k8s_openapi::api::core::v1::Pod;
 
 use super::channel::ChannelProtocol;
-use super::route::ContainerPath;
-use super::upgrade::{self, Transport};
+use super::route::ContainerPathParams;
+use super::upgrade::{self, UpgradeProtocol};
 use super::{Body, attach, find};
 use crate::seam::{ContainerState, ExecRequest, ExecSession, Runtime};
 use crate::{Error, Result};
-use process::SessionRelay;
+use process::ExecSessionRelay;
 
 /// Handles an exec or attach request with an upgrade response. A failure to start is reported over the
 /// session like a process exit, because clients do not show the reason for a refused upgrade.
 pub(super) async fn handle(
     runtime: &dyn Runtime,
-    target: &ContainerPath,
+    target: &ContainerPathParams,
     pod: Option<Arc<Pod>>,
     request: ExecRequest,
     parts: Parts,
@@ -55,20 +55,20 @@ pub(super) struct PendingUpgrade {
     upgrade: OnUpgrade,
     protocol: ChannelProtocol,
     /// The SPDY streams that the client must open. `None` over WebSocket.
-    streams: Option<spdy::ExpectedStreams>,
+    streams: Option<spdy::ExpectedSpdyStreams>,
 }
 
 pub(super) fn accept(mut parts: Parts, request: &ExecRequest) -> Result<(PendingUpgrade, Response<Body>)> {
     let ((transport, name), upgrade, response) = upgrade::accept(&mut parts, &ChannelProtocol::SUPPORTED)?;
     let protocol = ChannelProtocol::from_name(name).ok_or(Error::Unsupported("this subprotocol"))?;
-    let streams = (transport == Transport::Spdy).then(|| spdy::expected_streams(request));
+    let streams = (transport == UpgradeProtocol::Spdy).then(|| spdy::expected_streams(request));
     Ok((PendingUpgrade { upgrade, protocol, streams }, response))
 }
 
 impl PendingUpgrade {
     /// Spawns a task that serves the session.
     pub(super) fn start(self, session: Result<ExecSession>, replay_log: Option<PathBuf>) {
-        let process = SessionRelay {
+        let process = ExecSessionRelay {
             protocol: self.protocol,
             session: session.unwrap_or_else(failed_session),
             replay_log,
@@ -77,7 +77,7 @@ impl PendingUpgrade {
     }
 }
 
-async fn serve(upgrade: OnUpgrade, streams: Option<spdy::ExpectedStreams>, process: SessionRelay) {
+async fn serve(upgrade: OnUpgrade, streams: Option<spdy::ExpectedSpdyStreams>, process: ExecSessionRelay) {
     let served = match streams {
         None => {
             upgrade::into_websocket(upgrade).await.map(|socket| websocket::serve(socket, process).boxed())

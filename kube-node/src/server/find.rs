@@ -1,4 +1,4 @@
-use super::route::ContainerPath;
+use super::route::ContainerPathParams;
 use crate::seam::{ContainerFilter, ContainerStatus, Runtime};
 use crate::{Error, Result};
 
@@ -8,7 +8,10 @@ const LABELS: [&str; 3] =
 
 /// Returns a container's instances, newest first. If several pods had the same name, the youngest pod's
 /// instances come first.
-pub(super) async fn instances(runtime: &dyn Runtime, target: &ContainerPath) -> Result<Vec<ContainerStatus>> {
+pub(super) async fn instances(
+    runtime: &dyn Runtime,
+    target: &ContainerPathParams,
+) -> Result<Vec<ContainerStatus>> {
     let names = [&target.namespace, &target.pod, &target.container];
     let labels = LABELS.iter().zip(names).map(|(label, name)| ((*label).to_owned(), name.clone())).collect();
     let mut found = runtime.containers(&ContainerFilter { labels, ..ContainerFilter::default() }).await?;
@@ -17,10 +20,10 @@ pub(super) async fn instances(runtime: &dyn Runtime, target: &ContainerPath) -> 
 }
 
 /// Returns a container's newest instance.
-pub(super) async fn newest(runtime: &dyn Runtime, target: &ContainerPath) -> Result<ContainerStatus> {
+pub(super) async fn newest(runtime: &dyn Runtime, target: &ContainerPathParams) -> Result<ContainerStatus> {
     instances(runtime, target).await?.into_iter().next().ok_or_else(|| container_not_found(target))
 }
 
-pub(super) fn container_not_found(target: &ContainerPath) -> Error {
+pub(super) fn container_not_found(target: &ContainerPathParams) -> Error {
     Error::not_found("container", format!("{}/{}/{}", target.namespace, target.pod, target.container))
 }

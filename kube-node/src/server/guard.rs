@@ -3,7 +3,7 @@
 use http::request::Parts;
 use http::{Response, StatusCode};
 
-use super::route::RequiredAccess;
+use super::route::RequiredNodePermission;
 use super::{Body, KubeletServer, Peer, text};
 
 impl KubeletServer {
@@ -17,7 +17,7 @@ impl KubeletServer {
     pub(super) async fn check_access(
         &self,
         request: &Parts,
-        access: RequiredAccess,
+        access: RequiredNodePermission,
     ) -> Option<Response<Body>> {
         let peer = request.extensions.get::<Peer>();
         if peer.is_some_and(|peer| self.allowed.allows(peer)) {
@@ -38,7 +38,7 @@ impl KubeletServer {
                 return unauthorized();
             }
         };
-        let (name, RequiredAccess { verb, subresources }) =
+        let (name, RequiredNodePermission { verb, subresources }) =
             (user.username.as_deref().unwrap_or_default(), access);
         let attributes =
             format!("{name}, verb={verb}, resource=nodes, subresource(s)=[{}]", subresources.join(" "));

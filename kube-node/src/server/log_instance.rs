@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::{ContainerState as ApiState, ContainerStatus as ApiStatus, Pod};
 
 use super::find;
-use super::route::ContainerPath;
+use super::route::ContainerPathParams;
 use crate::pod::names;
 use crate::pod::spec::containers;
 use crate::seam::{ContainerState, ContainerStatus};
@@ -13,7 +13,7 @@ use crate::{Error, Result};
 /// those of an older pod with the same name.
 pub(super) fn select_by_pod_status(
     instances: Vec<ContainerStatus>,
-    target: &ContainerPath,
+    target: &ContainerPathParams,
     pod: &Pod,
     previous: bool,
 ) -> Result<ContainerStatus> {
@@ -39,13 +39,13 @@ pub(super) fn select_by_pod_status(
 /// Selects the instance from the runtime's state alone, when the kubelet's pods are not available.
 pub(super) fn select_by_runtime_state(
     instances: Vec<ContainerStatus>,
-    target: &ContainerPath,
+    target: &ContainerPathParams,
     previous: bool,
 ) -> Result<ContainerStatus> {
     if instances.is_empty() {
         return Err(find::container_not_found(target));
     }
-    // While a container waits to restart, its last instance is both the current and the previous one.
+    // While a container waits to restart, its last instance serves both the current log and the `previous` log.
     let mut instances = instances.into_iter();
     let newest = instances.next().filter(|newest| !previous || newest.state == ContainerState::Exited);
     match (newest, previous) {
@@ -55,7 +55,7 @@ pub(super) fn select_by_runtime_state(
     }
 }
 
-fn no_previous_error(target: &ContainerPath) -> Error {
+fn no_previous_error(target: &ContainerPathParams) -> Error {
     Error::Invalid(format!(
         "previous terminated container {:?} in pod {:?} not found",
         target.container, target.pod
@@ -70,7 +70,7 @@ fn status_of<'a>(pod: &'a Pod, container: &str) -> Option<&'a ApiStatus> {
 }
 
 /// Returns the error message for a container that has no started instance.
-fn no_instance_message(target: &ContainerPath, status: Option<&ApiStatus>) -> String {
+fn no_instance_message(target: &ContainerPathParams, status: Option<&ApiStatus>) -> String {
     let subject = format!("container {:?} in pod {:?}", target.container, target.pod);
     let Some(status) = status else { return format!("{subject} is not available") };
     let reason = match status.state.as_ref() {
@@ -104,7 +104,8 @@ mod tests {
             "spec": {"containers": [{"name": "c"}]},
             "status": {"containerStatuses": status},
         }));
-        let target = ContainerPath { namespace: "default".into(), pod: "p".into(), container: "c".into() };
+        let target =
+            ContainerPathParams { namespace: "default".into(), pod: "p".into(), container: "c".into() };
         let chosen = select_by_pod_status(instances.to_vec(), &target, &pod.unwrap(), previous);
         let chosen = chosen.map(|instance| instance.id.0).map_err(|error| error.to_string());
         assert_eq!(chosen.as_deref().map_err(String::as_str), expected, "{instances:?}");

@@ -14,7 +14,7 @@ use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::route::ContainerPath;
+use super::route::ContainerPathParams;
 use super::{Body, find, log_instance};
 use crate::log::{self, Query};
 use crate::seam::{ContainerId, ContainerState, Runtime, RuntimeEvent, RuntimeEventKind};
@@ -27,7 +27,7 @@ const QUEUE_CAPACITY: usize = 4;
 /// server has no pod table.
 pub(super) async fn handle(
     runtime: &dyn Runtime,
-    target: &ContainerPath,
+    target: &ContainerPathParams,
     pod: Option<Option<Arc<Pod>>>,
     parameters: &[(String, String)],
     now: Timestamp,
@@ -75,8 +75,8 @@ async fn wait_for_exit(mut events: BoxStream<'static, RuntimeEvent>, id: Contain
             {
                 return;
             }
-            // The exit may be among the missed events. Ending early lets the client retry, whereas waiting
-            // could hang forever.
+            // The container's exit may be among the missed runtime events. Ending the log stream early lets
+            // the client retry, whereas waiting could hang forever.
             RuntimeEventKind::Lagged => return,
             _ => {}
         }

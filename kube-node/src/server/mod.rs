@@ -82,13 +82,13 @@ use tower::Service;
 
 use crate::agent::PodTable;
 use crate::config::Config;
-use crate::metrics::Metrics;
+use crate::metrics::KubeletMetrics;
 use crate::seam::Runtime;
 use crate::stats::StatsCollector;
 use crate::volumes::{LocalVolumes, StoragePlugins};
 use crate::{Clock, Error};
-use route::Route;
-pub(crate) use streaming::{PreparedSession, StreamingServer};
+use route::KubeletRoute;
+pub(crate) use streaming::{PendingStreamingSession, StreamingServer};
 
 /// The body of a kubelet API response.
 pub type Body = UnsyncBoxBody<Bytes, Infallible>;
@@ -133,11 +133,12 @@ pub struct KubeletServer {
     stats: Arc<StatsCollector>,
 }
 
-/// The state that the server has only when it belongs to a running kubelet.
+/// The pods, configuration, metrics, delegated auth and local volumes that the server has only when it
+/// belongs to a running kubelet.
 struct KubeletState {
     pods: PodTable,
     config: Arc<Config>,
-    metrics: Metrics,
+    metrics: KubeletMetrics,
     reviewer: Option<auth::DelegatingAuth>,
     local: Option<LocalVolumes>,
 }
@@ -162,7 +163,7 @@ impl KubeletServer {
         self,
         pods: PodTable,
         config: Arc<Config>,
-        metrics: Metrics,
+        metrics: KubeletMetrics,
         client: &kube::Client,
         (plugins, local): (StoragePlugins, Option<LocalVolumes>),
     ) -> Self {
@@ -193,8 +194,10 @@ impl KubeletServer {
     }
 
     async fn handle(self, parts: Parts) -> Response<Body> {
-        let route = match Route::parse(&parts.method, &parts.uri) {
-            Ok(Route::Health) if !self.needs_token_review(&parts) => return text(StatusCode::OK, "ok"),
+        let route = match KubeletRoute::parse(&parts.method, &parts.uri) {
+            Ok(KubeletRoute::Health) if !self.needs_token_review(&parts) => {
+                return text(StatusCode::OK, "ok");
+            }
             Ok(route) => route,
             Err(status) => return text(status, status.canonical_reason().unwrap_or_default()),
         };
@@ -203,37 +206,39 @@ impl KubeletServer {
         }
         let (kubelet, not_found) = (self.kubelet.as_deref(), || Ok(text(StatusCode::NOT_FOUND, "Not Found")));
         let result = match route {
-            Route::Health => return text(StatusCode::OK, "ok"),
-            Route::Logs(target, parameters) => {
+            KubeletRoute::Health => return text(StatusCode::OK, "ok"),
+            KubeletRoute::Logs(target, parameters) => {
                 let pod = kubelet.map(|kubelet| kubelet.pods.find(&target.namespace, &target.pod));
                 logs::handle(&*self.runtime, &target, pod, &parameters, self.clock.now()).await
             }
-            Route::Exec(target, request) => {
+            KubeletRoute::Exec(target, request) => {
                 let pod = kubelet.and_then(|kubelet| kubelet.pods.find(&target.namespace, &target.pod));
                 exec::handle(&*self.runtime, &target, pod, request, parts).await
             }
-            Route::Stats(page) => {
+            KubeletRoute::Stats(page) => {
                 let metrics = kubelet.map(|kubelet| kubelet.metrics.clone()).unwrap_or_default();
                 stats::handle(page, &self.stats, &*self.runtime, &metrics).await
             }
-            Route::Pods => {
+            KubeletRoute::Pods => {
                 kubelet.map_or_else(not_found, |kubelet| Ok(json(&introspection::pods(&kubelet.pods))))
             }
-            Route::RunningPods => introspection::running_pods(&*self.runtime).await.map(|pods| json(&pods)),
-            Route::Configz => {
+            KubeletRoute::RunningPods => {
+                introspection::running_pods(&*self.runtime).await.map(|pods| json(&pods))
+            }
+            KubeletRoute::Configz => {
                 kubelet.map_or_else(not_found, |kubelet| Ok(json(&introspection::configz(&kubelet.config))))
             }
-            Route::SystemLogs(path) => {
+            KubeletRoute::SystemLogs(path) => {
                 match kubelet.and_then(|kubelet| kubelet.config.system_log_dir.as_ref()) {
                     Some(dir) => system_logs::handle(dir, &path).await,
                     None => not_found(),
                 }
             }
-            Route::Volume(name, create) => match kubelet.and_then(|kubelet| kubelet.local.as_ref()) {
+            KubeletRoute::Volume(name, create) => match kubelet.and_then(|kubelet| kubelet.local.as_ref()) {
                 Some(local) => volumes::handle(local, name, create).await,
                 None => not_found(),
             },
-            Route::PortForward(target, parameters) => {
+            KubeletRoute::PortForward(target, parameters) => {
                 forward::handle(self.runtime, &target, &parameters, parts).await
             }
         };

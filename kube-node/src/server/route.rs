@@ -5,12 +5,12 @@ use crate::seam::ExecRequest;
 
 /// The kubelet API endpoint that a request addresses, with its parsed arguments.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Route {
+pub(super) enum KubeletRoute {
     Health,
-    Logs(ContainerPath, Vec<(String, String)>),
-    /// Exec, or attach if the command is empty.
-    Exec(ContainerPath, ExecRequest),
-    PortForward(PodPath, Vec<(String, String)>),
+    Logs(ContainerPathParams, Vec<(String, String)>),
+    /// An exec request, or an attach request if the command is empty.
+    Exec(ContainerPathParams, ExecRequest),
+    PortForward(PodPathParams, Vec<(String, String)>),
     Stats(StatsEndpoint),
     Pods,
     RunningPods,
@@ -23,28 +23,28 @@ pub(super) enum Route {
 
 /// The permission that a request needs: `verb` on any one of these Node subresources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct RequiredAccess {
+pub(super) struct RequiredNodePermission {
     pub(super) verb: &'static str,
     pub(super) subresources: &'static [&'static str],
 }
 
 /// The namespace and name of a pod, from the request path.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct PodPath {
+pub(super) struct PodPathParams {
     pub(super) namespace: String,
     pub(super) pod: String,
 }
 
 /// The namespace, pod and name of a container, from the request path.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct ContainerPath {
+pub(super) struct ContainerPathParams {
     pub(super) namespace: String,
     pub(super) pod: String,
     pub(super) container: String,
 }
 
-impl Route {
-    pub(super) fn access(&self) -> RequiredAccess {
+impl KubeletRoute {
+    pub(super) fn access(&self) -> RequiredNodePermission {
         let (verb, subresources): (_, &[_]) = match self {
             // Require `create` even for a WebSocket GET, so that read-only access never grants a shell.
             Self::Exec(..) | Self::PortForward(..) => ("create", &["proxy"]),
@@ -58,7 +58,7 @@ impl Route {
             Self::Volume(_, Some(_)) => ("update", &["proxy"]),
             Self::Volume(_, None) => ("delete", &["proxy"]),
         };
-        RequiredAccess { verb, subresources }
+        RequiredNodePermission { verb, subresources }
     }
 
     pub(super) fn parse(method: &Method, uri: &Uri) -> Result<Self, StatusCode> {
@@ -75,10 +75,10 @@ impl Route {
             (["volumes", name @ ..], &Method::PUT | &Method::DELETE) => parse_names(name)
                 .map(|[name]| Self::Volume(name, (method == Method::PUT).then_some(parameters))),
             (["containerLogs", target @ ..], &Method::GET) => {
-                Ok(Self::Logs(ContainerPath::parse(target)?, parameters))
+                Ok(Self::Logs(ContainerPathParams::parse(target)?, parameters))
             }
             (["exec", target @ ..], &Method::GET | &Method::POST) => {
-                let target = ContainerPath::parse(target)?;
+                let target = ContainerPathParams::parse(target)?;
                 let request = parse_exec_request(&parameters);
                 if request.command.is_empty() {
                     Err(StatusCode::BAD_REQUEST)
@@ -88,10 +88,10 @@ impl Route {
             }
             (["attach", target @ ..], &Method::GET | &Method::POST) => {
                 let request = ExecRequest { command: Vec::new(), ..parse_exec_request(&parameters) };
-                Ok(Self::Exec(ContainerPath::parse(target)?, request))
+                Ok(Self::Exec(ContainerPathParams::parse(target)?, request))
             }
             (["portForward", target @ ..], &Method::GET | &Method::POST) => {
-                Ok(Self::PortForward(PodPath::parse(target)?, parameters))
+                Ok(Self::PortForward(PodPathParams::parse(target)?, parameters))
             }
             (["healthz" | "containerLogs" | "exec" | "attach" | "portForward", ..], _) => {
                 Err(StatusCode::METHOD_NOT_ALLOWED)
@@ -114,13 +114,13 @@ fn parse_names<const N: usize>(parts: &[&str]) -> Result<[String; N], StatusCode
     parts.map(|parts| parts.map(str::to_owned)).ok_or(StatusCode::NOT_FOUND)
 }
 
-impl ContainerPath {
+impl ContainerPathParams {
     fn parse(parts: &[&str]) -> Result<Self, StatusCode> {
         parse_names(parts).map(|[namespace, pod, container]| Self { namespace, pod, container })
     }
 }
 
-impl PodPath {
+impl PodPathParams {
     fn parse(parts: &[&str]) -> Result<Self, StatusCode> {
         parse_names(parts).map(|[namespace, pod]| Self { namespace, pod })
     }
@@ -180,18 +180,18 @@ fn percent_decode(text: &str) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn parse(method: &str, uri: &str) -> Result<Route, StatusCode> {
-        Route::parse(&method.parse().unwrap(), &uri.parse().unwrap())
+    fn parse(method: &str, uri: &str) -> Result<KubeletRoute, StatusCode> {
+        KubeletRoute::parse(&method.parse().unwrap(), &uri.parse().unwrap())
     }
 
     #[test]
     fn exec_route_parses_command_and_streams() {
         let uri = "/exec/default/web/app?command=sh&command=-c&command=echo+a%20%26%26%20b&input=1&output=1&error=1&tty=1";
-        let Ok(Route::Exec(target, request)) = parse("POST", uri) else { panic!("not an exec") };
+        let Ok(KubeletRoute::Exec(target, request)) = parse("POST", uri) else { panic!("not an exec") };
         assert_eq!((target.pod.as_str(), target.container.as_str()), ("web", "app"));
         assert_eq!(request.command, ["sh", "-c", "echo a && b"]);
         assert!(request.tty && request.stdin && request.stdout && !request.stderr);
-        let Ok(Route::Exec(_, request)) =
+        let Ok(KubeletRoute::Exec(_, request)) =
             parse("GET", "/attach/default/web/app?stdin=true&stderr=true&command=x")
         else {
             panic!("not an attach")
@@ -211,7 +211,7 @@ mod tests {
             ("/exec/a/b/c?command=x", "create proxy"),
             ("/portForward/a/b", "create proxy"),
         ] {
-            let RequiredAccess { verb, subresources } = parse("GET", uri).unwrap().access();
+            let RequiredNodePermission { verb, subresources } = parse("GET", uri).unwrap().access();
             assert_eq!(format!("{verb} {}", subresources.join(" ")), expected, "{uri}");
         }
     }

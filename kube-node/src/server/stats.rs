@@ -2,7 +2,7 @@ use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Response, StatusCode};
 
 use super::{Body, text};
-use crate::metrics::Metrics;
+use crate::metrics::KubeletMetrics;
 use crate::seam::{ContainerFilter, Runtime};
 use crate::stats::{
     CONTENT_TYPE as METRICS, StatsCollector, StatsScope, cadvisor_metrics, kubelet_metrics, resource_metrics,
@@ -44,7 +44,7 @@ pub(super) async fn handle(
     page: StatsEndpoint,
     stats: &StatsCollector,
     runtime: &dyn Runtime,
-    metrics: &Metrics,
+    metrics: &KubeletMetrics,
 ) -> Result<Response<Body>> {
     let (content_type, page) = match page {
         StatsEndpoint::Kubelet => {

@@ -31,15 +31,15 @@ const MAX_PREPARED_BYTES: usize = 16 << 20;
 const MAX_CONNECTIONS: usize = 256;
 
 /// A prepared streaming session that is waiting for its client.
-pub(crate) enum PreparedSession {
-    /// Exec, or attach if the command is empty.
+pub(crate) enum PendingStreamingSession {
+    /// An exec session, or an attach session if the command is empty.
     Exec(ContainerId, ExecRequest),
     /// Port forwarding. The port list applies to WebSocket; over SPDY each stream carries its own port.
     PortForward(SandboxId, PodRef, Vec<u16>),
 }
 
-impl PreparedSession {
-    /// Returns the approximate memory size in bytes.
+impl PendingStreamingSession {
+    /// Returns the approximate memory size of a prepared streaming session in bytes.
     fn size(&self) -> usize {
         1024 + match self {
             Self::Exec(_, request) => {
@@ -55,7 +55,7 @@ pub(crate) struct StreamingServer {
     runtime: Arc<dyn Runtime>,
     address: SocketAddr,
     /// The prepared sessions, by URL path.
-    prepared: Mutex<BTreeMap<String, (Instant, PreparedSession)>>,
+    prepared: Mutex<BTreeMap<String, (Instant, PendingStreamingSession)>>,
 }
 
 impl StreamingServer {
@@ -64,15 +64,17 @@ impl StreamingServer {
     }
 
     /// Registers `session` and returns a single-use URL that opens it.
-    pub(crate) fn prepare(&self, session: PreparedSession) -> Result<String> {
+    pub(crate) fn prepare(&self, session: PendingStreamingSession) -> Result<String> {
         let unavailable =
             |reason: &str| Error::Unavailable { what: "streaming server", reason: reason.into() };
         let token = ring::rand::generate::<[u8; 16]>(&ring::rand::SystemRandom::new());
         let token = BASE64_URL_SAFE_NO_PAD.encode(token.map_err(|_| unavailable("no randomness"))?.expose());
         let path = match &session {
-            PreparedSession::Exec(_, request) if request.command.is_empty() => format!("/attach/{token}"),
-            PreparedSession::Exec(..) => format!("/exec/{token}"),
-            PreparedSession::PortForward(..) => format!("/portforward/{token}"),
+            PendingStreamingSession::Exec(_, request) if request.command.is_empty() => {
+                format!("/attach/{token}")
+            }
+            PendingStreamingSession::Exec(..) => format!("/exec/{token}"),
+            PendingStreamingSession::PortForward(..) => format!("/portforward/{token}"),
         };
         let mut prepared = self.prepared.lock();
         prepared.retain(|_, (since, _)| since.elapsed() < URL_TTL);
@@ -83,7 +85,7 @@ impl StreamingServer {
         Ok(format!("http://{}{path}", self.address))
     }
 
-    fn take(&self, path: &str) -> Option<PreparedSession> {
+    fn take(&self, path: &str) -> Option<PendingStreamingSession> {
         let (since, session) = self.prepared.lock().remove(path)?;
         (since.elapsed() < URL_TTL).then_some(session)
     }
@@ -107,7 +109,7 @@ impl StreamingServer {
 
     /// Serves a connection until it upgrades. The session then runs in its own task.
     async fn serve_connection(self: Arc<Self>, stream: TcpStream) {
-        // If this fails, Nagle's algorithm only adds latency to interactive input.
+        // Ignore a failure to set `TCP_NODELAY`: Nagle's algorithm only adds latency to interactive input.
         let _ignored = stream.set_nodelay(true);
         let service = hyper::service::service_fn(move |request: Request<_>| {
             let (server, parts) = (self.clone(), request.into_parts().0);
@@ -123,7 +125,7 @@ impl StreamingServer {
     async fn open(&self, parts: Parts) -> Result<Response<Body>> {
         let runtime = &self.runtime;
         match self.take(parts.uri.path()).ok_or_else(|| Error::not_found("session", parts.uri.path()))? {
-            PreparedSession::Exec(id, request) => {
+            PendingStreamingSession::Exec(id, request) => {
                 let (session, response) = exec::accept(parts, &request)?;
                 let opened = match request.command.is_empty() {
                     true => runtime.attach(&id, request).await.map(attach::ignore_exit_code),
@@ -132,7 +134,7 @@ impl StreamingServer {
                 session.start(opened, None);
                 Ok(response)
             }
-            PreparedSession::PortForward(sandbox, pod, ports) => forward::start(
+            PendingStreamingSession::PortForward(sandbox, pod, ports) => forward::start(
                 forward::PortForwardTarget { runtime: runtime.clone(), sandbox, pod },
                 || Ok(ports),
                 parts,
@@ -158,7 +160,7 @@ mod tests {
         let server = StreamingServer::new(runtime, "127.0.0.1:1".parse().unwrap());
         let prepare = |bytes| {
             let request = ExecRequest { command: vec!["x".repeat(bytes)], ..ExecRequest::default() };
-            let url = server.prepare(PreparedSession::Exec(ContainerId::default(), request));
+            let url = server.prepare(PendingStreamingSession::Exec(ContainerId::default(), request));
             url.map(|url| url.replace("http://127.0.0.1:1", ""))
         };
         let (used, late) = (prepare(1).unwrap(), prepare(MAX_PREPARED_BYTES).unwrap());

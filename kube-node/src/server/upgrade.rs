@@ -37,13 +37,13 @@ pub(super) type UpgradedWebSocket = WebSocketStream<TokioIo<hyper::upgrade::Upgr
 
 /// The protocol that a connection can be upgraded to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Transport {
+pub(super) enum UpgradeProtocol {
     WebSocket,
     Spdy,
 }
 
 /// A subprotocol that an endpoint supports: its transport and its name.
-pub(super) type Subprotocol = (Transport, &'static str);
+pub(super) type Subprotocol = (UpgradeProtocol, &'static str);
 
 /// Returns whether the request asks for a connection upgrade.
 pub(super) fn is_requested(headers: &HeaderMap) -> bool {
@@ -77,14 +77,14 @@ fn negotiate(method: &Method, headers: &HeaderMap, supported: &[Subprotocol]) ->
             (["websocket"], &Method::GET)
                 if headers.contains_key(SEC_WEBSOCKET_KEY) && header_is(&SEC_WEBSOCKET_VERSION, "13") =>
             {
-                (Transport::WebSocket, &SEC_WEBSOCKET_PROTOCOL)
+                (UpgradeProtocol::WebSocket, &SEC_WEBSOCKET_PROTOCOL)
             }
             (["spdy/3.1"], _)
                 if supported
                     .iter()
-                    .any(|(candidate_transport, _)| *candidate_transport == Transport::Spdy) =>
+                    .any(|(candidate_transport, _)| *candidate_transport == UpgradeProtocol::Spdy) =>
             {
-                (Transport::Spdy, &STREAM_PROTOCOL)
+                (UpgradeProtocol::Spdy, &STREAM_PROTOCOL)
             }
             _ => return refused("expected a WebSocket of version 13".into()),
         };
@@ -119,7 +119,7 @@ pub(super) fn accept(
     let headers = response.headers_mut();
     headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
     match transport {
-        Transport::WebSocket => {
+        UpgradeProtocol::WebSocket => {
             let key = parts.headers.get(SEC_WEBSOCKET_KEY).map(HeaderValue::as_bytes).unwrap_or_default();
             let accept = HeaderValue::from_str(&derive_accept_key(key));
             headers.insert(UPGRADE, HeaderValue::from_static("websocket"));
@@ -128,7 +128,7 @@ pub(super) fn accept(
                 headers.insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(name));
             }
         }
-        Transport::Spdy => {
+        UpgradeProtocol::Spdy => {
             headers.insert(UPGRADE, HeaderValue::from_static("SPDY/3.1"));
             headers.insert(STREAM_PROTOCOL, HeaderValue::from_static(name));
         }
@@ -165,8 +165,11 @@ pub(super) async fn close(mut socket: UpgradedWebSocket) {
 mod tests {
     use super::*;
 
-    const SUPPORTED: [Subprotocol; 3] =
-        [(Transport::WebSocket, "v5"), (Transport::WebSocket, "v4"), (Transport::Spdy, "ports")];
+    const SUPPORTED: [Subprotocol; 3] = [
+        (UpgradeProtocol::WebSocket, "v5"),
+        (UpgradeProtocol::WebSocket, "v4"),
+        (UpgradeProtocol::Spdy, "ports"),
+    ];
 
     fn check(request: &str, expected: Result<Subprotocol, &str>) {
         let mut lines = request.lines();
@@ -184,10 +187,13 @@ mod tests {
     fn upgrade_negotiation_validates_all_headers() {
         let socket = "GET\nconnection: keep-alive, Upgrade\nupgrade: WebSocket\nsec-websocket-key: x\nsec-websocket-version: 13";
         let spdy = "POST\nconnection: Upgrade\nupgrade: SPDY/3.1\ncontent-length: 0";
-        check(&format!("{socket}\nsec-websocket-protocol: v9, v4, v5"), Ok((Transport::WebSocket, "v4")));
+        check(
+            &format!("{socket}\nsec-websocket-protocol: v9, v4, v5"),
+            Ok((UpgradeProtocol::WebSocket, "v4")),
+        );
         check(
             &format!("{spdy}\nx-stream-protocol-version: none\nx-stream-protocol-version: ports"),
-            Ok((Transport::Spdy, "ports")),
+            Ok((UpgradeProtocol::Spdy, "ports")),
         );
         let no_socket = Err("expected a WebSocket of version 13");
         check("GET", Err("the connection is not to be upgraded"));

@@ -7,8 +7,8 @@ use super::{Body, text};
 use crate::seam::{NewVolume, VolumeProvisioner};
 use crate::{Error, LocalVolumes, Result};
 
-/// With parameters (`bytes`, `block`, `fsType`), creates the volume and responds with its path. Without them,
-/// deletes the volume.
+/// Creates a local volume and responds with its path if the request has parameters (`bytes`, `block`,
+/// `fsType`). Without them, deletes the volume.
 pub(super) async fn handle(
     local: &LocalVolumes,
     name: String,

@@ -22,8 +22,8 @@ pub(super) struct KubeletConfiguration {
     pub(super) address: Option<IpAddr>,
     #[serde(rename = "allowedUnsafeSysctls")]
     pub(super) unsafe_sysctls: Vec<String>,
-    pub(super) authentication: Authentication,
-    pub(super) authorization: Authorization,
+    pub(super) authentication: KubeletAuthentication,
+    pub(super) authorization: KubeletAuthorization,
     pub(super) cgroup_driver: Option<String>,
     pub(super) cgroup_root: String,
     #[serde(rename = "clusterDNS")]
@@ -73,7 +73,7 @@ pub(super) struct KubeletConfiguration {
     #[serde(rename = "serverTLSBootstrap")]
     pub(super) server_tls_bootstrap: bool,
     pub(super) shutdown_grace_period: DurationField,
-    pub(super) shutdown_grace_period_by_pod_priority: Vec<Period>,
+    pub(super) shutdown_grace_period_by_pod_priority: Vec<ShutdownGracePeriodByPodPriority>,
     pub(super) shutdown_grace_period_critical_pods: DurationField,
     #[serde(rename = "singleProcessOOMKill")]
     pub(super) single_process_oom_kill: bool,
@@ -82,23 +82,23 @@ pub(super) struct KubeletConfiguration {
     pub(super) system_reserved: StringMap,
     pub(super) tls_cert_file: String,
     pub(super) tls_private_key_file: String,
-    /// All other fields, which have no effect here or support only one value.
+    /// All other `KubeletConfiguration` fields, which this kubelet ignores or supports with only one value.
     #[serde(flatten)]
     pub(super) rest: BTreeMap<String, Value>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Authentication {
-    pub(super) x509: X509,
-    pub(super) webhook: Webhook,
+pub(super) struct KubeletAuthentication {
+    pub(super) x509: KubeletX509Authentication,
+    pub(super) webhook: KubeletWebhookAuthentication,
     #[serde(flatten)]
     pub(super) rest: BTreeMap<String, Value>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Webhook {
+pub(super) struct KubeletWebhookAuthentication {
     pub(super) enabled: Option<bool>,
     #[serde(flatten)]
     pub(super) rest: BTreeMap<String, Value>,
@@ -106,7 +106,7 @@ pub(super) struct Webhook {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Authorization {
+pub(super) struct KubeletAuthorization {
     pub(super) mode: Option<String>,
     #[serde(flatten)]
     pub(super) rest: BTreeMap<String, Value>,
@@ -114,14 +114,14 @@ pub(super) struct Authorization {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct X509 {
+pub(super) struct KubeletX509Authentication {
     #[serde(rename = "clientCAFile")]
     pub(super) client_ca_file: String,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Period {
+pub(super) struct ShutdownGracePeriodByPodPriority {
     pub(super) priority: i32,
     pub(super) shutdown_grace_period_seconds: u64,
 }

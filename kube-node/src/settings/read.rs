@@ -100,7 +100,7 @@ impl Settings {
         let config = &mut self.agent;
         let update = document.node_status_update_frequency.non_zero("nodeStatusUpdateFrequency")?;
         set_if_some(&mut config.status_check, update);
-        // The report frequency defaults to an explicitly set update frequency.
+        // `nodeStatusReportFrequency` defaults to `nodeStatusUpdateFrequency` if that is set explicitly.
         set_if_some(&mut config.status_report, update);
         if document.node_lease_duration_seconds > 0 {
             config.lease_duration = Duration::from_secs(document.node_lease_duration_seconds.into());

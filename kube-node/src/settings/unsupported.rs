@@ -80,7 +80,7 @@ pub(super) fn unsupported_value_error(name: &str, value: &Value) -> Option<Strin
     (!is_supported).then(|| format!("invalid configuration: {name}: {value} is not supported: {reason}"))
 }
 
-/// Returns whether the field is one that supports only some values.
+/// Returns whether this kubelet supports only some values of a `KubeletConfiguration` field.
 pub(super) fn is_restricted(name: &str) -> bool {
     supported_values(name).is_some()
 }

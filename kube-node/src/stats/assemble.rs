@@ -1,4 +1,4 @@
-//! Assembles collected stats into a summary.
+//! Assembles collected node, pod and container stats into a Summary API response.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -11,7 +11,7 @@ use kube_node_host::cgroup::CgroupUsage;
 use kube_node_host::usage::DirUsage;
 
 use super::cgroups::PodCgroupStats;
-use super::container_cache::ContainerIdentity;
+use super::container_cache::CachedContainerInfo;
 use super::disk_usage::{PodDiskUsage, VolumeDiskUsage};
 use super::procfs::ProcFiles;
 use super::summary::{
@@ -19,11 +19,11 @@ use super::summary::{
     ProcessStats, PvcReference, RuntimeStats, Summary, VolumeSummary,
 };
 use crate::node::Availability;
-use crate::pod::stored::StoredPod;
+use crate::pod::stored::CompressiblePod;
 use crate::seam::{ContainerStats, FsUsage, NodeStats};
 use crate::volumes::claim_name;
 
-/// All raw measurements from which one summary is built.
+/// All raw measurements from which one Summary API response is built.
 #[derive(Debug, Clone, Default)]
 pub(super) struct SummaryInputs {
     pub(super) at: Timestamp,
@@ -33,9 +33,9 @@ pub(super) struct SummaryInputs {
     /// The node's stats as reported by the runtime, if the node is not this machine.
     pub(super) runtime_node_stats: Option<NodeStats>,
     pub(super) proc_files: ProcFiles,
-    pub(super) containers: Vec<(ContainerIdentity, ContainerStats)>,
+    pub(super) containers: Vec<(CachedContainerInfo, ContainerStats)>,
     /// The kubelet's pods, by UID.
-    pub(super) pods: HashMap<String, StoredPod>,
+    pub(super) pods: HashMap<String, CompressiblePod>,
     /// The cgroup stats of each pod, and the usage of the cgroup that contains all pods.
     pub(super) pod_cgroups: HashMap<String, PodCgroupStats>,
     pub(super) all_pods: Option<CgroupUsage>,
@@ -111,7 +111,7 @@ impl SummaryInputs {
         }
     }
 
-    fn pod(&self, members: &[(&ContainerIdentity, &ContainerStats)]) -> Option<PodSummary> {
+    fn pod(&self, members: &[(&CachedContainerInfo, &ContainerStats)]) -> Option<PodSummary> {
         let (first, _) = members.first()?;
         let uid = &first.pod.uid;
         let (cgroup, api_pod) = (self.pod_cgroups.get(uid), self.pods.get(uid));
@@ -139,12 +139,12 @@ impl SummaryInputs {
                 let main = cgroup.interfaces.first()?.clone();
                 Some(NetworkStats { time: self.at, main, interfaces: cgroup.interfaces.clone() })
             });
-            self.add_storage_stats(&mut pod, api_pod.map(StoredPod::get).as_deref(), details);
+            self.add_storage_stats(&mut pod, api_pod.map(CompressiblePod::get).as_deref(), details);
         }
         Some(pod)
     }
 
-    fn container(&self, info: &ContainerIdentity, stats: &ContainerStats) -> ContainerSummary {
+    fn container(&self, info: &CachedContainerInfo, stats: &ContainerStats) -> ContainerSummary {
         let mut container = ContainerSummary {
             name: info.name.clone(),
             start_time: info.start,

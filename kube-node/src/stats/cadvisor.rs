@@ -3,15 +3,15 @@
 //! Series exist for containers and for pod networks. cAdvisor's aggregates for parent cgroups, which
 //! dashboards filter out, are omitted.
 
-use kube_node_host::cgroup::{BlockIo, CgroupCounters};
+use kube_node_host::cgroup::{BlockIoCounters, CgroupCounters};
 
 use super::prometheus::{
-    CONTAINER, Labels, MetricDef, MetricSample, labeled_containers, untimed_sample, write_metrics,
+    CONTAINER, MetricDef, MetricLabels, MetricSample, labeled_containers, untimed_sample, write_metrics,
 };
 use super::summary::{ContainerSummary, InterfaceStats, PodSummary, Summary};
 use super::text::{
     MetricType::{Counter, Gauge},
-    PrometheusText, seconds,
+    PrometheusTextWriter, seconds,
 };
 
 const DETAILS: [MetricDef<ContainerSummary>; 12] = [
@@ -47,7 +47,7 @@ const DETAILS: [MetricDef<ContainerSummary>; 12] = [
     }),
 ];
 
-const BLOCK_IO: [MetricDef<BlockIo>; 4] = [
+const BLOCK_IO: [MetricDef<BlockIoCounters>; 4] = [
     ("container_fs_reads_total", Counter, "Reads completed", |io| untimed_sample(io.reads)),
     ("container_fs_reads_bytes_total", Counter, "Bytes read", |io| untimed_sample(io.read_bytes)),
     ("container_fs_writes_total", Counter, "Writes completed", |io| untimed_sample(io.writes)),
@@ -77,7 +77,8 @@ const NETWORK: [MetricDef<InterfaceStats>; 8] = [
 
 /// Renders the `/metrics/cadvisor` response.
 pub(crate) fn cadvisor_metrics(summary: &Summary) -> String {
-    let (mut text, containers) = (PrometheusText::default(), labeled_containers(summary, identity_labels));
+    let (mut text, containers) =
+        (PrometheusTextWriter::default(), labeled_containers(summary, identity_labels));
     write_metrics(&mut text, &CONTAINER, &containers);
     write_metrics(&mut text, &DETAILS, &containers);
     let devices = containers.iter().flat_map(|(labels, container)| {
@@ -96,7 +97,7 @@ fn cgroup_counter(
     untimed_sample(select(&container.cgroup.as_ref()?.counters)?)
 }
 
-fn identity_labels(container: &ContainerSummary) -> Labels<'_> {
+fn identity_labels(container: &ContainerSummary) -> MetricLabels<'_> {
     let mut labels = vec![("name", container.id.as_str()), ("image", &container.image)];
     labels.extend(container.cgroup.as_ref().map(|cgroup| ("id", cgroup.path.as_str())));
     labels
@@ -105,7 +106,7 @@ fn identity_labels(container: &ContainerSummary) -> Labels<'_> {
 /// Returns a pod's network interfaces with their labels. cAdvisor reports them under the pause container, so
 /// dashboards require non-empty `name` and `image` labels. The values used here stay the same across
 /// container restarts.
-fn interfaces(pod: &PodSummary) -> impl Iterator<Item = (Labels<'_>, &InterfaceStats)> {
+fn interfaces(pod: &PodSummary) -> impl Iterator<Item = (MetricLabels<'_>, &InterfaceStats)> {
     pod.network.iter().flat_map(|network| &network.interfaces).map(|interface| {
         let pod_ref = &pod.pod_ref;
         let labels = [

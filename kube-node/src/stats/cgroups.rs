@@ -18,8 +18,8 @@ pub(super) struct PodCgroupQuery {
     pub(super) containers: Vec<ContainerId>,
     /// Whether the pod has its own network namespace.
     pub(super) own_network: bool,
-    /// Set if the containers' detailed counters are needed: the device (`major:minor`) under which block I/O
-    /// is reported until a container has done any.
+    /// The block device (`major:minor`) under which a container's block I/O is reported until it has done
+    /// any. Set only if the containers' detailed cgroup counters are needed.
     pub(super) default_device: Option<String>,
 }
 

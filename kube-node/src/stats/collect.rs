@@ -8,10 +8,10 @@ use tokio::sync::Mutex;
 
 use super::assemble::{DiskStats, SummaryInputs};
 use super::cgroups::{self, PodCgroupQuery, PodCgroupStats};
-use super::container_cache::{ContainerIdentity, ContainerIdentityCache};
+use super::container_cache::{CachedContainerInfo, ContainerInfoCache};
 use super::disk_usage::{self, DiskUsageCache, PodDiskUsage};
 use super::procfs;
-use super::rates::CpuRates;
+use super::rates::CpuRateTracker;
 use super::summary::Summary;
 use crate::agent::PodTable;
 use crate::cgroups::KUBEPODS;
@@ -36,7 +36,7 @@ pub(crate) struct StatsCollector {
     since: Timestamp,
     /// The kubelet's configuration and pods, if the collector belongs to a kubelet.
     kubelet: Option<(Arc<Config>, PodTable)>,
-    caches: Mutex<(ContainerIdentityCache, CpuRates)>,
+    caches: Mutex<(ContainerInfoCache, CpuRateTracker)>,
     disks: Mutex<DiskUsageCache>,
 }
 
@@ -134,7 +134,7 @@ impl StatsCollector {
     /// Reads the host's stats, and the cgroup stats of the pods that own the given containers.
     async fn read_host_stats(
         &self,
-        members: &[(ContainerIdentity, ContainerStats)],
+        members: &[(CachedContainerInfo, ContainerStats)],
         scope: StatsScope,
     ) -> Result<HostStats> {
         let below_root = |group: &str| {

@@ -13,15 +13,16 @@ use crate::{
 
 /// A container's pod, name, image and start time.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct ContainerIdentity {
+pub(super) struct CachedContainerInfo {
     pub(super) pod: PodRef,
     pub(super) name: String,
     pub(super) image: String,
     pub(super) start: Timestamp,
 }
 
-impl ContainerIdentity {
-    /// Returns `None` for a container that lacks the kubelet's labels.
+impl CachedContainerInfo {
+    /// Extracts a container's pod, name, image and start time from its status. Returns `None` if it lacks the
+    /// kubelet's labels.
     fn from_status(status: &ContainerStatus) -> Option<Self> {
         let label = |name| status.labels.get(name).cloned();
         Some(Self {
@@ -39,23 +40,23 @@ impl ContainerIdentity {
 
 /// The containers that were running when the runtime was last listed.
 #[derive(Debug, Default)]
-pub(super) struct ContainerIdentityCache(HashMap<ContainerId, Option<ContainerIdentity>>);
+pub(super) struct ContainerInfoCache(HashMap<ContainerId, Option<CachedContainerInfo>>);
 
-impl ContainerIdentityCache {
-    /// Pairs each stats entry with its container's identity. Lists the runtime's containers again if an entry
-    /// has an unknown container ID.
+impl ContainerInfoCache {
+    /// Pairs each container stats entry with the container's pod, name, image and start time. Lists the
+    /// runtime's containers again if an entry has an unknown container ID.
     pub(super) async fn identify(
         &mut self,
         runtime: &dyn Runtime,
         stats: Vec<ContainerStats>,
-    ) -> Result<Vec<(ContainerIdentity, ContainerStats)>> {
+    ) -> Result<Vec<(CachedContainerInfo, ContainerStats)>> {
         if stats.iter().any(|stats| !self.0.contains_key(&stats.id)) {
             let running =
                 ContainerFilter { state: Some(ContainerState::Running), ..ContainerFilter::default() };
             let running = runtime.containers(&running).await?;
             self.0 = running
                 .iter()
-                .map(|status| (status.id.clone(), ContainerIdentity::from_status(status)))
+                .map(|status| (status.id.clone(), CachedContainerInfo::from_status(status)))
                 .collect();
             // Remember containers that exited after they were measured, so that they do not trigger another list.
             stats.iter().for_each(|stats| _ = self.0.entry(stats.id.clone()).or_default());

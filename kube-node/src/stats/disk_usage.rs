@@ -82,7 +82,8 @@ impl DiskUsageCache {
             return;
         }
         for pod in &stale {
-            // Refresh the timestamp first, so that a failed measurement is not retried immediately.
+            // Refresh the cache entry's timestamp before measuring, so that a failed measurement is not
+            // retried immediately.
             let last = self.cached.get(&pod.uid).map(|last| PodDiskUsage::clone(last)).unwrap_or_default();
             self.cached.insert(pod.uid.clone(), Arc::new(PodDiskUsage { at: now, ..last }));
         }

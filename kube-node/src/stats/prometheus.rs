@@ -5,12 +5,12 @@ use jiff::Timestamp;
 use super::summary::{ContainerSummary, CpuMemoryStats, FsStats, Summary};
 use super::text::{
     MetricType::{self, Counter, Gauge},
-    PrometheusText, seconds,
+    PrometheusTextWriter, seconds,
 };
 use crate::seam::{ContainerState, ContainerStatus};
 
 /// The labels of a time series.
-pub(super) type Labels<'a> = Vec<(&'static str, &'a str)>;
+pub(super) type MetricLabels<'a> = Vec<(&'static str, &'a str)>;
 /// A sample's formatted value and its optional timestamp.
 pub(super) type MetricSample = (String, Option<Timestamp>);
 /// A metric's name, type, help text, and the function that reads its sample from a `T`.
@@ -74,9 +74,9 @@ fn start_time_sample(container: &ContainerSummary) -> Option<MetricSample> {
 
 /// Writes each metric with one sample for every item that has a value for it.
 pub(super) fn write_metrics<T>(
-    text: &mut PrometheusText,
+    text: &mut PrometheusTextWriter,
     metrics: &[MetricDef<T>],
-    items: &[(Labels<'_>, &T)],
+    items: &[(MetricLabels<'_>, &T)],
 ) {
     for (name, kind, help, measure) in metrics {
         let mut values = items.iter().filter_map(|(labels, item)| Some((labels, measure(item)?))).peekable();
@@ -90,8 +90,8 @@ pub(super) fn write_metrics<T>(
 /// Returns every container with its `container`, `pod` and `namespace` labels, plus those from `extra_labels`.
 pub(super) fn labeled_containers<'a>(
     summary: &'a Summary,
-    extra_labels: fn(&'a ContainerSummary) -> Labels<'a>,
-) -> Vec<(Labels<'a>, &'a ContainerSummary)> {
+    extra_labels: fn(&'a ContainerSummary) -> MetricLabels<'a>,
+) -> Vec<(MetricLabels<'a>, &'a ContainerSummary)> {
     let of_pod = |pod: &'a super::summary::PodSummary| {
         pod.containers.iter().map(move |container| {
             let mut labels = vec![
@@ -109,7 +109,7 @@ pub(super) fn labeled_containers<'a>(
 /// Renders `/metrics/resource`, which autoscaling relies on. Without a summary, only the scrape error metrics
 /// are written.
 pub(crate) fn resource_metrics(summary: Option<&Summary>) -> String {
-    let mut text = PrometheusText::default();
+    let mut text = PrometheusTextWriter::default();
     if let Some(summary) = summary {
         write_metrics(&mut text, &NODE, &[(Vec::new(), &summary.node.used)]);
         write_metrics(&mut text, &CONTAINER, &labeled_containers(summary, |_| Vec::new()));
@@ -131,7 +131,7 @@ pub(crate) fn resource_metrics(summary: Option<&Summary>) -> String {
 
 /// Renders `/metrics`: the kubelet's own metrics, and the volume stats of its pods' PVCs.
 pub(crate) fn kubelet_metrics(summary: &Summary, statuses: &[ContainerStatus]) -> String {
-    let mut text = PrometheusText::default();
+    let mut text = PrometheusTextWriter::default();
     text.metric("kubelet_node_name", Gauge, "[ALPHA] The node's name; always 1");
     text.value("kubelet_node_name", &[("node", &summary.node.node_name)], 1, None);
     text.metric("kubelet_running_containers", Gauge, "[ALPHA] Containers by state");

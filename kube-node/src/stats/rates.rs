@@ -6,9 +6,10 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::summary::{CpuMemoryStats, CpuStats, Summary};
 
-/// The minimum window for a CPU rate once that much time has elapsed, as upstream.
+/// The minimum time over which a CPU usage rate is averaged, as upstream. Only the first rate may cover a
+/// shorter time.
 const WINDOW: SignedDuration = SignedDuration::from_secs(10);
-/// The minimum window for the first rate. A shorter one would yield only noise.
+/// The minimum time over which the first CPU usage rate is averaged. A shorter time would yield only noise.
 const MIN_WINDOW: SignedDuration = SignedDuration::from_secs(1);
 
 /// An earlier sample of cumulative CPU time, and the most recently computed rate.
@@ -21,9 +22,9 @@ struct CpuSample {
 
 /// The CPU samples kept between collections, for each node, pod and container in the last summary.
 #[derive(Debug, Default)]
-pub(super) struct CpuRates(HashMap<String, CpuSample>);
+pub(super) struct CpuRateTracker(HashMap<String, CpuSample>);
 
-impl CpuRates {
+impl CpuRateTracker {
     /// Fills in `usageNanoCores` in a summary. Pods and containers start with zero CPU time, so their first
     /// rate is the average since they started.
     pub(super) fn fill(&mut self, summary: &mut Summary) {

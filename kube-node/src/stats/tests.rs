@@ -3,19 +3,19 @@
 use std::{collections::HashMap, sync::Arc};
 
 use jiff::Timestamp;
-use kube_node_host::cgroup::{BlockIo, CgroupCounters, CgroupUsage};
+use kube_node_host::cgroup::{BlockIoCounters, CgroupCounters, CgroupUsage};
 use kube_node_host::usage::DirUsage;
 use serde_json::json;
 
 use super::assemble::{DiskStats, SummaryInputs};
 use super::cadvisor_metrics;
 use super::cgroups::PodCgroupStats;
-use super::container_cache::ContainerIdentity;
+use super::container_cache::CachedContainerInfo;
 use super::disk_usage::{PodDiskUsage, VolumeDiskUsage};
 use super::prometheus::{kubelet_metrics, resource_metrics};
 use super::summary::{ContainerCgroupStats, InterfaceStats};
 use crate::node::Availability;
-use crate::pod::stored::StoredPod;
+use crate::pod::stored::CompressiblePod;
 use crate::seam::{ContainerId, ContainerState, ContainerStats, ContainerStatus, FsUsage, PodRef};
 
 const AT: &str = "2026-01-01T00:10:00Z";
@@ -24,10 +24,10 @@ fn time(text: &str) -> Timestamp {
     text.parse().expect("a time")
 }
 
-fn container(name: &str, cpu_nanos: u64) -> (ContainerIdentity, ContainerStats) {
+fn container(name: &str, cpu_nanos: u64) -> (CachedContainerInfo, ContainerStats) {
     let pod = PodRef { namespace: "shop".into(), name: "web".into(), uid: "u1".into() };
     let start = time("2026-01-01T00:00:00Z");
-    let member = ContainerIdentity { pod, name: name.into(), image: "demo".into(), start };
+    let member = CachedContainerInfo { pod, name: name.into(), image: "demo".into(), start };
     let stats = ContainerStats {
         id: ContainerId(format!("id-{name}")),
         at: time(AT),
@@ -71,11 +71,13 @@ fn details(name: &str, volume: DirUsage) -> DiskStats {
     }
 }
 
-fn pod(volume: serde_json::Value) -> HashMap<String, StoredPod> {
+fn pod(volume: serde_json::Value) -> HashMap<String, CompressiblePod> {
     let pod = json!({"metadata": {"name": "web", "namespace": "shop", "uid": "u1"}, "spec": {"containers": [], "volumes": [volume]}});
     HashMap::from([(
         "u1".to_owned(),
-        StoredPod::new(serde_json::from_value::<k8s_openapi::api::core::v1::Pod>(pod).expect("a pod").into()),
+        CompressiblePod::new(
+            serde_json::from_value::<k8s_openapi::api::core::v1::Pod>(pod).expect("a pod").into(),
+        ),
     )])
 }
 
@@ -187,7 +189,8 @@ fn metrics_label_containers_by_image_and_kubelet_by_node() {
 #[test]
 fn cadvisor_metrics_include_throttling_block_io_and_packets() {
     let io =
-        [("/dev/sda".to_owned(), BlockIo { reads: 1, read_bytes: 2, writes: 3, written_bytes: 4 })].into();
+        [("/dev/sda".to_owned(), BlockIoCounters { reads: 1, read_bytes: 2, writes: 3, written_bytes: 4 })]
+            .into();
     let counters = CgroupCounters {
         periods: 5,
         throttled_periods: 6,

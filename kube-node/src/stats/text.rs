@@ -16,9 +16,9 @@ pub(crate) enum MetricType {
 
 /// An infallible writer for the Prometheus text format.
 #[derive(Debug, Default)]
-pub(crate) struct PrometheusText(String);
+pub(crate) struct PrometheusTextWriter(String);
 
-impl PrometheusText {
+impl PrometheusTextWriter {
     /// Writes a metric's `HELP` and `TYPE` lines. As upstream, the help text starts with the stability level.
     pub(crate) fn metric(&mut self, name: &str, kind: MetricType, help: &str) {
         let kind = match kind {
@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn prometheus_text_writes_escaped_labels_and_timestamps() {
-        let mut text = PrometheusText::default();
+        let mut text = PrometheusTextWriter::default();
         text.metric("a_total", MetricType::Counter, "[STABLE] So many");
         text.value("a_total", &[], 7, None);
         let at = Some(Timestamp::from_millisecond(1500).unwrap());

@@ -14,7 +14,7 @@ use std::{
 };
 
 use jiff::Timestamp;
-use kube_node_host::safe_dir::{FileAccess, SafeDir};
+use kube_node_host::safe_dir::{FileModeAndOwner, SafeDir};
 use kube_node_host::sys;
 use rustix::fs::fstat;
 
@@ -30,7 +30,7 @@ pub(crate) struct FileProjection {
 }
 
 /// The files of a volume, by relative path.
-pub(crate) type Payload = BTreeMap<PathBuf, FileProjection>;
+pub(crate) type VolumePayload = BTreeMap<PathBuf, FileProjection>;
 
 const DATA_LINK: &str = "..data";
 /// The minimum mode bits of a file when the pod has an `fsGroup`, as upstream.
@@ -41,7 +41,12 @@ const FS_GROUP_DIR_MODE: u32 = 0o2550;
 
 /// Writes the payload, and returns `false` if it was already up to date. New files belong to `group`, and
 /// `now` names the timestamped directory.
-pub(crate) fn write(target: &Path, payload: &Payload, group: Option<u32>, now: Timestamp) -> Result<bool> {
+pub(crate) fn write(
+    target: &Path,
+    payload: &VolumePayload,
+    group: Option<u32>,
+    now: Timestamp,
+) -> Result<bool> {
     payload.keys().try_for_each(|path| check_path(path))?;
     let writer = AtomicWriter { payload, group };
     writer.write(target, now).map_err(Error::io(format!("write {}", target.display())))
@@ -58,7 +63,7 @@ fn check_path(path: &Path) -> Result<()> {
 
 /// Writes the desired files of a volume.
 struct AtomicWriter<'a> {
-    payload: &'a Payload,
+    payload: &'a VolumePayload,
     group: Option<u32>,
 }
 
@@ -72,15 +77,16 @@ impl AtomicWriter<'_> {
             Some(name) => name,
             None => self.replace(&volume, now)?,
         };
-        // Do this even if nothing changed, because a previous kubelet may have crashed halfway.
+        // Create the user-visible symlinks even if no file changed, because a previous kubelet may have
+        // crashed halfway.
         self.create_visible_links(&volume)?;
         self.remove_stale(&volume, &name);
         Ok(is_new)
     }
 
-    fn file_access(&self, file: &FileProjection) -> FileAccess {
+    fn file_access(&self, file: &FileProjection) -> FileModeAndOwner {
         let group_bits = if self.group.is_some() { FS_GROUP_FILE_MODE } else { 0 };
-        FileAccess { mode: file.mode | group_bits, owner: file.owner, group: self.group }
+        FileModeAndOwner { mode: file.mode | group_bits, owner: file.owner, group: self.group }
     }
 
     /// Returns the directories that contain the payload's files, parents first.
@@ -117,7 +123,7 @@ impl AtomicWriter<'_> {
     /// Writes the files into a new timestamped directory, points `..data` at it, and returns its name.
     fn replace(&self, volume: &SafeDir, now: Timestamp) -> io::Result<OsString> {
         let group_bits = if self.group.is_some() { FS_GROUP_DIR_MODE } else { 0 };
-        let access = FileAccess { mode: 0o755 | group_bits, owner: None, group: self.group };
+        let access = FileModeAndOwner { mode: 0o755 | group_bits, owner: None, group: self.group };
         let (name, new_dir) = create_timestamped_dir(volume, now, access)?;
         let filled = self.write_payload(&new_dir, access).and_then(|()| {
             if volume.read_link(OsStr::new(DATA_LINK)).is_none() {
@@ -133,7 +139,7 @@ impl AtomicWriter<'_> {
         filled.map(|()| name)
     }
 
-    fn write_payload(&self, new_dir: &SafeDir, access: FileAccess) -> io::Result<()> {
+    fn write_payload(&self, new_dir: &SafeDir, access: FileModeAndOwner) -> io::Result<()> {
         for dir in self.dirs().into_iter().filter(|path| !path.as_os_str().is_empty()) {
             new_dir.create_dir(dir, access)?;
         }
@@ -150,7 +156,7 @@ impl AtomicWriter<'_> {
                 continue;
             }
             match volume.replace_symlink(top, &link_target) {
-                // Some container has another volume mounted at this path.
+                // The symlink cannot be created because a container has another volume mounted at its path.
                 Err(error) if error.kind() == io::ErrorKind::IsADirectory => {}
                 set => set?,
             }
@@ -190,7 +196,7 @@ fn current_data_dir(volume: &SafeDir) -> Option<(OsString, SafeDir)> {
 fn create_timestamped_dir(
     volume: &SafeDir,
     now: Timestamp,
-    access: FileAccess,
+    access: FileModeAndOwner,
 ) -> io::Result<(OsString, SafeDir)> {
     let time = now.strftime("..%Y_%m_%d_%H_%M_%S.%N").to_string();
     let mut number = 0;

@@ -20,12 +20,12 @@ const ATTACH_TIMEOUT: Duration = Duration::from_secs(20);
 pub(crate) struct AttachedVolumes {
     /// A generation counter that increases whenever the set of volumes in use changes.
     subscribe_in_use: watch::Sender<u64>,
-    state: watch::Sender<AttachState>,
+    state: watch::Sender<NodeAttachmentState>,
 }
 
 #[derive(Debug, Default)]
-struct AttachState {
-    /// The latest generation that the reported node status reflects.
+struct NodeAttachmentState {
+    /// The value of the volumes-in-use change counter that the last reported Node status reflects.
     reported_generation: u64,
     version: u64,
     volumes: BTreeSet<String>,
@@ -38,7 +38,7 @@ impl AttachedVolumes {
         self.subscribe_in_use.subscribe()
     }
 
-    /// Records that the node status reports the volumes that were in use at `generation`.
+    /// Records that the Node status lists the volumes that were in use when the change counter was at `generation`.
     pub(crate) fn mark_reported(&self, generation: u64) {
         self.state.send_if_modified(|state| {
             let before = state.reported_generation;

@@ -9,12 +9,13 @@ use k8s_openapi::api::core::v1::{LocalVolumeSource, NFSVolumeSource, Pod, Volume
 
 use super::claim::{BoundClaim, claim_name, get_bound_claim};
 use super::filesystem::{self, with_option};
-use super::manager::{VolumeManager, VolumeSetup, VolumeWriter};
+use super::manager::{VolumeManager, VolumeSetupResult, VolumeWriteAccess};
 use super::{PodDirs, blocking, fs_group::FsGroup, host};
 use crate::{Error, Result};
 
-/// One pod's use of one volume.
-pub(super) struct PodVolumeUse<'a> {
+/// The context for setting up one volume for one pod: the pod, its directories, and the read-only and
+/// `fsGroup` settings.
+pub(super) struct VolumeSetupContext<'a> {
     pub(super) pod: &'a Pod,
     /// The volume's name in the pod spec.
     pub(super) name: &'a str,
@@ -25,14 +26,17 @@ pub(super) struct PodVolumeUse<'a> {
     group: Option<FsGroup>,
 }
 
-impl PodVolumeUse<'_> {
+impl VolumeSetupContext<'_> {
     /// Returns the `fsGroup` to apply to the volume's files, or `None` if the volume is read-only.
     pub(super) fn group(&self) -> Option<FsGroup> {
         self.group.filter(|_| !self.read_only)
     }
 
-    pub(super) fn setup_at(&self, path: PathBuf) -> VolumeSetup {
-        VolumeSetup::new(path, if self.read_only { VolumeWriter::ReadOnly } else { VolumeWriter::Containers })
+    pub(super) fn setup_at(&self, path: PathBuf) -> VolumeSetupResult {
+        VolumeSetupResult::new(
+            path,
+            if self.read_only { VolumeWriteAccess::ReadOnly } else { VolumeWriteAccess::Containers },
+        )
     }
 
     /// Makes the volume read-only if its source specifies `readOnly`.
@@ -47,10 +51,10 @@ impl VolumeManager {
         pod: &Pod,
         volume: &Volume,
         dirs: &PodDirs,
-    ) -> Result<VolumeSetup> {
+    ) -> Result<VolumeSetupResult> {
         let containers_dir = dirs.containers();
         let is_new = blocking(move || Ok(!containers_dir.exists())).await?;
-        let pod_volume = PodVolumeUse {
+        let pod_volume = VolumeSetupContext {
             pod,
             name: &volume.name,
             dirs,
@@ -64,7 +68,7 @@ impl VolumeManager {
                 self.reserve_exclusive(pod, &bound, dirs).await?;
                 let setup =
                     self.set_up_persistent(pod_volume.with_read_only(Some(read_only)), &bound).await?;
-                Ok(VolumeSetup { is_block: bound.is_block(), ..setup })
+                Ok(VolumeSetupResult { is_block: bound.is_block(), ..setup })
             }
             (_, Some(source), _) => {
                 self.set_up_inline_csi(pod_volume.with_read_only(source.read_only), source).await
@@ -76,9 +80,9 @@ impl VolumeManager {
 
     async fn set_up_persistent(
         &self,
-        pod_volume: PodVolumeUse<'_>,
+        pod_volume: VolumeSetupContext<'_>,
         bound: &BoundClaim,
-    ) -> Result<VolumeSetup> {
+    ) -> Result<VolumeSetupResult> {
         let spec = &bound.spec;
         if let Some(source) = &spec.csi {
             return self.set_up_csi(pod_volume.with_read_only(source.read_only), source, Some(bound)).await;
@@ -101,10 +105,10 @@ impl VolumeManager {
     /// Sets up a `local` PersistentVolume, which is a directory or a block device on the node.
     async fn set_up_local(
         &self,
-        pod_volume: PodVolumeUse<'_>,
+        pod_volume: VolumeSetupContext<'_>,
         source: &LocalVolumeSource,
         bound: &BoundClaim,
-    ) -> Result<VolumeSetup> {
+    ) -> Result<VolumeSetupResult> {
         let path = PathBuf::from(&source.path);
         let is_device =
             tokio::fs::metadata(&path).await.is_ok_and(|found| found.file_type().is_block_device());
@@ -140,11 +144,11 @@ impl VolumeManager {
     /// mount of the same filesystem.
     async fn mount_device(
         &self,
-        pod_volume: PodVolumeUse<'_>,
+        pod_volume: VolumeSetupContext<'_>,
         device: &Path,
         fs_type: &str,
         bound: &BoundClaim,
-    ) -> Result<VolumeSetup> {
+    ) -> Result<VolumeSetupResult> {
         let target = pod_volume.dirs.volume(host::LOCAL_PLUGIN, pod_volume.name);
         let _guard = self.device_locks.lock(&device.to_owned()).await;
         if !filesystem::is_mounted(&target).await? && filesystem::disk_format(device).await?.is_none() {
@@ -167,10 +171,10 @@ impl VolumeManager {
 
 /// Mounts an NFS export. As upstream, `fsGroup` is not applied.
 async fn mount_nfs(
-    pod_volume: PodVolumeUse<'_>,
+    pod_volume: VolumeSetupContext<'_>,
     source: &NFSVolumeSource,
     options: &[String],
-) -> Result<VolumeSetup> {
+) -> Result<VolumeSetupResult> {
     let NFSVolumeSource { server, path, .. } = source;
     let export = match server.parse::<std::net::Ipv6Addr>() {
         Ok(_) => format!("[{server}]:{path}"),

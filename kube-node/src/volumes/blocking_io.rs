@@ -18,7 +18,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
     let thread = std::thread::Builder::new().name("volumes".to_owned());
     let started = thread.spawn(move || {
         let result = work();
-        // The caller may have been cancelled.
+        // Ignore a failure to send the result, because the caller may have been cancelled.
         let _ = working.0.send(Some(result));
     });
     started.map_err(Error::io("start a thread"))?;

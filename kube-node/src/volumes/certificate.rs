@@ -25,26 +25,26 @@ const RENEWAL_POLL_INTERVAL: SignedDuration = SignedDuration::from_secs(10);
 const RETRY_DELAY: SignedDuration = SignedDuration::from_mins(10);
 
 /// Identifies a projection by pod UID, volume name and index in the volume's sources.
-pub(super) type ProjectionKey = (String, String, usize);
+pub(super) type PodCertificateKey = (String, String, usize);
 
 /// A private key and its certificate chain, both in PEM.
 #[derive(Clone)]
-pub(super) struct PodCredential {
+pub(super) struct PodCertificateCredential {
     pub(super) key: String,
     pub(super) chain: String,
     /// When the certificate should be renewed.
     pub(super) renew_at: Timestamp,
 }
 
-impl std::fmt::Debug for PodCredential {
+impl std::fmt::Debug for PodCertificateCredential {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("PodCredential").field("renew_at", &self.renew_at).finish_non_exhaustive()
+        f.debug_struct("PodCertificateCredential").field("renew_at", &self.renew_at).finish_non_exhaustive()
     }
 }
 
 #[derive(Clone, Default)]
-struct ProjectionState {
-    issued: Option<PodCredential>,
+struct PodCertificateState {
+    issued: Option<PodCertificateCredential>,
     /// The name and private key of the pending PodCertificateRequest.
     pending: Option<(String, String)>,
     /// Why the last request was denied or failed, and when to retry.
@@ -55,7 +55,7 @@ struct ProjectionState {
 pub(super) struct PodCertificateManager {
     client: Client,
     clock: Clock,
-    states: Mutex<HashMap<ProjectionKey, ProjectionState>>,
+    states: Mutex<HashMap<PodCertificateKey, PodCertificateState>>,
 }
 
 impl PodCertificateManager {
@@ -67,9 +67,9 @@ impl PodCertificateManager {
     pub(super) async fn credential(
         &self,
         pod: &Pod,
-        key: ProjectionKey,
+        key: PodCertificateKey,
         source: &PodCertificateProjection,
-    ) -> Result<PodCredential> {
+    ) -> Result<PodCertificateCredential> {
         let (mut state, now) = (self.states.lock().get(&key).cloned().unwrap_or_default(), self.clock.now());
         if let Some(fresh) = state.issued.clone().filter(|issued| issued.renew_at > now) {
             return Ok(fresh);
@@ -83,15 +83,16 @@ impl PodCertificateManager {
             tracing::warn!(pod = %pod_ref(pod), %error, "failed to renew a pod certificate");
         }
         let next = state.denial.map_or(self.clock.now() + RENEWAL_POLL_INTERVAL, |(_, until)| until);
-        Ok(PodCredential { renew_at: issued.renew_at.max(next), ..issued })
+        Ok(PodCertificateCredential { renew_at: issued.renew_at.max(next), ..issued })
     }
 
-    /// Creates a PodCertificateRequest unless one is pending, and polls it for a result.
+    /// Creates a PodCertificateRequest unless one is pending, and polls it until it has a result or the
+    /// initial poll delays are used up.
     async fn advance(
         &self,
         pod: &Pod,
         source: &PodCertificateProjection,
-        state: &mut ProjectionState,
+        state: &mut PodCertificateState,
     ) -> Result<()> {
         state.denial.take_if(|(_, until)| *until <= self.clock.now());
         let mut delays = &[0][..];
@@ -104,7 +105,7 @@ impl PodCertificateManager {
             tokio::time::sleep(Duration::from_millis(*delay)).await;
             match self.requests_api(pod).get_opt(name).await? {
                 Some(request) => state.apply_status(&request.data["status"], self.clock.now()),
-                // The request was garbage-collected.
+                // The pending PodCertificateRequest was garbage collected.
                 None => state.pending = None,
             }
         }
@@ -141,8 +142,8 @@ impl PodCertificateManager {
     }
 }
 
-impl ProjectionState {
-    /// Updates the state from the pending request's status.
+impl PodCertificateState {
+    /// Updates a `podCertificate` projection's state from the status of its pending PodCertificateRequest.
     fn apply_status(&mut self, status: &Value, now: Timestamp) {
         let mut conditions = status["conditions"].as_array().into_iter().flatten();
         let is_terminal = |c: &&Value| matches!(c["type"].as_str(), Some("Issued" | "Denied" | "Failed"));
@@ -151,7 +152,8 @@ impl ProjectionState {
         if condition["type"] == "Issued" {
             let chain = certificates(status["certificateChain"].as_str().unwrap_or_default()).collect();
             let renew = status["beginRefreshAt"].as_str().and_then(|at| at.parse().ok());
-            self.issued = Some(PodCredential { key, chain, renew_at: renew.unwrap_or(now + RETRY_DELAY) });
+            self.issued =
+                Some(PodCertificateCredential { key, chain, renew_at: renew.unwrap_or(now + RETRY_DELAY) });
             return;
         }
         let [condition, reason, message] =

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::manager::VolumeManager;
 use super::publishing::CsiPodVolume;
-use super::vol_data::{self, VolData};
+use super::vol_data::{self, CsiVolumeData};
 use crate::pod::spec::spec_of;
 use crate::seam::{PublishVolume, Secrets};
 use crate::{Error, Result};
@@ -26,15 +26,15 @@ impl VolumeManager {
     ) -> Result<BTreeMap<String, String>> {
         let vol_data = &csi_volume.vol_data;
         self.attached.wait(&vol_data.unique_name()).await?;
-        let VolData { driver_name, volume_handle, .. } = vol_data;
+        let CsiVolumeData { driver_name, volume_handle, .. } = vol_data;
         let name = format!(
             "csi-{}",
             vol_data::sha256_hex(&format!("{volume_handle}{driver_name}{}", self.config.node_name))
         );
         let attachment = Api::<VolumeAttachment>::all(self.client.clone()).get(&name).await;
         let attachment = match attachment {
-            // A built-in plugin may have no VolumeAttachment, because the embedding program can attach
-            // volumes in its own way.
+            // A built-in storage plugin may have no VolumeAttachment, because the embedding application can
+            // attach volumes in its own way.
             Err(kube::Error::Api(status)) if status.code == 404 && csi_volume.driver.socket.is_none() => {
                 return Ok(BTreeMap::new());
             }

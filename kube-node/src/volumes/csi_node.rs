@@ -36,7 +36,7 @@ impl CsiNodeInfoManager {
         Self { client, node: node.to_owned(), drivers, changed, write_lock }
     }
 
-    /// Publishes a driver. An error fails the driver's registration.
+    /// Adds a CSI driver to the node's CSINode and Node objects. An error fails the driver's registration.
     pub(super) async fn add(&self, name: &str, info: NodeInfo) -> Result<()> {
         let _guard = self.write_lock.lock().await;
         self.insert(name, info);
@@ -55,7 +55,8 @@ impl CsiNodeInfoManager {
         self.changed.notify_one();
     }
 
-    /// Publishes the built-in plugins, and then keeps the CSINode and the Node in sync. Never returns.
+    /// Adds the built-in storage plugins to the CSINode, and then keeps the CSINode and the Node in sync.
+    /// Never returns.
     pub(super) async fn run(&self, built_in: &[Arc<dyn StoragePlugin>]) {
         let (mut waiting, mut last_error) = (built_in.to_vec(), String::new());
         loop {

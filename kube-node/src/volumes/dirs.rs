@@ -80,7 +80,8 @@ pub(crate) async fn keep_private(config: &Config) {
     if config.files == Files::Write
         && let Err(error) = blocking(move || restrict_root_dir(&root)).await
     {
-        // Pods with volumes get the same error, and wait.
+        // Only log the failure to restrict the root directory: pods with volumes hit it again when they
+        // mount, and wait.
         tracing::error!(%error, "the kubelet's directory is visible to other users of this host");
     }
 }

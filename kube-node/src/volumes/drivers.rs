@@ -20,7 +20,7 @@ use super::{
     manager::io,
     plugins::{StorageDriver, StoragePlugins},
     read_write_once_pod,
-    vol_data::{self, StagedVolume, VolData},
+    vol_data::{self, CsiVolumeData, StagedVolume},
 };
 use crate::{
     Error, Result,
@@ -29,18 +29,18 @@ use crate::{
 };
 
 /// Stages, publishes and expands a node's CSI volumes, and tracks their state.
-pub(super) struct CsiVolumes {
+pub(super) struct CsiVolumeManager {
     pub(super) plugins: StoragePlugins,
     root: PathBuf,
     /// Per-volume locks, so that a volume is not unstaged while a pod starts using it.
-    locks: KeyedLocks<VolData>,
+    locks: KeyedLocks<CsiVolumeData>,
     pod_removed: Notify,
     /// The publish requests of this kubelet process, without secrets, by target path, each with the volume's
     /// size at that path.
     published: Mutex<HashMap<PathBuf, (PublishVolume, Option<u64>)>>,
 }
 
-impl CsiVolumes {
+impl CsiVolumeManager {
     pub(super) fn new(plugins: StoragePlugins, root: PathBuf) -> Self {
         Self {
             plugins,
@@ -59,21 +59,27 @@ impl CsiVolumes {
         self.published.lock().insert(request.target_path.clone(), (request, None));
     }
 
-    /// Returns the size that a published volume was last expanded to, or else the size that was passed in the
-    /// first call.
+    /// Returns the size that the CSI volume published at `target` was last expanded to. If none is recorded
+    /// yet, records and returns `current`.
     pub(super) fn size(&self, target: &Path, current: u64) -> u64 {
         self.published.lock().get_mut(target).map_or(current, |(_, size)| *size.get_or_insert(current))
     }
 
     /// Records that a pod uses a volume. From then on the volume is in the Node's `volumesInUse` and is not
     /// unstaged.
-    pub(super) async fn reserve(&self, vol_data: &VolData, target: &Path, is_exclusive: bool) -> Result<()> {
+    pub(super) async fn reserve(
+        &self,
+        vol_data: &CsiVolumeData,
+        target: &Path,
+        is_exclusive: bool,
+    ) -> Result<()> {
         let _guard = self.locks.lock(vol_data).await;
         let (vol_data, root, volume_dir) =
             (vol_data.clone(), self.root.clone(), target.parent().unwrap_or(target).to_owned());
         blocking(move || {
-            let is_other =
-                |(dir, used): &(PathBuf, VolData)| *used == vol_data && dir.parent() != volume_dir.parent();
+            let is_other = |(dir, used): &(PathBuf, CsiVolumeData)| {
+                *used == vol_data && dir.parent() != volume_dir.parent()
+            };
             if is_exclusive && vol_data::in_pods(&root)?.iter().any(is_other) {
                 return Err(read_write_once_pod::in_use_error());
             }
@@ -85,7 +91,7 @@ impl CsiVolumes {
     pub(super) async fn stage(
         &self,
         driver: &StorageDriver,
-        vol_data: &VolData,
+        vol_data: &CsiVolumeData,
         request: &StageVolume,
     ) -> Result<()> {
         let _guard = self.locks.lock(vol_data).await;
@@ -100,7 +106,7 @@ impl CsiVolumes {
             dirs::make(&new.path()).map_err(io("create", &new.path())).map(|()| is_first)
         });
         let (is_first, result) = (is_first.await?, driver.plugin.stage(request).await);
-        // In CSI, a final error means that nothing was staged.
+        // In CSI, a final error from `NodeStageVolume` (unlike a timeout) means that nothing was staged.
         let is_final = matches!(result, Err(Error::Failed(_) | Error::Invalid(_) | Error::Conflict(_)));
         if is_final && is_first && driver.socket.is_some() {
             let _unless_mounted = blocking(move || remove_staging_dir(&staged)).await;
@@ -111,7 +117,7 @@ impl CsiVolumes {
     pub(super) async fn expand(
         &self,
         driver: &StorageDriver,
-        vol_data: &VolData,
+        vol_data: &CsiVolumeData,
         request: &ExpandVolume,
     ) -> Result<()> {
         let _guard = self.locks.lock(vol_data).await;
@@ -130,7 +136,7 @@ impl CsiVolumes {
             .collect()
     }
 
-    async fn unpublish(&self, dir: PathBuf, vol_data: VolData) -> Result<()> {
+    async fn unpublish(&self, dir: PathBuf, vol_data: CsiVolumeData) -> Result<()> {
         let target = dir.join(vol_data::TARGET_DIR);
         self.published.lock().remove(&target);
         let volume = VolumeRef { id: vol_data.volume_handle, ..VolumeRef::default() };
@@ -165,7 +171,7 @@ impl CsiVolumes {
         }
     }
 
-    /// Runs one round of [`unstage_unused`](Self::unstage_unused).
+    /// Unstages, in a single pass, the CSI volumes that no pod uses. See [`unstage_unused`](Self::unstage_unused).
     #[cfg(test)]
     pub(super) async fn unstage_unused_now(&self) {
         futures::future::join_all(self.unused().await.into_iter().map(|staged| self.try_unstage(staged)))
@@ -184,9 +190,9 @@ impl CsiVolumes {
         }
     }
 
-    async fn try_unstage(&self, staged: StagedVolume) -> VolData {
+    async fn try_unstage(&self, staged: StagedVolume) -> CsiVolumeData {
         if let Err(error) = self.unstage(&staged).await {
-            let VolData { driver_name, volume_handle, .. } = &staged.vol_data;
+            let CsiVolumeData { driver_name, volume_handle, .. } = &staged.vol_data;
             tracing::warn!(driver_name, volume_handle, %error, "NodeUnstageVolume failed");
         }
         staged.vol_data
@@ -197,7 +203,7 @@ impl CsiVolumes {
         blocking(move || vol_data::staged(&root)).await
     }
 
-    async fn used(&self) -> Result<BTreeSet<VolData>> {
+    async fn used(&self) -> Result<BTreeSet<CsiVolumeData>> {
         let root = self.root.clone();
         blocking(move || vol_data::used(&root)).await
     }
@@ -217,7 +223,7 @@ impl CsiVolumes {
 /// Removes a volume's staging directory and `vol_data.json`. The file stays while something is still mounted there.
 fn remove_staging_dir(staged: &StagedVolume) -> Result<()> {
     remove_empty_dir(&staged.path())?;
-    VolData::remove(&staged.dir)?;
+    CsiVolumeData::remove(&staged.dir)?;
     remove_empty_dir(&staged.dir)
 }
 

@@ -87,7 +87,7 @@ fn is_node_resize_pending(bound: &BoundClaim) -> bool {
     let size = |resources: &Option<std::collections::BTreeMap<String, _>>| {
         resources.as_ref().and_then(|all| all.get("storage")).map(quantity::value)
     };
-    // The PV that was read may be older than the PVC.
+    // A PV smaller than the PVC's allocated size may be a stale read, so do not expand yet.
     if size(&bound.spec.capacity) < size(&status.allocated_resources) {
         return false;
     }

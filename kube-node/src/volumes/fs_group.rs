@@ -3,7 +3,7 @@
 use std::{ffi::OsStr, io, os::fd::AsFd, path::Path};
 
 use k8s_openapi::api::core::v1::Pod;
-use kube_node_host::safe_dir::{DirEntryNames, FileAccess, SafeDir, has_file_type};
+use kube_node_host::safe_dir::{DirEntryNames, FileModeAndOwner, SafeDir, has_file_type};
 use kube_node_host::sys::mode;
 use rustix::{
     fs::{FileType, fstat},
@@ -69,7 +69,8 @@ impl FsGroup {
         Ok(())
     }
 
-    /// Returns the entry if it is a directory to descend into. Any other entry gets the group immediately.
+    /// Opens a directory entry if it is a subdirectory to descend into. Any other entry gets the `fsGroup`
+    /// applied immediately.
     fn visit(self, parent: &SafeDir, name: &OsStr) -> io::Result<Option<SafeDir>> {
         match parent.open_dir(Path::new(name)) {
             Ok(dir) => return Ok(Some(dir)),
@@ -88,7 +89,7 @@ impl FsGroup {
     /// Applies the group and mode bits to one file. A symlink only gets the group, and its target is not touched.
     fn apply_to_file(self, fd: impl AsFd, mode_bits: u32) {
         let result = fstat(&fd).map_err(io::Error::from).and_then(|stat| {
-            let access = FileAccess {
+            let access = FileModeAndOwner {
                 mode: mode(stat.st_mode) & 0o7777 | mode_bits,
                 owner: None,
                 group: Some(self.id),

@@ -14,9 +14,9 @@ use crate::{Error, Result};
 
 /// The rule for a `hostPath` type: upstream's description of the expected file, a check of the file type, and
 /// for `…OrCreate` types a function that creates it.
-type HostPathRule = (&'static str, fn(&FileType) -> bool, Option<fn(&Path) -> std::io::Result<()>>);
+type HostPathTypeCheck = (&'static str, fn(&FileType) -> bool, Option<fn(&Path) -> std::io::Result<()>>);
 
-fn host_path_rule(kind: &str) -> Option<HostPathRule> {
+fn host_path_rule(kind: &str) -> Option<HostPathTypeCheck> {
     Some(match kind {
         "DirectoryOrCreate" => ("a directory", FileType::is_dir, Some(create_dir)),
         "Directory" => ("a directory", FileType::is_dir, None),

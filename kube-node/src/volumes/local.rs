@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{EmptyDirVolumeSource, Pod, Volume};
-use kube_node_host::safe_dir::{DirEntryState, FileAccess, SafeDir};
+use kube_node_host::safe_dir::{DirEntryState, FileModeAndOwner, SafeDir};
 
 use super::manager::io as during;
 use super::memory::EmptyDirMedium;
@@ -17,14 +17,14 @@ use crate::{
 
 /// The volume types whose files come from the API server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ApiVolumeKind {
+pub(super) enum ProjectedVolumeKind {
     ConfigMap,
     Secret,
     DownwardApi,
     Projected,
 }
 
-impl ApiVolumeKind {
+impl ProjectedVolumeKind {
     pub(super) fn from_volume(volume: &Volume) -> Self {
         match (&volume.config_map, &volume.secret, &volume.downward_api) {
             (Some(_), ..) => Self::ConfigMap,
@@ -53,8 +53,8 @@ impl ApiVolumeKind {
 /// Writes the files of a volume. New files belong to `group`.
 pub(super) fn write_files(
     target: &Path,
-    kind: ApiVolumeKind,
-    files: &atomic_writer::Payload,
+    kind: ProjectedVolumeKind,
+    files: &atomic_writer::VolumePayload,
     group: Option<u32>,
     now: Timestamp,
 ) -> Result<()> {
@@ -101,11 +101,11 @@ pub(super) fn create_volume_dir(path: &Path, group: Option<u32>) -> Result<()> {
         if parent.entry_state(name)? != DirEntryState::Absent {
             return Ok(());
         }
-        // A volume name cannot start with a dot.
+        // The temporary name starts with a dot, which no volume name can.
         let temp_name = PathBuf::from(format!(".{}", name.display()));
         parent.remove(temp_name.as_os_str())?;
         let mode = if group.is_some() { 0o2777 } else { 0o777 };
-        parent.create_dir(&temp_name, FileAccess { mode, owner: None, group })?;
+        parent.create_dir(&temp_name, FileModeAndOwner { mode, owner: None, group })?;
         Ok(rustix::fs::renameat(&parent, &temp_name, &parent, name)?)
     };
     create_atomically().map_err(during("create", path))

@@ -15,12 +15,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     AttachedVolumes, KeyedLocks, PodDirs, StoragePlugins, blocking, dirs,
-    drivers::CsiVolumes,
+    drivers::CsiVolumeManager,
     fs_group::FsGroup,
     host,
-    local::{self, ApiVolumeKind},
-    payload::{PayloadInputs, payload},
-    sources::VolumeSources,
+    local::{self, ProjectedVolumeKind},
+    payload::{VolumePayloadInputs, payload},
+    sources::VolumeContentFetcher,
     teardown::{remove_pod_dir, remove_tree, unmount_below},
     userns,
 };
@@ -28,7 +28,7 @@ use crate::{
     Clock, Error, Result,
     config::{Config, Files},
     events::Level,
-    objects::ReferencedObjects,
+    objects::ReferencedObjectManager,
     pod::{
         downward_api::DownwardApiContext,
         security::has_user_namespace,
@@ -39,14 +39,14 @@ use crate::{
 
 /// A volume that is set up on the host.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct HostVolume {
+pub(crate) struct MountedVolume {
     pub(crate) path: PathBuf,
-    pub(crate) writer: VolumeWriter,
+    pub(crate) writer: VolumeWriteAccess,
 }
 
-/// The party that may write to a volume.
+/// Write access to a volume: by containers, only by the kubelet, or none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum VolumeWriter {
+pub(crate) enum VolumeWriteAccess {
     /// Containers may write, unless their volume mount is read-only.
     Containers,
     /// Only the kubelet writes, to replace the files when their sources change.
@@ -58,9 +58,9 @@ pub(crate) enum VolumeWriter {
 /// The mounted volumes of a pod, by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct MountedVolumes {
-    pub(crate) volumes: BTreeMap<String, HostVolume>,
+    pub(crate) volumes: BTreeMap<String, MountedVolume>,
     /// The raw block volumes.
-    pub(crate) devices: BTreeMap<String, HostVolume>,
+    pub(crate) devices: BTreeMap<String, MountedVolume>,
     /// The events to record for the pod.
     pub(crate) events: Vec<VolumeEvent>,
     /// When to sync the volumes again, to renew a token or to recheck a CSI volume.
@@ -73,21 +73,21 @@ pub(crate) struct MountedVolumes {
 pub(crate) type VolumeEvent = (Level, &'static str, String);
 
 /// The result of setting up one volume, which is merged into [`MountedVolumes`].
-pub(super) struct VolumeSetup {
-    pub(super) volume: HostVolume,
+pub(super) struct VolumeSetupResult {
+    pub(super) volume: MountedVolume,
     pub(super) is_block: bool,
     pub(super) resync_at: Option<Timestamp>,
     pub(super) events: Vec<VolumeEvent>,
 }
 
-impl VolumeSetup {
-    pub(super) fn new(path: PathBuf, writer: VolumeWriter) -> Self {
-        Self { volume: HostVolume { path, writer }, is_block: false, resync_at: None, events: Vec::new() }
+impl VolumeSetupResult {
+    pub(super) fn new(path: PathBuf, writer: VolumeWriteAccess) -> Self {
+        Self { volume: MountedVolume { path, writer }, is_block: false, resync_at: None, events: Vec::new() }
     }
 }
 
 impl MountedVolumes {
-    fn add(&mut self, name: &str, setup: VolumeSetup) {
+    fn add(&mut self, name: &str, setup: VolumeSetupResult) {
         let kind = if setup.is_block { &mut self.devices } else { &mut self.volumes };
         kind.insert(name.to_owned(), setup.volume);
         self.resync_at = self.resync_at.into_iter().chain(setup.resync_at).min();
@@ -100,12 +100,12 @@ pub(crate) struct VolumeManager {
     pub(super) client: Client,
     pub(super) config: Arc<Config>,
     pub(super) clock: Clock,
-    pub(super) sources: VolumeSources,
-    pub(super) drivers: CsiVolumes,
+    pub(super) sources: VolumeContentFetcher,
+    pub(super) drivers: CsiVolumeManager,
     pub(super) attached: AttachedVolumes,
     /// Per-device locks, so that a device is formatted only once.
     pub(super) device_locks: KeyedLocks<PathBuf>,
-    /// Serializes the reservations of each `ReadWriteOncePod` volume, by PV name.
+    /// Per-PV locks that serialize the check that only one pod uses a `ReadWriteOncePod` volume.
     pub(super) reservation_locks: KeyedLocks<String>,
     /// Set once the kubelet's root directory has been restricted to its owner.
     root_restricted: OnceCell<()>,
@@ -120,11 +120,11 @@ impl VolumeManager {
         client: Client,
         config: Arc<Config>,
         clock: Clock,
-        objects: ReferencedObjects,
+        objects: ReferencedObjectManager,
         plugins: StoragePlugins,
     ) -> Self {
-        let sources = VolumeSources::new(client.clone(), clock, objects);
-        let drivers = CsiVolumes::new(plugins, config.root_dir.clone());
+        let sources = VolumeContentFetcher::new(client.clone(), clock, objects);
+        let drivers = CsiVolumeManager::new(plugins, config.root_dir.clone());
         let attached = AttachedVolumes::default();
         Self {
             client,
@@ -139,7 +139,7 @@ impl VolumeManager {
         }
     }
 
-    /// Sets the tracker on which mounts wait until their volumes are attached.
+    /// Sets the tracker of attached volumes, which a mount uses to wait until its volume is attached to the node.
     pub(crate) fn with_attached_volumes(self, attached: AttachedVolumes) -> Self {
         Self { attached, ..self }
     }
@@ -183,7 +183,8 @@ impl VolumeManager {
             .iter()
             .filter(|volume| volume.image.is_none() && !super::claim::is_unused(pod, volume))
             .collect();
-        // Mount concurrently, so that a hung or failing driver does not block token renewal.
+        // Mount the volumes concurrently, so that a hung or failing CSI driver does not block the renewal of
+        // ServiceAccount tokens.
         let all = volumes.iter().map(|volume| self.mount_one(pod, volume, &dirs, &inputs, users));
         for (setup, volume) in futures::future::join_all(all).await.into_iter().zip(volumes) {
             mounted.add(&volume.name, setup.map_err(|error| super::sources::setup_failed(volume, &error))?);
@@ -196,14 +197,14 @@ impl VolumeManager {
         pod: &Pod,
         volume: &Volume,
         dirs: &PodDirs,
-        inputs: &PayloadInputs,
+        inputs: &VolumePayloadInputs,
         users: Option<IdRange>,
-    ) -> Result<VolumeSetup> {
+    ) -> Result<VolumeSetupResult> {
         let group = FsGroup::from_pod(pod).map(|group| group.id);
         let shift = userns::shift_in_memory(users);
         let shifted = |id: Option<u32>| shift.map_or(id, |range| range.map_to_host(id?));
         if let Some(mut files) = payload(pod, volume, inputs)? {
-            let kind = ApiVolumeKind::from_volume(volume);
+            let kind = ProjectedVolumeKind::from_volume(volume);
             let group = if kind.is_secret() { shifted(group) } else { group };
             if kind.is_secret() && shift.is_some() {
                 files.values_mut().for_each(|file| file.owner = shifted(file.owner.or(Some(0))));
@@ -211,18 +212,18 @@ impl VolumeManager {
             let (path, now) = (dirs.volume(kind.plugin_name(), &volume.name), self.clock.now());
             let target = path.clone();
             blocking(move || local::write_files(&target, kind, &files, group, now)).await?;
-            return Ok(VolumeSetup::new(path, VolumeWriter::Kubelet));
+            return Ok(VolumeSetupResult::new(path, VolumeWriteAccess::Kubelet));
         }
         if let Some(source) = &volume.empty_dir {
             let path = dirs.volume("empty-dir", &volume.name);
             let (target, medium) = (path.clone(), local::empty_dir_medium(source, pod, &inputs.fields)?);
             let group = if medium.is_some() { shifted(group) } else { group };
             blocking(move || local::empty_dir(&target, medium.as_ref(), group)).await?;
-            return Ok(VolumeSetup::new(path, VolumeWriter::Containers));
+            return Ok(VolumeSetupResult::new(path, VolumeWriteAccess::Containers));
         }
         if let Some(source) = volume.host_path.clone() {
             let path = blocking(move || host::host_path(&source)).await?;
-            return Ok(VolumeSetup::new(path, VolumeWriter::Containers));
+            return Ok(VolumeSetupResult::new(path, VolumeWriteAccess::Containers));
         }
         Box::pin(self.set_up_backed(pod, volume, dirs)).await
     }
@@ -237,7 +238,8 @@ impl VolumeManager {
         // Unmount subPaths first, because their bind mounts would keep a driver from unpublishing the volume.
         let subpaths = dirs.subpaths();
         blocking(move || unmount_below(&subpaths)).await?;
-        // Run concurrently, so that a hung driver does not keep an evicted pod's emptyDirs on disk.
+        // Remove emptyDirs and unpublish CSI volumes concurrently, so that a hung driver does not keep an
+        // evicted pod's emptyDirs on disk.
         let empty_dirs = dirs.volume("empty-dir", "");
         let (removed, unpublished) =
             tokio::join!(blocking(move || remove_tree(&empty_dirs)), self.drivers.unpublish_all(&dirs));

@@ -6,7 +6,7 @@
 //! # What is trusted
 //! The directories above a volume belong to the kubelet and are closed to other users of the host. A volume's
 //! contents are untrusted, even if containers cannot currently write to it: no name, symlink or file type
-//! found there is relied on. All access goes through `Folder`, which makes the kernel confine path
+//! found there is relied on. All access goes through `SafeDir`, which makes the kernel confine path
 //! resolution to the volume, reads only regular files, and reads no more than the expected size.
 //!
 //! # What is applied once

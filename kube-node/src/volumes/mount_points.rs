@@ -5,9 +5,9 @@ use std::{
     path::Path,
 };
 
-use kube_node_host::safe_dir::{FileAccess, SafeDir};
+use kube_node_host::safe_dir::{FileModeAndOwner, SafeDir};
 
-use super::manager::{HostVolume, VolumeWriter};
+use super::manager::{MountedVolume, VolumeWriteAccess};
 use crate::seam::Mount;
 
 /// Files that container runtimes mount on their own.
@@ -15,14 +15,16 @@ const RUNTIME_MOUNTS: [&str; 2] = ["/etc/hostname", "/etc/resolv.conf"];
 
 /// Creates the mount points that a container needs inside volumes that only the kubelet writes. The runtime
 /// creates all others, and reports the error if one is missing.
-pub(super) fn create_all<'a>(volumes: impl Iterator<Item = &'a HostVolume> + Clone, mounts: &[Mount]) {
+pub(super) fn create_all<'a>(volumes: impl Iterator<Item = &'a MountedVolume> + Clone, mounts: &[Mount]) {
     let container_paths = mounts
         .iter()
         .map(|mount| (mount.container_path.as_path(), mount.image.is_some() || mount.host_path.is_dir()));
     let inner: Vec<(&Path, bool)> =
         container_paths.chain(RUNTIME_MOUNTS.map(|path| (Path::new(path), false))).collect();
     let is_kubelet_written = |mount: &&Mount| {
-        volumes.clone().any(|volume| volume.writer == VolumeWriter::Kubelet && volume.path == mount.host_path)
+        volumes
+            .clone()
+            .any(|volume| volume.writer == VolumeWriteAccess::Kubelet && volume.path == mount.host_path)
     };
     for outer in mounts.iter().filter(is_kubelet_written) {
         let below = inner.iter().filter(|(path, _)| is_directly_in(path, &outer.container_path, mounts));
@@ -46,7 +48,7 @@ fn is_directly_in(path: &Path, outer: &Path, mounts: &[Mount]) -> bool {
 }
 
 fn create_mount_point(volume: &SafeDir, path: &Path, is_dir: bool) -> io::Result<()> {
-    let access = |mode| FileAccess { mode, owner: None, group: None };
+    let access = |mode| FileModeAndOwner { mode, owner: None, group: None };
     let ignore_existing = |result: io::Result<()>| match result {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
         result => result,

@@ -10,7 +10,7 @@ use std::{
 use k8s_openapi::api::core::v1::{Container, ImageVolumeSource, Pod, Volume, VolumeMount};
 use kube_node_host::safe_dir::SafeDir;
 
-use super::manager::{HostVolume, VolumeWriter};
+use super::manager::{MountedVolume, VolumeWriteAccess};
 use super::{MountedVolumes, PodDirs, files, mount_points, subpath, userns};
 use crate::{
     Error, Result, dns,
@@ -25,7 +25,7 @@ use crate::{
 /// Returns all mounts of a container instance, including `/etc/hosts` and the termination message file, both
 /// of which it creates. Does blocking I/O.
 ///
-/// `net` holds the pod's IPs and the cluster domain.
+/// `net` holds the pod's IPs and the cluster domain, for `/etc/hosts`.
 pub(crate) fn container_mounts(
     pod: &Pod,
     container: &Container,
@@ -36,7 +36,8 @@ pub(crate) fn container_mounts(
     envs: &[(String, String)],
 ) -> Result<Vec<Mount>> {
     let (ips, cluster_domain) = net;
-    // This directory marks that containers have started, after which `fsGroup` is no longer applied.
+    // The pod's `containers` directory marks that a container has started, after which `fsGroup` is no longer
+    // applied.
     super::dirs::make(&dirs.containers()).map_err(Error::io("create a directory for containers"))?;
     let mut mounts = Vec::new();
     for (index, requested) in container.volume_mounts.iter().flatten().enumerate() {
@@ -80,7 +81,7 @@ pub(crate) fn container_devices(container: &Container, mounted: &MountedVolumes)
                 requested.name, container.name
             ))
         })?;
-        let permissions = if volume.writer == VolumeWriter::Containers { "mrw" } else { "r" }.to_owned();
+        let permissions = if volume.writer == VolumeWriteAccess::Containers { "mrw" } else { "r" }.to_owned();
         Ok(Device {
             host_path: volume.path.clone(),
             container_path: requested.device_path.clone().into(),
@@ -138,7 +139,7 @@ struct ContainerVolumeMount<'a> {
 }
 
 impl ContainerVolumeMount<'_> {
-    fn resolve(self, volume: &HostVolume, envs: &[(String, String)]) -> Result<Mount> {
+    fn resolve(self, volume: &MountedVolume, envs: &[(String, String)]) -> Result<Mount> {
         let requested = self.mount;
         let propagation = match requested.mount_propagation.as_deref() {
             Some("HostToContainer") => MountPropagation::HostToContainer,
@@ -152,7 +153,8 @@ impl ContainerVolumeMount<'_> {
         Ok(Mount {
             host_path,
             container_path: Path::new("/").join(&requested.mount_path),
-            read_only: volume.writer != VolumeWriter::Containers || requested.read_only.unwrap_or_default(),
+            read_only: volume.writer != VolumeWriteAccess::Containers
+                || requested.read_only.unwrap_or_default(),
             recursive_read_only: requested.recursive_read_only.as_deref() == Some("Enabled"),
             propagation,
             ..Mount::default()

@@ -10,8 +10,8 @@ use k8s_openapi::api::core::v1::{
 };
 
 use super::{
-    atomic_writer::{FileProjection, Payload},
-    certificate::PodCredential,
+    atomic_writer::{FileProjection, VolumePayload},
+    certificate::PodCertificateCredential,
     trust_bundle::trust_anchors,
 };
 use crate::{
@@ -28,13 +28,13 @@ const DEFAULT_MODE: i32 = 0o644;
 
 /// The API objects, tokens and pod fields from which volume files are built.
 #[derive(Debug, Default)]
-pub(super) struct PayloadInputs {
+pub(super) struct VolumePayloadInputs {
     pub(super) config_maps: BTreeMap<String, Option<ConfigMap>>,
     pub(super) secrets: BTreeMap<String, Option<Secret>>,
     /// ServiceAccount tokens, by volume name and path.
     pub(super) tokens: BTreeMap<(String, String), String>,
     /// Pod certificates, by volume name and index in the volume's sources.
-    pub(super) credentials: BTreeMap<(String, usize), PodCredential>,
+    pub(super) credentials: BTreeMap<(String, usize), PodCertificateCredential>,
     pub(super) trust_bundles: Vec<TrustBundle>,
     pub(super) fields: DownwardApiContext,
 }
@@ -69,16 +69,20 @@ pub(super) fn volume_references(volume: &Volume) -> Vec<ObjectDependency> {
 
 /// Returns the files of a volume, or `None` if it is of another type. A missing object or key that is not
 /// optional is an error with upstream's message.
-pub(super) fn payload(pod: &Pod, volume: &Volume, inputs: &PayloadInputs) -> Result<Option<Payload>> {
-    let mut out = Payload::new();
+pub(super) fn payload(
+    pod: &Pod,
+    volume: &Volume,
+    inputs: &VolumePayloadInputs,
+) -> Result<Option<VolumePayload>> {
+    let mut out = VolumePayload::new();
     if let Some(source) = &volume.config_map {
         let mode = source.default_mode.unwrap_or(DEFAULT_MODE);
-        let keys = KeySelection::new(source.items.as_deref(), mode, source.optional);
+        let keys = KeyToPathSelection::new(source.items.as_deref(), mode, source.optional);
         keys.add_files("configmap", &source.name, config_map_data(inputs, &source.name), &mut out)?;
     } else if let Some(source) = &volume.secret {
         let (name, mode) =
             (source.secret_name.clone().unwrap_or_default(), source.default_mode.unwrap_or(DEFAULT_MODE));
-        let keys = KeySelection::new(source.items.as_deref(), mode, source.optional);
+        let keys = KeyToPathSelection::new(source.items.as_deref(), mode, source.optional);
         keys.add_files("secret", &name, secret_data(inputs, &name), &mut out)?;
     } else if let Some(source) = &volume.downward_api {
         let mode = source.default_mode.unwrap_or(DEFAULT_MODE);
@@ -99,15 +103,15 @@ fn add_projection(
     volume: &Volume,
     (index, part): (usize, &VolumeProjection),
     mode: i32,
-    inputs: &PayloadInputs,
-    out: &mut Payload,
+    inputs: &VolumePayloadInputs,
+    out: &mut VolumePayload,
 ) -> Result<()> {
     if let Some(source) = &part.config_map {
-        let keys = KeySelection::new(source.items.as_deref(), mode, source.optional);
+        let keys = KeyToPathSelection::new(source.items.as_deref(), mode, source.optional);
         keys.add_files("configmap", &source.name, config_map_data(inputs, &source.name), out)?;
     }
     if let Some(source) = &part.secret {
-        let keys = KeySelection::new(source.items.as_deref(), mode, source.optional);
+        let keys = KeyToPathSelection::new(source.items.as_deref(), mode, source.optional);
         keys.add_files("secret", &source.name, secret_data(inputs, &source.name), out)?;
     }
     if let Some(source) = &part.downward_api {
@@ -123,7 +127,7 @@ fn add_projection(
     }
     if let Some(source) = &part.pod_certificate {
         let credential = inputs.credentials.get(&(volume.name.clone(), index));
-        let PodCredential { key, chain, .. } =
+        let PodCertificateCredential { key, chain, .. } =
             credential.ok_or_else(|| Error::not_found("pod certificate", &source.signer_name))?;
         let paths = [&source.credential_bundle_path, &source.key_path, &source.certificate_chain_path];
         for (path, text) in paths.into_iter().zip([format!("{key}{chain}"), key.clone(), chain.clone()]) {
@@ -136,18 +140,18 @@ fn add_projection(
 }
 
 /// Adds a file that is readable only by the pod's user or `fsGroup`, if the pod has either.
-fn insert_private(pod: &Pod, out: &mut Payload, path: &str, text: String, mode: i32) {
+fn insert_private(pod: &Pod, out: &mut VolumePayload, path: &str, text: String, mode: i32) {
     let owner = common_run_as_user(pod);
     // Group read permission is added later, when `fsGroup` is applied.
     let mode = if owner.is_some() || pod_security_context(pod).fs_group.is_some() { 0o600 } else { mode };
     insert_with_owner(owner, out, path, text.into_bytes(), mode);
 }
 
-fn insert(out: &mut Payload, path: &str, data: Vec<u8>, mode: i32) {
+fn insert(out: &mut VolumePayload, path: &str, data: Vec<u8>, mode: i32) {
     insert_with_owner(None, out, path, data, mode);
 }
 
-fn insert_with_owner(owner: Option<u32>, out: &mut Payload, path: &str, data: Vec<u8>, mode: i32) {
+fn insert_with_owner(owner: Option<u32>, out: &mut VolumePayload, path: &str, data: Vec<u8>, mode: i32) {
     // Normalize the path: `./a//b` becomes `a/b`.
     let path = Path::new(path).components().filter(|part| *part != Component::CurDir).collect();
     out.insert(path, FileProjection { data, mode: mode.cast_unsigned() & 0o777, owner });
@@ -162,35 +166,41 @@ fn common_run_as_user(pod: &Pod) -> Option<u32> {
 }
 
 /// The data of a ConfigMap or Secret by key, or `None` if the object does not exist.
-type ObjectData = Option<BTreeMap<String, Vec<u8>>>;
+type ConfigMapOrSecretData = Option<BTreeMap<String, Vec<u8>>>;
 
-fn config_map_data(inputs: &PayloadInputs, name: &str) -> ObjectData {
+fn config_map_data(inputs: &VolumePayloadInputs, name: &str) -> ConfigMapOrSecretData {
     let map = inputs.config_maps.get(name)?.clone()?;
     let text = map.data.into_iter().flatten().map(|(k, v)| (k, v.into_bytes()));
     let binary = map.binary_data.into_iter().flatten().map(|(k, v)| (k, v.0));
     Some(text.chain(binary).collect())
 }
 
-fn secret_data(inputs: &PayloadInputs, name: &str) -> ObjectData {
+fn secret_data(inputs: &VolumePayloadInputs, name: &str) -> ConfigMapOrSecretData {
     let secret = inputs.secrets.get(name)?.clone()?;
     Some(secret.data.into_iter().flatten().map(|(k, v)| (k, v.0)).collect())
 }
 
 /// Selects which keys of a ConfigMap or Secret become files.
-struct KeySelection<'a> {
+struct KeyToPathSelection<'a> {
     /// The selected keys and their paths. If empty, every key becomes a file of the same name.
     items: &'a [KeyToPath],
     mode: i32,
     optional: bool,
 }
 
-impl<'a> KeySelection<'a> {
+impl<'a> KeyToPathSelection<'a> {
     fn new(items: Option<&'a [KeyToPath]>, mode: i32, optional: Option<bool>) -> Self {
         Self { items: items.unwrap_or_default(), mode, optional: optional.unwrap_or_default() }
     }
 
     /// Adds a file for each selected key. `kind` and `name` identify the object in errors.
-    fn add_files(&self, kind: &str, name: &str, data: ObjectData, out: &mut Payload) -> Result<()> {
+    fn add_files(
+        &self,
+        kind: &str,
+        name: &str,
+        data: ConfigMapOrSecretData,
+        out: &mut VolumePayload,
+    ) -> Result<()> {
         let data = match data {
             Some(data) => data,
             None if self.optional => return Ok(()),
@@ -219,8 +229,8 @@ fn add_downward_api(
     pod: &Pod,
     items: &[DownwardAPIVolumeFile],
     mode: i32,
-    inputs: &PayloadInputs,
-    out: &mut Payload,
+    inputs: &VolumePayloadInputs,
+    out: &mut VolumePayload,
 ) -> Result<()> {
     for item in items {
         let value = match (&item.field_ref, &item.resource_field_ref) {

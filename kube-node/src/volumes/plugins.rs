@@ -98,7 +98,8 @@ impl PluginHandler for CsiRegistrationHandler {
     }
 
     fn deregister(&self, info: &DiscoveredPlugin) {
-        // Compare the socket too, because a new instance of the driver may already have registered on another one.
+        // Compare the socket as well as the name, because a new instance of the CSI driver may already have
+        // registered on another socket.
         let is_same_driver = |_: &String, driver: &mut StorageDriver| {
             driver.plugin.name() == info.name && driver.socket.as_ref() == Some(&info.endpoint)
         };

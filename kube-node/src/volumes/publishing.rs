@@ -6,13 +6,13 @@ use k8s_openapi::api::core::v1::{CSIPersistentVolumeSource, CSIVolumeSource, Sec
 use k8s_openapi::api::storage::v1::CSIDriver;
 use kube::Api;
 
-use super::backed::PodVolumeUse;
+use super::backed::VolumeSetupContext;
 use super::blocking;
 use super::claim::BoundClaim;
-use super::manager::{VolumeManager, VolumeSetup};
+use super::manager::{VolumeManager, VolumeSetupResult};
 use super::plugins::StorageDriver;
 use super::policy::{CsiDriverPolicy, access_mode};
-use super::vol_data::{self, VolData};
+use super::vol_data::{self, CsiVolumeData};
 use crate::events::Level;
 use crate::pod::spec::pod_ref;
 use crate::seam::{AccessMode, PublishVolume, StageVolume, VolumeRef};
@@ -24,11 +24,11 @@ const RESYNC_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 
 /// A CSI volume to set up for a pod.
 pub(super) struct CsiPodVolume<'a> {
-    pub(super) pod_volume: PodVolumeUse<'a>,
+    pub(super) pod_volume: VolumeSetupContext<'a>,
     pub(super) source: &'a CSIPersistentVolumeSource,
     /// The PVC and its PV, or `None` for an inline volume.
     pub(super) bound: Option<&'a BoundClaim>,
-    pub(super) vol_data: VolData,
+    pub(super) vol_data: CsiVolumeData,
     pub(super) driver: StorageDriver,
     pub(super) policy: CsiDriverPolicy,
 }
@@ -50,9 +50,9 @@ impl CsiPodVolume<'_> {
 impl VolumeManager {
     pub(super) async fn set_up_inline_csi(
         &self,
-        pod_volume: PodVolumeUse<'_>,
+        pod_volume: VolumeSetupContext<'_>,
         inline: &CSIVolumeSource,
-    ) -> Result<VolumeSetup> {
+    ) -> Result<VolumeSetupResult> {
         let pod = pod_ref(pod_volume.pod);
         let secret = inline.node_publish_secret_ref.as_ref().map(|secret| secret.name.clone());
         let source = CSIPersistentVolumeSource {
@@ -72,22 +72,22 @@ impl VolumeManager {
 
     pub(super) async fn set_up_csi(
         &self,
-        pod_volume: PodVolumeUse<'_>,
+        pod_volume: VolumeSetupContext<'_>,
         source: &CSIPersistentVolumeSource,
         bound: Option<&BoundClaim>,
-    ) -> Result<VolumeSetup> {
+    ) -> Result<VolumeSetupResult> {
         let mut setup =
             pod_volume.setup_at(pod_volume.dirs.volume("csi", pod_volume.name).join(vol_data::TARGET_DIR));
         let (published, next_sync) =
             (self.drivers.published(&setup.volume.path), Some(self.clock.now() + RESYNC_INTERVAL));
         let driver = match self.drivers.plugins.get(&source.driver) {
             // An already published volume stays usable while its driver is unregistered.
-            Err(_) if published.is_some() => return Ok(VolumeSetup { resync_at: next_sync, ..setup }),
+            Err(_) if published.is_some() => return Ok(VolumeSetupResult { resync_at: next_sync, ..setup }),
             driver => driver?,
         };
         let spec = Api::<CSIDriver>::all(self.client.clone()).get_opt(&source.driver).await?;
         let policy = CsiDriverPolicy::new(spec.map(|driver| driver.spec), driver.socket.is_none());
-        let vol_data = VolData::new(&source.driver, &source.volume_handle, bound.is_none());
+        let vol_data = CsiVolumeData::new(&source.driver, &source.volume_handle, bound.is_none());
         let csi_volume = CsiPodVolume { pod_volume, source, bound, vol_data, driver, policy };
         let request = match published {
             None => self.stage_and_publish(&csi_volume, &setup).await?,
@@ -107,7 +107,7 @@ impl VolumeManager {
         if can_grow {
             setup.events.extend(self.expand(&csi_volume, &request).await);
         }
-        Ok(VolumeSetup {
+        Ok(VolumeSetupResult {
             resync_at: next_sync.filter(|_| can_grow || csi_volume.policy.requires_republish()),
             ..setup
         })
@@ -118,7 +118,7 @@ impl VolumeManager {
     async fn stage_and_publish(
         &self,
         csi_volume: &CsiPodVolume<'_>,
-        setup: &VolumeSetup,
+        setup: &VolumeSetupResult,
     ) -> Result<PublishVolume> {
         let mut request = base_publish_request(csi_volume, setup)?;
         let is_exclusive = request.options.access_mode == AccessMode::ReadWriteOncePod;
@@ -159,7 +159,7 @@ impl VolumeManager {
 }
 
 /// Builds the publish request from the volume and the pod alone, without secrets, tokens or publish context.
-fn base_publish_request(csi_volume: &CsiPodVolume<'_>, setup: &VolumeSetup) -> Result<PublishVolume> {
+fn base_publish_request(csi_volume: &CsiPodVolume<'_>, setup: &VolumeSetupResult) -> Result<PublishVolume> {
     let CsiPodVolume { pod_volume, source, bound, .. } = csi_volume;
     csi_volume.policy.check_mode(&source.driver, bound.is_none())?;
     let mut request = PublishVolume {

@@ -1,8 +1,8 @@
 //! Enforces the `ReadWriteOncePod` access mode for every type of PersistentVolume.
 //!
-//! The scheduler enforces it too, but never sees a pod that sets `nodeName` itself. A reservation is a file
-//! in the pod's directory, so it survives kubelet restarts and is released when the pod's volumes are
-//! unmounted.
+//! The scheduler enforces `ReadWriteOncePod` too, but never sees a pod that sets `nodeName` itself. A pod
+//! reserves a volume with a marker file in its directory, which survives kubelet restarts and is removed when
+//! the pod's volumes are unmounted.
 
 use std::{fs, io::Result as IoResult, path::PathBuf};
 
@@ -42,7 +42,8 @@ impl VolumeManager {
         if is_reserved {
             return Ok(());
         }
-        // Pods started by an earlier kubelet version have no reservation until their volumes are mounted again.
+        // Pods started by an earlier kubelet version have no `ReadWriteOncePod` marker file until their
+        // volumes are mounted again.
         let users = if has_started { Vec::new() } else { self.pods_using(pod, bound).await? };
         let (dirs, volume) = (dirs.clone(), bound.name.clone());
         blocking(move || reserve(&dirs, &volume, &users)).await
@@ -82,7 +83,8 @@ fn reserve(pod_dirs: &PodDirs, volume: &str, users: &[PodDirs]) -> Result<()> {
     created.map_err(io("create", &path))
 }
 
-/// Returns whether any pod has reserved the volume. Unlike [`PodDirs::others`], this fails on I/O errors.
+/// Returns whether any pod has the marker file that reserves this `ReadWriteOncePod` volume. Unlike
+/// [`PodDirs::others`], this fails on I/O errors.
 fn is_reserved(pod_dirs: &PodDirs, volume: &str) -> IoResult<bool> {
     for entry in fs::read_dir(pod_dirs.root().parent().unwrap_or(pod_dirs.root()))? {
         let entry = entry?;

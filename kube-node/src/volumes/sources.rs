@@ -8,24 +8,24 @@ use kube::Client;
 
 use super::{
     certificate::PodCertificateManager,
-    payload::{PayloadInputs, payload, volume_references},
+    payload::{VolumePayloadInputs, payload, volume_references},
     token::{ServiceAccountToken, TokenManager},
 };
 use crate::{
     Clock, Error, Result,
-    objects::{ObjectDependency, ReferencedObjects},
+    objects::{ObjectDependency, ReferencedObjectManager},
     pod::{downward_api::DownwardApiContext, spec::pod_ref},
 };
 
 /// Fetches the objects, tokens and certificates for volumes from the API server.
-pub(super) struct VolumeSources {
-    objects: ReferencedObjects,
+pub(super) struct VolumeContentFetcher {
+    objects: ReferencedObjectManager,
     pub(super) tokens: TokenManager,
     certificates: PodCertificateManager,
 }
 
-impl VolumeSources {
-    pub(super) fn new(client: Client, clock: Clock, objects: ReferencedObjects) -> Self {
+impl VolumeContentFetcher {
+    pub(super) fn new(client: Client, clock: Clock, objects: ReferencedObjectManager) -> Self {
         Self {
             objects,
             tokens: TokenManager::new(client.clone(), clock),
@@ -39,9 +39,9 @@ impl VolumeSources {
         pod: &Pod,
         volumes: &[Volume],
         fields: DownwardApiContext,
-    ) -> Result<(PayloadInputs, Option<Timestamp>)> {
+    ) -> Result<(VolumePayloadInputs, Option<Timestamp>)> {
         let namespace = pod_ref(pod).namespace;
-        let mut inputs = PayloadInputs { fields, ..PayloadInputs::default() };
+        let mut inputs = VolumePayloadInputs { fields, ..VolumePayloadInputs::default() };
         for reference in volumes.iter().flat_map(volume_references).collect::<BTreeSet<_>>() {
             match reference {
                 ObjectDependency::ConfigMap(name) => {
@@ -65,7 +65,7 @@ impl VolumeSources {
         &self,
         pod: &Pod,
         volumes: &[Volume],
-        inputs: &mut PayloadInputs,
+        inputs: &mut VolumePayloadInputs,
     ) -> Result<()> {
         for volume in volumes {
             for (index, part) in volume.projected.iter().flat_map(|p| p.sources.iter().flatten()).enumerate()
@@ -80,8 +80,9 @@ impl VolumeSources {
         Ok(())
     }
 
-    /// On a node that writes no files, fails as a mount would if a ConfigMap, Secret or key is missing.
-    /// Volumes with a ServiceAccount token or a pod certificate are skipped, because nothing would read them.
+    /// Checks the volumes of a pod on a simulated node, which writes no files: fails as a mount would if a
+    /// ConfigMap, Secret or key is missing. Volumes with a ServiceAccount token or a pod certificate are
+    /// skipped, because nothing would read them.
     pub(super) async fn check(&self, pod: &Pod, fields: DownwardApiContext) -> Result<()> {
         let has_token = |volume: &Volume| {
             let mut parts = volume.projected.iter().flat_map(|p| p.sources.iter().flatten());
@@ -100,7 +101,7 @@ impl VolumeSources {
         &self,
         pod: &Pod,
         volumes: &[Volume],
-        inputs: &mut PayloadInputs,
+        inputs: &mut VolumePayloadInputs,
     ) -> Result<Option<Timestamp>> {
         let mut earliest: Option<Timestamp> = None;
         for volume in volumes {

@@ -11,8 +11,8 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use kube_node_host::safe_dir::{FileAccess, SafeDir, has_file_type, proc_fd_path};
-use kube_node_host::sys::{self, O_PATH, PathTraversal, Propagation};
+use kube_node_host::safe_dir::{FileModeAndOwner, SafeDir, has_file_type, proc_fd_path};
+use kube_node_host::sys::{self, O_PATH, PathResolutionMode, Propagation};
 use rustix::{
     fs::{FileType, Mode, OFlags, fstat, mkdirat, openat},
     io::Errno,
@@ -28,7 +28,7 @@ const MAX_OPEN_ATTEMPTS: usize = 1000;
 pub(super) fn find(volume: &SafeDir, sub: &Path) -> io::Result<Option<OwnedFd>> {
     let flags = O_PATH | OFlags::CLOEXEC;
     let attempt =
-        || sys::open_beneath(volume.as_fd(), sub, flags, Mode::empty(), PathTraversal::LinksAndMounts);
+        || sys::open_beneath(volume.as_fd(), sub, flags, Mode::empty(), PathResolutionMode::LinksAndMounts);
     let mut attempts = std::iter::repeat_with(attempt).take(MAX_OPEN_ATTEMPTS);
     match attempts.find(|found| !matches!(found, Err(Errno::AGAIN))) {
         Some(Err(Errno::NOENT)) => Ok(None),
@@ -40,7 +40,7 @@ pub(super) fn find(volume: &SafeDir, sub: &Path) -> io::Result<Option<OwnedFd>> 
 /// Creates the missing directories of `sub` beneath a volume, with the volume's mode and owner.
 pub(super) fn create_dirs(volume: &SafeDir, sub: &Path) -> io::Result<OwnedFd> {
     let volume_stat = fstat(volume)?;
-    let access = FileAccess {
+    let access = FileModeAndOwner {
         mode: sys::mode(volume_stat.st_mode) & 0o7777,
         owner: Some(volume_stat.st_uid),
         group: Some(volume_stat.st_gid),
@@ -56,7 +56,12 @@ pub(super) fn create_dirs(volume: &SafeDir, sub: &Path) -> io::Result<OwnedFd> {
     Ok(current)
 }
 
-fn create_dir(volume: &SafeDir, path: &Path, parent: &OwnedFd, access: FileAccess) -> io::Result<OwnedFd> {
+fn create_dir(
+    volume: &SafeDir,
+    path: &Path,
+    parent: &OwnedFd,
+    access: FileModeAndOwner,
+) -> io::Result<OwnedFd> {
     let name = path.file_name().unwrap_or_default();
     match mkdirat(parent, name, Mode::from_raw_mode(0o700)) {
         // Another container created the directory concurrently, or the path is a dangling symlink.

@@ -21,7 +21,7 @@ const RENEW_AFTER: f64 = 0.8;
 const MAX_TTL: SignedDuration = SignedDuration::from_hours(24);
 
 /// The cache key: pod UID, audience and lifetime in seconds.
-type TokenKey = (String, String, i64);
+type ServiceAccountTokenKey = (String, String, i64);
 
 #[derive(Clone)]
 pub(super) struct ServiceAccountToken {
@@ -35,7 +35,7 @@ pub(super) struct ServiceAccountToken {
 pub(super) struct TokenManager {
     client: Client,
     clock: Clock,
-    cache: Mutex<HashMap<TokenKey, ServiceAccountToken>>,
+    cache: Mutex<HashMap<ServiceAccountTokenKey, ServiceAccountToken>>,
 }
 
 impl TokenManager {

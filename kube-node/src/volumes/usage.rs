@@ -25,7 +25,7 @@ pub(crate) fn measured_volume_paths(dirs: &PodDirs) -> Vec<(String, PathBuf)> {
 pub(crate) async fn csi_volume_stats(plugins: &StoragePlugins, dirs: &PodDirs) -> Vec<(String, VolumeStats)> {
     let volumes = dirs.volumes();
     let recorded = blocking(move || vol_data::in_pod(&volumes)).await.unwrap_or_default();
-    let query = |(dir, vol_data): (PathBuf, vol_data::VolData)| async move {
+    let query = |(dir, vol_data): (PathBuf, vol_data::CsiVolumeData)| async move {
         let (driver, target) = (plugins.get(&vol_data.driver_name).ok()?, dir.join(vol_data::TARGET_DIR));
         let volume = VolumeRef { id: vol_data.volume_handle, ..VolumeRef::default() };
         let stats =

@@ -14,7 +14,8 @@ use crate::{Error, Result};
 
 /// The number of IDs per pod. The first range of this size is reserved for the host.
 const IDS_PER_POD: u32 = 1 << 16;
-/// The search starts at one of this many ranges, so that a deleted pod's IDs are not given to the next pod.
+/// The search for a free host ID range starts at one of this many ranges, so that a deleted pod's IDs are not
+/// given to the next pod.
 const START_OFFSET_RANGES: u64 = 110;
 /// The range reported for a simulated pod, which runs no processes.
 pub(super) const SIMULATED_RANGE: IdRange = IdRange::new(IDS_PER_POD, IDS_PER_POD);
@@ -27,13 +28,13 @@ static ALLOCATION_LOCK: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct UserNamespaceRecord {
-    uid_mappings: [Mapping; 1],
-    gid_mappings: [Mapping; 1],
+    uid_mappings: [UserNamespaceIdMapping; 1],
+    gid_mappings: [UserNamespaceIdMapping; 1],
 }
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Mapping {
+struct UserNamespaceIdMapping {
     host_id: u32,
     container_id: u32,
     length: u32,
@@ -58,7 +59,7 @@ pub(super) fn allocate(dirs: &PodDirs) -> Result<IdRange> {
     let range = range.ok_or_else(|| {
         Error::Failed("could not find an empty slot to allocate a user namespace".to_owned())
     })?;
-    let mapping = [Mapping { host_id: range.host_id, container_id: 0, length: range.length }];
+    let mapping = [UserNamespaceIdMapping { host_id: range.host_id, container_id: 0, length: range.length }];
     let record = UserNamespaceRecord { uid_mappings: mapping, gid_mappings: mapping };
     files::write_json(&path(dirs), &record).map_err(io("write", &path(dirs)))?;
     Ok(range)

@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 use super::{dirs, manager::io};
 use crate::{Error, Result};
 
-/// The record's file name, as upstream.
+/// The name of the file that records a CSI volume's driver and handle, as upstream.
 const FILE_NAME: &str = "vol_data.json";
 /// The name of a volume's target path, next to the pod's `vol_data.json`.
 pub(super) const TARGET_DIR: &str = "mount";
@@ -21,7 +21,7 @@ pub(super) const TARGET_DIR: &str = "mount";
 /// The contents of `vol_data.json`: a CSI driver name and volume handle, with upstream's field names.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct VolData {
+pub(super) struct CsiVolumeData {
     pub(super) driver_name: String,
     pub(super) volume_handle: String,
     /// `Ephemeral` for an inline volume, which is neither attached nor staged.
@@ -32,7 +32,7 @@ pub(super) struct VolData {
 /// A CSI volume that is staged on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct StagedVolume {
-    pub(super) vol_data: VolData,
+    pub(super) vol_data: CsiVolumeData,
     pub(super) dir: PathBuf,
 }
 
@@ -45,7 +45,7 @@ impl StagedVolume {
 
 /// Returns a volume's staging path. As upstream, it contains the hash of the volume handle, which may be any
 /// string.
-pub(super) fn staging_path(root: &Path, vol_data: &VolData) -> PathBuf {
+pub(super) fn staging_path(root: &Path, vol_data: &CsiVolumeData) -> PathBuf {
     staging_root(root)
         .join(&vol_data.driver_name)
         .join(sha256_hex(&vol_data.volume_handle))
@@ -61,7 +61,7 @@ fn staging_root(root: &Path) -> PathBuf {
     root.join("plugins/kubernetes.io/csi")
 }
 
-impl VolData {
+impl CsiVolumeData {
     pub(super) fn new(driver: &str, handle: &str, is_inline: bool) -> Self {
         let volume_lifecycle_mode = is_inline.then(|| "Ephemeral".to_owned());
         Self { driver_name: driver.to_owned(), volume_handle: handle.to_owned(), volume_lifecycle_mode }
@@ -117,22 +117,22 @@ fn entries(dir: &Path) -> Result<Vec<PathBuf>> {
 }
 
 /// Returns the CSI volumes recorded in a pod's `volumes` directory.
-pub(super) fn in_pod(volumes: &Path) -> Result<Vec<(PathBuf, VolData)>> {
+pub(super) fn in_pod(volumes: &Path) -> Result<Vec<(PathBuf, CsiVolumeData)>> {
     let mut found = Vec::new();
     for dir in entries(&volumes.join("kubernetes.io~csi"))? {
-        found.extend(VolData::read(&dir)?.map(|vol_data| (dir, vol_data)));
+        found.extend(CsiVolumeData::read(&dir)?.map(|vol_data| (dir, vol_data)));
     }
     Ok(found)
 }
 
 /// Returns the CSI volumes recorded for all pods.
-pub(super) fn in_pods(root: &Path) -> Result<Vec<(PathBuf, VolData)>> {
+pub(super) fn in_pods(root: &Path) -> Result<Vec<(PathBuf, CsiVolumeData)>> {
     let pods = entries(&root.join("pods"))?.into_iter().map(|pod| in_pod(&pod.join("volumes")));
     Ok(pods.collect::<Result<Vec<_>>>()?.concat())
 }
 
 /// Returns the persistent CSI volumes that any pod uses.
-pub(super) fn used(root: &Path) -> Result<BTreeSet<VolData>> {
+pub(super) fn used(root: &Path) -> Result<BTreeSet<CsiVolumeData>> {
     Ok(in_pods(root)?
         .into_iter()
         .map(|(_, vol_data)| vol_data)
@@ -145,7 +145,7 @@ pub(super) fn used(root: &Path) -> Result<BTreeSet<VolData>> {
 pub(crate) fn in_use(root: &Path) -> Result<Vec<String>> {
     let mut found = used(root)?;
     found.extend(staged(root)?.into_iter().map(|staged| staged.vol_data));
-    Ok(found.iter().map(VolData::unique_name).collect())
+    Ok(found.iter().map(CsiVolumeData::unique_name).collect())
 }
 
 /// Returns the CSI volumes that are staged on this node.
@@ -153,7 +153,7 @@ pub(super) fn staged(root: &Path) -> Result<Vec<StagedVolume>> {
     let mut found = Vec::new();
     for driver in entries(&staging_root(root))? {
         for dir in entries(&driver)? {
-            found.extend(VolData::read(&dir)?.map(|vol_data| StagedVolume { vol_data, dir }));
+            found.extend(CsiVolumeData::read(&dir)?.map(|vol_data| StagedVolume { vol_data, dir }));
         }
     }
     Ok(found)
@@ -166,7 +166,7 @@ mod tests {
     #[test]
     fn volumes_in_use_include_published_and_staged() {
         let root = tempfile::tempdir().unwrap();
-        let vol_data = |handle: &str| VolData::new("disk.example.com", handle, false);
+        let vol_data = |handle: &str| CsiVolumeData::new("disk.example.com", handle, false);
         assert_eq!(in_use(root.path()).unwrap(), [""; 0]);
         let pod_volume_dir = root.path().join("pods/uid/volumes/kubernetes.io~csi/data");
         vol_data("2").write(&pod_volume_dir).unwrap();

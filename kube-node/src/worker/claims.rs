@@ -43,7 +43,8 @@ pub(super) async fn add_cdi_devices(
     let context = &subject.context;
     let mut devices = context.claims.cdi_devices(&subject.pod, &container.spec);
     if devices.as_ref().is_err_and(Error::is_not_found) {
-        // The sandbox was created by an older kubelet without DRA support.
+        // The pod's ResourceClaims are not prepared yet, because an older kubelet without DRA support created
+        // its sandbox.
         prepare(subject).await?;
         devices = context.claims.cdi_devices(&subject.pod, &container.spec);
     }

@@ -14,10 +14,10 @@ use crate::Clock;
 use crate::claims::DraManager;
 use crate::config::{Capacity, Config, Files};
 use crate::devices::DeviceManager;
-use crate::events::Recorder;
+use crate::events::KubeletEventRecorder;
 use crate::image::ImagePullManager;
-use crate::objects::ReferencedObjects;
-use crate::ownership::OwnershipRecords;
+use crate::objects::ReferencedObjectManager;
+use crate::ownership::PodOwnershipRecords;
 use crate::packed::CompressionDictionary;
 use crate::pod::downward_api::DownwardApiContext;
 use crate::pod::node_affinity::{depends_on_node_labels, matches_node};
@@ -25,17 +25,17 @@ use crate::pod::observed::{EVICTED, PodTermination};
 use crate::pod::resize::PendingResize;
 use crate::pod::security::has_strict_groups;
 use crate::pod::status::PodStatusContext;
-use crate::pod::stored::{PodSummary, StoredPod};
+use crate::pod::stored::{CachedPodFields, CompressiblePod};
 use crate::pod::{apparmor, isolation, ports, pressure, sysctl};
 use crate::seam::{DnsConfig, Runtime};
 use crate::volumes::VolumeManager;
-use crate::worker::TerminationStages;
+use crate::worker::PodTerminationTracker;
 
 /// The latest state of a pod in the API server.
 #[derive(Debug, Clone)]
-pub(crate) enum PodState {
-    /// The current pod object.
-    Pod(StoredPod),
+pub(crate) enum ApiPodState {
+    /// The pod exists, with this latest Pod object.
+    Pod(CompressiblePod),
     /// The pod was deleted, as observed at this time.
     Deleted(Timestamp),
 }
@@ -44,31 +44,31 @@ pub(crate) enum PodState {
 #[derive(Debug, Clone)]
 pub(crate) struct PodUpdate {
     /// The pod, with the resources that are allocated to it.
-    pub(crate) state: PodState,
+    pub(crate) state: ApiPodState,
     /// Why a requested resize is deferred or infeasible.
     pub(crate) resize_refusal: Option<PendingResize>,
     /// Why the kubelet terminates the pod, if it does.
     pub(crate) termination: Option<PodTermination>,
 }
 
-impl From<PodState> for PodUpdate {
-    fn from(latest: PodState) -> Self {
+impl From<ApiPodState> for PodUpdate {
+    fn from(latest: ApiPodState) -> Self {
         Self { state: latest, resize_refusal: None, termination: None }
     }
 }
 
-/// An admission check: failure reason, resource name, getter for a pod's request, and the node's allocatable
-/// amount.
-type ResourceCheck = (&'static str, &'static str, fn(&PodSummary) -> i64, i64);
+/// An admission check for one resource: the rejection reason, the resource name, a getter for a pod's
+/// request, and the node's allocatable amount.
+type ResourceFitCheck = (&'static str, &'static str, fn(&CachedPodFields) -> i64, i64);
 
 /// The dependencies that all pod workers share.
-pub(crate) struct WorkerContext {
+pub(crate) struct PodWorkerContext {
     pub(crate) client: Client,
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) config: Arc<Config>,
     pub(crate) clock: Clock,
-    pub(crate) events: Recorder,
-    pub(crate) objects: ReferencedObjects,
+    pub(crate) events: KubeletEventRecorder,
+    pub(crate) objects: ReferencedObjectManager,
     pub(crate) volumes: VolumeManager,
     pub(crate) facts: PodStatusContext,
     /// The machine's resource capacity.
@@ -79,18 +79,18 @@ pub(crate) struct WorkerContext {
     pub(crate) devices: Arc<DeviceManager>,
     /// Whether the node is shutting down.
     pub(crate) shutting_down: watch::Receiver<bool>,
-    pub(crate) stages: TerminationStages,
-    pub(crate) metrics: crate::metrics::Metrics,
+    pub(crate) stages: PodTerminationTracker,
+    pub(crate) metrics: crate::metrics::KubeletMetrics,
     pub(crate) model: CompressionDictionary,
     pub(crate) claims: Arc<DraManager>,
-    pub(crate) ledger: OwnershipRecords,
+    pub(crate) ledger: PodOwnershipRecords,
     pub(crate) pulls: ImagePullManager,
     /// Workers hold this lock shared while they change their pod's cgroup. The cgroup reconciler holds it
     /// exclusively.
     pub(crate) cgroup_lock: tokio::sync::RwLock<()>,
 }
 
-impl WorkerContext {
+impl PodWorkerContext {
     /// Returns the values that the downward API can refer to.
     pub(crate) fn fields(&self, pod_ips: Vec<IpAddr>) -> DownwardApiContext {
         DownwardApiContext {
@@ -124,7 +124,8 @@ impl WorkerContext {
     /// selector or `supplementalGroupsPolicy`. Labels are read from the API server, because the cached ones
     /// may be stale.
     pub(crate) async fn check_node_match(&self, pod: &Pod) -> Option<(&'static str, String)> {
-        // If the runtime does not respond now, the check is repeated before each container starts.
+        // If the runtime does not respond now, its support for `supplementalGroupsPolicy` is checked again
+        // before each container starts.
         if has_strict_groups(pod)
             && let Ok(capabilities) = self.runtime.isolation("").await
             && let Some(refusal) = isolation::groups_policy_rejection(pod, capabilities)
@@ -165,9 +166,9 @@ impl WorkerContext {
 
     /// Returns why a running pod's resize does not fit alongside the other pods: `Deferred` if it does not
     /// fit now, and `Infeasible` if it never will.
-    pub(crate) fn check_resize(&self, pod: &Pod, others: &[StoredPod]) -> Option<PendingResize> {
+    pub(crate) fn check_resize(&self, pod: &Pod, others: &[CompressiblePod]) -> Option<PendingResize> {
         let allocatable = crate::node::allocatable_amounts(&self.config, self.capacity);
-        let PodSummary { memory_bytes, cpu_millis, .. } = PodSummary::new(pod);
+        let CachedPodFields { memory_bytes, cpu_millis, .. } = CachedPodFields::new(pod);
         let checks =
             [("memory", memory_bytes, allocatable.memory_bytes), ("cpu", cpu_millis, allocatable.cpu_millis)];
         if let Some((name, requested, all)) = checks.into_iter().find(|(_, requested, all)| requested > all) {
@@ -179,18 +180,18 @@ impl WorkerContext {
     }
 
     /// Returns upstream's reason and message if the pod does not fit alongside the node's other pods.
-    pub(crate) fn check_fit(&self, pod: &Pod, others: &[StoredPod]) -> Option<(&'static str, String)> {
+    pub(crate) fn check_fit(&self, pod: &Pod, others: &[CompressiblePod]) -> Option<(&'static str, String)> {
         if let Some(text) = pressure::rejection_message(pod, *self.pressures.borrow()) {
             return Some((EVICTED, text));
         }
-        let pod = PodSummary::new(pod);
+        let pod = CachedPodFields::new(pod);
         if others.iter().any(|other| ports::has_conflict(&pod.ports, &other.summary().ports)) {
             let text =
                 "Predicate NodePorts failed: node(s) didn't have free ports for the requested pod ports";
             return Some(("NodePorts", text.to_owned()));
         }
         let allocatable = crate::node::allocatable_amounts(&self.config, self.capacity);
-        let checks: [ResourceCheck; 2] = [
+        let checks: [ResourceFitCheck; 2] = [
             ("OutOfcpu", "cpu", |pod| pod.cpu_millis, allocatable.cpu_millis),
             ("OutOfmemory", "memory", |pod| pod.memory_bytes, allocatable.memory_bytes),
         ];

@@ -19,20 +19,20 @@ use tokio::{
 };
 
 use super::{
-    PodUpdate, WorkerContext,
-    ops::{OperationResult, PodSnapshot, operation_key, perform},
+    PodUpdate, PodWorkerContext,
+    ops::{PodOperationResult, PodSnapshot, operation_key, perform},
     probes::ProbeManager,
 };
 use crate::{
     config::Files,
     events::Level,
-    metrics::Metric,
+    metrics::KubeletMetric,
     objects::ObjectWatch,
     pod::{
         backoff::Backoff,
-        observed::{ObservedPod, OperationKey, PodTermination, PodWorkerState, VolumeMountState},
+        observed::{ObservedPod, PodOperationKey, PodTermination, PodWorkerState, VolumeMountState},
         phase::{is_terminal_phase, target_phase},
-        plan::{DesiredPodState, PodAction, SyncInput, desired_state, plan, termination_grace_seconds},
+        plan::{DesiredPodState, PodAction, PodSyncInput, desired_state, plan, termination_grace_seconds},
         spec::{PodContainer, containers, pod_ref},
         status,
     },
@@ -40,8 +40,8 @@ use crate::{
     volumes::{MountedVolumes, references},
 };
 
-use idle::NextStep;
-pub(crate) use stage::{TerminationStage, TerminationStages};
+use idle::WakeupAction;
+pub(crate) use stage::{PodTerminationStage, PodTerminationTracker};
 
 /// The delay before a failed operation is retried.
 const RETRY_DELAY: SignedDuration = SignedDuration::from_secs(2);
@@ -52,7 +52,7 @@ const IMAGE_RESYNC_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Syncs one pod, from when it is first seen until it is fully removed.
 pub(crate) struct PodWorker {
-    context: Arc<WorkerContext>,
+    context: Arc<PodWorkerContext>,
     /// The pod from the API server, with the status that this worker last computed. While that equals the
     /// server's status, it shares the allocation of `api_pod`.
     pod: Arc<Pod>,
@@ -69,35 +69,36 @@ pub(crate) struct PodWorker {
     status_in_flight: bool,
     /// The pod's resourceVersion when the last status update was sent.
     report_base_version: Option<String>,
-    /// Whether the last status update had [newer fields](status::has_newer_fields).
+    /// Whether the last status update had [fields that API servers before Kubernetes 1.36
+    /// drop](status::has_newer_fields).
     reported_newer_fields: bool,
     report_after: Option<Timestamp>,
-    ops: JoinSet<(Option<OperationKey>, OperationResult)>,
+    ops: JoinSet<(Option<PodOperationKey>, PodOperationResult)>,
     starts: BTreeMap<String, tokio::task::AbortHandle>,
     probes: ProbeManager,
     changes: Vec<(Arc<ObjectWatch>, watch::Receiver<u64>)>,
     termination_messages: BTreeMap<ContainerId, String>,
     backoff_events: BTreeMap<String, Timestamp>,
     /// Failed operations, each with the earliest time for a retry.
-    retry_after: BTreeMap<OperationKey, Timestamp>,
+    retry_after: BTreeMap<PodOperationKey, Timestamp>,
     /// The images that failed to pull and are not on the node, by container name.
     absent_images: BTreeMap<String, String>,
     done: bool,
     /// When the pod was created or deleted, for as long as no status has been reported for that change.
     unreported_since: Option<Timestamp>,
-    /// The termination stage that was last published.
-    stage: Option<TerminationStage>,
+    /// The pod's termination progress, as last published to the components that wait for it.
+    stage: Option<PodTerminationStage>,
     /// Whether the node affinity and device admission checks are still to be done.
     admission_pending: bool,
     /// Whether an in-place resize was still in progress at the last sync.
     resizing: bool,
-    /// The wall clock's accumulated step when the retry times were computed.
+    /// The sum of all wall clock jumps when the retry times were computed, used to detect a later jump.
     clock_step: SignedDuration,
 }
 
 /// The admission state of a pod when its worker starts.
 #[derive(Debug, Clone)]
-pub(crate) enum Admission {
+pub(crate) enum PodAdmissionState {
     /// The pod was admitted earlier.
     Admitted,
     /// The pod is new and fits on the node.
@@ -107,7 +108,7 @@ pub(crate) enum Admission {
 }
 
 impl PodWorker {
-    pub(crate) fn new(context: Arc<WorkerContext>, pod: Arc<Pod>, admission: Admission) -> Self {
+    pub(crate) fn new(context: Arc<PodWorkerContext>, pod: Arc<Pod>, admission: PodAdmissionState) -> Self {
         let now = context.clock.now();
         let mut worker = Self {
             containers: Arc::new(containers(&pod)),
@@ -132,7 +133,7 @@ impl PodWorker {
             retry_after: BTreeMap::new(),
             absent_images: BTreeMap::new(),
             done: false,
-            unreported_since: matches!(admission, Admission::Fits).then_some(now),
+            unreported_since: matches!(admission, PodAdmissionState::Fits).then_some(now),
             stage: None,
             admission_pending: false,
             resizing: false,
@@ -142,9 +143,9 @@ impl PodWorker {
         worker.restore_restart_counts();
         worker.memory.pod_level_resources = crate::pod::resize::initial_pod_level_resources(&worker.pod);
         match admission {
-            Admission::Admitted => {}
-            Admission::Fits => worker.admission_pending = true,
-            Admission::Rejected(reason, message) => worker.reject(reason, message),
+            PodAdmissionState::Admitted => {}
+            PodAdmissionState::Fits => worker.admission_pending = true,
+            PodAdmissionState::Rejected(reason, message) => worker.reject(reason, message),
         }
         worker
     }
@@ -212,13 +213,13 @@ impl PodWorker {
         Box::pin(self.finish_admission()).await;
         // The first update may already be the pod's deletion.
         self.apply_latest_update(&mut updates);
-        let (mut next, mut wake) = (NextStep::ObserveAndSync, Instant::now());
+        let (mut next, mut wake) = (WakeupAction::ObserveAndSync, Instant::now());
         let is_new = self.pod.status.as_ref().is_none_or(|status| status.start_time.is_none());
         let mut first_seen = is_new.then_some(wake);
         loop {
             let start = Instant::now();
-            let has_changed = next != NextStep::Sync && Box::pin(self.observe_with_retry()).await;
-            if has_changed || next != NextStep::Observe {
+            let has_changed = next != WakeupAction::Sync && Box::pin(self.observe_with_retry()).await;
+            if has_changed || next != WakeupAction::Observe {
                 wake = self.sync();
                 self.record_sync_metrics(start, &mut first_seen);
             }
@@ -234,7 +235,7 @@ impl PodWorker {
     fn record_sync_metrics(&self, start: Instant, first_seen: &mut Option<Instant>) {
         let metrics = &self.context.metrics;
         metrics.observe(
-            Metric::PodWorker,
+            KubeletMetric::PodWorker,
             if first_seen.is_some() { "create" } else { "sync" },
             start.elapsed(),
         );
@@ -242,7 +243,7 @@ impl PodWorker {
         let containers = || self.pod.spec.iter().flat_map(|spec| &spec.containers);
         if let Some(seen) = first_seen.take_if(|_| containers().all(|container| has_started(&container.name)))
         {
-            metrics.observe(Metric::PodStart, "", seen.elapsed());
+            metrics.observe(KubeletMetric::PodStart, "", seen.elapsed());
         }
     }
 
@@ -315,8 +316,8 @@ impl PodWorker {
         next.map_or(resync_at, |at| clock.instant(at).min(resync_at))
     }
 
-    fn input(&self, now: Timestamp) -> SyncInput<'_> {
-        SyncInput {
+    fn input(&self, now: Timestamp) -> PodSyncInput<'_> {
+        PodSyncInput {
             pod: &self.pod,
             containers: &self.containers,
             observed: &self.observed,
@@ -355,7 +356,7 @@ impl PodWorker {
         let is_due = self.volumes_outdated || self.mounted.resync_at.is_some_and(|at| now >= at);
         if is_due
             && self.memory.volumes == VolumeMountState::Mounted
-            && !self.memory.in_flight.contains(&OperationKey::VolumeMountState)
+            && !self.memory.in_flight.contains(&PodOperationKey::Volumes)
             && self.memory.mount_retry.is_none_or(|at| now >= at)
             && self.deleted_at.is_none()
         {
@@ -379,7 +380,8 @@ impl PodWorker {
             return;
         };
         self.memory.in_flight.insert(busy.clone());
-        // Clear the flag before mounting, so that any later change triggers another mount.
+        // Clear `volumes_outdated` before mounting, so that any later change of a volume's source triggers
+        // another mount.
         self.volumes_outdated &= action != PodAction::Mount;
         match &action {
             PodAction::Start { name, .. } => {

@@ -15,8 +15,8 @@ mod resources;
 mod start;
 mod supervisor;
 
-pub(crate) use context::{PodState, PodUpdate, WorkerContext};
-pub(crate) use driver::{Admission, TerminationStage, TerminationStages};
+pub(crate) use context::{ApiPodState, PodUpdate, PodWorkerContext};
+pub(crate) use driver::{PodAdmissionState, PodTerminationStage, PodTerminationTracker};
 pub(crate) use supervisor::supervise;
 
 use driver::PodWorker;

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::Path};
 
 use k8s_openapi::api::core::v1::Container;
 
-use super::{ops::PodSnapshot, pull, start::StartError};
+use super::{ops::PodSnapshot, pull, start::ContainerStartError};
 use crate::{
     Error, Result,
     pod::spec::PodContainer,
@@ -13,22 +13,22 @@ use crate::{
 };
 
 /// The runtime's image references, by the image name in the pod spec.
-pub(super) type VolumeImages = BTreeMap<String, ImageRef>;
+pub(super) type ImageVolumeRefs = BTreeMap<String, ImageRef>;
 
 /// Ensures that the images of a container's image volumes are present, each according to its volume's pull policy.
 pub(super) async fn pull_images(
     subject: &PodSnapshot,
     container: &PodContainer,
-) -> Result<VolumeImages, StartError> {
+) -> Result<ImageVolumeRefs, ContainerStartError> {
     let (mut images, mounts) =
-        (VolumeImages::new(), container.spec.volume_mounts.as_deref().unwrap_or_default());
+        (ImageVolumeRefs::new(), container.spec.volume_mounts.as_deref().unwrap_or_default());
     for mount in mounts {
         let Some(source) = image_source(&subject.pod, &mount.name) else { continue };
         let reference = source.reference.clone().unwrap_or_default();
         if images.contains_key(&reference) {
             continue;
         }
-        // Use the same events, credentials and backoff as for the container's own image.
+        // Pull an image volume with the same events, credentials and backoff as the container's own image.
         let mut puller = container.clone();
         (puller.spec.image, puller.spec.image_pull_policy) =
             (Some(reference.clone()), source.pull_policy.clone());
@@ -41,7 +41,7 @@ pub(super) async fn pull_images(
 pub(super) fn adapt_to_runtime(
     mounts: &mut [Mount],
     container: &Container,
-    images: &VolumeImages,
+    images: &ImageVolumeRefs,
     capabilities: Isolation,
 ) -> Result<()> {
     let if_possible = |path: &Path| {

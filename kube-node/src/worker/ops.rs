@@ -8,16 +8,16 @@ use k8s_openapi::api::{
 };
 use kube::Api;
 
-use super::{WorkerContext, claims, hooks, report, resize, start};
+use super::{PodWorkerContext, claims, hooks, report, resize, start};
 use crate::{
     Error, Result, container_files,
     events::Level,
-    metrics::Metric,
+    metrics::KubeletMetric,
     pod::{
         config::sandbox_config,
         isolation::check_pod,
         names,
-        observed::OperationKey,
+        observed::PodOperationKey,
         plan::PodAction,
         resize::{PodLevelResources, pod_level_resources},
         security::has_user_namespace,
@@ -29,7 +29,7 @@ use crate::{
 
 /// The result of a pod worker's background operation.
 #[derive(Debug)]
-pub(super) enum OperationResult {
+pub(super) enum PodOperationResult {
     Mounted(Result<MountedVolumes>),
     Unmounted(Result<()>),
     /// The result of creating a sandbox.
@@ -37,7 +37,7 @@ pub(super) enum OperationResult {
     /// The result of stopping or removing a sandbox.
     SandboxTornDown(Result<()>),
     /// The result of starting a container: its ID and the resources it was started with.
-    Started(String, Result<(ContainerId, ResourceRequirements), start::StartError>),
+    Started(String, Result<(ContainerId, ResourceRequirements), start::ContainerStartError>),
     /// A preStop hook has finished.
     PreStopFinished,
     /// The containers that were resized, and the new pod-level resources or the error that stopped the resize.
@@ -52,14 +52,15 @@ pub(super) enum OperationResult {
 /// A snapshot of the pod and its worker's state, taken when an operation starts.
 #[derive(Clone)]
 pub(super) struct PodSnapshot {
-    pub(super) context: Arc<WorkerContext>,
+    pub(super) context: Arc<PodWorkerContext>,
     pub(super) pod: Arc<Pod>,
     pub(super) containers: Arc<Vec<PodContainer>>,
     pub(super) sandbox: Option<SandboxStatus>,
     pub(super) mounted: Arc<MountedVolumes>,
     /// The IDs of the running containers by name, used to resolve an ephemeral container's `targetContainerName`.
     pub(super) running: Arc<Vec<(String, ContainerId)>>,
-    /// The restart round that new containers belong to; see [`crate::pod::restart_all`].
+    /// The number of `RestartAllContainers` restarts so far, which new containers are annotated with; see
+    /// [`crate::pod::restart_all`].
     pub(super) round: u32,
     pub(super) is_evicted: bool,
     /// During a resize, the pod with the resources that its running containers actually have.
@@ -121,72 +122,73 @@ impl PodSnapshot {
     }
 }
 
-/// Returns the key under which a running action is tracked.
-pub(super) fn operation_key(action: &PodAction) -> Option<OperationKey> {
+/// Returns the key under which a pod action is tracked while it runs, so that conflicting actions do not run
+/// concurrently.
+pub(super) fn operation_key(action: &PodAction) -> Option<PodOperationKey> {
     Some(match action {
-        PodAction::Mount | PodAction::Unmount => OperationKey::VolumeMountState,
+        PodAction::Mount | PodAction::Unmount => PodOperationKey::Volumes,
         PodAction::RunSandbox { .. } | PodAction::StopSandbox(_) | PodAction::RemoveSandbox(_) => {
-            OperationKey::Sandbox
+            PodOperationKey::Sandbox
         }
-        PodAction::Start { name, .. } => OperationKey::Start(name.clone()),
-        PodAction::PreStop { id, .. } => OperationKey::PreStop(id.clone()),
-        PodAction::Stop { id, .. } => OperationKey::Stop(id.clone()),
-        PodAction::Resize(_) => OperationKey::Resize,
-        PodAction::RemoveContainer(id) => OperationKey::Remove(id.clone()),
-        PodAction::DeletePod => OperationKey::Delete,
+        PodAction::Start { name, .. } => PodOperationKey::Start(name.clone()),
+        PodAction::PreStop { id, .. } => PodOperationKey::PreStop(id.clone()),
+        PodAction::Stop { id, .. } => PodOperationKey::Stop(id.clone()),
+        PodAction::Resize(_) => PodOperationKey::Resize,
+        PodAction::RemoveContainer(id) => PodOperationKey::Remove(id.clone()),
+        PodAction::DeletePod => PodOperationKey::Delete,
         PodAction::Forget => return None,
     })
 }
 
 /// Executes a planned action.
-pub(super) async fn perform(snapshot: PodSnapshot, action: PodAction) -> OperationResult {
+pub(super) async fn perform(snapshot: PodSnapshot, action: PodAction) -> PodOperationResult {
     let (runtime, metrics) = (snapshot.context.runtime.clone(), snapshot.context.metrics.clone());
     match action {
-        PodAction::Mount => OperationResult::Mounted(mount(&snapshot).await),
-        PodAction::Unmount | PodAction::Forget => OperationResult::Unmounted(unmount(&snapshot).await),
+        PodAction::Mount => PodOperationResult::Mounted(mount(&snapshot).await),
+        PodAction::Unmount | PodAction::Forget => PodOperationResult::Unmounted(unmount(&snapshot).await),
         PodAction::RunSandbox { attempt } => {
-            OperationResult::SandboxCreated(run_sandbox(&snapshot, attempt).await)
+            PodOperationResult::SandboxCreated(run_sandbox(&snapshot, attempt).await)
         }
-        PodAction::StopSandbox(id) => OperationResult::SandboxTornDown(
+        PodAction::StopSandbox(id) => PodOperationResult::SandboxTornDown(
             metrics.instrument_operation("stop_podsandbox", runtime.stop_sandbox(&id)).await,
         ),
         PodAction::RemoveSandbox(id) => {
-            OperationResult::SandboxTornDown(remove_sandbox(&snapshot, &id).await)
+            PodOperationResult::SandboxTornDown(remove_sandbox(&snapshot, &id).await)
         }
         PodAction::Start { name, attempt } => {
             let result = start::start(&snapshot, &name, attempt).await;
             if result.is_err() && attempt == 0 {
-                count_user_namespaced(&snapshot, Metric::UserNamespacedErrors);
+                count_user_namespaced(&snapshot, KubeletMetric::UserNamespacedErrors);
             }
-            OperationResult::Started(name, result)
+            PodOperationResult::Started(name, result)
         }
         PodAction::PreStop { id, name, grace, message } => {
             pre_stop(&snapshot, &id, &name, grace, message).await;
-            OperationResult::PreStopFinished
+            PodOperationResult::PreStopFinished
         }
         PodAction::Resize(changes) => {
             let (applied, result) = resize::resize(&snapshot, &changes).await;
-            OperationResult::Resized(applied, result.map(|()| pod_level_resources(&snapshot.pod)))
+            PodOperationResult::Resized(applied, result.map(|()| pod_level_resources(&snapshot.pod)))
         }
         PodAction::Stop { id, name, grace, message, hooks, .. } => {
             let result = stop(&snapshot, &id, &name, grace, message, hooks).await;
-            OperationResult::Stopped(id, result)
+            PodOperationResult::Stopped(id, result)
         }
         PodAction::RemoveContainer(id) => {
             let result =
                 metrics.instrument_operation("remove_container", runtime.remove_container(&id)).await;
-            OperationResult::Removed(id, result)
+            PodOperationResult::Removed(id, result)
         }
         PodAction::DeletePod => {
             claims::unprepare(&snapshot).await;
-            OperationResult::Deleted(report::delete_pod(&snapshot).await)
+            PodOperationResult::Deleted(report::delete_pod(&snapshot).await)
         }
     }
 }
 
 async fn mount(snapshot: &PodSnapshot) -> Result<MountedVolumes> {
     let fields = snapshot.context.fields(snapshot.ips());
-    // Record ownership of the pod before any of its files are written.
+    // Record that this kubelet owns the pod's directories before any of its files are written.
     let mounted = match snapshot.context.ledger.claim([pod_ref(&snapshot.pod).uid].into()).await {
         Ok(()) => snapshot.context.volumes.mount(&snapshot.pod, fields).await,
         Err(error) => Err(error),
@@ -215,16 +217,16 @@ async fn run_sandbox(snapshot: &PodSnapshot, attempt: u32) -> Result<()> {
         let text = "Pod sandbox changed, it will be killed and re-created.".to_owned();
         snapshot.context.events.pod(&snapshot.pod, None, Level::Normal, "SandboxChanged", text);
     }
-    count_user_namespaced(snapshot, Metric::UserNamespaced);
+    count_user_namespaced(snapshot, KubeletMetric::UserNamespaced);
     let created = create_sandbox(snapshot, attempt).await;
     if let Err(error) = &created {
-        count_user_namespaced(snapshot, Metric::UserNamespacedErrors);
+        count_user_namespaced(snapshot, KubeletMetric::UserNamespacedErrors);
         snapshot.warn("FailedCreatePodSandBox", format!("Failed to create pod sandbox: {error}"));
     }
     created.map(|_| ())
 }
 
-fn count_user_namespaced(snapshot: &PodSnapshot, metric: Metric) {
+fn count_user_namespaced(snapshot: &PodSnapshot, metric: KubeletMetric) {
     if has_user_namespace(&snapshot.pod) {
         snapshot.context.metrics.observe(metric, "", std::time::Duration::ZERO);
     }
@@ -268,7 +270,7 @@ async fn stop(
     if run_hooks {
         pre_stop(snapshot, id, name, grace, message).await;
     }
-    // The process gets a minimum grace period even if the hook used up all of it.
+    // The container gets a minimum grace period even if its preStop hook used up the pod's grace period.
     let min_grace = if grace.is_zero() { grace } else { Duration::from_secs(2).min(grace) };
     let remaining = grace.saturating_sub(start.elapsed()).max(min_grace);
     let signal = container.and_then(|c| c.spec.lifecycle.as_ref()).and_then(|l| l.stop_signal.clone());
@@ -290,9 +292,9 @@ pub(super) async fn send_status(
     snapshot: PodSnapshot,
     change: serde_json::Value,
     is_terminal: bool,
-) -> OperationResult {
+) -> PodOperationResult {
     if is_terminal && snapshot.running.is_empty() {
         claims::unprepare(&snapshot).await;
     }
-    OperationResult::Reported(report::patch_status(&snapshot, change).await)
+    PodOperationResult::Reported(report::patch_status(&snapshot, change).await)
 }

@@ -9,7 +9,7 @@ use super::{hooks, ops::PodSnapshot};
 use crate::{
     events::reference,
     pod::{
-        observed::{ContainerHealth, ObservedPod, PodWorkerState},
+        observed::{ContainerProbeState, ObservedPod, PodWorkerState},
         spec::{ContainerKind, PodContainer},
     },
     probe::{ProbeResult, ProbeTasks, ProbeType, Prober},
@@ -64,7 +64,7 @@ impl ProbeManager {
         subject: &PodSnapshot,
         container: &PodContainer,
         status: &ContainerStatus,
-        health: &ContainerHealth,
+        health: &ContainerProbeState,
         stopping: bool,
     ) {
         let spec = &container.spec;
@@ -103,7 +103,7 @@ impl ProbeManager {
 
 /// Returns the initial health of a newly observed running container: its last reported status, or else the
 /// defaults before any probe.
-fn initial_health(container: &PodContainer, status: &ContainerStatus, pod: &Pod) -> ContainerHealth {
+fn initial_health(container: &PodContainer, status: &ContainerStatus, pod: &Pod) -> ContainerProbeState {
     let reported = pod
         .status
         .iter()
@@ -112,7 +112,7 @@ fn initial_health(container: &PodContainer, status: &ContainerStatus, pod: &Pod)
     let same =
         |id: &Option<String>| id.as_deref().is_some_and(|id| id.ends_with(&format!("//{}", status.id)));
     let reported = reported.into_iter().find(|s| same(&s.container_id));
-    ContainerHealth {
+    ContainerProbeState {
         started: container.spec.startup_probe.is_none() || reported.is_some_and(|s| s.started == Some(true)),
         ready: container.kind != ContainerKind::Init
             && (container.spec.readiness_probe.is_none() || reported.is_some_and(|s| s.ready)),

@@ -7,10 +7,10 @@ mod plugins;
 
 use std::{pin::pin, time::Duration};
 
-use kube_node_seam::progress::Observer;
+use kube_node_seam::progress::PullProgressObserver;
 
 use self::credential::PullCredential;
-use super::{ops::PodSnapshot, start::StartError};
+use super::{ops::PodSnapshot, start::ContainerStartError};
 use crate::events::Level;
 use crate::image::ImagePullManager;
 use crate::pod::spec::PodContainer;
@@ -26,7 +26,7 @@ const MAX_PROGRESS_DELAY: Duration = Duration::from_secs(600);
 pub(super) async fn ensure_image(
     snapshot: &PodSnapshot,
     container: &PodContainer,
-) -> Result<ImageStatus, StartError> {
+) -> Result<ImageStatus, ContainerStartError> {
     let image = container.spec.image.clone().unwrap_or_default();
     let images = snapshot.context.runtime.images();
     let emit = |level, reason, message| {
@@ -36,7 +36,7 @@ pub(super) async fn ensure_image(
     let present = images.status(&image).await.map_err(|e| {
         let message = format!("Failed to inspect image {image:?}: {e}");
         emit(Level::Warning, "InspectFailed", message.clone());
-        StartError::image("ImageInspectError", message, &image)
+        ContainerStartError::image("ImageInspectError", message, &image)
     })?;
     let is_absent = present.is_none();
     let name = present.as_ref().map_or(&*image, |status| access::registry_name(&image, status)).to_owned();
@@ -57,11 +57,11 @@ pub(super) async fn ensure_image(
         (None, "Never") => {
             let message = format!("Container image {image:?} is not present with pull policy of Never");
             emit(Level::Warning, "ErrImageNeverPull", message.clone());
-            return Err(StartError::new("ErrImageNeverPull", message));
+            return Err(ContainerStartError::new("ErrImageNeverPull", message));
         }
         _ => {}
     }
-    pull(snapshot, container, &name).await.map_err(|error| StartError { is_absent, ..error })
+    pull(snapshot, container, &name).await.map_err(|error| ContainerStartError { is_absent, ..error })
 }
 
 /// Returns `Always` for `latest` and untagged images, and `IfNotPresent` otherwise. The API server normally
@@ -79,7 +79,7 @@ async fn pull(
     snapshot: &PodSnapshot,
     container: &PodContainer,
     image: &str,
-) -> Result<ImageStatus, StartError> {
+) -> Result<ImageStatus, ContainerStartError> {
     let images = snapshot.context.runtime.images();
     let emit = |level, reason, message| {
         snapshot.context.events.pod(&snapshot.pod, Some(container.name()), level, reason, message)
@@ -102,14 +102,14 @@ async fn pull(
         }
         Err(error) => {
             emit(Level::Warning, "Failed", format!("Failed to pull image {image:?}: {error}"));
-            Err(StartError::image("ErrImagePull", error, image))
+            Err(ContainerStartError::image("ErrImagePull", error, image))
         }
     }
 }
 
 /// Runs a pull and reports its progress at growing intervals, if the runtime provides any.
 async fn with_progress<T>(pull: impl Future<Output = T>, mut report: impl FnMut(String)) -> T {
-    let (observer, mut delay) = (Observer::default(), FIRST_PROGRESS_DELAY);
+    let (observer, mut delay) = (PullProgressObserver::default(), FIRST_PROGRESS_DELAY);
     let mut pull = pin!(observer.observe(pull));
     loop {
         if let Ok(pulled) = tokio::time::timeout(delay, &mut pull).await {
@@ -123,7 +123,8 @@ async fn with_progress<T>(pull: impl Future<Output = T>, mut report: impl FnMut(
     }
 }
 
-/// Pulls an image. If the pod's own credentials may be used, a pull intent is recorded first.
+/// Pulls an image. If the pull may use the pod's own credentials, first records that it is in progress
+/// (upstream's `ImagePullIntent`).
 async fn pull_with_intent(
     images: &dyn ImageService,
     pulls: &ImagePullManager,

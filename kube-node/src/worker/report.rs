@@ -36,7 +36,8 @@ pub(super) fn status_patch(current: &PodStatus, desired: &PodStatus) -> Option<V
         }
         let merged_by_ip = matches!(key.as_str(), "podIPs" | "hostIPs") && before.is_some();
         let value = match value {
-            // These lists are merged by IP, so they must be replaced to drop old entries.
+            // A strategic merge patch merges `podIPs` and `hostIPs` by IP, so these lists must be replaced to
+            // drop old entries.
             Value::Array(mut list) if merged_by_ip => {
                 list.push(json!({"$patch": "replace"}));
                 Value::Array(list)

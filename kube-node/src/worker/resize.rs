@@ -64,7 +64,7 @@ async fn update_pod_cgroup(snapshot: &PodSnapshot, resources: Resources) -> Resu
     }
 }
 
-/// Returns only those pod limits that increase.
+/// Returns the pod cgroup limits that a resize raises, without those that it lowers.
 fn increased_limits(before: &Resources, desired: &Resources) -> Resources {
     let grows = |from: Option<i64>, to| from.is_some() && from < to;
     let (cpu, memory) =

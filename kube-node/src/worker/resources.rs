@@ -6,14 +6,14 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use kube_node_host::cgroup::CgroupHierarchies;
 
-use super::WorkerContext;
+use super::PodWorkerContext;
 use crate::node::allocatable_amounts;
 use crate::pod::resources::{memory_high, pod_resources};
 use crate::seam::Resources;
 use crate::volumes::blocking;
 use crate::{Config, Result};
 
-impl WorkerContext {
+impl PodWorkerContext {
     /// Returns the CPU weight and limits of the pod-level cgroup.
     pub(crate) fn pod_resources(&self, pod: &Pod) -> Resources {
         Resources { pids_limit: self.config.pod_pids_limit.map(i64::from), ..pod_resources(pod) }

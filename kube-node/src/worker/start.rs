@@ -7,10 +7,10 @@ use kube_node_host::kernel;
 
 use super::{claims, hooks, mounts, ops::PodSnapshot, pull, resize};
 use crate::config::{Config, Files};
-use crate::env::EnvContext;
+use crate::env::EnvVarSources;
 use crate::events::Level;
 use crate::objects::ObjectDependency;
-use crate::pod::config::{ContainerInputs, container_config};
+use crate::pod::config::{ContainerConfigInputs, container_config};
 use crate::pod::isolation::{check_container, check_selinux};
 use crate::pod::mirror::is_static;
 use crate::pod::names;
@@ -22,17 +22,17 @@ use crate::{Error, env};
 
 /// The error from a failed container start.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct StartError {
+pub(super) struct ContainerStartError {
     /// The waiting reason in the container's status.
     pub(super) reason: &'static str,
     pub(super) message: String,
     /// The image, if the error is about pulling or inspecting it.
     pub(super) image: Option<String>,
-    /// Whether that image is missing from the node.
+    /// Whether the image that failed to be pulled or inspected is missing from the node.
     pub(super) is_absent: bool,
 }
 
-impl StartError {
+impl ContainerStartError {
     pub(super) fn new(reason: &'static str, message: String) -> Self {
         Self { reason, message, image: None, is_absent: false }
     }
@@ -43,24 +43,25 @@ impl StartError {
 }
 
 /// Starts an instance of a container. If cancelled, this leaves at most a created container, which the next
-/// plan removes.
+/// pod sync removes.
 pub(super) async fn start(
     snapshot: &PodSnapshot,
     name: &str,
     attempt: u32,
-) -> Result<(ContainerId, ResourceRequirements), StartError> {
-    let not_in_spec =
-        || StartError::new("CreateContainerError", format!("container {name} is not in the pod's spec"));
+) -> Result<(ContainerId, ResourceRequirements), ContainerStartError> {
+    let not_in_spec = || {
+        ContainerStartError::new("CreateContainerError", format!("container {name} is not in the pod's spec"))
+    };
     let container = snapshot.container(name).ok_or_else(not_in_spec)?;
     let emit = |level, reason, message| {
         snapshot.context.events.pod(&snapshot.pod, Some(name), level, reason, message)
     };
     let failed = |reason: &'static str, error: Error| {
         emit(Level::Warning, "Failed", format!("Error: {error}"));
-        StartError::new(reason, error.to_string())
+        ContainerStartError::new(reason, error.to_string())
     };
     let pulled = async {
-        Ok::<_, StartError>((
+        Ok::<_, ContainerStartError>((
             pull::ensure_image(snapshot, container).await?,
             mounts::pull_images(snapshot, container).await?,
         ))
@@ -87,7 +88,7 @@ pub(super) async fn start(
         let grace = std::time::Duration::from_secs(u64::try_from(grace).unwrap_or_default());
         emit(Level::Normal, "Killing", "FailedPostStartHook".to_owned());
         let _ = runtime.stop_container(&id, grace, None).await;
-        return Err(StartError::new("PostStartHookError", error.to_string()));
+        return Err(ContainerStartError::new("PostStartHookError", error.to_string()));
     }
     Ok((id, container.spec.resources.clone().unwrap_or_default()))
 }
@@ -96,7 +97,7 @@ async fn create(
     snapshot: &PodSnapshot,
     container: &PodContainer,
     mut config: ContainerConfig,
-    images: &mounts::VolumeImages,
+    images: &mounts::ImageVolumeRefs,
 ) -> Result<ContainerId, Error> {
     let sandbox = snapshot.sandbox.as_ref();
     let sandbox = sandbox.ok_or(Error::Unavailable { what: "sandbox", reason: "it is gone".to_owned() })?;
@@ -129,7 +130,7 @@ async fn build_config(
     let Config { root_dir, seccomp_default, .. } = &*snapshot.context.config;
     let seccomp =
         SeccompSettings { profile_dir: root_dir.join("seccomp"), use_runtime_default: *seccomp_default };
-    let inputs = ContainerInputs { attempt, image, envs, mounts, target, memory_capacity, seccomp };
+    let inputs = ContainerConfigInputs { attempt, image, envs, mounts, target, memory_capacity, seccomp };
     let mut config = container_config(&snapshot.pod, container, inputs)?;
     if snapshot.round > 0 {
         config.annotations.insert(names::RESTART_ALL_ROUND.to_owned(), snapshot.round.to_string());
@@ -151,7 +152,7 @@ async fn environment(
     container: &PodContainer,
 ) -> Result<Vec<(String, String)>, Error> {
     let (context, namespace) = (&snapshot.context, pod_ref(&snapshot.pod).namespace);
-    let mut env = EnvContext { fields: context.fields(snapshot.ips()), ..EnvContext::default() };
+    let mut env = EnvVarSources { fields: context.fields(snapshot.ips()), ..EnvVarSources::default() };
     let services = context.objects.services(&namespace);
     env.services = match is_static(&snapshot.pod) {
         // A static pod must not wait for Services, because the API server may depend on that pod.

@@ -6,16 +6,16 @@ use futures::FutureExt;
 use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::{Notify, watch};
 
-use super::{Admission, PodState, PodUpdate, PodWorker, WorkerContext};
+use super::{ApiPodState, PodAdmissionState, PodUpdate, PodWorker, PodWorkerContext};
 use crate::pod::{backoff::Backoff, spec::pod_ref};
 
 /// Runs a pod's worker to completion. A panic is logged, its running operations are cancelled, and a new
 /// worker starts after 10 s, doubling up to 5 min. The new worker adopts running containers as after a
 /// kubelet restart.
 pub(crate) async fn supervise(
-    context: Arc<WorkerContext>,
+    context: Arc<PodWorkerContext>,
     mut pod: Arc<Pod>,
-    mut admission: Admission,
+    mut admission: PodAdmissionState,
     updates: watch::Receiver<PodUpdate>,
     runtime_event: Arc<Notify>,
 ) {
@@ -31,21 +31,21 @@ pub(crate) async fn supervise(
         tracing::error!(pod = %name, panic = panic_message(&*panic), ?wait, "pod worker panicked, restarting it");
         panics = Some(next);
         tokio::time::sleep(wait).await;
-        if let PodState::Pod(now) = &updates.borrow().state {
+        if let ApiPodState::Pod(now) = &updates.borrow().state {
             pod = now.get();
         }
         // A pod with a `startTime` has already been admitted.
         if pod.status.as_ref().is_some_and(|status| status.start_time.is_some()) {
-            admission = Admission::Admitted;
+            admission = PodAdmissionState::Admitted;
         }
     }
 }
 
 /// Runs one worker. If it panics, returns the pod as last seen and the panic payload.
 async fn run_worker(
-    context: &Arc<WorkerContext>,
+    context: &Arc<PodWorkerContext>,
     pod: Arc<Pod>,
-    admission: &Admission,
+    admission: &PodAdmissionState,
     updates: &watch::Receiver<PodUpdate>,
     runtime_event: &Notify,
 ) -> Option<(Arc<Pod>, Box<dyn Any + Send>)> {

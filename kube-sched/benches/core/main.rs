@@ -24,7 +24,7 @@ use tokio::time::Instant;
 const RUNS: usize = 4;
 
 /// The measurements of one benchmark run.
-struct Measurements {
+struct BenchRunMeasurements {
     seconds: f64,
     replayed: Replayed,
     allocations: u64,
@@ -52,7 +52,7 @@ fn main() -> Result<(), Error> {
     Ok(())
 }
 
-fn report(shape: &Shape, replay: &Replay, measurements: &Measurements) {
+fn report(shape: &Shape, replay: &Replay, measurements: &BenchRunMeasurements) {
     let pods = replay.pods().len() as f64;
     assert_eq!(measurements.replayed.placed, replay.pods().len(), "{}: some pods found no place", shape.name);
     println!("core/{} {:.0} pods/s", shape.name, pods / measurements.seconds);
@@ -65,11 +65,15 @@ fn report(shape: &Shape, replay: &Replay, measurements: &Measurements) {
     }
 }
 
-fn run(replay: &Replay) -> Measurements {
+fn run(replay: &Replay) -> BenchRunMeasurements {
     let profile = Profile::default();
     let (before, started) = (alloc::count(), Instant::now());
     let replayed = replay.run(&profile, 1);
-    Measurements { seconds: started.elapsed().as_secs_f64(), replayed, allocations: alloc::count() - before }
+    BenchRunMeasurements {
+        seconds: started.elapsed().as_secs_f64(),
+        replayed,
+        allocations: alloc::count() - before,
+    }
 }
 
 fn basic_replay() -> Result<Replay, Error> {

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::document::{API_VERSION, KubeSchedulerConfiguration, PluginConfigSection, ProfileSection};
+use super::document::{API_VERSION, KubeSchedulerConfiguration, KubeSchedulerProfile, PluginConfigSection};
 use super::extension_point::ExtensionPoint;
 use super::profile::multi_point_plugins;
 use crate::plugins::{
@@ -19,7 +19,7 @@ pub(super) fn complete(document: &mut KubeSchedulerConfiguration) {
 }
 
 /// Returns the defaulted arguments of each enabled plugin, sorted by plugin name.
-fn plugin_configs(profile: &ProfileSection) -> Vec<PluginConfigSection> {
+fn plugin_configs(profile: &KubeSchedulerProfile) -> Vec<PluginConfigSection> {
     let sets = ExtensionPoint::ALL.iter().map(|point| point.set(&profile.plugins));
     let sets = sets.chain([&profile.plugins.multi_point, &profile.plugins.pre_score]);
     let mut names: Vec<_> = sets.flat_map(|set| &set.enabled).map(|entry| entry.name.as_str()).collect();

@@ -19,18 +19,18 @@ pub(super) struct KubeSchedulerConfiguration {
     pub(super) api_version: String,
     pub(super) kind: String,
     pub(super) parallelism: i32,
-    pub(super) leader_election: LeaderElectionSection,
-    pub(super) client_connection: ClientConnectionSection,
-    // The profiling options are accepted but have no effect.
+    pub(super) leader_election: LeaderElectionConfiguration,
+    pub(super) client_connection: ClientConnectionConfiguration,
+    // The profiling options of the configuration are accepted but have no effect.
     enable_profiling: bool,
     enable_contention_profiling: Option<bool>,
     pub(super) percentage_of_nodes_to_score: Option<i32>,
     pub(super) pod_initial_backoff_seconds: i64,
     pub(super) pod_max_backoff_seconds: i64,
-    pub(super) profiles: Vec<ProfileSection>,
+    pub(super) profiles: Vec<KubeSchedulerProfile>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) extenders: Vec<ExtenderSection>,
-    // Has no effect: watches always start only after leadership is acquired.
+    // `delayCacheUntilActive` has no effect: watches always start only after leadership is acquired.
     #[serde(skip_serializing_if = "is_default")]
     delay_cache_until_active: bool,
 }
@@ -41,8 +41,8 @@ impl Default for KubeSchedulerConfiguration {
             api_version: API_VERSION.to_owned(),
             kind: KIND.to_owned(),
             parallelism: 16,
-            leader_election: LeaderElectionSection::default(),
-            client_connection: ClientConnectionSection::default(),
+            leader_election: LeaderElectionConfiguration::default(),
+            client_connection: ClientConnectionConfiguration::default(),
             enable_profiling: true,
             enable_contention_profiling: None,
             percentage_of_nodes_to_score: None,
@@ -65,7 +65,7 @@ impl KubeSchedulerConfiguration {
         // A configuration without profiles gets a default profile, and a single profile defaults to the name
         // `default-scheduler`.
         if self.profiles.is_empty() {
-            self.profiles.push(ProfileSection::default());
+            self.profiles.push(KubeSchedulerProfile::default());
         }
         if let [single] = self.profiles.as_mut_slice() {
             single.scheduler_name.get_or_insert_with(|| "default-scheduler".to_owned());
@@ -89,7 +89,7 @@ fn serialize_go_duration<S: Serializer>(duration: &SignedDuration, serializer: S
 
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
-pub(super) struct LeaderElectionSection {
+pub(super) struct LeaderElectionConfiguration {
     pub(super) leader_elect: bool,
     #[serde(serialize_with = "serialize_go_duration")]
     pub(super) lease_duration: SignedDuration,
@@ -102,7 +102,7 @@ pub(super) struct LeaderElectionSection {
     pub(super) resource_namespace: String,
 }
 
-impl Default for LeaderElectionSection {
+impl Default for LeaderElectionConfiguration {
     fn default() -> Self {
         Self {
             leader_elect: true,
@@ -116,7 +116,7 @@ impl Default for LeaderElectionSection {
     }
 }
 
-impl LeaderElectionSection {
+impl LeaderElectionConfiguration {
     fn set_defaults(&mut self) {
         let default = Self::default();
         set_if_zero(&mut self.lease_duration, default.lease_duration);
@@ -130,7 +130,7 @@ impl LeaderElectionSection {
 
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
-pub(super) struct ClientConnectionSection {
+pub(super) struct ClientConnectionConfiguration {
     pub(super) kubeconfig: String,
     // The content types have no effect: the client always uses JSON, which every API server supports.
     accept_content_types: String,
@@ -139,7 +139,7 @@ pub(super) struct ClientConnectionSection {
     pub(super) burst: i32,
 }
 
-impl Default for ClientConnectionSection {
+impl Default for ClientConnectionConfiguration {
     fn default() -> Self {
         Self {
             kubeconfig: String::new(),
@@ -151,7 +151,7 @@ impl Default for ClientConnectionSection {
     }
 }
 
-impl ClientConnectionSection {
+impl ClientConnectionConfiguration {
     fn set_defaults(&mut self) {
         let default = Self::default();
         set_if_zero(&mut self.content_type, default.content_type);
@@ -162,18 +162,18 @@ impl ClientConnectionSection {
 
 #[derive(Debug, Clone, Deserialize, Serialize, Default)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
-pub(super) struct ProfileSection {
+pub(super) struct KubeSchedulerProfile {
     pub(super) scheduler_name: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) percentage_of_nodes_to_score: Option<i32>,
-    pub(super) plugins: PluginSets,
+    pub(super) plugins: ExtensionPointPlugins,
     pub(super) plugin_config: Vec<PluginConfigSection>,
 }
 
 /// The plugins enabled and disabled at each extension point.
 #[derive(Debug, Clone, Deserialize, Serialize, Default)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
-pub(super) struct PluginSets {
+pub(super) struct ExtensionPointPlugins {
     pub(super) pre_enqueue: PluginSet,
     pub(super) queue_sort: PluginSet,
     pub(super) pre_filter: PluginSet,
@@ -238,13 +238,13 @@ pub(super) struct ExtenderSection {
     #[serde(rename = "enableHTTPS", skip_serializing_if = "is_default")]
     pub(super) enable_https: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) tls_config: Option<TlsSection>,
+    pub(super) tls_config: Option<ExtenderTlsSection>,
     #[serde(rename = "httpTimeout", serialize_with = "serialize_go_duration")]
     pub(super) http_timeout: SignedDuration,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) node_cache_capable: bool,
     #[serde(skip_serializing_if = "is_default")]
-    pub(super) managed_resources: Vec<ManagedResourceSection>,
+    pub(super) managed_resources: Vec<ExtenderManagedResource>,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) ignorable: bool,
 }
@@ -252,7 +252,7 @@ pub(super) struct ExtenderSection {
 /// An extender's TLS configuration. Empty fields count as unset.
 #[derive(Debug, Clone, Deserialize, Serialize, Default)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
-pub(super) struct TlsSection {
+pub(super) struct ExtenderTlsSection {
     #[serde(skip_serializing_if = "is_default")]
     pub(super) insecure: bool,
     #[serde(skip_serializing_if = "is_default")]
@@ -273,7 +273,7 @@ pub(super) struct TlsSection {
 
 #[derive(Debug, Clone, PartialEq, Deserialize, Serialize, Default)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
-pub(super) struct ManagedResourceSection {
+pub(super) struct ExtenderManagedResource {
     pub(super) name: String,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) ignored_by_scheduler: bool,

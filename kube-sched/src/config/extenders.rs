@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::document::{ExtenderSection, PluginConfigSection, ProfileSection, TlsSection};
+use super::document::{ExtenderSection, ExtenderTlsSection, KubeSchedulerProfile, PluginConfigSection};
 use crate::plugins::NodeResourcesFit;
 use crate::{ExtenderConfig, ExtenderTls};
 
@@ -17,7 +17,7 @@ impl ExtenderSection {
     }
 }
 
-impl ProfileSection {
+impl KubeSchedulerProfile {
     /// Adds `resources` to the `ignoredResources` of `NodeResourcesFit`.
     pub(super) fn add_ignored_resources(&mut self, resources: &[String]) {
         if resources.is_empty() {
@@ -65,8 +65,8 @@ impl From<ExtenderSection> for ExtenderConfig {
     }
 }
 
-impl From<TlsSection> for ExtenderTls {
-    fn from(section: TlsSection) -> Self {
+impl From<ExtenderTlsSection> for ExtenderTls {
+    fn from(section: ExtenderTlsSection) -> Self {
         let text = |text: String| Some(text).filter(|text| !text.is_empty());
         let file = |path: String| text(path).map(PathBuf::from);
         Self {

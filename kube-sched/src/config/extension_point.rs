@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::document::{PluginSet, PluginSets};
+use super::document::{ExtensionPointPlugins, PluginSet};
 use crate::framework::{
     ACCESSORS, Bind, Filter, Permit, Plugin, PostBind, PostFilter, PreBind, PreEnqueue, PreFilter, QueueSort,
     QueueingHints, Reserve, Score,
@@ -22,8 +22,8 @@ impl ExtensionPointSet {
     }
 }
 
-/// A plugin that a profile enables at only some of its extension points. Its queueing hints are always
-/// forwarded, because they apply to any pod that the plugin rejects.
+/// A plugin that a profile enables at only some of its extension points. Its queueing hints stay enabled,
+/// because they apply to any pod that the plugin rejects.
 #[derive(Debug)]
 pub(super) struct PartiallyEnabledPlugin {
     pub(super) plugin: Arc<dyn Plugin>,
@@ -49,7 +49,7 @@ macro_rules! points {
                 match self { $(Self::$point => concat!(stringify!($point), "Plugin")),+ }
             }
 
-            pub(super) fn set(self, sets: &PluginSets) -> &PluginSet {
+            pub(super) fn set(self, sets: &ExtensionPointPlugins) -> &PluginSet {
                 match self { $(Self::$point => &sets.$field),+ }
             }
 
@@ -88,8 +88,8 @@ points! {
     PostBind post_bind "postBind" as_post_bind,
 }
 
-// An accessor missing from the `points!` table would be silently lost for plugins that a profile enables at
-// only some extension points.
+// Checks that the `points!` table lists every `as_*` accessor of `Plugin`. A missing extension point would be
+// silently disabled for plugins that a profile enables at only some points.
 const _: () = assert!(
     ExtensionPoint::ALL.len() + 1 == ACCESSORS,
     "every point has a row, and the hints are always passed on"

@@ -1,5 +1,5 @@
-//! Scheduler configuration: a struct for the scheduling loop, and `KubeSchedulerConfiguration` for the whole
-//! process.
+//! Scheduler configuration: `Config` for the scheduling loop, and `KubeSchedulerConfiguration` for the whole
+//! kube-scheduler process.
 
 mod complete;
 mod configz;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::document::{PluginEntry, PluginSet, ProfileSection};
+use super::document::{KubeSchedulerProfile, PluginEntry, PluginSet};
 use super::extension_point::{ExtensionPoint, ExtensionPointSet, PartiallyEnabledPlugin};
 use crate::framework::{EnabledPlugin, MAX_NODE_SCORE, Plugin, Profile, Registry};
 use crate::{Error, plugins};
@@ -11,7 +11,7 @@ use crate::{Error, plugins};
 type PluginInstances = Vec<(String, Arc<dyn Plugin>)>;
 
 /// Builds a profile from the default plugins and the overrides in `section`.
-pub(super) fn build_profile(section: &ProfileSection, registry: &Registry) -> Result<Profile, Error> {
+pub(super) fn build_profile(section: &KubeSchedulerProfile, registry: &Registry) -> Result<Profile, Error> {
     let multi_point = multi_point_plugins(section);
     let instances = instantiate_plugins(section, &multi_point, registry)?;
     let lists: Vec<_> = ExtensionPoint::ALL
@@ -35,7 +35,7 @@ pub(super) fn build_profile(section: &ProfileSection, registry: &Registry) -> Re
 }
 
 /// Returns the profile's `multiPoint` plugins, merged with the defaults.
-pub(super) fn multi_point_plugins(section: &ProfileSection) -> Vec<PluginEntry> {
+pub(super) fn multi_point_plugins(section: &KubeSchedulerProfile) -> Vec<PluginEntry> {
     merge_plugin_set(default_entries(), &section.plugins.multi_point)
 }
 
@@ -47,7 +47,8 @@ fn default_entries() -> Vec<PluginEntry> {
     plugins::defaults().into_iter().map(entry).collect()
 }
 
-/// Removes the disabled defaults. An enabled plugin replaces the default of the same name, or else is appended.
+/// Merges a custom plugin set into the default plugins: disabled plugins are removed, and an enabled plugin
+/// replaces the default of the same name or else is appended.
 fn merge_plugin_set(defaults: Vec<PluginEntry>, custom: &PluginSet) -> Vec<PluginEntry> {
     let mut replaced = Vec::new();
     let kept = defaults.into_iter().filter(|entry| !custom.disables(&entry.name)).map(|entry| {
@@ -64,7 +65,7 @@ fn merge_plugin_set(defaults: Vec<PluginEntry>, custom: &PluginSet) -> Vec<Plugi
 /// Instantiates every enabled plugin. Plugins that only have a `pluginConfig` entry are instantiated too, so
 /// that invalid arguments are reported before they are enabled.
 fn instantiate_plugins(
-    section: &ProfileSection,
+    section: &KubeSchedulerProfile,
     multi_point: &[PluginEntry],
     registry: &Registry,
 ) -> Result<PluginInstances, Error> {
@@ -116,7 +117,7 @@ fn expand_multi_point(
     Ok([first, inherited, last].concat())
 }
 
-/// Returns the last instance with this name: a plugin that is enabled twice is instantiated twice.
+/// Returns the last plugin instance with this name: a plugin that is enabled twice is instantiated twice.
 fn find_instance<'a>(instances: &'a [(String, Arc<dyn Plugin>)], name: &str) -> Option<&'a Arc<dyn Plugin>> {
     instances.iter().rfind(|(other, _)| other == name).map(|(_, plugin)| plugin)
 }
@@ -148,7 +149,7 @@ fn validate_required_plugins(profile: &str, lists: &[(ExtensionPoint, Vec<String
 
 /// Returns a plugin's score weight. The `score` entry takes precedence over the `multiPoint` entry; zero or
 /// unset means 1.
-fn score_weight(name: &str, section: &ProfileSection, multi_point: &[PluginEntry]) -> i64 {
+fn score_weight(name: &str, section: &KubeSchedulerProfile, multi_point: &[PluginEntry]) -> i64 {
     let entries = section.plugins.score.enabled.iter().chain(multi_point);
     let weight = entries.into_iter().find(|entry| entry.name == name).map(|entry| i64::from(entry.weight));
     weight.filter(|weight| *weight != 0).unwrap_or(1)
@@ -157,7 +158,7 @@ fn score_weight(name: &str, section: &ProfileSection, multi_point: &[PluginEntry
 /// Checks that the total score cannot overflow. Upstream's check wraps on a negative weight and then rejects
 /// every later plugin; this accepts and rejects the same inputs.
 fn validate_weights(
-    section: &ProfileSection,
+    section: &KubeSchedulerProfile,
     multi_point: &[PluginEntry],
     instances: &PluginInstances,
 ) -> Result<(), Error> {
@@ -177,8 +178,8 @@ fn validate_weights(
     Ok(())
 }
 
-/// Merges the per-extension-point lists into one list that preserves each point's order. A plugin appears
-/// more than once only if the orders conflict.
+/// Merges the plugin lists of all extension points into one list that preserves each point's order. A plugin
+/// appears more than once only if the orders conflict.
 fn merge_orders(lists: &[(ExtensionPoint, Vec<String>)]) -> Vec<(String, ExtensionPointSet)> {
     let mut rest: Vec<_> = lists.iter().map(|(point, list)| (*point, list.as_slice())).collect();
     let mut merged = Vec::new();

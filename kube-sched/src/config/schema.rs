@@ -7,7 +7,7 @@ use serde_json::Value;
 
 /// The expected type of a configuration value.
 #[derive(Debug, Clone, Copy)]
-enum FieldType {
+enum ConfigFieldType {
     Text,
     Bool,
     Int32,
@@ -17,41 +17,41 @@ enum FieldType {
     Duration,
     /// Base64-encoded bytes.
     Bytes,
-    /// An arbitrary value that is not checked here.
+    /// A value of any type, which the schema does not check.
     Any,
-    List(&'static FieldType),
-    Struct(&'static Struct),
+    List(&'static ConfigFieldType),
+    Struct(&'static GoStruct),
 }
 
 /// The name and fields of an upstream Go struct.
 #[derive(Debug)]
-struct Struct {
+struct GoStruct {
     name: &'static str,
-    fields: &'static [(&'static str, FieldType)],
+    fields: &'static [(&'static str, ConfigFieldType)],
 }
 
-use FieldType::{Any, Bool, Bytes, Duration, Float32, Int32, Int64, List, Text};
+use ConfigFieldType::{Any, Bool, Bytes, Duration, Float32, Int32, Int64, List, Text};
 
-static DOCUMENT: Struct = Struct {
+static DOCUMENT: GoStruct = GoStruct {
     name: "KubeSchedulerConfiguration",
     fields: &[
         ("apiVersion", Text),
         ("kind", Text),
         ("parallelism", Int32),
-        ("leaderElection", FieldType::Struct(&LEADER_ELECTION)),
-        ("clientConnection", FieldType::Struct(&CLIENT_CONNECTION)),
+        ("leaderElection", ConfigFieldType::Struct(&LEADER_ELECTION)),
+        ("clientConnection", ConfigFieldType::Struct(&CLIENT_CONNECTION)),
         ("enableProfiling", Bool),
         ("enableContentionProfiling", Bool),
         ("percentageOfNodesToScore", Int32),
         ("podInitialBackoffSeconds", Int64),
         ("podMaxBackoffSeconds", Int64),
-        ("profiles", List(&FieldType::Struct(&PROFILE))),
-        ("extenders", List(&FieldType::Struct(&EXTENDER))),
+        ("profiles", List(&ConfigFieldType::Struct(&PROFILE))),
+        ("extenders", List(&ConfigFieldType::Struct(&EXTENDER))),
         ("delayCacheUntilActive", Bool),
     ],
 };
 
-static LEADER_ELECTION: Struct = Struct {
+static LEADER_ELECTION: GoStruct = GoStruct {
     name: "LeaderElectionConfiguration",
     fields: &[
         ("leaderElect", Bool),
@@ -64,7 +64,7 @@ static LEADER_ELECTION: Struct = Struct {
     ],
 };
 
-static CLIENT_CONNECTION: Struct = Struct {
+static CLIENT_CONNECTION: GoStruct = GoStruct {
     name: "ClientConnectionConfiguration",
     fields: &[
         ("kubeconfig", Text),
@@ -75,19 +75,19 @@ static CLIENT_CONNECTION: Struct = Struct {
     ],
 };
 
-static PROFILE: Struct = Struct {
+static PROFILE: GoStruct = GoStruct {
     name: "KubeSchedulerProfile",
     fields: &[
         ("schedulerName", Text),
         ("percentageOfNodesToScore", Int32),
-        ("plugins", FieldType::Struct(&PLUGINS)),
-        ("pluginConfig", List(&FieldType::Struct(&PLUGIN_CONFIG))),
+        ("plugins", ConfigFieldType::Struct(&PLUGINS)),
+        ("pluginConfig", List(&ConfigFieldType::Struct(&PLUGIN_CONFIG))),
     ],
 };
 
-const SET: FieldType = FieldType::Struct(&PLUGIN_SET);
+const SET: ConfigFieldType = ConfigFieldType::Struct(&PLUGIN_SET);
 
-static PLUGINS: Struct = Struct {
+static PLUGINS: GoStruct = GoStruct {
     name: "Plugins",
     fields: &[
         ("preEnqueue", SET),
@@ -106,19 +106,19 @@ static PLUGINS: Struct = Struct {
     ],
 };
 
-static PLUGIN_SET: Struct = Struct {
+static PLUGIN_SET: GoStruct = GoStruct {
     name: "PluginSet",
     fields: &[
-        ("enabled", List(&FieldType::Struct(&PLUGIN))),
-        ("disabled", List(&FieldType::Struct(&PLUGIN))),
+        ("enabled", List(&ConfigFieldType::Struct(&PLUGIN))),
+        ("disabled", List(&ConfigFieldType::Struct(&PLUGIN))),
     ],
 };
 
-static PLUGIN: Struct = Struct { name: "Plugin", fields: &[("name", Text), ("weight", Int32)] };
+static PLUGIN: GoStruct = GoStruct { name: "Plugin", fields: &[("name", Text), ("weight", Int32)] };
 
-static PLUGIN_CONFIG: Struct = Struct { name: "PluginConfig", fields: &[("name", Text), ("args", Any)] };
+static PLUGIN_CONFIG: GoStruct = GoStruct { name: "PluginConfig", fields: &[("name", Text), ("args", Any)] };
 
-static EXTENDER: Struct = Struct {
+static EXTENDER: GoStruct = GoStruct {
     name: "Extender",
     fields: &[
         ("urlPrefix", Text),
@@ -128,15 +128,15 @@ static EXTENDER: Struct = Struct {
         ("weight", Int64),
         ("bindVerb", Text),
         ("enableHTTPS", Bool),
-        ("tlsConfig", FieldType::Struct(&TLS)),
+        ("tlsConfig", ConfigFieldType::Struct(&TLS)),
         ("httpTimeout", Duration),
         ("nodeCacheCapable", Bool),
-        ("managedResources", List(&FieldType::Struct(&MANAGED_RESOURCE))),
+        ("managedResources", List(&ConfigFieldType::Struct(&MANAGED_RESOURCE))),
         ("ignorable", Bool),
     ],
 };
 
-static TLS: Struct = Struct {
+static TLS: GoStruct = GoStruct {
     name: "ExtenderTLSConfig",
     fields: &[
         ("insecure", Bool),
@@ -150,14 +150,14 @@ static TLS: Struct = Struct {
     ],
 };
 
-static MANAGED_RESOURCE: Struct =
-    Struct { name: "ExtenderManagedResource", fields: &[("name", Text), ("ignoredByScheduler", Bool)] };
+static MANAGED_RESOURCE: GoStruct =
+    GoStruct { name: "ExtenderManagedResource", fields: &[("name", Text), ("ignoredByScheduler", Bool)] };
 
 /// Checks a document whose nulls have been removed. Reports the first type mismatch, or else all unknown fields.
 pub(super) fn check(document: &Value) -> Result<(), String> {
     let mut validator =
         SchemaValidator { unknown_fields: Vec::new(), path: String::new(), names: Vec::new() };
-    validator.check_value(FieldType::Struct(&DOCUMENT), document, "")?;
+    validator.check_value(ConfigFieldType::Struct(&DOCUMENT), document, "")?;
     match validator.unknown_fields.as_slice() {
         [] => Ok(()),
         unknown => Err(format!("strict decoding error: {}", unknown.join(", "))),
@@ -173,9 +173,9 @@ struct SchemaValidator {
 }
 
 impl SchemaValidator {
-    fn check_value(&mut self, field_type: FieldType, value: &Value, owner: &str) -> Result<(), String> {
+    fn check_value(&mut self, field_type: ConfigFieldType, value: &Value, owner: &str) -> Result<(), String> {
         match (field_type, value) {
-            (FieldType::Struct(schema), Value::Object(fields)) => {
+            (ConfigFieldType::Struct(schema), Value::Object(fields)) => {
                 fields.iter().try_for_each(|(name, value)| self.check_field(schema, name, value))
             }
             (List(field_type), Value::Array(items)) => {
@@ -192,7 +192,7 @@ impl SchemaValidator {
         }
     }
 
-    fn check_field(&mut self, schema: &'static Struct, name: &str, value: &Value) -> Result<(), String> {
+    fn check_field(&mut self, schema: &'static GoStruct, name: &str, value: &Value) -> Result<(), String> {
         let length = self.path.len();
         if !self.path.is_empty() {
             self.path.push('.');
@@ -214,7 +214,7 @@ impl SchemaValidator {
         checked
     }
 
-    fn type_error(&self, field_type: FieldType, value: &Value, owner: &str) -> String {
+    fn type_error(&self, field_type: ConfigFieldType, value: &Value, owner: &str) -> String {
         let found = match value {
             Value::Number(number) if matches!(field_type, Int32 | Int64 | Float32) => {
                 format!("number {number}")
@@ -235,7 +235,7 @@ impl SchemaValidator {
     }
 }
 
-fn matches_type(field_type: FieldType, value: &Value) -> bool {
+fn matches_type(field_type: ConfigFieldType, value: &Value) -> bool {
     match field_type {
         Text | Duration | Bytes => value.is_string(),
         Bool => value.is_boolean(),
@@ -243,11 +243,11 @@ fn matches_type(field_type: FieldType, value: &Value) -> bool {
         Int64 => value.is_i64(),
         Float32 => value.is_number(),
         Any => true,
-        List(_) | FieldType::Struct(_) => false,
+        List(_) | ConfigFieldType::Struct(_) => false,
     }
 }
 
-fn go_type(field_type: FieldType) -> String {
+fn go_type(field_type: ConfigFieldType) -> String {
     match field_type {
         Text | Duration => "string".to_owned(),
         Bool => "bool".to_owned(),
@@ -257,7 +257,7 @@ fn go_type(field_type: FieldType) -> String {
         Bytes => "[]uint8".to_owned(),
         Any => "interface {}".to_owned(),
         List(field_type) => format!("[]{}", go_type(*field_type)),
-        FieldType::Struct(schema) => match schema.name {
+        ConfigFieldType::Struct(schema) => match schema.name {
             "LeaderElectionConfiguration" | "ClientConnectionConfiguration" => {
                 format!("v1alpha1.{}", schema.name)
             }

@@ -1,4 +1,4 @@
-//! Scheduler process settings, loaded from a `KubeSchedulerConfiguration`.
+//! The settings of the kube-scheduler process, loaded from a `KubeSchedulerConfiguration`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,8 +8,8 @@ use kube_api_compat::yaml;
 use serde_json::Value;
 
 use super::document::{
-    API_VERSION, ClientConnectionSection, ExtenderSection, KIND, KubeSchedulerConfiguration,
-    LeaderElectionSection,
+    API_VERSION, ClientConnectionConfiguration, ExtenderSection, KIND, KubeSchedulerConfiguration,
+    LeaderElectionConfiguration,
 };
 use super::{complete, configz, profile, schema, validation};
 use crate::field_error::{FieldErrors, format_errors};
@@ -129,7 +129,7 @@ impl Settings {
     /// their current values, which flags may have overridden.
     ///
     /// # Errors
-    /// [`Error::Decode`] when serialization fails, which no input document causes.
+    /// Returns [`Error::Decode`] if serialization fails, which no input document can cause.
     ///
     /// ```
     /// let yaml = kube_sched::Settings::default().to_yaml()?;
@@ -146,7 +146,7 @@ impl Settings {
     /// Serializes the defaulted configuration as JSON, with the field names that upstream serves at `/configz`.
     ///
     /// # Errors
-    /// [`Error::Decode`] when serialization fails, which no input document causes.
+    /// Returns [`Error::Decode`] if serialization fails, which no input document can cause.
     ///
     /// ```
     /// let shown = kube_sched::Settings::default().to_configz()?;
@@ -180,7 +180,7 @@ impl LeaderElection {
     /// Validates the leader election settings.
     ///
     /// # Errors
-    /// [`Error::Config`] with all validation errors.
+    /// Returns [`Error::Config`] with all validation errors if the leader election settings are invalid.
     pub fn validate(&self) -> Result<(), Error> {
         let mut errors = FieldErrors::default();
         validation::validate_leader_election(&self.into(), &mut errors);
@@ -188,7 +188,7 @@ impl LeaderElection {
     }
 }
 
-impl From<&LeaderElection> for LeaderElectionSection {
+impl From<&LeaderElection> for LeaderElectionConfiguration {
     fn from(election: &LeaderElection) -> Self {
         let duration = |time: Duration| SignedDuration::try_from(time).unwrap_or(SignedDuration::MAX);
         Self {
@@ -222,8 +222,8 @@ fn scheduler_config(document: &KubeSchedulerConfiguration, registry: &Registry) 
     Ok(config)
 }
 
-impl From<LeaderElectionSection> for LeaderElection {
-    fn from(section: LeaderElectionSection) -> Self {
+impl From<LeaderElectionConfiguration> for LeaderElection {
+    fn from(section: LeaderElectionConfiguration) -> Self {
         Self {
             leader_elect: section.leader_elect,
             lease_duration: section.lease_duration.unsigned_abs(),
@@ -235,8 +235,8 @@ impl From<LeaderElectionSection> for LeaderElection {
     }
 }
 
-impl From<ClientConnectionSection> for ClientConnection {
-    fn from(section: ClientConnectionSection) -> Self {
+impl From<ClientConnectionConfiguration> for ClientConnection {
+    fn from(section: ClientConnectionConfiguration) -> Self {
         let kubeconfig = Some(section.kubeconfig).filter(|path| !path.is_empty());
         Self { kubeconfig: kubeconfig.map(PathBuf::from), qps: section.qps, burst: section.burst }
     }

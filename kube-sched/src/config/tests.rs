@@ -21,9 +21,9 @@ fn error_message(body: &str) -> String {
 
 /// An out-of-tree plugin that implements QueueSort and PostBind.
 #[derive(Debug)]
-struct Custom;
+struct OutOfTreePlugin;
 
-impl Plugin for Custom {
+impl Plugin for OutOfTreePlugin {
     fn name(&self) -> &'static str {
         "Custom"
     }
@@ -37,19 +37,19 @@ impl Plugin for Custom {
     }
 }
 
-impl QueueSort for Custom {
+impl QueueSort for OutOfTreePlugin {
     fn compare(&self, a: &QueuedPod, b: &QueuedPod) -> std::cmp::Ordering {
         a.queued_at.cmp(&b.queued_at)
     }
 }
 
-impl PostBind for Custom {
+impl PostBind for OutOfTreePlugin {
     fn post_bind(&self, _: &Binding<'_>) {}
 }
 
 fn registry() -> Registry {
     let mut registry = Registry::default();
-    registry.register("Custom", |_| Ok(Arc::new(Custom)));
+    registry.register("Custom", |_| Ok(Arc::new(OutOfTreePlugin)));
     registry
 }
 
@@ -90,7 +90,7 @@ fn empty_config_yields_defaults() {
 }
 
 #[test]
-fn config_parses_process_settings() {
+fn config_parses_backoff_client_connection_and_leader_election() {
     let settings = parse_config(
         "
 parallelism: 4

@@ -3,8 +3,8 @@
 use serde_json::Value;
 
 use super::document::{
-    ClientConnectionSection, ExtenderSection, GROUP, KubeSchedulerConfiguration, LeaderElectionSection,
-    PluginConfigSection, ProfileSection,
+    ClientConnectionConfiguration, ExtenderSection, GROUP, KubeSchedulerConfiguration, KubeSchedulerProfile,
+    LeaderElectionConfiguration, PluginConfigSection,
 };
 use super::extension_point::ExtensionPoint;
 use crate::Error;
@@ -44,11 +44,11 @@ pub(super) fn validate_document(document: &KubeSchedulerConfiguration, registry:
     all_errors
 }
 
-fn validate_client_connection(section: &ClientConnectionSection, errors: &mut FieldErrors) {
+fn validate_client_connection(section: &ClientConnectionConfiguration, errors: &mut FieldErrors) {
     errors.invalid_if(section.burst < 0, "clientConnection.burst", section.burst, "must be non-negative");
 }
 
-pub(super) fn validate_leader_election(section: &LeaderElectionSection, errors: &mut FieldErrors) {
+pub(super) fn validate_leader_election(section: &LeaderElectionConfiguration, errors: &mut FieldErrors) {
     if !section.leader_elect {
         return;
     }
@@ -77,7 +77,7 @@ pub(super) fn validate_leader_election(section: &LeaderElectionSection, errors: 
         format_args!("{lock:?}"),
         "resourceLock value must be \"leases\"",
     );
-    // Upstream checks this later, when it creates the leader elector.
+    // Upstream checks `renewDeadline` against the jittered `retryPeriod` later, when it creates the leader elector.
     if lease > renew && !retry.is_negative() && renew.as_secs_f64() <= retry.as_secs_f64() * JITTER_FACTOR {
         errors.general("renewDeadline must be greater than retryPeriod*JitterFactor");
     }
@@ -89,18 +89,18 @@ fn validate_percentage(field: &str, value: Option<i32>, errors: &mut FieldErrors
     }
 }
 
-fn validate_profiles(sections: &[ProfileSection], registry: &Registry, errors: &mut FieldErrors) {
+fn validate_profiles(sections: &[KubeSchedulerProfile], registry: &Registry, errors: &mut FieldErrors) {
     if sections.is_empty() {
         errors.required("profiles", "");
     }
-    let name = |section: &ProfileSection| section.scheduler_name.clone().unwrap_or_default();
+    let name = |section: &KubeSchedulerProfile| section.scheduler_name.clone().unwrap_or_default();
     for (index, section) in sections.iter().enumerate() {
         let path = format!("profiles[{index}]");
         validate_profile(&path, section, registry, errors);
-        let has_same_name = |other: &ProfileSection| name(other) == name(section);
+        let has_same_name = |other: &KubeSchedulerProfile| name(other) == name(section);
         if sections.iter().take(index).any(has_same_name) {
-            // The value should be the path of the first profile with this name, but upstream prints that path
-            // as `{}`.
+            // The duplicate error's value should be the field path of the first profile with this name, but
+            // upstream prints that path as `{}`.
             errors.duplicate(format_args!("{path}.schedulerName"), "{}");
         }
     }
@@ -110,7 +110,11 @@ fn validate_profiles(sections: &[ProfileSection], registry: &Registry, errors: &
 }
 
 /// Checks that all profiles use the same QueueSort plugin and arguments, because they share one scheduling queue.
-fn validate_queue_sort(first: &ProfileSection, others: &[ProfileSection], errors: &mut FieldErrors) {
+fn validate_queue_sort(
+    first: &KubeSchedulerProfile,
+    others: &[KubeSchedulerProfile],
+    errors: &mut FieldErrors,
+) {
     let sort = &first.plugins.queue_sort;
     let enabled_count = sort.enabled.len();
     errors.invalid_if(
@@ -120,7 +124,7 @@ fn validate_queue_sort(first: &ProfileSection, others: &[ProfileSection], errors
         "only one queue sort plugin can be enabled",
     );
     let name = sort.enabled.first().map(|entry| entry.name.as_str());
-    let args = |section: &'_ ProfileSection| -> Option<Value> {
+    let args = |section: &'_ KubeSchedulerProfile| -> Option<Value> {
         let config = section.plugin_config.iter().find(|config| Some(config.name.as_str()) == name);
         config.map(|config| config.args.clone())
     };
@@ -140,7 +144,12 @@ fn validate_queue_sort(first: &ProfileSection, others: &[ProfileSection], errors
     }
 }
 
-fn validate_profile(path: &str, section: &ProfileSection, registry: &Registry, errors: &mut FieldErrors) {
+fn validate_profile(
+    path: &str,
+    section: &KubeSchedulerProfile,
+    registry: &Registry,
+    errors: &mut FieldErrors,
+) {
     if section.scheduler_name.as_deref().unwrap_or_default().is_empty() {
         errors.required(format_args!("{path}.schedulerName"), "");
     }

@@ -30,7 +30,8 @@ impl BindFailure {
         Self { error, reason: "SchedulerError", message }
     }
 
-    /// A rejection by a plugin, reported as `Unschedulable` rather than `SchedulerError`.
+    /// Creates the binding failure for a pod that a plugin rejected. Its reason is `Unschedulable` rather
+    /// than `SchedulerError`.
     fn rejected(plugin: &'static str, reason: String) -> Self {
         let message = reason.clone();
         Self { error: Error::Refused { plugin, reason }, reason: UNSCHEDULABLE, message }
@@ -55,14 +56,14 @@ fn error_message(error: &Error) -> String {
 }
 
 /// Runs the binding cycle for pods of one profile.
-pub(super) struct Binder<'a> {
+pub(super) struct BindingCycleRunner<'a> {
     pub(super) client: &'a Client,
     pub(super) profile: &'a Profile,
     pub(super) metrics: &'a Metrics,
     pub(super) extenders: &'a [Extender],
 }
 
-impl Binder<'_> {
+impl BindingCycleRunner<'_> {
     /// Waits on Permit, then runs the PreBind, Bind and PostBind plugins. A plugin panic fails only this binding.
     pub(super) async fn bind(
         &self,

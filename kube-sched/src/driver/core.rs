@@ -8,9 +8,9 @@ use fastrand::Rng;
 use k8s_openapi::api::resource::v1::ResourceClaim;
 use tokio::time::Instant;
 
-use super::evictions::{PendingEvictions, ReleasedPreemptor};
-use super::metric_handles::{EvaluationCounters, EventLatencies};
-use super::outbox::Nomination;
+use super::evictions::{PendingEvictions, UnblockedPreemptor};
+use super::metric_handles::{EventLatencies, ProfileEvaluationCounters};
+use super::outbox::NominatedNodeUpdate;
 use super::run::UNSCHEDULABLE;
 use super::timer::{CycleTimer, MetricsSampler};
 use super::waiting::{PermitWaiter, WaitingPods};
@@ -35,7 +35,7 @@ pub(super) enum DriverCommand {
     HandleFailure(SchedulingFailure),
 }
 
-/// An assumed pod and its node, with the volume and device plans for its binding cycle.
+/// An assumed pod and its node, with the PVCs to bind and the ResourceClaims to allocate in its binding cycle.
 #[derive(Debug)]
 pub(super) struct AssumedPod {
     pub(super) queued: QueuedPod,
@@ -46,13 +46,14 @@ pub(super) struct AssumedPod {
     pub(super) waiter: Option<PermitWaiter>,
 }
 
-/// A failed scheduling attempt, with any nomination, victims or deallocation from PostFilter.
+/// A failed scheduling attempt, with any nominated node, preemption victims or ResourceClaim to deallocate
+/// that PostFilter chose.
 #[derive(Debug)]
 pub(super) struct SchedulingFailure {
     pub(super) pod: Arc<PodInfo>,
     pub(super) message: String,
     pub(super) reason: &'static str,
-    pub(super) nomination: Nomination,
+    pub(super) nomination: NominatedNodeUpdate,
     pub(super) victims: Vec<Arc<PodInfo>>,
     pub(super) deallocation: Option<Arc<ResourceClaim>>,
 }
@@ -62,7 +63,7 @@ pub(super) struct SchedulingFailure {
 pub(super) struct SchedulerCore {
     snapshot: Snapshot,
     queue: SchedulingQueue,
-    profiles: Vec<ProfileState>,
+    profiles: Vec<ProfileWithCache>,
     rng: Rng,
     waiting: WaitingPods,
     evictions: PendingEvictions,
@@ -75,14 +76,14 @@ pub(super) struct SchedulerCore {
 
 /// A profile and the results cached from its last scheduling cycle, since identical pods tend to arrive together.
 #[derive(Debug)]
-struct ProfileState {
+struct ProfileWithCache {
     profile: Arc<Profile>,
     reuse: Reuse,
-    evaluations: EvaluationCounters,
+    evaluations: ProfileEvaluationCounters,
 }
 
 /// The inputs of one scheduling cycle, including the random number generator.
-pub(super) struct CycleContext<'a> {
+pub(super) struct SchedulingCycleInputs<'a> {
     pub(super) cycle: Cycle<'a>,
     pub(super) profile: &'a Profile,
     pub(super) reuse: &'a mut Reuse,
@@ -91,17 +92,17 @@ pub(super) struct CycleContext<'a> {
 }
 
 /// The Permit plugins that delay a pod, each with its timeout.
-type PermitWaits = Vec<(&'static str, Duration)>;
+type PermitTimeouts = Vec<(&'static str, Duration)>;
 
 /// The extension point, plugin and status of a Reserve or Permit rejection or error.
-type ReserveFailure = (FailedAt, &'static str, Status);
+type ReserveOrPermitFailure = (FailedAt, &'static str, Status);
 
 impl SchedulerCore {
     pub(super) fn new(config: &Config) -> Self {
-        let state = |profile: &Profile| ProfileState {
+        let state = |profile: &Profile| ProfileWithCache {
             profile: Arc::new(profile.clone()),
             reuse: Reuse::default(),
-            evaluations: EvaluationCounters::new(&config.metrics, profile),
+            evaluations: ProfileEvaluationCounters::new(&config.metrics, profile),
         };
         let profiles: Vec<_> = config.profiles.iter().map(state).collect();
         Self {
@@ -250,7 +251,7 @@ impl SchedulerCore {
 
     fn release_preemptor(
         &mut self,
-        ReleasedPreemptor { preemptor, since }: &ReleasedPreemptor,
+        UnblockedPreemptor { preemptor, since }: &UnblockedPreemptor,
         now: Instant,
     ) {
         self.metrics.record_preemption_result(true, now.duration_since(*since));
@@ -259,7 +260,7 @@ impl SchedulerCore {
 
     /// Handles an eviction that failed permanently.
     pub(super) fn eviction_failed(&mut self, victim: &str, now: Instant) {
-        if let Some(ReleasedPreemptor { preemptor, since }) = self.evictions.mark_failed(victim) {
+        if let Some(UnblockedPreemptor { preemptor, since }) = self.evictions.mark_failed(victim) {
             self.metrics.record_preemption_result(false, now.duration_since(since));
             self.queue.give_up(&preemptor, now);
         }
@@ -272,7 +273,7 @@ impl SchedulerCore {
         let confirmed = self.snapshot.is_assumed(&pod.key);
         self.snapshot.upsert_pod(Arc::clone(&pod));
         let event = match old {
-            // The queue was already notified when the pod was assumed.
+            // The scheduling queue was already notified of this pod's assignment when the pod was assumed.
             Some(old) if confirmed && old.node_name == pod.node_name => {
                 return self.record_event_latency("AssignedPodAdd", now);
             }
@@ -294,7 +295,8 @@ impl SchedulerCore {
 
     /// Applies a change of an object other than a Node or Pod to the snapshot.
     pub(super) fn object_changed(&mut self, change: ObjectChange, now: Instant) {
-        // Drop the queue's references first, so that the shared data is mutated in place instead of cloned.
+        // Drop the queue's references to the snapshot's DRA and gang state first, so that the state is
+        // mutated in place instead of cloned.
         self.queue.set_gate_view(GateView::default());
         let event = change.apply(&mut self.snapshot);
         self.queue.set_gate_view(self.snapshot.gate_view());
@@ -318,7 +320,7 @@ impl SchedulerCore {
 
     /// Runs the scheduling algorithm for a pod.
     pub(super) fn decide(&mut self, pod: &PodInfo) -> Option<Decision> {
-        let ProfileState { profile, reuse, evaluations } = profile_state(&mut self.profiles, pod)?;
+        let ProfileWithCache { profile, reuse, evaluations } = profile_state(&mut self.profiles, pod)?;
         let start = Instant::now();
         let mut timer = self.sampling.timer(&self.metrics, &profile.scheduler_name, evaluations);
         let decision = reuse.schedule_observed(&self.snapshot, pod, profile, &mut self.rng, &mut timer);
@@ -326,16 +328,17 @@ impl SchedulerCore {
         Some(decision)
     }
 
-    /// Returns the inputs for a scheduling cycle that the caller runs phase by phase.
-    pub(super) fn cycle_context<'a>(&'a mut self, pod: &'a PodInfo) -> Option<CycleContext<'a>> {
-        let ProfileState { profile, reuse, evaluations } = profile_state(&mut self.profiles, pod)?;
+    /// Returns the inputs of a scheduling cycle, for a caller that runs the filter, score and preemption
+    /// phases separately.
+    pub(super) fn cycle_context<'a>(&'a mut self, pod: &'a PodInfo) -> Option<SchedulingCycleInputs<'a>> {
+        let ProfileWithCache { profile, reuse, evaluations } = profile_state(&mut self.profiles, pod)?;
         let cycle = Cycle { snapshot: &self.snapshot, pod };
         reuse.prepare(cycle.snapshot, pod, profile);
         let timer = self.sampling.timer(&self.metrics, &profile.scheduler_name, evaluations);
-        Some(CycleContext { cycle, profile, reuse, rng: &mut self.rng, timer })
+        Some(SchedulingCycleInputs { cycle, profile, reuse, rng: &mut self.rng, timer })
     }
 
-    /// Applies a decision to the snapshot and the queue, and returns the command for the driver.
+    /// Applies a scheduling cycle's result to the snapshot and the queue, and returns the command for the driver.
     pub(super) fn apply_decision(
         &mut self,
         queued: QueuedPod,
@@ -368,7 +371,7 @@ impl SchedulerCore {
         queued: QueuedPod,
         node: Arc<str>,
         profile: Arc<Profile>,
-        waits: &PermitWaits,
+        waits: &PermitTimeouts,
         now: Instant,
     ) -> AssumedPod {
         self.snapshot.assume(&queued.pod, &node);
@@ -383,7 +386,8 @@ impl SchedulerCore {
         AssumedPod { queued, node, profile, volumes, devices, waiter }
     }
 
-    /// Returns a decision's buffers to its profile for reuse.
+    /// Hands the allocations of a finished cycle's `Decision` to the profile's cache, so that the next cycle
+    /// reuses them.
     fn recycle(&mut self, pod: &PodInfo, decision: Decision) {
         if let Some(state) = profile_state(&mut self.profiles, pod) {
             state.reuse.recycle(decision);
@@ -391,7 +395,11 @@ impl SchedulerCore {
     }
 
     /// Runs the Reserve plugins, then the Permit plugins.
-    fn reserve(&mut self, profile: &Profile, binding: &Binding<'_>) -> Result<PermitWaits, ReserveFailure> {
+    fn reserve(
+        &mut self,
+        profile: &Profile,
+        binding: &Binding<'_>,
+    ) -> Result<PermitTimeouts, ReserveOrPermitFailure> {
         let start = Instant::now();
         let reserved = reserve_plugins(profile).try_for_each(|(name, plugin)| {
             plugin.reserve(&mut self.snapshot, binding).map_err(|status| (name, status))
@@ -411,12 +419,12 @@ impl SchedulerCore {
         permitted.map_err(|(plugin, status)| (FailedAt::Permit, plugin, status))
     }
 
-    /// Rewrites the decision after a Reserve or Permit plugin rejected the chosen node or failed.
+    /// Rewrites the scheduling cycle's result after a Reserve or Permit plugin rejected the chosen node or failed.
     fn rejected_decision(
         &self,
         decision: Decision,
         node: &str,
-        (stage, plugin, status): ReserveFailure,
+        (stage, plugin, status): ReserveOrPermitFailure,
     ) -> Decision {
         if !status.is_rejection() {
             return Decision { outcome: Outcome::Failed { stage, plugin, status }, ..decision };
@@ -462,9 +470,9 @@ impl SchedulerCore {
             }
             None if decision.gives_up_nomination => {
                 self.snapshot.withdraw_nomination(&pod.key);
-                (Nomination::Clear, Vec::new())
+                (NominatedNodeUpdate::Clear, Vec::new())
             }
-            None => (Nomination::Keep, Vec::new()),
+            None => (NominatedNodeUpdate::Keep, Vec::new()),
         };
         if self.evictions.has_victims(&pod.key) {
             self.queue.hold(queued, rejected_by, now);
@@ -491,21 +499,21 @@ impl SchedulerCore {
         pod: &Arc<PodInfo>,
         preemption: &Preemption,
         now: Instant,
-    ) -> (Nomination, Vec<Arc<PodInfo>>) {
+    ) -> (NominatedNodeUpdate, Vec<Arc<PodInfo>>) {
         let victims: Vec<_> =
             preemption.victims.iter().filter_map(|key| self.snapshot.pod(key).cloned()).collect();
         let Some(node) = self.snapshot.view(preemption.node).info().map(|info| Arc::clone(&info.name)) else {
-            return (Nomination::Keep, victims);
+            return (NominatedNodeUpdate::Keep, victims);
         };
         self.snapshot.nominate(Arc::clone(pod), Arc::clone(&node));
         let to_evict = victims.iter().filter(|victim| !victim.is_terminating());
         let released = self.evictions.begin(&pod.key, to_evict, now);
         released.iter().for_each(|other| self.release_preemptor(other, now));
         if !self.evictions.has_victims(&pod.key) {
-            // All victims are already terminating.
+            // All victims are already terminating, so the preemption is complete without any eviction.
             self.metrics.record_preemption_result(true, Duration::ZERO);
         }
-        (Nomination::Node(node), victims)
+        (NominatedNodeUpdate::Node(node), victims)
     }
 
     /// Handles the end of a binding cycle. On failure the pod is unreserved, forgotten and requeued, unless
@@ -530,7 +538,8 @@ impl SchedulerCore {
         let binding = Binding { pod: &queued.pod, node, volumes: None, devices: None };
         unreserve(&mut self.snapshot, profile, &binding);
         if !self.snapshot.is_assumed(&queued.pod.key) {
-            // The pod was confirmed, deleted or replaced in the meantime.
+            // The pod is no longer assumed: its binding was observed, or it was deleted or recreated in the
+            // meantime.
             return;
         }
         self.remove_assigned_pod(&queued.pod.key, now);
@@ -541,7 +550,10 @@ impl SchedulerCore {
 }
 
 /// Returns the profile for the pod's `schedulerName`, if this scheduler has one.
-fn profile_state<'a>(profiles: &'a mut [ProfileState], pod: &PodInfo) -> Option<&'a mut ProfileState> {
+fn profile_state<'a>(
+    profiles: &'a mut [ProfileWithCache],
+    pod: &PodInfo,
+) -> Option<&'a mut ProfileWithCache> {
     profiles.iter_mut().find(|state| state.profile.scheduler_name == pod.scheduler_name())
 }
 
@@ -554,8 +566,8 @@ fn run_permit_plugins(
     waiting: &WaitingPods,
     profile: &Profile,
     binding: &Binding<'_>,
-) -> Result<PermitWaits, (&'static str, Status)> {
-    let mut waits = PermitWaits::new();
+) -> Result<PermitTimeouts, (&'static str, Status)> {
+    let mut waits = PermitTimeouts::new();
     for plugin in profile.plugins.iter().map(|enabled| &enabled.plugin) {
         let Some(permit) = plugin.as_permit() else { continue };
         match permit.permit(snapshot, binding).map_err(|status| (plugin.name(), status))? {

@@ -1,8 +1,8 @@
 //! Event handlers that update the snapshot for storage and DRA objects, namespaces, PDBs, Services and workloads.
 //!
 //! Each handler takes an object's key and its current state (`None` if deleted), and returns the cluster
-//! event for the queue. PDBs and selectors only rank feasible choices and never make a pod unschedulable, so
-//! they produce no event.
+//! event for the queue. PDBs and the selectors of Services and workloads only affect ranking and never make a
+//! pod unschedulable, so they produce no event.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use serde::Deserialize;
 
 use super::watches::HasMetadata;
 use crate::framework::ClusterEvent;
-use crate::snapshot::{Budget, ClaimChange, SelectingKind, Snapshot};
+use crate::snapshot::{Budget, ResourceClaimChange, SelectingKind, Snapshot};
 
 /// A Namespace, reduced to its metadata.
 #[derive(Debug, Deserialize)]
@@ -111,7 +111,7 @@ pub(super) fn device_claim(
         snapshot.devices_mut().remove_claim(key);
         return None;
     };
-    let ClaimChange { created, deallocated, status } = snapshot.devices_mut().apply_claim(claim);
+    let ResourceClaimChange { created, deallocated, status } = snapshot.devices_mut().apply_claim(claim);
     let changed = created || deallocated || status;
     changed.then(|| ClusterEvent::ClaimChanged { key: key.into(), created, deallocated, status })
 }

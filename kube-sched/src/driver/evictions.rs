@@ -7,8 +7,8 @@ use tokio::time::Instant;
 
 use crate::pod::PodInfo;
 
-/// Evictions that were decided but not yet observed. Each victim belongs to one preemptor, so the size is
-/// bounded by the number of pods.
+/// The preemption victims that were chosen, but whose eviction was not observed yet. Each victim belongs to
+/// one preemptor, so the size is bounded by the number of pods.
 #[derive(Debug, Default)]
 pub(super) struct PendingEvictions {
     /// The outstanding victims, by preemptor key.
@@ -26,7 +26,7 @@ struct PendingVictims {
 
 /// A preemptor that is no longer waiting for victims.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct ReleasedPreemptor {
+pub(super) struct UnblockedPreemptor {
     pub(super) preemptor: Arc<str>,
     /// The time at which the preemption started.
     pub(super) since: Instant,
@@ -40,7 +40,7 @@ impl PendingEvictions {
         preemptor: &Arc<str>,
         victims: impl Iterator<Item = &'a Arc<PodInfo>>,
         now: Instant,
-    ) -> Vec<ReleasedPreemptor> {
+    ) -> Vec<UnblockedPreemptor> {
         self.forget(preemptor);
         let mut released = Vec::new();
         for victim in victims {
@@ -66,7 +66,7 @@ impl PendingEvictions {
     }
 
     /// Records a victim's eviction. Returns its preemptor if this was the last victim.
-    pub(super) fn mark_evicted(&mut self, victim: &str) -> Option<ReleasedPreemptor> {
+    pub(super) fn mark_evicted(&mut self, victim: &str) -> Option<UnblockedPreemptor> {
         let (_, preemptor) = self.preemptors.remove(victim)?;
         let pending = self.victims.get_mut(&preemptor)?;
         pending.victims.remove(victim);
@@ -74,16 +74,16 @@ impl PendingEvictions {
             return None;
         }
         let since = self.victims.remove(&preemptor)?.since;
-        Some(ReleasedPreemptor { preemptor, since })
+        Some(UnblockedPreemptor { preemptor, since })
     }
 
     /// Records a failed eviction. Returns the victim's preemptor, which stops waiting for its other victims too.
-    pub(super) fn mark_failed(&mut self, victim: &str) -> Option<ReleasedPreemptor> {
+    pub(super) fn mark_failed(&mut self, victim: &str) -> Option<UnblockedPreemptor> {
         let (_, preemptor) = self.preemptors.get(victim)?;
         let preemptor = Arc::clone(preemptor);
         let since = self.victims.get(&preemptor)?.since;
         self.forget(&preemptor);
-        Some(ReleasedPreemptor { preemptor, since })
+        Some(UnblockedPreemptor { preemptor, since })
     }
 
     /// Stops tracking the preemptor's victims.
@@ -111,7 +111,7 @@ mod tests {
         Arc::new(PodInfo::parse(object).unwrap())
     }
 
-    fn preemptor_key(ended: Option<ReleasedPreemptor>) -> Option<Arc<str>> {
+    fn preemptor_key(ended: Option<UnblockedPreemptor>) -> Option<Arc<str>> {
         ended.map(|ended| ended.preemptor)
     }
 
@@ -126,7 +126,7 @@ mod tests {
         assert!(evictions.has_victims("ns/p") && !evictions.has_victims("ns/a"));
         assert_eq!(evictions.mark_evicted("ns/a"), None);
         assert_eq!(evictions.mark_evicted("ns/a"), None, "once is enough");
-        let ended = ReleasedPreemptor { preemptor: "ns/p".into(), since: start };
+        let ended = UnblockedPreemptor { preemptor: "ns/p".into(), since: start };
         assert_eq!(evictions.mark_evicted("ns/b"), Some(ended));
         assert!(!evictions.has_victims("ns/p"));
         assert!(evictions.preemptors.is_empty() && evictions.victims.is_empty());
@@ -138,9 +138,9 @@ mod tests {
         evictions.begin(&"ns/p".into(), [victim("a"), victim("b")].iter(), now);
         assert!(evictions.begin(&"ns/q".into(), [victim("a")].iter(), now).is_empty());
         let ended = evictions.begin(&"ns/r".into(), [victim("b")].iter(), now);
-        assert_eq!(ended, [ReleasedPreemptor { preemptor: "ns/p".into(), since: now }]);
+        assert_eq!(ended, [UnblockedPreemptor { preemptor: "ns/p".into(), since: now }]);
         assert_eq!(preemptor_key(evictions.mark_evicted("ns/a")).as_deref(), Some("ns/q"));
-        // A second preemption replaces the first.
+        // A second preemption by the same pod replaces its earlier victims.
         evictions.begin(&"ns/r".into(), [victim("c")].iter(), now);
         assert_eq!(evictions.mark_evicted("ns/b"), None);
         assert_eq!(preemptor_key(evictions.mark_failed("ns/c")).as_deref(), Some("ns/r"));

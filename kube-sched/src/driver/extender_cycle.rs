@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::core::CycleContext;
-use crate::extender::{Extender, ExtenderNode, Victims};
+use super::core::SchedulingCycleInputs;
+use crate::extender::{Extender, ExtenderNode, NodePreemptionVictims};
 use crate::framework::{Code, NodeStatus, ObserverHandle, Preemption, Reason, Status};
 use crate::pod::PodInfo;
 use crate::schedule::{
@@ -15,25 +15,25 @@ use crate::schedule::{
 use crate::snapshot::{NodeId, Snapshot};
 use crate::{Decision, Error};
 
-/// The plugin name used for all extenders in decisions, metrics and the queue.
+/// The plugin name under which all extenders appear in scheduling results, metrics and the queue.
 const NAME: &str = "Extender";
 
 /// The raw JSON of Node objects, by node name.
-pub(super) type RawNodes = HashMap<Arc<str>, Box<RawValue>>;
+pub(super) type NodeJsonByName = HashMap<Arc<str>, Box<RawValue>>;
 
 /// The extenders interested in one pod, and the Node objects for extenders that are not `nodeCacheCapable`.
 pub(super) struct ExtenderCycle<'a> {
     extenders: Vec<&'a Extender>,
     pod: Box<RawValue>,
-    nodes: &'a RawNodes,
+    nodes: &'a NodeJsonByName,
 }
 
 impl<'a> ExtenderCycle<'a> {
-    /// Returns `None` if no extender is interested in the pod.
+    /// Selects the extenders that are interested in the pod; returns `None` if there are none.
     pub(super) fn new(
         extenders: &'a [Extender],
         pod: &PodInfo,
-        nodes: &'a RawNodes,
+        nodes: &'a NodeJsonByName,
     ) -> Option<Result<Self, Error>> {
         let interested: Vec<_> =
             extenders.iter().filter(|extender| extender.config().is_interested_in(pod)).collect();
@@ -43,9 +43,9 @@ impl<'a> ExtenderCycle<'a> {
         Some(raw_pod(pod).map(|pod| Self { extenders: interested, pod, nodes }))
     }
 
-    /// Runs the scheduling cycle for the pod in `stage`.
-    pub(super) async fn decide(&self, stage: CycleContext<'_>) -> Decision {
-        let CycleContext { cycle, profile, reuse, rng, mut timer } = stage;
+    /// Runs the pod's scheduling cycle, calling the extenders between its phases.
+    pub(super) async fn decide(&self, stage: SchedulingCycleInputs<'_>) -> Decision {
+        let SchedulingCycleInputs { cycle, profile, reuse, rng, mut timer } = stage;
         let observer = &mut ObserverHandle::new(&mut timer);
         let mut decision = find_feasible_nodes(&cycle, profile, rng, Some(&mut *reuse), observer);
         if let Err(error) = self.filter(cycle.snapshot, &mut decision).await {
@@ -171,7 +171,7 @@ impl<'a> ExtenderCycle<'a> {
                 None => false,
             });
         }
-        // Candidates are sorted by cost, and `min_by_key` returns the first on a tie.
+        // Preemption candidates are sorted by cost, and `min_by_key` returns the first on a tie.
         Ok(candidates.into_iter().min_by_key(|candidate| candidate.violations))
     }
 }
@@ -180,9 +180,9 @@ fn victims<'a>(
     snapshot: &'a Snapshot,
     candidate: &'a Preemption,
     raw_pods: &'a BTreeMap<Arc<str>, Box<RawValue>>,
-) -> Victims<'a> {
+) -> NodePreemptionVictims<'a> {
     let pods = candidate.victims.iter().filter_map(|key| snapshot.pod(key));
-    Victims {
+    NodePreemptionVictims {
         node: snapshot.view(candidate.node).name(),
         pods: pods.map(|pod| (&*pod.uid, raw_pods.get(&pod.key).map(|text| &**text))).collect(),
         violations: candidate.violations,
@@ -205,7 +205,7 @@ fn skip_if_ignorable<T>(extender: &Extender, response: Result<T, Error>) -> Resu
     }
 }
 
-/// Marks the decision as failed because of an error from a non-ignorable extender.
+/// Marks the scheduling cycle as failed because of an error from a non-ignorable extender.
 pub(super) fn extender_failure(decision: Decision, error: &Error) -> Decision {
     let status = Status::error(error.to_string());
     Decision { outcome: Outcome::Failed { stage: FailedAt::Extender, plugin: NAME, status }, ..decision }

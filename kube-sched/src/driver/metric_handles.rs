@@ -29,17 +29,17 @@ impl EventLatencies {
 
 /// The evaluation counters of a profile's plugins, by plugin index.
 #[derive(Debug)]
-pub(super) struct EvaluationCounters(Vec<PluginCounters>);
+pub(super) struct ProfileEvaluationCounters(Vec<PluginEvaluationCounters>);
 
 #[derive(Debug)]
-struct PluginCounters {
+struct PluginEvaluationCounters {
     pre_filter: Option<Counter>,
     filter: Option<Counter>,
     pre_score: Option<Counter>,
     score: Option<Counter>,
 }
 
-impl EvaluationCounters {
+impl ProfileEvaluationCounters {
     pub(super) fn new(metrics: &Metrics, profile: &Profile) -> Self {
         let counters = profile.plugins.iter().map(|enabled| {
             let plugin = &enabled.plugin;
@@ -48,7 +48,7 @@ impl EvaluationCounters {
             };
             let filters = plugin.as_filter().is_some();
             let scores = plugin.as_score().is_some() && enabled.weight != 0;
-            PluginCounters {
+            PluginEvaluationCounters {
                 pre_filter: counter(filters || plugin.as_pre_filter().is_some(), Point::PreFilter),
                 filter: counter(filters, Point::Filter),
                 pre_score: counter(scores, Point::PreScore),

@@ -21,16 +21,16 @@ const MAX_BACKOFF: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone)]
 pub(super) enum ApiWrite {
     /// Sets the pod's `PodScheduled` condition to false, with a reason.
-    Condition { pod: Arc<PodInfo>, reason: &'static str, message: String, nomination: Nomination },
+    Condition { pod: Arc<PodInfo>, reason: &'static str, message: String, nomination: NominatedNodeUpdate },
     /// Evicts a preemption victim from its node.
     Eviction { victim: Arc<PodInfo>, by: Arc<PodInfo>, node: Arc<str> },
-    /// Deallocates a ResourceClaim. The key cannot collide with a pod's key.
+    /// Deallocates a ResourceClaim. Its key in the write queue cannot collide with a pod's key.
     Deallocation { key: Arc<str>, claim: Arc<ResourceClaim> },
 }
 
 /// The change to a pod's `nominatedNodeName`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Nomination {
+pub(super) enum NominatedNodeUpdate {
     /// Leave `nominatedNodeName` unchanged.
     Keep,
     /// Clear `nominatedNodeName`.
@@ -39,7 +39,7 @@ pub(super) enum Nomination {
     Node(Arc<str>),
 }
 
-impl Nomination {
+impl NominatedNodeUpdate {
     /// Returns the `nominatedNodeName` to write, given the `current` one; `None` if no change is needed.
     pub(super) fn change(&self, current: Option<&str>) -> Option<Option<&str>> {
         match self {
@@ -83,8 +83,8 @@ pub(super) enum WriteOutcome {
     PermanentError,
 }
 
-/// Pending API writes, queued by the scheduling loop and sent by the reporter. There is at most one per pod,
-/// so the size is bounded by the number of pods.
+/// Pending API writes, queued by the scheduling loop and sent by the `Reporter` task. There is at most one
+/// per pod, so the size is bounded by the number of pods.
 #[derive(Debug, Default)]
 pub(super) struct Outbox {
     state: Mutex<OutboxState>,
@@ -126,10 +126,10 @@ impl Outbox {
         loop {
             let next = self.state.lock().next(Instant::now());
             match next {
-                NextAction::Write(write) => return Some(write),
-                NextAction::End => return None,
-                NextAction::Wait => self.changed.notified().await,
-                NextAction::Until(due) => {
+                OutboxPollResult::Write(write) => return Some(write),
+                OutboxPollResult::End => return None,
+                OutboxPollResult::Wait => self.changed.notified().await,
+                OutboxPollResult::Until(due) => {
                     tokio::select! {
                         () = self.changed.notified() => {}
                         () = sleep_until(due) => {}
@@ -139,7 +139,7 @@ impl Outbox {
         }
     }
 
-    /// The number of queued condition writes.
+    /// Returns the number of queued `PodScheduled` condition updates.
     pub(super) fn pending_conditions(&self) -> usize {
         self.state.lock().conditions
     }
@@ -181,9 +181,9 @@ impl Outbox {
     }
 }
 
-/// The reporter's next action.
+/// The next step for the task that sends the queued API writes.
 #[derive(Debug)]
-enum NextAction {
+enum OutboxPollResult {
     Write(ApiWrite),
     Until(Instant),
     Wait,
@@ -207,7 +207,7 @@ struct OutboxState {
     in_flight: HashMap<Arc<str>, Option<(ApiWrite, u32)>>,
     /// The victims whose eviction failed permanently. The scheduling loop drains this list on every iteration.
     failed_evictions: Vec<Arc<str>>,
-    /// The number of condition writes in `queued`.
+    /// The number of `PodScheduled` condition updates in `queued`.
     conditions: usize,
     next_sequence: u64,
     closed: bool,
@@ -219,7 +219,8 @@ impl OutboxState {
             && old.write.is_eviction()
             && write.is_eviction()
         {
-            // Keep the queue position, so that an eviction that is requested repeatedly does not starve.
+            // The new write keeps the queue position of the write that it replaces, so that a repeatedly
+            // requested eviction does not starve.
             old.write = write;
             return;
         }
@@ -245,22 +246,22 @@ impl OutboxState {
         }
     }
 
-    fn next(&mut self, now: Instant) -> NextAction {
+    fn next(&mut self, now: Instant) -> OutboxPollResult {
         let first = self.due.iter().find(|(_, key)| !self.in_flight.contains_key(*key));
         let Some((due, key)) = first.map(|(due, key)| (*due, Arc::clone(key))) else {
             let ends = self.closed && self.due.is_empty() && self.in_flight.is_empty();
-            return if ends { NextAction::End } else { NextAction::Wait };
+            return if ends { OutboxPollResult::End } else { OutboxPollResult::Wait };
         };
         if due.0 > now {
-            return NextAction::Until(due.0);
+            return OutboxPollResult::Until(due.0);
         }
         self.due.remove(&due);
         let Some(QueuedWrite { write, failures, .. }) = self.queued.remove(&key) else {
-            return NextAction::Wait;
+            return OutboxPollResult::Wait;
         };
         self.conditions -= usize::from(write.is_condition());
         self.in_flight.insert(key, Some((write.clone(), failures)));
-        NextAction::Write(write)
+        OutboxPollResult::Write(write)
     }
 
     fn finished(&mut self, key: &str, outcome: WriteOutcome, now: Instant) {

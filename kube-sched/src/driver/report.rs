@@ -13,11 +13,11 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::outbox::{ApiWrite, Nomination, Outbox, WriteOutcome};
+use super::outbox::{ApiWrite, NominatedNodeUpdate, Outbox, WriteOutcome};
 use crate::Clock;
 use crate::metrics::{ApiCallType, Metrics};
 use crate::pod::PodInfo;
-use crate::request::RawApi;
+use crate::request::UntypedApi;
 
 /// The maximum number of concurrent requests.
 const CONCURRENCY: usize = 16;
@@ -32,7 +32,7 @@ pub(super) enum SchedulingEvent {
 /// Records Events and sends the API writes queued in the outbox.
 #[derive(Debug)]
 pub(super) struct Reporter {
-    pub(super) client: ClientHandle,
+    pub(super) client: DebuggableClient,
     pub(super) clock: Clock,
     pub(super) instance: String,
     pub(super) events: EventLog,
@@ -42,9 +42,9 @@ pub(super) struct Reporter {
 
 /// A `Client` wrapper that implements `Debug`.
 #[derive(Clone)]
-pub(super) struct ClientHandle(pub(super) Client);
+pub(super) struct DebuggableClient(pub(super) Client);
 
-impl std::fmt::Debug for ClientHandle {
+impl std::fmt::Debug for DebuggableClient {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Client")
     }
@@ -139,7 +139,7 @@ impl Reporter {
         pod: &PodInfo,
         reason: &str,
         message: &str,
-        nomination: &Nomination,
+        nomination: &NominatedNodeUpdate,
     ) -> Result<(), kube::Error> {
         let conditions = pod.status.as_ref().and_then(|s| s.conditions.as_deref()).unwrap_or_default();
         let old = conditions
@@ -176,7 +176,7 @@ impl Reporter {
             "type": "DisruptionTarget", "status": "True", "reason": "PreemptionByScheduler", "message": message,
             "lastProbeTime": null, "lastTransitionTime": Time(self.clock.now()),
         }]});
-        let pods = RawApi::pods(&self.client.0, victim.namespace());
+        let pods = UntypedApi::pods(&self.client.0, victim.namespace());
         let evicted = async {
             self.patch_status(victim, &status).await?;
             pods.delete(victim.name(), &victim.uid).await
@@ -207,7 +207,7 @@ impl Reporter {
             "status": {"allocation": null, "devices": null, "reservedFor": null},
         });
         let claims =
-            RawApi::device_claims(&self.client.0, metadata.namespace.as_deref().unwrap_or("default"));
+            UntypedApi::device_claims(&self.client.0, metadata.namespace.as_deref().unwrap_or("default"));
         match claims.merge_patch_status(metadata.name.as_deref().unwrap_or_default(), patch).await {
             Err(kube::Error::Api(status)) if status.code == 409 => Ok(()),
             response => response.map(drop),
@@ -216,7 +216,7 @@ impl Reporter {
 
     async fn patch_status(&self, pod: &PodInfo, status: &Value) -> Result<(), kube::Error> {
         let patch = json!({"metadata": {"uid": *pod.uid}, "status": status});
-        RawApi::pods(&self.client.0, pod.namespace()).patch_status(pod.name(), patch).await
+        UntypedApi::pods(&self.client.0, pod.namespace()).patch_status(pod.name(), patch).await
     }
 }
 

@@ -12,24 +12,24 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::bind::{BindFailure, Binder};
+use super::bind::{BindFailure, BindingCycleRunner};
 use super::core::{AssumedPod, DriverCommand, SchedulerCore, SchedulingFailure};
 use super::event_handlers;
-use super::extender_cycle::{ExtenderCycle, RawNodes, extender_failure};
-use super::outbox::{ApiWrite, Nomination, Outbox};
-use super::report::{ClientHandle, Reporter, SchedulingEvent};
+use super::extender_cycle::{ExtenderCycle, NodeJsonByName, extender_failure};
+use super::outbox::{ApiWrite, NominatedNodeUpdate, Outbox};
+use super::report::{DebuggableClient, Reporter, SchedulingEvent};
 use super::slice_tracker::ResourceSliceTracker;
 use super::waiting::WaitingPods;
-use super::watches::{ObjectChange, WATCHED_RESOURCES, WatchedChange, WatchedKind, Watches};
+use super::watches::{ObjectChange, ResourceWatches, WATCHED_RESOURCES, WatchedChange, WatchedKind};
 use crate::Clock;
 use crate::extender::Extender;
 use crate::framework::{Binding, Profile};
-use crate::metrics::{ApiCallType, AttemptResult, Metrics};
+use crate::metrics::{ApiCallType, Metrics, SchedulingAttemptResult};
 use crate::pod::PodInfo;
 use crate::queue::QueuedPod;
 use crate::{Config, Error};
 
-/// The maximum number of changes applied, or pods scheduled, before the loop switches to the other task.
+/// The maximum number of watch events applied, or pods scheduled, before the loop switches between those two jobs.
 const BATCH_SIZE: usize = 64;
 /// The `PodScheduled` condition reason for a pod that fits no node.
 pub(super) const UNSCHEDULABLE: &str = "Unschedulable";
@@ -38,15 +38,15 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A cluster's scheduler: watches nodes and pods, and binds pending pods.
 ///
-/// It also lists and watches the other inputs to scheduling: storage and DRA objects, namespaces, PodDisruptionBudgets
-/// (PDBs), Services and the workloads that own pods. Kinds that the server does not serve count as empty; it waits for
-/// kinds that the server withholds. An object that fails to decode is logged as a warning and keeps its previous state;
-/// one that has never been decoded counts as absent.
+/// The scheduler also lists and watches the other inputs to scheduling: storage and DRA objects, namespaces,
+/// PodDisruptionBudgets (PDBs), Services and the workloads that own pods. Kinds that the server does not
+/// serve count as empty; it waits for kinds that the server withholds. An object that fails to decode is
+/// logged as a warning and keeps its previous state; one that has never been decoded counts as absent.
 ///
-/// Only one may be active per `schedulerName`; leader election is left to the caller.
+/// Only one scheduler may be active per `schedulerName`; leader election is left to the caller.
 #[derive(Debug)]
 pub struct Scheduler {
-    client: ClientHandle,
+    client: DebuggableClient,
     config: Config,
     ready: watch::Sender<bool>,
 }
@@ -68,10 +68,10 @@ impl Scheduler {
     /// [`Error::Config`] when the configuration is not valid.
     pub fn new(client: Client, config: Config) -> Result<Self, Error> {
         config.validate()?;
-        Ok(Self { client: ClientHandle(client), config, ready: watch::Sender::new(false) })
+        Ok(Self { client: DebuggableClient(client), config, ready: watch::Sender::new(false) })
     }
 
-    /// Becomes true once all caches have synced and scheduling begins.
+    /// Returns a readiness flag that becomes true once all caches have synced and scheduling begins.
     #[must_use]
     pub fn ready(&self) -> watch::Receiver<bool> {
         self.ready.subscribe()
@@ -114,7 +114,7 @@ struct SchedulingLoop<'a> {
     core: SchedulerCore,
     client: Client,
     max_bindings: usize,
-    watches: Watches,
+    watches: ResourceWatches,
     bindings: JoinSet<BindingResult>,
     reports: mpsc::Sender<(SchedulingEvent, Instant)>,
     outbox: Arc<Outbox>,
@@ -122,7 +122,7 @@ struct SchedulingLoop<'a> {
     waiting: WaitingPods,
     extenders: Arc<[Extender]>,
     /// The raw Node objects, kept only if an extender needs them.
-    nodes: RawNodes,
+    nodes: NodeJsonByName,
     keeps_nodes: bool,
     slices: ResourceSliceTracker,
     clock: Clock,
@@ -140,7 +140,7 @@ impl<'a> SchedulingLoop<'a> {
         let client = scheduler.client.0.clone();
         Self {
             core: SchedulerCore::new(&scheduler.config),
-            watches: Watches::start(&client, &mut Rng::with_seed(scheduler.config.seed)),
+            watches: ResourceWatches::start(&client, &mut Rng::with_seed(scheduler.config.seed)),
             client,
             max_bindings: scheduler.config.max_bindings,
             bindings: JoinSet::new(),
@@ -149,7 +149,7 @@ impl<'a> SchedulingLoop<'a> {
             metrics: scheduler.config.metrics.clone(),
             waiting: scheduler.config.waiting_pods.clone(),
             extenders: scheduler.config.extenders.as_slice().into(),
-            nodes: RawNodes::default(),
+            nodes: NodeJsonByName::default(),
             keeps_nodes: scheduler
                 .config
                 .extenders
@@ -168,7 +168,7 @@ impl<'a> SchedulingLoop<'a> {
             self.core.update_metrics();
             self.metrics.set_active_bindings(self.bindings.len());
             self.metrics.set_pending_api_calls(ApiCallType::StatusPatch, self.outbox.pending_conditions());
-            // Bindings are sent immediately, so none is ever pending.
+            // Binding requests are sent immediately, so their count of pending API calls is always zero.
             self.metrics.set_pending_api_calls(ApiCallType::Binding, 0);
             if self.can_schedule() {
                 self.schedule().await;
@@ -317,8 +317,12 @@ impl<'a> SchedulingLoop<'a> {
             outbox.wait_until_idle(&queued.pod.key).await;
             let (volumes, devices) = (volumes.as_deref(), devices.as_ref());
             let binding = Binding { pod: &queued.pod, node: &node, volumes, devices };
-            let binder =
-                Binder { client: &client, profile: &profile, metrics: &metrics, extenders: &extenders };
+            let binder = BindingCycleRunner {
+                client: &client,
+                profile: &profile,
+                metrics: &metrics,
+                extenders: &extenders,
+            };
             let result = binder.bind(&binding, waiter).await;
             BindingResult { queued, node, profile, started, result }
         });
@@ -326,11 +330,14 @@ impl<'a> SchedulingLoop<'a> {
 
     fn handle_failure(&self, failure: SchedulingFailure, started: Instant) {
         let SchedulingFailure { pod, message, reason, nomination, victims, deallocation } = failure;
-        let attempt =
-            if reason == UNSCHEDULABLE { AttemptResult::Unschedulable } else { AttemptResult::Error };
+        let attempt = if reason == UNSCHEDULABLE {
+            SchedulingAttemptResult::Unschedulable
+        } else {
+            SchedulingAttemptResult::Error
+        };
         self.metrics.record_attempt(attempt, pod.scheduler_name(), started.elapsed());
         tracing::debug!(pod = %pod.key, %message, "unable to schedule pod");
-        if let Nomination::Node(node) = &nomination {
+        if let NominatedNodeUpdate::Node(node) = &nomination {
             for victim in victims {
                 let (by, node) = (Arc::clone(&pod), Arc::clone(node));
                 self.outbox.put(ApiWrite::Eviction { victim, by, node });
@@ -348,7 +355,7 @@ impl<'a> SchedulingLoop<'a> {
         pod: Arc<PodInfo>,
         reason: &'static str,
         message: String,
-        nomination: Nomination,
+        nomination: NominatedNodeUpdate,
     ) {
         self.report(SchedulingEvent::FailedScheduling { pod: Arc::clone(&pod), message: message.clone() });
         self.outbox.put(ApiWrite::Condition { pod, reason, message, nomination });
@@ -357,15 +364,15 @@ impl<'a> SchedulingLoop<'a> {
     fn finish_binding(&mut self, bound: Result<BindingResult, tokio::task::JoinError>) {
         let BindingResult { queued, node, profile, started, result } = match bound {
             Ok(bound) => bound,
-            // Not expected: the task catches plugin panics and is never aborted.
+            // A join error is not expected: the binding task catches plugin panics and is never aborted.
             Err(error) => return tracing::error!(%error, "pod binding task failed"),
         };
         let pod = Arc::clone(&queued.pod);
         let error = result.as_ref().err().map(|failure| &failure.error);
         let attempt = match &result {
-            Ok(()) => AttemptResult::Scheduled,
-            Err(failure) if failure.reason == UNSCHEDULABLE => AttemptResult::Unschedulable,
-            Err(_) => AttemptResult::Error,
+            Ok(()) => SchedulingAttemptResult::Scheduled,
+            Err(failure) if failure.reason == UNSCHEDULABLE => SchedulingAttemptResult::Unschedulable,
+            Err(_) => SchedulingAttemptResult::Error,
         };
         self.metrics.record_attempt(attempt, &profile.scheduler_name, started.elapsed());
         if error.is_none() {
@@ -379,7 +386,7 @@ impl<'a> SchedulingLoop<'a> {
             }
             Err(BindFailure { error, reason, message }) => {
                 tracing::warn!(pod = %pod.key, %node, %error, "pod binding failed");
-                self.report_failure(pod, reason, message, Nomination::Keep);
+                self.report_failure(pod, reason, message, NominatedNodeUpdate::Keep);
             }
         }
     }

@@ -17,13 +17,13 @@ use crate::snapshot::DevicePlan;
 #[derive(Debug, Deserialize)]
 pub(super) struct TaintRule {
     metadata: ObjectMeta,
-    spec: RuleSpec,
+    spec: DeviceTaintRuleSpec,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct RuleSpec {
-    /// `None` selects no devices.
+struct DeviceTaintRuleSpec {
+    /// The devices that the DeviceTaintRule applies to; `None` selects no devices.
     device_selector: Option<DeviceTaintSelector>,
     taint: DeviceTaint,
 }
@@ -41,7 +41,7 @@ impl HasMetadata for TaintRule {
     }
 }
 
-impl RuleSpec {
+impl DeviceTaintRuleSpec {
     fn selects(&self, slice: &ResourceSliceSpec, device: &str) -> bool {
         let matches =
             |expected: &Option<String>, name: &str| expected.as_ref().is_none_or(|expected| expected == name);
@@ -57,7 +57,7 @@ impl RuleSpec {
 #[derive(Debug, Default)]
 pub(super) struct ResourceSliceTracker {
     slices: BTreeMap<String, ResourceSlice>,
-    rules: BTreeMap<String, RuleSpec>,
+    rules: BTreeMap<String, DeviceTaintRuleSpec>,
 }
 
 impl ResourceSliceTracker {
@@ -101,8 +101,8 @@ impl ResourceSliceTracker {
         Some(slice)
     }
 
-    /// Returns the plan with its devices' binding conditions and `bindsToNode` applied. Scheduling decisions
-    /// do not depend on these.
+    /// Returns a pod's planned DRA allocations with the devices' binding conditions and `bindsToNode`
+    /// applied. Scheduling decisions do not depend on these fields.
     pub(super) fn with_binding_conditions(&self, plan: &DevicePlan, node: &str, clock: Clock) -> DevicePlan {
         let mut plan = plan.clone();
         for allocation in plan.claims.iter_mut().filter_map(|planned| planned.allocation.as_mut()) {

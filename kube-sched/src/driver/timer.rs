@@ -2,7 +2,7 @@
 
 use tokio::time::Instant;
 
-use super::metric_handles::EvaluationCounters;
+use super::metric_handles::ProfileEvaluationCounters;
 use crate::framework::{Observer, Point, Verdict};
 use crate::metrics::{Metrics, status};
 
@@ -21,7 +21,7 @@ impl MetricsSampler {
         &mut self,
         metrics: &'a Metrics,
         profile: &'a str,
-        evaluations: &'a EvaluationCounters,
+        evaluations: &'a ProfileEvaluationCounters,
     ) -> CycleTimer<'a> {
         let times_plugins = self.decisions.is_multiple_of(PLUGIN_SAMPLE_INTERVAL);
         self.decisions += 1;
@@ -35,7 +35,7 @@ impl MetricsSampler {
 pub(super) struct CycleTimer<'a> {
     metrics: &'a Metrics,
     profile: &'a str,
-    evaluations: &'a EvaluationCounters,
+    evaluations: &'a ProfileEvaluationCounters,
     times_plugins: bool,
     /// The start time of the current extension point.
     point_start: Instant,

@@ -17,7 +17,7 @@ const MAX_PERMIT_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// keeps a clone and allows them through it, typically once the last member of a gang has a node.
 #[derive(Debug, Clone, Default)]
 pub struct WaitingPods {
-    pods: Arc<Mutex<HashMap<Arc<str>, WaitingEntry>>>,
+    pods: Arc<Mutex<HashMap<Arc<str>, WaitingPodEntry>>>,
 }
 
 /// A pod waiting at the Permit extension point.
@@ -39,7 +39,7 @@ pub(super) struct PermitRejection {
 }
 
 #[derive(Debug)]
-struct WaitingEntry {
+struct WaitingPodEntry {
     pod: Arc<PodInfo>,
     node: Arc<str>,
     pending: Vec<(&'static str, Instant)>,
@@ -87,7 +87,7 @@ impl WaitingPods {
         if entry.pending.is_empty()
             && let Some(entry) = pods.remove(key)
         {
-            // The receiver is gone if the binding was cancelled.
+            // Ignore the send error: the receiver is dropped if the pod's binding was cancelled.
             _ = entry.verdict.send(Ok(()));
         }
         waited
@@ -115,7 +115,7 @@ impl WaitingPods {
             .map(|(plugin, timeout)| (*plugin, now + (*timeout).min(MAX_PERMIT_TIMEOUT)))
             .collect();
         let (key, uid) = (Arc::clone(&pod.key), Arc::clone(&pod.uid));
-        self.pods.lock().insert(Arc::clone(&key), WaitingEntry { pod, node, pending, verdict });
+        self.pods.lock().insert(Arc::clone(&key), WaitingPodEntry { pod, node, pending, verdict });
         PermitWaiter { pods: self.clone(), key, uid, verdict: receiver }
     }
 
@@ -143,7 +143,7 @@ impl PermitWaiter {
                 verdict = &mut self.verdict => return verdict.unwrap_or_else(|_| Err(failed("", "replaced"))),
                 () = sleep_until(deadline) => {}
             }
-            // The plugin may have allowed the pod in the meantime, leaving another plugin pending.
+            // The plugin that timed out may have allowed the pod in the meantime, leaving another plugin pending.
             if self.pods.deadline(&self.key) == Some((plugin, deadline)) {
                 self.pods.reject(&self.key, plugin, failed(plugin, "timeout").reason);
             }
@@ -152,7 +152,8 @@ impl PermitWaiter {
 }
 
 impl Drop for PermitWaiter {
-    /// Removes the entry of a cancelled binding, unless it belongs to a newer pod with the same name.
+    /// Removes the waiting pod when its binding is cancelled, unless the entry belongs to a newer pod with
+    /// the same name.
     fn drop(&mut self) {
         let mut pods = self.pods.pods.lock();
         if pods.get(&self.key).is_some_and(|entry| entry.pod.uid == self.uid) {

@@ -133,20 +133,24 @@ pub(super) enum WatchedChange {
     Slice(String, Option<Box<ResourceSlice>>),
     TaintRule(String, Option<Box<TaintRule>>),
     Object(ObjectChange),
-    /// The kind's list has completed.
+    /// The list of this kind has completed, so its cache is synced.
     Synced(WatchedKind),
 }
 
 /// Applies an object to the snapshot, given its key and current state (`None` if deleted).
-type ApplyFn<K> = fn(&mut Snapshot, &str, Option<K>) -> Option<ClusterEvent>;
+type ObjectEventHandler<K> = fn(&mut Snapshot, &str, Option<K>) -> Option<ClusterEvent>;
 
-/// A change that is applied directly to the snapshot.
-pub(super) struct ObjectChange(Box<Change>);
+/// A watch event for an object, as a closure that applies it directly to the snapshot.
+pub(super) struct ObjectChange(Box<SnapshotUpdateFn>);
 
-type Change = dyn FnOnce(&mut Snapshot) -> Option<ClusterEvent> + Send;
+type SnapshotUpdateFn = dyn FnOnce(&mut Snapshot) -> Option<ClusterEvent> + Send;
 
 impl ObjectChange {
-    pub(super) fn new<K: Send + 'static>(key: String, object: Option<K>, handler: ApplyFn<K>) -> Self {
+    pub(super) fn new<K: Send + 'static>(
+        key: String,
+        object: Option<K>,
+        handler: ObjectEventHandler<K>,
+    ) -> Self {
         Self(Box::new(move |snapshot| handler(snapshot, &key, object)))
     }
 
@@ -156,7 +160,11 @@ impl ObjectChange {
     }
 }
 
-fn object_change<K: Send + 'static>(key: String, object: Option<K>, handler: ApplyFn<K>) -> WatchedChange {
+fn object_change<K: Send + 'static>(
+    key: String,
+    object: Option<K>,
+    handler: ObjectEventHandler<K>,
+) -> WatchedChange {
     WatchedChange::Object(ObjectChange::new(key, object, handler))
 }
 
@@ -225,14 +233,14 @@ where
     Ok(DecodedObject { key, version, observed })
 }
 
-/// The watches of all resources. Dropping this stops them.
+/// The running watches of all resources, which stop when this value is dropped.
 #[derive(Debug)]
-pub(super) struct Watches {
+pub(super) struct ResourceWatches {
     changes: mpsc::Receiver<WatchedChange>,
     _tasks: JoinSet<()>,
 }
 
-impl Watches {
+impl ResourceWatches {
     /// Starts a reflector for each resource, which retries on failure. Objects are decoded in the reflectors'
     /// tasks, so the scheduling loop only applies them.
     pub(super) fn start(client: &Client, rng: &mut Rng) -> Self {
@@ -269,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn decode_extracts_key_and_resource_version() {
+    fn watch_decode_extracts_key_and_resource_version() {
         for (namespace, key) in [("", "web"), (r#""namespace":"ns","#, "ns/web")] {
             let object =
                 format!(r#"{{"metadata":{{{namespace}"name":"web","resourceVersion":"7"}},"spec":{{}}}}"#);
@@ -281,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn decode_drops_managed_fields() {
+    fn watch_decode_drops_managed_fields() {
         let object = r#"{"metadata":{"namespace":"ns","name":"web","managedFields":[{"manager":"m"}]}}"#;
         let resource = WATCHED_RESOURCES.iter().find(|resource| resource.kind == WatchedKind::Claim).unwrap();
         let decoded = (resource.decode)(object, &mut Interners::default()).unwrap();

@@ -12,7 +12,8 @@ use tokio::time::timeout;
 use super::ExtenderConfig;
 use super::wire::{
     ExtenderArgs, ExtenderBindingArgs, ExtenderBindingResult, ExtenderFilterResult, ExtenderNode,
-    ExtenderPreemptionArgs, ExtenderPreemptionResult, FilteredNodes, HostPriority, Victims, lowercase_keys,
+    ExtenderPreemptionArgs, ExtenderPreemptionResult, FilteredNodes, HostPriority, NodePreemptionVictims,
+    lowercase_keys,
 };
 use crate::Error;
 use crate::framework::Binding;
@@ -53,8 +54,8 @@ impl Extender {
         let options = KubeConfigOptions::default();
         let loaded = kube::Config::from_custom_kubeconfig(kubeconfig, &options).await;
         let mut loaded = loaded.map_err(|error| config_error(&error))?;
-        // `kube` reads the proxy from `HTTPS_PROXY` and would then fail to build a client. Extenders run
-        // inside the cluster.
+        // Clear the proxy URL: `kube` reads it from `HTTPS_PROXY` and would then fail to build a client.
+        // Extenders run inside the cluster and need no proxy.
         loaded.proxy_url = None;
         let client = Client::try_from(loaded).map_err(|error| config_error(&error))?;
         Ok(Self { config, client })
@@ -103,7 +104,7 @@ impl Extender {
     pub(crate) async fn preempt(
         &self,
         pod: &RawValue,
-        candidates: &[Victims<'_>],
+        candidates: &[NodePreemptionVictims<'_>],
     ) -> Result<BTreeMap<String, Vec<String>>, Error> {
         let args = ExtenderPreemptionArgs::new(pod, candidates, self.config.node_cache_capable);
         let response: ExtenderPreemptionResult = self.send(&self.config.preempt_verb, &args).await?;

@@ -25,12 +25,12 @@ pub(super) struct ExtenderArgs<'a> {
 
 #[derive(Debug, Serialize)]
 struct NodeList<'a> {
-    metadata: Empty,
+    metadata: EmptyListMeta,
     items: Vec<&'a RawValue>,
 }
 
 #[derive(Debug, Serialize)]
-struct Empty {}
+struct EmptyListMeta {}
 
 impl<'a> ExtenderArgs<'a> {
     /// Builds a request with only node names if the extender is `nodeCacheCapable`, and with Node objects
@@ -40,7 +40,8 @@ impl<'a> ExtenderArgs<'a> {
         let objects = nodes.iter().filter_map(|node| node.object);
         Self {
             pod,
-            nodes: (!node_cache_capable).then(|| NodeList { metadata: Empty {}, items: objects.collect() }),
+            nodes: (!node_cache_capable)
+                .then(|| NodeList { metadata: EmptyListMeta {}, items: objects.collect() }),
             node_names: node_cache_capable.then(|| names.collect()),
         }
     }
@@ -111,7 +112,7 @@ pub(super) struct HostPriority {
 
 /// The pods that preemption would evict from one node.
 #[derive(Debug, Clone)]
-pub(crate) struct Victims<'a> {
+pub(crate) struct NodePreemptionVictims<'a> {
     pub(crate) node: &'a str,
     /// Each victim's UID, and its raw object for extenders that are not `nodeCacheCapable`.
     pub(crate) pods: Vec<(&'a str, Option<&'a RawValue>)>,
@@ -151,12 +152,16 @@ struct MetaPod<'a> {
 }
 
 impl<'a> ExtenderPreemptionArgs<'a> {
-    pub(super) fn new(pod: &'a RawValue, candidates: &[Victims<'a>], node_cache_capable: bool) -> Self {
-        let full = |candidate: &Victims<'a>| PodVictims {
+    pub(super) fn new(
+        pod: &'a RawValue,
+        candidates: &[NodePreemptionVictims<'a>],
+        node_cache_capable: bool,
+    ) -> Self {
+        let full = |candidate: &NodePreemptionVictims<'a>| PodVictims {
             pods: candidate.pods.iter().filter_map(|(_, object)| *object).collect(),
             violations: candidate.violations,
         };
-        let meta = |candidate: &Victims<'a>| MetaVictims {
+        let meta = |candidate: &NodePreemptionVictims<'a>| MetaVictims {
             pods: candidate.pods.iter().map(|(uid, _)| MetaPod { uid }).collect(),
             violations: candidate.violations,
         };

@@ -24,17 +24,19 @@ pub struct Binding<'a> {
     pub devices: Option<&'a DevicePlan>,
 }
 
-/// The Reserve extension point: bookkeeping for the chosen node, inside the scheduling cycle. State that affects later
-/// decisions belongs in the snapshot, so that they remain pure functions of it.
+/// The Reserve extension point: bookkeeping for the chosen node, inside the scheduling cycle. State that
+/// affects later scheduling cycles belongs in the snapshot, so that each cycle remains a pure function of the
+/// snapshot.
 #[doc(alias = "ReservePlugin")]
 pub trait Reserve {
     /// Reserves resources for the pod on its chosen node.
     ///
     /// # Errors
-    /// A [`Status`] when the reservation fails; `unreserve` is then called on every plugin.
+    /// Returns a [`Status`] if reserving fails; `unreserve` is then called on every plugin.
     fn reserve(&self, snapshot: &mut Snapshot, binding: &Binding<'_>) -> Result<(), Status>;
 
-    /// Undoes the reservation. Idempotent; also called for plugins whose `reserve` was never called.
+    /// Releases the resources that `reserve` claimed. Idempotent; also called for plugins whose `reserve` was
+    /// never called.
     fn unreserve(&self, snapshot: &mut Snapshot, binding: &Binding<'_>);
 }
 

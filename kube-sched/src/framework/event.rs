@@ -58,7 +58,7 @@ pub enum ClusterEvent {
     DeviceClassChanged,
     /// The devices in a driver's ResourceSlices changed.
     DevicesChanged,
-    /// A member of a Workload's pod group was added, assigned or not.
+    /// A pod was added to a Workload's pod group, whether or not it is assigned to a node.
     GangMemberArrived(Arc<PodInfo>),
     /// A Workload was added or updated.
     WorkloadChanged {

@@ -41,16 +41,17 @@ pub trait PreFilter {
 /// The Filter extension point: rules out nodes that cannot run the pod.
 #[doc(alias("FilterPlugin", "predicate"))]
 pub trait Filter {
-    /// Compiles the pod's constraints against the snapshot, once per cycle; `None` when every node satisfies them and
-    /// still would if any pods were removed.
+    /// Precomputes a per-node filter from the pod's constraints and the snapshot, once per cycle. Returns
+    /// `None` if every node satisfies the constraints, and still would if any pods were removed.
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>>;
 }
 
 /// The inputs that a filter or score result depends on, which determine whether it can be cached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reach {
-    /// The result depends only on the pod's template, the node with its pods, and properties of other nodes
-    /// except their pods. It may be reused, until the node changes, for pods that differ only in name.
+    /// The result depends only on the pod's spec and shared metadata, the node with its pods, and properties
+    /// of other nodes except their pods. It may be reused, until the node changes, for pods that differ only
+    /// in name.
     Node,
     /// The result may depend on any cluster state, and is not cached.
     Cluster,
@@ -65,7 +66,8 @@ pub trait NodeFilter {
     /// A [`Status`] with the reasons when the node is rejected.
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status>;
 
-    /// The inputs that the filter result depends on. The safe default is the whole cluster.
+    /// Returns whether the filter result depends only on the node or on the whole cluster, which decides
+    /// whether it is cached. The safe default is the whole cluster.
     fn reach(&self) -> Reach {
         Reach::Cluster
     }
@@ -100,16 +102,18 @@ pub struct Preemption {
 pub enum PostFilterOutcome {
     /// The pod becomes schedulable after this preemption.
     Resolved(Preemption),
-    /// The plugin cannot help; the reasons are added to the pod's message, and its nominated node is cleared.
+    /// The PostFilter plugin cannot make the pod schedulable; the reasons are added to the pod's condition
+    /// message, and its nominated node is cleared.
     Unresolved(Vec<Reason>),
-    /// The pod is not eligible, at least for now; the reasons are added to its message, and it keeps its nominated
-    /// node.
+    /// The pod is not eligible for this PostFilter plugin, at least for now; the reasons are added to its
+    /// condition message, and it keeps its nominated node.
     Ineligible(Vec<Reason>),
-    /// The pod is `Ineligible`, and a ResourceClaim that blocks it is to be deallocated.
+    /// A ResourceClaim that keeps the pod unschedulable is to be deallocated. The pod is otherwise treated as
+    /// for `Ineligible`.
     Deallocate {
         /// The ResourceClaim to deallocate.
         claim: Arc<ResourceClaim>,
-        /// The reasons to add to the pod's message.
+        /// The reasons to add to the message of the pod's `PodScheduled` condition.
         reasons: Vec<Reason>,
     },
 }
@@ -121,8 +125,9 @@ pub trait PostFilter {
     /// [`PreFilter`] ruled out are absent.
     fn post_filter(&self, cycle: &Cycle<'_>, profile: &Profile, refused: &[NodeStatus]) -> PostFilterOutcome;
 
-    /// Runs [`post_filter`](Self::post_filter) with a cache: if the pod is equivalent to the previous one, `memo` holds
-    /// what the plugin stored then. The outcome is the same. Default: nothing is cached.
+    /// Runs [`post_filter`](Self::post_filter) with a cache: if the pod differs from the previously scheduled
+    /// pod only in name, `memo` holds the value that the plugin cached for that pod. The cache must not
+    /// change the outcome. Default: nothing is cached.
     fn post_filter_again(
         &self,
         cycle: &Cycle<'_>,

@@ -1,4 +1,4 @@
-//! A per-plugin cache that is shared by consecutive equivalent pods.
+//! A per-plugin cache that is shared by consecutively scheduled pods that differ only in name.
 
 use std::any::Any;
 use std::fmt;
@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn memo_resets_when_value_type_changes() {
+    fn plugin_cache_resets_when_value_type_changes() {
         let mut memo = Memo::default();
         *memo.get::<u32>() += 3;
         assert_eq!(*memo.get::<u32>(), 3);

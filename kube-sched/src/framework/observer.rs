@@ -6,13 +6,13 @@ use super::Code;
 #[doc(alias = "ExtensionPoint")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Point {
-    /// The pod is checked, and filters are compiled for it.
+    /// PreFilter: plugins check the pod, and precompute their per-node filters.
     PreFilter,
-    /// Nodes are filtered.
+    /// Filter: plugins rule out the nodes that cannot run the pod.
     Filter,
     /// No node is feasible; plugins try to make the pod schedulable, typically by preemption.
     PostFilter,
-    /// Scores are compiled for the pod.
+    /// PreScore: plugins precompute their scoring state for the pod.
     PreScore,
     /// Feasible nodes are scored.
     Score,

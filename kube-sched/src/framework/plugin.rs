@@ -48,7 +48,8 @@ points! {
     as_bind: Bind,
     /// The plugin's PostBind implementation, if any.
     as_post_bind: PostBind,
-    /// The plugin's queueing hints, if any: which events may help a pod that it rejected.
+    /// The plugin's queueing hints, if any: they tell which cluster events may make a pod that the plugin
+    /// rejected schedulable.
     as_queueing_hints: QueueingHints,
 }
 

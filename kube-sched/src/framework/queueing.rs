@@ -17,7 +17,8 @@ pub trait QueueSort {
 /// The PreEnqueue extension point: gates entry to the queue. A gated pod costs nothing until it or the cluster changes.
 #[doc(alias = "PreEnqueuePlugin")]
 pub trait PreEnqueue {
-    /// Checks whether the pod may enter the active queue, based on the pod and `view`.
+    /// Checks whether the pod may enter the active queue, based on the pod and the DRA and gang scheduling
+    /// state in `view`.
     ///
     /// # Errors
     /// A [`Status`] with the reason when the pod is gated.
@@ -39,8 +40,9 @@ pub enum Hint {
 /// If a Filter plugin has no queueing hints, the pods that it rejects are retried after every event.
 #[doc(alias("EnqueueExtensions", "QueueingHintFn"))]
 pub trait QueueingHints {
-    /// The event kinds that may help a pod at all. Other events do not touch the pods that the plugin rejected, so ten
-    /// thousand gated pods cost nothing during pod churn. Default: all kinds.
+    /// Returns the kinds of cluster events that may make a rejected pod schedulable. Other events do not
+    /// touch the pods that the plugin rejected, so ten thousand gated pods cost nothing during pod churn.
+    /// Default: all kinds.
     #[doc(alias = "EventsToRegister")]
     fn events(&self) -> &'static [EventKind] {
         EventKind::ALL

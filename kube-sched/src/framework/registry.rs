@@ -10,7 +10,7 @@ use crate::{Error, plugins};
 /// Arguments of a plugin, as in `pluginConfig[].args`; `Null` when there are none.
 pub type PluginArgs = serde_json::Value;
 
-type Factory = Arc<dyn Fn(&PluginArgs) -> Result<Arc<dyn Plugin>, Error> + Send + Sync>;
+type PluginFactoryFn = Arc<dyn Fn(&PluginArgs) -> Result<Arc<dyn Plugin>, Error> + Send + Sync>;
 
 /// The plugins that profiles can enable. [`Registry::default`] contains the in-tree plugins.
 ///
@@ -42,7 +42,7 @@ type Factory = Arc<dyn Fn(&PluginArgs) -> Result<Arc<dyn Plugin>, Error> + Send 
 /// ```
 #[derive(Clone)]
 pub struct Registry {
-    factories: BTreeMap<String, Factory>,
+    factories: BTreeMap<String, PluginFactoryFn>,
 }
 
 impl Registry {

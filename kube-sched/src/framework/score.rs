@@ -9,7 +9,7 @@ pub const MAX_NODE_SCORE: i64 = 100;
 /// The Score extension point: ranks feasible nodes.
 #[doc(alias = "ScorePlugin")]
 pub trait Score {
-    /// Compiles the pod's preferences, once per cycle; `None` skips the plugin for this pod.
+    /// Precomputes a node scorer from the pod's preferences, once per cycle; `None` skips the plugin for this pod.
     #[doc(alias = "PreScore")]
     fn compile<'a>(&'a self, cycle: &Cycle<'a>, feasible: &[NodeId]) -> Option<Box<dyn NodeScore + 'a>>;
 }
@@ -25,7 +25,8 @@ pub trait NodeScore {
         let _ = scores;
     }
 
-    /// The inputs that the raw scores depend on. The safe default is the whole cluster.
+    /// Returns whether a raw score depends only on the node or on the whole cluster, which decides whether it
+    /// is cached. The safe default is the whole cluster.
     fn reach(&self) -> Reach {
         Reach::Cluster
     }

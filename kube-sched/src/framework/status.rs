@@ -10,7 +10,7 @@ use std::sync::Arc;
 pub enum Reason {
     /// A static string.
     Static(&'static str),
-    /// A string built for this decision.
+    /// A reference-counted string, formatted during the scheduling cycle.
     Shared(Arc<str>),
 }
 
@@ -46,8 +46,8 @@ impl From<Cow<'static, str>> for Reason {
     }
 }
 
-/// One or more reasons. The usual single reason needs no allocation, because thousands of nodes may be rejected per
-/// pod.
+/// One or more rejection reasons. The usual single reason needs no allocation, because thousands of nodes may
+/// be rejected per pod.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reasons(ReasonsRepr);
 

@@ -8,24 +8,24 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 
 use super::{
-    Labels, MetricLabel, MetricRegistrar, Metrics, extension_point_histogram, labels, latency_histogram,
-    plugin_histogram, pod_latency_histogram,
+    MetricLabel, MetricLabelSet, MetricRegistrar, Metrics, extension_point_histogram, labels,
+    latency_histogram, plugin_histogram, pod_latency_histogram,
 };
 use crate::framework::{Hint, Point};
 
 #[derive(Debug)]
 pub(super) struct AlphaMetrics {
-    cache: Family<Labels<1>, Gauge>,
-    unschedulable: Family<Labels<2>, Gauge>,
-    evaluations: Family<Labels<3>, Counter>,
-    event_handling: Family<Labels<1>, Histogram>,
-    in_flight: Family<Labels<1>, Gauge>,
-    hints: Family<Labels<3>, Histogram>,
-    preemption_duration: Family<Labels<1>, Histogram>,
-    preemptions: Family<Labels<1>, Counter>,
-    call_duration: Family<Labels<2>, Histogram>,
-    calls: Family<Labels<2>, Counter>,
-    pending_calls: Family<Labels<1>, Gauge>,
+    cache: Family<MetricLabelSet<1>, Gauge>,
+    unschedulable: Family<MetricLabelSet<2>, Gauge>,
+    evaluations: Family<MetricLabelSet<3>, Counter>,
+    event_handling: Family<MetricLabelSet<1>, Histogram>,
+    in_flight: Family<MetricLabelSet<1>, Gauge>,
+    hints: Family<MetricLabelSet<3>, Histogram>,
+    preemption_duration: Family<MetricLabelSet<1>, Histogram>,
+    preemptions: Family<MetricLabelSet<1>, Counter>,
+    call_duration: Family<MetricLabelSet<2>, Histogram>,
+    calls: Family<MetricLabelSet<2>, Counter>,
+    pending_calls: Family<MetricLabelSet<1>, Gauge>,
 }
 
 /// The type of an asynchronous API call, which the scheduling loop does not wait for.
@@ -98,7 +98,11 @@ fn result_label(success: bool) -> &'static str {
     if success { "success" } else { "error" }
 }
 
-fn set_gauge(gauges: &Family<Labels<1>, Gauge>, label: [(&'static str, &'static str); 1], value: usize) {
+fn set_gauge(
+    gauges: &Family<MetricLabelSet<1>, Gauge>,
+    label: [(&'static str, &'static str); 1],
+    value: usize,
+) {
     gauges.get_or_create(&labels(label)).set(i64::try_from(value).unwrap_or(i64::MAX));
 }
 

@@ -67,7 +67,8 @@ struct BalancedAllocationScorer<'a> {
 }
 
 impl Score for NodeResourcesBalancedAllocation {
-    /// Skips pods that request none of the resources, which would otherwise all land on the same node.
+    /// Skips scoring for pods that request none of the balanced resources, because such pods would otherwise
+    /// all land on the same node.
     fn compile<'a>(&'a self, cycle: &Cycle<'a>, _feasible: &[NodeId]) -> Option<Box<dyn NodeScore + 'a>> {
         let measured = |resource: &'a ResourceWeight| {
             ScoredResource::new(&resource.name, cycle.pod, cycle.pod.requests.base)
@@ -89,7 +90,8 @@ fn std_deviation(usage: impl Iterator<Item = (i64, i64)> + Clone) -> f64 {
     let count = fractions.clone().count();
     match count {
         0 | 1 => 0.0,
-        // The general formula below, simplified for two values to avoid extra rounding.
+        // For two resources, the standard deviation is half their difference, which avoids the extra rounding
+        // of the general formula.
         2 => (fractions.reduce(|a, b| a - b).unwrap_or_default() / 2.0).abs(),
         _ => {
             let mean = fractions.clone().sum::<f64>() / count as f64;

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use crate::Error;
 use crate::framework::{Bind, Binding, Plugin};
-use crate::request::RawApi;
+use crate::request::UntypedApi;
 
 /// Posts a `Binding` to the pod's `binding` subresource.
 #[derive(Debug, Clone, Copy)]
@@ -36,7 +36,7 @@ impl Bind for DefaultBinder {
             "metadata": {"name": pod.name(), "namespace": pod.namespace(), "uid": uid},
             "target": {"kind": "Node", "name": binding.node},
         });
-        let response = RawApi::pods(client, pod.namespace()).create_binding(pod.name(), &object).await;
+        let response = UntypedApi::pods(client, pod.namespace()).create_binding(pod.name(), &object).await;
         response.map(|()| true).map_err(|error| Error::from_api(&pod.key, error))
     }
 }

@@ -95,7 +95,7 @@ mod tests {
     use crate::{Snapshot, framework::Profile, schedule, testing};
 
     #[test]
-    fn declared_features_filter_and_hint_require_matching_node() {
+    fn node_declared_features_rejects_node_until_feature_is_declared() {
         let container = json!({"name": "c", "restartPolicyRules": [{"action": "RestartAllContainers"}]});
         let pod = testing::pod("p", json!({"spec": {"containers": [container]}}));
         let (mut snapshot, old) = (Snapshot::new(), Arc::new(testing::node("n", json!({}))));

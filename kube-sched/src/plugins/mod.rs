@@ -70,7 +70,8 @@ const DEFAULT_PLUGINS: &[(&str, i64, PluginConstructor)] = &[
     ("VolumeZone", 0, || Arc::new(VolumeZone)),
     (PodTopologySpread::NAME, 2, || Arc::new(PodTopologySpread::default())),
     (InterPodAffinity::NAME, 2, || Arc::new(InterPodAffinity::default())),
-    // Runs before preemption, so that deallocating an idle claim is preferred to evicting a pod.
+    // `DynamicResources` runs before `DefaultPreemption`, so that deallocating an idle claim is preferred to
+    // evicting a pod.
     (DynamicResources::NAME, 2, || Arc::new(DynamicResources::default())),
     (DefaultPreemption::NAME, 0, || Arc::new(DefaultPreemption::default())),
     (NodeResourcesBalancedAllocation::NAME, 1, || Arc::new(NodeResourcesBalancedAllocation::default())),

@@ -109,14 +109,14 @@ impl PreFilter for NodeAffinity {
 }
 
 /// A node label requirement, compiled to the snapshot's interned IDs where possible.
-enum CompiledRequirement<'a> {
+enum CompiledNodeSelectorRequirement<'a> {
     In(Option<LabelKey>, Vec<LabelValue>),
     NotIn(Option<LabelKey>, Vec<LabelValue>),
-    /// Any other operator, evaluated on the label's string value.
+    /// A requirement with an operator other than `In` or `NotIn`, evaluated on the label's string value.
     Text(&'a NodeSelectorRequirement),
 }
 
-impl<'a> CompiledRequirement<'a> {
+impl<'a> CompiledNodeSelectorRequirement<'a> {
     fn compile(snapshot: &Snapshot, requirement: &'a NodeSelectorRequirement) -> Self {
         let values =
             || requirement.values.iter().flatten().filter_map(|value| snapshot.label_value(value)).collect();
@@ -144,18 +144,18 @@ impl<'a> CompiledRequirement<'a> {
 }
 
 /// A `NodeSelectorTerm` compiled against the snapshot.
-struct CompiledTerm<'a> {
-    labels: Vec<CompiledRequirement<'a>>,
+struct CompiledNodeSelectorTerm<'a> {
+    labels: Vec<CompiledNodeSelectorRequirement<'a>>,
     fields: &'a [NodeSelectorRequirement],
 }
 
-impl<'a> CompiledTerm<'a> {
+impl<'a> CompiledNodeSelectorTerm<'a> {
     fn compile(snapshot: &Snapshot, term: &'a NodeSelectorTerm) -> Self {
         let labels = term
             .match_expressions
             .iter()
             .flatten()
-            .map(|r| CompiledRequirement::compile(snapshot, r))
+            .map(|r| CompiledNodeSelectorRequirement::compile(snapshot, r))
             .collect();
         Self { labels, fields: term.match_fields.as_deref().unwrap_or_default() }
     }
@@ -171,11 +171,11 @@ impl<'a> CompiledTerm<'a> {
 pub(super) struct RequiredNodeAffinity<'a> {
     /// The `nodeSelector` pairs; `None` for a key or value that no node has.
     selector: Vec<Option<(LabelKey, LabelValue)>>,
-    terms: Option<Vec<CompiledTerm<'a>>>,
+    terms: Option<Vec<CompiledNodeSelectorTerm<'a>>>,
 }
 
 impl<'a> RequiredNodeAffinity<'a> {
-    /// Returns `None` if the pod has neither a `nodeSelector` nor required node affinity.
+    /// Compiles the pod's `nodeSelector` and required node affinity; returns `None` if it has neither.
     pub(super) fn for_pod(cycle: &Cycle<'a>) -> Option<Self> {
         let snapshot = cycle.snapshot;
         let pair =
@@ -183,7 +183,7 @@ impl<'a> RequiredNodeAffinity<'a> {
         let selector: Vec<_> =
             cycle.pod.spec().and_then(|s| s.node_selector.as_ref()).into_iter().flatten().map(pair).collect();
         let terms: Option<Vec<_>> = required_terms(cycle.pod)
-            .map(|terms| terms.iter().map(|t| CompiledTerm::compile(snapshot, t)).collect());
+            .map(|terms| terms.iter().map(|t| CompiledNodeSelectorTerm::compile(snapshot, t)).collect());
         (!selector.is_empty() || terms.is_some()).then_some(Self { selector, terms })
     }
 
@@ -199,14 +199,14 @@ impl<'a> RequiredNodeAffinity<'a> {
 
 /// Filters nodes by the profile's `addedAffinity` and the pod's own required node affinity.
 struct NodeAffinityFilter<'a> {
-    enforced: Option<Vec<CompiledTerm<'a>>>,
+    enforced: Option<Vec<CompiledNodeSelectorTerm<'a>>>,
     own: Option<RequiredNodeAffinity<'a>>,
 }
 
 impl Filter for NodeAffinity {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
         let compile = |terms: &'a [NodeSelectorTerm]| {
-            terms.iter().map(|term| CompiledTerm::compile(cycle.snapshot, term)).collect()
+            terms.iter().map(|term| CompiledNodeSelectorTerm::compile(cycle.snapshot, term)).collect()
         };
         let filter = NodeAffinityFilter {
             enforced: self.enforced_terms().map(compile),
@@ -235,7 +235,7 @@ impl NodeFilter for NodeAffinityFilter<'_> {
 
 struct NodeAffinityScorer<'a> {
     snapshot: &'a Snapshot,
-    terms: Vec<(i64, CompiledTerm<'a>)>,
+    terms: Vec<(i64, CompiledNodeSelectorTerm<'a>)>,
 }
 
 impl Score for NodeAffinity {
@@ -246,7 +246,9 @@ impl Score for NodeAffinity {
         let terms = preferred_terms(cycle.pod).iter().chain(added.unwrap_or_default());
         let terms = terms.filter(|term| term.weight != 0);
         let terms: Vec<_> = terms
-            .map(|term| (i64::from(term.weight), CompiledTerm::compile(snapshot, &term.preference)))
+            .map(|term| {
+                (i64::from(term.weight), CompiledNodeSelectorTerm::compile(snapshot, &term.preference))
+            })
             .collect();
         (!terms.is_empty()).then(|| Box::new(NodeAffinityScorer { snapshot, terms }) as Box<dyn NodeScore>)
     }

@@ -31,7 +31,7 @@ pub(super) fn find_untolerated_taint<'a>(
     taints.iter().filter(is_blocking).find(|taint| !tolerated(tolerations, taint))
 }
 
-/// Filters nodes by taints, caching the result for each taint set; clusters have few distinct sets.
+/// Filters nodes by taints, caching the result for each distinct list of node taints; clusters have few such lists.
 struct TaintFilter<'a> {
     tolerations: &'a [Toleration],
     by_set: Vec<Option<Result<(), Status>>>,
@@ -66,7 +66,7 @@ impl NodeFilter for TaintFilter<'_> {
 
 struct TaintScorer<'a> {
     snapshot: &'a Snapshot,
-    /// The number of untolerated `PreferNoSchedule` taints in each taint set.
+    /// The number of untolerated `PreferNoSchedule` taints in each distinct list of node taints.
     by_set: Vec<i64>,
 }
 

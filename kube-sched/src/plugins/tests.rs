@@ -202,7 +202,7 @@ fn node_resources_fit_reports_insufficient_resources() {
 }
 
 #[test]
-fn least_allocated_and_balanced_allocation_score_nodes() {
+fn least_allocated_prefers_free_nodes_and_balanced_allocation_even_usage() {
     let sized = |name, cpu: &str, memory: &str| {
         node(name, json!({"status": {"allocatable": {"cpu": cpu, "memory": memory}}}))
     };
@@ -229,7 +229,7 @@ fn balanced_allocation_supports_extended_resources() {
             scores[0]
         })
     };
-    // Half of the CPUs, with half of the GPUs and then with all of them.
+    // The pod requests half of the node's CPUs, first with half of its GPUs and then with all of them.
     assert_eq!(score(json!({"cpu": "2", "example.com/gpu": "1"})), Some(100));
     assert_eq!(score(json!({"cpu": "2", "example.com/gpu": "2"})), Some(75));
     assert_eq!(score(json!({"memory": "8Gi"})), None, "memory is none of them");
@@ -337,7 +337,7 @@ fn node_affinity_applies_profile_added_affinity() {
 }
 
 #[test]
-fn in_place_resize_counts_larger_status_requests() {
+fn in_place_resize_counts_larger_of_spec_and_status_requests() {
     let cpu = |amount: &str| json!({"requests": {"cpu": amount}});
     let requested = |pod| crate::testing::pod("p", pod).requests.base.milli_cpu;
     assert_eq!(requested(json!({"spec": {"resources": cpu("1")}, "status": {"resources": cpu("3")}})), 3000);

@@ -11,11 +11,12 @@ pub struct Arrival {
     pub cause: &'static str,
 }
 
-/// The pod counts since the last `take`; bounded by the number of queues and events.
+/// The numbers of pods added to each queue by each event since the last `take`. The size is bounded by the
+/// number of queues and events.
 #[derive(Debug, Default)]
-pub(super) struct ArrivalCounts(BTreeMap<Arrival, u64>);
+pub(super) struct IncomingPodCounts(BTreeMap<Arrival, u64>);
 
-impl ArrivalCounts {
+impl IncomingPodCounts {
     pub(super) fn increment(&mut self, queue: &'static str, cause: &'static str) {
         *self.0.entry(Arrival { queue, cause }).or_default() += 1;
     }

@@ -13,7 +13,8 @@ pub struct QueueConfig {
     pub max_backoff: Duration,
     /// How long a pod may stay in the unschedulable pool before it is tried again anyway. Default 5 min.
     pub max_unschedulable: Duration,
-    /// How many events are kept for in-flight pods; a pod that misses some is requeued. Default 10,000.
+    /// The maximum number of cluster events kept for in-flight pods; a pod whose events were dropped is
+    /// requeued. Default 10,000.
     pub max_events: usize,
 }
 

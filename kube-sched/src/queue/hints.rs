@@ -12,12 +12,12 @@ const HINT_SAMPLE_INTERVAL: u32 = 10;
 
 /// Times queueing hints, if metrics are configured.
 #[derive(Debug, Default)]
-pub(super) struct HintTimer {
+pub(super) struct QueueingHintTimer {
     metrics: Option<Metrics>,
     calls: AtomicU32,
 }
 
-impl HintTimer {
+impl QueueingHintTimer {
     pub(super) fn new(metrics: Metrics) -> Self {
         Self { metrics: Some(metrics), calls: AtomicU32::default() }
     }
@@ -30,8 +30,8 @@ impl HintTimer {
         hint: impl FnOnce() -> Hint,
     ) -> Hint {
         let Some(metrics) = &self.metrics else { return hint() };
-        // The queue is never used concurrently, so a load and a store lose no updates, and they are cheaper
-        // than `fetch_add`.
+        // The scheduling queue is never used concurrently, so incrementing the counter with a load and a
+        // store loses no updates, and is cheaper than `fetch_add`.
         let calls = self.calls.load(Ordering::Relaxed);
         self.calls.store(calls.wrapping_add(1), Ordering::Relaxed);
         if !calls.is_multiple_of(HINT_SAMPLE_INTERVAL) {

@@ -28,13 +28,13 @@ pub struct QueuedPod {
 
 /// A pod in the active queue's max-heap. The greatest element is scheduled first.
 #[derive(Debug)]
-pub(super) struct ActiveEntry {
+pub(super) struct ActiveQueueEntry {
     pub(super) queued: QueuedPod,
     pub(super) sequence: u64,
     pub(super) profile: Arc<Profile>,
 }
 
-impl Ord for ActiveEntry {
+impl Ord for ActiveQueueEntry {
     fn cmp(&self, other: &Self) -> Ordering {
         let order = self
             .profile
@@ -44,16 +44,16 @@ impl Ord for ActiveEntry {
     }
 }
 
-impl PartialOrd for ActiveEntry {
+impl PartialOrd for ActiveQueueEntry {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for ActiveEntry {
+impl PartialEq for ActiveQueueEntry {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other) == Ordering::Equal
     }
 }
 
-impl Eq for ActiveEntry {}
+impl Eq for ActiveQueueEntry {}

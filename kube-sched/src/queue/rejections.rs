@@ -15,12 +15,12 @@ pub struct Rejection {
 
 /// The counts of rejected pods by profile and plugin; bounded by the number of those pairs.
 #[derive(Debug, Default)]
-pub(super) struct RejectionCounts {
+pub(super) struct UnschedulablePodCounts {
     pods: BTreeMap<(usize, &'static str), usize>,
     changed: bool,
 }
 
-impl RejectionCounts {
+impl UnschedulablePodCounts {
     /// Counts a pod that enters the queue after these plugins rejected it.
     pub(super) fn increment(&mut self, profile: usize, plugins: &[&'static str]) {
         for plugin in plugins {
@@ -39,7 +39,8 @@ impl RejectionCounts {
         }
     }
 
-    /// Returns all counts, including zeros, if any has changed since the last call.
+    /// Returns the unschedulable pod counts of all plugins, including zeros, if any has changed since the
+    /// last call.
     pub(super) fn take_changed(&mut self) -> impl Iterator<Item = Rejection> {
         let changed = std::mem::take(&mut self.changed);
         let all = self.pods.iter().filter(move |_| changed);

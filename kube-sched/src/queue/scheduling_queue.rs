@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::arrivals::ArrivalCounts;
-use super::hints::HintTimer;
-use super::queued_pod::ActiveEntry;
-use super::rejections::{Rejection, RejectionCounts};
+use super::arrivals::IncomingPodCounts;
+use super::hints::QueueingHintTimer;
+use super::queued_pod::ActiveQueueEntry;
+use super::rejections::{Rejection, UnschedulablePodCounts};
 use super::{Arrival, QueueConfig, QueuedPod};
 use crate::framework::{ClusterEvent, EventKind, Hint, POD_ADDED, Profile};
 use crate::metrics::Metrics;
@@ -17,19 +17,21 @@ use crate::snapshot::GateView;
 
 /// Upstream's event label for a pod that is requeued after a failed scheduling attempt.
 const SCHEDULE_ATTEMPT_FAILURE: &str = "ScheduleAttemptFailure";
-/// Upstream's event label for a pod that is activated when its hold ends.
+/// Upstream's event label for a preemptor that is requeued once it stops waiting for its victims.
 const FORCE_ACTIVATE: &str = "ForceActivate";
 
 /// The sub-queue that a pending pod is in. The instants are part of the keys of the ordered maps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum SubQueue {
     Active,
-    /// Requeued by an event before its backoff expired. Popped early when the active queue is empty.
+    /// The pod was requeued by an event before its backoff expired. It is popped early when the active queue
+    /// is empty.
     Backoff(Instant),
-    /// Backing off after an error. Never popped early, because an immediate retry would repeat the error.
+    /// The pod is backing off after an error. It is never popped early, because an immediate retry would
+    /// repeat the error.
     ErrorBackoff(Instant),
     Unschedulable(Instant),
-    /// Waiting for its preemption victims to be evicted: see [`SchedulingQueue::hold`].
+    /// The pod is waiting for its preemption victims to be evicted: see [`SchedulingQueue::hold`].
     Held(Instant),
     Gated,
 }
@@ -89,7 +91,7 @@ pub struct SchedulingQueue {
     profiles: Vec<Arc<Profile>>,
     pods: HashMap<Arc<str>, QueueEntry>,
     /// The active queue. May hold stale entries, whose sequence number is not the pod's current one.
-    active: BinaryHeap<ActiveEntry>,
+    active: BinaryHeap<ActiveQueueEntry>,
     backoff: BTreeMap<(Instant, u64), Arc<str>>,
     error_backoff: BTreeMap<(Instant, u64), Arc<str>>,
     unschedulable: BTreeMap<(Instant, u64), Arc<str>>,
@@ -102,9 +104,9 @@ pub struct SchedulingQueue {
     /// The sequence number of the event at the front of `events`.
     first_event: u64,
     next_sequence: u64,
-    arrivals: ArrivalCounts,
-    rejections: RejectionCounts,
-    hints: HintTimer,
+    arrivals: IncomingPodCounts,
+    rejections: UnschedulablePodCounts,
+    hints: QueueingHintTimer,
     /// The cluster state that PreEnqueue plugins can read.
     view: GateView,
 }
@@ -126,20 +128,20 @@ impl SchedulingQueue {
             events: VecDeque::new(),
             first_event: 0,
             next_sequence: 0,
-            arrivals: ArrivalCounts::default(),
-            rejections: RejectionCounts::default(),
-            hints: HintTimer::default(),
+            arrivals: IncomingPodCounts::default(),
+            rejections: UnschedulablePodCounts::default(),
+            hints: QueueingHintTimer::default(),
             view: GateView::default(),
         }
     }
 
     /// Records the latency of queueing hints in `metrics`.
     pub(crate) fn with_metrics(self, metrics: Metrics) -> Self {
-        Self { hints: HintTimer::new(metrics), ..self }
+        Self { hints: QueueingHintTimer::new(metrics), ..self }
     }
 
-    /// Sets the view that PreEnqueue plugins see. Gated pods are re-evaluated against it only when an event requeues
-    /// them.
+    /// Sets the DRA and gang scheduling state that PreEnqueue plugins read. Gated pods are re-evaluated
+    /// against it only when an event requeues them.
     pub fn set_gate_view(&mut self, view: GateView) {
         self.view = view;
     }
@@ -212,7 +214,7 @@ impl SchedulingQueue {
     /// Pops the key of the first active pod, skipping stale heap entries.
     fn pop_active(&mut self) -> Option<Arc<str>> {
         loop {
-            let ActiveEntry { queued, sequence, .. } = self.active.pop()?;
+            let ActiveQueueEntry { queued, sequence, .. } = self.active.pop()?;
             if self.pods.get(&queued.pod.key).is_some_and(|entry| entry.sequence == sequence) {
                 return Some(Arc::clone(&queued.pod.key));
             }
@@ -252,15 +254,15 @@ impl SchedulingQueue {
         }
     }
 
-    /// Ends a [`hold`](Self::hold) and requeues the pod.
+    /// Requeues a preemptor that [`hold`](Self::hold) parked until its victims were evicted.
     pub fn release(&mut self, key: &str, now: Instant) {
         if self.is_held(key) {
             self.requeue(key, FORCE_ACTIVATE, now);
         }
     }
 
-    /// Ends an unsuccessful [`hold`](Self::hold): the pod is retried after its backoff, even if no other pod is
-    /// waiting.
+    /// Requeues a preemptor that [`hold`](Self::hold) parked, after its preemption failed. The pod is retried
+    /// only after its backoff, even if no other pod is waiting.
     pub fn give_up(&mut self, key: &str, now: Instant) {
         if self.is_held(key)
             && let Some(QueueEntry { queued, .. }) = self.take(key)
@@ -307,7 +309,7 @@ impl SchedulingQueue {
         let waiting = self.pods_by_event_kind.get(event.kind() as usize).into_iter().flatten();
         let should_requeue =
             |key| self.pods.get(key).is_some_and(|entry| self.is_worth_requeuing(&entry.queued, event));
-        // Requeue in insertion order, across all sub-queues.
+        // Requeue the affected pods in insertion order, across all sub-queues.
         let to_requeue: Vec<_> =
             waiting.map(|(_, key)| key).filter(|key| should_requeue(*key)).cloned().collect();
         for key in to_requeue {
@@ -323,7 +325,8 @@ impl SchedulingQueue {
         while let Some(key) = first_due(&self.backoff, now).or_else(|| first_due(&self.error_backoff, now)) {
             self.requeue(&key, "BackoffComplete", now);
         }
-        // If the cutoff is before the clock's start, no pod can have waited that long.
+        // If the scheduler's clock started less than `max_unschedulable` ago, no pod can have been
+        // unschedulable for that long.
         let Some(since) = now.checked_sub(self.config.max_unschedulable) else { return };
         while let Some(key) = first_due(&self.unschedulable, since) {
             self.requeue(&key, "UnschedulableTimeout", now);
@@ -415,7 +418,9 @@ impl SchedulingQueue {
             }
         }
         match sub_queue {
-            SubQueue::Active => self.active.push(ActiveEntry { queued: queued.clone(), sequence, profile }),
+            SubQueue::Active => {
+                self.active.push(ActiveQueueEntry { queued: queued.clone(), sequence, profile })
+            }
             SubQueue::Backoff(until) => drop(self.backoff.insert((until, sequence), Arc::clone(&key))),
             SubQueue::ErrorBackoff(until) => {
                 drop(self.error_backoff.insert((until, sequence), Arc::clone(&key)))

@@ -82,7 +82,7 @@ fn queue_backoff_doubles_from_1s_to_10s() {
 }
 
 #[test]
-fn queue_requeues_only_on_helpful_events() {
+fn queue_requeues_only_on_events_accepted_by_queueing_hints() {
     let mut fixture = QueueFixture::new();
     fixture.add("a", 0);
     fixture.fail(&["TaintToleration"]);
@@ -175,7 +175,7 @@ fn backoff_pods_pop_early_only_when_active_queue_empty() {
 }
 
 #[test]
-fn held_pod_ignores_events_until_released() {
+fn preemptor_waiting_for_victims_ignores_events_until_released() {
     let mut fixture = QueueFixture::new();
     let hold = |fixture: &mut QueueFixture| {
         let queued = fixture.queue.pop(fixture.now).expect("a pod is active");

@@ -1,4 +1,5 @@
-//! Resource amounts as integers, with the four standard resources inline and the others by name.
+//! Resource amounts as integers. CPU, memory, ephemeral storage and pods have their own fields; other
+//! resources are stored by name.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -14,9 +14,9 @@ use crate::snapshot::{NodeId, Snapshot};
 
 /// Runs one scheduling cycle: decides which node `pod` runs on.
 ///
-/// Reads only its arguments and mutates only `rng`, so the same arguments give the same decision. The search starts at
-/// a random node and stops once enough feasible nodes are found; ties are broken at random. [`Reuse`] gives the same
-/// decisions faster for many equivalent pods.
+/// The cycle reads only its arguments and mutates only `rng`, so the same arguments give the same decision.
+/// The search starts at a random node and stops once enough feasible nodes are found; ties are broken at
+/// random. The result cache [`Reuse`] gives the same decisions faster for many equivalent pods.
 #[doc(alias = "schedulePod")]
 #[must_use]
 pub fn schedule(snapshot: &Snapshot, pod: &PodInfo, profile: &Profile, rng: &mut Rng) -> Decision {
@@ -117,7 +117,7 @@ pub(crate) fn score_and_select<O: Observer + ?Sized>(
 /// Applies every filter of `profile` to one node.
 ///
 /// # Errors
-/// The status of the first plugin that rejects the node.
+/// Returns the status of the first Filter plugin that rejects the node.
 pub fn check_node(snapshot: &Snapshot, pod: &PodInfo, profile: &Profile, node: NodeId) -> Result<(), Status> {
     check_filters(&Cycle { snapshot, pod }, profile, node).map_err(|(_, status)| status)
 }
@@ -138,7 +138,8 @@ fn run_pre_filter_plugins<O: Observer + ?Sized>(
             || pre_filter.pre_filter(cycle),
             status_code,
         );
-        // A plugin that passes the pod and also implements Filter is counted when its filter is compiled.
+        // If a PreFilter plugin accepts the pod and also implements Filter, its PreFilter evaluation is
+        // counted later, when its filter is compiled.
         if result.is_err() || (plugin.as_filter().is_none() && result != Ok(Feasible::All)) {
             observer.evaluated(Point::PreFilter, index, 1);
         }
@@ -196,8 +197,8 @@ fn run_post_filter_plugins<O: Observer + ?Sized>(
     for (index, plugin) in profile.plugins.iter().map(|enabled| &enabled.plugin).enumerate() {
         let Some(post_filter) = plugin.as_post_filter() else { continue };
         if plugin.as_pre_filter().is_some() && is_rejected_before(profile, index, decision) {
-            // Upstream fails here because the plugin's PreFilter cycle state is missing, and that error ends
-            // PostFilter.
+            // Upstream's PostFilter plugin fails with `not found` if its PreFilter never ran and left no
+            // cycle state. That error ends PostFilter.
             decision.post_filter = vec!["not found".into()];
             return false;
         }

@@ -33,7 +33,7 @@ pub struct Decision {
     pub preemption: Option<Preemption>,
     /// Why PostFilter could not make the pod schedulable.
     pub post_filter: Vec<Reason>,
-    /// A ResourceClaim to deallocate, because its devices keep the pod off its nodes.
+    /// A ResourceClaim to deallocate, because its allocated devices keep the pod from being scheduled.
     pub deallocation: Option<Arc<ResourceClaim>>,
     /// Whether PostFilter found no preemption, so the pod's nominated node is to be cleared.
     pub gives_up_nomination: bool,
@@ -103,7 +103,7 @@ impl Decision {
         }
     }
 
-    /// Creates an empty decision that reuses the buffers of a recycled one.
+    /// Creates an empty `Decision` that reuses the vector allocations of an earlier one.
     pub(super) fn from_recycled(recycled: Self, total_nodes: usize) -> Self {
         let Self { mut refused, mut feasible, mut scores, mut totals, .. } = recycled;
         refused.clear();

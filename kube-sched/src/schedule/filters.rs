@@ -40,8 +40,8 @@ impl<'a> CompiledFilter<'a> {
     }
 }
 
-/// The compiled filters, in execution order. The set of node-local filters depends only on the pod's
-/// template, so their results can be reused for equivalent pods.
+/// A pod's compiled filters, in execution order. The set of filters that read only one node depends only on
+/// the pod's spec and shared metadata, so their results can be reused for equivalent pods.
 pub(crate) struct CompiledFilters<'a> {
     all: Vec<CompiledFilter<'a>>,
     /// The indices of the filters that depend on cluster-wide state.
@@ -126,7 +126,7 @@ impl<'a> CompiledFilters<'a> {
         self.all.iter_mut().try_for_each(|compiled| compiled.run(node, observer))
     }
 
-    /// Runs only the node-local filters on a node.
+    /// Runs only the filters whose result depends on this node alone.
     pub(crate) fn check_node_local<O>(
         &mut self,
         node: NodeView<'_>,
@@ -139,7 +139,8 @@ impl<'a> CompiledFilters<'a> {
         node_local.try_for_each(|compiled| compiled.run(node, observer))
     }
 
-    /// Returns the result of all filters, given the cached result of the node-local filters.
+    /// Returns the result of all filters on a node, given the cached result of the filters that depend on
+    /// that node alone.
     #[inline]
     pub(crate) fn check_with_cached<O>(
         &mut self,

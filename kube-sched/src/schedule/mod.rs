@@ -3,7 +3,7 @@
 mod cycle;
 mod decision;
 mod filters;
-mod reuse;
+mod result_cache;
 mod score;
 mod search;
 
@@ -12,7 +12,7 @@ mod tests;
 
 pub use cycle::{check_node, schedule};
 pub use decision::{Decision, FailedAt, Outcome, PluginScores};
-pub use reuse::Reuse;
+pub use result_cache::Reuse;
 pub use search::feasible_nodes_to_find;
 
 pub(crate) use cycle::{find_feasible_nodes, run_post_filter, score_and_select};

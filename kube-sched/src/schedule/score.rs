@@ -5,7 +5,7 @@ use crate::framework::{Cycle, EnabledPlugin, NodeScore, Observer, ObserverHandle
 use crate::snapshot::NodeId;
 
 /// A Score plugin, compiled for one pod.
-struct CompiledScore<'a> {
+struct CompiledScorePlugin<'a> {
     /// The plugin's index in the profile.
     index: usize,
     enabled: &'a EnabledPlugin,
@@ -43,7 +43,7 @@ fn compile<'a, O: Observer + ?Sized>(
     profile: &'a Profile,
     nodes: &[NodeId],
     observer: &mut ObserverHandle<'_, O>,
-) -> Vec<CompiledScore<'a>> {
+) -> Vec<CompiledScorePlugin<'a>> {
     let mut compiled = Vec::with_capacity(profile.plugins.len());
     for (index, enabled) in profile.plugins.iter().enumerate().filter(|(_, enabled)| enabled.weight != 0) {
         let Some(score) = enabled.plugin.as_score() else { continue };
@@ -51,13 +51,13 @@ fn compile<'a, O: Observer + ?Sized>(
         let score = observer.run_plugin(Point::PreScore, enabled.plugin.name(), compile, |_| None);
         if let Some(score) = score {
             observer.evaluated(Point::PreScore, index, 1);
-            compiled.push(CompiledScore { index, enabled, score });
+            compiled.push(CompiledScorePlugin { index, enabled, score });
         }
     }
     compiled
 }
 
-impl CompiledScore<'_> {
+impl CompiledScorePlugin<'_> {
     fn apply<O: Observer + ?Sized>(
         &mut self,
         cycle: &Cycle<'_>,

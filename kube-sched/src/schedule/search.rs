@@ -64,7 +64,7 @@ impl<'a, 'r> FeasibleNodeFinder<'a, 'r> {
         self.check_with_nominated(node)
     }
 
-    /// Filters a node with the nominated pods added that this pod may not displace.
+    /// Filters a node as if its nominated pods of equal or higher priority were already running on it.
     fn check_with_nominated(&mut self, node: NodeView<'_>) -> Result<(), PluginRejection> {
         let Cycle { snapshot, pod } = self.cycle;
         if !snapshot.has_nominated(node.id()) {

@@ -64,7 +64,7 @@ fn unschedulable_message_counts_nodes_per_reason() {
 }
 
 #[test]
-fn post_filter_reports_not_found_after_earlier_pre_filter_rejection() {
+fn post_filter_plugin_fails_if_its_pre_filter_never_ran() {
     let snapshot = cluster(&[node("a", 1, json!({}))]);
     let volumes = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "gone"}}]);
     let decision = decide(&snapshot, &pod("p", "1", 0, json!({"volumes": volumes})));
@@ -223,7 +223,8 @@ proptest! {
                 prop_assert_eq!(&reused, &schedule(&snapshot, &pod, &profile, &mut without));
                 match (reused.node(), &reused.preemption) {
                     (Some(node), _) => snapshot.assume(&pod, node),
-                    // For every other pod the victims stay, so the pod remains nominated while it waits.
+                    // Every second preemption leaves its victims running, so the preemptor remains nominated
+                    // while it waits.
                     (None, Some(preemption)) if i % 2 == 1 => {
                         let node = snapshot.view(preemption.node).name().into();
                         snapshot.nominate(Arc::new(pod), node);

@@ -1,6 +1,7 @@
 //! Interners that deduplicate data common to many objects.
 //!
-//! Entries that no object uses any more are swept out, so memory is bounded by the live objects.
+//! Interned entries that no object uses any more are periodically dropped, so memory is bounded by the live
+//! objects.
 
 mod names;
 mod sweep;
@@ -14,7 +15,7 @@ pub(crate) use template::{TemplateInterner, remove_token_volume};
 /// The interners used while parsing a cluster's objects.
 #[derive(Debug, Default)]
 pub(crate) struct Interners {
-    /// The interned pod templates.
+    /// The interner for the spec and metadata that the pods of one workload share.
     pub(crate) templates: TemplateInterner,
     /// The interned image and feature names of nodes.
     pub(crate) names: NameInterner,

@@ -3,13 +3,13 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use super::sweep::SweepThreshold;
+use super::sweep::InternerGcThreshold;
 
 /// Interns strings, and periodically drops those that have no other reference.
 #[derive(Debug, Default)]
 pub(crate) struct NameInterner {
     interned: HashSet<Arc<str>>,
-    sweep: SweepThreshold,
+    sweep: InternerGcThreshold,
 }
 
 impl NameInterner {

@@ -12,7 +12,7 @@ use std::sync::{Arc, Weak};
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
-use super::sweep::SweepThreshold;
+use super::sweep::InternerGcThreshold;
 use crate::node::normalized_image;
 use crate::pod::HostPort;
 use crate::terms::PodTerms;
@@ -21,9 +21,9 @@ type Annotations = BTreeMap<String, String>;
 
 /// The part of a pod that equivalent pods share, with the scheduling inputs derived from it, computed once.
 ///
-/// It excludes the per-pod fields: name, UID, resourceVersion, generation, timestamps, annotations, node and status. It
-/// also omits `managedFields` and the ServiceAccount token volume, which admission names at random; the scheduler needs
-/// neither.
+/// The template excludes the per-pod fields: name, UID, resourceVersion, generation, timestamps, annotations,
+/// node and status. It also omits `managedFields` and the ServiceAccount token volume, which admission names
+/// at random; the scheduler needs neither.
 #[derive(Clone, PartialEq)]
 pub struct PodTemplate {
     /// The shared metadata: namespace, labels, ownerReferences and finalizers.
@@ -68,12 +68,12 @@ impl PodTemplate {
 
 /// Interns pod templates, so that identical pods share one.
 ///
-/// It holds only weak references. Templates are looked up by a hash of a few fields, and only the latest
-/// template is kept for each hash, which bounds the size.
+/// The interner holds only weak references. Templates are looked up by a hash of a few fields, and only the
+/// latest template is kept for each hash, which bounds the size.
 #[derive(Debug, Default)]
 pub(crate) struct TemplateInterner {
     entries: HashMap<u64, InternedTemplate>,
-    sweep: SweepThreshold,
+    sweep: InternerGcThreshold,
 }
 
 #[derive(Debug)]
@@ -225,9 +225,9 @@ mod tests {
     fn template_interner_drops_unused_templates() {
         let mut templates = TemplateInterner::default();
         let (kept, _) = templates.intern(pod(json!({})), None);
-        for number in 0..3 * SweepThreshold::MIN_SIZE {
+        for number in 0..3 * InternerGcThreshold::MIN_SIZE {
             templates.intern(pod(json!({"metadata": {"labels": {"app": number.to_string()}}})), None);
-            assert!(templates.entries.len() <= SweepThreshold::MIN_SIZE + 1);
+            assert!(templates.entries.len() <= InternerGcThreshold::MIN_SIZE + 1);
         }
         assert!(Arc::ptr_eq(&kept, &templates.intern(pod(json!({})), None).0), "it is still there");
     }

@@ -42,7 +42,7 @@ impl Budget {
 }
 
 /// PDBs by namespace and name.
-pub(super) type Budgets = CowMap<Arc<str>, Arc<BTreeMap<Arc<str>, Budget>>>;
+pub(super) type PdbsByNamespace = CowMap<Arc<str>, Arc<BTreeMap<Arc<str>, Budget>>>;
 
 impl Snapshot {
     /// Adds or replaces a PodDisruptionBudget.

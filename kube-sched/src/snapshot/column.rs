@@ -6,26 +6,26 @@ use std::sync::Arc;
 const CHUNK_BITS: usize = 6;
 const CHUNK_SIZE: usize = 1 << CHUNK_BITS;
 
-/// A copy-on-write column of values, one per node slot.
+/// A chunked copy-on-write vector with one value per node index.
 #[derive(Debug)]
-pub(crate) struct CowColumn<T> {
+pub(crate) struct ChunkedCowVec<T> {
     chunks: Arc<Vec<Arc<Vec<T>>>>,
     len: usize,
 }
 
-impl<T> Clone for CowColumn<T> {
+impl<T> Clone for ChunkedCowVec<T> {
     fn clone(&self) -> Self {
         Self { chunks: Arc::clone(&self.chunks), len: self.len }
     }
 }
 
-impl<T> Default for CowColumn<T> {
+impl<T> Default for ChunkedCowVec<T> {
     fn default() -> Self {
         Self { chunks: Arc::default(), len: 0 }
     }
 }
 
-impl<T: Clone + Default> CowColumn<T> {
+impl<T: Clone + Default> ChunkedCowVec<T> {
     pub(crate) fn len(&self) -> usize {
         self.len
     }
@@ -52,8 +52,8 @@ impl<T: Clone + Default> CowColumn<T> {
     pub(crate) fn make_mut(&mut self, index: usize) -> &mut T {
         let chunks = Arc::make_mut(&mut self.chunks);
         if chunks.len() <= index >> CHUNK_BITS {
-            // All new chunks share one allocation, because the pod counts of a small workload write to only a
-            // few of them.
+            // All new chunks start as one shared allocation, because a vector of pod counts for a small
+            // workload writes to only a few chunks.
             chunks.resize((index >> CHUNK_BITS) + 1, Arc::new(vec![T::default(); CHUNK_SIZE]));
         }
         self.len = self.len.max(index + 1);

@@ -13,13 +13,13 @@ use crate::terms::{HOSTNAME, Inclusion, LabelQuery, SpreadConstraint, TallyKey, 
 /// A kind of object that selects pods.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum SelectingKind {
-    /// A Service; applies to every pod it selects.
+    /// A Service, whose selector is used to spread every pod that it selects.
     Service,
-    /// A ReplicationController; applies to the pods it controls.
+    /// A ReplicationController, whose selector is used to spread the pods that it controls.
     ReplicationController,
-    /// A ReplicaSet; applies to the pods it controls.
+    /// A ReplicaSet, whose selector is used to spread the pods that it controls.
     ReplicaSet,
-    /// A StatefulSet; applies to the pods it controls.
+    /// A StatefulSet, whose selector is used to spread the pods that it controls.
     StatefulSet,
 }
 
@@ -36,7 +36,7 @@ impl SelectingKind {
 
 /// The selectors of Services and of pod controllers.
 #[derive(Debug, Clone, Default)]
-pub(super) struct DefaultSelectors {
+pub(super) struct DefaultSpreadSelectors {
     services: CowMap<Arc<str>, Arc<BTreeMap<Arc<str>, LabelQuery>>>,
     controllers: CowMap<(SelectingKind, Arc<str>), LabelQuery>,
     /// The total number of stored selectors.
@@ -118,7 +118,7 @@ impl Snapshot {
         [(HOSTNAME, 3), (ZONE, 5)].map(constraint).into()
     }
 
-    /// Returns the tallies that a pod's default spread constraints need.
+    /// Returns the keys of the per-domain pod counts that a pod's default spread constraints need.
     pub(super) fn default_tallies(&self, pod: &PodInfo) -> Vec<TallyKey> {
         if self.default_selectors.count == 0 || pod.terms().is_some_and(|terms| !terms.spread.is_empty()) {
             return Vec::new();

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::column::CowColumn;
+use super::column::ChunkedCowVec;
 use super::interner::Interner;
 use super::{NodeId, Snapshot};
 use crate::node::NodeInfo;
@@ -12,12 +12,12 @@ use crate::terms::PER_NODE;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct TopologyDomains {
     pub(super) key: Arc<str>,
-    /// The number of tallies that use this topology.
+    /// The number of per-domain pod counters (`PodDomainCounter`) that use this topology key.
     pub(super) ref_count: usize,
     /// The label values in use, interned as domain IDs.
     pub(super) values: Interner<Arc<str>>,
     /// Each node's domain ID plus one; zero for a node without the label.
-    pub(super) slots: CowColumn<u32>,
+    pub(super) slots: ChunkedCowVec<u32>,
     /// The number of nodes that have the label.
     pub(super) node_count: usize,
 }
@@ -49,7 +49,8 @@ fn topology_value(info: &NodeInfo, key: &str) -> Option<Arc<str>> {
 }
 
 impl Snapshot {
-    /// Takes a reference to a topology and returns its index, building the topology on first use.
+    /// Increments the reference count of a topology key's domains and returns their index, grouping the nodes
+    /// by that key on first use.
     pub(super) fn acquire_topology(&mut self, key: &Arc<str>) -> usize {
         let existing =
             self.topologies.iter().position(|topology| topology.ref_count > 0 && topology.key == *key);

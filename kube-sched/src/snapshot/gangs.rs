@@ -1,4 +1,4 @@
-//! Gang scheduling state, and the view of the snapshot that PreEnqueue plugins get.
+//! Gang scheduling state, and the subset of the snapshot that PreEnqueue plugins can read.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -118,7 +118,7 @@ pub struct GateView {
 }
 
 impl Default for GateView {
-    /// Returns an empty view, which is shared and so does not allocate.
+    /// Returns the state of a cluster without devices or Workloads. It is shared, so this does not allocate.
     fn default() -> Self {
         static EMPTY: LazyLock<GateView> =
             LazyLock::new(|| GateView { devices: Arc::default(), gangs: Arc::default() });
@@ -147,7 +147,7 @@ impl Snapshot {
         &self.gangs
     }
 
-    /// Mutable access to Workloads and their pods. Forks are unaffected.
+    /// Returns mutable access to Workloads and their pods. Copies of the snapshot are unaffected.
     pub fn gangs_mut(&mut self) -> &mut Gangs {
         Arc::make_mut(&mut self.gangs)
     }

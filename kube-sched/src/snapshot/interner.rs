@@ -2,15 +2,15 @@
 
 use std::hash::Hash;
 
-use super::column::CowColumn;
+use super::column::ChunkedCowVec;
 use super::map::CowMap;
 
 /// A copy-on-write interner: equal values get one ID, and forks share the storage.
 #[derive(Debug)]
 pub(crate) struct Interner<T> {
     ids: CowMap<T, u32>,
-    values: CowColumn<Option<(T, u32)>>,
-    free: CowColumn<u32>,
+    values: ChunkedCowVec<Option<(T, u32)>>,
+    free: ChunkedCowVec<u32>,
 }
 
 impl<T> Clone for Interner<T> {
@@ -21,7 +21,7 @@ impl<T> Clone for Interner<T> {
 
 impl<T> Default for Interner<T> {
     fn default() -> Self {
-        Self { ids: CowMap::default(), values: CowColumn::default(), free: CowColumn::default() }
+        Self { ids: CowMap::default(), values: ChunkedCowVec::default(), free: ChunkedCowVec::default() }
     }
 }
 

@@ -1,4 +1,5 @@
-//! An index from pod labels to nodes, so that a new tally can be computed without scanning all pods.
+//! An index from pod labels to nodes, so that the pods matching a new selector can be counted without
+//! scanning all pods.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

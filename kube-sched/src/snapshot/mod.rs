@@ -4,8 +4,8 @@
 //! size: the columns are shared in chunks, and a write to a fork copies only the chunk it touches.
 //! Simulations (preemption, autoscaling, drains) therefore run on a throwaway fork.
 //!
-//! For pod affinity and topology spread it keeps pod counts per topology domain, updated incrementally, so that a
-//! scheduling cycle does not iterate over pods.
+//! For pod affinity and topology spread, the snapshot keeps pod counts per topology domain, updated
+//! incrementally, so that a scheduling cycle does not iterate over pods.
 
 mod budgets;
 mod column;
@@ -37,28 +37,28 @@ use crate::node::NodeInfo;
 use crate::pod::{HostPort, PodInfo};
 use crate::resources::Amounts;
 use crate::shared::Interners;
-use budgets::Budgets;
-pub(crate) use column::CowColumn;
-use default_selectors::DefaultSelectors;
+use budgets::PdbsByNamespace;
+pub(crate) use column::ChunkedCowVec;
+use default_selectors::DefaultSpreadSelectors;
 use domains::TopologyDomains;
 use interner::Interner;
 use label_index::PodLabelIndex;
 use map::CowMap;
-use tallies::TallyIndex;
+use tallies::PodDomainCounterIndex;
 
 pub use budgets::Budget;
 pub use default_selectors::SelectingKind;
-pub(crate) use devices::{ClaimChange, allocation, claim_key, node_selector_matches};
 pub use devices::{
     Counters, Device, DeviceFacts, DeviceId, DevicePlan, Devices, Fact, Facts, PlannedClaim, Pool, PoolId,
     Reachable, Slice,
 };
+pub(crate) use devices::{ResourceClaimChange, allocation, claim_key, node_selector_matches};
 pub use gangs::{GangKey, Gangs, GateView};
 pub use nodes::TaintSet;
-pub(crate) use pods::UpdateScope;
+pub(crate) use pods::DryRunUpdateScope;
 pub(crate) use storage::SELECTED_NODE;
 pub use storage::{Claim, Storage, Volume, VolumePlan};
-pub(crate) use tallies::{TopologyCounts, TopologySums};
+pub(crate) use tallies::{TopologyPodCounts, WeightedDomainSums};
 pub use view::{LabelKey, LabelValue, NodeView};
 
 /// A node's index in a snapshot; valid until the node is removed.
@@ -72,32 +72,32 @@ impl NodeId {
 }
 
 /// The amounts of resources other than the four standard ones, sorted by name.
-type ExtendedAmounts = Vec<(Arc<str>, i64)>;
+type ExtendedResourceAmounts = Vec<(Arc<str>, i64)>;
 
 /// The cluster state that scheduling reads: nodes and the pods assigned to them.
 #[derive(Clone, Default)]
 pub struct Snapshot {
     /// The IDs of the existing nodes, in no particular order.
-    order: CowColumn<NodeId>,
+    order: ChunkedCowVec<NodeId>,
     /// Each node's index in `order`.
-    position: CowColumn<u32>,
-    free: CowColumn<NodeId>,
+    position: ChunkedCowVec<u32>,
+    free: ChunkedCowVec<NodeId>,
     by_name: CowMap<Arc<str>, NodeId>,
 
-    /// The parsed nodes; `None` for a slot that only holds pods whose node is not yet known or was deleted.
-    infos: CowColumn<Option<Arc<NodeInfo>>>,
-    allocatable: CowColumn<Amounts>,
-    requested: CowColumn<Amounts>,
-    nonzero: CowColumn<Amounts>,
-    unschedulable: CowColumn<bool>,
-    taint_sets: CowColumn<u32>,
-    labels: CowColumn<Arc<Vec<(u32, u32)>>>,
-    extended_requested: CowColumn<Arc<ExtendedAmounts>>,
-    ports: CowColumn<Arc<Vec<HostPort>>>,
-    pods: CowColumn<Arc<Vec<Arc<PodInfo>>>>,
-    /// Each node's change stamp, a unique number that is renewed whenever the node or its pods change.
-    stamps: CowColumn<u64>,
-    /// The change stamp of all Node objects, excluding their pods.
+    /// The parsed nodes; `None` for a node ID that only has pods, because the Node is not yet known or was deleted.
+    infos: ChunkedCowVec<Option<Arc<NodeInfo>>>,
+    allocatable: ChunkedCowVec<Amounts>,
+    requested: ChunkedCowVec<Amounts>,
+    nonzero: ChunkedCowVec<Amounts>,
+    unschedulable: ChunkedCowVec<bool>,
+    taint_sets: ChunkedCowVec<u32>,
+    labels: ChunkedCowVec<Arc<Vec<(u32, u32)>>>,
+    extended_requested: ChunkedCowVec<Arc<ExtendedResourceAmounts>>,
+    ports: ChunkedCowVec<Arc<Vec<HostPort>>>,
+    pods: ChunkedCowVec<Arc<Vec<Arc<PodInfo>>>>,
+    /// Each node's generation, a unique number that is renewed whenever the node or its pods change.
+    stamps: ChunkedCowVec<u64>,
+    /// The generation of all Node objects, renewed when a Node changes but not when its pods do.
     node_properties_stamp: u64,
 
     pods_by_key: CowMap<Arc<str>, AssignedPod>,
@@ -107,8 +107,8 @@ pub struct Snapshot {
     nominated: CowMap<Arc<str>, Arc<Vec<Arc<PodInfo>>>>,
     nominated_nodes: CowMap<Arc<str>, Arc<str>>,
     nominations: usize,
-    budgets: Budgets,
-    /// The change stamp of the PDBs.
+    budgets: PdbsByNamespace,
+    /// The generation of the PDBs, renewed whenever one changes.
     budgets_stamp: u64,
     label_keys: Interner<Arc<str>>,
     label_values: Interner<Arc<str>>,
@@ -122,13 +122,14 @@ pub struct Snapshot {
     /// The labels of each namespace.
     namespaces: CowMap<Arc<str>, Arc<BTreeMap<String, String>>>,
     /// The selectors of Services and workloads, for default topology spread constraints.
-    default_selectors: DefaultSelectors,
+    default_selectors: DefaultSpreadSelectors,
     topologies: Arc<Vec<TopologyDomains>>,
-    tallies: TallyIndex,
+    tallies: PodDomainCounterIndex,
     label_index: PodLabelIndex,
 }
 
-/// Returns a new change stamp. Stamps are unique within the process, so diverged forks never share one.
+/// Returns a new generation number. Generations are unique within the process, so diverged copies of a
+/// snapshot never share one.
 fn next_stamp() -> u64 {
     static NEXT: AtomicU64 = AtomicU64::new(1);
     NEXT.fetch_add(1, Ordering::Relaxed)
@@ -141,7 +142,8 @@ struct AssignedPod {
     node_name: Arc<str>,
     pod: Arc<PodInfo>,
     assumed: bool,
-    /// The IDs of the tallies that the pod references, each with the pod's weight in it.
+    /// The IDs of the per-domain counters that the pod's affinity terms and spread constraints need, each
+    /// with the weight that the pod adds to it.
     tally_refs: Arc<[(u32, i64)]>,
 }
 
@@ -251,12 +253,12 @@ impl Snapshot {
         self.images.get(name).copied()
     }
 
-    /// The change stamp of all Node objects, excluding their pods.
+    /// Returns the generation of all Node objects, which is renewed when a Node changes but not when its pods do.
     pub(crate) fn node_properties_stamp(&self) -> u64 {
         self.node_properties_stamp
     }
 
-    /// The change stamp of the PDBs.
+    /// Returns the generation of the PDBs, which is renewed whenever one changes.
     pub(crate) fn budgets_stamp(&self) -> u64 {
         self.budgets_stamp
     }
@@ -270,14 +272,14 @@ impl Snapshot {
         *self.stamps.make_mut(node.index()) = next_stamp();
     }
 
-    /// Returns the taints of each interned taint set, in ID order.
+    /// Returns each distinct list of node taints, in the order of their interned IDs.
     pub(crate) fn taint_sets(&self) -> impl Iterator<Item = &[k8s_openapi::api::core::v1::Taint]> {
         let number = |id| u32::try_from(id).unwrap_or(u32::MAX);
         (0..self.taints.id_bound())
             .map(move |id| self.taints.value(number(id)).map_or(&[][..], TaintSet::taints))
     }
 
-    /// An exclusive upper bound on all taint set IDs.
+    /// Returns an exclusive upper bound on the IDs of the interned taint lists.
     pub(crate) fn taint_set_bound(&self) -> usize {
         self.taints.id_bound()
     }

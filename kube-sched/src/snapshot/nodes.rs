@@ -58,7 +58,7 @@ impl Snapshot {
         *self.labels.make_mut(index) = Arc::new(labels);
         *self.taint_sets.make_mut(index) = self.taints.acquire(&TaintSet(Arc::new(node.taints.clone())));
         for (image, size) in &node.images {
-            // As in upstream, the size reported by the first node is used if nodes disagree.
+            // As in upstream, the image size reported by the first node is used if nodes disagree.
             let (size, nodes) = self.images.get(image).copied().unwrap_or((*size, 0));
             self.images.insert(Arc::clone(image), (size, nodes + 1));
         }
@@ -91,7 +91,7 @@ impl Snapshot {
         self.free_if_empty(id, name);
     }
 
-    /// Returns a node's slot, allocating one if necessary.
+    /// Returns the ID of the named node, allocating one if necessary.
     pub(super) fn get_or_create_slot(&mut self, name: &Arc<str>) -> NodeId {
         if let Some(id) = self.by_name.get(name) {
             return *id;
@@ -103,7 +103,7 @@ impl Snapshot {
         id
     }
 
-    /// Frees a slot that has neither a node nor pods.
+    /// Frees a node ID once it has neither a Node nor pods.
     pub(super) fn free_if_empty(&mut self, id: NodeId, name: &str) {
         let empty = self.pods.get(id.index()).is_none_or(|pods| pods.is_empty());
         if empty && self.infos.get(id.index()).is_none_or(Option::is_none) {

@@ -6,12 +6,12 @@ use super::{AssignedPod, NodeId, NodeView, Snapshot};
 use crate::pod::PodInfo;
 use crate::resources::add_extended;
 
-/// The parts of a fork that a dry run updates when it removes or restores a pod.
+/// The snapshot state that a preemption dry run updates when it removes or restores a pod.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum UpdateScope {
-    /// Only the node, which suffices for node-local filters.
+pub(crate) enum DryRunUpdateScope {
+    /// Only the node is updated, which suffices for filters that read a single node.
     Node,
-    /// The node and the cluster-wide topology counts.
+    /// The node and the cluster-wide pod counts per topology domain are updated.
     Cluster,
 }
 
@@ -62,9 +62,9 @@ impl Snapshot {
         self.nominated.insert(node, pods);
     }
 
-    /// Withdraws a nomination.
+    /// Removes the pod with this key from the node that it is nominated to.
     pub fn withdraw_nomination(&mut self, key: &str) {
-        // There is almost never a nomination, so return before any copy-on-write.
+        // Pods are rarely nominated, so return early to avoid copying shared snapshot data.
         if self.nominations == 0 || self.nominated_nodes.get(key).is_none() {
             return;
         }
@@ -78,8 +78,8 @@ impl Snapshot {
         }
     }
 
-    /// Returns a fork in which the pods nominated to `node` with at least `pod`'s priority are assumed;
-    /// `None` if there are none.
+    /// Returns a copy of the snapshot in which the pods nominated to `node` with at least `pod`'s priority
+    /// are assumed; `None` if there are none.
     pub(crate) fn with_nominated(&self, pod: &PodInfo, node: NodeView<'_>) -> Option<Self> {
         if self.nominations == 0 {
             return None;
@@ -114,17 +114,17 @@ impl Snapshot {
 
     /// Temporarily removes a pod from a node for a dry run, keeping its assignment; [`resume`](Self::resume)
     /// restores it.
-    pub(crate) fn suspend(&mut self, node: NodeId, pod: &Arc<PodInfo>, scope: UpdateScope) {
+    pub(crate) fn suspend(&mut self, node: NodeId, pod: &Arc<PodInfo>, scope: DryRunUpdateScope) {
         self.adjust_pod(node, pod, scope, -1);
     }
 
     /// Restores a pod that `suspend` removed.
-    pub(crate) fn resume(&mut self, node: NodeId, pod: &Arc<PodInfo>, scope: UpdateScope) {
+    pub(crate) fn resume(&mut self, node: NodeId, pod: &Arc<PodInfo>, scope: DryRunUpdateScope) {
         self.adjust_pod(node, pod, scope, 1);
     }
 
-    fn adjust_pod(&mut self, node: NodeId, pod: &Arc<PodInfo>, scope: UpdateScope, sign: i64) {
-        if scope == UpdateScope::Cluster {
+    fn adjust_pod(&mut self, node: NodeId, pod: &Arc<PodInfo>, scope: DryRunUpdateScope, sign: i64) {
+        if scope == DryRunUpdateScope::Cluster {
             let assigned = self.pods_by_key.get(&pod.key);
             let holds = assigned.map_or_else(Arc::default, |assigned| Arc::clone(&assigned.tally_refs));
             self.tally_pod(node, pod, &holds, sign);
@@ -178,7 +178,8 @@ impl Snapshot {
             pod.terms().into_iter().flat_map(|terms| &terms.tallies).map(|(key, weight)| (key, *weight));
         let mut keys = own.chain(defaults.iter().map(|key| (key, 0))).peekable();
         if keys.peek().is_none() {
-            // Most pods reference no tallies, and share this empty slice.
+            // Most pods have no affinity terms or spread constraints and need no per-domain counters, so they
+            // share one empty slice.
             return Arc::default();
         }
         keys.map(|(key, weight)| (self.acquire_tally(key), weight)).collect()

@@ -167,7 +167,7 @@ pub struct Storage {
     csi_nodes: HashMap<String, Arc<CSINode>>,
     csi_drivers: HashMap<String, Arc<CSIDriver>>,
     capacities: HashMap<Arc<str>, Arc<CSIStorageCapacity>>,
-    /// The volume plans, by pod key.
+    /// The PVCs to bind or provision for each pod, by pod key.
     plans: HashMap<Arc<str>, Arc<VolumePlan>>,
 }
 
@@ -292,13 +292,14 @@ impl Storage {
         self.capacities.values().map(|capacity| &**capacity)
     }
 
-    /// The volume plan of the pod with this key.
+    /// Returns the PVCs to bind or provision for the pod with this key.
     #[must_use]
     pub fn plan(&self, pod: &str) -> Option<&Arc<VolumePlan>> {
         self.plans.get(pod)
     }
 
-    /// Sets the plan for the pod with this key: its PVs are assumed taken, and its PVCs have a selected node.
+    /// Assumes the volume bindings of the pod with this key: the chosen PVs count as taken, and the PVCs to
+    /// provision get `node` as their selected node.
     pub fn set_plan(&mut self, pod: Arc<str>, node: &str, plan: VolumePlan) {
         for claim in &plan.provisions {
             if let Some(claim) = self.claims.get_mut(&claim.key) {
@@ -308,7 +309,7 @@ impl Storage {
         self.plans.insert(pod, Arc::new(plan));
     }
 
-    /// Removes a pod's volume plan, whether it was cancelled or executed.
+    /// Forgets a pod's assumed volume bindings, whether they were cancelled or written to the API server.
     pub fn drop_plan(&mut self, pod: &str) {
         let Some(plan) = self.plans.remove(pod) else { return };
         for claim in &plan.provisions {
@@ -319,7 +320,7 @@ impl Storage {
         }
     }
 
-    /// Whether the PV is planned for some pod's PVC.
+    /// Whether the PV is assumed to be bound to some pod's PVC.
     #[must_use]
     pub fn is_planned(&self, volume: &str) -> bool {
         let mut bindings = self.plans.values().flat_map(|plan| &plan.bindings);
@@ -334,7 +335,7 @@ impl Snapshot {
         &self.storage
     }
 
-    /// Mutable access to the storage objects. Forks are unaffected.
+    /// Returns mutable access to the storage objects. Copies of the snapshot are unaffected.
     pub fn storage_mut(&mut self) -> &mut Storage {
         Arc::make_mut(&mut self.storage)
     }

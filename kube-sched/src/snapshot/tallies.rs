@@ -1,56 +1,57 @@
-//! Tallies: per-domain counts of the pods that affinity terms and spread constraints select, updated incrementally.
+//! Counters of the pods that affinity terms and spread constraints select in each topology domain, updated
+//! incrementally.
 //!
-//! A tally exists while an assigned pod references it. Pods of one template share it, so a scheduling cycle
-//! reads one column instead of scanning thousands of pods. An update touches only the affected tallies, which
-//! are indexed by a label that their pods must have.
+//! A counter (a "tally") exists while an assigned pod's terms need it. The pods of one workload share it, so
+//! a scheduling cycle reads one vector instead of scanning thousands of pods. An update touches only the
+//! affected counters, which are indexed by a label that their pods must have.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::column::CowColumn;
+use super::column::ChunkedCowVec;
 use super::label_index::label_hash;
 use super::{NodeId, Snapshot};
 use crate::pod::PodInfo;
 use crate::terms::{PodQuery, Role, TallyKey};
 
-/// The pod count in each topology domain for one `TallyKey`.
+/// The pod count in each topology domain, for one pod selector and topology key (a `TallyKey`).
 #[derive(Debug, Clone)]
-pub(crate) struct PodTally {
+pub(crate) struct PodDomainCounter {
     pub(super) key: TallyKey,
-    /// The index of the tally's topology in the snapshot.
+    /// The index of the topology key's domains in the snapshot.
     pub(super) topology: usize,
-    /// The number of assigned pods' terms that reference the tally.
+    /// The number of assigned pods' affinity terms and spread constraints that need this counter.
     pub(super) ref_count: usize,
-    pub(super) counts: CowColumn<i64>,
+    pub(super) counts: ChunkedCowVec<i64>,
     /// The sum over all domains.
     pub(super) total: i64,
 }
 
-/// All tallies of a snapshot, with their lookup indexes.
+/// All per-domain pod counters of a snapshot, with their lookup indexes.
 #[derive(Debug, Clone, Default)]
-pub(super) struct TallyIndex {
+pub(super) struct PodDomainCounterIndex {
     pub(super) ids: super::map::CowMap<TallyKey, u32>,
-    pub(super) all: CowColumn<Option<Arc<PodTally>>>,
-    free: CowColumn<u32>,
-    /// Tally IDs, by the hash of a label that every matching pod has.
+    pub(super) all: ChunkedCowVec<Option<Arc<PodDomainCounter>>>,
+    free: ChunkedCowVec<u32>,
+    /// The IDs of the pod counters, by the hash of a label that every matching pod has.
     by_label: super::map::CowMap<u64, Arc<Vec<u32>>>,
-    /// The IDs of the tallies whose query requires no specific label.
+    /// The IDs of the pod counters whose selector requires no specific label.
     unindexed: Arc<Vec<u32>>,
-    /// The number of tallies that depend on namespace labels.
+    /// The number of pod counters whose selector depends on namespace labels.
     namespace_selector_count: usize,
 }
 
 /// Per-domain pod counts that can be looked up by node.
 #[derive(Debug, Clone)]
-pub(crate) struct TopologyCounts {
-    slots: CowColumn<u32>,
-    counts: CowColumn<i64>,
+pub(crate) struct TopologyPodCounts {
+    slots: ChunkedCowVec<u32>,
+    counts: ChunkedCowVec<i64>,
     total: i64,
 }
 
-impl TopologyCounts {
-    /// Creates counts from each node's domain in `slots` and each domain's count.
-    pub(crate) fn new(slots: CowColumn<u32>, counts: CowColumn<i64>) -> Self {
+impl TopologyPodCounts {
+    /// Creates per-domain pod counts from each node's domain in `slots` and each domain's count.
+    pub(crate) fn new(slots: ChunkedCowVec<u32>, counts: ChunkedCowVec<i64>) -> Self {
         let total = counts.iter().sum();
         Self { slots, counts, total }
     }
@@ -73,24 +74,24 @@ impl TopologyCounts {
     }
 }
 
-/// Weighted sums of tallies, by the domains of one topology.
+/// Weighted sums of pod counts, for each domain of one topology key.
 #[derive(Debug, Clone)]
-pub(crate) struct TopologySums {
+pub(crate) struct WeightedDomainSums {
     topology: usize,
-    slots: CowColumn<u32>,
-    sums: SumsRepr,
+    slots: ChunkedCowVec<u32>,
+    sums: DomainSumsRepr,
 }
 
-/// The storage of `TopologySums`. A single tally is read in place, because there may be thousands of domains
-/// and only a few are looked up.
+/// The storage of `WeightedDomainSums`. A sum over a single pod counter reads that counter in place, because
+/// there may be thousands of domains and only a few are looked up.
 #[derive(Debug, Clone)]
-enum SumsRepr {
-    Scaled(CowColumn<i64>, i64),
+enum DomainSumsRepr {
+    Scaled(ChunkedCowVec<i64>, i64),
     Added(Vec<i64>),
 }
 
-impl SumsRepr {
-    fn add(&mut self, counts: &CowColumn<i64>, factor: i64, domains: usize) {
+impl DomainSumsRepr {
+    fn add(&mut self, counts: &ChunkedCowVec<i64>, factor: i64, domains: usize) {
         if let Self::Scaled(first, scale) = self {
             let mut sums: Vec<_> = first.iter().map(|count| count * *scale).collect();
             sums.resize(domains, 0);
@@ -104,20 +105,20 @@ impl SumsRepr {
     }
 }
 
-impl TopologySums {
+impl WeightedDomainSums {
     /// Returns the sum in a node's domain; zero if the node lacks the topology key.
     #[inline]
     pub(crate) fn at(&self, node: NodeId) -> i64 {
         let slot = (self.slots.at(node.index()) as usize).wrapping_sub(1);
         match &self.sums {
-            SumsRepr::Scaled(counts, factor) => counts.at(slot) * factor,
-            SumsRepr::Added(sums) => sums.get(slot).copied().unwrap_or_default(),
+            DomainSumsRepr::Scaled(counts, factor) => counts.at(slot) * factor,
+            DomainSumsRepr::Added(sums) => sums.get(slot).copied().unwrap_or_default(),
         }
     }
 }
 
-impl TallyIndex {
-    fn get(&self, id: u32) -> Option<&Arc<PodTally>> {
+impl PodDomainCounterIndex {
+    fn get(&self, id: u32) -> Option<&Arc<PodDomainCounter>> {
         self.all.get(id as usize)?.as_ref()
     }
 
@@ -131,8 +132,8 @@ impl TallyIndex {
         }
     }
 
-    /// Returns the tallies whose queries may match a pod, without duplicates.
-    fn candidates<'a>(&'a self, pod: &'a PodInfo) -> impl Iterator<Item = (u32, &'a Arc<PodTally>)> {
+    /// Returns the pod counters whose selectors may match a pod, without duplicates.
+    fn candidates<'a>(&'a self, pod: &'a PodInfo) -> impl Iterator<Item = (u32, &'a Arc<PodDomainCounter>)> {
         let labels = pod.labels().into_iter().flatten().filter(|_| self.all.len() > 0);
         let labels = labels.flat_map(|(key, value)| {
             [Some(pod.namespace()), None].map(|namespace| (namespace, &**key, &**value))
@@ -155,14 +156,15 @@ impl Snapshot {
             && query.terms.iter().all(|term| term.matches(namespace, pod.labels(), labels))
     }
 
-    /// Returns the counts of a tally, if the snapshot maintains it.
-    pub(crate) fn counts(&self, key: &TallyKey) -> Option<TopologyCounts> {
+    /// Returns the per-domain pod counts for `key`, if the snapshot maintains them.
+    pub(crate) fn counts(&self, key: &TallyKey) -> Option<TopologyPodCounts> {
         let tally = self.tallies.get(*self.tallies.ids.get(key)?)?;
         let slots = self.topologies.get(tally.topology)?.slots.clone();
-        Some(TopologyCounts { slots, counts: tally.counts.clone(), total: tally.total })
+        Some(TopologyPodCounts { slots, counts: tally.counts.clone(), total: tally.total })
     }
 
-    /// Returns the count of each domain of a maintained tally, in no particular order.
+    /// Returns the pod count of each topology domain for `key`, in no particular order. The snapshot must
+    /// maintain these counts.
     pub(crate) fn domain_counts(&self, key: &TallyKey) -> Vec<i64> {
         let tally = self.tallies.ids.get(key).and_then(|id| self.tallies.get(*id));
         let Some((tally, topology)) = tally.and_then(|t| Some((t, self.topologies.get(t.topology)?))) else {
@@ -171,27 +173,28 @@ impl Snapshot {
         topology.values.ids_in_use().map(|slot| tally.counts.at(slot as usize)).collect()
     }
 
-    /// Whether every node has this topology key. False if no tally uses the key.
+    /// Whether every node has this topology key. False if no pod counter uses the key.
     pub(crate) fn covers_all_nodes(&self, topology: &str) -> bool {
         let existing =
             self.topologies.iter().find(|existing| existing.ref_count > 0 && *existing.key == *topology);
         existing.is_some_and(|topology| topology.node_count == self.node_count())
     }
 
-    /// Returns each node's domain slot in a maintained topology, and an exclusive upper bound on the domain IDs.
-    pub(crate) fn domains(&self, topology: &str) -> Option<(CowColumn<u32>, usize)> {
+    /// Returns each node's domain ID plus one (zero without the label) for a topology key that is in use, and
+    /// an exclusive upper bound on the domain IDs.
+    pub(crate) fn domains(&self, topology: &str) -> Option<(ChunkedCowVec<u32>, usize)> {
         let existing =
             self.topologies.iter().find(|existing| existing.ref_count > 0 && *existing.key == *topology)?;
         Some((existing.slots.clone(), existing.values.id_bound()))
     }
 
-    /// Sums, by topology, the tallies of existing pods' terms that match `pod`, each multiplied by the
-    /// `factor` for its role.
+    /// Sums, per topology domain, the existing pods' affinity terms that match `pod`, each multiplied by the
+    /// `factor` for its kind of term.
     pub(crate) fn sum_existing_pod_terms(
         &self,
         pod: &PodInfo,
         factor: impl Fn(Role) -> i64,
-    ) -> Vec<TopologySums> {
+    ) -> Vec<WeightedDomainSums> {
         let mut sums = Vec::new();
         for (_, tally) in self.tallies.candidates(pod) {
             let factor =
@@ -203,26 +206,27 @@ impl Snapshot {
         sums
     }
 
-    /// Adds a maintained tally, multiplied by `factor`, to `sums`.
-    pub(crate) fn add_tally(&self, sums: &mut Vec<TopologySums>, key: &TallyKey, factor: i64) {
+    /// Adds the per-domain pod counts for `key`, multiplied by `factor`, to `sums`, if the snapshot maintains them.
+    pub(crate) fn add_tally(&self, sums: &mut Vec<WeightedDomainSums>, key: &TallyKey, factor: i64) {
         if let Some(tally) = self.tallies.ids.get(key).and_then(|id| self.tallies.get(*id)) {
             self.add_to(sums, tally, factor);
         }
     }
 
-    fn add_to(&self, sums: &mut Vec<TopologySums>, tally: &PodTally, factor: i64) {
+    fn add_to(&self, sums: &mut Vec<WeightedDomainSums>, tally: &PodDomainCounter, factor: i64) {
         let Some(topology) = self.topologies.get(tally.topology) else { return };
         match sums.iter_mut().find(|sums| sums.topology == tally.topology) {
             Some(existing) => existing.sums.add(&tally.counts, factor, topology.values.id_bound()),
-            None => sums.push(TopologySums {
+            None => sums.push(WeightedDomainSums {
                 topology: tally.topology,
                 slots: topology.slots.clone(),
-                sums: SumsRepr::Scaled(tally.counts.clone(), factor),
+                sums: DomainSumsRepr::Scaled(tally.counts.clone(), factor),
             }),
         }
     }
 
-    /// Returns a fork that maintains the tallies for all `keys`; `None` if this snapshot already does.
+    /// Returns a copy of the snapshot that maintains per-domain pod counts for all `keys`; `None` if this
+    /// snapshot already does.
     pub(crate) fn fork_with_tallies<'a>(&self, keys: impl IntoIterator<Item = &'a TallyKey>) -> Option<Self> {
         let mut fork: Option<Self> = None;
         for key in keys {
@@ -233,7 +237,8 @@ impl Snapshot {
         fork
     }
 
-    /// Takes a reference to a tally and returns its ID, computing the tally on first use.
+    /// Increments the reference count of the pod counter for `key` and returns its ID, counting the pods on
+    /// first use.
     pub(super) fn acquire_tally(&mut self, key: &TallyKey) -> u32 {
         if let Some(&id) = self.tallies.ids.get(key) {
             if let Some(tally) = self.tallies.all.make_mut(id as usize) {
@@ -242,8 +247,13 @@ impl Snapshot {
             return id;
         }
         let topology = self.acquire_topology(&key.topology);
-        let mut tally =
-            PodTally { key: key.clone(), topology, ref_count: 1, counts: CowColumn::default(), total: 0 };
+        let mut tally = PodDomainCounter {
+            key: key.clone(),
+            topology,
+            ref_count: 1,
+            counts: ChunkedCowVec::default(),
+            total: 0,
+        };
         if key.role == Role::Matching {
             self.count_from_scratch(&mut tally);
         }
@@ -263,7 +273,7 @@ impl Snapshot {
             .unwrap_or_else(|| self.nodes().map(|node| node.id()).collect())
     }
 
-    fn count_from_scratch(&self, tally: &mut PodTally) {
+    fn count_from_scratch(&self, tally: &mut PodDomainCounter) {
         let Some(topology) = self.topologies.get(tally.topology) else { return };
         for node in self.candidate_nodes(&tally.key.query) {
             let Some(slot) = topology.domain_of(node) else { continue };
@@ -294,8 +304,8 @@ impl Snapshot {
         self.release_topology(topology);
     }
 
-    /// Adds a pod to (or, by `sign`, removes it from) the tallies that it matches, and those in `own`, which
-    /// it references with a weight.
+    /// Adds a pod to the per-domain counters whose selectors match it, and adds the weights of its own terms
+    /// to the counters in `own`. A negative `sign` subtracts instead.
     pub(super) fn tally_pod(&mut self, node: NodeId, pod: &PodInfo, own: &[(u32, i64)], sign: i64) {
         let matching: Vec<u32> = self
             .tallies
@@ -320,7 +330,7 @@ impl Snapshot {
         }
     }
 
-    /// Removes the pods of `nodes` from the tallies, applies `change`, and adds them back.
+    /// Removes the pods of `nodes` from the per-domain counters, applies `change`, and adds them back.
     pub(super) fn with_recount(&mut self, nodes: &[NodeId], change: impl FnOnce(&mut Self)) {
         let pods: Vec<_> = nodes
             .iter()
@@ -358,7 +368,7 @@ impl Snapshot {
     fn change_namespace(&mut self, name: &str, change: impl FnOnce(&mut Self)) {
         let has_namespace = |pods: &Vec<Arc<PodInfo>>| pods.iter().any(|pod| pod.namespace() == name);
         let mut nodes = Vec::new();
-        // Without a namespace selector, no tally depends on namespace labels.
+        // Unless some term has a `namespaceSelector`, no pod count depends on namespace labels.
         if self.tallies.namespace_selector_count > 0 {
             let indices = 0..self.infos.len();
             nodes.extend(

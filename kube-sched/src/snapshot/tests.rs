@@ -15,12 +15,12 @@ type VisibleNodeState = (
 );
 
 /// Each image's size and number of nodes.
-type Images = BTreeMap<Arc<str>, (i64, u32)>;
+type ImageSizesAndNodeCounts = BTreeMap<Arc<str>, (i64, u32)>;
 
-/// Each tally's reference count, total, and counts by label value.
-type TallyStates = BTreeMap<crate::terms::TallyKey, (usize, i64, BTreeMap<Arc<str>, i64>)>;
+/// The reference count, total, and counts by label value of each per-domain pod counter.
+type PodCounterStates = BTreeMap<crate::terms::TallyKey, (usize, i64, BTreeMap<Arc<str>, i64>)>;
 
-fn tally_states(snapshot: &Snapshot) -> TallyStates {
+fn tally_states(snapshot: &Snapshot) -> PodCounterStates {
     let tallies = snapshot.tallies.all.iter().flatten();
     let facts = tallies.map(|tally| {
         let topology = &snapshot.topologies[tally.topology];
@@ -32,8 +32,10 @@ fn tally_states(snapshot: &Snapshot) -> TallyStates {
     facts.collect()
 }
 
-/// Returns all state visible to scheduling, keyed by name so that it is independent of slots and interned IDs.
-fn visible_state(snapshot: &Snapshot) -> (BTreeMap<String, VisibleNodeState>, Images, TallyStates) {
+/// Returns all state visible to scheduling, keyed by name so that it is independent of node IDs and interned IDs.
+fn visible_state(
+    snapshot: &Snapshot,
+) -> (BTreeMap<String, VisibleNodeState>, ImageSizesAndNodeCounts, PodCounterStates) {
     let nodes = snapshot.nodes().map(|view| {
         let mut pods: Vec<_> = view.pods().iter().map(|pod| Arc::clone(&pod.key)).collect();
         pods.sort();
@@ -80,7 +82,7 @@ fn pod(name: u8, node: Option<u8>, shape: u8) -> Arc<PodInfo> {
     Arc::new(PodInfo::parse(serde_json::from_value::<Pod>(pod).unwrap()).unwrap())
 }
 
-/// Returns pod affinity and topology spread constraints that vary with `shape`.
+/// Returns pod affinity and topology spread constraints, whose variant is chosen by the number `shape`.
 fn terms(shape: u8) -> (serde_json::Value, serde_json::Value) {
     let selector = serde_json::json!({"matchLabels": {"app": format!("a{}", shape % 2)}});
     let key = if shape.is_multiple_of(5) { "host" } else { "zone" };
@@ -213,7 +215,7 @@ proptest! {
 }
 
 #[test]
-fn snapshot_reuses_node_slots_and_interned_ids() {
+fn snapshot_reuses_freed_node_ids_and_interned_ids() {
     let mut snapshot = Snapshot::new();
     for round in 0..100_u8 {
         snapshot.upsert_node(node(round, round));
@@ -225,5 +227,5 @@ fn snapshot_reuses_node_slots_and_interned_ids() {
     assert_eq!(snapshot.infos.len(), 1);
     assert!(snapshot.label_values.id_bound() <= 2 && snapshot.taint_set_bound() <= 1);
     assert!(snapshot.tallies.all.len() <= 2 && snapshot.topologies.len() <= 1);
-    assert_eq!(tally_states(&snapshot), TallyStates::new());
+    assert_eq!(tally_states(&snapshot), PodCounterStates::new());
 }

@@ -15,7 +15,7 @@ pub struct LabelKey(pub(crate) u32);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LabelValue(pub(crate) u32);
 
-/// A node in a snapshot; reads straight from the columns.
+/// A read-only handle to a node in a snapshot; it copies none of the node's data.
 #[derive(Debug, Clone, Copy)]
 pub struct NodeView<'a> {
     pub(super) snapshot: &'a Snapshot,
@@ -80,7 +80,7 @@ impl<'a> NodeView<'a> {
         self.snapshot.taints.value(self.taint_set())
     }
 
-    /// The interned ID of the node's taint set.
+    /// Returns the interned ID of the node's list of taints.
     pub(crate) fn taint_set(&self) -> u32 {
         self.snapshot.taint_sets.at(self.id.index())
     }
@@ -93,7 +93,7 @@ impl<'a> NodeView<'a> {
         labels.get(found).map(|(_, value)| LabelValue(*value))
     }
 
-    /// The node's change stamp, which is renewed whenever the node or its pods change.
+    /// Returns the node's generation, which is renewed whenever the node or its pods change.
     pub(crate) fn stamp(&self) -> u64 {
         self.snapshot.stamps.at(self.id.index())
     }

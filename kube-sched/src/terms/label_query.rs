@@ -6,7 +6,7 @@ use std::sync::Arc;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
 
 /// An object's labels.
-type Labels = BTreeMap<String, String>;
+type LabelMap = BTreeMap<String, String>;
 
 /// A requirement on one label.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -36,7 +36,7 @@ impl LabelRequirement {
         })
     }
 
-    fn matches(&self, labels: Option<&Labels>) -> bool {
+    fn matches(&self, labels: Option<&LabelMap>) -> bool {
         let value = |key: &str| labels.and_then(|labels| labels.get(key)).map(String::as_str);
         let has = |key: &str, values: &[Arc<str>]| {
             value(key).is_some_and(|value| values.iter().any(|other| **other == *value))
@@ -86,7 +86,7 @@ impl LabelQuery {
     ///
     /// The API server also merges these requirements into the selectors of new pods. A key that the selector
     /// already has is skipped, so a pod that was relabeled keeps the value it was created with.
-    pub(crate) fn with_keys(mut self, keys: &[String], labels: Option<&Labels>, same: bool) -> Self {
+    pub(crate) fn with_keys(mut self, keys: &[String], labels: Option<&LabelMap>, same: bool) -> Self {
         for key in keys {
             let Some(value) = labels.and_then(|labels| labels.get(key)) else { continue };
             let named = |requirement: &LabelRequirement| match requirement {
@@ -109,7 +109,7 @@ impl LabelQuery {
 
     /// Whether the labels satisfy every requirement.
     #[must_use]
-    pub fn matches(&self, labels: Option<&Labels>) -> bool {
+    pub fn matches(&self, labels: Option<&LabelMap>) -> bool {
         self.0.iter().all(|requirement| requirement.matches(labels))
     }
 
@@ -141,7 +141,7 @@ mod tests {
         LabelQuery::parse(Some(&selector))
     }
 
-    fn labels(labels: Value) -> Labels {
+    fn labels(labels: Value) -> LabelMap {
         from_value(labels).unwrap()
     }
 

@@ -20,8 +20,8 @@ pub struct PodTerm {
 }
 
 impl PodTerm {
-    /// Whether a pod in `namespace` with `labels` matches; `namespace_labels` is called only when the name does not
-    /// decide.
+    /// Whether a pod in `namespace` with `labels` matches; `namespace_labels` is called only when the
+    /// namespace's name alone does not decide the match.
     pub fn matches<'a>(
         &self,
         namespace: &str,

@@ -8,27 +8,28 @@ use k8s_openapi::api::core::v1::{
 
 use super::{LabelQuery, PER_NODE, PodQuery, PodTerm};
 
-/// The kind of value that a tally sums in each topology domain.
+/// The kind of value that the snapshot sums in each topology domain: matching pods, or pods with an affinity term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Role {
-    /// The number of pods that match the query.
+    /// The number of pods that match the selector.
     Matching,
-    /// The number of pods with required anti-affinity to the matching pods.
+    /// The number of pods that have a required anti-affinity term with this selector.
     Repelled,
-    /// The number of pods with required affinity to the matching pods.
+    /// The number of pods that have a required affinity term with this selector.
     Attracted,
-    /// The weights of pods' preferred affinity to matching pods; negative for anti-affinity.
+    /// The sum of the weights of pods' preferred terms with this selector; anti-affinity weights are negative.
     Inclined,
 }
 
-/// Identifies a tally: a count, per topology domain, of the pods related to a query.
+/// Identifies a pod count that the snapshot keeps per topology domain, by pod selector, topology key and kind
+/// of count.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct TallyKey {
     /// The query that selects the matching pods.
     pub query: Arc<PodQuery>,
     /// The topology key, or [`PER_NODE`].
     pub topology: Arc<str>,
-    /// The relation between the counted pods and the query.
+    /// The kind of count: pods that match the selector, or pods that have an affinity term with it.
     pub role: Role,
 }
 
@@ -43,7 +44,7 @@ pub struct Term {
 }
 
 impl Term {
-    /// Returns the key of this term's tally for the given role.
+    /// Returns the key of the per-domain pod count of the given kind for this term.
     #[must_use]
     pub fn tally(&self, role: Role) -> TallyKey {
         TallyKey { query: Arc::clone(&self.query), topology: Arc::clone(&self.topology), role }
@@ -118,18 +119,18 @@ impl SpreadConstraint {
         }
     }
 
-    /// Returns the keys of the per-domain and per-node tallies that this constraint needs.
+    /// Returns the keys of the per-domain and per-node pod counts that this constraint needs.
     pub(crate) fn tallies(&self) -> impl Iterator<Item = TallyKey> {
         [self.by_domain(), self.by_node()].into_iter()
     }
 
-    /// The key of the tally of matching pods per domain.
+    /// Returns the key under which the snapshot counts this constraint's matching pods per topology domain.
     #[must_use]
     pub fn by_domain(&self) -> TallyKey {
         self.tally(Arc::clone(&self.topology))
     }
 
-    /// The key of the tally of matching pods per node.
+    /// Returns the key under which the snapshot counts this constraint's matching pods per node.
     #[must_use]
     pub fn by_node(&self) -> TallyKey {
         self.tally(PER_NODE.into())
@@ -161,7 +162,8 @@ pub struct PodTerms {
     pub preferred: Vec<WeightedTerm>,
     /// The topology spread constraints.
     pub spread: Vec<SpreadConstraint>,
-    /// The tallies that a snapshot maintains while the pod is assigned, each with the pod's own weight in it.
+    /// The per-domain pod counts that a snapshot maintains while the pod is assigned, each with the weight
+    /// that the pod itself adds.
     pub tallies: Vec<(TallyKey, i64)>,
 }
 
@@ -179,7 +181,8 @@ impl PodTerms {
         (!terms.tallies.is_empty()).then_some(terms)
     }
 
-    /// Returns the keys of the tallies for checking required affinity, one for each term's topology key.
+    /// Returns the keys of the per-domain pod counts for checking required affinity, one for each term's
+    /// topology key.
     pub fn company_tallies(&self) -> impl Iterator<Item = TallyKey> {
         let tally = |query: &Arc<PodQuery>, term: &Term| TallyKey {
             query: Arc::clone(query),

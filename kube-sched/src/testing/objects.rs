@@ -9,7 +9,7 @@ use crate::{Decision, NodeInfo, PodInfo};
 /// Deserializes an object from a JSON value.
 ///
 /// # Panics
-/// If the value does not deserialize as `T`.
+/// Panics if the value does not deserialize as `T`.
 #[must_use]
 pub fn parse<T: DeserializeOwned>(value: Value) -> T {
     serde_json::from_value(value).expect("the test's object is well-formed")
@@ -30,7 +30,7 @@ pub fn merge(target: &mut Value, extra: Value) {
 /// A node with 8 CPUs, 8 GiB of memory and room for 110 pods, with `extra` [merged](merge) in.
 ///
 /// # Panics
-/// If the merged object is not a valid Node.
+/// Panics if the merged object is not a valid Node.
 #[must_use]
 pub fn node(name: &str, extra: Value) -> NodeInfo {
     let allocatable = json!({"cpu": "8", "memory": "8Gi", "pods": "110"});
@@ -42,7 +42,7 @@ pub fn node(name: &str, extra: Value) -> NodeInfo {
 /// A pod in namespace `ns` with one container and its name as the UID, with `extra` [merged](merge) in.
 ///
 /// # Panics
-/// If the merged object is not a valid Pod.
+/// Panics if the merged object is not a valid Pod.
 #[must_use]
 pub fn pod(name: &str, extra: Value) -> PodInfo {
     let mut pod = json!({"metadata": {"name": name, "namespace": "ns", "uid": name}, "spec": {"containers": [{"name": "c"}]}});

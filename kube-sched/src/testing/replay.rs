@@ -63,7 +63,7 @@ impl Replay {
 
     /// Schedules all pods, preempting if necessary; the same seed gives the same placements.
     pub fn run(&self, profile: &Profile, seed: u64) -> Replayed {
-        let mut run = ReplayRun {
+        let mut run = WorkloadReplayState {
             snapshot: self.cluster.fork(),
             profile,
             rng: Rng::with_seed(seed),
@@ -77,14 +77,14 @@ impl Replay {
     }
 }
 
-struct ReplayRun<'a> {
+struct WorkloadReplayState<'a> {
     snapshot: Snapshot,
     profile: &'a Profile,
     rng: Rng,
     reuse: Reuse,
 }
 
-impl ReplayRun<'_> {
+impl WorkloadReplayState<'_> {
     fn schedule_pod(&mut self, pod: &PodInfo, replayed: &mut Replayed) {
         let decision = self.decide(pod, replayed);
         let Some(preemption) = decision.preemption.clone() else { return self.reuse.recycle(decision) };
@@ -93,7 +93,7 @@ impl ReplayRun<'_> {
         self.snapshot.nominate(Arc::new(pod.clone()), Arc::clone(&node));
         preemption.victims.iter().for_each(|victim| self.snapshot.remove_pod(victim));
         replayed.victims += preemption.victims.len();
-        // Retry with `nominatedNodeName` set, as the pod would come back from the API server.
+        // Schedule the preemptor again with `nominatedNodeName` set, as it would come back from the API server.
         let decision = self.decide(&pod.nominated_to(&node), replayed);
         self.reuse.recycle(decision);
     }

@@ -19,7 +19,7 @@ pub(crate) type RecordedWrite = (String, String, Value);
 struct FakeApiState {
     nodes: Vec<Value>,
     pods: Vec<Value>,
-    /// The objects of other kinds, by list path.
+    /// The objects of kinds other than Node and Pod, by list path.
     others: HashMap<&'static str, Vec<Value>>,
     written: Vec<RecordedWrite>,
     failures: HashMap<&'static str, u32>,
@@ -55,7 +55,7 @@ impl FakeApi {
         self.state.lock().written.clone()
     }
 
-    /// Waits for a write request that has not been waited for yet.
+    /// Waits until the fake API server has received a write request since the last call.
     pub(crate) async fn changed(&self) {
         self.changed.notified().await;
     }

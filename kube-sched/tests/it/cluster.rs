@@ -188,7 +188,8 @@ async fn unschedulable_pod_reports_reason_until_node_fits() {
         cluster.register_node(name, cpu).await;
         cluster.untaint(name).await;
     }
-    // Once this pod is bound, the scheduler has seen n2 untainted, and so also the earlier update of n1.
+    // Once the pod `first` is bound, the scheduler has seen node `n2` untainted, and so also the earlier
+    // update of `n1`.
     cluster.create("first", "3").await;
     assert_eq!(node_of(&cluster.wait_until_bound("first").await), Some("n2"));
 

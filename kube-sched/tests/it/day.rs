@@ -10,7 +10,7 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use crate::sim::{Faults, SimApi, key, milli_cpu};
+use crate::sim::{ApiFaultRates, SimApi, key, milli_cpu};
 
 const NODES: usize = 1000;
 const NODE_CPU: u64 = 4;
@@ -123,8 +123,8 @@ impl SoakSimulation {
             self.restart().await;
         }
         let bad = minute % 60 < 10;
-        let faults = Faults { conflict: 100, failure: 100, lost_response: 100, expired: 300 };
-        self.api.set_faults(if bad { faults } else { Faults::default() });
+        let faults = ApiFaultRates { conflict: 100, failure: 100, lost_response: 100, expired: 300 };
+        self.api.set_faults(if bad { faults } else { ApiFaultRates::default() });
         sleep(Duration::from_secs(60)).await;
     }
 
@@ -166,7 +166,7 @@ async fn soak_never_loses_double_binds_or_overcommits_pods() {
         simulation.run_minute(minute).await;
         assert_eq!(simulation.api.violations(), Vec::<String>::new(), "minute {minute}");
     }
-    simulation.api.set_faults(Faults::default());
+    simulation.api.set_faults(ApiFaultRates::default());
     sleep(Duration::from_secs(600)).await;
     assert_eq!(simulation.stuck_pods(), Vec::<String>::new());
     assert_eq!(simulation.pods_on_unknown_nodes(), Vec::<String>::new());

@@ -115,7 +115,8 @@ async fn dra_pod_waits_for_claim_class_and_device() {
     let cluster = TestCluster::start().await;
     cluster.ready_node("n", "4").await;
     cluster.create_with_device("p", "c").await;
-    // Once this pod is bound, the first has been processed. It is gated, so it gets no `PodScheduled` condition.
+    // Once the pod `plain` is bound, the scheduler has processed the earlier pod `p`. That pod is gated on
+    // its missing claim, so it gets no `PodScheduled` condition.
     cluster.create_with("plain", "100m", json!({})).await;
     cluster.wait_until_bound("plain").await;
     assert!(scheduled_condition(&cluster.pods().get("p").await.expect("it is there")).is_none());

@@ -134,7 +134,7 @@ async fn extender_scores_are_scaled_by_ten_times_weight() {
         weight,
         ..ExtenderConfig::default()
     };
-    // The plugins prefer the empty node, by a smaller margin than an extender can add.
+    // The Score plugins prefer the empty node, but by a smaller margin than an extender's score can add.
     let mut placed = pod("placed", "2", "default-scheduler");
     placed["spec"]["nodeName"] = "used".into();
     let nodes = || vec![node("empty", "4"), node("used", "4")];

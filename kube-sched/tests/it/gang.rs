@@ -14,7 +14,8 @@ fn config() -> Config {
     Settings::from_yaml(document, &Registry::default()).expect("valid").scheduler
 }
 
-/// Posts raw JSON, because the types after 1.35 have neither the Workload kind nor `workloadRef`.
+/// Posts raw JSON, because the `k8s-openapi` types after Kubernetes 1.35 have neither the Workload kind nor
+/// `workloadRef`.
 async fn post(cluster: &TestCluster, path: &str, object: Value) {
     let request = http::Request::post(path).header("content-type", "application/json");
     cluster

@@ -14,9 +14,9 @@ use crate::{node, pod, run_with, written};
 
 /// A Permit plugin that allows pods once three have a node, and rejects one pod by name.
 #[derive(Debug)]
-struct GangOfThree(WaitingPods);
+struct GangOfThreePermitPlugin(WaitingPods);
 
-impl Plugin for GangOfThree {
+impl Plugin for GangOfThreePermitPlugin {
     fn name(&self) -> &'static str {
         "Gang"
     }
@@ -26,7 +26,7 @@ impl Plugin for GangOfThree {
     }
 }
 
-impl Permit for GangOfThree {
+impl Permit for GangOfThreePermitPlugin {
     fn permit(&self, _: &Snapshot, binding: &Binding<'_>) -> Result<PermitDecision, Status> {
         if binding.pod.name() == "unloved" {
             return Err(Status::unschedulable("nobody loves it"));
@@ -42,7 +42,7 @@ impl Permit for GangOfThree {
 
 fn config() -> Config {
     let mut config = Config::default();
-    let gang = Arc::new(GangOfThree(config.waiting_pods.clone()));
+    let gang = Arc::new(GangOfThreePermitPlugin(config.waiting_pods.clone()));
     config.profiles[0].plugins.push(EnabledPlugin { plugin: gang, weight: 0 });
     config
 }

@@ -74,8 +74,8 @@ async fn concurrent_preemptors_do_not_retry_while_victims_terminate() {
         tokio::time::advance(Duration::from_secs(1)).await;
     }
     assert_eq!(api.counts(), (NODES, 3 * NODES), "pods bound, pods evicted");
-    // One attempt preempts and one binds. Some pods need a third, when another pod's victim requeues them
-    // just before their own last victim is gone.
+    // A preemptor normally takes two scheduling attempts: one to preempt and one to bind. Some need a third,
+    // when another pod's victim requeues them just before their own last victim is gone.
     let attempts = schedule_attempts(&registry);
     assert!(attempts <= 3 * NODES, "{attempts} attempts");
     assert_eq!(api.violations(), Vec::<String>::new());

@@ -17,11 +17,11 @@ use kube::client::Body;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-type SimResponse = Response<UnsyncBoxBody<Bytes, Infallible>>;
+type SimApiResponse = Response<UnsyncBoxBody<Bytes, Infallible>>;
 
 /// Probabilities of the injected faults, in per mille.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Faults {
+pub(crate) struct ApiFaultRates {
     /// A binding is rejected with 409 Conflict.
     pub(crate) conflict: u32,
     /// A write fails before it takes effect.
@@ -33,12 +33,12 @@ pub(crate) struct Faults {
 }
 
 #[derive(Debug)]
-struct SimState {
+struct SimApiState {
     version: u64,
     objects: BTreeMap<(&'static str, String), Value>,
     history: Vec<(u64, &'static str, Value)>,
     watches: Vec<(&'static str, UnboundedSender<Bytes>)>,
-    faults: Faults,
+    faults: ApiFaultRates,
     /// The simulated write latency, as a number of yields to other tasks.
     write_yields: u32,
     rng: Rng,
@@ -49,7 +49,7 @@ struct SimState {
 
 /// The simulated API server. Clones share its state.
 #[derive(Debug, Clone)]
-pub(crate) struct SimApi(Arc<Mutex<SimState>>);
+pub(crate) struct SimApi(Arc<Mutex<SimApiState>>);
 
 const KINDS: [&str; 2] = ["nodes", "pods"];
 
@@ -71,12 +71,12 @@ pub(crate) fn milli_cpu(pod: &Value) -> u64 {
 
 impl SimApi {
     pub(crate) fn new(seed: u64) -> Self {
-        Self(Arc::new(Mutex::new(SimState {
+        Self(Arc::new(Mutex::new(SimApiState {
             version: 1,
             objects: BTreeMap::new(),
             history: Vec::new(),
             watches: Vec::new(),
-            faults: Faults::default(),
+            faults: ApiFaultRates::default(),
             write_yields: 0,
             rng: Rng::with_seed(seed),
             violations: Vec::new(),
@@ -90,7 +90,7 @@ impl SimApi {
         Client::new(tower::service_fn(move |request| api.clone().serve(request)), "default")
     }
 
-    pub(crate) fn set_faults(&self, faults: Faults) {
+    pub(crate) fn set_faults(&self, faults: ApiFaultRates) {
         self.0.lock().faults = faults;
     }
 
@@ -130,7 +130,7 @@ impl SimApi {
         (state.bound, state.evicted)
     }
 
-    async fn serve(self, request: Request<Body>) -> Result<SimResponse, Infallible> {
+    async fn serve(self, request: Request<Body>) -> Result<SimApiResponse, Infallible> {
         let (parts, body) = request.into_parts();
         let body = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
         let body: Value = serde_json::from_slice(&body).unwrap_or_default();
@@ -152,7 +152,7 @@ impl SimApi {
     }
 }
 
-impl SimState {
+impl SimApiState {
     fn should_inject(&mut self, per_mille: u32) -> bool {
         self.rng.u32(..1000) < per_mille
     }
@@ -181,14 +181,14 @@ impl SimState {
         self.broadcast(kind, "DELETED", object);
     }
 
-    fn error_response(&self, code: StatusCode, message: &str) -> SimResponse {
+    fn error_response(&self, code: StatusCode, message: &str) -> SimApiResponse {
         json_response(
             code,
             &json!({"kind": "Status", "status": "Failure", "message": message, "reason": "", "code": code.as_u16()}),
         )
     }
 
-    fn list(&self, kind: &'static str) -> SimResponse {
+    fn list(&self, kind: &'static str) -> SimApiResponse {
         let items: Vec<_> =
             self.objects.iter().filter(|((k, _), _)| *k == kind).map(|(_, object)| object).collect();
         json_response(
@@ -197,7 +197,7 @@ impl SimState {
         )
     }
 
-    fn watch(&mut self, kind: &'static str, query: &str) -> SimResponse {
+    fn watch(&mut self, kind: &'static str, query: &str) -> SimApiResponse {
         if self.should_inject(self.faults.expired) {
             return self.error_response(StatusCode::GONE, "too old resource version");
         }
@@ -214,7 +214,7 @@ impl SimState {
         Response::new(StreamBody::new(frames).boxed_unsync())
     }
 
-    fn write(&mut self, method: &Method, path: &str, body: &Value) -> SimResponse {
+    fn write(&mut self, method: &Method, path: &str, body: &Value) -> SimApiResponse {
         if self.should_inject(self.faults.failure) {
             return self.error_response(StatusCode::INTERNAL_SERVER_ERROR, "injected");
         }
@@ -282,7 +282,7 @@ impl SimState {
     }
 }
 
-fn json_response(status: StatusCode, body: &Value) -> SimResponse {
+fn json_response(status: StatusCode, body: &Value) -> SimApiResponse {
     let mut response = Response::new(Full::from(body.to_string()).boxed_unsync());
     *response.status_mut() = status;
     response

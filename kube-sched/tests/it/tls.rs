@@ -61,8 +61,8 @@ async fn start_extender(server: &Pki) -> TlsExtender {
     TlsExtender { address, client_names, shutdown }
 }
 
-/// Schedules a pod with the extender at `url` and the `tlsConfig` in `tls`. Waits for a POST to `done` and
-/// returns the bodies posted there.
+/// Schedules a pod with the extender at `url` and the `tlsConfig` in `tls`. Waits for a POST to the API path
+/// `done`, and returns the bodies posted there.
 async fn schedule(url: &str, tls: Value, done: &str) -> (FakeApi, Vec<Value>) {
     let document = json!({"apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration",
         "extenders": [{"urlPrefix": url, "filterVerb": "filter", "nodeCacheCapable": true, "enableHTTPS": true, "tlsConfig": tls}]});
@@ -131,7 +131,7 @@ async fn extender_receives_scheduler_client_certificate() {
     let Identity { cert_pem, key_pem } = trusted_ca.client("scheduler", &subject).expect("an identity");
     let data = json!({"caData": base64(trusted_ca.ca_pem()), "certData": base64(&cert_pem), "keyData": base64(&key_pem)});
     schedule(&url, data, "/binding").await;
-    // Repeat with the certificate and key files that the CA wrote.
+    // Repeat the test with the client certificate and key given as files instead of inline data.
     let file = |name: &str| trusted_ca.dir().join(name).display().to_string();
     let files = json!({"caFile": file("ca.crt"), "certFile": file("scheduler.crt"), "keyFile": file("scheduler.key")});
     schedule(&url, files, "/binding").await;

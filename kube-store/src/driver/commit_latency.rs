@@ -1,17 +1,19 @@
-//! Tracks commit latency to decide whether a task may commit inline.
+//! Tracks commit latency to decide whether a writing task may commit inline, on its own thread, instead of on
+//! the commit thread.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// The maximum mean latency at which a task may commit inline.
+/// The maximum mean commit latency at which a task may commit on its own tokio worker.
 const MAX_INLINE_LATENCY: Duration = Duration::from_micros(250);
-/// The initial latency estimate. It is high so that a slow disk never blocks a task.
+/// The initial estimate of the commit latency. It is high, so that no task blocks on a commit before the disk
+/// has proven fast.
 const INITIAL_LATENCY_NANOS: u64 = u64::MAX / 8;
 
-/// A moving average of commit latency, in nanoseconds. Only the current committer updates it, so updates
-/// never race.
+/// A moving average of commit latency, in nanoseconds. Only the thread that is committing updates it, so
+/// updates never race.
 #[derive(Debug)]
 pub(crate) struct CommitLatency(AtomicU64);
 

@@ -32,7 +32,7 @@ use parking_lot::{Condvar, Mutex};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::{CommitLatency, DriverShared};
+use super::{CommitLatency, MvccDriverState};
 use crate::engine::{Batch, Engine};
 use crate::{Error, Result};
 
@@ -41,10 +41,10 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The group commit state shared by callers and the commit thread.
 #[derive(Debug)]
-pub(super) struct Journal {
+pub(super) struct GroupCommitter {
     queue: Mutex<CommitQueue>,
     wake: Condvar,
-    /// Used by the current committer; `None` once the journal is closed.
+    /// The engine and its batch, used by the thread that is committing; `None` once the store is closed.
     writer: Mutex<Option<BatchWriter>>,
     disk_bytes: AtomicU64,
     latency: CommitLatency,
@@ -59,7 +59,7 @@ struct CommitQueue {
     stop: bool,
 }
 
-/// The party that currently has the right to commit.
+/// The thread that currently has the exclusive right to commit: a caller's, the commit thread, or none.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 enum CommitOwner {
     #[default]
@@ -68,20 +68,20 @@ enum CommitOwner {
     Thread,
 }
 
-/// How a caller gets its change committed.
+/// The way in which a writing task's change gets committed to disk.
 #[derive(Debug)]
 pub(super) enum PendingCommit<'a> {
-    /// The caller waits for another committer.
+    /// The writing task waits for another task or the commit thread to commit its change.
     Wait(oneshot::Receiver<Result<()>>),
-    /// The caller commits inline.
+    /// The writing task commits the batch itself, on its own thread.
     Inline(CommitPermit<'a>),
 }
 
 /// The exclusive right and obligation to commit. Dropping it hands the commit to the commit thread.
 #[derive(Debug)]
-pub(super) struct CommitPermit<'a>(&'a Journal);
+pub(super) struct CommitPermit<'a>(&'a GroupCommitter);
 
-impl Journal {
+impl GroupCommitter {
     pub(super) fn new(engine: Box<dyn Engine>) -> Self {
         Self {
             queue: Mutex::default(),
@@ -115,7 +115,8 @@ impl Journal {
         PendingCommit::Wait(receiver)
     }
 
-    /// Returns the size on disk in bytes. During a commit, returns a cached value from some commits ago.
+    /// Returns the size on disk in bytes. While a commit is in progress, returns a cached value that may be
+    /// several commits old.
     pub(super) fn disk_bytes(&self) -> u64 {
         let now =
             self.writer.try_lock().and_then(|slot| slot.as_ref().map(|writer| writer.engine.disk_bytes()));
@@ -123,12 +124,13 @@ impl Journal {
     }
 
     /// Runs one step of defragmentation and returns whether there is more to do. Blocks.
-    pub(super) fn shrink(&self, shared: &DriverShared) -> Result<bool> {
+    pub(super) fn shrink(&self, shared: &MvccDriverState) -> Result<bool> {
         let mut slot = self.writer.lock();
         if let Some(failure) = shared.state.read().failure() {
             return Err(failure.clone());
         }
-        // The writer is not put back if the engine panics, because its state is then unknown.
+        // The `BatchWriter` is dropped rather than put back if the engine panics, because the engine's state
+        // is then unknown.
         let mut writer = slot.take().ok_or_else(Error::closed)?;
         let outcome = writer.engine.shrink().map_err(Error::storage);
         if let Err(error) = &outcome {
@@ -174,10 +176,11 @@ impl Journal {
         }
     }
 
-    /// Commits all applied changes, publishes them, and notifies the waiting callers.
-    fn commit(&self, shared: &DriverShared) -> Result<()> {
+    /// Commits all applied changes, makes them visible to reads and watches, and notifies the waiting callers.
+    fn commit(&self, shared: &MvccDriverState) -> Result<()> {
         let mut slot = self.writer.lock();
-        // The writer is not put back if the engine panics, because its state is then unknown.
+        // The `BatchWriter` is dropped rather than put back if the engine panics, because the engine's state
+        // is then unknown.
         let Some(mut writer) = slot.take() else {
             let mut queue = self.queue.lock();
             (queue.stop, queue.waiting) = (true, Vec::new());
@@ -210,13 +213,13 @@ impl Journal {
         drop(slot);
         woken.into_iter().for_each(std::task::Waker::wake);
         for caller in waiting {
-            // The caller may have been cancelled.
+            // Ignore the send error: the task waiting for this commit may have been cancelled.
             let _ = caller.send(outcome.clone());
         }
         outcome
     }
 
-    fn write(&self, shared: &DriverShared, writer: &mut BatchWriter) -> Result<()> {
+    fn write(&self, shared: &MvccDriverState, writer: &mut BatchWriter) -> Result<()> {
         if let Some(failure) = shared.state.read().failure().filter(|_| !writer.stalled) {
             return Err(failure.clone());
         }
@@ -248,8 +251,8 @@ impl Journal {
 }
 
 impl CommitPermit<'_> {
-    /// Commits all applied changes inline.
-    pub(super) fn commit(self, shared: &DriverShared) -> Result<()> {
+    /// Commits all applied changes on the calling thread.
+    pub(super) fn commit(self, shared: &MvccDriverState) -> Result<()> {
         let outcome = self.0.commit(shared);
         self.0.release_permit();
         std::mem::forget(self);
@@ -267,8 +270,8 @@ impl Drop for CommitPermit<'_> {
 
 /// Spawns the commit thread.
 pub(super) fn spawn_commit_thread(
-    shared: Arc<DriverShared>,
-    journal: Arc<Journal>,
+    shared: Arc<MvccDriverState>,
+    journal: Arc<GroupCommitter>,
 ) -> io::Result<JoinHandle<()>> {
     let committer = CommitThread { shared, journal };
     std::thread::Builder::new().name("kube-store".into()).spawn(move || committer.run())
@@ -285,14 +288,14 @@ struct BatchWriter {
 }
 
 struct CommitThread {
-    shared: Arc<DriverShared>,
-    journal: Arc<Journal>,
+    shared: Arc<MvccDriverState>,
+    journal: Arc<GroupCommitter>,
 }
 
 impl CommitThread {
     fn run(self) {
         while self.journal.wait_for_work() {
-            // Waiting callers have already received the error.
+            // Ignore a failed commit here: the tasks waiting for it have already received the error.
             let _ = self.journal.commit(&self.shared);
             self.journal.release_permit();
         }

@@ -11,12 +11,12 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::DriverShared;
+use super::MvccDriverState;
 use crate::mvcc::MvccState;
 use crate::{AutoCompaction, Revision};
 
 /// Runs the maintenance loop until the store is dropped or `stop` is cancelled.
-pub(super) async fn run(shared: Weak<DriverShared>, wake: Arc<Notify>, stop: CancellationToken) {
+pub(super) async fn run(shared: Weak<MvccDriverState>, wake: Arc<Notify>, stop: CancellationToken) {
     let mut task = MaintenanceTask::default();
     loop {
         let next = match shared.upgrade() {
@@ -57,7 +57,7 @@ struct MaintenanceTask {
 
 impl MaintenanceTask {
     /// Runs all work that is due and returns the next deadline.
-    async fn tick(&mut self, shared: &DriverShared, now: Instant) -> Option<Instant> {
+    async fn tick(&mut self, shared: &MvccDriverState, now: Instant) -> Option<Instant> {
         let lease = expire_leases(shared, now).await;
         let compaction = match shared.config.auto_compaction {
             AutoCompaction::Off => None,
@@ -74,13 +74,14 @@ impl MaintenanceTask {
 
     async fn compact_by_age(
         &mut self,
-        shared: &DriverShared,
+        shared: &MvccDriverState,
         age: Duration,
         now: Instant,
     ) -> Option<Instant> {
         let period = age / 10;
         if self.next_sample.is_none_or(|at| at <= now) {
-            // Set the flag before reading the revision, so that any later write wakes this task.
+            // Set `maintenance_idle` before reading the revision, so that any later write wakes the
+            // maintenance task.
             shared.maintenance_idle.store(true, Ordering::Relaxed);
             let (newest, compacted) = {
                 let state = shared.state.read();
@@ -112,7 +113,7 @@ impl MaintenanceTask {
     }
 
     /// Checkpoints the remaining TTL of leases that outlive the checkpoint interval.
-    async fn checkpoint_leases(&mut self, shared: &DriverShared, now: Instant) -> Option<Instant> {
+    async fn checkpoint_leases(&mut self, shared: &MvccDriverState, now: Instant) -> Option<Instant> {
         let interval = shared.config.lease_checkpoints?;
         #[cfg(feature = "raft")]
         if shared.replicated.is_enabled() {
@@ -139,7 +140,7 @@ impl MaintenanceTask {
         self.next_checkpoint
     }
 
-    fn notify_progress(&mut self, shared: &DriverShared, now: Instant) -> Option<Instant> {
+    fn notify_progress(&mut self, shared: &MvccDriverState, now: Instant) -> Option<Instant> {
         let mut hub = shared.watchers.lock();
         let wakers = match self.next_progress {
             Some(at) if at <= now => hub.request_progress_all(),
@@ -154,7 +155,7 @@ impl MaintenanceTask {
     }
 }
 
-async fn compact_by_revisions(shared: &DriverShared, keep: u64) {
+async fn compact_by_revisions(shared: &MvccDriverState, keep: u64) {
     let target = {
         let state = shared.state.read();
         if !exceeds_retention(&state, keep) {
@@ -165,21 +166,21 @@ async fn compact_by_revisions(shared: &DriverShared, keep: u64) {
     compact(shared, target).await;
 }
 
-async fn compact(shared: &DriverShared, revision: Revision) {
+async fn compact(shared: &MvccDriverState, revision: Revision) {
     #[cfg(feature = "raft")]
     if shared.replicated.compact(revision) {
         return;
     }
     match shared.compact(revision).await {
         Ok(()) => tracing::debug!(revision, "compacted history"),
-        // Either a concurrent compaction went further, which is fine, or the store has failed, which every
-        // write reports.
+        // A failed auto-compaction is only logged: either a concurrent compaction went further, or the store
+        // has failed, which every write reports.
         Err(error) => tracing::debug!(revision, %error, "auto-compaction failed"),
     }
 }
 
 /// Revokes expired leases and returns the next expiry time.
-async fn expire_leases(shared: &DriverShared, now: Instant) -> Option<Instant> {
+async fn expire_leases(shared: &MvccDriverState, now: Instant) -> Option<Instant> {
     #[cfg(feature = "raft")]
     if shared.replicated.is_enabled() {
         return None;
@@ -189,7 +190,7 @@ async fn expire_leases(shared: &DriverShared, now: Instant) -> Option<Instant> {
         if at > now {
             return Some(at);
         }
-        // Check again under the write lock, because the lease may have been renewed.
+        // Check the lease's expiry again under the write lock, because it may have been renewed.
         let revoke = |state: &mut MvccState| match state.next_lease_expiry() {
             Some((at, due)) if at <= now && due == id => state.revoke(id).map(drop),
             _ => Ok(()),

@@ -22,10 +22,10 @@ use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 pub(crate) use self::commit_latency::CommitLatency;
-use self::journal::{Journal, PendingCommit};
+use self::journal::{GroupCommitter, PendingCommit};
 use self::watcher_registry::WatcherRegistry;
 use crate::engine::Engine;
-use crate::mvcc::{self, CountCache, MvccState, RangeScan, SubRevisionScan};
+use crate::mvcc::{self, MvccState, RangeCountCache, RangeScan, SubRevisionScan};
 use crate::{
     AutoCompaction, Config, Error, LeaseRequest, LeaseResponse, RangeRequest, RangeResponse, Result,
     Revision, Store, StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchStream,
@@ -36,23 +36,24 @@ const ITEMS_PER_LOCK: usize = 1024;
 
 /// A running store. Dropping it stops its maintenance task and commit thread, and ends its watches.
 #[derive(Debug)]
-pub(crate) struct Driver {
-    shared: Arc<DriverShared>,
+pub(crate) struct MvccDriver {
+    shared: Arc<MvccDriverState>,
     committer: Option<JoinHandle<()>>,
     _stop: DropGuard,
 }
 
 /// The state that the driver shares with its tasks and watchers.
 #[derive(Debug)]
-pub(crate) struct DriverShared {
+pub(crate) struct MvccDriverState {
     state: RwLock<MvccState>,
     watchers: Mutex<WatcherRegistry>,
     config: Config,
-    /// The journal that persists changes; `None` for in-memory and replicated stores.
-    journal: Option<Arc<Journal>>,
+    /// The group committer that persists changes; `None` for in-memory and replicated stores.
+    journal: Option<Arc<GroupCommitter>>,
     rng: Mutex<fastrand::Rng>,
-    counts: Mutex<CountCache>,
-    /// A copy of the state's metadata records version, readable without the state lock.
+    counts: Mutex<RangeCountCache>,
+    /// A copy of the change counter of the metadata records (server state outside the keyspace), readable
+    /// without the state lock.
     records_version: AtomicU64,
     /// Wakes the maintenance task.
     wake_maintenance: Arc<Notify>,
@@ -60,10 +61,10 @@ pub(crate) struct DriverShared {
     maintenance_idle: AtomicBool,
     /// Set if Raft, rather than the maintenance task, expires leases and compacts history.
     #[cfg(feature = "raft")]
-    replicated: replicated::Replicated,
+    replicated: replicated::ReplicationHooks,
 }
 
-impl Driver {
+impl MvccDriver {
     /// Starts a store without persistence. Lease expiry and auto-compaction only work if this is called
     /// within a tokio runtime.
     pub(crate) fn start(state: MvccState, config: Config) -> Self {
@@ -72,7 +73,7 @@ impl Driver {
 
     /// Starts a store that persists its changes in `engine`.
     pub(crate) fn start_durable(state: MvccState, config: Config, engine: Box<dyn Engine>) -> Result<Self> {
-        let journal = Arc::new(Journal::new(engine));
+        let journal = Arc::new(GroupCommitter::new(engine));
         let mut driver = Self::with_journal(state, config, Some(journal.clone()));
         let committer =
             journal::spawn_commit_thread(driver.shared.clone(), journal).map_err(Error::storage)?;
@@ -80,12 +81,12 @@ impl Driver {
         Ok(driver)
     }
 
-    fn with_journal(mut state: MvccState, config: Config, journal: Option<Arc<Journal>>) -> Self {
+    fn with_journal(mut state: MvccState, config: Config, journal: Option<Arc<GroupCommitter>>) -> Self {
         if config.pack {
             state.pack_all();
         }
         let rng = config.seed.map_or_else(fastrand::Rng::new, fastrand::Rng::with_seed);
-        let shared = Arc::new(DriverShared {
+        let shared = Arc::new(MvccDriverState {
             state: RwLock::new(state),
             watchers: Mutex::default(),
             config,
@@ -96,7 +97,7 @@ impl Driver {
             wake_maintenance: Arc::default(),
             maintenance_idle: AtomicBool::new(false),
             #[cfg(feature = "raft")]
-            replicated: replicated::Replicated::default(),
+            replicated: replicated::ReplicationHooks::default(),
         });
         let stop = CancellationToken::new();
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
@@ -115,7 +116,7 @@ impl Driver {
     }
 }
 
-impl Drop for Driver {
+impl Drop for MvccDriver {
     fn drop(&mut self) {
         if let (Some(journal), Some(committer)) = (&self.shared.journal, self.committer.take()) {
             journal.stop();
@@ -127,13 +128,13 @@ impl Drop for Driver {
     }
 }
 
-impl DriverShared {
+impl MvccDriverState {
     /// Applies `change` to the state and returns once the result is durable and visible.
     async fn write<T>(&self, change: impl FnOnce(&mut MvccState) -> Result<T>) -> Result<T> {
         let (output, durable) = self.apply(change)?;
         match durable {
             None => {}
-            // The commit thread drops the remaining senders when it exits.
+            // The commit thread drops the remaining senders when it exits, so this wait for the commit cannot hang.
             Some(PendingCommit::Wait(durable)) => durable.await.unwrap_or_else(|_| Err(Error::closed()))?,
             Some(PendingCommit::Inline(permit)) => {
                 // Yield so that other tasks' writes join this batch.
@@ -188,8 +189,8 @@ impl DriverShared {
         woken
     }
 
-    /// Compresses twice as many revisions as have become visible after `before`, so that compression also
-    /// catches up after a snapshot is installed.
+    /// If compression is enabled, compresses the values of two old revisions for each revision published
+    /// after `before`, so that it catches up after a Raft snapshot is installed.
     fn pack(&self, state: &mut MvccState, before: Revision) {
         if self.config.pack {
             state.pack(usize::try_from(2 * (state.visible() - before)).unwrap_or(0).min(ITEMS_PER_LOCK));
@@ -238,7 +239,8 @@ impl DriverShared {
         }
     }
 
-    /// Collects the sub-revisions at `revision` in steps, releasing the lock in between.
+    /// Returns the sub-revision of each key that was changed in `revision`. Scans in steps, releasing the
+    /// lock in between.
     async fn sub_revisions(&self, revision: Revision) -> Result<BTreeMap<Bytes, u32>> {
         let mut places = SubRevisionScan::new(revision);
         while !places.step(&self.state.read(), ITEMS_PER_LOCK)? {
@@ -270,7 +272,7 @@ impl DriverShared {
 }
 
 #[async_trait]
-impl Store for Driver {
+impl Store for MvccDriver {
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
         mvcc::check_range(&request, &self.shared.config)?;
         self.shared.range(request).await
@@ -301,7 +303,8 @@ impl Store for Driver {
         match request {
             LeaseRequest::Grant { id, ttl } => shared.grant(id, ttl).await,
             LeaseRequest::Revoke { id } => shared.write(|state| state.revoke(id)).await,
-            // A renewal is persisted only if the lease has a checkpoint, which must not come back after a crash.
+            // A lease renewal is persisted only if the lease has a TTL checkpoint, because a crash must not
+            // restore that stale TTL.
             LeaseRequest::KeepAlive { id } if shared.state.read().has_lease_checkpoint(id) => {
                 shared.write(|state| state.keep_alive(id, Instant::now())).await
             }
@@ -340,7 +343,8 @@ impl Store for Driver {
         let Some(journal) = &self.shared.journal else { return Ok(()) };
         loop {
             let (journal, shared) = (journal.clone(), self.shared.clone());
-            // Each step blocks, so it runs on the blocking pool. Commits can proceed between steps.
+            // Each defragmentation step blocks, so it runs on tokio's blocking pool. Commits can proceed
+            // between steps.
             let step = tokio::task::spawn_blocking(move || journal.shrink(&shared));
             if !step.await.map_err(|_| Error::closed())?? {
                 return Ok(());
@@ -363,12 +367,13 @@ impl Store for Driver {
     }
 }
 
-/// Implements [`Store`] for a newtype around a [`Driver`].
+/// Implements [`Store`] for a newtype around a [`MvccDriver`].
 macro_rules! delegate {
     ($store:ty) => {
         #[async_trait]
         impl Store for $store {
-            // The hot methods return the driver's futures directly, to avoid boxing them twice.
+            // The frequently called `Store` methods return the driver's futures directly, to avoid boxing
+            // them twice.
             fn range<'a, 'async_trait>(
                 &'a self,
                 request: RangeRequest,

@@ -6,21 +6,21 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::{Driver, DriverShared};
+use super::{MvccDriver, MvccDriverState};
 use crate::mvcc::MvccState;
 use crate::{Config, Error, Result, Revision, TxnRequest};
 
 /// A callback that requests compaction up to a revision.
-pub(crate) type Compactor = Box<dyn Fn(Revision) + Send + Sync>;
+pub(crate) type CompactionCallback = Box<dyn Fn(Revision) + Send + Sync>;
 
 /// Whether the state is replicated, and the callback for proposing compactions.
 #[derive(Default)]
-pub(super) struct Replicated {
+pub(super) struct ReplicationHooks {
     is_enabled: OnceLock<()>,
-    compactor: OnceLock<Compactor>,
+    compactor: OnceLock<CompactionCallback>,
 }
 
-impl Replicated {
+impl ReplicationHooks {
     pub(super) fn is_enabled(&self) -> bool {
         self.is_enabled.get().is_some()
     }
@@ -35,8 +35,8 @@ impl Replicated {
     }
 }
 
-impl Driver {
-    /// Starts a driver for a state that is changed only through [`Driver::with_state`].
+impl MvccDriver {
+    /// Starts a driver for a state that is changed only through [`MvccDriver::with_state`].
     pub(crate) fn start_replicated(state: MvccState, config: Config) -> Self {
         let driver = Self::with_journal(state, config, None);
         driver.shared.replicated.is_enabled.get_or_init(|| ());
@@ -44,7 +44,7 @@ impl Driver {
     }
 
     /// Sets the callback that is invoked when auto-compaction is due.
-    pub(crate) fn set_compactor(&self, compactor: Compactor) {
+    pub(crate) fn set_compactor(&self, compactor: CompactionCallback) {
         let _ = self.shared.replicated.compactor.set(compactor);
     }
 
@@ -76,13 +76,13 @@ impl Driver {
         self.shared.state.read().check_space(request, &self.shared.config)
     }
 
-    /// Rejects metadata record writes that would exceed the quota.
+    /// Rejects writes of metadata records (server state outside the keyspace) that would exceed the quota.
     pub(crate) fn check_records(&self, changes: &[(Bytes, Option<Bytes>)]) -> Result<()> {
         self.shared.state.read().check_records(changes, self.shared.config.quota_bytes)
     }
 }
 
-impl DriverShared {
+impl MvccDriverState {
     /// Publishes the revisions after `before` to watchers and returns their wakers.
     fn notify_watchers(&self, state: &MvccState, before: Revision) -> Vec<std::task::Waker> {
         if state.visible() <= before {
@@ -93,8 +93,8 @@ impl DriverShared {
             self.wake_maintenance.notify_one();
         }
         let mut hub = self.watchers.lock();
-        // An installed snapshot may start after the last revision that watchers saw. They get a compaction
-        // error when they rescan.
+        // The history in an installed Raft snapshot may start after the last revision that watchers saw.
+        // Those watchers get a compaction error when they next read the history.
         if state.compacted() > before + 1 {
             return hub.rewind(before + 1);
         }
@@ -102,8 +102,8 @@ impl DriverShared {
     }
 }
 
-impl std::fmt::Debug for Replicated {
+impl std::fmt::Debug for ReplicationHooks {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Replicated").field("is_enabled", &self.is_enabled()).finish_non_exhaustive()
+        f.debug_struct("ReplicationHooks").field("is_enabled", &self.is_enabled()).finish_non_exhaustive()
     }
 }

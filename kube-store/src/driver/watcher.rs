@@ -7,13 +7,13 @@ use std::task::{Context, Poll, Waker};
 
 use futures::Stream;
 
-use super::DriverShared;
-use super::watcher_registry::WatchWork;
+use super::MvccDriverState;
+use super::watcher_registry::WatcherPollResult;
 use crate::mvcc::MvccState;
 use crate::{Error, Event, Result, Revision, WatchProgress, WatchRequest, WatchResponse, WatchStream};
 
 /// Registers a watcher and returns its stream.
-pub(super) fn start(shared: &Arc<DriverShared>, request: WatchRequest) -> Result<WatchStream> {
+pub(super) fn start(shared: &Arc<MvccDriverState>, request: WatchRequest) -> Result<WatchStream> {
     let state = shared.state.read();
     let visible = state.visible();
     let start = request.start_revision.filter(|r| *r > 0).unwrap_or(visible + 1);
@@ -34,7 +34,7 @@ pub(super) fn start(shared: &Arc<DriverShared>, request: WatchRequest) -> Result
             waker.wake();
         }
     });
-    let watcher = Watcher {
+    let watcher = WatcherStream {
         shared: shared.clone(),
         id,
         request,
@@ -46,8 +46,8 @@ pub(super) fn start(shared: &Arc<DriverShared>, request: WatchRequest) -> Result
 }
 
 /// The `Stream` implementation behind a `WatchStream`.
-struct Watcher {
-    shared: Arc<DriverShared>,
+struct WatcherStream {
+    shared: Arc<MvccDriverState>,
     id: u64,
     request: WatchRequest,
     /// The compaction revision when the watch started. Events at this revision get no previous value, even
@@ -58,19 +58,20 @@ struct Watcher {
     ended: bool,
 }
 
-impl Watcher {
+impl WatcherStream {
     fn fill_buffer(&mut self, waker: &Waker) -> Result<Poll<()>> {
-        // Hold the state lock while querying the registry, to keep `visible` consistent with the pending revision.
+        // Hold the state lock while querying the watcher registry, so that the store's current revision stays
+        // consistent with the watcher's pending revision.
         let shared = self.shared.clone();
         let state = shared.state.read();
         let work = shared.watchers.lock().take_pending(self.id, waker, state.visible());
         match work {
-            WatchWork::Nothing => return Ok(Poll::Pending),
-            WatchWork::Closed => return Err(Error::closed()),
-            WatchWork::Progress => {
+            WatcherPollResult::Nothing => return Ok(Poll::Pending),
+            WatcherPollResult::Closed => return Err(Error::closed()),
+            WatcherPollResult::Progress => {
                 self.ready.push_back(WatchResponse { revision: state.visible(), events: Vec::new() })
             }
-            WatchWork::Events(from) => {
+            WatcherPollResult::Events(from) => {
                 if let Some(rest) = self.collect_events(&state, from)? {
                     shared.watchers.lock().requeue(self.id, rest);
                 }
@@ -119,7 +120,7 @@ fn event_size(event: &Event) -> usize {
     event.kv.bytes() + event.prev.as_ref().map_or(0, |kv| kv.bytes()) + size_of::<Event>()
 }
 
-impl Stream for Watcher {
+impl Stream for WatcherStream {
     type Item = Result<WatchResponse>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -142,7 +143,7 @@ impl Stream for Watcher {
     }
 }
 
-impl Drop for Watcher {
+impl Drop for WatcherStream {
     fn drop(&mut self) {
         self.shared.watchers.lock().remove(self.id);
     }

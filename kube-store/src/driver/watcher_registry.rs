@@ -16,10 +16,10 @@ use crate::{Event, EventFilter, KeyRange, Revision, WatchRequest};
 /// All watchers of a store, indexed by key or key range.
 #[derive(Debug, Default)]
 pub(crate) struct WatcherRegistry {
-    slots: HashMap<u64, WatcherSlot>,
+    slots: HashMap<u64, RegisteredWatcher>,
     /// Single-key watchers, indexed by key to avoid scanning all watchers.
     by_key: HashMap<Bytes, BTreeSet<u64>>,
-    /// Range watchers and their ranges. A typical change matches one in a hundred.
+    /// The watchers of key ranges, with their ranges. A typical change matches about 1% of these watchers.
     ranges: BTreeMap<u64, KeyRange>,
     /// Watchers whose progress notification is deferred until the store reaches their start revision, ordered
     /// by that revision.
@@ -30,7 +30,7 @@ pub(crate) struct WatcherRegistry {
 
 /// The registry's state for one watcher.
 #[derive(Debug)]
-struct WatcherSlot {
+struct RegisteredWatcher {
     range: KeyRange,
     filter: EventFilter,
     /// The watch's start revision.
@@ -44,7 +44,7 @@ struct WatcherSlot {
 
 /// The result of polling the registry for one watcher.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum WatchWork {
+pub(crate) enum WatcherPollResult {
     /// Nothing is pending; the watcher's waker is registered.
     Nothing,
     /// Events are pending, starting at this revision.
@@ -55,7 +55,7 @@ pub(crate) enum WatchWork {
     Closed,
 }
 
-impl WatcherSlot {
+impl RegisteredWatcher {
     fn matches(&self, event: &Event) -> bool {
         event.kv.mod_revision >= self.start && self.filter.admits(event.kind)
     }
@@ -75,7 +75,7 @@ impl WatcherRegistry {
             KeyRange::Key(key) => self.by_key.entry(key.clone()).or_default().insert(id),
             range => self.ranges.insert(id, range.clone()).is_none(),
         };
-        let slot = WatcherSlot {
+        let slot = RegisteredWatcher {
             range: request.range.clone(),
             filter: request.filter,
             start,
@@ -136,27 +136,28 @@ impl WatcherRegistry {
 
     /// Takes the watcher's pending work, or registers `waker` if there is none. `visible` is the store's
     /// current revision.
-    pub(crate) fn take_pending(&mut self, id: u64, waker: &Waker, visible: Revision) -> WatchWork {
-        let Some(slot) = self.slots.get_mut(&id) else { return WatchWork::Closed };
+    pub(crate) fn take_pending(&mut self, id: u64, waker: &Waker, visible: Revision) -> WatcherPollResult {
+        let Some(slot) = self.slots.get_mut(&id) else { return WatcherPollResult::Closed };
         if let Some(from) = slot.pending.take() {
-            return WatchWork::Events(from);
+            return WatcherPollResult::Events(from);
         }
         if self.closed {
-            return WatchWork::Closed;
+            return WatcherPollResult::Closed;
         }
         if slot.progress_requested {
             if slot.start <= visible + 1 {
                 slot.progress_requested = false;
-                return WatchWork::Progress;
+                return WatcherPollResult::Progress;
             }
-            // Defer the notification: the current revision would make the client resume before its start revision.
+            // Defer the progress notification until the store reaches the watch's start revision: an earlier
+            // revision would make the client resume from before its start.
             self.deferred_progress.insert((slot.start, id));
         }
         slot.waker = Some(waker.clone());
-        WatchWork::Nothing
+        WatcherPollResult::Nothing
     }
 
-    /// Marks the revisions starting at `from` as pending again after a partial read.
+    /// Marks a watcher's revisions from `from` onwards as pending again, after it has read only part of its events.
     pub(crate) fn requeue(&mut self, id: u64, from: Revision) {
         if let Some(slot) = self.slots.get_mut(&id) {
             slot.pending = Some(from);
@@ -188,7 +189,7 @@ impl WatcherRegistry {
         self.slots.values().any(|slot| slot.progress_notify)
     }
 
-    /// Makes every watcher rescan from `revision`, where the history may have a gap.
+    /// Makes every watcher reread the history from `revision`, so that it detects a gap there.
     #[cfg(feature = "raft")]
     pub(crate) fn rewind(&mut self, revision: Revision) -> Vec<Waker> {
         let mut woken = Vec::new();

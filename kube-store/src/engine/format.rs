@@ -22,8 +22,8 @@ pub enum Format {
     Sqlite,
 }
 
-/// Paths whose presence identifies a format. The second and third match when the directory is etcd's `member`
-/// directory itself.
+/// Paths whose presence identifies a data directory's format. The second and third entries match when the
+/// directory is etcd's `member` directory itself.
 const MARKER_PATHS: [(&str, Format); 7] = [
     ("member/snap/db", Format::Etcd),
     ("snap/db", Format::Etcd),
@@ -102,7 +102,7 @@ mod tests {
     use crate::engine::LogEngine;
 
     #[test]
-    fn foreign_data_dir_is_rejected_before_first_write() {
+    fn data_dir_of_other_format_is_rejected_before_first_write() {
         for (path, content, named) in [
             ("member/snap/db", "", "etcdctl snapshot restore"),
             ("snap/db", "", "etcd's data files"),

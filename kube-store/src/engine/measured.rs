@@ -81,9 +81,9 @@ mod tests {
 
     /// An engine that yields the name of the called method as its only key.
     #[derive(Debug)]
-    struct ProbeEngine;
+    struct MethodNameEngine;
 
-    impl Engine for ProbeEngine {
+    impl Engine for MethodNameEngine {
         fn scan(&self, _: &[u8], visit: &mut Visit<'_>) -> io::Result<()> {
             visit(b"scan", b"")
         }
@@ -111,7 +111,7 @@ mod tests {
 
     #[test]
     fn measured_engine_forwards_all_methods() {
-        let mut engine = Measured::new(ProbeEngine);
+        let mut engine = Measured::new(MethodNameEngine);
         let expect = |key: &[u8], method: &str| {
             if key == method.as_bytes() { Ok(()) } else { Err(io::ErrorKind::Other.into()) }
         };

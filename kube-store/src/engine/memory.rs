@@ -21,12 +21,12 @@ struct MemoryEngineState {
     commits: u64,
 }
 
-/// The way in which injected commit failures happen.
+/// The point in a commit at which an injected failure occurs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// Nothing is written, as with a full disk.
+    /// The commit fails before anything is written, as with a full disk.
     Before,
-    /// Everything is written, and then the sync fails.
+    /// The commit writes the whole batch, and then its sync fails.
     After,
 }
 

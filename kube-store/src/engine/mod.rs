@@ -147,7 +147,8 @@ pub trait Engine: Send + Debug + 'static {
 /// Whether `engine` has an entry whose key starts with `prefix`.
 pub(crate) fn has_prefix(engine: &dyn Engine, prefix: &[u8]) -> bool {
     let mut found = false;
-    // The error only stops the scan early. A real I/O error recurs on the next read.
+    // The callback's error only serves to stop the scan at the first entry. A real I/O error recurs on the
+    // next read.
     let _ = engine.load(prefix, &mut |_, _| {
         found = true;
         Err(io::ErrorKind::AlreadyExists.into())

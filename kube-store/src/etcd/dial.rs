@@ -12,8 +12,8 @@ use tokio_rustls::TlsConnector;
 use crate::{Error, Result};
 
 /// A byte stream over any transport.
-pub(crate) trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
-impl<C: AsyncRead + AsyncWrite + Unpin + Send> Io for C {}
+pub(crate) trait AsyncByteStream: AsyncRead + AsyncWrite + Unpin + Send {}
+impl<C: AsyncRead + AsyncWrite + Unpin + Send> AsyncByteStream for C {}
 
 /// An endpoint to dial, with its TLS settings.
 #[derive(Clone)]
@@ -50,8 +50,8 @@ impl DialTarget {
     }
 
     /// Opens a connection, including the TLS handshake if configured.
-    pub(crate) async fn connect(self) -> io::Result<Box<dyn Io>> {
-        let stream: Box<dyn Io> = match self.is_unix_socket {
+    pub(crate) async fn connect(self) -> io::Result<Box<dyn AsyncByteStream>> {
+        let stream: Box<dyn AsyncByteStream> = match self.is_unix_socket {
             true => Box::new(UnixStream::connect(&self.address).await?),
             false => {
                 let stream = TcpStream::connect(&self.address).await?;

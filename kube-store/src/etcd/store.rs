@@ -14,7 +14,7 @@ use tonic::metadata::AsciiMetadataValue;
 use tonic::{Request, Status, Streaming};
 
 use super::client::{
-    Channel, EtcdConfig, MemberRouter, ProgressVerifier, ReadBatcher, TXN_PATH, encode_grpc_message,
+    EtcdConfig, MemberChannel, MemberRouter, ProgressVerifier, ReadBatcher, TXN_PATH, encode_grpc_message,
     has_reliable_progress, range, should_fail_over,
 };
 use super::encode;
@@ -48,11 +48,11 @@ const STATUS_PATH: &str = "/etcdserverpb.Maintenance/Status";
 pub struct EtcdStore {
     router: MemberRouter,
     read_batcher: Arc<ReadBatcher>,
-    pending_status: Arc<Mutex<Option<PendingStatus>>>,
+    pending_status: Arc<Mutex<Option<PendingStatusRequest>>>,
 }
 
 /// An in-flight Status request, shared for as long as a caller awaits it.
-type PendingStatus = WeakShared<BoxFuture<'static, Result<pb::StatusResponse, Status>>>;
+type PendingStatusRequest = WeakShared<BoxFuture<'static, Result<pb::StatusResponse, Status>>>;
 
 impl EtcdStore {
     /// Connects to `endpoint`, such as `http://127.0.0.1:2379` or `unix:///run/etcd.sock`.
@@ -114,7 +114,7 @@ impl EtcdStore {
     }
 
     /// Opens a stream with one watch, and waits for the server's `created` response.
-    async fn open_watch(&self, request: &WatchRequest, member: &Channel) -> Result<OpenedWatch> {
+    async fn open_watch(&self, request: &WatchRequest, member: &MemberChannel) -> Result<OpenedWatch> {
         let lost = |status: Status| self.handle_member_error(&status, member);
         let (sender, receiver) = mpsc::unbounded_channel();
         sender.send(encode::watch_request(request)).map_err(unavailable)?;
@@ -132,7 +132,7 @@ impl EtcdStore {
 
     /// Returns whether the member's progress notifications are reliable, and its member ID. Concurrent
     /// watches share one Status request.
-    async fn probe_progress_support(&self, member: &Channel) -> Result<(bool, u64)> {
+    async fn probe_progress_support(&self, member: &MemberChannel) -> Result<(bool, u64)> {
         let send_status =
             || member.clone().unary(STATUS_PATH, encode_grpc_message(&pb::StatusRequest {})).boxed().shared();
         let pending = {
@@ -146,13 +146,14 @@ impl EtcdStore {
                 Ok((has_reliable_progress(&status.version), status.header.unwrap_or_default().member_id))
             }
             Err(status) if should_fail_over(&status) => Err(self.handle_member_error(&status, member)),
-            // Distrust a server that does not implement Status, or denies it to this client.
+            // Treat progress notifications as unreliable if the server does not implement Status, or denies
+            // it to this client.
             Err(_) => Ok((false, 0)),
         }
     }
 
     /// Converts a member's failure to `Unavailable`, and fails over if the member is unreachable.
-    fn handle_member_error(&self, status: &Status, member: &Channel) -> Error {
+    fn handle_member_error(&self, status: &Status, member: &MemberChannel) -> Error {
         if should_fail_over(status) {
             self.router.fail_over(member);
         }
@@ -199,7 +200,7 @@ fn progress_requester(
 ) -> impl Fn() + Send + Sync + 'static {
     move || {
         let union = pb::watch_request::RequestUnion::ProgressRequest(pb::WatchProgressRequest {});
-        // The stream may have ended.
+        // Ignore a failed send of the progress request: the watch stream may have ended.
         let _ = requests.send(pb::WatchRequest { request_union: Some(union) });
     }
 }
@@ -207,12 +208,13 @@ fn progress_requester(
 /// The state of a watch stream from etcd.
 struct EtcdWatch {
     store: EtcdStore,
-    member: Channel,
+    member: MemberChannel,
     /// Keeps the request stream open, because the server may end the watch when it closes.
     _requests: mpsc::UnboundedSender<pb::WatchRequest>,
     responses: Streaming<pb::WatchResponse>,
     filter: EventFilter,
-    /// Set if the server's own progress notifications are unreliable.
+    /// Answers progress requests by reading the watched keys. Set only if the server's own progress
+    /// notifications are unreliable.
     verifier: Option<ProgressVerifier<EtcdStore>>,
     /// All events up to this revision have been delivered.
     seen: Revision,
@@ -316,7 +318,8 @@ impl Store for EtcdStore {
             request.filter = filter;
         }
         let (requests, responses, header) = self.open_watch(&request, &member).await?;
-        // The connection may have switched to another member since the Status request.
+        // Trust progress notifications only from the member that answered the Status request, because the
+        // connection may have switched members since.
         let (verifier, progress) = if is_reliable && header.member_id == probed_member_id {
             (None, WatchProgress::new(progress_requester(requests.clone())))
         } else {
@@ -403,7 +406,7 @@ fn from_seconds(seconds: i64) -> Duration {
     Duration::from_secs(u64::try_from(seconds).unwrap_or(0))
 }
 
-async fn lease_call(channel: Channel, request: LeaseRequest) -> Result<Result<LeaseResponse>, Status> {
+async fn lease_call(channel: MemberChannel, request: LeaseRequest) -> Result<Result<LeaseResponse>, Status> {
     let mut client = LeaseClient::new(channel);
     let missing = |id| Err(Precondition::LeaseNotFound(id).into());
     Ok(match request {

@@ -5,17 +5,17 @@ use bytes::Bytes;
 use super::MvccState;
 use super::history::KeyHistory;
 use super::scan::RangeScan;
-use super::version::Version;
+use super::version::StoredKeyVersion;
 use crate::{
     Compare, DeleteRequest, DeleteResponse, Event, EventKind, KeyRange, KeyValue, Op, OpResult, Precondition,
     PutRequest, PutResponse, RangeRequest, Result, Revision, TxnRequest, TxnResponse,
 };
 
 /// The branches that a transaction and its nested transactions take, decided before any write.
-struct TxnPath {
+struct TxnBranchChoices {
     succeeded: bool,
-    /// One path per nested transaction in the chosen branch, in order.
-    inner: Vec<TxnPath>,
+    /// The branch choices of each nested transaction in the chosen branch, in order.
+    inner: Vec<TxnBranchChoices>,
 }
 
 impl MvccState {
@@ -23,7 +23,8 @@ impl MvccState {
     pub(crate) fn apply(&mut self, request: TxnRequest) -> Result<TxnResponse> {
         let path = self.evaluate_compares(&request, self.head);
         self.check_path(&request, &path, self.head)?;
-        // Most transactions write one key, and this allocation lives as long as the event.
+        // Reserve room for only one event: most transactions write one key, and the allocation lives as long
+        // as the event.
         let mut run = WriteTxn { revision: self.head + 1, state: self, events: Vec::with_capacity(1) };
         let response = run.txn(request, path)?;
         run.finish();
@@ -37,8 +38,8 @@ impl MvccState {
         self.read_path(request, path)
     }
 
-    fn read_path(&self, request: TxnRequest, path: TxnPath) -> Result<TxnResponse> {
-        let TxnPath { succeeded, inner } = path;
+    fn read_path(&self, request: TxnRequest, path: TxnBranchChoices) -> Result<TxnResponse> {
+        let TxnBranchChoices { succeeded, inner } = path;
         let mut inner = inner.into_iter();
         let mut response = TxnResponse { revision: self.visible, succeeded, results: Vec::new() };
         for op in if succeeded { request.success } else { request.failure } {
@@ -55,14 +56,14 @@ impl MvccState {
         Ok(response)
     }
 
-    fn evaluate_compares(&self, request: &TxnRequest, at: Revision) -> TxnPath {
+    fn evaluate_compares(&self, request: &TxnRequest, at: Revision) -> TxnBranchChoices {
         let succeeded = request.compares.iter().all(|compare| self.compare(compare, at));
         let branch = if succeeded { &request.success } else { &request.failure };
         let inner = branch.iter().filter_map(|op| match op {
             Op::Txn(txn) => Some(self.evaluate_compares(txn, at)),
             _ => None,
         });
-        TxnPath { succeeded, inner: inner.collect() }
+        TxnBranchChoices { succeeded, inner: inner.collect() }
     }
 
     fn compare(&self, compare: &Compare, at: Revision) -> bool {
@@ -79,7 +80,7 @@ impl MvccState {
     }
 
     /// Rejects a transaction that would fail partway. Checks puts before ranges, so that the error matches etcd's.
-    fn check_path(&self, request: &TxnRequest, path: &TxnPath, at: Revision) -> Result<()> {
+    fn check_path(&self, request: &TxnRequest, path: &TxnBranchChoices, at: Revision) -> Result<()> {
         check_chosen_ops(request, path, &|op| match op {
             Op::Put(put) => self.check_put(put),
             _ => Ok(()),
@@ -102,7 +103,11 @@ impl MvccState {
 }
 
 /// Calls `check` on every operation in the chosen branches.
-fn check_chosen_ops(request: &TxnRequest, path: &TxnPath, check: &dyn Fn(&Op) -> Result<()>) -> Result<()> {
+fn check_chosen_ops(
+    request: &TxnRequest,
+    path: &TxnBranchChoices,
+    check: &dyn Fn(&Op) -> Result<()>,
+) -> Result<()> {
     let mut inner = path.inner.iter();
     for op in if path.succeeded { &request.success } else { &request.failure } {
         check(op)?;
@@ -123,8 +128,8 @@ struct WriteTxn<'a> {
 }
 
 impl WriteTxn<'_> {
-    fn txn(&mut self, request: TxnRequest, path: TxnPath) -> Result<TxnResponse> {
-        let TxnPath { succeeded, inner } = path;
+    fn txn(&mut self, request: TxnRequest, path: TxnBranchChoices) -> Result<TxnResponse> {
+        let TxnBranchChoices { succeeded, inner } = path;
         let mut inner = inner.into_iter();
         let ops = if succeeded { request.success } else { request.failure };
         let mut results = Vec::with_capacity(ops.len());
@@ -154,11 +159,11 @@ impl WriteTxn<'_> {
     fn put(&mut self, put: PutRequest) -> PutResponse {
         let existing = self.state.index.get_key_value(&put.key);
         let old = existing.and_then(|(_, history)| history.current());
-        let before = old.map(Version::metadata);
+        let before = old.map(StoredKeyVersion::metadata);
         let kv = KeyValue {
             // Reuse the index's key, so that all versions of a key share one allocation.
             key: existing.map_or(put.key, |(key, _)| key.clone()),
-            value: old.filter(|_| put.ignore_value).map_or(put.value, Version::value),
+            value: old.filter(|_| put.ignore_value).map_or(put.value, StoredKeyVersion::value),
             create_revision: before.as_ref().map_or(self.revision, |old| old.create_revision),
             mod_revision: self.revision,
             version: before.map_or(1, |old| old.version + 1),

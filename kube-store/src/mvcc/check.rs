@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::{MvccState, version::Version};
+use super::{MvccState, version::StoredKeyVersion};
 use crate::{
     Compare, CompareTarget, Config, Error, InvalidRequest, KeyRange, Op, PutRequest, RangeRequest,
     TxnRequest, WatchRequest,
@@ -52,7 +52,8 @@ impl MvccState {
         Ok(())
     }
 
-    /// Whether every put is under a reserved prefix, or grows an existing value only slightly.
+    /// Whether a transaction may use the space reserved beyond the quota: every put is under a reserved
+    /// prefix, or grows an existing value only slightly.
     fn may_use_reserve(&self, request: &TxnRequest, config: &Config) -> bool {
         let is_reserved = |key: &Bytes| {
             config.quota_reserve_prefixes.iter().any(|prefix| key.starts_with(prefix.as_bytes()))
@@ -77,7 +78,7 @@ fn growth(success: &[Op], failure: &[Op]) -> u64 {
 
 fn growth_of(op: &Op) -> u64 {
     match op {
-        Op::Put(put) => Version::cost_of(put.key.len() + put.value.len()),
+        Op::Put(put) => StoredKeyVersion::cost_of(put.key.len() + put.value.len()),
         Op::Range(_) | Op::Delete(_) => 0,
         Op::Txn(txn) => growth(&txn.success, &txn.failure),
     }

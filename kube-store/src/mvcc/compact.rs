@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use super::history::KeyHistory;
-use super::log::RevisionEntry;
-use super::{Change, MvccState};
+use super::log::EventLogEntry;
+use super::{MvccChange, MvccState};
 use crate::{Error, Result, Revision};
 
 impl MvccState {
@@ -18,7 +18,7 @@ impl MvccState {
             return Err(Error::FutureRevision { requested: revision, current: self.visible });
         }
         self.compacted = revision;
-        self.queue_change(Change::Compact { revision });
+        self.queue_change(MvccChange::Compact { revision });
         Ok(())
     }
 
@@ -30,7 +30,7 @@ impl MvccState {
                 // The versions replaced at the compaction revision are unreachable too, but its events remain
                 // watchable.
                 let keys: Vec<_> =
-                    self.log.get(self.compacted).into_iter().flat_map(RevisionEntry::keys).cloned().collect();
+                    self.log.get(self.compacted).into_iter().flat_map(EventLogEntry::keys).cloned().collect();
                 self.sweep_keys(keys.iter());
                 return true;
             }
@@ -62,10 +62,11 @@ impl MvccState {
     }
 }
 
-/// The parts of the state that are updated when compacted versions are dropped.
+/// Mutable references to the size total and the pending disk changes, which are updated when compacted key
+/// versions are dropped.
 struct VersionPruner<'a> {
     bytes: &'a mut u64,
-    outbox: &'a mut Option<Vec<Change>>,
+    outbox: &'a mut Option<Vec<MvccChange>>,
 }
 
 impl VersionPruner<'_> {
@@ -73,7 +74,7 @@ impl VersionPruner<'_> {
         history.compact(compacted, |version| {
             *self.bytes = self.bytes.saturating_sub(version.cost(key));
             if let Some(outbox) = self.outbox.as_mut() {
-                outbox.push(Change::Drop { revision: version.revision, sub: version.sub });
+                outbox.push(MvccChange::Drop { revision: version.revision, sub: version.sub });
             }
         })
     }

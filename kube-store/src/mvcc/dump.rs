@@ -1,23 +1,23 @@
 //! Reads all persistent state incrementally, while the state keeps changing.
 //!
-//! Only leases and metadata records are copied up front. Versions are immutable, new ones come after the
-//! dump's last revision, and old ones are removed only by a sweep. The state must therefore not be swept
-//! during a dump.
+//! Only leases and metadata records are copied up front. Key versions are immutable, new ones come after the
+//! dump's last revision, and old ones are removed only when compacted revisions are freed (`sweep`), which
+//! must therefore not happen during a dump.
 
 use std::collections::VecDeque;
 use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::log::RevisionEntry;
-use super::{Change, MvccState};
+use super::log::EventLogEntry;
+use super::{MvccChange, MvccState};
 use crate::Revision;
 
 /// A cursor over the state as it was when the dump started.
 #[derive(Debug)]
 pub(crate) struct StateDump {
     /// The changes without a revision: format, leases, compaction revision and metadata records.
-    preamble: VecDeque<Change>,
+    preamble: VecDeque<MvccChange>,
     /// The first revision in the event log when the dump started.
     first: Revision,
     /// The last revision to dump.
@@ -28,7 +28,8 @@ pub(crate) struct StateDump {
 /// The position of a dump.
 #[derive(Debug)]
 enum DumpPosition {
-    /// Dumping the versions older than the log, for the keys after this one. Each key has at most one.
+    /// Dumping the key versions that are older than the event log, resuming after the given key. Each key has
+    /// at most one such version.
     Key(Option<Bytes>),
     /// Dumping the event with this revision and index.
     Event(Revision, usize),
@@ -37,20 +38,22 @@ enum DumpPosition {
 impl StateDump {
     /// Starts a dump of `state`.
     pub(crate) fn new(state: &MvccState) -> Self {
-        let mut preamble = VecDeque::from([Change::Format]);
-        preamble.extend(state.leases.iter().map(|(id, ttl, left)| Change::Grant { id, ttl, left }));
+        let mut preamble = VecDeque::from([MvccChange::Format]);
+        preamble.extend(state.leases.iter().map(|(id, ttl, left)| MvccChange::Grant { id, ttl, left }));
         if state.compacted > 0 {
-            preamble.push_back(Change::Compact { revision: state.compacted });
+            preamble.push_back(MvccChange::Compact { revision: state.compacted });
         }
-        let record =
-            |(key, value): (&Bytes, &Bytes)| Change::Record { key: key.clone(), value: Some(value.clone()) };
+        let record = |(key, value): (&Bytes, &Bytes)| MvccChange::Record {
+            key: key.clone(),
+            value: Some(value.clone()),
+        };
         preamble.extend(state.records.iter().map(record));
         Self { preamble, first: state.log.first(), last: state.head, next: DumpPosition::Key(None) }
     }
 
     /// Returns the next change, in the order that [`StateLoader`](super::StateLoader) expects, or `None` at
     /// the end.
-    pub(crate) fn next(&mut self, state: &MvccState) -> Option<Change> {
+    pub(crate) fn next(&mut self, state: &MvccState) -> Option<MvccChange> {
         if let Some(change) = self.preamble.pop_front() {
             return Some(change);
         }
@@ -60,14 +63,14 @@ impl StateDump {
             let found = histories.find_map(|(key, history)| Some((key, history.at(self.first - 1)?)));
             if let Some((key, version)) = found {
                 *after = Some(key.clone());
-                return Some(Change::Write { sub: version.sub, kv: version.kv(key) });
+                return Some(MvccChange::Write { sub: version.sub, kv: version.kv(key) });
             }
             self.next = DumpPosition::Event(self.first, 0);
         }
         self.next_event(state)
     }
 
-    fn next_event(&mut self, state: &MvccState) -> Option<Change> {
+    fn next_event(&mut self, state: &MvccState) -> Option<MvccChange> {
         let DumpPosition::Event(revision, number) = &mut self.next else { return None };
         while *revision <= self.last {
             let (entry, sub) = (state.log.get(*revision)?, u32::try_from(*number).unwrap_or(u32::MAX));
@@ -76,13 +79,13 @@ impl StateDump {
                 continue;
             };
             let kv = match entry {
-                RevisionEntry::Events(events) => events.get(*number).map(|event| event.kv.clone()),
-                // Skip a version that was already swept, because it is unreadable anyway.
-                RevisionEntry::Keys(_) => state.reconstruct_event(key, *revision, sub).map(|event| event.kv),
+                EventLogEntry::Events(events) => events.get(*number).map(|event| event.kv.clone()),
+                // Skip a key version that compaction has already freed, because it is unreadable anyway.
+                EventLogEntry::Keys(_) => state.reconstruct_event(key, *revision, sub).map(|event| event.kv),
             };
             *number += 1;
             if let Some(kv) = kv {
-                return Some(Change::Write { sub, kv });
+                return Some(MvccChange::Write { sub, kv });
             }
         }
         None
@@ -92,7 +95,7 @@ impl StateDump {
 #[cfg(any(test, feature = "testing"))]
 impl MvccState {
     /// Returns all changes needed to rebuild this state.
-    pub(crate) fn dump(&self) -> Vec<Change> {
+    pub(crate) fn dump(&self) -> Vec<MvccChange> {
         let mut dump = StateDump::new(self);
         std::iter::from_fn(|| dump.next(self)).collect()
     }

@@ -2,29 +2,29 @@
 
 use bytes::Bytes;
 
-use super::version::Version;
+use super::version::StoredKeyVersion;
 use crate::{Packer, Revision};
 
 /// All retained versions of one key. The latest is stored inline, so a key with one version needs no extra
 /// allocation.
 #[derive(Debug)]
 pub(crate) struct KeyHistory {
-    latest: Version,
+    latest: StoredKeyVersion,
     /// The versions before `latest`, in ascending order of revision.
-    older: Vec<Version>,
+    older: Vec<StoredKeyVersion>,
 }
 
 impl KeyHistory {
-    pub(crate) fn new(latest: Version) -> Self {
+    pub(crate) fn new(latest: StoredKeyVersion) -> Self {
         Self { latest, older: Vec::new() }
     }
 
-    pub(crate) fn push(&mut self, version: Version) {
+    pub(crate) fn push(&mut self, version: StoredKeyVersion) {
         self.older.push(std::mem::replace(&mut self.latest, version));
     }
 
     /// Iterates over all versions, oldest first.
-    pub(crate) fn versions(&self) -> impl Iterator<Item = &Version> {
+    pub(crate) fn versions(&self) -> impl Iterator<Item = &StoredKeyVersion> {
         self.older.iter().chain([&self.latest])
     }
 
@@ -34,12 +34,12 @@ impl KeyHistory {
     }
 
     /// Returns the key's version at the head revision, or `None` if it is deleted.
-    pub(crate) fn current(&self) -> Option<&Version> {
+    pub(crate) fn current(&self) -> Option<&StoredKeyVersion> {
         Some(&self.latest).filter(|version| version.is_live())
     }
 
     /// Returns the key's version at `revision`, or `None` if it did not exist then.
-    pub(crate) fn at(&self, revision: Revision) -> Option<&Version> {
+    pub(crate) fn at(&self, revision: Revision) -> Option<&StoredKeyVersion> {
         if self.latest.revision <= revision {
             return self.current();
         }
@@ -52,7 +52,7 @@ impl KeyHistory {
         &self,
         revision: Revision,
         sub: u32,
-    ) -> Option<(Option<&Version>, &Version)> {
+    ) -> Option<(Option<&StoredKeyVersion>, &StoredKeyVersion)> {
         let at = self.count_before(revision, sub);
         let version = self.older.get(at).unwrap_or(&self.latest);
         let prev = at.checked_sub(1).and_then(|at| self.older.get(at)).filter(|prev| prev.is_live());
@@ -75,8 +75,8 @@ impl KeyHistory {
     /// Drops the versions that no read at or after `revision` can see, passing each to `dropped`. Returns
     /// whether none is left. A tombstone exactly at `revision` stays until the next compaction, so that a
     /// watch from there still reports it after a restart.
-    pub(crate) fn compact(&mut self, revision: Revision, mut dropped: impl FnMut(&Version)) -> bool {
-        let is_obsolete = |v: &Version| !v.is_live() && v.revision < revision;
+    pub(crate) fn compact(&mut self, revision: Revision, mut dropped: impl FnMut(&StoredKeyVersion)) -> bool {
+        let is_obsolete = |v: &StoredKeyVersion| !v.is_live() && v.revision < revision;
         if self.latest.revision <= revision {
             // Free the vector's capacity too, because most keys are not changed again soon.
             std::mem::take(&mut self.older).iter().for_each(&mut dropped);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::{Change, MvccState};
+use super::{MvccChange, MvccState};
 use crate::{DeleteRequest, InvalidRequest, KeyRange, LeaseResponse, Op, Precondition, Result, TxnRequest};
 
 /// The maximum lease TTL, as in etcd.
@@ -91,7 +91,7 @@ impl MvccState {
             return Err(Precondition::LeaseExists(id).into());
         }
         self.leases.insert(id, ttl, None, now);
-        self.queue_change(Change::Grant { id, ttl, left: None });
+        self.queue_change(MvccChange::Grant { id, ttl, left: None });
         Ok(LeaseResponse::Granted { id, ttl })
     }
 
@@ -106,7 +106,7 @@ impl MvccState {
         let txn = TxnRequest::of(lease.keys.iter().map(delete));
         let revision = self.apply(txn)?.revision;
         self.leases.remove(id);
-        self.queue_change(Change::Revoke { id });
+        self.queue_change(MvccChange::Revoke { id });
         Ok(LeaseResponse::Revoked { revision })
     }
 
@@ -115,7 +115,7 @@ impl MvccState {
         let (ttl, had_checkpoint) = (lease.ttl, lease.checkpointed_ttl.take().is_some());
         self.extend_lease(id, now);
         if had_checkpoint {
-            self.queue_change(Change::Grant { id, ttl, left: None });
+            self.queue_change(MvccChange::Grant { id, ttl, left: None });
         }
         Ok(LeaseResponse::KeptAlive { id, ttl })
     }
@@ -149,7 +149,7 @@ impl MvccState {
             self.leases.set_deadline(*id, |lease| {
                 lease.deadline.min(now + lease.checkpointed_ttl.unwrap_or(lease.ttl))
             });
-            self.queue_change(Change::Grant { id: *id, ttl, left });
+            self.queue_change(MvccChange::Grant { id: *id, ttl, left });
         }
     }
 

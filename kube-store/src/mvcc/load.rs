@@ -4,9 +4,9 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::history::KeyHistory;
-use super::log::{EventLog, RevisionEntry};
-use super::version::Version;
-use super::{Change, MvccState};
+use super::log::{EventLog, EventLogEntry};
+use super::version::StoredKeyVersion;
+use super::{MvccChange, MvccState};
 use crate::engine::{Engine, has_prefix};
 use crate::{Error, Event, EventKind, KeyValue, Result, Revision};
 
@@ -30,12 +30,12 @@ impl MvccState {
     /// Loads the state from the engine keys with the given prefixes, ignoring all others.
     pub(crate) fn load_prefixes(engine: &dyn Engine, prefixes: &[&[u8]], now: Instant) -> Result<Self> {
         let mut loader = StateLoader::new(now);
-        let decode = if engine.verifies() { Change::decode_verified } else { Change::decode };
+        let decode = if engine.verifies() { MvccChange::decode_verified } else { MvccChange::decode };
         for prefix in prefixes {
             let mut outcome = Ok(());
             let loaded = engine.load(prefix, &mut |key, value| {
                 outcome = decode(key, value).and_then(|change| loader.add(change));
-                // This error only stops the scan. The real error is in `outcome`.
+                // This placeholder error only stops the engine scan. The real error is in `outcome`.
                 if outcome.is_err() { Err(std::io::ErrorKind::InvalidData.into()) } else { Ok(()) }
             });
             outcome?;
@@ -77,22 +77,22 @@ impl StateLoader {
     }
 
     /// Adds the next persisted change.
-    pub(crate) fn add(&mut self, change: Change) -> Result<()> {
+    pub(crate) fn add(&mut self, change: MvccChange) -> Result<()> {
         let state = &mut self.state;
         match change {
-            Change::Format => self.has_format = true,
-            Change::Grant { id, ttl, left } => state.leases.insert(id, ttl, left, self.now),
-            Change::Compact { .. } if !self.locations.is_empty() => {
+            MvccChange::Format => self.has_format = true,
+            MvccChange::Grant { id, ttl, left } => state.leases.insert(id, ttl, left, self.now),
+            MvccChange::Compact { .. } if !self.locations.is_empty() => {
                 return Err(Error::corrupt("compaction record follows the key revisions"));
             }
-            Change::Compact { revision } => {
+            MvccChange::Compact { revision } => {
                 state.compacted = revision;
                 state.head = state.head.max(revision);
                 state.log = EventLog::starting_at(state.log.first().max(revision));
             }
-            Change::Write { sub, kv } => return self.add_version(sub, kv),
-            Change::Record { key, value: Some(value) } => state.insert_record(key, value),
-            Change::Drop { .. } | Change::Revoke { .. } | Change::Record { value: None, .. } => {}
+            MvccChange::Write { sub, kv } => return self.add_version(sub, kv),
+            MvccChange::Record { key, value: Some(value) } => state.insert_record(key, value),
+            MvccChange::Drop { .. } | MvccChange::Revoke { .. } | MvccChange::Record { value: None, .. } => {}
         }
         Ok(())
     }
@@ -142,7 +142,7 @@ impl StateLoader {
         if location.revision < self.state.log.first() {
             return self.base.get(location.index);
         }
-        let RevisionEntry::Events(events) = self.state.log.get(location.revision)? else { return None };
+        let EventLogEntry::Events(events) = self.state.log.get(location.revision)? else { return None };
         events.get(location.index).map(|event| &event.kv)
     }
 
@@ -151,8 +151,8 @@ impl StateLoader {
         &mut self,
         location: VersionLocation,
         key: Option<&Bytes>,
-        prev: Option<&Version>,
-    ) -> Option<(Bytes, Version)> {
+        prev: Option<&StoredKeyVersion>,
+    ) -> Option<(Bytes, StoredKeyVersion)> {
         let in_log = location.revision >= self.state.log.first();
         let kv = if in_log {
             let event = self.state.log.events_mut(location.revision)?.get_mut(location.index)?;
@@ -165,7 +165,7 @@ impl StateLoader {
             kv.key = key.clone();
         }
         let kv = if in_log { kv.clone() } else { std::mem::take(kv) };
-        Some(Version::new(kv, location.sub))
+        Some(StoredKeyVersion::new(kv, location.sub))
     }
 
     /// Builds the key index. Every recorded location is valid.
@@ -217,7 +217,7 @@ impl StateLoader {
             if state.head > 1 {
                 return Err(Error::corrupt("format record is missing"));
             }
-            state.queue_change(Change::Format);
+            state.queue_change(MvccChange::Format);
         }
         Ok(state)
     }

@@ -8,13 +8,13 @@ use crate::{Event, Revision};
 
 /// The events of one revision.
 #[derive(Debug)]
-pub(super) enum RevisionEntry {
+pub(super) enum EventLogEntry {
     Events(Box<[Event]>),
     /// Only the changed keys. The events are reconstructed from the keys' histories.
     Keys(Box<[Bytes]>),
 }
 
-impl RevisionEntry {
+impl EventLogEntry {
     /// Returns the key of the event at this index.
     pub(super) fn key(&self, number: usize) -> Option<&Bytes> {
         match self {
@@ -34,7 +34,7 @@ pub(crate) struct EventLog {
     first: Revision,
     /// The number of entries at the front that hold only keys.
     reduced: usize,
-    entries: VecDeque<RevisionEntry>,
+    entries: VecDeque<EventLogEntry>,
 }
 
 impl EventLog {
@@ -53,18 +53,18 @@ impl EventLog {
     }
 
     pub(crate) fn push(&mut self, events: Box<[Event]>) {
-        self.entries.push_back(RevisionEntry::Events(events));
+        self.entries.push_back(EventLogEntry::Events(events));
     }
 
-    pub(super) fn get(&self, revision: Revision) -> Option<&RevisionEntry> {
+    pub(super) fn get(&self, revision: Revision) -> Option<&EventLogEntry> {
         self.entries.get(usize::try_from(revision - self.first).ok()?)
     }
 
     /// Returns a revision's events, unless they are compacted or reduced to keys.
     pub(super) fn events_mut(&mut self, revision: Revision) -> Option<&mut [Event]> {
         match self.entries.get_mut(usize::try_from(revision - self.first).ok()?)? {
-            RevisionEntry::Events(events) => Some(events),
-            RevisionEntry::Keys(_) => None,
+            EventLogEntry::Events(events) => Some(events),
+            EventLogEntry::Keys(_) => None,
         }
     }
 
@@ -72,14 +72,14 @@ impl EventLog {
     pub(super) fn reduce_to_keys(&mut self, end: Revision) -> Option<Box<[Event]>> {
         let is_due = self.first + (self.reduced as Revision) < end;
         let entry = self.entries.get_mut(self.reduced).filter(|_| is_due)?;
-        let RevisionEntry::Events(events) = entry else { return None };
+        let EventLogEntry::Events(events) = entry else { return None };
         let events = std::mem::take(events);
-        *entry = RevisionEntry::Keys(events.iter().map(|event| event.kv.key.clone()).collect());
+        *entry = EventLogEntry::Keys(events.iter().map(|event| event.kv.key.clone()).collect());
         self.reduced += 1;
         Some(events)
     }
 
-    pub(super) fn pop(&mut self) -> Option<RevisionEntry> {
+    pub(super) fn pop(&mut self) -> Option<EventLogEntry> {
         let entry = self.entries.pop_front()?;
         (self.first, self.reduced) = (self.first + 1, self.reduced.saturating_sub(1));
         Some(entry)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{Change, MvccState};
+use super::{MvccChange, MvccState};
 use crate::{Error, Result};
 
 /// The bytes that metadata records may use beyond the quota, so that a full store can still persist its
@@ -24,7 +24,8 @@ impl MvccState {
         self.records_version
     }
 
-    /// Continues the records version of the state that this one replaces.
+    /// Sets the change counter of the metadata records to one above that of the state being replaced, so that
+    /// it keeps increasing.
     #[cfg(feature = "raft")]
     pub(crate) fn continue_records_version(&mut self, replaced: &Self) {
         self.records_version = replaced.records_version + 1;
@@ -45,7 +46,7 @@ impl MvccState {
         self.check_records(&changes, quota)?;
         self.records_version += 1;
         for (key, value) in changes {
-            self.queue_change(Change::Record { key: key.clone(), value: value.clone() });
+            self.queue_change(MvccChange::Record { key: key.clone(), value: value.clone() });
             match value {
                 Some(value) => self.insert_record(key, value),
                 None => {
@@ -58,8 +59,8 @@ impl MvccState {
         Ok(())
     }
 
-    /// Writes the records only if the record `name` has the expected value (`None`: absent). Returns whether
-    /// it had.
+    /// Compare-and-swap on metadata records: applies `changes` only if the record `name` has the expected
+    /// value (`None`: absent). Returns whether the value matched.
     pub(crate) fn swap_records(
         &mut self,
         (name, value): &(Bytes, Option<Bytes>),

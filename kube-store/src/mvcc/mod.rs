@@ -28,14 +28,14 @@ pub(crate) use check::{check_range, check_txn, check_watch};
 pub(crate) use dump::StateDump;
 #[cfg(feature = "raft")]
 pub(crate) use load::StateLoader;
-pub(crate) use record::Change;
+pub(crate) use record::MvccChange;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use record::checksum;
-pub(crate) use scan::{CountCache, RangeScan};
+pub(crate) use scan::{RangeCountCache, RangeScan};
 pub(crate) use state::MvccState;
 pub(crate) use sub_revisions::SubRevisionScan;
 #[cfg(feature = "server")]
-pub(crate) use version::Version;
+pub(crate) use version::StoredKeyVersion;
 
 #[cfg(test)]
 mod tests;

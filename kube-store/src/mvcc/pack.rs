@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 
 use super::MvccState;
-use super::log::RevisionEntry;
+use super::log::EventLogEntry;
 use crate::{Event, EventKind, KeyRange, Revision};
 
 /// The number of recent revisions left uncompressed, for watchers that are slightly behind.
@@ -51,8 +51,8 @@ impl MvccState {
     /// Returns the events of a revision, or `None` if it is compacted or does not exist yet.
     pub(crate) fn events(&self, revision: Revision) -> Option<Cow<'_, [Event]>> {
         Some(match self.log.get(revision)? {
-            RevisionEntry::Events(events) => Cow::Borrowed(events),
-            RevisionEntry::Keys(keys) => keys
+            EventLogEntry::Events(events) => Cow::Borrowed(events),
+            EventLogEntry::Keys(keys) => keys
                 .iter()
                 .zip(0..)
                 .filter_map(|(key, sub)| self.reconstruct_event(key, revision, sub))
@@ -60,7 +60,8 @@ impl MvccState {
         })
     }
 
-    /// Reconstructs an event from its key's history. Returns `None` if the version has been swept.
+    /// Reconstructs an event from its key's history. Returns `None` if compaction has freed that version of
+    /// the key.
     pub(super) fn reconstruct_event(&self, key: &Bytes, revision: Revision, sub: u32) -> Option<Event> {
         let (prev, version) = self.index.get(key)?.version_with_prev(revision, sub)?;
         let kind = if version.is_live() { EventKind::Put } else { EventKind::Delete };

@@ -27,7 +27,7 @@ const COPY_THRESHOLD: usize = 1024;
 
 /// A change to the MVCC state that must be persisted.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Change {
+pub(crate) enum MvccChange {
     /// The marker for this crate's storage format.
     Format,
     /// A new version of a key: a put, or a tombstone with version 0.
@@ -72,7 +72,7 @@ pub(crate) enum Change {
     },
 }
 
-impl Change {
+impl MvccChange {
     /// Encodes the change into an engine batch.
     pub(crate) fn encode(&self, batch: &mut Batch) {
         let number = |n: i64| move |buffer: &mut Vec<u8>| buffer.extend_from_slice(&n.to_be_bytes());
@@ -140,12 +140,12 @@ pub(crate) fn checksum(key: &[u8], value: &[u8]) -> [u8; 4] {
     sum.finalize().to_be_bytes()
 }
 
-fn decode(key: &[u8], body: Bytes) -> Option<Result<Change>> {
+fn decode(key: &[u8], body: Bytes) -> Option<Result<MvccChange>> {
     let (kind, mut key) = key.split_first()?;
     let mut value = body.as_ref();
     Some(Ok(match kind {
         b'f' => match take_i64(&mut value)? {
-            FORMAT_VERSION => Change::Format,
+            FORMAT_VERSION => MvccChange::Format,
             other => {
                 let message =
                     format!("unknown format {other}: run the release that wrote it, or restore a snapshot");
@@ -154,13 +154,13 @@ fn decode(key: &[u8], body: Bytes) -> Option<Result<Change>> {
         },
         b'l' => {
             let mut time = || Some(Duration::from_millis(take_i64(&mut value)?.try_into().ok()?));
-            Change::Grant { id: take_i64(&mut key)?, ttl: time()?, left: time() }
+            MvccChange::Grant { id: take_i64(&mut key)?, ttl: time()?, left: time() }
         }
-        b'm' => Change::Compact { revision: take_i64(&mut value)? },
-        b's' => Change::Record { key: Bytes::copy_from_slice(key), value: Some(body) },
+        b'm' => MvccChange::Compact { revision: take_i64(&mut value)? },
+        b's' => MvccChange::Record { key: Bytes::copy_from_slice(key), value: Some(body) },
         b'v' => {
             let (mod_revision, sub) = (take_i64(&mut key)?, take_u32(&mut key)?);
-            Change::Write { sub, kv: decode_kv(mod_revision, body)? }
+            MvccChange::Write { sub, kv: decode_kv(mod_revision, body)? }
         }
         _ => return None,
     }))

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 
 use super::MvccState;
-use super::version::Version;
+use super::version::StoredKeyVersion;
 use crate::{KeyValue, RangeContent, RangeRequest, RangeResponse, Result, Revision};
 
 /// An incremental range read at one revision.
@@ -28,11 +28,11 @@ pub(crate) struct RangeScan {
 /// so without this a paginated list would recount the range for every page. A count at a fixed revision never
 /// goes stale.
 #[derive(Debug, Default)]
-pub(crate) struct CountCache(VecDeque<RemainingCount>);
+pub(crate) struct RangeCountCache(VecDeque<RemainingKeyCount>);
 
 /// The number of keys remaining after one page.
 #[derive(Debug)]
-struct RemainingCount {
+struct RemainingKeyCount {
     at: Revision,
     end: Option<Bytes>,
     /// The page's last key and the first key after it.
@@ -40,20 +40,20 @@ struct RemainingCount {
     count: u64,
 }
 
-impl CountCache {
+impl RangeCountCache {
     /// The number of pages whose remaining counts are cached.
     const CAPACITY: usize = 64;
 
     /// Returns the cached number of keys from `start` to `end` at revision `at`.
     fn find(&self, at: Revision, start: &Bytes, end: Option<&Bytes>) -> Option<u64> {
-        let is_match = |rest: &&RemainingCount| {
+        let is_match = |rest: &&RemainingKeyCount| {
             let [last, next] = &rest.boundary;
             rest.at == at && last < start && start <= next && rest.end.as_ref() == end
         };
         self.0.iter().rev().find(is_match).map(|rest| rest.count)
     }
 
-    fn add(&mut self, rest: RemainingCount) {
+    fn add(&mut self, rest: RemainingKeyCount) {
         if self.0.len() >= Self::CAPACITY {
             self.0.pop_front();
         }
@@ -75,21 +75,21 @@ impl RangeScan {
     }
 
     /// Looks up the range's total count in the cache.
-    pub(crate) fn load_cached_count(&mut self, counts: &CountCache) {
+    pub(crate) fn load_cached_count(&mut self, counts: &RangeCountCache) {
         if self.is_page() {
             self.cached_count = counts.find(self.at, &self.next, self.end.as_ref());
         }
     }
 
     /// Caches the number of keys after this page.
-    pub(crate) fn cache_remaining_count(&self, counts: &mut CountCache) {
+    pub(crate) fn cache_remaining_count(&self, counts: &mut RangeCountCache) {
         let limit = self.request.limit;
         if self.is_page()
             && let Some([last, next]) = limit.checked_sub(1).and_then(|last| self.kvs.get(last..last + 2))
             && let Some(count) = self.count().checked_sub(limit as u64)
         {
             let boundary = [last.key.clone(), next.key.clone()];
-            counts.add(RemainingCount { at: self.at, end: self.end.clone(), boundary, count });
+            counts.add(RemainingKeyCount { at: self.at, end: self.end.clone(), boundary, count });
         }
     }
 
@@ -126,7 +126,7 @@ impl RangeScan {
         Ok(true)
     }
 
-    fn collect(&mut self, key: &Bytes, version: &Version) {
+    fn collect(&mut self, key: &Bytes, version: &StoredKeyVersion) {
         if self.kvs.len() >= self.max_keys || !self.request.matches_revision_filters(&version.metadata()) {
             return;
         }
@@ -175,7 +175,11 @@ mod tests {
     }
 
     /// Reads a page. Returns its keys, the reported total count, and the number of keys actually counted.
-    fn page(state: &MvccState, counts: &mut CountCache, request: RangeRequest) -> (Vec<Bytes>, u64, u64) {
+    fn page(
+        state: &MvccState,
+        counts: &mut RangeCountCache,
+        request: RangeRequest,
+    ) -> (Vec<Bytes>, u64, u64) {
         let mut scan = RangeScan::new(state, request, state.visible()).unwrap();
         scan.load_cached_count(counts);
         while !scan.step(state, 2).unwrap() {}
@@ -187,7 +191,7 @@ mod tests {
 
     #[test]
     fn paginated_list_reuses_cached_counts() {
-        let (mut state, mut counts) = (MvccState::new(false), CountCache::default());
+        let (mut state, mut counts) = (MvccState::new(false), RangeCountCache::default());
         ["a", "b", "c", "d", "e", "f"].iter().for_each(|key| put(&mut state, key));
         let at = state.visible();
         let from = |start: &'static str| {
@@ -217,11 +221,11 @@ mod tests {
 
     #[test]
     fn count_cache_size_is_bounded() {
-        let (mut state, mut counts) = (MvccState::new(false), CountCache::default());
+        let (mut state, mut counts) = (MvccState::new(false), RangeCountCache::default());
         ["a", "b"].iter().for_each(|key| put(&mut state, key));
-        for _ in 0..2 * CountCache::CAPACITY {
+        for _ in 0..2 * RangeCountCache::CAPACITY {
             page(&state, &mut counts, RangeRequest::default().with_limit(1));
         }
-        assert_eq!(counts.0.len(), CountCache::CAPACITY);
+        assert_eq!(counts.0.len(), RangeCountCache::CAPACITY);
     }
 }

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use super::history::KeyHistory;
 use super::lease::LeaseTable;
 use super::log::EventLog;
-use super::record::{Change, encode_version};
-use super::version::Version;
+use super::record::{MvccChange, encode_version};
+use super::version::StoredKeyVersion;
 use crate::engine::Batch;
 use crate::{Error, KeyRange, KeyValue, Packer, Result, Revision};
 
@@ -31,7 +31,7 @@ pub(crate) struct MvccState {
     pub(super) records: BTreeMap<Bytes, Bytes>,
     pub(super) records_version: u64,
     /// The pending changes to persist other than events; `None` for a store without persistence.
-    pub(super) outbox: Option<Vec<Change>>,
+    pub(super) outbox: Option<Vec<MvccChange>>,
     /// The error that makes the store reject writes.
     pub(super) failure: Option<Error>,
 }
@@ -120,12 +120,12 @@ impl MvccState {
 
     /// Takes all pending changes, and the revision to publish once they are durable.
     #[cfg(feature = "raft")]
-    pub(crate) fn take_changes(&mut self) -> (Revision, Vec<Change>) {
+    pub(crate) fn take_changes(&mut self) -> (Revision, Vec<MvccChange>) {
         let mut changes = self.outbox.as_mut().map(std::mem::take).unwrap_or_default();
         for revision in self.staged_revision + 1..=self.head {
             let events = self.events(revision).unwrap_or_default();
             changes.extend(
-                events.iter().zip(0..).map(|(event, sub)| Change::Write { sub, kv: event.kv.clone() }),
+                events.iter().zip(0..).map(|(event, sub)| MvccChange::Write { sub, kv: event.kv.clone() }),
             );
         }
         self.staged_revision = self.head;
@@ -138,7 +138,7 @@ impl MvccState {
         self.staged_revision < self.head || self.outbox.as_ref().is_some_and(|outbox| !outbox.is_empty())
     }
 
-    pub(super) fn queue_change(&mut self, change: Change) {
+    pub(super) fn queue_change(&mut self, change: MvccChange) {
         if let Some(outbox) = &mut self.outbox {
             outbox.push(change);
         }
@@ -155,7 +155,7 @@ impl MvccState {
         Ok(())
     }
 
-    pub(super) fn at(&self, key: &[u8], revision: Revision) -> Option<&Version> {
+    pub(super) fn at(&self, key: &[u8], revision: Revision) -> Option<&StoredKeyVersion> {
         self.index.get(key)?.at(revision)
     }
 
@@ -180,7 +180,7 @@ impl MvccState {
 
     /// Adds a version of a key. Returns the previous version if the key existed.
     pub(super) fn add_version(&mut self, kv: KeyValue, sub: u32) -> Option<KeyValue> {
-        let (key, version) = Version::new(kv, sub);
+        let (key, version) = StoredKeyVersion::new(kv, sub);
         let (lease, live) = (version.lease, version.is_live());
         self.bytes += version.cost(&key);
         let prev = match self.index.get_mut(&key) {

@@ -110,13 +110,13 @@ fn commit(state: &mut MvccState, engine: &mut MemoryEngine) {
 fn loaded_state_equals_persisted_state() {
     let mut rng = fastrand::Rng::with_seed(11);
     let (mut state, mut engine) = (MvccState::new(true), MemoryEngine::default());
-    state.queue_change(super::Change::Format);
+    state.queue_change(super::MvccChange::Format);
     for round in 0..40 {
         (0..rng.usize(1..30)).for_each(|_| apply_random_txn(&mut state, &mut rng));
         commit(&mut state, &mut engine);
         if round % 3 == 1 && state.head > state.compacted {
             state.compact(rng.i64(state.compacted + 1..=state.head)).unwrap();
-            // Simulate a crash before the sweep has finished.
+            // Simulate a crash before all compacted revisions have been freed.
             state.sweep(rng.usize(..10));
             commit(&mut state, &mut engine);
         }

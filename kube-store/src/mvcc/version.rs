@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::packer::{Dictionary, Packed, Packer};
+use crate::packer::{CompressionDictionary, Packed, Packer};
 use crate::{Compare, CompareTarget, KeyValue, Revision};
 
 /// A key's value and metadata as written at one revision and sub-revision. Version number 0 marks a tombstone.
 #[derive(Debug, Clone)]
-pub(crate) struct Version {
+pub(crate) struct StoredKeyVersion {
     /// The value, compressed if `dictionary` is set.
     value: Bytes,
-    dictionary: Option<Arc<Dictionary>>,
+    dictionary: Option<Arc<CompressionDictionary>>,
     /// The uncompressed length of a compressed value.
     unpacked_len: u32,
     pub(crate) sub: u32,
@@ -22,7 +22,7 @@ pub(crate) struct Version {
     number: i64,
 }
 
-impl Version {
+impl StoredKeyVersion {
     /// Splits a key-value into its key, which the index holds, and its version.
     pub(crate) fn new(kv: KeyValue, sub: u32) -> (Bytes, Self) {
         let KeyValue { key, value, create_revision: created, mod_revision: revision, version: number, lease } =

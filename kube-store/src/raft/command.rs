@@ -14,7 +14,8 @@ use crate::{LeaseResponse, Result, Revision, TxnRequest, TxnResponse};
 /// The command encoding version. A member that sees a newer one stops instead of guessing.
 const VERSION: u8 = 1;
 
-/// Identifies a proposal. `number` is a counter within one run of the member's process, which `nonce` identifies.
+/// Identifies a Raft proposal. `nonce` identifies one run of the member's process, and `number` is a counter
+/// within that run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct RequestId {
     pub(crate) member: u64,
@@ -24,7 +25,7 @@ pub(crate) struct RequestId {
 
 /// A write that is replicated through the Raft log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Command {
+pub(crate) enum RaftCommand {
     /// Executes a transaction.
     Txn(TxnRequest),
     /// Compacts the history up to this revision.
@@ -59,7 +60,7 @@ pub(crate) enum CommandResult {
     Checkpointed,
 }
 
-impl Command {
+impl RaftCommand {
     pub(crate) fn encode(&self, request: RequestId) -> Bytes {
         let mut w = RecordWriter::default();
         w.u8(VERSION);

@@ -2,7 +2,7 @@
 //! log to the store. It has no clock or randomness of its own. A driver feeds it time, messages and requests,
 //! and carries out what [`RaftCore::poll`] returns.
 //!
-//! Ordering is essential: [`RaftWork::batch`] must be durable before [`RaftWork::send_after_sync`] is sent
+//! Ordering is essential: [`RaftDriverActions::batch`] must be durable before [`RaftDriverActions::send_after_sync`] is sent
 //! and before [`RaftCore::persisted`] is called, and no input may be fed between `poll` and `persisted`.
 //! Commands are applied and become visible once committed. Their effects on the store are persisted with a
 //! later batch, because the log can replay them until then. Each batch is thus a single sync for entries,
@@ -23,20 +23,20 @@ use raft::prelude::{Entry, HardState, Message, MessageType, RawNode, Ready};
 use raft::{LightReady, StateRole};
 use tokio::time::Instant;
 
-use self::inputs::{Proposals, StagedEntry};
-use self::install::{SnapshotInstall, StaleKeys};
+use self::inputs::{PendingProposals, UnappendedLogEntry};
+use self::install::{InterruptedInstallKeys, SnapshotInstall};
 use self::leader_removal::LeaderRemoval;
 pub(super) use self::leader_removal::member_removed_error;
-use self::removal::RemovalReports;
+use self::removal::MemberRemovalNotices;
 use super::command::CommandResult;
-use super::dedup_window::DedupWindow;
+use super::dedup_window::ProposalDedupWindow;
 use super::log::MemoryLog;
 use super::members::Membership;
 use super::read_lease::ReadLease;
 use super::reads::PendingReads;
-use super::record::{self, AppliedState, LogPosition, PersistedState};
+use super::record::{self, AppliedState, LogPosition, PersistedRaftState};
 use super::transfer::SnapshotTransfers;
-use super::wire::Frame;
+use super::wire::PeerFrame;
 use super::{RaftConfig, RaftStatus, Role, Start, trace};
 use crate::engine::{Batch, Engine};
 use crate::mvcc::MvccState;
@@ -60,23 +60,24 @@ pub(crate) struct RaftCore {
     needs_bootstrap: bool,
     /// The applied index that has been persisted.
     persisted_applied: u64,
-    /// The commits and messages that resulted from persisting the last batch.
+    /// The committed entries and messages (the `raft` crate's `LightReady`) that resulted from persisting the
+    /// last batch.
     light_ready: Option<LightReady>,
     /// The term in which this member was last initialized as leader.
     leading_term: Option<u64>,
-    proposals: Proposals,
+    proposals: PendingProposals,
     /// Proposals that will be appended to the log as one batch.
-    staged: Vec<StagedEntry>,
-    window: DedupWindow,
+    staged: Vec<UnappendedLogEntry>,
+    window: ProposalDedupWindow,
     reads: PendingReads,
     lease: ReadLease,
     transfers: SnapshotTransfers,
-    /// The number of snapshots started in this run, used to generate their IDs.
+    /// The number of snapshots started since the process started, used to generate their IDs.
     snapshots: u64,
     /// The snapshot installation in progress.
     install: Option<SnapshotInstall>,
     /// The keys left over from a snapshot installation that a crash interrupted.
-    stale_keys: StaleKeys,
+    stale_keys: InterruptedInstallKeys,
     /// The log position up to which this member lost its data in an interrupted snapshot installation.
     lost: Option<LogPosition>,
     outbox: Vec<OutgoingFrame>,
@@ -91,8 +92,8 @@ pub(crate) struct RaftCore {
     /// Whether the next batch drops all applied entries, instead of retaining some for lagging followers.
     drop_applied: bool,
     idle_ticks: usize,
-    removal_reports: RemovalReports,
-    /// Whether this member has accepted its peers' reports that it was removed.
+    removal_reports: MemberRemovalNotices,
+    /// Whether this member has concluded from its peers' responses that it was removed from the cluster.
     removal_reported: bool,
     /// The state of a removed leader that still has to announce the commit of its removal.
     leader_removal: Option<LeaderRemoval>,
@@ -111,12 +112,12 @@ pub(crate) struct OutgoingFrame {
 
 /// The actions that the driver must carry out, in field order.
 #[derive(Debug, Default)]
-pub(crate) struct RaftWork {
+pub(crate) struct RaftDriverActions {
     /// Messages that may be sent immediately.
     pub(crate) send: Vec<OutgoingFrame>,
     /// The results of applied commands, by request number.
     pub(crate) results: Vec<(u64, Result<CommandResult>)>,
-    /// The linearizable reads that may be served from the state.
+    /// The tokens of the linearizable reads that may be served from the local store.
     pub(crate) reads: Vec<u64>,
     /// Whether a snapshot replaced the whole state.
     pub(crate) replaced: bool,
@@ -147,7 +148,7 @@ impl RaftCore {
         let (state, stale_keys) = if loaded.interrupted_install.is_some() {
             (install::empty_state(now)?, record::stale_keys(engine)?)
         } else {
-            (MvccState::load_prefixes(engine, &record::STORE_PREFIXES, now)?, StaleKeys::new())
+            (MvccState::load_prefixes(engine, &record::STORE_PREFIXES, now)?, InterruptedInstallKeys::new())
         };
         let lease = ReadLease::new(&config, fresh);
         let (boot_term, durable) = (loaded.hard_state.term, loaded.applied.position.index);
@@ -163,9 +164,9 @@ impl RaftCore {
             persisted_applied: durable,
             light_ready: None,
             leading_term: None,
-            proposals: Proposals::default(),
+            proposals: PendingProposals::default(),
             staged: Vec::new(),
-            window: DedupWindow::default(),
+            window: ProposalDedupWindow::default(),
             reads: PendingReads::default(),
             lease,
             transfers: SnapshotTransfers::default(),
@@ -182,7 +183,7 @@ impl RaftCore {
             flush: false,
             drop_applied: false,
             idle_ticks: 0,
-            removal_reports: RemovalReports::default(),
+            removal_reports: MemberRemovalNotices::default(),
             removal_reported: false,
             leader_removal: None,
             #[cfg(any(test, feature = "testing"))]
@@ -201,9 +202,9 @@ impl RaftCore {
     }
 
     /// Returns the next work for the driver, or `None` if idle. An error means that the member must stop.
-    pub(crate) fn poll(&mut self, state: &mut MvccState, now: Instant) -> Result<Option<RaftWork>> {
+    pub(crate) fn poll(&mut self, state: &mut MvccState, now: Instant) -> Result<Option<RaftDriverActions>> {
         if self.has_left() {
-            let mut work = RaftWork::default();
+            let mut work = RaftDriverActions::default();
             self.drain_outputs(&mut work);
             let has_work = !(work.send.is_empty() && work.results.is_empty() && work.reads.is_empty());
             return Ok(has_work.then_some(work));
@@ -221,7 +222,7 @@ impl RaftCore {
         if light.is_none() && self.is_idle(state) {
             return Ok(None);
         }
-        let mut work = RaftWork::default();
+        let mut work = RaftDriverActions::default();
         // Process the results of the previous batch before installing a snapshot.
         let wait = light.is_some() && self.has_pending_snapshot();
         if let Some(mut light) = light {
@@ -262,10 +263,11 @@ impl RaftCore {
         Ok(Some(work))
     }
 
-    /// Reports that the batch of a [`RaftWork`] is durable.
+    /// Reports that the batch of a [`RaftDriverActions`] is durable.
     pub(crate) fn persisted(&mut self, ready: Ready) {
         if self.has_left() {
-            // A removed leader is no longer in its own progress tracker, so it must not advance.
+            // A removed leader is no longer in the `raft` crate's progress tracker, so `advance_append` must
+            // not be called.
             return;
         }
         let light = self.node.advance_append(ready);
@@ -300,7 +302,7 @@ impl RaftCore {
         (self.flush, self.drop_applied) = (true, true);
     }
 
-    /// Whether a compaction sweep is in progress and not blocked by a snapshot or this member's removal.
+    /// Whether compacted revisions are being freed, and neither a snapshot nor this member's removal blocks that.
     pub(crate) fn is_sweeping(&self) -> bool {
         self.sweeping && self.transfers.is_empty() && self.install.is_none() && !self.has_left()
     }
@@ -350,7 +352,7 @@ impl RaftCore {
         }
     }
 
-    fn drain_outputs(&mut self, work: &mut RaftWork) {
+    fn drain_outputs(&mut self, work: &mut RaftDriverActions) {
         work.send.append(&mut self.outbox);
         work.results.append(&mut self.results);
         work.reads.append(&mut self.released_reads);
@@ -367,7 +369,7 @@ impl RaftCore {
                 continue;
             }
             match protobuf::Message::write_to_bytes(&message) {
-                Ok(bytes) => out.push(self.outgoing(to, &Frame::Raft(bytes.into()))),
+                Ok(bytes) => out.push(self.outgoing(to, &PeerFrame::Raft(bytes.into()))),
                 Err(error) => tracing::error!(%error, "failed to encode Raft message"),
             }
         }
@@ -384,8 +386,8 @@ impl RaftCore {
         out.extend(frames.iter().map(|frame| self.outgoing(message.to, frame)));
     }
 
-    fn outgoing(&self, to: u64, frame: &Frame) -> OutgoingFrame {
-        let is_snapshot_chunk = matches!(frame, Frame::Chunk { .. });
+    fn outgoing(&self, to: u64, frame: &PeerFrame) -> OutgoingFrame {
+        let is_snapshot_chunk = matches!(frame, PeerFrame::Chunk { .. });
         OutgoingFrame { to, frame: frame.encode(self.config.cluster, self.id), is_snapshot_chunk }
     }
 
@@ -415,7 +417,8 @@ impl RaftCore {
         self.removal_reported || (self.is_fully_removed(self.id) && self.leader_removal.is_none())
     }
 
-    /// Whether a member was removed and its vote is no longer needed, as it is until joint consensus ends.
+    /// Whether a member was removed and its vote is no longer needed. The vote is needed until joint
+    /// consensus ends.
     fn is_fully_removed(&self, id: u64) -> bool {
         let applied = &self.node.store().applied;
         applied.members.removed.contains(&id) && !applied.conf.voters_outgoing.contains(&id)
@@ -447,7 +450,7 @@ impl RaftCore {
 }
 
 /// Bootstraps an empty disk, or verifies that the disk belongs to this member and cluster.
-fn bootstrap_or_verify(loaded: &mut PersistedState, config: &RaftConfig) -> Result<()> {
+fn bootstrap_or_verify(loaded: &mut PersistedRaftState, config: &RaftConfig) -> Result<()> {
     match loaded.identity {
         None => bootstrap(loaded, &config.start),
         Some(identity) if identity == (config.cluster, config.id) => {}
@@ -460,7 +463,7 @@ fn bootstrap_or_verify(loaded: &mut PersistedState, config: &RaftConfig) -> Resu
 
 /// Bootstraps a new group as if all members had applied an empty first entry. A member that joins later
 /// therefore always learns the membership from a snapshot.
-fn bootstrap(loaded: &mut PersistedState, start: &Start) {
+fn bootstrap(loaded: &mut PersistedRaftState, start: &Start) {
     let Start::New(members) = start else { return };
     let first = LogPosition { index: 1, term: 1 };
     let members = Membership::new(members.iter().cloned());

@@ -6,11 +6,11 @@ use raft::prelude::Message;
 use tokio::time::Instant;
 
 use super::codec::{RecordReader, RecordWriter};
-use super::command::Command;
+use super::command::RaftCommand;
 use super::command::RequestId;
 use super::record::{AppliedState, decode_applied};
 use super::snapshot::{SnapshotDecoder, SnapshotEncoder};
-use super::wire::{Frame, RejectReason};
+use super::wire::{PeerFrame, ProposalRejectReason};
 use crate::mvcc::MvccState;
 use crate::{Compare, DeleteRequest, PutRequest, TxnRequest};
 
@@ -19,12 +19,12 @@ use crate::{Compare, DeleteRequest, PutRequest, TxnRequest};
 pub(crate) fn decode_peer(bytes: &[u8]) -> bool {
     let mut frame = RecordWriter::default();
     frame.raw(bytes);
-    let frame = Frame::decode(frame.finish_with_checksum(), 0);
+    let frame = PeerFrame::decode(frame.finish_with_checksum(), 0);
     let is_frame = match frame {
-        Ok((_, Frame::Raft(message))) => Message::parse_from_bytes(&message).is_ok(),
+        Ok((_, PeerFrame::Raft(message))) => Message::parse_from_bytes(&message).is_ok(),
         other => other.is_ok(),
     };
-    let is_command = Command::decode(Bytes::copy_from_slice(bytes)).is_ok();
+    let is_command = RaftCommand::decode(Bytes::copy_from_slice(bytes)).is_ok();
     let is_applied = decode_applied(&mut RecordReader::new(Bytes::copy_from_slice(bytes))).is_ok();
     is_frame || is_command || is_applied
 }
@@ -45,16 +45,16 @@ pub(crate) fn valid_frames() -> Vec<Vec<u8>> {
         .when(Compare::mod_revision_eq("a", 7))
         .and_then(PutRequest::new("a", "one").with_lease(7))
         .or_else(DeleteRequest::key("b"));
-    let commands = [Command::Txn(txn), Command::Compact(7), Command::KeepAlive(7)];
+    let commands = [RaftCommand::Txn(txn), RaftCommand::Compact(7), RaftCommand::KeepAlive(7)];
     let commands: Vec<Bytes> = commands.iter().map(|command| command.encode(request)).collect();
     let message = Message { from: 2, to: 1, term: 3, index: 4, ..Message::default() };
     let mut frames = vec![
-        Frame::Raft(message.write_to_bytes().unwrap_or_default().into()),
-        Frame::Rejected { term: 3, request, reason: RejectReason::Busy },
-        Frame::Chunk { transfer: 5, offset: 6, last: true, data: "part".into() },
-        Frame::ChunkAck { transfer: 5, offset: 6 },
+        PeerFrame::Raft(message.write_to_bytes().unwrap_or_default().into()),
+        PeerFrame::Rejected { term: 3, request, reason: ProposalRejectReason::Busy },
+        PeerFrame::Chunk { transfer: 5, offset: 6, last: true, data: "part".into() },
+        PeerFrame::ChunkAck { transfer: 5, offset: 6 },
     ];
-    frames.extend(commands.iter().map(|command| Frame::Forward {
+    frames.extend(commands.iter().map(|command| PeerFrame::Forward {
         term: 3,
         request,
         command: command.clone(),

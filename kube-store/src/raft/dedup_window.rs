@@ -10,20 +10,21 @@ const MAX_TRACKED_REQUESTS: usize = 4096;
 /// The forwarded proposals accepted in one term. Proposals for other terms are never accepted, so they need
 /// no tracking.
 #[derive(Debug, Default)]
-pub(super) struct DedupWindow {
+pub(super) struct ProposalDedupWindow {
     term: u64,
-    origins: BTreeMap<(u64, u64), AcceptedRequests>,
+    origins: BTreeMap<(u64, u64), AcceptedRequestNumbers>,
 }
 
 /// The request numbers accepted from one run of one member's process.
 #[derive(Debug, Default)]
-struct AcceptedRequests {
-    /// All request numbers up to and including this one count as accepted.
+struct AcceptedRequestNumbers {
+    /// The highest request number that counts as accepted without being tracked individually. All lower
+    /// numbers count as accepted too.
     floor: u64,
     accepted: BTreeSet<u64>,
 }
 
-impl DedupWindow {
+impl ProposalDedupWindow {
     /// Returns whether the proposal was, or may have been, accepted in `term`.
     pub(super) fn contains(&self, term: u64, request: RequestId) -> bool {
         let origin = self.origins.get(&(request.member, request.nonce));
@@ -62,7 +63,7 @@ mod tests {
 
     #[test]
     fn dedup_window_detects_duplicate_proposals_within_term() {
-        let mut window = DedupWindow::default();
+        let mut window = ProposalDedupWindow::default();
         assert!(!window.contains(5, request(7, 1)));
         window.add(5, request(7, 1));
         assert!(window.contains(5, request(7, 1)));

@@ -12,22 +12,22 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use super::MemberChange;
-use super::command::{Command, CommandResult};
-use super::core::{OutgoingFrame, RaftCore, RaftWork, member_removed_error};
+use super::command::{CommandResult, RaftCommand};
+use super::core::{OutgoingFrame, RaftCore, RaftDriverActions, member_removed_error};
 use super::{RaftStatus, Transport};
-use crate::driver::{CommitLatency, Driver};
+use crate::driver::{CommitLatency, MvccDriver};
 use crate::engine::{Batch, Engine};
 use crate::{Error, Result};
 
 /// The maximum number of inputs handled per batch, so that they share one sync.
 const MAX_INPUTS_PER_BATCH: usize = 1024;
 
-/// The largest batch that may be committed inline: writing it takes about as long as a sync. Snapshot batches
-/// are larger.
+/// The largest batch that may be committed without a blocking thread: writing it takes about as long as a
+/// sync. Snapshot batches are larger.
 const MAX_INLINE_BATCH_BYTES: usize = 256 << 10;
 
-/// The number of flushes before a defragmentation: one for the compaction, and one for the resulting deletes,
-/// which the engine does not see before.
+/// The number of flushes to the storage engine before a defragmentation: the first persists the compaction,
+/// and the second the deletes that result from it.
 const FLUSHES_BEFORE_DEFRAGMENT: u8 = 2;
 
 /// A message to a Raft member's task.
@@ -36,7 +36,7 @@ pub(super) enum RaftInput {
     /// A frame from a peer.
     Frame(Bytes),
     /// Proposes a command and replies with its result.
-    Propose(Command, oneshot::Sender<Result<CommandResult>>),
+    Propose(RaftCommand, oneshot::Sender<Result<CommandResult>>),
     /// Replies once everything committed so far has been applied.
     Read(oneshot::Sender<Result<()>>),
     /// Transfers leadership to the member with this ID.
@@ -76,7 +76,7 @@ struct PendingRequests {
 /// The task that drives one Raft member.
 pub(super) struct RaftTask {
     pub(super) core: RaftCore,
-    pub(super) store: Arc<Driver>,
+    pub(super) store: Arc<MvccDriver>,
     /// The storage engine, or `None` while a blocking thread is using it.
     pub(super) engine: Option<Box<dyn Engine>>,
     pub(super) transport: Arc<dyn Transport>,
@@ -92,7 +92,7 @@ impl RaftTask {
     #[expect(clippy::too_many_arguments, reason = "the parts are made in one place and named there")]
     pub(super) fn new(
         core: RaftCore,
-        store: Arc<Driver>,
+        store: Arc<MvccDriver>,
         engine: Box<dyn Engine>,
         transport: Arc<dyn Transport>,
         inputs: mpsc::Receiver<RaftInput>,
@@ -211,11 +211,11 @@ impl RaftTask {
         Ok(())
     }
 
-    async fn execute(&mut self, work: RaftWork) -> Result<()> {
+    async fn execute(&mut self, work: RaftDriverActions) -> Result<()> {
         self.send(work.send);
         for (number, answer) in work.results {
             if let Some(caller) = self.pending.proposals.remove(&number) {
-                // The caller may have stopped waiting.
+                // Ignore a failed send of the result: the caller may have stopped waiting.
                 let _ = caller.send(answer);
             }
         }
@@ -274,7 +274,7 @@ impl RaftTask {
         self.gauges.disk_bytes.store(engine.disk_bytes(), Ordering::Relaxed);
         self.engine = Some(engine);
         if !more.map_err(Error::storage)? {
-            // Callers may have stopped waiting.
+            // Notify the callers that requested the defragmentation, ignoring any that have stopped waiting.
             self.pending.defragments.drain(..).for_each(|caller| drop(caller.send(Ok(()))));
         }
         Ok(())
@@ -291,15 +291,15 @@ impl RaftTask {
     }
 }
 
-/// Returns a proposal to remove a peer that reports this leader as removed. If the report is true, the
-/// proposal never commits. If it commits, that peer has left the group and must not be trusted while the
-/// leader is down.
-fn remove_forced_peer(core: &RaftCore, peer: u64) -> Option<Command> {
+/// Returns a Raft command that removes a peer which claims that this leader was removed. If the claim is
+/// true, the command never commits. If it commits, that peer has left the group and must not be trusted while
+/// the leader is down.
+fn remove_forced_peer(core: &RaftCore, peer: u64) -> Option<RaftCommand> {
     (core.is_leader() && core.members().all.contains_key(&peer)).then(|| {
         tracing::error!(
             member = %format_args!("{peer:x}"),
             "a member says that the leader was removed, as it does after a forced new cluster: removing that member"
         );
-        Command::Members(vec![MemberChange::Remove(peer)])
+        RaftCommand::Members(vec![MemberChange::Remove(peer)])
     })
 }

@@ -2,7 +2,7 @@
 
 use raft::prelude::{ConfState, Entry, EntryType};
 
-use super::command::Command;
+use super::command::RaftCommand;
 use super::members::Membership;
 use super::{MemberChange, MemberInfo, record};
 use crate::engine::{Batch, Engine};
@@ -11,10 +11,11 @@ use crate::{Error, Result};
 /// Makes the stopped member stored in `engine` the only member of its group, and returns the removed members.
 /// Blocks.
 ///
-/// Use it only when a quorum is lost for good: writes that never reached this member are lost. Unlike etcd, it keeps log entries
-/// that it does not know to be committed, since the lost leader may have acknowledged them. The cluster ID stays, so that a
-/// former member that returns is told of its removal, and stops. Former members that already have a quorum among themselves go on instead,
-/// as a separate cluster.
+/// Use this function only when the quorum is permanently lost: writes that never reached this member are
+/// lost. Unlike etcd, it keeps log entries that it does not know to be committed, since the lost leader may
+/// have acknowledged them. The cluster ID is kept, so that a former member that returns learns of its removal
+/// and stops. Former members that already have a quorum among themselves continue as a separate cluster
+/// instead.
 ///
 /// # Errors
 /// [`Error::Unavailable`] if the disk holds no member with complete data, or any storage error.
@@ -49,7 +50,7 @@ fn members_added_by(entry: &Entry) -> Result<Vec<MemberInfo>> {
     if entry.context.is_empty() {
         return Ok(Vec::new());
     }
-    let (_, Command::Members(changes)) = Command::decode(entry.context.clone())? else {
+    let (_, RaftCommand::Members(changes)) = RaftCommand::decode(entry.context.clone())? else {
         return Ok(Vec::new());
     };
     let added = |change| if let MemberChange::Add(member) = change { Some(member) } else { None };

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use raft::prelude::{Entry, HardState, RaftState, Snapshot, Storage};
 use raft::{Error, GetEntriesContext, Result, StorageError};
 
-use super::record::{AppliedState, LogPosition, PersistedState};
+use super::record::{AppliedState, LogPosition, PersistedRaftState};
 
 /// The retained Raft log entries, with the hard state and the applied state.
 #[derive(Debug)]
@@ -20,8 +20,8 @@ pub(super) struct MemoryLog {
 }
 
 impl MemoryLog {
-    pub(super) fn new(loaded: PersistedState) -> Self {
-        let PersistedState { hard_state: hard, applied, truncated, entries, .. } = loaded;
+    pub(super) fn new(loaded: PersistedRaftState) -> Self {
+        let PersistedRaftState { hard_state: hard, applied, truncated, entries, .. } = loaded;
         let bytes = entries.iter().map(entry_bytes).sum();
         Self { hard_state: hard, applied, truncated, entries: entries.into(), bytes }
     }

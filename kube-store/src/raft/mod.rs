@@ -83,7 +83,7 @@ pub use self::store::RaftStore;
 pub use self::transport::{Inbox, LocalNetwork, Transport};
 
 #[cfg(any(test, feature = "testing"))]
-pub(crate) use self::command::{Command, CommandResult};
+pub(crate) use self::command::{CommandResult, RaftCommand};
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use self::decode::{decode_peer, decode_snapshot};
 #[cfg(all(any(test, feature = "testing"), feature = "server"))]

@@ -14,13 +14,13 @@ use super::command::RequestId;
 pub(super) struct PendingReads {
     next: u64,
     waiting: Vec<u64>,
-    in_flight: BTreeMap<u64, InFlightRound>,
+    in_flight: BTreeMap<u64, InFlightReadIndexRound>,
     /// Reads with a known read index, keyed by the index that must be applied first.
     by_read_index: BTreeMap<u64, Vec<u64>>,
 }
 
 #[derive(Debug)]
-struct InFlightRound {
+struct InFlightReadIndexRound {
     tokens: Vec<u64>,
     since: Instant,
     ticks: usize,
@@ -28,7 +28,7 @@ struct InFlightRound {
 
 /// A ReadIndex round that the leader has confirmed.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct ConfirmedRound {
+pub(super) struct ConfirmedReadIndexRound {
     pub(super) number: u64,
     pub(super) since: Instant,
 }
@@ -38,12 +38,12 @@ impl PendingReads {
         self.waiting.push(token);
     }
 
-    /// Starts one ReadIndex round for all waiting reads and returns its request context. The nonce prevents a
-    /// response to a round with the same number from before a restart from being accepted.
+    /// Starts one ReadIndex round for all waiting reads and returns its request context. The context includes
+    /// `nonce`, so that a late response from before a restart cannot match a new round with the same number.
     pub(super) fn start_round(&mut self, member: u64, nonce: u64, now: Instant) -> Vec<u8> {
         self.next += 1;
         let tokens = std::mem::take(&mut self.waiting);
-        self.in_flight.insert(self.next, InFlightRound { tokens, since: now, ticks: 0 });
+        self.in_flight.insert(self.next, InFlightReadIndexRound { tokens, since: now, ticks: 0 });
         let mut w = RecordWriter::default();
         super::command::put_request(&mut w, RequestId { member, nonce, number: self.next });
         w.finish().to_vec()
@@ -71,15 +71,15 @@ impl PendingReads {
         index: u64,
         member: u64,
         nonce: u64,
-    ) -> Option<ConfirmedRound> {
+    ) -> Option<ConfirmedReadIndexRound> {
         let mut r = RecordReader::new(bytes::Bytes::copy_from_slice(context));
         let request = super::command::take_request(&mut r).ok()?;
         if (request.member, request.nonce) != (member, nonce) {
             return None;
         }
-        let InFlightRound { tokens, since, .. } = self.in_flight.remove(&request.number)?;
+        let InFlightReadIndexRound { tokens, since, .. } = self.in_flight.remove(&request.number)?;
         self.by_read_index.entry(index).or_default().extend(tokens);
-        Some(ConfirmedRound { number: request.number, since })
+        Some(ConfirmedReadIndexRound { number: request.number, since })
     }
 
     /// Assigns the read index `index` to all waiting reads.

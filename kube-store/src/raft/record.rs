@@ -28,7 +28,7 @@ const PREFIX: u8 = b'r';
 
 /// The key of the marker that is present while a snapshot is being installed.
 const INSTALL_MARKER_KEY: &[u8] = b"rs";
-/// The key of the position up to which this member has lost its log.
+/// The key of the record that holds the position up to which an interrupted snapshot install lost the log.
 const LOST_POSITION_KEY: &[u8] = b"ro";
 
 /// A position in the Raft log, ordered by term and then by index.
@@ -48,7 +48,7 @@ pub(super) struct AppliedState {
 
 /// The Raft state loaded from a member's disk.
 #[derive(Debug, Default)]
-pub(super) struct PersistedState {
+pub(super) struct PersistedRaftState {
     pub(super) identity: Option<(u64, u64)>,
     pub(super) hard_state: HardState,
     pub(super) applied: AppliedState,
@@ -56,7 +56,7 @@ pub(super) struct PersistedState {
     pub(super) entries: Vec<Entry>,
     /// The position of a snapshot whose install was interrupted.
     pub(super) interrupted_install: Option<LogPosition>,
-    /// The position up to which this member has lost its log.
+    /// The position up to which this member lost its log in an interrupted snapshot install.
     pub(super) lost: Option<LogPosition>,
 }
 
@@ -81,12 +81,12 @@ pub(super) fn delete_install_marker(batch: &mut Batch) {
     batch.delete(INSTALL_MARKER_KEY);
 }
 
-/// Records the position up to which this member has lost its log.
+/// Records the position up to which this member lost its log in an interrupted snapshot install.
 pub(super) fn put_lost_position(batch: &mut Batch, at: LogPosition) {
     put(batch, LOST_POSITION_KEY, |w| put_position(w, at));
 }
 
-/// Clears the lost position once the log has caught up with it.
+/// Deletes the record of the log entries lost in an interrupted snapshot install, once the log has caught up.
 pub(super) fn delete_lost_position(batch: &mut Batch) {
     batch.delete(LOST_POSITION_KEY);
 }
@@ -162,19 +162,19 @@ fn put(batch: &mut Batch, key: &[u8], write: impl FnOnce(&mut RecordWriter)) {
 }
 
 /// Loads a member's Raft state from disk. Fails if the records are corrupt or inconsistent.
-pub(super) fn load(engine: &dyn Engine) -> Result<PersistedState> {
-    let mut loaded = PersistedState::default();
+pub(super) fn load(engine: &dyn Engine) -> Result<PersistedRaftState> {
+    let mut loaded = PersistedRaftState::default();
     scan(engine, &[PREFIX], |key, value| loaded.add(key, value))?;
     if loaded.interrupted_install.is_some() {
-        let PersistedState { identity, hard_state: hard, interrupted_install: interrupted, lost, .. } =
+        let PersistedRaftState { identity, hard_state: hard, interrupted_install: interrupted, lost, .. } =
             loaded;
         let hard = HardState { commit: 0, ..hard };
-        return Ok(PersistedState {
+        return Ok(PersistedRaftState {
             identity,
             hard_state: hard,
             interrupted_install: interrupted,
             lost: lost.max(interrupted),
-            ..PersistedState::default()
+            ..PersistedRaftState::default()
         });
     }
     loaded.check()?;
@@ -195,14 +195,14 @@ pub(super) fn stale_keys(engine: &dyn Engine) -> Result<Vec<Bytes>> {
 
 /// Reads the cluster ID and member ID from disk.
 pub(super) fn identity(engine: &dyn Engine) -> Result<Option<(u64, u64)>> {
-    let mut loaded = PersistedState::default();
+    let mut loaded = PersistedRaftState::default();
     scan(engine, b"ri", |key, value| loaded.add(key, value))?;
     Ok(loaded.identity)
 }
 
 /// Reads the membership as of the last applied entry.
 pub(super) fn members(engine: &dyn Engine) -> Result<Membership> {
-    let mut loaded = PersistedState::default();
+    let mut loaded = PersistedRaftState::default();
     scan(engine, b"ra", |key, value| loaded.add(key, value))?;
     Ok(loaded.applied.members)
 }
@@ -212,14 +212,14 @@ fn scan(engine: &dyn Engine, prefix: &[u8], mut visit: impl FnMut(&[u8], Bytes) 
     let mut outcome = Ok(());
     let scanned = engine.load(prefix, &mut |key, value| {
         outcome = visit(key, value);
-        // This error only stops the scan; the real error is kept in `outcome`.
+        // This placeholder error only stops the engine scan; the real error is kept in `outcome`.
         if outcome.is_err() { Err(io::ErrorKind::InvalidData.into()) } else { Ok(()) }
     });
     outcome?;
     scanned.map_err(Error::storage)
 }
 
-impl PersistedState {
+impl PersistedRaftState {
     fn add(&mut self, key: &[u8], value: Bytes) -> Result<()> {
         let mut r = RecordReader::verified_with_prefix(key, value)?;
         let kind = match key {

@@ -18,7 +18,7 @@ use super::codec::{RecordReader, RecordWriter, malformed_record};
 use super::record::{AppliedState, decode_applied, encode_applied};
 use crate::Result;
 use crate::engine::Batch;
-use crate::mvcc::{Change, MvccState, StateDump, StateLoader};
+use crate::mvcc::{MvccChange, MvccState, StateDump, StateLoader};
 
 const VERSION: u8 = 2;
 /// The size of a checksum or a length prefix, in bytes.
@@ -34,7 +34,7 @@ pub(super) struct SnapshotEncoder {
 }
 
 impl SnapshotEncoder {
-    /// Starts a snapshot of the current state. Compacted revisions must not be swept until the last chunk is
+    /// Starts a snapshot of the current state. Compacted revisions must not be freed until the last chunk is
     /// encoded.
     pub(super) fn new(state: &MvccState, applied: &AppliedState) -> Self {
         let mut head = RecordWriter::default();
@@ -64,7 +64,7 @@ impl SnapshotEncoder {
         (chunk, self.dump.is_none() && self.buffer.is_empty())
     }
 
-    fn add_change(&mut self, change: &Change) {
+    fn add_change(&mut self, change: &MvccChange) {
         let mut batch = std::mem::take(&mut self.batch);
         batch.clear();
         change.encode(&mut batch);
@@ -168,7 +168,7 @@ impl SnapshotDecoder {
         }
         match self.key.take() {
             // Copy the value, so that it does not keep the shared receive buffer alive.
-            Some(key) => self.loader.add(Change::decode(&key, Bytes::copy_from_slice(&field))?),
+            Some(key) => self.loader.add(MvccChange::decode(&key, Bytes::copy_from_slice(&field))?),
             None if field.is_empty() => {
                 self.ended = true;
                 Ok(())

@@ -12,11 +12,11 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::command::{Command, CommandResult};
+use super::command::{CommandResult, RaftCommand};
 use super::core::RaftCore;
 use super::driver::{RaftGauges, RaftInput, RaftTask};
 use super::{Inbox, MemberChange, MemberInfo, RaftConfig, RaftStatus, Role, Transport, record};
-use crate::driver::Driver;
+use crate::driver::MvccDriver;
 use crate::engine::Engine;
 use crate::{
     Error, LeaseRequest, LeaseResponse, Precondition, RangeRequest, RangeResponse, Result, Revision, Store,
@@ -36,7 +36,7 @@ const INPUT_QUEUE_CAPACITY: usize = 2 * MAX_CONCURRENT_REQUESTS;
 /// data stops and serves nothing.
 #[derive(Debug)]
 pub struct RaftStore {
-    store: Arc<Driver>,
+    store: Arc<MvccDriver>,
     config: RaftConfig,
     inputs: mpsc::Sender<RaftInput>,
     status: watch::Receiver<RaftStatus>,
@@ -79,7 +79,7 @@ impl RaftStore {
         };
         let (engine, core, state) =
             tokio::task::spawn_blocking(load).await.map_err(|_| Error::closed())??;
-        let store = Arc::new(Driver::start_replicated(state, config.store.clone()));
+        let store = Arc::new(MvccDriver::start_replicated(state, config.store.clone()));
         let (inputs, input_rx) = mpsc::channel(INPUT_QUEUE_CAPACITY);
         let initial_status = core.status();
         transport.members(&initial_status.members);
@@ -164,7 +164,7 @@ impl RaftStore {
     /// Applies membership changes as one step. Only one change may be in progress at a time, and a learner can only be
     /// promoted once it has caught up; otherwise this returns [`Error::Unavailable`].
     pub async fn change_members(&self, changes: Vec<MemberChange>) -> Result<()> {
-        self.propose(Command::Members(changes)).await.map(drop)
+        self.propose(RaftCommand::Members(changes)).await.map(drop)
     }
 
     /// Transfers leadership to member `to`, and waits until it is the leader.
@@ -180,7 +180,8 @@ impl RaftStore {
     /// stale.
     pub async fn members(&self) -> Result<Vec<MemberInfo>> {
         self.catch_up().await?;
-        // The first read may complete before the status is published; the second completes after.
+        // Wait for a second linearizable read, because the first may complete before the Raft status with the
+        // latest member list is published.
         self.catch_up().await?;
         Ok(self.status.borrow().members.clone())
     }
@@ -214,7 +215,7 @@ impl RaftStore {
         }
     }
 
-    async fn propose(&self, command: Command) -> Result<CommandResult> {
+    async fn propose(&self, command: RaftCommand) -> Result<CommandResult> {
         self.submit(|caller| RaftInput::Propose(command, caller)).await
     }
 
@@ -236,7 +237,7 @@ impl RaftStore {
         timeout(self.config.timeout, request).await.map_err(|_| timed_out())?
     }
 
-    async fn lease_command(&self, command: Command) -> Result<LeaseResponse> {
+    async fn lease_command(&self, command: RaftCommand) -> Result<LeaseResponse> {
         match self.propose(command).await? {
             CommandResult::Lease(response) => Ok(response),
             _ => Err(unexpected_response()),
@@ -247,7 +248,7 @@ impl RaftStore {
     async fn grant(&self, id: i64, ttl: std::time::Duration) -> Result<LeaseResponse> {
         loop {
             let chosen = if id == 0 { self.rng.lock().i64(1..i64::MAX) } else { id };
-            match self.lease_command(Command::Grant(chosen, ttl)).await {
+            match self.lease_command(RaftCommand::Grant(chosen, ttl)).await {
                 Err(Error::Precondition(Precondition::LeaseExists(_))) if id == 0 => {}
                 outcome => return outcome,
             }
@@ -272,7 +273,7 @@ impl Store for RaftStore {
         // Check the quota before replication, not on apply, because members' memory accounting differs at any
         // given moment.
         self.store.check_space(&request)?;
-        match self.propose(Command::Txn(request)).await? {
+        match self.propose(RaftCommand::Txn(request)).await? {
             CommandResult::Txn(response) => Ok(response),
             _ => Err(unexpected_response()),
         }
@@ -288,14 +289,14 @@ impl Store for RaftStore {
     }
 
     async fn compact(&self, revision: Revision) -> Result<()> {
-        self.propose(Command::Compact(revision)).await.map(drop)
+        self.propose(RaftCommand::Compact(revision)).await.map(drop)
     }
 
     async fn lease(&self, request: LeaseRequest) -> Result<LeaseResponse> {
         match request {
             LeaseRequest::Grant { id, ttl } => self.grant(id, ttl).await,
-            LeaseRequest::Revoke { id } => self.lease_command(Command::Revoke(id)).await,
-            LeaseRequest::KeepAlive { id } => self.lease_command(Command::KeepAlive(id)).await,
+            LeaseRequest::Revoke { id } => self.lease_command(RaftCommand::Revoke(id)).await,
+            LeaseRequest::KeepAlive { id } => self.lease_command(RaftCommand::KeepAlive(id)).await,
             LeaseRequest::TimeToLive { .. } | LeaseRequest::List => {
                 self.catch_up().await?;
                 self.store.lease(request).await
@@ -306,7 +307,7 @@ impl Store for RaftStore {
     async fn records(&self, changes: Vec<(Bytes, Option<Bytes>)>) -> Result<BTreeMap<Bytes, Bytes>> {
         if !changes.is_empty() {
             self.store.check_records(&changes)?;
-            self.propose(Command::Records(changes)).await?;
+            self.propose(RaftCommand::Records(changes)).await?;
         }
         self.store.records(Vec::new()).await
     }
@@ -317,7 +318,7 @@ impl Store for RaftStore {
         changes: Vec<(Bytes, Option<Bytes>)>,
     ) -> Result<bool> {
         self.store.check_records(&changes)?;
-        match self.propose(Command::SwapRecords(expected, changes)).await? {
+        match self.propose(RaftCommand::SwapRecords(expected, changes)).await? {
             CommandResult::Swapped(swapped) => Ok(swapped),
             _ => Err(unexpected_response()),
         }
@@ -346,7 +347,7 @@ impl Store for RaftStore {
 
 /// Sets up automatic compaction: every member detects when it is due, but only the leader proposes it.
 fn compact_by_leader(
-    store: &Driver,
+    store: &MvccDriver,
     inputs: mpsc::WeakSender<RaftInput>,
     status: watch::Receiver<RaftStatus>,
 ) {
@@ -357,7 +358,7 @@ fn compact_by_leader(
         };
         if is_leader && let Some(inputs) = inputs.upgrade() {
             let (caller, _) = oneshot::channel();
-            let _ = inputs.try_send(RaftInput::Propose(Command::Compact(revision), caller));
+            let _ = inputs.try_send(RaftInput::Propose(RaftCommand::Compact(revision), caller));
         }
     }));
 }

@@ -7,9 +7,9 @@ use proptest::prelude::*;
 use tokio::time::Instant;
 
 use super::codec::{RecordReader, RecordWriter};
-use super::command::{Command, RequestId};
+use super::command::{RaftCommand, RequestId};
 use super::core::RaftCore;
-use super::wire::{Frame, RejectReason};
+use super::wire::{PeerFrame, ProposalRejectReason};
 use super::{MemberChange, MemberInfo, RaftConfig};
 use crate::engine::{Batch, Engine, MemoryEngine};
 use crate::{
@@ -17,7 +17,7 @@ use crate::{
     SortTarget, TxnRequest,
 };
 
-fn commands() -> Vec<Command> {
+fn commands() -> Vec<RaftCommand> {
     let inner = TxnRequest::default()
         .when(Compare::value_eq("a", "1"))
         .and_then(
@@ -40,20 +40,20 @@ fn commands() -> Vec<Command> {
         ..MemberInfo::new(2)
     };
     vec![
-        Command::Txn(txn),
-        Command::Compact(9),
-        Command::Grant(-5, Duration::from_millis(1500)),
-        Command::Revoke(4),
-        Command::KeepAlive(3),
-        Command::Members(vec![
+        RaftCommand::Txn(txn),
+        RaftCommand::Compact(9),
+        RaftCommand::Grant(-5, Duration::from_millis(1500)),
+        RaftCommand::Revoke(4),
+        RaftCommand::KeepAlive(3),
+        RaftCommand::Members(vec![
             MemberChange::Add(member.clone()),
             MemberChange::Promote(2),
             MemberChange::Update(member),
             MemberChange::Remove(1),
         ]),
-        Command::Records(vec![("a".into(), Some("1".into())), ("b".into(), None)]),
-        Command::SwapRecords(("a".into(), None), vec![("a".into(), Some("1".into()))]),
-        Command::Checkpoint(vec![(3, Duration::from_millis(1500)), (-4, Duration::ZERO)]),
+        RaftCommand::Records(vec![("a".into(), Some("1".into())), ("b".into(), None)]),
+        RaftCommand::SwapRecords(("a".into(), None), vec![("a".into(), Some("1".into()))]),
+        RaftCommand::Checkpoint(vec![(3, Duration::from_millis(1500)), (-4, Duration::ZERO)]),
     ]
 }
 
@@ -62,9 +62,9 @@ fn command_encoding_round_trips_and_rejects_truncation() {
     let request = RequestId { member: 1, nonce: 2, number: 3 };
     for command in commands() {
         let bytes = command.encode(request);
-        assert_eq!(Command::decode(bytes.clone()).unwrap(), (request, command));
+        assert_eq!(RaftCommand::decode(bytes.clone()).unwrap(), (request, command));
         for cut in 0..bytes.len() {
-            assert!(Command::decode(bytes.slice(..cut)).is_err(), "cut at {cut}");
+            assert!(RaftCommand::decode(bytes.slice(..cut)).is_err(), "cut at {cut}");
         }
     }
 }
@@ -73,20 +73,20 @@ fn command_encoding_round_trips_and_rejects_truncation() {
 fn frame_encoding_round_trips_and_rejects_corruption() {
     let request = RequestId { member: 1, nonce: 2, number: 3 };
     let frames = [
-        Frame::Raft("m".into()),
-        Frame::Forward { term: 4, request, command: "c".into() },
-        Frame::Rejected { term: 4, request, reason: RejectReason::ConfChangePending },
-        Frame::Chunk { transfer: 1, offset: 2, last: true, data: "d".into() },
-        Frame::ChunkAck { transfer: 1, offset: 3 },
+        PeerFrame::Raft("m".into()),
+        PeerFrame::Forward { term: 4, request, command: "c".into() },
+        PeerFrame::Rejected { term: 4, request, reason: ProposalRejectReason::ConfChangePending },
+        PeerFrame::Chunk { transfer: 1, offset: 2, last: true, data: "d".into() },
+        PeerFrame::ChunkAck { transfer: 1, offset: 3 },
     ];
     for frame in frames {
         let bytes = frame.encode(5, 6);
-        assert_eq!(Frame::decode(bytes.clone(), 5).unwrap(), (6, frame));
-        assert!(Frame::decode(bytes.clone(), 7).is_err(), "of another group");
+        assert_eq!(PeerFrame::decode(bytes.clone(), 5).unwrap(), (6, frame));
+        assert!(PeerFrame::decode(bytes.clone(), 7).is_err(), "of another group");
         for at in 0..bytes.len() {
             let mut damaged = bytes.to_vec();
             damaged[at] ^= 1;
-            assert!(Frame::decode(damaged.into(), 5).is_err(), "damaged at {at}");
+            assert!(PeerFrame::decode(damaged.into(), 5).is_err(), "damaged at {at}");
         }
     }
 }
@@ -97,8 +97,8 @@ proptest! {
         let mut sealed = RecordWriter::default();
         sealed.raw(&noise);
         let sealed = sealed.finish_with_checksum();
-        let _ = Command::decode(Bytes::from(noise.clone()));
-        let _ = Frame::decode(sealed.clone(), 0);
+        let _ = RaftCommand::decode(Bytes::from(noise.clone()));
+        let _ = PeerFrame::decode(sealed.clone(), 0);
         let _ = super::snapshot::SnapshotDecoder::new(1 << 20, Instant::now()).add(&sealed);
         let _ = super::record::decode_applied(&mut RecordReader::new(noise.into()));
     }
@@ -140,7 +140,7 @@ fn raft_write_costs_one_disk_sync() {
     run_until_idle(&mut core, &mut state, &mut engine, now);
     let before = engine.commits();
     for number in 1..=10 {
-        let put = Command::Txn(TxnRequest::of([PutRequest::new("k", "v").into()]));
+        let put = RaftCommand::Txn(TxnRequest::of([PutRequest::new("k", "v").into()]));
         core.propose(number, &put, &mut state, now);
         run_until_idle(&mut core, &mut state, &mut engine, now);
     }
@@ -205,7 +205,7 @@ fn populated_state() -> crate::mvcc::MvccState {
             state.apply(TxnRequest::of([DeleteRequest::key("k3").into()])).unwrap();
             state.publish(i64::MAX);
             state.compact(state.visible() - 6).unwrap();
-            // Sweep only partially, so that both compacted and live history remain.
+            // Free only some compacted revisions, so that both compacted and live history remain.
             state.sweep(4);
         }
     }
@@ -301,7 +301,7 @@ fn votes_after(ticks: usize, reads: super::ReadMode) -> bool {
     (0..ticks).for_each(|_| core.tick(&mut state, now));
     let mut vote = Message { from: 2, to: 1, term: 9, log_term: 8, index: 100, ..Message::default() };
     vote.set_msg_type(MessageType::MsgRequestVote);
-    let frame = Frame::Raft(vote.write_to_bytes().unwrap().into()).encode(1, 2);
+    let frame = PeerFrame::Raft(vote.write_to_bytes().unwrap().into()).encode(1, 2);
     core.step(frame, &mut state, now);
     let work = core.poll(&mut state, now).unwrap();
     work.is_some_and(|work| work.send_after_sync.iter().chain(&work.send).any(|outgoing| outgoing.to == 2))

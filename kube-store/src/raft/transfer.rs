@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::record::AppliedState;
 use super::snapshot::{SnapshotDecoder, SnapshotEncoder};
-use super::wire::Frame;
+use super::wire::PeerFrame;
 use crate::mvcc::MvccState;
 
 /// The maximum number of unacknowledged chunks per peer.
@@ -82,7 +82,7 @@ pub(super) struct ReceivedChunk {
 
 /// Size limits for a received snapshot.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct SnapshotLimits {
+pub(super) struct SnapshotSizeLimits {
     /// The maximum size of the snapshot, in bytes.
     pub(super) bytes: u64,
     /// The maximum size of one record, in bytes.
@@ -98,12 +98,12 @@ impl OutgoingSnapshot {
     }
 
     /// Encodes chunks until the window is full, and returns the frames to send.
-    fn frames(&mut self, state: &MvccState, size: usize) -> Vec<Frame> {
+    fn frames(&mut self, state: &MvccState, size: usize) -> Vec<PeerFrame> {
         while !self.ended && self.unacked.len() < MAX_CHUNKS_IN_FLIGHT {
             let (data, last) = self.encoder.next_chunk(state, size);
             self.push(data, last);
         }
-        let frame = |part: &UnackedChunk| Frame::Chunk {
+        let frame = |part: &UnackedChunk| PeerFrame::Chunk {
             transfer: self.id,
             offset: part.offset,
             last: part.last,
@@ -117,8 +117,8 @@ impl OutgoingSnapshot {
 
 /// The chunks to resend and the snapshot transfers that failed in one tick.
 #[derive(Debug, Default)]
-pub(super) struct TransferTickOutcome {
-    pub(super) resend: Vec<(u64, Frame)>,
+pub(super) struct SnapshotTransferTimeouts {
+    pub(super) resend: Vec<(u64, PeerFrame)>,
     pub(super) failed: Vec<u64>,
 }
 
@@ -131,7 +131,7 @@ impl SnapshotTransfers {
         state: &MvccState,
         applied: &AppliedState,
         size: usize,
-    ) -> Vec<Frame> {
+    ) -> Vec<PeerFrame> {
         let encoder = SnapshotEncoder::new(state, applied);
         let (unacked, idle_ticks) = (VecDeque::new(), 0);
         let mut outgoing =
@@ -161,7 +161,7 @@ impl SnapshotTransfers {
         offset: u64,
         state: &MvccState,
         size: usize,
-    ) -> Option<Vec<Frame>> {
+    ) -> Option<Vec<PeerFrame>> {
         let Some(outgoing) = self.outgoing.get_mut(&from).filter(|outgoing| outgoing.id == id) else {
             return Some(Vec::new());
         };
@@ -184,8 +184,8 @@ impl SnapshotTransfers {
         timeout_ticks: usize,
         state: &MvccState,
         size: usize,
-    ) -> TransferTickOutcome {
-        let mut outcome = TransferTickOutcome::default();
+    ) -> SnapshotTransferTimeouts {
+        let mut outcome = SnapshotTransferTimeouts::default();
         if let Some(incoming) = &mut self.incoming {
             incoming.idle_ticks += 1;
         }
@@ -209,7 +209,7 @@ impl SnapshotTransfers {
     pub(super) fn receive_chunk(
         &mut self,
         chunk: ReceivedChunk,
-        limits: SnapshotLimits,
+        limits: SnapshotSizeLimits,
         now: Instant,
     ) -> (u64, Option<(Message, ReceivedSnapshot)>) {
         let is_same_transfer = |incoming: &Option<IncomingSnapshot>| {
@@ -250,7 +250,7 @@ impl SnapshotTransfers {
 }
 
 impl IncomingSnapshot {
-    fn begin(chunk: &ReceivedChunk, limits: SnapshotLimits, now: Instant) -> Option<Self> {
+    fn begin(chunk: &ReceivedChunk, limits: SnapshotSizeLimits, now: Instant) -> Option<Self> {
         let message = Message::parse_from_bytes(&chunk.data).ok()?;
         let decoder = SnapshotDecoder::new(limits.record, now);
         let received_bytes = chunk.data.len() as u64;
@@ -283,13 +283,13 @@ mod tests {
         let message = Message { to: 2, ..Message::default() };
         let frames = from.start(7, &message, state, &AppliedState::default(), 4);
         let chunk = |frame| match frame {
-            Frame::Chunk { transfer: id, offset, last, data } => {
+            PeerFrame::Chunk { transfer: id, offset, last, data } => {
                 Some(ReceivedChunk { from: 1, id, offset, last, data })
             }
             _ => None,
         };
         let mut chunks: Vec<ReceivedChunk> = frames.into_iter().filter_map(chunk).collect();
-        let limits = SnapshotLimits { bytes: 1 << 20, record: 1 << 20 };
+        let limits = SnapshotSizeLimits { bytes: 1 << 20, record: 1 << 20 };
         to.receive_chunk(chunks.remove(0), limits, Instant::now());
         (from, to, chunks)
     }
@@ -299,7 +299,7 @@ mod tests {
         let state = state();
         let (mut from, mut to, chunks) = start_transfer(&state);
         let timeout_ticks = 3;
-        let limits = SnapshotLimits { bytes: 1 << 20, record: 1 << 20 };
+        let limits = SnapshotSizeLimits { bytes: 1 << 20, record: 1 << 20 };
         for chunk in chunks.into_iter().take(3) {
             // Each chunk is late, but arrives before the sender would give up.
             for _ in 0..timeout_ticks * MAX_ATTEMPTS {

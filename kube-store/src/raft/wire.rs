@@ -11,13 +11,13 @@ const VERSION: u8 = 2;
 
 /// A message between Raft members.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Frame {
+pub(super) enum PeerFrame {
     /// An encoded message of the `raft` crate.
     Raft(Bytes),
     /// A forwarded proposal, which only the leader of `term` may accept.
     Forward { term: u64, request: RequestId, command: Bytes },
     /// A final rejection of a forwarded proposal: the sender will not accept it later either.
-    Rejected { term: u64, request: RequestId, reason: RejectReason },
+    Rejected { term: u64, request: RequestId, reason: ProposalRejectReason },
     /// A snapshot chunk.
     Chunk { transfer: u64, offset: u64, last: bool, data: Bytes },
     /// Acknowledges all snapshot bytes before `offset`.
@@ -26,7 +26,7 @@ pub(super) enum Frame {
 
 /// The reason why a forwarded or local proposal was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum RejectReason {
+pub(super) enum ProposalRejectReason {
     /// The member is not the leader; retry with the current leader.
     NotLeader,
     /// The leader is overloaded; retry later.
@@ -37,14 +37,14 @@ pub(super) enum RejectReason {
     LearnerBehind,
 }
 
-const REJECT_REASONS: [RejectReason; 4] = [
-    RejectReason::NotLeader,
-    RejectReason::Busy,
-    RejectReason::ConfChangePending,
-    RejectReason::LearnerBehind,
+const REJECT_REASONS: [ProposalRejectReason; 4] = [
+    ProposalRejectReason::NotLeader,
+    ProposalRejectReason::Busy,
+    ProposalRejectReason::ConfChangePending,
+    ProposalRejectReason::LearnerBehind,
 ];
 
-impl Frame {
+impl PeerFrame {
     pub(super) fn encode(&self, cluster: u64, from: u64) -> Bytes {
         let mut w = RecordWriter::default();
         w.u8(VERSION);

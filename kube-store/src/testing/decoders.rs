@@ -102,7 +102,8 @@ pub fn token(bytes: &[u8]) -> bool {
 #[cfg(all(feature = "server", feature = "raft"))]
 fn sample_state() -> MvccState {
     let mut state = MvccState::new(true);
-    // These calls cannot fail, and a failure would only make the sample smaller.
+    // Ignore errors while building the sample state: none are expected, and a failure would only make the
+    // sample smaller.
     let _ = state.grant(7, std::time::Duration::from_secs(60), Instant::now());
     let puts =
         ["a", "b", "c"].map(|key| PutRequest::new(key, "one").with_lease(if key == "a" { 7 } else { 0 }));

@@ -78,7 +78,7 @@ pub(super) async fn are_kept_alive_and_listed(store: &impl Store) {
         panic!("leases")
     };
     assert_eq!(ids.remove(0), 99, "what ends first is first");
-    // These two leases may expire at the same instant, so their order is unspecified.
+    // Sort the lease IDs: two leases may expire at the same instant, so their order is unspecified.
     ids.sort_unstable();
     assert_eq!(ids, [7, 42]);
     let zero = store.lease(LeaseRequest::Grant { id: 0, ttl: Duration::ZERO }).await.unwrap_err();

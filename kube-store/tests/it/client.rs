@@ -158,7 +158,8 @@ async fn start_etcd_cluster() -> Option<EtcdCluster> {
     Some(EtcdCluster { urls, processes, _dirs: dirs })
 }
 
-/// Otherwise a member without a quorum would leave its watchers waiting forever, while serving no reads.
+/// A watch must fail on a member without a quorum, which serves no reads and would otherwise leave its
+/// watchers waiting forever.
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_fails_when_member_has_no_leader() {
     let Some(mut group) = start_etcd_cluster().await else { return };
@@ -188,7 +189,7 @@ async fn watch_fails_when_member_has_no_leader() {
 /// only an idle store.
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_progress_never_precedes_events_under_load() {
-    let Some(etcd) = crate::real_etcd::Etcd::start().await else { return };
+    let Some(etcd) = crate::real_etcd::RealEtcdProcess::start().await else { return };
     let store = &etcd.store;
     let mut watch = store.watch(WatchRequest::prefix("a/")).await.unwrap();
     let (progress, writer) = (watch.progress(), store.clone());

@@ -13,12 +13,12 @@ use crate::http_and_tls::{TlsIdentity, config, identity, identity_with_name};
 use crate::real_etcd::scratch;
 
 /// An etcdctl client with a client certificate, and a server that requires one.
-struct CertClient {
+struct ClientCertFixture {
     dir: tempfile::TempDir,
     endpoint: String,
 }
 
-impl CertClient {
+impl ClientCertFixture {
     /// Serves `store` over TLS, and creates a client whose certificate has the common name `name`.
     async fn start(store: &Arc<MemoryStore>, name: &str, client_cert_auth: bool) -> Self {
         let (server_identity, client_identity, dir) = (identity(), identity_with_name(name), scratch());
@@ -56,7 +56,7 @@ impl CertClient {
 }
 
 /// Creates the users root and alice, grants alice read-write access to the keys from `a` to `b`, and enables auth.
-async fn create_users(root: &CertClient) {
+async fn create_users(root: &ClientCertFixture) {
     for args in [
         &["user", "add", "root:pw"][..],
         &["role", "add", "root"],
@@ -80,21 +80,23 @@ async fn client_cert_common_name_authenticates_user() {
         return;
     }
     let store = Arc::new(MemoryStore::new());
-    let (root, alice) =
-        (CertClient::start(&store, "root", true).await, CertClient::start(&store, "alice", true).await);
+    let (root, alice) = (
+        ClientCertFixture::start(&store, "root", true).await,
+        ClientCertFixture::start(&store, "alice", true).await,
+    );
     create_users(&root).await;
     alice.check(&["put", "a", "1"], Ok("OK")).await;
     alice.check(&["get", "a"], Ok("1")).await;
     alice.check(&["put", "c", "1"], Err("permission denied")).await;
-    // These methods take a different server code path than put and get.
+    // Also check delete, user list and watch, which take a different server code path than put and get.
     alice.check(&["del", "c"], Err("permission denied")).await;
     alice.check(&["user", "list"], Err("permission denied")).await;
     alice.check(&["watch", "c"], Err("permission denied")).await;
     root.check(&["user", "list"], Ok("alice")).await;
     alice.check(&["--user", "root:pw", "user", "list"], Ok("alice")).await;
-    let bob = CertClient::start(&store, "bob", true).await;
+    let bob = ClientCertFixture::start(&store, "bob", true).await;
     bob.check(&["put", "a", "1"], Err("permission denied")).await;
     bob.check(&["lease", "grant", "10"], Err("permission denied")).await;
-    let unnamed = CertClient::start(&store, "alice", false).await;
+    let unnamed = ClientCertFixture::start(&store, "alice", false).await;
     unnamed.check(&["put", "a", "1"], Err("user name is empty")).await;
 }

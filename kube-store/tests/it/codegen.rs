@@ -124,7 +124,7 @@ fn gateway_tables() -> String {
 }
 
 #[test]
-fn gateway_tables_match_proto_files() {
+fn generated_gateway_descriptors_match_proto_files() {
     check_file(&gateway_tables(), "src/etcd/server/gateway/messages.rs");
 }
 

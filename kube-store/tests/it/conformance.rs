@@ -10,7 +10,7 @@ use kube_store::{
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use crate::real_etcd::Etcd;
+use crate::real_etcd::RealEtcdProcess;
 
 #[tokio::test(start_paused = true)]
 async fn memory_store_passes_conformance() {
@@ -68,7 +68,7 @@ async fn etcd_client_and_server_pass_conformance() {
 /// Runs against a real etcd, which is emptied before each check.
 #[tokio::test(flavor = "multi_thread")]
 async fn real_etcd_passes_conformance() {
-    let Some(etcd) = Etcd::start().await else { return };
+    let Some(etcd) = RealEtcdProcess::start().await else { return };
     let store = &etcd.store;
     testing::conformance(async || {
         store.delete_with(DeleteRequest::new(KeyRange::All)).await.unwrap();

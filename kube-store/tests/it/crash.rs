@@ -17,7 +17,7 @@ const MAX_WRITES_BEFORE_KILL: usize = 400;
 
 /// The child process to be killed: writes forever and prints each key once it is acknowledged.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "is the child process of killed_while_writing"]
+#[ignore = "is the child process of acknowledged_writes_survive_kill_while_writing"]
 async fn child() {
     let (dir, round) = (std::env::var(DIR_ENV).unwrap(), std::env::var(ROUND_ENV).unwrap());
     let ack_early = std::env::var_os(ACK_EARLY_ENV).is_some();
@@ -92,7 +92,7 @@ fn env_number(name: &str, default_value: u64) -> u64 {
 /// Kills the child 20 times with seed 7; `KUBE_STORE_CRASHES` and `KUBE_STORE_CRASH_SEED` override these.
 /// Each round checks its own writes, and all writes are checked at the end.
 #[tokio::test(flavor = "multi_thread")]
-async fn killed_while_writing() {
+async fn acknowledged_writes_survive_kill_while_writing() {
     let (rounds, seed) = (env_number("KUBE_STORE_CRASHES", 20), env_number("KUBE_STORE_CRASH_SEED", 7));
     std::io::stdout().write_all(format!("{rounds} crashes, seed {seed}\n").as_bytes()).unwrap();
     let dir = tempfile::tempdir().unwrap();

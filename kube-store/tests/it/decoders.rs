@@ -107,7 +107,8 @@ fn decoders_do_not_panic_on_mutated_valid_input() {
                 accepted += usize::from(feed(&bytes) && bytes != valid);
             }
         }
-        // A Raft snapshot is checksummed as a whole. A token is signed, but its numbers may have leading zeros.
+        // A mutated Raft snapshot is never accepted, because it is checksummed as a whole. A mutated auth
+        // token rarely is: it is signed, but its numbers may gain leading zeros.
         match name {
             "peer_snapshot" => assert_eq!(accepted, 0, "{name} took what was damaged"),
             "token" => assert!(accepted < MUTATIONS_PER_INPUT / 20, "{name} took {accepted} changed inputs"),

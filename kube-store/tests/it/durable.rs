@@ -20,13 +20,13 @@ async fn open(engine: impl Engine) -> EmbeddedStore {
 
 /// An engine that blocks each commit until the test permits it.
 #[derive(Debug)]
-struct GatedEngine {
+struct BlockingCommitEngine {
     inner: MemoryEngine,
     entered: async_mpsc::UnboundedSender<()>,
     permits: mpsc::Receiver<()>,
 }
 
-impl Engine for GatedEngine {
+impl Engine for BlockingCommitEngine {
     fn scan(&self, prefix: &[u8], visit: &mut Visit<'_>) -> io::Result<()> {
         self.inner.scan(prefix, visit)
     }
@@ -48,7 +48,7 @@ async fn group_commit_batches_writes_and_hides_them_until_durable() {
     let (entered, mut has_entered) = async_mpsc::unbounded_channel();
     let (permit, permits) = mpsc::channel();
     permit.send(()).unwrap();
-    let store = open(GatedEngine { inner: inner.clone(), entered, permits }).await;
+    let store = open(BlockingCommitEngine { inner: inner.clone(), entered, permits }).await;
     has_entered.recv().await.unwrap();
     let before = (store.revision().await.unwrap(), inner.commits());
     let mut watch = store.watch(WatchRequest::prefix("")).await.unwrap();
@@ -153,7 +153,7 @@ async fn compaction_deletes_engine_records() {
     }
     let last = store.put("0", "x").await.unwrap();
     store.compact(last).await.unwrap();
-    // Two keys, the format record and the compaction revision record.
+    // The engine retains four entries: two keys, the storage format version and the compaction revision.
     assert_eq!(engine.entries(), 4);
     drop(store);
     assert_eq!(open(engine).await.list("").await.unwrap().kvs.len(), 2);
@@ -257,7 +257,7 @@ async fn defragment_reclaims_disk_space() {
 }
 
 #[tokio::test]
-async fn open_rejects_foreign_data() {
+async fn open_rejects_unrecognized_engine_records_as_corrupt() {
     let mut engine = MemoryEngine::default();
     let mut batch = Batch::default();
     batch.put(b"v-nonsense", |value| value.push(1));
@@ -279,9 +279,9 @@ async fn watch_ends_when_store_is_dropped() {
 
 /// An engine whose failures are recoverable, like a temporarily full disk.
 #[derive(Debug)]
-struct RecoverableEngine(MemoryEngine);
+struct RecoverableFailureEngine(MemoryEngine);
 
-impl Engine for RecoverableEngine {
+impl Engine for RecoverableFailureEngine {
     fn scan(&self, prefix: &[u8], visit: &mut Visit<'_>) -> io::Result<()> {
         self.0.scan(prefix, visit)
     }
@@ -302,7 +302,7 @@ impl Engine for RecoverableEngine {
 #[tokio::test]
 async fn writes_resume_after_full_disk_recovers() {
     let disk = MemoryEngine::default();
-    let store = open(RecoverableEngine(disk.clone())).await;
+    let store = open(RecoverableFailureEngine(disk.clone())).await;
     let before = store.put("a", "1").await.unwrap();
     disk.break_with(Fault::Before);
     assert!(store.put("lost", "1").await.is_err());

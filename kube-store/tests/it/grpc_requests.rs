@@ -73,7 +73,7 @@ async fn grpc_timeout_header_yields_deadline_exceeded() {
         ("Range", raw_grpc_call(&mut client, "/etcdserverpb.KV/Range", &range(STUCK_KEY), "20m").await),
         ("Put", raw_grpc_call(&mut client, "/etcdserverpb.KV/Put", &put(STUCK_KEY), "20m").await),
         ("Txn", raw_grpc_call(&mut client, "/etcdserverpb.KV/Txn", &txn(STUCK_KEY), "20000u").await),
-        // These methods do not use the server's fast path.
+        // DeleteRange and Watch are not served by the server's fast path for unary calls.
         ("DeleteRange", raw_grpc_call(&mut client, "/etcdserverpb.KV/DeleteRange", &delete, "20m").await),
         ("Watch", raw_grpc_call(&mut client, "/etcdserverpb.Watch/Watch", &watch, "20m").await),
     ] {

@@ -248,7 +248,7 @@ async fn metrics_listener_serves_http_but_not_grpc() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn concurrent_reads_return_their_own_keys() {
+async fn concurrent_etcd_client_reads_each_get_requested_key() {
     let store = Arc::new(MemoryStore::new());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();

@@ -96,7 +96,8 @@ async fn leaderless_member_serves_watch_history_and_ends_keep_alive() {
     assert_eq!(watched.message().await.unwrap().unwrap().events[0].kv.as_ref().unwrap().mod_revision, put);
 }
 
-/// The stream ends when the client stops sending, even if it asked to be told of a lost leader.
+/// A lease keep-alive stream ends when the client stops sending, even if the client set `hasleader` to be
+/// notified of a lost leader.
 #[tokio::test]
 async fn keep_alive_stream_ends_when_client_closes() {
     let network = LocalNetwork::default();

@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use crate::http_and_tls::get;
-use crate::real_etcd::{Etcd, scratch};
+use crate::real_etcd::{RealEtcdProcess, scratch};
 
 /// Metric families of etcd 3.4 and 3.5 that this server does not export, each with the reason. See the
 /// documentation of `EtcdServer`.
@@ -92,7 +92,7 @@ async fn send_sample_requests(store: &EtcdStore) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn metric_names_types_and_labels_match_etcd() {
-    let Some(etcd) = Etcd::start().await else { return };
+    let Some(etcd) = RealEtcdProcess::start().await else { return };
     let dir = scratch();
     let address = serve_with_metrics(dir.path()).await;
     send_sample_requests(&etcd.store).await;

@@ -11,12 +11,12 @@ use kube_store::{
 };
 use proptest::prelude::*;
 
-type Keys = BTreeMap<Bytes, KeyValue>;
+type KeyValueMap = BTreeMap<Bytes, KeyValue>;
 /// The kind, key, value and version of a watch event.
 type EventSummary = (EventKind, Bytes, Bytes, i64);
 
 #[derive(Debug, Clone)]
-enum Step {
+enum StoreOperation {
     Put(u8, u8),
     Delete(KeyRange),
     /// If the first key exists, puts the second and deletes the third; otherwise the reverse.
@@ -52,38 +52,38 @@ fn ranges() -> impl Strategy<Value = KeyRange> {
     ]
 }
 
-fn steps() -> impl Strategy<Value = Vec<Step>> {
+fn steps() -> impl Strategy<Value = Vec<StoreOperation>> {
     let step = prop_oneof![
-        8 => (0..8u8, any::<u8>()).prop_map(|(k, v)| Step::Put(k, v)),
-        3 => ranges().prop_map(Step::Delete),
-        3 => (0..8u8, 0..4u8, 4..8u8).prop_map(|(a, b, c)| Step::Txn(a, b, c)),
-        4 => (0..20i64, ranges(), 0..4usize).prop_map(|(back, range, limit)| Step::Range { back, range, limit }),
-        1 => (0..10i64).prop_map(|back| Step::Compact { back }),
-        2 => (-2..8i64, ranges()).prop_map(|(back, range)| Step::Watch { back, range }),
-        2 => any::<usize>().prop_map(Step::ReadWatch),
-        1 => Just(Step::Reopen),
+        8 => (0..8u8, any::<u8>()).prop_map(|(k, v)| StoreOperation::Put(k, v)),
+        3 => ranges().prop_map(StoreOperation::Delete),
+        3 => (0..8u8, 0..4u8, 4..8u8).prop_map(|(a, b, c)| StoreOperation::Txn(a, b, c)),
+        4 => (0..20i64, ranges(), 0..4usize).prop_map(|(back, range, limit)| StoreOperation::Range { back, range, limit }),
+        1 => (0..10i64).prop_map(|back| StoreOperation::Compact { back }),
+        2 => (-2..8i64, ranges()).prop_map(|(back, range)| StoreOperation::Watch { back, range }),
+        2 => any::<usize>().prop_map(StoreOperation::ReadWatch),
+        1 => Just(StoreOperation::Reopen),
     ];
     prop::collection::vec(step, 1..80)
 }
 
 /// The reference model: all keys and events of every revision.
-struct Model {
-    snapshots: Vec<Keys>,
+struct ReferenceStoreModel {
+    snapshots: Vec<KeyValueMap>,
     events: Vec<Vec<EventSummary>>,
     compacted: i64,
 }
 
-impl Model {
+impl ReferenceStoreModel {
     fn new() -> Self {
         // Revisions 0 and 1 are empty.
-        Self { snapshots: vec![Keys::new(); 2], events: vec![Vec::new(); 2], compacted: 0 }
+        Self { snapshots: vec![KeyValueMap::new(); 2], events: vec![Vec::new(); 2], compacted: 0 }
     }
 
     fn revision(&self) -> i64 {
         self.snapshots.len() as i64 - 1
     }
 
-    fn current(&self) -> &Keys {
+    fn current(&self) -> &KeyValueMap {
         self.snapshots.last().unwrap()
     }
 
@@ -114,16 +114,16 @@ impl Model {
     }
 }
 
-struct Watcher {
+struct ModelCheckedWatch {
     stream: WatchStream,
     range: KeyRange,
     /// The next revision that the watch must deliver.
     next: i64,
 }
 
-impl Watcher {
+impl ModelCheckedWatch {
     /// Reads and checks all events up to the model's revision. Returns whether the watch is still open.
-    async fn read(&mut self, model: &Model) -> bool {
+    async fn read(&mut self, model: &ReferenceStoreModel) -> bool {
         if self.next > model.revision() + 1 {
             // A watch from a future revision sends nothing until that revision is near.
             assert!(self.stream.next().now_or_never().is_none());
@@ -170,36 +170,36 @@ impl Watcher {
 
 struct ModelTest<S> {
     store: S,
-    model: Model,
-    watchers: Vec<Watcher>,
+    model: ReferenceStoreModel,
+    watchers: Vec<ModelCheckedWatch>,
 }
 
 impl<S: Store> ModelTest<S> {
-    async fn step(&mut self, step: Step) {
+    async fn step(&mut self, step: StoreOperation) {
         match step {
-            Step::Put(k, v) => {
+            StoreOperation::Put(k, v) => {
                 self.store.put(key(k), vec![v]).await.unwrap();
                 self.model.commit(&[(key(k), vec![v].into())], &[]);
             }
-            Step::Delete(range) => {
+            StoreOperation::Delete(range) => {
                 let expected = self.model.current().keys().filter(|key| range.contains(key)).count() as u64;
                 let response = self.store.delete_with(DeleteRequest::new(range.clone())).await.unwrap();
                 assert_eq!(response.deleted, expected);
                 self.model.commit(&[], &[&range]);
             }
-            Step::Txn(guard, a, b) => self.txn(key(guard), key(a), key(b)).await,
-            Step::Range { back, range, limit } => {
+            StoreOperation::Txn(guard, a, b) => self.txn(key(guard), key(a), key(b)).await,
+            StoreOperation::Range { back, range, limit } => {
                 self.range(self.model.revision() - back, range, limit).await
             }
-            Step::Compact { back } => self.compact(self.model.revision() - back).await,
-            Step::Watch { back, range } => self.watch(self.model.revision() - back, range).await,
-            Step::ReadWatch(n) if !self.watchers.is_empty() => {
+            StoreOperation::Compact { back } => self.compact(self.model.revision() - back).await,
+            StoreOperation::Watch { back, range } => self.watch(self.model.revision() - back, range).await,
+            StoreOperation::ReadWatch(n) if !self.watchers.is_empty() => {
                 let n = n % self.watchers.len();
                 if !self.watchers[n].read(&self.model).await {
                     self.watchers.remove(n);
                 }
             }
-            Step::ReadWatch(_) | Step::Reopen => {}
+            StoreOperation::ReadWatch(_) | StoreOperation::Reopen => {}
         }
         assert_eq!(self.store.revision().await.unwrap(), self.model.revision());
     }
@@ -259,12 +259,12 @@ impl<S: Store> ModelTest<S> {
             Err(error) => panic!("{error}"),
             Ok(stream) => {
                 assert!(next >= self.model.compacted);
-                self.watchers.push(Watcher { stream, range, next });
+                self.watchers.push(ModelCheckedWatch { stream, range, next });
             }
         }
     }
 
-    async fn finish(mut self) -> (S, Model) {
+    async fn finish(mut self) -> (S, ReferenceStoreModel) {
         for mut watcher in self.watchers.drain(..) {
             watcher.read(&self.model).await;
         }
@@ -285,7 +285,7 @@ proptest! {
     #[test]
     fn memory_store_matches_model(steps in steps()) {
         block_on(async {
-            let mut run = ModelTest { store: MemoryStore::new(), model: Model::new(), watchers: Vec::new() };
+            let mut run = ModelTest { store: MemoryStore::new(), model: ReferenceStoreModel::new(), watchers: Vec::new() };
             for step in steps {
                 run.step(step).await;
             }
@@ -298,9 +298,9 @@ proptest! {
         block_on(async {
             let engine = MemoryEngine::default();
             let open = || EmbeddedStore::with_engine(engine.clone(), Config::default());
-            let mut run = ModelTest { store: open().await.unwrap(), model: Model::new(), watchers: Vec::new() };
+            let mut run = ModelTest { store: open().await.unwrap(), model: ReferenceStoreModel::new(), watchers: Vec::new() };
             for step in steps {
-                if let Step::Reopen = step {
+                if let StoreOperation::Reopen = step {
                     let (store, model) = run.finish().await;
                     drop(store);
                     run = ModelTest { store: open().await.unwrap(), model, watchers: Vec::new() };

@@ -14,7 +14,7 @@ use kube_store::{
 use test_support::Deadline;
 
 /// An in-process Raft group: its network, its members and their disks.
-struct TestGroup {
+struct RaftGroupFixture {
     network: LocalNetwork,
     members: Vec<RaftStore>,
     disks: Vec<MemoryEngine>,
@@ -22,7 +22,7 @@ struct TestGroup {
     seed: u64,
 }
 
-impl TestGroup {
+impl RaftGroupFixture {
     async fn new(size: u64) -> Self {
         Self::seeded(size, 1).await
     }
@@ -67,7 +67,7 @@ struct RoundRobinStore(Vec<RaftStore>, std::sync::atomic::AtomicUsize);
 
 impl RoundRobinStore {
     async fn new() -> Self {
-        Self(TestGroup::new(3).await.members, std::sync::atomic::AtomicUsize::new(0))
+        Self(RaftGroupFixture::new(3).await.members, std::sync::atomic::AtomicUsize::new(0))
     }
 
     fn next(&self) -> &RaftStore {
@@ -107,10 +107,10 @@ impl Store for RoundRobinStore {
 
 #[tokio::test(start_paused = true)]
 async fn single_member_raft_store_passes_conformance() {
-    testing::conformance(async || TestGroup::new(1).await.members.remove(0)).await;
+    testing::conformance(async || RaftGroupFixture::new(1).await.members.remove(0)).await;
 }
 
-/// The status is read before the member's task has run.
+/// The Raft status lists the initial members even before the member's task has run.
 #[tokio::test(start_paused = true)]
 async fn raft_status_lists_members_right_after_open() {
     let network = LocalNetwork::default();
@@ -121,10 +121,11 @@ async fn raft_status_lists_members_right_after_open() {
     assert_eq!((status.id, members), (2, vec![1, 2, 3]));
 }
 
-/// A member may apply its own removal only after a peer has reported it, or never.
+/// A member without a leader stops when a peer reports that it was removed, because the log entry of its
+/// removal may arrive later or never.
 #[tokio::test(start_paused = true)]
-async fn removal_report_stops_leaderless_member() {
-    let group = TestGroup::new(3).await;
+async fn leaderless_member_stops_when_peer_reports_it_removed() {
+    let group = RaftGroupFixture::new(3).await;
     let member = group.member(2);
     group.network.cut_off(&[2]);
     member.inbox().removed();
@@ -134,8 +135,8 @@ async fn removal_report_stops_leaderless_member() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn removal_report_from_one_peer_does_not_stop_quorum() {
-    let mut group = TestGroup::new(3).await;
+async fn members_with_quorum_keep_running_when_one_peer_reports_them_removed() {
+    let mut group = RaftGroupFixture::new(3).await;
     group.members.pop().unwrap().close().await;
     group.member(1).put("a", "1").await.unwrap();
     group.members.iter().for_each(|member| member.inbox().removed_by(3));
@@ -146,7 +147,8 @@ async fn removal_report_from_one_peer_does_not_stop_quorum() {
         "the peer is removed instead"
     );
 
-    // The removed peer's reports are ignored, even while the others temporarily have no quorum.
+    // A removed peer's claims that other members were removed are ignored, even while those members
+    // temporarily have no quorum.
     group.network.cut_off(&[2]);
     group.member(1).inbox().removed_by(3);
     tokio::time::sleep(Duration::from_secs(60)).await;
@@ -154,8 +156,8 @@ async fn removal_report_from_one_peer_does_not_stop_quorum() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn removal_reports_from_majority_stop_member() {
-    let group = TestGroup::new(3).await;
+async fn member_stops_when_majority_reports_it_removed() {
+    let group = RaftGroupFixture::new(3).await;
     let follower = group.member(group.leader().await % 3 + 1);
     (1..=3).filter(|id| *id != follower.id()).for_each(|peer| follower.inbox().removed_by(peer));
     let stopped = tokio::time::timeout(follower.election_timeout(), follower.wait_for(|_| false)).await;
@@ -193,7 +195,7 @@ async fn raft_replicates_concurrent_writes_on_real_disks() {
 
 #[tokio::test(start_paused = true)]
 async fn partitioned_leader_rejects_requests_and_catches_up() {
-    let group = TestGroup::new(3).await;
+    let group = RaftGroupFixture::new(3).await;
     let old = group.leader().await;
     let others: Vec<u64> = (1..=3).filter(|id| *id != old).collect();
     group.member(old).put("a", "1").await.unwrap();
@@ -211,7 +213,7 @@ async fn partitioned_leader_rejects_requests_and_catches_up() {
 
 #[tokio::test(start_paused = true)]
 async fn raft_members_recover_state_after_restart() {
-    let mut group = TestGroup::new(3).await;
+    let mut group = RaftGroupFixture::new(3).await;
     for n in 0..50 {
         group.members[n % 3].put(format!("k{n}"), "v").await.unwrap();
     }
@@ -230,7 +232,7 @@ async fn raft_members_recover_state_after_restart() {
 
 #[tokio::test(start_paused = true)]
 async fn disk_failure_stops_only_affected_member() {
-    let group = TestGroup::new(3).await;
+    let group = RaftGroupFixture::new(3).await;
     group.member(1).put("a", "1").await.unwrap();
     group.disks[0].break_with(Fault::After);
     group.member(2).put("a", "2").await.unwrap();
@@ -256,8 +258,8 @@ async fn change_members_until(
 }
 
 /// Returns a group whose member 3 was lost, and the new member 4 that replaced it.
-async fn group_with_replaced_member(seed: u64) -> (TestGroup, RaftStore) {
-    let mut group = TestGroup::seeded(3, seed).await;
+async fn group_with_replaced_member(seed: u64) -> (RaftGroupFixture, RaftStore) {
+    let mut group = RaftGroupFixture::seeded(3, seed).await;
     for n in 0..100 {
         group.member(1).put(format!("k{n}"), "v").await.unwrap();
     }
@@ -283,7 +285,7 @@ async fn group_with_replaced_member(seed: u64) -> (TestGroup, RaftStore) {
 /// leader's vote.
 #[tokio::test]
 async fn two_member_group_continues_after_leader_removal() {
-    let group = TestGroup::new(2).await;
+    let group = RaftGroupFixture::new(2).await;
     let leader = group.leader().await;
     let other = group.member(3 - leader);
     change_members_until(other, vec![MemberChange::Remove(leader)], |members| members.len() == 1).await;
@@ -325,7 +327,7 @@ async fn split_votes_time_out_request_then_resolve() {
 
 #[tokio::test(start_paused = true)]
 async fn lagging_member_catches_up_from_snapshot() {
-    let mut group = TestGroup::empty(1);
+    let mut group = RaftGroupFixture::empty(1);
     for id in 1..=3 {
         group.disks.push(MemoryEngine::default());
         let config = RaftConfig { keep_entries: 5, chunk_bytes: 512, ..RaftConfig::member(id, 3) };
@@ -349,7 +351,7 @@ async fn lagging_member_catches_up_from_snapshot() {
 
 #[tokio::test(start_paused = true)]
 async fn transfer_leader_moves_leadership() {
-    let group = TestGroup::new(3).await;
+    let group = RaftGroupFixture::new(3).await;
     let leader = group.leader().await;
     let to = leader % 3 + 1;
     group.member(leader).transfer_leader(to).await.unwrap();
@@ -359,7 +361,7 @@ async fn transfer_leader_moves_leadership() {
 
 #[tokio::test(start_paused = true)]
 async fn lease_survives_leader_change_and_then_expires() {
-    let group = TestGroup::new(3).await;
+    let group = RaftGroupFixture::new(3).await;
     let leader = group.leader().await;
     let other = group.member(leader % 3 + 1);
     let ttl = Duration::from_secs(5);
@@ -393,7 +395,7 @@ async fn remaining(member: &RaftStore, id: i64) -> Duration {
 #[tokio::test(start_paused = true)]
 async fn leader_change_does_not_renew_long_lease() {
     const HOUR: Duration = Duration::from_secs(3600);
-    let group = TestGroup::new(3).await;
+    let group = RaftGroupFixture::new(3).await;
     let leader = group.leader().await;
     let (other, minute) = (group.member(leader % 3 + 1), Duration::from_secs(60));
     for (id, ttl) in [(1, HOUR), (2, HOUR), (3, minute)] {
@@ -421,7 +423,7 @@ async fn leader_change_does_not_renew_long_lease() {
 async fn lease_checkpoints_preserve_ttl_across_cluster_restart() {
     const HOUR: Duration = Duration::from_secs(3600);
     for checkpoints in [None, Some(Duration::from_secs(300))] {
-        let mut group = TestGroup::empty(1);
+        let mut group = RaftGroupFixture::empty(1);
         let config = |id| {
             let mut config = RaftConfig::member(id, 3);
             config.store.lease_checkpoints = checkpoints;
@@ -475,7 +477,7 @@ async fn raft_store_auto_compacts_by_revision() {
 
 #[tokio::test(start_paused = true)]
 async fn metadata_records_replicate_to_all_and_joining_members() {
-    let mut group = TestGroup::new(3).await;
+    let mut group = RaftGroupFixture::new(3).await;
     let record = |key: &'static str, value: Option<&'static str>| (key.into(), value.map(Into::into));
     let changes = vec![record("users/a", Some("1")), record("users/b", Some("2"))];
     let records = group.members[0].records(changes).await.unwrap();
@@ -499,7 +501,7 @@ async fn metadata_records_replicate_to_all_and_joining_members() {
 
 #[tokio::test(start_paused = true)]
 async fn member_list_is_linearizable_on_every_member() {
-    let group = TestGroup::new(3).await;
+    let group = RaftGroupFixture::new(3).await;
     for id in 4..8 {
         let learner = MemberInfo { learner: true, ..MemberInfo::new(id) };
         group.member(1 + id % 3).change_members(vec![MemberChange::Add(learner)]).await.unwrap();
@@ -512,7 +514,7 @@ async fn member_list_is_linearizable_on_every_member() {
 
 #[tokio::test(start_paused = true)]
 async fn lease_reads_are_consistent_and_expire_after_partition() {
-    let mut group = TestGroup::empty(1);
+    let mut group = RaftGroupFixture::empty(1);
     for id in 1..=3 {
         group.disks.push(MemoryEngine::default());
         let reads = ReadMode::Lease { drift_percent: 20 };
@@ -535,8 +537,8 @@ async fn lease_reads_are_consistent_and_expire_after_partition() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn concurrent_swap_records_has_exactly_one_winner() {
-    let group = TestGroup::new(3).await;
+async fn concurrent_metadata_compare_and_swap_has_exactly_one_winner() {
+    let group = RaftGroupFixture::new(3).await;
     let swap = |member: u64| {
         let changes = vec![("r".into(), Some("1".into())), (format!("by {member}").into(), Some("x".into()))];
         group.member(member).swap_records(("r".into(), None), changes)
@@ -551,7 +553,7 @@ async fn concurrent_swap_records_has_exactly_one_winner() {
 #[tokio::test(start_paused = true)]
 async fn require_leader_request_fails_fast_without_leader() {
     use kube_store::testing::wire::etcdserverpb as pb;
-    // The other two members are never started.
+    // Start only one of three members, so that no leader can be elected.
     let group = LocalNetwork::default();
     let member = RaftStore::open(MemoryEngine::default(), RaftConfig::member(1, 3), group.transport(1)).await;
     let server = EtcdServer::of_group(Arc::new(member.unwrap()), ServerConfig::default());

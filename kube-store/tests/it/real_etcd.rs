@@ -9,7 +9,7 @@ use test_support::{Deadline, require_programs};
 use tokio::process::{Child, Command};
 
 /// A running single-member etcd.
-pub(crate) struct Etcd {
+pub(crate) struct RealEtcdProcess {
     /// The client URL.
     pub(crate) endpoint: String,
     /// A client connected to this etcd.
@@ -47,7 +47,7 @@ pub(crate) fn version() -> Option<String> {
     Some(output.lines().find_map(|line| line.strip_prefix("etcd Version: ")).expect(&output).to_owned())
 }
 
-impl Etcd {
+impl RealEtcdProcess {
     /// Starts an empty etcd, or returns `None` if etcd is not installed.
     pub(crate) async fn start() -> Option<Self> {
         let dir = scratch();

@@ -82,7 +82,7 @@ async fn bump_revision_after_restore_forces_watchers_to_relist() {
 }
 
 #[tokio::test]
-async fn snapshot_compacted_at_delete_is_restored() {
+async fn snapshot_restores_when_compaction_revision_is_delete() {
     for later_writes in [0, 1] {
         let (dir, disk) = (tempfile::tempdir().unwrap(), MemoryEngine::default());
         let (file, restored) = (dir.path().join("snapshot"), dir.path().join("restored"));

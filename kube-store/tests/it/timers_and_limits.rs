@@ -175,7 +175,7 @@ async fn request_size_txn_and_quota_limits_are_enforced() {
 }
 
 #[tokio::test]
-async fn quota_reserve_allows_only_small_overwrites_and_reserved_prefixes() {
+async fn full_store_allows_only_small_overwrites_and_reserved_prefixes() {
     let store = store(Config {
         quota_bytes: 10_700,
         quota_reserve_bytes: 15_000,

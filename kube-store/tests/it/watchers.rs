@@ -14,23 +14,23 @@ use crate::instrumented_store::{InstrumentedStore, connect, serve};
 use kube_store::testing::wire::etcdserverpb as pb;
 use pb::watch_client::WatchClient;
 
-/// An event count that exceeds any feed's buffer, and the size of each value.
+/// The number of events to write, which is more than the server buffers for any watch.
 const EVENTS: usize = 9000;
 const VALUE_BYTES: usize = 1000;
 
-/// The maximum number of responses in flight to a client that is not reading: its feed's buffer plus the
-/// transport's buffers.
+/// The maximum number of responses in flight to a client that is not reading: the server's event buffer for
+/// its watch plus the transport's buffers.
 const MAX_IN_FLIGHT: u64 = 2000;
 
 /// A watch of all test keys, on its own gRPC stream.
-struct Watcher {
+struct GrpcWatchClient {
     responses: Streaming<pb::WatchResponse>,
     _requests: tokio::sync::mpsc::Sender<pb::WatchRequest>,
     /// The revisions of the events received.
     revisions: Vec<Revision>,
 }
 
-impl Watcher {
+impl GrpcWatchClient {
     async fn start(channel: &Channel) -> Self {
         let create = pb::WatchCreateRequest { key: "k".into(), range_end: "l".into(), ..Default::default() };
         let union = pb::watch_request::RequestUnion::CreateRequest(create);
@@ -79,9 +79,9 @@ async fn slow_watcher_gets_all_events_without_blocking_others() {
     let store = Arc::new(InstrumentedStore::default());
     let address = serve(store.clone()).await;
     let (shared, other) = (connect(&address).await, connect(&address).await);
-    let mut slow = Watcher::start(&shared).await;
-    let mut same_connection = Watcher::start(&shared).await;
-    let mut other_connection = Watcher::start(&other).await;
+    let mut slow = GrpcWatchClient::start(&shared).await;
+    let mut same_connection = GrpcWatchClient::start(&shared).await;
+    let mut other_connection = GrpcWatchClient::start(&other).await;
     assert_eq!(metric(&address, "etcd_debugging_mvcc_watcher_total").await, 3);
     let first = store.inner.revision().await.unwrap() + 1;
     let all = first..first + Revision::try_from(EVENTS).unwrap();
@@ -101,7 +101,7 @@ async fn slow_watcher_gets_all_events_without_blocking_others() {
         0,
         "nothing is fetched for one that does not read"
     );
-    // The slow watcher needs events that the shared feed dropped long ago.
+    // The slow watcher needs events that the server's shared event buffer evicted long ago.
     while metric(&address, "etcd_debugging_mvcc_slow_watcher_total").await == 0 {
         let next = slow.revisions.len() + 1;
         slow.read(next).await;
@@ -119,7 +119,7 @@ async fn slow_watcher_gets_all_events_without_blocking_others() {
     slow.assert_received(all.clone());
 
     let deadline = Deadline::start();
-    // The slow watcher rejoins a shared feed and continues without a gap.
+    // The slow watcher rejoins the server's shared event buffer and continues without a gap.
     while metric(&address, "etcd_debugging_mvcc_slow_watcher_total").await > 0 {
         deadline.yield_now().await;
     }
@@ -133,13 +133,15 @@ async fn slow_watcher_gets_all_events_without_blocking_others() {
     assert_eq!(metric(&address, "etcd_debugging_mvcc_watcher_total").await, 3);
 }
 
-/// Writes continue while one watcher repeatedly falls behind and catches up, so that it switches feeds under load.
+/// Writes continue while one watcher repeatedly falls behind and catches up, so that it switches between the
+/// shared event buffer and its own under load.
 #[tokio::test(flavor = "multi_thread")]
-async fn watcher_switches_feeds_under_load_without_loss() {
+async fn watcher_falling_behind_and_catching_up_under_load_misses_no_events() {
     let store = Arc::new(InstrumentedStore::default());
     let address = serve(store.clone()).await;
     let channel = connect(&address).await;
-    let (mut fast, mut slow) = (Watcher::start(&channel).await, Watcher::start(&channel).await);
+    let (mut fast, mut slow) =
+        (GrpcWatchClient::start(&channel).await, GrpcWatchClient::start(&channel).await);
     let first = store.inner.revision().await.unwrap() + 1;
     let mut written = 0;
     for _ in 0..3 {

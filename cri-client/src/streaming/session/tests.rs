@@ -5,10 +5,10 @@ use tokio_tungstenite::tungstenite::handshake::server::{Request, Response};
 
 use super::*;
 
-type Runtime = WebSocketStream<DuplexStream>;
+type RuntimeWebSocket = WebSocketStream<DuplexStream>;
 
 /// Returns a session and the runtime's end of its WebSocket.
-async fn connected() -> (Session, Runtime) {
+async fn connected() -> (Session, RuntimeWebSocket) {
     let (ours, theirs) = duplex(4 << 10);
     #[expect(clippy::result_large_err, reason = "the callback's type is given")]
     let choose = |_: &Request, mut response: Response| {
@@ -21,7 +21,7 @@ async fn connected() -> (Session, Runtime) {
 }
 
 /// Collects the messages that the runtime receives until the connection closes.
-async fn read_until_closed(mut runtime: Runtime) -> Vec<Vec<u8>> {
+async fn read_until_closed(mut runtime: RuntimeWebSocket) -> Vec<Vec<u8>> {
     let mut received = Vec::new();
     while let Some(Ok(message)) = runtime.next().await {
         received.push(message.into_data().to_vec());

@@ -25,9 +25,9 @@ const HEADERS: u16 = 8;
 /// Encodes SPDY frames. Header compression is stateful, so frames must be sent in the order in which they
 /// were encoded.
 #[derive(Debug)]
-pub(super) struct Encoder(Compress);
+pub(super) struct FrameEncoder(Compress);
 
-impl Encoder {
+impl FrameEncoder {
     pub(super) fn new() -> Self {
         let mut compressor = Compress::new(Compression::fast(), true);
         compressor
@@ -42,7 +42,8 @@ impl Encoder {
                 let block = self.compress_headers(headers);
                 control(out, SYN_STREAM, *is_last, 10 + block.len());
                 out.put_u32(*id);
-                // No associated stream, the highest priority, and no credential slot.
+                // The remaining `SYN_STREAM` fields are zero: no associated stream, the highest priority, and
+                // no credential slot.
                 out.put_slice(&[0; 6]);
                 out.put_slice(&block);
             }
@@ -112,7 +113,7 @@ fn length(len: usize) -> u32 {
 
 /// The remainder of a partially decoded data frame.
 #[derive(Clone, Copy, Debug)]
-struct PartialData {
+struct PartialDataFrame {
     id: u32,
     len: usize,
     is_last: bool,
@@ -120,12 +121,12 @@ struct PartialData {
 
 /// Decodes SPDY frames. Data is yielded as it arrives, so large frames are never buffered.
 #[derive(Debug)]
-pub(super) struct Decoder {
+pub(super) struct FrameDecoder {
     decompressor: Decompress,
-    data: Option<PartialData>,
+    data: Option<PartialDataFrame>,
 }
 
-impl Decoder {
+impl FrameDecoder {
     pub(super) fn new() -> Self {
         Self { decompressor: Decompress::new(true), data: None }
     }
@@ -142,7 +143,7 @@ impl Decoder {
         let len = usize::try_from(flags_and_length & 0xff_ffff).unwrap_or(usize::MAX);
         if word & CONTROL_BIT == 0 {
             input.advance(8);
-            return Ok(self.decode_data(PartialData { id: word, len, is_last }, input));
+            return Ok(self.decode_data(PartialDataFrame { id: word, len, is_last }, input));
         }
         if word >> 16 != u32::from(VERSION | 1 << 15) {
             return Err(ProtocolError("unsupported SPDY version, expected 3"));
@@ -158,8 +159,8 @@ impl Decoder {
         self.decode_control((word & 0xffff) as u16, is_last, payload).map(Some)
     }
 
-    fn decode_data(&mut self, rest: PartialData, input: &mut BytesMut) -> Option<Frame> {
-        let PartialData { id, len, is_last } = rest;
+    fn decode_data(&mut self, rest: PartialDataFrame, input: &mut BytesMut) -> Option<Frame> {
+        let PartialDataFrame { id, len, is_last } = rest;
         if len > 0 && input.is_empty() {
             self.data = Some(rest);
             return None;
@@ -167,7 +168,7 @@ impl Decoder {
         let data = input.split_to(len.min(input.len()).min(MAX_CHUNK_BYTES)).freeze();
         let left = len - data.len();
         if left > 0 {
-            self.data = Some(PartialData { len: left, ..rest });
+            self.data = Some(PartialDataFrame { len: left, ..rest });
         }
         Some(Frame::Data { id, data, is_last: is_last && left == 0 })
     }

@@ -8,7 +8,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::codec::{Decoder, Encoder};
+use super::codec::{FrameDecoder, FrameEncoder};
 use super::frame::{CANCEL, Frame, Headers, ProtocolError, REFUSED_STREAM};
 use super::stream::{Ended, Stream, StreamEvent};
 
@@ -183,7 +183,7 @@ async fn run(
 ) {
     let _reset_guard = ResetStreamsOnDrop(Arc::clone(&shared));
     let (from, to) = tokio::io::split(connection);
-    // The streams see a reset whichever direction ends first.
+    // All streams are reset as soon as either reading from or writing to the connection ends.
     tokio::select! {
         _ = read(from, shared, incoming_tx) => {}
         _ = write(to, queues) => {}
@@ -194,7 +194,7 @@ async fn write(
     mut to: impl AsyncWrite + Unpin,
     (mut control_rx, mut data_rx): (mpsc::Receiver<Frame>, mpsc::Receiver<Frame>),
 ) -> io::Result<()> {
-    let (mut encoder, mut batch) = (Encoder::new(), BytesMut::new());
+    let (mut encoder, mut batch) = (FrameEncoder::new(), BytesMut::new());
     loop {
         // Control frames go first, so that a stream is opened or accepted before its data is sent.
         let first = tokio::select! {
@@ -222,7 +222,7 @@ async fn read(
 ) -> io::Result<()> {
     let malformed = |error: ProtocolError| io::Error::new(io::ErrorKind::InvalidData, error);
     let (mut decoder, mut input, buffer_permits) =
-        (Decoder::new(), BytesMut::new(), Arc::new(Semaphore::new(MAX_BUFFERED_BYTES)));
+        (FrameDecoder::new(), BytesMut::new(), Arc::new(Semaphore::new(MAX_BUFFERED_BYTES)));
     loop {
         while let Some(frame) = decoder.decode(&mut input).map_err(malformed)? {
             match frame {

@@ -105,7 +105,8 @@ impl Stream {
         };
         let outbound = async {
             send(from, writer).await?;
-            // If the sender was dropped, `inbound` has ended, and so does the copy.
+            // Wait for the peer to close its direction. A receive error can be ignored, because it means that
+            // the `inbound` future has already ended.
             let _ended = end.await;
             Ok(())
         };
@@ -136,7 +137,7 @@ impl Reader {
     /// Reads the next chunk; `None` once the peer has finished the stream.
     ///
     /// # Errors
-    /// [`Ended`] after a reset.
+    /// Returns [`Ended`] if the stream was reset.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Ended> {
         match self.events.recv().await {
             Some(StreamEvent::Data(data, _room)) => Ok(Some(data)),

@@ -12,7 +12,7 @@ use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use ring::digest::{Context, SHA256};
 
-use super::encryption::Identity;
+use super::encryption::AgeIdentity;
 use super::manifest::{FORMAT_VERSION, MANIFEST_FILE, SNAPSHOT_FILE};
 use super::{Error, Manifest, Result, encryption};
 
@@ -55,7 +55,7 @@ pub(super) fn pack<W: Write>(
 }
 
 /// Reads a whole backup and verifies every hash. Extracts the files into `dest_dir`, if given.
-pub(super) fn unpack(path: &Path, identities: &[Identity], dest_dir: Option<&Path>) -> Result<Manifest> {
+pub(super) fn unpack(path: &Path, identities: &[AgeIdentity], dest_dir: Option<&Path>) -> Result<Manifest> {
     let mut input = BufReader::new(File::open(path).map_err(Error::io_at(path))?);
     let plaintext: Box<dyn Read> =
         match input.fill_buf().map_err(Error::io_at(path))?.starts_with(encryption::AGE_MAGIC) {

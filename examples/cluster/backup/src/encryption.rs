@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Error, Result};
 
-pub(super) type Identity = Box<dyn age::Identity + Send + Sync>;
+pub(super) type AgeIdentity = Box<dyn age::Identity + Send + Sync>;
 
 /// The magic bytes at the start of an age-encrypted file.
 pub(super) const AGE_MAGIC: &[u8] = b"age-encryption.org/";
@@ -53,9 +53,9 @@ impl fmt::Display for Recipient {
 
 /// Encrypts to `recipients` and to an ephemeral key, which is kept only until the written file has been
 /// verified with it.
-pub(super) fn encrypt<W: Write>(out: W, recipients: &[Recipient]) -> Result<(StreamWriter<W>, Identity)> {
+pub(super) fn encrypt<W: Write>(out: W, recipients: &[Recipient]) -> Result<(StreamWriter<W>, AgeIdentity)> {
     let mut keys = recipients.iter().map(Recipient::key).collect::<Result<Vec<_>>>()?;
-    let ephemeral: Identity = if recipients.iter().any(Recipient::is_post_quantum) {
+    let ephemeral: AgeIdentity = if recipients.iter().any(Recipient::is_post_quantum) {
         let ephemeral = pq::Identity::generate();
         keys.push(Box::new(ephemeral.to_public()));
         Box::new(ephemeral)
@@ -73,7 +73,7 @@ pub(super) fn encrypt<W: Write>(out: W, recipients: &[Recipient]) -> Result<(Str
 pub(super) fn decrypt<R: BufRead>(
     input: R,
     path: &Path,
-    identities: &[Identity],
+    identities: &[AgeIdentity],
 ) -> Result<impl Read + use<R>> {
     let damaged = |error| Error::refused(path, format!("is truncated or damaged: {error}"));
     let decryptor = Decryptor::new_buffered(input).map_err(damaged)?;
@@ -87,7 +87,7 @@ pub(super) fn decrypt<R: BufRead>(
 }
 
 /// Reads the private keys from an `age-keygen` identity file.
-pub(super) fn read_identities(file: &Path) -> Result<Vec<Identity>> {
+pub(super) fn read_identities(file: &Path) -> Result<Vec<AgeIdentity>> {
     let text = kube_api_compat::text::read(file).map_err(Error::io_at(file))?;
     let identity_file = IdentityFile::from_buffer(text.as_bytes()).map_err(Error::io_at(file))?;
     identity_file.into_identities().map_err(|error| Error::Key(format!("{}: {error}", file.display())))

@@ -70,7 +70,7 @@ impl Bucket {
             region.to_owned(),
         );
         let bucket = bucket.map_err(|_| invalid_url())?;
-        // Uses the origin exactly as it is signed, without a default port.
+        // Connects to the URL origin exactly as the request signature covers it, which omits a default port.
         let origin = bucket.base_url().origin().ascii_serialization();
         let http = connect(kube::Config::new(origin.parse().map_err(bucket_error)?)).map_err(bucket_error)?;
         let credentials = match keys {

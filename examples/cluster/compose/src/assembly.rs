@@ -6,37 +6,37 @@ use kube::Client;
 use kube_api::{Clock, User};
 
 use crate::clients::{self, ClientFactory};
-use crate::{Supervisor, rbac};
+use crate::{TaskSupervisor, rbac};
 
 /// Starts nodes, cluster DNS and the ingress controller against an in-process or remote API server. Cheap to clone.
 ///
-/// [`Cluster::assembly`](crate::Cluster::assembly) returns the `Assembly` of an in-process cluster.
+/// [`Cluster::assembly`](crate::Cluster::assembly) returns the `ComponentAssembler` of an in-process cluster.
 #[derive(Clone)]
-pub struct Assembly {
+pub struct ComponentAssembler {
     pub(crate) clients: ClientFactory,
-    pub(crate) supervisor: Supervisor,
+    pub(crate) supervisor: TaskSupervisor,
     pub(crate) clock: Clock,
 }
 
-impl Assembly {
-    /// Creates an assembly for a control plane node whose API server is a separate process. `admin`
+impl ComponentAssembler {
+    /// Creates an assembler for a control plane node whose API server is a separate process. `admin`
     /// impersonates each component's user.
-    pub fn impersonating(admin: Client, supervisor: Supervisor) -> Self {
+    pub fn impersonating(admin: Client, supervisor: TaskSupervisor) -> Self {
         Self { clients: ClientFactory::Impersonating(admin), supervisor, clock: Clock::system() }
     }
 
-    /// Creates an assembly for a worker node. Every component uses the node's client, and no component
+    /// Creates an assembler for a worker node. Every component uses the node's client, and no component
     /// installs API objects.
-    pub fn as_node(client: Client, supervisor: Supervisor) -> Self {
+    pub fn as_node(client: Client, supervisor: TaskSupervisor) -> Self {
         Self { clients: ClientFactory::Node(client), supervisor, clock: Clock::system() }
     }
 
     /// Returns the supervisor of the components' tasks.
-    pub fn supervisor(&self) -> &Supervisor {
+    pub fn supervisor(&self) -> &TaskSupervisor {
         &self.supervisor
     }
 
-    /// Returns whether this assembly has admin credentials, as on a control plane node.
+    /// Returns whether components are started with admin credentials, as on a control plane node.
     pub fn is_control_plane(&self) -> bool {
         !matches!(self.clients, ClientFactory::Node(_))
     }
@@ -85,8 +85,10 @@ impl Assembly {
     }
 }
 
-impl fmt::Debug for Assembly {
+impl fmt::Debug for ComponentAssembler {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Assembly").field("is_control_plane", &self.is_control_plane()).finish_non_exhaustive()
+        f.debug_struct("ComponentAssembler")
+            .field("is_control_plane", &self.is_control_plane())
+            .finish_non_exhaustive()
     }
 }

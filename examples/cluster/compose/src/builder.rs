@@ -15,12 +15,12 @@ use kube_ctrl::runner::{Informers, Reconcile};
 use kube_sched::framework::Plugin;
 use kube_store::Store;
 
-use crate::clients::{ADMIN_ACCOUNT, Transport};
-use crate::{Cluster, Dns, Failure, Node, Result, Supervisor};
+use crate::clients::{ADMIN_ACCOUNT, InProcessTransport};
+use crate::{Cluster, ClusterDnsServer, Failure, Node, Result, TaskSupervisor};
 
-pub use startup::Startup;
+pub use startup::StartingCluster;
 
-pub(crate) type Customizer<T> = Box<dyn FnOnce(T) -> T + Send>;
+pub(crate) type CustomizeFn<T> = Box<dyn FnOnce(T) -> T + Send>;
 type ApiServerCustomizer =
     Box<dyn FnOnce(kube_api::Builder) -> BoxFuture<'static, Result<kube_api::Builder, Failure>> + Send>;
 
@@ -37,7 +37,7 @@ pub struct Builder {
     kinds: Vec<Kind>,
     connector: Option<Arc<dyn NodeConnector>>,
     controllers: kube_ctrl::Config,
-    manager: Vec<Customizer<ControllerManager>>,
+    manager: Vec<CustomizeFn<ControllerManager>>,
     no_controllers: bool,
     scheduler: kube_sched::Config,
     no_scheduler: bool,
@@ -46,13 +46,13 @@ pub struct Builder {
     /// The number of simulated nodes (`node-1`, `node-2`, ...) on which PVCs are dynamically provisioned.
     pub(crate) provisioned_node_count: usize,
     privileged: bool,
-    supervisor: Option<Supervisor>,
-    dns: Option<Dns>,
+    supervisor: Option<TaskSupervisor>,
+    dns: Option<ClusterDnsServer>,
     #[cfg(feature = "ingress")]
-    ingress: Option<crate::Ingress>,
+    ingress: Option<crate::IngressController>,
     network_policies: bool,
     metrics_api: bool,
-    pub(crate) transport: Option<Customizer<Transport>>,
+    pub(crate) transport: Option<CustomizeFn<InProcessTransport>>,
 }
 
 /// API server options.
@@ -205,19 +205,19 @@ impl Builder {
 /// Add-on options. All add-ons are disabled by default.
 impl Builder {
     /// Runs cluster DNS, and makes it the nameserver of the pods on every node.
-    pub fn dns(self, dns: Dns) -> Self {
+    pub fn dns(self, dns: ClusterDnsServer) -> Self {
         Self { dns: Some(dns), ..self }
     }
 
     /// Runs the ingress controller for Ingresses and Gateways. Their statuses report the addresses of the
     /// first [node](Self::node).
     #[cfg(feature = "ingress")]
-    pub fn ingress(self, ingress: crate::Ingress) -> Self {
+    pub fn ingress(self, ingress: crate::IngressController) -> Self {
         Self { ingress: Some(ingress), ..self }
     }
 
     /// Enforces NetworkPolicies on every node that has a [dataplane](Node::dataplane). To delay new pods
-    /// until their policies are enforced, use [`NetworkPolicies::guard`](crate::NetworkPolicies::guard) and
+    /// until their policies are enforced, use [`NetworkPolicyEnforcer::guard`](crate::NetworkPolicyEnforcer::guard) and
     /// [`Node::network_policies`].
     pub fn network_policies(self) -> Self {
         Self { network_policies: true, ..self }
@@ -232,7 +232,7 @@ impl Builder {
 impl Builder {
     /// Runs the components under an existing supervisor. The cluster then stops with that supervisor instead
     /// of on drop.
-    pub fn supervisor(self, supervisor: Supervisor) -> Self {
+    pub fn supervisor(self, supervisor: TaskSupervisor) -> Self {
         Self { supervisor: Some(supervisor), ..self }
     }
 
@@ -250,8 +250,8 @@ impl Builder {
     ///
     /// # Errors
     /// Returns an error if the API server fails to start.
-    pub fn start_api_server(self) -> BoxFuture<'static, Result<Startup>> {
-        Box::pin(Startup::new(self))
+    pub fn start_api_server(self) -> BoxFuture<'static, Result<StartingCluster>> {
+        Box::pin(StartingCluster::new(self))
     }
 }
 

@@ -10,7 +10,7 @@ use kube::Client;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-use crate::{Assembly, Failure, explained};
+use crate::{ComponentAssembler, Failure, explained};
 
 /// The time that startup waits for the first attempt, so that a healthy cluster has all its objects when it
 /// reports ready.
@@ -19,7 +19,7 @@ const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(15);
 const RESYNC_PERIOD: Duration = Duration::from_secs(60);
 
-impl Assembly {
+impl ComponentAssembler {
     /// Calls `write` with the admin client, retries until it succeeds, and repeats it every minute. Returns
     /// after the first attempt, or after five seconds.
     pub async fn reconcile<F>(&self, description: &'static str, write: impl Fn(Client) -> F + Send + 'static)
@@ -29,8 +29,8 @@ impl Assembly {
         self.spawn_reconciler(description, Some(RESYNC_PERIOD), write).await;
     }
 
-    /// Retries `write` until it succeeds once. Use this for deletions, which must not be repeated after
-    /// another machine has applied newer settings.
+    /// Retries `write` until it succeeds, and never repeats it after that. Use this for deletions of built-in
+    /// objects, which another machine with newer settings may create again.
     pub async fn reconcile_once<F>(
         &self,
         description: &'static str,
@@ -85,7 +85,7 @@ mod tests {
 
     use super::*;
 
-    /// Counts the calls in ten minutes to a writer that fails three times.
+    /// Returns how often the reconciler calls, within ten minutes, a write function that fails three times.
     async fn count_write_calls(resync: Option<Duration>) -> usize {
         let calls = Cell::new(0);
         let write = || {

@@ -20,13 +20,13 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(120);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Sends a user's request to the in-process API server, either directly or through test middleware.
-pub(crate) type Transport =
+pub(crate) type InProcessTransport =
     Arc<dyn Fn(User, Request<Body>) -> BoxFuture<'static, Response<kube_api::Body>> + Send + Sync>;
 
 #[derive(Clone)]
 pub(crate) enum ClientFactory {
     InProcess {
-        transport: Transport,
+        transport: InProcessTransport,
         /// Whether components are in `system:masters`.
         privileged: bool,
     },
@@ -36,7 +36,7 @@ pub(crate) enum ClientFactory {
     Node(Client),
 }
 
-pub(crate) fn direct_transport(api: ApiServer) -> Transport {
+pub(crate) fn direct_transport(api: ApiServer) -> InProcessTransport {
     Arc::new(move |user, request| {
         let response = api.as_user(user).oneshot(request);
         Box::pin(async move { response.await.unwrap_or_else(|never| match never {}) })
@@ -80,7 +80,7 @@ pub(crate) fn service_account(namespace: &str, name: &str) -> User {
     User::new(format!("system:serviceaccount:{namespace}:{name}"), groups)
 }
 
-pub(crate) fn in_process(transport: Transport, user: User, manager: &str) -> Client {
+pub(crate) fn in_process(transport: InProcessTransport, user: User, manager: &str) -> Client {
     let user_agent = HeaderValue::from_str(&format!("{manager}/{}", env!("CARGO_PKG_VERSION"))).ok();
     let send = move |mut request: Request<Body>| {
         request.headers_mut().extend(user_agent.clone().map(|user_agent| (USER_AGENT, user_agent)));

@@ -13,19 +13,19 @@ use kube_store::Store;
 use tokio::sync::{OnceCell, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::clients::Transport;
+use crate::clients::InProcessTransport;
 use crate::component_status::ComponentStatuses;
-use crate::kubelets::{KubeletConnector, RemoteConnector};
-use crate::{Assembly, Builder, Error, NetworkPolicies, Node, Result, clients};
+use crate::kubelets::{KubeletConnector, RemoteKubeletConnector};
+use crate::{Builder, ComponentAssembler, Error, NetworkPolicyEnforcer, Node, Result, clients};
 
 /// An in-process Kubernetes cluster. Cheap to clone. The cluster stops when the last clone is dropped.
 #[derive(Clone)]
 pub struct Cluster {
     pub(crate) api: ApiServer,
     pub(crate) store: Arc<dyn Store>,
-    pub(crate) assembly: Assembly,
-    pub(crate) transport: Transport,
-    pub(crate) kubelets: Arc<KubeletConnector<RemoteConnector>>,
+    pub(crate) assembly: ComponentAssembler,
+    pub(crate) transport: InProcessTransport,
+    pub(crate) kubelets: Arc<KubeletConnector<RemoteKubeletConnector>>,
     pub(crate) roles: ComponentStatuses,
     pub(crate) seed: Option<u64>,
     pub(crate) node_defaults: NodeDefaults,
@@ -47,8 +47,8 @@ impl Cluster {
         Builder::default()
     }
 
-    /// Returns the `Assembly` for starting additional components in this cluster.
-    pub fn assembly(&self) -> &Assembly {
+    /// Returns the `ComponentAssembler` for starting additional components in this cluster.
+    pub fn assembly(&self) -> &ComponentAssembler {
         &self.assembly
     }
 
@@ -162,7 +162,8 @@ impl Cluster {
             node.config.cluster_dns.extend(self.node_defaults.cluster_dns);
         }
         if self.node_defaults.network_policies && node.policies.is_none() {
-            node.policies = node.proxy.as_ref().map(|(dataplane, _)| NetworkPolicies::new(dataplane.clone()));
+            node.policies =
+                node.proxy.as_ref().map(|(dataplane, _)| NetworkPolicyEnforcer::new(dataplane.clone()));
         }
         if node.policies.is_some() || node.dns.is_some() {
             self.grant_addon_roles().await;

@@ -21,7 +21,8 @@ impl ComponentStatuses {
     }
 }
 
-/// The health of a component that starts after the API server that reports on it.
+/// The health of the scheduler or controller manager. It is set late, because the API server that reports it
+/// starts first.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ComponentHealth(Arc<OnceLock<watch::Receiver<bool>>>);
 

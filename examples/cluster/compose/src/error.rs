@@ -60,7 +60,7 @@ pub fn explained(error: &(dyn std::error::Error + 'static)) -> String {
         next = cause.source();
         let message = match cause.downcast_ref::<kube::Error>() {
             Some(kube::Error::Api(status)) => status.message.clone(),
-            // Skips this wrapper, because its source has the same message without the type name.
+            // Skips `kube::Error::Service`, because its source has the same message without the type name.
             Some(kube::Error::Service(_)) => continue,
             _ => cause.to_string(),
         };

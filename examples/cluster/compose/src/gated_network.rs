@@ -23,12 +23,14 @@ impl std::fmt::Debug for GatedNetwork {
 }
 
 impl GatedNetwork {
-    /// Wraps `network` so that each new pod waits for `gate`.
+    /// Wraps `network` so that each new pod waits until `gate` confirms that the pod's NetworkPolicies are
+    /// enforced.
     pub fn new(network: Arc<dyn NetworkPlugin>, gate: Gate) -> Self {
         Self::deferred(network, watch::channel(Some(gate)).1)
     }
 
-    /// Wraps `network` with a gate that is provided later. Adding a pod fails until then.
+    /// Wraps `network` before the NetworkPolicy enforcer has started. Adding a pod fails until the enforcer's
+    /// `Gate` arrives on `gate`.
     pub(crate) fn deferred(network: Arc<dyn NetworkPlugin>, gate: watch::Receiver<Option<Gate>>) -> Self {
         Self { network, gate }
     }

@@ -127,9 +127,9 @@ impl<C: NodeConnector> NodeConnector for KubeletConnector<C> {
 
 /// The optional connector for kubelets in other processes. Without one, connections fail.
 #[derive(Debug)]
-pub(crate) struct RemoteConnector(pub(crate) Option<Arc<dyn NodeConnector>>);
+pub(crate) struct RemoteKubeletConnector(pub(crate) Option<Arc<dyn NodeConnector>>);
 
-impl RemoteConnector {
+impl RemoteKubeletConnector {
     fn connector(&self) -> Result<&dyn NodeConnector> {
         self.0
             .as_deref()
@@ -138,7 +138,7 @@ impl RemoteConnector {
 }
 
 #[async_trait]
-impl NodeConnector for RemoteConnector {
+impl NodeConnector for RemoteKubeletConnector {
     async fn connect(&self, node: &NodeAddress) -> Result<Box<dyn Connection>> {
         self.connector()?.connect(node).await
     }

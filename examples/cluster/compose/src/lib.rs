@@ -6,8 +6,8 @@
 //! | Item | Purpose |
 //! |---|---|
 //! | [`Builder`], [`Cluster`] | An in-process API server with controllers, scheduler, add-ons and nodes |
-//! | [`Assembly`] | Starts a [`Node`], [`Dns`] or an ingress controller against any API server, and reconciles their API objects |
-//! | [`Supervisor`] | Runs the component tasks, and stops all of them when one fails |
+//! | [`ComponentAssembler`] | Starts a [`Node`], [`ClusterDnsServer`] or an ingress controller against any API server, and reconciles their API objects |
+//! | [`TaskSupervisor`] | Runs the component tasks, and stops all of them when one fails |
 //! | [`wrap`] | Decorators for stores and container runtimes |
 //! | `testing` | A test cluster with simulated nodes, fault injection and paused time |
 
@@ -37,14 +37,14 @@ pub mod testing;
 pub mod volumes;
 pub mod wrap;
 
-pub use assembly::Assembly;
-pub use builder::{Builder, Startup};
+pub use assembly::ComponentAssembler;
+pub use builder::{Builder, StartingCluster};
 pub use cluster::Cluster;
-pub use dns::{DNS_ADDRESS_INDEX, Dns, nth_address};
+pub use dns::{ClusterDnsServer, DNS_ADDRESS_INDEX, nth_address};
 pub use error::{Error, Failure, Result, explained};
 #[cfg(feature = "ingress")]
-pub use ingress::Ingress;
+pub use ingress::IngressController;
 pub use k8s_openapi;
 pub use node::{CONTROL_PLANE_LABEL, Node, READY_TIMEOUT, RunningNode};
-pub use policies::NetworkPolicies;
-pub use supervisor::Supervisor;
+pub use policies::NetworkPolicyEnforcer;
+pub use supervisor::TaskSupervisor;

@@ -12,17 +12,17 @@ use tokio_util::sync::CancellationToken;
 
 use crate::gated_network::GatedNetwork;
 use crate::node::NetworkComponent;
-use crate::{Assembly, rbac};
+use crate::{ComponentAssembler, rbac};
 
 /// A node's NetworkPolicy enforcer. Pass it to [`Node::network_policies`](crate::Node::network_policies).
 #[must_use]
-pub struct NetworkPolicies {
+pub struct NetworkPolicyEnforcer {
     dataplane: Arc<dyn Dataplane>,
-    /// The gate at which new pods wait for their policies. Set when the node starts.
+    /// The handle through which a new pod waits until its NetworkPolicies are enforced. Set when the node starts.
     gate: watch::Sender<Option<Gate>>,
 }
 
-impl NetworkPolicies {
+impl NetworkPolicyEnforcer {
     /// Creates an enforcer that programs `dataplane`.
     pub fn new(dataplane: Arc<dyn Dataplane>) -> Self {
         Self { dataplane, gate: watch::Sender::default() }
@@ -36,7 +36,7 @@ impl NetworkPolicies {
 
     pub(crate) fn component(
         self,
-        assembly: &Assembly,
+        assembly: &ComponentAssembler,
         node: &str,
         stop: CancellationToken,
     ) -> NetworkComponent {
@@ -51,8 +51,8 @@ impl NetworkPolicies {
     }
 }
 
-impl fmt::Debug for NetworkPolicies {
+impl fmt::Debug for NetworkPolicyEnforcer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("NetworkPolicies").finish_non_exhaustive()
+        f.debug_struct("NetworkPolicyEnforcer").finish_non_exhaustive()
     }
 }

@@ -17,7 +17,7 @@ const GRACE_PERIOD: Duration = Duration::from_secs(15);
 /// Supervises the tasks of a cluster or node. The first error or panic shuts down all tasks. Clones share the
 /// same tasks.
 #[derive(Clone, Debug, Default)]
-pub struct Supervisor {
+pub struct TaskSupervisor {
     tasks: TaskTracker,
     shutdown: CancellationToken,
     /// Cancelled when the shutdown grace period expires, which aborts the remaining tasks.
@@ -25,7 +25,7 @@ pub struct Supervisor {
     first_error: Arc<Mutex<Option<Error>>>,
 }
 
-impl Supervisor {
+impl TaskSupervisor {
     /// Creates a supervisor that also shuts down when `parent` is cancelled.
     pub fn new(parent: &CancellationToken) -> Self {
         Self { shutdown: parent.child_token(), ..Self::default() }
@@ -106,7 +106,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn supervisor_stops_on_failure_and_aborts_hung_task() {
         let (parent, held) = (CancellationToken::new(), Arc::new(()));
-        let (supervisor, hanging) = (Supervisor::new(&parent), held.clone());
+        let (supervisor, hanging) = (TaskSupervisor::new(&parent), held.clone());
         supervisor.spawn_infallible("hangs", std::future::pending().map(move |()| drop(hanging)));
         supervisor.spawn("fails", async { Err("broken") });
         let result = tokio::time::timeout(2 * GRACE_PERIOD, supervisor.wait()).await.unwrap();

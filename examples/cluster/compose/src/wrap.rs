@@ -39,7 +39,7 @@ pub use store::StoreWrapper;
 
 /// An adapter that implements [`Store`] for a [`StoreWrapper`], and [`Runtime`] for a [`RuntimeWrapper`].
 #[derive(Debug)]
-pub struct Wrapped<W>(pub W);
+pub struct WrapperAdapter<W>(pub W);
 
 macro_rules! wrapper {
     (
@@ -66,10 +66,11 @@ macro_rules! wrapper {
             )*
         }
 
-        // The lint catches methods that were added to the wrapped trait but not to this wrapper.
+        // The clippy lint on this impl catches methods that were added to the wrapped trait but not to this
+        // wrapper.
         #[warn(clippy::missing_trait_methods)]
         #[async_trait::async_trait]
-        impl<W: $wrapper> $seam for super::Wrapped<W> {
+        impl<W: $wrapper> $seam for super::WrapperAdapter<W> {
             $(async fn $async_name(&self $(, $async_argument: $async_type)*) -> $async_output {
                 self.0.$async_name($($async_argument),*).await
             })*

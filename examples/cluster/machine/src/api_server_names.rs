@@ -17,7 +17,7 @@ use kube_ctrl::runner::Informers;
 use serde_json::{Map, Value, json};
 
 use crate::MachineConfig;
-use kube_cluster_compose::Assembly;
+use kube_cluster_compose::ComponentAssembler;
 
 /// The name of the ConfigMap in `kube-system`, which has one key per control plane node.
 pub(super) const CONFIG_MAP: &str = "api-server-names";
@@ -31,7 +31,7 @@ pub(super) fn approver(
     }
 }
 
-pub(super) async fn publish(machine: &MachineConfig, assembly: &Assembly) {
+pub(super) async fn publish(machine: &MachineConfig, assembly: &ComponentAssembler) {
     let (node, names) = (machine.node_name(), reserved_names(machine).join("\n"));
     assembly
         .reconcile("the API server's reserved names", move |admin| {
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tls_sans_virtual_ip_and_service_cidrs_are_reserved() {
+    fn kubelet_serving_csr_approval_excludes_api_server_sans_and_service_cidrs() {
         let machine = MachineConfig::example(|machine| {
             machine.maintenance.tls_san = vec!["api.example.test".into(), "192.0.2.101".into()];
             machine.cluster.virtual_ip = Some([192, 0, 2, 100].into());

@@ -96,8 +96,8 @@ fn install(machine: &MachineConfig, files: &CniPluginFiles) -> Result<(), Failur
     }
     json_file::write(&path, files)?;
     let mut list = conflist(PLUGIN_NAME, &machine.data_dir.join(SOCKET));
-    // A DEL may succeed without the server, because the network releases the IPs of missing veth pairs at its
-    // next start.
+    // A CNI `DEL` may succeed while this process is down, because the pod network releases the IPs of missing
+    // veth pairs at its next start.
     list["plugins"][0]["delWithoutServer"] = true.into();
     list["plugins"][0]["capabilities"]["bandwidth"] = false.into();
     let (executable, text) = (std::env::current_exe()?, format!("{list:#}\n"));

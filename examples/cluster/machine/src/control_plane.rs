@@ -6,7 +6,9 @@ use std::sync::Arc;
 use kube_api::auth::RequestHeaders;
 use kube_api::pki::Pki;
 use kube_api::serve::{FrontProxies, ServeConfig, serve};
-use kube_cluster_compose::{Assembly, Builder, Cluster, Failure, Startup, Supervisor, rbac};
+use kube_cluster_compose::{
+    Builder, Cluster, ComponentAssembler, Failure, StartingCluster, TaskSupervisor, rbac,
+};
 use kube_cluster_programs::node_role::{bind, wildcard_address};
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::scheduler;
@@ -14,7 +16,7 @@ use kube_ctrl::ControllerManager;
 use kube_ctrl::cloud::{LocalBalancers, ServiceController};
 use prometheus_client::registry::Registry;
 
-use crate::node::NodeRole;
+use crate::node::ControlPlaneHosting;
 use crate::readiness::is_ready_in_time;
 use crate::{
     MachineConfig, Part, api_server_names, encryption, health_endpoint, in_process, join, maintenance, node,
@@ -22,13 +24,13 @@ use crate::{
 };
 
 /// A handle to this machine's API server (in-process or static pod) and the cluster CA.
-pub(crate) struct ControlPlane {
-    pub(crate) assembly: Assembly,
+pub(crate) struct ControlPlaneHandle {
+    pub(crate) assembly: ComponentAssembler,
     pub(crate) pki: Pki,
 }
 
 /// Runs the setup that precedes the control plane, whether it runs in-process or as static pods.
-pub(crate) async fn prepare(machine: &MachineConfig, supervisor: &Supervisor) -> Result<(), Failure> {
+pub(crate) async fn prepare(machine: &MachineConfig, supervisor: &TaskSupervisor) -> Result<(), Failure> {
     encryption::prepare(machine)?;
     version::prepare(machine)?;
     if !machine.has_external_store() {
@@ -41,9 +43,9 @@ pub(crate) async fn prepare(machine: &MachineConfig, supervisor: &Supervisor) ->
 pub(crate) async fn start(
     machine: &MachineConfig,
     store: store::OpenedStore,
-    supervisor: &Supervisor,
+    supervisor: &TaskSupervisor,
     progress: &mut Progress,
-) -> Result<ControlPlane, Failure> {
+) -> Result<ControlPlaneHandle, Failure> {
     if !machine.has_external_store() {
         supervisor.spawn(
             "etcd",
@@ -63,7 +65,7 @@ pub(crate) async fn start(
             "Backends::cluster has replaced the store, which backups would miss: use Backends::store".into(),
         );
     }
-    let control_plane = ControlPlane { assembly: startup.cluster().assembly().clone(), pki };
+    let control_plane = ControlPlaneHandle { assembly: startup.cluster().assembly().clone(), pki };
     listen(machine, &control_plane, proxies, startup.cluster().api()).await?;
     progress.ready("kube-apiserver", &machine.server());
 
@@ -80,8 +82,13 @@ pub(crate) async fn start(
         progress.ready("kube-scheduler", "default-scheduler");
     }
     let cluster = startup.finish().await?;
-    node::start_and_wait(machine, &control_plane.assembly, NodeRole::InProcess(&control_plane.pki), progress)
-        .await?;
+    node::start_and_wait(
+        machine,
+        &control_plane.assembly,
+        ControlPlaneHosting::InProcess(&control_plane.pki),
+        progress,
+    )
+    .await?;
     node::simulated::start(machine, cluster, progress).await?;
     Ok(control_plane)
 }
@@ -90,7 +97,7 @@ fn with_api_server(
     builder: Builder,
     machine: &MachineConfig,
     pki: &Pki,
-    supervisor: &Supervisor,
+    supervisor: &TaskSupervisor,
 ) -> Result<(FrontProxies, Builder), Failure> {
     let (proxies, proxy_client) = pki::front_proxy(pki)?;
     let (mut headers, options) = (RequestHeaders::default(), machine.api_server_options()?);
@@ -146,7 +153,7 @@ async fn with_scheduler(
 /// Serves the API over TLS and writes the admin kubeconfig.
 async fn listen(
     machine: &MachineConfig,
-    ControlPlane { assembly, pki }: &ControlPlane,
+    ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
     proxies: FrontProxies,
     api: &kube_api::ApiServer,
 ) -> Result<(), Failure> {
@@ -159,7 +166,7 @@ async fn listen(
     pki::write_admin(machine, pki)
 }
 
-async fn install_objects(machine: &MachineConfig, assembly: &Assembly) {
+async fn install_objects(machine: &MachineConfig, assembly: &ComponentAssembler) {
     if machine.has_rbac() {
         assembly.grant_addon_roles().await;
         // Revokes the shared controller role that an earlier release granted. Each controller uses its own
@@ -174,8 +181,8 @@ async fn install_objects(machine: &MachineConfig, assembly: &Assembly) {
 }
 
 async fn start_controllers(
-    startup: &mut Startup,
-    ControlPlane { assembly, pki }: &ControlPlane,
+    startup: &mut StartingCluster,
+    ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
     let (controller_metrics, mut metrics) = (kube_ctrl::Metrics::default(), Registry::default());
@@ -229,7 +236,7 @@ pub(crate) fn with_local_provisioners(
 }
 
 /// Creates the built-in StorageClasses, unless local storage is disabled.
-pub(crate) async fn ensure_storage_classes(machine: &MachineConfig, assembly: &Assembly) {
+pub(crate) async fn ensure_storage_classes(machine: &MachineConfig, assembly: &ComponentAssembler) {
     if machine.cluster.has(Part::LocalStorage) {
         assembly
             .reconcile(

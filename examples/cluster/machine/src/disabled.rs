@@ -6,7 +6,7 @@ use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::{ListParams, Patch, PatchParams};
 use kube::{Client, ResourceExt};
 use kube_cluster_compose::ingress::remove_classes;
-use kube_cluster_compose::{Assembly, Failure, objects};
+use kube_cluster_compose::{ComponentAssembler, Failure, objects};
 use kube_cluster_programs::json_file;
 use kube_netproxy::{Dataplane, Nftables};
 use serde_json::json;
@@ -36,7 +36,7 @@ pub(super) async fn clean_up_host(machine: &MachineConfig) -> Result<(), Failure
 }
 
 /// Deletes the API objects of disabled components, in the background.
-pub(super) async fn clean_up_cluster(machine: &MachineConfig, assembly: &Assembly) {
+pub(super) async fn clean_up_cluster(machine: &MachineConfig, assembly: &ComponentAssembler) {
     for &part in &machine.cluster.disable {
         let machine = machine.clone();
         assembly

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::{IpNet, Ipv4Net};
-use kube_cluster_compose::{DNS_ADDRESS_INDEX, Dns, Failure, Node, nth_address};
+use kube_cluster_compose::{ClusterDnsServer, DNS_ADDRESS_INDEX, Failure, Node, nth_address};
 use kube_cluster_programs::host;
 use kube_cluster_programs::progress::Progress;
 use kube_netproxy::dns::{Config, Upstreams};
@@ -46,7 +46,9 @@ pub(crate) async fn add(
     let service_ip = address(machine).ok_or("the Service CIDR is too small for cluster DNS")?;
     // Answer only cluster clients, so that the node is not an open resolver for the whole network.
     let clients = [machine.cluster_cidrs(), vec![machine.node_ip().into(), LOOPBACK]].concat();
-    let dns = Dns::bind((machine.node_ip(), PORT).into(), Config { clients, ..Config::default() }).await?;
+    let dns =
+        ClusterDnsServer::bind((machine.node_ip(), PORT).into(), Config { clients, ..Config::default() })
+            .await?;
     let upstreams = host::follow(|| Some(host_upstreams()));
     Ok(node.dns(
         dns.service_ip(service_ip)

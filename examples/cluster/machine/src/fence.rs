@@ -1,6 +1,6 @@
 //! Fences off stale control plane nodes after a recovery or restore, so that clients do not connect to them.
 //!
-//! Stale nodes have the same CA and may form their own quorum. Each recovery therefore starts an [`Epoch`],
+//! Stale nodes have the same CA and may form their own quorum. Each recovery therefore starts an [`RecoveryEpoch`],
 //! encoded as an extra DNS name in the API server's certificate. A client that has seen the epoch requires
 //! that name in every later TLS handshake. A header or an API object would not work: kubectl could not check
 //! it, and a virtual IP can move between two requests.
@@ -25,16 +25,17 @@ use x509_parser::extensions::GeneralName;
 pub(super) const API_SERVER_NAME: &str = "kubernetes.default.svc";
 const SUFFIX: &str = ".recovery.kubernetes.default.svc";
 pub(super) const FILE: &str = "pki/recoveries.json";
-/// The maximum number of epochs in a certificate. Older epochs keep copies of earlier kubeconfigs working.
+/// The maximum number of recovery epochs, each a DNS SAN, in the API server's certificate. Older SANs are
+/// kept so that copies of earlier kubeconfigs still work.
 const MAX_EPOCHS: usize = 16;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The time of a recovery or restore, in Unix seconds. A later epoch supersedes it, even if that one restored
-/// an older backup.
+/// A fencing token: the time of a quorum recovery or restore, in Unix seconds. A later epoch supersedes an
+/// earlier one, even if it restored an older backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Epoch(pub(super) i64);
+pub(super) struct RecoveryEpoch(pub(super) i64);
 
-impl Epoch {
+impl RecoveryEpoch {
     pub(super) fn server_name(self) -> String {
         format!("{}{SUFFIX}", self.0)
     }
@@ -44,13 +45,14 @@ impl Epoch {
     }
 }
 
-/// Reads the cluster's epochs from the data directory, oldest first.
-pub(super) fn read_epochs(dir: &Path) -> Result<Vec<Epoch>, Failure> {
+/// Reads the recovery epochs (the times of past recoveries and restores) from the data directory, oldest first.
+pub(super) fn read_epochs(dir: &Path) -> Result<Vec<RecoveryEpoch>, Failure> {
     Ok(json_file::read(&dir.join(FILE))?.unwrap_or_default())
 }
 
-/// Adds epochs to the data directory. The API server's certificate includes them from the next start on.
-pub(super) fn add_epochs(dir: &Path, new_epochs: Vec<Epoch>) -> Result<(), Failure> {
+/// Saves recovery epochs (the times of recoveries and restores) in the data directory. The API server's
+/// certificate includes them as SANs from the next start on.
+pub(super) fn add_epochs(dir: &Path, new_epochs: Vec<RecoveryEpoch>) -> Result<(), Failure> {
     let mut all = [read_epochs(dir)?, new_epochs].concat();
     all.sort_unstable();
     all.dedup();
@@ -58,33 +60,36 @@ pub(super) fn add_epochs(dir: &Path, new_epochs: Vec<Epoch>) -> Result<(), Failu
     if all.is_empty() { Ok(()) } else { json_file::write(&dir.join(FILE), &all) }
 }
 
-/// Starts a new epoch that is later than all stored epochs, even if the clock is behind.
-pub(super) fn advance(dir: &Path, now: Timestamp) -> Result<Epoch, Failure> {
+/// Records a new recovery epoch (a fencing timestamp) that is later than all stored epochs, even if the clock
+/// is behind.
+pub(super) fn advance(dir: &Path, now: Timestamp) -> Result<RecoveryEpoch, Failure> {
     let next = read_epochs(dir)?.last().map_or(0, |last| last.0.saturating_add(1));
-    let epoch = Epoch(now.as_second().max(next));
+    let epoch = RecoveryEpoch(now.as_second().max(next));
     add_epochs(dir, vec![epoch]).map(|()| epoch)
 }
 
-/// Reissues the API server's certificate with the stored epochs. Keeps its other SANs, which come from
-/// startup flags that are not available here. A certificate that the cluster did not issue is left unchanged.
+/// Reissues the API server's certificate with one SAN per stored recovery epoch. Keeps its other SANs, which
+/// come from startup flags that are not available here. A certificate that the cluster did not issue is left
+/// unchanged.
 pub(super) fn reissue(dir: &Path) -> Result<(), Failure> {
     let (mut names, pki) = (api_server_sans(dir), Pki::open(dir.join("pki"), Timestamp::now())?);
-    names.dns.retain(|name| Epoch::parse(name).is_none());
-    names.dns.extend(read_epochs(dir)?.into_iter().map(Epoch::server_name));
+    names.dns.retain(|name| RecoveryEpoch::parse(name).is_none());
+    names.dns.extend(read_epochs(dir)?.into_iter().map(RecoveryEpoch::server_name));
     let dns = Vec::from_iter(names.dns.iter().map(String::as_str));
     Ok(pki.server("apiserver", "kube-apiserver", &dns, &names.ips).map(drop)?)
 }
 
-/// The latest epoch in this machine's API server certificate.
-pub(super) fn epoch_in_certificate(dir: &Path) -> Option<Epoch> {
+/// Returns the latest recovery epoch (a fencing timestamp) among the SANs of this machine's API server certificate.
+pub(super) fn epoch_in_certificate(dir: &Path) -> Option<RecoveryEpoch> {
     api_server_sans(dir).epochs().pop()
 }
 
-/// Returns the epochs in the certificate of the API server at `HOST:PORT`, oldest first.
+/// Returns the recovery epochs (fencing timestamps) among the certificate SANs of the API server at
+/// `HOST:PORT`, oldest first.
 ///
 /// # Errors
 /// Fails if the peer does not complete a TLS handshake as an API server of this CA.
-pub(super) async fn fetch_epochs(address: &str, ca_pem: &str) -> Result<Vec<Epoch>, Failure> {
+pub(super) async fn fetch_epochs(address: &str, ca_pem: &str) -> Result<Vec<RecoveryEpoch>, Failure> {
     let connector = TlsConnector::from(Arc::new(etcd_member::client_tls(None, ca_pem)?));
     let name = ServerName::try_from(API_SERVER_NAME)?;
     let handshake = async { connector.connect(name, TcpStream::connect(address).await?).await };
@@ -120,8 +125,8 @@ impl SubjectAltNames {
         Some(names)
     }
 
-    fn epochs(&self) -> Vec<Epoch> {
-        let mut epochs = Vec::from_iter(self.dns.iter().filter_map(|name| Epoch::parse(name)));
+    fn epochs(&self) -> Vec<RecoveryEpoch> {
+        let mut epochs = Vec::from_iter(self.dns.iter().filter_map(|name| RecoveryEpoch::parse(name)));
         epochs.sort_unstable();
         epochs
     }

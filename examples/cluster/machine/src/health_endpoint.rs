@@ -1,7 +1,7 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use kube_cluster_compose::Assembly;
+use kube_cluster_compose::ComponentAssembler;
 use kube_cluster_programs::health::{Check, DelegatedAuth, Endpoint, Health};
 use prometheus_client::registry::Registry;
 use tokio::sync::watch;
@@ -11,7 +11,7 @@ pub(super) fn serve(
     (role, port): (&'static str, u16),
     ready: watch::Receiver<bool>,
     metrics: Registry,
-    assembly: &Assembly,
+    assembly: &ComponentAssembler,
     ca_pem: &str,
 ) {
     let admin = assembly.admin();

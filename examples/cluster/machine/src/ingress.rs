@@ -7,14 +7,14 @@ use std::ops::RangeInclusive;
 use kube_api::serve::IdentityFiles;
 use kube_cluster_compose::cores::Cores;
 use kube_cluster_compose::ingress::{Identity, label_node};
-use kube_cluster_compose::{Assembly, Failure, Ingress};
+use kube_cluster_compose::{ComponentAssembler, Failure, IngressController};
 use kube_cluster_programs::host;
 use kube_cluster_programs::progress::Progress;
 use prometheus_client::registry::Registry;
 use tokio::net::TcpListener;
 
-use crate::control_plane::ControlPlane;
-use crate::ha::Membership;
+use crate::control_plane::ControlPlaneHandle;
+use crate::ha::ControlPlaneMembership;
 use crate::readiness::{is_ready_in_time, wait_until_ready};
 use crate::{MachineConfig, Part, health_endpoint};
 
@@ -26,8 +26,8 @@ const GATEWAY_PORTS: RangeInclusive<u16> = 10400..=10911;
 /// Starts the ingress controller, unless it is disabled. `control_plane` is `None` on a worker.
 pub(crate) async fn start(
     machine: &MachineConfig,
-    assembly: &Assembly,
-    control_plane: Option<&ControlPlane>,
+    assembly: &ComponentAssembler,
+    control_plane: Option<&ControlPlaneHandle>,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
     let (cluster, node) = (&machine.cluster, machine.node_name());
@@ -35,7 +35,7 @@ pub(crate) async fn start(
         assembly.supervisor().spawn_until_shutdown("ingress", label_node(assembly.admin(), node, false));
         return Ok(());
     }
-    let ingress = Ingress::new(
+    let ingress = IngressController::new(
         listen(cluster.ingress_http_port, progress).await,
         listen(cluster.ingress_https_port, progress).await,
     );
@@ -60,7 +60,10 @@ pub(crate) async fn start(
     Ok(())
 }
 
-fn with_common_config(mut ingress: Ingress, machine: &MachineConfig) -> Result<Ingress, Failure> {
+fn with_common_config(
+    mut ingress: IngressController,
+    machine: &MachineConfig,
+) -> Result<IngressController, Failure> {
     // Gateways get their own addresses only on nodes where load balancers work.
     let is_endpoint = |ip: &IpAddr| host::is_root() && !ip.is_loopback() && machine.node_ip_is_primary();
     ingress.config.network_policies = true;
@@ -72,16 +75,16 @@ fn with_common_config(mut ingress: Ingress, machine: &MachineConfig) -> Result<I
 }
 
 fn with_control_plane_config(
-    mut ingress: Ingress,
+    mut ingress: IngressController,
     machine: &MachineConfig,
-    ControlPlane { assembly, pki }: &ControlPlane,
-) -> Result<Ingress, Failure> {
+    ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
+) -> Result<IngressController, Failure> {
     let fallback = pki.server("ingress", "ingress", &["localhost"], &machine.node_ips())?;
     ingress.config.fallback = Some(Identity { cert_pem: fallback.cert_pem, key_pem: fallback.key_pem });
     (ingress.classes, ingress.gateway_api) =
         (machine.cluster.ingress_class.clone(), machine.cluster.gateway_api);
     ingress.share_secrets = machine.cluster.has(Part::IngressOnWorkers);
-    ingress.leader_election = Membership::read(&machine.data_dir)?.is_some();
+    ingress.leader_election = ControlPlaneMembership::read(&machine.data_dir)?.is_some();
     let renewed = IdentityFiles::open(pki.dir().join("ingress.crt"), pki.dir().join("ingress.key"))?;
     let (assembly, ca_pem) = (assembly.clone(), pki.ca_pem().to_owned());
     Ok(ingress.configure(move |proxy| {
@@ -92,7 +95,7 @@ fn with_control_plane_config(
     }))
 }
 
-fn with_worker_config(mut ingress: Ingress) -> Result<Ingress, Failure> {
+fn with_worker_config(mut ingress: IngressController) -> Result<IngressController, Failure> {
     let fallback = rcgen::generate_simple_self_signed(["localhost".to_owned()])?;
     ingress.config.fallback =
         Some(Identity { cert_pem: fallback.cert.pem(), key_pem: fallback.signing_key.serialize_pem() });

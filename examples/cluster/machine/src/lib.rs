@@ -17,7 +17,7 @@
 //!
 //! | item | purpose |
 //! |---|---|
-//! | [`MachineConfig`], [`Backends`] | the machine's settings, and the caller's custom store, runtime, network and plugins |
+//! | [`MachineConfig`], [`CustomBackends`] | the machine's settings, and the caller's custom store, runtime, network and plugins |
 //! | [`ClusterSettings`] | the settings that all machines share, and their ownership |
 //! | [`procedure`] | leave, recover, restore and other destructive operations |
 //! | [`admin`] | status, backups, certificates, tokens and encryption, for a machine that is running |
@@ -65,14 +65,14 @@ mod virtual_ips;
 
 pub use clean::clean;
 pub use config::{
-    Backends, BackupTarget, ControlPlaneConfig, MachineConfig, MaintenanceConfig, NodeConfig, RoleConfig,
-    Runtime, Store,
+    BackupTarget, ComponentOptions, ControlPlaneConfig, CustomBackends, MachineConfig, MaintenanceConfig,
+    NodeConfig, Runtime, Store,
 };
 pub use doctor::doctor;
 pub use ha::CertificateKey;
 pub use join::{JoinRequest, has_joined, join};
 pub use lifecycle::main;
-pub use ranges::AddressRanges;
+pub use ranges::ClusterCidrs;
 pub use settings::{ClusterSettings, Part};
 pub use start::{run, write_certificates};
 

@@ -5,7 +5,7 @@ use std::fmt;
 use std::os::unix::process::CommandExt;
 use std::process::ExitCode;
 
-use kube_cluster_compose::{Assembly, Failure, Supervisor};
+use kube_cluster_compose::{ComponentAssembler, Failure, TaskSupervisor};
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::{binaries, demo, role_logs, roles, systemd};
 use tokio_util::sync::CancellationToken;
@@ -31,19 +31,19 @@ pub fn main<F: Future<Output = Result<(), Failure>>>(run: impl FnOnce(Cancellati
 pub(crate) struct RunningMachine {
     /// The effective configuration.
     pub(crate) machine: MachineConfig,
-    pub(crate) assembly: Assembly,
+    pub(crate) assembly: ComponentAssembler,
     pub(crate) stop_message: String,
 }
 
 /// An error value that requests a restart. When startup or a watcher returns it, the components stop and the
 /// process re-executes itself.
 #[derive(Debug)]
-pub(crate) struct Restart {
+pub(crate) struct RestartRequest {
     reason: Option<String>,
     arguments: Vec<OsString>,
 }
 
-impl Restart {
+impl RestartRequest {
     pub(crate) fn because(reason: impl Into<String>) -> Failure {
         Box::new(Self { reason: Some(reason.into()), arguments: std::env::args_os().skip(1).collect() })
     }
@@ -64,20 +64,20 @@ impl Restart {
     }
 }
 
-impl fmt::Display for Restart {
+impl fmt::Display for RestartRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "starting again: {}", self.reason.as_deref().unwrap_or("with other arguments"))
     }
 }
 
-impl std::error::Error for Restart {}
+impl std::error::Error for RestartRequest {}
 
 /// Starts the components and runs them until `shutdown`.
 pub(crate) async fn run(
     shutdown: CancellationToken,
-    start: impl AsyncFnOnce(&Supervisor, &mut Progress) -> Result<RunningMachine, Failure>,
+    start: impl AsyncFnOnce(&TaskSupervisor, &mut Progress) -> Result<RunningMachine, Failure>,
 ) -> Result<(), Failure> {
-    let (supervisor, mut progress) = (Supervisor::new(&shutdown), Progress::new());
+    let (supervisor, mut progress) = (TaskSupervisor::new(&shutdown), Progress::new());
     let mut stop_message = None;
     let ended = supervisor
         .shutdown()
@@ -104,7 +104,7 @@ pub(crate) async fn run(
         (Err(failure), _) if has_failed => return Err(failure.into()),
         (_, ended) => ended.unwrap_or_else(|| "a component has stopped the cluster".into()),
     };
-    let restart = error.downcast::<Restart>()?;
+    let restart = error.downcast::<RestartRequest>()?;
     if shutdown.is_cancelled() {
         return Ok(());
     }
@@ -112,7 +112,7 @@ pub(crate) async fn run(
     Err(format!("{}: start it again by hand", restart.exec()).into())
 }
 
-/// Waits for a failure or for a change that requires a [`Restart`].
+/// Waits for a failure or for a change that requires a [`RestartRequest`].
 async fn wait_for_restart(RunningMachine { machine, assembly, .. }: &RunningMachine) -> Failure {
     let promoted = |()| "this machine is now one of several control plane nodes".to_owned();
     let reason = tokio::select! {
@@ -122,5 +122,5 @@ async fn wait_for_restart(RunningMachine { machine, assembly, .. }: &RunningMach
         restart = settings::wait_for_change(machine, assembly) => Err(restart),
         restart = version::follow(machine, assembly) => Err(restart),
     };
-    reason.map_or_else(|error| error, Restart::because)
+    reason.map_or_else(|error| error, RestartRequest::because)
 }

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use kube_cluster_compose::{Assembly, Failure, Node};
+use kube_cluster_compose::{ComponentAssembler, Failure, Node};
 use kube_cluster_programs::reach;
 use kube_node::network::mesh::{Mesh, MeshConfig, Router};
 use tokio::sync::watch;
@@ -31,7 +31,7 @@ pub(super) fn mtu(machine: &MachineConfig) -> Result<u32, Failure> {
 pub(crate) fn add(
     node: Node,
     machine: &MachineConfig,
-    assembly: &Assembly,
+    assembly: &ComponentAssembler,
 ) -> Result<(Node, watch::Receiver<Vec<IpAddr>>), Failure> {
     if !host_setup::runs_pods(machine) {
         return Ok((node, watch::channel(Vec::new()).1));

@@ -6,7 +6,7 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
 use kube::api::DynamicObject;
 use kube::{Client, ResourceExt};
-use kube_cluster_compose::{Assembly, Failure, objects, rbac};
+use kube_cluster_compose::{ComponentAssembler, Failure, objects, rbac};
 use kube_cluster_programs::progress::Progress;
 
 use crate::{MachineConfig, Part};
@@ -16,7 +16,7 @@ const LEGACY_SERVICE: &str = "metrics-server";
 
 /// Reconciles the metrics API's objects and roles. The API itself is enabled elsewhere: by the builder
 /// in-process, or by a flag in a static pod.
-pub(crate) async fn start(machine: &MachineConfig, assembly: &Assembly, progress: &mut Progress) {
+pub(crate) async fn start(machine: &MachineConfig, assembly: &ComponentAssembler, progress: &mut Progress) {
     let remove = |admin| async move {
         remove_legacy_objects(&admin).await.and(rbac::revoke_old_metrics(&admin).await)
     };

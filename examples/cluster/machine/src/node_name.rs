@@ -1,5 +1,5 @@
-//! The first machine's node name. It defaults to the host name at the first start and is then persisted,
-//! because volumes and pods are bound to it.
+//! The node name of the machine that creates the cluster. It defaults to the host name at the first start and
+//! is then persisted, because volumes and pods are bound to it.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use kube_cluster_programs::{host, json_file};
 use serde::{Deserialize, Serialize};
 use x509_parser::pem::parse_x509_pem;
 
-use crate::ha::Membership;
+use crate::ha::ControlPlaneMembership;
 use crate::{MachineConfig, Store};
 
 const FILE: &str = "node.json";
@@ -56,7 +56,7 @@ pub(crate) fn as_number(requested: &str) -> Option<String> {
 /// Returns the node name that a start would use.
 pub(crate) fn resolve(machine: &MachineConfig) -> Result<String, Failure> {
     let (dir, file) = (&machine.data_dir, machine.data_dir.join(FILE));
-    let stored = match Membership::read(dir)? {
+    let stored = match ControlPlaneMembership::read(dir)? {
         Some(membership)
             if machine.node.name.as_ref().is_some_and(|requested| *requested != membership.node) =>
         {

@@ -10,7 +10,7 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::{client, etcd_member, kubeconfig, reach};
 use kube_ctrl::certificates::Authority;
 
-use crate::fence::Epoch;
+use crate::fence::RecoveryEpoch;
 use crate::{MachineConfig, fence};
 use kube_cluster_compose::nth_address;
 
@@ -54,7 +54,8 @@ pub(super) fn api_server(machine: &MachineConfig, pki: &Pki) -> Result<Identity,
     ]
     .concat();
     let (mut extra_names, extra_ips) = machine.maintenance.sans();
-    let epochs = Vec::from_iter(fence::read_epochs(&machine.data_dir)?.into_iter().map(Epoch::server_name));
+    let epochs =
+        Vec::from_iter(fence::read_epochs(&machine.data_dir)?.into_iter().map(RecoveryEpoch::server_name));
     extra_names.extend(epochs.iter().map(String::as_str));
     Ok(pki.server(
         "apiserver",
@@ -128,9 +129,9 @@ pub(super) fn write_admin(machine: &MachineConfig, pki: &Pki) -> Result<(), Fail
 
 /// Sets `tls-server-name` in the admin kubeconfig so that it rejects API servers that predate the last recovery.
 fn require_epoch(machine: &MachineConfig, pki: &Pki) -> Result<(), Failure> {
-    let name = fence::epoch_in_certificate(&machine.data_dir).map(Epoch::server_name);
+    let name = fence::epoch_in_certificate(&machine.data_dir).map(RecoveryEpoch::server_name);
     kubeconfig::change_server_name(&machine.kubeconfig(), pki.ca_pem(), |current| match current {
-        Some(custom) if Epoch::parse(custom).is_none() => Some(custom.to_owned()),
+        Some(custom) if RecoveryEpoch::parse(custom).is_none() => Some(custom.to_owned()),
         _ => name.clone(),
     })
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kube_cluster_compose::{Failure, NetworkPolicies, Supervisor};
+use kube_cluster_compose::{Failure, NetworkPolicyEnforcer, TaskSupervisor};
 use kube_cluster_programs::node_role::{pod_network, pod_network_with};
 use kube_cluster_programs::progress::Progress;
 use kube_node::adapter::cni::CniServer;
@@ -56,7 +56,7 @@ fn built_in(machine: &MachineConfig) -> Result<RoutedNetwork, Failure> {
 fn wrap_network(
     machine: &MachineConfig,
     network: Arc<dyn NetworkPlugin>,
-    policies: Option<&NetworkPolicies>,
+    policies: Option<&NetworkPolicyEnforcer>,
 ) -> Arc<dyn NetworkPlugin> {
     policies
         .into_iter()
@@ -66,7 +66,7 @@ fn wrap_network(
 /// Returns the network plugin for the embedded runtime.
 pub(super) async fn embedded(
     machine: &MachineConfig,
-    policies: Option<&NetworkPolicies>,
+    policies: Option<&NetworkPolicyEnforcer>,
 ) -> Result<Arc<dyn NetworkPlugin>, Failure> {
     Ok(wrap_network(machine, machine.node.cni.choose(&machine.data_dir, built_in(machine)?).await?, policies))
 }
@@ -75,8 +75,8 @@ pub(super) async fn embedded(
 pub(super) fn attach_to_cri(
     machine: &MachineConfig,
     runtime: CriRuntime,
-    policies: Option<&NetworkPolicies>,
-    supervisor: &Supervisor,
+    policies: Option<&NetworkPolicyEnforcer>,
+    supervisor: &TaskSupervisor,
 ) -> Result<CriRuntime, Failure> {
     if !machine.has_built_in_network() {
         return Ok(runtime);
@@ -106,7 +106,7 @@ pub(super) async fn wait_for_node(
     }
 }
 
-/// Removes the CNI plugin, and the IP leases of pods that a CRI runtime removed while the plugin's server was down.
+/// Removes the CNI plugin, and the IP leases of pods that a CRI runtime removed while this process was down.
 pub(super) async fn clean(machine: &MachineConfig) -> Result<(), Failure> {
     pod_network(&machine.data_dir, &[])?.gc(&[]).await?;
     cni_plugin::uninstall(machine)

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use futures::FutureExt;
-use kube_cluster_compose::{Failure, Node, Supervisor};
-use kube_cluster_programs::binaries::kube_proxy::Serving;
+use kube_cluster_compose::{Failure, Node, TaskSupervisor};
+use kube_cluster_programs::binaries::kube_proxy::HealthAndMetricsServers;
 use kube_cluster_programs::host;
 use kube_netproxy::{Config, Dataplane, HealthPorts, Nftables, Settings, Userspace, UserspaceConfig};
 use prometheus_client::registry::Registry;
@@ -16,7 +16,7 @@ pub(crate) fn mode() -> &'static str {
     if host::is_root() { "nftables" } else { "userspace" }
 }
 
-pub(crate) fn add(node: Node, machine: &MachineConfig, supervisor: &Supervisor) -> Result<Node, Failure> {
+pub(crate) fn add(node: Node, machine: &MachineConfig, supervisor: &TaskSupervisor) -> Result<Node, Failure> {
     if !machine.cluster.has(Part::KubeProxy) {
         return Ok(node);
     }
@@ -30,7 +30,7 @@ pub(crate) fn add(node: Node, machine: &MachineConfig, supervisor: &Supervisor) 
     Ok(node.dataplane(dataplane, config).configure_proxy(move |proxy| {
         let mut metrics = Registry::default();
         proxy.metrics().register(&mut metrics);
-        let serving = Serving::new(&settings, proxy.status(), metrics);
+        let serving = HealthAndMetricsServers::new(&settings, proxy.status(), metrics);
         supervisor.spawn_until_shutdown("kube-proxy", serving.run(supervisor.shutdown()).map(drop));
         proxy.with_excluded_networks(spared).with_health_checks(ports)
     }))

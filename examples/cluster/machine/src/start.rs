@@ -1,11 +1,11 @@
 //! Starts a control plane node's components in dependency order.
 
-use kube_cluster_compose::{Failure, Supervisor};
+use kube_cluster_compose::{Failure, TaskSupervisor};
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::{StateDir, make_private};
 use tokio_util::sync::CancellationToken;
 
-use crate::control_plane::{self, ControlPlane};
+use crate::control_plane::{self, ControlPlaneHandle};
 use crate::lifecycle::{self, RunningMachine};
 use crate::{
     MachineConfig, addons, api_server_names, disabled, encryption, ha, host_setup, ingress, join,
@@ -19,7 +19,7 @@ use crate::{
 /// # Errors
 /// Fails if the configuration is invalid, or if a component fails to start or fails later.
 pub async fn run(machine: MachineConfig, shutdown: CancellationToken) -> Result<(), Failure> {
-    // Check this before taking the lock, which the joined node's process may hold.
+    // Reject a joined machine before taking the data directory's lock, which the joined node's process may hold.
     join::refuse_joined(&machine.data_dir)?;
     machine.validate()?;
     let _lock = StateDir::open(&machine.data_dir)?;
@@ -44,7 +44,7 @@ pub fn write_certificates(mut machine: MachineConfig) -> Result<(), Failure> {
 
 async fn start(
     machine: MachineConfig,
-    supervisor: &Supervisor,
+    supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<RunningMachine, Failure> {
     progress.say(&summary::greeting(&machine));
@@ -77,9 +77,9 @@ async fn start(
 pub(crate) async fn start_control_plane(
     machine: &mut MachineConfig,
     store: Option<store::OpenedStore>,
-    supervisor: &Supervisor,
+    supervisor: &TaskSupervisor,
     progress: &mut Progress,
-) -> Result<ControlPlane, Failure> {
+) -> Result<ControlPlaneHandle, Failure> {
     let declares_virtual_ips =
         machine.cluster.virtual_ip.is_some() || machine.cluster.load_balancer_range.is_some();
     settings::resolve(machine, store.as_ref().map(|store| &*store.wrapped)).await?;

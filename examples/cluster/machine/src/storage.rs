@@ -75,21 +75,21 @@ pub(super) fn with_local_provisioners(
 /// Adds the provisioner for all worker nodes.
 pub(super) fn with_worker_provisioner(manager: ControllerManager) -> ControllerManager {
     manager.with_account(rbac::PROVISIONER, |informers| {
-        LocalPathProvisioner::new(informers, [], Arc::new(Kubelets(informers.client())))
+        LocalPathProvisioner::new(informers, [], Arc::new(KubeletVolumeClient(informers.client())))
             .with_labelled_nodes(volumes::WORKER)
     })
 }
 
 /// Manages volumes on other nodes through their kubelets, using the `nodes/proxy` subresource.
-struct Kubelets(Client);
+struct KubeletVolumeClient(Client);
 
-impl std::fmt::Debug for Kubelets {
+impl std::fmt::Debug for KubeletVolumeClient {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Kubelets")
     }
 }
 
-impl Kubelets {
+impl KubeletVolumeClient {
     async fn call(&self, method: &str, node: &str, volume: &str) -> Result<String, String> {
         let request = http::Request::builder()
             .method(method)
@@ -104,7 +104,7 @@ impl Kubelets {
 }
 
 #[async_trait]
-impl Folders for Kubelets {
+impl Folders for KubeletVolumeClient {
     async fn make(&self, volume: &str) -> Result<String, String> {
         Err(format!("volume {volume} names no node"))
     }

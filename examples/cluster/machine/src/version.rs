@@ -1,20 +1,21 @@
-//! Makes a control plane node follow the Kubernetes version in the store, which another machine may raise.
+//! Keeps a control plane node at the emulated Kubernetes version recorded in the store, which another machine
+//! may upgrade.
 //!
-//! The components read the version only at startup. Until they restart, they drop newer fields from the
-//! objects that they write.
+//! The components read the emulated version only at startup. Until they restart, they drop newer fields from
+//! the objects that they write.
 
 use std::path::Path;
 use std::time::Duration;
 
 use kube::Client;
 use kube_api::Level;
-use kube_api_storage::level::LevelRecord;
-use kube_cluster_compose::{Assembly, Failure};
+use kube_api_storage::level::ClusterVersionRecord;
+use kube_cluster_compose::{ComponentAssembler, Failure};
 use kube_cluster_programs::kubeconfig;
 use kube_store::{EtcdConfig, EtcdStore};
 use tokio::time::{sleep, timeout};
 
-use crate::lifecycle::Restart;
+use crate::lifecycle::RestartRequest;
 use crate::maintenance::store::StoreSocket;
 use crate::{MachineConfig, settings, static_pods};
 
@@ -25,12 +26,12 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A client for the machine's store, connected through its Unix socket.
-pub(crate) struct LocalStore {
+pub(crate) struct LocalStoreClient {
     pub(crate) store: EtcdStore,
     _socket: StoreSocket,
 }
 
-impl LocalStore {
+impl LocalStoreClient {
     pub(crate) async fn open(dir: &Path) -> Result<Self, Failure> {
         let socket = StoreSocket::open(dir)?;
         Ok(Self { store: EtcdStore::open(EtcdConfig::new([socket.url()])).await?, _socket: socket })
@@ -43,9 +44,9 @@ pub(crate) async fn served_version(client: &Client) -> Result<Level, Failure> {
     Ok(format!("{}.{}", version.major, version.minor).parse()?)
 }
 
-/// Keeps the static pods at the stored version. For an in-process control plane, returns a [`Restart`] when
-/// the version is raised.
-pub(crate) async fn follow(machine: &MachineConfig, assembly: &Assembly) -> Failure {
+/// Keeps the static pods at the emulated Kubernetes version recorded in the store. For an in-process control
+/// plane, returns a [`RestartRequest`] when that version is upgraded.
+pub(crate) async fn follow(machine: &MachineConfig, assembly: &ComponentAssembler) -> Failure {
     if !assembly.is_control_plane() || !machine.has_store_on_disk() {
         return std::future::pending().await;
     }
@@ -61,7 +62,7 @@ pub(crate) async fn follow(machine: &MachineConfig, assembly: &Assembly) -> Fail
         }
         sleep(settings::restart_delay(machine)).await;
         if !machine.control_plane.static_pods {
-            return Restart::because(format!("the cluster's version is now {stored}"));
+            return RestartRequest::because(format!("the cluster's version is now {stored}"));
         }
         if let Err(error) = replace_static_pods(machine, stored) {
             tracing::warn!(%error, "failed to move the control plane to {stored}, retrying");
@@ -79,12 +80,12 @@ fn replace_static_pods(machine: &MachineConfig, stored: Level) -> Result<(), Fai
 /// Returns the served version and the stored version.
 async fn served_and_stored_versions(
     machine: &MachineConfig,
-    assembly: &Assembly,
+    assembly: &ComponentAssembler,
 ) -> Result<(Level, Option<Level>), Failure> {
-    let local = LocalStore::open(&machine.data_dir).await?;
+    let local = LocalStoreClient::open(&machine.data_dir).await?;
     Ok((
         served_version(&assembly.admin_without_retries()).await?,
-        LevelRecord::read(&local.store).await?.level(),
+        ClusterVersionRecord::read(&local.store).await?.level(),
     ))
 }
 
@@ -92,8 +93,8 @@ fn target(machine: &MachineConfig) -> Option<Level> {
     std::fs::read_to_string(machine.data_dir.join(FILE)).ok()?.trim_start_matches(STORED_PREFIX).parse().ok()
 }
 
-/// Records `--emulated-version` before the manifests are written, so that it also replaces the controller
-/// manager and the scheduler.
+/// Saves `--emulated-version` to the version file before the manifests are written, so that a change also
+/// replaces the static pods of the controller manager and the scheduler.
 pub(crate) fn prepare(machine: &MachineConfig) -> Result<(), Failure> {
     let requested = machine.roles.emulated_version.as_deref().filter(|_| machine.control_plane.static_pods);
     requested.map_or(Ok(()), |version| set_target(machine, version.trim_start_matches("kube=").parse()?))

@@ -9,7 +9,7 @@ use futures::future::OptionFuture;
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::{Client, ResourceExt};
-use kube_cluster_compose::{Assembly, Failure};
+use kube_cluster_compose::{ComponentAssembler, Failure};
 use kube_cluster_programs::host;
 use kube_cluster_programs::progress::Progress;
 use kube_ctrl_informer::{Field, Source, WatchedMap, seed_for};
@@ -26,7 +26,7 @@ const PROBE_INTERVAL_AND_TIMEOUT: [Duration; 2] = [Duration::from_millis(500), D
 /// servers are unready, which is exactly when the IP has to move.
 const UNREADY_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
-type OfferedIps = watch::Sender<BTreeSet<IpAddr>>;
+type AnnounceableIps = watch::Sender<BTreeSet<IpAddr>>;
 
 /// Rejects a virtual IP or load balancer range that cannot work on this machine.
 pub(super) fn check(machine: &MachineConfig) -> Result<(), Failure> {
@@ -48,7 +48,7 @@ pub(super) fn check(machine: &MachineConfig) -> Result<(), Failure> {
     }
 }
 
-pub(crate) fn start(machine: &MachineConfig, assembly: &Assembly, progress: &Progress) {
+pub(crate) fn start(machine: &MachineConfig, assembly: &ComponentAssembler, progress: &Progress) {
     let (settings, node, port) =
         (machine.cluster.clone(), machine.node_name(), machine.control_plane.secure_port);
     let (supervisor, services) = (assembly.supervisor(), assembly.component("kube-proxy"));
@@ -76,7 +76,7 @@ pub(crate) fn start(machine: &MachineConfig, assembly: &Assembly, progress: &Pro
     });
 }
 
-async fn offer_while_ready(ip: IpAddr, (api, port): (Client, u16), offered: &OfferedIps) {
+async fn offer_while_ready(ip: IpAddr, (api, port): (Client, u16), offered: &AnnounceableIps) {
     let ([period, probe_timeout], mut ready_at) = (PROBE_INTERVAL_AND_TIMEOUT, None::<Instant>);
     let probe = async || api.request_text(http::Request::get("/readyz").body(Vec::new()).ok()?).await.ok();
     loop {
@@ -100,7 +100,7 @@ async fn offer_load_balancer_ips(
     settings: &ClusterSettings,
     node: &str,
     client: Client,
-    offered: &OfferedIps,
+    offered: &AnnounceableIps,
 ) {
     let mut services =
         WatchedMap::of(Source::all::<Service>(client.clone(), seed_for(node)), load_balancer_ips);

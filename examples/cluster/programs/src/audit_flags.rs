@@ -18,13 +18,13 @@ pub type AuditPolicyAndSink = (Policy, Arc<dyn AuditSink>);
 #[deprecated(note = "renamed to `AuditPolicyAndSink`")]
 pub use self::AuditPolicyAndSink as Told;
 
-/// Who did what, and where that is written.
+/// Flags for the audit policy and the audit log and webhook backends.
 #[derive(Debug, Args)]
 pub struct AuditFlags {
-    /// The audit policy, a Policy of audit.k8s.io/v1. Without one nothing is audited.
+    /// Path to the audit policy file (audit.k8s.io/v1 Policy). If unset, auditing is disabled.
     #[arg(long, value_name = "FILE")]
     audit_policy_file: Option<PathBuf>,
-    /// The file that events are written to; `-` is standard output.
+    /// Path of the audit log file; `-` writes to standard output.
     #[arg(long, value_name = "FILE")]
     audit_log_path: Option<PathBuf>,
     /// Audit log format: json (one JSON event per line) or legacy (one short text line).
@@ -36,13 +36,13 @@ pub struct AuditFlags {
     /// Number of old audit log files to retain; 0 for no limit.
     #[arg(long, default_value_t = 0, value_name = "NUMBER")]
     audit_log_maxbackup: usize,
-    /// Size in megabytes at which the audit log is rotated; 0 for 100.
+    /// Size in megabytes at which the audit log is rotated; 0 means 100 megabytes.
     #[arg(long, default_value_t = 0, value_name = "MEGABYTES")]
     audit_log_maxsize: u64,
     /// Compress old log files.
     #[arg(long)]
     audit_log_compress: bool,
-    /// A kubeconfig of the server that events are sent to.
+    /// Path to the kubeconfig file of the audit webhook.
     #[arg(long, value_name = "FILE")]
     audit_webhook_config_file: Option<PathBuf>,
     /// The backoff before the first retry of a failed request.
@@ -161,14 +161,14 @@ mod tests {
     use super::*;
 
     #[derive(Debug, Parser)]
-    struct Command {
+    struct AuditFlagsTestParser {
         #[command(flatten)]
         audit: AuditFlags,
     }
 
     #[tokio::test]
     async fn audit_flags_match_upstream() {
-        Command::command().debug_assert();
+        AuditFlagsTestParser::command().debug_assert();
         let dir = tempfile::tempdir().expect("a folder");
         let (policy, log) = (dir.path().join("policy.yaml"), dir.path().join("audit.log"));
         let text = "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Metadata}]}";
@@ -182,7 +182,7 @@ mod tests {
                 .into_iter()
                 .chain(paths.iter().map(String::as_str))
                 .chain(more.iter().copied());
-            Command::try_parse_from(given).map(|command| command.audit)
+            AuditFlagsTestParser::try_parse_from(given).map(|command| command.audit)
         };
         let flags =
             read(&["--audit-log-mode=batch", "--audit-log-batch-max-size=7", "--audit-log-maxsize=5"])

@@ -12,7 +12,7 @@ use kube_api::auth::{
 };
 use kube_cluster_compose::Failure;
 
-/// The flags `--authorization-…`.
+/// Flags that configure the API server's authorizers.
 #[derive(Debug, Args)]
 pub struct AuthorizationFlags {
     /// Authorizers, in order: Node, RBAC, ABAC, Webhook, AlwaysAllow, AlwaysDeny.
@@ -115,14 +115,15 @@ mod tests {
     use super::*;
 
     #[derive(Parser)]
-    struct TestCommand {
+    struct AuthorizationFlagsTestParser {
         #[command(flatten)]
         deciders: AuthorizationFlags,
     }
 
     fn steps(flags: &str) -> Result<String, String> {
         let words = std::iter::once("x").chain(flags.split_whitespace());
-        let command = TestCommand::try_parse_from(words).map_err(|error| error.to_string())?;
+        let command =
+            AuthorizationFlagsTestParser::try_parse_from(words).map_err(|error| error.to_string())?;
         let builder = ApiServer::builder(Arc::new(MemoryStore::new()));
         let applied = command.deciders.apply(builder).map_err(|error| error.to_string())?;
         Ok(format!("{:?}", applied.1))

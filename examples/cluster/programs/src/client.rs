@@ -77,8 +77,8 @@ pub fn read_kubeconfig(path: &Path) -> Result<Kubeconfig, Failure> {
 /// # Errors
 /// Fails if the context has no usable cluster and user.
 pub async fn config(mut kubeconfig: Kubeconfig) -> Result<Config, Failure> {
-    // Without a `proxy-url`, `kube` uses `HTTPS_PROXY` and ignores `NO_PROXY`. This placeholder prevents
-    // that, leaving the proxy variables to `reach`.
+    // Without a `proxy-url`, `kube` uses `HTTPS_PROXY` and ignores `NO_PROXY`. This placeholder URL prevents
+    // that, so that the `reach` module can apply the proxy variables itself.
     const PROXY_PLACEHOLDER: &str = "http://no-proxy.invalid/";
     for cluster in kubeconfig.clusters.iter_mut().filter_map(|named| named.cluster.as_mut()) {
         cluster.proxy_url = cluster

@@ -10,8 +10,8 @@ pub const NAME: &str = "localhost/demo";
 /// The name of the image for the control plane components, which are also this executable.
 pub const ROLES: &str = "localhost/cluster";
 
-/// Builds the demo image, or finds it unchanged. Takes a few milliseconds, because the files are shared with
-/// the host instead of copied.
+/// Builds the demo image, unless an identical one exists. Takes a few milliseconds, because the files are
+/// shared with the host instead of copied.
 ///
 /// # Errors
 /// Fails if the executable or one of its libraries cannot be read or linked.

@@ -7,7 +7,7 @@ use kube_api::Builder;
 use kube_api::encrypt::Encryption;
 use kube_cluster_compose::Failure;
 
-/// Which objects are encrypted in the store.
+/// The flags that configure encryption at rest.
 #[derive(Args, Clone, Debug, Default)]
 pub struct EncryptionFlags {
     /// An EncryptionConfiguration: which resources are encrypted at rest, and how.
@@ -16,10 +16,10 @@ pub struct EncryptionFlags {
     /// Whether the EncryptionConfiguration is checked every minute and reloaded when it changes.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     encryption_provider_config_automatic_reload: Option<bool>,
-    /// Reload it at this interval instead.
+    /// Reload the EncryptionConfiguration at this interval instead of every minute.
     #[arg(long, hide = true, value_name = "DURATION")]
     encryption_provider_config_reload_interval: Option<jiff::SignedDuration>,
-    /// Start although some objects cannot be decrypted, to delete them when their key is lost.
+    /// Start even if some objects cannot be decrypted, so that they can be deleted after their key is lost.
     #[arg(long)]
     allow_undecryptable_objects: bool,
 }

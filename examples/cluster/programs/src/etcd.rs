@@ -19,7 +19,7 @@ const QUORUM_READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// The default key prefix.
 const DEFAULT_PREFIX: &str = "/registry";
 
-/// How an etcd cluster is used, wherever it is.
+/// The etcd client flags other than the endpoints: TLS, key prefix and compaction.
 #[derive(Args, Clone, Debug)]
 pub struct EtcdFlags {
     /// The CA that verifies etcd's certificates, PEM [default: the system's CAs].
@@ -31,7 +31,8 @@ pub struct EtcdFlags {
     /// The private key for --etcd-certfile.
     #[arg(long, requires = "etcd_certfile", value_name = "FILE")]
     etcd_keyfile: Option<PathBuf>,
-    /// The prefix of all keys in etcd, so that several clusters can share one; objects are stored under PREFIX/registry.
+    /// The prefix of all keys in etcd, so that several clusters can share one etcd; objects are stored under
+    /// PREFIX/registry.
     #[arg(long, default_value = DEFAULT_PREFIX, value_name = "PREFIX")]
     etcd_prefix: String,
     /// The interval between etcd compactions; 0s disables compaction by this server.
@@ -88,8 +89,8 @@ impl EtcdFlags {
         }
     }
 
-    /// Opens the store. If an upstream cluster's objects are under a non-default prefix, returns the
-    /// unprefixed store and that prefix.
+    /// Opens the etcd store. If an upstream Kubernetes cluster keeps its objects under the configured
+    /// non-default prefix, returns the store without a key prefix, together with that prefix.
     pub(crate) async fn open_any(
         &self,
         urls: &[String],

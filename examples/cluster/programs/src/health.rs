@@ -196,7 +196,8 @@ fn check_response(name: &str, checks: &[Check], verbose: bool) -> TextResponse {
 }
 
 impl Endpoint {
-    /// Returns the serving certificate, and a CA that has signed no client certificates.
+    /// Returns the serving certificate, and a placeholder client CA for the TLS configuration that has signed
+    /// no client certificates.
     fn identity(&self) -> Result<(Identity, String), Failure> {
         if let Some((cert, key)) = &self.identity {
             let read = |path: &PathBuf| {

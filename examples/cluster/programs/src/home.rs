@@ -30,8 +30,8 @@ impl FileOwner {
         Self { uid: metadata.uid(), gid: metadata.gid() }
     }
 
-    /// Returns the owner for a file that root creates at `path`: the owner of the nearest existing directory,
-    /// if it is in their home or they ran sudo.
+    /// Returns the owner for a file that root creates at `path`: the user who owns the nearest existing
+    /// parent directory, if that directory is in the user's home or the user ran sudo.
     pub(crate) fn for_new_file(path: &Path) -> Option<Self> {
         let path = std::path::absolute(path).ok().filter(|_| host::is_root())?;
         let dir = path.ancestors().skip(1).find_map(|dir| dir.canonicalize().ok())?;
@@ -82,7 +82,8 @@ impl UserDatabase {
             user.name == name || (name.is_empty() && Some(user.uid) == self.sudo_uid)
         };
         let own = self.home.as_deref().filter(|_| name.is_empty());
-        // Root's home is no fallback: a service would then use other files than the command that installed it.
+        // An unknown home directory does not fall back to root's, because a systemd service would then use
+        // different files than the command that installed it.
         let cause = match own.or_else(|| self.all().find(is_match).map(|user| user.home)) {
             Some(home) => return Ok(home.iter().chain(rest).collect()),
             None if name.is_empty() => "no home directory is known for ~, as in a systemd service".to_owned(),
@@ -129,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn personal_dir_is_in_home_or_owned_by_sudo_user() {
+    fn dir_belongs_to_user_if_under_home_or_user_ran_sudo() {
         let home = tempfile::tempdir().unwrap();
         let home = home.path().canonicalize().unwrap();
         let users = UserDatabase {

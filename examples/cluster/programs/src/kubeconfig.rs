@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn kubeconfig_merge_rejects_foreign_or_locked_file() {
+    fn kubeconfig_merge_rejects_non_kubeconfig_or_locked_file() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("notes");
         fs::write(&file, "buy milk").unwrap();

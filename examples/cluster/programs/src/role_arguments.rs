@@ -13,7 +13,7 @@ use crate::stock_flags::{Ignored, cause, nearest};
 use crate::{home, scheduler, serving_flags, stock_flags};
 
 #[derive(Debug)]
-pub struct Role {
+pub struct ComponentFlagSet {
     pub name: &'static str,
     command: fn(&[Ignored]) -> Command,
     ignored: fn() -> Vec<Ignored>,
@@ -21,7 +21,7 @@ pub struct Role {
     is_settable: fn(&str) -> bool,
 }
 
-/// What kube-proxy can be told.
+/// The kube-proxy flags that an operator may set.
 #[derive(clap::Parser, Debug)]
 pub struct ProxyOptions {
     #[arg(long, value_delimiter = ',')]
@@ -36,33 +36,33 @@ pub struct ProxyOptions {
     pub metrics_bind_address: SocketAddr,
 }
 
-pub const API_SERVER: Role = Role {
+pub const API_SERVER: ComponentFlagSet = ComponentFlagSet {
     name: "kube-apiserver",
-    command: stock_flags::command::<kube_apiserver::Options>,
+    command: stock_flags::command::<kube_apiserver::ApiServerOptions>,
     ignored: || kube_apiserver::IGNORED.to_vec(),
     is_settable: |flag| flag != "builtin-metrics",
 };
-pub const CONTROLLER_MANAGER: Role = Role {
+pub const CONTROLLER_MANAGER: ComponentFlagSet = ComponentFlagSet {
     name: "kube-controller-manager",
-    command: stock_flags::command::<kube_controller_manager::Options>,
+    command: stock_flags::command::<kube_controller_manager::ControllerManagerOptions>,
     ignored: kube_controller_manager::ignored_flags,
     is_settable: |flag| flag != "cluster-cidr",
 };
-pub const SCHEDULER: Role = Role {
+pub const SCHEDULER: ComponentFlagSet = ComponentFlagSet {
     name: "kube-scheduler",
-    command: stock_flags::command::<scheduler::Flags>,
+    command: stock_flags::command::<scheduler::SchedulerFlags>,
     ignored: || serving_flags::IGNORED.to_vec(),
     is_settable: |flag| {
         ["config", "feature-gates", "pod-max-in-unschedulable-pods-duration", "profiling"].contains(&flag)
     },
 };
-pub const KUBELET: Role = Role {
+pub const KUBELET: ComponentFlagSet = ComponentFlagSet {
     name: "kubelet",
-    command: stock_flags::command::<kubelet::Options>,
+    command: stock_flags::command::<kubelet::KubeletOptions>,
     ignored: || kubelet::IGNORED.to_vec(),
     is_settable: |_| true,
 };
-pub const PROXY: Role = Role {
+pub const PROXY: ComponentFlagSet = ComponentFlagSet {
     name: "kube-proxy",
     command: stock_flags::command::<ProxyOptions>,
     ignored: Vec::new,
@@ -83,9 +83,9 @@ pub fn overrides(arguments: &[String], default: &str) -> bool {
     arguments.iter().any(|argument| canonical_name(argument) == canonical_name(default))
 }
 
-impl Role {
-    /// Validates `NAME=VALUE` and returns it as an argument. File paths are made absolute, for static pods
-    /// and later starts.
+impl ComponentFlagSet {
+    /// Validates `NAME=VALUE` and returns it as a command-line argument. File paths are made absolute, so
+    /// that they stay valid in static pods and after restarts.
     pub fn argument(&self, text: &str) -> Result<String, String> {
         let (command, flag) = ((self.command)(&(self.ignored)()), name(text));
         if text.is_empty() {

@@ -19,14 +19,14 @@ use crate::tls_flags::TlsFlags;
 
 pub use ignored::IGNORED;
 
-/// The flags of a component that serves nothing else.
+/// The secure serving flags of a component that serves only health, metrics and config endpoints.
 #[derive(Args, Debug)]
 pub struct ServingFlags {
     /// The address to serve /healthz, /livez, /readyz, /metrics and the other endpoints on. Without --authorization-kubeconfig
     /// they are unauthenticated, so the default is not all addresses.
     #[arg(long, default_value = "127.0.0.1", value_name = "IP")]
     bind_address: IpAddr,
-    /// The HTTPS port; 0 disables it [default: upstream's, if it is free].
+    /// The HTTPS port; 0 disables it [default: the component's standard port, if it is free].
     #[arg(long, value_name = "PORT")]
     secure_port: Option<u16>,
     /// The serving certificate, PEM [default: generated at startup].
@@ -43,12 +43,12 @@ pub struct ServingFlags {
     /// The kubeconfig for authorizing callers of /metrics; without one all are allowed.
     #[arg(long, value_name = "FILE")]
     authorization_kubeconfig: Option<PathBuf>,
-    /// The CA for client certificates of callers of /metrics, PEM [default: that of the API server].
+    /// The CA for client certificates of callers of /metrics, PEM [default: the API server's client CA].
     #[arg(long, value_name = "FILE")]
     client_ca_file: Option<PathBuf>,
 }
 
-/// How long to keep retrying while the API server is still starting.
+/// How long to retry fetching the client CA while the API server is still starting.
 const CLIENT_CA_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 

@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn make_private_accepts_dir_with_only_prepared_files() {
+    fn make_private_accepts_new_dir_with_only_config_files() {
         for (names, is_accepted) in [
             ("config.yaml audit-policy.yaml", true),
             ("addons manifests lost+found", true),

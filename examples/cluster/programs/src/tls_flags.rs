@@ -5,13 +5,13 @@ use kube_api::serve::TlsLimits;
 /// The values of `--tls-min-version`. Versions before TLS 1.2 are accepted but never negotiated.
 const VERSIONS: [&str; 4] = ["VersionTLS10", "VersionTLS11", "VersionTLS12", "VersionTLS13"];
 
-/// The flags.
+/// The flags that restrict TLS versions and cipher suites.
 #[derive(clap::Args, Debug)]
 pub struct TlsFlags {
     /// The minimum TLS version.
     #[arg(long, default_value = "VersionTLS12", value_parser = VERSIONS, value_name = "VERSION")]
     tls_min_version: String,
-    /// The cipher suites that clients of TLS 1.2 may use [default: all that are safe].
+    /// The allowed cipher suites for TLS 1.2 [default: all secure cipher suites].
     #[arg(long, value_delimiter = ',', value_parser = parse_cipher_suite, value_name = "NAMES")]
     tls_cipher_suites: Vec<String>,
 }

@@ -15,10 +15,10 @@ use kube_cluster_compose::Failure;
 
 use crate::authorizers;
 
-/// The flags about tokens and about those who have none.
+/// The flags for token authentication and anonymous access.
 #[derive(Debug, Args)]
 pub struct UserFlags {
-    /// The issuer of service account tokens; additional issuers are accepted.
+    /// The issuer of service account tokens. If repeated, the first issues tokens and all are accepted.
     #[arg(long, default_value = "https://kubernetes.default.svc.cluster.local", value_name = "URL")]
     service_account_issuer: Vec<String>,
     /// Keys that service account tokens may be signed with, PEM [default: the signing key].
@@ -61,7 +61,7 @@ pub struct UserFlags {
     oidc: OidcFlags,
 }
 
-/// The flags `--oidc-…`: one OpenID Connect provider.
+/// The `--oidc-…` flags, which configure one OpenID Connect provider.
 #[derive(Debug, Args)]
 struct OidcFlags {
     /// The URL of the OpenID Connect issuer.
@@ -88,7 +88,7 @@ struct OidcFlags {
     /// The allowed signing algorithms.
     #[arg(long, default_value = "RS256", value_delimiter = ',', value_name = "NAMES")]
     oidc_signing_algs: Vec<String>,
-    /// A claim that must have a value, as claim=value.
+    /// A claim that ID tokens must contain with the given value, as claim=value.
     #[arg(long, value_name = "CLAIM")]
     oidc_required_claim: Vec<String>,
 }

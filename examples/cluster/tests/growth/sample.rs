@@ -55,7 +55,8 @@ impl UsageSample {
 /// Asserts that the last quarter of the samples is no higher than the second. The first quarter is skipped,
 /// because histories and caches fill up during it.
 ///
-/// The late minimum is compared with the early maximum, so that a sample taken under load does not count as growth.
+/// The minimum of the last quarter of the samples is compared with the maximum of the second quarter, so that
+/// a sample taken under load does not count as growth.
 pub(crate) fn assert_no_growth(samples: &[UsageSample], heap_bytes_per_cycle: u64) {
     let quarter = samples.len() / 4;
     let (early, late) = (&samples[quarter..2 * quarter], &samples[3 * quarter..]);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kube_cluster::kube_netproxy::policy::PolicyRules;
 use kube_cluster::kube_netproxy::{self, Applied, Dataplane, Ruleset};
-use kube_cluster::{Dns, Node, Result, TestCluster};
+use kube_cluster::{ClusterDnsServer, Node, Result, TestCluster};
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
@@ -14,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[tokio::test]
 async fn dns_resolves_service_cluster_ip() -> Result<()> {
-    let dns = Dns::bind(([127, 0, 0, 1], 0).into(), Default::default()).await?;
+    let dns = ClusterDnsServer::bind(([127, 0, 0, 1], 0).into(), Default::default()).await?;
     let (server, socket) = (dns.local_addr(), UdpSocket::bind("127.0.0.1:0").await.unwrap());
     let _cluster = TestCluster::builder().timeout(TIMEOUT).with(|cluster| cluster.dns(dns)).start().await?;
     let query =
@@ -33,7 +33,7 @@ async fn ingress_routes_host_with_default_class() -> Result<()> {
 
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (address, ingress) =
-        (listener.local_addr().unwrap(), kube_cluster::Ingress::new(Some(listener), None));
+        (listener.local_addr().unwrap(), kube_cluster::IngressController::new(Some(listener), None));
     let cluster =
         TestCluster::builder().timeout(TIMEOUT).with(|cluster| cluster.ingress(ingress)).start().await?;
     let status = async || {

@@ -13,12 +13,12 @@ pub(super) struct ActionRequest {
     target: ResourceRef,
     /// The UID of the object that the user saw. A newer object with the same name is not modified.
     uid: String,
-    action: Action,
+    action: ObjectWriteAction,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-enum Action {
+enum ObjectWriteAction {
     Scale(u32),
     /// Restarts a workload. Holds the `restartedAt` timestamp, as set by `kubectl rollout restart`.
     Restart(String),
@@ -35,15 +35,15 @@ pub(super) async fn perform(
     }
     let patch = |spec: Value| (Method::PATCH, json!({"metadata": {"uid": uid}, "spec": spec}));
     let (subresource, (method, body)) = match action {
-        Action::Scale(replicas) => ("scale", patch(json!({"replicas": replicas}))),
-        Action::Restart(at) => (
+        ObjectWriteAction::Scale(replicas) => ("scale", patch(json!({"replicas": replicas}))),
+        ObjectWriteAction::Restart(at) => (
             "",
             patch(
                 json!({"template": {"metadata": {"annotations": {"kubectl.kubernetes.io/restartedAt": at}}}}),
             ),
         ),
-        Action::Cordon(is_on) => ("", patch(json!({"unschedulable": is_on.then_some(true)}))),
-        Action::Delete(()) => {
+        ObjectWriteAction::Cordon(is_on) => ("", patch(json!({"unschedulable": is_on.then_some(true)}))),
+        ObjectWriteAction::Delete(()) => {
             ("", (Method::DELETE, json!({"preconditions": {"uid": uid}, "propagationPolicy": "Background"})))
         }
     };

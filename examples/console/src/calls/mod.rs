@@ -13,7 +13,7 @@ use kube::Client;
 use serde::de::DeserializeOwned;
 
 use crate::console::{Body, full_body};
-use crate::error::{Error, Result, invalid};
+use crate::error::{ConsoleError, Result, invalid};
 pub(crate) use crate::target::JSON;
 
 const NDJSON: &str = "application/x-ndjson";
@@ -34,7 +34,7 @@ pub(crate) async fn call(
         "pending" => pending::explain(&client, parse_input(input)?).await,
         "reach" => reach::decide(&client, parse_input(input)?).await,
         "act" => act::perform(&client, parse_input(input)?).await,
-        _ => Err(Error::NotFound),
+        _ => Err(ConsoleError::NotFound),
     };
     Ok((JSON, full_body(response?.to_string())))
 }

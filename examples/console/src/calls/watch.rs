@@ -8,7 +8,7 @@ use kube::Client;
 use serde_json::{Value, json};
 
 use crate::console::Body;
-use crate::error::{Error, Result, invalid};
+use crate::error::{ConsoleError, Result, invalid};
 use crate::feed::{JsonLinesSender, read_line};
 use crate::target::{ResourceRef, items, text, with_accept};
 
@@ -48,8 +48,8 @@ impl TableWatcher<'_> {
     async fn run(&self) -> Result<()> {
         loop {
             let pause = match self.list_and_watch().await {
-                Err(Error::Rejected { code: 410, .. }) => REWATCH_DELAY,
-                Err(Error::Rejected { message, .. }) => {
+                Err(ConsoleError::Rejected { code: 410, .. }) => REWATCH_DELAY,
+                Err(ConsoleError::Rejected { message, .. }) => {
                     self.send(json!({"refused": message})).await;
                     RELIST_INTERVAL
                 }
@@ -64,7 +64,7 @@ impl TableWatcher<'_> {
         loop {
             match self.watch_from(&mut version).await {
                 // The resource can be listed but not watched.
-                Err(Error::Rejected { code: 403 | 405, .. }) => return Ok(()),
+                Err(ConsoleError::Rejected { code: 403 | 405, .. }) => return Ok(()),
                 followed => followed?,
             }
             tokio::time::sleep(REWATCH_DELAY).await;
@@ -94,7 +94,10 @@ impl TableWatcher<'_> {
             let object = &event["object"];
             if event["type"] == "ERROR" {
                 let code = object["code"].as_u64().and_then(|code| code.try_into().ok());
-                return Err(Error::from_status(code.unwrap_or(500), text(&object["message"]).to_owned()));
+                return Err(ConsoleError::from_status(
+                    code.unwrap_or(500),
+                    text(&object["message"]).to_owned(),
+                ));
             }
             text(&object["rows"][0]["object"]["metadata"]["resourceVersion"]).clone_into(version);
             self.send(json!({"rows": rows(object), "deleted": event["type"] == "DELETED"})).await;

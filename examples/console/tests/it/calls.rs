@@ -30,7 +30,7 @@ async fn table_stream_resumes_after_dropped_watch() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn actions_require_matching_uid() {
+async fn console_write_actions_require_matching_object_uid() {
     let (cluster, console) = cluster(WEB).await;
     let target = json!({"group": "apps", "version": "v1", "resource": "deployments", "namespace": "default", "name": "web"});
     let shown = call(&console, "object", json!({"target": target})).await;

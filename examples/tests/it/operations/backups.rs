@@ -42,7 +42,7 @@ async fn restore_validates_cidrs_before_replacing_store() {
 }
 
 #[tokio::test]
-async fn restored_kubeconfig_rejects_old_api_server() {
+async fn kubeconfig_after_restore_rejects_pre_restore_api_server() {
     let Some(mut machine) = MachineFixture::new().await else { return };
     machine.start("").await;
     machine.cluster("backup all.tar.gz").unwrap();

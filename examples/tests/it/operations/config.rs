@@ -16,7 +16,7 @@ fn write_config(machine: &MachineFixture, text: &str) {
 }
 
 #[tokio::test]
-async fn prepared_data_dir_accepts_utf16_bom_and_crlf_files() {
+async fn startup_accepts_config_files_with_utf16_bom_and_crlf() {
     let Some(mut machine) = MachineFixture::new().await else { return };
     machine
         .shell("mkdir -m 755 data && cd data && mkdir addons manifests lost+found && touch config.yaml~")
@@ -70,7 +70,7 @@ async fn config_validate_reports_errors_without_writing_files() {
 }
 
 #[tokio::test]
-async fn doctor_and_start_reject_same_data_dir() {
+async fn doctor_and_startup_reject_data_dir_with_unrelated_files() {
     let Some(machine) = MachineFixture::new().await else { return };
     machine.shell("mkdir -m 755 data data/lost+found data/photos").unwrap();
     assert_fails_with(machine.cluster("--runtime=fake"), "unrelated file (photos)");

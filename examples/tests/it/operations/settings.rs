@@ -1,7 +1,7 @@
 use super::machine::{MachineFixture, assert_fails_with, wait_until};
 
 #[tokio::test]
-async fn cluster_wide_setting_survives_restore_and_owner_resets_it() {
+async fn cluster_wide_setting_survives_restore_and_resets_when_flag_is_removed() {
     let Some(mut machine) = MachineFixture::new().await else { return };
     machine.start("--node-name one --disable local-storage").await;
     machine.cluster("backup file.tar.gz").unwrap();
@@ -16,7 +16,7 @@ async fn cluster_wide_setting_survives_restore_and_owner_resets_it() {
 }
 
 #[tokio::test]
-async fn raise_version_works_on_running_cluster() {
+async fn raise_version_upgrades_running_cluster_and_rejects_downgrade() {
     let Some(mut machine) = MachineFixture::new().await else { return };
     let version = |machine: &MachineFixture| machine.kubectl("get --raw /version").unwrap_or_default();
     machine.start("--emulated-version 1.35").await;

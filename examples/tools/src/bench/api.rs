@@ -15,28 +15,31 @@ mod watches;
 use std::path::{Path, PathBuf};
 
 use crate::Failure;
-use crate::store::compare::{self, Comparison, Workload};
+use crate::store::compare::{self, MeasurementComparison, Workload};
 use crate::store::machine;
 
 use self::programs::ApiServerBinary;
 
 pub(crate) use in_process::run;
 
-/// What to run where servers are processes.
+/// The options for benchmarking API servers that run as separate processes.
 #[derive(clap::Args)]
-pub(crate) struct Options {
-    /// With a peer or a store: only this workload (objects, list, watch, step, delay, start, protobuf or crds).
+pub(crate) struct ApiBenchOptions {
+    /// Run only this workload (objects, list, watch, step, delay, start, protobuf or crds). Applies with
+    /// --peer-bin or --store.
     #[arg(long, value_name = "NAME")]
     workload: Option<String>,
-    /// The store behind our server, which is a process then: `kube-store` or `etcd` [default: the peer's etcd].
+    /// The store binary for our API server, which then runs as a separate process: `kube-store` or `etcd`
+    /// [default: the etcd in --peer-bin].
     #[arg(long, value_name = "PROGRAM")]
     store: Option<PathBuf>,
-    /// With a peer or a store: pairs of runs, one of each side; one more is run first and not counted.
+    /// The number of sample pairs (one run per server), after one uncounted warm-up pair. Applies with
+    /// --peer-bin or --store.
     #[arg(long, default_value_t = 4, value_name = "N")]
     pairs: usize,
 }
 
-impl Options {
+impl ApiBenchOptions {
     /// Whether `--store` is set, so that our API server runs as a separate process even without an upstream
     /// one to compare with.
     pub(crate) fn has_store(&self) -> bool {
@@ -53,8 +56,8 @@ impl Options {
 /// Fails if a server cannot start or rejects a request.
 pub(crate) async fn compare_with_upstream(
     peer_bin: Option<&Path>,
-    options: Options,
-) -> Result<Vec<Comparison>, Failure> {
+    options: ApiBenchOptions,
+) -> Result<Vec<MeasurementComparison>, Failure> {
     let store = options.store.clone().or_else(|| Some(peer_bin?.join("etcd"))).ok_or("there is no store")?;
     let ours = ApiServerBinary::ours(std::env::current_exe()?.with_file_name(programs::NAME), store);
     let upstream = peer_bin.map(|dir| ApiServerBinary::upstream(dir.join(programs::NAME), dir.join("etcd")));
@@ -67,7 +70,10 @@ pub(crate) async fn compare_with_upstream(
     tokio::task::spawn_blocking(move || load.join().map_err(|_| "the load panicked")?).await?
 }
 
-async fn run_all(programs: &[ApiServerBinary], options: &Options) -> Result<Vec<Comparison>, Failure> {
+async fn run_all(
+    programs: &[ApiServerBinary],
+    options: &ApiBenchOptions,
+) -> Result<Vec<MeasurementComparison>, Failure> {
     let mut results = Vec::new();
     run_if_selected(&mut results, "objects", objects::PodCrudWorkload, programs, options).await?;
     run_if_selected(&mut results, "list", lists::ListWorkload, programs, options).await?;
@@ -103,11 +109,11 @@ async fn run_all(programs: &[ApiServerBinary], options: &Options) -> Result<Vec<
 }
 
 async fn run_if_selected(
-    results: &mut Vec<Comparison>,
+    results: &mut Vec<MeasurementComparison>,
     name: &str,
     workload: impl Workload<ApiServerBinary>,
     programs: &[ApiServerBinary],
-    options: &Options,
+    options: &ApiBenchOptions,
 ) -> Result<(), Failure> {
     if options.workload.as_deref().is_none_or(|selected| selected == name) {
         results.extend(compare::run(&workload, programs, options.pairs).await?);

@@ -11,21 +11,21 @@ use std::path::{Path, PathBuf};
 use super::Measurement;
 use crate::Failure;
 
-use workloads::Workload;
+use workloads::ControllerWorkload;
 
 /// The binary name of both our controller manager and upstream's.
 const PROGRAM: &str = "kube-controller-manager";
 
-/// What is measured.
+/// The options of the controller manager benchmark.
 #[derive(clap::Args)]
-pub(crate) struct Options {
-    /// Only this workload.
+pub(crate) struct ControllerBenchOptions {
+    /// Run only this workload.
     #[arg(long, value_enum, value_name = "NAME")]
-    workload: Option<Workload>,
-    /// How much of each workload's number of objects there is, in percent.
+    workload: Option<ControllerWorkload>,
+    /// Scale each workload's object count to this percentage.
     #[arg(long, default_value_t = 100, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=100))]
     percent: u8,
-    /// Our controllers [default: the kube-controller-manager beside this binary].
+    /// Path to our controller manager [default: the kube-controller-manager next to this binary].
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
 }
@@ -34,14 +34,17 @@ pub(crate) struct Options {
 ///
 /// # Errors
 /// Fails if a controller manager cannot start or does not finish a workload.
-pub(crate) async fn run(peer_bin: Option<&Path>, options: &Options) -> Result<Vec<Measurement>, Failure> {
+pub(crate) async fn run(
+    peer_bin: Option<&Path>,
+    options: &ControllerBenchOptions,
+) -> Result<Vec<Measurement>, Failure> {
     let ours = match &options.program {
         Some(program) => program.clone(),
         None => std::env::current_exe()?.with_file_name(PROGRAM),
     };
     let (mut figures, percent) = (Vec::new(), options.percent.into());
-    let is_selected = |workload: &Workload| options.workload.is_none_or(|only| only == *workload);
-    for workload in Workload::ALL.into_iter().filter(is_selected) {
+    let is_selected = |workload: &ControllerWorkload| options.workload.is_none_or(|only| only == *workload);
+    for workload in ControllerWorkload::ALL.into_iter().filter(is_selected) {
         let mut measured = workload.run(&ours, percent).await?;
         if let Some(peer_bin) = peer_bin {
             let peer = workload.run(&peer_bin.join(PROGRAM), percent).await?;

@@ -24,70 +24,76 @@ use examples::{Failure, roles};
 
 use measurement::{Measurement, per_second};
 
-/// Runs a workload and prints name, ours, peer and ratio of each figure, separated by tabs. Figures are per second
-/// unless their name ends in a unit. Of the store's, the ratio says how much better ours is, with its 95 % interval.
+/// Runs a benchmark and prints each measurement's name, our value, the upstream value and their ratio,
+/// separated by tabs. Values are per second unless the name ends in a unit. For the store, the ratio is the
+/// factor by which ours is better, with its 95% confidence interval.
 #[derive(Parser)]
 #[command(version)]
-struct Flags {
-    /// Folder of the stock part's binaries (etcd, kube-scheduler, kube-controller-manager, kube-proxy, kubelet, nginx); without it only our part
-    /// runs.
+struct BenchFlags {
+    /// Directory of the upstream binaries to compare with (etcd, kube-scheduler, kube-controller-manager,
+    /// kube-proxy, kubelet, nginx); without it, only our components run.
     #[arg(long, global = true, value_name = "DIR")]
     peer_bin: Option<PathBuf>,
     #[command(subcommand)]
-    what: Benchmark,
+    what: BenchSubcommand,
 }
 
 #[derive(Subcommand)]
-enum Benchmark {
-    /// kube-store beside etcd.
-    Store(store::Options),
-    /// The API server in this process; with a peer, ours and the stock one as processes, each over an etcd.
-    Api(api::Options),
-    /// The scheduler on 5,000 hollow nodes: decisions, and pods bound through our API server; with a peer, ours and the stock one as
-    /// processes.
+enum BenchSubcommand {
+    /// Benchmark kube-store against etcd.
+    Store(store::StoreBenchOptions),
+    /// Benchmark the API server in-process; with --peer-bin, compare ours and upstream's as separate
+    /// processes, each with its own etcd.
+    Api(api::ApiBenchOptions),
+    /// Benchmark the scheduler on 5,000 hollow nodes: scheduling decisions, and pods bound through our API
+    /// server; with --peer-bin, compare ours and upstream's as separate processes.
     Sched {
-        /// Only this shape: basic, affinity, anti-affinity, ns-anti-affinity, spread or preemption.
+        /// Run only this workload: basic, affinity, anti-affinity, ns-anti-affinity, spread or preemption.
         shape: Option<String>,
     },
-    /// Controllers as a process of their own on our API server and simulated nodes: 5,000 pods, a namespace and an owner with 10,000
-    /// objects each, a restart with 100,000.
-    Ctrl(ctrl::Options),
-    /// Rules of Services beside those of a kube-proxy in nftables mode, loaded by the nft program, and cluster DNS; with a peer, also a
-    /// stock kube-proxy on the same objects. Needs root.
-    Netproxy(netproxy::Options),
-    /// Small answers through the proxy of Ingresses; with a peer, beside nginx. Needs root.
+    /// Benchmark the controller manager as a separate process, with our API server and simulated nodes: 5,000
+    /// pods, deleting a namespace and an owner with 10,000 objects each, and a restart with 100,000 objects.
+    Ctrl(ctrl::ControllerBenchOptions),
+    /// Benchmark cluster DNS, and our Service rules against those of kube-proxy's nftables mode as loaded by
+    /// nft; with --peer-bin, also run upstream's kube-proxy on the same objects. Requires root.
+    Netproxy(netproxy::NetproxyBenchOptions),
+    /// Benchmark small responses through the Ingress proxy; with --peer-bin, compare with nginx. Requires root.
     Ingress,
-    /// Our kubelet and runtime: pod starts, memory, idle CPU and leaks; with a peer, beside a stock kubelet with containerd. Needs root,
-    /// a static busybox, and `cluster` and `kubelet` beside this program.
-    Node(node::Options),
-    /// The whole cluster: starts, memory and 100 pods; needs root.
+    /// Benchmark our kubelet and runtime: pod startup, memory, idle CPU and leaks; with --peer-bin, compare
+    /// with upstream's kubelet and containerd. Requires root, a static busybox, and `cluster` and `kubelet`
+    /// next to this binary.
+    Node(node::NodeBenchOptions),
+    /// Benchmark the whole cluster: startup time, memory and running 100 pods. Requires root.
     Cluster,
-    /// The control plane under thousands of simulated nodes with 30 pods each; with a peer, beside the stock one. Needs root, and
-    /// `cluster` beside this program.
-    Scale(scale::Options),
-    /// `TestCluster`: its start, with a peer beside a stock kube-apiserver's, and the memory of 100 in one process.
+    /// Benchmark the control plane with thousands of simulated nodes of 30 pods each; with --peer-bin,
+    /// compare with upstream's. Requires root, and `cluster` next to this binary.
+    Scale(scale::ScaleBenchOptions),
+    /// Benchmark `TestCluster`: its startup time, compared with upstream's kube-apiserver if --peer-bin is
+    /// set, and the memory of 100 clusters in one process.
     TestCluster,
 }
 
 fn main() -> ExitCode {
-    let flags = Flags::parse();
+    let flags = BenchFlags::parse();
     roles::main(|_| async move {
         let figures = match flags.what {
-            Benchmark::Store(options) => {
+            BenchSubcommand::Store(options) => {
                 return print(&store::run(flags.peer_bin.as_deref(), options).await?);
             }
-            Benchmark::Api(options) if flags.peer_bin.is_some() || options.has_store() => {
+            BenchSubcommand::Api(options) if flags.peer_bin.is_some() || options.has_store() => {
                 return print(&api::compare_with_upstream(flags.peer_bin.as_deref(), options).await?);
             }
-            Benchmark::Api(_) => api::run().await?,
-            Benchmark::Sched { shape } => sched::run(flags.peer_bin.as_deref(), shape.as_deref()).await?,
-            Benchmark::Ctrl(options) => ctrl::run(flags.peer_bin.as_deref(), &options).await?,
-            Benchmark::Netproxy(options) => netproxy::run(flags.peer_bin.as_deref(), &options).await?,
-            Benchmark::Ingress => ingress::run(flags.peer_bin.as_deref()).await?,
-            Benchmark::Node(options) => node::run(flags.peer_bin.as_deref(), options).await?,
-            Benchmark::Cluster => cluster::run().await?,
-            Benchmark::Scale(options) => scale::run(flags.peer_bin, options).await?,
-            Benchmark::TestCluster => api::test_clusters::run(flags.peer_bin.as_deref()).await?,
+            BenchSubcommand::Api(_) => api::run().await?,
+            BenchSubcommand::Sched { shape } => {
+                sched::run(flags.peer_bin.as_deref(), shape.as_deref()).await?
+            }
+            BenchSubcommand::Ctrl(options) => ctrl::run(flags.peer_bin.as_deref(), &options).await?,
+            BenchSubcommand::Netproxy(options) => netproxy::run(flags.peer_bin.as_deref(), &options).await?,
+            BenchSubcommand::Ingress => ingress::run(flags.peer_bin.as_deref()).await?,
+            BenchSubcommand::Node(options) => node::run(flags.peer_bin.as_deref(), options).await?,
+            BenchSubcommand::Cluster => cluster::run().await?,
+            BenchSubcommand::Scale(options) => scale::run(flags.peer_bin, options).await?,
+            BenchSubcommand::TestCluster => api::test_clusters::run(flags.peer_bin.as_deref()).await?,
         };
         print(&figures)
     })

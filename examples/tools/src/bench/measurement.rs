@@ -29,7 +29,7 @@ impl Measurement {
 }
 
 impl std::fmt::Display for Measurement {
-    /// Formats the name, our value, the peer's value and their ratio, separated by tabs.
+    /// Formats the name, our value, the upstream value and their ratio, separated by tabs.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}\t{:.1}", self.name, self.ours)?;
         match self.peer {

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::Measurement;
 use crate::Failure;
 use netns::NetNamespace;
-use objects::{ServiceSet, loaded_compiler};
+use objects::{GeneratedServices, loaded_compiler};
 use peer::NftScript;
 
 /// The Service counts at which both implementations are measured. kube-proxy's time grows quadratically.
@@ -30,35 +30,38 @@ const MAX_ENDPOINTS_PER_SERVICE: usize = 6;
 const ROUNDS: usize = 3;
 const CHANGES: usize = 100;
 
-/// What to measure.
+/// The options of the Service proxy benchmark.
 #[derive(Args)]
-pub(crate) struct Options {
-    /// Only this part: rules, packets, dns or kube-proxy.
+pub(crate) struct NetproxyBenchOptions {
+    /// Run only this benchmark: rules, packets, dns or kube-proxy.
     part: Option<NetproxyBenchmark>,
-    /// Sizes of the clusters on which a stock kube-proxy is measured, in Services; its time grows with their square.
+    /// The Service counts at which upstream's kube-proxy is measured; its sync time grows quadratically.
     #[arg(long, value_name = "N,...", value_delimiter = ',', default_values_t = COMPARED_SIZES)]
     services: Vec<usize>,
 }
 
-/// A part of the benchmark.
+/// One of the Service proxy and DNS benchmarks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum NetproxyBenchmark {
-    /// How long rules take from nothing, and changes.
+    /// The duration of full and partial rule syncs.
     Rules,
-    /// First packets of connections, and how even these spread.
+    /// The latency of a connection's first packet, and how evenly connections are balanced.
     Packets,
     /// Cluster DNS.
     Dns,
-    /// A stock kube-proxy.
+    /// The sync times of upstream's kube-proxy.
     KubeProxy,
 }
 
-/// Measures rule sync times, packet latency, load spreading and DNS throughput. Peer values need `nft`, or a
-/// kube-proxy binary for the `kube-proxy` part.
+/// Measures rule sync times, packet latency, load balancing and DNS throughput. The upstream values need
+/// `nft`, or a kube-proxy binary for the `kube-proxy` benchmark.
 ///
 /// # Errors
 /// Fails if this process cannot create network namespaces or the kernel rejects rules.
-pub(crate) async fn run(peer_bin: Option<&Path>, options: &Options) -> Result<Vec<Measurement>, Failure> {
+pub(crate) async fn run(
+    peer_bin: Option<&Path>,
+    options: &NetproxyBenchOptions,
+) -> Result<Vec<Measurement>, Failure> {
     if !rustix::process::geteuid().is_root() {
         return Err("network namespaces need root".into());
     }
@@ -87,18 +90,24 @@ pub(crate) async fn run(peer_bin: Option<&Path>, options: &Options) -> Result<Ve
 async fn rules() -> Result<Vec<Measurement>, Failure> {
     let (ours, theirs, mut figures) = (NetNamespace::new()?, NetNamespace::new()?, Vec::new());
     for services in COMPARED_SIZES {
-        figures.push(measure_full_sync(&ours, Some(&theirs), ServiceSet::standard(services, "TCP")).await?);
+        figures.push(
+            measure_full_sync(&ours, Some(&theirs), GeneratedServices::standard(services, "TCP")).await?,
+        );
     }
     for services in OURS_ONLY_SIZES {
-        figures.push(measure_full_sync(&ours, None, ServiceSet::standard(services, "TCP")).await?);
+        figures.push(measure_full_sync(&ours, None, GeneratedServices::standard(services, "TCP")).await?);
     }
-    let largest =
-        ServiceSet { services: OURS_ONLY_SIZES[1], endpoints: MAX_ENDPOINTS_PER_SERVICE, protocol: "TCP" };
+    let largest = GeneratedServices {
+        services: OURS_ONLY_SIZES[1],
+        endpoints: MAX_ENDPOINTS_PER_SERVICE,
+        protocol: "TCP",
+    };
     figures.push(measure_full_sync(&ours, None, largest).await?);
     for services in [COMPARED_SIZES[0], COMPARED_SIZES[1], OURS_ONLY_SIZES[0], OURS_ONLY_SIZES[1]] {
         let theirs = COMPARED_SIZES.contains(&services).then_some(&theirs);
-        figures.push(measure_partial_sync(&ours, theirs, ServiceSet::standard(services, "TCP")).await?);
-        figures.push(measure_partial_sync(&ours, None, ServiceSet::standard(services, "UDP")).await?);
+        figures
+            .push(measure_partial_sync(&ours, theirs, GeneratedServices::standard(services, "TCP")).await?);
+        figures.push(measure_partial_sync(&ours, None, GeneratedServices::standard(services, "UDP")).await?);
     }
     Ok(figures)
 }
@@ -114,11 +123,12 @@ pub(crate) fn median(mut times: Vec<f64>) -> f64 {
     times.get(times.len() / 2).copied().unwrap_or_default()
 }
 
-/// Measures a full sync, from objects in memory to active rules. For the peer, only loading the rules is timed.
+/// Measures a full sync, from objects in memory to active rules. For kube-proxy's rules, only loading them is
+/// timed.
 async fn measure_full_sync(
     ours: &NetNamespace,
     theirs: Option<&NetNamespace>,
-    shape: ServiceSet,
+    shape: GeneratedServices,
 ) -> Result<Measurement, Failure> {
     let (mut our_times, mut peer_times) = (Vec::new(), Vec::new());
     let script =
@@ -134,7 +144,7 @@ async fn measure_full_sync(
             peer_times.push(script.load(netns)?.as_secs_f64() * 1e3);
         }
     }
-    let ServiceSet { services, endpoints, .. } = shape;
+    let GeneratedServices { services, endpoints, .. } = shape;
     let figure = Measurement::new(
         format!("netproxy/cold-{services}-with-{}-ms", services * endpoints),
         median(our_times),
@@ -146,9 +156,10 @@ async fn measure_full_sync(
 async fn measure_partial_sync(
     ours: &NetNamespace,
     theirs: Option<&NetNamespace>,
-    shape: ServiceSet,
+    shape: GeneratedServices,
 ) -> Result<Measurement, Failure> {
-    let (our_times, ServiceSet { services, protocol, .. }) = (partial_sync_times(ours, shape).await?, shape);
+    let (our_times, GeneratedServices { services, protocol, .. }) =
+        (partial_sync_times(ours, shape).await?, shape);
     let name = format!("netproxy/change-{}-at-{services}-us", protocol.to_lowercase());
     let Some(netns) = theirs.filter(|_| peer::has_nft()) else {
         return Ok(Measurement::new(name, median(our_times)));
@@ -163,7 +174,7 @@ async fn measure_partial_sync(
     Ok(Measurement::new(name, median(our_times)).with_peer(median(peer_times)))
 }
 
-async fn partial_sync_times(netns: &NetNamespace, shape: ServiceSet) -> Result<Vec<f64>, Failure> {
+async fn partial_sync_times(netns: &NetNamespace, shape: GeneratedServices) -> Result<Vec<f64>, Failure> {
     let (dataplane, mut compiler, mut times) = (dataplane(netns).await?, loaded_compiler(shape)?, Vec::new());
     dataplane.apply(compiler.refresh()).await?;
     for round in 0..CHANGES {

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Measurement;
 use crate::Failure;
-use node_under_test::{KubeletKind, NodeUnderTest};
+use node_under_test::{KubeletImplementation, NodeUnderTest};
 use pods::{PodLauncher, PodVolumes};
 use usage::{NodeUsage, ResourceCounts};
 
@@ -23,19 +23,19 @@ const SETTLE_TIME: Duration = Duration::from_secs(10);
 /// The timeout for a node to release the resources of deleted pods.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The sizes of `bench node`.
+/// The options of the node benchmark.
 #[derive(Args, Clone, Copy, Debug)]
-pub(crate) struct Options {
-    /// Pods at once.
+pub(crate) struct NodeBenchOptions {
+    /// The number of pods to start concurrently.
     #[arg(long, default_value_t = 110, value_parser = clap::value_parser!(u8).range(1..=240))]
     pods: u8,
-    /// Single starts, of which the median counts.
+    /// The number of single-pod starts from which the median is taken.
     #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u8).range(1..))]
     samples: u8,
     /// Seconds over which idle CPU time is measured.
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..))]
     idle: u64,
-    /// How often the pods come and go with volumes before our node is checked for leaks.
+    /// The number of rounds of creating and deleting pods with volumes before our node is checked for leaks.
     #[arg(long, default_value_t = 20)]
     rounds: u32,
 }
@@ -44,14 +44,14 @@ pub(crate) struct Options {
 ///
 /// # Errors
 /// Fails without root, if a pod does not start, or if our node leaks resources.
-pub(crate) async fn run(peer: Option<&Path>, options: Options) -> Result<Vec<Measurement>, Failure> {
+pub(crate) async fn run(peer: Option<&Path>, options: NodeBenchOptions) -> Result<Vec<Measurement>, Failure> {
     let Some(machine) = machine::enter().await? else { return Ok(Vec::new()) };
-    let ours = NodeUnderTest::start(KubeletKind::Ours, &machine).await?;
+    let ours = NodeUnderTest::start(KubeletImplementation::Ours, &machine).await?;
     let mut figures = measure(&ours, options).await?;
     let leaked = count_leaks(&ours, options).await?;
     ours.stop().await?;
     if let Some(dir) = peer {
-        let upstream = NodeUnderTest::start(KubeletKind::Upstream(dir), &machine).await?;
+        let upstream = NodeUnderTest::start(KubeletImplementation::Upstream(dir), &machine).await?;
         let theirs = measure(&upstream, options).await?;
         figures = figures.into_iter().zip(theirs).map(|(ours, theirs)| ours.with_peer(theirs.ours)).collect();
         upstream.stop().await?;
@@ -66,7 +66,7 @@ pub(crate) async fn run(peer: Option<&Path>, options: Options) -> Result<Vec<Mea
     Ok(figures)
 }
 
-async fn measure(node: &NodeUnderTest, options: Options) -> Result<Vec<Measurement>, Failure> {
+async fn measure(node: &NodeUnderTest, options: NodeBenchOptions) -> Result<Vec<Measurement>, Failure> {
     let (pods, many) = (PodLauncher::new(node), options.pods);
     let one = median_startup(&pods, PodVolumes::Token, options.samples).await?;
     let claim = median_startup(&pods, PodVolumes::Claim, options.samples).await?;
@@ -109,7 +109,10 @@ async fn median_startup(
 
 /// Creates and deletes pods repeatedly, then returns the leaked count of each resource relative to the node
 /// before its first pod.
-async fn count_leaks(node: &NodeUnderTest, options: Options) -> Result<Vec<(&'static str, usize)>, Failure> {
+async fn count_leaks(
+    node: &NodeUnderTest,
+    options: NodeBenchOptions,
+) -> Result<Vec<(&'static str, usize)>, Failure> {
     let pods = PodLauncher::new(node);
     for _ in 0..options.rounds {
         pods.start(options.pods, PodVolumes::All).await?;

@@ -21,25 +21,26 @@ use crate::Failure;
 use crate::measurement::Measurement;
 use harness::ScaleHarness;
 
-/// What to run.
+/// The options of the scale benchmark.
 #[derive(clap::Args, Clone)]
-pub(crate) struct Options {
+pub(crate) struct ScaleBenchOptions {
     /// The sizes of the clusters, in nodes.
     #[arg(long, value_delimiter = ',', default_value = "500,1500,5000", value_name = "N,...")]
     nodes: Vec<usize>,
-    /// The largest of them that the stock control plane is given.
+    /// The largest cluster size, in nodes, at which upstream's control plane is measured.
     #[arg(long, default_value_t = 500, value_name = "N")]
     peer_nodes: usize,
-    /// One of so many nodes watches all Services and EndpointSlices, as kube-proxy does.
+    /// Make one in N nodes watch all Services and EndpointSlices, as kube-proxy does.
     #[arg(long, default_value = "100", value_name = "N")]
     proxy_every: std::num::NonZeroUsize,
-    /// Leave out the 50 lists at once, the restart and the lost nodes, which the stock control plane is always spared.
+    /// Skip the fault phases (50 concurrent lists, a control plane restart and node loss), which never run
+    /// for upstream's control plane.
     #[arg(long)]
     no_faults: bool,
-    /// Minutes after which a phase is given up.
+    /// The timeout of each phase, in minutes.
     #[arg(long, default_value_t = 30, value_name = "MINUTES")]
     patience: u64,
-    /// Draw the curves into this SVG file.
+    /// Plot the results to this SVG file.
     #[arg(long, value_name = "FILE")]
     plot: Option<PathBuf>,
 }
@@ -49,7 +50,10 @@ pub(crate) struct Options {
 /// # Errors
 /// Fails if a phase of our control plane times out, an object or watch event is missing, or a healthy node
 /// became NotReady.
-pub(crate) async fn run(peer_bin: Option<PathBuf>, options: Options) -> Result<Vec<Measurement>, Failure> {
+pub(crate) async fn run(
+    peer_bin: Option<PathBuf>,
+    options: ScaleBenchOptions,
+) -> Result<Vec<Measurement>, Failure> {
     let mut all = Vec::new();
     for nodes in options.nodes.iter().copied() {
         let ours = run_size(None, nodes, &options).await?;
@@ -69,7 +73,7 @@ pub(crate) async fn run(peer_bin: Option<PathBuf>, options: Options) -> Result<V
 async fn run_size(
     peer_bin: Option<&Path>,
     nodes: usize,
-    options: &Options,
+    options: &ScaleBenchOptions,
 ) -> Result<Vec<Measurement>, Failure> {
     let (peer_bin, options) = (peer_bin.map(Path::to_owned), options.clone());
     crate::namespace::isolated(async move || {

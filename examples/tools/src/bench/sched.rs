@@ -21,9 +21,10 @@ use crate::Failure;
 /// The number of replays per workload. The fastest counts, and the first warms up.
 const RUNS: u64 = 3;
 
-/// Measures pods per second for each workload, or only for `only`. Without a peer, `core/…` measures
-/// decisions and `bound/…` measures bindings by an in-process scheduler. With the directory of upstream's
-/// kube-scheduler, `wire/…` compares both as processes over TLS, including CPU time per pod and final memory.
+/// Measures pods per second for each workload, or for the one named by `only`. Without `peer_bin`, `core/…`
+/// measures decisions and `bound/…` measures bindings by an in-process scheduler. With upstream's
+/// kube-scheduler in `peer_bin`, `wire/…` compares both as processes over TLS, including CPU time per pod and
+/// final memory.
 ///
 /// # Errors
 /// Fails if a request fails or a pod is unschedulable.
@@ -33,7 +34,8 @@ pub(crate) async fn run(peer_bin: Option<&Path>, only: Option<&str>) -> Result<V
         match peer_bin {
             Some(dir) => figures.extend(wire::run(shape, dir).await?),
             None => {
-                // Runs first, so that memory freed by other runs does not hide the growth.
+                // The in-process benchmark runs first, so that memory freed by other runs does not hide its
+                // memory growth.
                 figures.extend(in_process::run(shape).await?);
                 figures.extend(measure_decisions(shape)?);
             }

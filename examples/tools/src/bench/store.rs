@@ -13,20 +13,20 @@ mod wire;
 
 use std::path::Path;
 
-use self::compare::{Comparison, Workload};
+use self::compare::{MeasurementComparison, Workload};
 use self::programs::StoreBinary;
 use crate::Failure;
 
-/// What to run.
+/// The options of the store benchmark.
 #[derive(clap::Args)]
-pub(crate) struct Options {
-    /// Only this figure, and those that come with it.
+pub(crate) struct StoreBenchOptions {
+    /// Run only the workload that produces this measurement.
     #[arg(long, value_name = "NAME")]
     figure: Option<String>,
-    /// Pairs of runs, one of each side; one more is run first and not counted.
+    /// The number of sample pairs (one run per server), after one uncounted warm-up pair.
     #[arg(long, default_value_t = 6, value_name = "N")]
     pairs: usize,
-    /// Where to write the results with all samples.
+    /// Write the results with all samples to this JSON file.
     #[arg(long, value_name = "FILE")]
     json: Option<std::path::PathBuf>,
 }
@@ -40,7 +40,10 @@ pub(crate) struct Options {
 ///
 /// # Errors
 /// Fails if a server cannot start, stops responding or returns a wrong result.
-pub(crate) async fn run(peer_bin: Option<&Path>, options: Options) -> Result<Vec<Comparison>, Failure> {
+pub(crate) async fn run(
+    peer_bin: Option<&Path>,
+    options: StoreBenchOptions,
+) -> Result<Vec<MeasurementComparison>, Failure> {
     let mut programs = vec![StoreBinary::ours(std::env::current_exe()?.with_file_name("kube-store"))];
     programs.extend(peer_bin.map(|dir| StoreBinary::etcd(dir.join("etcd"))));
     let load = std::thread::Builder::new().name("load".into()).spawn(move || {
@@ -51,8 +54,11 @@ pub(crate) async fn run(peer_bin: Option<&Path>, options: Options) -> Result<Vec
     tokio::task::spawn_blocking(move || load.join().map_err(|_| "the load panicked")?).await?
 }
 
-async fn run_all(programs: &[StoreBinary], options: &Options) -> Result<Vec<Comparison>, Failure> {
-    let before = machine::HostConditions::now()?;
+async fn run_all(
+    programs: &[StoreBinary],
+    options: &StoreBenchOptions,
+) -> Result<Vec<MeasurementComparison>, Failure> {
+    let before = machine::HostLoadSnapshot::now()?;
     let mut runner = WorkloadRunner { programs, options, results: Vec::new() };
     runner.add(txns::TxnWorkload { name: "txn-300", members: 1 }).await?;
     runner.add(txns::PutWorkload { name: "put-1", clients: 1, count: 3_000 }).await?;
@@ -61,7 +67,7 @@ async fn run_all(programs: &[StoreBinary], options: &Options) -> Result<Vec<Comp
     runner.add(watches::WatchWorkload).await?;
     runner.add(txns::TxnWorkload { name: "raft3-txn-300", members: 3 }).await?;
     runner.add(syncs::FsyncWorkload).await?;
-    runner.add(starts::EmptyStartWorkload).await?;
+    runner.add(starts::EmptyStoreStartupWorkload).await?;
     runner.add(starts::RestartWorkload).await?;
     let results = runner.results;
     if results.is_empty() {
@@ -77,8 +83,8 @@ async fn run_all(programs: &[StoreBinary], options: &Options) -> Result<Vec<Comp
 /// Runs workloads and collects their results.
 struct WorkloadRunner<'a> {
     programs: &'a [StoreBinary],
-    options: &'a Options,
-    results: Vec<Comparison>,
+    options: &'a StoreBenchOptions,
+    results: Vec<MeasurementComparison>,
 }
 
 impl WorkloadRunner<'_> {

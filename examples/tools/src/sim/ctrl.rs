@@ -1,4 +1,4 @@
-//! Runs the controller tests' simulated cluster day at a configurable size.
+//! Runs the controller tests' simulation of a day of cluster activity, at a configurable size.
 
 // This module is shared with the controller tests through a symlink, which `cargo package` follows.
 mod day;
@@ -8,29 +8,29 @@ use std::ops::Range;
 use examples::Failure;
 use jiff::Timestamp;
 
-/// How long a day is, and what there is in it.
+/// The duration and object counts of the controller simulation.
 #[derive(Clone, Copy, Debug, clap::Args)]
-pub(crate) struct Size {
-    /// Hours of the day, of which the last one is quiet.
+pub(crate) struct SimulationSizeFlags {
+    /// The number of simulated hours. The last hour has no changes or faults.
     #[arg(long, default_value_t = 24, value_name = "N", value_parser = clap::value_parser!(u32).range(2..=24))]
     hours: u32,
-    /// Deployments of one to three pods.
+    /// The number of Deployments, each with one to three pods.
     #[arg(long, default_value_t = 200, value_name = "N")]
     deployments: usize,
-    /// StatefulSets of one or two pods.
+    /// The number of StatefulSets, each with one or two pods.
     #[arg(long, default_value_t = 50, value_name = "N")]
     stateful_sets: usize,
-    /// CronJobs that are due every six hours.
+    /// The number of CronJobs, each scheduled every six hours.
     #[arg(long, default_value_t = 100, value_name = "N")]
     cron_jobs: usize,
-    /// Nodes, of which one at a time may be silent or drained.
+    /// The number of nodes. One at a time may stop sending heartbeats or be drained.
     #[arg(long, default_value_t = 10, value_name = "N", value_parser = clap::value_parser!(u16).range(2..))]
     nodes: u16,
 }
 
 /// Simulates one day per seed, and returns whether all runs passed.
-pub(crate) fn run(seeds: Range<u64>, size: &Size) -> Result<bool, Failure> {
-    let Size { hours, deployments, stateful_sets, cron_jobs, nodes } = *size;
+pub(crate) fn run(seeds: Range<u64>, size: &SimulationSizeFlags) -> Result<bool, Failure> {
+    let SimulationSizeFlags { hours, deployments, stateful_sets, cron_jobs, nodes } = *size;
     let (size, mut passed) =
         (day::SimulationSize { hours, deployments, stateful_sets, cron_jobs, nodes }, true);
     for seed in seeds {

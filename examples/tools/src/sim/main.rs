@@ -12,47 +12,49 @@ use clap::{Parser, Subcommand};
 use examples::Failure;
 use kube_store::testing::simulation::Settings;
 
-/// Runs simulations and says which seeds fail.
+/// Runs deterministic simulations and reports the seeds that fail.
 #[derive(Parser)]
 #[command(version)]
-struct Flags {
+struct SimulationFlags {
     #[command(subcommand)]
-    what: Simulation,
+    what: SimulationSubcommand,
 }
 
 #[derive(Subcommand)]
-enum Simulation {
-    /// Clients that write, a store that compacts, a watcher that must be able to tell the state from what it sees.
+enum SimulationSubcommand {
+    /// Simulate a store with writing clients and compaction, and check that a watcher can reconstruct the
+    /// state from its events.
     Store {
         /// The seeds, as FIRST..END.
         #[arg(long, default_value = "0..100", value_parser = seeds, value_name = "RANGE")]
         seeds: Range<u64>,
-        /// Steps of each run.
+        /// The number of steps per run.
         #[arg(long, default_value_t = 500, value_name = "N")]
         steps: usize,
-        /// Simulate a group of members under faults instead of one store.
+        /// Simulate a Raft cluster under injected faults instead of a standalone store.
         #[arg(long)]
         replicated: bool,
-        /// Members of the group at the beginning.
+        /// The initial number of Raft members.
         #[arg(long, default_value_t = 3, value_name = "N", requires = "replicated")]
         members: u64,
-        /// Leaders of the group answer reads alone for a while.
+        /// Enable lease reads, which the leader serves without contacting a quorum.
         #[arg(long, requires = "replicated")]
         lease_reads: bool,
-        /// Members of the group often crash while they put a snapshot in place.
+        /// Frequently crash members while they install a snapshot.
         #[arg(long, requires = "replicated")]
         interrupt_snapshots: bool,
     },
-    /// Days of a cluster: rollouts, silent nodes, drains and cron jobs; then nothing may be missing and nobody may write any more.
+    /// Simulate days of cluster activity (rollouts, unresponsive nodes, drains and CronJobs), then check that
+    /// no object is missing and that the controllers have stopped writing.
     Ctrl {
         /// The seeds, as FIRST..END.
         #[arg(long, default_value = "0..1", value_parser = seeds, value_name = "RANGE")]
         seeds: Range<u64>,
         #[command(flatten)]
-        size: ctrl::Size,
+        size: ctrl::SimulationSizeFlags,
     },
-    /// Our kube-scheduler beside a stock one, decision by decision, on small random clusters.
-    SchedPeer(sched::Flags),
+    /// Compare each decision of our kube-scheduler with upstream's, on small random clusters.
+    SchedPeer(sched::SchedulerComparisonFlags),
 }
 
 fn seeds(text: &str) -> Result<Range<u64>, String> {
@@ -62,15 +64,22 @@ fn seeds(text: &str) -> Result<Range<u64>, String> {
 }
 
 fn main() -> ExitCode {
-    let passed = match Flags::parse().what {
-        Simulation::Store { seeds, steps, replicated, members, lease_reads, interrupt_snapshots } => {
+    let passed = match SimulationFlags::parse().what {
+        SimulationSubcommand::Store {
+            seeds,
+            steps,
+            replicated,
+            members,
+            lease_reads,
+            interrupt_snapshots,
+        } => {
             let settings = Settings { members, lease_reads, interrupt_snapshots, ..Settings::default() };
             run_seeds(seeds, |seed| {
                 if replicated { runs::replicated(seed, &settings) } else { runs::store(seed, steps) }
             })
         }
-        Simulation::Ctrl { seeds, size } => or_fail(ctrl::run(seeds, &size)),
-        Simulation::SchedPeer(flags) => or_fail(sched::run(&flags)),
+        SimulationSubcommand::Ctrl { seeds, size } => or_fail(ctrl::run(seeds, &size)),
+        SimulationSubcommand::SchedPeer(flags) => or_fail(sched::run(&flags)),
     };
     if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

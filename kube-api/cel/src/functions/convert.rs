@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{CallResult, Function};
+use super::{BuiltinFunction, FunctionCallResult};
 use crate::Text;
 use crate::error::Failure;
 use crate::evaluate::Evaluator;
@@ -11,25 +11,25 @@ use crate::value::{DURATION, TIMESTAMP, Value};
 
 /// Calls a conversion function, `type`, `dyn` or an `optional.of` function on `value`.
 pub(super) fn call<'d>(
-    function: Function,
+    function: BuiltinFunction,
     evaluator: &mut Evaluator<'d, '_>,
     value: &Value<'d>,
-) -> CallResult<'d> {
+) -> FunctionCallResult<'d> {
     Ok(match function {
-        Function::Dyn => Some(value.clone()),
-        Function::TypeOf => Some(Value::Type(value.type_name())),
-        Function::OptionalOfNonZero if value.is_zero() => Some(Value::Optional(None)),
-        Function::OptionalOf | Function::OptionalOfNonZero => {
+        BuiltinFunction::Dyn => Some(value.clone()),
+        BuiltinFunction::TypeOf => Some(Value::Type(value.type_name())),
+        BuiltinFunction::OptionalOfNonZero if value.is_zero() => Some(Value::Optional(None)),
+        BuiltinFunction::OptionalOf | BuiltinFunction::OptionalOfNonZero => {
             Some(Value::Optional(Some(Arc::new(value.clone()))))
         }
-        Function::ToText => convert_to_string(value)?.map(Value::Text),
-        Function::ToBytes => to_bytes(evaluator, value)?,
-        Function::ToInt => to_int(value)?.map(Value::Int),
-        Function::ToUint => to_uint(value)?.map(Value::Uint),
-        Function::ToDouble => to_double(value)?.map(Value::Double),
-        Function::ToBool => to_bool(value)?,
-        Function::ToDuration => to_duration(value)?,
-        Function::ToTimestamp => to_timestamp(value)?.map(Value::Timestamp),
+        BuiltinFunction::ToText => convert_to_string(value)?.map(Value::Text),
+        BuiltinFunction::ToBytes => to_bytes(evaluator, value)?,
+        BuiltinFunction::ToInt => to_int(value)?.map(Value::Int),
+        BuiltinFunction::ToUint => to_uint(value)?.map(Value::Uint),
+        BuiltinFunction::ToDouble => to_double(value)?.map(Value::Double),
+        BuiltinFunction::ToBool => to_bool(value)?,
+        BuiltinFunction::ToDuration => to_duration(value)?,
+        BuiltinFunction::ToTimestamp => to_timestamp(value)?.map(Value::Timestamp),
         _ => None,
     })
 }
@@ -85,7 +85,7 @@ fn unsigned_overflow() -> Failure {
     Failure::Error("unsigned integer overflow".to_owned())
 }
 
-fn to_bytes<'d>(evaluator: &mut Evaluator<'d, '_>, value: &Value<'d>) -> CallResult<'d> {
+fn to_bytes<'d>(evaluator: &mut Evaluator<'d, '_>, value: &Value<'d>) -> FunctionCallResult<'d> {
     Ok(match value {
         Value::Bytes(_) => Some(value.clone()),
         Value::Text(text) => {
@@ -141,7 +141,7 @@ fn to_double(value: &Value<'_>) -> Result<Option<f64>, Failure> {
     }))
 }
 
-fn to_bool<'d>(value: &Value<'d>) -> CallResult<'d> {
+fn to_bool<'d>(value: &Value<'d>) -> FunctionCallResult<'d> {
     Ok(match value {
         Value::Bool(_) => Some(value.clone()),
         Value::Text(text) => match &**text {
@@ -153,7 +153,7 @@ fn to_bool<'d>(value: &Value<'d>) -> CallResult<'d> {
     })
 }
 
-fn to_duration<'d>(value: &Value<'d>) -> CallResult<'d> {
+fn to_duration<'d>(value: &Value<'d>) -> FunctionCallResult<'d> {
     Ok(match value {
         Value::Duration(_) => Some(value.clone()),
         Value::Text(text) => {

@@ -3,74 +3,74 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use super::{CallResult, Function, to_cel_int};
+use super::{BuiltinFunction, FunctionCallResult, to_cel_int};
 use crate::error::Failure;
 use crate::evaluate::{EvalResult, Evaluator, no_overload, value_size};
 use crate::value::Value;
 
 pub(super) fn call<'d>(
-    function: Function,
+    function: BuiltinFunction,
     evaluator: &mut Evaluator<'d, '_>,
     list: &Value<'d>,
     rest: &[Value<'d>],
-) -> CallResult<'d> {
-    if let (Function::Size | Function::SizeOf, []) = (function, rest) {
+) -> FunctionCallResult<'d> {
+    if let (BuiltinFunction::Size | BuiltinFunction::SizeOf, []) = (function, rest) {
         return Ok(list.len().map(|count| Value::Int(to_cel_int(count))));
     }
     let items = list.elements().unwrap_or_default();
     evaluator.charge_alloc(items.len())?;
     Ok(Some(match (function, rest) {
-        (Function::SetsContains, [other]) => Value::Bool(is_subset(evaluator, other, list)?),
-        (Function::SetsEquivalent, [other]) => {
+        (BuiltinFunction::SetsContains, [other]) => Value::Bool(is_subset(evaluator, other, list)?),
+        (BuiltinFunction::SetsEquivalent, [other]) => {
             Value::Bool(is_subset(evaluator, other, list)? && is_subset(evaluator, list, other)?)
         }
-        (Function::SetsIntersects, [other]) => {
+        (BuiltinFunction::SetsIntersects, [other]) => {
             let found: Result<Vec<_>, _> = items.iter().map(|item| evaluator.contains(other, item)).collect();
             Value::Bool(found?.contains(&true))
         }
         _ if !list.is_list() => return Ok(None),
-        (Function::Join, []) => join_strings(evaluator, &items, "")?,
-        (Function::Join, [Value::Text(separator)]) => join_strings(evaluator, &items, separator)?,
-        (Function::IsSorted, []) => Value::Bool(items.windows(2).try_fold(true, |sorted, pair| {
+        (BuiltinFunction::Join, []) => join_strings(evaluator, &items, "")?,
+        (BuiltinFunction::Join, [Value::Text(separator)]) => join_strings(evaluator, &items, separator)?,
+        (BuiltinFunction::IsSorted, []) => Value::Bool(items.windows(2).try_fold(true, |sorted, pair| {
             Ok::<_, Failure>(sorted && compare_elements(&pair[0], &pair[1])?.is_le())
         })?),
-        (Function::Min, []) => min_or_max("min", &items, Ordering::Less)?,
-        (Function::Max, []) => min_or_max("max", &items, Ordering::Greater)?,
-        (Function::Sum, []) => sum_elements(evaluator, &items)?,
-        (Function::IndexOf, [needle]) => {
+        (BuiltinFunction::Min, []) => min_or_max("min", &items, Ordering::Less)?,
+        (BuiltinFunction::Max, []) => min_or_max("max", &items, Ordering::Greater)?,
+        (BuiltinFunction::Sum, []) => sum_elements(evaluator, &items)?,
+        (BuiltinFunction::IndexOf, [needle]) => {
             Value::Int(items.iter().position(|item| item.equals(needle)).map_or(-1, to_cel_int))
         }
-        (Function::LastIndexOf, [needle]) => {
+        (BuiltinFunction::LastIndexOf, [needle]) => {
             Value::Int(items.iter().rposition(|item| item.equals(needle)).map_or(-1, to_cel_int))
         }
-        (Function::First, []) => Value::Optional(items.into_iter().next().map(Arc::new)),
-        (Function::Last, []) => Value::Optional(items.into_iter().next_back().map(Arc::new)),
-        (Function::Unwrap | Function::UnwrapOpt, []) => unwrap_optionals(items)?,
+        (BuiltinFunction::First, []) => Value::Optional(items.into_iter().next().map(Arc::new)),
+        (BuiltinFunction::Last, []) => Value::Optional(items.into_iter().next_back().map(Arc::new)),
+        (BuiltinFunction::Unwrap | BuiltinFunction::UnwrapOpt, []) => unwrap_optionals(items)?,
         _ => return call_transform(function, evaluator, items, rest),
     }))
 }
 
 /// Calls `slice`, `flatten`, `distinct`, `sort` or `reverse`, which build a new list from the elements.
 fn call_transform<'d>(
-    function: Function,
+    function: BuiltinFunction,
     evaluator: &mut Evaluator<'d, '_>,
     mut items: Vec<Value<'d>>,
     rest: &[Value<'d>],
-) -> CallResult<'d> {
+) -> FunctionCallResult<'d> {
     evaluator.charge_alloc(10 * items.len())?;
     Ok(Some(match (function, rest) {
-        (Function::Slice, [Value::Int(from), Value::Int(to)]) => slice(&items, *from, *to)?,
-        (Function::Flatten, []) => flatten(evaluator, &items, 1)?,
-        (Function::Flatten, [Value::Int(depth)]) => {
+        (BuiltinFunction::Slice, [Value::Int(from), Value::Int(to)]) => slice(&items, *from, *to)?,
+        (BuiltinFunction::Flatten, []) => flatten(evaluator, &items, 1)?,
+        (BuiltinFunction::Flatten, [Value::Int(depth)]) => {
             let negative = || Failure::Error("level must be non-negative".to_owned());
             flatten(evaluator, &items, u64::try_from(*depth).map_err(|_| negative())?)?
         }
-        (Function::Distinct, []) => distinct(evaluator, items)?,
-        (Function::Sort, []) => {
+        (BuiltinFunction::Distinct, []) => distinct(evaluator, items)?,
+        (BuiltinFunction::Sort, []) => {
             let keys = items.clone();
             sort_by_keys(evaluator, items, keys)?
         }
-        (Function::Reverse, []) => {
+        (BuiltinFunction::Reverse, []) => {
             items.reverse();
             Value::list(items)
         }

@@ -18,15 +18,15 @@ use crate::evaluate::{EvalResult, Evaluator, no_overload, value_size};
 use crate::value::Value;
 
 /// The result of a function call; `Ok(None)` if no overload matches the argument types.
-pub(crate) type CallResult<'d> = Result<Option<Value<'d>>, Failure>;
+pub(crate) type FunctionCallResult<'d> = Result<Option<Value<'d>>, Failure>;
 
 macro_rules! functions {
     ($($function:ident: $name:literal, $method:literal, [$($args:literal)|+];)+) => {
         /// A built-in CEL function. Several variants may share an implementation.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        pub(crate) enum Function { $($function),+ }
+        pub(crate) enum BuiltinFunction { $($function),+ }
 
-        impl Function {
+        impl BuiltinFunction {
             /// Every function with its name, whether it is a method, and its allowed argument counts.
             #[cfg(test)]
             pub(crate) const ALL: &[(Self, &str, bool, &[usize])] =
@@ -176,7 +176,7 @@ functions! {
     Error: "error", true, [1];
 }
 
-impl Function {
+impl BuiltinFunction {
     fn is_read_only(self) -> bool {
         matches!(self, Self::Matches | Self::MatchesOf | Self::Contains | Self::StartsWith | Self::EndsWith)
             || matches!(self, Self::IndexOf | Self::LastIndexOf | Self::IsSorted)
@@ -229,7 +229,7 @@ impl Function {
         evaluator: &mut Evaluator<'d, '_>,
         text: &str,
         rest: &[Value<'d>],
-    ) -> CallResult<'d> {
+    ) -> FunctionCallResult<'d> {
         if let Some(result) = text::call(self, evaluator, text, rest)? {
             return Ok(Some(result));
         }

@@ -5,25 +5,25 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 
-use super::{CallResult, Function, to_cel_int};
+use super::{BuiltinFunction, FunctionCallResult, to_cel_int};
 use crate::named_format::NamedFormat;
 use crate::url::Url;
 use crate::value::Value;
 
 /// Calls a function that parses a string as an IP address, CIDR, URL or format name.
-pub(super) fn call_on_string<'d>(function: Function, text: &str) -> CallResult<'d> {
+pub(super) fn call_on_string<'d>(function: BuiltinFunction, text: &str) -> FunctionCallResult<'d> {
     Ok(Some(match function {
-        Function::Ip => Value::Ip(parse_ip(text)?),
-        Function::IsIp => Value::Bool(parse_ip(text).is_ok()),
-        Function::IsCanonical => Value::Bool(parse_ip(text)?.to_string() == text),
-        Function::Cidr => Value::Cidr(parse_cidr(text).map_err(cidr_parse_error)?),
-        Function::IsCidr => Value::Bool(parse_cidr(text).is_ok()),
-        Function::Url => {
+        BuiltinFunction::Ip => Value::Ip(parse_ip(text)?),
+        BuiltinFunction::IsIp => Value::Bool(parse_ip(text).is_ok()),
+        BuiltinFunction::IsCanonical => Value::Bool(parse_ip(text)?.to_string() == text),
+        BuiltinFunction::Cidr => Value::Cidr(parse_cidr(text).map_err(cidr_parse_error)?),
+        BuiltinFunction::IsCidr => Value::Bool(parse_cidr(text).is_ok()),
+        BuiltinFunction::Url => {
             let failed = |reason| format!("URL parse error during conversion from string: {reason}");
             Value::Url(Arc::new(Url::parse(text).map_err(failed)?))
         }
-        Function::IsUrl => Value::Bool(Url::validate_request_uri(text).is_ok()),
-        Function::FormatNamed => {
+        BuiltinFunction::IsUrl => Value::Bool(Url::validate_request_uri(text).is_ok()),
+        BuiltinFunction::FormatNamed => {
             Value::Optional(NamedFormat::from_name(text).map(|format| Arc::new(Value::Format(format))))
         }
         _ => return Ok(None),
@@ -80,7 +80,7 @@ fn parse_cidr(text: &str) -> Result<IpNet, String> {
     if is_ipv4_mapped(address) { Err(ipv4_mapped_error(text)) } else { Ok(range) }
 }
 
-pub(super) fn call_on_ip<'d>(function: Function, address: IpAddr) -> Option<Value<'d>> {
+pub(super) fn call_on_ip<'d>(function: BuiltinFunction, address: IpAddr) -> Option<Value<'d>> {
     let first = match address {
         IpAddr::V4(address) => u16::from_be_bytes([address.octets()[0], address.octets()[1]]),
         IpAddr::V6(address) => address.segments()[0],
@@ -92,46 +92,50 @@ pub(super) fn call_on_ip<'d>(function: Function, address: IpAddr) -> Option<Valu
     let broadcast = matches!(address, IpAddr::V4(address) if address.is_broadcast());
     let special = address.is_unspecified() || address.is_loopback() || address.is_multicast();
     Some(match function {
-        Function::Family => Value::Int(if address.is_ipv4() { 4 } else { 6 }),
-        Function::IsUnspecified => Value::Bool(address.is_unspecified()),
-        Function::IsLoopback => Value::Bool(address.is_loopback()),
-        Function::IsLinkLocalMulticast => Value::Bool(match address {
+        BuiltinFunction::Family => Value::Int(if address.is_ipv4() { 4 } else { 6 }),
+        BuiltinFunction::IsUnspecified => Value::Bool(address.is_unspecified()),
+        BuiltinFunction::IsLoopback => Value::Bool(address.is_loopback()),
+        BuiltinFunction::IsLinkLocalMulticast => Value::Bool(match address {
             IpAddr::V4(address) => address.octets()[..3] == [224, 0, 0],
             IpAddr::V6(_) => first & 0xff0f == 0xff02,
         }),
-        Function::IsLinkLocalUnicast => Value::Bool(link_local),
-        Function::IsGlobalUnicast => Value::Bool(!special && !link_local && !broadcast),
-        Function::Size | Function::SizeOf => Value::Int(if address.is_ipv4() { 4 } else { 16 }),
+        BuiltinFunction::IsLinkLocalUnicast => Value::Bool(link_local),
+        BuiltinFunction::IsGlobalUnicast => Value::Bool(!special && !link_local && !broadcast),
+        BuiltinFunction::Size | BuiltinFunction::SizeOf => Value::Int(if address.is_ipv4() { 4 } else { 16 }),
         _ => return None,
     })
 }
 
-pub(super) fn call_on_cidr<'d>(function: Function, cidr: IpNet, rest: &[Value<'d>]) -> CallResult<'d> {
+pub(super) fn call_on_cidr<'d>(
+    function: BuiltinFunction,
+    cidr: IpNet,
+    rest: &[Value<'d>],
+) -> FunctionCallResult<'d> {
     Ok(Some(match (function, rest) {
-        (Function::ContainsIp, [Value::Ip(inner)]) => Value::Bool(cidr.contains(inner)),
-        (Function::ContainsIp, [Value::Text(inner)]) => Value::Bool(cidr.contains(&parse_ip(inner)?)),
-        (Function::ContainsCidr, [Value::Cidr(inner)]) => Value::Bool(cidr.contains(inner)),
-        (Function::ContainsCidr, [Value::Text(inner)]) => {
+        (BuiltinFunction::ContainsIp, [Value::Ip(inner)]) => Value::Bool(cidr.contains(inner)),
+        (BuiltinFunction::ContainsIp, [Value::Text(inner)]) => Value::Bool(cidr.contains(&parse_ip(inner)?)),
+        (BuiltinFunction::ContainsCidr, [Value::Cidr(inner)]) => Value::Bool(cidr.contains(inner)),
+        (BuiltinFunction::ContainsCidr, [Value::Text(inner)]) => {
             Value::Bool(cidr.contains(&parse_cidr(inner).map_err(cidr_parse_error)?))
         }
-        (Function::AddressOf, []) => Value::Ip(cidr.addr()),
-        (Function::Masked, []) => Value::Cidr(cidr.trunc()),
-        (Function::PrefixLength, []) => Value::Int(i64::from(cidr.prefix_len())),
-        (Function::Size | Function::SizeOf, []) => {
+        (BuiltinFunction::AddressOf, []) => Value::Ip(cidr.addr()),
+        (BuiltinFunction::Masked, []) => Value::Cidr(cidr.trunc()),
+        (BuiltinFunction::PrefixLength, []) => Value::Int(i64::from(cidr.prefix_len())),
+        (BuiltinFunction::Size | BuiltinFunction::SizeOf, []) => {
             Value::Int(to_cel_int(usize::from(cidr.prefix_len()).div_ceil(8)))
         }
         _ => return Ok(None),
     }))
 }
 
-pub(super) fn call_on_url<'d>(function: Function, url: &Url) -> Option<Value<'d>> {
+pub(super) fn call_on_url<'d>(function: BuiltinFunction, url: &Url) -> Option<Value<'d>> {
     Some(match function {
-        Function::GetScheme => Value::text(url.scheme.as_str()),
-        Function::GetHost => Value::text(url.host.as_str()),
-        Function::GetHostname => Value::text(url.hostname()),
-        Function::GetPort => Value::text(url.port()),
-        Function::GetEscapedPath => Value::text(url.path.as_str()),
-        Function::GetQuery => {
+        BuiltinFunction::GetScheme => Value::text(url.scheme.as_str()),
+        BuiltinFunction::GetHost => Value::text(url.host.as_str()),
+        BuiltinFunction::GetHostname => Value::text(url.hostname()),
+        BuiltinFunction::GetPort => Value::text(url.port()),
+        BuiltinFunction::GetEscapedPath => Value::text(url.path.as_str()),
+        BuiltinFunction::GetQuery => {
             let entry = |(key, values): (String, Vec<String>)| {
                 (Value::text(key), Value::list(values.into_iter().map(Value::text).collect()))
             };

@@ -5,41 +5,49 @@ use std::sync::Arc;
 
 use kube_api_values::quantity::Quantity;
 
-use super::{CallResult, Function};
+use super::{BuiltinFunction, FunctionCallResult};
 use crate::error::Failure;
-use crate::semver::Version;
+use crate::semver::SemanticVersion;
 use crate::value::Value;
 
 /// The quantity `1` in nano-units, in which quantities are stored.
 const NANOS_PER_UNIT: i128 = 1_000_000_000;
 
 /// Calls a function that parses a string as a quantity or a semantic version.
-pub(super) fn call_on_string<'d>(function: Function, text: &str, rest: &[Value<'d>]) -> CallResult<'d> {
+pub(super) fn call_on_string<'d>(
+    function: BuiltinFunction,
+    text: &str,
+    rest: &[Value<'d>],
+) -> FunctionCallResult<'d> {
     let version = || match rest {
-        [Value::Bool(true)] => Some(Version::parse_normalized(text)),
-        [] | [Value::Bool(false)] => Some(Version::parse(text)),
+        [Value::Bool(true)] => Some(SemanticVersion::parse_normalized(text)),
+        [] | [Value::Bool(false)] => Some(SemanticVersion::parse(text)),
         _ => None,
     };
     Ok(match function {
-        Function::Quantity => {
+        BuiltinFunction::Quantity => {
             let quantity = text.parse::<Quantity>().map_err(|error| Failure::Error(error.to_string()))?;
             Some(Value::Quantity(quantity.nanos()))
         }
-        Function::IsQuantity => Some(Value::Bool(text.parse::<Quantity>().is_ok())),
-        Function::Semver => match version() {
+        BuiltinFunction::IsQuantity => Some(Value::Bool(text.parse::<Quantity>().is_ok())),
+        BuiltinFunction::Semver => match version() {
             Some(version) => Some(Value::Version(Arc::new(version?))),
             None => None,
         },
-        Function::IsSemver => version().map(|version| Value::Bool(version.is_ok())),
+        BuiltinFunction::IsSemver => version().map(|version| Value::Bool(version.is_ok())),
         _ => None,
     })
 }
 
-pub(super) fn call_on_quantity<'d>(function: Function, amount: i128, rest: &[Value<'d>]) -> CallResult<'d> {
+pub(super) fn call_on_quantity<'d>(
+    function: BuiltinFunction,
+    amount: i128,
+    rest: &[Value<'d>],
+) -> FunctionCallResult<'d> {
     let other = match rest {
         [] => 0,
         [Value::Quantity(other)] => *other,
-        [Value::Int(other)] if matches!(function, Function::Add | Function::Sub) => {
+        [Value::Int(other)] if matches!(function, BuiltinFunction::Add | BuiltinFunction::Sub) => {
             i128::from(*other) * NANOS_PER_UNIT
         }
         _ => return Ok(None),
@@ -48,37 +56,37 @@ pub(super) fn call_on_quantity<'d>(function: Function, amount: i128, rest: &[Val
         (amount % NANOS_PER_UNIT == 0).then(|| i64::try_from(amount / NANOS_PER_UNIT).ok()).flatten();
     let overflow = || Failure::Error("quantity overflow".to_owned());
     Ok(Some(match function {
-        Function::CompareTo => Value::Int(ordering_to_int(amount.cmp(&other))),
-        Function::IsGreaterThan => Value::Bool(amount > other),
-        Function::IsLessThan => Value::Bool(amount < other),
-        Function::Add => Value::Quantity(amount.checked_add(other).ok_or_else(overflow)?),
-        Function::Sub => Value::Quantity(amount.checked_sub(other).ok_or_else(overflow)?),
-        Function::Sign | Function::SignOf => Value::Int(ordering_to_int(amount.cmp(&0))),
-        Function::IsInteger => Value::Bool(integer.is_some()),
-        Function::AsInteger => {
+        BuiltinFunction::CompareTo => Value::Int(ordering_to_int(amount.cmp(&other))),
+        BuiltinFunction::IsGreaterThan => Value::Bool(amount > other),
+        BuiltinFunction::IsLessThan => Value::Bool(amount < other),
+        BuiltinFunction::Add => Value::Quantity(amount.checked_add(other).ok_or_else(overflow)?),
+        BuiltinFunction::Sub => Value::Quantity(amount.checked_sub(other).ok_or_else(overflow)?),
+        BuiltinFunction::Sign | BuiltinFunction::SignOf => Value::Int(ordering_to_int(amount.cmp(&0))),
+        BuiltinFunction::IsInteger => Value::Bool(integer.is_some()),
+        BuiltinFunction::AsInteger => {
             let none = || Failure::Error("cannot convert value to integer".to_owned());
             Value::Int(integer.ok_or_else(none)?)
         }
-        Function::AsApproximateFloat => Value::Double(to_approximate_float(amount)),
+        BuiltinFunction::AsApproximateFloat => Value::Double(to_approximate_float(amount)),
         _ => return Ok(None),
     }))
 }
 
 pub(super) fn call_on_semver<'d>(
-    function: Function,
-    version: &Version,
+    function: BuiltinFunction,
+    version: &SemanticVersion,
     rest: &[Value<'d>],
 ) -> Option<Value<'d>> {
     let number = |index: usize| Value::Int(i64::try_from(version.numbers[index]).unwrap_or(i64::MAX));
     match (function, rest) {
-        (Function::Major, []) => Some(number(0)),
-        (Function::Minor, []) => Some(number(1)),
-        (Function::Patch, []) => Some(number(2)),
-        (Function::CompareTo, [Value::Version(other)]) => {
+        (BuiltinFunction::Major, []) => Some(number(0)),
+        (BuiltinFunction::Minor, []) => Some(number(1)),
+        (BuiltinFunction::Patch, []) => Some(number(2)),
+        (BuiltinFunction::CompareTo, [Value::Version(other)]) => {
             Some(Value::Int(ordering_to_int(version.cmp(other))))
         }
-        (Function::IsGreaterThan, [Value::Version(other)]) => Some(Value::Bool(version > &**other)),
-        (Function::IsLessThan, [Value::Version(other)]) => Some(Value::Bool(version < &**other)),
+        (BuiltinFunction::IsGreaterThan, [Value::Version(other)]) => Some(Value::Bool(version > &**other)),
+        (BuiltinFunction::IsLessThan, [Value::Version(other)]) => Some(Value::Bool(version < &**other)),
         _ => None,
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kube_api_compat::regexp::Regex;
 
-use super::{CallResult, Function};
+use super::{BuiltinFunction, FunctionCallResult};
 use crate::cost;
 use crate::error::Failure;
 use crate::evaluate::Evaluator;
@@ -34,24 +34,28 @@ fn compile_and_charge(
 
 /// Calls `matches`, `find` or `findAll` on a string.
 pub(super) fn call<'d>(
-    function: Function,
+    function: BuiltinFunction,
     evaluator: &mut Evaluator<'d, '_>,
     text: &str,
     rest: &[Value<'d>],
-) -> CallResult<'d> {
+) -> FunctionCallResult<'d> {
     let (pattern, limit) = match (function, rest) {
-        (Function::Matches | Function::MatchesOf | Function::Find | Function::FindAll, [pattern]) => {
-            (pattern, usize::MAX)
-        }
-        (Function::FindAll, [pattern, Value::Int(limit)]) => {
+        (
+            BuiltinFunction::Matches
+            | BuiltinFunction::MatchesOf
+            | BuiltinFunction::Find
+            | BuiltinFunction::FindAll,
+            [pattern],
+        ) => (pattern, usize::MAX),
+        (BuiltinFunction::FindAll, [pattern, Value::Int(limit)]) => {
             (pattern, usize::try_from(*limit).unwrap_or(usize::MAX))
         }
         _ => return Ok(None),
     };
     let Some(regex) = compile_and_charge(evaluator, text, pattern)? else { return Ok(None) };
     Ok(Some(match function {
-        Function::Find => Value::text(regex.find_all(text, 1).concat()),
-        Function::FindAll => {
+        BuiltinFunction::Find => Value::text(regex.find_all(text, 1).concat()),
+        BuiltinFunction::FindAll => {
             let found = regex.find_all(text, limit);
             evaluator.charge_alloc(10 * found.len())?;
             Value::list(found.into_iter().map(Value::text).collect())

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{CallResult, Function, regex, to_cel_int};
+use super::{BuiltinFunction, FunctionCallResult, regex, to_cel_int};
 use crate::error::Failure;
 use crate::evaluate::Evaluator;
 use crate::format::{format as formatted, quote};
@@ -10,36 +10,42 @@ use crate::named_format::NamedFormat;
 use crate::value::Value;
 
 pub(super) fn call<'d>(
-    function: Function,
+    function: BuiltinFunction,
     evaluator: &mut Evaluator<'d, '_>,
     text: &str,
     rest: &[Value<'d>],
-) -> CallResult<'d> {
+) -> FunctionCallResult<'d> {
     Ok(Some(match (function, rest) {
-        (Function::Size | Function::SizeOf, []) => Value::Int(to_cel_int(text.chars().count())),
-        (Function::LowerAscii, []) => Value::text(text.to_ascii_lowercase()),
-        (Function::UpperAscii, []) => Value::text(text.to_ascii_uppercase()),
-        (Function::Trim, []) => Value::text(text.trim()),
-        (Function::Quote, []) => Value::text(quote(text)),
-        (Function::Contains, [Value::Text(other)]) => Value::Bool(text.contains(&**other)),
-        (Function::StartsWith, [Value::Text(other)]) => Value::Bool(text.starts_with(&**other)),
-        (Function::EndsWith, [Value::Text(other)]) => Value::Bool(text.ends_with(&**other)),
-        (Function::Split, [Value::Text(at)]) => split(evaluator, text, at, -1)?,
-        (Function::Split, [Value::Text(at), Value::Int(limit)]) => split(evaluator, text, at, *limit)?,
-        (Function::Replace, [Value::Text(from), Value::Text(to)]) => {
+        (BuiltinFunction::Size | BuiltinFunction::SizeOf, []) => Value::Int(to_cel_int(text.chars().count())),
+        (BuiltinFunction::LowerAscii, []) => Value::text(text.to_ascii_lowercase()),
+        (BuiltinFunction::UpperAscii, []) => Value::text(text.to_ascii_uppercase()),
+        (BuiltinFunction::Trim, []) => Value::text(text.trim()),
+        (BuiltinFunction::Quote, []) => Value::text(quote(text)),
+        (BuiltinFunction::Contains, [Value::Text(other)]) => Value::Bool(text.contains(&**other)),
+        (BuiltinFunction::StartsWith, [Value::Text(other)]) => Value::Bool(text.starts_with(&**other)),
+        (BuiltinFunction::EndsWith, [Value::Text(other)]) => Value::Bool(text.ends_with(&**other)),
+        (BuiltinFunction::Split, [Value::Text(at)]) => split(evaluator, text, at, -1)?,
+        (BuiltinFunction::Split, [Value::Text(at), Value::Int(limit)]) => split(evaluator, text, at, *limit)?,
+        (BuiltinFunction::Replace, [Value::Text(from), Value::Text(to)]) => {
             replace(evaluator, text, from, to, None)?
         }
-        (Function::Replace, [Value::Text(from), Value::Text(to), Value::Int(times)]) => {
+        (BuiltinFunction::Replace, [Value::Text(from), Value::Text(to), Value::Int(times)]) => {
             replace(evaluator, text, from, to, usize::try_from(*times).ok())?
         }
-        (Function::Format, [values]) if values.is_list() => {
+        (BuiltinFunction::Format, [values]) if values.is_list() => {
             let values = values.elements().unwrap_or_default();
             // A formatted number may have up to 100 digits.
             evaluator.charge_alloc(text.len().saturating_add(values.len().saturating_mul(100)))?;
             Value::text(formatted(text, &values)?)
         }
-        (Function::EscapeKey, []) => Value::text(text.replace('~', "~0").replace('/', "~1")),
-        (Function::Substring | Function::CharAt | Function::IndexOf | Function::LastIndexOf, _) => {
+        (BuiltinFunction::EscapeKey, []) => Value::text(text.replace('~', "~0").replace('/', "~1")),
+        (
+            BuiltinFunction::Substring
+            | BuiltinFunction::CharAt
+            | BuiltinFunction::IndexOf
+            | BuiltinFunction::LastIndexOf,
+            _,
+        ) => {
             return call_with_indices(function, text, rest);
         }
         _ => return regex::call(function, evaluator, text, rest),
@@ -47,31 +53,35 @@ pub(super) fn call<'d>(
 }
 
 /// Calls a string function that uses character indices: `indexOf`, `lastIndexOf`, `substring` or `charAt`.
-fn call_with_indices<'d>(function: Function, text: &str, rest: &[Value<'d>]) -> CallResult<'d> {
+fn call_with_indices<'d>(
+    function: BuiltinFunction,
+    text: &str,
+    rest: &[Value<'d>],
+) -> FunctionCallResult<'d> {
     let count = || text.chars().count();
     let part =
         |from: usize, to: usize| Value::text(text.chars().skip(from).take(to - from).collect::<String>());
     Ok(Some(match (function, rest) {
-        (Function::IndexOf, [Value::Text(part)]) => Value::Int(index_of(text, part, 0)?),
-        (Function::IndexOf, [Value::Text(part), Value::Int(from)]) => {
+        (BuiltinFunction::IndexOf, [Value::Text(part)]) => Value::Int(index_of(text, part, 0)?),
+        (BuiltinFunction::IndexOf, [Value::Text(part), Value::Int(from)]) => {
             Value::Int(index_of(text, part, *from)?)
         }
-        (Function::LastIndexOf, [Value::Text(part)]) => {
+        (BuiltinFunction::LastIndexOf, [Value::Text(part)]) => {
             let last = if part.is_empty() { to_cel_int(count()) } else { to_cel_int(count()) - 1 };
             Value::Int(if text.len() < part.len() { -1 } else { last_index_of(text, part, last)? })
         }
-        (Function::LastIndexOf, [Value::Text(part), Value::Int(to)]) => {
+        (BuiltinFunction::LastIndexOf, [Value::Text(part), Value::Int(to)]) => {
             Value::Int(last_index_of(text, part, *to)?)
         }
-        (Function::Substring, [Value::Int(from)]) => part(checked_index(*from, count())?, count()),
-        (Function::Substring, [Value::Int(from), Value::Int(to)]) => {
+        (BuiltinFunction::Substring, [Value::Int(from)]) => part(checked_index(*from, count())?, count()),
+        (BuiltinFunction::Substring, [Value::Int(from), Value::Int(to)]) => {
             if from > to {
                 let text = format!("invalid substring range. start: {from}, end: {to}");
                 return Err(text.into());
             }
             part(checked_index(*from, count())?, checked_index(*to, count())?)
         }
-        (Function::CharAt, [Value::Int(at)]) => {
+        (BuiltinFunction::CharAt, [Value::Int(at)]) => {
             let at = checked_index(*at, count())?;
             part(at, at + 1)
         }
@@ -82,11 +92,11 @@ fn call_with_indices<'d>(function: Function, text: &str, rest: &[Value<'d>]) -> 
 /// Implements `validate` on a named format: an optional list of error messages, which is absent if the string
 /// is valid.
 pub(super) fn validate_format<'d>(
-    function: Function,
+    function: BuiltinFunction,
     format: NamedFormat,
     rest: &[Value<'d>],
 ) -> Option<Value<'d>> {
-    let (Function::Validate, [Value::Text(text)]) = (function, rest) else { return None };
+    let (BuiltinFunction::Validate, [Value::Text(text)]) = (function, rest) else { return None };
     let errors: Vec<_> = format.validate(text).into_iter().map(Value::text).collect();
     Some(Value::Optional((!errors.is_empty()).then(|| Arc::new(Value::list(errors)))))
 }

@@ -1,15 +1,15 @@
 //! CEL functions on timestamps and durations.
 
-use super::{CallResult, Function};
+use super::{BuiltinFunction, FunctionCallResult};
 use crate::timestamp::CelTimestamp;
 use crate::value::Value;
 
-pub(super) fn call_on_duration<'d>(function: Function, nanos: i64) -> Option<Value<'d>> {
+pub(super) fn call_on_duration<'d>(function: BuiltinFunction, nanos: i64) -> Option<Value<'d>> {
     let unit = match function {
-        Function::GetMilliseconds => 1_000_000,
-        Function::GetSeconds => 1_000_000_000,
-        Function::GetMinutes => 60_000_000_000,
-        Function::GetHours => 3_600_000_000_000,
+        BuiltinFunction::GetMilliseconds => 1_000_000,
+        BuiltinFunction::GetSeconds => 1_000_000_000,
+        BuiltinFunction::GetMinutes => 60_000_000_000,
+        BuiltinFunction::GetHours => 3_600_000_000_000,
         _ => return None,
     };
     Some(Value::Int(nanos / unit))
@@ -17,10 +17,10 @@ pub(super) fn call_on_duration<'d>(function: Function, nanos: i64) -> Option<Val
 
 /// Calls a date or time accessor on a timestamp. Days and months are zero-based, except for `getDate`.
 pub(super) fn call_on_timestamp<'d>(
-    function: Function,
+    function: BuiltinFunction,
     timestamp: CelTimestamp,
     rest: &[Value<'d>],
-) -> CallResult<'d> {
+) -> FunctionCallResult<'d> {
     let zone = match rest {
         [] => None,
         [Value::Text(zone)] => Some(&**zone),
@@ -28,16 +28,16 @@ pub(super) fn call_on_timestamp<'d>(
     };
     let local = timestamp.in_time_zone(zone)?;
     Ok(Some(Value::Int(match function {
-        Function::GetFullYear => i64::from(local.year()),
-        Function::GetMonth => i64::from(local.month()) - 1,
-        Function::GetDayOfYear => i64::from(local.day_of_year()) - 1,
-        Function::GetDayOfMonth => i64::from(local.day()) - 1,
-        Function::GetDate => i64::from(local.day()),
-        Function::GetDayOfWeek => i64::from(local.weekday().to_sunday_zero_offset()),
-        Function::GetHours => i64::from(local.hour()),
-        Function::GetMinutes => i64::from(local.minute()),
-        Function::GetSeconds => i64::from(local.second()),
-        Function::GetMilliseconds => i64::from(local.millisecond()),
+        BuiltinFunction::GetFullYear => i64::from(local.year()),
+        BuiltinFunction::GetMonth => i64::from(local.month()) - 1,
+        BuiltinFunction::GetDayOfYear => i64::from(local.day_of_year()) - 1,
+        BuiltinFunction::GetDayOfMonth => i64::from(local.day()) - 1,
+        BuiltinFunction::GetDate => i64::from(local.day()),
+        BuiltinFunction::GetDayOfWeek => i64::from(local.weekday().to_sunday_zero_offset()),
+        BuiltinFunction::GetHours => i64::from(local.hour()),
+        BuiltinFunction::GetMinutes => i64::from(local.minute()),
+        BuiltinFunction::GetSeconds => i64::from(local.second()),
+        BuiltinFunction::GetMilliseconds => i64::from(local.millisecond()),
         _ => return Ok(None),
     })))
 }

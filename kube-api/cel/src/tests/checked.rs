@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::functions::Function;
+use crate::functions::BuiltinFunction;
 use crate::{Environment, Scope, Type, Value, signatures};
 
 fn environment() -> Environment {
@@ -79,7 +79,7 @@ fn type_checker_infers_result_types() {
 
 #[test]
 fn every_function_has_type_signatures() {
-    for (function, name, method, counts) in Function::ALL {
+    for (function, name, method, counts) in BuiltinFunction::ALL {
         let name = format!("{}{name}", if *method { "." } else { "" });
         for count in *counts {
             let args = vec![Type::dynamic(); *count];
@@ -157,7 +157,7 @@ fn cel_edge_cases_match_upstream() {
 }
 
 #[test]
-fn runtime_cost_allows_data_near_upstream_limit() {
+fn runtime_cost_limit_accepts_data_near_upstream_limit() {
     let name = |at| format!("some-name-{at}.example.com");
     let objects = |count| (0..count).map(|at| json!({"name": name(at), "port": at})).collect();
     let names = |count| (0..count).map(name).collect();

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 
-/// Smaller differences are ignored as jitter from reading the two clocks one after the other.
+/// Differences between the wall clock and the monotonic clock below this threshold are ignored as jitter from
+/// reading the two one after the other.
 const MAX_JITTER: SignedDuration = SignedDuration::from_millis(5);
 /// A reading of both clocks that takes longer than this was preempted, and is retried.
 const MAX_READ_TIME: Duration = Duration::from_millis(1);

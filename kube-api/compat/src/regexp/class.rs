@@ -3,7 +3,7 @@
 use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, HirKind};
 
 use super::Error;
-use super::cursor::Cursor;
+use super::cursor::PatternCursor;
 
 const BAD_RANGE: &str = "invalid character class range";
 
@@ -55,7 +55,7 @@ impl CaseSensitivity {
     }
 }
 
-impl Cursor<'_> {
+impl PatternCursor<'_> {
     /// Parses a bracketed class, starting at its `[`.
     pub(super) fn parse_bracketed_class(&mut self, case: CaseSensitivity) -> Result<ClassUnicode, Error> {
         let whole = self.rest;

@@ -3,11 +3,11 @@
 use super::Error;
 
 #[derive(Clone, Copy)]
-pub(super) struct Cursor<'p> {
+pub(super) struct PatternCursor<'p> {
     pub(super) rest: &'p str,
 }
 
-impl<'p> Cursor<'p> {
+impl<'p> PatternCursor<'p> {
     pub(super) fn next(&mut self) -> Option<char> {
         let mut chars = self.rest.chars();
         let char = chars.next();

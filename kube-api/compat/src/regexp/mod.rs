@@ -56,7 +56,7 @@ impl Regex {
     /// Parses a pattern.
     ///
     /// # Errors
-    /// If the pattern is malformed or exceeds the size or nesting limit.
+    /// Fails if the pattern is malformed or exceeds the size or nesting limit.
     pub fn new(pattern: &str) -> Result<Self, Error> {
         let (piece, names) = parser::parse(pattern)?;
         let alphabet = ReducedAlphabet::from_hir(&piece.hir)

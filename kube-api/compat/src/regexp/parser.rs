@@ -6,7 +6,7 @@ use regex_syntax::hir::{ClassUnicode, Hir, Look};
 
 use super::Error;
 use super::class::CaseSensitivity;
-use super::cursor::Cursor;
+use super::cursor::PatternCursor;
 use super::subexpression::{MAX_HEIGHT, MAX_REPEAT, MAX_SIZE, Subexpression, TOO_LARGE};
 
 /// The maximum total number of ranges in a pattern's classes: `\pL` takes three bytes but has 700 ranges.
@@ -16,7 +16,7 @@ const ASSERTIONS: [(&str, Look); 4] =
     [(r"\A", Look::Start), (r"\z", Look::End), (r"\b", Look::WordAscii), (r"\B", Look::WordAsciiNegate)];
 
 #[derive(Clone, Copy, Default)]
-struct Flags {
+struct RegexFlags {
     case: CaseSensitivity,
     multi_line: bool,
     dot_all: bool,
@@ -25,14 +25,14 @@ struct Flags {
 
 /// A regex group whose closing parenthesis has not been parsed yet.
 #[derive(Default)]
-struct OpenGroup {
-    flags: Flags,
+struct UnclosedGroup {
+    flags: RegexFlags,
     capture: Option<u32>,
     alternatives: Vec<Subexpression>,
     sequence: Vec<Subexpression>,
 }
 
-impl OpenGroup {
+impl UnclosedGroup {
     fn end_alternative(&mut self) {
         self.alternatives.push(Subexpression::join(take(&mut self.sequence), Hir::concat));
     }
@@ -44,19 +44,19 @@ impl OpenGroup {
     }
 }
 
-struct Parser<'p> {
+struct RegexParser<'p> {
     pattern: &'p str,
-    cursor: Cursor<'p>,
-    group: OpenGroup,
-    outer: Vec<OpenGroup>,
+    cursor: PatternCursor<'p>,
+    group: UnclosedGroup,
+    outer: Vec<UnclosedGroup>,
     names: Vec<String>,
     ranges: usize,
 }
 
 /// Parses a pattern, and returns its syntax tree and the names of its capture groups.
 pub(super) fn parse(pattern: &str) -> Result<(Subexpression, Vec<String>), Error> {
-    let (cursor, group) = (Cursor { rest: pattern }, OpenGroup::default());
-    let mut parser = Parser { pattern, cursor, group, outer: Vec::new(), names: Vec::new(), ranges: 0 };
+    let (cursor, group) = (PatternCursor { rest: pattern }, UnclosedGroup::default());
+    let mut parser = RegexParser { pattern, cursor, group, outer: Vec::new(), names: Vec::new(), ranges: 0 };
     parser.check_size(pattern.len() <= MAX_SIZE)?;
     while !parser.cursor.rest.is_empty() {
         parser.parse_token()?;
@@ -69,7 +69,7 @@ pub(super) fn parse(pattern: &str) -> Result<(Subexpression, Vec<String>), Error
     Ok((piece, parser.names))
 }
 
-impl Parser<'_> {
+impl RegexParser<'_> {
     fn check_size(&self, within_limit: bool) -> Result<(), Error> {
         if within_limit { Ok(()) } else { Err(Error::new(TOO_LARGE, self.pattern)) }
     }
@@ -148,8 +148,8 @@ impl Parser<'_> {
     fn apply_repetition(
         &mut self,
         (min, max): (u32, Option<u32>),
-        start: Cursor<'_>,
-        before: Option<Cursor<'_>>,
+        start: PatternCursor<'_>,
+        before: Option<PatternCursor<'_>>,
     ) -> Result<(), Error> {
         if max.unwrap_or(min) > MAX_REPEAT || max.is_some_and(|max| max < min) {
             return Err(self.cursor.error("invalid repeat count", start));
@@ -171,7 +171,7 @@ impl Parser<'_> {
     }
 
     /// Parses the start of a group, after its opening parenthesis.
-    fn parse_group_start(&mut self, start: Cursor<'_>) -> Result<(), Error> {
+    fn parse_group_start(&mut self, start: PatternCursor<'_>) -> Result<(), Error> {
         let name = if self.cursor.eat("?P<") || self.cursor.eat("?<") {
             let name =
                 self.cursor.take_until(">").ok_or_else(|| Error::new("invalid named capture", start.rest))?;
@@ -191,8 +191,9 @@ impl Parser<'_> {
         Ok(())
     }
 
-    fn enter_group(&mut self, flags: Flags, capture: Option<u32>) {
-        self.outer.push(replace(&mut self.group, OpenGroup { flags, capture, ..OpenGroup::default() }));
+    fn enter_group(&mut self, flags: RegexFlags, capture: Option<u32>) {
+        self.outer
+            .push(replace(&mut self.group, UnclosedGroup { flags, capture, ..UnclosedGroup::default() }));
     }
 
     /// Parses the flags in `(?i-s)` or `(?i-s:`, after the `?`.

@@ -4,39 +4,39 @@ use serde::de::value::{MapAccessDeserializer, MapDeserializer, SeqDeserializer};
 use serde::de::{Deserializer, IntoDeserializer, Visitor};
 
 use super::Error;
-use super::node::{Kind, Node, dedup_keys};
+use super::node::{YamlNode, YamlNodeKind, dedup_keys};
 use super::scalar::Scalar;
 
-impl Node {
+impl YamlNode {
     /// Attaches this node's line to an error, unless a child node has already set the line.
     fn with_line<T>(&self, result: Result<T, Error>) -> Result<T, Error> {
         result.map_err(|error| if error.line == 0 { Error { line: self.line, ..error } } else { error })
     }
 
-    fn items(&self) -> Option<&[Node]> {
+    fn items(&self) -> Option<&[YamlNode]> {
         match &self.kind {
-            Kind::Null => Some(&[]),
-            Kind::List(items) => Some(items),
+            YamlNodeKind::Null => Some(&[]),
+            YamlNodeKind::List(items) => Some(items),
             _ => None,
         }
     }
 
-    fn entries(&self) -> Option<&[(Node, Node)]> {
+    fn entries(&self) -> Option<&[(YamlNode, YamlNode)]> {
         match &self.kind {
-            Kind::Null => Some(&[]),
-            Kind::Map(entries) => Some(entries),
+            YamlNodeKind::Null => Some(&[]),
+            YamlNodeKind::Map(entries) => Some(entries),
             _ => None,
         }
     }
 }
 
 fn map_deserializer<'de>(
-    entries: impl IntoIterator<Item = &'de (Node, Node)>,
-) -> MapDeserializer<'de, impl Iterator<Item = (&'de Node, &'de Node)>, Error> {
+    entries: impl IntoIterator<Item = &'de (YamlNode, YamlNode)>,
+) -> MapDeserializer<'de, impl Iterator<Item = (&'de YamlNode, &'de YamlNode)>, Error> {
     MapDeserializer::new(entries.into_iter().map(|(key, value)| (key, value)))
 }
 
-impl<'de> IntoDeserializer<'de, Error> for &'de Node {
+impl<'de> IntoDeserializer<'de, Error> for &'de YamlNode {
     type Deserializer = Self;
 
     fn into_deserializer(self) -> Self {
@@ -44,26 +44,28 @@ impl<'de> IntoDeserializer<'de, Error> for &'de Node {
     }
 }
 
-impl<'de> Deserializer<'de> for &'de Node {
+impl<'de> Deserializer<'de> for &'de YamlNode {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         self.with_line(match &self.kind {
-            Kind::Null => visitor.visit_unit(),
-            Kind::Scalar(text, Scalar::Text | Scalar::Merge) => visitor.visit_str(text),
-            Kind::Scalar(_, Scalar::Bool(value)) => visitor.visit_bool(*value),
-            Kind::Scalar(_, Scalar::Int(value)) => visitor.visit_i64(*value),
-            Kind::Scalar(_, Scalar::Uint(value)) => visitor.visit_u64(*value),
-            Kind::Scalar(_, Scalar::Float(value)) if value.is_finite() => visitor.visit_f64(*value),
-            Kind::Scalar(text, Scalar::Float(_)) => Err(Error::new(0, format!("unsupported value: {text}"))),
-            Kind::List(items) => SeqDeserializer::new(items.iter()).deserialize_any(visitor),
-            Kind::Map(entries) => visitor.visit_map(map_deserializer(entries.iter())),
+            YamlNodeKind::Null => visitor.visit_unit(),
+            YamlNodeKind::Scalar(text, Scalar::Text | Scalar::Merge) => visitor.visit_str(text),
+            YamlNodeKind::Scalar(_, Scalar::Bool(value)) => visitor.visit_bool(*value),
+            YamlNodeKind::Scalar(_, Scalar::Int(value)) => visitor.visit_i64(*value),
+            YamlNodeKind::Scalar(_, Scalar::Uint(value)) => visitor.visit_u64(*value),
+            YamlNodeKind::Scalar(_, Scalar::Float(value)) if value.is_finite() => visitor.visit_f64(*value),
+            YamlNodeKind::Scalar(text, Scalar::Float(_)) => {
+                Err(Error::new(0, format!("unsupported value: {text}")))
+            }
+            YamlNodeKind::List(items) => SeqDeserializer::new(items.iter()).deserialize_any(visitor),
+            YamlNodeKind::Map(entries) => visitor.visit_map(map_deserializer(entries.iter())),
         })
     }
 
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         match &self.kind {
-            Kind::Null | Kind::Scalar(..) => self.with_line(visitor.visit_str(self.text())),
+            YamlNodeKind::Null | YamlNodeKind::Scalar(..) => self.with_line(visitor.visit_str(self.text())),
             _ => self.deserialize_any(visitor),
         }
     }
@@ -99,13 +101,14 @@ impl<'de> Deserializer<'de> for &'de Node {
         visitor: V,
     ) -> Result<V::Value, Error> {
         let Some(entries) = self.entries() else { return self.deserialize_any(visitor) };
-        let is_given = |(key, value): &&(Node, Node)| !value.is_null() || !fields.contains(&key.text());
+        let is_given =
+            |(key, value): &&(YamlNode, YamlNode)| !value.is_null() || !fields.contains(&key.text());
         self.with_line(visitor.visit_map(map_deserializer(dedup_keys(entries).into_iter().filter(is_given))))
     }
 
     fn deserialize_enum<V: Visitor<'de>>(self, _: &str, _: &[&str], visitor: V) -> Result<V::Value, Error> {
         self.with_line(match &self.kind {
-            Kind::Map(entries) => {
+            YamlNodeKind::Map(entries) => {
                 visitor.visit_enum(MapAccessDeserializer::new(map_deserializer(entries.iter())))
             }
             _ => visitor.visit_enum(self.text().into_deserializer()),

@@ -3,7 +3,7 @@
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::node::{Kind, Node, dedup_keys};
+use super::node::{YamlNode, YamlNodeKind, dedup_keys};
 use super::{Document, Error};
 
 impl Document {
@@ -12,7 +12,7 @@ impl Document {
     /// deserializer.
     ///
     /// # Errors
-    /// If the document does not match `T`. The error includes the line number.
+    /// Fails if the document does not match `T`. The error includes the line number.
     pub fn decode_as_json<T: DeserializeOwned>(&self) -> Result<T, Error> {
         let mut writer = JsonWriter { text: String::new(), line: 1 };
         writer.write_node(&self.root)?;
@@ -30,12 +30,12 @@ struct JsonWriter {
 }
 
 impl JsonWriter {
-    fn write_node(&mut self, node: &Node) -> Result<(), Error> {
+    fn write_node(&mut self, node: &YamlNode) -> Result<(), Error> {
         self.text.extend((self.line..node.line).map(|_| '\n'));
         self.line = self.line.max(node.line);
         match &node.kind {
-            Kind::List(items) => self.write_collection(['[', ']'], items.iter(), Self::write_node),
-            Kind::Map(entries) => {
+            YamlNodeKind::List(items) => self.write_collection(['[', ']'], items.iter(), Self::write_node),
+            YamlNodeKind::Map(entries) => {
                 self.write_collection(['{', '}'], dedup_keys(entries), |this, (key, value)| {
                     this.write_node(key)?;
                     this.text.push(':');

@@ -24,12 +24,12 @@ use std::fmt;
 
 use serde::de::{DeserializeOwned, Deserializer};
 
-use node::Node;
+use node::YamlNode;
 
 /// Deserializes the first document of a configuration file, rejecting duplicate keys. Empty input is `null`.
 ///
 /// # Errors
-/// If the document is malformed or does not match `T`.
+/// Fails if the document is malformed or does not match `T`.
 pub fn from_str<T: DeserializeOwned>(text: &str) -> Result<T, Error> {
     Document::parse(text)?.strict()?.decode()
 }
@@ -37,7 +37,7 @@ pub fn from_str<T: DeserializeOwned>(text: &str) -> Result<T, Error> {
 /// Deserializes all non-empty documents. For duplicate keys, the last value wins.
 ///
 /// # Errors
-/// If a document is malformed or does not match `T`.
+/// Fails if a document is malformed or does not match `T`.
 pub fn documents<T: DeserializeOwned>(text: &str) -> Result<Vec<T>, Error> {
     Document::all(text)?.iter().map(Document::decode).collect()
 }
@@ -45,7 +45,7 @@ pub fn documents<T: DeserializeOwned>(text: &str) -> Result<Vec<T>, Error> {
 /// A parsed YAML document, with the line number of each value.
 #[derive(Debug, Clone, Default)]
 pub struct Document {
-    root: Node,
+    root: YamlNode,
     duplicate_key_error: Option<Error>,
 }
 
@@ -53,15 +53,15 @@ impl Document {
     /// Parses the first document in `text` and ignores the rest.
     ///
     /// # Errors
-    /// If the document is malformed or exceeds the size or depth limits.
+    /// Fails if the document is malformed or exceeds the size or depth limits.
     pub fn parse(text: &str) -> Result<Self, Error> {
-        parser::Parser::new(text).next().unwrap_or_else(|| Ok(Self::default()))
+        parser::YamlParser::new(text).next().unwrap_or_else(|| Ok(Self::default()))
     }
 
     /// Like [`Document::parse`], for UTF-8, or UTF-16 with a byte order mark.
     ///
     /// # Errors
-    /// If [`Document::parse`] fails, or the input has any other encoding.
+    /// Fails if [`Document::parse`] fails, or the input is neither UTF-8 nor UTF-16 with a byte order mark.
     pub fn from_slice(bytes: &[u8]) -> Result<Self, Error> {
         Self::parse(&crate::text::decode(bytes).map_err(|_| Error::new(0, "invalid UTF-8"))?)
     }
@@ -69,9 +69,9 @@ impl Document {
     /// Parses all non-empty documents in `text`.
     ///
     /// # Errors
-    /// If a document is malformed, or the documents together exceed the limits.
+    /// Fails if a document is malformed, or the documents together exceed the size limits.
     pub fn all(text: &str) -> Result<Vec<Self>, Error> {
-        parser::Parser::new(text)
+        parser::YamlParser::new(text)
             .filter(|found| !found.as_ref().is_ok_and(|one| one.root.is_null()))
             .collect()
     }
@@ -93,7 +93,7 @@ impl Document {
     /// Deserializes the document as a `T`.
     ///
     /// # Errors
-    /// If the document does not match `T`. The error includes the line number.
+    /// Fails if the document does not match `T`. The error includes the line number.
     pub fn decode<T: DeserializeOwned>(&self) -> Result<T, Error> {
         T::deserialize(&self.root)
     }

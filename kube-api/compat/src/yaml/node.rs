@@ -7,51 +7,53 @@ use super::Error;
 use super::scalar::Scalar;
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct Node {
+pub(super) struct YamlNode {
     pub(super) line: u32,
-    pub(super) kind: Kind,
+    pub(super) kind: YamlNodeKind,
 }
 
 #[derive(Debug, Clone, Default)]
-pub(super) enum Kind {
+pub(super) enum YamlNodeKind {
     #[default]
     Null,
     /// A scalar's source text and its resolved value.
     Scalar(Rc<str>, Scalar),
-    List(Rc<[Node]>),
+    List(Rc<[YamlNode]>),
     /// A mapping, whose keys are strings or [`Scalar::Merge`].
-    Map(Rc<[(Node, Node)]>),
+    Map(Rc<[(YamlNode, YamlNode)]>),
 }
 
-impl Node {
+impl YamlNode {
     pub(super) fn is_null(&self) -> bool {
-        matches!(self.kind, Kind::Null)
+        matches!(self.kind, YamlNodeKind::Null)
     }
 
     pub(super) fn text(&self) -> &str {
-        if let Kind::Scalar(text, _) = &self.kind { text } else { "" }
+        if let YamlNodeKind::Scalar(text, _) = &self.kind { text } else { "" }
     }
 
     /// Converts a scalar to a string node, for use as a JSON object key.
     pub(super) fn into_key(self) -> Result<Self, Error> {
         let text = match &self.kind {
-            Kind::Scalar(_, Scalar::Text | Scalar::Merge) => return Ok(self),
-            Kind::Scalar(_, Scalar::Bool(value)) => value.to_string(),
-            Kind::Scalar(_, Scalar::Int(value)) => value.to_string(),
-            Kind::Scalar(_, Scalar::Uint(value)) => value.to_string(),
-            Kind::Scalar(_, Scalar::Float(value)) => value.to_string(),
+            YamlNodeKind::Scalar(_, Scalar::Text | Scalar::Merge) => return Ok(self),
+            YamlNodeKind::Scalar(_, Scalar::Bool(value)) => value.to_string(),
+            YamlNodeKind::Scalar(_, Scalar::Int(value)) => value.to_string(),
+            YamlNodeKind::Scalar(_, Scalar::Uint(value)) => value.to_string(),
+            YamlNodeKind::Scalar(_, Scalar::Float(value)) => value.to_string(),
             _ => return Err(Error::new(self.line, "invalid map key")),
         };
-        Ok(Self { line: self.line, kind: Kind::Scalar(text.into(), Scalar::Text) })
+        Ok(Self { line: self.line, kind: YamlNodeKind::Scalar(text.into(), Scalar::Text) })
     }
 
     pub(super) fn without(&self, keys: &[&str]) -> Self {
         let kind = match &self.kind {
-            Kind::List(items) => Kind::List(items.iter().map(|item| item.without(&[])).collect()),
-            Kind::Map(entries) => {
+            YamlNodeKind::List(items) => {
+                YamlNodeKind::List(items.iter().map(|item| item.without(&[])).collect())
+            }
+            YamlNodeKind::Map(entries) => {
                 let kept =
                     entries.iter().filter(|(key, value)| !value.is_null() && !keys.contains(&key.text()));
-                Kind::Map(kept.map(|(key, value)| (key.clone(), value.without(&[]))).collect())
+                YamlNodeKind::Map(kept.map(|(key, value)| (key.clone(), value.without(&[]))).collect())
             }
             other => other.clone(),
         };
@@ -59,19 +61,21 @@ impl Node {
     }
 }
 
-fn is_merge(key: &Node) -> bool {
-    matches!(key.kind, Kind::Scalar(_, Scalar::Merge))
+fn is_merge(key: &YamlNode) -> bool {
+    matches!(key.kind, YamlNodeKind::Scalar(_, Scalar::Merge))
 }
 
 /// Returns an error for the first duplicate key, if any.
-pub(super) fn find_duplicate_key(entries: &[(Node, Node)]) -> Option<Error> {
+pub(super) fn find_duplicate_key(entries: &[(YamlNode, YamlNode)]) -> Option<Error> {
     let mut seen = HashSet::new();
     let (key, _) = entries.iter().find(|(key, _)| !is_merge(key) && !seen.insert(key.text()))?;
     Some(Error::new(key.line, format!("key {:?} already set in map", key.text())))
 }
 
 /// Expands each `<<` merge key into the entries of its mappings. Earlier mappings in a merge list take precedence.
-pub(super) fn expand_merge_keys(entries: Vec<(Node, Node)>) -> Result<Vec<(Node, Node)>, Error> {
+pub(super) fn expand_merge_keys(
+    entries: Vec<(YamlNode, YamlNode)>,
+) -> Result<Vec<(YamlNode, YamlNode)>, Error> {
     if !entries.iter().any(|(key, _)| is_merge(key)) {
         return Ok(entries);
     }
@@ -81,10 +85,13 @@ pub(super) fn expand_merge_keys(entries: Vec<(Node, Node)>) -> Result<Vec<(Node,
             all.push((key, value));
             continue;
         }
-        let sources =
-            if let Kind::List(items) = &value.kind { &items[..] } else { std::slice::from_ref(&value) };
+        let sources = if let YamlNodeKind::List(items) = &value.kind {
+            &items[..]
+        } else {
+            std::slice::from_ref(&value)
+        };
         for source in sources.iter().rev() {
-            let Kind::Map(more) = &source.kind else {
+            let YamlNodeKind::Map(more) = &source.kind else {
                 return Err(Error::new(key.line, "map merge requires map or sequence of maps as the value"));
             };
             all.extend(more.iter().cloned());
@@ -94,7 +101,7 @@ pub(super) fn expand_merge_keys(entries: Vec<(Node, Node)>) -> Result<Vec<(Node,
 }
 
 /// Removes duplicate keys, keeping the last entry for each.
-pub(super) fn dedup_keys(entries: &[(Node, Node)]) -> Vec<&(Node, Node)> {
+pub(super) fn dedup_keys(entries: &[(YamlNode, YamlNode)]) -> Vec<&(YamlNode, YamlNode)> {
     let mut seen = HashSet::new();
     let mut last: Vec<_> = entries.iter().rev().filter(|(key, _)| seen.insert(key.text())).collect();
     last.reverse();

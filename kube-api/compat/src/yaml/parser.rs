@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use granit_parser::{Event, ScalarStyle, StrInput, Tag};
 
-use super::node::{self, Kind, Node};
+use super::node::{self, YamlNode, YamlNodeKind};
 use super::{Document, Error, scalar};
 
 pub(super) const TOO_LARGE: &str = "document has too many nodes";
@@ -12,7 +12,8 @@ pub(super) const TOO_LARGE: &str = "document has too many nodes";
 const MAX_DEPTH: usize = 128;
 const MAX_NODES: usize = 800_000;
 /// The maximum number of nodes and scalar bytes after alias expansion.
-const MAX_EXPANDED: ExpandedSize = ExpandedSize { nodes: 2_000_000, bytes: 64 << 20, height: MAX_DEPTH };
+const MAX_EXPANDED: AliasExpandedSize =
+    AliasExpandedSize { nodes: 2_000_000, bytes: 64 << 20, height: MAX_DEPTH };
 /// Aliases may expand the input to `FREE_NODES` nodes plus `MAX_GROWTH` times its own node count. Go stops at
 /// the same factor.
 const FREE_NODES: usize = 100_000;
@@ -20,24 +21,24 @@ const MAX_GROWTH: usize = 100;
 
 /// The size of a YAML value after alias expansion.
 #[derive(Clone, Copy, Default)]
-struct ExpandedSize {
+struct AliasExpandedSize {
     nodes: usize,
     bytes: usize,
     height: usize,
 }
 
 /// An iterator over the documents in a YAML string. It must not be advanced after an error.
-pub(super) struct Parser<'t> {
+pub(super) struct YamlParser<'t> {
     events: granit_parser::Parser<'t, StrInput<'t>>,
-    anchors: HashMap<usize, (Node, ExpandedSize)>,
+    anchors: HashMap<usize, (YamlNode, AliasExpandedSize)>,
     nodes: usize,
     /// The expanded size of all input parsed so far. Its `height` is the greatest depth since the current
     /// node began.
-    total: ExpandedSize,
+    total: AliasExpandedSize,
     duplicate_key_error: Option<Error>,
 }
 
-impl Iterator for Parser<'_> {
+impl Iterator for YamlParser<'_> {
     type Item = Result<Document, Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
@@ -46,7 +47,7 @@ impl Iterator for Parser<'_> {
     }
 }
 
-impl<'t> Parser<'t> {
+impl<'t> YamlParser<'t> {
     pub(super) fn new(text: &'t str) -> Self {
         let options = granit_parser::options! { emit_comments: false };
         let events =
@@ -55,7 +56,7 @@ impl<'t> Parser<'t> {
             events,
             anchors: HashMap::new(),
             nodes: 0,
-            total: ExpandedSize::default(),
+            total: AliasExpandedSize::default(),
             duplicate_key_error: None,
         }
     }
@@ -73,28 +74,28 @@ impl<'t> Parser<'t> {
     }
 
     /// Parses the next node at nesting level `depth`; `None` at the end of the collection or of the input.
-    fn parse_node(&mut self, depth: usize) -> Result<Option<Node>, Error> {
+    fn parse_node(&mut self, depth: usize) -> Result<Option<YamlNode>, Error> {
         let ((event, line), before) = (self.next_event()?, self.total);
         self.total.height = depth;
         let found = match event {
             Event::Alias(anchor) => Some((self.resolve_alias(anchor, depth, line)?, 0)),
             Event::Scalar(text, style, anchor, tag) => {
-                self.count_node(ExpandedSize { nodes: 1, bytes: text.len(), height: depth }, line)?;
+                self.count_node(AliasExpandedSize { nodes: 1, bytes: text.len(), height: depth }, line)?;
                 let kind = scalar::resolve(&text, tag_name(tag.as_deref(), style));
                 Some((kind.map_err(|cause| Error::new(line, cause))?, anchor))
             }
             Event::SequenceStart(_, anchor, _) => {
-                Some((Kind::List(self.parse_children(depth, line)?.into()), anchor))
+                Some((YamlNodeKind::List(self.parse_children(depth, line)?.into()), anchor))
             }
             Event::MappingStart(_, anchor, _) => Some((self.parse_mapping(depth, line)?, anchor)),
             _ => None,
         };
-        let ExpandedSize { nodes, bytes, height } = self.total;
+        let AliasExpandedSize { nodes, bytes, height } = self.total;
         self.total.height = height.max(before.height);
         let Some((kind, anchor)) = found else { return Ok(None) };
-        let node = Node { line, kind };
+        let node = YamlNode { line, kind };
         if anchor != 0 {
-            let size = ExpandedSize {
+            let size = AliasExpandedSize {
                 nodes: nodes - before.nodes,
                 bytes: bytes - before.bytes,
                 height: height - depth,
@@ -104,19 +105,19 @@ impl<'t> Parser<'t> {
         Ok(Some(node))
     }
 
-    fn resolve_alias(&mut self, anchor: usize, depth: usize, line: u32) -> Result<Kind, Error> {
+    fn resolve_alias(&mut self, anchor: usize, depth: usize, line: u32) -> Result<YamlNodeKind, Error> {
         let found = self.anchors.get(&anchor).cloned();
         let (node, size) = found.ok_or_else(|| Error::new(line, "anchor value contains itself"))?;
-        self.count_node(ExpandedSize { height: depth + size.height, ..size }, line)?;
+        self.count_node(AliasExpandedSize { height: depth + size.height, ..size }, line)?;
         Ok(node.kind)
     }
 
-    fn parse_children(&mut self, depth: usize, line: u32) -> Result<Vec<Node>, Error> {
-        self.count_node(ExpandedSize { nodes: 1, bytes: 0, height: depth + 1 }, line)?;
+    fn parse_children(&mut self, depth: usize, line: u32) -> Result<Vec<YamlNode>, Error> {
+        self.count_node(AliasExpandedSize { nodes: 1, bytes: 0, height: depth + 1 }, line)?;
         std::iter::from_fn(|| self.parse_node(depth + 1).transpose()).collect()
     }
 
-    fn parse_mapping(&mut self, depth: usize, line: u32) -> Result<Kind, Error> {
+    fn parse_mapping(&mut self, depth: usize, line: u32) -> Result<YamlNodeKind, Error> {
         let (mut children, mut entries) = (self.parse_children(depth, line)?.into_iter(), Vec::new());
         while let (Some(key), Some(value)) = (children.next(), children.next()) {
             entries.push((key.into_key()?, value));
@@ -124,13 +125,13 @@ impl<'t> Parser<'t> {
         if self.duplicate_key_error.is_none() {
             self.duplicate_key_error = node::find_duplicate_key(&entries);
         }
-        Ok(Kind::Map(node::expand_merge_keys(entries)?.into()))
+        Ok(YamlNodeKind::Map(node::expand_merge_keys(entries)?.into()))
     }
 
     /// Counts one input node with the expanded size `size`, and checks the limits.
-    fn count_node(&mut self, size: ExpandedSize, line: u32) -> Result<(), Error> {
+    fn count_node(&mut self, size: AliasExpandedSize, line: u32) -> Result<(), Error> {
         self.nodes += 1;
-        self.total = ExpandedSize {
+        self.total = AliasExpandedSize {
             nodes: self.total.nodes + size.nodes,
             bytes: self.total.bytes + size.bytes,
             ..size

@@ -1,6 +1,6 @@
 //! Resolves YAML 1.1 scalars to null, booleans, numbers and strings.
 
-use super::node::Kind;
+use super::node::YamlNodeKind;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Scalar {
@@ -14,21 +14,21 @@ pub(super) enum Scalar {
 }
 
 /// Resolves a scalar by its tag, such as `int`. A plain scalar has the tag `""`.
-pub(super) fn resolve(text: &str, tag: &str) -> Result<Kind, String> {
+pub(super) fn resolve(text: &str, tag: &str) -> Result<YamlNodeKind, String> {
     match (tag, resolve_plain(text)) {
-        ("" | "null", None) => Ok(Kind::Null),
+        ("" | "null", None) => Ok(YamlNodeKind::Null),
         ("", Some(scalar))
         | ("bool", Some(scalar @ Scalar::Bool(_)))
         | ("int" | "float", Some(scalar @ (Scalar::Int(_) | Scalar::Uint(_))))
         | ("float", Some(scalar @ Scalar::Float(_)))
-        | ("merge", Some(scalar @ Scalar::Merge)) => Ok(Kind::Scalar(text.into(), scalar)),
+        | ("merge", Some(scalar @ Scalar::Merge)) => Ok(YamlNodeKind::Scalar(text.into(), scalar)),
         ("null" | "bool" | "int" | "float", _) => Err(format!("cannot decode `{text}` as a !!{tag}")),
         ("binary", _) => {
             let bytes =
                 crate::base64::decode(text).map_err(|_| "!!binary value contains invalid base64 data")?;
-            Ok(Kind::Scalar(String::from_utf8_lossy(&bytes).into(), Scalar::Text))
+            Ok(YamlNodeKind::Scalar(String::from_utf8_lossy(&bytes).into(), Scalar::Text))
         }
-        _ => Ok(Kind::Scalar(text.into(), Scalar::Text)),
+        _ => Ok(YamlNodeKind::Scalar(text.into(), Scalar::Text)),
     }
 }
 

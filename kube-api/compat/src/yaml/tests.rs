@@ -38,18 +38,18 @@ fn yaml_values_follow_version_1_1() {
 
 #[derive(Debug, Default, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct Config {
+struct SampleYamlConfig {
     password: String,
     port: u16,
     lists: BTreeMap<String, Vec<u8>>,
 }
 
 #[test]
-fn yaml_null_is_empty_and_any_scalar_is_string() {
+fn yaml_null_deserializes_as_empty_and_any_scalar_as_string() {
     let lists = BTreeMap::from([("a".to_owned(), Vec::new())]);
-    let expected = Config { password: "0123".to_owned(), port: 0, lists };
+    let expected = SampleYamlConfig { password: "0123".to_owned(), port: 0, lists };
     assert_eq!(from_str("password: 0123\nport:\nlists:\n  a:\n"), Ok(expected));
-    assert_eq!(from_str(""), Ok(Config::default()));
+    assert_eq!(from_str(""), Ok(SampleYamlConfig::default()));
     let rest = Document::parse("{kind: A, a: [{kind: B, b: null}]}").unwrap().without(&["kind"]);
     assert_eq!(rest.decode(), Ok(json!({"a": [{"kind": "B"}]})));
 }
@@ -67,15 +67,16 @@ fn yaml_errors_include_line_number() {
         ("\n<<: 1\n", "line 2: map merge requires map"),
         ("\nport: .inf\n", "line 2: unsupported value: .inf"),
     ] {
-        let found = from_str::<Config>(text).unwrap_err().to_string();
+        let found = from_str::<SampleYamlConfig>(text).unwrap_err().to_string();
         assert!(found.starts_with(expected), "{text:?}: {found}");
     }
 }
 
 #[test]
 fn decode_as_json_preserves_line_numbers() {
-    let read =
-        |text| Document::parse(text).unwrap().decode_as_json::<Config>().map_err(|error| error.to_string());
+    let read = |text| {
+        Document::parse(text).unwrap().decode_as_json::<SampleYamlConfig>().map_err(|error| error.to_string())
+    };
     assert_eq!(
         read("port: 010\nlists: {a: [1, 2]}").map(|config| (config.port, config.lists["a"].len())),
         Ok((8, 2))

@@ -149,16 +149,16 @@ fn openssl_generated_certs_are_accepted_and_fully_checked() {
 
 #[test]
 fn verifier_accepts_only_valid_ca_as_issuer() {
-    type Change = fn(&mut CertificateParams);
+    type CertParamsEdit = fn(&mut CertificateParams);
     let issuer_key = key();
-    let named = |name: &str, change: Change| {
+    let named = |name: &str, change: CertParamsEdit| {
         let mut params = ca_params();
         params.distinguished_name.push(rcgen::DnType::CommonName, name);
         change(&mut params);
         params
     };
     let root = self_signed(&issuer_key, |_| {});
-    let changes: [(Change, bool); 5] = [
+    let changes: [(CertParamsEdit, bool); 5] = [
         (|_| {}, true),
         (|params| params.is_ca = IsCa::ExplicitNoCa, false),
         (|params| params.is_ca = IsCa::NoCa, false),
@@ -180,7 +180,7 @@ fn verifier_accepts_only_valid_ca_as_issuer() {
 }
 
 #[test]
-fn client_cert_requires_client_auth_usage_and_trust_store() {
+fn client_cert_requires_client_auth_usage_and_trusted_issuer() {
     use ExtendedKeyUsagePurpose::{Any, ClientAuth, ServerAuth};
     let ca_key = key();
     let ca = self_signed(&ca_key, |_| {});

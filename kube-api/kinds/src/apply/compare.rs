@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 
 use super::element;
 use super::field_set::FieldSet;
-use super::shape::MergeShape;
+use super::merge_strategy::MergeStrategy;
 
 /// The fields that differ between two values.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -58,20 +58,20 @@ impl From<FieldChangesBuilder> for FieldChanges {
 }
 
 /// Returns the fields that differ between `old` and `new`. Equal values cost only the equality check.
-pub(super) fn compare(old: Option<&Value>, new: Option<&Value>, shape: MergeShape<'_>) -> FieldChanges {
+pub(super) fn compare(old: Option<&Value>, new: Option<&Value>, shape: MergeStrategy<'_>) -> FieldChanges {
     if old == new {
         return FieldChanges::default();
     }
     let mut changes = match shape {
-        MergeShape::Atomic => return FieldChanges::for_leaf(new),
-        MergeShape::Set | MergeShape::Keyed(..) => {
+        MergeStrategy::Atomic => return FieldChanges::for_leaf(new),
+        MergeStrategy::Set | MergeStrategy::Keyed(..) => {
             let (before, after) = (items(old), items(new));
             if before.is_empty() && after.is_empty() {
                 return FieldChanges::for_leaf(new);
             }
             compare_lists(before, after, shape)
         }
-        MergeShape::Struct(_) | MergeShape::Map(_) | MergeShape::Deduced => {
+        MergeStrategy::Struct(_) | MergeStrategy::Map(_) | MergeStrategy::Deduced => {
             let (before, after) = (old.and_then(Value::as_object), new.and_then(Value::as_object));
             if before.is_none_or(Map::is_empty) && after.is_none_or(Map::is_empty) {
                 return FieldChanges::for_leaf(new);
@@ -100,7 +100,7 @@ fn is_scalar(value: Option<&Value>) -> bool {
 pub(super) fn compare_maps(
     old: Option<&Map<String, Value>>,
     new: Option<&Map<String, Value>>,
-    shape: MergeShape<'_>,
+    shape: MergeStrategy<'_>,
     is_tracked: &dyn Fn(&str) -> bool,
 ) -> FieldChanges {
     let mut builder = FieldChangesBuilder::default();
@@ -118,7 +118,7 @@ pub(super) fn compare_maps(
 
 /// Compares two lists of type `set` or `map`, ignoring order. Items with the same key are
 /// treated as one.
-fn compare_lists(old: &[Value], new: &[Value], shape: MergeShape<'_>) -> FieldChanges {
+fn compare_lists(old: &[Value], new: &[Value], shape: MergeStrategy<'_>) -> FieldChanges {
     let mut by_key: BTreeMap<String, [Vec<&Value>; 2]> = BTreeMap::new();
     for (side, list) in [old, new].into_iter().enumerate() {
         for item in list {

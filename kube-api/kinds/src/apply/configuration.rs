@@ -6,11 +6,13 @@ use serde_json::Value;
 
 use super::element;
 use super::field_set::FieldSet;
-use super::managers::{CompareInVersion, FieldManager, FieldManagers, ManagerEntry, ObjectChange, Operation};
+use super::managers::{
+    FieldManager, FieldManagers, ManagedFieldsEntry, ManagedFieldsOperation, ObjectChange, VersionedDiffFn,
+};
 use super::merge::{merge, remove};
+use super::merge_strategy::MergeStrategy;
 use super::owned::{to_field_set, with_declared_ancestors};
-use super::scope::FieldScope;
-use super::shape::MergeShape;
+use super::scope::ManagedFieldsScope;
 use super::{last_applied, type_check};
 
 /// The field manager that gets all existing fields when an object without `managedFields` is first applied to.
@@ -39,9 +41,9 @@ pub enum ApplyError {
 pub fn apply(
     live: Option<(&Value, &str)>,
     config: &Value,
-    scope: &FieldScope,
+    scope: &ManagedFieldsScope,
     manager: &FieldManager<'_>,
-    compare_in_version: CompareInVersion<'_>,
+    compare_in_version: VersionedDiffFn<'_>,
     force: bool,
 ) -> Result<ApplyOutcome, ApplyError> {
     if let Some(message) = type_check::type_errors(config, scope.definition()) {
@@ -54,7 +56,7 @@ pub fn apply(
     let object = live.map_or(&empty, |(object, _)| object);
     let before = managers.entry_for(manager).cloned();
     let (last_applied_fields, fields) =
-        (before.as_ref().map(ManagerEntry::fields), scope.applied_fields(config));
+        (before.as_ref().map(ManagedFieldsEntry::fields), scope.applied_fields(config));
     managers.set_owned(manager, &fields);
     let mut merged = object.clone();
     merge(&mut merged, config, scope.shape());
@@ -90,14 +92,14 @@ pub fn apply(
 fn parse_or_seed_managers(
     object: &Value,
     text: &str,
-    scope: &FieldScope,
+    scope: &ManagedFieldsScope,
     manager: &FieldManager<'_>,
 ) -> FieldManagers {
     let mut managers = FieldManagers::parse(text);
     if managers.is_empty() {
         let before = FieldManager {
             name: BEFORE_FIRST_APPLY,
-            operation: Operation::Update,
+            operation: ManagedFieldsOperation::Update,
             subresource: "",
             ..manager.clone()
         };
@@ -112,7 +114,7 @@ fn prune(
     merged: Value,
     last_applied_fields: &FieldSet,
     managers: &FieldManagers,
-    shape: MergeShape<'_>,
+    shape: MergeStrategy<'_>,
 ) -> Value {
     let last_applied_fields = with_declared_ancestors(last_applied_fields, shape);
     let mut managed = with_declared_ancestors(&managers.all_fields(), shape);
@@ -135,8 +137,8 @@ fn prune(
     let mut kept = all(&without(&last_applied_fields));
     kept.union_with(managed);
     let rest = without(&minus(everything.clone(), &kept));
-    // Of those, remove only the previously applied fields: a field that was never owned is removed only
-    // together with its parent.
+    // Of the fields that the first step dropped, remove only the previously applied ones: a field that was
+    // never owned is removed only together with its parent.
     let mut removed = minus(everything, &all(&rest));
     removed.intersect(&last_applied_fields);
     without(&removed)
@@ -154,7 +156,7 @@ fn find_conflicts(
     change: &ObjectChange<'_>,
     manager: &FieldManager<'_>,
 ) -> Vec<ManagerConflict> {
-    let conflict = |entry: &ManagerEntry| {
+    let conflict = |entry: &ManagedFieldsEntry| {
         let mut fields = entry.fields();
         fields.intersect(&change.in_version(&entry.api_version)?.added_or_modified);
         (!fields.is_empty()).then(|| ManagerConflict { manager: entry.describe_manager(), fields })

@@ -12,7 +12,7 @@ use super::compare::FieldChanges;
 
 /// An old and a new object, to be compared after conversion to another API version.
 #[derive(Debug, Clone, PartialEq)]
-pub struct VersionComparison {
+pub struct CrossVersionComparison {
     /// The `apiVersion` to convert to.
     pub version: String,
     pub old: Value,
@@ -21,7 +21,7 @@ pub struct VersionComparison {
 
 /// The cross-version comparisons for one write, both completed and pending.
 #[derive(Debug, Default)]
-pub struct CrossVersionChanges(Mutex<Vec<(VersionComparison, Option<FieldChanges>)>>);
+pub struct CrossVersionChanges(Mutex<Vec<(CrossVersionComparison, Option<FieldChanges>)>>);
 
 impl CrossVersionChanges {
     /// Returns the result of a comparison. If it has not been performed, records it as pending and returns no
@@ -29,18 +29,18 @@ impl CrossVersionChanges {
     pub fn changes(&self, version: &str, (old, new): (&Value, &Value)) -> FieldChanges {
         let mut cached = self.0.lock();
         let is_match =
-            |(c, _): &&(VersionComparison, _)| c.version == version && c.old == *old && c.new == *new;
+            |(c, _): &&(CrossVersionComparison, _)| c.version == version && c.old == *old && c.new == *new;
         if let Some((_, changes)) = cached.iter().find(is_match) {
             return changes.clone().unwrap_or_default();
         }
         let comparison =
-            VersionComparison { version: version.to_owned(), old: old.clone(), new: new.clone() };
+            CrossVersionComparison { version: version.to_owned(), old: old.clone(), new: new.clone() };
         cached.push((comparison, None));
         FieldChanges::default()
     }
 
     /// Returns the comparisons that have been requested but not performed.
-    pub fn pending(&self) -> Vec<VersionComparison> {
+    pub fn pending(&self) -> Vec<CrossVersionComparison> {
         let cached = self.0.lock();
         cached
             .iter()
@@ -50,7 +50,7 @@ impl CrossVersionChanges {
     }
 
     /// Records the result of a pending comparison.
-    pub fn record(&self, comparison: &VersionComparison, changes: FieldChanges) {
+    pub fn record(&self, comparison: &CrossVersionComparison, changes: FieldChanges) {
         if let Some((_, cached)) = self.0.lock().iter_mut().find(|(cached, _)| cached == comparison) {
             *cached = Some(changes);
         }

@@ -38,7 +38,8 @@ pub(super) fn canonical(element: String) -> Option<String> {
     let (ty, rest) = element.split_at_checked(2)?;
     match ty {
         "f:" | "i:" => Some(element),
-        // Go's JSON encoder escapes more characters than necessary.
+        // Re-encode a key or value that has escapes or spaces, because Go's JSON encoder escapes more
+        // characters than necessary.
         "k:" | "v:" if rest.contains(['\\', ' ']) => {
             serde_json::from_str::<Value>(rest).ok().map(|value| format!("{ty}{value}"))
         }

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::configuration::ManagerConflict;
 use super::field_set::FieldSet;
-use super::scope::FieldScope;
+use super::scope::ManagedFieldsScope;
 use super::type_check;
 
 const LAST_APPLIED_ANNOTATION: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -27,7 +27,7 @@ pub(super) fn drop_client_side_conflicts(
     mut conflicts: Vec<ManagerConflict>,
     manager: &str,
     live: &Value,
-    scope: &FieldScope,
+    scope: &ManagedFieldsScope,
 ) -> Vec<ManagerConflict> {
     if manager == KUBECTL_MANAGER
         && !conflicts.is_empty()
@@ -42,7 +42,7 @@ pub(super) fn drop_client_side_conflicts(
 }
 
 /// Returns the fields in the last-applied annotation that are unchanged in the live object.
-fn client_side_applied_fields(live: &Value, scope: &FieldScope) -> Option<FieldSet> {
+fn client_side_applied_fields(live: &Value, scope: &ManagedFieldsScope) -> Option<FieldSet> {
     let applied: Value = serde_json::from_str(annotation(live)?).ok()?;
     let is_same_version = applied.get("apiVersion") == live.get("apiVersion");
     if !is_same_version || type_check::type_errors(&applied, scope.definition()).is_some() {

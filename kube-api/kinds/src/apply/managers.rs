@@ -17,7 +17,7 @@ const ANCIENT_CHANGES: &str = "ancient-changes";
 
 /// The operation of a `managedFields` entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Operation {
+pub enum ManagedFieldsOperation {
     /// A server-side apply.
     Apply,
     /// Any write other than a server-side apply.
@@ -25,7 +25,7 @@ pub enum Operation {
 }
 
 /// Compares two objects in another API version; returns `None` if that version is no longer served.
-pub(crate) type CompareInVersion<'f> = &'f dyn Fn(&str, &Value, &Value) -> Option<FieldChanges>;
+pub(crate) type VersionedDiffFn<'f> = &'f dyn Fn(&str, &Value, &Value) -> Option<FieldChanges>;
 
 /// A change of an object, which can be viewed in the API version of each field manager.
 pub(super) struct ObjectChange<'c> {
@@ -34,7 +34,7 @@ pub(super) struct ObjectChange<'c> {
     /// The `apiVersion` of `old` and `new`.
     pub(super) version: &'c str,
     pub(super) changes: FieldChanges,
-    pub(super) compare_in_version: CompareInVersion<'c>,
+    pub(super) compare_in_version: VersionedDiffFn<'c>,
 }
 
 impl ObjectChange<'_> {
@@ -50,7 +50,7 @@ impl ObjectChange<'_> {
 #[derive(Debug, Clone)]
 pub struct FieldManager<'w> {
     pub name: &'w str,
-    pub operation: Operation,
+    pub operation: ManagedFieldsOperation,
     pub api_version: String,
     pub subresource: &'w str,
     /// The time of the write, in RFC 3339.
@@ -61,7 +61,7 @@ pub struct FieldManager<'w> {
 /// the order of the stored JSON.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct ManagerEntry {
+pub(super) struct ManagedFieldsEntry {
     #[serde(default)]
     pub(super) api_version: String,
     #[serde(default)]
@@ -70,14 +70,14 @@ pub(super) struct ManagerEntry {
     fields: Box<RawValue>,
     #[serde(default)]
     pub(super) manager: String,
-    pub(super) operation: Operation,
+    pub(super) operation: ManagedFieldsOperation,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(super) subresource: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) time: Option<String>,
 }
 
-impl ManagerEntry {
+impl ManagedFieldsEntry {
     fn new(manager: &FieldManager<'_>, fields: &FieldSet) -> Option<Self> {
         let fields = to_raw_value(fields).ok()?;
         Some(Self {
@@ -102,13 +102,14 @@ impl ManagerEntry {
     }
 
     /// Returns the key that identifies this entry's manager. An `Apply` manager has one entry for all API versions.
-    fn identity(&self) -> (Operation, &str, &str, &str) {
-        let version = if self.operation == Operation::Apply { "" } else { &self.api_version };
+    fn identity(&self) -> (ManagedFieldsOperation, &str, &str, &str) {
+        let version = if self.operation == ManagedFieldsOperation::Apply { "" } else { &self.api_version };
         (self.operation, &self.manager, version, &self.subresource)
     }
 
     pub(super) fn belongs_to(&self, manager: &FieldManager<'_>) -> bool {
-        let version = if manager.operation == Operation::Apply { "" } else { &manager.api_version };
+        let version =
+            if manager.operation == ManagedFieldsOperation::Apply { "" } else { &manager.api_version };
         self.identity() == (manager.operation, manager.name, version, manager.subresource)
     }
 
@@ -118,14 +119,14 @@ impl ManagerEntry {
         if !self.subresource.is_empty() {
             text.push_str(&format!(" with subresource {:?}", self.subresource));
         }
-        if self.operation == Operation::Update {
+        if self.operation == ManagedFieldsOperation::Update {
             text.push_str(&format!(" using {}", self.api_version));
         }
         text
     }
 
     /// Returns the key by which entries are sorted.
-    fn sort_key(&self) -> (Operation, Option<&str>, &str, &str, &str) {
+    fn sort_key(&self) -> (ManagedFieldsOperation, Option<&str>, &str, &str, &str) {
         (self.operation, self.time.as_deref(), &self.manager, &self.api_version, &self.subresource)
     }
 
@@ -141,7 +142,8 @@ impl ManagerEntry {
 
     /// Whether this entry may own any of `fields`. A fast text search that can give false positives.
     fn may_own_any(&self, fields: &FieldSet) -> bool {
-        // A name with special characters may be escaped in several ways, so assume that it matches.
+        // A field name with special characters may be escaped in several ways, so assume that the text search
+        // matches it.
         let is_plain = |name: &str| name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.:/".contains(&b));
         let is_named = |element: &str| !is_plain(element) || self.fields.get().contains(element);
         fields
@@ -167,7 +169,7 @@ impl ManagerEntry {
 
 /// All `managedFields` entries of an object.
 #[derive(Debug, Clone, Default)]
-pub struct FieldManagers(pub(super) Vec<ManagerEntry>);
+pub struct FieldManagers(pub(super) Vec<ManagedFieldsEntry>);
 
 impl FieldManagers {
     /// Parses stored `managedFields`. Malformed input counts as empty, as it does upstream.
@@ -178,9 +180,9 @@ impl FieldManagers {
     /// Parses the `managedFields` that a client sent; `None` if they are malformed, which must be reported to
     /// the client.
     pub fn from_client(value: &Value) -> Option<Self> {
-        let mut entries: Vec<ManagerEntry> = Vec::new();
+        let mut entries: Vec<ManagedFieldsEntry> = Vec::new();
         for entry in value.as_array()? {
-            let mut entry: ManagerEntry = serde_json::from_value(entry.clone()).ok()?;
+            let mut entry: ManagedFieldsEntry = serde_json::from_value(entry.clone()).ok()?;
             if entry.fields_type != "FieldsV1" || entry.api_version.is_empty() {
                 return None;
             }
@@ -204,7 +206,7 @@ impl FieldManagers {
         serde_json::to_string(&self.0).unwrap_or_default()
     }
 
-    pub(super) fn entry_for(&self, manager: &FieldManager<'_>) -> Option<&ManagerEntry> {
+    pub(super) fn entry_for(&self, manager: &FieldManager<'_>) -> Option<&ManagedFieldsEntry> {
         self.0.iter().find(|entry| entry.belongs_to(manager))
     }
 
@@ -212,7 +214,7 @@ impl FieldManagers {
     pub(super) fn set_owned(&mut self, manager: &FieldManager<'_>, fields: &FieldSet) {
         self.0.retain(|entry| !entry.belongs_to(manager));
         if !fields.is_empty() {
-            self.0.extend(ManagerEntry::new(manager, fields));
+            self.0.extend(ManagedFieldsEntry::new(manager, fields));
         }
     }
 
@@ -222,7 +224,7 @@ impl FieldManagers {
 
     /// Whether both have the same managers with the same fields, ignoring timestamps.
     pub(super) fn eq_ignoring_timestamps(&self, other: &Self) -> bool {
-        let same = |entry: &ManagerEntry| {
+        let same = |entry: &ManagedFieldsEntry| {
             let mut others = other.0.iter().filter(|other| other.identity() == entry.identity());
             others.any(|other| other.fields.get() == entry.fields.get())
         };
@@ -237,7 +239,7 @@ impl FieldManagers {
     }
 
     /// Replaces the entry of `manager` with its earlier entry `before`.
-    pub(super) fn restore(&mut self, manager: &FieldManager<'_>, before: ManagerEntry) {
+    pub(super) fn restore(&mut self, manager: &FieldManager<'_>, before: ManagedFieldsEntry) {
         self.0.retain(|entry| !entry.belongs_to(manager));
         self.0.push(before);
     }
@@ -263,7 +265,7 @@ impl FieldManagers {
     /// Merges the oldest `Update` entries of each API version, so that `managedFields` stays bounded on
     /// objects with many managers.
     pub(super) fn cap_update_managers(&mut self) {
-        let is_update = |entry: &ManagerEntry| entry.operation == Operation::Update;
+        let is_update = |entry: &ManagedFieldsEntry| entry.operation == ManagedFieldsOperation::Update;
         let mut surplus = self.0.iter().filter(|e| is_update(e)).count().saturating_sub(MAX_UPDATE_MANAGERS);
         if surplus == 0 {
             return;
@@ -271,7 +273,7 @@ impl FieldManagers {
         self.0.sort_by(|a, b| {
             (a.manager != ANCIENT_CHANGES, a.sort_key()).cmp(&(b.manager != ANCIENT_CHANGES, b.sort_key()))
         });
-        let mut kept: Vec<ManagerEntry> = Vec::with_capacity(self.0.len());
+        let mut kept: Vec<ManagedFieldsEntry> = Vec::with_capacity(self.0.len());
         for entry in std::mem::take(&mut self.0) {
             let mut older = kept.iter_mut().filter(|e| is_update(e) && e.api_version == entry.api_version);
             match older.next() {

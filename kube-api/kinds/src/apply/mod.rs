@@ -1,7 +1,7 @@
 //! Server-side apply: tracks which manager owns which fields of an object, and merges applied configurations.
 //!
 //! Everything here works on plain JSON values. `FieldSet` is a set of fields in the `FieldsV1` format,
-//! `MergeShape` tells from the schema which values are atomic and which granular, [`FieldScope`] tells which
+//! `MergeStrategy` tells from the schema which values are atomic and which granular, [`ManagedFieldsScope`] tells which
 //! fields of a kind are tracked, and [`FieldManagers`] is an object's `managedFields`.
 //! [`managed_fields_after_create`] and [`managed_fields_after_update`] maintain them for ordinary writes, and
 //! [`apply()`] performs a server-side apply.
@@ -33,10 +33,10 @@ mod last_applied;
 mod live;
 mod managers;
 mod merge;
+mod merge_strategy;
 mod overlay;
 mod owned;
 mod scope;
-mod shape;
 mod type_check;
 mod update;
 
@@ -47,8 +47,8 @@ pub use compare::FieldChanges;
 pub use configuration::{ApplyError, apply};
 pub use cross_version::CrossVersionChanges;
 pub use live::{LiveObject, ignore_timestamp_only_change, take_client_managed_fields, with_managed_fields};
-pub use managers::{FieldManager, FieldManagers, Operation};
+pub use managers::{FieldManager, FieldManagers, ManagedFieldsOperation};
 pub use overlay::overlay;
-pub use scope::FieldScope;
+pub use scope::ManagedFieldsScope;
 pub use type_check::go_type;
 pub use update::{managed_fields_after_create, managed_fields_after_update};

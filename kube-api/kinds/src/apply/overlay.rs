@@ -4,12 +4,12 @@ use kube_api_schema::schema::SchemaRef;
 use serde_json::Value;
 
 use super::merge::merge;
-use super::shape::MergeShape;
+use super::merge_strategy::MergeStrategy;
 
 /// Returns `object` with `config` merged into it. Atomic lists, maps and structs are rejected, because
 /// specifying a part of one would delete the rest.
 pub fn overlay(object: &Value, config: &Value, schema: &SchemaRef) -> Result<Value, String> {
-    let shape = MergeShape::Struct(schema.get());
+    let shape = MergeStrategy::Struct(schema.get());
     let atomic = atomic_paths(config, shape, "").join(", ");
     if !atomic.is_empty() {
         return Err(format!(
@@ -21,9 +21,10 @@ pub fn overlay(object: &Value, config: &Value, schema: &SchemaRef) -> Result<Val
     Ok(object)
 }
 
-fn atomic_paths(value: &Value, shape: MergeShape<'_>, path: &str) -> Vec<String> {
+fn atomic_paths(value: &Value, shape: MergeStrategy<'_>, path: &str) -> Vec<String> {
     match (value, shape) {
-        (Value::Object(_) | Value::Array(_), MergeShape::Atomic) | (Value::Array(_), MergeShape::Deduced) => {
+        (Value::Object(_) | Value::Array(_), MergeStrategy::Atomic)
+        | (Value::Array(_), MergeStrategy::Deduced) => {
             vec![path.to_owned()]
         }
         (Value::Object(map), _) => map
@@ -44,7 +45,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn overlay_merges_granular_fields_and_rejects_atomic() {
+    fn apply_configuration_overlay_merges_granular_and_rejects_atomic_fields() {
         let schema = kube_api_schema::schema::builtin("io.k8s.api.core.v1.Container").unwrap();
         let [tcp, udp] = ["TCP", "UDP"].map(|protocol| json!({"containerPort": 53, "protocol": protocol}));
         let apply = |config| super::overlay(&json!({"ports": [tcp], "args": ["a"]}), &config, &schema);

@@ -6,26 +6,26 @@ use serde_json::{Map, Value};
 
 use super::element;
 use super::field_set::FieldSet;
-use super::shape::MergeShape;
+use super::merge_strategy::MergeStrategy;
 
 /// Returns the fields that a value specifies. A struct is not a member itself; only its fields are.
-pub(super) fn to_field_set(value: &Value, shape: MergeShape<'_>) -> FieldSet {
+pub(super) fn to_field_set(value: &Value, shape: MergeStrategy<'_>) -> FieldSet {
     match (shape, value) {
-        (MergeShape::Struct(_) | MergeShape::Map(_) | MergeShape::Deduced, Value::Object(map)) => {
+        (MergeStrategy::Struct(_) | MergeStrategy::Map(_) | MergeStrategy::Deduced, Value::Object(map)) => {
             map_to_field_set(map, shape, &|_| true)
         }
-        (MergeShape::Set | MergeShape::Keyed(..), _) => list_to_field_set(value, shape),
-        (MergeShape::Struct(_) | MergeShape::Map(_), _) | (MergeShape::Deduced, Value::Null) => {
+        (MergeStrategy::Set | MergeStrategy::Keyed(..), _) => list_to_field_set(value, shape),
+        (MergeStrategy::Struct(_) | MergeStrategy::Map(_), _) | (MergeStrategy::Deduced, Value::Null) => {
             FieldSet::default()
         }
-        (MergeShape::Atomic | MergeShape::Deduced, _) => FieldSet::member(),
+        (MergeStrategy::Atomic | MergeStrategy::Deduced, _) => FieldSet::member(),
     }
 }
 
 /// Returns the fields that a JSON object specifies, considering only those for which `is_tracked` is true.
 pub(super) fn map_to_field_set(
     map: &Map<String, Value>,
-    shape: MergeShape<'_>,
+    shape: MergeStrategy<'_>,
     is_tracked: &dyn Fn(&str) -> bool,
 ) -> FieldSet {
     let child = |(name, value): (&String, &Value)| {
@@ -39,7 +39,7 @@ pub(super) fn map_to_field_set(
 
 /// Returns the fields that a list specifies. Items with a duplicate key cannot be told apart, so their fields
 /// are unowned.
-fn list_to_field_set(value: &Value, shape: MergeShape<'_>) -> FieldSet {
+fn list_to_field_set(value: &Value, shape: MergeStrategy<'_>) -> FieldSet {
     let mut by_key: HashMap<String, Vec<&Value>> = HashMap::new();
     for item in value.as_array().into_iter().flatten() {
         if let Some(element) = shape.path_element(item) {
@@ -59,7 +59,7 @@ fn list_to_field_set(value: &Value, shape: MergeShape<'_>) -> FieldSet {
 
 /// Adds to a set the schema-declared ancestors of its fields, so that a manager that releases all fields of a
 /// struct releases the struct too.
-pub(super) fn with_declared_ancestors(fields: &FieldSet, shape: MergeShape<'_>) -> FieldSet {
+pub(super) fn with_declared_ancestors(fields: &FieldSet, shape: MergeStrategy<'_>) -> FieldSet {
     let child = |(element, child): (&str, &FieldSet)| {
         let mut extended = with_declared_ancestors(child, shape.child(element));
         let is_declared = element.strip_prefix("f:").is_some_and(|name| shape.declares(name));

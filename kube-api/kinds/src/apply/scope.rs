@@ -6,9 +6,9 @@ use serde_json::{Map, Value};
 use super::compare::{FieldChanges, compare_maps};
 use super::element;
 use super::field_set::FieldSet;
+use super::merge_strategy::MergeStrategy;
 use super::owned::map_to_field_set;
-use super::shape::MergeShape;
-use crate::kinds::{Kind, UpdateTarget};
+use crate::kinds::{Kind, ResourceOrSubresource};
 
 /// The fields that are never tracked, because they identify the object or are set by the server.
 const UNTRACKED_FIELDS: [&str; 2] = ["apiVersion", "kind"];
@@ -26,15 +26,15 @@ const UNTRACKED_METADATA_FIELDS: [&str; 8] = [
 /// The tracked fields of a kind, for writes to the main resource or one subresource. Fields that such a write
 /// resets are never owned by its manager.
 #[derive(Debug, Clone)]
-pub struct FieldScope {
+pub struct ManagedFieldsScope {
     definition: SchemaRef,
     reset_fields: &'static [&'static str],
 }
 
-impl FieldScope {
-    pub fn new(kind: &Kind, part: UpdateTarget) -> Self {
+impl ManagedFieldsScope {
+    pub fn new(kind: &Kind, part: ResourceOrSubresource) -> Self {
         let reset_fields: &[&str] = match part {
-            UpdateTarget::Status => status_reset_fields(kind),
+            ResourceOrSubresource::Status => status_reset_fields(kind),
             _ if kind.subresource("status").is_some() => &["status"],
             _ => &[],
         };
@@ -46,8 +46,8 @@ impl FieldScope {
         &self.definition
     }
 
-    pub(super) fn shape(&self) -> MergeShape<'_> {
-        MergeShape::Struct(&self.definition)
+    pub(super) fn shape(&self) -> MergeStrategy<'_> {
+        MergeStrategy::Struct(&self.definition)
     }
 
     fn tracks(&self, name: &str) -> bool {

@@ -3,11 +3,11 @@ use serde_json::{Value, json};
 
 use super::field_set::FieldSet;
 use super::*;
-use crate::kinds::{Kind, Kinds, UpdateTarget};
+use crate::kinds::{Kind, Kinds, ResourceOrSubresource};
 
 /// A test object that several field managers write.
 struct ApplyFixture {
-    scope: FieldScope,
+    scope: ManagedFieldsScope,
     api_version: String,
     live: Option<Value>,
     managed_fields: String,
@@ -20,11 +20,11 @@ impl ApplyFixture {
     }
 
     fn for_kind(kind: &Kind) -> Self {
-        let scope = FieldScope::new(kind, UpdateTarget::MainResource);
+        let scope = ManagedFieldsScope::new(kind, ResourceOrSubresource::MainResource);
         Self { scope, api_version: kind.api_version(), live: None, managed_fields: String::new(), clock: 0 }
     }
 
-    fn field_manager<'w>(&mut self, manager: &'w str, operation: Operation) -> FieldManager<'w> {
+    fn field_manager<'w>(&mut self, manager: &'w str, operation: ManagedFieldsOperation) -> FieldManager<'w> {
         self.clock += 1;
         let time = format!("2026-01-02T03:04:{:02}Z", self.clock);
         FieldManager {
@@ -37,7 +37,7 @@ impl ApplyFixture {
     }
 
     fn apply(&mut self, manager: &str, config: Value, force: bool) -> Result<Value, ApplyError> {
-        let writer = self.field_manager(manager, Operation::Apply);
+        let writer = self.field_manager(manager, ManagedFieldsOperation::Apply);
         let live = self.live.as_ref().map(|live| (live, self.managed_fields.as_str()));
         let applied = apply(live, &config, &self.scope, &writer, &|_, _, _| None, force)?;
         self.managed_fields = applied.managed_fields;
@@ -45,7 +45,7 @@ impl ApplyFixture {
     }
 
     fn update(&mut self, manager: &str, new: Value) {
-        let writer = self.field_manager(manager, Operation::Update);
+        let writer = self.field_manager(manager, ManagedFieldsOperation::Update);
         self.managed_fields = match &self.live {
             None => managed_fields_after_create(&new, &self.scope, &writer),
             Some(old) => managed_fields_after_update(
@@ -100,8 +100,8 @@ fn field_set_round_trips_and_supports_set_operations() {
     assert_eq!(serde_json::to_value(&fields).unwrap(), all);
     assert_eq!(fields.paths(9), [".a", ".a.b", ".a[x=1]", ".c[=\"d\"]"]);
     let other = read(json!({"f:a": {}, "f:c": {"v:\"d\"": {}, "v:\"e\"": {}}, "x:new": {}}));
-    type Change = fn(&mut FieldSet, &FieldSet);
-    let cases: [(Change, Value); 3] = [
+    type FieldSetOperation = fn(&mut FieldSet, &FieldSet);
+    let cases: [(FieldSetOperation, Value); 3] = [
         (FieldSet::subtract, json!({"f:a": {"f:b": {}, "k:{\"x\":1}": {}}})),
         (FieldSet::intersect, json!({"f:a": {}, "f:c": {"v:\"d\"": {}}})),
         (
@@ -268,7 +268,7 @@ fn kubectl_apply_migrates_from_last_applied_annotation() {
     );
     let merged = object.apply("kubectl", change.clone(), false).unwrap();
     assert_eq!(merged["metadata"]["annotations"][ANNOTATION], format!("{change}\n"));
-    // A field that another manager has changed since then is still a conflict for kubectl.
+    // A field that another manager has changed since the last client-side apply is still a conflict for kubectl.
     let mut live = merged;
     live["data"]["b"] = json!("3");
     object.update("editor", live);

@@ -10,14 +10,14 @@ use kube_api_schema::schema::{Definition, Schema, Type};
 use serde_json::Value;
 
 use super::element;
-use super::shape::MergeShape;
+use super::merge_strategy::MergeStrategy;
 
 /// The maximum number of type errors reported.
 const MAX_TYPE_ERRORS: usize = 20;
 
 /// Returns the type errors of a configuration as one message; `None` if it matches the schema.
 pub(super) fn type_errors(config: &Value, definition: &Definition) -> Option<String> {
-    let mut checker = TypeChecker::default();
+    let mut checker = ApplyConfigTypeChecker::default();
     checker.check_fields(config, definition);
     match checker.errors.as_slice() {
         [] => None,
@@ -27,12 +27,12 @@ pub(super) fn type_errors(config: &Value, definition: &Definition) -> Option<Str
 }
 
 #[derive(Debug, Default)]
-struct TypeChecker {
+struct ApplyConfigTypeChecker {
     errors: Vec<String>,
     path: String,
 }
 
-impl TypeChecker {
+impl ApplyConfigTypeChecker {
     fn add_error(&mut self, message: &str) {
         if self.errors.len() < MAX_TYPE_ERRORS {
             let colon = if self.path.is_empty() { "" } else { ": " };
@@ -78,17 +78,17 @@ impl TypeChecker {
             },
             Type::List(items) => match value.as_array() {
                 None => self.add_mismatch("list", value),
-                Some(list) => self.check_items(list, items, MergeShape::from_schema(schema)),
+                Some(list) => self.check_items(list, items, MergeStrategy::from_schema(schema)),
             },
             scalar => self.check_scalar(value, scalar),
         }
     }
 
-    fn check_items(&mut self, list: &[Value], items: &Schema, shape: MergeShape<'_>) {
+    fn check_items(&mut self, list: &[Value], items: &Schema, shape: MergeStrategy<'_>) {
         let mut seen = HashSet::new();
         for (at, item) in list.iter().enumerate() {
             let element = match shape {
-                MergeShape::Set | MergeShape::Keyed(..) => match shape.path_element(item) {
+                MergeStrategy::Set | MergeStrategy::Keyed(..) => match shape.path_element(item) {
                     Some(element) => element,
                     None => return self.add_error(&format!("element {at}: {}", missing_key_message(shape))),
                 },
@@ -124,9 +124,9 @@ impl TypeChecker {
 }
 
 /// Returns the error message for an item of a `set` or `map` list that has no key.
-fn missing_key_message(shape: MergeShape<'_>) -> String {
+fn missing_key_message(shape: MergeStrategy<'_>) -> String {
     match shape {
-        MergeShape::Keyed(keys, _) => format!(
+        MergeStrategy::Keyed(keys, _) => format!(
             "associative list with keys has an element that omits all key fields [{}] (and doesn't have default values for any key fields)",
             keys.iter().map(|key| format!("{key:?}")).collect::<Vec<_>>().join(" ")
         ),

@@ -2,11 +2,15 @@
 
 use serde_json::Value;
 
-use super::managers::{CompareInVersion, FieldManager, FieldManagers, ObjectChange};
-use super::scope::FieldScope;
+use super::managers::{FieldManager, FieldManagers, ObjectChange, VersionedDiffFn};
+use super::scope::ManagedFieldsScope;
 
 /// Returns the `managedFields` of a newly created object, as JSON text.
-pub fn managed_fields_after_create(new: &Value, scope: &FieldScope, manager: &FieldManager<'_>) -> String {
+pub fn managed_fields_after_create(
+    new: &Value,
+    scope: &ManagedFieldsScope,
+    manager: &FieldManager<'_>,
+) -> String {
     let mut managers = FieldManagers::default();
     managers.set_owned(manager, &scope.changes(&scope.empty_object(), new).added_or_modified);
     managers.into_json()
@@ -20,9 +24,9 @@ pub fn managed_fields_after_create(new: &Value, scope: &FieldScope, manager: &Fi
 pub fn managed_fields_after_update(
     managers: &str,
     (old, new): (&Value, &Value),
-    scope: &FieldScope,
+    scope: &ManagedFieldsScope,
     manager: &FieldManager<'_>,
-    compare_in_version: CompareInVersion<'_>,
+    compare_in_version: VersionedDiffFn<'_>,
 ) -> String {
     if managers.is_empty() {
         return String::new();

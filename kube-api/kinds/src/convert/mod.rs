@@ -30,8 +30,8 @@ pub trait Converter: Send + Sync + Debug + 'static {
     /// that the converter needs, such as a Service's address.
     ///
     /// # Errors
-    /// Usually [`Error::Conversion`], which is returned to the client. Conversion is all or nothing: there
-    /// are no partial results.
+    /// Usually fails with [`Error::Conversion`], which is returned to the client. Conversion is all or
+    /// nothing: there are no partial results.
     async fn convert(&self, objects: Vec<Value>, version: &str, lookup: &dyn Lookup) -> Result<Vec<Value>>;
 }
 

@@ -1,12 +1,12 @@
 //! Maintains the conditions in a CRD's status.
 
 use kube_api_schema::object::{field_mut, text};
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Value, json};
 
 use super::check::approval::{self, ApprovalState};
 use super::definition::is_condition_true;
-use super::names::{UsedNames, accept_names};
+use super::names::{UsedCrdNames, accept_names};
 
 /// Sets a condition. Its `lastTransitionTime` changes only if its status does.
 pub fn set_condition(crd: &mut Value, ty: &str, [status, reason, message]: [&str; 3], now: &str) {
@@ -31,7 +31,7 @@ pub fn set_condition(crd: &mut Value, ty: &str, [status, reason, message]: [&str
 }
 
 /// Updates a CRD's `acceptedNames` and its `NamesAccepted`, `Established` and API approval conditions.
-pub fn reconcile_status(crd: &mut Value, used_names: &UsedNames<'_>, now: &str) {
+pub fn reconcile_status(crd: &mut Value, used_names: &UsedCrdNames<'_>, now: &str) {
     let (names, conflict) = accept_names(crd, used_names);
     field_mut(crd, "status").insert("acceptedNames".to_owned(), names);
     match &conflict {
@@ -83,11 +83,11 @@ mod tests {
         let names = json!({"plural": "widgets", "kind": "Widget"});
         let mut crd =
             json!({"spec": {"group": "example.com", "names": names}, "status": {"conditions": null}});
-        reconcile_status(&mut crd, &UsedNames::default(), "t1");
+        reconcile_status(&mut crd, &UsedCrdNames::default(), "t1");
         assert!(is_condition_true(&crd, "NamesAccepted") && is_condition_true(&crd, "Established"));
         assert_eq!(crd["status"]["acceptedNames"], names);
         let before = crd.clone();
-        reconcile_status(&mut crd, &UsedNames::from_crds([&before]), "t2");
+        reconcile_status(&mut crd, &UsedCrdNames::from_crds([&before]), "t2");
         assert_eq!(crd, before, "nothing changed, not even a time");
         let mut back = before.clone();
         back["status"]["conditions"][0]["status"] = "False".into();
@@ -96,7 +96,7 @@ mod tests {
             "who gives up a name that is taken has no conflict any more"
         );
         let mut other = json!({"spec": {"group": "example.com", "names": names}});
-        reconcile_status(&mut other, &UsedNames::from_crds([&before]), "t3");
+        reconcile_status(&mut other, &UsedCrdNames::from_crds([&before]), "t3");
         assert_eq!(other["status"]["conditions"][0]["reason"], "KindConflict");
         assert!(!is_condition_true(&other, "Established"));
     }

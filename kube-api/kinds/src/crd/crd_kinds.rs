@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use kube_api_schema::Level;
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_schema::schema;
 use kube_api_schema::schema::{Definition, Property, Schema, SchemaRef, Type};
 use serde_json::{Value, json};
@@ -17,7 +17,7 @@ use super::strategy::CustomResourceStrategy;
 use super::structural_schema::StructuralSchema;
 use super::{columns, ranges, rules};
 use crate::convert::Converter;
-use crate::kinds::{Kind, NameRule, ScalePaths, Scope, SelectableField, StorageKey, Subresource, Text};
+use crate::kinds::{CowStr, Kind, NameRule, ScalePaths, Scope, SelectableField, StorageKey, Subresource};
 
 /// The schemas of a CRD by `apiVersion`.
 pub type VersionSchemas = BTreeMap<String, Arc<StructuralSchema>>;
@@ -37,7 +37,7 @@ pub struct CrdKinds {
 pub fn build_kinds(level: Level, crd: &Value, converter_factory: ConverterFactory) -> CrdKinds {
     let Some(stored) = storage_version(crd) else { return CrdKinds::default() };
     let stored_name = text(stored, "/name");
-    let decoder = StorageDecoder::new(level, crd, stored, converter_factory);
+    let decoder = StoredCustomResourceDecoder::new(level, crd, stored, converter_factory);
     let mut kinds = CrdKinds::default();
     for version in versions(crd) {
         let (name, is_served) = (text(version, "/name"), is_true(version, "/served"));
@@ -58,7 +58,7 @@ pub fn build_kinds(level: Level, crd: &Value, converter_factory: ConverterFactor
 }
 
 /// The schemas and converter with which a CRD's stored objects are decoded.
-struct StorageDecoder {
+struct StoredCustomResourceDecoder {
     schema: Arc<StructuralSchema>,
     id: u64,
     /// The schemas of all versions.
@@ -66,8 +66,8 @@ struct StorageDecoder {
     converter: Option<Arc<dyn Converter>>,
 }
 
-/// The decoder ID of a CRD with a conversion webhook. It does not depend on the schemas, because the watch
-/// cache holds such objects as they are stored.
+/// The ID that identifies how stored objects are decoded, for a CRD with a conversion webhook. It does not
+/// depend on the schemas, because the watch cache holds such objects as they are stored.
 const WEBHOOK_DECODER_ID: u64 = 1;
 
 /// Returns a version's `openAPIV3Schema` as JSON text.
@@ -75,7 +75,7 @@ fn schema_json(version: &Value) -> String {
     version.at("/schema/openAPIV3Schema").map_or_else(|| "{}".to_owned(), Value::to_string)
 }
 
-impl StorageDecoder {
+impl StoredCustomResourceDecoder {
     fn new(level: Level, crd: &Value, stored: &Value, converter_factory: ConverterFactory) -> Self {
         let schemas: VersionSchemas = versions(crd)
             .iter()
@@ -86,7 +86,7 @@ impl StorageDecoder {
         schema_json(stored).hash(&mut hasher);
         Self {
             schema: schemas.get(&api_version(crd, stored)).cloned().unwrap_or_default(),
-            // The ID 0 is reserved for kinds whose stored objects need no decoding.
+            // Never use the decoder ID 0, which is reserved for kinds whose stored objects need no decoding.
             id: if converter.is_some() {
                 WEBHOOK_DECODER_ID
             } else {
@@ -112,15 +112,15 @@ fn parse_schema(level: Level, version: &Value) -> StructuralSchema {
     StructuralSchema::parse(&schema)
 }
 
-fn owned_text(crd: &Value, pointer: &str) -> Text {
+fn owned_text(crd: &Value, pointer: &str) -> CowStr {
     text(crd, pointer).to_owned().into()
 }
 
-fn owned_texts(crd: &Value, pointer: &str) -> Vec<Text> {
+fn owned_texts(crd: &Value, pointer: &str) -> Vec<CowStr> {
     items(crd, pointer).iter().filter_map(|text| Some(text.as_str()?.to_owned().into())).collect()
 }
 
-fn build_kind(crd: &Value, version: &Value, stored: &str, decoder: &StorageDecoder) -> Kind {
+fn build_kind(crd: &Value, version: &Value, stored: &str, decoder: &StoredCustomResourceDecoder) -> Kind {
     const VERBS: [&str; 8] =
         ["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
     let (group, name) = (owned_text(crd, "/spec/group"), owned_text(version, "/name"));
@@ -140,7 +140,7 @@ fn build_kind(crd: &Value, version: &Value, stored: &str, decoder: &StorageDecod
         short_names: owned_texts(crd, "/status/acceptedNames/shortNames"),
         categories: owned_texts(crd, "/status/acceptedNames/categories"),
         scope: if is_namespaced { Scope::Namespaced } else { Scope::Cluster },
-        verbs: VERBS.into_iter().map(Text::Borrowed).collect(),
+        verbs: VERBS.into_iter().map(CowStr::Borrowed).collect(),
         is_virtual: false,
         generation: true,
         name_rule: NameRule::Dns1123Subdomain,
@@ -153,7 +153,11 @@ fn build_kind(crd: &Value, version: &Value, stored: &str, decoder: &StorageDecod
     }
 }
 
-fn build_strategy(crd: &Value, version: &Value, decoder: &StorageDecoder) -> CustomResourceStrategy {
+fn build_strategy(
+    crd: &Value,
+    version: &Value,
+    decoder: &StoredCustomResourceDecoder,
+) -> CustomResourceStrategy {
     let schema = decoder.schemas.get(&api_version(crd, version)).cloned().unwrap_or_default();
     let open_api_schema = version.at("/schema/openAPIV3Schema").unwrap_or(&Value::Null);
     let (rules, _) = rules::compile(open_api_schema, "");
@@ -173,7 +177,7 @@ fn build_strategy(crd: &Value, version: &Value, decoder: &StorageDecoder) -> Cus
     }
 }
 
-fn to_json_pointer(path: &str) -> Option<Text> {
+fn to_json_pointer(path: &str) -> Option<CowStr> {
     Some(JsonPath::parse(path)?.pointer()?.into())
 }
 
@@ -194,11 +198,11 @@ fn scale_paths(version: &Value) -> ScalePaths {
     paths
 }
 
-fn subresources(version: &Value, [group, name, kind]: [&Text; 3]) -> Vec<Subresource> {
+fn subresources(version: &Value, [group, name, kind]: [&CowStr; 3]) -> Vec<Subresource> {
     let has = |part: &str| {
         version.get("subresources").and_then(|parts| parts.get(part)).is_some_and(Value::is_object)
     };
-    let verbs = || ["get", "patch", "update"].into_iter().map(Text::Borrowed).collect();
+    let verbs = || ["get", "patch", "update"].into_iter().map(CowStr::Borrowed).collect();
     let scale = has("scale").then(|| Subresource {
         name: "scale".into(),
         verbs: verbs(),

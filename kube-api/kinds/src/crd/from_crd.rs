@@ -8,7 +8,7 @@ use kube_api_schema::object::text;
 use kube_api_schema::schema::FieldValidation;
 use serde_json::Value;
 
-use super::names::UsedNames;
+use super::names::UsedCrdNames;
 use super::{GROUP, PLURAL, conditions, crd_kinds};
 use crate::kinds::{Kind, Kinds};
 
@@ -17,8 +17,8 @@ impl Kind {
     /// CEL rules, defaults, pruning, printer columns and subresources of custom resources, but no CRD object that a user could delete.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the CRD fails validation; [`Error::BadRequest`] if it has unknown fields or a
-    /// conversion webhook, or does not serve its storage version.
+    /// Returns [`Error::Invalid`] if the CRD fails validation, and [`Error::BadRequest`] if it has unknown
+    /// fields or a conversion webhook, or does not serve its storage version.
     #[doc(alias = "CustomResourceDefinition")]
     pub fn from_crd(crd: &Value) -> Result<Vec<Self>> {
         let mut crd = default_and_validate(crd.clone())?;
@@ -27,7 +27,7 @@ impl Kind {
                 "a CRD with a conversion webhook has to be created through the API",
             ));
         }
-        conditions::reconcile_status(&mut crd, &UsedNames::default(), "");
+        conditions::reconcile_status(&mut crd, &UsedCrdNames::default(), "");
         let kinds = crd_kinds::build_kinds(Level::default(), &crd, |_, _| None);
         if !kinds.storage.is_some_and(|stored| kinds.served.iter().any(|kind| Arc::ptr_eq(kind, &stored))) {
             return Err(Error::bad_request("the storage version of the CRD has to be served"));

@@ -5,10 +5,10 @@ use serde_json::Value;
 /// A parsed JSONPath, such as `.spec.containers[0].image`, `.status.conditions[?(@.type=="Ready")].status` or
 /// `.metadata.labels['a.b/c']`.
 #[derive(Debug, Clone, PartialEq)]
-pub struct JsonPath(Vec<Step>);
+pub struct JsonPath(Vec<JsonPathStep>);
 
 #[derive(Debug, Clone, PartialEq)]
-enum Step {
+enum JsonPathStep {
     Field(String),
     Index(i64),
     /// `*`: every item of an array or every value of an object.
@@ -49,13 +49,13 @@ impl JsonPath {
         while !rest.is_empty() {
             let (step, after) = if let Some(below) = rest.strip_prefix("..") {
                 let (name, after) = parse_name(below);
-                (Some(Step::RecursiveField(name)), after)
+                (Some(JsonPathStep::RecursiveField(name)), after)
             } else if let Some(field) = rest.strip_prefix('.') {
                 let (name, after) = parse_name(field);
                 let step = match name.as_str() {
                     "" => None,
-                    "*" => Some(Step::Wildcard),
-                    _ => Some(Step::Field(name)),
+                    "*" => Some(JsonPathStep::Wildcard),
+                    _ => Some(JsonPathStep::Field(name)),
                 };
                 (step, after)
             } else {
@@ -73,7 +73,7 @@ impl JsonPath {
 
     /// Returns the values that the path matches, in order.
     pub fn find<'v>(&self, value: &'v Value) -> Vec<&'v Value> {
-        let follow = |values: Vec<&'v Value>, step: &Step| {
+        let follow = |values: Vec<&'v Value>, step: &JsonPathStep| {
             values.into_iter().flat_map(|value| step.select(value)).take(MAX_VALUES).collect::<Vec<_>>()
         };
         self.0.iter().fold(vec![value], follow)
@@ -82,7 +82,7 @@ impl JsonPath {
     /// Converts the path to a JSON pointer, if it consists only of field names.
     pub fn pointer(&self) -> Option<String> {
         let names = self.0.iter().map(|step| match step {
-            Step::Field(name) => Some(format!("/{}", name.replace('~', "~0").replace('/', "~1"))),
+            JsonPathStep::Field(name) => Some(format!("/{}", name.replace('~', "~0").replace('/', "~1"))),
             _ => None,
         });
         names.collect()
@@ -126,21 +126,21 @@ fn unquote(text: &str) -> Option<&str> {
     of('\'').or_else(|| of('"'))
 }
 
-fn parse_subscript(text: &str, depth: usize) -> Option<Step> {
+fn parse_subscript(text: &str, depth: usize) -> Option<JsonPathStep> {
     let text = text.trim();
     if text == "*" {
-        return Some(Step::Wildcard);
+        return Some(JsonPathStep::Wildcard);
     }
     if let Some(name) = unquote(text) {
-        return Some(Step::Field(name.replace('\\', "")));
+        return Some(JsonPathStep::Field(name.replace('\\', "")));
     }
     if let Some(condition) = text.strip_prefix("?(").and_then(|text| text.strip_suffix(')')) {
         return parse_filter(condition, depth);
     }
-    text.parse().ok().map(Step::Index)
+    text.parse().ok().map(JsonPathStep::Index)
 }
 
-fn parse_filter(text: &str, depth: usize) -> Option<Step> {
+fn parse_filter(text: &str, depth: usize) -> Option<JsonPathStep> {
     let operator =
         OPERATORS.into_iter().filter_map(|operator| Some((text.find(operator)?, operator))).min_by_key(
             // Of two operators at the same position, prefer the longer (`<=` over `<`).
@@ -148,17 +148,17 @@ fn parse_filter(text: &str, depth: usize) -> Option<Step> {
         );
     let path = |text: &str| JsonPath::parse_nested(text.trim().strip_prefix('@')?, depth + 1);
     let Some((at, operator)) = operator else {
-        return Some(Step::Filter { left: path(text)?, operator: "", right: None });
+        return Some(JsonPathStep::Filter { left: path(text)?, operator: "", right: None });
     };
     let right = text.get(at + operator.len()..)?.trim();
     let right = match unquote(right) {
         Some(text) => text.into(),
         None => serde_json::from_str(right).ok()?,
     };
-    Some(Step::Filter { left: path(text.get(..at)?)?, operator, right: Some(right) })
+    Some(JsonPathStep::Filter { left: path(text.get(..at)?)?, operator, right: Some(right) })
 }
 
-impl Step {
+impl JsonPathStep {
     fn select<'v>(&self, value: &'v Value) -> Vec<&'v Value> {
         match (self, value) {
             (Self::Field(name), value) => value.get(name).into_iter().collect(),

@@ -4,19 +4,19 @@ use std::collections::HashSet;
 
 use kube_api_schema::names;
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Map, Value};
 
 use super::definition::items;
 
 /// The resource and kind names that the CRDs of one API group have been granted.
 #[derive(Debug, Default)]
-pub struct UsedNames<'d> {
+pub struct UsedCrdNames<'d> {
     resources: HashSet<&'d str>,
     kinds: HashSet<&'d str>,
 }
 
-impl<'d> UsedNames<'d> {
+impl<'d> UsedCrdNames<'d> {
     pub fn from_crds(crds: impl IntoIterator<Item = &'d Value>) -> Self {
         let mut used_names = Self::default();
         for names in crds.into_iter().filter_map(|crd| crd.at("/status/acceptedNames")) {
@@ -37,7 +37,7 @@ pub struct NameConflict {
 
 /// Returns a CRD's new `acceptedNames` and the last conflict, if any. A previously accepted name is kept
 /// until its replacement is accepted.
-pub fn accept_names(crd: &Value, used_names: &UsedNames<'_>) -> (Value, Option<NameConflict>) {
+pub fn accept_names(crd: &Value, used_names: &UsedCrdNames<'_>) -> (Value, Option<NameConflict>) {
     let empty = Value::Null;
     let requested = crd.at("/spec/names").unwrap_or(&empty);
     let previously_accepted = crd.at("/status/acceptedNames").unwrap_or(&empty);
@@ -97,7 +97,7 @@ mod tests {
     fn crd_name_in_use_by_another_crd_conflicts() {
         let names = |plural: &str, kind: &str, short: &str| json!({"plural": plural, "singular": kind.to_lowercase(), "kind": kind, "listKind": format!("{kind}List"), "shortNames": [short]});
         let first = json!({"status": {"acceptedNames": names("widgets", "Widget", "w")}});
-        let used_names = UsedNames::from_crds([&first]);
+        let used_names = UsedCrdNames::from_crds([&first]);
         let same = json!({"spec": {"names": names("widgets", "Widget", "w")}, "status": first["status"]});
         assert_eq!(accept_names(&same, &used_names), (first["status"]["acceptedNames"].clone(), None));
         let other = json!({"spec": {"names": names("wheels", "Wheel", "w")}});

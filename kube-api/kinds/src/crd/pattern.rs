@@ -6,12 +6,12 @@ use kube_api_compat::regexp::{Error, Regex};
 
 /// A schema's `pattern`, compiled lazily on first use.
 #[derive(Debug)]
-pub struct Pattern {
+pub struct SchemaPattern {
     pub(super) text: String,
     parsed: OnceLock<Result<Regex, Error>>,
 }
 
-impl Pattern {
+impl SchemaPattern {
     pub(super) fn new(text: &str) -> Self {
         Self { text: text.to_owned(), parsed: OnceLock::new() }
     }

@@ -19,7 +19,7 @@ pub(super) const MAX_UNKNOWN_FIELDS: usize = 100;
 /// Removes unknown fields, and `null` values of non-nullable fields without a default. Returns the paths of
 /// the unknown fields.
 pub fn prune(schema: &StructuralSchema, object: &mut Value) -> Vec<String> {
-    let mut pruner = Pruner::default();
+    let mut pruner = UnknownFieldPruner::default();
     match object {
         Value::Object(map) if schema.preserves_unknown_fields => {
             pruner.prune_declared_fields(map, schema, true)
@@ -33,14 +33,14 @@ pub fn prune(schema: &StructuralSchema, object: &mut Value) -> Vec<String> {
 }
 
 #[derive(Default)]
-struct Pruner {
+struct UnknownFieldPruner {
     path: String,
     unknown: Vec<String>,
 }
 
-type Map = serde_json::Map<String, Value>;
+type JsonMap = serde_json::Map<String, Value>;
 
-impl Pruner {
+impl UnknownFieldPruner {
     fn prune_value(&mut self, value: &mut Value, schema: Option<&StructuralSchema>) {
         match (value, schema) {
             (value, Some(schema)) if schema.preserves_unknown_fields => {
@@ -59,7 +59,7 @@ impl Pruner {
         }
     }
 
-    fn prune_object(&mut self, map: &mut Map, schema: &StructuralSchema, keeps_meta: bool) {
+    fn prune_object(&mut self, map: &mut JsonMap, schema: &StructuralSchema, keeps_meta: bool) {
         map.retain(|name, value| {
             if keeps_meta && META_FIELDS.contains(&name.as_str()) {
                 return true;
@@ -87,7 +87,7 @@ impl Pruner {
         }
     }
 
-    fn prune_declared_fields(&mut self, map: &mut Map, schema: &StructuralSchema, keeps_meta: bool) {
+    fn prune_declared_fields(&mut self, map: &mut JsonMap, schema: &StructuralSchema, keeps_meta: bool) {
         for (name, value) in map.iter_mut() {
             if !(keeps_meta && META_FIELDS.contains(&name.as_str()))
                 && let Some(schema) = schema.child(name)

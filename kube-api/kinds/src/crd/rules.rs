@@ -14,7 +14,7 @@ pub(super) trait CelValidator: Send + Sync + Debug {
     fn validate(&self, new: &Value, old: Option<&Value>) -> Vec<FieldError>;
 }
 
-impl CelValidator for rules::Rules {
+impl CelValidator for rules::CelValidationRules {
     fn validate(&self, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
         Self::validate(self, new, old)
     }

@@ -74,7 +74,8 @@ impl Strategy for CustomResourceStrategy {
         errors.extend(embedded::validate(&self.schema, object));
         errors.extend(lists::validate(&self.schema, object));
         errors.truncate(MAX_ERRORS);
-        // Only on create: on update, the CEL rules run in `validate_update`, which has the old object.
+        // Run the CEL rules here only on create: on update, they run in `validate_update`, which has the old
+        // object.
         if resource_version_precondition(object).is_none() {
             self.validate_cel_rules(&mut errors, object, None);
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::pattern::Pattern;
+use super::pattern::SchemaPattern;
 
 /// A node of a CRD's structural schema: a value's type, children, default and validations.
 #[derive(Debug, Default)]
@@ -58,11 +58,11 @@ pub struct ValueValidations {
     pub(crate) minimum: Option<(f64, bool)>,
     pub(crate) multiple_of: Option<f64>,
     /// `minLength` and `maxLength`.
-    pub length: Bounds,
-    pub items: Bounds,
-    pub properties: Bounds,
+    pub length: MinMaxCount,
+    pub items: MinMaxCount,
+    pub properties: MinMaxCount,
     pub(crate) has_unique_items: bool,
-    pub pattern: Option<Pattern>,
+    pub pattern: Option<SchemaPattern>,
     pub enum_values: Vec<Value>,
     pub required: Vec<String>,
     pub all_of: Vec<StructuralSchema>,
@@ -71,7 +71,7 @@ pub struct ValueValidations {
     pub(crate) not: Option<StructuralSchema>,
 }
 
-pub type Bounds = (Option<i64>, Option<i64>);
+pub type MinMaxCount = (Option<i64>, Option<i64>);
 
 fn text<'v>(schema: &'v Value, key: &str) -> &'v str {
     schema.get(key).and_then(Value::as_str).unwrap_or_default()
@@ -172,7 +172,7 @@ impl ValueValidations {
             items: (count("minItems"), count("maxItems")),
             properties: (count("minProperties"), count("maxProperties")),
             has_unique_items: flag(schema, "uniqueItems"),
-            pattern: (!pattern.is_empty()).then(|| Pattern::new(pattern)),
+            pattern: (!pattern.is_empty()).then(|| SchemaPattern::new(pattern)),
             enum_values: schema.get("enum").and_then(Value::as_array).cloned().unwrap_or_default(),
             required: strings(schema, "required"),
             all_of: parse_subschemas(schema, "allOf"),

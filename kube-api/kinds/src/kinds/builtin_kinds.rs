@@ -7,23 +7,23 @@ use kube_api_schema::names::NameRule;
 use kube_api_schema::schema;
 use kube_api_schema::schema::SchemaRef;
 
-use super::kind::Text;
+use super::kind::CowStr;
 use super::{Kind, Scope, SelectableField, StorageKey, Subresource, rules};
 use crate::table::Printer;
 
 /// A kind's properties, one letter each: `C` cluster-scoped, `G` tracks `metadata.generation`, `V` virtual
 /// (create only), `R` virtual (read only), `L` names are RFC 1123 labels, `S` names are RFC 1035 labels, `P`
 /// names are path segments, `D` no deletecollection.
-type KindFlags = &'static str;
+type KindPropertyLetters = &'static str;
 
 /// One built-in kind: group/version, kind, plural, short names, categories, flags, subresources, selectable fields.
-type KindRow = (
+type BuiltinKindDef = (
     &'static str,
     &'static str,
     &'static str,
     &'static str,
     &'static str,
-    KindFlags,
+    KindPropertyLetters,
     &'static str,
     &'static str,
 );
@@ -42,7 +42,7 @@ const EVENT_V1_FIELDS: &str = "regarding.kind=involvedObject.kind regarding.name
 
 /// The built-in kinds of Kubernetes 1.35.
 #[rustfmt::skip]
-const BASE_KINDS: &[KindRow] = &[
+const BASE_KINDS: &[BuiltinKindDef] = &[
     ("v1", "Binding", "bindings", "", "", "V", "", ""),
     ("v1", "ComponentStatus", "componentstatuses", "cs", "", "CR", "", ""),
     ("v1", "ConfigMap", "configmaps", "cm", "", "", "", ""),
@@ -117,7 +117,7 @@ const BASE_KINDS: &[KindRow] = &[
 /// The kinds that later Kubernetes versions add or change; a row replaces an earlier row with the same name.
 /// A row is omitted from a version that has no schema for it, as `Workload` is from 1.36 on.
 #[rustfmt::skip]
-const VERSIONED_KINDS: &[(Level, KindRow)] = &[
+const VERSIONED_KINDS: &[(Level, BuiltinKindDef)] = &[
     (V1_36, ("v1", "Service", "services", "svc", "all", "L", "proxy status", "spec.clusterIP spec.type")),
     (V1_36, ("admissionregistration.k8s.io/v1", "MutatingAdmissionPolicy", "mutatingadmissionpolicies", "", "api-extensions", "CG", "", "")),
     (V1_36, ("admissionregistration.k8s.io/v1", "MutatingAdmissionPolicyBinding", "mutatingadmissionpolicybindings", "", "api-extensions", "CG", "", "")),
@@ -132,7 +132,7 @@ const VERSIONED_KINDS: &[(Level, KindRow)] = &[
 
 /// The kinds that are served only if they are enabled explicitly.
 #[rustfmt::skip]
-const OPTIONAL_KINDS: &[KindRow] = &[
+const OPTIONAL_KINDS: &[BuiltinKindDef] = &[
     ("storagemigration.k8s.io/v1beta1", "StorageVersionMigration", "storageversionmigrations", "", "", "C", "status", ""),
 ];
 
@@ -166,7 +166,7 @@ pub(super) fn optional(level: Level) -> impl Iterator<Item = Kind> {
     OPTIONAL_KINDS.iter().filter_map(move |row| build_kind(level, row))
 }
 
-fn words(text: &'static str) -> Vec<Text> {
+fn words(text: &'static str) -> Vec<CowStr> {
     text.split_whitespace().map(Cow::Borrowed).collect()
 }
 
@@ -186,7 +186,7 @@ pub(super) fn builtin_schema(level: Level, group: &str, version: &str, kind: &st
     schema::builtin_at(level, &format!("{root}.{package}.{version}.{kind}"))
 }
 
-fn build_kind(level: Level, row: &KindRow) -> Option<Kind> {
+fn build_kind(level: Level, row: &BuiltinKindDef) -> Option<Kind> {
     let (group_version, kind, plural, short, categories, flags, subresources, fields) = *row;
     let (group, version) = split_version(group_version);
     let has = |flag| flags.contains(flag);
@@ -222,7 +222,7 @@ fn build_kind(level: Level, row: &KindRow) -> Option<Kind> {
     })
 }
 
-fn name_rule(flags: KindFlags) -> NameRule {
+fn name_rule(flags: KindPropertyLetters) -> NameRule {
     match () {
         () if flags.contains('L') => NameRule::Dns1123Label,
         () if flags.contains('S') => NameRule::Dns1035Label,
@@ -262,7 +262,7 @@ fn build_subresource(
     let (name, verbs, group_version, kind) = SUBRESOURCES.iter().find(|(n, ..)| *n == name)?;
     let (group, version) =
         if *group_version == "=" { (group, version) } else { split_version(group_version) };
-    let kind: Text = match *kind {
+    let kind: CowStr = match *kind {
         "=" => parent.into(),
         "ProxyOptions" => format!("{parent}ProxyOptions").into(),
         kind => kind.into(),

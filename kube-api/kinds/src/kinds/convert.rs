@@ -46,7 +46,7 @@ pub(super) fn to_storage(kind: &Kind, object: &mut Value) {
     kind.strategy.write_stored(object);
     let stored = &kind.storage;
     set_version(object, kind.storage_api_version());
-    // A zero value that one version omits may have to be written in another.
+    // A field's zero value may be omitted in one API version but always serialized in another.
     if let Some(schema) =
         builtin_kinds::builtin_schema(kind.level(), &stored.group, &stored.version, &kind.kind)
     {

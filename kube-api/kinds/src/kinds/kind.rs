@@ -15,7 +15,7 @@ use crate::table::Printer;
 
 /// A string in a [`Kind`]: static for built-in kinds, owned for custom resources.
 #[doc(hidden)]
-pub type Text = Cow<'static, str>;
+pub type CowStr = Cow<'static, str>;
 
 /// Whether a kind is cluster-scoped or namespaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -30,15 +30,15 @@ pub enum Scope {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Subresource {
     /// The last segment of the URL path: `status`, `scale`, `log`.
-    pub name: Text,
+    pub name: CowStr,
     /// The supported API verbs.
-    pub verbs: Vec<Text>,
+    pub verbs: Vec<CowStr>,
     /// The API group of the subresource's request and response objects.
-    pub group: Text,
+    pub group: CowStr,
     /// The API version of the subresource's request and response objects.
-    pub version: Text,
+    pub version: CowStr,
     /// The kind of the subresource's request and response objects.
-    pub kind: Text,
+    pub kind: CowStr,
 }
 
 impl Subresource {
@@ -53,12 +53,12 @@ impl Subresource {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SelectableField {
     /// The name in a field selector: `spec.nodeName`.
-    pub name: Text,
+    pub name: CowStr,
     /// The field's JSON pointer in the stored object: `/spec/nodeName`.
-    pub pointer: Text,
+    pub pointer: CowStr,
     /// The value that selectors see if the field is absent: the zero value of its type, or the JSON pointer
     /// of a fallback field.
-    pub absent: Text,
+    pub absent: CowStr,
 }
 
 impl SelectableField {
@@ -73,34 +73,34 @@ impl SelectableField {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct StorageKey {
     /// The API group of the storage version.
-    pub group: Text,
+    pub group: CowStr,
     /// The resource name of the storage version.
-    pub plural: Text,
+    pub plural: CowStr,
     /// The storage version.
-    pub version: Text,
+    pub version: CowStr,
 }
 
 /// An API resource in one version: its names, verbs, schema, storage and strategy.
 #[derive(Debug, Clone)]
 pub struct Kind {
     /// The API group; empty for the core group.
-    pub group: Text,
+    pub group: CowStr,
     /// The version: `v1`.
-    pub version: Text,
+    pub version: CowStr,
     /// The kind: `Deployment`.
-    pub kind: Text,
+    pub kind: CowStr,
     /// The resource name: `deployments`.
-    pub plural: Text,
+    pub plural: CowStr,
     /// The singular resource name: `deployment`.
-    pub singular: Text,
+    pub singular: CowStr,
     /// The short names: `deploy`.
-    pub short_names: Vec<Text>,
+    pub short_names: Vec<CowStr>,
     /// The categories that the resource belongs to: `all`.
-    pub categories: Vec<Text>,
+    pub categories: Vec<CowStr>,
     /// Whether the resource is cluster-scoped or namespaced.
     pub scope: Scope,
     /// The supported API verbs.
-    pub verbs: Vec<Text>,
+    pub verbs: Vec<CowStr>,
     /// The subresources, such as `status` and `scale`.
     pub subresources: Vec<Subresource>,
     /// The schema of the kind's objects.
@@ -307,7 +307,7 @@ impl Kind {
         self.storage.group == self.group && self.storage.version == self.version
     }
 
-    /// Whether the watch cache that serves this version holds objects in this version.
+    /// Whether the watch cache holds objects in this API version, so that they are served without conversion.
     #[doc(hidden)]
     pub fn is_cached(&self) -> bool {
         self.is_storage_version() || self.strategy.converter().is_some()

@@ -1,6 +1,6 @@
 //! Per-kind options for creating, updating and deleting objects.
 
-use super::kind::Text;
+use super::kind::CowStr;
 
 /// Options for how a kind's objects are created, updated and deleted, in addition to the hooks of its
 /// [`super::Strategy`]. Start from [`Lifecycle::default`], which suits most kinds.
@@ -68,12 +68,12 @@ impl Default for Lifecycle {
 #[non_exhaustive]
 pub struct ScalePaths {
     /// The pointer to the desired number of replicas.
-    pub spec: Text,
+    pub spec: CowStr,
     /// The pointer to the observed number of replicas.
-    pub status: Text,
+    pub status: CowStr,
     /// The pointer to a label selector in string form; empty if there is no selector. `None` derives it from
     /// `spec.selector`.
-    pub selector: Option<Text>,
+    pub selector: Option<CowStr>,
 }
 
 impl Default for ScalePaths {

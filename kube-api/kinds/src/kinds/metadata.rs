@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kube_api_schema::budget::errors::is_exhausted;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::names;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Map, Value};
 
 use super::Kind;

@@ -40,7 +40,7 @@ mod tests;
 #[deprecated(note = "renamed to `DefaultStrategy`")]
 pub use self::DefaultStrategy as Plain;
 #[doc(hidden)]
-pub use kind::Text;
+pub use kind::CowStr;
 pub use kind::{Kind, Scope, SelectableField, StorageKey, Subresource};
 pub use kube_api_schema::names;
 pub use kube_api_schema::names::NameRule;
@@ -48,4 +48,4 @@ pub use lifecycle::{Lifecycle, ScalePaths};
 pub use strategy::{DefaultStrategy, Strategy};
 pub use table::{GroupVersion, Kinds};
 #[doc(hidden)]
-pub use update_target::UpdateTarget;
+pub use update_target::ResourceOrSubresource;

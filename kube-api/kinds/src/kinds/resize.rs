@@ -3,7 +3,7 @@
 use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
 use super::{Kind, semantic};
@@ -120,8 +120,8 @@ fn validate_resource_changes(level: Level, new: &Value, old: &Value) -> Vec<Fiel
     errors
 }
 
-/// Validates the resource changes of a container or of a pod spec. `sidecar` tells whether an init container
-/// is a sidecar, where that matters.
+/// Validates the resource changes of a container or of a pod spec. `sidecar` is `Some(true)` for a sidecar,
+/// and `Some(false)` for any other init container before 1.36, which cannot be resized.
 fn container(errors: &mut Vec<FieldError>, new: &Value, old: &Value, sidecar: Option<bool>, path: &str) {
     if sidecar == Some(false) {
         if RESIZABLE_FIELDS.iter().any(|field| new.get(field) != old.get(field)) {
@@ -155,7 +155,7 @@ fn container(errors: &mut Vec<FieldError>, new: &Value, old: &Value, sidecar: Op
 mod tests {
     use serde_json::json;
 
-    use crate::kinds::{Kinds, UpdateTarget};
+    use crate::kinds::{Kinds, ResourceOrSubresource};
 
     use super::*;
 
@@ -180,8 +180,8 @@ mod tests {
         let (mut new, mut old) = (pod(containers), old);
         old["status"] = status.clone();
         new["spec"]["priority"] = json!(7);
-        UpdateTarget::Resize.prepare(kind, &mut new, &old);
-        let errors = UpdateTarget::Resize.validate(kind, &new, &old);
+        ResourceOrSubresource::Resize.prepare(kind, &mut new, &old);
+        let errors = ResourceOrSubresource::Resize.validate(kind, &new, &old);
         assert_eq!(new["spec"]["priority"], Value::Null, "nothing else changes");
         let resources = new["spec"]["containers"][0]["resources"].clone();
         (errors.iter().map(ToString::to_string).collect(), new["metadata"]["generation"].clone(), resources)

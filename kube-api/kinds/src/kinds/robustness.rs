@@ -5,7 +5,7 @@ use kube_api_schema::schema::{FieldValidation, builtin_definitions};
 use proptest::prelude::*;
 use serde_json::{Map, Value};
 
-use super::{Kinds, UpdateTarget};
+use super::{Kinds, ResourceOrSubresource};
 
 /// Returns real field names, so that random objects reach deeply nested code.
 fn field_names() -> Vec<String> {
@@ -65,7 +65,7 @@ proptest! {
             let _ = kind.schema.check(&mut new.clone(), &[], FieldValidation::Strict);
             kind.default(&mut new);
             kind.prepare_create(&mut created);
-            for target in ["", "status", "ephemeralcontainers", "resize", "finalize", "approval"].into_iter().filter_map(UpdateTarget::from_subresource) {
+            for target in ["", "status", "ephemeralcontainers", "resize", "finalize", "approval"].into_iter().filter_map(ResourceOrSubresource::from_subresource) {
                 let mut new = new.clone();
                 target.prepare(kind, &mut new, &other);
                 let _ = target.validate(kind, &new, &other);

@@ -22,8 +22,8 @@ impl Kinds {
     /// ```
     ///
     /// # Errors
-    /// [`Error::BadRequest`] if a value is not `true` or `false`, or a setting enables an API that this
-    /// server does not have.
+    /// Returns [`Error::BadRequest`] if a value is not `true` or `false`, or a setting enables an API that
+    /// this server does not have.
     pub fn configured<'s>(settings: impl IntoIterator<Item = &'s str>) -> Result<Self> {
         Self::configured_at(Level::default(), settings)
     }
@@ -31,7 +31,7 @@ impl Kinds {
     /// Like [`Kinds::configured`], for the kinds of the given Kubernetes version.
     ///
     /// # Errors
-    /// See [`Kinds::configured`].
+    /// Fails in the same cases as [`Kinds::configured`].
     pub fn configured_at<'s>(level: Level, settings: impl IntoIterator<Item = &'s str>) -> Result<Self> {
         let settings = settings.into_iter().map(str::trim).filter(|text| !text.is_empty());
         let settings: Vec<_> = settings.map(parse_setting).collect::<Result<_>>()?;

@@ -1,7 +1,7 @@
 //! Converts between an object and its `Scale` subresource.
 
 use kube_api_schema::object::{map_mut, text};
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Map, Value, json};
 
 use super::Kind;

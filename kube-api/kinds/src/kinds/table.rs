@@ -20,13 +20,13 @@ pub struct GroupVersion {
 #[derive(Debug, Clone, Default)]
 pub struct Kinds {
     kinds: Vec<Arc<Kind>>,
-    by_plural: NameIndex,
-    by_kind: NameIndex,
+    by_plural: KindIndicesByName,
+    by_kind: KindIndicesByName,
 }
 
 /// Maps a name to the indices of the kinds with that name, across groups and versions. Every request looks up
 /// a kind, and this needs no allocated key.
-type NameIndex = HashMap<String, Vec<usize>>;
+type KindIndicesByName = HashMap<String, Vec<usize>>;
 
 impl Kinds {
     /// Creates a table from kinds in discovery order. A later kind replaces an earlier one with the same
@@ -50,12 +50,12 @@ impl Kinds {
         self.kinds.push(row);
     }
 
-    fn position(&self, index: &NameIndex, group: &str, version: &str, name: &str) -> Option<usize> {
+    fn position(&self, index: &KindIndicesByName, group: &str, version: &str, name: &str) -> Option<usize> {
         let is_match = |row: &Arc<Kind>| is_same_group(&row.group, group) && row.version == version;
         index.get(name)?.iter().copied().find(|at| self.kinds.get(*at).is_some_and(is_match))
     }
 
-    /// Returns the built-in kinds of the default Kubernetes version ([`SchemaLevel`]).
+    /// Returns the built-in kinds of the default Kubernetes version (the default [`Level`]).
     pub fn builtin() -> &'static Arc<Self> {
         Self::at(Level::default())
     }

@@ -120,7 +120,7 @@ fn events_convert_between_core_and_events_api() {
     kind.schema.check(&mut object, &[], kube_api_schema::schema::FieldValidation::Strict).unwrap();
     let before = object.clone();
     kind.to_storage(&mut object);
-    // The fields that are always serialized differ between the versions.
+    // The core and `events.k8s.io` versions differ in which fields are always serialized.
     assert_eq!(
         object,
         json!({
@@ -155,7 +155,7 @@ fn hpa_round_trips_between_v1_and_v2() {
 }
 
 #[test]
-fn name_rules_accept_and_reject_names() {
+fn object_name_rules_accept_valid_and_reject_invalid_names() {
     let ok = [
         (NameRule::Dns1123Label, "a-1"),
         (NameRule::Dns1123Subdomain, "a.b-c"),

@@ -4,7 +4,7 @@
 use kube_api_schema::field::FieldError;
 use kube_api_schema::names;
 use kube_api_schema::object::{is_deleting, meta_mut};
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
 use super::{Kind, approval, metadata, resize, semantic, validate};
@@ -12,7 +12,7 @@ use super::{Kind, approval, metadata, resize, semantic, validate};
 /// The main resource or subresource that an update writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[doc(hidden)]
-pub enum UpdateTarget {
+pub enum ResourceOrSubresource {
     /// The main resource: everything except the status.
     MainResource,
     /// The `status` subresource.
@@ -27,7 +27,7 @@ pub enum UpdateTarget {
     Approval,
 }
 
-impl UpdateTarget {
+impl ResourceOrSubresource {
     /// Returns the target for a subresource name; `None` if the subresource takes objects of another kind, as
     /// `scale` does.
     #[doc(hidden)]

@@ -6,8 +6,8 @@ use kube_api_cel::{Failure, Scope, Value as Cel};
 use kube_api_schema::field::{FieldError, FieldErrorKind};
 use serde_json::Value;
 
-use super::rule::Rule;
-use super::{RuleNode, RuleVariables};
+use super::rule::CelValidationRule;
+use super::{CelRuleEnvironments, CelRuleNode};
 use crate::admission_context;
 
 /// The runtime cost budget for all rules of one object, as upstream.
@@ -17,23 +17,23 @@ const MAX_MESSAGE: usize = 5 * 1024;
 /// Evaluation stops after this many errors.
 const MAX_ERRORS: usize = 200;
 
-pub(super) fn check(node: &RuleNode, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
-    let mut evaluator = RuleEvaluator { budget: RUNTIME_COST_BUDGET, errors: Vec::new() };
+pub(super) fn check(node: &CelRuleNode, new: &Value, old: Option<&Value>) -> Vec<FieldError> {
+    let mut evaluator = CelRuleEvaluator { budget: RUNTIME_COST_BUDGET, errors: Vec::new() };
     // `Err` only means that evaluation stopped early. An exhausted budget is already recorded in `errors`.
     let _ = evaluator.evaluate_node(node, "", (new, old), false);
     evaluator.errors
 }
 
 /// Evaluation stopped early, because a cost limit or the error limit was reached.
-struct EvaluationStopped;
+struct EvaluationLimitReached;
 
-struct RuleEvaluator {
+struct CelRuleEvaluator {
     budget: u64,
     errors: Vec<FieldError>,
 }
 
 /// A new value and its correlated old value, if any.
-type CorrelatedValues<'v> = (&'v Value, Option<&'v Value>);
+type NewAndOldValue<'v> = (&'v Value, Option<&'v Value>);
 
 fn error(kind: FieldErrorKind, path: &str, value: Option<Value>, detail: impl Into<String>) -> FieldError {
     let path = if path.is_empty() { "<nil>" } else { path }.to_owned();
@@ -44,16 +44,16 @@ fn child_path(path: &str, name: &str) -> String {
     if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") }
 }
 
-impl RuleEvaluator {
+impl CelRuleEvaluator {
     /// Evaluates the rules at and below `node`. `unchanged` is true if the nearest ancestor with a
     /// correlated old value did not change, which enables ratcheting.
     fn evaluate_node(
         &mut self,
-        node: &RuleNode,
+        node: &CelRuleNode,
         path: &str,
-        (new, old): CorrelatedValues<'_>,
+        (new, old): NewAndOldValue<'_>,
         unchanged: bool,
-    ) -> Result<(), EvaluationStopped> {
+    ) -> Result<(), EvaluationLimitReached> {
         if new.is_null() {
             return Ok(());
         }
@@ -85,12 +85,12 @@ impl RuleEvaluator {
 
     fn evaluate_rules(
         &mut self,
-        node: &RuleNode,
-        variables: &RuleVariables,
+        node: &CelRuleNode,
+        variables: &CelRuleEnvironments,
         path: &str,
-        (new, old): CorrelatedValues<'_>,
+        (new, old): NewAndOldValue<'_>,
         unchanged: bool,
-    ) -> Result<(), EvaluationStopped> {
+    ) -> Result<(), EvaluationLimitReached> {
         let (of, before) = (&variables.self_type, old.map(|old| Cel::typed(old, &variables.self_type)));
         let optional = Cel::Optional(before.clone().map(Into::into));
         for rule in &node.rules {
@@ -98,7 +98,7 @@ impl RuleEvaluator {
                 continue;
             }
             if self.errors.len() >= MAX_ERRORS {
-                return Err(EvaluationStopped);
+                return Err(EvaluationLimitReached);
             }
             let old_self =
                 if rule.optional_old_self { optional.clone() } else { before.clone().unwrap_or(Cel::Null) };
@@ -121,7 +121,7 @@ impl RuleEvaluator {
                 }
                 Err(Failure::TooDear) => {
                     self.errors.push(failed(cost_exceeded_message(rule, self.budget)));
-                    return Err(EvaluationStopped);
+                    return Err(EvaluationLimitReached);
                 }
                 Err(failure) => self.errors.push(failed(evaluation_error_message(rule, &failure))),
             }
@@ -129,7 +129,7 @@ impl RuleEvaluator {
         Ok(())
     }
 
-    fn message(&mut self, rule: &Rule, scope: &mut Scope<'_>) -> String {
+    fn message(&mut self, rule: &CelValidationRule, scope: &mut Scope<'_>) -> String {
         if let Some(program) = &rule.message_program
             && let Ok(Cel::Text(message)) = scope.evaluate(program, &mut self.budget)
         {
@@ -146,7 +146,7 @@ impl RuleEvaluator {
     }
 }
 
-fn cost_exceeded_message(rule: &Rule, left: u64) -> String {
+fn cost_exceeded_message(rule: &CelValidationRule, left: u64) -> String {
     if left == 0 {
         return "validation failed due to running out of cost budget, no further validation rules will be run"
             .to_owned();
@@ -158,7 +158,7 @@ fn cost_exceeded_message(rule: &Rule, left: u64) -> String {
     )
 }
 
-fn evaluation_error_message(rule: &Rule, failure: &Failure) -> String {
+fn evaluation_error_message(rule: &CelValidationRule, failure: &Failure) -> String {
     let text = failure.to_string();
     if text.starts_with("no such overload") {
         let why = "call arguments did not match a supported operator, function or macro signature for rule";
@@ -167,7 +167,13 @@ fn evaluation_error_message(rule: &Rule, failure: &Failure) -> String {
     format!("{text} evaluating rule: {}", rule.name())
 }
 
-fn rule_violation(node: &RuleNode, rule: &Rule, path: &str, new: &Value, detail: String) -> FieldError {
+fn rule_violation(
+    node: &CelRuleNode,
+    rule: &CelValidationRule,
+    path: &str,
+    new: &Value,
+    detail: String,
+) -> FieldError {
     let path = if rule.field_path.is_empty() { path.to_owned() } else { child_path(path, &rule.field_path) };
     let value = (!matches!(node.schema_type.as_str(), "object" | "array")).then(|| new.clone());
     match rule.reason.as_str() {

@@ -7,9 +7,9 @@ use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
 use serde_json::Value;
 
-use super::cost::{TotalCost, max_children};
-use super::rule::Rule;
-use super::{RuleNode, RuleVariables, Rules};
+use super::cost::{TotalCelRuleCost, max_children};
+use super::rule::CelValidationRule;
+use super::{CelRuleEnvironments, CelRuleNode, CelValidationRules};
 
 const VALIDATIONS_KEY: &str = "x-kubernetes-validations";
 /// Schemas nested deeper than this are ignored.
@@ -17,8 +17,8 @@ const MAX_DEPTH: usize = 64;
 
 /// Compiles the rules of the `openAPIV3Schema` at `path`. Returns the rules (`None` if there are none to
 /// evaluate) and the compilation errors.
-pub(crate) fn compile(schema: &Value, path: &str) -> (Option<Rules>, Vec<FieldError>) {
-    let mut compiler = RuleCompiler { errors: Vec::new(), total: TotalCost::default() };
+pub(crate) fn compile(schema: &Value, path: &str) -> (Option<CelValidationRules>, Vec<FieldError>) {
+    let mut compiler = CelRuleCompiler { errors: Vec::new(), total: TotalCelRuleCost::default() };
     let location = SchemaLocation {
         path: path.to_owned(),
         max_cardinality: Some(1),
@@ -28,12 +28,12 @@ pub(crate) fn compile(schema: &Value, path: &str) -> (Option<Rules>, Vec<FieldEr
     let node = compiler.compile_node(schema, true, &location);
     let mut errors = compiler.errors;
     errors.extend(compiler.total.into_errors(path));
-    (node.map(Rules), errors)
+    (node.map(CelValidationRules), errors)
 }
 
-struct RuleCompiler {
+struct CelRuleCompiler {
     errors: Vec<FieldError>,
-    total: TotalCost,
+    total: TotalCelRuleCost,
 }
 
 /// The position of a subschema within the CRD schema.
@@ -61,13 +61,13 @@ impl SchemaLocation {
     }
 }
 
-impl RuleCompiler {
+impl CelRuleCompiler {
     fn compile_node(
         &mut self,
         schema: &Value,
         resource: bool,
         location: &SchemaLocation,
-    ) -> Option<RuleNode> {
+    ) -> Option<CelRuleNode> {
         if location.depth > MAX_DEPTH {
             return None;
         }
@@ -100,7 +100,15 @@ impl RuleCompiler {
         }
         let kind = text(schema, "/type").to_owned();
         let (items, additional) = (items.map(Box::new), additional.map(Box::new));
-        Some(RuleNode { schema_type: kind, rules, scope, items, list_map_keys: keys, properties, additional })
+        Some(CelRuleNode {
+            schema_type: kind,
+            rules,
+            scope,
+            items,
+            list_map_keys: keys,
+            properties,
+            additional,
+        })
     }
 
     /// Compiles the rules declared directly on a schema, and returns them with their variables.
@@ -109,7 +117,7 @@ impl RuleCompiler {
         schema: &Value,
         resource: bool,
         location: &SchemaLocation,
-    ) -> (Option<RuleVariables>, Vec<Rule>) {
+    ) -> (Option<CelRuleEnvironments>, Vec<CelValidationRule>) {
         let path = &location.path;
         let own = |schema: &Value, path: &str| -> Vec<(String, Value)> {
             let list =
@@ -127,12 +135,12 @@ impl RuleCompiler {
             self.errors.push(FieldError::forbidden(format!("{path}.{VALIDATIONS_KEY}"), detail));
             return (None, Vec::new());
         };
-        let variables = RuleVariables::new(of);
+        let variables = CelRuleEnvironments::new(of);
         let max_cardinality =
             location.max_cardinality.unwrap_or_else(|| Type::max_cardinality(schema, resource));
         let mut rules = Vec::new();
         for (at, rule) in all {
-            match Rule::new(&rule, schema, &variables, &at) {
+            match CelValidationRule::new(&rule, schema, &variables, &at) {
                 Ok(rule) => {
                     self.check_cost_and_correlation(&rule, &at, max_cardinality, location);
                     rules.push(rule);
@@ -145,7 +153,7 @@ impl RuleCompiler {
 
     fn check_cost_and_correlation(
         &mut self,
-        rule: &Rule,
+        rule: &CelValidationRule,
         at: &str,
         max_cardinality: u64,
         location: &SchemaLocation,

@@ -12,7 +12,7 @@ const MAX_REPORTED_RULES: usize = 4;
 
 /// The total estimated cost of a schema's rules.
 #[derive(Debug, Default)]
-pub(super) struct TotalCost {
+pub(super) struct TotalCelRuleCost {
     sum: u64,
     /// The cost and field path of each rule that uses at least 1% of the schema's limit.
     expensive_rules: Vec<(u64, String)>,
@@ -42,7 +42,7 @@ fn over_budget_message(what: &str, cost: u64, limit: u64) -> String {
     format!("{what} exceeds budget by factor of {factor} ({advice})")
 }
 
-impl TotalCost {
+impl TotalCelRuleCost {
     /// Adds an expression's cost, and returns an error if that cost alone exceeds the per-expression limit.
     pub(super) fn add(&mut self, what: &str, path: String, cost: u64) -> Option<FieldError> {
         self.sum = self.sum.saturating_add(cost);

@@ -1,6 +1,6 @@
 //! CEL validation rules of custom resources (`x-kubernetes-validations`).
 //!
-//! [`compile`] reports errors in a schema's rules and checks their estimated cost. [`Rules::validate`]
+//! [`compile`] reports errors in a schema's rules and checks their estimated cost. [`CelValidationRules::validate`]
 //! evaluates them on an object and its previous version, with upstream's error messages. Rules directly
 //! inside `allOf` belong to the enclosing schema, and deeper ones there are ignored.
 
@@ -21,35 +21,35 @@ use serde_json::Value;
 
 pub(crate) use compile::compile;
 
-use rule::Rule;
+use rule::CelValidationRule;
 
 /// The compiled CEL rules of one schema.
 #[derive(Debug)]
-pub(crate) struct Rules(RuleNode);
+pub(crate) struct CelValidationRules(CelRuleNode);
 
 /// A schema node that has CEL rules, or has descendants with rules.
 #[derive(Debug)]
-struct RuleNode {
+struct CelRuleNode {
     /// The schema's `type`, such as `object` or `array`.
     schema_type: String,
-    rules: Vec<Rule>,
-    scope: Option<RuleVariables>,
-    items: Option<Box<RuleNode>>,
+    rules: Vec<CelValidationRule>,
+    scope: Option<CelRuleEnvironments>,
+    items: Option<Box<CelRuleNode>>,
     /// The list map keys that correlate old and new items, or `None` if the items are uncorrelatable.
     list_map_keys: Option<Vec<String>>,
-    properties: BTreeMap<String, RuleNode>,
-    additional: Option<Box<RuleNode>>,
+    properties: BTreeMap<String, CelRuleNode>,
+    additional: Option<Box<CelRuleNode>>,
 }
 
 /// The CEL environments of a rule: `self`, with either a plain or an optional `oldSelf`.
 #[derive(Debug)]
-struct RuleVariables {
+struct CelRuleEnvironments {
     self_type: Type,
     plain: Environment,
     optional: Environment,
 }
 
-impl Rules {
+impl CelValidationRules {
     /// Returns the rule violations of an object. `old` is the previous version, for transition rules. A
     /// violation on an unchanged value is only a warning (ratcheting).
     pub(crate) fn validate(&self, new: &Value, old: Option<&Value>) -> Vec<FieldError> {

@@ -5,12 +5,12 @@ use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
 use serde_json::Value;
 
-use super::RuleVariables;
+use super::CelRuleEnvironments;
 use super::path::field_path;
 
 /// A compiled entry of `x-kubernetes-validations`.
 #[derive(Debug)]
-pub(super) struct Rule {
+pub(super) struct CelValidationRule {
     pub(super) expression: String,
     pub(super) program: Program,
     /// Whether this is a transition rule, which uses `oldSelf`.
@@ -28,7 +28,7 @@ const FIELDS: [&str; 6] = ["rule", "message", "messageExpression", "reason", "fi
 const REASONS: [&str; 4] =
     ["FieldValueDuplicate", "FieldValueForbidden", "FieldValueInvalid", "FieldValueRequired"];
 
-impl RuleVariables {
+impl CelRuleEnvironments {
     pub(super) fn new(of: Type) -> Self {
         let plain = Environment::new().with("self", of.clone());
         let optional = plain.clone().with("oldSelf", Type::optional(of.clone()));
@@ -40,12 +40,12 @@ impl RuleVariables {
     }
 }
 
-impl Rule {
+impl CelValidationRule {
     /// Compiles a rule of `schema`. `at` is the rule's field path, for errors.
     pub(super) fn new(
         rule: &Value,
         schema: &Value,
-        variables: &RuleVariables,
+        variables: &CelRuleEnvironments,
         at: &str,
     ) -> Result<Self, Vec<FieldError>> {
         let errors = validate_rule_fields(rule, schema, at);

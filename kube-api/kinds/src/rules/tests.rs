@@ -130,7 +130,7 @@ fn cel_rule_errors_are_capped_at_200() {
 }
 
 #[test]
-fn cel_map_key_rule_fits_cost_limit() {
+fn cel_regex_rule_over_map_keys_fits_estimated_cost_limit() {
     let rule = json!({"rule": "self.all(key, key.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?/)?[A-Za-z0-9]+$') && key.split('/')[0].size() < 253)"});
     let labels = json!({"type": "object", "maxProperties": 64, "additionalProperties": {"type": "string"}, "x-kubernetes-validations": [rule]});
     assert_eq!(compile_errors(&json!({"type": "object", "properties": {"labels": labels}})), [""; 0]);

@@ -9,7 +9,7 @@ use super::pod;
 use super::printer::{CellFallback, CellSource, ColumnSpec};
 
 use CellSource::{Age, Computed, Count, Field};
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 
 pub(super) const NAME: ColumnSpec = ("Name", "string", 0, Field("/metadata/name", CellFallback::Text("")));
 pub(super) const AGE: ColumnSpec = ("Age", "string", 0, Age("/metadata/creationTimestamp"));

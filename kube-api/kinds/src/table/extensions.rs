@@ -7,7 +7,7 @@ use super::cells::{AGE, NAME, string};
 use super::printer::{CellFallback, CellSource, ColumnSpec};
 
 use CellSource::{Computed, Count, Field};
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 
 const EMPTY: CellFallback = CellFallback::Text("");
 const NONE: CellFallback = CellFallback::Text("<none>");
@@ -103,7 +103,8 @@ fn param_ref(binding: &Value) -> String {
             super::cell_format::selector(Some(selector)).as_str().unwrap_or_default().to_owned()
         }
         ("", None) => "<unset>".to_owned(),
-        // The binding does not tell whether the param kind is namespaced.
+        // An admission policy binding does not tell whether its `paramKind` is namespaced, so print `*` for a
+        // missing namespace.
         _ if namespace.is_empty() => format!("*/{name}"),
         _ => format!("{namespace}/{name}"),
     }

@@ -1,7 +1,7 @@
 //! Table columns for pods.
 
 use jiff::Timestamp;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Value, json};
 
 use super::cell_format::{list, text};

@@ -113,7 +113,7 @@ fn table_includes_metadata_and_column_definitions() {
 }
 
 #[test]
-fn extension_kinds_have_printer_columns() {
+fn api_server_extension_kinds_have_printer_columns() {
     let named = |name: &str, spec: Value| json!({"metadata": {"name": name, "creationTimestamp": "2024-01-01T00:00:00Z"}, "spec": spec});
     let service = named("v1.a.b", json!({"service": {"name": "s", "namespace": "n"}}));
     assert_eq!(cells("apiregistration.k8s.io", "APIService", &service), ["v1.a.b", "n/s", "Unknown", "60m"]);

@@ -130,9 +130,9 @@ impl CertificateAuthority {
         Ok(Self { issuer, cert_pem })
     }
 
-    /// Renews a managed CA that expires soon, with the same key and name so that issued certificates stay
-    /// valid. Returns whether it was renewed. `notBefore` is kept, so that a briefly wrong clock cannot
-    /// produce a CA that is not yet valid.
+    /// Renews a CA that this crate generated if it expires soon, with the same key and name so that issued
+    /// certificates stay valid. Returns whether it was renewed. `notBefore` is kept, so that a briefly wrong
+    /// clock cannot produce a CA that is not yet valid.
     pub(super) fn renew(&mut self, now: Timestamp) -> Result<bool, PkiError> {
         let is_due =
             |current: &Certificate| current.is_managed() && current.expires_within(CA_RENEW_DAYS, now);

@@ -41,8 +41,9 @@ impl Certificate {
     /// Whether a [`Pki`](super::Pki) issued this certificate and may therefore replace it. Any other
     /// certificate belongs to the cluster administrator.
     ///
-    /// Managed certificates are recognized by their validity period, which starts and ends at midnight UTC
-    /// and has a fixed length. A record of issued certificates would miss those from earlier releases.
+    /// Certificates that this crate issued are recognized by their validity period, which starts and ends at
+    /// midnight UTC and has a fixed length. A record of issued certificates would miss those from earlier
+    /// releases.
     pub fn is_managed(&self) -> bool {
         let (begins, ends) = (self.not_before.as_second(), self.not_after.as_second());
         let days = (ends - begins) / SECONDS_PER_DAY - 1;

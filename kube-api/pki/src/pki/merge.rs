@@ -15,23 +15,23 @@ pub struct KubeconfigError(#[source] Box<dyn std::error::Error + Send + Sync>);
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 struct KubeconfigFile {
-    clusters: Option<Vec<NamedEntry>>,
-    contexts: Option<Vec<NamedEntry>>,
+    clusters: Option<Vec<NamedKubeconfigEntry>>,
+    contexts: Option<Vec<NamedKubeconfigEntry>>,
     current_context: Option<String>,
-    users: Option<Vec<NamedEntry>>,
+    users: Option<Vec<NamedKubeconfigEntry>>,
     #[serde(flatten)]
     rest: Map<String, Value>,
 }
 
 /// A named kubeconfig entry, with its settings under a `cluster`, `context` or `user` key.
 #[derive(Serialize, Deserialize)]
-struct NamedEntry {
+struct NamedKubeconfigEntry {
     name: String,
     #[serde(flatten)]
     fields: Map<String, Value>,
 }
 
-impl NamedEntry {
+impl NamedKubeconfigEntry {
     fn text(&self, kind: &str, field: &str) -> &str {
         self.fields.get(kind).and_then(|inner| inner[field].as_str()).unwrap_or_default()
     }
@@ -70,7 +70,7 @@ pub fn renew_kubeconfig(
     user: &str,
 ) -> Result<Option<String>, KubeconfigError> {
     let before = parse(existing)?;
-    let has = |entries: &Option<Vec<NamedEntry>>, kind, field, pem: &str| {
+    let has = |entries: &Option<Vec<NamedKubeconfigEntry>>, kind, field, pem: &str| {
         entries.iter().flatten().any(|entry| entry.text(kind, field) == STANDARD.encode(pem))
     };
     if has(&before.clusters, "cluster", "certificate-authority-data", ca_pem)
@@ -93,7 +93,7 @@ fn parse(existing: &str) -> Result<KubeconfigFile, KubeconfigError> {
 
 /// Returns whether a cluster entry trusts one of the CAs in `ca_pem`. Compares public keys, which a renewed
 /// CA keeps.
-fn has_matching_ca(entry: &NamedEntry, ca_pem: &str) -> bool {
+fn has_matching_ca(entry: &NamedKubeconfigEntry, ca_pem: &str) -> bool {
     let entry_ca = STANDARD.decode(entry.text("cluster", "certificate-authority-data")).unwrap_or_default();
     let (entry_ca, ours) = (String::from_utf8_lossy(&entry_ca), public_keys(ca_pem));
     entry_ca == ca_pem || public_keys(&entry_ca).iter().any(|key| ours.contains(key))
@@ -112,7 +112,7 @@ fn merge_cluster(
     let existing_cluster = clusters.iter().find(|entry| has_matching_ca(entry, ca_pem));
     let cluster =
         existing_cluster.map_or_else(|| unique_name("kubernetes", clusters), |entry| entry.name.clone());
-    let ours = |entry: &&NamedEntry| {
+    let ours = |entry: &&NamedKubeconfigEntry| {
         entry.text("context", "cluster") == cluster && is_derived_name(entry.text("context", "user"), user)
     };
     let existing_user = contexts.iter().find(ours).map(|entry| entry.text("context", "user").to_owned());
@@ -135,7 +135,7 @@ fn merge_cluster(
 }
 
 /// Returns `name` if it is unused, or else the first unused `name-N`.
-fn unique_name(name: &str, entries: &[NamedEntry]) -> String {
+fn unique_name(name: &str, entries: &[NamedKubeconfigEntry]) -> String {
     let numbered = (2..).map(|n| format!("{name}-{n}"));
     let mut names = std::iter::once(name.to_owned()).chain(numbered);
     names.find(|name| entries.iter().all(|entry| entry.name != *name)).unwrap_or_default()
@@ -148,10 +148,10 @@ fn is_derived_name(name: &str, base: &str) -> bool {
 }
 
 /// Sets fields of the named entry, creating the entry if it does not exist.
-fn upsert_entry(entries: &mut Vec<NamedEntry>, name: &str, kind: &str, fields: Value) {
+fn upsert_entry(entries: &mut Vec<NamedKubeconfigEntry>, name: &str, kind: &str, fields: Value) {
     let at = entries.iter().position(|entry| entry.name == name).unwrap_or(entries.len());
     if at == entries.len() {
-        entries.push(NamedEntry { name: name.to_owned(), fields: Map::new() });
+        entries.push(NamedKubeconfigEntry { name: name.to_owned(), fields: Map::new() });
     }
     let Some(inner) = entries.get_mut(at).map(|entry| entry.fields.entry(kind).or_insert_with(|| json!({})))
     else {

@@ -86,7 +86,7 @@ pub enum PkiError {
     Rotation {
         /// The path of the offending file or directory.
         path: PathBuf,
-        /// The reason why the step was rejected.
+        /// The reason why the key rotation step was rejected.
         why: &'static str,
     },
 }
@@ -183,7 +183,7 @@ impl Pki {
         self.managed_subject(name)?.map_or(Ok(()), |subject| self.load_or_issue(name, &subject).map(drop))
     }
 
-    /// Returns the subject of `NAME.crt` if it is a managed leaf certificate.
+    /// Returns the subject of `NAME.crt` if it is a leaf certificate that this crate issued.
     fn managed_subject(&self, name: &str) -> Result<Option<Subject>, PkiError> {
         let is_managed_leaf =
             |pem: &String| Certificate::parse(pem).is_some_and(|found| found.is_managed() && !found.is_ca);

@@ -31,15 +31,15 @@ pub struct Rotation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RotationStep {
-    /// Both keys are trusted, and the old one signs.
+    /// The old and the new key are both trusted, and the old key signs.
     Trusted,
-    /// Both keys are trusted, and the new one signs.
+    /// The old and the new key are both trusted, and the new key signs.
     Switched,
 }
 
 /// The state of a new PEM block in its file. Variants are ordered by rotation progress.
 #[derive(PartialEq, PartialOrd)]
-enum NewEntryState {
+enum NewKeyRotationState {
     Absent,
     Trusted,
     Signing,
@@ -99,11 +99,12 @@ impl Rotation {
     pub fn interrupted(dir: &Path) -> Result<Option<RotationStep>, PkiError> {
         let Some(rotation) = Self::read(dir)? else { return Ok(None) };
         let states = rotation.entry_states(dir)?;
-        Ok(match states.contains(&NewEntryState::Signing) {
-            true => {
-                states.iter().any(|state| *state < NewEntryState::Signing).then_some(RotationStep::Switched)
-            }
-            false => states.contains(&NewEntryState::Absent).then_some(RotationStep::Trusted),
+        Ok(match states.contains(&NewKeyRotationState::Signing) {
+            true => states
+                .iter()
+                .any(|state| *state < NewKeyRotationState::Signing)
+                .then_some(RotationStep::Switched),
+            false => states.contains(&NewKeyRotationState::Absent).then_some(RotationStep::Trusted),
         })
     }
 
@@ -124,7 +125,8 @@ impl Rotation {
     /// Step 1: makes `dir` trust the new keys in addition to the old ones.
     ///
     /// # Errors
-    /// [`PkiError::Rotation`] if another rotation is in progress, or a CA is not [managed](Certificate::is_managed).
+    /// Returns [`PkiError::Rotation`] if another rotation is in progress, or a CA was provided externally (is
+    /// not [managed](Certificate::is_managed)).
     pub fn trust(&self, dir: &Path) -> Result<(), PkiError> {
         let _lock = files::lock(dir)?;
         self.validate(dir)?;
@@ -170,7 +172,7 @@ impl Rotation {
     pub fn abort(dir: &Path) -> Result<(), PkiError> {
         let _lock = files::lock(dir)?;
         let rotation = Self::in_progress(dir)?;
-        if rotation.entry_states(dir)?.contains(&NewEntryState::Signing) {
+        if rotation.entry_states(dir)?.contains(&NewKeyRotationState::Signing) {
             return Err(rotation_error(
                 &dir.join(ROTATION_FILE),
                 "holds keys that sign already: finish the rotation",
@@ -184,14 +186,14 @@ impl Rotation {
         files::remove(&dir.join(ROTATION_FILE))
     }
 
-    fn entry_states(&self, dir: &Path) -> Result<Vec<NewEntryState>, PkiError> {
+    fn entry_states(&self, dir: &Path) -> Result<Vec<NewKeyRotationState>, PkiError> {
         let state = |(file, new): (&String, &String)| {
             let list = read_pem_entries(&dir.join(file))?;
             Ok(match list.iter().position(|entry| entry == new) {
-                None => NewEntryState::Absent,
-                Some(0) if list.len() == 1 => NewEntryState::Alone,
-                Some(0) => NewEntryState::Signing,
-                Some(_) => NewEntryState::Trusted,
+                None => NewKeyRotationState::Absent,
+                Some(0) if list.len() == 1 => NewKeyRotationState::Alone,
+                Some(0) => NewKeyRotationState::Signing,
+                Some(_) => NewKeyRotationState::Trusted,
             })
         };
         self.files.iter().map(state).collect()

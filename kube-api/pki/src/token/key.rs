@@ -33,19 +33,19 @@ enum KeyMaterial {
     /// The RSA modulus and exponent.
     Rsa(Vec<u8>, Vec<u8>),
     /// An elliptic curve point in uncompressed SEC1 form.
-    Ec(Curve, Vec<u8>),
+    Ec(EcdsaCurve, Vec<u8>),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Curve {
+enum EcdsaCurve {
     P256,
     P384,
     P521,
 }
 
-const CURVES: [Curve; 3] = [Curve::P256, Curve::P384, Curve::P521];
+const CURVES: [EcdsaCurve; 3] = [EcdsaCurve::P256, EcdsaCurve::P384, EcdsaCurve::P521];
 
-impl Curve {
+impl EcdsaCurve {
     fn name(self) -> &'static str {
         match self {
             Self::P256 => "P-256",
@@ -108,9 +108,9 @@ impl PublicKey {
             Parsed::EC(point) => {
                 let curve = info.algorithm.parameters.as_ref().and_then(|any| any.as_oid().ok());
                 let curve = match curve.ok_or(TokenError::Key)? {
-                    oid if oid == OID_EC_P256 => Curve::P256,
-                    oid if oid == OID_NIST_EC_P384 => Curve::P384,
-                    oid if oid == OID_NIST_EC_P521 => Curve::P521,
+                    oid if oid == OID_EC_P256 => EcdsaCurve::P256,
+                    oid if oid == OID_NIST_EC_P384 => EcdsaCurve::P384,
+                    oid if oid == OID_NIST_EC_P521 => EcdsaCurve::P521,
                     _ => return Err(TokenError::Key),
                 };
                 KeyMaterial::Ec(curve, point.data().to_vec())
@@ -189,9 +189,9 @@ impl PublicKey {
     pub fn algorithm(&self) -> &'static str {
         match self.material {
             KeyMaterial::Rsa(..) => "RS256",
-            KeyMaterial::Ec(Curve::P256, _) => "ES256",
-            KeyMaterial::Ec(Curve::P384, _) => "ES384",
-            KeyMaterial::Ec(Curve::P521, _) => "ES512",
+            KeyMaterial::Ec(EcdsaCurve::P256, _) => "ES256",
+            KeyMaterial::Ec(EcdsaCurve::P384, _) => "ES384",
+            KeyMaterial::Ec(EcdsaCurve::P521, _) => "ES512",
         }
     }
 
@@ -199,9 +199,9 @@ impl PublicKey {
     pub(super) fn scheme(&self) -> SignatureScheme {
         match self.material {
             KeyMaterial::Rsa(..) => SignatureScheme::RSA_PKCS1_SHA256,
-            KeyMaterial::Ec(Curve::P256, _) => SignatureScheme::ECDSA_NISTP256_SHA256,
-            KeyMaterial::Ec(Curve::P384, _) => SignatureScheme::ECDSA_NISTP384_SHA384,
-            KeyMaterial::Ec(Curve::P521, _) => SignatureScheme::ECDSA_NISTP521_SHA512,
+            KeyMaterial::Ec(EcdsaCurve::P256, _) => SignatureScheme::ECDSA_NISTP256_SHA256,
+            KeyMaterial::Ec(EcdsaCurve::P384, _) => SignatureScheme::ECDSA_NISTP384_SHA384,
+            KeyMaterial::Ec(EcdsaCurve::P521, _) => SignatureScheme::ECDSA_NISTP521_SHA512,
         }
     }
 

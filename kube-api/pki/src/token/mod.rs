@@ -74,7 +74,7 @@ pub struct Signer {
     issuer: String,
 }
 
-// Signing mutates no state.
+// `Signer` is unwind safe, because signing mutates no state.
 impl std::panic::UnwindSafe for Signer {}
 impl std::panic::RefUnwindSafe for Signer {}
 

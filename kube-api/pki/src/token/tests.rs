@@ -109,7 +109,7 @@ fn rsa_and_ecdsa_keys_sign_and_round_trip_through_jwks() {
 }
 
 #[test]
-fn legacy_key_id_is_still_accepted() {
+fn token_with_legacy_key_id_is_accepted() {
     let signer = signer("i");
     let point = URL_SAFE_NO_PAD.decode(signer.jwks()["keys"][0]["x"].as_str().unwrap()).unwrap();
     let y = URL_SAFE_NO_PAD.decode(signer.jwks()["keys"][0]["y"].as_str().unwrap()).unwrap();

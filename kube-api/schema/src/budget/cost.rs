@@ -10,9 +10,9 @@ pub struct MemoryCost {
 }
 
 impl MemoryCost {
-    /// The cost of one array element, excluding its heap data.
+    /// The memory cost of one JSON array element, excluding its heap data.
     pub(crate) const ITEM: Self = Self::memory(size_of::<Value>());
-    /// The cost of one B-tree node, which has room for 11 fields and is about half full.
+    /// The memory cost of one B-tree node of a JSON object. A node has room for 11 fields and is about half full.
     const NODE: Self = Self::memory(640);
     const FIELDS_PER_NODE: usize = 8;
 

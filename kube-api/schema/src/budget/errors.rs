@@ -5,7 +5,8 @@ use std::cell::Cell;
 use serde_json::Value;
 
 use super::{
-    DEFAULT_MAX_BODY_BYTES, MEMORY_PER_BYTE, MemoryCost, RemainingBudget, run_with_budget, try_spend_from,
+    DEFAULT_MAX_BODY_BYTES, MEMORY_PER_BYTE, MemoryCost, RemainingMemoryBudget, run_with_budget,
+    try_spend_from,
 };
 use crate::field::{FieldError, FieldErrorKind};
 
@@ -21,12 +22,13 @@ const MAX_REPORTED_BYTES: usize = 1 << 20;
 /// The maximum length of a field path in a warning, in bytes.
 const MAX_PATH: usize = 1024;
 
-thread_local!(static ERROR_BUDGET: Cell<RemainingBudget> = const { Cell::new(RemainingBudget::Unlimited) });
+thread_local!(static ERROR_BUDGET: Cell<RemainingMemoryBudget> = const { Cell::new(RemainingMemoryBudget::Unlimited) });
 
-/// Runs a validation under the error budget. Exceeding the budget always fails the validation, even if no
-/// errors remain, because some may have been missed.
+/// Runs a validation under the memory budget for validation errors. Exceeding the budget always fails the
+/// validation, even if no errors remain, because some may have been missed.
 pub fn with_error_budget(step: impl FnOnce() -> Vec<FieldError>) -> Vec<FieldError> {
-    let (mut errors, within_budget) = run_with_budget(&ERROR_BUDGET, RemainingBudget::Limited(BUDGET), step);
+    let (mut errors, within_budget) =
+        run_with_budget(&ERROR_BUDGET, RemainingMemoryBudget::Limited(BUDGET), step);
     if !within_budget {
         errors.retain(|error| !error.path.is_empty());
     }
@@ -49,24 +51,26 @@ pub fn with_error_budget(step: impl FnOnce() -> Vec<FieldError>) -> Vec<FieldErr
     errors
 }
 
-/// Runs checks outside the error budget. Meant for checks that limit their own errors and discard many, such
-/// as those of unmatched schema alternatives.
+/// Runs checks outside the memory budget for validation errors. Meant for checks that limit their own errors
+/// and discard many, such as those of unmatched schema alternatives.
 pub fn without_error_budget<T>(step: impl FnOnce() -> T) -> T {
-    run_with_budget(&ERROR_BUDGET, RemainingBudget::Unlimited, step).0
+    run_with_budget(&ERROR_BUDGET, RemainingMemoryBudget::Unlimited, step).0
 }
 
-/// Charges an error to the budget and returns it, or returns an empty placeholder once the budget is exhausted.
+/// Charges a validation error to the memory budget and returns the error, or an empty placeholder once the
+/// budget is exhausted.
 pub fn charge_error(error: FieldError) -> FieldError {
-    if matches!(ERROR_BUDGET.get(), RemainingBudget::Unlimited) || try_spend_from(&ERROR_BUDGET, cost(&error))
+    if matches!(ERROR_BUDGET.get(), RemainingMemoryBudget::Unlimited)
+        || try_spend_from(&ERROR_BUDGET, cost(&error))
     {
         return error;
     }
     FieldError { kind: error.kind, path: String::new(), value: None, detail: String::new() }
 }
 
-/// Returns whether the error budget is exhausted, so that building more errors is pointless.
+/// Returns whether the memory budget for validation errors is exhausted, so that building more errors is pointless.
 pub fn is_exhausted() -> bool {
-    matches!(ERROR_BUDGET.get(), RemainingBudget::Exhausted)
+    matches!(ERROR_BUDGET.get(), RemainingMemoryBudget::Exhausted)
 }
 
 /// Returns the estimated memory usage of an error, in bytes.

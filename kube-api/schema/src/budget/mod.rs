@@ -1,11 +1,12 @@
-//! Limits the memory that one step of a request may allocate for JSON values and validation errors.
+//! Limits the memory that one processing step of a request, such as decoding or defaulting, may allocate for
+//! JSON values and validation errors.
 //!
 //! The body size is a poor bound: `{}` is 2 bytes, but takes 700 with its defaults and may cause three
 //! errors. Code that amplifies its input therefore spends from a budget and stops when that is exhausted. The
 //! whole step then fails.
 //!
-//! Budgets are thread-local, and steps are synchronous. A parameter would be clearer, but would have to pass
-//! through `Strategy`, whose methods are public and infallible.
+//! Memory budgets are thread-local, so the code that runs under one is synchronous. A parameter would be
+//! clearer, but would have to pass through `Strategy`, whose methods are public and infallible.
 
 mod cost;
 pub mod errors;
@@ -19,47 +20,48 @@ pub use cost::MemoryCost;
 const DEFAULT_MAX_BODY_BYTES: usize = 3 << 20;
 /// The memory allowed per byte of request body. A body full of `{"name":"v12345"}` needs 39.
 const MEMORY_PER_BYTE: usize = 56;
-/// The text allowed per byte of request body, to cover base64 encoding and the expansion of YAML aliases.
+/// The bytes of decoded keys and strings allowed per byte of request body, to cover base64 encoding and the
+/// expansion of YAML aliases.
 const TEXT_PER_BYTE: usize = 2;
 
-/// A step exceeded its memory budget.
+/// The error when decoding or processing an object exceeds its memory budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the object has too many values, or grows too large with its defaults")]
-pub struct BudgetExceeded;
+pub struct MemoryBudgetExceeded;
 
-/// The remaining budget of the current thread.
+/// The remaining memory budget of the current thread.
 #[derive(Debug, Clone, Copy)]
-enum RemainingBudget {
-    /// No budgeted step is running.
+enum RemainingMemoryBudget {
+    /// The thread is not running under a memory budget.
     Unlimited,
     Limited(MemoryCost),
     Exhausted,
 }
 
-type BudgetKey = LocalKey<Cell<RemainingBudget>>;
+type ThreadLocalBudget = LocalKey<Cell<RemainingMemoryBudget>>;
 
-thread_local!(static VALUE_BUDGET: Cell<RemainingBudget> = const { Cell::new(RemainingBudget::Unlimited) });
+thread_local!(static VALUE_BUDGET: Cell<RemainingMemoryBudget> = const { Cell::new(RemainingMemoryBudget::Unlimited) });
 
 /// Runs `step` with the memory budget for decoding a body of `length` bytes.
-pub fn with_decode_budget<T>(length: usize, step: impl FnOnce() -> T) -> Result<T, BudgetExceeded> {
+pub fn with_decode_budget<T>(length: usize, step: impl FnOnce() -> T) -> Result<T, MemoryBudgetExceeded> {
     let length = length.max(DEFAULT_MAX_BODY_BYTES);
     let (memory, text) = (length.saturating_mul(MEMORY_PER_BYTE), length.saturating_mul(TEXT_PER_BYTE));
-    match run_with_budget(&VALUE_BUDGET, RemainingBudget::Limited(MemoryCost { memory, text }), step) {
+    match run_with_budget(&VALUE_BUDGET, RemainingMemoryBudget::Limited(MemoryCost { memory, text }), step) {
         (done, true) => Ok(done),
-        (_, false) => Err(BudgetExceeded),
+        (_, false) => Err(MemoryBudgetExceeded),
     }
 }
 
 /// Runs a step that grows an object, with the default memory budget. On error the object is incomplete and
 /// must be dropped.
-pub fn with_default_budget<T>(step: impl FnOnce() -> T) -> Result<T, BudgetExceeded> {
+pub fn with_default_budget<T>(step: impl FnOnce() -> T) -> Result<T, MemoryBudgetExceeded> {
     with_decode_budget(DEFAULT_MAX_BODY_BYTES, step)
 }
 
 /// Runs `step` under the enclosing budget, or under a new default budget if there is none.
 pub fn with_current_or_default_budget(step: impl FnOnce()) {
     match VALUE_BUDGET.get() {
-        RemainingBudget::Unlimited => _ = with_default_budget(step),
+        RemainingMemoryBudget::Unlimited => _ = with_default_budget(step),
         _ => step(),
     }
 }
@@ -71,13 +73,13 @@ pub fn spend(cost: MemoryCost) -> bool {
     try_spend_from(&VALUE_BUDGET, cost)
 }
 
-fn try_spend_from(key: &'static BudgetKey, cost: MemoryCost) -> bool {
+fn try_spend_from(key: &'static ThreadLocalBudget, cost: MemoryCost) -> bool {
     match key.get() {
-        RemainingBudget::Unlimited => true,
-        RemainingBudget::Exhausted => false,
-        RemainingBudget::Limited(left) => {
+        RemainingMemoryBudget::Unlimited => true,
+        RemainingMemoryBudget::Exhausted => false,
+        RemainingMemoryBudget::Limited(left) => {
             let left = left.checked_sub(cost);
-            key.set(left.map_or(RemainingBudget::Exhausted, RemainingBudget::Limited));
+            key.set(left.map_or(RemainingMemoryBudget::Exhausted, RemainingMemoryBudget::Limited));
             left.is_some()
         }
     }
@@ -85,19 +87,19 @@ fn try_spend_from(key: &'static BudgetKey, cost: MemoryCost) -> bool {
 
 /// Runs `step` with the given budget, and returns its result and whether it stayed within the budget.
 fn run_with_budget<T>(
-    key: &'static BudgetKey,
-    budget: RemainingBudget,
+    key: &'static ThreadLocalBudget,
+    budget: RemainingMemoryBudget,
     step: impl FnOnce() -> T,
 ) -> (T, bool) {
     /// Restores the previous budget on drop, so that a panic does not leave the thread with an exhausted budget.
-    struct RestoreBudgetGuard(&'static BudgetKey, RemainingBudget);
+    struct RestoreBudgetGuard(&'static ThreadLocalBudget, RemainingMemoryBudget);
     impl Drop for RestoreBudgetGuard {
         fn drop(&mut self) {
             self.0.set(self.1);
         }
     }
     let _restore = RestoreBudgetGuard(key, key.replace(budget));
-    (step(), !matches!(key.get(), RemainingBudget::Exhausted))
+    (step(), !matches!(key.get(), RemainingMemoryBudget::Exhausted))
 }
 
 #[cfg(test)]
@@ -105,17 +107,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn memory_budget_is_scoped_to_its_step() {
+    fn memory_budget_applies_only_inside_its_closure() {
         let large = MemoryCost::string(DEFAULT_MAX_BODY_BYTES);
         assert_eq!(with_default_budget(|| spend(large)), Ok(true));
-        assert_eq!(with_default_budget(|| while spend(large) {}), Err(BudgetExceeded));
+        assert_eq!(with_default_budget(|| while spend(large) {}), Err(MemoryBudgetExceeded));
         assert_eq!(
             with_default_budget(|| with_current_or_default_budget(|| while spend(large) {})),
-            Err(BudgetExceeded)
+            Err(MemoryBudgetExceeded)
         );
         assert_eq!(
             with_default_budget(|| with_default_budget(|| while spend(large) {})),
-            Ok(Err(BudgetExceeded))
+            Ok(Err(MemoryBudgetExceeded))
         );
         assert!((0..100).all(|_| spend(large)));
     }

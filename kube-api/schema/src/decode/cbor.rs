@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn cbor_byte_strings_decode_as_strings() {
-        // The self-described CBOR tag, then `{'a': [-1, 1.5, null], "b": 22('\0\1\2')}`.
+        // The body is the self-described CBOR tag, followed by `{'a': [-1, 1.5, null], "b": 22('\0\1\2')}`.
         let body = b"\xd9\xd9\xf7\xa2\x41a\x83\x20\xf9\x3e\x00\xf6\x61b\xd6\x43\x00\x01\x02";
         assert_eq!(decode(body).unwrap().value, json!({"a": [-1, 1.5, null], "b": "AAEC"}));
     }

@@ -17,14 +17,14 @@ use crate::budget::{self, MemoryCost};
 const MAX_DUPLICATES: usize = 100;
 
 pub(super) fn decode(body: &[u8]) -> Result<Decoded, DecodeError> {
-    read(body, &DecodeState::default())
+    read(body, &JsonDecodeState::default())
 }
 
 /// Decodes an object, returning its `managedFields` separately as raw JSON. They make up half of a typical
 /// object, and most clients send them back unchanged.
 #[doc(hidden)]
 pub fn decode_splitting_managed_fields(body: &[u8]) -> Result<(Decoded, Option<Box<RawValue>>), DecodeError> {
-    let state = DecodeState { managed_fields: Some(Cell::default()), ..DecodeState::default() };
+    let state = JsonDecodeState { managed_fields: Some(Cell::default()), ..JsonDecodeState::default() };
     Ok((decode_with_budget(body, || read(body, &state))?, state.managed_fields.and_then(Cell::into_inner)))
 }
 
@@ -32,14 +32,14 @@ pub fn decode_splitting_managed_fields(body: &[u8]) -> Result<(Decoded, Option<B
 #[doc(hidden)]
 pub fn decode_embedded_json(json: &[u8]) -> serde_json::Result<Value> {
     let mut reader = serde_json::Deserializer::from_slice(json);
-    DecodeState::default().deserialize_value(&mut reader).and_then(|value| reader.end().map(|()| value))
+    JsonDecodeState::default().deserialize_value(&mut reader).and_then(|value| reader.end().map(|()| value))
 }
 
 fn spend<E: serde::de::Error>(cost: MemoryCost) -> Result<(), E> {
-    if budget::spend(cost) { Ok(()) } else { Err(E::custom(budget::BudgetExceeded)) }
+    if budget::spend(cost) { Ok(()) } else { Err(E::custom(budget::MemoryBudgetExceeded)) }
 }
 
-fn read(body: &[u8], state: &DecodeState) -> Result<Decoded, DecodeError> {
+fn read(body: &[u8], state: &JsonDecodeState) -> Result<Decoded, DecodeError> {
     let mut reader = serde_json::Deserializer::from_slice(body);
     let value = state.deserialize_value(&mut reader).and_then(|value| reader.end().map(|()| value));
     let value = value.map_err(|e| DecodeError::Json(go_error_message(&e, body)))?;
@@ -82,28 +82,31 @@ fn syntax_error_context(text: &str) -> &'static str {
 
 /// State that is collected while a document is decoded, such as its duplicate keys.
 #[derive(Default)]
-pub(super) struct DecodeState {
+pub(super) struct JsonDecodeState {
     pub(super) duplicates: RefCell<Vec<String>>,
     duplicate_count: Cell<usize>,
-    /// Receives the raw `managedFields`, if they are to be split off.
+    /// Receives the raw JSON of `managedFields`, if the caller wants that field separately from the object.
     managed_fields: Option<Cell<Option<Box<RawValue>>>>,
 }
 
 /// A field path as a linked list on the decoder's stack, so that it costs nothing until it is formatted.
-struct PathNode<'a> {
+struct FieldPathNode<'a> {
     parent: Option<&'a Self>,
-    segment: PathSegment<'a>,
+    segment: FieldPathSegment<'a>,
 }
 
-enum PathSegment<'a> {
+enum FieldPathSegment<'a> {
     Key(&'a str),
     Index(usize),
 }
 
-impl PathNode<'_> {
+impl FieldPathNode<'_> {
     fn is_managed_fields(&self) -> bool {
-        matches!(self.segment, PathSegment::Key("managedFields"))
-            && matches!(self.parent, Some(PathNode { parent: None, segment: PathSegment::Key("metadata") }))
+        matches!(self.segment, FieldPathSegment::Key("managedFields"))
+            && matches!(
+                self.parent,
+                Some(FieldPathNode { parent: None, segment: FieldPathSegment::Key("metadata") })
+            )
     }
 
     fn write(&self, text: &mut String) {
@@ -111,26 +114,26 @@ impl PathNode<'_> {
             parent.write(text);
         }
         match self.segment {
-            PathSegment::Key(key) => {
+            FieldPathSegment::Key(key) => {
                 if !text.is_empty() {
                     text.push('.');
                 }
                 text.push_str(truncate_path(key));
             }
-            PathSegment::Index(i) => text.push_str(&format!("[{i}]")),
+            FieldPathSegment::Index(i) => text.push_str(&format!("[{i}]")),
         }
     }
 }
 
-impl DecodeState {
+impl JsonDecodeState {
     pub(super) fn deserialize_value<'de, D: Deserializer<'de>>(
         &self,
         deserializer: D,
     ) -> Result<Value, D::Error> {
-        ValueSeed { state: self, path: None }.deserialize(deserializer)
+        JsonValueSeed { state: self, path: None }.deserialize(deserializer)
     }
 
-    fn record_duplicate(&self, path: &PathNode<'_>) {
+    fn record_duplicate(&self, path: &FieldPathNode<'_>) {
         if self.duplicate_count.replace(self.duplicate_count.get() + 1) >= MAX_DUPLICATES {
             return;
         }
@@ -145,22 +148,22 @@ impl DecodeState {
 
 /// Deserializes the JSON value at a given path.
 #[derive(Clone, Copy)]
-struct ValueSeed<'a> {
-    state: &'a DecodeState,
-    path: Option<&'a PathNode<'a>>,
+struct JsonValueSeed<'a> {
+    state: &'a JsonDecodeState,
+    path: Option<&'a FieldPathNode<'a>>,
 }
 
-impl<'a> ValueSeed<'a> {
-    fn child_path(&self, segment: PathSegment<'a>) -> PathNode<'a> {
-        PathNode { parent: self.path, segment }
+impl<'a> JsonValueSeed<'a> {
+    fn child_path(&self, segment: FieldPathSegment<'a>) -> FieldPathNode<'a> {
+        FieldPathNode { parent: self.path, segment }
     }
 
-    fn at<'b>(&'b self, path: &'b PathNode<'b>) -> ValueSeed<'b> {
-        ValueSeed { state: self.state, path: Some(path) }
+    fn at<'b>(&'b self, path: &'b FieldPathNode<'b>) -> JsonValueSeed<'b> {
+        JsonValueSeed { state: self.state, path: Some(path) }
     }
 }
 
-impl<'de> DeserializeSeed<'de> for ValueSeed<'_> {
+impl<'de> DeserializeSeed<'de> for JsonValueSeed<'_> {
     type Value = Value;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Value, D::Error> {
@@ -168,7 +171,7 @@ impl<'de> DeserializeSeed<'de> for ValueSeed<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for ValueSeed<'_> {
+impl<'de> Visitor<'de> for JsonValueSeed<'_> {
     type Value = Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -216,7 +219,7 @@ impl<'de> Visitor<'de> for ValueSeed<'_> {
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Value, A::Error> {
         let mut list = Vec::new();
         while let Some(item) =
-            items.next_element_seed(self.at(&self.child_path(PathSegment::Index(list.len()))))?
+            items.next_element_seed(self.at(&self.child_path(FieldPathSegment::Index(list.len()))))?
         {
             spend(MemoryCost::item(list.len()))?;
             list.push(item);
@@ -229,7 +232,7 @@ impl<'de> Visitor<'de> for ValueSeed<'_> {
         while let Some(key) = entries.next_key::<String>()? {
             spend(MemoryCost::key(map.len(), key.len()))?;
             let slot = map.entry(key);
-            let path = self.child_path(PathSegment::Key(slot.key()));
+            let path = self.child_path(FieldPathSegment::Key(slot.key()));
             if let Some(managed_fields) =
                 self.state.managed_fields.as_ref().filter(|_| path.is_managed_fields())
             {

@@ -46,11 +46,11 @@ pub enum DecodeError {
     #[error("{0}")]
     Cbor(String),
     /// The decoded value would use too much memory. The caller responds with 413.
-    #[error("{}", budget::BudgetExceeded)]
+    #[error("{}", budget::MemoryBudgetExceeded)]
     TooLarge,
 }
 
-/// Decodes one document.
+/// Decodes a request body of the given media type into a JSON value.
 ///
 /// # Errors
 /// Returns [`DecodeError`] if the body is malformed, is nested more than 128 levels deep, or needs more
@@ -79,8 +79,8 @@ pub fn decode(body: &[u8], media: MediaType) -> Result<Decoded, DecodeError> {
 /// fraction of the time and memory.
 #[doc(hidden)]
 pub fn yaml_or_json(body: &[u8]) -> Result<Decoded, DecodeError> {
-    /// Smaller bodies always use the YAML parser, since the parsers differ in how they treat duplicate keys
-    /// and numbers.
+    /// YAML bodies below this size always use the YAML parser, since the JSON parser treats duplicate keys
+    /// and numbers differently.
     const JSON_FAST_PATH_MIN_BYTES: usize = 128 * 1024;
     match (body.len() >= JSON_FAST_PATH_MIN_BYTES).then(|| decode(body, MediaType::Json)) {
         None | Some(Err(DecodeError::Json(_))) => decode(body, MediaType::Yaml),

@@ -11,7 +11,7 @@ fn duplicate_keys_are_recorded_and_last_wins() {
 }
 
 #[test]
-fn only_object_metadata_managed_fields_are_split_off() {
+fn json_decode_separates_only_top_level_managed_fields() {
     let rest = json!({"managedFields": 1, "metadata": {"a": {"managedFields": 2}}, "spec": {"metadata": {"managedFields": 3}}});
     let body = rest.to_string().replacen(r#"{"a""#, r#"{"managedFields": [{"a": 1}],"a""#, 1);
     let (object, managed_fields) = decode_splitting_managed_fields(body.as_bytes()).unwrap();

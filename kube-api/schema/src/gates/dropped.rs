@@ -6,25 +6,25 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 use serde_json::Value;
 
-use super::{FeatureGates, GateSpec, GateState, GatedField, parse_gates};
-use crate::pointer::ValueExt;
+use super::{FeatureGateSpec, FeatureGateState, FeatureGates, GatedField, parse_gates};
+use crate::pointer::JsonLookupExt;
 use crate::schema::{self, Definition, Type};
 
 /// The disabled feature gates, and the paths of their fields in each built-in kind.
 #[derive(Debug)]
 #[doc(hidden)]
-pub struct DisabledFields {
-    disabled_gates: Vec<GateSpec>,
-    /// A cache of gated field paths by definition name. Filled on the first write of a kind, so that startup
-    /// need not parse schemas.
+pub struct DisabledFieldDropper {
+    disabled_gates: Vec<FeatureGateSpec>,
+    /// A cache of feature-gated field paths by schema definition name. Filled on the first write of a kind,
+    /// so that startup need not parse schemas.
     gated_fields: RwLock<HashMap<String, Arc<[Vec<GatedFieldPath>]>>>,
 }
 
 /// The path of one feature-gated field in one kind.
 #[derive(Debug)]
 struct GatedFieldPath {
-    /// The path to the structs that may have the field. Lists are traversed implicitly, and `None` matches
-    /// every value of a map.
+    /// The path to the structs that may have the feature-gated field. Lists are traversed implicitly, and
+    /// `None` matches every value of a map.
     path: Vec<Option<String>>,
     name: &'static str,
     holding: Option<&'static str>,
@@ -32,10 +32,11 @@ struct GatedFieldPath {
     unimplemented_gate: Option<&'static str>,
 }
 
-impl DisabledFields {
+impl DisabledFieldDropper {
     #[doc(hidden)]
     pub fn new(gates: &FeatureGates) -> Self {
-        let is_off = |gate: &GateSpec| gate.state != GateState::Absent && !gates.is_gate_enabled(gate);
+        let is_off =
+            |gate: &FeatureGateSpec| gate.state != FeatureGateState::Absent && !gates.is_gate_enabled(gate);
         Self {
             disabled_gates: parse_gates(gates.level).into_iter().filter(is_off).collect(),
             gated_fields: RwLock::default(),
@@ -115,7 +116,7 @@ impl GatedFieldPath {
 
 /// Walks a schema to find its feature-gated fields.
 struct GatedFieldFinder<'s> {
-    disabled_gates: &'s [GateSpec],
+    disabled_gates: &'s [FeatureGateSpec],
     path: Vec<Option<String>>,
     /// The definitions that are being visited, to stop at recursive ones such as `JSONSchemaProps`.
     visiting: Vec<&'s str>,
@@ -129,7 +130,7 @@ impl<'s> GatedFieldFinder<'s> {
         }
         let short = definition.name.trim_start_matches("io.k8s.api.");
         for gate in self.disabled_gates {
-            let missing = (gate.state == GateState::Unimplemented).then_some(gate.name);
+            let missing = (gate.state == FeatureGateState::Unimplemented).then_some(gate.name);
             for &GatedField { name, required_subfield: holding, .. } in
                 gate.fields.iter().filter(|field| field.owner == short)
             {

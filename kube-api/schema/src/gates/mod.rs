@@ -10,14 +10,15 @@ use crate::Level;
 use crate::error::{Error, Result};
 
 #[doc(hidden)]
-pub use dropped::DisabledFields;
+pub use dropped::DisabledFieldDropper;
 
 const TABLE: &str = include_str!("../../schemas/gates.txt");
 
 /// The upstream feature gates that guard API fields. As upstream, a disabled gate's fields are dropped on
 /// write, unless the existing object already uses one of them.
 ///
-/// An unset gate has the default of the server's [`Level`]. The defaults match upstream's, with these exceptions:
+/// An unset feature gate has the default of the Kubernetes version that the server emulates ([`Level`]). The
+/// defaults match upstream's, with these exceptions:
 /// - In 1.35, `GenericWorkload`, `DRADeviceTaints`, `DRAPartitionableDevices` and
 ///   `DRADeviceBindingConditions` are enabled. Otherwise the server would drop device taints and the
 ///   scheduler would ignore them.
@@ -62,16 +63,17 @@ impl FeatureGates {
         parse_gates(self.level).into_iter().map(|gate| gate.name)
     }
 
-    /// Applies these overrides to the defaults of another Kubernetes version.
+    /// Applies the explicitly set feature gates to the defaults of another Kubernetes version.
     ///
     /// # Errors
     /// Returns [`Error::BadRequest`] if a gate that is GA in that version is disabled.
     #[doc(hidden)]
     pub fn at(self, level: Level) -> Result<Self> {
-        let is_locked =
-            |gate: &GateSpec| gate.state == GateState::Ga && self.set.get(gate.name) == Some(&false);
+        let is_locked = |gate: &FeatureGateSpec| {
+            gate.state == FeatureGateState::Ga && self.set.get(gate.name) == Some(&false)
+        };
         match parse_gates(level).into_iter().find(is_locked) {
-            Some(GateSpec { name, .. }) => Err(Error::bad_request(format!(
+            Some(FeatureGateSpec { name, .. }) => Err(Error::bad_request(format!(
                 "cannot set feature gate {name} to false, feature is locked to true in {level}"
             ))),
             None => Ok(Self { level, ..self }),
@@ -83,23 +85,23 @@ impl FeatureGates {
         self.level
     }
 
-    fn is_gate_enabled(&self, gate: &GateSpec) -> bool {
-        let default = matches!(gate.state, GateState::On | GateState::Ga);
-        gate.state != GateState::Absent && self.set.get(gate.name).copied().unwrap_or(default)
+    fn is_gate_enabled(&self, gate: &FeatureGateSpec) -> bool {
+        let default = matches!(gate.state, FeatureGateState::On | FeatureGateState::Ga);
+        gate.state != FeatureGateState::Absent && self.set.get(gate.name).copied().unwrap_or(default)
     }
 }
 
 /// A feature gate from `gates.txt`, with its state in one Kubernetes version.
 #[derive(Debug)]
-struct GateSpec {
+struct FeatureGateSpec {
     name: &'static str,
-    state: GateState,
+    state: FeatureGateState,
     fields: Vec<GatedField>,
 }
 
 /// A feature gate's state in one Kubernetes version. `gates.txt` documents the values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum GateState {
+enum FeatureGateState {
     Absent,
     Off,
     Unimplemented,
@@ -112,12 +114,12 @@ struct GatedField {
     /// The schema definition that contains the field, as named in the schema tables.
     owner: &'static str,
     name: &'static str,
-    /// If set, the field is gated only when it contains this subfield.
+    /// If set, the feature gate applies to the field only when the field contains this subfield.
     required_subfield: Option<&'static str>,
 }
 
-fn parse_gates(level: Level) -> Vec<GateSpec> {
-    let mut gates: Vec<GateSpec> = Vec::new();
+fn parse_gates(level: Level) -> Vec<FeatureGateSpec> {
+    let mut gates: Vec<FeatureGateSpec> = Vec::new();
     for line in TABLE.lines().filter(|line| !line.starts_with('#')) {
         let mut words = line.split_whitespace();
         let Some(first) = words.next() else { continue };
@@ -129,7 +131,7 @@ fn parse_gates(level: Level) -> Vec<GateSpec> {
                     required_subfield: words.next(),
                 }));
             }
-            None => gates.push(GateSpec {
+            None => gates.push(FeatureGateSpec {
                 name: first,
                 state: parse_state(words.nth(level as usize)),
                 fields: Vec::new(),
@@ -139,12 +141,12 @@ fn parse_gates(level: Level) -> Vec<GateSpec> {
     gates
 }
 
-fn parse_state(word: Option<&str>) -> GateState {
+fn parse_state(word: Option<&str>) -> FeatureGateState {
     match word {
-        Some("off") => GateState::Off,
-        Some("missing") => GateState::Unimplemented,
-        Some("on") => GateState::On,
-        Some("ga") => GateState::Ga,
-        _ => GateState::Absent,
+        Some("off") => FeatureGateState::Off,
+        Some("missing") => FeatureGateState::Unimplemented,
+        Some("on") => FeatureGateState::On,
+        Some("ga") => FeatureGateState::Ga,
+        _ => FeatureGateState::Absent,
     }
 }

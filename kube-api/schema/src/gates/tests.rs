@@ -10,7 +10,7 @@ fn drop_disabled_fields(
     old: Option<&Value>,
 ) -> Value {
     let root = builtin(&format!("io.k8s.api.{definition}")).unwrap();
-    DisabledFields::new(gates).apply(&root, &mut new, old);
+    DisabledFieldDropper::new(gates).apply(&root, &mut new, old);
     new
 }
 
@@ -22,14 +22,15 @@ fn feature_gated_fields_exist_in_schemas() {
     }
 }
 
-/// Guards against a new Kubernetes version adding a field that is accepted but ignored.
+/// Fails if a new Kubernetes version adds a field without a feature gate, which the server would accept but ignore.
 #[test]
 fn new_fields_in_stable_types_have_feature_gate() {
     const UNGATED_FIELDS: [&str; 3] = ["attestations", "observedGeneration", "status"];
     for &level in Level::ALL {
         let gates = parse_gates(level);
-        let gated =
-            || gates.iter().filter(|gate| gate.state != GateState::Absent).flat_map(|gate| &gate.fields);
+        let gated = || {
+            gates.iter().filter(|gate| gate.state != FeatureGateState::Absent).flat_map(|gate| &gate.fields)
+        };
         for old in builtin_definitions().filter(|it| it.name.contains(".v1.") || it.name.contains(".v2.")) {
             let Some((new, owner)) = builtin_at(level, &old.name).zip(old.name.strip_prefix("io.k8s.api."))
             else {

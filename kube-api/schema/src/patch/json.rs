@@ -35,7 +35,7 @@ pub fn json_patch(target: &mut Value, patch: &[u8]) -> Result<(), PatchError> {
     if operations.len() > MAX_OPERATIONS {
         return Err(PatchError::TooMany { max: MAX_OPERATIONS, got: operations.len() });
     }
-    let (mut result, mut cost) = (target.clone(), PatchCost::default());
+    let (mut result, mut cost) = (target.clone(), JsonPatchCost::default());
     for operation in operations {
         let operation: &PatchOperation = &serde_json::from_value(normalize_operation(&result, operation))
             .map_err(|e| PatchError::Malformed(format!("error decoding patch: {e}")))?;
@@ -61,12 +61,12 @@ fn unprocessable(reason: impl std::fmt::Display) -> PatchError {
 
 /// The accumulated cost of a JSON patch's operations.
 #[derive(Debug, Default)]
-struct PatchCost {
+struct JsonPatchCost {
     copied: usize,
     moved: usize,
 }
 
-impl PatchCost {
+impl JsonPatchCost {
     /// Checks an operation against the limits before it is applied. Depth cannot be checked only at the end,
     /// because dropping a very deep value overflows the stack.
     fn charge(&mut self, document: &Value, operation: &PatchOperation) -> Result<(), PatchError> {
@@ -76,7 +76,7 @@ impl PatchCost {
                 self.copied += inserted;
                 let cost = document.pointer(copy.from.as_str()).map(MemoryCost::of).unwrap_or_default();
                 if self.copied <= MAX_BYTES && !budget::spend(cost) {
-                    return Err(unprocessable(budget::BudgetExceeded));
+                    return Err(unprocessable(budget::MemoryBudgetExceeded));
                 }
             }
             PatchOperation::Move(_) => self.moved += inserted,

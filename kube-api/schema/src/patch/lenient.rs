@@ -3,8 +3,8 @@
 use json_patch::PatchOperation;
 use serde_json::Value;
 
-/// Rewrites a lenient operation into a standard one: a missing value becomes `null`, `replace` works on a
-/// missing field, and a negative index counts from the end.
+/// Rewrites a non-standard JSON patch operation that upstream accepts into an RFC 6902 one: a missing value
+/// becomes `null`, `replace` works on a missing field, and a negative index counts from the end.
 pub(super) fn normalize_operation(document: &Value, mut operation: Value) -> Value {
     let Some(fields) = operation.as_object_mut() else { return operation };
     fields.entry("value").or_insert(Value::Null);

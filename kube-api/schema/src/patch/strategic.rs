@@ -19,7 +19,7 @@ const DELETE_FROM_LIST_PREFIX: &str = "$deleteFromPrimitiveList/";
 
 const INVALID_RETAIN_KEYS: &str = "invalid patch format of retainKeys";
 
-type Object = Map<String, Value>;
+type JsonObject = Map<String, Value>;
 
 /// Applies a strategic merge patch to an object with the given schema, and returns the result.
 ///
@@ -67,13 +67,13 @@ fn malformed(text: String) -> PatchError {
     PatchError::Malformed(text)
 }
 
-fn unknown_type(directive: &str, patch: &Object) -> PatchError {
+fn unknown_type(directive: &str, patch: &JsonObject) -> PatchError {
     malformed(format!("unknown patch type: {directive} in map: {}", format_go_map(patch)))
 }
 
 fn merge_object(
-    target: &mut Object,
-    patch: &Object,
+    target: &mut JsonObject,
+    patch: &JsonObject,
     merge_schema: MergeSchema<'_>,
 ) -> Result<(), PatchError> {
     match patch.get(DIRECTIVE).map(|d| d.as_str().unwrap_or_default()) {
@@ -106,7 +106,7 @@ fn merge_object(
     Ok(())
 }
 
-fn retain_keys(target: &mut Object, patch: &Object) -> Result<(), PatchError> {
+fn retain_keys(target: &mut JsonObject, patch: &JsonObject) -> Result<(), PatchError> {
     let Some(retain) = patch.get(RETAIN_KEYS) else { return Ok(()) };
     let Value::Array(keys) = retain else {
         return Err(malformed(INVALID_RETAIN_KEYS.to_owned()));
@@ -122,7 +122,7 @@ fn retain_keys(target: &mut Object, patch: &Object) -> Result<(), PatchError> {
     Ok(())
 }
 
-fn delete_primitives(target: &mut Object, list: &str, values: &Value) -> Result<(), PatchError> {
+fn delete_primitives(target: &mut JsonObject, list: &str, values: &Value) -> Result<(), PatchError> {
     let Value::Array(values) = values else {
         return Err(malformed(format!("invalid patch format of primitive list: {list}")));
     };
@@ -134,10 +134,10 @@ fn delete_primitives(target: &mut Object, list: &str, values: &Value) -> Result<
 }
 
 fn merge_field(
-    target: &mut Object,
+    target: &mut JsonObject,
     key: &str,
     value: &Value,
-    patch: &Object,
+    patch: &JsonObject,
     merge_schema: MergeSchema<'_>,
 ) -> Result<(), PatchError> {
     let schema = merge_schema.field(key);
@@ -231,7 +231,7 @@ fn merge_keyed(
         *items = patch.iter().filter(|i| !is_bare_replace(i)).map(strip_directives).collect();
         return Ok(());
     }
-    let mut elements = KeyedList::new(std::mem::take(items), key);
+    let mut elements = MergeKeyIndexedList::new(std::mem::take(items), key);
     for element in patch {
         let Value::Object(element) = element else {
             return Err(malformed(format!("expected a map with merge key {key} as list element")));
@@ -254,14 +254,14 @@ fn merge_keyed(
 }
 
 /// A list indexed by merge key, so that merging takes linear time.
-struct KeyedList {
-    /// The elements. A removed element leaves `None`, so that indices stay valid.
+struct MergeKeyIndexedList {
+    /// The list's elements. A removed element leaves `None`, so that indices stay valid.
     slots: Vec<Option<Value>>,
     /// The indices of the elements with each merge key. A list that was not built by a patch may have duplicates.
     positions: HashMap<Value, Vec<usize>>,
 }
 
-impl KeyedList {
+impl MergeKeyIndexedList {
     fn new(items: Vec<Value>, key: &str) -> Self {
         let mut positions: HashMap<Value, Vec<usize>> = HashMap::with_capacity(items.len());
         for (at, item) in items.iter().enumerate() {
@@ -299,7 +299,7 @@ fn is_bare_replace(item: &Value) -> bool {
     item.as_object().is_some_and(|o| o.len() == 1 && o.contains_key(DIRECTIVE))
 }
 
-fn format_go_map(element: &Object) -> String {
+fn format_go_map(element: &JsonObject) -> String {
     let fields: Vec<String> =
         element.iter().map(|(k, v)| format!("{k}:{}", v.to_string().trim_matches('"'))).collect();
     format!("map[{}]", fields.join(" "))
@@ -330,8 +330,8 @@ fn element_key(item: &Value, key: Option<&str>) -> Value {
     }
 }
 
-/// Sorts the elements listed in `order` accordingly. Each server-only element is placed before the first
-/// listed element that it originally preceded, so new elements come first.
+/// Sorts a merged list by its `$setElementOrder` directive. An element that exists only on the server is
+/// placed before the first ordered element that it originally preceded, so new elements come first.
 fn apply_element_order(
     items: Vec<Value>,
     order: &[Value],
@@ -362,7 +362,7 @@ fn apply_element_order(
     arranged
 }
 
-/// Removes directives at every depth, for cases where the patch itself becomes the value.
+/// Removes directives such as `$patch` at every depth, for a part of a patch that is inserted as the new value.
 fn strip_directives(value: &Value) -> Value {
     match value {
         Value::Object(map) => Value::Object(without_directives(map)),
@@ -371,7 +371,7 @@ fn strip_directives(value: &Value) -> Value {
     }
 }
 
-fn without_directives(map: &Object) -> Object {
+fn without_directives(map: &JsonObject) -> JsonObject {
     let kept = map.iter().filter(|(key, value)| {
         !(*key == DIRECTIVE
             || *key == RETAIN_KEYS

@@ -175,7 +175,8 @@ fn json_patch_limits_array_shifts_and_nested_copies() {
 #[test]
 fn json_patch_rejects_excessive_nesting() {
     let chain = format!("{}{{}}{}", "{\"x\":".repeat(100), "}".repeat(100));
-    // Each round moves the document built so far to the end of a new chain of nested objects.
+    // Each round of JSON patch operations moves the document built so far to the bottom of a new chain of
+    // nested objects.
     let round = format!(
         r#"{{"op":"add","path":"/b","value":{chain}}},{{"op":"move","from":"/a","path":"/b{}"}},{{"op":"move","from":"/b","path":"/a"}}"#,
         "/x".repeat(101)

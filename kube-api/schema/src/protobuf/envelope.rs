@@ -58,17 +58,17 @@ pub fn decode(body: &[u8]) -> Result<Value, String> {
     decode_as(body, |version, _| version)
 }
 
-/// Maps an API version and kind to the API version whose message is used for decoding.
-pub type VersionAlias = for<'v> fn(&'v str, &str) -> &'v str;
+/// Maps an object's API version and kind to the API version whose protobuf message is used to decode the object.
+pub type ApiVersionAliasFn = for<'v> fn(&'v str, &str) -> &'v str;
 
 /// Like [`decode`], but decodes the object as the API version that `alias` returns.
 ///
 /// # Errors
 /// Returns a message if the body is malformed or its kind is unknown.
-pub fn decode_as(body: &[u8], alias: VersionAlias) -> Result<Value, String> {
+pub fn decode_as(body: &[u8], alias: ApiVersionAliasFn) -> Result<Value, String> {
     let envelope = body.strip_prefix(MAGIC).ok_or(MISSING_MAGIC)?;
     let malformed = || "the protobuf body is malformed".to_owned();
-    let Envelope { version, kind, raw } = parse_envelope(envelope).ok_or_else(malformed)?;
+    let ProtobufEnvelope { version, kind, raw } = parse_envelope(envelope).ok_or_else(malformed)?;
     let version = alias(version, kind);
     let options = || (kind == "DeleteOptions").then(table::delete_options).flatten();
     let message = table::message_for_kind(version, kind)
@@ -82,14 +82,14 @@ pub fn decode_as(body: &[u8], alias: VersionAlias) -> Result<Value, String> {
 }
 
 #[derive(Default)]
-pub(super) struct Envelope<'b> {
+pub(super) struct ProtobufEnvelope<'b> {
     pub(super) version: &'b str,
     pub(super) kind: &'b str,
     pub(super) raw: &'b [u8],
 }
 
-pub(super) fn parse_envelope(bytes: &[u8]) -> Option<Envelope<'_>> {
-    let mut envelope = Envelope::default();
+pub(super) fn parse_envelope(bytes: &[u8]) -> Option<ProtobufEnvelope<'_>> {
+    let mut envelope = ProtobufEnvelope::default();
     for field in WireReader(bytes) {
         match field? {
             (1, WireValue::Bytes(type_meta)) => {

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 
-use super::table::{self, FieldType, Message};
+use super::table::{self, MessageDescriptor, ProtobufFieldType};
 use super::wire::ReverseWriter;
 use super::{envelope, write};
 
@@ -13,13 +13,13 @@ const ITEMS: u32 = 2;
 /// sizes beforehand.
 #[derive(Clone, Copy)]
 #[expect(missing_debug_implementations, reason = "not a public API")]
-pub struct ListEncoder {
-    list_message: &'static Message,
-    item: &'static Message,
+pub struct ProtobufListEncoder {
+    list_message: &'static MessageDescriptor,
+    item: &'static MessageDescriptor,
 }
 
-impl ListEncoder {
-    /// The bytes that follow the last item.
+impl ProtobufListEncoder {
+    /// The encoded bytes that follow the last item of a protobuf list.
     pub const TAIL: &'static [u8] = &[0x1a, 0, 0x22, 0];
 
     /// Creates an encoder for a list with the non-item fields `fields`. Returns `None` if its kind has no
@@ -27,8 +27,8 @@ impl ListEncoder {
     pub fn new(fields: &Value) -> Option<Self> {
         let (version, kind) = type_meta(fields);
         let list_message = table::message_for_kind(version, kind)?;
-        let FieldType::List(item) = &list_message.field(ITEMS)?.ty else { return None };
-        let FieldType::Message(item) = **item else { return None };
+        let ProtobufFieldType::List(item) = &list_message.field(ITEMS)?.ty else { return None };
+        let ProtobufFieldType::Message(item) = **item else { return None };
         Some(Self { list_message, item })
     }
 

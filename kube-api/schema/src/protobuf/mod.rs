@@ -20,8 +20,8 @@ mod tests;
 #[cfg(test)]
 mod upstream_tests;
 
-pub use envelope::{VersionAlias, decode, decode_as, encode, encode_watch_event};
-pub use list::ListEncoder;
+pub use envelope::{ApiVersionAliasFn, decode, decode_as, encode, encode_watch_event};
+pub use list::ProtobufListEncoder;
 pub use unknown::{unknown_field, unknown_json_field};
 
 /// Returns whether this kind has a protobuf message.

@@ -6,14 +6,14 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value};
 
 use super::special::{first_field_bytes, read_int_or_string, read_strings, read_time};
-use super::table::{FieldDescriptor, FieldPresence, FieldType, Message, SchemaUnion};
+use super::table::{FieldDescriptor, FieldPresence, MessageDescriptor, ProtobufFieldType, SchemaUnion};
 use super::wire::{WireReader, WireValue};
 use crate::budget::{MemoryCost, spend};
 
 /// Decodes a message's fields into `out`. `depth` is the remaining nesting depth.
 pub(super) fn decode_message(
     bytes: &[u8],
-    message: &Message,
+    message: &MessageDescriptor,
     out: &mut Map<String, Value>,
     depth: usize,
 ) -> Option<()> {
@@ -23,16 +23,16 @@ pub(super) fn decode_message(
         let Some(field) = message.field(number) else { continue };
         let fields = out.len();
         match (&field.ty, wire) {
-            (FieldType::Message(inner), WireValue::Bytes(bytes))
+            (ProtobufFieldType::Message(inner), WireValue::Bytes(bytes))
                 if field.presence == FieldPresence::Inline =>
             {
                 self::decode_message(bytes, inner, out, depth)?;
             }
-            (FieldType::List(item), wire) => {
+            (ProtobufFieldType::List(item), wire) => {
                 let list = out.entry(field.name).or_insert_with(|| Value::Array(Vec::new()));
                 decode_repeated(item, wire, list.as_array_mut()?, depth)?;
             }
-            (FieldType::Map(item), WireValue::Bytes(bytes)) => {
+            (ProtobufFieldType::Map(item), WireValue::Bytes(bytes)) => {
                 let (key, value) = decode_map_entry(item, bytes, depth)?;
                 let map = out.entry(field.name).or_insert_with(|| Value::Object(Map::new()));
                 let map = map.as_object_mut()?;
@@ -47,7 +47,8 @@ pub(super) fn decode_message(
             }
         }
         if out.len() > fields {
-            // Do not charge for field names: they come from the schema, and may be much longer than the body.
+            // Do not count field names against the memory budget: they come from the schema, and may be much
+            // longer than the request body.
             charge(MemoryCost::key(fields, 0) + MemoryCost::ITEM)?;
         }
     }
@@ -72,8 +73,13 @@ fn is_present_in_json(field: &FieldDescriptor, value: &Value) -> bool {
 }
 
 /// Decodes one element of a repeated field, or a packed run of integers.
-fn decode_repeated(ty: &FieldType, wire: WireValue<'_>, list: &mut Vec<Value>, depth: usize) -> Option<()> {
-    let (FieldType::Int, WireValue::Bytes(packed)) = (ty, wire) else {
+fn decode_repeated(
+    ty: &ProtobufFieldType,
+    wire: WireValue<'_>,
+    list: &mut Vec<Value>,
+    depth: usize,
+) -> Option<()> {
+    let (ProtobufFieldType::Int, WireValue::Bytes(packed)) = (ty, wire) else {
         charge(MemoryCost::item(list.len()))?;
         list.push(decode_value(ty, wire, depth)?);
         return Some(());
@@ -87,7 +93,7 @@ fn decode_repeated(ty: &FieldType, wire: WireValue<'_>, list: &mut Vec<Value>, d
 }
 
 /// Decodes a map entry. A missing key or value is treated as empty.
-fn decode_map_entry(ty: &FieldType, bytes: &[u8], depth: usize) -> Option<(String, Value)> {
+fn decode_map_entry(ty: &ProtobufFieldType, bytes: &[u8], depth: usize) -> Option<(String, Value)> {
     let (mut key, mut value) = (String::new(), WireValue::Bytes(&[]));
     for field in WireReader(bytes) {
         match field? {
@@ -103,11 +109,11 @@ fn decode_string(bytes: &[u8]) -> Option<String> {
     String::from_utf8(bytes.to_vec()).ok()
 }
 
-fn decode_value(ty: &FieldType, wire: WireValue<'_>, depth: usize) -> Option<Value> {
+fn decode_value(ty: &ProtobufFieldType, wire: WireValue<'_>, depth: usize) -> Option<Value> {
     match (ty, wire) {
-        (FieldType::Bool, WireValue::Number(number)) => Some((number != 0).into()),
-        (FieldType::Int, WireValue::Number(number)) => Some(number.cast_signed().into()),
-        (FieldType::Double, WireValue::Fixed(bits)) => Some(double_to_json(f64::from_bits(bits))),
+        (ProtobufFieldType::Bool, WireValue::Number(number)) => Some((number != 0).into()),
+        (ProtobufFieldType::Int, WireValue::Number(number)) => Some(number.cast_signed().into()),
+        (ProtobufFieldType::Double, WireValue::Fixed(bits)) => Some(double_to_json(f64::from_bits(bits))),
         (ty, WireValue::Bytes(bytes)) => decode_length_delimited(ty, bytes, depth),
         _ => None,
     }
@@ -120,37 +126,48 @@ fn double_to_json(number: f64) -> Value {
     if is_whole { whole.into() } else { number.into() }
 }
 
-fn decode_length_delimited(ty: &FieldType, bytes: &[u8], depth: usize) -> Option<Value> {
+fn decode_length_delimited(ty: &ProtobufFieldType, bytes: &[u8], depth: usize) -> Option<Value> {
     Some(match ty {
-        FieldType::String => decode_string(bytes)?.into(),
-        FieldType::Bytes => STANDARD.encode(bytes).into(),
-        FieldType::Quantity => match first_field_bytes(bytes)? {
+        ProtobufFieldType::String => decode_string(bytes)?.into(),
+        ProtobufFieldType::Bytes => STANDARD.encode(bytes).into(),
+        ProtobufFieldType::Quantity => match first_field_bytes(bytes)? {
             [] => "0".into(),
             text => decode_string(text)?.into(),
         },
-        FieldType::IntOrString => read_int_or_string(bytes)?,
-        FieldType::Time => read_time(bytes, false)?,
-        FieldType::MicroTime => read_time(bytes, true)?,
-        FieldType::Json => match first_field_bytes(bytes)? {
+        ProtobufFieldType::IntOrString => read_int_or_string(bytes)?,
+        ProtobufFieldType::Time => read_time(bytes, false)?,
+        ProtobufFieldType::MicroTime => read_time(bytes, true)?,
+        ProtobufFieldType::Json => match first_field_bytes(bytes)? {
             [] => Value::Null,
             json => crate::decode::decode_embedded_json(json).ok()?,
         },
-        FieldType::Strings => Value::Array(read_strings(bytes, 1)?),
-        FieldType::Message(inner) => decode_object(inner, bytes, depth)?,
-        FieldType::SchemaUnion(either, schema) => self::decode_schema_union(*either, schema, bytes, depth)?,
-        FieldType::Bool | FieldType::Int | FieldType::Double | FieldType::List(_) | FieldType::Map(_) => {
+        ProtobufFieldType::Strings => Value::Array(read_strings(bytes, 1)?),
+        ProtobufFieldType::Message(inner) => decode_object(inner, bytes, depth)?,
+        ProtobufFieldType::SchemaUnion(either, schema) => {
+            self::decode_schema_union(*either, schema, bytes, depth)?
+        }
+        ProtobufFieldType::Bool
+        | ProtobufFieldType::Int
+        | ProtobufFieldType::Double
+        | ProtobufFieldType::List(_)
+        | ProtobufFieldType::Map(_) => {
             return None;
         }
     })
 }
 
-fn decode_object(inner: &Message, bytes: &[u8], depth: usize) -> Option<Value> {
+fn decode_object(inner: &MessageDescriptor, bytes: &[u8], depth: usize) -> Option<Value> {
     let mut map = Map::new();
     decode_message(bytes, inner, &mut map, depth)?;
     Some(Value::Object(map))
 }
 
-fn decode_schema_union(either: SchemaUnion, schema: &Message, bytes: &[u8], depth: usize) -> Option<Value> {
+fn decode_schema_union(
+    either: SchemaUnion,
+    schema: &MessageDescriptor,
+    bytes: &[u8],
+    depth: usize,
+) -> Option<Value> {
     let (mut is_allowed, mut schemas) = (false, Vec::new());
     for field in WireReader(bytes) {
         match (either, field?) {

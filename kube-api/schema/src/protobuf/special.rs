@@ -35,7 +35,7 @@ pub(super) fn write_time(out: &mut ReverseWriter, value: &Value, is_micro: bool)
     out.number(1, seconds.cast_unsigned());
 }
 
-/// Reads a `Time` or `MicroTime`. Like the other readers, returns `None` if the message is malformed.
+/// Decodes a protobuf `Time` or `MicroTime`. Returns `None` if the message is malformed.
 pub(super) fn read_time(bytes: &[u8], is_micro: bool) -> Option<Value> {
     let (mut seconds, mut nanos) = (GO_ZERO_TIME, 0);
     for field in WireReader(bytes) {

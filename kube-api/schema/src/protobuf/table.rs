@@ -11,7 +11,7 @@ const TABLE_SOURCE: &str = include_str!("../../schemas/protobuf.txt");
 const META_PACKAGE: &str = "meta.v1";
 
 /// A protobuf message descriptor, whose fields are parsed on first use.
-pub(super) struct Message {
+pub(super) struct MessageDescriptor {
     package: &'static str,
     name: &'static str,
     is_kind: bool,
@@ -25,7 +25,7 @@ pub(super) struct FieldDescriptor {
     pub(super) presence: FieldPresence,
     /// The field's JSON name.
     pub(super) name: &'static str,
-    pub(super) ty: FieldType,
+    pub(super) ty: ProtobufFieldType,
     /// The Kubernetes minor versions that have this field, or `None` if all do.
     pub(super) minors: Option<RangeInclusive<u8>>,
 }
@@ -49,7 +49,7 @@ pub(super) enum FieldPresence {
     Inline,
 }
 
-pub(super) enum FieldType {
+pub(super) enum ProtobufFieldType {
     String,
     Bool,
     Int,
@@ -64,10 +64,10 @@ pub(super) enum FieldType {
     /// A list of strings in a wrapper message.
     Strings,
     /// A union of `JSONSchemaProps` and another type, with the descriptor of `JSONSchemaProps`.
-    SchemaUnion(SchemaUnion, &'static Message),
+    SchemaUnion(SchemaUnion, &'static MessageDescriptor),
     List(Box<Self>),
     Map(Box<Self>),
-    Message(&'static Message),
+    Message(&'static MessageDescriptor),
 }
 
 /// The non-schema alternative in a union such as `JSONSchemaPropsOrBool`.
@@ -78,14 +78,14 @@ pub(super) enum SchemaUnion {
     Strings,
 }
 
-struct MessageTable {
-    messages: Vec<Message>,
+struct MessageDescriptorTable {
+    messages: Vec<MessageDescriptor>,
     by_name: HashMap<(&'static str, &'static str), usize>,
     /// Maps an `apiVersion` to the protobuf package of its kinds.
     packages: HashMap<&'static str, &'static str>,
 }
 
-static TABLE: LazyLock<MessageTable> = LazyLock::new(|| {
+static TABLE: LazyLock<MessageDescriptorTable> = LazyLock::new(|| {
     let (mut messages, mut packages, mut package) = (Vec::new(), HashMap::new(), "");
     for line in TABLE_SOURCE.lines() {
         match line.strip_prefix(' ') {
@@ -93,19 +93,20 @@ static TABLE: LazyLock<MessageTable> = LazyLock::new(|| {
             None => {
                 let (name, version) = line.split_once(' ').unwrap_or((line, ""));
                 package = name;
-                // `v1` has two packages. The first wins here, and `meta.v1` is looked up by name.
+                // The `apiVersion` `v1` has two protobuf packages. The first one is registered here, and
+                // `meta.v1` is looked up by name.
                 packages.entry(version).or_insert(name);
             }
         }
     }
     let by_name = messages.iter().enumerate().map(|(at, message)| ((message.package, message.name), at));
-    MessageTable { by_name: by_name.collect(), packages, messages }
+    MessageDescriptorTable { by_name: by_name.collect(), packages, messages }
 });
 
-fn parse_message(package: &'static str, line: &'static str) -> Message {
+fn parse_message(package: &'static str, line: &'static str) -> MessageDescriptor {
     let (name, field_specs) = line.split_once(' ').unwrap_or((line, ""));
     let kind = name.strip_suffix('!');
-    Message {
+    MessageDescriptor {
         package,
         name: kind.unwrap_or(name),
         is_kind: kind.is_some(),
@@ -115,13 +116,13 @@ fn parse_message(package: &'static str, line: &'static str) -> Message {
 }
 
 /// Finds a message by name. An unqualified name is resolved in `package`.
-fn find_message(package: &str, name: &str) -> Option<&'static Message> {
+fn find_message(package: &str, name: &str) -> Option<&'static MessageDescriptor> {
     let (package, name) = name.rsplit_once('.').unwrap_or((package, name));
     TABLE.messages.get(*TABLE.by_name.get(&(package, name))?)
 }
 
 /// Finds the top-level message of a kind.
-pub(super) fn message_for_kind(api_version: &str, kind: &str) -> Option<&'static Message> {
+pub(super) fn message_for_kind(api_version: &str, kind: &str) -> Option<&'static MessageDescriptor> {
     let package = TABLE.packages.get(api_version).copied();
     let own = package.and_then(|package| find_message(package, kind));
     let meta = || {
@@ -133,11 +134,11 @@ pub(super) fn message_for_kind(api_version: &str, kind: &str) -> Option<&'static
 }
 
 /// Returns the `DeleteOptions` message, which is valid in every API group.
-pub(super) fn delete_options() -> Option<&'static Message> {
+pub(super) fn delete_options() -> Option<&'static MessageDescriptor> {
     find_message(META_PACKAGE, "DeleteOptions")
 }
 
-impl Message {
+impl MessageDescriptor {
     pub(super) fn name(&self) -> &str {
         self.name
     }
@@ -179,30 +180,31 @@ fn field(package: &'static str, word: &'static str) -> Option<FieldDescriptor> {
     })
 }
 
-fn parse_type(package: &'static str, text: &'static str) -> Option<FieldType> {
+fn parse_type(package: &'static str, text: &'static str) -> Option<ProtobufFieldType> {
     if let Some(item) = text.strip_prefix('[') {
-        return Some(FieldType::List(Box::new(parse_type(package, item)?)));
+        return Some(ProtobufFieldType::List(Box::new(parse_type(package, item)?)));
     }
     if let Some(item) = text.strip_prefix('{') {
-        return Some(FieldType::Map(Box::new(parse_type(package, item)?)));
+        return Some(ProtobufFieldType::Map(Box::new(parse_type(package, item)?)));
     }
-    let either = |either| Some(FieldType::SchemaUnion(either, find_message(package, "JSONSchemaProps")?));
+    let either =
+        |either| Some(ProtobufFieldType::SchemaUnion(either, find_message(package, "JSONSchemaProps")?));
     Some(match text {
-        "s" => FieldType::String,
-        "b" => FieldType::Bool,
-        "i" => FieldType::Int,
-        "d" => FieldType::Double,
-        "y" => FieldType::Bytes,
-        "q" => FieldType::Quantity,
-        "x" => FieldType::IntOrString,
-        "t" => FieldType::Time,
-        "u" => FieldType::MicroTime,
-        "j" => FieldType::Json,
-        "w" => FieldType::Strings,
+        "s" => ProtobufFieldType::String,
+        "b" => ProtobufFieldType::Bool,
+        "i" => ProtobufFieldType::Int,
+        "d" => ProtobufFieldType::Double,
+        "y" => ProtobufFieldType::Bytes,
+        "q" => ProtobufFieldType::Quantity,
+        "x" => ProtobufFieldType::IntOrString,
+        "t" => ProtobufFieldType::Time,
+        "u" => ProtobufFieldType::MicroTime,
+        "j" => ProtobufFieldType::Json,
+        "w" => ProtobufFieldType::Strings,
         "a" => return either(SchemaUnion::Schemas),
         "o" => return either(SchemaUnion::Bool),
         "p" => return either(SchemaUnion::Strings),
-        name => FieldType::Message(find_message(package, name)?),
+        name => ProtobufFieldType::Message(find_message(package, name)?),
     })
 }
 
@@ -211,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn protobuf_table_parses_completely() {
+    fn protobuf_descriptors_all_parse() {
         assert!(TABLE.messages.len() > 700);
         for message in &TABLE.messages {
             let (fields, field_specs) = (message.fields(), message.field_specs.split_whitespace().count());

@@ -57,11 +57,14 @@ fn protobuf_streamed_list_matches_whole_list_encoding() {
     let item = |name: &str| json!({"metadata": {"name": name}, "data": {"a": "x".repeat(200)}});
     let items = [item("a"), item("b")];
     let mut list = json!({"apiVersion": "v1", "kind": "ConfigMapList", "metadata": {"resourceVersion": "7"}});
-    let by_item = ListEncoder::new(&list).expect("it has a message");
+    let by_item = ProtobufListEncoder::new(&list).expect("it has a message");
     let parts: Vec<u8> = items.iter().flat_map(|object| by_item.encode_item(object)).collect();
     let head = by_item.encode_head(&list, parts.len() as u64);
     list["items"] = json!(items);
-    assert_eq!([&head, &parts[..], ListEncoder::TAIL].concat(), encode(&list).expect("it has a message"));
+    assert_eq!(
+        [&head, &parts[..], ProtobufListEncoder::TAIL].concat(),
+        encode(&list).expect("it has a message")
+    );
 }
 
 #[test]

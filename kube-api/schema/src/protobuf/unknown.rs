@@ -2,34 +2,34 @@
 
 use serde_json::Value;
 
-use super::envelope::{Envelope, MAGIC, VersionAlias, parse_envelope};
-use super::table::{self, FieldPresence, FieldType, Message};
+use super::envelope::{ApiVersionAliasFn, MAGIC, ProtobufEnvelope, parse_envelope};
+use super::table::{self, FieldPresence, MessageDescriptor, ProtobufFieldType};
 use super::wire::{WireReader, WireValue};
 use crate::Level;
 
 /// The maximum depth to which an unknown field is searched for non-zero values.
 const MAX_DEPTH: usize = 16;
 
-/// Describes the first unknown field of a protobuf object that [decodes](super::decode). Zero values are
-/// ignored, because Go writes them for unset fields.
-pub fn unknown_field(level: Level, body: &[u8], alias: VersionAlias) -> Option<String> {
-    let Envelope { version, kind, raw } = parse_envelope(body.strip_prefix(MAGIC)?)?;
+/// Describes the first field of a [decodable](super::decode) protobuf object that the given Kubernetes
+/// version lacks. Zero values are ignored, because Go writes them for unset fields.
+pub fn unknown_field(level: Level, body: &[u8], alias: ApiVersionAliasFn) -> Option<String> {
+    let ProtobufEnvelope { version, kind, raw } = parse_envelope(body.strip_prefix(MAGIC)?)?;
     find_in_message(level, raw, table::message_for_kind(alias(version, kind), kind)?)
 }
 
-/// Describes the first unknown field of a JSON object.
+/// Describes the first field of a JSON object that the given Kubernetes version lacks.
 pub fn unknown_json_field(level: Level, object: &Value) -> Option<String> {
     find_in_json(
         level,
         object,
-        &FieldType::Message(table::message_for_kind(
+        &ProtobufFieldType::Message(table::message_for_kind(
             object["apiVersion"].as_str()?,
             object["kind"].as_str()?,
         )?),
     )
 }
 
-fn find_in_message(level: Level, bytes: &[u8], message: &Message) -> Option<String> {
+fn find_in_message(level: Level, bytes: &[u8], message: &MessageDescriptor) -> Option<String> {
     WireReader(bytes).flatten().find_map(|(number, wire)| {
         match message.field(number).filter(|it| it.exists_at(level)) {
             Some(field) => find_in_wire_value(level, wire, &field.ty),
@@ -38,11 +38,11 @@ fn find_in_message(level: Level, bytes: &[u8], message: &Message) -> Option<Stri
     })
 }
 
-fn find_in_wire_value(level: Level, wire: WireValue<'_>, ty: &FieldType) -> Option<String> {
+fn find_in_wire_value(level: Level, wire: WireValue<'_>, ty: &ProtobufFieldType) -> Option<String> {
     match (ty, wire) {
-        (FieldType::Message(inner), WireValue::Bytes(bytes)) => find_in_message(level, bytes, inner),
-        (FieldType::List(item), wire) => find_in_wire_value(level, wire, item),
-        (FieldType::Map(item), WireValue::Bytes(entry)) => {
+        (ProtobufFieldType::Message(inner), WireValue::Bytes(bytes)) => find_in_message(level, bytes, inner),
+        (ProtobufFieldType::List(item), wire) => find_in_wire_value(level, wire, item),
+        (ProtobufFieldType::Map(item), WireValue::Bytes(entry)) => {
             find_in_wire_value(level, WireReader(entry).flatten().find(|(number, _)| *number == 2)?.1, item)
         }
         _ => None,
@@ -59,15 +59,15 @@ fn is_zero(wire: WireValue<'_>, depth: usize) -> bool {
     }
 }
 
-fn find_in_json(level: Level, value: &Value, ty: &FieldType) -> Option<String> {
+fn find_in_json(level: Level, value: &Value, ty: &ProtobufFieldType) -> Option<String> {
     match (ty, value) {
-        (FieldType::List(item), Value::Array(list)) => {
+        (ProtobufFieldType::List(item), Value::Array(list)) => {
             list.iter().find_map(|value| find_in_json(level, value, item))
         }
-        (FieldType::Map(item), Value::Object(map)) => {
+        (ProtobufFieldType::Map(item), Value::Object(map)) => {
             map.values().find_map(|value| find_in_json(level, value, item))
         }
-        (FieldType::Message(message), Value::Object(map)) => {
+        (ProtobufFieldType::Message(message), Value::Object(map)) => {
             map.iter().find_map(|(key, value)| match field_type(level, message, key) {
                 Some(ty) => find_in_json(level, value, ty),
                 None if value.is_null() || key == "kind" || key == "apiVersion" => None,
@@ -78,9 +78,9 @@ fn find_in_json(level: Level, value: &Value, ty: &FieldType) -> Option<String> {
     }
 }
 
-fn field_type<'m>(level: Level, message: &'m Message, key: &str) -> Option<&'m FieldType> {
+fn field_type<'m>(level: Level, message: &'m MessageDescriptor, key: &str) -> Option<&'m ProtobufFieldType> {
     message.fields().iter().find_map(|field| match (&field.ty, field.presence) {
-        (FieldType::Message(inner), FieldPresence::Inline) => field_type(level, inner, key),
+        (ProtobufFieldType::Message(inner), FieldPresence::Inline) => field_type(level, inner, key),
         (ty, _) => (field.name == key && field.exists_at(level)).then_some(ty),
     })
 }

@@ -10,8 +10,8 @@ use crate::Level;
 use crate::decode::{MediaType, decode};
 use crate::schema::{FieldValidation, SchemaRef, builtin_at};
 
-/// Returns the schema for a fixture such as `rbac.authorization.k8s.io.v1.Role.json`, or `None` if `level` no
-/// longer has that API version.
+/// Returns the schema for a fixture such as `rbac.authorization.k8s.io.v1.Role.json`, or `None` if the given
+/// Kubernetes version no longer has that API version.
 fn definition(level: Level, file: &Path) -> Option<SchemaRef> {
     let words = Vec::from_iter(file.file_stem()?.to_str()?.split('.'));
     let [package, .., version, kind] = words[..] else { return None };

@@ -9,17 +9,17 @@ use super::node::{LazyDefinition, SchemaRef};
 use super::parse;
 use crate::level::{LEVEL_COUNT, Level};
 
-struct DefinitionTable {
+struct BuiltinDefinitions {
     slots: Vec<LazyDefinition>,
     by_name: HashMap<&'static str, usize>,
 }
 
-fn table(level: Level) -> &'static DefinitionTable {
-    static TABLES: [OnceLock<DefinitionTable>; LEVEL_COUNT] = [const { OnceLock::new() }; LEVEL_COUNT];
+fn table(level: Level) -> &'static BuiltinDefinitions {
+    static TABLES: [OnceLock<BuiltinDefinitions>; LEVEL_COUNT] = [const { OnceLock::new() }; LEVEL_COUNT];
     TABLES[level as usize].get_or_init(|| {
         let slots = split_definitions(level);
         let by_name = slots.iter().enumerate().map(|(i, slot)| (slot.name, i)).collect();
-        DefinitionTable { slots, by_name }
+        BuiltinDefinitions { slots, by_name }
     })
 }
 
@@ -56,7 +56,8 @@ pub fn builtin_at(level: Level, name: &str) -> Option<SchemaRef> {
     by_short_name(level, &to_short_name(name))
 }
 
-/// Every built-in definition of the default [`Level`], sorted by the name the embedded file uses.
+/// Returns every built-in schema definition of the default Kubernetes version ([`Level`]), sorted by its name
+/// in the embedded schema file.
 pub fn builtin_definitions() -> impl Iterator<Item = SchemaRef> {
     table(Level::default()).slots.iter().map(SchemaRef::builtin)
 }

@@ -41,9 +41,9 @@ pub enum CheckError {
     /// Unknown and duplicate fields under [`FieldValidation::Strict`].
     #[error("strict decoding error: {}", .0.join(", "))]
     Strict(Vec<String>),
-    /// The object exceeds the memory budget once its always-serialized fields are added. The caller responds
-    /// with 413.
-    #[error("{}", crate::budget::BudgetExceeded)]
+    /// The object exceeds the memory budget once the zero-valued fields that Go always serializes are added.
+    /// The caller responds with 413.
+    #[error("{}", crate::budget::MemoryBudgetExceeded)]
     TooLarge,
 }
 
@@ -96,8 +96,8 @@ impl Definition {
         self.coerce_with(value, false).1
     }
 
-    /// Coerces a value for comparison: equal quantities become equal strings, in a form that is not meant for
-    /// clients.
+    /// Normalizes a value for comparison: equal quantities become equal strings, in a form that is not meant
+    /// for clients.
     #[doc(hidden)]
     pub fn normalize_for_comparison(&self, value: &mut Value) {
         self.coerce_with(value, true);

@@ -127,7 +127,7 @@ pub struct Definition {
     pub kinds: Vec<[String; 3]>,
     /// The properties, sorted by name. Empty for a scalar or for a struct without fields.
     pub properties: Vec<Property>,
-    /// The zero-value handling of each property, in the order of `properties`.
+    /// How an absent or zero value of each property is serialized, in the order of `properties`.
     #[doc(hidden)]
     pub zeros: Vec<ZeroValuePolicy>,
     /// The underlying type, for definitions that are not structs.
@@ -158,8 +158,8 @@ impl Definition {
         Some((self.properties.get(at)?, self.zero_policy(at)))
     }
 
-    /// Returns the zero-value handling of the property at index `at`. Zeros are kept if the number of
-    /// `properties` was changed, as in a modified clone.
+    /// Returns how an absent or zero value of the property at index `at` is serialized. Zero values are kept
+    /// if properties were added or removed, as in a modified clone of a definition.
     pub(super) fn zero_policy(&self, at: usize) -> ZeroValuePolicy {
         let is_aligned = self.zeros.len() == self.properties.len();
         self.zeros.get(at).copied().filter(|_| is_aligned).unwrap_or(ZeroValuePolicy::Kept)
@@ -181,10 +181,10 @@ impl Definition {
 
 /// A reference to a definition, which is parsed on first use. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct SchemaRef(SchemaSource);
+pub struct SchemaRef(DefinitionSource);
 
 #[derive(Debug, Clone)]
-enum SchemaSource {
+enum DefinitionSource {
     Builtin(&'static LazyDefinition),
     Owned(Arc<Definition>),
 }
@@ -202,18 +202,18 @@ pub(super) struct LazyDefinition {
 impl SchemaRef {
     /// Wraps a definition that is not built in.
     pub fn new(definition: Definition) -> Self {
-        Self(SchemaSource::Owned(Arc::new(definition)))
+        Self(DefinitionSource::Owned(Arc::new(definition)))
     }
 
     pub(super) fn builtin(slot: &'static LazyDefinition) -> Self {
-        Self(SchemaSource::Builtin(slot))
+        Self(DefinitionSource::Builtin(slot))
     }
 
     /// Returns the definition, parsing it on first use.
     pub fn get(&self) -> &Definition {
         match &self.0 {
-            SchemaSource::Builtin(slot) => slot.parsed.get_or_init(|| parse::parse_definition(slot)),
-            SchemaSource::Owned(definition) => definition,
+            DefinitionSource::Builtin(slot) => slot.parsed.get_or_init(|| parse::parse_definition(slot)),
+            DefinitionSource::Owned(definition) => definition,
         }
     }
 }

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::check::CheckError;
 use super::node::Type;
-use super::walk::CheckResult;
+use super::walk::SchemaCheckResult;
 
 pub(super) fn matches_scalar_type(ty: &Type, value: &Value) -> bool {
     match ty {
@@ -29,7 +29,7 @@ fn fits_i32(value: &Value) -> bool {
 
 /// Canonicalizes a quantity. With `for_comparison`, writes a plain number of nano-units, so that `1Gi` and
 /// `1073741824` become equal despite their different formats.
-pub(super) fn canonical_quantity(value: &mut Value, for_comparison: bool) -> CheckResult {
+pub(super) fn canonical_quantity(value: &mut Value, for_comparison: bool) -> SchemaCheckResult {
     let parsed = match value {
         Value::String(text) => text.trim().parse::<Quantity>(),
         ref other => other.to_string().parse(),
@@ -42,7 +42,7 @@ pub(super) fn canonical_quantity(value: &mut Value, for_comparison: bool) -> Che
 /// The Unix seconds of Go's zero time (year 1), which means unset.
 const GO_ZERO_TIME: i64 = -62_135_596_800;
 
-pub(super) fn canonical_time(value: &mut Value, micro: bool) -> CheckResult {
+pub(super) fn canonical_time(value: &mut Value, micro: bool) -> SchemaCheckResult {
     let Value::String(text) = value else {
         let message = "json: cannot unmarshal value into Go value of type string";
         return Err(CheckError::Type(message.to_owned()));
@@ -57,7 +57,8 @@ pub(super) fn canonical_time(value: &mut Value, micro: bool) -> CheckResult {
         *value = Value::Null;
         return Ok(());
     }
-    // Fast path: nearly all times are already canonical. A leap second is not, and becomes the preceding second.
+    // Fast path: nearly all timestamps are already in canonical form. A leap second is not canonical, and
+    // becomes the preceding second.
     if !micro
         && matches!(
             text.as_bytes(),
@@ -72,7 +73,7 @@ pub(super) fn canonical_time(value: &mut Value, micro: bool) -> CheckResult {
 }
 
 /// Rewrites base64 in canonical form, since Go accepts more variants than it emits.
-pub(super) fn canonical_bytes(text: &mut String) -> CheckResult {
+pub(super) fn canonical_bytes(text: &mut String) -> SchemaCheckResult {
     if STANDARD.decode(&*text).is_err() {
         let bytes =
             kube_api_compat::base64::decode(text).map_err(|error| CheckError::Type(error.to_string()))?;

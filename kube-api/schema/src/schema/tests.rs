@@ -107,7 +107,7 @@ fn base64_fields_are_parsed_like_go() {
 }
 
 #[test]
-fn definition_with_added_property_keeps_zero_values() {
+fn schema_check_keeps_zero_values_after_property_is_added() {
     let mut spec = builtin("io.k8s.api.core.v1.PodSpec").unwrap().get().clone();
     let own = Property { name: "a".to_owned(), required: false, schema: Schema::of(Type::String) };
     spec.properties.insert(0, own);

@@ -19,7 +19,8 @@ pub(super) struct SchemaChecker<'s> {
     pub(super) unknown: Vec<String>,
     path: String,
     fields: Vec<&'s str>,
-    /// Mismatched values that were removed. If `None`, the first mismatch fails the check.
+    /// The values that were removed because they do not match the schema. If `None`, the first mismatch fails
+    /// the check.
     pub(super) mismatches: Option<Vec<MismatchedValue>>,
     /// Whether quantities are normalized for comparison, so that equal amounts become equal strings.
     for_comparison: bool,
@@ -28,7 +29,7 @@ pub(super) struct SchemaChecker<'s> {
 /// The maximum number of unknown fields that are reported.
 const MAX_UNKNOWN: usize = 100;
 
-pub(super) type CheckResult = Result<(), CheckError>;
+pub(super) type SchemaCheckResult = Result<(), CheckError>;
 
 impl<'s> SchemaChecker<'s> {
     /// Creates a checker that removes mismatched values instead of failing.
@@ -42,7 +43,7 @@ impl<'s> SchemaChecker<'s> {
         definition: &'s Definition,
         value: &mut Value,
         owner: Option<&Definition>,
-    ) -> CheckResult {
+    ) -> SchemaCheckResult {
         if let Some(scalar) = &definition.scalar {
             return self.check_type(scalar, value, owner);
         }
@@ -64,7 +65,12 @@ impl<'s> SchemaChecker<'s> {
         result
     }
 
-    fn check_field(&mut self, property: &'s Property, value: &mut Value, owner: &Definition) -> CheckResult {
+    fn check_field(
+        &mut self,
+        property: &'s Property,
+        value: &mut Value,
+        owner: &Definition,
+    ) -> SchemaCheckResult {
         if value.is_null() {
             return Ok(());
         }
@@ -79,13 +85,13 @@ impl<'s> SchemaChecker<'s> {
         result
     }
 
-    /// Runs `check` on the value at the current path. When coercing, a mismatched value is recorded and
-    /// replaced with `null`.
+    /// Runs `check` on the value at the current path. If the checker removes mismatched values instead of
+    /// failing, such a value is recorded and replaced with `null`.
     pub(super) fn check_or_remove(
         &mut self,
         value: &mut Value,
-        check: impl FnOnce(&mut Self, &mut Value) -> CheckResult,
-    ) -> CheckResult {
+        check: impl FnOnce(&mut Self, &mut Value) -> SchemaCheckResult,
+    ) -> SchemaCheckResult {
         let result = check(self, value);
         match (result, &mut self.mismatches) {
             (Err(_), Some(mismatches)) if spend(MemoryCost::ITEM + MemoryCost::string(self.path.len())) => {
@@ -112,7 +118,12 @@ impl<'s> SchemaChecker<'s> {
         false
     }
 
-    fn check_type(&mut self, ty: &'s Type, value: &mut Value, owner: Option<&Definition>) -> CheckResult {
+    fn check_type(
+        &mut self,
+        ty: &'s Type,
+        value: &mut Value,
+        owner: Option<&Definition>,
+    ) -> SchemaCheckResult {
         match ty {
             Type::Struct(definition) => self.check_definition(definition.get(), value, owner),
             Type::List(item) => self.check_list(item, value, owner),
@@ -129,7 +140,12 @@ impl<'s> SchemaChecker<'s> {
         }
     }
 
-    fn check_list(&mut self, item: &'s Schema, value: &mut Value, owner: Option<&Definition>) -> CheckResult {
+    fn check_list(
+        &mut self,
+        item: &'s Schema,
+        value: &mut Value,
+        owner: Option<&Definition>,
+    ) -> SchemaCheckResult {
         let Value::Array(items) = value else {
             return Err(self.mismatch(value, owner, &format!("[]{}", go_type(&item.ty))));
         };
@@ -146,7 +162,12 @@ impl<'s> SchemaChecker<'s> {
         result
     }
 
-    fn check_map(&mut self, item: &'s Schema, value: &mut Value, owner: Option<&Definition>) -> CheckResult {
+    fn check_map(
+        &mut self,
+        item: &'s Schema,
+        value: &mut Value,
+        owner: Option<&Definition>,
+    ) -> SchemaCheckResult {
         let Value::Object(map) = value else {
             return Err(self.mismatch(value, owner, &format!("map[string]{}", go_type(&item.ty))));
         };
@@ -167,7 +188,7 @@ impl<'s> SchemaChecker<'s> {
         item: &'s Schema,
         value: &mut Value,
         owner: Option<&Definition>,
-        result: &mut CheckResult,
+        result: &mut SchemaCheckResult,
     ) -> bool {
         if value.is_null() {
             *value = zero_value(&item.ty);

@@ -21,12 +21,12 @@ pub enum ZeroValuePolicy {
 }
 
 impl ZeroValuePolicy {
-    /// Returns whether a well-typed value is kept in the object.
+    /// Returns whether a field with this value is serialized rather than omitted. The value must match the type.
     pub(super) fn keeps(self, ty: &Type, value: &Value) -> bool {
         match (self, value) {
             (_, Value::Null) => false,
             (Self::Omitted, _) => !is_zero(value),
-            // Go distinguishes nil from empty lists and maps, but only nil survives storage.
+            // Go distinguishes nil from empty lists and maps, but an empty one is read back from storage as nil.
             (Self::Written, Value::Array(list)) => !list.is_empty(),
             (Self::Written, Value::Object(map)) => !map.is_empty() || !matches!(ty, Type::Map(_)),
             _ => true,

@@ -8,7 +8,7 @@ use std::vec::IntoIter;
 use serde_json::Value;
 
 use super::SelectorError;
-use super::lexer::{Token, tokenize};
+use super::lexer::{SelectorToken, tokenize};
 use crate::field::FieldError;
 use crate::names;
 
@@ -200,37 +200,37 @@ impl fmt::Display for LabelRequirement {
 }
 
 struct LabelSelectorParser {
-    tokens: Peekable<IntoIter<Token>>,
+    tokens: Peekable<IntoIter<SelectorToken>>,
 }
 
-fn unexpected_token(token: &Token, expected: &str) -> SelectorError {
+fn unexpected_token(token: &SelectorToken, expected: &str) -> SelectorError {
     SelectorError(format!("found '{}', expected: {expected}", token.literal()))
 }
 
 impl LabelSelectorParser {
-    fn peek(&mut self) -> Token {
-        self.tokens.peek().cloned().unwrap_or(Token::End)
+    fn peek(&mut self) -> SelectorToken {
+        self.tokens.peek().cloned().unwrap_or(SelectorToken::End)
     }
 
-    fn next(&mut self) -> Token {
-        self.tokens.next().unwrap_or(Token::End)
+    fn next(&mut self) -> SelectorToken {
+        self.tokens.next().unwrap_or(SelectorToken::End)
     }
 
     fn requirements(&mut self) -> Result<Vec<LabelRequirement>, SelectorError> {
         let mut requirements = Vec::new();
         loop {
             match self.peek() {
-                Token::End => return Ok(requirements),
-                Token::Identifier(_) | Token::Symbol("!") => {}
+                SelectorToken::End => return Ok(requirements),
+                SelectorToken::Identifier(_) | SelectorToken::Symbol("!") => {}
                 other => return Err(unexpected_token(&other, "!, identifier, or 'end of string'")),
             }
             let requirement = self.requirement();
             requirements
                 .push(requirement.map_err(|e| SelectorError(format!("unable to parse requirement: {e}")))?);
             match self.next() {
-                Token::End => return Ok(requirements),
-                Token::Symbol(",") => match self.peek() {
-                    Token::Identifier(_) | Token::Symbol("!") => {}
+                SelectorToken::End => return Ok(requirements),
+                SelectorToken::Symbol(",") => match self.peek() {
+                    SelectorToken::Identifier(_) | SelectorToken::Symbol("!") => {}
                     other => return Err(unexpected_token(&other, "identifier after ','")),
                 },
                 other => return Err(unexpected_token(&other, "',' or 'end of string'")),
@@ -239,18 +239,18 @@ impl LabelSelectorParser {
     }
 
     fn requirement(&mut self) -> Result<LabelRequirement, SelectorError> {
-        let absent = self.peek() == Token::Symbol("!");
+        let absent = self.peek() == SelectorToken::Symbol("!");
         if absent {
             self.next();
         }
         let key = match self.next() {
-            Token::Identifier(key) => key,
+            SelectorToken::Identifier(key) => key,
             other => return Err(unexpected_token(&other, "identifier")),
         };
         if let [error, ..] = key_errors(&key, "<nil>").as_slice() {
             return Err(SelectorError(error.to_string()));
         }
-        if absent || matches!(self.peek(), Token::End | Token::Symbol(",")) {
+        if absent || matches!(self.peek(), SelectorToken::End | SelectorToken::Symbol(",")) {
             let operator = if absent { Operator::DoesNotExist } else { Operator::Exists };
             return LabelRequirement { key, operator, values: BTreeSet::new() }.validated();
         }
@@ -261,20 +261,20 @@ impl LabelSelectorParser {
 
     fn operator(&mut self) -> Result<(Operator, bool), SelectorError> {
         Ok(match self.next() {
-            Token::Identifier(word) if word == "in" => (Operator::In, true),
-            Token::Identifier(word) if word == "notin" => (Operator::NotIn, true),
-            Token::Symbol("=" | "==") => (Operator::In, false),
-            Token::Symbol("!=") => (Operator::NotIn, false),
-            Token::Symbol(">") => (Operator::GreaterThan, false),
-            Token::Symbol("<") => (Operator::LessThan, false),
+            SelectorToken::Identifier(word) if word == "in" => (Operator::In, true),
+            SelectorToken::Identifier(word) if word == "notin" => (Operator::NotIn, true),
+            SelectorToken::Symbol("=" | "==") => (Operator::In, false),
+            SelectorToken::Symbol("!=") => (Operator::NotIn, false),
+            SelectorToken::Symbol(">") => (Operator::GreaterThan, false),
+            SelectorToken::Symbol("<") => (Operator::LessThan, false),
             other => return Err(unexpected_token(&other, "in, notin, =, ==, !=, gt, lt")),
         })
     }
 
     fn exact_value(&mut self) -> Result<BTreeSet<String>, SelectorError> {
         match self.peek() {
-            Token::End | Token::Symbol(",") => Ok(BTreeSet::from([String::new()])),
-            Token::Identifier(value) => {
+            SelectorToken::End | SelectorToken::Symbol(",") => Ok(BTreeSet::from([String::new()])),
+            SelectorToken::Identifier(value) => {
                 self.next();
                 Ok(BTreeSet::from([value]))
             }
@@ -285,27 +285,27 @@ impl LabelSelectorParser {
     /// Parses a value list such as `(a,b)`. An empty item is the empty string.
     fn values(&mut self) -> Result<BTreeSet<String>, SelectorError> {
         match self.next() {
-            Token::Symbol("(") => {}
+            SelectorToken::Symbol("(") => {}
             other => return Err(SelectorError(format!("found '{}' expected: '('", other.literal()))),
         }
         let mut values = BTreeSet::new();
         loop {
             match self.next() {
-                Token::Identifier(value) => {
+                SelectorToken::Identifier(value) => {
                     values.insert(value);
                     match self.next() {
-                        Token::Symbol(",") if self.peek() == Token::Symbol(")") => {
+                        SelectorToken::Symbol(",") if self.peek() == SelectorToken::Symbol(")") => {
                             values.insert(String::new());
                         }
-                        Token::Symbol(",") => {}
-                        Token::Symbol(")") => return Ok(values),
+                        SelectorToken::Symbol(",") => {}
+                        SelectorToken::Symbol(")") => return Ok(values),
                         other => return Err(unexpected_token(&other, "',' or ')'")),
                     }
                 }
-                Token::Symbol(",") => {
+                SelectorToken::Symbol(",") => {
                     values.insert(String::new());
                 }
-                Token::Symbol(")") => {
+                SelectorToken::Symbol(")") => {
                     if values.is_empty() {
                         values.insert(String::new());
                     }

@@ -2,7 +2,7 @@
 
 /// One token of a label selector.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Token {
+pub(super) enum SelectorToken {
     End,
     /// A key, a value, or one of the words `in` and `notin`.
     Identifier(String),
@@ -11,7 +11,7 @@ pub(super) enum Token {
     Invalid(String),
 }
 
-impl Token {
+impl SelectorToken {
     /// Returns the token's text as shown in error messages.
     pub(super) fn literal(&self) -> &str {
         match self {
@@ -25,26 +25,28 @@ impl Token {
 const SYMBOLS: [&str; 9] = ["==", "!=", "=", "!", "(", ")", ",", ">", "<"];
 const SPECIAL: &str = "=!(),><";
 
-pub(super) fn tokenize(mut text: &str) -> Vec<Token> {
+pub(super) fn tokenize(mut text: &str) -> Vec<SelectorToken> {
     let mut tokens = Vec::new();
     loop {
         text = text.trim_start_matches([' ', '\t', '\r', '\n']);
         if text.is_empty() {
-            tokens.push(Token::End);
+            tokens.push(SelectorToken::End);
             return tokens;
         }
         let symbol = SYMBOLS.iter().find(|s| text.starts_with(**s));
         let length = match symbol {
             Some(symbol) => {
-                tokens.push(Token::Symbol(symbol));
+                tokens.push(SelectorToken::Symbol(symbol));
                 symbol.len()
             }
             None => {
                 let stop = |c: char| SPECIAL.contains(c) || matches!(c, ' ' | '\t' | '\r' | '\n' | '\0');
                 let end = text.find(stop).unwrap_or(text.len());
                 match text.get(..end).filter(|word| !word.is_empty()) {
-                    Some(word) => tokens.push(Token::Identifier(word.to_owned())),
-                    None => tokens.push(Token::Invalid("error expected: keyword found ''".to_owned())),
+                    Some(word) => tokens.push(SelectorToken::Identifier(word.to_owned())),
+                    None => {
+                        tokens.push(SelectorToken::Invalid("error expected: keyword found ''".to_owned()))
+                    }
                 }
                 end.max(1)
             }

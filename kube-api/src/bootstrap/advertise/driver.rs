@@ -16,16 +16,16 @@ use tokio::sync::Mutex;
 use super::plan::{self, AddressUpdate, DesiredEndpoints, ServerAddresses};
 use super::{EndpointReconciler, leases};
 use crate::bootstrap;
-use crate::catalog::view::KindName;
-use crate::registry::{Registry, RequestSubject};
+use crate::catalog::view::StaticGroupResource;
+use crate::registry::{Registry, ResourceRequestContext};
 
 /// The interval at which an API server renews its lease and reconciles the endpoints.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(10);
 /// The timeout for removing this server from the endpoints at shutdown.
 const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(5);
 const ADDRESS_TYPE: &str = "/addressType";
-const ENDPOINTS: KindName = ("", "endpoints");
-const SLICES: KindName = ("discovery.k8s.io", "endpointslices");
+const ENDPOINTS: StaticGroupResource = ("", "endpoints");
+const SLICES: StaticGroupResource = ("discovery.k8s.io", "endpointslices");
 
 /// Keeps this API server listed in the endpoints of the `kubernetes` Service.
 #[derive(Debug)]
@@ -33,7 +33,8 @@ pub(crate) struct EndpointAdvertiser {
     reconciler: EndpointReconciler,
     address: IpAddr,
     port: u16,
-    /// Locked during every write, so that no write can follow the removal at shutdown.
+    /// The mutex is held during every write of the endpoints, so that no write can re-add this server after
+    /// its removal at shutdown.
     state: Mutex<AdvertiserState>,
 }
 
@@ -141,9 +142,9 @@ impl EndpointAdvertiser {
 }
 
 async fn write_endpoints(registry: &Registry, plan: &DesiredEndpoints) -> Result<()> {
-    let subject = |(group, plural): KindName| {
+    let subject = |(group, plural): StaticGroupResource| {
         let kind = registry.kind(group, "v1", plural).ok()?;
-        Some(RequestSubject::new(&kind, "default", "kubernetes", User::server()))
+        Some(ResourceRequestContext::new(&kind, "default", "kubernetes", User::server()))
     };
     // Skips a resource that is not served.
     let endpoints = match subject(ENDPOINTS) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_schema::protobuf;
 use kube_store::{LeaseRequest, LeaseResponse, PutRequest, Store, StoreExt};
 use serde_json::{Value, json};
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn master_lease_revocation_keeps_successor_on_same_address() {
+    async fn master_lease_revocation_keeps_new_server_with_same_address() {
         let store = MemoryStore::new();
         let (mut old, mut new) = (None, None);
         renew(&store, OWN, &mut old).await.unwrap();

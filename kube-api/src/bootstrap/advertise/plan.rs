@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use kube_api_schema::object::{field_mut, map_mut, text};
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Value, json};
 
 /// The label that stops the EndpointSlice mirroring controller from creating its own slices for these Endpoints.
@@ -35,8 +35,8 @@ impl AddressUpdate {
             Self::Add(own, max_servers) => {
                 current.insert(own.clone());
                 while current.len() > (*max_servers).max(1) {
-                    // Drops the address after our own, wrapping around. Every server does the same, so they
-                    // converge.
+                    // Drops the address that follows this server's in sorted order, wrapping around. Every
+                    // API server does the same, so the endpoints converge.
                     let next =
                         current.iter().find(|address| *address > own).or_else(|| current.first()).cloned();
                     current.remove(&next.unwrap_or_default());
@@ -144,7 +144,8 @@ mod tests {
         assert_eq!(endpoints["subsets"][0]["ports"][0]["port"], 6443);
         let addresses: Vec<&Value> = (0..2).map(|at| &slice["endpoints"][at]["addresses"][0]).collect();
         assert_eq!(addresses, ["192.0.2.1", "192.0.2.2"]);
-        // A server with a different port keeps the existing one, or the two would overwrite each other forever.
+        // An API server with a different port keeps the port in the Endpoints, or two servers would overwrite
+        // each other forever.
         let other =
             DesiredEndpoints { port: 1, ..plan(AddressUpdate::Replace(set(&["192.0.2.1", "192.0.2.2"]))) };
         assert_eq!(endpoints, other.endpoints(&endpoints));

@@ -7,31 +7,31 @@ use kube_api_storage::request::RequestInfo;
 use serde_json::Value;
 
 use super::backend::{ApiBackend, InProcessService};
-use super::documents::ApiDocuments;
-use super::priority::{self, Priority};
+use super::documents::AggregatedApiDocuments;
+use super::priority::{self, DiscoveryPriority};
 
 /// An API group version that is served by an extension API server or an in-process service.
 #[derive(Debug)]
 pub(crate) struct AggregatedApi {
     pub(crate) group: String,
     pub(crate) version: String,
-    pub(crate) priority: Priority,
+    pub(crate) priority: DiscoveryPriority,
     /// Whether the availability check has passed.
     pub(crate) is_available: bool,
     /// Whether this server creates an `APIService` for the group version automatically.
     pub(crate) is_auto_registered: bool,
     pub(crate) backend: ApiBackend,
-    pub(crate) documents: Arc<ApiDocuments>,
+    pub(crate) documents: Arc<AggregatedApiDocuments>,
 }
 
 impl AggregatedApi {
     /// Creates an API backed by an in-process service, and fetches the service's discovery and OpenAPI documents.
     pub(crate) async fn in_process(group: String, version: String, service: InProcessService) -> Self {
         let backend = ApiBackend::InProcess(service);
-        let documents = ApiDocuments::fetch(&backend, &group, &version).await;
+        let documents = AggregatedApiDocuments::fetch(&backend, &group, &version).await;
         let documents = documents.unwrap_or_else(|error| {
             tracing::warn!(group, version, %error, "aggregated API discovery failed");
-            ApiDocuments::default()
+            AggregatedApiDocuments::default()
         });
         Self {
             group,
@@ -133,7 +133,7 @@ impl AggregatedApis {
         groups
     }
 
-    fn priority(&self, group: &str, version: &str) -> Priority {
+    fn priority(&self, group: &str, version: &str) -> DiscoveryPriority {
         let local_priority = || priority::builtin(group, version).unwrap_or(priority::CRD_DEFAULT);
         self.find(group, version).map_or_else(local_priority, |api| api.priority)
     }
@@ -162,7 +162,7 @@ mod tests {
         Arc::new(AggregatedApi {
             group: group.to_owned(),
             version: version.to_owned(),
-            priority: Priority { group: priority.0, version: priority.1 },
+            priority: DiscoveryPriority { group: priority.0, version: priority.1 },
             is_available: true,
             is_auto_registered: true,
             backend: ApiBackend::InProcess(BoxCloneSyncService::new(service)),

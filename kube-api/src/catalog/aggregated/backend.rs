@@ -10,7 +10,7 @@ use http::header::ACCEPT;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Empty, Limited};
 use kube_api_storage::body::Body;
-use kube_api_storage::user::{InProcess, User};
+use kube_api_storage::user::{InProcessUser, User};
 use serde_json::Value;
 use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
@@ -73,7 +73,8 @@ impl ApiBackend {
         match self {
             Self::InProcess(service) => {
                 let user = aggregator_user();
-                let request = request.extension(InProcess(user.clone())).extension(user).body(Body::empty());
+                let request =
+                    request.extension(InProcessUser(user.clone())).extension(user).body(Body::empty());
                 let request = request.map_err(|error| error.to_string())?;
                 let Ok(response) = service.clone().oneshot(request).await;
                 collect_body(response).await

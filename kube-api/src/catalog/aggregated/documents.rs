@@ -8,7 +8,7 @@ use super::openapi;
 
 /// The discovery and OpenAPI data fetched from an aggregated API. Empty by default.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct ApiDocuments {
+pub(crate) struct AggregatedApiDocuments {
     /// The resources, in the aggregated discovery format.
     resources: Option<Vec<Value>>,
     /// The paths and definitions from the API's OpenAPI v2 document.
@@ -17,7 +17,7 @@ pub(crate) struct ApiDocuments {
     pub(crate) openapi_v3: Option<Value>,
 }
 
-impl ApiDocuments {
+impl AggregatedApiDocuments {
     pub(crate) async fn fetch(backend: &ApiBackend, group: &str, version: &str) -> Result<Self, String> {
         let api_path = format!("apis/{group}/{version}");
         let list = backend.fetch_required_document(&format!("/{api_path}")).await?;

@@ -1,5 +1,4 @@
-//! The catalog's data on aggregated APIs: the backend of each group version, and its discovery and OpenAPI
-//! documents.
+//! The state of aggregated APIs: the backend of each group version, and its discovery and OpenAPI documents.
 
 pub(crate) mod apis;
 pub(crate) mod backend;

@@ -2,7 +2,7 @@
 
 /// The discovery priority of a group version. Higher values are listed first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Priority {
+pub(crate) struct DiscoveryPriority {
     /// The `groupPriorityMinimum` of an `APIService`.
     pub(crate) group: u32,
     /// The `versionPriority` of an `APIService`.
@@ -10,9 +10,9 @@ pub(crate) struct Priority {
 }
 
 /// The priority of groups defined by CRDs.
-pub(crate) const CRD_DEFAULT: Priority = Priority { group: 1000, version: 100 };
+pub(crate) const CRD_DEFAULT: DiscoveryPriority = DiscoveryPriority { group: 1000, version: 100 };
 /// The priority of APIs served in process: below all others, like the metrics API.
-pub(crate) const IN_PROCESS: Priority = Priority { group: 100, version: 100 };
+pub(crate) const IN_PROCESS: DiscoveryPriority = DiscoveryPriority { group: 100, version: 100 };
 
 const BUILTIN_PRIORITIES: &[(&str, &str, u32, u32)] = &[
     ("apiregistration.k8s.io", "v1", 20_000, 15),
@@ -56,7 +56,7 @@ const BUILTIN_PRIORITIES: &[(&str, &str, u32, u32)] = &[
 ];
 
 /// Returns the priority of a built-in group version.
-pub(crate) fn builtin(group: &str, version: &str) -> Option<Priority> {
+pub(crate) fn builtin(group: &str, version: &str) -> Option<DiscoveryPriority> {
     let row = BUILTIN_PRIORITIES.iter().find(|row| (row.0, row.1) == (group, version))?;
-    Some(Priority { group: row.2, version: row.3 })
+    Some(DiscoveryPriority { group: row.2, version: row.3 })
 }

@@ -14,7 +14,7 @@ use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use kube_api_pki::pki::Identity;
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use parking_lot::Mutex;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -22,7 +22,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::tls;
-use crate::catalog::Reader;
+use crate::catalog::ApiStateReader;
 use crate::net::node::{
     NodeAddress, NodeBody, NodeConnector, NodeError, proxy_request_with, resolve_proxy_target,
 };
@@ -36,12 +36,12 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A type-erased request body.
 type OutgoingBody = UnsyncBoxBody<Bytes, String>;
-type Connection = SendRequest<OutgoingBody>;
+type BackendConnection = SendRequest<OutgoingBody>;
 
 /// The Service resolver, connector and client certificate for dialing extension API servers.
 #[derive(Debug)]
-pub(crate) struct DialContext {
-    pub(crate) reader: Weak<Reader>,
+pub(crate) struct ExtensionServerDialer {
+    pub(crate) reader: Weak<ApiStateReader>,
     pub(crate) connector: Arc<dyn NodeConnector>,
     /// The proxy client certificate, which makes an extension API server trust the `X-Remote-*` headers.
     pub(crate) identity: Option<Identity>,
@@ -77,13 +77,13 @@ impl ServiceReference {
 pub(crate) struct RemoteBackend {
     pub(crate) reference: ServiceReference,
     tls: Result<Arc<ClientConfig>, String>,
-    dial_context: Arc<DialContext>,
-    idle: Arc<Mutex<Vec<(Instant, Connection)>>>,
+    dial_context: Arc<ExtensionServerDialer>,
+    idle: Arc<Mutex<Vec<(Instant, BackendConnection)>>>,
 }
 
 impl RemoteBackend {
     /// Creates a client for the Service in an `APIService` spec.
-    pub(crate) fn new(spec: &Value, dial_context: Arc<DialContext>) -> Self {
+    pub(crate) fn new(spec: &Value, dial_context: Arc<ExtensionServerDialer>) -> Self {
         let tls = tls::config(spec, dial_context.identity.as_ref());
         let tls = match &dial_context.identity_files {
             Some(files) => tls.map(|tls| files.apply_to_client_config(Arc::unwrap_or_clone(tls))),
@@ -139,7 +139,7 @@ impl RemoteBackend {
         Ok(self.release_to_pool(connection, response))
     }
 
-    fn take_idle_connection(&self) -> Option<Connection> {
+    fn take_idle_connection(&self) -> Option<BackendConnection> {
         let mut idle = self.idle.lock();
         idle.retain(|(since, connection)| since.elapsed() < IDLE_TIMEOUT && connection.is_ready());
         idle.pop().map(|(_, connection)| connection)
@@ -149,7 +149,7 @@ impl RemoteBackend {
     /// never becomes ready, so it is not pooled.
     fn release_to_pool(
         &self,
-        mut connection: Connection,
+        mut connection: BackendConnection,
         response: Response<Incoming>,
     ) -> Response<Incoming> {
         let idle = Arc::clone(&self.idle);
@@ -164,7 +164,7 @@ impl RemoteBackend {
         response
     }
 
-    async fn dial(&self, target: &NodeAddress) -> Result<Connection, String> {
+    async fn dial(&self, target: &NodeAddress) -> Result<BackendConnection, String> {
         let ServiceReference { namespace, name, port } = &self.reference;
         let reader = self.dial_context.reader.upgrade().ok_or("the server is going")?;
         let (host, port) = resolve_service(&*reader, namespace, name, *port).await?;

@@ -43,7 +43,7 @@ fn object_schema(spec_version: OpenApiVersion, kind: &Kind, mut published: Value
     if spec_version == OpenApiVersion::V2
         && published.get(PRESERVE_UNKNOWN_FIELDS) == Some(&Value::Bool(true))
     {
-        // If any property were listed, kubectl would reject all other fields.
+        // The published schema lists no properties, because kubectl would reject every field that is not listed.
         published = json!({"type": "object"});
     } else {
         publish_schema(spec_version, &mut published);

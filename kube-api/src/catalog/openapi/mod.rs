@@ -27,7 +27,8 @@ use sha2::{Digest, Sha256};
 use crate::catalog::aggregated::{AggregatedApi, add_openapi};
 use spec_version::OpenApiVersion;
 
-/// The Kubernetes version of the default [`Level`]. Each document reports the version of its own kinds' level.
+/// The Kubernetes version of the default [`Level`]. Each OpenAPI document reports the Kubernetes version that
+/// its own kinds emulate.
 pub const VERSION: &str = Level::V1_35.version();
 
 /// An encoded document and its content hash.
@@ -159,8 +160,8 @@ impl GroupVersionSpec {
         self.kinds.len() == other.kinds.len() && pairs.all(|(a, b)| Arc::ptr_eq(a, b))
     }
 
-    /// Hashes the document's inputs: this crate's version (for the embedded schemas), the level and the
-    /// kinds. Hashing the document itself would force the v3 index to build every document.
+    /// Hashes the document's inputs: this crate's version (for the embedded schemas), the emulated Kubernetes
+    /// version and the kinds. Hashing the document itself would force the v3 index to build every document.
     fn hash(&self) -> &str {
         self.hash.get_or_init(|| {
             let mut hasher = Sha256::new();

@@ -22,7 +22,7 @@ const UNTYPED_PATCH_TYPES: &[&str] =
     &["application/json-patch+json", "application/merge-patch+json", "application/apply-patch+yaml"];
 
 /// The inputs for building one OpenAPI operation.
-struct Operation {
+struct OpenApiOperation {
     method: &'static str,
     /// The first word of the `operationId`, such as `list` or `create`.
     id_prefix: &'static str,
@@ -110,7 +110,7 @@ fn path_item(
     spec_version: OpenApiVersion,
     kind: &Kind,
     path: &str,
-    operations: Vec<Operation>,
+    operations: Vec<OpenApiOperation>,
 ) -> (String, Value) {
     let mut value = Map::new();
     value.extend(parameters_field(parameters::for_path(spec_version, &kind.kind, path)));
@@ -120,7 +120,12 @@ fn path_item(
     (path.to_owned(), Value::Object(value))
 }
 
-fn operation_json(spec_version: OpenApiVersion, kind: &Kind, path: &str, operation: &Operation) -> Value {
+fn operation_json(
+    spec_version: OpenApiVersion,
+    kind: &Kind,
+    path: &str,
+    operation: &OpenApiOperation,
+) -> Value {
     let subresource_name = path.split_once("/{name}/").map_or("", |(_, subresource)| subresource);
     let response = |(code, text): &(&str, &str)| {
         ((*code).to_owned(), spec_version.response(text, operation.response_schema.as_deref()))
@@ -164,7 +169,7 @@ fn capitalize(word: &str) -> String {
     chars.next().map(|c| c.to_ascii_uppercase().to_string() + chars.as_str()).unwrap_or_default()
 }
 
-fn operation_id(kind: &Kind, path: &str, subresource: &str, operation: &Operation) -> String {
+fn operation_id(kind: &Kind, path: &str, subresource: &str, operation: &OpenApiOperation) -> String {
     let scope = if path.contains("{namespace}") { "Namespaced" } else { "" };
     let all_namespaces = if kind.is_namespaced() && scope.is_empty() { "ForAllNamespaces" } else { "" };
     let many = if operation.action == "deletecollection" { "Collection" } else { "" };
@@ -181,10 +186,10 @@ fn operation_id(kind: &Kind, path: &str, subresource: &str, operation: &Operatio
     )
 }
 
-fn collection_operations(kind: &Kind) -> Vec<Operation> {
+fn collection_operations(kind: &Kind) -> Vec<OpenApiOperation> {
     let mut operations = Vec::new();
     if kind.has_verb("list") {
-        operations.push(Operation {
+        operations.push(OpenApiOperation {
             method: "get",
             id_prefix: "list",
             action: "list",
@@ -204,8 +209,8 @@ fn collection_operations(kind: &Kind) -> Vec<Operation> {
     operations
 }
 
-fn create(name: &str) -> Operation {
-    Operation {
+fn create(name: &str) -> OpenApiOperation {
+    OpenApiOperation {
         method: "post",
         id_prefix: "create",
         action: "post",
@@ -221,8 +226,8 @@ fn delete(
     parameters: &'static [&'static str],
     responses: &'static [(&'static str, &'static str)],
     response_schema: String,
-) -> Operation {
-    Operation {
+) -> OpenApiOperation {
+    OpenApiOperation {
         method: "delete",
         id_prefix: "delete",
         action,
@@ -233,8 +238,8 @@ fn delete(
     }
 }
 
-fn item_operations(kind: &Kind) -> Vec<Operation> {
-    let mut operations: Vec<Operation> = kind
+fn item_operations(kind: &Kind) -> Vec<OpenApiOperation> {
+    let mut operations: Vec<OpenApiOperation> = kind
         .verbs
         .iter()
         .filter_map(|verb| operation_for_verb(verb, &kind.schema.name, patch_types(kind)))
@@ -248,12 +253,12 @@ fn item_operations(kind: &Kind) -> Vec<Operation> {
     operations
 }
 
-fn subresource_operations(kind: &Kind, subresource: &Subresource) -> Vec<Operation> {
+fn subresource_operations(kind: &Kind, subresource: &Subresource) -> Vec<OpenApiOperation> {
     // Streaming subresources (exec, attach, portforward, proxy) have no schema.
     let Some(schema) = subresource_schema(kind, subresource) else {
         return subresource.verbs.iter().filter_map(|verb| connect(verb)).collect();
     };
-    let mut operations: Vec<Operation> = subresource
+    let mut operations: Vec<OpenApiOperation> = subresource
         .verbs
         .iter()
         .filter_map(|verb| operation_for_verb(verb, &schema.name, patch_types(kind)))
@@ -267,8 +272,8 @@ fn subresource_operations(kind: &Kind, subresource: &Subresource) -> Vec<Operati
     operations
 }
 
-fn operation_for_verb(verb: &str, name: &str, patches: &'static [&'static str]) -> Option<Operation> {
-    let operation = |method, id_prefix, action, parameters, body, responses| Operation {
+fn operation_for_verb(verb: &str, name: &str, patches: &'static [&'static str]) -> Option<OpenApiOperation> {
+    let operation = |method, id_prefix, action, parameters, body, responses| OpenApiOperation {
         method,
         id_prefix,
         action,
@@ -290,7 +295,7 @@ fn operation_for_verb(verb: &str, name: &str, patches: &'static [&'static str]) 
     })
 }
 
-fn connect(verb: &str) -> Option<Operation> {
+fn connect(verb: &str) -> Option<OpenApiOperation> {
     let method = match verb {
         "get" => "get",
         "create" => "post",
@@ -299,7 +304,7 @@ fn connect(verb: &str) -> Option<Operation> {
         "delete" => "delete",
         _ => return None,
     };
-    Some(Operation {
+    Some(OpenApiOperation {
         method,
         id_prefix: "connect",
         action: "connect",

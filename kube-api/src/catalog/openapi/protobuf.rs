@@ -16,13 +16,13 @@ enum FieldEncoding {
     Double,
     /// An arbitrary value, or a list of them, as gnostic's `Any`.
     Any,
-    Message(&'static Message),
+    Message(&'static ProtobufMessageDescriptor),
     /// A message inside a single-field wrapper message.
-    Wrapped(&'static Message),
+    Wrapped(&'static ProtobufMessageDescriptor),
     /// A map, encoded as repeated name and message pairs in the given field of a wrapper message.
-    Named(u32, &'static Message),
+    Named(u32, &'static ProtobufMessageDescriptor),
     /// A map like `Named`, with each value inside its own wrapper message.
-    NamedWrapped(u32, &'static Message),
+    NamedWrapped(u32, &'static ProtobufMessageDescriptor),
     Parameters,
 }
 
@@ -30,9 +30,9 @@ use FieldEncoding::{Any, Bool, Double, Int, Named, NamedWrapped, Parameters, Tex
 
 /// A message's fields by JSON name, number and encoding, and the field number for `x-` vendor extensions.
 #[derive(Debug)]
-struct Message(&'static [(&'static str, u32, FieldEncoding)], u32);
+struct ProtobufMessageDescriptor(&'static [(&'static str, u32, FieldEncoding)], u32);
 
-static DOCUMENT: Message = Message(
+static DOCUMENT: ProtobufMessageDescriptor = ProtobufMessageDescriptor(
     &[
         ("swagger", 1, Text),
         ("info", 2, FieldEncoding::Message(&INFO)),
@@ -41,8 +41,9 @@ static DOCUMENT: Message = Message(
     ],
     16,
 );
-static INFO: Message = Message(&[("title", 1, Text), ("version", 2, Text)], 7);
-static PATH: Message = Message(
+static INFO: ProtobufMessageDescriptor =
+    ProtobufMessageDescriptor(&[("title", 1, Text), ("version", 2, Text)], 7);
+static PATH: ProtobufMessageDescriptor = ProtobufMessageDescriptor(
     &[
         ("get", 2, FieldEncoding::Message(&OPERATION)),
         ("put", 3, FieldEncoding::Message(&OPERATION)),
@@ -53,7 +54,7 @@ static PATH: Message = Message(
     ],
     10,
 );
-static OPERATION: Message = Message(
+static OPERATION: ProtobufMessageDescriptor = ProtobufMessageDescriptor(
     &[
         ("tags", 1, Text),
         ("description", 3, Text),
@@ -66,8 +67,9 @@ static OPERATION: Message = Message(
     ],
     13,
 );
-static RESPONSE: Message = Message(&[("description", 1, Text), ("schema", 2, Wrapped(&SCHEMA))], 5);
-static SCHEMA: Message = Message(
+static RESPONSE: ProtobufMessageDescriptor =
+    ProtobufMessageDescriptor(&[("description", 1, Text), ("schema", 2, Wrapped(&SCHEMA))], 5);
+static SCHEMA: ProtobufMessageDescriptor = ProtobufMessageDescriptor(
     &[
         ("$ref", 1, Text),
         ("format", 2, Text),
@@ -95,7 +97,7 @@ static SCHEMA: Message = Message(
     ],
     31,
 );
-static IN_BODY: Message = Message(
+static IN_BODY: ProtobufMessageDescriptor = ProtobufMessageDescriptor(
     &[
         ("description", 1, Text),
         ("name", 2, Text),
@@ -105,7 +107,7 @@ static IN_BODY: Message = Message(
     ],
     6,
 );
-static IN_QUERY: Message = Message(
+static IN_QUERY: ProtobufMessageDescriptor = ProtobufMessageDescriptor(
     &[
         ("required", 1, Bool),
         ("in", 2, Text),
@@ -116,7 +118,7 @@ static IN_QUERY: Message = Message(
     ],
     23,
 );
-static IN_PATH: Message = Message(
+static IN_PATH: ProtobufMessageDescriptor = ProtobufMessageDescriptor(
     &[
         ("required", 1, Bool),
         ("in", 2, Text),
@@ -136,7 +138,12 @@ pub(super) fn encode(document: &Value, on_unknown: &mut dyn FnMut(&str)) -> Vec<
     out
 }
 
-fn write_fields(out: &mut Vec<u8>, message: &Message, value: &Value, on_unknown: &mut dyn FnMut(&str)) {
+fn write_fields(
+    out: &mut Vec<u8>,
+    message: &ProtobufMessageDescriptor,
+    value: &Value,
+    on_unknown: &mut dyn FnMut(&str),
+) {
     for (key, value) in members(value) {
         let descriptor = message.0.iter().find(|(name, ..)| name == key);
         match descriptor {
@@ -200,8 +207,8 @@ fn write_field(
         }
         Parameters => {
             for parameter in value.as_array().into_iter().flatten() {
-                // The nested `oneof` field numbers: the parameter, then body or non-body, then the location
-                // of a non-body parameter.
+                // The field numbers of a parameter's nested `oneof`s: parameter or reference, then body or
+                // non-body, then the location of a non-body parameter.
                 let (steps, message): (&[u32], _) = match parameter["in"].as_str() {
                     Some("body") => (&[1, 1], &IN_BODY),
                     Some("path") => (&[1, 2, 4], &IN_PATH),

@@ -1,12 +1,13 @@
-//! Views: in-memory state compiled from the objects of some kinds, for per-request decisions such as authorization.
+//! Materialized views: in-memory state computed from the watched objects of some kinds, for per-request
+//! decisions such as authorization.
 //!
-//! Code that runs on every request must not read the store or block. A view follows the watch caches of its
-//! kinds and recompiles when an object changes, and readers share the latest result. A burst of changes is
-//! compiled once. Compilation is throttled to a small fraction of the time, however large the input, so a
-//! view can lag by a few times the duration of one compilation.
+//! Code that runs on every request must not read the store or block. A materialized view follows the watch
+//! caches of its kinds and is recomputed when an object changes, and readers share the latest result. A burst
+//! of changes causes one recomputation. Recomputation is throttled to a small fraction of the time, however
+//! large the input, so a view can lag by a few times the duration of one recomputation.
 
-mod follow;
 mod objects;
+mod reflector;
 
 #[cfg(test)]
 mod tests;
@@ -20,49 +21,49 @@ use futures::{FutureExt, StreamExt};
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
 use kube_api_storage::cache::{ObjectFilter, WatchCache};
-use kube_api_storage::request::{ListOptions, Query};
+use kube_api_storage::request::{ListOptions, QueryParams};
 use serde_json::Value;
 use tokio::sync::watch;
 
-pub(crate) use follow::{ReflectorEvent, follow};
-pub(crate) use objects::ViewObjects;
+pub(crate) use objects::WatchedObjects;
+pub(crate) use reflector::{ReflectorEvent, follow};
 
-use crate::catalog::Reader;
+use crate::catalog::ApiStateReader;
 
 /// The API group and plural resource name of a kind.
-pub(crate) type KindName = (&'static str, &'static str);
+pub(crate) type StaticGroupResource = (&'static str, &'static str);
 
-/// The pause after a compilation, as a multiple of the compilation's duration.
+/// The pause after recomputing a materialized view, as a multiple of the time that it took.
 const PAUSE_FACTOR: u32 = 4;
-/// The idle time after which a view drops its decoded objects, as a multiple of the last compilation's
-/// duration. Decoding them again then also takes only a small fraction of the time.
+/// The idle time after which a materialized view drops its decoded objects, as a multiple of the duration of
+/// its last recomputation. Decoding them again then also takes only a small fraction of the time.
 const IDLE_FACTOR: u32 = 50;
 const MIN_IDLE_TIME: Duration = Duration::from_millis(100);
 
-/// A continuously updated value compiled from the objects of some kinds. Cheap to clone.
-pub(crate) struct View<T>(watch::Receiver<ViewState<T>>);
+/// A value that is recomputed whenever the watched objects of some kinds change. Cheap to clone.
+pub(crate) struct MaterializedView<T>(watch::Receiver<MaterializedViewState<T>>);
 
-struct ViewState<T> {
+struct MaterializedViewState<T> {
     value: Arc<T>,
     /// Whether the initial list of every kind has been received.
     is_ready: bool,
 }
 
-impl<T> Clone for View<T> {
+impl<T> Clone for MaterializedView<T> {
     fn clone(&self) -> Self {
         Self(self.0.clone())
     }
 }
 
-impl<T> fmt::Debug for View<T> {
+impl<T> fmt::Debug for MaterializedView<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("View").finish_non_exhaustive()
+        f.debug_struct("MaterializedView").finish_non_exhaustive()
     }
 }
 
-impl<T> View<T> {
-    /// Returns the latest compiled value. Until the initial lists arrive, this is the value compiled from no
-    /// objects.
+impl<T> MaterializedView<T> {
+    /// Returns the latest value of the materialized view. Until the initial lists arrive, this is the value
+    /// computed from no objects.
     pub(crate) fn get(&self) -> Arc<T> {
         Arc::clone(&self.0.borrow().value)
     }
@@ -72,12 +73,13 @@ impl<T> View<T> {
         self.0.changed().await.is_ok()
     }
 
-    /// Waits until the initial lists are compiled, or the server shuts down.
+    /// Waits until the value has been computed from the initial lists of all kinds, or the server shuts down.
     pub(crate) async fn ready(&self) {
         self.wait_until(|_| true).await;
     }
 
-    /// Waits until the view is ready and its value satisfies `predicate`, or the server shuts down.
+    /// Waits until the initial lists are processed and the computed value satisfies `predicate`, or the
+    /// server shuts down.
     pub(crate) async fn wait_until(&self, mut predicate: impl FnMut(&T) -> bool) {
         let mut state = self.0.clone();
         // An error means that the server has shut down.
@@ -85,27 +87,27 @@ impl<T> View<T> {
     }
 }
 
-impl Reader {
-    /// Starts a view over `kinds` that runs until the registry is dropped. A kind that is not served has no
-    /// objects.
+impl ApiStateReader {
+    /// Starts a materialized view of the objects of `kinds`, which runs until the registry is dropped. A kind
+    /// that is not served has no objects.
     pub(crate) fn view<T: Send + Sync + 'static>(
         &self,
-        kinds: &'static [KindName],
-        compile: impl Fn(&ViewObjects) -> T + Send + Sync + 'static,
-    ) -> View<T> {
+        kinds: &'static [StaticGroupResource],
+        compile: impl Fn(&WatchedObjects) -> T + Send + Sync + 'static,
+    ) -> MaterializedView<T> {
         self.filtered_view(kinds, "", "", compile)
     }
 
-    /// Starts a view over the objects in `namespace` that match the selectors in the URL query string
-    /// `query`. Other objects cost nothing.
+    /// Starts a materialized view of the objects in `namespace` that match the selectors in the URL query
+    /// string `query`. Other objects cost nothing.
     pub(crate) fn filtered_view<T: Send + Sync + 'static>(
         &self,
-        kinds: &'static [KindName],
+        kinds: &'static [StaticGroupResource],
         namespace: &str,
         query: &str,
-        compile: impl Fn(&ViewObjects) -> T + Send + Sync + 'static,
-    ) -> View<T> {
-        let objects = ViewObjects::new(kinds);
+        compile: impl Fn(&WatchedObjects) -> T + Send + Sync + 'static,
+    ) -> MaterializedView<T> {
+        let objects = WatchedObjects::new(kinds);
         let sources = kinds
             .iter()
             .filter_map(|name| Some((*name, self.filtered_watch_source(*name, namespace, query)?)));
@@ -114,21 +116,21 @@ impl Reader {
                 (name, follow(cache, filter).map(move |event| (name, event)).boxed())
             })
             .unzip();
-        let first = ViewState { value: Arc::new(compile(&objects)), is_ready: events.is_empty() };
+        let first = MaterializedViewState { value: Arc::new(compile(&objects)), is_ready: events.is_empty() };
         let (sender, receiver) = watch::channel(first);
         let task = compile_loop(stream::select_all(events), objects, unlisted, compile, sender);
         let stop = self.stop.clone();
         tokio::spawn(async move { stop.run_until_cancelled(task).await });
-        View(receiver)
+        MaterializedView(receiver)
     }
 
-    /// Starts a view, and waits until it includes everything stored at startup and all of this server's
-    /// writes since.
+    /// Starts a materialized view, and waits until it includes everything stored at startup and all of this
+    /// server's writes since.
     pub(crate) async fn synced_view<T: Send + Sync + 'static>(
         &self,
-        kinds: &'static [KindName],
-        compile: impl Fn(&ViewObjects) -> T + Send + Sync + 'static,
-    ) -> Result<View<T>> {
+        kinds: &'static [StaticGroupResource],
+        compile: impl Fn(&WatchedObjects) -> T + Send + Sync + 'static,
+    ) -> Result<MaterializedView<T>> {
         for (cache, _) in kinds.iter().filter_map(|name| self.watch_source(*name)) {
             cache.wait_for_own_writes().await?;
         }
@@ -139,7 +141,7 @@ impl Reader {
 
     /// Lists a kind from its watch cache once that includes this server's writes. Saves startup code from
     /// listing the store a second time.
-    pub(crate) async fn list_synced(&self, name: KindName) -> Result<Vec<Arc<Value>>> {
+    pub(crate) async fn list_synced(&self, name: StaticGroupResource) -> Result<Vec<Arc<Value>>> {
         if let Some((cache, _)) = self.watch_source(name) {
             cache.wait_for_own_writes().await?;
         }
@@ -147,7 +149,7 @@ impl Reader {
     }
 
     /// Returns the watch cache of a kind and a filter that matches all its objects.
-    pub(crate) fn watch_source(&self, name: KindName) -> Option<(WatchCache, ObjectFilter)> {
+    pub(crate) fn watch_source(&self, name: StaticGroupResource) -> Option<(WatchCache, ObjectFilter)> {
         self.filtered_watch_source(name, "", "")
     }
 
@@ -155,27 +157,28 @@ impl Reader {
     /// in the URL query string `query`.
     pub(crate) fn filtered_watch_source(
         &self,
-        (group, plural): KindName,
+        (group, plural): StaticGroupResource,
         namespace: &str,
         query: &str,
     ) -> Option<(WatchCache, ObjectFilter)> {
         let kind = self.catalog().resource(group, plural)?;
-        let options = ListOptions::parse(&Query::parse(query), true).ok()?;
+        let options = ListOptions::parse(&QueryParams::parse(query), true).ok()?;
         let filter = self.filter(&kind, namespace, "", &options).ok()?;
         Some((self.cache(&kind).ok()?, filter))
     }
 }
 
-/// The merged event streams of a view, with each event tagged by its kind.
-type EventStreams = stream::SelectAll<BoxStream<'static, (KindName, ReflectorEvent)>>;
+/// The merged watch streams that feed a materialized view, with each event tagged by its kind.
+type MergedWatchStreams = stream::SelectAll<BoxStream<'static, (StaticGroupResource, ReflectorEvent)>>;
 
-/// Applies events, and recompiles once no more are pending and every kind has been listed.
+/// Applies watch events, and recomputes the materialized view once no more are pending and every kind has
+/// been listed.
 async fn compile_loop<T>(
-    mut events: EventStreams,
-    mut objects: ViewObjects,
-    mut unlisted: Vec<KindName>,
-    compile: impl Fn(&ViewObjects) -> T,
-    sender: watch::Sender<ViewState<T>>,
+    mut events: MergedWatchStreams,
+    mut objects: WatchedObjects,
+    mut unlisted: Vec<StaticGroupResource>,
+    compile: impl Fn(&WatchedObjects) -> T,
+    sender: watch::Sender<MaterializedViewState<T>>,
 ) {
     let mut took = None;
     while let Some(first) = next_event(&mut events, &mut objects, took.take()).await {
@@ -192,18 +195,18 @@ async fn compile_loop<T>(
             return;
         }
         let started = tokio::time::Instant::now();
-        sender.send_replace(ViewState { value: Arc::new(compile(&objects)), is_ready: true });
+        sender.send_replace(MaterializedViewState { value: Arc::new(compile(&objects)), is_ready: true });
         tokio::time::sleep(*took.insert(started.elapsed()) * PAUSE_FACTOR).await;
     }
 }
 
-/// Waits for the next event. Drops the decoded objects if the wait is long compared to `took`, the duration
-/// of the last compilation.
+/// Waits for the next watch event. Drops the decoded objects if the wait is long compared to `took`, the
+/// duration of the last recomputation.
 async fn next_event(
-    events: &mut EventStreams,
-    objects: &mut ViewObjects,
+    events: &mut MergedWatchStreams,
+    objects: &mut WatchedObjects,
     took: Option<Duration>,
-) -> Option<(KindName, ReflectorEvent)> {
+) -> Option<(StaticGroupResource, ReflectorEvent)> {
     if let Some(took) = took {
         match tokio::time::timeout((took * IDLE_FACTOR).max(MIN_IDLE_TIME), events.next()).await {
             Ok(event) => return event,

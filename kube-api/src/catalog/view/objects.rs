@@ -1,4 +1,4 @@
-//! The input objects from which a view is compiled.
+//! The watched API objects from which derived state, such as compiled RBAC rules, is computed.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -11,15 +11,15 @@ use kube_api_schema::versioned_object::VersionedObject;
 use kube_api_storage::cache::CacheEntry;
 use serde_json::Value;
 
-use super::{KindName, ReflectorEvent};
+use super::{ReflectorEvent, StaticGroupResource};
 
-/// A view's input objects. Each revision is decoded once and cached until the view goes idle. A malformed
-/// object is logged once and skipped.
+/// The watched objects from which a materialized view is computed. Each revision is decoded once and cached
+/// until no events arrive for a while. A malformed object is logged once and skipped.
 #[derive(Debug)]
-pub(crate) struct ViewObjects(Vec<(KindName, BTreeMap<Bytes, LazyObject>)>);
+pub(crate) struct WatchedObjects(Vec<(StaticGroupResource, BTreeMap<Bytes, LazilyDecodedObject>)>);
 
 #[derive(Debug)]
-struct LazyObject {
+struct LazilyDecodedObject {
     /// The encoded object, shared with the watch cache.
     encoded: VersionedObject,
     value: OnceLock<Option<Value>>,
@@ -27,13 +27,13 @@ struct LazyObject {
     is_logged: AtomicBool,
 }
 
-impl ViewObjects {
-    pub(crate) fn new(kinds: &[KindName]) -> Self {
+impl WatchedObjects {
+    pub(crate) fn new(kinds: &[StaticGroupResource]) -> Self {
         Self(kinds.iter().map(|kind| (*kind, BTreeMap::new())).collect())
     }
 
     /// Iterates over a kind's objects as clients see them, sorted by namespace and name. Empty for a kind
-    /// that the view does not cover.
+    /// that is not watched.
     pub(crate) fn list(&self, group: &str, plural: &str) -> impl Iterator<Item = &Value> {
         self.entries(group, plural).filter_map(|(key, object)| object.value(key))
     }
@@ -55,20 +55,20 @@ impl ViewObjects {
     pub(crate) fn add(&mut self, kind: (&str, &str), value: Value) {
         let objects = self.0.iter_mut().find(|(existing, _)| *existing == kind).map(|(_, objects)| objects);
         let bytes = Bytes::from(value.to_string());
-        let object = LazyObject {
+        let object = LazilyDecodedObject {
             value: Some(value).into(),
-            ..LazyObject::new(VersionedObject::new(bytes.clone(), 0))
+            ..LazilyDecodedObject::new(VersionedObject::new(bytes.clone(), 0))
         };
         objects.expect("the kind is among those").insert(bytes, object);
     }
 
-    fn entries(&self, group: &str, plural: &str) -> impl Iterator<Item = (&Bytes, &LazyObject)> {
+    fn entries(&self, group: &str, plural: &str) -> impl Iterator<Item = (&Bytes, &LazilyDecodedObject)> {
         let kind = self.0.iter().find(|(kind, _)| *kind == (group, plural));
         kind.into_iter().flat_map(|(_, objects)| objects)
     }
 
     /// Applies a watch event.
-    pub(super) fn apply(&mut self, kind: KindName, event: ReflectorEvent) {
+    pub(super) fn apply(&mut self, kind: StaticGroupResource, event: ReflectorEvent) {
         let Some((_, objects)) = self.0.iter_mut().find(|(existing, _)| *existing == kind) else { return };
         match event {
             ReflectorEvent::Replace(entries) => {
@@ -76,12 +76,12 @@ impl ViewObjects {
                 let reuse_or_create = |entry: &Arc<CacheEntry>| {
                     let existing =
                         before.remove(&entry.key).filter(|existing| existing.encoded == entry.object());
-                    (entry.key.clone(), existing.unwrap_or_else(|| LazyObject::new(entry.object())))
+                    (entry.key.clone(), existing.unwrap_or_else(|| LazilyDecodedObject::new(entry.object())))
                 };
                 *objects = entries.iter().map(reuse_or_create).collect();
             }
             ReflectorEvent::Upsert(entry) => {
-                objects.insert(entry.key.clone(), LazyObject::new(entry.object()));
+                objects.insert(entry.key.clone(), LazilyDecodedObject::new(entry.object()));
             }
             ReflectorEvent::Delete(key) => {
                 objects.remove(&key);
@@ -98,7 +98,7 @@ impl ViewObjects {
     }
 }
 
-impl LazyObject {
+impl LazilyDecodedObject {
     fn new(encoded: VersionedObject) -> Self {
         Self { encoded, value: OnceLock::new(), is_logged: AtomicBool::new(false) }
     }

@@ -8,13 +8,13 @@ use kube_store::{MemoryStore, Store, StoreExt};
 
 use super::*;
 
-const CONFIG_MAP_KINDS: &[KindName] = &[("", "configmaps"), ("", "no-such-kind")];
+const CONFIG_MAP_KINDS: &[StaticGroupResource] = &[("", "configmaps"), ("", "no-such-kind")];
 
-fn start_reader(store: &Arc<dyn Store>) -> Reader {
-    Reader::start(Arc::clone(store), Arc::clone(Kinds::builtin()), Config::default())
+fn start_reader(store: &Arc<dyn Store>) -> ApiStateReader {
+    ApiStateReader::start(Arc::clone(store), Arc::clone(Kinds::builtin()), Config::default())
 }
 
-fn names(objects: &ViewObjects) -> Vec<String> {
+fn names(objects: &WatchedObjects) -> Vec<String> {
     objects.list("", "configmaps").map(|map| meta(map, "name").to_owned()).collect()
 }
 
@@ -26,7 +26,7 @@ fn entry(name: &str) -> Arc<CacheEntry> {
 }
 
 #[tokio::test]
-async fn view_tracks_stored_objects() {
+async fn materialized_view_tracks_stored_objects() {
     let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
     let (root, object) = ("/registry/core/configmaps/n/", |n| format!(r#"{{"metadata":{{"name":"{n}"}}}}"#));
     store.put(format!("{root}a"), object("a")).await.unwrap();
@@ -40,35 +40,36 @@ async fn view_tracks_stored_objects() {
     store.delete(format!("{root}a")).await.unwrap();
     view.wait_until(|names| names == &["b"]).await;
     reader.stop.cancel();
-    // The view stops with the server and keeps its last value.
+    // The materialized view stops updating when the server shuts down, and keeps its last value.
     view.wait_until(|_| false).await;
     assert_eq!(*view.get(), ["b"]);
 }
 
 #[tokio::test]
-async fn view_compiles_burst_of_changes_once() {
+async fn materialized_view_recomputes_once_per_burst_of_changes() {
     let kind = ("", "configmaps");
     let mut events = vec![(kind, ReflectorEvent::Replace(vec![entry("old"), entry("gone")]))];
     events.extend((10..60).map(|number| (kind, ReflectorEvent::Upsert(entry(&number.to_string())))));
     events.push((kind, ReflectorEvent::Delete("gone".into())));
-    let (sender, receiver) = watch::channel(ViewState { value: Arc::new(Vec::new()), is_ready: false });
+    let (sender, receiver) =
+        watch::channel(MaterializedViewState { value: Arc::new(Vec::new()), is_ready: false });
     let rounds = AtomicUsize::new(0);
-    let compile = |objects: &ViewObjects| {
+    let compile = |objects: &WatchedObjects| {
         rounds.fetch_add(1, Ordering::Relaxed);
         names(objects)
     };
     let events = stream::select_all([stream::iter(events).boxed()]);
-    compile_loop(events, ViewObjects::new(CONFIG_MAP_KINDS), vec![kind], compile, sender).await;
-    let compiled = View(receiver).get();
+    compile_loop(events, WatchedObjects::new(CONFIG_MAP_KINDS), vec![kind], compile, sender).await;
+    let compiled = MaterializedView(receiver).get();
     assert_eq!((compiled.len(), compiled.last().map(String::as_str)), (51, Some("old")));
     assert_eq!(rounds.into_inner(), 1);
 }
 
 #[test]
-fn view_skips_unparsable_objects() {
-    let mut objects = ViewObjects::new(CONFIG_MAP_KINDS);
+fn materialized_view_skips_unparsable_objects() {
+    let mut objects = WatchedObjects::new(CONFIG_MAP_KINDS);
     objects.apply(CONFIG_MAP_KINDS[0], ReflectorEvent::Replace(vec![entry("1"), entry("x"), entry("3")]));
-    let numbers = |objects: &ViewObjects| -> Vec<u32> {
+    let numbers = |objects: &WatchedObjects| -> Vec<u32> {
         objects.parse_each("", "configmaps", |map| meta(map, "name").parse::<u32>()).collect()
     };
     assert_eq!(numbers(&objects), [1, 3]);
@@ -77,11 +78,11 @@ fn view_skips_unparsable_objects() {
 }
 
 #[test]
-fn view_decodes_dropped_objects_again() {
-    let mut objects = ViewObjects::new(CONFIG_MAP_KINDS);
+fn materialized_view_decodes_objects_again_after_cache_drop() {
+    let mut objects = WatchedObjects::new(CONFIG_MAP_KINDS);
     // Only an object decoded from its stored bytes has a resourceVersion.
     objects.add(CONFIG_MAP_KINDS[0], serde_json::json!({"metadata": {"name": "a"}}));
-    let versions = |objects: &ViewObjects| -> Vec<String> {
+    let versions = |objects: &WatchedObjects| -> Vec<String> {
         objects.list("", "configmaps").map(|map| meta(map, "resourceVersion").to_owned()).collect()
     };
     assert_eq!(versions(&objects), [""]);

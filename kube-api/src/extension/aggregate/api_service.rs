@@ -1,9 +1,9 @@
 use kube_api_schema::object::{meta, text};
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
 use super::{GROUP, PLURAL};
-use crate::catalog::view::ViewObjects;
+use crate::catalog::view::WatchedObjects;
 
 /// The label that marks an `APIService` as managed by this server, with the value `onstart` or `true`. Any
 /// other value means unmanaged.
@@ -22,7 +22,7 @@ pub(super) struct ApiServiceInfo {
 }
 
 impl ApiServiceInfo {
-    pub(super) fn list(objects: &ViewObjects) -> Vec<Self> {
+    pub(super) fn list(objects: &WatchedObjects) -> Vec<Self> {
         objects.list(GROUP, PLURAL).map(Self::new).collect()
     }
 

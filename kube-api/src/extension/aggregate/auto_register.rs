@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use kube_api_kinds::apply::LiveObject;
-use kube_api_kinds::kinds::UpdateTarget;
+use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_schema::decode::Decoded;
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::request::DeleteOptions;
@@ -16,12 +16,12 @@ use tokio::sync::watch;
 
 use super::api_service::{AUTOMANAGED_LABEL, ApiServiceInfo};
 use super::{GROUP, PLURAL, status};
-use crate::catalog::Catalog;
+use crate::catalog::ServedApiCatalog;
 use crate::catalog::aggregated::priority;
-use crate::catalog::aggregated::priority::Priority;
-use crate::catalog::view::View;
+use crate::catalog::aggregated::priority::DiscoveryPriority;
+use crate::catalog::view::MaterializedView;
 use crate::registry::server_write_options;
-use crate::registry::{Registry, RequestSubject};
+use crate::registry::{Registry, ResourceRequestContext};
 
 /// The delay before retrying a failed write.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -36,7 +36,7 @@ struct DesiredApiService {
 
 /// The action needed to reconcile one `APIService`.
 #[derive(Debug, Clone, PartialEq)]
-enum SyncAction {
+enum ApiServiceSyncAction {
     Create(DesiredApiService),
     UpdateSpec(Value),
     /// Deletes the `APIService`, with this UID as a precondition.
@@ -48,7 +48,7 @@ enum SyncAction {
 /// Reconciles the local `APIService` objects until the registry is dropped.
 pub(super) async fn run(
     registry: Weak<Registry>,
-    mut existing: View<Vec<ApiServiceInfo>>,
+    mut existing: MaterializedView<Vec<ApiServiceInfo>>,
     mut changes: watch::Receiver<()>,
 ) {
     let (mut synced, mut is_first) = (HashSet::new(), true);
@@ -76,7 +76,7 @@ pub(super) async fn run(
 }
 
 /// Returns the desired `APIService` of every locally served group version, by name.
-fn desired_api_services(catalog: &Catalog) -> BTreeMap<String, DesiredApiService> {
+fn desired_api_services(catalog: &ServedApiCatalog) -> BTreeMap<String, DesiredApiService> {
     let local = catalog.kinds.iter().map(|kind| {
         let builtin = priority::builtin(&kind.group, &kind.version);
         (
@@ -98,7 +98,7 @@ fn desired_api_services(catalog: &Catalog) -> BTreeMap<String, DesiredApiService
     .collect()
 }
 
-fn spec(group: &str, version: &str, priority: Priority) -> Value {
+fn spec(group: &str, version: &str, priority: DiscoveryPriority) -> Value {
     let mut spec = json!({
         "version": version, "groupPriorityMinimum": priority.group, "versionPriority": priority.version,
     });
@@ -116,12 +116,13 @@ fn plan_actions(
     existing: &[ApiServiceInfo],
     synced: &HashSet<String>,
     is_first: bool,
-) -> Vec<(String, SyncAction)> {
+) -> Vec<(String, ApiServiceSyncAction)> {
     let is_missing = |name: &String| !existing.iter().any(|api_service| api_service.name == *name);
     let missing = desired.iter().filter(|(name, api_service)| {
         is_missing(name) && (api_service.sync_always || !synced.contains(*name))
     });
-    let create = missing.map(|(name, api_service)| (name.clone(), SyncAction::Create(api_service.clone())));
+    let create =
+        missing.map(|(name, api_service)| (name.clone(), ApiServiceSyncAction::Create(api_service.clone())));
     let others = existing.iter().filter_map(|api_service| {
         let is_new = if desired.contains_key(&api_service.name) {
             !synced.contains(&api_service.name)
@@ -131,14 +132,14 @@ fn plan_actions(
         let is_managed = api_service.managed == "true"
             || api_service.managed == "onstart" && is_new && !api_service.is_remote();
         let action = match desired.get(&api_service.name) {
-            None if is_managed => SyncAction::Delete(api_service.uid.clone()),
+            None if is_managed => ApiServiceSyncAction::Delete(api_service.uid.clone()),
             Some(desired) if is_managed && desired.spec != api_service.spec => {
-                SyncAction::UpdateSpec(desired.spec.clone())
+                ApiServiceSyncAction::UpdateSpec(desired.spec.clone())
             }
             _ if !api_service.is_remote()
                 && !api_service.has_condition("True", "Local", status::LOCAL_MESSAGE) =>
             {
-                SyncAction::MarkAvailable
+                ApiServiceSyncAction::MarkAvailable
             }
             _ => return None,
         };
@@ -148,7 +149,7 @@ fn plan_actions(
 }
 
 /// Applies an action, and returns the `APIService` name if the action must be retried.
-async fn apply_action(registry: &Registry, name: &str, action: &SyncAction) -> Option<String> {
+async fn apply_action(registry: &Registry, name: &str, action: &ApiServiceSyncAction) -> Option<String> {
     match try_apply_action(registry, name, action).await {
         // Another writer won the race. The watch delivers its change, which triggers another reconcile.
         Ok(()) | Err(Error::AlreadyExists(_) | Error::Conflict { .. } | Error::NotFound(_)) => None,
@@ -159,11 +160,11 @@ async fn apply_action(registry: &Registry, name: &str, action: &SyncAction) -> O
     }
 }
 
-async fn try_apply_action(registry: &Registry, name: &str, action: &SyncAction) -> Result<()> {
-    let subject = RequestSubject::new(&registry.kind(GROUP, "v1", PLURAL)?, "", name, User::server());
+async fn try_apply_action(registry: &Registry, name: &str, action: &ApiServiceSyncAction) -> Result<()> {
+    let subject = ResourceRequestContext::new(&registry.kind(GROUP, "v1", PLURAL)?, "", name, User::server());
     let options = server_write_options()?;
     match action {
-        SyncAction::Create(DesiredApiService { sync_always, spec }) => {
+        ApiServiceSyncAction::Create(DesiredApiService { sync_always, spec }) => {
             let labels = json!({AUTOMANAGED_LABEL: if *sync_always { "true" } else { "onstart" }});
             let object = json!({
                 "kind": "APIService", "apiVersion": format!("{GROUP}/v1"), "metadata": {"name": name, "labels": labels},
@@ -172,19 +173,22 @@ async fn try_apply_action(registry: &Registry, name: &str, action: &SyncAction) 
             let body = Decoded { value: object, duplicates: Vec::new() };
             registry.create(&subject, body, &options).await.map(drop)
         }
-        SyncAction::UpdateSpec(spec) => {
+        ApiServiceSyncAction::UpdateSpec(spec) => {
             let make = |live: &LiveObject| {
                 let mut object = live.object.clone();
                 object["spec"] = spec.clone();
                 Ok(object.into())
             };
-            registry.guaranteed_update(&subject, UpdateTarget::MainResource, &options, make).await.map(drop)
+            registry
+                .guaranteed_update(&subject, ResourceOrSubresource::MainResource, &options, make)
+                .await
+                .map(drop)
         }
-        SyncAction::Delete(uid) => {
+        ApiServiceSyncAction::Delete(uid) => {
             let options = DeleteOptions { uid: Some(uid.clone()), ..DeleteOptions::default() };
             registry.delete(&subject, &options).await.map(drop)
         }
-        SyncAction::MarkAvailable => {
+        ApiServiceSyncAction::MarkAvailable => {
             status::write(registry, name, ["True", "Local", status::LOCAL_MESSAGE]).await
         }
     }
@@ -195,12 +199,12 @@ mod tests {
     use super::*;
 
     fn desired_api_services(sync_always: bool) -> BTreeMap<String, DesiredApiService> {
-        let spec = spec("a", "v1", Priority { group: 1, version: 1 });
+        let spec = spec("a", "v1", DiscoveryPriority { group: 1, version: 1 });
         BTreeMap::from([("v1.a".to_owned(), DesiredApiService { sync_always, spec })])
     }
 
     fn existing_api_service(name: &str, managed: &str, more: Value) -> ApiServiceInfo {
-        let mut spec = spec("a", "v1", Priority { group: 1, version: 1 });
+        let mut spec = spec("a", "v1", DiscoveryPriority { group: 1, version: 1 });
         more.as_object().into_iter().flatten().for_each(|(key, value)| spec[key] = value.clone());
         let condition = json!({"type": "Available", "status": "True", "reason": "Local", "message": status::LOCAL_MESSAGE});
         let labels = json!({AUTOMANAGED_LABEL: managed});
@@ -213,10 +217,11 @@ mod tests {
     fn auto_register_keeps_user_edits_except_for_crds() {
         let (service, other) = (json!({"service": {"name": "s"}}), json!({"versionPriority": 7}));
         let desired_spec = desired_api_services(true)["v1.a"].spec.clone();
-        let correct = Some(SyncAction::UpdateSpec(desired_spec));
-        let delete = Some(SyncAction::Delete("u".to_owned()));
-        let create =
-            |sync_always| Some(SyncAction::Create(desired_api_services(sync_always)["v1.a"].clone()));
+        let correct = Some(ApiServiceSyncAction::UpdateSpec(desired_spec));
+        let delete = Some(ApiServiceSyncAction::Delete("u".to_owned()));
+        let create = |sync_always| {
+            Some(ApiServiceSyncAction::Create(desired_api_services(sync_always)["v1.a"].clone()))
+        };
         // Each case: `sync_always`, the existing `APIService`, whether it was synced before, and the expected
         // action.
         let cases = [
@@ -252,6 +257,6 @@ mod tests {
         let mut existing = existing_api_service("v1.a", "", json!({}));
         existing.available["reason"] = "ServiceNotFound".into();
         let actions = plan_actions(&desired_api_services(false), &[existing], &HashSet::new(), true);
-        assert_eq!(actions, [("v1.a".to_owned(), SyncAction::MarkAvailable)]);
+        assert_eq!(actions, [("v1.a".to_owned(), ApiServiceSyncAction::MarkAvailable)]);
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
 use crate::catalog::aggregated::remote::ServiceReference;

@@ -36,16 +36,16 @@ use kube_api_schema::error::Result;
 
 pub(crate) use trust::ClusterAuthenticationInfo;
 
-use crate::catalog::aggregated::remote::DialContext;
-use crate::catalog::view::KindName;
+use crate::catalog::aggregated::remote::ExtensionServerDialer;
+use crate::catalog::view::StaticGroupResource;
 use crate::net::node::{DirectConnector, NodeConnector};
 use crate::registry::Registry;
 use api_service::ApiServiceInfo;
-use routes::ProxyRoutes;
+use routes::AggregatedApiRoutes;
 
 const GROUP: &str = "apiregistration.k8s.io";
 const PLURAL: &str = "apiservices";
-const KINDS: &[KindName] = &[(GROUP, PLURAL)];
+const KINDS: &[StaticGroupResource] = &[(GROUP, PLURAL)];
 
 /// Serves the APIs registered by `APIService` objects, and watches those objects until the registry is
 /// dropped. Does nothing if the `APIService` kind is not served. Services are dialed through `connector`, or
@@ -63,8 +63,13 @@ pub(crate) async fn start(
     }
     let api_services = registry.synced_view(KINDS, ApiServiceInfo::list).await?;
     let connector = connector.unwrap_or_else(|| Arc::new(DirectConnector));
-    let mut routes = ProxyRoutes::new(
-        DialContext { reader: Arc::downgrade(&registry.reader), connector, identity, identity_files: files },
+    let mut routes = AggregatedApiRoutes::new(
+        ExtensionServerDialer {
+            reader: Arc::downgrade(&registry.reader),
+            connector,
+            identity,
+            identity_files: files,
+        },
         Arc::downgrade(registry),
     );
     routes.sync(registry, &api_services.get());

@@ -9,7 +9,7 @@ use futures::{FutureExt, StreamExt};
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Error;
 use kube_api_schema::object::text;
-use kube_api_storage::request::{ListOptions, Query};
+use kube_api_storage::request::{ListOptions, QueryParams};
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::Notify;
@@ -18,9 +18,9 @@ use tokio_util::task::AbortOnDropHandle;
 use super::available::unavailable_reason;
 use super::status;
 use crate::catalog::aggregated::backend::ApiBackend;
-use crate::catalog::aggregated::documents::ApiDocuments;
-use crate::catalog::aggregated::remote::{DialContext, RemoteBackend, ServiceReference};
-use crate::catalog::view::{KindName, follow};
+use crate::catalog::aggregated::documents::AggregatedApiDocuments;
+use crate::catalog::aggregated::remote::{ExtensionServerDialer, RemoteBackend, ServiceReference};
+use crate::catalog::view::{StaticGroupResource, follow};
 use crate::registry::Registry;
 
 /// The interval between availability checks of a healthy API.
@@ -30,29 +30,30 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
 /// The delay that batches a burst of changes into one check.
 const DEBOUNCE_DELAY: Duration = Duration::from_millis(50);
 /// The kinds whose changes trigger an availability check.
-const WATCHED_KINDS: [KindName; 2] = [("", "services"), ("discovery.k8s.io", "endpointslices")];
+const WATCHED_KINDS: [StaticGroupResource; 2] = [("", "services"), ("discovery.k8s.io", "endpointslices")];
 
 /// A handle to the task that monitors one `APIService`. Dropping the handle aborts the task.
 #[derive(Debug)]
 pub(super) struct AvailabilityMonitor {
     pub(super) spec: Value,
     pub(super) remote: Arc<RemoteBackend>,
-    cached_documents: Arc<Mutex<Arc<ApiDocuments>>>,
+    cached_documents: Arc<Mutex<Arc<AggregatedApiDocuments>>>,
     _task: AbortOnDropHandle<()>,
 }
 
 impl AvailabilityMonitor {
-    /// Starts monitoring, with `before` as the initial documents. Notifies `changed` whenever the documents change.
+    /// Starts monitoring an `APIService`, with `before` as its initial discovery and OpenAPI documents.
+    /// Notifies `changed` whenever those documents change.
     pub(super) fn start(
         name: &str,
         spec: &Value,
-        (dial_context, registry): (&Arc<DialContext>, &Weak<Registry>),
-        before: Arc<ApiDocuments>,
+        (dial_context, registry): (&Arc<ExtensionServerDialer>, &Weak<Registry>),
+        before: Arc<AggregatedApiDocuments>,
         changed: &Arc<Notify>,
     ) -> Self {
         let remote = Arc::new(RemoteBackend::new(spec, Arc::clone(dial_context)));
         let cached_documents = Arc::new(Mutex::new(before));
-        let monitor_task = MonitorTask {
+        let monitor_task = AvailabilityCheckTask {
             name: name.to_owned(),
             group: text(spec, "/group").to_owned(),
             version: text(spec, "/version").to_owned(),
@@ -66,23 +67,23 @@ impl AvailabilityMonitor {
         Self { spec: spec.clone(), remote, cached_documents, _task: task }
     }
 
-    pub(super) fn documents(&self) -> Arc<ApiDocuments> {
+    pub(super) fn documents(&self) -> Arc<AggregatedApiDocuments> {
         Arc::clone(&self.cached_documents.lock())
     }
 }
 
-struct MonitorTask {
+struct AvailabilityCheckTask {
     name: String,
     group: String,
     version: String,
     registry: Weak<Registry>,
     backend: ApiBackend,
     reference: ServiceReference,
-    cached_documents: Arc<Mutex<Arc<ApiDocuments>>>,
+    cached_documents: Arc<Mutex<Arc<AggregatedApiDocuments>>>,
     changed: Arc<Notify>,
 }
 
-impl MonitorTask {
+impl AvailabilityCheckTask {
     async fn run(self) {
         let Some(mut changes) = self.registry.upgrade().map(|registry| self.changes(&registry)) else {
             return;
@@ -107,9 +108,9 @@ impl MonitorTask {
 
     /// Returns a stream that yields on every change to a Service or EndpointSlice in the Service's namespace.
     fn changes(&self, registry: &Registry) -> SelectAll<BoxStream<'static, ()>> {
-        let watch_kind = |(group, plural): KindName| {
+        let watch_kind = |(group, plural): StaticGroupResource| {
             let kind = registry.catalog().resource(group, plural)?;
-            let everything = ListOptions::parse(&Query::default(), true).ok()?;
+            let everything = ListOptions::parse(&QueryParams::default(), true).ok()?;
             let filter = registry.filter(&kind, &self.reference.namespace, "", &everything).ok()?;
             // Skip the initial list, because the first check runs anyway.
             Some(follow(registry.cache(&kind).ok()?, filter).skip(1).map(drop).boxed())
@@ -119,10 +120,10 @@ impl MonitorTask {
 
     /// Returns the status, reason and message of the `Available` condition, and the API's documents if it is
     /// available.
-    async fn check_availability(&self) -> ([String; 3], ApiDocuments) {
+    async fn check_availability(&self) -> ([String; 3], AggregatedApiDocuments) {
         let condition =
             |status: &str, reason: &str, message: String| [status.to_owned(), reason.to_owned(), message];
-        let no_documents = ApiDocuments::default();
+        let no_documents = AggregatedApiDocuments::default();
         match self.check_service().await {
             Err(error) => {
                 let ServiceReference { namespace, name, .. } = &self.reference;
@@ -132,7 +133,7 @@ impl MonitorTask {
             Ok(Some((reason, message))) => return (condition("False", reason, message), no_documents),
             Ok(None) => {}
         }
-        match ApiDocuments::fetch(&self.backend, &self.group, &self.version).await {
+        match AggregatedApiDocuments::fetch(&self.backend, &self.group, &self.version).await {
             Ok(documents) => (condition("True", "Passed", "all checks passed".to_owned()), documents),
             Err(error) => {
                 let address = self.reference.address();
@@ -151,7 +152,7 @@ impl MonitorTask {
         Ok(unavailable_reason(&self.reference, service.as_deref(), &slices))
     }
 
-    fn publish(&self, documents: ApiDocuments) {
+    fn publish(&self, documents: AggregatedApiDocuments) {
         let mut cached_documents = self.cached_documents.lock();
         if **cached_documents != documents {
             *cached_documents = Arc::new(documents);

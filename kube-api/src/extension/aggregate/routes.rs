@@ -12,22 +12,22 @@ use super::api_service::ApiServiceInfo;
 use super::monitor::AvailabilityMonitor;
 use crate::catalog::aggregated::apis::AggregatedApi;
 use crate::catalog::aggregated::backend::ApiBackend;
-use crate::catalog::aggregated::priority::Priority;
-use crate::catalog::aggregated::remote::DialContext;
-use crate::catalog::view::View;
+use crate::catalog::aggregated::priority::DiscoveryPriority;
+use crate::catalog::aggregated::remote::ExtensionServerDialer;
+use crate::catalog::view::MaterializedView;
 use crate::registry::Registry;
 
 /// The availability monitor and the latest state of each proxied API.
 #[derive(Debug)]
-pub(super) struct ProxyRoutes {
-    dial_context: Arc<DialContext>,
+pub(super) struct AggregatedApiRoutes {
+    dial_context: Arc<ExtensionServerDialer>,
     registry: Weak<Registry>,
     monitors: BTreeMap<String, (AvailabilityMonitor, Arc<AggregatedApi>)>,
     documents_changed: Arc<Notify>,
 }
 
-impl ProxyRoutes {
-    pub(super) fn new(dial_context: DialContext, registry: Weak<Registry>) -> Self {
+impl AggregatedApiRoutes {
+    pub(super) fn new(dial_context: ExtensionServerDialer, registry: Weak<Registry>) -> Self {
         Self {
             dial_context: Arc::new(dial_context),
             registry,
@@ -74,7 +74,7 @@ impl ProxyRoutes {
         let next = AggregatedApi {
             group: text(&api_service.spec, "/group").to_owned(),
             version: text(&api_service.spec, "/version").to_owned(),
-            priority: Priority {
+            priority: DiscoveryPriority {
                 group: number("groupPriorityMinimum").unwrap_or_default(),
                 version: number("versionPriority").unwrap_or_default(),
             },
@@ -88,7 +88,7 @@ impl ProxyRoutes {
     }
 
     /// Resyncs on every change until the registry is dropped.
-    pub(super) async fn run(mut self, mut api_services: View<Vec<ApiServiceInfo>>) {
+    pub(super) async fn run(mut self, mut api_services: MaterializedView<Vec<ApiServiceInfo>>) {
         loop {
             tokio::select! {
                 is_running = api_services.changed() => if !is_running { return },

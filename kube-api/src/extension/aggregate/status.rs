@@ -1,7 +1,7 @@
 //! Updates the `Available` condition of an `APIService`.
 
 use kube_api_kinds::apply::LiveObject;
-use kube_api_kinds::kinds::UpdateTarget;
+use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_schema::error::Result;
 use kube_api_schema::object::{field_mut, text};
 use kube_api_storage::user::User;
@@ -9,14 +9,15 @@ use serde_json::{Value, json};
 
 use super::{GROUP, PLURAL};
 use crate::registry::server_write_options;
-use crate::registry::{Registry, RequestSubject};
+use crate::registry::{Registry, ResourceRequestContext};
 
 /// The condition message for a locally served API.
 pub(super) const LOCAL_MESSAGE: &str = "Local APIServices are always available";
 
 /// Writes the status, reason and message of the `Available` condition. Other conditions are unchanged.
 pub(super) async fn write(registry: &Registry, name: &str, fields: [&str; 3]) -> Result<()> {
-    let mut subject = RequestSubject::new(&registry.kind(GROUP, "v1", PLURAL)?, "", name, User::server());
+    let mut subject =
+        ResourceRequestContext::new(&registry.kind(GROUP, "v1", PLURAL)?, "", name, User::server());
     subject.subresource = "status".to_owned();
     let now = registry.config.clock.rfc3339();
     let make = |live: &LiveObject| {
@@ -24,7 +25,10 @@ pub(super) async fn write(registry: &Registry, name: &str, fields: [&str; 3]) ->
         set_available_condition(&mut object, fields, &now);
         Ok(object.into())
     };
-    registry.guaranteed_update(&subject, UpdateTarget::Status, &server_write_options()?, make).await.map(drop)
+    registry
+        .guaranteed_update(&subject, ResourceOrSubresource::Status, &server_write_options()?, make)
+        .await
+        .map(drop)
 }
 
 /// Updates the `Available` condition in place. `lastTransitionTime` changes only if the status does.

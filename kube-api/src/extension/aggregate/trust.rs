@@ -15,7 +15,7 @@ use x509_parser::pem::Pem;
 use crate::bootstrap;
 use crate::net::serve::FrontProxies;
 use crate::policy::auth::RequestHeaders;
-use crate::registry::{Registry, RequestSubject};
+use crate::registry::{Registry, ResourceRequestContext};
 
 const NAMESPACE: &str = "kube-system";
 const NAME: &str = "extension-apiserver-authentication";
@@ -23,7 +23,7 @@ const PEM_BEGIN: &str = "-----BEGIN CERTIFICATE-----";
 const PEM_END: &str = "-----END CERTIFICATE-----";
 /// The delay before retrying a failed write of the ConfigMap.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// The number of CA polls between checks that the ConfigMap still exists: about one check a minute.
+/// The number of polls for CA changes between checks that the ConfigMap still exists: about one check a minute.
 const POLLS_PER_RESYNC: usize = 12;
 /// The time for which an expired CA certificate stays in the bundle, in seconds.
 const EXPIRY_GRACE_SECONDS: i64 = 300;
@@ -95,7 +95,7 @@ impl ClusterAuthenticationInfo {
 
 async fn write(registry: &Registry, local: &Map<String, Value>) -> Result<()> {
     let Ok(kind) = registry.kind("", "v1", "configmaps") else { return Ok(()) };
-    let subject = RequestSubject::new(&kind, NAMESPACE, NAME, User::server());
+    let subject = ResourceRequestContext::new(&kind, NAMESPACE, NAME, User::server());
     let now = registry.config.clock.now();
     bootstrap::create_or_update(registry, &subject, |found| merge_config_map(found, local, now))
         .await

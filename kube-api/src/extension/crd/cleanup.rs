@@ -6,13 +6,13 @@ use std::time::Duration;
 use kube_api_kinds::apply::LiveObject;
 use kube_api_kinds::crd::crd_kinds::CrdKinds;
 use kube_api_kinds::crd::{CLEANUP_FINALIZER, conditions};
-use kube_api_kinds::kinds::{DefaultStrategy, Kind, UpdateTarget};
+use kube_api_kinds::kinds::{DefaultStrategy, Kind, ResourceOrSubresource};
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{is_deleting, meta, meta_list, set_meta};
-use kube_api_storage::request::{DeleteOptions, ListOptions, Query, WriteOptions};
+use kube_api_storage::request::{DeleteOptions, ListOptions, QueryParams, WriteOptions};
 use serde_json::Value;
 
-use crate::registry::{ProposedObject, Registry, RequestSubject};
+use crate::registry::{Registry, ResourceRequestContext, SubmittedObject};
 
 /// The initial and maximum backoff while waiting for custom resources that are held by finalizers. The
 /// backoff doubles each time.
@@ -22,7 +22,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(8);
 /// Starts deleting a CRD's custom resources in the background, unless that is already in progress.
 pub(super) fn spawn(
     registry: &Arc<Registry>,
-    crd: RequestSubject,
+    crd: ResourceRequestContext,
     crd_summary: &Value,
     rows: &Arc<CrdKinds>,
 ) {
@@ -69,7 +69,7 @@ fn without_converter(kind: &Arc<Kind>) -> Arc<Kind> {
 /// Makes one cleanup attempt and returns whether the cleanup is complete, or `None` if the registry was dropped.
 async fn try_finalize(
     registry: &Weak<Registry>,
-    crd: &RequestSubject,
+    crd: &ResourceRequestContext,
     uid: &str,
     kind: Option<&Arc<Kind>>,
 ) -> Option<bool> {
@@ -89,14 +89,14 @@ async fn try_finalize(
 }
 
 /// Whether the CRD with this UID is still terminating. It may have been deleted and recreated under the same name.
-async fn is_still_terminating(registry: &Registry, crd: &RequestSubject, uid: &str) -> Result<bool> {
+async fn is_still_terminating(registry: &Registry, crd: &ResourceRequestContext, uid: &str) -> Result<bool> {
     let stored = registry.get(crd).await?.value(&crd.kind)?;
     Ok(meta(&stored, "uid") == uid && is_deleting(&stored))
 }
 
 async fn delete_instances(
     registry: &Registry,
-    crd: &RequestSubject,
+    crd: &ResourceRequestContext,
     kind: Option<&Arc<Kind>>,
 ) -> Result<bool> {
     let Some(kind) = kind else {
@@ -107,8 +107,8 @@ async fn delete_instances(
         )
         .await;
     };
-    let all = RequestSubject::new(kind, "", "", crd.user.clone());
-    let everything = ListOptions::parse(&Query::default(), false)?;
+    let all = ResourceRequestContext::new(kind, "", "", crd.user.clone());
+    let everything = ListOptions::parse(&QueryParams::default(), false)?;
     // Skip admission, because the webhooks for custom resources are often deleted before the resources.
     let options = DeleteOptions { skip_admission: true, ..DeleteOptions::default() };
     registry.delete_collection(&all, &everything, &options).await?;
@@ -129,7 +129,7 @@ async fn delete_instances(
 }
 
 /// Records the outcome in the `Terminating` condition and removes the cleanup finalizer.
-async fn finish_cleanup(registry: &Registry, crd: &RequestSubject, state: [&str; 3]) -> Result<bool> {
+async fn finish_cleanup(registry: &Registry, crd: &ResourceRequestContext, state: [&str; 3]) -> Result<bool> {
     let now = registry.config.clock.rfc3339();
     update_crd(registry, crd, |crd| {
         conditions::set_condition(crd, "Terminating", state, &now);
@@ -147,17 +147,17 @@ async fn finish_cleanup(registry: &Registry, crd: &RequestSubject, state: [&str;
 /// Updates the status or the finalizers of a CRD.
 async fn update_crd(
     registry: &Registry,
-    crd: &RequestSubject,
+    crd: &ResourceRequestContext,
     edit: impl Fn(&mut Value) + Send + Sync,
 ) -> Result<()> {
-    let make = |live: &LiveObject| -> Result<ProposedObject> {
+    let make = |live: &LiveObject| -> Result<SubmittedObject> {
         let current = &live.object;
         let mut object = current.clone();
         edit(&mut object);
         Ok(object.into())
     };
-    let options = WriteOptions::parse(&Query::default())?;
-    registry.guaranteed_update(crd, UpdateTarget::Status, &options, make).await.map(drop)
+    let options = WriteOptions::parse(&QueryParams::default())?;
+    registry.guaranteed_update(crd, ResourceOrSubresource::Status, &options, make).await.map(drop)
 }
 
 #[cfg(test)]
@@ -186,7 +186,7 @@ mod tests {
         let registry =
             Arc::new(Registry::start(store.clone(), Arc::clone(&kinds), Config::default(), Vec::new()));
         for name in ["d", "gone"] {
-            let crd = RequestSubject::new(&definitions, "", name, User::server());
+            let crd = ResourceRequestContext::new(&definitions, "", name, User::server());
             let done = try_finalize(&Arc::downgrade(&registry), &crd, "old", Some(&objects)).await;
             assert_eq!(done, Some(true), "{name}");
         }

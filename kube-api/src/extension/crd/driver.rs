@@ -9,22 +9,22 @@ use futures::FutureExt;
 use kube_api_kinds::apply::LiveObject;
 use kube_api_kinds::crd::crd_kinds::{CrdKinds, build_kinds, kinds_fingerprint};
 use kube_api_kinds::crd::definition::{is_condition_true, version_priority};
-use kube_api_kinds::crd::names::UsedNames;
+use kube_api_kinds::crd::names::UsedCrdNames;
 use kube_api_kinds::crd::{GROUP, PLURAL, conditions};
-use kube_api_kinds::kinds::{Kind, UpdateTarget};
+use kube_api_kinds::kinds::{Kind, ResourceOrSubresource};
 use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::nesting;
 use kube_api_schema::object::{is_deleting, meta};
-use kube_api_schema::pointer::ValueExt;
-use kube_api_storage::cache::{CacheEntry, ObjectFilter, WatchCache, WatchStart, Watcher};
-use kube_api_storage::request::{ListOptions, Query};
+use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_storage::cache::{CacheEntry, CacheWatcher, ObjectFilter, WatchCache, WatchStart};
+use kube_api_storage::request::{ListOptions, QueryParams};
 use kube_api_storage::user::User;
 use serde_json::Value;
 
 use super::cleanup;
 use crate::registry::server_write_options;
-use crate::registry::{ProposedObject, Registry, RequestSubject};
+use crate::registry::{Registry, ResourceRequestContext, SubmittedObject};
 
 /// The initial and maximum backoff after a failure.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(200);
@@ -43,7 +43,8 @@ pub(crate) async fn start(registry: &Arc<Registry>) -> Result<()> {
     let entries = cache.list(&filter, 0).1;
     if !entries.is_empty() {
         controller.update_cache(&entries).await;
-        // Status updates are deferred, because an admission webhook for them may run in this same cluster.
+        // Startup serves the CRDs' kinds but defers their status updates, because an admission webhook for
+        // those updates may run in this same cluster.
         controller.publish_kinds(registry);
     }
     tokio::spawn(controller.run(Arc::downgrade(registry)));
@@ -69,19 +70,19 @@ struct CachedCrd {
 
 impl CrdController {
     fn watch_source(&self, registry: &Registry) -> Result<(WatchCache, ObjectFilter)> {
-        let everything = ListOptions::parse(&Query::default(), true)?;
+        let everything = ListOptions::parse(&QueryParams::default(), true)?;
         let filter = registry.filter(&self.kind, "", "", &everything)?;
         Ok((registry.cache(&self.kind)?, filter))
     }
 
-    fn subject(&self, name: &str) -> RequestSubject {
-        RequestSubject::new(&self.kind, "", name, User::server())
+    fn subject(&self, name: &str) -> ResourceRequestContext {
+        ResourceRequestContext::new(&self.kind, "", name, User::server())
     }
 
-    /// Returns the target for a CRD's `status` subresource. The server writes only through that, so
-    /// admission webhooks for the main resource are not called.
-    fn status_subject(&self, name: &str) -> RequestSubject {
-        RequestSubject { subresource: "status".to_owned(), ..self.subject(name) }
+    /// Returns the request target for a CRD's `status` subresource. The server writes only through that
+    /// subresource, so admission webhooks for the main resource are not called.
+    fn status_subject(&self, name: &str) -> ResourceRequestContext {
+        ResourceRequestContext { subresource: "status".to_owned(), ..self.subject(name) }
     }
 
     async fn run(mut self, registry: Weak<Registry>) {
@@ -102,7 +103,7 @@ impl CrdController {
     }
 
     /// Reconciles on every CRD change, until the watch ends and events may have been missed.
-    async fn process_watch(&mut self, registry: &Weak<Registry>, mut watcher: Watcher) {
+    async fn process_watch(&mut self, registry: &Weak<Registry>, mut watcher: CacheWatcher) {
         while watcher.next().await.is_some() {
             let mut backoff = INITIAL_BACKOFF;
             loop {
@@ -196,7 +197,7 @@ impl CrdController {
             let group = cached.summary.at("/spec/group");
             // Include the names accepted in this pass, so that two CRDs created together cannot get the same name.
             let all = self.crds.iter().map(|(key, cached)| updated.get(key).unwrap_or(&cached.summary));
-            let claims = UsedNames::from_crds(all.filter(|other| other.at("/spec/group") == group));
+            let claims = UsedCrdNames::from_crds(all.filter(|other| other.at("/spec/group") == group));
             let mut crd = cached.summary.clone();
             conditions::reconcile_status(&mut crd, &claims, now);
             if crd["status"] != cached.summary["status"] {
@@ -211,7 +212,7 @@ impl CrdController {
     async fn write_status(&self, registry: &Registry, updated: &Value) -> Result<()> {
         let observed_version = meta(updated, "resourceVersion");
         let subject = self.status_subject(meta(updated, "name"));
-        let make = |live: &LiveObject| -> Result<ProposedObject> {
+        let make = |live: &LiveObject| -> Result<SubmittedObject> {
             let current = &live.object;
             if meta(current, "resourceVersion") != observed_version {
                 return Err(Error::modified(subject.target()));
@@ -221,7 +222,7 @@ impl CrdController {
             Ok(object.into())
         };
         let options = server_write_options()?;
-        match registry.guaranteed_update(&subject, UpdateTarget::Status, &options, make).await {
+        match registry.guaranteed_update(&subject, ResourceOrSubresource::Status, &options, make).await {
             Ok(_) | Err(Error::Conflict { .. } | Error::NotFound(_)) => Ok(()),
             Err(error) => Err(error),
         }
@@ -260,7 +261,7 @@ mod tests {
         let at =
             |revision| [Arc::new(CacheEntry::new(&kind, "/a".into(), stored.clone(), revision).unwrap())];
         let (mut controller, first) = (CrdController { kind: kind.clone(), crds: BTreeMap::new() }, at(2));
-        // `update_cache` yields after each CRD that it parses.
+        // Counts parsed CRDs by counting yields, because `update_cache` yields after each CRD that it parses.
         let mut parses = |entries: &[_]| controller.update_cache(entries).now_or_never().is_none();
         assert_eq!([parses(&first), parses(&first), parses(&at(3))], [true, false, true]);
     }

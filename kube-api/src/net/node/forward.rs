@@ -11,7 +11,7 @@ use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 
-use super::upgrade::Upgrade;
+use super::upgrade::ProtocolUpgrade;
 use super::{Connection, NodeAddress, NodeConnector, NodeError, tunnel};
 
 /// The streaming body of a kubelet's response.
@@ -34,7 +34,7 @@ where
     B: http_body::Body<Data = Bytes> + Send + Unpin + 'static,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
-    let upgrade = Upgrade::from_request(&request).map_err(|why| NodeError::Upgrade { why })?;
+    let upgrade = ProtocolUpgrade::from_request(&request).map_err(|why| NodeError::Upgrade { why })?;
     let client = hyper::upgrade::on(&mut request);
     let path: PathAndQuery = path.parse().map_err(|_| NodeError::Path { path: path.into() })?;
     let connection = connector
@@ -75,7 +75,7 @@ fn kubelet_request<B>(
     request: Request<B>,
     path: PathAndQuery,
     node: &NodeAddress,
-    upgrade: Option<&Upgrade>,
+    upgrade: Option<&ProtocolUpgrade>,
 ) -> Request<B> {
     let (mut parts, body) = request.into_parts();
     strip_identity_headers(&mut parts.headers);
@@ -90,8 +90,8 @@ fn kubelet_request<B>(
     }
     parts.version = http::Version::HTTP_11;
     parts.uri = Uri::from(path);
-    // Clear the extensions, so that the incoming connection's upgrade handle is not mistaken for the outgoing
-    // one's.
+    // Clears the request's extensions, so that the incoming connection's upgrade handle is not mistaken for
+    // the outgoing one's.
     parts.extensions = http::Extensions::new();
     Request::from_parts(parts, body)
 }
@@ -111,7 +111,7 @@ pub(crate) fn strip_identity_headers(headers: &mut HeaderMap) {
 /// client. Returns `None` if the kubelet switched to a protocol other than the requested one.
 pub(super) fn complete_upgrade(
     mut response: Response<Incoming>,
-    upgrade: Upgrade,
+    upgrade: ProtocolUpgrade,
     client: OnUpgrade,
 ) -> Option<Response<NodeBody>> {
     let switching = upgrade.switching_response(response.headers())?;
@@ -121,7 +121,7 @@ pub(super) fn complete_upgrade(
             Ok(both) => both,
             Err(error) => return tracing::debug!(%error, "connection upgrade failed"),
         };
-        if let Upgrade::Tunnel(_) = upgrade {
+        if let ProtocolUpgrade::Tunnel(_) = upgrade {
             return tunnel::relay_websocket(client, backend).await;
         }
         let copied = super::relay::relay(TokioIo::new(client), TokioIo::new(backend)).await;

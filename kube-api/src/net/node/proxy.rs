@@ -8,7 +8,7 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 
 use super::forward::{complete_upgrade, rejected_upgrade_response, send, strip_identity_headers};
-use super::upgrade::{Upgrade, header_tokens};
+use super::upgrade::{ProtocolUpgrade, header_tokens};
 use super::{Connection, NodeAddress, NodeBody, NodeError};
 
 /// The hop-by-hop headers, which a proxy must not forward.
@@ -54,9 +54,9 @@ where
     B: http_body::Body,
     F: Future<Output = Result<Response<Incoming>, NodeError>>,
 {
-    let upgrade = Upgrade::from_request(&request)
+    let upgrade = ProtocolUpgrade::from_request(&request)
         .map_err(|why| NodeError::Upgrade { why })?
-        .map(Upgrade::without_tunnel);
+        .map(ProtocolUpgrade::without_tunnel);
     let client = hyper::upgrade::on(&mut request);
     let (mut parts, body) = request.into_parts();
     parts.uri = path.parse::<Uri>().map_err(|_| NodeError::Path { path: path.to_owned() })?;

@@ -15,17 +15,17 @@ use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 
 use super::*;
 
-type RequestHeads = Arc<Mutex<Vec<String>>>;
+type RecordedRequestHeads = Arc<Mutex<Vec<String>>>;
 
 /// An in-process kubelet that records request heads, echoes upgraded streams, and responds to a path like
 /// `/302` with that status.
 #[derive(Debug, Default)]
 struct FakeKubelet {
-    heads: RequestHeads,
+    heads: RecordedRequestHeads,
 }
 
 async fn handle_kubelet_request(
-    heads: RequestHeads,
+    heads: RecordedRequestHeads,
     mut request: Request<Incoming>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
     heads.lock().unwrap().push(format!("{} {} {:?}", request.method(), request.uri(), request.headers()));

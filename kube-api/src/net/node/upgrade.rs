@@ -21,7 +21,7 @@ const TUNNEL_AFFIXES: (&str, &str) = ("SPDY/3.1+", ".k8s.io");
 
 /// The protocol upgrade that a client requested.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Upgrade {
+pub(super) enum ProtocolUpgrade {
     /// The client's and the kubelet's connections both upgrade to this protocol.
     Passthrough(&'static str),
     /// A WebSocket that tunnels SPDY to the kubelet. Holds the `Sec-WebSocket-Accept` value.
@@ -56,7 +56,7 @@ fn set_protocols(headers: &mut HeaderMap, name: HeaderName, protocols: &str) {
     }
 }
 
-impl Upgrade {
+impl ProtocolUpgrade {
     /// Parses the upgrade that `request` asks for. Returns `None` for an ordinary request.
     ///
     /// # Errors
@@ -68,7 +68,8 @@ impl Upgrade {
         if !is_asked(headers) {
             return Ok(None);
         }
-        // A request body would reach the kubelet as bytes of the upgraded protocol.
+        // An upgrade request must have no body, because the body would reach the kubelet as bytes of the
+        // upgraded protocol.
         if !request.body().is_end_stream() {
             return Err("the request has a body");
         }
@@ -98,8 +99,8 @@ impl Upgrade {
         })
     }
 
-    /// Turns a tunnel into a plain WebSocket upgrade, for a backend other than a kubelet that talks to the
-    /// client directly.
+    /// Turns a SPDY-over-WebSocket tunnel into a plain WebSocket upgrade, for a backend other than a kubelet,
+    /// which handles the client's WebSocket itself.
     pub(super) fn without_tunnel(self) -> Self {
         match self {
             Self::Tunnel(_) => Self::Passthrough(WEBSOCKET),
@@ -194,14 +195,14 @@ mod tests {
     #[test]
     fn security_upgrade_allows_only_websocket_and_spdy() {
         let check = |headers: &[(&str, &str)], expected| {
-            assert_eq!(Upgrade::from_request(&request(headers)), expected, "{headers:?}")
+            assert_eq!(ProtocolUpgrade::from_request(&request(headers)), expected, "{headers:?}")
         };
         let unknown = || Err("expected websocket or SPDY/3.1");
         check(&[("connection", "keep-alive")], Ok(None));
-        check(&[CONNECTION_UPGRADE, ("upgrade", "spdy/3.1")], Ok(Some(Upgrade::Passthrough(SPDY))));
+        check(&[CONNECTION_UPGRADE, ("upgrade", "spdy/3.1")], Ok(Some(ProtocolUpgrade::Passthrough(SPDY))));
         check(
             &[CONNECTION_UPGRADE, ("upgrade", "websocket"), WEBSOCKET_HEADERS[0], WEBSOCKET_HEADERS[1]],
-            Ok(Some(Upgrade::Passthrough(WEBSOCKET))),
+            Ok(Some(ProtocolUpgrade::Passthrough(WEBSOCKET))),
         );
         check(&[CONNECTION_UPGRADE, ("upgrade", "websocket")], Err("expected a WebSocket of version 13"));
         check(&[CONNECTION_UPGRADE, ("upgrade", "h2c")], unknown());
@@ -217,7 +218,7 @@ mod tests {
         check(&[CONNECTION_UPGRADE], unknown());
         let with_body =
             request(&[CONNECTION_UPGRADE, ("upgrade", "SPDY/3.1")]).map(|_| Full::<Bytes>::from("GET /"));
-        assert_eq!(Upgrade::from_request(&with_body), Err("the request has a body"));
+        assert_eq!(ProtocolUpgrade::from_request(&with_body), Err("the request has a body"));
     }
 
     #[test]
@@ -231,7 +232,7 @@ mod tests {
             ("sec-websocket-protocol", offered),
         ];
         let request = request(&headers);
-        let upgrade = Upgrade::from_request(&request).unwrap().unwrap();
+        let upgrade = ProtocolUpgrade::from_request(&request).unwrap().unwrap();
         let mut parts = request.into_parts().0;
         upgrade.prepare(&mut parts);
         assert_eq!(parts.headers["sec-websocket-protocol"], "v5.channel.k8s.io");
@@ -247,7 +248,7 @@ mod tests {
             WEBSOCKET_HEADERS[1],
             ("sec-websocket-protocol", offered),
         ]);
-        let upgrade = Upgrade::from_request(&request).unwrap().unwrap();
+        let upgrade = ProtocolUpgrade::from_request(&request).unwrap().unwrap();
         let mut parts = request.into_parts().0;
         upgrade.prepare(&mut parts);
         assert_eq!(

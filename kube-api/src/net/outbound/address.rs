@@ -29,7 +29,8 @@ pub(crate) fn blocked_address_reason(address: IpAddr, is_admin_configured: bool)
 mod tests {
     use super::*;
 
-    /// In production the checked address is the dialed one. This test dials nothing.
+    /// Tests the address filter alone, without opening connections. In production, the address that passes
+    /// the filter is the one that is dialed.
     #[test]
     fn security_outbound_calls_reject_link_local_and_metadata_addresses() {
         for (address, is_admin_configured, service) in [

@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 use super::address::blocked_address_reason;
-use super::egress::{self, Stream};
+use super::egress::{self, EgressStream};
 use super::metrics;
 use super::target::OutboundTarget;
 
@@ -28,13 +28,13 @@ const MAX_IDLE_CONNECTIONS: usize = 8;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_REDIRECTS: usize = 10;
 
-type Connection = SendRequest<Full<Bytes>>;
+type OutboundConnection = SendRequest<Full<Bytes>>;
 
 /// An HTTPS client with a connection pool for one target.
 #[derive(Debug)]
 pub(crate) struct OutboundClient {
     pub(crate) target: OutboundTarget,
-    idle: Mutex<Vec<(Instant, Connection)>>,
+    idle: Mutex<Vec<(Instant, OutboundConnection)>>,
 }
 
 /// A fully buffered HTTP response.
@@ -133,7 +133,7 @@ impl OutboundClient {
         self.read_response(sent.map_err(|error| error.to_string())?, connection).await
     }
 
-    fn take_idle_connection(&self) -> Option<Connection> {
+    fn take_idle_connection(&self) -> Option<OutboundConnection> {
         let mut idle = self.idle.lock();
         idle.retain(|(since, connection)| since.elapsed() < IDLE_TIMEOUT && connection.is_ready());
         idle.pop().map(|(_, connection)| connection)
@@ -158,7 +158,7 @@ impl OutboundClient {
         request.body(Full::new(body.cloned().unwrap_or_default())).map_err(|error| error.to_string())
     }
 
-    async fn dial(&self, lookup: &dyn Lookup) -> Result<Connection, String> {
+    async fn dial(&self, lookup: &dyn Lookup) -> Result<OutboundConnection, String> {
         let stream = self.open_stream(lookup).await?;
         let name = ServerName::try_from(self.target.host.clone()).map_err(|error| error.to_string())?;
         let tls = tokio_rustls::TlsConnector::from(Arc::clone(&self.target.tls));
@@ -172,7 +172,7 @@ impl OutboundClient {
         Ok(sender)
     }
 
-    async fn open_stream(&self, lookup: &dyn Lookup) -> Result<Box<dyn Stream>, String> {
+    async fn open_stream(&self, lookup: &dyn Lookup) -> Result<Box<dyn EgressStream>, String> {
         let (host, port) = self.target.dial_address(lookup).await?;
         let text = |error: std::io::Error| error.to_string();
         if !self.target.is_service()
@@ -205,7 +205,7 @@ impl OutboundClient {
     async fn read_response(
         &self,
         response: http::Response<hyper::body::Incoming>,
-        connection: Connection,
+        connection: OutboundConnection,
     ) -> Result<BufferedResponse, String> {
         let status = response.status();
         let location = response.headers().get(LOCATION).and_then(|to| to.to_str().ok()).map(str::to_owned);

@@ -9,18 +9,18 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::blocked_address_reason;
 
 /// A byte stream, either direct or tunneled through the egress proxy.
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(crate) trait EgressStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> EgressStream for T {}
 
-type Tunnel = BoxFuture<'static, io::Result<Box<dyn Stream>>>;
-type Proxy = Box<dyn Fn(&str, u16) -> Option<Tunnel> + Send + Sync>;
+type EgressTunnelFuture = BoxFuture<'static, io::Result<Box<dyn EgressStream>>>;
+type EgressProxyDialer = Box<dyn Fn(&str, u16) -> Option<EgressTunnelFuture> + Send + Sync>;
 
-pub(crate) static PROXY: OnceLock<Proxy> = OnceLock::new();
+pub(crate) static PROXY: OnceLock<EgressProxyDialer> = OnceLock::new();
 
 /// Opens a tunnel through the egress proxy, if one applies to the host. A blocked IP address is never sent to
 /// the proxy, so that the direct path can reject it.
-pub(crate) fn tunnel(host: &str, port: u16) -> Option<Tunnel> {
+pub(crate) fn tunnel(host: &str, port: u16) -> Option<EgressTunnelFuture> {
     let is_blocked = host.parse().is_ok_and(|address| blocked_address_reason(address, false).is_some());
     PROXY.get().filter(|_| !is_blocked)?(host, port)
 }

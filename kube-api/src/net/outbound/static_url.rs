@@ -12,10 +12,10 @@ use serde_json::Value;
 use super::client::{BufferedResponse, OutboundClient};
 
 /// A `Lookup` that finds no objects.
-struct EmptyLookup;
+struct EmptyObjectLookup;
 
 #[async_trait]
-impl Lookup for EmptyLookup {
+impl Lookup for EmptyObjectLookup {
     async fn get(&self, _: &str, _: &str, _: &str, _: &str) -> Result<Option<Arc<Value>>> {
         Ok(None)
     }
@@ -36,7 +36,7 @@ impl OutboundClient {
         body: Bytes,
         timeout: Duration,
     ) -> Result<BufferedResponse, String> {
-        self.post(&EmptyLookup, body, timeout).await
+        self.post(&EmptyObjectLookup, body, timeout).await
     }
 
     /// GETs the target's URL and returns the response body.
@@ -45,7 +45,7 @@ impl OutboundClient {
             .with_timeout_and_metrics(
                 ("GET", 0),
                 timeout,
-                self.send_with_redirects(&EmptyLookup, None, timeout),
+                self.send_with_redirects(&EmptyObjectLookup, None, timeout),
             )
             .await;
         match reply.map_err(|reason| self.get_error(&reason))? {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use http::{HeaderValue, Uri};
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use rustls::ClientConfig;
 use serde_json::Value;
 
@@ -71,8 +71,8 @@ impl OutboundTarget {
         Ok(Self { url, host, port, path, service: None, tls, authorization: None, is_untrusted_host: false })
     }
 
-    /// Creates a target for an HTTPS URL that this target's server returned. The URL keeps this target's
-    /// trust only if the host is the same.
+    /// Creates a target for an HTTPS URL that this target's server returned. The new target counts as
+    /// administrator-configured only if this one does and the host is the same.
     pub(crate) fn for_referenced_url(&self, url: &str) -> Result<Self, String> {
         let target = Self::from_url(url, Arc::clone(&self.tls))?;
         Ok(Self { is_untrusted_host: self.is_untrusted_host || target.host != self.host, ..target })

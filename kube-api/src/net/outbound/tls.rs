@@ -46,8 +46,8 @@ pub(crate) fn client_config_with_verifier(
     Ok(Arc::new(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(client_cert)))))
 }
 
-/// Pairs a chain with its key, and rejects a key that does not match. The check in rustls fails for every
-/// X.509 v1 certificate.
+/// Pairs a certificate chain with its private key, and rejects a key that does not match. rustls's own check
+/// is not used, because it fails for every X.509 v1 certificate.
 fn certified_key(
     chain: Vec<CertificateDer<'static>>,
     key: Arc<dyn SigningKey>,

@@ -27,8 +27,8 @@ pub(crate) struct RejectedCertificate(pub(crate) Error);
 pub(super) type AcceptedTls = (TlsStream<TcpStream>, Option<RejectedCertificate>);
 
 pub(super) async fn accept(config: Arc<ServerConfig>, stream: TcpStream) -> std::io::Result<AcceptedTls> {
-    // A resumed session restores its client certificate without verifying it again, so a rejection must abort
-    // the handshake.
+    // If session resumption is enabled, a rejected client certificate must abort the handshake, because a
+    // resumed session would restore it without verifying it again.
     let allows_resumption = config.ticketer.enabled() || config.session_storage.can_cache();
     let handshake = TlsAcceptor::from(config).accept(stream);
     if allows_resumption {

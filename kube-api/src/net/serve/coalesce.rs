@@ -1,5 +1,5 @@
-//! Coalesces the ready chunks of a streaming response. Each separate chunk would cost a TLS record, and every
-//! few a system call.
+//! Coalesces the ready chunks of a streaming response. Sent separately, each chunk would cost a TLS record,
+//! and every few chunks a system call.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -10,13 +10,13 @@ use http_body::{Body, Frame};
 /// The size in bytes at which coalescing stops.
 const TARGET_CHUNK_SIZE: usize = 48 * 1024;
 
-type NextFrame<E> = Option<Result<Frame<Bytes>, E>>;
+type NextBodyFrame<E> = Option<Result<Frame<Bytes>, E>>;
 
 /// Merges the data frames of a body that are ready, without ever waiting for more.
 #[derive(Debug)]
 pub(super) struct ChunkCoalescer<E> {
     /// A non-data result (end of stream, error or trailers) to return after the coalesced data.
-    deferred: Option<NextFrame<E>>,
+    deferred: Option<NextBodyFrame<E>>,
 }
 
 impl<E> ChunkCoalescer<E> {
@@ -28,7 +28,7 @@ impl<E> ChunkCoalescer<E> {
         self.deferred.is_none()
     }
 
-    pub(super) fn poll<B>(&mut self, body: &mut B, cx: &mut Context<'_>) -> Poll<NextFrame<E>>
+    pub(super) fn poll<B>(&mut self, body: &mut B, cx: &mut Context<'_>) -> Poll<NextBodyFrame<E>>
     where
         B: Body<Data = Bytes, Error = E> + Unpin,
     {
@@ -54,7 +54,7 @@ impl<E> ChunkCoalescer<E> {
     }
 }
 
-fn into_data<E>(next: NextFrame<E>) -> Result<Bytes, NextFrame<E>> {
+fn into_data<E>(next: NextBodyFrame<E>) -> Result<Bytes, NextBodyFrame<E>> {
     match next {
         Some(Ok(frame)) => frame.into_data().map_err(|frame| Some(Ok(frame))),
         other => Err(other),

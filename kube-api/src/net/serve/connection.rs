@@ -20,8 +20,8 @@ use tower::util::BoxCloneSyncService;
 use super::client_auth::{self, AcceptedTls};
 use super::in_flight::InFlightRequest;
 use super::limiter::{ConnectionPermit, ConnectionState};
-use super::long_url::LongUrlStream;
-use super::stall::StreamExecutor;
+use super::long_url::UriTooLongResponder;
+use super::stall::Http2StreamExecutor;
 use super::{BoxError, CertificateInfo, ClientCertificate, FrontProxyCertificate, ServeConfig};
 
 /// A type-erased service, so that the HTTP and TLS code is compiled once here rather than for each service type.
@@ -31,7 +31,7 @@ pub(super) type BoxedService =
 /// The state shared by all connections of a server.
 pub(super) struct ConnectionServer {
     pub(super) tls: Arc<rustls::ServerConfig>,
-    pub(super) http: auto::Builder<StreamExecutor>,
+    pub(super) http: auto::Builder<Http2StreamExecutor>,
     pub(super) service: BoxedService,
     pub(super) config: ServeConfig,
     pub(super) shutdown: CancellationToken,
@@ -39,13 +39,13 @@ pub(super) struct ConnectionServer {
 
 /// Builds the HTTP server with its protocol limits. The h2 crate itself counts abusive frames (rapid resets,
 /// `CONTINUATION` floods) and closes the connection.
-pub(super) fn http(config: &ServeConfig) -> auto::Builder<StreamExecutor> {
+pub(super) fn http(config: &ServeConfig) -> auto::Builder<Http2StreamExecutor> {
     /// The HTTP/2 receive windows per stream and per connection. The stream window matches upstream's, and
     /// the connection window is smaller.
     const RECEIVE_WINDOWS: (u32, u32) = (256 * 1024, 1024 * 1024);
     /// The maximum bytes buffered per stream for a client that is not reading.
     const MAX_SEND_BUFFER: usize = 64 * 1024;
-    let mut http = auto::Builder::new(StreamExecutor { stall_timeout: config.idle_timeout });
+    let mut http = auto::Builder::new(Http2StreamExecutor { stall_timeout: config.idle_timeout });
     let max_header_bytes = config.max_header_bytes.max(8 * 1024);
     // `ConnectionState::idle_timeout` enforces the header timeout, because hyper's would also count the idle
     // time between requests.
@@ -124,7 +124,7 @@ impl ConnectionServer {
             }
         });
         let protocol = stream.get_ref().1.alpn_protocol().map(<[u8]>::to_vec);
-        let stream = LongUrlStream::new(stream, protocol.as_deref());
+        let stream = UriTooLongResponder::new(stream, protocol.as_deref());
         let mut connection = pin!(self.http.serve_connection_with_upgrades(TokioIo::new(stream), service));
         let config = &self.config;
         tokio::select! {

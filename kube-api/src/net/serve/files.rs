@@ -28,10 +28,10 @@ pub struct TlsFiles {
 }
 
 /// The contents or read errors of the certificate, key, client CA and front proxy CA files.
-type FileContents = [Result<String, String>; 4];
+type TlsFileContents = [Result<String, String>; 4];
 
 /// The channels that publish the reloaded TLS configuration and client CA.
-type ReloadSenders = (watch::Sender<Arc<rustls::ServerConfig>>, watch::Sender<Arc<str>>);
+type TlsReloadSenders = (watch::Sender<Arc<rustls::ServerConfig>>, watch::Sender<Arc<str>>);
 
 /// The TLS configuration and the front proxies built from the files.
 type LoadedTls = (Arc<rustls::ServerConfig>, Option<FrontProxies>);
@@ -40,7 +40,7 @@ pub(super) fn read(path: &Path) -> Result<String, String> {
     kube_api_compat::text::read(path).map_err(|error| format!("{}: {error}", path.display()))
 }
 
-fn client_ca_pem([_, _, client_ca, _]: &FileContents) -> Arc<str> {
+fn client_ca_pem([_, _, client_ca, _]: &TlsFileContents) -> Arc<str> {
     client_ca.as_deref().unwrap_or_default().into()
 }
 
@@ -72,12 +72,12 @@ impl TlsFiles {
         Ok(tls)
     }
 
-    fn read_files(&self) -> FileContents {
+    fn read_files(&self) -> TlsFileContents {
         let proxies = self.proxies_ca.as_deref().map_or_else(|| Ok(String::new()), read);
         [read(&self.certificate), read(&self.key), read(&self.client_ca), proxies]
     }
 
-    fn load(&self, contents: &FileContents) -> Result<LoadedTls, String> {
+    fn load(&self, contents: &TlsFileContents) -> Result<LoadedTls, String> {
         let [cert_pem, key_pem, client_ca, proxies_ca] = contents.clone();
         let (identity, client_ca) = (Identity { cert_pem: cert_pem?, key_pem: key_pem? }, client_ca?);
         let proxies_ca = proxies_ca?;
@@ -97,8 +97,8 @@ impl TlsFiles {
     /// Polls the files and publishes changes, for as long as a server uses the configuration.
     async fn reload_loop(
         self,
-        mut previous: FileContents,
-        (sender, ca_sender): ReloadSenders,
+        mut previous: TlsFileContents,
+        (sender, ca_sender): TlsReloadSenders,
         proxies: Option<FrontProxies>,
     ) {
         let mut ticks = tokio::time::interval(POLL_INTERVAL);

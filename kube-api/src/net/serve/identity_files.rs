@@ -14,14 +14,14 @@ use rustls::{ClientConfig, SignatureScheme};
 
 use super::tls::certificates;
 
-type ModifiedTimes = [Option<SystemTime>; 2];
+type FileModificationTimes = [Option<SystemTime>; 2];
 
 /// A reloadable PEM certificate and key, for a client or a server. Each handshake uses the current files.
 /// While the key does not match the certificate, the last valid pair is used.
 #[derive(Debug)]
 pub struct IdentityFiles {
     files: [PathBuf; 2],
-    loaded: Mutex<(ModifiedTimes, Arc<CertifiedKey>)>,
+    loaded: Mutex<(FileModificationTimes, Arc<CertifiedKey>)>,
 }
 
 impl IdentityFiles {
@@ -72,7 +72,7 @@ impl ResolvesClientCert for IdentityFiles {
     }
 }
 
-fn modified(files: &[PathBuf; 2]) -> ModifiedTimes {
+fn modified(files: &[PathBuf; 2]) -> FileModificationTimes {
     files.each_ref().map(|file| file.metadata().and_then(|file| file.modified()).ok())
 }
 

@@ -11,7 +11,7 @@ use http_body_util::combinators::UnsyncBoxBody;
 use super::BoxError;
 use super::coalesce::ChunkCoalescer;
 use super::limiter::ConnectionState;
-use super::stall::ReadProgress;
+use super::stall::ResponseReadProgress;
 
 /// A guard that marks a connection as active while a request is in flight.
 #[derive(Debug)]
@@ -28,16 +28,17 @@ impl InFlightRequest {
     }
 
     /// Wraps the response body, which takes over tracking the request.
-    pub(super) fn track_body(mut self, body: UnsyncBoxBody<Bytes, BoxError>) -> TrackedBody {
+    pub(super) fn track_body(mut self, body: UnsyncBoxBody<Bytes, BoxError>) -> ActivityTrackingBody {
         self.has_response = true;
         self.connection.response_started();
         let is_finite = body.size_hint().upper().is_some();
-        let progress = ReadProgress::current().filter(|_| is_finite);
-        // Start the stall timer here, so that it also covers a single-chunk response.
+        let progress = ResponseReadProgress::current().filter(|_| is_finite);
+        // The timer that detects a client that has stopped reading starts here, so that it also covers a
+        // single-chunk response.
         if let Some(progress) = &progress {
             progress.record_chunk();
         }
-        TrackedBody { progress, is_finite, body, coalescer: ChunkCoalescer::new(), request: self }
+        ActivityTrackingBody { progress, is_finite, body, coalescer: ChunkCoalescer::new(), request: self }
     }
 
     fn set_active(&mut self, is_active: bool) {
@@ -62,15 +63,15 @@ impl Drop for InFlightRequest {
 /// being polled again, so a client that stops reading times out like an idle one. An unbounded body (a watch,
 /// a log) may stay unread indefinitely.
 #[derive(Debug)]
-pub(super) struct TrackedBody {
+pub(super) struct ActivityTrackingBody {
     body: UnsyncBoxBody<Bytes, BoxError>,
     coalescer: ChunkCoalescer<BoxError>,
     request: InFlightRequest,
     is_finite: bool,
-    progress: Option<Arc<ReadProgress>>,
+    progress: Option<Arc<ResponseReadProgress>>,
 }
 
-impl Body for TrackedBody {
+impl Body for ActivityTrackingBody {
     type Data = Bytes;
     type Error = BoxError;
 

@@ -38,7 +38,7 @@ struct ConnectionTable {
 
 /// The outcome of trying to admit a connection.
 #[derive(Debug)]
-enum AdmitOutcome {
+enum ConnectionAcquireOutcome {
     Granted(u64, Arc<ConnectionState>),
     /// The peer is at its limit, and none of its connections can be evicted.
     PeerLimitReached,
@@ -57,11 +57,11 @@ impl ConnectionLimiter {
         let peer = peer_key(peer);
         loop {
             match self.table.lock().try_admit(peer, self.max, self.max_per_peer) {
-                AdmitOutcome::Granted(id, state) => {
+                ConnectionAcquireOutcome::Granted(id, state) => {
                     return Some(ConnectionPermit { limiter: Arc::clone(self), id, state });
                 }
-                AdmitOutcome::PeerLimitReached => return None,
-                AdmitOutcome::ServerFull => {}
+                ConnectionAcquireOutcome::PeerLimitReached => return None,
+                ConnectionAcquireOutcome::ServerFull => {}
             }
             // `Notify` stores a permit, so a release just before this wait is not missed.
             let _ = tokio::time::timeout(EVICTION_GRACE, self.released.notified()).await;
@@ -75,19 +75,19 @@ impl ConnectionLimiter {
 }
 
 impl ConnectionTable {
-    fn try_admit(&mut self, peer: IpAddr, max: usize, max_per_peer: usize) -> AdmitOutcome {
+    fn try_admit(&mut self, peer: IpAddr, max: usize, max_per_peer: usize) -> ConnectionAcquireOutcome {
         let peer_count = self.peers.get(&peer).copied().unwrap_or_default();
         if peer_count >= max_per_peer && !self.evict_one(|state| state.peer == peer) {
-            return AdmitOutcome::PeerLimitReached;
+            return ConnectionAcquireOutcome::PeerLimitReached;
         }
         if self.connections.len() >= max && !self.evict_one(|_| true) {
-            return AdmitOutcome::ServerFull;
+            return ConnectionAcquireOutcome::ServerFull;
         }
         let (id, state) = (self.next_id, Arc::new(ConnectionState::new(peer)));
         self.next_id += 1;
         self.connections.insert(id, Arc::clone(&state));
         *self.peers.entry(peer).or_default() += 1;
-        AdmitOutcome::Granted(id, state)
+        ConnectionAcquireOutcome::Granted(id, state)
     }
 
     /// Evicts the oldest connection that never sent a request, or else the oldest idle one.
@@ -126,7 +126,7 @@ fn peer_key(peer: IpAddr) -> IpAddr {
     }
 }
 
-/// A connection's slot in the limiter, released on drop.
+/// A permit that counts one connection toward the connection limits, released on drop.
 #[derive(Debug)]
 pub(super) struct ConnectionPermit {
     limiter: Arc<ConnectionLimiter>,

@@ -26,13 +26,13 @@ type StreamId = [u8; 4];
 
 /// The parser position in a sequence of HTTP/2 frames.
 #[derive(Default)]
-struct FrameCursor {
+struct Http2FrameCursor {
     header: Vec<u8>,
     /// The remaining bytes of the current frame's payload.
     payload_left: usize,
 }
 
-impl FrameCursor {
+impl Http2FrameCursor {
     /// Consumes `bytes`, and calls `on_frame` with the type and stream ID of each frame that starts.
     fn advance(&mut self, mut bytes: &[u8], mut on_frame: impl FnMut(u8, StreamId)) {
         while !bytes.is_empty() {
@@ -58,21 +58,23 @@ impl FrameCursor {
 
 /// A stream wrapper that turns HTTP/2 resets for overlong URLs into 414 responses. Other protocols pass
 /// through unchanged.
-pub(super) struct LongUrlStream<S> {
+pub(super) struct UriTooLongResponder<S> {
     stream: S,
     is_http2: bool,
-    read: FrameCursor,
-    written: FrameCursor,
+    read: Http2FrameCursor,
+    written: Http2FrameCursor,
     /// The unanswered streams whose headers needed a `CONTINUATION` frame.
     large: VecDeque<StreamId>,
     /// The unwritten bytes of an injected response.
     pending: Vec<u8>,
 }
 
-impl<S: AsyncWrite + Unpin> LongUrlStream<S> {
+impl<S: AsyncWrite + Unpin> UriTooLongResponder<S> {
     pub(super) fn new(stream: S, protocol: Option<&[u8]>) -> Self {
-        let (read, written) =
-            (FrameCursor { payload_left: PREFACE_LEN, ..FrameCursor::default() }, FrameCursor::default());
+        let (read, written) = (
+            Http2FrameCursor { payload_left: PREFACE_LEN, ..Http2FrameCursor::default() },
+            Http2FrameCursor::default(),
+        );
         let is_http2 = protocol == Some(b"h2");
         Self { stream, is_http2, read, written, large: VecDeque::new(), pending: Vec::new() }
     }
@@ -109,7 +111,7 @@ fn uri_too_long_frames(id: StreamId) -> Vec<u8> {
     [&[0, 0, 5, 1, 5][..], &id, b"\x08\x03414", &RST_STREAM_PREFIX, &id, &[0; 4]].concat()
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for LongUrlStream<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for UriTooLongResponder<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let (Self { stream, is_http2, read, large, .. }, before) = (self.get_mut(), buf.filled().len());
         ready!(Pin::new(stream).poll_read(cx, buf))?;
@@ -125,7 +127,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for LongUrlStream<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for LongUrlStream<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for UriTooLongResponder<S> {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
     }

@@ -10,19 +10,19 @@ use hyper::rt::Executor;
 use tokio::sync::Notify;
 
 tokio::task_local! {
-    static CURRENT: Arc<ReadProgress>;
+    static CURRENT: Arc<ResponseReadProgress>;
 }
 
 /// Tracks a client's progress in reading a response.
 #[derive(Debug, Default)]
-pub(super) struct ReadProgress {
+pub(super) struct ResponseReadProgress {
     chunks: AtomicUsize,
     started: Notify,
 }
 
-impl ReadProgress {
-    /// Returns the tracker of the current HTTP/2 stream. HTTP/1.1 has none, because an unread response leaves
-    /// its connection idle.
+impl ResponseReadProgress {
+    /// Returns the read progress of the current HTTP/2 stream. HTTP/1.1 needs none, because the idle timeout
+    /// closes a connection whose response is not read.
     pub(super) fn current() -> Option<Arc<Self>> {
         CURRENT.try_with(Arc::clone).ok()
     }
@@ -52,13 +52,13 @@ impl ReadProgress {
 
 /// An executor that runs each HTTP/2 stream, and aborts it if the client stops reading the response.
 #[derive(Debug, Clone)]
-pub(super) struct StreamExecutor {
+pub(super) struct Http2StreamExecutor {
     pub(super) stall_timeout: Duration,
 }
 
-impl<F: Future<Output = ()> + Send + 'static> Executor<F> for StreamExecutor {
+impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Http2StreamExecutor {
     fn execute(&self, stream: F) {
-        let (progress, limit) = (Arc::new(ReadProgress::default()), self.stall_timeout);
+        let (progress, limit) = (Arc::new(ResponseReadProgress::default()), self.stall_timeout);
         tokio::spawn(async move {
             tokio::select! {
                 biased;

@@ -110,7 +110,7 @@ fn invalid_identity(text: &str) -> Identity {
 }
 
 #[tokio::test]
-async fn untrusted_client_certificate_fails_handshake_if_rejection_is_unreportable() {
+async fn untrusted_client_certificate_fails_handshake_with_plain_acceptor_or_resumption() {
     let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (pki, mallory) = (pki(dir.path()), pki(other.path()).client("m", &Subject::new("m")).unwrap());
     let tls = tls_config(&pki.server("s", "s", &["localhost"], &[]).unwrap(), pki.ca_pem()).unwrap();

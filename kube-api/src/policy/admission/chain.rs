@@ -8,16 +8,16 @@ use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
 use serde_json::Value;
 
-use super::policy::{self, MutatingPolicies, PolicySource, ValidatingPolicies};
-use super::timing::{AdmissionTimings, Phase};
-use super::webhook::{self, MutatingWebhooks, ValidatingWebhooks, WebhookSource};
-use super::{Admission, CONNECT, ExternalView, Review, operation_name};
-use crate::catalog::Reader;
-use crate::catalog::view::KindName;
+use super::policy::{self, MutatingAdmissionPolicyPlugin, PolicySource, ValidatingAdmissionPolicyPlugin};
+use super::timing::{AdmissionPhase, AdmissionTimings};
+use super::webhook::{self, MutatingAdmissionWebhookPlugin, ValidatingAdmissionWebhookPlugin, WebhookSource};
+use super::{Admission, CONNECT, Review, WebhookVisibleMetadata, operation_name};
+use crate::catalog::ApiStateReader;
+use crate::catalog::view::StaticGroupResource;
 use crate::policy::auth::Authorizer;
 
 /// The kinds that configure dynamic admission.
-const CONFIGURATION_KINDS: [&[KindName]; 4] =
+const CONFIGURATION_KINDS: [&[StaticGroupResource]; 4] =
     [policy::MUTATING, webhook::MUTATING, policy::VALIDATING, webhook::VALIDATING];
 
 /// Appends the webhook and policy plugins to the chain, after the built-in plugins and in upstream's order.
@@ -26,10 +26,11 @@ const CONFIGURATION_KINDS: [&[KindName]; 4] =
 /// Fails if the webhook and policy configurations cannot be read.
 pub(crate) async fn add_dynamic_plugins(
     chain: &mut AdmissionChain,
-    reader: &Reader,
+    reader: &ApiStateReader,
     authorizer: &Arc<dyn Authorizer>,
 ) -> Result<()> {
-    // Check the watch caches first, because a view would wait forever for an unavailable store.
+    // Checks the watch caches first, because waiting for the compiled webhooks and policies would hang
+    // forever if the store is unavailable.
     for kinds in CONFIGURATION_KINDS {
         for name in kinds {
             if let Some((cache, _)) = reader.watch_source(*name) {
@@ -46,18 +47,19 @@ pub(crate) async fn add_dynamic_plugins(
     ] = std::array::from_fn(|_| chain.timings.metrics.clone());
     let view =
         reader.view(policy::MUTATING, move |all| policy::compile_mutating(all, &mutating_policy_metrics));
-    let mutating_policies = MutatingPolicies(PolicySource { view, authorizer: authorizer() });
+    let mutating_policies = MutatingAdmissionPolicyPlugin(PolicySource { view, authorizer: authorizer() });
     let hooks = reader.view(webhook::MUTATING, move |all| {
         webhook::compile_webhooks(all, webhook::MUTATING[0], &mutating_webhook_metrics)
     });
-    let mutating = MutatingWebhooks(WebhookSource { hooks, authorizer: authorizer() });
+    let mutating = MutatingAdmissionWebhookPlugin(WebhookSource { hooks, authorizer: authorizer() });
     let view = reader
         .view(policy::VALIDATING, move |all| policy::compile_validating(all, &validating_policy_metrics));
-    let validating_policies = ValidatingPolicies(PolicySource { view, authorizer: authorizer() });
+    let validating_policies =
+        ValidatingAdmissionPolicyPlugin(PolicySource { view, authorizer: authorizer() });
     let hooks = reader.view(webhook::VALIDATING, move |all| {
         webhook::compile_webhooks(all, webhook::VALIDATING[0], &validating_webhook_metrics)
     });
-    let validating = ValidatingWebhooks(WebhookSource { hooks, authorizer: authorizer() });
+    let validating = ValidatingAdmissionWebhookPlugin(WebhookSource { hooks, authorizer: authorizer() });
     // Wait for the initial lists, so that a restarted server enforces existing webhooks and policies from its
     // first request.
     mutating_policies.0.view.ready().await;
@@ -103,7 +105,7 @@ impl AdmissionChain {
         review: &Review<'_>,
         options: &Value,
     ) -> Result<()> {
-        let mut timer = self.timings.start_phase(Phase::Validate, CONNECT);
+        let mut timer = self.timings.start_phase(AdmissionPhase::Validate, CONNECT);
         for (index, plugin) in self.plugins(review) {
             timer.record_plugin(index, plugin.connect(review, options, lookup).await)?;
         }
@@ -118,7 +120,7 @@ impl AdmissionChain {
         review: &Review<'_>,
         object: &mut Value,
         old: Option<&Value>,
-        shown: &mut ExternalView<'_>,
+        shown: &mut WebhookVisibleMetadata<'_>,
     ) -> Result<()> {
         admission_context::with_reinvocation(|round| {
             *round = admission_context::ReinvocationContext::default()
@@ -141,9 +143,9 @@ impl AdmissionChain {
         review: &Review<'_>,
         object: &mut Value,
         old: Option<&Value>,
-        shown: &mut ExternalView<'_>,
+        shown: &mut WebhookVisibleMetadata<'_>,
     ) -> Result<()> {
-        let mut timer = self.timings.start_phase(Phase::Admit, operation_name(review.operation));
+        let mut timer = self.timings.start_phase(AdmissionPhase::Admit, operation_name(review.operation));
         for (index, plugin) in self.plugins(review) {
             let outcome = match self.dynamic_plugins.contains(&index) {
                 true => Box::pin(shown.admit(&**plugin, review, (object, old), lookup)).await,
@@ -162,7 +164,7 @@ impl AdmissionChain {
         review: &Review<'_>,
         object: Option<&Value>,
         old: Option<&Value>,
-        shown: &ExternalView<'_>,
+        shown: &WebhookVisibleMetadata<'_>,
     ) -> Result<()> {
         if object.is_none() {
             // A delete skips `admit`, so reset the reinvocation state here.
@@ -170,7 +172,7 @@ impl AdmissionChain {
                 *round = admission_context::ReinvocationContext::default()
             });
         }
-        let mut timer = self.timings.start_phase(Phase::Validate, operation_name(review.operation));
+        let mut timer = self.timings.start_phase(AdmissionPhase::Validate, operation_name(review.operation));
         for (index, plugin) in self.plugins(review) {
             let outcome = match self.dynamic_plugins.contains(&index) {
                 true => Box::pin(shown.validate(&**plugin, review, (object, old), lookup)).await,
@@ -253,7 +255,7 @@ mod tests {
         let kinds = Arc::clone(Kinds::builtin());
         let (mut chain, reader) = (
             AdmissionChain::new(Vec::new()),
-            Reader::start(Arc::new(UnavailableStore), kinds, Config::default()),
+            ApiStateReader::start(Arc::new(UnavailableStore), kinds, Config::default()),
         );
         let authorizer: Arc<dyn Authorizer> = Arc::new(SystemAuthorizer);
         let started = tokio::time::timeout(

@@ -27,10 +27,10 @@ use super::signer;
 use super::taint_time::DeviceTaintTimes;
 use super::topology_labels::PodTopologyLabels;
 use super::{Admission, AdmissionChain, AdmissionConfig, chain, optional, pod_resize};
-use crate::catalog::Reader;
+use crate::catalog::ApiStateReader;
 use crate::policy::auth::Authorizer;
 
-type SharedPlugin = Arc<dyn Admission>;
+type SharedAdmissionPlugin = Arc<dyn Admission>;
 
 /// The admission settings and custom plugins collected by the server's builder.
 #[derive(Debug, Default)]
@@ -38,16 +38,16 @@ pub(crate) struct AdmissionChainBuilder {
     pub(crate) config: AdmissionConfig,
     pub(crate) pod_security: PodSecurityConfig,
     /// Custom plugins, each with the name of the plugin that it runs before.
-    pub(crate) inserted_plugins: Vec<(String, SharedPlugin)>,
+    pub(crate) inserted_plugins: Vec<(String, SharedAdmissionPlugin)>,
     /// Custom plugins that run after the built-in ones.
-    pub(crate) appended_plugins: Vec<SharedPlugin>,
+    pub(crate) appended_plugins: Vec<SharedAdmissionPlugin>,
 }
 
 impl AdmissionChainBuilder {
     /// Returns the plugins that depend only on configuration, in upstream's order. They also see the server's
     /// own bootstrap writes.
-    pub(crate) fn static_plugins(&self, server: &Config) -> Vec<SharedPlugin> {
-        let builtin: [SharedPlugin; _] = [
+    pub(crate) fn static_plugins(&self, server: &Config) -> Vec<SharedAdmissionPlugin> {
+        let builtin: [SharedAdmissionPlugin; _] = [
             Arc::new(NamespaceLifecycle),
             Arc::new(LimitRanger),
             Arc::new(ServiceAccount { has_tokens: server.service_account_key.is_some() }),
@@ -81,10 +81,10 @@ impl AdmissionChainBuilder {
     pub(crate) async fn complete(
         self,
         chain: &mut AdmissionChain,
-        reader: &Reader,
+        reader: &ApiStateReader,
         authorizer: &Arc<dyn Authorizer>,
     ) -> Result<()> {
-        let early: [SharedPlugin; _] = [
+        let early: [SharedAdmissionPlugin; _] = [
             Arc::new(PodSecurity(self.pod_security)),
             Arc::new(ServiceExternalIps(Arc::clone(authorizer))),
             Arc::new(ConditionTimes(reader.config.clock)),
@@ -104,7 +104,7 @@ impl AdmissionChainBuilder {
     }
 }
 
-fn plugin_index(steps: &[SharedPlugin], name: &str) -> Result<usize> {
+fn plugin_index(steps: &[SharedAdmissionPlugin], name: &str) -> Result<usize> {
     let names: Vec<&str> = steps.iter().map(|plugin| plugin.name()).collect();
     let unknown =
         || Error::bad_request(format!("there is no admission step {name:?}, only {}", names.join(", ")));

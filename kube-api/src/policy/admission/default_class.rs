@@ -8,14 +8,14 @@ use async_trait::async_trait;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
 use kube_api_schema::object::{meta, text};
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
 use super::{Admission, Operation, Review};
 
 /// An admission plugin that sets the default class on new PVCs or Ingresses.
 #[derive(Debug)]
-pub(super) struct DefaultClass {
+pub(super) struct DefaultClassPlugin {
     name: &'static str,
     /// The group and resource of the objects to default.
     resource: (&'static str, &'static str),
@@ -29,7 +29,7 @@ pub(super) struct DefaultClass {
     default_annotations: &'static [&'static str],
 }
 
-pub(super) const STORAGE: DefaultClass = DefaultClass {
+pub(super) const STORAGE: DefaultClassPlugin = DefaultClassPlugin {
     name: "DefaultStorageClass",
     resource: ("", "persistentvolumeclaims"),
     class_resource: ("storage.k8s.io", "storageclasses"),
@@ -41,7 +41,7 @@ pub(super) const STORAGE: DefaultClass = DefaultClass {
     ],
 };
 
-pub(super) const INGRESS: DefaultClass = DefaultClass {
+pub(super) const INGRESS: DefaultClassPlugin = DefaultClassPlugin {
     name: "DefaultIngressClass",
     resource: ("networking.k8s.io", "ingresses"),
     class_resource: ("networking.k8s.io", "ingressclasses"),
@@ -51,7 +51,7 @@ pub(super) const INGRESS: DefaultClass = DefaultClass {
 };
 
 #[async_trait]
-impl Admission for DefaultClass {
+impl Admission for DefaultClassPlugin {
     fn name(&self) -> &str {
         self.name
     }
@@ -82,7 +82,7 @@ impl Admission for DefaultClass {
     }
 }
 
-impl DefaultClass {
+impl DefaultClassPlugin {
     fn is_default(&self, class: &Value) -> bool {
         let annotations = class.at("/metadata/annotations").unwrap_or(&Value::Null);
         self.default_annotations.iter().any(|key| annotations.get(*key).is_some_and(|value| value == "true"))

@@ -8,11 +8,11 @@ use kube_api_cel::{
     Value as Cel,
 };
 use kube_api_schema::error::Result;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_storage::user::User;
 use serde_json::{Value, json};
 
-use super::matching::{self, AdmissionAttributes, MatchedVersion};
+use super::matching::{self, AdmissionAttributes, MatchedApiVersion};
 use crate::policy::auth;
 use crate::policy::auth::Authorizer;
 
@@ -90,7 +90,7 @@ fn namespace_type() -> Type {
 }
 
 /// Builds the `AdmissionRequest` that a webhook or a CEL expression receives.
-pub(super) fn admission_request(attrs: &AdmissionAttributes<'_>, matched: &MatchedVersion) -> Value {
+pub(super) fn admission_request(attrs: &AdmissionAttributes<'_>, matched: &MatchedApiVersion) -> Value {
     let review = attrs.review;
     let (request_kind, kind) = (review.kind, matched.kind(review.kind));
     let name = |kind: &kube_api_kinds::kinds::Kind| match kind
@@ -147,8 +147,8 @@ pub(super) struct CelInputs {
 }
 
 impl CelInputs {
-    /// Builds the CEL inputs for a request in its matched version, with `params` set to `null`.
-    pub(super) async fn new(attrs: &AdmissionAttributes<'_>, matched: &MatchedVersion) -> Result<Self> {
+    /// Builds the CEL inputs for a request, in the API version that the rules matched, with `params` set to `null`.
+    pub(super) async fn new(attrs: &AdmissionAttributes<'_>, matched: &MatchedApiVersion) -> Result<Self> {
         let is_namespaced = !attrs.review.namespace.is_empty();
         let namespace = if is_namespaced {
             super::namespace::read(attrs.review.namespace, attrs.lookup).await?
@@ -208,36 +208,36 @@ pub(super) fn compile(
 
 /// Evaluates the expressions of one set of match conditions, one policy or one mutation, under a shared cost
 /// budget.
-pub(super) struct Evaluation<'d> {
+pub(super) struct CelEvaluator<'d> {
     scope: Scope<'d>,
     pub(super) budget: u64,
 }
 
 /// The reason why an evaluation stopped early.
 #[derive(Debug)]
-pub(super) enum EvalInterrupt {
+pub(super) enum CelEvalInterrupt {
     /// The cost budget is exhausted.
     OutOfBudget(String),
     /// An expression needs an authorization decision that is not cached yet.
     NeedsAuthorization(Box<AuthorizerCheck>),
 }
 
-impl<'d> Evaluation<'d> {
+impl<'d> CelEvaluator<'d> {
     /// Evaluates one expression. The inner `Err` is its compilation or runtime error.
     pub(super) fn evaluate(
         &mut self,
         text: &str,
         program: &CompiledExpression,
-    ) -> Result<Result<Cel<'d>, String>, EvalInterrupt> {
+    ) -> Result<Result<Cel<'d>, String>, CelEvalInterrupt> {
         let program = match program {
             Ok(program) => program,
             Err(error) => return Ok(Err(format!("compilation error: {error}"))),
         };
         match self.scope.evaluate(program, &mut self.budget) {
             Ok(value) => Ok(Ok(value)),
-            Err(Failure::Unanswered(check)) => Err(EvalInterrupt::NeedsAuthorization(check)),
+            Err(Failure::Unanswered(check)) => Err(CelEvalInterrupt::NeedsAuthorization(check)),
             Err(Failure::TooDear) if self.budget == 0 => {
-                Err(EvalInterrupt::OutOfBudget(OUT_OF_BUDGET.to_owned()))
+                Err(CelEvalInterrupt::OutOfBudget(OUT_OF_BUDGET.to_owned()))
             }
             Err(failure) => Ok(Err(format!("expression '{text}' resulted in error: {failure}"))),
         }
@@ -251,15 +251,15 @@ pub(super) async fn evaluate_with_authorizer<T>(
     environment: &Environment,
     inputs: &CelInputs,
     budget: u64,
-    mut evaluate: impl FnMut(&mut Evaluation<'_>) -> Result<T, EvalInterrupt>,
+    mut evaluate: impl FnMut(&mut CelEvaluator<'_>) -> Result<T, CelEvalInterrupt>,
 ) -> Result<T, String> {
     let mut rulings = AuthorizerDecisions::new();
     loop {
-        let mut evaluation = Evaluation { scope: inputs.scope(environment, &rulings), budget };
+        let mut evaluation = CelEvaluator { scope: inputs.scope(environment, &rulings), budget };
         match evaluate(&mut evaluation) {
             Ok(done) => return Ok(done),
-            Err(EvalInterrupt::OutOfBudget(text)) => return Err(text),
-            Err(EvalInterrupt::NeedsAuthorization(check)) => {
+            Err(CelEvalInterrupt::OutOfBudget(text)) => return Err(text),
+            Err(CelEvalInterrupt::NeedsAuthorization(check)) => {
                 drop(evaluation);
                 let ruling = authorize_check(authorizer, user, &check).await;
                 rulings.insert(*check, Arc::new(ruling));
@@ -314,7 +314,7 @@ impl MatchConditions {
         environment: &Environment,
         inputs: &CelInputs,
     ) -> Result<bool, String> {
-        let all = |evaluation: &mut Evaluation<'_>| {
+        let all = |evaluation: &mut CelEvaluator<'_>| {
             let mut errors = Vec::new();
             for (text, program) in &self.0 {
                 match evaluation.evaluate(text, program)? {

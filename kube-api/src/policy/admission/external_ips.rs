@@ -1,9 +1,9 @@
 //! Restricts who may add `externalIPs` to a Service.
 //!
-//! Otherwise any user who can create a Service could intercept cluster traffic to any address
-//! (CVE-2020-8554). Upstream's plugin against this denies all users and is disabled by default. Here the user
-//! needs permission to update `services/status`, which already controls load balancer addresses.
-//! Administrators and cloud controllers have that permission, and ordinary roles do not.
+//! Without this restriction, any user who can create a Service could intercept cluster traffic to any address
+//! through `externalIPs` (CVE-2020-8554). Upstream's plugin against this denies all users and is disabled by
+//! default. Here the user needs permission to update `services/status`, which already controls load balancer
+//! addresses. Administrators and cloud controllers have that permission, and ordinary roles do not.
 
 use std::sync::Arc;
 

@@ -13,7 +13,7 @@ use serde_json::Value;
 use super::{Admission, Review};
 
 #[derive(Debug, Default)]
-pub(crate) struct ExternalView<'s> {
+pub(crate) struct WebhookVisibleMetadata<'s> {
     /// The `managedFields` of the new object, which mutation may change, and of the old object.
     pub(crate) managed_fields: String,
     pub(crate) old_managed_fields: &'s str,
@@ -21,7 +21,7 @@ pub(crate) struct ExternalView<'s> {
     pub(crate) is_name_generated: bool,
 }
 
-impl ExternalView<'_> {
+impl WebhookVisibleMetadata<'_> {
     pub(super) async fn admit(
         &mut self,
         plugin: &dyn Admission,

@@ -9,7 +9,7 @@ use kube_api_schema::budget;
 use kube_api_schema::budget::MemoryCost;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Map, Value};
 
 use super::totals::{Amounts, amounts, is_shared, of_containers};
@@ -87,7 +87,8 @@ fn limit_items(range: &Value) -> impl Iterator<Item = &Value> {
     range.at("/spec/limits").and_then(Value::as_array).into_iter().flatten()
 }
 
-/// The container list fields of a pod, each with its name in the annotation.
+/// The container list fields of a pod, each with the wording used for it in the `kubernetes.io/limit-ranger`
+/// annotation.
 const CONTAINERS: [(&str, &str); 2] = [("containers", "container"), ("initContainers", "init container")];
 
 /// Applies a LimitRange's default requests and limits to containers that lack them.
@@ -214,7 +215,8 @@ impl<'a> LimitConstraints<'a> {
         min.chain(max).collect()
     }
 
-    /// Checks a bound that requires a request. The limit is optional, but must also satisfy the bound.
+    /// Checks a LimitRange bound for which a resource request must be set. The limit is optional, but must
+    /// also satisfy the bound.
     fn check_request_bound(
         &self,
         bound_name: &str,

@@ -13,17 +13,18 @@ use serde_json::Value;
 
 use super::matching::AdmissionAttributes;
 
-/// The equivalent API version that a request matched, or `None` if it matched in its own version.
+/// The equivalent API version in which a request matched a webhook's or policy's rules, or `None` if it
+/// matched in its own version.
 #[derive(Debug, Clone)]
-pub(super) struct MatchedVersion(pub(super) Option<Arc<Kind>>);
+pub(super) struct MatchedApiVersion(pub(super) Option<Arc<Kind>>);
 
-impl MatchedVersion {
-    /// Returns the kind that the rules matched.
+impl MatchedApiVersion {
+    /// Returns the kind in the API version that the webhook's or policy's rules matched.
     pub(super) fn kind<'k>(&'k self, request_kind: &'k Kind) -> &'k Kind {
         self.0.as_deref().unwrap_or(request_kind)
     }
 
-    /// Returns the schema of the objects that [`MatchedVersion::convert`] produces.
+    /// Returns the schema of the objects that [`MatchedApiVersion::convert`] produces.
     pub(super) fn schema(&self, attrs: &AdmissionAttributes<'_>) -> SchemaRef {
         let kind = self.kind(attrs.review.kind);
         subresource_schema(attrs).or_else(|| kind.strategy.merged_as()).unwrap_or_else(|| kind.schema.clone())

@@ -6,11 +6,11 @@ use kube_api_kinds::admission_context;
 use kube_api_kinds::kinds::Kind;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result, Target};
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_schema::selector::LabelSelector;
 use serde_json::Value;
 
-pub(super) use super::matched::MatchedVersion;
+pub(super) use super::matched::MatchedApiVersion;
 use super::{Review, namespace};
 
 /// An admission operation as rules spell it: `CREATE`, `UPDATE`, `DELETE` or `CONNECT`.
@@ -148,13 +148,13 @@ impl AdmissionAttributes<'_> {
         same.cloned().collect()
     }
 
-    fn match_rules(&self, rules: &[ResourceRule], versions: &[Arc<Kind>]) -> Option<MatchedVersion> {
+    fn match_rules(&self, rules: &[ResourceRule], versions: &[Arc<Kind>]) -> Option<MatchedApiVersion> {
         if rules.iter().any(|rule| rule.matches(self, self.review.kind)) {
-            return Some(MatchedVersion(None));
+            return Some(MatchedApiVersion(None));
         }
         let mut pairs = rules.iter().flat_map(|rule| versions.iter().map(move |kind| (rule, kind)));
         let found = pairs.find(|(rule, kind)| rule.matches(self, kind));
-        found.map(|(_, kind)| MatchedVersion(Some(Arc::clone(kind))))
+        found.map(|(_, kind)| MatchedApiVersion(Some(Arc::clone(kind))))
     }
 }
 
@@ -187,7 +187,7 @@ impl RequestMatcher {
         &self,
         attrs: &AdmissionAttributes<'_>,
         empty_matches_all: bool,
-    ) -> Result<Option<MatchedVersion>> {
+    ) -> Result<Option<MatchedApiVersion>> {
         let matches_all = empty_matches_all && self.rules.is_empty();
         // Fast path: most writes are status updates, which few rules match, so skip the search for equivalent
         // versions.
@@ -200,8 +200,11 @@ impl RequestMatcher {
         if attrs.match_rules(&self.excluded, &versions).is_some() {
             return Ok(None);
         }
-        let matched =
-            if matches_all { Some(MatchedVersion(None)) } else { attrs.match_rules(&self.rules, &versions) };
+        let matched = if matches_all {
+            Some(MatchedApiVersion(None))
+        } else {
+            attrs.match_rules(&self.rules, &versions)
+        };
         let Some(matched) = matched else { return Ok(None) };
         let objects = self.object_selector.as_ref().map_err(Error::internal)?;
         if !objects.is_empty() && !attrs.matches_object_selector(objects) {

@@ -55,7 +55,7 @@ use serde_json::Value;
 pub(crate) use chain::AdmissionChain;
 pub(crate) use chain_builder::AdmissionChainBuilder;
 pub use config::AdmissionConfig;
-pub(crate) use external_view::ExternalView;
+pub(crate) use external_view::WebhookVisibleMetadata;
 pub use kube_api_kinds::admission_context::AuditAnnotations;
 pub use kube_api_kinds::lookup::{Lookup, Webhook};
 pub(crate) use kube_api_values::totals;
@@ -149,7 +149,7 @@ pub trait Admission: Send + Sync + Debug + 'static {
     /// Mutates the new object, or rejects the request before validation.
     ///
     /// # Errors
-    /// Rejects the request, usually with [`crate::Error::Forbidden`].
+    /// Returns an error to reject the request, usually [`crate::Error::Forbidden`].
     async fn admit(
         &self,
         _review: &Review<'_>,
@@ -163,7 +163,7 @@ pub trait Admission: Send + Sync + Debug + 'static {
     /// Validates a write. The object is in its final form, or `None` for a delete.
     ///
     /// # Errors
-    /// Rejects the request, usually with [`crate::Error::Forbidden`].
+    /// Returns an error to reject the request, usually [`crate::Error::Forbidden`].
     async fn validate(
         &self,
         _review: &Review<'_>,
@@ -192,7 +192,7 @@ pub trait Admission: Send + Sync + Debug + 'static {
     /// review's `operation` is meaningless here.
     ///
     /// # Errors
-    /// Rejects the request, usually with [`crate::Error::Forbidden`].
+    /// Returns an error to reject the request, usually [`crate::Error::Forbidden`].
     async fn connect(&self, _review: &Review<'_>, _options: &Value, _lookup: &dyn Lookup) -> Result<()> {
         Ok(())
     }

@@ -8,7 +8,7 @@ use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{field_mut, list, text};
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Value, json};
 
 use super::{Admission, AdmissionConfig, Review, pod_security};
@@ -16,33 +16,33 @@ use super::{Admission, AdmissionConfig, Review, pod_security};
 /// A plugin defined by a mutate and a validate function. Both take the new object and the old one, which is
 /// `null` on create.
 #[derive(Debug, Clone, Copy)]
-struct OptionalPlugin {
+struct OptionalAdmissionPlugin {
     name: &'static str,
     plural: &'static str,
     mutate: fn(&mut Value, &Value),
     validate_object: fn(&Value, &Value) -> Option<String>,
 }
 
-const POD_PLUGIN_DEFAULTS: OptionalPlugin =
-    OptionalPlugin { name: "", plural: "pods", mutate: |_, _| {}, validate_object: |_, _| None };
-const PLUGINS: [OptionalPlugin; 4] = [
-    OptionalPlugin {
+const POD_PLUGIN_DEFAULTS: OptionalAdmissionPlugin =
+    OptionalAdmissionPlugin { name: "", plural: "pods", mutate: |_, _| {}, validate_object: |_, _| None };
+const PLUGINS: [OptionalAdmissionPlugin; 4] = [
+    OptionalAdmissionPlugin {
         name: "LimitPodHardAntiAffinityTopology",
         validate_object: require_hostname_anti_affinity,
         ..POD_PLUGIN_DEFAULTS
     },
-    OptionalPlugin {
+    OptionalAdmissionPlugin {
         name: "AlwaysPullImages",
         mutate: set_pull_always,
         validate_object: require_pull_always,
         ..POD_PLUGIN_DEFAULTS
     },
-    OptionalPlugin {
+    OptionalAdmissionPlugin {
         name: "ExtendedResourceToleration",
         mutate: add_extended_resource_tolerations,
         ..POD_PLUGIN_DEFAULTS
     },
-    OptionalPlugin {
+    OptionalAdmissionPlugin {
         name: "DenyServiceExternalIPs",
         plural: "services",
         validate_object: super::external_ips::deny_new_external_ips,
@@ -63,7 +63,7 @@ pub(super) fn enabled_plugins(config: &AdmissionConfig) -> impl Iterator<Item = 
 }
 
 #[async_trait]
-impl Admission for OptionalPlugin {
+impl Admission for OptionalAdmissionPlugin {
     fn name(&self) -> &str {
         self.name
     }

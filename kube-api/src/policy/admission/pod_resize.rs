@@ -8,25 +8,25 @@ use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{list, text};
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
 use super::{Admission, Review, totals};
 
 /// A resize plugin: its name, and a function from the new pod, the old pod and the node to a denial message.
 #[derive(Debug)]
-pub(super) struct ResizePlugin(&'static str, fn(&Value, &Value, &Value) -> Option<String>);
+pub(super) struct PodResizePlugin(&'static str, fn(&Value, &Value, &Value) -> Option<String>);
 
 pub(super) fn plugins() -> [Arc<dyn Admission>; 2] {
     [
-        ResizePlugin("NodeDeclaredFeatureValidator", check_declared_features),
-        ResizePlugin("PodResizeValidator", check_feasibility),
+        PodResizePlugin("NodeDeclaredFeatureValidator", check_declared_features),
+        PodResizePlugin("PodResizeValidator", check_feasibility),
     ]
     .map(|plugin| Arc::new(plugin) as _)
 }
 
 #[async_trait]
-impl Admission for ResizePlugin {
+impl Admission for PodResizePlugin {
     fn name(&self) -> &str {
         self.0
     }

@@ -20,10 +20,10 @@ pub(super) struct Expressions;
 
 /// A field that holds a CEL expression: its relative path, the name of its required type, and a check for
 /// that type.
-type ExpressionField = (&'static str, &'static str, fn(&Type) -> bool);
+type CelExpressionField = (&'static str, &'static str, fn(&Type) -> bool);
 
-const CONDITION: ExpressionField = ("expression", "bool", Type::is_bool);
-const POLICY_FIELDS: &[(&str, ExpressionField)] = &[
+const CONDITION: CelExpressionField = ("expression", "bool", Type::is_bool);
+const POLICY_FIELDS: &[(&str, CelExpressionField)] = &[
     ("validations", CONDITION),
     ("validations", ("messageExpression", "string", Type::is_text)),
     ("auditAnnotations", ("valueExpression", "string", |_| true)),
@@ -99,7 +99,7 @@ fn check_list_field(
     parent: &Value,
     path: &str,
     list: &str,
-    (field, wanted, accepts_type): ExpressionField,
+    (field, wanted, accepts_type): CelExpressionField,
     errors: &mut Vec<FieldError>,
 ) {
     let pointer = format!("/{}", field.replace('.', "/"));

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Map, Value};
 
 use super::{Admission, Operation, Review, tolerations};

@@ -15,49 +15,55 @@ const REJECTED: [&str; 2] = ["false", "true"];
 
 /// A pass over all admission plugins: mutating or validating.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Phase {
+pub(super) enum AdmissionPhase {
     Admit,
     Validate,
 }
 
 /// The cached histograms of one plugin or of a whole phase, indexed by phase, operation and whether the
 /// request was rejected.
-type HistogramSlots = [OnceLock<Arc<AtomicHistogram>>; 2 * OPERATIONS.len() * REJECTED.len()];
+type CachedLatencyHistograms = [OnceLock<Arc<AtomicHistogram>>; 2 * OPERATIONS.len() * REJECTED.len()];
 
 /// The metrics of an admission chain, with cached latency histograms.
 #[derive(Debug, Default)]
 pub(crate) struct AdmissionTimings {
     pub(crate) metrics: AdmissionMetrics,
-    phases: HistogramSlots,
+    phases: CachedLatencyHistograms,
     /// The name and histograms of each plugin, by its index in the chain.
-    plugins: Vec<(String, HistogramSlots)>,
+    plugins: Vec<(String, CachedLatencyHistograms)>,
 }
 
 impl AdmissionTimings {
     /// Registers the chain's final list of plugins.
     pub(super) fn register_plugins(&mut self, plugins: &[Arc<dyn Admission>]) {
-        self.plugins =
-            plugins.iter().map(|plugin| (plugin.name().to_owned(), HistogramSlots::default())).collect();
+        self.plugins = plugins
+            .iter()
+            .map(|plugin| (plugin.name().to_owned(), CachedLatencyHistograms::default()))
+            .collect();
     }
 
-    pub(super) fn start_phase(&self, phase: Phase, operation: OperationName) -> PhaseTimer<'_> {
+    pub(super) fn start_phase(
+        &self,
+        phase: AdmissionPhase,
+        operation: OperationName,
+    ) -> AdmissionPhaseTimer<'_> {
         let operation = OPERATIONS.iter().position(|name| *name == operation.0).unwrap_or_default();
         let started = Instant::now();
-        PhaseTimer { timings: self, phase, operation, started, last: started }
+        AdmissionPhaseTimer { timings: self, phase, operation, started, last: started }
     }
 }
 
 /// Times each plugin from the end of the previous one, because reading the clock costs about as much as most
 /// plugins do.
-pub(super) struct PhaseTimer<'r> {
+pub(super) struct AdmissionPhaseTimer<'r> {
     timings: &'r AdmissionTimings,
-    phase: Phase,
+    phase: AdmissionPhase,
     operation: usize,
     started: Instant,
     last: Instant,
 }
 
-impl PhaseTimer<'_> {
+impl AdmissionPhaseTimer<'_> {
     /// Records the duration of the plugin at `index` and returns its result. An error also ends the phase.
     pub(super) fn record_plugin(&mut self, index: usize, outcome: Result<()>) -> Result<()> {
         let (now, rejected) = (Instant::now(), usize::from(outcome.is_err()));
@@ -88,12 +94,13 @@ impl PhaseTimer<'_> {
     }
 
     fn slot_index(&self, rejected: usize) -> usize {
-        (usize::from(self.phase == Phase::Validate) * OPERATIONS.len() + self.operation) * REJECTED.len()
+        (usize::from(self.phase == AdmissionPhase::Validate) * OPERATIONS.len() + self.operation)
+            * REJECTED.len()
             + rejected
     }
 
     fn labels(&self, rejected: usize) -> [&'static str; 3] {
-        let ty = if self.phase == Phase::Admit { "admit" } else { "validate" };
+        let ty = if self.phase == AdmissionPhase::Admit { "admit" } else { "validate" };
         [ty, OPERATIONS[self.operation], REJECTED[rejected]]
     }
 }

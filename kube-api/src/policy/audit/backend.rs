@@ -6,8 +6,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use super::dropped::DroppedEvents;
-use super::queue::BatchQueue;
+use super::dropped::DroppedEventCounters;
+use super::queue::AuditBatchQueue;
 use super::{AuditError, AuditSink, Delivery, DeliveryMode, Event, Level, Truncation};
 
 /// A destination for encoded audit events, such as a log file or a webhook.
@@ -36,18 +36,18 @@ pub(super) struct BackendSink {
     backend: Arc<dyn AuditBackend>,
     mode: DeliveryMode,
     truncation: Option<Truncation>,
-    dropped: Arc<DroppedEvents>,
+    dropped: Arc<DroppedEventCounters>,
     /// The event buffer, present only in batch mode.
-    queue: Option<BatchQueue>,
+    queue: Option<AuditBatchQueue>,
 }
 
 impl BackendSink {
     /// Creates the sink. In batch mode, must be called within a tokio runtime.
     pub(super) fn new(backend: Arc<dyn AuditBackend>, delivery: &Delivery) -> Self {
-        let dropped = Arc::<DroppedEvents>::default();
+        let dropped = Arc::<DroppedEventCounters>::default();
         let is_batched = delivery.mode == DeliveryMode::Batch;
         let queue =
-            is_batched.then(|| BatchQueue::start(Arc::clone(&backend), delivery, Arc::clone(&dropped)));
+            is_batched.then(|| AuditBatchQueue::start(Arc::clone(&backend), delivery, Arc::clone(&dropped)));
         Self { backend, mode: delivery.mode, truncation: delivery.truncation, dropped, queue }
     }
 

@@ -6,28 +6,28 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// The minimum interval between two log lines about the same component.
+/// The minimum interval between two log lines about events dropped by the same audit component.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The number of events that a sink has dropped, by the component that dropped them.
 #[derive(Debug, Default)]
-pub(super) struct DroppedEvents(Mutex<Vec<DropCount>>);
+pub(super) struct DroppedEventCounters(Mutex<Vec<DroppedEventCount>>);
 
 #[derive(Debug)]
-struct DropCount {
+struct DroppedEventCount {
     component: &'static str,
     events: u64,
     /// The time of the last log line about this component.
     last_logged: Option<Instant>,
 }
 
-impl DroppedEvents {
+impl DroppedEventCounters {
     pub(super) fn add(&self, part: &'static str, events: usize, why: &dyn Display) {
         let (total, should_log) = {
             let mut counts = self.0.lock();
             let at = counts.iter().position(|count| count.component == part).unwrap_or(counts.len());
             if at == counts.len() {
-                counts.push(DropCount { component: part, events: 0, last_logged: None });
+                counts.push(DroppedEventCount { component: part, events: 0, last_logged: None });
             }
             let Some(count) = counts.get_mut(at) else { return };
             count.events += events as u64;

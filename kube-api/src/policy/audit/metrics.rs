@@ -34,7 +34,7 @@ impl AuditMetrics {
         registry.register("apiserver_audit_level", help, metrics.levels.clone());
         let help = "Counter of apiserver requests rejected due to an error in audit logging backend";
         registry.register("apiserver_audit_requests_rejected", help, metrics.rejected.clone());
-        registry.register_collector(Box::new(SinkCollector(Arc::clone(sink))));
+        registry.register_collector(Box::new(AuditSinkMetricsCollector(Arc::clone(sink))));
         metrics
     }
 
@@ -51,9 +51,9 @@ impl AuditMetrics {
 
 /// A collector that reads a sink's dropped events and queue size on each scrape.
 #[derive(Debug)]
-struct SinkCollector(Arc<dyn AuditSink>);
+struct AuditSinkMetricsCollector(Arc<dyn AuditSink>);
 
-impl Collector for SinkCollector {
+impl Collector for AuditSinkMetricsCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), std::fmt::Error> {
         let help = "Counter of audit events that failed to be audited properly. Plugin identifies the plugin affected by the error";
         let mut family =

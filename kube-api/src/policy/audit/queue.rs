@@ -8,23 +8,23 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::backend::AuditBackend;
-use super::dropped::DroppedEvents;
+use super::dropped::DroppedEventCounters;
 use super::{Delivery, Throttle};
 
 /// The upper bound on the batch wait and the throttle interval, whatever the settings.
 const MAX_WAIT: Duration = Duration::from_secs(3600);
 
-/// An event queue with a budget in bytes, which also counts the batches in flight.
+/// An audit event queue with a size limit in bytes, which also counts the batches in flight.
 #[derive(Debug)]
-pub(super) struct BatchQueue {
-    sender: mpsc::Sender<QueueItem>,
+pub(super) struct AuditBatchQueue {
+    sender: mpsc::Sender<AuditQueueItem>,
     budget: Arc<Semaphore>,
-    /// The total budget, in bytes.
+    /// The queue's size limit, in bytes.
     capacity_bytes: usize,
 }
 
 #[derive(Debug)]
-enum QueueItem {
+enum AuditQueueItem {
     Event(QueuedEvent),
     /// A marker that is acknowledged once all earlier events have been sent.
     Flush(oneshot::Sender<()>),
@@ -36,12 +36,12 @@ struct QueuedEvent {
     _permit: OwnedSemaphorePermit,
 }
 
-impl BatchQueue {
+impl AuditBatchQueue {
     /// Spawns the worker, which sends batches until the queue is dropped and drained.
     pub(super) fn start(
         backend: Arc<dyn AuditBackend>,
         delivery: &Delivery,
-        dropped: Arc<DroppedEvents>,
+        dropped: Arc<DroppedEventCounters>,
     ) -> Self {
         let (sender, receiver) = mpsc::channel(delivery.buffer_events.max(1));
         let size = delivery.buffer_bytes.min(Semaphore::MAX_PERMITS);
@@ -49,7 +49,7 @@ impl BatchQueue {
         let max_in_flight = backend.max_in_flight();
         let in_flight = Arc::new(Semaphore::new(max_in_flight));
         let rate_limiter = delivery.throttle.map(BatchRateLimiter::new);
-        let worker = BatchWorker {
+        let worker = AuditBatchWorker {
             receiver,
             backend,
             delivery: delivery.clone(),
@@ -67,7 +67,7 @@ impl BatchQueue {
         let full = "audit buffer queue blocked";
         let size = u32::try_from(bytes.len()).map_err(|_| full)?;
         let permit = Arc::clone(&self.budget).try_acquire_many_owned(size).map_err(|_| full)?;
-        self.sender.try_send(QueueItem::Event(QueuedEvent { bytes, _permit: permit })).map_err(|_| full)
+        self.sender.try_send(AuditQueueItem::Event(QueuedEvent { bytes, _permit: permit })).map_err(|_| full)
     }
 
     /// Returns the size of the queued and in-flight events, in bytes.
@@ -77,25 +77,25 @@ impl BatchQueue {
 
     pub(super) async fn flush(&self) {
         let (done, flushed) = oneshot::channel();
-        if self.sender.send(QueueItem::Flush(done)).await.is_ok() {
+        if self.sender.send(AuditQueueItem::Flush(done)).await.is_ok() {
             // An error means that the runtime is shutting down.
             let _ = flushed.await;
         }
     }
 }
 
-struct BatchWorker {
-    receiver: mpsc::Receiver<QueueItem>,
+struct AuditBatchWorker {
+    receiver: mpsc::Receiver<AuditQueueItem>,
     backend: Arc<dyn AuditBackend>,
     delivery: Delivery,
-    dropped: Arc<DroppedEvents>,
+    dropped: Arc<DroppedEventCounters>,
     /// One permit for each batch that may be in flight.
     in_flight: Arc<Semaphore>,
     max_in_flight: usize,
     rate_limiter: Option<BatchRateLimiter>,
 }
 
-impl BatchWorker {
+impl AuditBatchWorker {
     async fn run(mut self) {
         while let Some(first) = self.receiver.recv().await {
             let (batch, flush_done) = self.collect_batch(first).await;
@@ -111,13 +111,16 @@ impl BatchWorker {
     }
 
     /// Collects a batch that starts with `first`. Also returns the flush request that ended the batch, if any.
-    async fn collect_batch(&mut self, first: QueueItem) -> (Vec<QueuedEvent>, Option<oneshot::Sender<()>>) {
+    async fn collect_batch(
+        &mut self,
+        first: AuditQueueItem,
+    ) -> (Vec<QueuedEvent>, Option<oneshot::Sender<()>>) {
         let deadline = Instant::now() + self.delivery.batch_wait.min(MAX_WAIT);
         let (mut batch, mut next) = (Vec::new(), Some(first));
         while let Some(item) = next {
             match item {
-                QueueItem::Event(line) => batch.push(line),
-                QueueItem::Flush(flush_done) => return (batch, Some(flush_done)),
+                AuditQueueItem::Event(line) => batch.push(line),
+                AuditQueueItem::Flush(flush_done) => return (batch, Some(flush_done)),
             }
             if batch.len() >= self.delivery.batch_events {
                 break;

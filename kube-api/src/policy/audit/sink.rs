@@ -22,8 +22,9 @@ pub trait AuditSink: Send + Sync + Debug + 'static {
     /// Records an event.
     ///
     /// # Errors
-    /// The event is lost. At the `RequestReceived` stage, an error also fails the request. A sink that should
-    /// never fail requests counts the loss in [`AuditSink::lost`] and returns `Ok`.
+    /// Returns an error if the event is lost. At the `RequestReceived` stage, an error also fails the
+    /// request. A sink that should never fail requests counts the loss in [`AuditSink::lost`] and returns
+    /// `Ok`.
     async fn record(&self, event: &Event) -> Result<(), AuditError>;
 
     /// Waits until all recorded events are delivered. Call it last when shutting down a server. The default

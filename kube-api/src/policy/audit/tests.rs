@@ -143,7 +143,7 @@ impl AuditBackend for GatedBackend {
 }
 
 #[tokio::test(start_paused = true)]
-async fn audit_queue_drops_and_counts_events_over_budget() {
+async fn audit_queue_drops_and_counts_events_over_size_limit() {
     let size = event().to_json().len();
     let backend = Arc::new(GatedBackend::default());
     let delivery =

@@ -42,10 +42,10 @@ pub(crate) struct Auditor {
 /// The audit state of one request, empty if the request is not audited. Dropping it early still records the
 /// final event.
 #[derive(Debug, Default)]
-pub(crate) struct AuditContext(Option<Box<ActiveAudit>>);
+pub(crate) struct AuditContext(Option<Box<AuditedRequestState>>);
 
 #[derive(Debug)]
-struct ActiveAudit {
+struct AuditedRequestState {
     auditor: Arc<Auditor>,
     event: Event,
     config: RequestAuditConfig,
@@ -88,7 +88,7 @@ impl Auditor {
         }
         let mut event = request_head::event(id, parts, &info, self.clock.now());
         (event.level, event.user) = (config.level, sender);
-        let mut active = Box::new(ActiveAudit {
+        let mut active = Box::new(AuditedRequestState {
             auditor: Arc::clone(self),
             event,
             config,
@@ -108,7 +108,7 @@ impl Auditor {
     }
 }
 
-impl ActiveAudit {
+impl AuditedRequestState {
     async fn emit(&mut self, stage: Stage) -> Result<(), super::AuditError> {
         if !self.config.records_stage(stage) {
             return Ok(());

@@ -8,7 +8,7 @@ use http::header::AUTHORIZATION;
 use http::request::Parts;
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::user::AUTHENTICATED;
-use kube_api_storage::user::InProcess;
+use kube_api_storage::user::InProcessUser;
 use kube_api_storage::user::User;
 use serde_json::Value;
 
@@ -16,13 +16,13 @@ use super::account::{AuthenticatedToken, ServiceAccountAuthenticator};
 use super::bearer::BootstrapTokens;
 use super::credential::bearer_token;
 use super::{Anonymous, Authentication, AuthenticationFile, RequestHeaders, TokenAuthenticator};
-use crate::catalog::Reader;
+use crate::catalog::ApiStateReader;
 use crate::net::serve::{CertificateInfo, ClientCertificate, FrontProxyCertificate, RejectedCertificate};
 use crate::policy::admission::AuditAnnotations;
 
 /// The storage access that authentication needs: reads, and the one write that records the use of a legacy token.
 #[async_trait]
-pub(crate) trait AuthnStorage: Deref<Target = Reader> + Sync {
+pub(crate) trait AuthnStorage: Deref<Target = ApiStateReader> + Sync {
     /// Applies a JSON merge patch to a Secret, as the server itself.
     async fn patch_secret(&self, namespace: &str, name: &str, patch: Value) -> Result<()>;
 }
@@ -42,7 +42,7 @@ pub(crate) struct Authenticator {
 
 impl Authenticator {
     pub(crate) async fn start(
-        reader: &Reader,
+        reader: &ApiStateReader,
         settings: Authentication,
         headers: RequestHeaders,
     ) -> Result<Self> {
@@ -66,7 +66,7 @@ impl Authenticator {
     /// Authenticates a request. Adds any audit annotations to its extensions, and removes the `Authorization`
     /// header so that no backend sees the token.
     pub(crate) async fn authenticate(&self, parts: &mut Parts, objects: &dyn AuthnStorage) -> Result<User> {
-        if let Some(InProcess(user)) = parts.extensions.get() {
+        if let Some(InProcessUser(user)) = parts.extensions.get() {
             return Ok(user.clone());
         }
         if let Some(FrontProxyCertificate(proxy)) = parts.extensions.get() {
@@ -108,7 +108,7 @@ impl Authenticator {
         if is_allowed { Ok(User::anonymous()) } else { Err(Error::Unauthorized) }
     }
 
-    /// Authenticates a bearer token for `audiences`, which default to the server's own. Returns its owner and
+    /// Authenticates a bearer token for `audiences`, which default to the server's own. Returns its user and
     /// valid audiences, or the reason why it is rejected.
     pub(crate) async fn authenticate_token(
         &self,
@@ -161,7 +161,7 @@ impl Authenticator {
     }
 }
 
-/// Adds the group `system:authenticated` to a token's owner, unless the owner is explicitly unauthenticated.
+/// Adds the group `system:authenticated` to a token's user, unless the user is explicitly unauthenticated.
 fn with_authenticated_group(mut owner: super::TokenOwner) -> super::TokenOwner {
     let groups = &mut owner.user.groups;
     if !groups.iter().any(|group| group == AUTHENTICATED || group == "system:unauthenticated") {

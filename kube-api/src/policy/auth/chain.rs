@@ -113,7 +113,7 @@ impl Authorizer for PrivilegedGroupAuthorizer {
         }
     }
 
-    /// Returns no rules, and leaves listing this group's permissions to the other authorizers.
+    /// Returns no rules, and leaves listing the permissions of `system:masters` to the other authorizers.
     async fn rules(&self, _user: &User, _namespace: &str) -> RuleList {
         RuleList::default()
     }

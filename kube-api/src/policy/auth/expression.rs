@@ -5,12 +5,12 @@ use kube_api_schema::field::FieldError;
 
 /// A compiled CEL expression with its source text.
 #[derive(Debug)]
-pub(super) struct Expression {
+pub(super) struct AuthConfigExpression {
     pub(super) text: String,
     pub(super) program: Program,
 }
 
-impl Expression {
+impl AuthConfigExpression {
     /// Compiles `text`, and reports errors at the field `path`.
     pub(super) fn new(environment: &Environment, path: &str, text: &str) -> Result<Self, FieldError> {
         let program = environment.compile(text);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kube_api_clock::Clock;
 use kube_api_pki::token::TokenError;
-use kube_api_storage::reload::{ReloadMetrics, WatchedFile};
+use kube_api_storage::reload::{ConfigReloadMetrics, WatchedConfigFile};
 use kube_api_storage::user::User;
 use parking_lot::RwLock;
 
@@ -22,10 +22,10 @@ use super::{
 /// providers are reloaded when it changes. As upstream, its anonymous settings must not change.
 #[derive(Debug, Clone)]
 pub struct AuthenticationFile {
-    watched: WatchedFile,
+    watched: WatchedConfigFile,
     disallowed_issuers: Vec<String>,
     users: Arc<ReloadableOidcUsers>,
-    /// The anonymous authentication settings, if the file has them.
+    /// The anonymous authentication settings, if the configuration file has any.
     pub anonymous: Option<Anonymous>,
 }
 
@@ -52,7 +52,7 @@ impl AuthenticationFile {
     /// # Errors
     /// Returns a human-readable message if the file is unreadable or invalid.
     pub fn open(path: impl Into<PathBuf>, own: &[String]) -> Result<Self, String> {
-        let watched = WatchedFile::open(path.into(), "authentication")?;
+        let watched = WatchedConfigFile::open(path.into(), "authentication")?;
         let parsed = AuthenticationConfiguration::from_yaml(watched.text(), own, Clock::system());
         let AuthenticationConfiguration { users, anonymous } =
             parsed.map_err(|error| watched.format_error(error))?;
@@ -64,7 +64,7 @@ impl AuthenticationFile {
         })
     }
 
-    pub(crate) fn reloads(&self) -> Arc<ReloadMetrics> {
+    pub(crate) fn reloads(&self) -> Arc<ConfigReloadMetrics> {
         self.watched.reloads()
     }
 
@@ -88,7 +88,7 @@ impl AuthenticationFile {
 /// The `--authorization-config` file, for [`Builder::authorization_file`](crate::Builder::authorization_file).
 #[derive(Debug)]
 pub struct AuthorizationFile {
-    watched: WatchedFile,
+    watched: WatchedConfigFile,
     /// The initial authorizers. A reload can enable a mode that watches cluster state
     /// ([`AuthorizationMode::Node`], [`AuthorizationMode::Rbac`]) only if it is listed here.
     pub authorizers: Vec<AuthorizationStep>,
@@ -100,13 +100,13 @@ impl AuthorizationFile {
     /// # Errors
     /// Returns a human-readable message if the file is unreadable or invalid.
     pub fn open(path: impl Into<PathBuf>) -> Result<Self, String> {
-        let watched = WatchedFile::open(path.into(), "authorization")?;
+        let watched = WatchedConfigFile::open(path.into(), "authorization")?;
         let parsed = AuthorizationConfiguration::from_yaml(watched.text());
         let authorizers = parsed.map_err(|error| watched.format_error(error))?.authorizers;
         Ok(Self { watched, authorizers })
     }
 
-    pub(crate) fn watched(self) -> WatchedFile {
+    pub(crate) fn watched(self) -> WatchedConfigFile {
         self.watched
     }
 }
@@ -123,9 +123,9 @@ pub(super) struct ReloadableAuthorizer {
 }
 
 impl ReloadableAuthorizer {
-    /// Starts with the chain `current`, and reloads it whenever the file changes.
+    /// Starts with the authorizer chain `current`, and reloads the chain whenever the configuration file changes.
     pub(super) fn start(
-        watched: WatchedFile,
+        watched: WatchedConfigFile,
         first: Vec<Arc<dyn Authorizer>>,
         started: StartedAuthorizers,
         current: UnionAuthorizer,

@@ -105,7 +105,8 @@ impl ImpersonationRequest {
             (_, Some(key)) => {
                 _ = self.extra.insert(unescape(key, false).unwrap_or_else(|| key.to_owned()), values);
             }
-            // Reject unknown headers, because ignoring one could grant more than the client asked for.
+            // Reject unknown `Impersonate-*` headers, because ignoring such a header could grant more than
+            // the client asked for.
             _ => return Err(Error::bad_request(format!("unknown impersonation header {header:?}"))),
         }
         Ok(())

@@ -27,7 +27,7 @@
 //! - A request with `Impersonate-…` headers (`kubectl --as`) runs as the identity they name if the caller may
 //!   `impersonate` every part of it. This holds for in-process requests too.
 //! - Authorizers form one chain ([`Builder::authorizers`](crate::Builder::authorizers)), in which webhooks
-//!   ([`WebhookAuthorizer`]) and custom authorizers can be mixed with those above.
+//!   ([`WebhookAuthorizer`]) and custom authorizers can be mixed with the built-in modes.
 //! - A change to a role or binding takes effect within milliseconds, without a restart.
 //! - With RBAC, users cannot grant permissions they do not hold, unless they may `escalate` or `bind`. This server
 //!   fills in aggregated ClusterRoles.

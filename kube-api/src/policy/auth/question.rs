@@ -112,8 +112,8 @@ impl From<Decision> for Verdict {
     }
 }
 
-/// Converts `Deny` to `NoOpinion`, because a `Decision` cannot express a denial. Code that combines
-/// authorizers must use verdicts.
+/// Converts `Deny` to `NoOpinion`, because a `Decision` cannot express an explicit denial. Code that combines
+/// authorizers must use `Verdict`.
 impl From<Verdict> for Decision {
     fn from(verdict: Verdict) -> Self {
         match verdict {

@@ -7,7 +7,7 @@ const UNRESTRICTED_USERS: [&str; 2] = ["system:kube-controller-manager", "system
 
 /// The object names that a rule matches, judged by the request URL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum NameScope {
+enum ResourceNameScope {
     /// Any object, and whole collections.
     Any,
     /// Any single object addressed by name.
@@ -17,7 +17,7 @@ enum NameScope {
 }
 
 /// A static rule: verbs, API group, `resource` or `resource/subresource`, and name scope.
-type StaticRule = (&'static [&'static str], &'static str, &'static str, NameScope);
+type StaticAuthzRule = (&'static [&'static str], &'static str, &'static str, ResourceNameScope);
 
 const READ: &[&str] = &["get", "list", "watch"];
 const LIST_WATCH: &[&str] = &["list", "watch"];
@@ -25,45 +25,46 @@ const CREATE: &[&str] = &["create"];
 const UPDATE: &[&str] = &["patch", "update"];
 
 /// The kubelet's permissions.
-const KUBELET_RULES: &[StaticRule] = &[
-    (CREATE, "", "nodes", NameScope::Any),
-    (READ, "", "nodes", NameScope::OwnNode),
-    (UPDATE, "", "nodes", NameScope::OwnNode),
-    (UPDATE, "", "nodes/status", NameScope::OwnNode),
-    (CREATE, "coordination.k8s.io", "leases", NameScope::Any),
-    (READ, "coordination.k8s.io", "leases", NameScope::OwnNode),
-    (UPDATE, "coordination.k8s.io", "leases", NameScope::OwnNode),
-    (READ, "", "pods", NameScope::Any),
+const KUBELET_RULES: &[StaticAuthzRule] = &[
+    (CREATE, "", "nodes", ResourceNameScope::Any),
+    (READ, "", "nodes", ResourceNameScope::OwnNode),
+    (UPDATE, "", "nodes", ResourceNameScope::OwnNode),
+    (UPDATE, "", "nodes/status", ResourceNameScope::OwnNode),
+    (CREATE, "coordination.k8s.io", "leases", ResourceNameScope::Any),
+    (READ, "coordination.k8s.io", "leases", ResourceNameScope::OwnNode),
+    (UPDATE, "coordination.k8s.io", "leases", ResourceNameScope::OwnNode),
+    (READ, "", "pods", ResourceNameScope::Any),
     // For mirror pods, and for deleting pods that have terminated.
-    (&["create", "delete"], "", "pods", NameScope::Any),
-    (UPDATE, "", "pods/status", NameScope::Named),
-    (&["create", "patch"], "", "events", NameScope::Any),
-    // Objects referenced by pods.
-    (READ, "", "configmaps", NameScope::Named),
-    (READ, "", "secrets", NameScope::Named),
-    (CREATE, "", "serviceaccounts/token", NameScope::Named),
-    (&["get"], "", "persistentvolumeclaims", NameScope::Named),
-    (&["get"], "", "persistentvolumes", NameScope::Named),
-    (LIST_WATCH, "", "services", NameScope::Any),
-    (READ, "node.k8s.io", "runtimeclasses", NameScope::Any),
-    (READ, "certificates.k8s.io", "clustertrustbundles", NameScope::Any),
-    // The upstream kubelet needs these to start, and to authenticate and authorize its own clients.
-    (&["patch"], "", "persistentvolumeclaims/status", NameScope::Named),
-    (&["get"], "storage.k8s.io", "volumeattachments", NameScope::Named),
-    (READ, "storage.k8s.io", "csidrivers", NameScope::Any),
-    (CREATE, "storage.k8s.io", "csinodes", NameScope::Any),
-    (&["get", "patch", "update"], "storage.k8s.io", "csinodes", NameScope::OwnNode),
-    (CREATE, "authentication.k8s.io", "tokenreviews", NameScope::Any),
-    (CREATE, "authorization.k8s.io", "subjectaccessreviews", NameScope::Any),
+    (&["create", "delete"], "", "pods", ResourceNameScope::Any),
+    (UPDATE, "", "pods/status", ResourceNameScope::Named),
+    (&["create", "patch"], "", "events", ResourceNameScope::Any),
+    // The objects that pods reference, which the kubelet reads by name.
+    (READ, "", "configmaps", ResourceNameScope::Named),
+    (READ, "", "secrets", ResourceNameScope::Named),
+    (CREATE, "", "serviceaccounts/token", ResourceNameScope::Named),
+    (&["get"], "", "persistentvolumeclaims", ResourceNameScope::Named),
+    (&["get"], "", "persistentvolumes", ResourceNameScope::Named),
+    (LIST_WATCH, "", "services", ResourceNameScope::Any),
+    (READ, "node.k8s.io", "runtimeclasses", ResourceNameScope::Any),
+    (READ, "certificates.k8s.io", "clustertrustbundles", ResourceNameScope::Any),
+    // The upstream kubelet needs the following permissions to start, and to authenticate and authorize its
+    // own clients.
+    (&["patch"], "", "persistentvolumeclaims/status", ResourceNameScope::Named),
+    (&["get"], "storage.k8s.io", "volumeattachments", ResourceNameScope::Named),
+    (READ, "storage.k8s.io", "csidrivers", ResourceNameScope::Any),
+    (CREATE, "storage.k8s.io", "csinodes", ResourceNameScope::Any),
+    (&["get", "patch", "update"], "storage.k8s.io", "csinodes", ResourceNameScope::OwnNode),
+    (CREATE, "authentication.k8s.io", "tokenreviews", ResourceNameScope::Any),
+    (CREATE, "authorization.k8s.io", "subjectaccessreviews", ResourceNameScope::Any),
 ];
 
 /// The permissions of kube-proxy. The upstream kube-proxy also reads its Node.
-const KUBE_PROXY_RULES: &[StaticRule] = &[
-    (LIST_WATCH, "", "services", NameScope::Any),
-    (LIST_WATCH, "discovery.k8s.io", "endpointslices", NameScope::Any),
-    (LIST_WATCH, "networking.k8s.io", "servicecidrs", NameScope::Any),
-    (READ, "", "nodes", NameScope::Named),
-    (&["create", "patch"], "events.k8s.io", "events", NameScope::Any),
+const KUBE_PROXY_RULES: &[StaticAuthzRule] = &[
+    (LIST_WATCH, "", "services", ResourceNameScope::Any),
+    (LIST_WATCH, "discovery.k8s.io", "endpointslices", ResourceNameScope::Any),
+    (LIST_WATCH, "networking.k8s.io", "servicecidrs", ResourceNameScope::Any),
+    (READ, "", "nodes", ResourceNameScope::Named),
+    (&["create", "patch"], "events.k8s.io", "events", ResourceNameScope::Any),
 ];
 
 /// The namespace of node leases.
@@ -81,16 +82,16 @@ pub(super) fn allow(user: &str, groups: &[String], info: &RequestInfo) -> bool {
     }
 }
 
-fn permits(rules: &[StaticRule], info: &RequestInfo, node: &str) -> bool {
-    let matches_rule = |(verbs, group, resource, scope): &StaticRule| {
+fn permits(rules: &[StaticAuthzRule], info: &RequestInfo, node: &str) -> bool {
+    let matches_rule = |(verbs, group, resource, scope): &StaticAuthzRule| {
         let (resource, subresource) = resource.split_once('/').unwrap_or((resource, ""));
         verbs.contains(&info.verb.as_str())
             && (*group, resource, subresource)
                 == (info.group.as_str(), info.resource.as_str(), info.subresource.as_str())
             && match scope {
-                NameScope::Any => true,
-                NameScope::Named => !info.name.is_empty(),
-                NameScope::OwnNode => info.name == node,
+                ResourceNameScope::Any => true,
+                ResourceNameScope::Named => !info.name.is_empty(),
+                ResourceNameScope::OwnNode => info.name == node,
             }
     };
     let is_foreign_lease = info.resource == "leases" && info.namespace != NODE_LEASE_NAMESPACE;
@@ -110,7 +111,7 @@ mod tests {
             let (path, query) = target.split_once('?').unwrap_or((target, ""));
             let method = Method::from_bytes(method.as_bytes()).unwrap();
             let mut info = RequestInfo::parse(&method, path, query).unwrap();
-            // The server takes the name from the field selector in the same way.
+            // Take the object name from a `metadata.name` field selector, as the server does.
             if let Some((_, name)) = query.split_once("metadata.name=") {
                 info.name = name.to_owned();
             }
@@ -194,7 +195,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn system_authorizer_rejects_partially_matching_identities() {
+    async fn system_authorizer_rejects_partially_matching_component_identities() {
         let pods = ("GET", "/api/v1/pods", false);
         for (name, groups) in [
             ("system:node:n", &[][..]),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kube_api_schema::error::Result;
-use kube_api_storage::reload::WatchedFile;
+use kube_api_storage::reload::WatchedConfigFile;
 
 use super::chain::{ConstantAuthorizer, PrivilegedGroupAuthorizer, UnionAuthorizer};
 use super::files::ReloadableAuthorizer;
@@ -11,7 +11,7 @@ use super::node::NodeAuthorizer;
 use super::rbac::{self, NoEscalation, RbacAuthorizer, RbacIndex};
 use super::step::has_mode;
 use super::{AuthorizationMode, AuthorizationStep, Authorizer, SystemAuthorizer};
-use crate::catalog::Reader;
+use crate::catalog::ApiStateReader;
 use crate::policy::admission;
 use crate::policy::admission::NodeRestriction;
 
@@ -20,10 +20,10 @@ use crate::policy::admission::NodeRestriction;
 /// With a configuration file, the chain follows the file's current contents.
 pub(crate) async fn start(
     admission: &mut admission::AdmissionChain,
-    reader: &Reader,
+    reader: &ApiStateReader,
     steps: &[AuthorizationStep],
     custom: Option<Arc<dyn Authorizer>>,
-    file: Option<WatchedFile>,
+    file: Option<WatchedConfigFile>,
 ) -> Result<Arc<dyn Authorizer>> {
     if steps.is_empty() {
         return Ok(custom.unwrap_or_else(|| Arc::new(SystemAuthorizer)));

@@ -3,12 +3,12 @@
 use serde_json::{Value, json};
 
 use super::{GROUP, LEVELS, SCHEMAS};
-use crate::catalog::view::KindName;
+use crate::catalog::view::StaticGroupResource;
 
 /// A default FlowSchema or PriorityLevelConfiguration.
 #[derive(Debug)]
 pub(super) struct BootstrapFlowObject {
-    pub(super) kind: KindName,
+    pub(super) kind: StaticGroupResource,
     pub(super) name: &'static str,
     /// Whether the object is mandatory, so that its spec cannot be changed.
     pub(super) is_mandatory: bool,
@@ -32,7 +32,7 @@ const SCHEDULER: &str = "user system:kube-scheduler";
 
 /// The requests that a default FlowSchema matches.
 #[derive(Clone, Copy)]
-enum MatchedRequests {
+enum DefaultFlowSchemaRules {
     Everything,
     Probes,
     LeaderElection,
@@ -40,38 +40,38 @@ enum MatchedRequests {
 }
 
 /// A default FlowSchema: name, priority level, precedence, distinguisher method, subjects and matched requests.
-type FlowSchemaRow =
-    (&'static str, &'static str, u32, &'static str, &'static [&'static str], MatchedRequests);
+type DefaultFlowSchemaDef =
+    (&'static str, &'static str, u32, &'static str, &'static [&'static str], DefaultFlowSchemaRules);
 
-const FLOW_SCHEMAS: [FlowSchemaRow; 11] = [
-    ("exempt", "exempt", 1, "", &["group system:masters"], MatchedRequests::Everything),
-    ("probes", "exempt", 2, "", ALL_USERS, MatchedRequests::Probes),
+const FLOW_SCHEMAS: [DefaultFlowSchemaDef; 11] = [
+    ("exempt", "exempt", 1, "", &["group system:masters"], DefaultFlowSchemaRules::Everything),
+    ("probes", "exempt", 2, "", ALL_USERS, DefaultFlowSchemaRules::Probes),
     (
         "system-leader-election",
         "leader-election",
         100,
         "ByUser",
         &[CONTROLLER_MANAGER, SCHEDULER, SYSTEM_ACCOUNTS],
-        MatchedRequests::LeaderElection,
+        DefaultFlowSchemaRules::LeaderElection,
     ),
-    ("system-node-high", "node-high", 400, "ByUser", &["group system:nodes"], MatchedRequests::Nodes),
-    ("system-nodes", "system", 500, "ByUser", &["group system:nodes"], MatchedRequests::Everything),
+    ("system-node-high", "node-high", 400, "ByUser", &["group system:nodes"], DefaultFlowSchemaRules::Nodes),
+    ("system-nodes", "system", 500, "ByUser", &["group system:nodes"], DefaultFlowSchemaRules::Everything),
     (
         "kube-controller-manager",
         "workload-high",
         800,
         "ByNamespace",
         &[CONTROLLER_MANAGER],
-        MatchedRequests::Everything,
+        DefaultFlowSchemaRules::Everything,
     ),
-    ("kube-scheduler", "workload-high", 800, "ByNamespace", &[SCHEDULER], MatchedRequests::Everything),
+    ("kube-scheduler", "workload-high", 800, "ByNamespace", &[SCHEDULER], DefaultFlowSchemaRules::Everything),
     (
         "kube-system-service-accounts",
         "workload-high",
         900,
         "ByNamespace",
         &[SYSTEM_ACCOUNTS],
-        MatchedRequests::Everything,
+        DefaultFlowSchemaRules::Everything,
     ),
     (
         "service-accounts",
@@ -79,10 +79,10 @@ const FLOW_SCHEMAS: [FlowSchemaRow; 11] = [
         9000,
         "ByUser",
         &["group system:serviceaccounts"],
-        MatchedRequests::Everything,
+        DefaultFlowSchemaRules::Everything,
     ),
-    ("global-default", "global-default", 9900, "ByUser", ALL_USERS, MatchedRequests::Everything),
-    ("catch-all", "catch-all", 10_000, "ByUser", ALL_USERS, MatchedRequests::Everything),
+    ("global-default", "global-default", 9900, "ByUser", ALL_USERS, DefaultFlowSchemaRules::Everything),
+    ("catch-all", "catch-all", 10_000, "ByUser", ALL_USERS, DefaultFlowSchemaRules::Everything),
 ];
 
 /// Returns all default priority levels and FlowSchemas.
@@ -108,7 +108,9 @@ fn level(name: &'static str, spec: &Value) -> BootstrapFlowObject {
     object(LEVELS, "PriorityLevelConfiguration", name, spec)
 }
 
-fn schema((name, level, precedence, distinguisher, subjects, matched): FlowSchemaRow) -> BootstrapFlowObject {
+fn schema(
+    (name, level, precedence, distinguisher, subjects, matched): DefaultFlowSchemaDef,
+) -> BootstrapFlowObject {
     let mut rule = rules(matched);
     rule["subjects"] = subjects.iter().map(|subject| self::subject(subject)).collect();
     let mut spec = json!({
@@ -120,7 +122,12 @@ fn schema((name, level, precedence, distinguisher, subjects, matched): FlowSchem
     object(SCHEMAS, "FlowSchema", name, &spec)
 }
 
-fn object(kind: KindName, kind_name: &str, name: &'static str, spec: &Value) -> BootstrapFlowObject {
+fn object(
+    kind: StaticGroupResource,
+    kind_name: &str,
+    name: &'static str,
+    spec: &Value,
+) -> BootstrapFlowObject {
     let object = json!({
         "apiVersion": format!("{GROUP}/v1"), "kind": kind_name, "spec": spec,
         "metadata": {"name": name, "annotations": {"apf.kubernetes.io/autoupdate-spec": "true"}},
@@ -139,18 +146,20 @@ fn subject(text: &str) -> Value {
     }
 }
 
-fn rules(matched: MatchedRequests) -> Value {
+fn rules(matched: DefaultFlowSchemaRules) -> Value {
     let leases = |verbs: &[&str]| json!({"verbs": verbs, "apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "namespaces": ["*"]});
     match matched {
-        MatchedRequests::Everything => json!({
+        DefaultFlowSchemaRules::Everything => json!({
             "resourceRules": [{"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"], "clusterScope": true, "namespaces": ["*"]}],
             "nonResourceRules": [{"verbs": ["*"], "nonResourceURLs": ["*"]}],
         }),
-        MatchedRequests::Probes => {
+        DefaultFlowSchemaRules::Probes => {
             json!({"nonResourceRules": [{"verbs": ["get"], "nonResourceURLs": ["/healthz", "/readyz", "/livez"]}]})
         }
-        MatchedRequests::LeaderElection => json!({"resourceRules": [leases(&["get", "create", "update"])]}),
-        MatchedRequests::Nodes => json!({"resourceRules": [
+        DefaultFlowSchemaRules::LeaderElection => {
+            json!({"resourceRules": [leases(&["get", "create", "update"])]})
+        }
+        DefaultFlowSchemaRules::Nodes => json!({"resourceRules": [
             {"verbs": ["*"], "apiGroups": [""], "resources": ["nodes", "nodes/status"], "clusterScope": true, "namespaces": ["*"]},
             leases(&["*"]),
         ]}),

@@ -6,25 +6,25 @@ use tokio::time::Instant;
 
 /// Integrates seat demand over time.
 #[derive(Debug, Clone)]
-pub(super) struct DemandIntegrator {
+pub(super) struct SeatDemandIntegrator {
     updated_at: Instant,
     value: f64,
     seconds: f64,
-    /// The time integrals of the value and of its square.
+    /// The time integrals of the seat demand and of its square.
     sums: (f64, f64),
     max: f64,
 }
 
 /// Time-weighted statistics of seat demand over one period.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub(super) struct DemandStats {
+pub(super) struct SeatDemandStats {
     pub(super) average: f64,
     /// The standard deviation.
     pub(super) deviation: f64,
     pub(super) max: f64,
 }
 
-impl DemandIntegrator {
+impl SeatDemandIntegrator {
     pub(super) fn new(now: Instant) -> Self {
         Self { updated_at: now, value: 0.0, seconds: 0.0, sums: (0.0, 0.0), max: 0.0 }
     }
@@ -45,13 +45,17 @@ impl DemandIntegrator {
     }
 
     /// Returns the statistics since the previous call and starts a new period.
-    pub(super) fn take(&mut self, now: Instant) -> DemandStats {
+    pub(super) fn take(&mut self, now: Instant) -> SeatDemandStats {
         self.advance(now);
         let stats = if self.seconds > 0.0 {
             let (average, square) = (self.sums.0 / self.seconds, self.sums.1 / self.seconds);
-            DemandStats { average, deviation: (square - average * average).max(0.0).sqrt(), max: self.max }
+            SeatDemandStats {
+                average,
+                deviation: (square - average * average).max(0.0).sqrt(),
+                max: self.max,
+            }
         } else {
-            DemandStats { max: self.max, ..DemandStats::default() }
+            SeatDemandStats { max: self.max, ..SeatDemandStats::default() }
         };
         (self.seconds, self.sums, self.max) = (0.0, (0.0, 0.0), self.value);
         stats

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kube_api_schema::error::{Error, Result};
-use kube_api_storage::cache::CacheStats;
+use kube_api_storage::cache::WatchCacheStats;
 use kube_api_storage::config::Config;
-use kube_api_storage::request::{Query, RequestInfo, Verb};
+use kube_api_storage::request::{QueryParams, RequestInfo, Verb};
 use kube_api_storage::user::User;
 
 use super::level::PriorityLevels;
@@ -15,8 +15,8 @@ use super::plan::{CompiledFlowConfig, CompiledFlowSchema};
 use super::reconcile::PendingFlowWrite;
 use super::seat::SeatGuard;
 use super::{GROUP, KINDS};
-use crate::catalog::Reader;
-use crate::catalog::view::{View, ViewObjects};
+use crate::catalog::ApiStateReader;
+use crate::catalog::view::{MaterializedView, WatchedObjects};
 
 /// An effectively unlimited seat count, small enough that sums do not overflow.
 const UNLIMITED_SEATS: u32 = u32::MAX / 1024;
@@ -24,22 +24,22 @@ const UNLIMITED_SEATS: u32 = u32::MAX / 1024;
 const REBALANCE_INTERVAL: Duration = Duration::from_secs(10);
 /// The maximum time that a request waits in a queue.
 const MAX_QUEUE_WAIT: Duration = Duration::from_secs(60);
-/// The memory that a list holds at once, and the memory per seat, in bytes. Larger lists are encoded while
-/// the client reads them.
+/// The memory that a list request holds at once, and the memory that one seat stands for, in bytes. Larger
+/// lists are encoded while the client reads them.
 const MAX_LIST_BYTES: usize = 1_000_000;
 const BYTES_PER_SEAT: usize = 100_000;
 
 /// The API Priority and Fairness controller of a server.
 #[derive(Debug)]
 pub(crate) struct FlowController {
-    pub(crate) view: View<CompiledFlowConfig>,
+    pub(crate) view: MaterializedView<CompiledFlowConfig>,
     queue_timeout: Duration,
 }
 
 impl FlowController {
     /// Creates the default FlowSchemas and priority levels, and starts watching both resources.
     pub(crate) async fn start<W: Future<Output = ()>>(
-        reader: &Reader,
+        reader: &ApiStateReader,
         write: impl FnOnce(Vec<PendingFlowWrite>) -> W,
     ) -> Result<Self> {
         let Config { max_requests_inflight, max_mutating_requests_inflight, request_timeout, .. } =
@@ -53,16 +53,17 @@ impl FlowController {
         let levels = Arc::new(PriorityLevels::new(total));
         let serves = KINDS.iter().all(|(_, plural)| reader.kind(GROUP, "v1", plural).is_ok());
         let shared = Arc::clone(&levels);
-        let compile = move |objects: &ViewObjects| {
+        let compile = move |objects: &WatchedObjects| {
             let plan = CompiledFlowConfig::new(objects, &shared);
-            // If the server does not serve these resources, the defaults apply without being stored.
+            // If the server does not serve the flow control resources, the default FlowSchemas and priority
+            // levels apply without being stored.
             if serves { plan } else { CompiledFlowConfig { pending_writes: Vec::new(), ..plan } }
         };
         let mut view = reader.synced_view(KINDS, compile.clone()).await?;
         let pending = view.get().pending_writes.clone();
         if !pending.is_empty() {
             write(pending).await;
-            // Refresh the view, so that the first request sees the new objects.
+            // Reload the APF configuration, so that the first request sees the objects that were just written.
             view = reader.synced_view(KINDS, compile).await?;
         }
         let stop = reader.stop.clone();
@@ -87,7 +88,7 @@ impl FlowController {
     pub(crate) async fn acquire(
         &self,
         schema: &Arc<CompiledFlowSchema>,
-        reader: &Reader,
+        reader: &ApiStateReader,
         (user, info): (&User, &RequestInfo),
         query: &str,
     ) -> Result<SeatGuard> {
@@ -105,10 +106,10 @@ impl FlowController {
 }
 
 /// Estimates the seats that a request occupies: one, or more for a large list.
-fn estimate_seats(reader: &Reader, info: &RequestInfo, query: &str) -> u32 {
+fn estimate_seats(reader: &ApiStateReader, info: &RequestInfo, query: &str) -> u32 {
     let is_list = match info.verb {
         Verb::List => true,
-        Verb::Watch => Query::parse(query).flag("sendInitialEvents"),
+        Verb::Watch => QueryParams::parse(query).flag("sendInitialEvents"),
         _ => false,
     };
     if !is_list || !info.is_resource || !info.name.is_empty() {
@@ -116,9 +117,11 @@ fn estimate_seats(reader: &Reader, info: &RequestInfo, query: &str) -> u32 {
     }
     let kind = reader.kind(&info.group, &info.version, &info.resource);
     let Ok(cache) = kind.and_then(|kind| reader.cache(&kind)) else { return 1 };
-    let CacheStats { objects, bytes, .. } = cache.stats();
-    let limit =
-        Query::parse(query).get("limit").and_then(|limit| limit.parse().ok()).filter(|limit| *limit > 0);
+    let WatchCacheStats { objects, bytes, .. } = cache.stats();
+    let limit = QueryParams::parse(query)
+        .get("limit")
+        .and_then(|limit| limit.parse().ok())
+        .filter(|limit| *limit > 0);
     let returned = limit.unwrap_or(objects).min(objects);
     let bytes = (bytes / objects.max(1)).saturating_mul(returned).min(MAX_LIST_BYTES);
     u32::try_from(bytes.div_ceil(BYTES_PER_SEAT)).unwrap_or(1)

@@ -12,11 +12,11 @@ use serde_json::Value;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::borrow::{self, SeatClaim, nominal_seats, percent_of, smooth};
-use super::demand::DemandStats;
+use super::borrow::{self, PriorityLevelSeatDemand, nominal_seats, percent_of, smooth};
+use super::demand::SeatDemandStats;
 use super::metrics::FlowSchemaMetrics;
 use super::plan::{CompiledFlowSchema, uid_header};
-use super::queues::{ExecutionTicket, QueueDecision, QueueSet, QueueSetLimits};
+use super::queues::{ExecutingRequest, QueueDecision, QueueSet, QueueSetLimits};
 use super::retry::RetryAfterTracker;
 use super::seat::{QueueGuard, SeatGuard};
 
@@ -73,7 +73,8 @@ impl PriorityLevels {
         Self { total, levels: Mutex::default() }
     }
 
-    /// Applies the configured specs. A deleted level keeps its seats until its queues have drained.
+    /// Applies the PriorityLevelConfiguration specs. A deleted priority level keeps its seats until its
+    /// queues have drained.
     pub(super) fn apply_specs(
         &self,
         specs: Vec<PriorityLevelSpec>,
@@ -102,7 +103,7 @@ impl PriorityLevels {
         let used: f64 = exempt.iter().map(|(_, claim)| claim.demand.max.max(claim.lower.into())).sum();
         #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a number of places")]
         let left = seats.saturating_sub(used as u32);
-        let claims: Vec<SeatClaim> = limited.iter().map(|(_, claim)| *claim).collect();
+        let claims: Vec<PriorityLevelSeatDemand> = limited.iter().map(|(_, claim)| *claim).collect();
         for ((level, claim), seats) in limited.into_iter().zip(borrow::allocate_seats(left, &claims)) {
             level.set_seats(seats.max(claim.nominal.min(1)), now);
         }
@@ -118,7 +119,7 @@ pub(super) struct SeatAllocation {
     pub(super) upper: u32,
     pub(super) current: u32,
     pub(super) smoothed: f64,
-    pub(super) demand: DemandStats,
+    pub(super) demand: SeatDemandStats,
     /// The maximum number of seats for one request.
     pub(super) max_request_seats: u32,
 }
@@ -184,13 +185,13 @@ impl PriorityLevel {
         *self.allocation.lock()
     }
 
-    fn claim(&self, now: Instant) -> SeatClaim {
+    fn claim(&self, now: Instant) -> PriorityLevelSeatDemand {
         let demand = self.queues.lock().demand.take(now);
         let mut allocation = self.allocation.lock();
         allocation.smoothed = smooth(allocation.smoothed, demand);
         allocation.demand = demand;
         let SeatAllocation { nominal, lower, upper, smoothed, .. } = *allocation;
-        SeatClaim { nominal, lower, upper, demand, smoothed }
+        PriorityLevelSeatDemand { nominal, lower, upper, demand, smoothed }
     }
 
     fn set_seats(&self, seats: u32, now: Instant) {
@@ -252,7 +253,8 @@ impl PriorityLevel {
 
     /// Removes a request that stopped waiting from its queue.
     pub(super) fn cancel(&self, (queue, id): (usize, u64)) {
-        // Drop the waker after releasing the lock, because it holds a FlowSchema.
+        // Drop the cancelled request after releasing the queue lock, because the request holds a reference to
+        // its FlowSchema.
         let left = self.queues.lock().cancel(queue, id, Instant::now());
         if left.is_some() {
             self.dispatch();
@@ -260,7 +262,7 @@ impl PriorityLevel {
     }
 
     /// Releases the seats of a finished request.
-    pub(super) fn finish(&self, ticket: ExecutionTicket) {
+    pub(super) fn finish(&self, ticket: ExecutingRequest) {
         self.queues.lock().finish(ticket, Instant::now());
         self.dispatch();
     }

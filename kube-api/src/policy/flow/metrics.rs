@@ -15,7 +15,7 @@ use prometheus_client::metrics::histogram::Histogram;
 
 use super::level::SeatAllocation;
 use super::plan::{CompiledFlowConfig, CompiledFlowSchema};
-use crate::catalog::view::View;
+use crate::catalog::view::MaterializedView;
 
 const REJECT_REASONS: [&str; 3] = ["concurrency-limit", "queue-full", "time-out"];
 const DURATION_BUCKETS: [f64; 13] = [0.0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 15.0, 30.0];
@@ -81,7 +81,7 @@ fn sum(pair: &[AtomicI64; 2]) -> i64 {
 
 /// The Prometheus collector for the APF metrics.
 #[derive(Debug)]
-pub(super) struct FlowMetricsCollector(pub(super) View<CompiledFlowConfig>);
+pub(super) struct FlowMetricsCollector(pub(super) MaterializedView<CompiledFlowConfig>);
 
 /// A gauge definition: name, help text and value getter.
 type GaugeDef<T, N> = (&'static str, &'static str, fn(&T) -> N);

@@ -30,9 +30,9 @@ pub(crate) use driver::FlowController;
 pub(crate) use plan::{CompiledFlowConfig, CompiledFlowSchema};
 pub(crate) use seat::SeatGuard;
 
-use crate::catalog::view::KindName;
+use crate::catalog::view::StaticGroupResource;
 
 const GROUP: &str = "flowcontrol.apiserver.k8s.io";
-const SCHEMAS: KindName = (GROUP, "flowschemas");
-const LEVELS: KindName = (GROUP, "prioritylevelconfigurations");
-const KINDS: &[KindName] = &[SCHEMAS, LEVELS];
+const SCHEMAS: StaticGroupResource = (GROUP, "flowschemas");
+const LEVELS: StaticGroupResource = (GROUP, "prioritylevelconfigurations");
+const KINDS: &[StaticGroupResource] = &[SCHEMAS, LEVELS];

@@ -16,7 +16,7 @@ use super::metrics::FlowSchemaMetrics;
 use super::reconcile::{PendingFlowWrite, pending_writes};
 use super::rule::PolicyRulesWithSubjects;
 use super::{GROUP, LEVELS, SCHEMAS};
-use crate::catalog::view::ViewObjects;
+use crate::catalog::view::WatchedObjects;
 
 /// The FlowSchemas in matching order, and the pending writes to the stored objects.
 #[derive(Debug)]
@@ -48,17 +48,17 @@ enum FlowDistinguisher {
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct SchemaSpec {
+struct FlowSchemaSpec {
     #[serde(default)]
     matching_precedence: i64,
     rules: Option<Vec<PolicyRulesWithSubjects>>,
 }
 
 impl CompiledFlowConfig {
-    /// Compiles all objects, and adds the mandatory ones if they are not stored.
-    pub(super) fn new(objects: &ViewObjects, levels: &PriorityLevels) -> Self {
+    /// Compiles all FlowSchemas and priority levels, and adds the mandatory ones if they are not stored.
+    pub(super) fn new(objects: &WatchedObjects, levels: &PriorityLevels) -> Self {
         let defaults = defaults();
-        let missing = |kind: crate::catalog::view::KindName| {
+        let missing = |kind: crate::catalog::view::StaticGroupResource| {
             let stored =
                 move |name: &str| objects.list(kind.0, kind.1).any(|object| meta(object, "name") == name);
             let needed = defaults.iter().filter(move |default| default.is_mandatory && default.kind == kind);
@@ -99,7 +99,7 @@ impl CompiledFlowSchema {
         let Some((level, level_uid)) = levels.iter().find(|(level, _)| level.name == level_name) else {
             return Ok(None);
         };
-        let spec = SchemaSpec::deserialize(&object["spec"])?;
+        let spec = FlowSchemaSpec::deserialize(&object["spec"])?;
         let name = meta(object, "name").to_owned();
         let distinguisher = match text(object, "/spec/distinguisherMethod/type") {
             "ByUser" => FlowDistinguisher::User,

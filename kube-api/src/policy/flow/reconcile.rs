@@ -1,19 +1,19 @@
 //! Computes the writes that reconcile stored FlowSchemas and priority levels.
 
 use kube_api_schema::object::{field_mut, map_mut, meta, meta_mut, text};
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Value, json};
 
 use super::defaults::{BootstrapFlowObject, defaults};
 use super::{GROUP, LEVELS, SCHEMAS};
-use crate::catalog::view::{KindName, ViewObjects};
+use crate::catalog::view::{StaticGroupResource, WatchedObjects};
 
 const AUTO_UPDATE: &str = "apf.kubernetes.io/autoupdate-spec";
 
 /// A pending write to a FlowSchema or PriorityLevelConfiguration.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct PendingFlowWrite {
-    pub(crate) kind: KindName,
+    pub(crate) kind: StaticGroupResource,
     pub(crate) name: String,
     pub(crate) change: FlowObjectChange,
 }
@@ -28,9 +28,10 @@ pub(crate) enum FlowObjectChange {
     Condition(Value),
 }
 
-pub(crate) fn pending_writes(objects: &ViewObjects) -> Vec<PendingFlowWrite> {
-    let find =
-        |kind: KindName, name: &str| objects.list(kind.0, kind.1).find(|object| meta(object, "name") == name);
+pub(crate) fn pending_writes(objects: &WatchedObjects) -> Vec<PendingFlowWrite> {
+    let find = |kind: StaticGroupResource, name: &str| {
+        objects.list(kind.0, kind.1).find(|object| meta(object, "name") == name)
+    };
     let default_writes = defaults().into_iter().filter_map(|desired| {
         let change = match find(desired.kind, desired.name) {
             None => FlowObjectChange::Create(desired.object),
@@ -47,8 +48,8 @@ pub(crate) fn pending_writes(objects: &ViewObjects) -> Vec<PendingFlowWrite> {
     default_writes.chain(conditions).collect()
 }
 
-/// Returns the updated object if a stored default is out of date. Users opt out of updates with the
-/// `autoupdate-spec` annotation or, if it is absent, by editing the object.
+/// Returns the updated object if a stored default FlowSchema or priority level is out of date. Users opt out
+/// of updates with the `autoupdate-spec` annotation or, if it is absent, by editing the object.
 fn updated_default(stored: &Value, desired: &BootstrapFlowObject) -> Option<Value> {
     let annotation = stored.at("/metadata/annotations").and_then(|annotations| annotations.get(AUTO_UPDATE));
     let annotation =

@@ -10,7 +10,7 @@ const MAX_RETRY_AFTER_SECS: u64 = 32;
 #[derive(Debug)]
 pub(super) struct RetryAfterTracker {
     after: u64,
-    /// The time of the last increase.
+    /// The time at which the `Retry-After` value last increased.
     raised_at: Option<u64>,
     /// Rejection counts per second, oldest first.
     rejections: VecDeque<(u64, u64)>,

@@ -14,7 +14,7 @@ fn list<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Resu
 #[serde(rename_all = "camelCase")]
 pub(super) struct PolicyRulesWithSubjects {
     #[serde(default, deserialize_with = "list")]
-    subjects: Vec<Subject>,
+    subjects: Vec<FlowSchemaSubject>,
     #[serde(default, deserialize_with = "list")]
     resource_rules: Vec<ResourcePolicyRule>,
     #[serde(default, deserialize_with = "list")]
@@ -23,15 +23,15 @@ pub(super) struct PolicyRulesWithSubjects {
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Subject {
+struct FlowSchemaSubject {
     kind: String,
-    user: Option<SubjectName>,
-    group: Option<SubjectName>,
-    service_account: Option<SubjectName>,
+    user: Option<FlowSchemaSubjectName>,
+    group: Option<FlowSchemaSubjectName>,
+    service_account: Option<FlowSchemaSubjectName>,
 }
 
 #[derive(Debug, Deserialize)]
-struct SubjectName {
+struct FlowSchemaSubjectName {
     name: String,
     #[serde(default)]
     namespace: String,
@@ -74,7 +74,7 @@ impl PolicyRulesWithSubjects {
     }
 }
 
-impl Subject {
+impl FlowSchemaSubject {
     fn matches(&self, user: &User) -> bool {
         match (self.kind.as_str(), &self.user, &self.group, &self.service_account) {
             ("User", Some(named), ..) => named.name == "*" || named.name == user.name,

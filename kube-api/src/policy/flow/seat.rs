@@ -5,19 +5,19 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::plan::CompiledFlowSchema;
-use super::queues::ExecutionTicket;
+use super::queues::ExecutingRequest;
 
 /// Holds the seats of an executing request and releases them on drop.
 #[derive(Debug)]
 pub(crate) struct SeatGuard {
     schema: Arc<CompiledFlowSchema>,
-    ticket: ExecutionTicket,
+    ticket: ExecutingRequest,
     is_mutating: bool,
     started_at: Instant,
 }
 
 impl SeatGuard {
-    pub(super) fn new(schema: Arc<CompiledFlowSchema>, ticket: ExecutionTicket, is_mutating: bool) -> Self {
+    pub(super) fn new(schema: Arc<CompiledFlowSchema>, ticket: ExecutingRequest, is_mutating: bool) -> Self {
         schema.metrics.record_dispatch(is_mutating, ticket.seats);
         Self { schema, ticket, is_mutating, started_at: Instant::now() }
     }

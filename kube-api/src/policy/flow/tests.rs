@@ -8,20 +8,20 @@ use kube_api_storage::user::User;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use super::borrow::{SeatClaim, allocate_seats};
+use super::borrow::{PriorityLevelSeatDemand, allocate_seats};
 use super::defaults::defaults;
-use super::demand::DemandStats;
+use super::demand::SeatDemandStats;
 use super::level::PriorityLevels;
 use super::plan::CompiledFlowConfig;
-use super::queues::{ExecutionTicket, QueueDecision, QueueSet, QueueSetLimits};
+use super::queues::{ExecutingRequest, QueueDecision, QueueSet, QueueSetLimits};
 use super::reconcile::{FlowObjectChange, pending_writes, with_dangling_condition};
 use super::retry::RetryAfterTracker;
 use super::*;
-use crate::catalog::view::ViewObjects;
+use crate::catalog::view::WatchedObjects;
 
 /// Returns the default APF objects plus `more`.
-fn objects(more: &[(KindName, Value)]) -> ViewObjects {
-    let mut objects = ViewObjects::new(KINDS);
+fn objects(more: &[(StaticGroupResource, Value)]) -> WatchedObjects {
+    let mut objects = WatchedObjects::new(KINDS);
     let defaults = defaults().into_iter().map(|default| (default.kind, default.object));
     defaults.chain(more.iter().cloned()).for_each(|(kind, object)| objects.add(kind, object));
     objects
@@ -77,7 +77,7 @@ async fn apf_classifies_request_by_first_matching_flow_schema() {
 
 #[tokio::test]
 async fn apf_adds_mandatory_objects_when_missing() {
-    let plan = CompiledFlowConfig::new(&ViewObjects::new(KINDS), &PriorityLevels::new(600));
+    let plan = CompiledFlowConfig::new(&WatchedObjects::new(KINDS), &PriorityLevels::new(600));
     let names: Vec<&str> = plan.schemas.iter().map(|schema| schema.name.as_str()).collect();
     assert_eq!(names, ["exempt", "catch-all"]);
     assert_eq!(
@@ -88,8 +88,8 @@ async fn apf_adds_mandatory_objects_when_missing() {
 
 #[test]
 fn apf_reconciles_default_objects_unless_opted_out() {
-    let changed = |name: &str, kind: KindName, change: &dyn Fn(&mut Value)| {
-        let mut all = ViewObjects::new(KINDS);
+    let changed = |name: &str, kind: StaticGroupResource, change: &dyn Fn(&mut Value)| {
+        let mut all = WatchedObjects::new(KINDS);
         for default in defaults() {
             let mut object = default.object;
             if default.kind == SCHEMAS {
@@ -139,7 +139,7 @@ fn queues(seats: u32, length: usize) -> QueueSet<&'static str> {
     )
 }
 
-fn expect_ticket(verdict: QueueDecision) -> ExecutionTicket {
+fn expect_ticket(verdict: QueueDecision) -> ExecutingRequest {
     let QueueDecision::Serve(ticket) = verdict else { panic!("{verdict:?}") };
     ticket
 }
@@ -187,12 +187,12 @@ async fn fair_queuing_enforces_queue_length_and_concurrency_limits() {
 
 #[test]
 fn apf_lends_idle_seats_to_busy_priority_levels() {
-    let claim = |nominal: u32, lower: u32, upper: u32, demand: f64| SeatClaim {
+    let claim = |nominal: u32, lower: u32, upper: u32, demand: f64| PriorityLevelSeatDemand {
         nominal,
         lower,
         upper,
         smoothed: demand,
-        demand: DemandStats { average: demand, deviation: 0.0, max: demand },
+        demand: SeatDemandStats { average: demand, deviation: 0.0, max: demand },
     };
     // A busy level borrows the idle level's lendable seats, up to its borrowing limit.
     assert_eq!(allocate_seats(100, &[claim(50, 10, 150, 0.0), claim(50, 50, 150, 200.0)]), [10, 90]);

@@ -8,12 +8,12 @@ use serde_json::Value;
 
 /// A ClusterIP or a NodePort.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Allocation {
+pub(super) enum ServiceIpOrPort {
     Address(IpAddr),
     Port(i64),
 }
 
-impl Allocation {
+impl ServiceIpOrPort {
     /// Returns all ClusterIPs and NodePorts of a Service.
     pub(super) fn all_in_service(service: &Value) -> BTreeSet<Self> {
         let addresses = list(service, "/spec/clusterIPs").iter();
@@ -25,7 +25,7 @@ impl Allocation {
             .collect()
     }
 
-    /// Parses the value of a Service field.
+    /// Parses a ClusterIP or NodePort from the value of a Service field.
     pub(super) fn from_field(field: &Value) -> Option<Self> {
         match field {
             Value::String(address) => address.parse().ok().map(Self::Address),
@@ -33,7 +33,7 @@ impl Allocation {
         }
     }
 
-    /// Parses the name of an allocation record.
+    /// Parses the ClusterIP or NodePort in the name of its stored allocation record.
     pub(super) fn from_record_name(name: &str) -> Option<Self> {
         name.parse().map(Self::Address).or_else(|_| name.parse().map(Self::Port)).ok()
     }

@@ -1,28 +1,28 @@
 //! NodePort allocation in the bitmap that is shared with upstream kube-apiservers on the same store.
 
 use kube_api_schema::error::Result;
-use kube_api_storage::stock::NodePorts;
+use kube_api_storage::stock::NodePortBitmap;
 
-use super::allocation::Allocation;
+use super::allocation::ServiceIpOrPort;
 use super::records::OwningService;
 use crate::registry::Registry;
 
 impl Registry {
     /// Returns the port if the allocation is a NodePort and the bitmap is in use.
-    pub(super) fn bitmap_port(&self, allocation: Allocation) -> Option<i64> {
+    pub(super) fn bitmap_port(&self, allocation: ServiceIpOrPort) -> Option<i64> {
         match allocation {
-            Allocation::Port(port) if self.pool.has_bitmap => Some(port),
+            ServiceIpOrPort::Port(port) if self.pool.has_bitmap => Some(port),
             _ => None,
         }
     }
 
-    pub(super) async fn read_node_port_bitmap(&self) -> Result<NodePorts> {
-        NodePorts::read(&*self.store, &self.pool.ports).await
+    pub(super) async fn read_node_port_bitmap(&self) -> Result<NodePortBitmap> {
+        NodePortBitmap::read(&*self.store, &self.pool.ports).await
     }
 
     /// Marks a NodePort as allocated. Returns `false` if it already was.
     pub(super) async fn allocate_bitmap_port(&self, port: i64) -> Result<bool> {
-        NodePorts::set(&*self.store, &self.pool.ports, port, true).await
+        NodePortBitmap::set(&*self.store, &self.pool.ports, port, true).await
     }
 
     /// Releases a NodePort unless the stored Service still uses it.
@@ -32,10 +32,10 @@ impl Registry {
         [namespace, name]: OwningService<'_>,
     ) -> Result<()> {
         let service = self.lookup("", "services", namespace, name).await?;
-        if service
-            .is_none_or(|service| !Allocation::all_in_service(&service).contains(&Allocation::Port(port)))
-        {
-            NodePorts::set(&*self.store, &self.pool.ports, port, false).await?;
+        if service.is_none_or(|service| {
+            !ServiceIpOrPort::all_in_service(&service).contains(&ServiceIpOrPort::Port(port))
+        }) {
+            NodePortBitmap::set(&*self.store, &self.pool.ports, port, false).await?;
         }
         Ok(())
     }

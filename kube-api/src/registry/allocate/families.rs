@@ -105,8 +105,8 @@ fn resolve_families(
     families.into_iter().map(str::to_owned).collect()
 }
 
-/// Keeps the IP family fields that an older version stored if the update leaves them unchanged, even if the
-/// cluster does not support them. Returns whether they are unchanged.
+/// Keeps a Service's stored IP family fields if the update leaves them unchanged, even if an older server
+/// version stored families that the cluster does not support. Returns whether they are unchanged.
 fn keep_stored_families(spec: &mut Map<String, Value>, old: &Value) -> bool {
     const FIELDS: [&str; 3] = ["ipFamilyPolicy", "ipFamilies", "clusterIPs"];
     let is_unchanged =

@@ -14,4 +14,4 @@ mod records;
 mod slot;
 mod transaction;
 
-pub(crate) use pool::AllocationPool;
+pub(crate) use pool::ServiceIpPortRanges;

@@ -2,19 +2,19 @@
 
 use ipnet::IpNet;
 use kube_api_schema::object::is_deleting;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
-use crate::catalog::view::{KindName, ViewObjects};
+use crate::catalog::view::{StaticGroupResource, WatchedObjects};
 
-const SERVICE_CIDRS: KindName = ("networking.k8s.io", "servicecidrs");
+const SERVICE_CIDRS: StaticGroupResource = ("networking.k8s.io", "servicecidrs");
 
 /// The resources that define service CIDRs in addition to the configured ones.
-pub(super) const RANGE_KINDS: &[KindName] = &[SERVICE_CIDRS];
+pub(super) const RANGE_KINDS: &[StaticGroupResource] = &[SERVICE_CIDRS];
 
 /// Returns the CIDRs of ready `ServiceCIDR`s. An object without a `Ready` condition counts as ready, so that
 /// it works without a controller.
-pub(super) fn usable_ranges(objects: &ViewObjects) -> Vec<IpNet> {
+pub(super) fn usable_ranges(objects: &WatchedObjects) -> Vec<IpNet> {
     let ready = objects.list(SERVICE_CIDRS.0, SERVICE_CIDRS.1).filter(|range| is_ready(range));
     let texts = ready.filter_map(|range| range.at("/spec/cidrs")?.as_array()).flatten();
     texts.filter_map(|text| text.as_str()?.parse().ok()).collect()
@@ -34,7 +34,7 @@ mod tests {
 
     #[test]
     fn only_ready_service_cidrs_are_usable() {
-        let mut objects = ViewObjects::new(RANGE_KINDS);
+        let mut objects = WatchedObjects::new(RANGE_KINDS);
         let range = |cidr: &str, status: Value, metadata: Value| json!({"metadata": metadata, "spec": {"cidrs": [cidr]}, "status": {"conditions": [{"type": "Ready", "status": status}]}});
         objects.add(SERVICE_CIDRS, range("10.1.0.0/24", "True".into(), json!({})));
         objects.add(SERVICE_CIDRS, range("10.2.0.0/24", "False".into(), json!({})));

@@ -12,30 +12,31 @@ use kube_api_schema::object::{meta, text};
 use kube_store::{KeyValue, PutRequest, RangeContent, RangeRequest, Revision, StoreExt, Swap};
 use serde_json::{Value, json};
 
-use super::allocation::{Allocation, family};
+use super::allocation::{ServiceIpOrPort, family};
 use super::ranges::{RANGE_KINDS, usable_ranges};
 use crate::registry::Registry;
 
 const IP_RECORD_PREFIX: &str = "/registry/networking.k8s.io/ipaddresses/";
-/// This prefix cannot collide with an API group, because CRD groups contain a dot.
+/// The key prefix of NodePort allocation records. It cannot collide with an API group, because CRD groups
+/// contain a dot.
 const PORT_RECORD_PREFIX: &str = "/registry/ranges/nodeports/";
 const MANAGED_BY_LABEL: (&str, &str) = ("ipaddress.kubernetes.io/managed-by", "ipallocator.k8s.io");
-/// The time, in seconds, for which a record may exist before its Service does. A longer request timeout
-/// overrides it.
+/// The time, in seconds, for which an allocation record may exist before its Service does. A longer request
+/// timeout overrides it.
 const RECORD_GRACE_SECS: u64 = 60;
 
 /// The namespace and name of the owning Service. Both are empty if several stored Services use the same value.
 pub(super) type OwningService<'h> = [&'h str; 2];
 
-pub(super) fn record_key(allocation: Allocation) -> Bytes {
+pub(super) fn record_key(allocation: ServiceIpOrPort) -> Bytes {
     let prefix =
-        if matches!(allocation, Allocation::Address(_)) { IP_RECORD_PREFIX } else { PORT_RECORD_PREFIX };
+        if matches!(allocation, ServiceIpOrPort::Address(_)) { IP_RECORD_PREFIX } else { PORT_RECORD_PREFIX };
     format!("{prefix}{}", allocation.name()).into()
 }
 
 /// The stored record of one allocated ClusterIP or NodePort.
 pub(super) struct AllocationRecord {
-    allocation: Allocation,
+    allocation: ServiceIpOrPort,
     revision: Revision,
     object: Value,
 }
@@ -44,7 +45,7 @@ impl AllocationRecord {
     fn decode(found: &KeyValue) -> Option<Self> {
         let object = object::decode(&found.value, found.mod_revision).ok()?;
         Some(Self {
-            allocation: Allocation::from_record_name(meta(&object, "name"))?,
+            allocation: ServiceIpOrPort::from_record_name(meta(&object, "name"))?,
             revision: found.mod_revision,
             object,
         })
@@ -56,7 +57,8 @@ impl AllocationRecord {
 }
 
 impl Registry {
-    /// Creates the missing records of stored Services, deletes leaked records, and starts watching `ServiceCIDR`s.
+    /// Creates the missing allocation records of stored Services, deletes leaked records, and starts watching
+    /// `ServiceCIDR`s.
     pub(crate) async fn repair_allocations(&self) -> Result<()> {
         let services = self.list_synced(("", "services"));
         let (services, addresses, ports) = tokio::try_join!(
@@ -64,10 +66,10 @@ impl Registry {
             self.list_allocation_records(IP_RECORD_PREFIX),
             self.list_allocation_records(PORT_RECORD_PREFIX)
         )?;
-        let mut owners: BTreeMap<Allocation, OwningService<'_>> = BTreeMap::new();
+        let mut owners: BTreeMap<ServiceIpOrPort, OwningService<'_>> = BTreeMap::new();
         for service in &services {
             let owner = [meta(service, "namespace"), meta(service, "name")];
-            for allocation in Allocation::all_in_service(service) {
+            for allocation in ServiceIpOrPort::all_in_service(service) {
                 owners.entry(allocation).and_modify(|several| *several = ["", ""]).or_insert(owner);
             }
         }
@@ -82,7 +84,7 @@ impl Registry {
             )
             .await?;
         }
-        // This runs only once, so the cell is still empty.
+        // The allocation repair runs only once, so the `OnceLock` is still empty.
         let _ = self.pool.ranges.set(self.synced_view(RANGE_KINDS, usable_ranges).await?);
         Ok(())
     }
@@ -93,7 +95,7 @@ impl Registry {
 
     pub(super) async fn get_allocation_record(
         &self,
-        allocation: Allocation,
+        allocation: ServiceIpOrPort,
     ) -> Result<Option<AllocationRecord>> {
         Ok(self.store.get(record_key(allocation)).await?.as_ref().and_then(AllocationRecord::decode))
     }
@@ -108,7 +110,7 @@ impl Registry {
     /// Creates an allocation record. Returns `false` if it already exists.
     pub(super) async fn create_allocation_record(
         &self,
-        allocation: Allocation,
+        allocation: ServiceIpOrPort,
         [namespace, name]: OwningService<'_>,
     ) -> Result<bool> {
         if let Some(port) = self.bitmap_port(allocation) {
@@ -121,7 +123,7 @@ impl Registry {
             },
             "spec": {"parentRef": {"group": "", "resource": "services", "namespace": namespace, "name": name}},
         });
-        if let Allocation::Address(address) = allocation {
+        if let ServiceIpOrPort::Address(address) = allocation {
             (record["kind"], record["apiVersion"]) = ("IPAddress".into(), "networking.k8s.io/v1".into());
             record["metadata"]["labels"]["ipaddress.kubernetes.io/ip-family"] = family(address).into();
         }
@@ -137,11 +139,14 @@ impl Registry {
         age > grace_secs && record.object["metadata"]["labels"][MANAGED_BY_LABEL.0] == MANAGED_BY_LABEL.1
     }
 
-    /// Deletes a record unless its Service still uses the value. Returns whether it was deleted.
+    /// Deletes an allocation record unless its Service still uses the ClusterIP or NodePort. Returns whether
+    /// it was deleted.
     pub(super) async fn delete_unused_record(&self, record: &AllocationRecord) -> Result<bool> {
         let [namespace, name] = record.owner();
         let service = self.lookup("", "services", namespace, name).await?;
-        if service.is_some_and(|service| Allocation::all_in_service(&service).contains(&record.allocation)) {
+        if service
+            .is_some_and(|service| ServiceIpOrPort::all_in_service(&service).contains(&record.allocation))
+        {
             return Ok(false);
         }
         Ok(matches!(

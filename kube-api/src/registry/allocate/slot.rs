@@ -6,11 +6,11 @@ use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{list, text};
 use serde_json::{Value, json};
 
-use super::allocation::Allocation;
+use super::allocation::ServiceIpOrPort;
 
-/// A field of a Service spec that holds an allocated value.
+/// A field of a Service spec that holds a ClusterIP or NodePort.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum AllocationSlot {
+pub(super) enum ServiceIpOrPortField {
     /// The entry of `clusterIPs` at this index.
     Address(usize),
     /// The `nodePort` of the port at this index.
@@ -19,42 +19,43 @@ pub(super) enum AllocationSlot {
     HealthCheck,
 }
 
-/// Returns all slots of a spec whose IP families are filled in. Explicitly requested ports come first, so
-/// that they are not allocated dynamically to another slot.
-pub(super) fn allocation_slots(spec: &Value) -> Vec<AllocationSlot> {
+/// Returns the fields that need a ClusterIP or NodePort, in a spec whose IP families are filled in.
+/// Explicitly requested ports come first, so that they are not allocated dynamically to another field.
+pub(super) fn allocation_slots(spec: &Value) -> Vec<ServiceIpOrPortField> {
     let has_address = service_needs::needs_cluster_ip(spec) && text(spec, "/clusterIP") != "None";
-    let addresses = (0..list(spec, "/ipFamilies").len()).filter(|_| has_address).map(AllocationSlot::Address);
+    let addresses =
+        (0..list(spec, "/ipFamilies").len()).filter(|_| has_address).map(ServiceIpOrPortField::Address);
     let ports = (0..list(spec, "/ports").len())
         .filter(|_| service_needs::needs_node_ports(spec))
-        .map(AllocationSlot::Port);
+        .map(ServiceIpOrPortField::Port);
     let ports =
         ports.filter(|slot| service_needs::allocates_node_ports(spec) || slot.requested(spec).is_some());
-    let mut ports: Vec<AllocationSlot> = ports
-        .chain(service_needs::needs_health_check_node_port(spec).then_some(AllocationSlot::HealthCheck))
+    let mut ports: Vec<ServiceIpOrPortField> = ports
+        .chain(service_needs::needs_health_check_node_port(spec).then_some(ServiceIpOrPortField::HealthCheck))
         .collect();
     ports.sort_by_key(|slot| slot.requested(spec).is_none());
     addresses.chain(ports).collect()
 }
 
-impl AllocationSlot {
-    /// Returns the value that the spec requests in this field.
-    pub(super) fn requested(self, spec: &Value) -> Option<Allocation> {
-        Allocation::from_field(match self {
+impl ServiceIpOrPortField {
+    /// Returns the ClusterIP or NodePort that the Service spec requests in this field.
+    pub(super) fn requested(self, spec: &Value) -> Option<ServiceIpOrPort> {
+        ServiceIpOrPort::from_field(match self {
             Self::Address(at) => &spec["clusterIPs"][at],
             Self::Port(at) => &spec["ports"][at]["nodePort"],
             Self::HealthCheck => &spec["healthCheckNodePort"],
         })
     }
 
-    /// Returns the NodePort of an entry with the same port and another protocol.
-    pub(super) fn same_port_allocation(self, spec: &Value) -> Option<Allocation> {
+    /// Returns the NodePort of a Service port with the same port number and another protocol.
+    pub(super) fn same_port_allocation(self, spec: &Value) -> Option<ServiceIpOrPort> {
         let Self::Port(at) = self else { return None };
         let same_port = list(spec, "/ports").iter().filter(|port| port["port"] == spec["ports"][at]["port"]);
-        same_port.map(|port| &port["nodePort"]).find_map(Allocation::from_field)
+        same_port.map(|port| &port["nodePort"]).find_map(ServiceIpOrPort::from_field)
     }
 
-    /// Writes an allocated value into the field.
-    pub(super) fn assign(self, spec: &mut Value, allocation: Allocation) {
+    /// Writes an allocated ClusterIP or NodePort into this field of the Service spec.
+    pub(super) fn assign(self, spec: &mut Value, allocation: ServiceIpOrPort) {
         match self {
             Self::Address(at) => {
                 let mut addresses = list(spec, "/clusterIPs").to_vec();
@@ -68,11 +69,11 @@ impl AllocationSlot {
         }
     }
 
-    /// Builds the error for a requested value that cannot be allocated.
+    /// Builds the error for a requested ClusterIP or NodePort that cannot be allocated.
     pub(super) fn unavailable_error(
         self,
         spec: &Value,
-        allocation: Allocation,
+        allocation: ServiceIpOrPort,
         reason: &str,
     ) -> Result<FieldError, Error> {
         let name = allocation.name();
@@ -90,7 +91,7 @@ impl AllocationSlot {
         }
     }
 
-    /// Builds the error for a full range.
+    /// Builds the error for an exhausted ClusterIP or NodePort range.
     pub(super) fn range_full_error(self) -> Error {
         let what = match self {
             Self::Address(_) => "serviceIP",

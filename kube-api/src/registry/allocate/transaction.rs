@@ -6,26 +6,26 @@ use kube_api_schema::error::Result;
 use kube_api_storage::user::User;
 use serde_json::Value;
 
-use super::allocation::Allocation;
+use super::allocation::ServiceIpOrPort;
 use super::families;
 use super::records::{OwningService, record_key};
-use super::slot::{AllocationSlot, allocation_slots};
-use crate::registry::{BodyType, Registry, RequestSubject};
+use super::slot::{ServiceIpOrPortField, allocation_slots};
+use crate::registry::{ExpectedBodyKind, Registry, ResourceRequestContext};
 
 /// The ClusterIPs and NodePorts allocated for one write, which are released if it fails.
 #[derive(Debug)]
 pub(crate) struct AllocationTxn<'c> {
     registry: &'c Registry,
-    subject: &'c RequestSubject,
+    subject: &'c ResourceRequestContext,
     dry_run: bool,
-    allocated: BTreeSet<Allocation>,
+    allocated: BTreeSet<ServiceIpOrPort>,
 }
 
 impl Registry {
     /// Allocates the ClusterIPs and NodePorts that a Service needs and does not hold yet.
     pub(crate) async fn allocate<'c>(
         &'c self,
-        subject: &'c RequestSubject,
+        subject: &'c ResourceRequestContext,
         object: &mut Value,
         old: Option<&Value>,
         dry_run: bool,
@@ -43,10 +43,10 @@ impl Registry {
     }
 
     /// Releases the ClusterIPs and NodePorts that `old` holds and `new` does not. `new` is `None` after a deletion.
-    pub(crate) async fn release(&self, subject: &RequestSubject, old: &Value, new: Option<&Value>) {
+    pub(crate) async fn release(&self, subject: &ResourceRequestContext, old: &Value, new: Option<&Value>) {
         if subject.kind.strategy.lifecycle().allocates_ips_and_ports {
-            let allocated =
-                &Allocation::all_in_service(old) - &new.map(Allocation::all_in_service).unwrap_or_default();
+            let allocated = &ServiceIpOrPort::all_in_service(old)
+                - &new.map(ServiceIpOrPort::all_in_service).unwrap_or_default();
             AllocationTxn { registry: self, subject, dry_run: false, allocated }.rollback().await;
         }
     }
@@ -71,7 +71,7 @@ impl AllocationTxn<'_> {
         }
     }
 
-    async fn release_one(&self, share: Allocation) -> Result<()> {
+    async fn release_one(&self, share: ServiceIpOrPort) -> Result<()> {
         if let Some(port) = self.registry.bitmap_port(share) {
             return self.registry.release_bitmap_port(port, self.owner()).await;
         }
@@ -92,18 +92,21 @@ impl AllocationTxn<'_> {
 
     async fn allocate_all(&mut self, spec: &mut Value, old: Option<&Value>) -> Result<()> {
         let subject = self.subject;
-        let invalid = |errors| BodyType::for_kind(&subject.kind).fail_if_invalid(&subject.name, errors);
+        let invalid =
+            |errors| ExpectedBodyKind::for_kind(&subject.kind).fail_if_invalid(&subject.name, errors);
         families::init_ip_families(spec, old.map(|old| &old["spec"]), &self.registry.pool.families())
             .or_else(invalid)?;
-        let existing = old.map(Allocation::all_in_service).unwrap_or_default();
+        let existing = old.map(ServiceIpOrPort::all_in_service).unwrap_or_default();
         for slot in allocation_slots(spec) {
-            // Entries with the same port and different protocols share one NodePort.
+            // Service ports with the same port number and different protocols share one NodePort.
             let share = match slot
                 .requested(spec)
                 .or_else(|| slot.same_port_allocation(spec).filter(|_| old.is_none()))
             {
                 Some(share) if existing.contains(&share) => share,
-                Some(share) if self.allocated.contains(&share) && slot != AllocationSlot::HealthCheck => {
+                Some(share)
+                    if self.allocated.contains(&share) && slot != ServiceIpOrPortField::HealthCheck =>
+                {
                     share
                 }
                 Some(share) => match self.allocate_requested(share).await? {
@@ -117,8 +120,8 @@ impl AllocationTxn<'_> {
         Ok(())
     }
 
-    /// Allocates a value. Returns `false` if it is already in use.
-    async fn try_allocate(&mut self, share: Allocation) -> Result<bool> {
+    /// Allocates a ClusterIP or NodePort. Returns `false` if it is already in use.
+    async fn try_allocate(&mut self, share: ServiceIpOrPort) -> Result<bool> {
         let is_free = match (self.registry.bitmap_port(share), self.dry_run) {
             (Some(port), true) => self.registry.read_node_port_bitmap().await?.is_free(port),
             (None, true) => self.registry.get_allocation_record(share).await?.is_none(),
@@ -127,23 +130,23 @@ impl AllocationTxn<'_> {
         Ok(is_free && self.allocated.insert(share))
     }
 
-    /// Allocates an explicitly requested value. Returns the reason if it is unavailable.
-    async fn allocate_requested(&mut self, share: Allocation) -> Result<Option<String>> {
+    /// Allocates an explicitly requested ClusterIP or NodePort. Returns the reason if it is unavailable.
+    async fn allocate_requested(&mut self, share: ServiceIpOrPort) -> Result<Option<String>> {
         if let Some(reason) = self.registry.pool.out_of_range_reason(share) {
             return Ok(Some(reason));
         }
         let is_allocated =
             self.try_allocate(share).await? || (!self.dry_run && self.reclaim_leaked(share).await?);
-        let what = if matches!(share, Allocation::Address(_)) { "IP" } else { "port" };
+        let what = if matches!(share, ServiceIpOrPort::Address(_)) { "IP" } else { "port" };
         Ok((!is_allocated).then(|| format!("provided {what} is already allocated")))
     }
 
-    /// Reclaims a value that an interrupted write leaked.
-    async fn reclaim_leaked(&mut self, share: Allocation) -> Result<bool> {
+    /// Reclaims a ClusterIP or NodePort that an interrupted write leaked.
+    async fn reclaim_leaked(&mut self, share: ServiceIpOrPort) -> Result<bool> {
         let Some(record) = self.registry.get_allocation_record(share).await? else {
             return self.try_allocate(share).await;
         };
-        // API servers that start concurrently create the same Service.
+        // API servers that start concurrently create the same Service, so they may reuse its existing allocation.
         if record.owner() == self.owner() && self.subject.user == User::server() {
             return Ok(true);
         }
@@ -153,13 +156,16 @@ impl AllocationTxn<'_> {
             && self.try_allocate(share).await?)
     }
 
-    async fn allocate_next(&mut self, slot: AllocationSlot, spec: &Value) -> Result<Option<Allocation>> {
+    async fn allocate_next(
+        &mut self,
+        slot: ServiceIpOrPortField,
+        spec: &Value,
+    ) -> Result<Option<ServiceIpOrPort>> {
         let registry = self.registry;
-        let AllocationSlot::Address(at) = slot else {
+        let ServiceIpOrPortField::Address(at) = slot else {
             if registry.pool.has_bitmap {
                 let bitmap = registry.read_node_port_bitmap().await?;
-                let is_free =
-                    |share: &Allocation| matches!(share, Allocation::Port(port) if bitmap.is_free(*port));
+                let is_free = |share: &ServiceIpOrPort| matches!(share, ServiceIpOrPort::Port(port) if bitmap.is_free(*port));
                 return self.allocate_first_free(registry.pool.ports().filter(is_free)).await;
             }
             let used = registry.port_keys().await?;
@@ -168,7 +174,7 @@ impl AllocationTxn<'_> {
                 .await;
         };
         let cache = registry.watch_source(("networking.k8s.io", "ipaddresses")).map(|(cache, _)| cache);
-        let is_free = |share: &Allocation| {
+        let is_free = |share: &ServiceIpOrPort| {
             cache.as_ref().is_none_or(|cache| cache.object_len(&record_key(*share)) == 0)
         };
         let family = spec["ipFamilies"][at].as_str().unwrap_or_default();
@@ -181,8 +187,8 @@ impl AllocationTxn<'_> {
 
     async fn allocate_first_free(
         &mut self,
-        candidates: impl Iterator<Item = Allocation> + Send,
-    ) -> Result<Option<Allocation>> {
+        candidates: impl Iterator<Item = ServiceIpOrPort> + Send,
+    ) -> Result<Option<ServiceIpOrPort>> {
         for share in candidates {
             if self.try_allocate(share).await? {
                 return Ok(Some(share));

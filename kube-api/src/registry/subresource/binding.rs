@@ -7,18 +7,18 @@ use kube_api_schema::error::Result;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::names;
 use kube_api_schema::object::{meta, text};
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_storage::request::WriteOptions;
 use serde_json::Value;
 
 use super::{SubresourceResponse, created_status};
-use crate::policy::admission::{ExternalView, Operation, Review};
-use crate::registry::{BodyType, PodBinding, Registry, RequestSubject};
+use crate::policy::admission::{Operation, Review, WebhookVisibleMetadata};
+use crate::registry::{ExpectedBodyKind, PodBinding, Registry, ResourceRequestContext};
 
 pub(super) async fn bind(
     registry: &Registry,
-    subject: &RequestSubject,
-    body_type: &BodyType<'_>,
+    subject: &ResourceRequestContext,
+    body_type: &ExpectedBodyKind<'_>,
     mut binding: Value,
     options: &WriteOptions,
 ) -> Result<SubresourceResponse> {
@@ -27,12 +27,12 @@ pub(super) async fn bind(
     let review = Review { kind, ..subject.review(Operation::Create, options.dry_run) };
     registry
         .admission
-        .admit(&*registry.reader, &review, &mut binding, None, &mut ExternalView::default())
+        .admit(&*registry.reader, &review, &mut binding, None, &mut WebhookVisibleMetadata::default())
         .await?;
     body_type.fail_if_invalid(&subject.name, validate(&binding))?;
     registry
         .admission
-        .validate(&*registry.reader, &review, Some(&binding), None, &ExternalView::default())
+        .validate(&*registry.reader, &review, Some(&binding), None, &WebhookVisibleMetadata::default())
         .await?;
     let pod_binding = PodBinding {
         node: text(&binding, "/target/name").to_owned(),

@@ -2,7 +2,7 @@
 
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::object::{field_mut, meta, text};
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_schema::selector::LabelSelector;
 use serde_json::{Value, json};
 

@@ -4,23 +4,23 @@ use std::sync::Arc;
 
 use kube_api_kinds::admission_context;
 use kube_api_kinds::apply::LiveObject;
-use kube_api_kinds::kinds::UpdateTarget;
+use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{is_deleting, meta, text};
-use kube_api_storage::request::{DeleteOptions, Query, WriteOptions};
+use kube_api_storage::request::{DeleteOptions, QueryParams, WriteOptions};
 use kube_api_storage::user::User;
 use serde_json::{Value, json};
 
 use super::{SubresourceResponse, created_status, disruption};
-use crate::policy::admission::{ExternalView, Operation};
-use crate::registry::{ProposedObject, Registry, RequestSubject};
+use crate::policy::admission::{Operation, WebhookVisibleMetadata};
+use crate::registry::{Registry, ResourceRequestContext, SubmittedObject};
 
 /// The maximum number of attempts on write conflicts.
 const MAX_ATTEMPTS: usize = 20;
 
 pub(super) async fn evict(
     registry: &Registry,
-    subject: &RequestSubject,
+    subject: &ResourceRequestContext,
     mut eviction: Value,
     options: &WriteOptions,
 ) -> Result<SubresourceResponse> {
@@ -28,15 +28,15 @@ pub(super) async fn evict(
     let review = subject.review(Operation::Create, options.dry_run);
     registry
         .admission
-        .admit(&*registry.reader, &review, &mut eviction, None, &mut ExternalView::default())
+        .admit(&*registry.reader, &review, &mut eviction, None, &mut WebhookVisibleMetadata::default())
         .await?;
     registry
         .admission
-        .validate(&*registry.reader, &review, Some(&eviction), None, &ExternalView::default())
+        .validate(&*registry.reader, &review, Some(&eviction), None, &WebhookVisibleMetadata::default())
         .await?;
     admission_context::mark_admitted();
     let body = eviction.get("deleteOptions").filter(|o| !o.is_null());
-    let mut deletion = DeleteOptions::parse(&Query::default(), body)?;
+    let mut deletion = DeleteOptions::parse(&QueryParams::default(), body)?;
     deletion.dry_run |= options.dry_run;
     let options = WriteOptions { dry_run: deletion.dry_run, ..options.clone() };
     for _ in 0..MAX_ATTEMPTS {
@@ -63,7 +63,7 @@ fn is_subject_to_pdb(pod: &Value) -> bool {
 
 async fn evict_with_pdb(
     registry: &Registry,
-    subject: &RequestSubject,
+    subject: &ResourceRequestContext,
     pod: &Value,
     mut deletion: DeleteOptions,
     options: &WriteOptions,
@@ -93,20 +93,20 @@ async fn evict_with_pdb(
 /// Consumes one allowed disruption from a PDB.
 async fn consume_disruption(
     registry: &Registry,
-    pod: &RequestSubject,
+    pod: &ResourceRequestContext,
     name: &str,
     options: &WriteOptions,
 ) -> Result<()> {
     let kind = registry.kind("policy", "v1", "poddisruptionbudgets")?;
     let server = User::server();
-    let mut budget = RequestSubject::new(&kind, &pod.namespace, name, server);
+    let mut budget = ResourceRequestContext::new(&kind, &pod.namespace, name, server);
     "status".clone_into(&mut budget.subresource);
     let now = registry.config.clock.rfc3339();
     for _ in 0..MAX_ATTEMPTS {
         let take = |live: &LiveObject| {
-            disruption::check_and_decrement(&live.object, &pod.name, &now).map(ProposedObject::from)
+            disruption::check_and_decrement(&live.object, &pod.name, &now).map(SubmittedObject::from)
         };
-        match registry.guaranteed_update(&budget, UpdateTarget::Status, options, take).await {
+        match registry.guaranteed_update(&budget, ResourceOrSubresource::Status, options, take).await {
             Err(Error::Conflict { .. }) => {}
             result => return result.map(drop),
         }
@@ -118,7 +118,7 @@ async fn consume_disruption(
 /// Adds the `DisruptionTarget` condition to the pod and deletes it.
 async fn mark_and_delete(
     registry: &Registry,
-    subject: &RequestSubject,
+    subject: &ResourceRequestContext,
     mut deletion: DeleteOptions,
     options: &WriteOptions,
 ) -> Result<()> {
@@ -137,7 +137,8 @@ async fn mark_and_delete(
                 None => Ok(disruption::with_disruption_target(current, &now).into()),
             }
         };
-        let marked = registry.guaranteed_update(&status, UpdateTarget::Status, options, mark).await?;
+        let marked =
+            registry.guaranteed_update(&status, ResourceOrSubresource::Status, options, mark).await?;
         if deletion.version.is_some() {
             deletion.version = Some(marked.revision.to_string());
         }

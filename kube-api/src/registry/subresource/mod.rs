@@ -2,8 +2,8 @@
 //! pass the usual kind and schema checks, and changes to the parent object go through the registry's common
 //! update path.
 //!
-//! Subresources whose body is the parent object, such as `status`, are handled elsewhere
-//! ([`kube_api_kinds::kinds::KubeconfigEntry`]).
+//! Subresources whose body is the parent object, such as `status`, are handled as ordinary updates
+//! ([`kube_api_kinds::kinds::ResourceOrSubresource`]).
 
 mod binding;
 mod disruption;
@@ -20,7 +20,7 @@ use serde_json::Value;
 
 use crate::policy::auth::Authenticator;
 use crate::registry::{
-    BodyType, PatchType, ProposedObject, Registry, RequestSubject, ensure_name_matches_url,
+    ExpectedBodyKind, PatchType, Registry, ResourceRequestContext, SubmittedObject, ensure_name_matches_url,
 };
 
 /// The body of a subresource request.
@@ -43,7 +43,7 @@ pub(crate) struct SubresourceResponse {
 pub(crate) async fn handle(
     registry: &Registry,
     authenticator: &Authenticator,
-    subject: &RequestSubject,
+    subject: &ResourceRequestContext,
     verb: &Verb,
     input: SubresourceBody,
     options: &WriteOptions,
@@ -52,7 +52,7 @@ pub(crate) async fn handle(
     if !subresource.verbs.iter().any(|v| v == verb.as_str()) {
         return Err(Error::MethodNotAllowed);
     }
-    let body_type = BodyType::for_subresource(subresource)?;
+    let body_type = ExpectedBodyKind::for_subresource(subresource)?;
     let body = match input {
         input if subject.subresource == "scale" => {
             return scale::handle(registry, subject, &body_type, input, options).await;
@@ -80,9 +80,9 @@ pub(crate) async fn handle(
 
 /// Checks a body against its schema and the name in the URL. Returns it with warnings.
 fn check_body(
-    subject: &RequestSubject,
-    body_type: &BodyType<'_>,
-    proposal: ProposedObject,
+    subject: &ResourceRequestContext,
+    body_type: &ExpectedBodyKind<'_>,
+    proposal: SubmittedObject,
     options: &WriteOptions,
 ) -> Result<(Value, Vec<String>)> {
     let (mut object, warnings) = body_type.normalize(proposal, options)?;

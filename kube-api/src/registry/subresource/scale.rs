@@ -1,24 +1,25 @@
 //! The `scale` subresource: exposes a resource's replica count as an `autoscaling/v1` Scale.
 
 use kube_api_kinds::apply::LiveObject;
-use kube_api_kinds::kinds::UpdateTarget;
+use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_kinds::kinds::scale::{set_replicas, to_scale, with_scale};
 use kube_api_schema::error::Result;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{field_mut, meta};
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_storage::request::WriteOptions;
 use serde_json::{Value, json};
 
 use super::{SubresourceBody, SubresourceResponse, check_body};
 use crate::registry::{
-    ApplyConfiguration, BodyType, PatchType, ProposedObject, Registry, RequestSubject, apply_patch,
+    ApplyConfiguration, ExpectedBodyKind, PatchType, Registry, ResourceRequestContext, SubmittedObject,
+    apply_patch,
 };
 
 pub(super) async fn handle(
     registry: &Registry,
-    subject: &RequestSubject,
-    body_type: &BodyType<'_>,
+    subject: &ResourceRequestContext,
+    body_type: &ExpectedBodyKind<'_>,
     input: SubresourceBody,
     options: &WriteOptions,
 ) -> Result<SubresourceResponse> {
@@ -32,7 +33,7 @@ pub(super) async fn handle(
         return Ok(respond(&current, Vec::new()));
     }
     let mut warnings = Vec::new();
-    let make = |live: &LiveObject| -> Result<ProposedObject> {
+    let make = |live: &LiveObject| -> Result<SubmittedObject> {
         let current = &live.object;
         let desired = match &input {
             SubresourceBody::Patch(PatchType::Apply, body) => {
@@ -50,7 +51,8 @@ pub(super) async fn handle(
         warnings = schema_warnings;
         with_replicas(subject, body_type, current, &desired).map(Into::into)
     };
-    let written = registry.guaranteed_update(subject, UpdateTarget::MainResource, options, make).await?;
+    let written =
+        registry.guaranteed_update(subject, ResourceOrSubresource::MainResource, options, make).await?;
     warnings.extend_from_slice(&written.warnings);
     Ok(respond(&written.object(), warnings))
 }
@@ -58,25 +60,25 @@ pub(super) async fn handle(
 /// Applies a Scale with server-side apply, making the applier a manager of the parent's replicas field.
 fn apply_scale(
     registry: &Registry,
-    subject: &RequestSubject,
-    body_type: &BodyType<'_>,
+    subject: &ResourceRequestContext,
+    body_type: &ExpectedBodyKind<'_>,
     live: &LiveObject,
     scale: &Value,
     options: &WriteOptions,
-) -> Result<ProposedObject> {
+) -> Result<SubmittedObject> {
     // Validate the Scale as usual, although only the fields that it sets are applied.
     with_replicas(subject, body_type, &live.object, scale)?;
     let mut config = json!({"metadata": {"name": subject.name, "namespace": subject.namespace}});
     if let Some(count) = scale.at("/spec/replicas").and_then(Value::as_i64) {
         set_replicas(&mut config, &subject.kind.strategy.scale().spec, count);
     }
-    registry.merge_applied(subject, UpdateTarget::MainResource, Some(live), &config, options)
+    registry.merge_applied(subject, ResourceOrSubresource::MainResource, Some(live), &config, options)
 }
 
 /// Returns the parent object with the Scale's replica count and preconditions.
 fn with_replicas(
-    subject: &RequestSubject,
-    body_type: &BodyType<'_>,
+    subject: &ResourceRequestContext,
+    body_type: &ExpectedBodyKind<'_>,
     current: &Value,
     desired: &Value,
 ) -> Result<Value> {

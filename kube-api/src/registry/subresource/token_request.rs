@@ -6,14 +6,14 @@ use kube_api_pki::token::{Audiences, Bound, Claims, Kubernetes};
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{field_mut, meta, set_meta, text};
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_storage::request::WriteOptions;
 use serde_json::{Map, Value, json};
 
 use super::SubresourceResponse;
-use crate::policy::admission::{ExternalView, Operation};
+use crate::policy::admission::{Operation, WebhookVisibleMetadata};
 use crate::policy::auth::{Authenticator, ServiceAccountAuthenticator};
-use crate::registry::{BodyType, Registry, RequestSubject};
+use crate::registry::{ExpectedBodyKind, Registry, ResourceRequestContext};
 
 /// The default, minimum and maximum `expirationSeconds`.
 const DEFAULT_TTL: i64 = 3600;
@@ -27,8 +27,8 @@ const EXTENDED_TTL: i64 = 365 * 24 * 3600;
 pub(super) async fn issue(
     registry: &Registry,
     authenticator: &Authenticator,
-    subject: &RequestSubject,
-    body_type: &BodyType<'_>,
+    subject: &ResourceRequestContext,
+    body_type: &ExpectedBodyKind<'_>,
     mut request: Value,
     options: &WriteOptions,
 ) -> Result<SubresourceResponse> {
@@ -41,14 +41,14 @@ pub(super) async fn issue(
     let review = subject.review(Operation::Create, options.dry_run);
     registry
         .admission
-        .admit(&*registry.reader, &review, &mut request, None, &mut ExternalView::default())
+        .admit(&*registry.reader, &review, &mut request, None, &mut WebhookVisibleMetadata::default())
         .await?;
     set_defaults(&mut request, uid, tokens);
     let seconds = expiration_seconds(&request);
     check_ttl(subject, body_type, seconds)?;
     registry
         .admission
-        .validate(&*registry.reader, &review, Some(&request), None, &ExternalView::default())
+        .validate(&*registry.reader, &review, Some(&request), None, &WebhookVisibleMetadata::default())
         .await?;
     let mut kubernetes = Kubernetes {
         namespace: subject.namespace.clone(),
@@ -82,7 +82,7 @@ pub(super) async fn issue(
 }
 
 /// Rejects a request whose UID differs from the ServiceAccount's.
-fn check_uid(subject: &RequestSubject, expected: &str, uid: &str) -> Result<()> {
+fn check_uid(subject: &ResourceRequestContext, expected: &str, uid: &str) -> Result<()> {
     if expected.is_empty() || expected == uid {
         return Ok(());
     }
@@ -108,7 +108,7 @@ fn expiration_seconds(request: &Value) -> i64 {
     request.at("/spec/expirationSeconds").and_then(Value::as_i64).unwrap_or(DEFAULT_TTL)
 }
 
-fn check_ttl(subject: &RequestSubject, body_type: &BodyType<'_>, seconds: i64) -> Result<()> {
+fn check_ttl(subject: &ResourceRequestContext, body_type: &ExpectedBodyKind<'_>, seconds: i64) -> Result<()> {
     let path = "spec.expirationSeconds";
     let error = match seconds {
         s if s < MIN_TTL => FieldError::invalid(path, s, "may not specify a duration less than 10 minutes"),
@@ -158,7 +158,7 @@ fn set_token_status(request: &mut Value, token: String, seconds: i64, now: Times
 
 async fn bind_to_object(
     registry: &Registry,
-    subject: &RequestSubject,
+    subject: &ResourceRequestContext,
     reference: &Value,
     claims: &mut Kubernetes,
 ) -> Result<()> {
@@ -203,7 +203,7 @@ async fn bind_to_object(
     Ok(())
 }
 
-/// Returns the claim for a pod's node. The UID is empty if the Node does not exist yet.
+/// Returns the token's JWT claim for a pod's node. The UID is empty if the Node does not exist yet.
 async fn node_claim(registry: &Registry, name: &str) -> Result<Option<Bound>> {
     if name.is_empty() {
         return Ok(None);

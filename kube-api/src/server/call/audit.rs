@@ -2,9 +2,9 @@
 
 use kube_api_schema::error::Result;
 
-use super::{IncomingRequest, Inner};
+use super::{ApiServerState, IncomingRequest};
 
-pub(super) async fn step(server: &Inner, incoming: &mut IncomingRequest<'_>) -> Result<()> {
+pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest<'_>) -> Result<()> {
     let Some(auditing) = &server.audit else { return Ok(()) };
     let IncomingRequest { parts, info, user, record, .. } = incoming;
     record.trail = auditing.begin(&record.audit_id, parts, info.as_ref().ok(), user.as_ref()).await?;

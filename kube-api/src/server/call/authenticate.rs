@@ -2,10 +2,10 @@
 
 use kube_api_schema::error::Result;
 
-use super::{IncomingRequest, Inner};
+use super::{ApiServerState, IncomingRequest};
 use crate::net::serve::CertificateInfo;
 
-pub(super) async fn step(server: &Inner, incoming: &mut IncomingRequest<'_>) -> Result<()> {
+pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest<'_>) -> Result<()> {
     if let Some(CertificateInfo { not_after: end, .. }) = incoming.parts.extensions.get() {
         server.metrics.observe_certificate_lifetime(end - server.registry.config.clock.now().as_second());
     }

@@ -3,10 +3,10 @@
 use kube_api_schema::error::Result;
 
 use super::context::take;
-use super::{IncomingRequest, Inner};
+use super::{ApiServerState, IncomingRequest};
 use crate::policy::auth::{Attributes, Question, Verdict};
 
-pub(super) async fn step(server: &Inner, incoming: &mut IncomingRequest<'_>) -> Result<()> {
+pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest<'_>) -> Result<()> {
     let attributes = Attributes { user: take(&mut incoming.user)?, info: take(&mut incoming.info)? };
     let request = Question { fields: std::mem::take(&mut incoming.fields), ..Question::new(attributes) };
     let verdict = server.authorizer.judge(&request).await;
@@ -16,7 +16,7 @@ pub(super) async fn step(server: &Inner, incoming: &mut IncomingRequest<'_>) -> 
     Ok(())
 }
 
-impl Inner {
+impl ApiServerState {
     /// Runs an additional authorization check for a request in progress.
     pub(in crate::server) async fn authorize(&self, request: &Question) -> Result<()> {
         ensure_allowed(request, &self.authorizer.judge(request).await)

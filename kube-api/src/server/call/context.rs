@@ -7,14 +7,14 @@ use http::request::Parts;
 use http::{HeaderValue, Method};
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::selector::FieldSelector;
-use kube_api_storage::request::{Query, RequestInfo, Verb};
+use kube_api_storage::request::{QueryParams, RequestInfo, Verb};
 use kube_api_storage::user::User;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use crate::policy::audit::AuditContext;
 use crate::policy::flow::{CompiledFlowSchema, SeatGuard};
-use crate::server::{Inner, node};
+use crate::server::{ApiServerState, node};
 
 /// The maximum length of a client-supplied audit ID, in bytes.
 const MAX_AUDIT_ID: usize = 256;
@@ -29,12 +29,12 @@ pub(super) struct IncomingRequest<'r> {
     pub(super) user: Result<User>,
     /// The request's max-in-flight permit or APF seats.
     pub(super) permits: (Option<OwnedSemaphorePermit>, Option<SeatGuard>),
-    pub(super) record: &'r mut RequestRecord,
+    pub(super) record: &'r mut RequestAuditMetricsInfo,
 }
 
 /// The request data needed after the response is ready, for audit, metrics and response headers.
 #[derive(Debug)]
-pub(super) struct RequestRecord {
+pub(super) struct RequestAuditMetricsInfo {
     pub(super) audit_id: String,
     pub(super) started: Instant,
     pub(super) method: Method,
@@ -48,7 +48,7 @@ pub(super) struct RequestRecord {
 }
 
 impl<'r> IncomingRequest<'r> {
-    pub(super) fn new(parts: Parts, record: &'r mut RequestRecord) -> Self {
+    pub(super) fn new(parts: Parts, record: &'r mut RequestAuditMetricsInfo) -> Self {
         let mut info =
             RequestInfo::parse(&parts.method, parts.uri.path(), parts.uri.query().unwrap_or_default());
         let fields = info.as_mut().map(|info| parse_field_selector(info, &parts)).unwrap_or_default();
@@ -59,13 +59,14 @@ impl<'r> IncomingRequest<'r> {
     }
 }
 
-/// Moves a value out of its slot. The filter puts it back unless it rejects the request.
+/// Moves the value out of a request's `Result` field, leaving `Unauthorized`. The calling filter puts the
+/// value back unless it rejects the request.
 pub(super) fn take<T>(slot: &mut Result<T>) -> Result<T> {
     std::mem::replace(slot, Err(Error::Unauthorized))
 }
 
-impl RequestRecord {
-    pub(super) fn new(server: &Inner, parts: &Parts) -> Self {
+impl RequestAuditMetricsInfo {
+    pub(super) fn new(server: &ApiServerState, parts: &Parts) -> Self {
         Self {
             audit_id: audit_id(parts).unwrap_or_else(|| server.registry.uid()),
             started: Instant::now(),
@@ -93,7 +94,7 @@ fn parse_field_selector(info: &mut RequestInfo, parts: &Parts) -> FieldSelector 
     if !info.is_resource || !is_collection {
         return FieldSelector::default();
     }
-    let query = Query::parse(parts.uri.query().unwrap_or_default());
+    let query = QueryParams::parse(parts.uri.query().unwrap_or_default());
     let selector = FieldSelector::parse(query.text("fieldSelector")).unwrap_or_default();
     if info.name.is_empty()
         && info.verb != Verb::DeleteCollection

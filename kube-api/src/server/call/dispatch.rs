@@ -9,11 +9,11 @@ use kube_api_storage::body::Body;
 use kube_api_storage::encode;
 use kube_api_storage::request::{NegotiatedEncoding, RequestInfo, SupportedEncodings};
 
-use super::{ApiRequest, Inner};
+use super::{ApiRequest, ApiServerState};
 use crate::policy::admission::AuditAnnotations;
 use crate::server::respond;
 
-impl Inner {
+impl ApiServerState {
     /// Returns the response formats available for a request.
     fn offered_formats(&self, info: &RequestInfo) -> SupportedEncodings {
         let cbor = self.registry.config.cbor;

@@ -6,7 +6,7 @@ use kube_api_storage::body::Body;
 use kube_api_storage::encode;
 use kube_api_storage::request::error_format;
 
-use super::{Inner, RequestRecord};
+use super::{ApiServerState, RequestAuditMetricsInfo};
 use crate::server::metrics;
 use crate::server::{inflight, respond};
 
@@ -18,10 +18,10 @@ const APF_HEADERS: [HeaderName; 2] = [
 
 const AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
 
-impl Inner {
+impl ApiServerState {
     pub(super) async fn finish(
         &self,
-        mut record: RequestRecord,
+        mut record: RequestAuditMetricsInfo,
         result: Result<Response<Body>>,
     ) -> Response<Body> {
         let is_terminated = result.as_ref().is_err_and(is_terminated_by_server);
@@ -32,8 +32,14 @@ impl Inner {
             *response.body_mut() = Body::empty();
         }
         add_common_headers(response.headers_mut(), &record);
-        let RequestRecord { request_info: label, method, is_dry_run, started, queue_wait: waited, .. } =
-            record;
+        let RequestAuditMetricsInfo {
+            request_info: label,
+            method,
+            is_dry_run,
+            started,
+            queue_wait: waited,
+            ..
+        } = record;
         let target =
             metrics::RequestLabels::new(&self.registry.catalog().kinds, label.as_ref(), &method, is_dry_run);
         let (code, took) = (response.status(), started.elapsed());
@@ -57,7 +63,7 @@ impl Inner {
     }
 }
 
-/// Whether the server terminated the request in self-defense, because of overload or a timeout.
+/// Whether the server terminated the request to protect itself, because of overload or a timeout.
 fn is_terminated_by_server(error: &Error) -> bool {
     matches!(
         error,
@@ -67,7 +73,7 @@ fn is_terminated_by_server(error: &Error) -> bool {
     )
 }
 
-fn add_common_headers(headers: &mut HeaderMap, record: &RequestRecord) {
+fn add_common_headers(headers: &mut HeaderMap, record: &RequestAuditMetricsInfo) {
     for (name, uid) in APF_HEADERS.into_iter().zip(record.flow_schema.iter().flat_map(|schema| &schema.uids))
     {
         headers.insert(name, uid.clone());

@@ -4,10 +4,10 @@ use kube_api_schema::Level;
 use kube_api_schema::error::Result;
 
 use super::context::take;
-use super::{IncomingRequest, Inner};
+use super::{ApiServerState, IncomingRequest};
 use crate::policy::auth::{Attributes, Question, impersonate};
 
-pub(super) async fn step(server: &Inner, incoming: &mut IncomingRequest<'_>) -> Result<()> {
+pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest<'_>) -> Result<()> {
     let headers = &mut incoming.parts.headers;
     if headers.keys().any(|name| name.as_str().starts_with("impersonate-")) {
         let caller = take(&mut incoming.user)?;

@@ -1,4 +1,4 @@
-//! The request handler chain. [`Inner::run_filters`] lists the filters that run before routing. Each filter
+//! The request handler chain. [`ApiServerState::run_filters`] lists the filters that run before routing. Each filter
 //! has its own file, reads and extends the [`IncomingRequest`], and may reject it.
 
 mod audit;
@@ -20,11 +20,11 @@ use http::{Request, Response};
 use http_body_util::combinators::UnsyncBoxBody;
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::body::Body;
-use kube_api_storage::request::{NegotiatedEncoding, Query, RequestInfo, SupportedEncodings};
+use kube_api_storage::request::{NegotiatedEncoding, QueryParams, RequestInfo, SupportedEncodings};
 use kube_api_storage::user::User;
 
-use super::{Inner, ResponseFuture};
-use context::{IncomingRequest, RequestRecord};
+use super::{ApiServerState, ResponseFuture};
+use context::{IncomingRequest, RequestAuditMetricsInfo};
 use unread::UnreadBody;
 
 /// A type-erased request body, whose errors are reduced to their message.
@@ -41,8 +41,8 @@ pub(super) struct ApiRequest {
 }
 
 impl ApiRequest {
-    pub(super) fn query(&self) -> Query<'_> {
-        Query::parse(self.parts.uri.query().unwrap_or_default())
+    pub(super) fn query(&self) -> QueryParams<'_> {
+        QueryParams::parse(self.parts.uri.query().unwrap_or_default())
     }
 
     pub(super) fn content_type(&self) -> &str {
@@ -51,14 +51,14 @@ impl ApiRequest {
     }
 }
 
-impl Inner {
+impl ApiServerState {
     /// Handles one request. An async function is compiled in the crate that polls it, so boxing it in this
     /// non-generic function compiles it only once.
     pub(super) fn handle_request(self: Arc<Self>, request: Request<RequestBody>) -> ResponseFuture {
         Box::pin(async move {
             let (parts, body) = request.into_parts();
             let (body, unread) = UnreadBody::track(&parts, body);
-            let mut record = RequestRecord::new(&self, &parts);
+            let mut record = RequestAuditMetricsInfo::new(&self, &parts);
             let result = self.run_filters(IncomingRequest::new(parts, &mut record), body).await;
             let mut response = self.finish(record, result).await;
             if let Some(unread) = unread {

@@ -3,18 +3,18 @@
 
 use kube_api_schema::error::Result;
 use kube_api_storage::request::Verb;
-use kube_api_storage::user::InProcess;
+use kube_api_storage::user::InProcessUser;
 use tokio::time::Instant;
 
-use super::{IncomingRequest, Inner};
+use super::{ApiServerState, IncomingRequest};
 use crate::server::inflight;
 
-pub(super) async fn step(server: &Inner, incoming: &mut IncomingRequest<'_>) -> Result<()> {
+pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest<'_>) -> Result<()> {
     let IncomingRequest { parts, info, user, record, permits, .. } = incoming;
     let (user, info) = (user.as_ref().map_err(Clone::clone)?, info.as_ref().map_err(Clone::clone)?);
     record.request_info = Some(info.clone());
     match &server.flow {
-        _ if parts.extensions.get::<InProcess>().is_some() => {}
+        _ if parts.extensions.get::<InProcessUser>().is_some() => {}
         None => permits.0 = server.in_flight.admit(user, info)?,
         Some(_) if info.verb != Verb::Watch && inflight::is_long_running(info) => {}
         Some(flow) => {

@@ -11,11 +11,11 @@ use kube_api_schema::error::{Error, Result};
 use kube_api_storage::body::Body;
 use kube_api_storage::request::{NegotiatedEncoding, SupportedEncodings, Verb};
 
-use super::{ApiRequest, IncomingRequest, Inner, RequestBody, timed_out};
+use super::{ApiRequest, ApiServerState, IncomingRequest, RequestBody, timed_out};
 use crate::server::websocket::{WATCHES, WebSocketUpgrade};
 use crate::server::{heavy, node};
 
-impl Inner {
+impl ApiServerState {
     pub(super) async fn route(
         self: &Arc<Self>,
         incoming: IncomingRequest<'_>,
@@ -42,7 +42,7 @@ impl Inner {
         let bytes = self.read_body(&call, body).await?;
         record.trail.record_request_body(&call.parts, &bytes).await;
         if call.info.verb == Verb::Watch {
-            // A watch holds its seats only until it has started.
+            // A watch holds its APF seats only until it has started.
             return Box::pin(self.begin_watch(call)).await;
         }
         let response = if heavy::is_heavy(&self.registry, &call, bytes.len()) {
@@ -80,8 +80,8 @@ impl Inner {
         tokio::time::timeout(limit, work).await.unwrap_or_else(|_| Err(timed_out()))
     }
 
-    /// Reads the request body. The body of a read-only request is skipped, since a client that announced one
-    /// and never sent it would hold an in-flight slot.
+    /// Reads the request body. The body of a read-only request is skipped, since a client that announced a
+    /// body and never sent it would hold a max-in-flight permit.
     pub(in crate::server) async fn read_body(&self, call: &ApiRequest, body: RequestBody) -> Result<Bytes> {
         if matches!(call.info.verb, Verb::Get | Verb::List | Verb::Watch | Verb::Http(_)) {
             return Ok(Bytes::new());

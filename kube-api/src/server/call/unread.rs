@@ -29,7 +29,7 @@ pub(super) struct UnreadBody {
 }
 
 impl UnreadBody {
-    /// Wraps the body for tracking if its connection will be reused for later requests.
+    /// Wraps a request body to capture its unread remainder, if the connection will be reused for later requests.
     pub(super) fn track(parts: &Parts, body: RequestBody) -> (RequestBody, Option<Self>) {
         if parts.version != Version::HTTP_11
             || body.is_end_stream()
@@ -38,10 +38,13 @@ impl UnreadBody {
             return (body, None);
         }
         let unread = Self { rest: Arc::default(), expects_continue: parts.headers.contains_key(EXPECT) };
-        (TrackedBody { body: Some(body), rest: Arc::clone(&unread.rest) }.boxed_unsync(), Some(unread))
+        (
+            DrainableRequestBody { body: Some(body), rest: Arc::clone(&unread.rest) }.boxed_unsync(),
+            Some(unread),
+        )
     }
 
-    /// Drains the remainder, or sets `Connection: close` on the response.
+    /// Drains the unread remainder of the request body, or sets `Connection: close` on the response.
     pub(super) async fn drain_or_close<B>(self, response: &mut Response<B>) {
         let Some(rest) = self.rest.lock().take() else { return };
         let should_drain = !self.expects_continue && rest.size_hint().lower() <= MAX_DRAIN_BYTES as u64;
@@ -63,13 +66,13 @@ async fn drain(rest: RequestBody) -> bool {
     true
 }
 
-struct TrackedBody {
+struct DrainableRequestBody {
     /// The inner body, or `None` after it has ended.
     body: Option<RequestBody>,
     rest: Arc<Mutex<Option<RequestBody>>>,
 }
 
-impl Body for TrackedBody {
+impl Body for DrainableRequestBody {
     type Data = Bytes;
     type Error = String;
 
@@ -93,7 +96,7 @@ impl Body for TrackedBody {
     }
 }
 
-impl Drop for TrackedBody {
+impl Drop for DrainableRequestBody {
     fn drop(&mut self) {
         *self.rest.lock() = self.body.take().filter(|body| !body.is_end_stream());
     }

@@ -22,7 +22,7 @@ use super::RequestLabels;
 /// The metrics of all requests.
 #[derive(Debug, Clone)]
 pub(super) struct RequestMetrics {
-    series: Arc<RwLock<HashMap<RequestLabels, Arc<RequestSeries>>>>,
+    series: Arc<RwLock<HashMap<RequestLabels, Arc<RequestMetricSeries>>>>,
     /// The remaining lifetimes of client certificates.
     certificates: Arc<AtomicHistogram>,
 }
@@ -38,10 +38,10 @@ impl Default for RequestMetrics {
 
 /// The metrics of the requests with one label set.
 #[derive(Debug)]
-pub(super) struct RequestSeries {
+pub(super) struct RequestMetricSeries {
     /// Request counts by status code. Nonstandard codes count as 0.
     codes: Mutex<BTreeMap<u16, u64>>,
-    /// Counts of requests that the server terminated in self-defense, by status code.
+    /// Counts of requests that the server terminated because of overload or a timeout, by status code.
     terminations: Mutex<BTreeMap<u16, u64>>,
     durations: AtomicHistogram,
     /// Request durations without the queue wait time.
@@ -52,7 +52,7 @@ pub(super) struct RequestSeries {
     long_running: AtomicI64,
 }
 
-impl RequestSeries {
+impl RequestMetricSeries {
     fn new() -> Self {
         Self {
             codes: Mutex::default(),
@@ -74,18 +74,18 @@ pub(crate) struct RequestOutcome {
     pub(crate) duration: Duration,
     /// The part of `duration` spent in APF queues.
     pub(crate) queue_wait: Duration,
-    /// Whether the server terminated the request in self-defense.
+    /// Whether the server terminated the request because of overload or a timeout.
     pub(crate) is_terminated: bool,
     /// Whether the request is long-running, such as a watch.
     pub(crate) is_long_running: bool,
 }
 
 impl RequestMetrics {
-    fn series(&self, target: RequestLabels) -> Arc<RequestSeries> {
+    fn series(&self, target: RequestLabels) -> Arc<RequestMetricSeries> {
         if let Some(series) = self.series.read().get(&target) {
             return Arc::clone(series);
         }
-        Arc::clone(self.series.write().entry(target).or_insert_with(|| Arc::new(RequestSeries::new())))
+        Arc::clone(self.series.write().entry(target).or_insert_with(|| Arc::new(RequestMetricSeries::new())))
     }
 
     /// Drops the series for which `should_keep` returns `false`.
@@ -100,7 +100,7 @@ impl RequestMetrics {
     }
 
     /// Records a request and returns the observer for its response body.
-    pub(super) fn observe(&self, target: RequestLabels, outcome: RequestOutcome) -> ResponseObserver {
+    pub(super) fn observe(&self, target: RequestLabels, outcome: RequestOutcome) -> ResponseMetricsRecorder {
         let series = self.series(target);
         let code = outcome.code;
         // A kubelet's status code is passed through, so it may be nonstandard.
@@ -114,19 +114,23 @@ impl RequestMetrics {
             series.sli_durations.observe(outcome.duration.saturating_sub(outcome.queue_wait).as_secs_f64());
         }
         series.long_running.fetch_add(i64::from(outcome.is_long_running), Relaxed);
-        ResponseObserver { series, bytes: AtomicU64::default(), is_long_running: outcome.is_long_running }
+        ResponseMetricsRecorder {
+            series,
+            bytes: AtomicU64::default(),
+            is_long_running: outcome.is_long_running,
+        }
     }
 }
 
 /// Records metrics for a response while its body is being sent.
 #[derive(Debug)]
-pub(crate) struct ResponseObserver {
-    series: Arc<RequestSeries>,
+pub(crate) struct ResponseMetricsRecorder {
+    series: Arc<RequestMetricSeries>,
     bytes: AtomicU64,
     is_long_running: bool,
 }
 
-impl kube_api_storage::body::BodyObserver for ResponseObserver {
+impl kube_api_storage::body::BodyObserver for ResponseMetricsRecorder {
     #[expect(clippy::cast_precision_loss, reason = "sizes are sorted into classes")]
     fn on_chunk(&self, size: usize) {
         match self.is_long_running {
@@ -136,7 +140,7 @@ impl kube_api_storage::body::BodyObserver for ResponseObserver {
     }
 }
 
-impl Drop for ResponseObserver {
+impl Drop for ResponseMetricsRecorder {
     #[expect(clippy::cast_precision_loss, reason = "sizes are sorted into classes")]
     fn drop(&mut self) {
         match self.is_long_running {
@@ -147,9 +151,9 @@ impl Drop for ResponseObserver {
 }
 
 /// A metric definition: name, help text and getter.
-type MetricDef<T> = (&'static str, &'static str, fn(&RequestSeries) -> &T);
+type RequestMetricDef<T> = (&'static str, &'static str, fn(&RequestMetricSeries) -> &T);
 
-const CODE_COUNTERS: [MetricDef<Mutex<BTreeMap<u16, u64>>>; 2] = [
+const CODE_COUNTERS: [RequestMetricDef<Mutex<BTreeMap<u16, u64>>>; 2] = [
     ("apiserver_request", "Counter of apiserver requests", |seen| &seen.codes),
     (
         "apiserver_request_terminations",
@@ -160,7 +164,7 @@ const CODE_COUNTERS: [MetricDef<Mutex<BTreeMap<u16, u64>>>; 2] = [
 
 const SLI_HELP: &str =
     "Response latency distribution (not counting priority & fairness queue wait times) in seconds";
-const HISTOGRAMS: [MetricDef<AtomicHistogram>; 4] = [
+const HISTOGRAMS: [RequestMetricDef<AtomicHistogram>; 4] = [
     ("apiserver_request_duration_seconds", "Response latency distribution in seconds", |seen| {
         &seen.durations
     }),
@@ -171,7 +175,7 @@ const HISTOGRAMS: [MetricDef<AtomicHistogram>; 4] = [
 
 impl Collector for RequestMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
-        let all: Vec<(RequestLabels, Arc<RequestSeries>)> =
+        let all: Vec<(RequestLabels, Arc<RequestMetricSeries>)> =
             self.series.read().iter().map(|(target, series)| (target.clone(), Arc::clone(series))).collect();
         for (name, help, read) in CODE_COUNTERS {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
@@ -204,7 +208,7 @@ impl Collector for RequestMetrics {
 
 fn encode_watch_metrics(
     encoder: &mut DescriptorEncoder<'_>,
-    all: &[(RequestLabels, Arc<RequestSeries>)],
+    all: &[(RequestLabels, Arc<RequestMetricSeries>)],
 ) -> std::fmt::Result {
     let (name, help) = ("apiserver_longrunning_requests", "Number of active long-running requests");
     let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;

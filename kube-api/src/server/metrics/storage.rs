@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use kube_api_schema::nesting;
 use kube_api_schema::object::meta;
-use kube_api_schema::pointer::ValueExt;
-use kube_api_storage::cache::{CacheStats, WatchCache};
+use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_storage::cache::{WatchCache, WatchCacheStats};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
@@ -17,16 +17,16 @@ use crate::registry::Registry;
 
 /// Collects the object count, watch cache and APIService availability metrics.
 #[derive(Debug)]
-pub(super) struct StorageCollector(pub(super) Arc<Registry>);
+pub(super) struct StorageMetricsCollector(pub(super) Arc<Registry>);
 
 /// A metric definition: name, help text and value getter.
-type MetricDef<N> = (&'static str, &'static str, fn(&CacheStats) -> N);
+type WatchCacheMetricDef<N> = (&'static str, &'static str, fn(&WatchCacheStats) -> N);
 
 fn saturating_i64(size: usize) -> i64 {
     i64::try_from(size).unwrap_or(i64::MAX)
 }
 
-const GAUGES: [MetricDef<i64>; 5] = [
+const GAUGES: [WatchCacheMetricDef<i64>; 5] = [
     ("apiserver_resource_objects", "Number of stored objects split by kind", |sizes| {
         saturating_i64(sizes.objects)
     }),
@@ -44,7 +44,7 @@ const GAUGES: [MetricDef<i64>; 5] = [
     ("apiserver_watch_cache_watchers", "Watches that are open", |sizes| saturating_i64(sizes.watchers)),
 ];
 
-const COUNTERS: [MetricDef<u64>; 5] = [
+const COUNTERS: [WatchCacheMetricDef<u64>; 5] = [
     ("apiserver_watch_cache_events_received", "Events received in watch cache", |sizes| sizes.counts.changes),
     ("apiserver_watch_cache_events_dispatched", "Events dispatched in watch cache", |sizes| {
         sizes.counts.changes
@@ -57,18 +57,18 @@ const COUNTERS: [MetricDef<u64>; 5] = [
 ];
 
 /// A resource's group, plural and watch cache.
-type ResourceCache<'c> = (&'c str, &'c str, &'c WatchCache);
+type WatchCacheWithResource<'c> = (&'c str, &'c str, &'c WatchCache);
 
-fn labels<'c>((group, plural, _): &ResourceCache<'c>) -> [(&'static str, &'c str); 2] {
+fn labels<'c>((group, plural, _): &WatchCacheWithResource<'c>) -> [(&'static str, &'c str); 2] {
     [("group", *group), ("resource", *plural)]
 }
 
-impl Collector for StorageCollector {
+impl Collector for StorageMetricsCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
         let catalog = self.0.catalog();
-        let mut all: Vec<ResourceCache<'_>> = catalog.caches().collect();
+        let mut all: Vec<WatchCacheWithResource<'_>> = catalog.caches().collect();
         all.sort_unstable_by_key(|(group, plural, _)| (*group, *plural));
-        let sizes: Vec<CacheStats> = all.iter().map(|(.., cache)| cache.stats()).collect();
+        let sizes: Vec<WatchCacheStats> = all.iter().map(|(.., cache)| cache.stats()).collect();
         for (name, help, read) in GAUGES {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
             for (cached, sizes) in all.iter().zip(&sizes) {
@@ -100,7 +100,10 @@ impl Collector for StorageCollector {
 }
 
 /// Encodes the bytes queued for watchers, and the time that reads wait for a fresh cache.
-fn encode_cache_waits(encoder: &mut DescriptorEncoder<'_>, all: &[ResourceCache<'_>]) -> std::fmt::Result {
+fn encode_cache_waits(
+    encoder: &mut DescriptorEncoder<'_>,
+    all: &[WatchCacheWithResource<'_>],
+) -> std::fmt::Result {
     let (name, help) = ("apiserver_watch_cache_queue_bytes", "Changes that wait for watchers, in bytes");
     let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
     for cached in all {
@@ -119,7 +122,7 @@ fn encode_cache_waits(encoder: &mut DescriptorEncoder<'_>, all: &[ResourceCache<
     Ok(())
 }
 
-impl StorageCollector {
+impl StorageMetricsCollector {
     /// Encodes the availability of each APIService.
     fn encode_unavailable_apiservices(&self, encoder: &mut DescriptorEncoder<'_>) -> std::fmt::Result {
         let (name, help) = (

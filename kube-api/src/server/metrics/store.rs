@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 /// A store wrapper that records request metrics.
 #[derive(Debug)]
-pub(crate) struct MeasuredStore {
+pub(crate) struct InstrumentedStore {
     inner: Arc<dyn Store>,
     metrics: StoreMetrics,
 }
@@ -32,13 +32,13 @@ const OPERATIONS: [&str; 5] = ["get", "list", "create", "update", "delete"];
 /// Store request metrics by `group/plural` key prefix, and the store's size on disk as of the last status
 /// call. Every health check makes such a call.
 #[derive(Debug, Default, Clone)]
-pub(crate) struct StoreMetrics(Arc<RwLock<HashMap<Box<str>, Arc<ResourceMetrics>>>>, Arc<AtomicU64>);
+pub(crate) struct StoreMetrics(Arc<RwLock<HashMap<Box<str>, Arc<PerResourceStoreMetrics>>>>, Arc<AtomicU64>);
 
 /// The metrics of one resource, indexed by operation.
-type ResourceMetrics = [OperationMetrics; OPERATIONS.len()];
+type PerResourceStoreMetrics = [StoreOperationMetrics; OPERATIONS.len()];
 
 #[derive(Debug)]
-struct OperationMetrics {
+struct StoreOperationMetrics {
     durations: AtomicHistogram,
     errors: AtomicU64,
 }
@@ -51,12 +51,12 @@ fn resource_of_key(key: &[u8]) -> &str {
 }
 
 impl StoreMetrics {
-    fn for_resource(&self, resource: &str) -> Arc<ResourceMetrics> {
+    fn for_resource(&self, resource: &str) -> Arc<PerResourceStoreMetrics> {
         if let Some(calls) = self.0.read().get(resource) {
             return Arc::clone(calls);
         }
         let new = || {
-            OPERATIONS.map(|_| OperationMetrics {
+            OPERATIONS.map(|_| StoreOperationMetrics {
                 durations: AtomicHistogram::new(REQUEST_DURATION_BUCKETS, MICROSECOND_SCALE),
                 errors: AtomicU64::default(),
             })
@@ -89,7 +89,7 @@ impl StoreMetrics {
     }
 }
 
-impl MeasuredStore {
+impl InstrumentedStore {
     /// Wraps a store, and returns the wrapper with its metrics.
     pub(crate) fn wrap(inner: Arc<dyn Store>) -> (Arc<dyn Store>, StoreMetrics) {
         let calls = StoreMetrics::default();
@@ -119,7 +119,7 @@ fn classify_txn(request: &TxnRequest) -> (Bytes, usize) {
 }
 
 #[async_trait]
-impl Store for MeasuredStore {
+impl Store for InstrumentedStore {
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
         let key = request.range.start();
         let operation = usize::from(!matches!(request.range, KeyRange::Key(_)));
@@ -158,11 +158,11 @@ impl Store for MeasuredStore {
 }
 
 /// A counter definition: name, help text and value getter.
-type CounterDef = (&'static str, &'static str, fn(&OperationMetrics) -> u64);
+type CounterDef = (&'static str, &'static str, fn(&StoreOperationMetrics) -> u64);
 
 impl Collector for StoreMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
-        let mut all: Vec<(Box<str>, Arc<ResourceMetrics>)> =
+        let mut all: Vec<(Box<str>, Arc<PerResourceStoreMetrics>)> =
             self.0.read().iter().map(|(resource, calls)| (resource.clone(), Arc::clone(calls))).collect();
         all.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
         let observed = || {
@@ -170,7 +170,7 @@ impl Collector for StoreMetrics {
                 OPERATIONS.iter().zip(calls).map(move |(name, call)| (resource, *name, call))
             };
             let all = all.iter().map(|(resource, calls)| (&**resource, &**calls)).flat_map(each);
-            all.filter(|(_, _, call): &(&str, &str, &OperationMetrics)| call.durations.count() > 0)
+            all.filter(|(_, _, call): &(&str, &str, &StoreOperationMetrics)| call.durations.count() > 0)
         };
         let (name, help) = (
             "etcd_request_duration_seconds",
@@ -216,7 +216,7 @@ mod tests {
 
     #[tokio::test]
     async fn store_metrics_are_labeled_by_operation_and_resource() {
-        let (store, calls) = MeasuredStore::wrap(Arc::new(MemoryStore::new()));
+        let (store, calls) = InstrumentedStore::wrap(Arc::new(MemoryStore::new()));
         let key = "/registry/apps/deployments/a/b";
         store.create_if_absent(key, "1").await.unwrap();
         store.put(key, "2").await.unwrap();

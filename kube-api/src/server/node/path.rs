@@ -5,12 +5,12 @@ use std::fmt::Write;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::ValueExt;
-use kube_api_storage::request::{Query, RequestInfo};
+use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_storage::request::{QueryParams, RequestInfo};
 use serde_json::Value;
 
 /// Returns the kubelet path and query for a request.
-pub(super) fn kubelet_path(info: &RequestInfo, pod: &Value, query: &Query<'_>) -> Result<String> {
+pub(super) fn kubelet_path(info: &RequestInfo, pod: &Value, query: &QueryParams<'_>) -> Result<String> {
     let (namespace, name) = (&info.namespace, &info.name);
     if info.subresource == "portforward" {
         let ports = query.all("ports").collect::<Vec<_>>().join(",");
@@ -61,7 +61,7 @@ pub(super) fn kubelet_path(info: &RequestInfo, pod: &Value, query: &Query<'_>) -
     }
 }
 
-fn validate_log_options(pod: &str, query: &Query<'_>) -> Result<()> {
+fn validate_log_options(pod: &str, query: &QueryParams<'_>) -> Result<()> {
     let mut errors = Vec::new();
     for (name, min, bound) in
         [("tailLines", 0, "or equal to 0"), ("limitBytes", 1, "0"), ("sinceSeconds", 1, "0")]
@@ -82,7 +82,7 @@ fn validate_log_options(pod: &str, query: &Query<'_>) -> Result<()> {
     })
 }
 
-fn with_query(mut path: String, query: &Query<'_>, names: &[&str]) -> String {
+fn with_query(mut path: String, query: &QueryParams<'_>, names: &[&str]) -> String {
     let mut separator = '?';
     for name in names {
         for value in query.all(name) {
@@ -161,7 +161,7 @@ mod tests {
         for (part, query, expected) in cases {
             let info =
                 RequestInfo::parse(&Method::GET, &format!("/api/v1/namespaces/n/pods/p/{part}"), query);
-            let path = kubelet_path(&info.unwrap(), &pod, &Query::parse(query));
+            let path = kubelet_path(&info.unwrap(), &pod, &QueryParams::parse(query));
             assert_eq!(path.unwrap(), expected, "{part} {query}");
         }
     }

@@ -11,7 +11,7 @@ use http_body_util::BodyStream;
 use kube_api_schema::error;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_storage::body::Body;
 use kube_api_storage::request::RequestInfo;
 use serde_json::Value;
@@ -24,7 +24,7 @@ use crate::net::node::{
     resolve_proxy_target,
 };
 use crate::server::call::{ApiRequest, RequestBody};
-use crate::server::{Inner, respond};
+use crate::server::{ApiServerState, respond};
 
 /// The size limit for rewriting links in an HTML page, in bytes. Larger pages pass through unchanged.
 const MAX_REWRITE_BYTES: usize = 4 << 20;
@@ -36,7 +36,7 @@ enum ProxyDestination {
     Direct(SocketAddr, bool),
 }
 
-impl Inner {
+impl ApiServerState {
     pub(super) async fn proxy(&self, call: ApiRequest, body: RequestBody) -> Result<Response<Body>> {
         let ApiRequest { info, parts, .. } = call;
         let connector = self
@@ -169,7 +169,7 @@ fn request_host(parts: &Parts) -> String {
 
 /// Returns the raw path after the `proxy` segment.
 fn path_suffix(info: &RequestInfo) -> &str {
-    // A node's path lacks the two namespace segments.
+    // A `nodes/proxy` path lacks the two segments `namespaces/NAME`.
     let before = if info.resource == "nodes" { 5 } else { 7 };
     let mut rest = info.path.as_str();
     for _ in 0..before {

@@ -2,7 +2,7 @@
 
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{meta, text};
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
 /// The scheme, name and port of a proxy target.

@@ -5,38 +5,38 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::watcher::WatchMessage;
 
-/// A single read stops after it has taken this many bytes.
+/// The number of bytes after which a watcher stops taking messages from the queue in one read.
 const MAX_READ_BYTES: usize = 64 * 1024;
 
 /// The limits on the number and total size of messages queued for one watcher.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct QueueLimits {
+pub(super) struct WatchQueueLimits {
     pub(super) changes: usize,
     pub(super) bytes: usize,
 }
 
 /// A reader's position: the sequence number of the next message that it receives.
-pub(super) type ReadCursor = u64;
+pub(super) type QueueReadCursor = u64;
 
 /// A bounded multi-reader queue of watch messages that terminates readers that fall behind.
 #[derive(Debug, Default)]
 pub(super) struct BroadcastQueue {
     /// Queued messages, each with the number of readers that have not read it yet.
     unread: VecDeque<(WatchMessage, usize)>,
-    first: ReadCursor,
+    first: QueueReadCursor,
     bytes: usize,
     readers: usize,
-    /// Readers that were terminated for falling behind, by cursor: their number, and the messages that they
-    /// still receive.
-    terminated: BTreeMap<ReadCursor, (usize, Vec<WatchMessage>)>,
+    /// The readers that were terminated for falling behind, grouped by cursor. Each group has its reader
+    /// count and the messages that its readers still receive.
+    terminated: BTreeMap<QueueReadCursor, (usize, Vec<WatchMessage>)>,
     is_closed: bool,
 }
 
 impl BroadcastQueue {
     /// Adds a reader that starts at the next message, and returns its cursor.
-    pub(super) fn join(&mut self) -> ReadCursor {
+    pub(super) fn join(&mut self) -> QueueReadCursor {
         self.readers += 1;
-        self.first + self.unread.len() as ReadCursor
+        self.first + self.unread.len() as QueueReadCursor
     }
 
     /// Returns the number of active readers.
@@ -50,7 +50,7 @@ impl BroadcastQueue {
     }
 
     /// Returns the number of messages queued for a reader, or 0 if it was terminated.
-    pub(super) fn pending_count(&self, cursor: ReadCursor) -> usize {
+    pub(super) fn pending_count(&self, cursor: QueueReadCursor) -> usize {
         self.offset(cursor).map_or(0, |skipped| self.unread.len() - skipped)
     }
 
@@ -60,7 +60,7 @@ impl BroadcastQueue {
     }
 
     /// Enqueues a message, and returns how many readers were terminated because their queue was full.
-    pub(super) fn push(&mut self, message: WatchMessage, limits: QueueLimits) -> usize {
+    pub(super) fn push(&mut self, message: WatchMessage, limits: WatchQueueLimits) -> usize {
         let before = self.readers;
         while !self.unread.is_empty() && (self.unread.len() >= limits.changes || self.bytes > limits.bytes) {
             self.terminate_slowest();
@@ -85,9 +85,9 @@ impl BroadcastQueue {
     /// its last batch and it has been removed.
     pub(super) fn read(
         &mut self,
-        cursor: ReadCursor,
+        cursor: QueueReadCursor,
         into: &mut VecDeque<WatchMessage>,
-    ) -> Option<ReadCursor> {
+    ) -> Option<QueueReadCursor> {
         let Some(skipped) = self.offset(cursor) else {
             into.extend(self.terminated.get(&cursor).into_iter().flat_map(|(_, rest)| rest).cloned());
             self.leave(cursor);
@@ -110,7 +110,7 @@ impl BroadcastQueue {
     }
 
     /// Removes a reader.
-    pub(super) fn leave(&mut self, cursor: ReadCursor) {
+    pub(super) fn leave(&mut self, cursor: QueueReadCursor) {
         if let Some(skipped) = self.offset(cursor) {
             return self.remove_readers(skipped, 1);
         }
@@ -121,11 +121,11 @@ impl BroadcastQueue {
     }
 
     /// Converts a cursor to a queue index, or returns `None` if its reader was terminated.
-    fn offset(&self, cursor: ReadCursor) -> Option<usize> {
+    fn offset(&self, cursor: QueueReadCursor) -> Option<usize> {
         usize::try_from(cursor.checked_sub(self.first)?).ok()
     }
 
-    /// Removes `count` readers that have read the first `skipped` queued messages.
+    /// Removes `count` readers from the queue, each of which has read the first `skipped` queued messages.
     fn remove_readers(&mut self, skipped: usize, count: usize) {
         self.readers -= count;
         self.unread.range_mut(skipped..).for_each(|(_, readers)| *readers -= count);
@@ -147,13 +147,14 @@ impl BroadcastQueue {
 mod tests {
     use super::*;
 
-    /// Compares each reader with a model of a private queue, from which it must be indistinguishable.
+    /// Checks that each reader of the shared queue receives exactly the messages that it would receive from a
+    /// private queue.
     #[test]
     fn broadcast_queue_behaves_like_private_queue_per_reader() {
-        let limits = QueueLimits { changes: 5, bytes: usize::MAX };
+        let limits = WatchQueueLimits { changes: 5, bytes: usize::MAX };
         for seed in 0..200 {
             let (mut random, mut queue) = (fastrand::Rng::with_seed(seed), BroadcastQueue::default());
-            let mut readers: Vec<(ReadCursor, Vec<i64>, bool)> = Vec::new();
+            let mut readers: Vec<(QueueReadCursor, Vec<i64>, bool)> = Vec::new();
             for revision in 0..300 {
                 match (random.u8(..10), random.usize(..readers.len().max(1))) {
                     (0, _) => readers.push((queue.join(), Vec::new(), false)),
@@ -187,7 +188,7 @@ mod tests {
     fn broadcast_queue_delivers_queued_messages_after_close() {
         let (mut queue, mut got) = (BroadcastQueue::default(), VecDeque::new());
         let cursor = queue.join();
-        queue.push(WatchMessage::Bookmark(1), QueueLimits { changes: 1, bytes: 0 });
+        queue.push(WatchMessage::Bookmark(1), WatchQueueLimits { changes: 1, bytes: 0 });
         queue.close();
         let cursor = queue.read(cursor, &mut got).unwrap();
         assert_eq!((got.len(), queue.read(cursor, &mut got), queue.readers()), (1, None, 0));

@@ -1,4 +1,5 @@
-//! Builds the kind that a watch cache uses to decode and select objects for all API versions.
+//! Builds the `Kind` descriptor with which a watch cache decodes objects and evaluates field selectors for
+//! all API versions.
 
 use std::sync::Arc;
 
@@ -10,7 +11,8 @@ pub fn cache_field_name(field: &SelectableField) -> String {
     format!("{}:{}", field.pointer, field.absent)
 }
 
-/// Builds the kind for a watch cache: the storage version, with the selectable fields of all versions.
+/// Builds the `Kind` descriptor for a watch cache: the storage version, with the selectable fields of all API
+/// versions.
 pub fn kind_for_cache<'k>(stored: &Kind, versions: impl IntoIterator<Item = &'k Arc<Kind>>) -> Arc<Kind> {
     let mut fields: Vec<SelectableField> = Vec::new();
     for field in versions.into_iter().flat_map(|kind| &kind.fields) {

@@ -10,13 +10,13 @@ use super::entry::CacheEntry;
 
 /// The type of a watch event: `ADDED`, `MODIFIED` or `DELETED`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum ChangeKind {
+pub enum WatchEventType {
     Added,
     Modified,
     Deleted,
 }
 
-impl ChangeKind {
+impl WatchEventType {
     fn prefix(self) -> &'static [u8] {
         match self {
             Self::Added => b"{\"type\":\"ADDED\",\"object\":",
@@ -37,13 +37,13 @@ impl ChangeKind {
 /// A watch event, shared by all watchers that receive it so that it is encoded only once.
 #[derive(Debug)]
 pub struct SharedWatchEvent {
-    pub kind: ChangeKind,
+    pub kind: WatchEventType,
     pub entry: Arc<CacheEntry>,
     json_line: OnceLock<Bytes>,
 }
 
 impl SharedWatchEvent {
-    pub fn new(kind: ChangeKind, entry: Arc<CacheEntry>) -> Self {
+    pub fn new(kind: WatchEventType, entry: Arc<CacheEntry>) -> Self {
         Self { kind, entry, json_line: OnceLock::new() }
     }
 
@@ -57,7 +57,7 @@ impl SharedWatchEvent {
 #[derive(Debug, Clone)]
 pub struct ObjectChange {
     pub revision: Revision,
-    pub kind: ChangeKind,
+    pub kind: WatchEventType,
     /// The object after the change. For a delete, its last state with the revision of the delete.
     pub entry: Arc<CacheEntry>,
     pub(crate) previous: Option<Arc<CacheEntry>>,
@@ -75,10 +75,10 @@ impl ObjectChange {
         let put = || read(KeyValue { mod_revision: revision, ..event.kv });
         let (kind, entry) = match (event.kind, &previous) {
             (EventKind::Delete, last) => {
-                (ChangeKind::Deleted, Arc::new(last.as_ref()?.with_revision(revision)))
+                (WatchEventType::Deleted, Arc::new(last.as_ref()?.with_revision(revision)))
             }
-            (EventKind::Put, None) => (ChangeKind::Added, put()?),
-            (EventKind::Put, Some(_)) => (ChangeKind::Modified, put()?),
+            (EventKind::Put, None) => (WatchEventType::Added, put()?),
+            (EventKind::Put, Some(_)) => (WatchEventType::Modified, put()?),
         };
         Some(Self { revision, kind, entry, previous })
     }
@@ -97,10 +97,10 @@ impl ObjectChange {
         Ok(Self::from_event(event, revision, previous, read))
     }
 
-    /// Builds the watch event for a watcher that sees this change as `view`. An object that stops matching a
-    /// filter is reported in its last matching state, with the revision of the change.
-    pub(super) fn to_watch_event(&self, view: ChangeKind) -> Arc<SharedWatchEvent> {
-        let left_filter = view == ChangeKind::Deleted && self.kind != ChangeKind::Deleted;
+    /// Builds the watch event of the given type for this change. An object that stops matching a watcher's
+    /// selectors is reported in its last matching state, with the revision of the change.
+    pub(super) fn to_watch_event(&self, view: WatchEventType) -> Arc<SharedWatchEvent> {
+        let left_filter = view == WatchEventType::Deleted && self.kind != WatchEventType::Deleted;
         let entry = self
             .previous
             .as_ref()

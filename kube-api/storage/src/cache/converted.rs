@@ -26,16 +26,17 @@ use tokio::sync::Notify;
 use tokio::sync::mpsc::error::TryRecvError;
 use tokio_util::sync::CancellationToken;
 
-use super::change::{ChangeKind, ObjectChange};
+use super::change::{ObjectChange, WatchEventType};
 use super::entry::CacheEntry;
 use super::filter::ObjectFilter;
-use super::handle::{CacheInner, WatchCache};
+use super::handle::{WatchCache, WatchCacheInner};
 use super::state::WatchStart;
-use super::watcher::{WatchMessage, Watcher};
+use super::watcher::{CacheWatcher, WatchMessage};
 use crate::config::Config;
 use crate::store_lookup::StoreLookup;
 
-/// How long a reader waits for a conversion. Slightly longer than a converter's own timeout.
+/// How long a read request waits for objects to be converted to its API version. Slightly longer than a
+/// converter's own timeout.
 const CONVERSION_TIMEOUT: Duration = Duration::from_secs(35);
 /// The initial and maximum backoff after a failed conversion, unless a reader triggers a retry.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(200);
@@ -43,7 +44,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(10);
 /// The maximum number of objects that are decoded and converted in one batch.
 const BATCH_SIZE: usize = 500;
 
-/// The source cache and the converter that feed a converted cache.
+/// The watch cache whose objects are converted to another API version, and the converter that does so.
 #[derive(Debug)]
 pub(super) struct ConversionSource {
     cache: WatchCache,
@@ -54,7 +55,7 @@ pub(super) struct ConversionSource {
 }
 
 /// A changed object and the type of its change.
-type PendingChange = (ChangeKind, Arc<CacheEntry>);
+type UnconvertedChange = (WatchEventType, Arc<CacheEntry>);
 
 impl WatchCache {
     /// Starts a cache of the same objects in the API version of `kind`, which runs until `stop` is cancelled.
@@ -65,11 +66,12 @@ impl WatchCache {
         config: &Config,
         stop: CancellationToken,
     ) -> Self {
-        // Use the same selectable fields, so that an object that is identical in both versions can share its entry.
+        // Use the source cache's selectable fields, so that an object that is identical in both API versions
+        // can share its cache entry.
         let kind = Arc::new(Kind { fields: self.kind().fields.clone(), ..kind.clone() });
         let source = ConversionSource { cache: self.clone(), converter, services, retry: Notify::new() };
         let (prefix, store) = (self.0.prefix.clone(), Arc::clone(&self.0.store));
-        let shared = Arc::new(CacheInner::new(kind, prefix, store, config, stop.clone(), Some(source)));
+        let shared = Arc::new(WatchCacheInner::new(kind, prefix, store, config, stop.clone(), Some(source)));
         let task = Arc::clone(&shared);
         tokio::spawn(async move {
             if let Some(source) = &task.source {
@@ -82,8 +84,8 @@ impl WatchCache {
 
 impl ConversionSource {
     /// Waits until all changes up to `revision` are converted, or a conversion fails.
-    pub(super) async fn wait_for(&self, shared: &CacheInner, revision: Revision) -> Result<()> {
-        // Boxed because the call is recursive: one cache waits for another.
+    pub(super) async fn wait_for(&self, shared: &WatchCacheInner, revision: Revision) -> Result<()> {
+        // The future is boxed because the call is recursive: the converted cache waits for its source cache.
         Box::pin(async move {
             self.cache.wait_ready().await?;
             self.cache.wait_for(revision).await
@@ -100,7 +102,7 @@ impl ConversionSource {
     }
 }
 
-impl CacheInner {
+impl WatchCacheInner {
     async fn follow_source(&self, source: &ConversionSource) {
         let mut backoff = INITIAL_BACKOFF;
         loop {
@@ -128,7 +130,7 @@ impl CacheInner {
             fields: FieldSelector::default(),
         };
         let mut watcher = source.cache.watch(everything, WatchStart::Current, false)?;
-        let initial: Vec<PendingChange> =
+        let initial: Vec<UnconvertedChange> =
             std::iter::from_fn(|| watcher.next_initial()).filter_map(as_pending_change).collect();
         let entries = self.convert_uncached(source, initial).await?;
         let revision = watcher.revision.max(1);
@@ -141,30 +143,31 @@ impl CacheInner {
     async fn convert_uncached(
         &self,
         source: &ConversionSource,
-        entries: Vec<PendingChange>,
+        entries: Vec<UnconvertedChange>,
     ) -> Result<Vec<Arc<CacheEntry>>> {
-        let cached = |(_, entry): &PendingChange| {
+        let cached = |(_, entry): &UnconvertedChange| {
             self.state.lock().get(&entry.key).filter(|cached| cached.revision() == entry.revision()).cloned()
         };
         let cached: Vec<Option<Arc<CacheEntry>>> = entries.iter().map(cached).collect();
         let new = entries.into_iter().zip(&cached).filter(|(_, cached)| cached.is_none());
-        let new: Vec<PendingChange> = new.map(|(entry, _)| entry).collect();
+        let new: Vec<UnconvertedChange> = new.map(|(entry, _)| entry).collect();
         let mut converted = self.convert(source, &new).await?.into_iter();
         Ok(cached.into_iter().filter_map(|cached| cached.or_else(|| converted.next())).collect())
     }
 
-    async fn convert_changes(&self, source: &ConversionSource, mut watcher: Watcher) -> Result<()> {
+    async fn convert_changes(&self, source: &ConversionSource, mut watcher: CacheWatcher) -> Result<()> {
         let mut revisions = source.cache.0.revision.subscribe();
         let mut bookmarks = tokio::time::interval(self.bookmark_interval);
         let (mut pending, mut is_bookmark_due) = (VecDeque::new(), false);
         loop {
-            // All changes up to this revision are already in the watcher's queue.
+            // Read the source cache's revision. All changes up to that revision are already in the watcher's queue.
             let revision = *revisions.borrow_and_update();
             if !drain_watcher(&mut watcher, &mut pending) {
                 return Ok(());
             }
-            let complete = pending.partition_point(|(_, entry): &PendingChange| entry.revision() <= revision);
-            let changes: Vec<PendingChange> = pending.drain(..complete).collect();
+            let complete =
+                pending.partition_point(|(_, entry): &UnconvertedChange| entry.revision() <= revision);
+            let changes: Vec<UnconvertedChange> = pending.drain(..complete).collect();
             self.convert_and_apply(source, changes, revision).await?;
             if std::mem::take(&mut is_bookmark_due) {
                 self.state.lock().bookmark();
@@ -184,18 +187,19 @@ impl CacheInner {
     async fn convert_and_apply(
         &self,
         source: &ConversionSource,
-        changes: Vec<PendingChange>,
+        changes: Vec<UnconvertedChange>,
         revision: Revision,
     ) -> Result<()> {
-        let is_delete = |(change, _): &&PendingChange| *change == ChangeKind::Deleted;
-        let new: Vec<PendingChange> = changes.iter().filter(|change| !is_delete(change)).cloned().collect();
+        let is_delete = |(change, _): &&UnconvertedChange| *change == WatchEventType::Deleted;
+        let new: Vec<UnconvertedChange> =
+            changes.iter().filter(|change| !is_delete(change)).cloned().collect();
         let mut converted = self.convert(source, &new).await?.into_iter();
         let mut state = self.state.lock();
         for (kind, entry) in changes {
             let previous = state.get(&entry.key).cloned();
             let next = match (kind, &previous) {
-                (ChangeKind::Deleted, Some(last)) => Some(Arc::new(last.with_revision(entry.revision()))),
-                (ChangeKind::Deleted, None) => None,
+                (WatchEventType::Deleted, Some(last)) => Some(Arc::new(last.with_revision(entry.revision()))),
+                (WatchEventType::Deleted, None) => None,
                 _ => converted.next(),
             };
             if let Some(next) = next {
@@ -212,12 +216,13 @@ impl CacheInner {
     async fn convert(
         &self,
         source: &ConversionSource,
-        entries: &[PendingChange],
+        entries: &[UnconvertedChange],
     ) -> Result<Vec<Arc<CacheEntry>>> {
         let version = self.kind.api_version();
         let mut converted = Vec::with_capacity(entries.len());
         for batch in entries.chunks(BATCH_SIZE) {
-            let decode = |(_, entry): &PendingChange| nesting::parse(&entry.bytes()).map_err(Error::internal);
+            let decode =
+                |(_, entry): &UnconvertedChange| nesting::parse(&entry.bytes()).map_err(Error::internal);
             let objects: Vec<Value> = batch.iter().map(decode).collect::<Result<_>>()?;
             let objects =
                 convert::convert_all(&*source.converter, objects, &version, &*source.services).await?;
@@ -236,7 +241,7 @@ impl CacheInner {
     }
 }
 
-fn as_pending_change(delivery: WatchMessage) -> Option<PendingChange> {
+fn as_pending_change(delivery: WatchMessage) -> Option<UnconvertedChange> {
     match delivery {
         WatchMessage::Change(event) => Some((event.kind, Arc::clone(&event.entry))),
         WatchMessage::Bookmark(_) => None,
@@ -244,7 +249,7 @@ fn as_pending_change(delivery: WatchMessage) -> Option<PendingChange> {
 }
 
 /// Moves all queued changes into `pending`. Returns false if the watch has ended, so that changes may be lost.
-fn drain_watcher(watcher: &mut Watcher, pending: &mut VecDeque<PendingChange>) -> bool {
+fn drain_watcher(watcher: &mut CacheWatcher, pending: &mut VecDeque<UnconvertedChange>) -> bool {
     loop {
         match watcher.try_next() {
             Ok(delivery) => pending.extend(as_pending_change(delivery)),

@@ -1,6 +1,6 @@
 /// Counters of a watch cache since its creation.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct CacheCounters {
+pub struct WatchCacheCounters {
     /// The number of changes received from the store, each of which is dispatched immediately.
     pub changes: u64,
     /// The number of full lists from the store.

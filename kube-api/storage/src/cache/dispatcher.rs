@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use kube_api_kinds::kinds::Kind;
 
-use super::broadcast_queue::QueueLimits;
+use super::broadcast_queue::WatchQueueLimits;
 use super::change::{ObjectChange, SharedWatchEvent};
 use super::filter::ObjectFilter;
 use super::watcher::{WatchChannel, WatchMessage};
@@ -18,11 +18,11 @@ struct WatcherGroup {
     filter: ObjectFilter,
     bookmarks: bool,
     channel: Arc<WatchChannel>,
-    limits: QueueLimits,
+    limits: WatchQueueLimits,
 }
 
 impl WatcherGroup {
-    /// Queues a message for the group, and returns whether any watchers remain.
+    /// Queues a message for the watchers that share this filter, and returns whether any of them remain.
     fn send(&self, message: WatchMessage, stats: &mut DispatchStats) -> bool {
         let mut feed = self.channel.queue.lock();
         stats.terminated += feed.push(message, self.limits);
@@ -65,7 +65,8 @@ struct WatcherGroupIndex {
 pub(super) struct WatchDispatcher {
     indexes: Vec<WatcherGroupIndex>,
     unindexed: Vec<WatcherGroup>,
-    /// The number of groups created since empty groups were last removed, and the number that remained then.
+    /// The number of watcher groups created since empty groups were last removed, and the number of groups
+    /// that this cleanup kept.
     created_since_cleanup: usize,
     kept_at_cleanup: usize,
 }
@@ -76,7 +77,7 @@ impl WatchDispatcher {
         &mut self,
         filter: ObjectFilter,
         bookmarks: bool,
-        limits: QueueLimits,
+        limits: WatchQueueLimits,
     ) -> Arc<WatchChannel> {
         if self.created_since_cleanup > self.kept_at_cleanup + 64 {
             self.retain(|group| group.readers() > 0);

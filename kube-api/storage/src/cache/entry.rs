@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kube_api_kinds::kinds::Kind;
-use kube_api_schema::chunked::ChunkItem;
+use kube_api_schema::chunked::ChunkedListItem;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object;
 use kube_api_schema::versioned_object::VersionedObject;
@@ -19,7 +19,7 @@ use crate::encode::ProtobufLengths;
 #[derive(Debug)]
 pub struct CacheEntry {
     pub key: Bytes,
-    data: EntryData,
+    data: CachedObjectData,
     index: SelectableAttributes,
     /// This object in other API versions, converted on demand.
     other_versions: Mutex<Vec<(String, Arc<Self>)>>,
@@ -27,7 +27,7 @@ pub struct CacheEntry {
 }
 
 #[derive(Debug)]
-enum EntryData {
+enum CachedObjectData {
     Uncompressed(VersionedObject),
     /// A compressed object, with its revision and its length as served to clients.
     Packed(Packed, Revision, usize),
@@ -35,7 +35,8 @@ enum EntryData {
 
 impl CacheEntry {
     pub fn new(kind: &Kind, key: Bytes, mut stored: Bytes, revision: Revision) -> Result<Self> {
-        // Objects of a kind with a converter are already in the required version.
+        // A kind with a converter has one cache per API version, so its cached objects are already in the
+        // requested version.
         if kind.converts() && kind.strategy.converter().is_none() {
             stored = convert_from_storage(kind, &stored, revision)?;
         }
@@ -45,26 +46,30 @@ impl CacheEntry {
     }
 
     fn from_object(key: Bytes, object: VersionedObject, index: SelectableAttributes) -> Self {
-        Self::from_data(key, EntryData::Uncompressed(object), index)
+        Self::from_data(key, CachedObjectData::Uncompressed(object), index)
     }
 
-    fn from_data(key: Bytes, data: EntryData, index: SelectableAttributes) -> Self {
+    fn from_data(key: Bytes, data: CachedObjectData, index: SelectableAttributes) -> Self {
         Self { key, data, index, other_versions: Mutex::default(), lengths: ProtobufLengths::default() }
     }
 
-    /// Returns a compressed copy of the entry, or `None` if it is not similar enough to other objects.
+    /// Returns a compressed copy of the cache entry, or `None` if the object is not similar enough to others
+    /// to compress well.
     pub(super) fn packed(&self, packer: &mut Packer) -> Option<Self> {
-        let EntryData::Uncompressed(object) = &self.data else { return None };
-        let data =
-            EntryData::Packed(packer.pack(&self.key, &object.stored)?, object.revision, object.length());
+        let CachedObjectData::Uncompressed(object) = &self.data else { return None };
+        let data = CachedObjectData::Packed(
+            packer.pack(&self.key, &object.stored)?,
+            object.revision,
+            object.length(),
+        );
         Some(Self::from_data(self.key.clone(), data, self.index.clone()))
     }
 
     /// Returns the object. A compressed entry is decompressed on every call.
     pub fn object(&self) -> VersionedObject {
         match &self.data {
-            EntryData::Uncompressed(object) => object.clone(),
-            EntryData::Packed(packed, revision, _) => VersionedObject::new(packed.unpack(), *revision),
+            CachedObjectData::Uncompressed(object) => object.clone(),
+            CachedObjectData::Packed(packed, revision, _) => VersionedObject::new(packed.unpack(), *revision),
         }
     }
 
@@ -99,9 +104,8 @@ impl CacheEntry {
 
     pub fn revision(&self) -> Revision {
         match &self.data {
-            EntryData::Uncompressed(VersionedObject { revision, .. }) | EntryData::Packed(_, revision, _) => {
-                *revision
-            }
+            CachedObjectData::Uncompressed(VersionedObject { revision, .. })
+            | CachedObjectData::Packed(_, revision, _) => *revision,
         }
     }
 
@@ -113,8 +117,8 @@ impl CacheEntry {
     /// Returns the length of the object's JSON as served to clients, in bytes.
     pub fn length(&self) -> usize {
         match &self.data {
-            EntryData::Uncompressed(object) => object.length(),
-            EntryData::Packed(.., length) => *length,
+            CachedObjectData::Uncompressed(object) => object.length(),
+            CachedObjectData::Packed(.., length) => *length,
         }
     }
 

@@ -12,20 +12,20 @@ pub(super) fn extract_values(document: &[u8], pointers: &[&str]) -> serde_json::
     let pending = pointers.iter().enumerate();
     let pending = pending.filter_map(|(slot, pointer)| Some((pointer.strip_prefix('/')?, slot))).collect();
     let mut reader = serde_json::Deserializer::from_slice(document);
-    ValueExtractor { pending, values: &mut values }.deserialize(&mut reader)?;
+    JsonPointerExtractor { pending, values: &mut values }.deserialize(&mut reader)?;
     reader.end()?;
     Ok(values)
 }
 
-/// The remaining suffix of each JSON pointer, with its index in the result.
-type PendingPointers<'p> = Vec<(&'p str, usize)>;
+/// The unmatched suffix of each JSON pointer, with the index of its value in the result.
+type UnresolvedJsonPointers<'p> = Vec<(&'p str, usize)>;
 
-struct ValueExtractor<'p, 'v> {
-    pending: PendingPointers<'p>,
+struct JsonPointerExtractor<'p, 'v> {
+    pending: UnresolvedJsonPointers<'p>,
     values: &'v mut [Value],
 }
 
-impl ValueExtractor<'_, '_> {
+impl JsonPointerExtractor<'_, '_> {
     fn put(&mut self, slot: usize, value: Value) {
         if let Some(target) = self.values.get_mut(slot) {
             *target = value;
@@ -33,19 +33,19 @@ impl ValueExtractor<'_, '_> {
     }
 }
 
-/// Deserializes an object key into the pointers that continue below that key.
-struct KeyMatcher<'a, 'p>(&'a [(&'p str, usize)]);
+/// Deserializes a JSON object key, and returns the JSON pointers whose next segment is that key.
+struct JsonPointerKeyMatcher<'a, 'p>(&'a [(&'p str, usize)]);
 
-impl<'de, 'p> DeserializeSeed<'de> for KeyMatcher<'_, 'p> {
-    type Value = PendingPointers<'p>;
+impl<'de, 'p> DeserializeSeed<'de> for JsonPointerKeyMatcher<'_, 'p> {
+    type Value = UnresolvedJsonPointers<'p>;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
         deserializer.deserialize_str(self)
     }
 }
 
-impl<'p> Visitor<'_> for KeyMatcher<'_, 'p> {
-    type Value = PendingPointers<'p>;
+impl<'p> Visitor<'_> for JsonPointerKeyMatcher<'_, 'p> {
+    type Value = UnresolvedJsonPointers<'p>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a key")
@@ -61,7 +61,7 @@ impl<'p> Visitor<'_> for KeyMatcher<'_, 'p> {
     }
 }
 
-impl<'de> DeserializeSeed<'de> for ValueExtractor<'_, '_> {
+impl<'de> DeserializeSeed<'de> for JsonPointerExtractor<'_, '_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
@@ -69,7 +69,7 @@ impl<'de> DeserializeSeed<'de> for ValueExtractor<'_, '_> {
     }
 }
 
-impl<'de> Visitor<'de> for ValueExtractor<'_, '_> {
+impl<'de> Visitor<'de> for JsonPointerExtractor<'_, '_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -77,7 +77,7 @@ impl<'de> Visitor<'de> for ValueExtractor<'_, '_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<(), A::Error> {
-        while let Some(pending) = map.next_key_seed(KeyMatcher(&self.pending))? {
+        while let Some(pending) = map.next_key_seed(JsonPointerKeyMatcher(&self.pending))? {
             if pending.is_empty() {
                 map.next_value::<IgnoredAny>()?;
             } else if let [("", slot)] = pending[..] {
@@ -89,7 +89,7 @@ impl<'de> Visitor<'de> for ValueExtractor<'_, '_> {
                     self.put(slot, value.pointer(&pointer).cloned().unwrap_or_default());
                 }
             } else {
-                map.next_value_seed(ValueExtractor { pending, values: &mut *self.values })?;
+                map.next_value_seed(JsonPointerExtractor { pending, values: &mut *self.values })?;
             }
         }
         Ok(())

@@ -8,13 +8,13 @@ use kube_api_kinds::kinds::Kind;
 use kube_api_schema::selector::{FieldSelector, LabelSelector};
 use memchr::memmem::Finder;
 
-use super::change::{ChangeKind, ObjectChange};
+use super::change::{ObjectChange, WatchEventType};
 use super::entry::CacheEntry;
 
 /// A key prefix, label selector and field selector that together select cached objects.
 #[derive(Debug, Clone)]
 pub struct ObjectFilter {
-    /// The kind that the cache uses to decode and select objects.
+    /// The `Kind` descriptor with which the watch cache decodes objects and evaluates selectors.
     pub kind: Arc<Kind>,
     /// The key prefix of the whole resource, or of one namespace.
     pub prefix: Bytes,
@@ -33,7 +33,8 @@ impl ObjectFilter {
     /// Returns a cheap substring test that rules out stored Events without decoding them. `kubectl describe`
     /// selects one object's Events among all.
     pub fn prefilter(&self) -> impl Fn(&[u8]) -> bool {
-        // Event fields are strings, and a plain string appears verbatim in JSON unless it uses `\u` escapes.
+        // The selectable fields of Events are strings, and a string without special characters appears
+        // verbatim in JSON unless the JSON uses `\u` escapes.
         let is_plain =
             |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._:".contains(&byte));
         let requirements = self.fields.requirements.iter().filter(|_| self.kind.strategy.lifecycle().expires);
@@ -48,14 +49,14 @@ impl ObjectFilter {
     }
 
     /// Returns the event type that a watcher with this filter sees for a change, if any.
-    pub fn event_type(&self, change: &ObjectChange) -> Option<ChangeKind> {
+    pub fn event_type(&self, change: &ObjectChange) -> Option<WatchEventType> {
         let before = change.previous.as_ref().is_some_and(|p| self.matches(p));
-        let after = change.kind != ChangeKind::Deleted && self.matches(&change.entry);
+        let after = change.kind != WatchEventType::Deleted && self.matches(&change.entry);
         match (before, after) {
             (false, false) => None,
-            (false, true) => Some(ChangeKind::Added),
-            (true, true) => Some(ChangeKind::Modified),
-            (true, false) => Some(ChangeKind::Deleted),
+            (false, true) => Some(WatchEventType::Added),
+            (true, true) => Some(WatchEventType::Modified),
+            (true, false) => Some(WatchEventType::Deleted),
         }
     }
 

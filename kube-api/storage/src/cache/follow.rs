@@ -15,13 +15,13 @@ use tokio::time::Instant;
 
 use super::change::ObjectChange;
 use super::entry::CacheEntry;
-use super::handle::CacheInner;
+use super::handle::WatchCacheInner;
 
 /// The initial and maximum backoff before reconnecting to the store.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
-impl CacheInner {
+impl WatchCacheInner {
     pub(super) async fn run_reflector(&self) {
         let (mut backoff, mut last_resumed, mut last_logged) = (INITIAL_BACKOFF, 0, String::new());
         loop {
@@ -47,8 +47,8 @@ impl CacheInner {
         }
     }
 
-    /// Resumes or relists, and then watches until the stream ends. `last_resumed` ensures that each revision
-    /// is resumed only once, because the same error might recur.
+    /// Resumes the store watch or relists, and then watches until the stream ends. `last_resumed` ensures
+    /// that the watch is resumed only once from each revision, because the same error might recur.
     async fn list_and_watch(&self, last_resumed: &mut Revision) -> Result<()> {
         let revision = self.state.lock().revision;
         let resumed = if revision == *last_resumed { None } else { self.resume(revision).await? };
@@ -70,8 +70,8 @@ impl CacheInner {
         }
     }
 
-    /// Reads a range from the store. If the store is behind this server's writes, it was restored from a
-    /// backup, and the pending writes are discarded.
+    /// Reads a key range from the store. A store revision older than this server's writes means that the
+    /// store was restored from a backup, so the writes that the watch has not delivered are discarded.
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
         let written = self.state.lock().pending_writes.newest_revision();
         let range = self.store.range(request).await?;
@@ -110,7 +110,8 @@ impl CacheInner {
         self.undecodable.lock().clear();
         let entries: Vec<Arc<CacheEntry>> =
             range.kvs.into_iter().filter_map(|kv| self.decode_entry(kv)).collect();
-        // Some stores report revision 0 when empty, but readers treat 1 as ready.
+        // Some stores report revision 0 when empty, but revision 0 means that the cache is not ready, so use
+        // at least 1.
         self.state.lock().reset(range.revision.max(1), entries);
         Ok((stream, range.revision))
     }

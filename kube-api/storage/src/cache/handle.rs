@@ -14,13 +14,13 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::broadcast_queue::QueueLimits;
+use super::broadcast_queue::WatchQueueLimits;
 use super::converted::ConversionSource;
 use super::entry::CacheEntry;
 use super::filter::ObjectFilter;
 use super::replay::{IN_MEMORY_HISTORY_DIVISOR, MAX_FIELD_WATCH_REPLAYS};
-use super::state::{CacheState, CacheStats, WatchStart};
-use super::watcher::Watcher;
+use super::state::{WatchCacheState, WatchCacheStats, WatchStart};
+use super::watcher::CacheWatcher;
 use crate::config::Config;
 use crate::metrics::histogram::{AtomicHistogram, MICROSECOND_SCALE};
 
@@ -33,18 +33,19 @@ const READ_WAIT_BUCKETS: &[f64] = &[0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8,
 
 /// The watch cache of one stored resource. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct WatchCache(pub(super) Arc<CacheInner>);
+pub struct WatchCache(pub(super) Arc<WatchCacheInner>);
 
 #[derive(Debug)]
-pub(super) struct CacheInner {
-    /// The kind that is used to decode and select objects; see [`super::reader`].
+pub(super) struct WatchCacheInner {
+    /// The `Kind` descriptor that is used to decode objects and evaluate selectors; see [`super::kind_for_cache`].
     pub(super) kind: Arc<Kind>,
     stop: CancellationToken,
     pub(super) prefix: Bytes,
     pub(super) store: Arc<dyn Store>,
-    /// The source of a converted cache, or `None` if this cache watches the store directly.
+    /// The cache whose objects this cache converts to another API version, or `None` if this cache watches
+    /// the store directly.
     pub(super) source: Option<ConversionSource>,
-    pub(super) state: Mutex<CacheState>,
+    pub(super) state: Mutex<WatchCacheState>,
     /// The keys whose current value cannot be decoded, and so is not in `state`.
     pub(super) undecodable: Mutex<BTreeSet<Bytes>>,
     pub(super) progress: Mutex<Option<WatchProgress>>,
@@ -57,7 +58,7 @@ pub(super) struct CacheInner {
     pub(super) history_bytes: usize,
     pub(super) replay_bytes: usize,
     pub(super) field_watch_replays: Arc<Semaphore>,
-    queue_limits: QueueLimits,
+    queue_limits: WatchQueueLimits,
     pub(super) bookmark_interval: Duration,
     read_wait_seconds: AtomicHistogram,
 }
@@ -71,13 +72,13 @@ impl WatchCache {
         config: &Config,
         shutdown: CancellationToken,
     ) -> Self {
-        let shared = Arc::new(CacheInner::new(kind, prefix, store, config, shutdown.clone(), None));
+        let shared = Arc::new(WatchCacheInner::new(kind, prefix, store, config, shutdown.clone(), None));
         let task = Arc::clone(&shared);
         tokio::spawn(async move { shutdown.run_until_cancelled(task.run_reflector()).await });
         Self(shared)
     }
 
-    /// Returns the kind that is used to decode and select objects.
+    /// Returns the `Kind` descriptor that is used to decode objects and evaluate selectors.
     pub fn kind(&self) -> &Arc<Kind> {
         &self.0.kind
     }
@@ -134,7 +135,7 @@ impl WatchCache {
     }
 
     /// Returns the cache's revision, up to `limit` matching objects, and the number of remaining matches.
-    /// With a selector, that number is capped at 1.
+    /// With a selector, the remaining count is capped at 1.
     pub fn list(&self, filter: &ObjectFilter, limit: usize) -> (Revision, Vec<Arc<CacheEntry>>, usize) {
         let mut state = self.0.state.lock();
         let (entries, rest) = state.list(filter, limit);
@@ -161,7 +162,8 @@ impl WatchCache {
         self.0.state.lock().may_contain_prefix(prefix)
     }
 
-    /// Records a write of this server before the store's watch delivers it.
+    /// Records a write made by this API server, so that reads reflect the write before the store's watch
+    /// delivers it.
     pub fn record_write(&self, key: Bytes, revision: Revision, stored: Option<Bytes>) {
         self.0.state.lock().record_write(key, revision, stored);
     }
@@ -188,7 +190,7 @@ impl WatchCache {
     }
 
     /// Returns the cache's sizes and counters.
-    pub fn stats(&self) -> CacheStats {
+    pub fn stats(&self) -> WatchCacheStats {
         self.0.state.lock().stats()
     }
 
@@ -203,12 +205,12 @@ impl WatchCache {
     }
 
     /// Starts a watch.
-    pub fn watch(&self, filter: ObjectFilter, start: WatchStart, bookmarks: bool) -> Result<Watcher> {
+    pub fn watch(&self, filter: ObjectFilter, start: WatchStart, bookmarks: bool) -> Result<CacheWatcher> {
         self.0.state.lock().watch(filter, start, bookmarks, self.0.queue_limits)
     }
 }
 
-impl CacheInner {
+impl WatchCacheInner {
     pub(super) fn new(
         kind: Arc<Kind>,
         prefix: Bytes,
@@ -225,7 +227,7 @@ impl CacheInner {
             prefix,
             store,
             source,
-            state: Mutex::new(CacheState::new(is_history_only, config.pack_objects)),
+            state: Mutex::new(WatchCacheState::new(is_history_only, config.pack_objects)),
             undecodable: Mutex::default(),
             progress: Mutex::default(),
             revision: watch::Sender::new(0),
@@ -234,7 +236,7 @@ impl CacheInner {
             history_bytes: config.watch_ring_bytes / if replays { IN_MEMORY_HISTORY_DIVISOR } else { 1 },
             replay_bytes: if replays { config.watch_ring_bytes } else { 0 },
             field_watch_replays: Semaphore::new(MAX_FIELD_WATCH_REPLAYS).into(),
-            queue_limits: QueueLimits { changes: config.watch_queue, bytes: config.watch_queue_bytes },
+            queue_limits: WatchQueueLimits { changes: config.watch_queue, bytes: config.watch_queue_bytes },
             bookmark_interval: config.bookmark_interval,
             read_wait_seconds: AtomicHistogram::new(READ_WAIT_BUCKETS, MICROSECOND_SCALE),
         }
@@ -249,8 +251,8 @@ impl CacheInner {
     /// Waits until the cache reaches `revision`, or until a non-transient error is reported.
     pub(super) async fn wait_for_revision(&self, revision: Revision) -> Result<()> {
         let (mut revisions, mut last_error) = (self.revision.subscribe(), self.last_error.subscribe());
-        // Drop the result at once: it holds a read lock, and a second borrow would deadlock while the sync
-        // task waits to write.
+        // Drop the result of `wait_for` at once: it holds a read lock on the revision channel, and a second
+        // borrow would deadlock while the sync task waits to write.
         let reached = async { revisions.wait_for(|r| *r >= revision).await.map(drop) };
         tokio::select! {
             biased;

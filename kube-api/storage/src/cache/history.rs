@@ -21,7 +21,8 @@ pub(super) struct ChangeHistory {
     pub(super) bytes: usize,
     /// Changes up to this revision have been evicted.
     evicted_through: Revision,
-    /// A point in time, and the latest revision at that time, used to age out changes.
+    /// A point in time and the latest revision at that time, used to determine which changes are old enough
+    /// to evict.
     checkpoint: Option<(Instant, Revision)>,
 }
 
@@ -45,8 +46,8 @@ impl ChangeHistory {
         }
     }
 
-    /// Evicts old changes. Otherwise the last changes of a burst, scattered over the memory that it used,
-    /// would keep that memory from being released.
+    /// Evicts expired changes from the history. Otherwise the last changes of a burst of writes would keep
+    /// the heap fragmented, and its memory could not be released.
     pub(super) fn evict_old(&mut self, now: Instant, mut on_evict: impl FnMut(ObjectChange)) {
         if let Some((since, old)) = self.checkpoint {
             if now < since + MIN_RETENTION {

@@ -12,8 +12,8 @@
 //! shared among concurrent readers (`weak_entries`).
 //!
 //! Objects are cached in their storage version. Other API versions are converted on demand, once for all
-//! readers. If conversion needs a converter, each version has its own cache that watches the first one
-//! (`converted`).
+//! readers. If conversion needs a converter such as a webhook, each version has its own cache, which watches
+//! the cache of the storage version (`converted`).
 
 mod broadcast_queue;
 mod cache_kind;
@@ -41,9 +41,9 @@ mod weak_entries;
 mod tests;
 
 pub use cache_kind::{cache_field_name, kind_for_cache};
-pub use change::{ChangeKind, SharedWatchEvent};
+pub use change::{SharedWatchEvent, WatchEventType};
 pub use entry::CacheEntry;
 pub use filter::ObjectFilter;
 pub use handle::WatchCache;
-pub use state::{CacheStats, WatchStart};
-pub use watcher::{WatchMessage, Watcher};
+pub use state::{WatchCacheStats, WatchStart};
+pub use watcher::{CacheWatcher, WatchMessage};

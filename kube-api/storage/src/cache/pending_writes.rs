@@ -8,7 +8,8 @@ use bytes::Bytes;
 use kube_api_schema::versioned_object::VersionedObject;
 use kube_store::Revision;
 
-/// The byte limit for pending writes. Beyond it they are discarded, and not served until the watch has caught up.
+/// The byte limit for writes that the store's watch has not delivered yet. Beyond the limit they are
+/// discarded, and are not served until the watch has caught up.
 const MAX_PENDING_BYTES: usize = 8 * 1024 * 1024;
 /// The estimated memory per pending write, excluding its key and object, in bytes.
 const OVERHEAD: usize = 128;
@@ -21,7 +22,7 @@ pub(super) struct PendingWrites {
     /// The written keys by revision, the order in which the watch delivers them.
     by_revision: BTreeMap<Revision, Bytes>,
     bytes: usize,
-    /// Writes up to this revision may have been discarded.
+    /// Pending writes up to this revision may have been discarded before the watch delivered them.
     discarded_through: Revision,
 }
 
@@ -51,7 +52,7 @@ impl PendingWrites {
         self.by_revision.last_key_value().map_or(0, |(revision, _)| *revision).max(self.discarded_through)
     }
 
-    /// Discards all pending writes, and marks those up to the given revision as untracked.
+    /// Discards all pending writes, and records that writes up to the given revision may be missing.
     pub(super) fn discard_all(&mut self, discarded_through: Revision) {
         *self = Self { discarded_through, ..Self::default() };
     }

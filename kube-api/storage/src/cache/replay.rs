@@ -16,7 +16,7 @@ use super::change::ObjectChange;
 use super::filter::ObjectFilter;
 use super::handle::{READY_TIMEOUT, WatchCache};
 use super::state::WatchStart;
-use super::watcher::{WatchMessage, Watcher};
+use super::watcher::{CacheWatcher, WatchMessage};
 
 /// A cache that can replay from the store keeps only 1/16 of its history budget in memory.
 pub(super) const IN_MEMORY_HISTORY_DIVISOR: usize = 16;
@@ -24,8 +24,8 @@ pub(super) const IN_MEMORY_HISTORY_DIVISOR: usize = 16;
 /// changes of the resource, and after a restart every kubelet has dozens of such watches. The rest get 410
 /// Gone and relist, which the field index makes cheap.
 pub(super) const MAX_FIELD_WATCH_REPLAYS: usize = 2;
-/// How long a field watch keeps its replay permit after using its whole byte budget, so that thousands of
-/// consecutive replays do not monopolize the CPU.
+/// How long a watch with a field selector keeps its replay permit after replaying the maximum number of
+/// bytes, so that thousands of consecutive replays do not monopolize the CPU.
 const FIELD_WATCH_COOLDOWN: Duration = Duration::from_secs(4);
 
 impl WatchCache {
@@ -35,7 +35,7 @@ impl WatchCache {
         filter: ObjectFilter,
         after: Revision,
         bookmarks: bool,
-    ) -> Result<Watcher> {
+    ) -> Result<CacheWatcher> {
         let expired = match self.watch(filter.clone(), WatchStart::After(after), bookmarks) {
             Err(expired @ Error::Expired(_)) if self.0.replay_bytes > 0 => expired,
             other => return other,
@@ -45,8 +45,8 @@ impl WatchCache {
         }
         let Some((budget, permit)) = self.replay_budget(&filter) else { return Err(expired) };
         let mut watcher = self.watch(filter.clone(), WatchStart::Now, bookmarks)?;
-        // Replay up to an actual change, because the store's watch sends nothing else unprompted. The watcher
-        // receives later changes anyway.
+        // Replay only up to the revision of the last cached change, because the store's watch reports no
+        // other revision unless asked. The watcher receives later changes from the cache.
         let last = self.0.state.lock().history.last_revision();
         let Some(last) = last.filter(|last| *last > after) else { return Err(expired) };
         let mut remaining = budget;
@@ -68,19 +68,20 @@ impl WatchCache {
         filter: &ObjectFilter,
         after: Revision,
         bookmarks: bool,
-    ) -> Option<Watcher> {
+    ) -> Option<CacheWatcher> {
         let (_, name) =
             filter.exact_field().filter(|(field, name)| *field == "metadata.name" && !name.contains('/'))?;
         let key = [&filter.prefix, name.as_bytes()].concat();
         let watcher = self.watch(filter.clone(), WatchStart::Now, bookmarks).ok()?;
         self.entry(&key).filter(|entry| entry.revision() <= after)?;
-        // Check that `after` is not compacted: a restored store compacts the revisions at which the client
-        // may have seen different data.
+        // Check that the start revision is not compacted. After a restore from backup, the store compacts the
+        // revisions at which the client may have seen different data.
         self.0.store.range(RangeRequest::key(key).at_revision(after).count_only()).await.ok()?;
         Some(watcher)
     }
 
-    /// Returns the byte budget for a replay, with a permit if one is needed, or `None` if a relist is cheaper.
+    /// Returns the byte limit for replaying changes from the store, with a concurrency permit if one is
+    /// needed, or `None` if a relist is cheaper.
     fn replay_budget(&self, filter: &ObjectFilter) -> Option<(usize, Option<OwnedSemaphorePermit>)> {
         let (held, history_bytes) = {
             let state = self.0.state.lock();
@@ -89,7 +90,8 @@ impl WatchCache {
         if held == 0 || filter.exact_field().is_none() {
             return Some((self.0.replay_bytes.max(held), None));
         }
-        // A replay must read more than the in-memory history holds, so a smaller budget cannot succeed.
+        // A replay from the store reads more bytes than the in-memory history holds, so it cannot succeed
+        // with a smaller limit.
         let budget = Some(self.0.replay_bytes).filter(|budget| *budget > history_bytes)?;
         Some((budget, Some(Arc::clone(&self.0.field_watch_replays).try_acquire_owned().ok()?)))
     }
@@ -123,7 +125,8 @@ impl WatchCache {
     }
 }
 
-/// Holds a replay permit for `fraction` of [`FIELD_WATCH_COOLDOWN`]. Small replays release it immediately.
+/// Delays the release of a replay's concurrency permit by `fraction` of [`FIELD_WATCH_COOLDOWN`]. Small
+/// replays release it immediately.
 fn release_after_cooldown(permit: OwnedSemaphorePermit, fraction: f64) {
     if fraction > 1.0 / IN_MEMORY_HISTORY_DIVISOR as f64 {
         tokio::spawn(async move {

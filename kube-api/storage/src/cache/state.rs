@@ -11,9 +11,9 @@ use kube_api_schema::versioned_object::VersionedObject;
 use kube_store::{KeyValue, Packer, Revision};
 use tokio::time::Instant;
 
-use super::broadcast_queue::QueueLimits;
-use super::change::{ChangeKind, ObjectChange};
-use super::counts::CacheCounters;
+use super::broadcast_queue::WatchQueueLimits;
+use super::change::{ObjectChange, WatchEventType};
+use super::counts::WatchCacheCounters;
 use super::dispatcher::WatchDispatcher;
 use super::entry::CacheEntry;
 use super::field_index::FieldIndexes;
@@ -21,9 +21,9 @@ use super::filter::ObjectFilter;
 use super::history::ChangeHistory;
 use super::pending_writes::PendingWrites;
 use super::replay::IN_MEMORY_HISTORY_DIVISOR;
-use super::totals::ObjectTotals;
-use super::watcher::{WatchMessage, Watcher};
-use super::weak_entries::WeakEntries;
+use super::totals::CachedObjectTotals;
+use super::watcher::{CacheWatcher, WatchMessage};
+use super::weak_entries::WeakCacheEntries;
 
 /// The starting point of a watch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,7 +38,7 @@ pub enum WatchStart {
 
 /// The sizes and counters of a watch cache.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct CacheStats {
+pub struct WatchCacheStats {
     pub objects: usize,
     /// The size in bytes of the objects as served to clients, and of the change history.
     pub bytes: usize,
@@ -46,22 +46,23 @@ pub struct CacheStats {
     pub watchers: usize,
     /// The cache's revision, which is 0 before the initial list.
     pub revision: Revision,
-    pub counts: CacheCounters,
+    pub counts: WatchCacheCounters,
 }
 
 /// The objects of one resource at a revision, with their recent changes and watchers.
 #[derive(Debug, Default)]
-pub(crate) struct CacheState {
+pub(crate) struct WatchCacheState {
     pub(super) revision: Revision,
     objects: BTreeMap<Bytes, Arc<CacheEntry>>,
     fields: FieldIndexes,
     /// Whether the cache keeps only changes, so that `objects` stays empty.
     is_history_only: bool,
-    totals: ObjectTotals,
-    /// Compresses objects whose last change has left the history. `None` if compression is disabled.
+    totals: CachedObjectTotals,
+    /// The compressor for objects whose last change has been evicted from the history. `None` if compression
+    /// is disabled.
     packer: Option<Packer>,
     pub(super) history: ChangeHistory,
-    pub(super) weak_entries: WeakEntries,
+    pub(super) weak_entries: WeakCacheEntries,
     dispatcher: WatchDispatcher,
     /// The number of watchers that received the last change.
     last_fanout: Arc<AtomicUsize>,
@@ -69,10 +70,10 @@ pub(crate) struct CacheState {
     /// Whether a watch on the store is currently delivering changes.
     is_connected: bool,
     is_stopped: bool,
-    counts: CacheCounters,
+    counts: WatchCacheCounters,
 }
 
-impl CacheState {
+impl WatchCacheState {
     pub(super) fn new(is_history_only: bool, packs: bool) -> Self {
         Self { is_history_only, packer: packs.then(Packer::default), ..Self::default() }
     }
@@ -85,7 +86,8 @@ impl CacheState {
     /// Fails if the cache has stopped. It is then empty, regardless of what the store holds.
     pub(super) fn ensure_running(&self) -> Result<()> {
         if self.is_stopped {
-            // On retry, the client finds the replacement resource, or learns that it was removed.
+            // When the client retries, it reaches the resource's new cache, or learns that the resource was
+            // removed.
             let message = "the resource was changed meanwhile, please try again";
             return Err(Error::Unavailable(message.to_owned()));
         }
@@ -141,14 +143,14 @@ impl CacheState {
             || from.next().is_some_and(|(key, _)| key.starts_with(prefix))
     }
 
-    /// Records a write of this server, unless the cache has already seen it.
+    /// Records a write made by this API server, unless the store's watch has already delivered it.
     pub(super) fn record_write(&mut self, key: Bytes, revision: Revision, stored: Option<Bytes>) {
         if revision > self.revision && !self.is_stopped {
             self.pending_writes.record(key, revision, stored);
         }
     }
 
-    /// Returns whether the cache and its pending writes cover all of this server's writes.
+    /// Returns whether every write made by this API server is either cached or recorded as pending.
     fn covers_own_writes(&self) -> bool {
         self.is_connected && self.pending_writes.is_complete(self.revision)
     }
@@ -179,7 +181,7 @@ impl CacheState {
     }
 
     pub(super) fn apply(&mut self, change: ObjectChange, budget: usize) {
-        let after = (change.kind != ChangeKind::Deleted).then_some(&change.entry);
+        let after = (change.kind != WatchEventType::Deleted).then_some(&change.entry);
         let before = match after {
             _ if self.is_history_only => change.previous.clone(),
             Some(entry) => self.objects.insert(entry.key.clone(), Arc::clone(entry)),
@@ -197,8 +199,8 @@ impl CacheState {
         self.history.push(change, budget, compress_on_evict(&mut self.objects, &mut self.packer));
     }
 
-    /// Returns the size in bytes of a full list from this cache. The longer a list takes, the further back
-    /// the following watch must start.
+    /// Returns the size in bytes of a full list from this cache. A larger list takes longer to read, so the
+    /// watch that follows it needs a longer history.
     pub(super) fn cached_bytes(&self) -> usize {
         if self.is_history_only { 0 } else { self.totals.bytes }
     }
@@ -209,11 +211,11 @@ impl CacheState {
         self.weak_entries.sweep();
     }
 
-    pub(super) fn stats(&self) -> CacheStats {
+    pub(super) fn stats(&self) -> WatchCacheStats {
         let (objects, watchers) = (self.totals.objects, self.dispatcher.watchers());
         let (bytes, history, revision, counts) =
             (self.totals.bytes, self.history.bytes, self.revision, self.counts);
-        CacheStats { objects, bytes, history, watchers, revision, counts }
+        WatchCacheStats { objects, bytes, history, watchers, revision, counts }
     }
 
     /// Returns the number of bytes queued for watchers.
@@ -252,8 +254,8 @@ impl CacheState {
         filter: ObjectFilter,
         start: WatchStart,
         bookmarks: bool,
-        queue: QueueLimits,
-    ) -> Result<Watcher> {
+        queue: WatchQueueLimits,
+    ) -> Result<CacheWatcher> {
         self.ensure_running()?;
         let (initial, after) = match start {
             WatchStart::Current => {
@@ -269,7 +271,7 @@ impl CacheState {
         };
         self.counts.initial_events += initial.len() as u64;
         let source = self.dispatcher.channel_for(filter, bookmarks, queue);
-        Ok(Watcher::new([self.revision, after], initial, source, Arc::clone(&self.last_fanout)))
+        Ok(CacheWatcher::new([self.revision, after], initial, source, Arc::clone(&self.last_fanout)))
     }
 }
 

@@ -8,10 +8,10 @@ use kube_api_schema::selector::{FieldSelector, LabelSelector};
 use kube_store::{MemoryStore, Store, StoreExt};
 use tokio_util::sync::CancellationToken;
 
-use super::broadcast_queue::QueueLimits;
+use super::broadcast_queue::WatchQueueLimits;
 use super::change::ObjectChange;
-use super::state::CacheState;
-use super::{CacheEntry, ChangeKind, ObjectFilter, WatchCache, WatchMessage, WatchStart, Watcher};
+use super::state::WatchCacheState;
+use super::{CacheEntry, CacheWatcher, ObjectFilter, WatchCache, WatchEventType, WatchMessage, WatchStart};
 use crate::config::Config;
 
 /// Runs concurrent writers that each wait for every write to appear in the cache.
@@ -74,7 +74,7 @@ async fn stopped_cache_reports_error_instead_of_empty() {
 
 #[test]
 fn disconnected_cache_does_not_serve_reads() {
-    let mut state = CacheState::default();
+    let mut state = WatchCacheState::default();
     state.reset(1, []);
     state.record_write("/x/a".into(), 2, Some("{}".into()));
     assert!(
@@ -99,9 +99,10 @@ fn waiting_for_revision_does_not_deadlock_cache() {
 }
 
 /// Creates a pod cache with one watcher per field selector.
-fn cache_with_watchers<const N: usize>(selectors: [&str; N]) -> (CacheState, [Watcher; N]) {
+fn cache_with_watchers<const N: usize>(selectors: [&str; N]) -> (WatchCacheState, [CacheWatcher; N]) {
     let kind = Kinds::builtin().find("", "v1", "pods").expect("it is built in");
-    let (mut state, limits) = (CacheState::default(), QueueLimits { changes: 100, bytes: usize::MAX });
+    let (mut state, limits) =
+        (WatchCacheState::default(), WatchQueueLimits { changes: 100, bytes: usize::MAX });
     state.reset(1, []);
     let watchers = selectors.map(|selector| {
         let fields = FieldSelector::parse(selector).expect("a selector");
@@ -116,16 +117,16 @@ fn cache_with_watchers<const N: usize>(selectors: [&str; N]) -> (CacheState, [Wa
     (state, watchers)
 }
 
-fn put_pod_on_node(state: &mut CacheState, node: &str, revision: i64) {
+fn put_pod_on_node(state: &mut WatchCacheState, node: &str, revision: i64) {
     let kind = Kinds::builtin().find("", "v1", "pods").expect("it is built in");
     let stored = format!(r#"{{"metadata":{{"name":"p"}},"spec":{{"nodeName":"{node}"}}}}"#);
     let entry = Arc::new(CacheEntry::new(kind, "/p".into(), stored.into(), revision).expect("it is read"));
     let previous = state.get(b"/p").cloned();
-    let kind = if previous.is_some() { ChangeKind::Modified } else { ChangeKind::Added };
+    let kind = if previous.is_some() { WatchEventType::Modified } else { WatchEventType::Added };
     state.apply(ObjectChange { revision, kind, entry, previous }, usize::MAX);
 }
 
-fn summarize_events(watcher: &mut Watcher) -> String {
+fn summarize_events(watcher: &mut CacheWatcher) -> String {
     let word = |delivery: WatchMessage| match &delivery {
         WatchMessage::Change(told) => format!("{}{}", &told.kind.name()[..1], delivery.revision()),
         WatchMessage::Bookmark(revision) => revision.to_string(),
@@ -151,7 +152,7 @@ fn field_selector_watch_sees_objects_enter_and_leave() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn watch_batching_delay_applies_only_to_large_fanout() {
+async fn watch_batching_delays_only_with_many_watchers() {
     async fn batching_delay_millis<const N: usize>(changes: i64) -> u128 {
         let (mut state, watchers) = cache_with_watchers([""; N]);
         (0..changes).for_each(|number| put_pod_on_node(&mut state, "a", 2 + number));

@@ -6,14 +6,14 @@ use super::entry::CacheEntry;
 
 /// The count, size and revision checksum of all objects, maintained without keeping the objects.
 #[derive(Debug, Default)]
-pub(super) struct ObjectTotals {
+pub(super) struct CachedObjectTotals {
     pub(super) objects: usize,
     /// The total size of the objects as served to clients, in bytes.
     pub(super) bytes: usize,
     revision_sum: Revision,
 }
 
-impl ObjectTotals {
+impl CachedObjectTotals {
     pub(super) fn add(&mut self, entry: &CacheEntry) {
         self.objects += 1;
         self.bytes += entry.length();

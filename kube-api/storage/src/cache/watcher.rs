@@ -12,13 +12,14 @@ use tokio::sync::Notify;
 use tokio::sync::mpsc::error::TryRecvError;
 use tokio::time::sleep;
 
-use super::broadcast_queue::{BroadcastQueue, ReadCursor};
-use super::change::{ChangeKind, SharedWatchEvent};
+use super::broadcast_queue::{BroadcastQueue, QueueReadCursor};
+use super::change::{SharedWatchEvent, WatchEventType};
 use super::entry::CacheEntry;
 
 /// The estimated time to send one batch to one watcher.
 const SEND_COST_PER_WATCHER: Duration = Duration::from_micros(20);
-/// While changes keep arriving, watchers delay for this many additional rounds of sending to all watchers.
+/// The additional batching delay while changes keep arriving, as a multiple of the time needed to send to all
+/// watchers once.
 const BUSY_DELAY_ROUNDS: u32 = 3;
 
 /// A message to a watcher: a watch event or a bookmark.
@@ -33,7 +34,7 @@ pub enum WatchMessage {
 impl WatchMessage {
     /// Creates the synthetic `ADDED` event for an object that exists when a watch starts.
     pub fn added(entry: Arc<CacheEntry>) -> Self {
-        Self::Change(Arc::new(SharedWatchEvent::new(ChangeKind::Added, entry)))
+        Self::Change(Arc::new(SharedWatchEvent::new(WatchEventType::Added, entry)))
     }
 
     pub(super) fn revision(&self) -> Revision {
@@ -58,7 +59,7 @@ pub(super) struct WatchChannel {
 
 /// A watch on the cache, which yields its initial events and then later changes.
 #[derive(Debug)]
-pub struct Watcher {
+pub struct CacheWatcher {
     /// The revision of the initial events.
     pub revision: Revision,
     initial: VecDeque<WatchMessage>,
@@ -66,13 +67,13 @@ pub struct Watcher {
     after: Revision,
     channel: Arc<WatchChannel>,
     /// The position in the shared queue, or `None` once the watch has ended.
-    cursor: Option<ReadCursor>,
+    cursor: Option<QueueReadCursor>,
     buffered: VecDeque<WatchMessage>,
     /// The number of watchers that received the last change.
     last_fanout: Arc<AtomicUsize>,
 }
 
-impl Watcher {
+impl CacheWatcher {
     pub(super) fn new(
         [revision, after]: [Revision; 2],
         initial: VecDeque<WatchMessage>,
@@ -83,7 +84,7 @@ impl Watcher {
         Self { revision, initial, after, channel, cursor, buffered: VecDeque::new(), last_fanout }
     }
 
-    /// Replaces the initial events.
+    /// Replaces the events that the watcher receives before any live change.
     pub fn set_initial(&mut self, initial: VecDeque<WatchMessage>) {
         self.initial = initial;
     }
@@ -124,7 +125,7 @@ impl Watcher {
         let round = SEND_COST_PER_WATCHER
             * u32::try_from(last_fanout / Handle::current().metrics().num_workers()).unwrap_or(0);
         sleep(round).await;
-        // Changes are arriving faster than they could be sent one per round.
+        // Changes are arriving faster than they can be sent to all watchers one at a time.
         if self.cursor.is_some_and(|cursor| self.channel.queue.lock().pending_count(cursor) > 1) {
             sleep(round * BUSY_DELAY_ROUNDS).await;
         }
@@ -138,7 +139,7 @@ impl Watcher {
         }
         let channel = Arc::clone(&self.channel);
         loop {
-            // Register before checking the queue, so that no notification is missed.
+            // Register for notification before checking the queue, so that no wakeup is missed.
             let notified = channel.notify.notified();
             match self.try_next() {
                 Err(TryRecvError::Empty) => notified.await,
@@ -148,7 +149,7 @@ impl Watcher {
     }
 }
 
-impl Drop for Watcher {
+impl Drop for CacheWatcher {
     fn drop(&mut self) {
         if let Some(cursor) = self.cursor {
             self.channel.queue.lock().leave(cursor);

@@ -9,11 +9,11 @@ use kube_store::{KeyValue, Revision};
 use super::entry::CacheEntry;
 use super::handle::WatchCache;
 
-/// Weak references, by revision, to entries that readers may still hold.
+/// Weak references, by revision, to the cache entries that readers may still hold.
 #[derive(Debug, Default)]
-pub(super) struct WeakEntries(HashMap<Revision, Weak<CacheEntry>>);
+pub(super) struct WeakCacheEntries(HashMap<Revision, Weak<CacheEntry>>);
 
-impl WeakEntries {
+impl WeakCacheEntries {
     /// Removes the references to entries that no reader holds any more.
     pub(super) fn sweep(&mut self) {
         self.0.retain(|_, entry| entry.strong_count() > 0);
@@ -23,7 +23,7 @@ impl WeakEntries {
     fn add(&mut self, entry: &Arc<CacheEntry>) {
         if self.0.len() == self.0.capacity() {
             self.sweep();
-            // Double the capacity, to amortize the cost of the next sweep.
+            // Double the map's capacity, to amortize the cost of the next removal of dead references.
             self.0.reserve(self.0.len());
         }
         self.0.insert(entry.revision(), Arc::downgrade(entry));
@@ -60,7 +60,7 @@ mod tests {
         let entry = |revision| {
             Arc::new(CacheEntry::new(&kind, "/a".into(), r#"{"metadata":{}}"#.into(), revision).unwrap())
         };
-        let (mut entries, held) = (WeakEntries::default(), entry(1));
+        let (mut entries, held) = (WeakCacheEntries::default(), entry(1));
         entries.add(&held);
         (2..1000).for_each(|revision| entries.add(&entry(revision)));
         assert!(entries.0.len() < 10 && entries.0.contains_key(&1));

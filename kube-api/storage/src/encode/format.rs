@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 /// The wire format of a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub enum Format {
+pub enum ResponseFormat {
     #[default]
     Json,
     Yaml,
@@ -17,7 +17,7 @@ pub enum Format {
 /// The self-described CBOR tag, which starts every CBOR document.
 pub(super) const CBOR_MAGIC: &[u8] = &[0xd9, 0xd9, 0xf7];
 
-impl Format {
+impl ResponseFormat {
     /// All formats, in order of preference for a client that accepts any.
     pub const ALL: [Self; 4] = [Self::Json, Self::Yaml, Self::Protobuf, Self::Cbor];
 

@@ -6,31 +6,32 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::Format;
-use crate::cache::{CacheEntry, ChangeKind};
-use crate::request::Representation;
+use super::ResponseFormat;
+use crate::cache::{CacheEntry, WatchEventType};
+use crate::request::ObjectRepresentation;
 
-/// The size limit of the frame cache, measured as the JSON size of its objects.
+/// The size limit of the cache of encoded watch events, measured as the JSON size of their objects.
 const MAX_CACHED_BYTES: usize = 4 * 1024 * 1024;
 
 /// A cache of recent watch events in formats that the watch cache does not hold. The first watcher encodes an
 /// event, and all others share its bytes.
 #[derive(Debug, Default)]
-pub struct WatchFrameCache(Mutex<RecentFrames>);
+pub struct WatchFrameCache(Mutex<RecentWatchFrames>);
 
-/// Identifies an encoded event: the cache entry's memory address, the event type, the object form and the format.
-type FrameKey = (usize, ChangeKind, Representation, Format);
+/// Identifies an encoded watch event: the cache entry's memory address, the event type, the representation
+/// (object, Table or metadata) and the wire format.
+type WatchFrameKey = (usize, WatchEventType, ObjectRepresentation, ResponseFormat);
 
 #[derive(Debug, Default)]
-struct RecentFrames {
-    frames: HashMap<FrameKey, Arc<CachedFrame>>,
-    order: VecDeque<FrameKey>,
+struct RecentWatchFrames {
+    frames: HashMap<WatchFrameKey, Arc<CachedWatchFrame>>,
+    order: VecDeque<WatchFrameKey>,
     bytes: usize,
 }
 
 #[derive(Debug)]
-struct CachedFrame {
-    /// Keeps the entry alive, so that its address in the key is not reused.
+struct CachedWatchFrame {
+    /// Keeps the cache entry alive, so that its memory address, which is part of the map key, is not reused.
     entry: Arc<CacheEntry>,
     encoded: OnceLock<Option<Bytes>>,
 }
@@ -45,8 +46,8 @@ impl WatchFrameCache {
     pub fn get(
         &self,
         entry: &Arc<CacheEntry>,
-        change: ChangeKind,
-        (form, format): (Representation, Format),
+        change: WatchEventType,
+        (form, format): (ObjectRepresentation, ResponseFormat),
         encode: impl FnOnce() -> Option<Bytes>,
     ) -> Option<Bytes> {
         let key = (Arc::as_ptr(entry).addr(), change, form, format);
@@ -55,12 +56,12 @@ impl WatchFrameCache {
     }
 }
 
-impl RecentFrames {
-    fn get_or_insert(&mut self, key: FrameKey, entry: &Arc<CacheEntry>) -> Arc<CachedFrame> {
+impl RecentWatchFrames {
+    fn get_or_insert(&mut self, key: WatchFrameKey, entry: &Arc<CacheEntry>) -> Arc<CachedWatchFrame> {
         if let Some(frame) = self.frames.get(&key) {
             return Arc::clone(frame);
         }
-        let frame = Arc::new(CachedFrame { entry: Arc::clone(entry), encoded: OnceLock::new() });
+        let frame = Arc::new(CachedWatchFrame { entry: Arc::clone(entry), encoded: OnceLock::new() });
         self.frames.insert(key, Arc::clone(&frame));
         self.order.push_back(key);
         self.bytes += entry.size();
@@ -85,21 +86,22 @@ mod tests {
 
     #[test]
     fn watch_frame_is_encoded_once_until_evicted() {
-        let (frames, form) = (WatchFrameCache::default(), (Representation::Object, Format::Protobuf));
+        let (frames, form) =
+            (WatchFrameCache::default(), (ObjectRepresentation::Object, ResponseFormat::Protobuf));
         let get = |entry: &Arc<CacheEntry>, change, encoded: &'static str| {
             frames.get(entry, change, form, || Some(encoded.into())).unwrap()
         };
         let first = entry(1);
-        assert_eq!(get(&first, ChangeKind::Added, "one"), "one");
-        assert_eq!(get(&first, ChangeKind::Added, "two"), "one");
-        assert_eq!(get(&first, ChangeKind::Deleted, "gone"), "gone");
+        assert_eq!(get(&first, WatchEventType::Added, "one"), "one");
+        assert_eq!(get(&first, WatchEventType::Added, "two"), "one");
+        assert_eq!(get(&first, WatchEventType::Deleted, "gone"), "gone");
         for _ in 0..9 {
-            get(&entry(MAX_CACHED_BYTES / 8), ChangeKind::Added, "other");
+            get(&entry(MAX_CACHED_BYTES / 8), WatchEventType::Added, "other");
         }
         assert!(frames.0.lock().bytes <= MAX_CACHED_BYTES);
-        assert_eq!(get(&first, ChangeKind::Added, "two"), "two");
+        assert_eq!(get(&first, WatchEventType::Added, "two"), "two");
         // An object that exceeds the size limit is not cached.
-        get(&entry(2 * MAX_CACHED_BYTES), ChangeKind::Added, "large");
+        get(&entry(2 * MAX_CACHED_BYTES), WatchEventType::Added, "large");
         let recent = frames.0.lock();
         assert_eq!((recent.bytes, recent.frames.len()), (0, 0));
     }

@@ -2,17 +2,17 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use crate::request::Representation;
+use crate::request::ObjectRepresentation;
 
 /// The lazily computed protobuf lengths of one object: in full, and as metadata only.
 #[derive(Debug, Default)]
 pub(crate) struct ProtobufLengths([AtomicU32; 2]);
 
 impl ProtobufLengths {
-    /// Returns the length in the given form, calling `measure` on first use.
-    pub(super) fn get_or_measure(&self, form: Representation, measure: impl FnOnce() -> usize) -> u64 {
+    /// Returns the protobuf length of the full object or of only its metadata, calling `measure` on first use.
+    pub(super) fn get_or_measure(&self, form: ObjectRepresentation, measure: impl FnOnce() -> usize) -> u64 {
         let [whole, metadata] = &self.0;
-        let cached = if form == Representation::Metadata { metadata } else { whole };
+        let cached = if form == ObjectRepresentation::Metadata { metadata } else { whole };
         let length = match cached.load(Ordering::Relaxed) {
             // No list item is empty, so 0 means that the length is not computed yet or that the object is
             // unreadable.

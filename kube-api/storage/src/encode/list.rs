@@ -8,22 +8,22 @@ use kube_api_schema::nesting;
 use kube_api_schema::protobuf;
 use serde_json::{Map, Value};
 
-use super::Format;
+use super::ResponseFormat;
 use super::format::CBOR_MAGIC;
 use crate::body::Body;
 use crate::cache::CacheEntry;
-use crate::request::Representation;
+use crate::request::ObjectRepresentation;
 
-/// The number of objects that are measured before yielding to other tasks.
+/// The number of objects whose encoded size is computed before yielding to other tasks.
 const YIELD_INTERVAL: usize = 64;
-/// The byte limit for items that were encoded during measuring and are reused for the response. Fits a page
-/// of 500 pods.
+/// The byte limit for list items that were encoded to compute the list's size, and are kept for the response.
+/// Fits a page of 500 pods.
 const MAX_REUSED_BYTES: u64 = 4 << 20;
 
 /// The parts of a list response other than its items.
 #[derive(Debug)]
-pub struct ListHeader {
-    pub form: Representation,
+pub struct ListEnvelope {
+    pub form: ObjectRepresentation,
     /// The list's other top-level fields, as a JSON object.
     pub fields: Value,
     /// The name of the field that holds the items.
@@ -32,30 +32,30 @@ pub struct ListHeader {
 
 /// Encodes one page of a list in `format`. `to_item` converts an object into a list item.
 pub async fn encode_list(
-    format: Format,
-    header: ListHeader,
+    format: ResponseFormat,
+    header: ListEnvelope,
     entries: Vec<Arc<CacheEntry>>,
     to_item: impl Fn(Value) -> Value + Send + 'static,
 ) -> Body {
-    if format == Format::Protobuf {
+    if format == ResponseFormat::Protobuf {
         return protobuf_list(&header, entries, to_item).await;
     }
     let count = entries.len();
     let items = entries.into_iter().map(move |entry| parse_entry(&entry).map(&to_item).unwrap_or_default());
-    let ListHeader { fields, items_field: name, .. } = header;
+    let ListEnvelope { fields, items_field: name, .. } = header;
     match format {
-        Format::Yaml => {
+        ResponseFormat::Yaml => {
             let (head, tail) = yaml_head_and_tail(&fields, name, count);
             Body::lazy(ChunkedList::with_separator(head, b"", items.map(|item| yaml_item(&item)), tail), None)
         }
-        Format::Cbor => {
+        ResponseFormat::Cbor => {
             let head = cbor_head(&fields, name, count);
             Body::lazy(
                 ChunkedList::with_separator(head, b"", items.map(|item| cbor(&item)), Bytes::new()),
                 None,
             )
         }
-        Format::Json | Format::Protobuf => {
+        ResponseFormat::Json | ResponseFormat::Protobuf => {
             Body::lazy(ChunkedList::new(&fields, name, items.map(|item| Bytes::from(item.to_string()))), None)
         }
     }
@@ -67,11 +67,11 @@ fn parse_entry(entry: &CacheEntry) -> Option<Value> {
 }
 
 async fn protobuf_list(
-    header: &ListHeader,
+    header: &ListEnvelope,
     entries: Vec<Arc<CacheEntry>>,
     to_item: impl Fn(Value) -> Value + Send + 'static,
 ) -> Body {
-    let Some(list) = protobuf::ListEncoder::new(&header.fields) else { return Body::empty() };
+    let Some(list) = protobuf::ProtobufListEncoder::new(&header.fields) else { return Body::empty() };
     let item = move |entry: &CacheEntry| {
         parse_entry(entry).map(|object| list.encode_item(&to_item(object))).unwrap_or_default()
     };
@@ -87,12 +87,12 @@ async fn protobuf_list(
         }
     }
     let head = list.encode_head(&header.fields, length);
-    let size = (head.len() + protobuf::ListEncoder::TAIL.len()) as u64 + length;
+    let size = (head.len() + protobuf::ProtobufListEncoder::TAIL.len()) as u64 + length;
     let mut kept = kept.into_iter();
     let items = entries
         .into_iter()
         .map(move |entry| Bytes::from(kept.next().flatten().unwrap_or_else(|| item(&entry))));
-    let tail = Bytes::from_static(protobuf::ListEncoder::TAIL);
+    let tail = Bytes::from_static(protobuf::ProtobufListEncoder::TAIL);
     Body::lazy(ChunkedList::with_separator(head, b"", items, tail), Some(size))
 }
 

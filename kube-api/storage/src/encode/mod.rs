@@ -13,8 +13,8 @@ mod response;
 #[cfg(test)]
 mod tests;
 
-pub use format::Format;
+pub use format::ResponseFormat;
 pub use frames::WatchFrameCache;
 pub(crate) use lengths::ProtobufLengths;
-pub use list::{ListHeader, encode_list};
+pub use list::{ListEnvelope, encode_list};
 pub use response::encode_response;

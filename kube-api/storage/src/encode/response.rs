@@ -4,14 +4,15 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response};
 use kube_api_schema::nesting;
 
-use super::Format;
+use super::ResponseFormat;
 use crate::body::Body;
 
 /// Re-encodes a JSON response in `format`. Non-JSON responses, and objects that `format` cannot represent,
 /// keep their body and `Content-Type`.
-pub fn encode_response(format: Format, response: Response<Body>) -> Response<Body> {
-    let is_json = response.headers().get(CONTENT_TYPE).is_some_and(|ty| ty == Format::Json.media_type());
-    if format == Format::Json || !is_json {
+pub fn encode_response(format: ResponseFormat, response: Response<Body>) -> Response<Body> {
+    let is_json =
+        response.headers().get(CONTENT_TYPE).is_some_and(|ty| ty == ResponseFormat::Json.media_type());
+    if format == ResponseFormat::Json || !is_json {
         return response;
     }
     let (mut parts, body) = response.into_parts();

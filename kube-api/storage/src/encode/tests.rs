@@ -24,9 +24,9 @@ async fn response_round_trips_in_yaml_protobuf_and_cbor() {
         "data": {"text": "one\n\n  two: [\nthree\n", "empty": "", "number": "0x10"},
     });
     let formats = [
-        (Format::Yaml, MediaType::Yaml),
-        (Format::Protobuf, MediaType::Protobuf),
-        (Format::Cbor, MediaType::Cbor),
+        (ResponseFormat::Yaml, MediaType::Yaml),
+        (ResponseFormat::Protobuf, MediaType::Protobuf),
+        (ResponseFormat::Cbor, MediaType::Cbor),
     ];
     for (format, media) in formats {
         let encoded = encode_response(format, response(&object));
@@ -39,7 +39,7 @@ async fn response_round_trips_in_yaml_protobuf_and_cbor() {
 #[tokio::test]
 async fn response_without_protobuf_message_stays_json() {
     let object = json!({"apiVersion": "example.com/v1", "kind": "Thing"});
-    let encoded = encode_response(Format::Protobuf, response(&object));
+    let encoded = encode_response(ResponseFormat::Protobuf, response(&object));
     assert_eq!(encoded.headers()[CONTENT_TYPE], "application/json");
     assert_eq!(bytes(encoded.into_body()).await, object.to_string().into_bytes());
 }

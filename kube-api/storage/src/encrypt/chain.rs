@@ -16,7 +16,7 @@ pub(crate) const ENCRYPTED_PREFIX: &[u8] = b"k8s:enc:";
 pub(super) enum EncryptionProvider {
     /// Stores values unencrypted.
     Identity,
-    StaticKeys(StaticKeys),
+    StaticKeys(StaticKeyProvider),
     Kms(Arc<KmsProvider>),
 }
 
@@ -25,21 +25,21 @@ pub(super) type NamedCipher = (String, Box<dyn Cipher>);
 
 /// The keys of an `aescbc`, `aesgcm` or `secretbox` provider. An encrypted value is prefixed with the name of
 /// its key.
-pub(super) struct StaticKeys {
+pub(super) struct StaticKeyProvider {
     pub(super) prefix: &'static str,
     /// Upstream's name for this transformer, used in error messages.
     pub(super) transformer_name: &'static str,
     pub(super) keys: Vec<NamedCipher>,
 }
 
-impl fmt::Debug for StaticKeys {
+impl fmt::Debug for StaticKeyProvider {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("StaticKeys").field("prefix", &self.prefix).finish_non_exhaustive()
+        f.debug_struct("StaticKeyProvider").field("prefix", &self.prefix).finish_non_exhaustive()
     }
 }
 
 /// A decrypted value, and whether it is stale: not encrypted with the current write key.
-pub(super) type Decrypted = (Bytes, bool);
+pub(super) type DecryptedValue = (Bytes, bool);
 
 impl EncryptionProvider {
     fn prefix(&self) -> &str {
@@ -57,7 +57,7 @@ impl EncryptionProvider {
         }
     }
 
-    async fn decrypt(&self, data: &[u8], storage_key: &[u8]) -> Result<Decrypted, String> {
+    async fn decrypt(&self, data: &[u8], storage_key: &[u8]) -> Result<DecryptedValue, String> {
         match self {
             Self::Identity => Ok((Bytes::copy_from_slice(data), false)),
             Self::StaticKeys(keys) => keys.decrypt(data, storage_key),
@@ -78,8 +78,8 @@ impl EncryptionProvider {
     }
 }
 
-impl StaticKeys {
-    fn decrypt(&self, data: &[u8], storage_key: &[u8]) -> Result<Decrypted, String> {
+impl StaticKeyProvider {
+    fn decrypt(&self, data: &[u8], storage_key: &[u8]) -> Result<DecryptedValue, String> {
         let mut errors = Vec::new();
         for (at, (name, cipher)) in self.keys.iter().enumerate() {
             if let Some(data) = data.strip_prefix(name.as_bytes()) {
@@ -102,7 +102,7 @@ pub(super) struct ProviderChain(pub(super) Vec<Arc<EncryptionProvider>>);
 impl ProviderChain {
     /// Decrypts a value. An old and a new key may share a name, so a failure does not stop the remaining
     /// providers from being tried.
-    pub(super) async fn decrypt(&self, data: &Bytes, storage_key: &[u8]) -> Result<Decrypted, String> {
+    pub(super) async fn decrypt(&self, data: &Bytes, storage_key: &[u8]) -> Result<DecryptedValue, String> {
         let mut errors = Vec::new();
         for (at, provider) in self.0.iter().enumerate() {
             if matches!(**provider, EncryptionProvider::Identity) {
@@ -138,7 +138,7 @@ impl ProviderChain {
 }
 
 /// Reads a value of a resource that has no encryption configured. Fails if the value is encrypted.
-pub(super) fn read_unencrypted(data: &Bytes) -> Result<Decrypted, String> {
+pub(super) fn read_unencrypted(data: &Bytes) -> Result<DecryptedValue, String> {
     if data.starts_with(ENCRYPTED_PREFIX) {
         return Err("identity transformer tried to read encrypted data".to_owned());
     }

@@ -35,7 +35,7 @@ use kube_api_schema::error::{Error, Result};
 use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
 
-use crate::reload::ReloadMetrics;
+use crate::reload::ConfigReloadMetrics;
 use rules::EncryptionRules;
 
 pub(crate) use chain::ENCRYPTED_PREFIX;
@@ -74,17 +74,17 @@ trait Cipher: Send + Sync {
 /// # }
 /// ```
 #[derive(Debug, Clone)]
-pub struct Encryption(Arc<EncryptionState>, Option<crate::stock::UpstreamKeys>);
+pub struct Encryption(Arc<EncryptionState>, Option<crate::stock::UpstreamKeyTranslation>);
 
 #[derive(Debug)]
 struct EncryptionState {
     path: PathBuf,
-    current: RwLock<(Arc<EncryptionRules>, ConfigHash)>,
-    reloads: Arc<ReloadMetrics>,
+    current: RwLock<(Arc<EncryptionRules>, EncryptionConfigHash)>,
+    reloads: Arc<ConfigReloadMetrics>,
 }
 
 /// A hash of the configuration file, which detects changes without retaining the keys in it.
-type ConfigHash = [u8; 32];
+type EncryptionConfigHash = [u8; 32];
 
 impl Encryption {
     /// Loads an `EncryptionConfiguration` file. Must be called within a tokio runtime.
@@ -95,7 +95,7 @@ impl Encryption {
         let path = path.into();
         let (text, hash) = read_config_file(&path).await?;
         let rules = EncryptionRules::from_config(&text).await.map_err(Error::bad_request)?;
-        let reloads = Arc::new(ReloadMetrics::new("encryption", &text));
+        let reloads = Arc::new(ConfigReloadMetrics::new("encryption", &text));
         Ok(Self(
             Arc::new(EncryptionState { path, current: RwLock::new((Arc::new(rules), hash)), reloads }),
             None,
@@ -115,10 +115,11 @@ impl Encryption {
         self
     }
 
-    /// Returns the same providers, but authenticating upstream's storage keys instead of this server's own.
+    /// Returns the same encryption providers, but using upstream's etcd keys instead of this server's own as
+    /// additional authenticated data.
     #[doc(hidden)]
     #[must_use]
-    pub fn with_keys(self, keys: Option<crate::stock::UpstreamKeys>) -> Self {
+    pub fn with_keys(self, keys: Option<crate::stock::UpstreamKeyTranslation>) -> Self {
         Self(self.0, keys)
     }
 
@@ -128,7 +129,7 @@ impl Encryption {
 
     /// Returns the reload metrics of the configuration file.
     #[doc(hidden)]
-    pub fn reloads(&self) -> Arc<ReloadMetrics> {
+    pub fn reloads(&self) -> Arc<ConfigReloadMetrics> {
         Arc::clone(&self.0.reloads)
     }
 
@@ -173,7 +174,7 @@ async fn reload_loop(shared: Weak<EncryptionState>, interval: Duration) {
     }
 }
 
-async fn read_config_file(path: &PathBuf) -> Result<(Vec<u8>, ConfigHash)> {
+async fn read_config_file(path: &PathBuf) -> Result<(Vec<u8>, EncryptionConfigHash)> {
     let shown = path.display().to_string();
     let text = tokio::fs::read(path).await.map(kube_api_compat::text::to_utf8).map_err(|error| {
         Error::bad_request(format!("error reading encryption provider configuration file {shown:?}: {error}"))

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kube_api_compat::base64;
 
-use super::chain::{EncryptionProvider, NamedCipher, ProviderChain, StaticKeys, aggregate_errors};
+use super::chain::{EncryptionProvider, NamedCipher, ProviderChain, StaticKeyProvider, aggregate_errors};
 use super::config::{self, EncryptionConfiguration};
 use super::kms::KmsProvider;
 use super::{Cipher, aes, secretbox, validation};
@@ -83,7 +83,7 @@ async fn build_provider(config: &config::ProviderConfiguration) -> Result<Encryp
     ];
     for (keys, prefix, transformer_name, make) in kinds {
         if let Some(keys) = keys {
-            return Ok(EncryptionProvider::StaticKeys(StaticKeys {
+            return Ok(EncryptionProvider::StaticKeys(StaticKeyProvider {
                 prefix,
                 transformer_name,
                 keys: build_ciphers(keys, make)?,

@@ -13,8 +13,8 @@ use kube_store::{
 };
 
 use super::Encryption;
-use super::chain::{Decrypted, read_unencrypted};
-use crate::stock::Translation;
+use super::chain::{DecryptedValue, read_unencrypted};
+use crate::stock::StoreTranslation;
 
 /// Wraps another store, encrypting writes and decrypting reads. Values cannot be compared in transactions,
 /// because the same object encrypts differently each time.
@@ -36,15 +36,15 @@ impl Encryption {
         self.1.as_ref().map_or_else(|| key.clone(), |keys| keys.key(key))
     }
 
-    async fn decrypt_value(&self, key: &Bytes, value: &Bytes) -> Result<Decrypted, String> {
+    async fn decrypt_value(&self, key: &Bytes, value: &Bytes) -> Result<DecryptedValue, String> {
         match self.rules().chain_for_key(key) {
             Some(chain) => chain.decrypt(value, &self.storage_key(key)).await,
             None => read_unencrypted(value),
         }
     }
 
-    /// Checks that a stored value can be decrypted. An unreachable KMS plugin is assumed to have the key,
-    /// since it often runs in a pod of this cluster.
+    /// Checks that a stored value can be decrypted. An unreachable KMS plugin is assumed to have the
+    /// encryption key, since the plugin often runs in a pod of this cluster.
     pub(crate) async fn check_decryptable(&self, found: &KeyValue) -> Result<(), String> {
         if self.rules().chain_for_key(&found.key).is_some_and(|chain| chain.needs_unhealthy_kms(&found.value))
         {
@@ -68,7 +68,7 @@ impl Encryption {
         Ok(())
     }
 
-    /// Decrypts several values. The error names the key that failed.
+    /// Decrypts several stored values. The error names the storage key of the value that failed.
     async fn decrypt_all(&self, kvs: impl IntoIterator<Item = &mut KeyValue> + Send) -> Result<()> {
         for kv in kvs.into_iter().collect::<Vec<_>>() {
             if let Err(reason) = self.decrypt(kv).await {

@@ -64,7 +64,7 @@ async fn security_encryption_hides_plaintext_and_rejects_wrong_key_or_tampering(
             // that check, so use a fixed one.
             plain.put(STORAGE_KEY, STANDARD.decode(UPSTREAM_CBC_VALUE).unwrap()).await.unwrap();
         }
-        // A different key with the same name.
+        // Use a different encryption key that has the same name.
         let wrong = encrypted_store(&plain, &[keys(provider, &[("key1", KEY_B)])]).await;
         let found = read_error(&wrong, STORAGE_KEY).await;
         let is_known =

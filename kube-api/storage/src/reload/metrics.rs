@@ -17,7 +17,7 @@ const STATUS: [&str; 2] = ["success", "failure"];
 
 /// The reload metrics of one configuration file. Each array holds successes, then failures.
 #[derive(Debug)]
-pub struct ReloadMetrics {
+pub struct ConfigReloadMetrics {
     subject: &'static str,
     counts: [AtomicU64; 2],
     /// The Unix time of the last success and the last failure, or 0 for never.
@@ -29,7 +29,7 @@ fn hash(text: &[u8]) -> String {
     Sha256::digest(text).iter().fold("sha256:".to_owned(), |text, byte| format!("{text}{byte:02x}"))
 }
 
-impl ReloadMetrics {
+impl ConfigReloadMetrics {
     pub fn new(subject: &'static str, text: &[u8]) -> Self {
         Self {
             subject,
@@ -60,18 +60,18 @@ impl ReloadMetrics {
 }
 
 /// Registers the reload metrics of the given files.
-pub fn register(registry: &mut Registry, files: impl IntoIterator<Item = Arc<ReloadMetrics>>) {
+pub fn register(registry: &mut Registry, files: impl IntoIterator<Item = Arc<ConfigReloadMetrics>>) {
     for file in files {
-        registry.register_collector(Box::new(ReloadCollector(file)));
+        registry.register_collector(Box::new(ConfigReloadCollector(file)));
     }
 }
 
 #[derive(Debug)]
-struct ReloadCollector(Arc<ReloadMetrics>);
+struct ConfigReloadCollector(Arc<ConfigReloadMetrics>);
 
-impl Collector for ReloadCollector {
+impl Collector for ConfigReloadCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
-        let ReloadMetrics { subject, counts, last_timestamps: last, hash } = &*self.0;
+        let ConfigReloadMetrics { subject, counts, last_timestamps: last, hash } = &*self.0;
         let name = |name: &str| format!("apiserver_{subject}_config_controller_{name}");
         let names = ["automatic_reloads", "automatic_reload_last_timestamp_seconds", "last_config_info"];
         let [reloads, timestamps, info] = names.map(name);

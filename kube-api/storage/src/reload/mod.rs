@@ -9,26 +9,26 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-pub use metrics::{ReloadMetrics, register};
+pub use metrics::{ConfigReloadMetrics, register};
 
 /// The interval at which a configuration file is polled.
 pub const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A configuration file that is polled for changes.
 #[derive(Debug, Clone)]
-pub struct WatchedFile {
+pub struct WatchedConfigFile {
     path: PathBuf,
     /// The last contents that were read, whether valid or not.
     text: String,
-    reloads: Arc<ReloadMetrics>,
+    reloads: Arc<ConfigReloadMetrics>,
 }
 
-impl WatchedFile {
+impl WatchedConfigFile {
     /// Reads a configuration file. `subject` names the configuration in logs and metrics.
     pub fn open(path: PathBuf, subject: &'static str) -> Result<Self, String> {
         let text =
             kube_api_compat::text::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
-        let reloads = Arc::new(ReloadMetrics::new(subject, text.as_bytes()));
+        let reloads = Arc::new(ConfigReloadMetrics::new(subject, text.as_bytes()));
         Ok(Self { path, text, reloads })
     }
 
@@ -36,7 +36,7 @@ impl WatchedFile {
         &self.text
     }
 
-    pub fn reloads(&self) -> Arc<ReloadMetrics> {
+    pub fn reloads(&self) -> Arc<ConfigReloadMetrics> {
         Arc::clone(&self.reloads)
     }
 
@@ -92,7 +92,7 @@ mod tests {
     async fn invalid_config_reload_is_counted_once_and_ignored() {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, "1").unwrap();
-        let watched = WatchedFile::open(file.path().to_owned(), "authorization").unwrap();
+        let watched = WatchedConfigFile::open(file.path().to_owned(), "authorization").unwrap();
         let (reloads, number) = (watched.reloads(), Arc::new(Mutex::new(1)));
         let apply = |number: &Mutex<i32>, text: &str| {
             *number.lock() = text.parse().map_err(|_| "no number".to_owned())?;

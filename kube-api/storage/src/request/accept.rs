@@ -4,12 +4,12 @@ use http::header::{ACCEPT, ACCEPT_ENCODING};
 use http::{HeaderMap, HeaderValue};
 use kube_api_schema::error::{Error, Result};
 
-use crate::encode::Format;
+use crate::encode::ResponseFormat;
 
 /// The representation of objects in a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 #[doc(hidden)]
-pub enum Representation {
+pub enum ObjectRepresentation {
     /// The full object.
     #[default]
     Object,
@@ -24,9 +24,9 @@ pub enum Representation {
 #[doc(hidden)]
 pub struct NegotiatedEncoding {
     #[doc(hidden)]
-    pub form: Representation,
+    pub form: ObjectRepresentation,
     #[doc(hidden)]
-    pub format: Format,
+    pub format: ResponseFormat,
     #[doc(hidden)]
     pub gzip: bool,
     /// Whether the client requested a Table or metadata as `meta.k8s.io/v1beta1`.
@@ -55,12 +55,14 @@ impl SupportedEncodings {
         Self { protobuf: true, cbor, table_and_metadata: false }
     }
 
-    fn supports(self, form: Representation, format: Format) -> bool {
+    fn supports(self, form: ObjectRepresentation, format: ResponseFormat) -> bool {
         match (form, format) {
-            (Representation::Table | Representation::Metadata, _) if !self.table_and_metadata => false,
-            (Representation::Object, Format::Protobuf) => self.protobuf,
-            (Representation::Table, Format::Protobuf | Format::Cbor) => false,
-            (_, Format::Cbor) => self.cbor,
+            (ObjectRepresentation::Table | ObjectRepresentation::Metadata, _) if !self.table_and_metadata => {
+                false
+            }
+            (ObjectRepresentation::Object, ResponseFormat::Protobuf) => self.protobuf,
+            (ObjectRepresentation::Table, ResponseFormat::Protobuf | ResponseFormat::Cbor) => false,
+            (_, ResponseFormat::Cbor) => self.cbor,
             _ => true,
         }
     }
@@ -68,12 +70,13 @@ impl SupportedEncodings {
     /// Returns the supported media types, as listed in error messages.
     #[doc(hidden)]
     pub fn media_types(self) -> String {
-        let offered = |format: &Format| match format {
-            Format::Json | Format::Yaml => true,
-            Format::Protobuf => self.protobuf,
-            Format::Cbor => self.cbor,
+        let offered = |format: &ResponseFormat| match format {
+            ResponseFormat::Json | ResponseFormat::Yaml => true,
+            ResponseFormat::Protobuf => self.protobuf,
+            ResponseFormat::Cbor => self.cbor,
         };
-        let types: Vec<_> = Format::ALL.into_iter().filter(offered).map(Format::media_type).collect();
+        let types: Vec<_> =
+            ResponseFormat::ALL.into_iter().filter(offered).map(ResponseFormat::media_type).collect();
         types.join(", ")
     }
 }
@@ -89,7 +92,7 @@ impl NegotiatedEncoding {
         }
         let found = ranges.iter().find_map(|range| Some((negotiate(range, supported)?, is_beta(range))));
         let ((form, format), beta) = found.ok_or_else(|| {
-            // The metadata of any object is available as protobuf.
+            // `PartialObjectMetadata` is available as protobuf for every kind, including custom resources.
             Error::NotAcceptable(SupportedEncodings { protobuf: true, ..supported }.media_types())
         })?;
         Ok(Self { form, format, gzip, beta })
@@ -99,11 +102,11 @@ impl NegotiatedEncoding {
 /// Returns the format of an error response for this `Accept` header. Falls back to JSON if no
 /// format is acceptable.
 #[doc(hidden)]
-pub fn error_format(accept: Option<&HeaderValue>, cbor: bool) -> Format {
+pub fn error_format(accept: Option<&HeaderValue>, cbor: bool) -> ResponseFormat {
     let lines = accept.and_then(|line| line.to_str().ok()).into_iter();
     let ranges = sort_by_preference(lines.flat_map(items));
     let found = ranges.iter().find_map(|range| negotiate(range, SupportedEncodings::for_documents(cbor)));
-    found.map_or(Format::Json, |(_, format)| format)
+    found.map_or(ResponseFormat::Json, |(_, format)| format)
 }
 
 /// Sorts media ranges by descending quality value. For equal values, specific types come before wildcards.
@@ -160,25 +163,25 @@ fn quality(range: &str) -> f32 {
 }
 
 /// Returns the representation and format that a media range selects, if the endpoint supports them.
-fn negotiate(range: &str, supported: SupportedEncodings) -> Option<(Representation, Format)> {
+fn negotiate(range: &str, supported: SupportedEncodings) -> Option<(ObjectRepresentation, ResponseFormat)> {
     let (essence, form) = (essence(range), requested_representation(range)?);
     let is_stream = parameters(range).any(|(key, value)| key == "stream" && !value.is_empty());
-    let matches = |format: &Format| {
+    let matches = |format: &ResponseFormat| {
         let is_match = matches!(essence, "*/*" | "application/*") || essence == format.media_type();
-        // The protobuf table has no messages for `meta.k8s.io/v1beta1`.
-        let is_match = is_match && !(is_beta(range) && *format == Format::Protobuf);
+        // There are no protobuf message descriptors for `meta.k8s.io/v1beta1`.
+        let is_match = is_match && !(is_beta(range) && *format == ResponseFormat::Protobuf);
         is_match && supported.supports(form, *format) && !(is_stream && format.stream_type().is_none())
     };
-    Format::ALL.into_iter().find(matches).map(|format| (form, format))
+    ResponseFormat::ALL.into_iter().find(matches).map(|format| (form, format))
 }
 
-fn requested_representation(range: &str) -> Option<Representation> {
+fn requested_representation(range: &str) -> Option<ObjectRepresentation> {
     let parameter = |name: &str| parameters(range).find(|(k, _)| *k == name).map_or("", |(_, v)| v);
     match (parameter("as"), parameter("g"), parameter("v")) {
-        ("", ..) => Some(Representation::Object),
-        ("Table", "meta.k8s.io", "v1" | "v1beta1") => Some(Representation::Table),
+        ("", ..) => Some(ObjectRepresentation::Object),
+        ("Table", "meta.k8s.io", "v1" | "v1beta1") => Some(ObjectRepresentation::Table),
         ("PartialObjectMetadata" | "PartialObjectMetadataList", "meta.k8s.io", "v1" | "v1beta1") => {
-            Some(Representation::Metadata)
+            Some(ObjectRepresentation::Metadata)
         }
         _ => None,
     }
@@ -186,5 +189,5 @@ fn requested_representation(range: &str) -> Option<Representation> {
 
 fn is_beta(range: &str) -> bool {
     parameters(range).any(|parameter| parameter == ("v", "v1beta1"))
-        && requested_representation(range) != Some(Representation::Object)
+        && requested_representation(range) != Some(ObjectRepresentation::Object)
 }

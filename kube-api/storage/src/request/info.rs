@@ -3,7 +3,7 @@
 use http::Method;
 use kube_api_schema::error::{Error, Result};
 
-use super::query::Query;
+use super::query::QueryParams;
 
 /// The verb of an API request, as used for authorization.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -97,7 +97,7 @@ impl RequestInfo {
             _ => (rest, false),
         };
         info.parse_resource_path(rest)?;
-        info.verb = resolve_verb(method, &info, &Query::parse(query), watching)?;
+        info.verb = resolve_verb(method, &info, &QueryParams::parse(query), watching)?;
         Ok(info)
     }
 
@@ -160,7 +160,12 @@ fn is_streaming_subresource(info: &RequestInfo) -> bool {
     info.resource == "pods" && matches!(info.subresource.as_str(), "exec" | "attach" | "portforward")
 }
 
-fn resolve_verb(method: &Method, info: &RequestInfo, query: &Query<'_>, watching: bool) -> Result<Verb> {
+fn resolve_verb(
+    method: &Method,
+    info: &RequestInfo,
+    query: &QueryParams<'_>,
+    watching: bool,
+) -> Result<Verb> {
     let collection = info.name.is_empty();
     Ok(match *method {
         Method::GET | Method::POST if is_streaming_subresource(info) => Verb::Create,

@@ -7,14 +7,14 @@ use kube_api_schema::field::FieldError;
 use kube_api_schema::selector::{FieldSelector, LabelSelector};
 use kube_store::Revision;
 
-use super::query::{Query, ensure_valid_options};
+use super::query::{QueryParams, ensure_valid_options};
 
 const VERSION_MATCH_PARAM: &str = "resourceVersionMatch";
 
 /// The consistency that a list requires, from `resourceVersion` and `resourceVersionMatch`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[doc(hidden)]
-pub enum VersionMatch {
+pub enum ResourceVersionMatch {
     /// The most recent revision (a consistent read).
     Latest,
     /// Any revision, possibly stale (`resourceVersion=0`).
@@ -34,7 +34,7 @@ pub struct ListOptions {
     #[doc(hidden)]
     pub fields: FieldSelector,
     #[doc(hidden)]
-    pub version: VersionMatch,
+    pub version: ResourceVersionMatch,
     #[doc(hidden)]
     pub limit: usize,
     #[doc(hidden)]
@@ -49,7 +49,7 @@ pub struct ListOptions {
 
 impl ListOptions {
     #[doc(hidden)]
-    pub fn parse(query: &Query<'_>, watch: bool) -> Result<Self> {
+    pub fn parse(query: &QueryParams<'_>, watch: bool) -> Result<Self> {
         ensure_valid_options("ListOptions", validate_list_options(query, watch))?;
         let limit = usize::try_from(query.number("limit")?.unwrap_or(0)).unwrap_or(0);
         let seconds = query.number("timeoutSeconds")?.and_then(|s| u64::try_from(s).ok()).filter(|s| *s > 0);
@@ -73,7 +73,7 @@ fn parse_label_selector(text: &str) -> Result<LabelSelector> {
     })
 }
 
-fn validate_list_options(query: &Query<'_>, watch: bool) -> Vec<FieldError> {
+fn validate_list_options(query: &QueryParams<'_>, watch: bool) -> Vec<FieldError> {
     let [rule, version, token] =
         [VERSION_MATCH_PARAM, "resourceVersion", "continue"].map(|name| query.text(name));
     let (has_rule, initial) = (!rule.is_empty(), query.get("sendInitialEvents").is_some());
@@ -93,16 +93,16 @@ fn validate_list_options(query: &Query<'_>, watch: bool) -> Vec<FieldError> {
     found.map(|(_, path, detail)| FieldError::forbidden(path, detail)).chain(unknown).collect()
 }
 
-fn parse_version_match(query: &Query<'_>, is_paginated: bool) -> Result<VersionMatch> {
+fn parse_version_match(query: &QueryParams<'_>, is_paginated: bool) -> Result<ResourceVersionMatch> {
     match (query.revision()?, query.text(VERSION_MATCH_PARAM)) {
-        (None, _) => Ok(VersionMatch::Latest),
-        (Some(0), _) => Ok(VersionMatch::Any),
+        (None, _) => Ok(ResourceVersionMatch::Latest),
+        (Some(0), _) => Ok(ResourceVersionMatch::Any),
         _ if !query.text("continue").is_empty() => {
             Err(Error::bad_request("specifying resource version is not allowed when using continue"))
         }
         (Some(revision), rule) if rule == "Exact" || (rule.is_empty() && is_paginated) => {
-            Ok(VersionMatch::Exact(revision))
+            Ok(ResourceVersionMatch::Exact(revision))
         }
-        (Some(revision), _) => Ok(VersionMatch::NotOlderThan(revision)),
+        (Some(revision), _) => Ok(ResourceVersionMatch::NotOlderThan(revision)),
     }
 }

@@ -13,13 +13,14 @@ pub use info::{RequestInfo, Verb};
 
 #[doc(hidden)]
 pub use accept::{
-    NegotiatedEncoding, Representation, SupportedEncodings, accepts_gzip, error_format, preferred_media_type,
+    NegotiatedEncoding, ObjectRepresentation, SupportedEncodings, accepts_gzip, error_format,
+    preferred_media_type,
 };
 #[doc(hidden)]
 pub use info::unescape;
 #[doc(hidden)]
-pub use list::{ListOptions, VersionMatch};
+pub use list::{ListOptions, ResourceVersionMatch};
 #[doc(hidden)]
-pub use query::Query;
+pub use query::QueryParams;
 #[doc(hidden)]
 pub use write::{DeleteOptions, WriteOptions};

@@ -12,9 +12,9 @@ use super::info::unescape;
 /// The percent-decoded query parameters of a URL.
 #[derive(Debug, Default)]
 #[doc(hidden)]
-pub struct Query<'q>(Vec<(Cow<'q, str>, String)>);
+pub struct QueryParams<'q>(Vec<(Cow<'q, str>, String)>);
 
-impl<'q> Query<'q> {
+impl<'q> QueryParams<'q> {
     #[doc(hidden)]
     pub fn parse(query: &'q str) -> Self {
         let pair = |part: &'q str| {

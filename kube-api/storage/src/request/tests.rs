@@ -1,7 +1,7 @@
 use http::Method;
 
 use super::*;
-use crate::encode::Format;
+use crate::encode::ResponseFormat;
 
 fn parse(method: Method, target: &str) -> kube_api_schema::error::Result<RequestInfo> {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
@@ -55,8 +55,8 @@ fn request_info_rejects_path_traversal_in_names() {
 
 #[test]
 fn accept_header_selects_preferred_supported_format() {
-    use Format::{Cbor, Json, Protobuf, Yaml};
-    use Representation::{Metadata, Object, Table};
+    use ObjectRepresentation::{Metadata, Object, Table};
+    use ResponseFormat::{Cbor, Json, Protobuf, Yaml};
     const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
     let built_in = SupportedEncodings { protobuf: true, cbor: false, table_and_metadata: true };
     let custom = SupportedEncodings { protobuf: false, cbor: true, table_and_metadata: true };

@@ -5,7 +5,7 @@ use kube_api_schema::field::FieldError;
 use kube_api_schema::schema::FieldValidation;
 use serde_json::Value;
 
-use super::query::{Query, ensure_valid_options};
+use super::query::{QueryParams, ensure_valid_options};
 
 /// The query parameters of a create, update or patch request.
 #[derive(Debug, Clone)]
@@ -25,14 +25,14 @@ pub struct WriteOptions {
 
 impl WriteOptions {
     #[doc(hidden)]
-    pub fn parse(query: &Query<'_>) -> Result<Self> {
+    pub fn parse(query: &QueryParams<'_>) -> Result<Self> {
         Self::parse_as("CreateOptions", query, Vec::new())
     }
 
     /// Parses the options as the given kind, such as `PatchOptions`. `errors` are validation errors that the
     /// caller has already found.
     #[doc(hidden)]
-    pub fn parse_as(kind: &str, query: &Query<'_>, mut errors: Vec<FieldError>) -> Result<Self> {
+    pub fn parse_as(kind: &str, query: &QueryParams<'_>, mut errors: Vec<FieldError>) -> Result<Self> {
         let dry_run = parse_dry_run(query.all("dryRun"), &mut errors);
         let text = query.text("fieldValidation");
         let validation = FieldValidation::from_parameter(text).unwrap_or_else(|| {
@@ -81,7 +81,7 @@ pub struct DeleteOptions {
 
 impl DeleteOptions {
     #[doc(hidden)]
-    pub fn parse(query: &Query<'_>, body: Option<&Value>) -> Result<Self> {
+    pub fn parse(query: &QueryParams<'_>, body: Option<&Value>) -> Result<Self> {
         let text =
             |pointer: &str| body.and_then(|b| b.pointer(pointer)).and_then(Value::as_str).map(str::to_owned);
         let in_query = |name: &str| query.get(name).filter(|t| !t.is_empty());

@@ -10,7 +10,7 @@ use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
 use kube_store::{KeyValue, RangeRequest, Store};
 
-use super::{PREFIX, Translation};
+use super::{PREFIX, StoreTranslation};
 
 const LEGACY_RESOURCE_PREFIXES: [(&str, &str); 5] = [
     ("endpoints", "services/endpoints"),
@@ -22,10 +22,10 @@ const LEGACY_RESOURCE_PREFIXES: [(&str, &str); 5] = [
 /// API groups that upstream stores like custom resources: under the group's name, and as JSON.
 pub(super) const EXTENSION_GROUPS: [&str; 2] = ["apiextensions.k8s.io", "apiregistration.k8s.io"];
 
-type PrefixMap = HashMap<Vec<u8>, Vec<u8>>;
+type ResourcePrefixMap = HashMap<Vec<u8>, Vec<u8>>;
 
 /// Resource prefix maps: from this server's to upstream's, and the reverse.
-static RESOURCE_PREFIXES: LazyLock<[PrefixMap; 2]> = LazyLock::new(|| {
+static RESOURCE_PREFIXES: LazyLock<[ResourcePrefixMap; 2]> = LazyLock::new(|| {
     let kinds = Level::ALL.iter().flat_map(|level| Kinds::at(*level).iter());
     let stored = kinds.map(|kind| &kind.storage).filter(|it| !EXTENSION_GROUPS.contains(&&*it.group));
     let pairs = stored.map(|it| {
@@ -36,18 +36,18 @@ static RESOURCE_PREFIXES: LazyLock<[PrefixMap; 2]> = LazyLock::new(|| {
             .map_or(plural, |(_, folder)| folder);
         (format!("/{group}/{plural}").into_bytes(), format!("/{theirs}").into_bytes())
     });
-    let theirs: PrefixMap = pairs.collect();
+    let theirs: ResourcePrefixMap = pairs.collect();
     let ours = theirs.iter().map(|(ours, theirs)| (theirs.clone(), ours.clone())).collect();
     [theirs, ours]
 });
 
 /// Translates storage keys for an upstream cluster with the given `--etcd-prefix`.
 #[derive(Debug, Clone)]
-pub struct UpstreamKeys {
+pub struct UpstreamKeyTranslation {
     prefix: Bytes,
 }
 
-impl UpstreamKeys {
+impl UpstreamKeyTranslation {
     /// Returns the key translation if the store holds an upstream cluster under `prefix`, which is detected
     /// by its namespaces.
     ///
@@ -73,17 +73,17 @@ impl UpstreamKeys {
 }
 
 /// Replaces a key's prefix, and also the following one- or two-segment resource prefix if it is in the map.
-fn translate_key(key: &Bytes, from: &[u8], to: &[u8], prefixes: &PrefixMap) -> Bytes {
+fn translate_key(key: &Bytes, from: &[u8], to: &[u8], prefixes: &ResourcePrefixMap) -> Bytes {
     let Some(rest) = key.strip_prefix(from) else { return key.clone() };
     let slashes = memchr::memchr_iter(b'/', rest).skip(1).take(2);
-    // The end key of a prefix range has `0` in place of the trailing slash.
+    // The end key of a prefix range has `0`, the byte after `/`, in place of the trailing slash.
     let mut ends = slashes.chain(rest.ends_with(b"0").then(|| rest.len() - 1));
     let found = ends.find_map(|end| Some((prefixes.get(&rest[..end])?.as_slice(), &rest[end..])));
     let (resource_prefix, rest) = found.unwrap_or((&[], rest));
     [to, resource_prefix, rest].concat().into()
 }
 
-impl Translation for UpstreamKeys {
+impl StoreTranslation for UpstreamKeyTranslation {
     fn key(&self, key: &Bytes) -> Bytes {
         translate_key(key, PREFIX.as_bytes(), &self.prefix, &RESOURCE_PREFIXES[0])
     }

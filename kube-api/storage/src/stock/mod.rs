@@ -1,14 +1,14 @@
 //! Compatibility with an upstream cluster's store. Uses upstream's keys and encodings, so that a
 //! kube-apiserver can run alongside this server or take over from it.
 //!
-//! Higher layers see only their own keys and JSON. Encryption sits between the two translations, because it
-//! must encrypt protobuf and authenticate upstream's keys:
+//! Higher layers see only this server's storage keys and JSON. Encryption sits between value translation and
+//! key translation, because it must encrypt protobuf and authenticate upstream's keys:
 //!
 //! | layer | translates |
 //! |---|---|
-//! | [`Values`] | JSON to protobuf, and objects to upstream's storage versions |
-//! | `EncryptedStore` | encrypts as usual, but authenticates upstream's key |
-//! | [`UpstreamKeys`] | `/registry/core/nodes/` to `/registry/minions/` |
+//! | [`UpstreamValueTranslation`] | JSON to protobuf, and objects to upstream's storage versions |
+//! | `EncryptedStore` | encrypts values, with upstream's etcd key as authenticated data |
+//! | [`UpstreamKeyTranslation`] | `/registry/core/nodes/` to `/registry/minions/` |
 
 mod crd;
 mod keys;
@@ -22,10 +22,10 @@ use bytes::Bytes;
 use kube_api_schema::error::Result;
 use kube_store::{Store, StoreExt};
 
-pub use keys::UpstreamKeys;
-pub use node_ports::NodePorts;
-pub use translated::Translation;
-pub use values::Values;
+pub use keys::UpstreamKeyTranslation;
+pub use node_ports::NodePortBitmap;
+pub use translated::StoreTranslation;
+pub use values::UpstreamValueTranslation;
 pub(crate) use values::decode;
 
 /// Upstream's default `--etcd-prefix`.
@@ -34,12 +34,12 @@ pub const PREFIX: &str = "/registry";
 /// Reads one of this server's keys before the server starts, translating it if the store holds an upstream
 /// cluster. Encrypted values are not decrypted.
 pub async fn peek(store: &dyn Store, key: String) -> Result<Option<Bytes>> {
-    let Some(keys) = UpstreamKeys::detect(store, PREFIX).await? else {
+    let Some(keys) = UpstreamKeyTranslation::detect(store, PREFIX).await? else {
         return Ok(store.get(key).await?.map(|found| found.value));
     };
     Ok(store.get(keys.key(&key.into())).await?.map(|mut found| {
         keys.read(&mut found);
-        Values::default().read(&mut found);
+        UpstreamValueTranslation::default().read(&mut found);
         found.value
     }))
 }

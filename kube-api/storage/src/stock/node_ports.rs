@@ -30,12 +30,12 @@ struct RangeAllocation {
 
 /// The bitmap of allocated NodePorts.
 #[derive(Debug)]
-pub struct NodePorts {
+pub struct NodePortBitmap {
     allocation: RangeAllocation,
     revision: Revision,
 }
 
-impl NodePorts {
+impl NodePortBitmap {
     /// Reads the bitmap from the store, or returns an empty bitmap for `range` if none is stored.
     pub async fn read(store: &dyn Store, range: &RangeInclusive<u16>) -> Result<Self> {
         let Some(kv) = store.get(KEY).await? else {

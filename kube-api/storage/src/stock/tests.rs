@@ -6,13 +6,14 @@ use serde_json::{Value, json};
 
 use super::*;
 
-/// Returns a raw store in upstream's layout under the prefix `/k`, and the translated view of that store.
+/// Returns a raw store in upstream's layout under the prefix `/k`, and a wrapper that translates its keys and
+/// values.
 async fn stores() -> (Arc<dyn Store>, Arc<dyn Store>) {
     let raw: Arc<dyn Store> = Arc::new(MemoryStore::new());
-    assert!(UpstreamKeys::detect(&*raw, "/k").await.unwrap().is_none());
+    assert!(UpstreamKeyTranslation::detect(&*raw, "/k").await.unwrap().is_none());
     raw.put("/k/namespaces/default", "{}").await.unwrap();
-    let keys = UpstreamKeys::detect(&*raw, "/k").await.unwrap().unwrap();
-    (raw.clone(), Values::default().over(keys.over(raw)))
+    let keys = UpstreamKeyTranslation::detect(&*raw, "/k").await.unwrap().unwrap();
+    (raw.clone(), UpstreamValueTranslation::default().over(keys.over(raw)))
 }
 
 #[tokio::test]
@@ -106,6 +107,6 @@ async fn node_port_allocation_updates_upstream_bitmap() {
         (31009, true, true),
         (31999, true, false),
     ] {
-        assert_eq!(NodePorts::set(&*view, &range, port, is_allocated).await.unwrap(), changes, "{port}");
+        assert_eq!(NodePortBitmap::set(&*view, &range, port, is_allocated).await.unwrap(), changes, "{port}");
     }
 }

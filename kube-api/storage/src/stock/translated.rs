@@ -11,9 +11,9 @@ use kube_store::{
     WatchResponse, WatchStream,
 };
 
-/// Maps keys and values between an underlying store and its translated view.
-pub trait Translation: std::fmt::Debug + Send + Sync + Sized + 'static {
-    /// Maps a key or range bound of the view to the underlying store's key.
+/// Translates keys and values between this server and an underlying store with another layout.
+pub trait StoreTranslation: std::fmt::Debug + Send + Sync + Sized + 'static {
+    /// Maps one of this server's keys or range bounds to the underlying store's key.
     fn key(&self, key: &Bytes) -> Bytes {
         key.clone()
     }
@@ -38,7 +38,7 @@ struct TranslatedStore<T> {
     translation: Arc<T>,
 }
 
-impl<T: Translation> TranslatedStore<T> {
+impl<T: StoreTranslation> TranslatedStore<T> {
     fn translate_range(&self, range: &mut KeyRange) {
         let translate = |key: &mut Bytes| *key = self.translation.key(key);
         match range {
@@ -78,7 +78,7 @@ impl<T: Translation> TranslatedStore<T> {
 }
 
 #[async_trait]
-impl<T: Translation> Store for TranslatedStore<T> {
+impl<T: StoreTranslation> Store for TranslatedStore<T> {
     async fn range(&self, mut request: RangeRequest) -> Result<RangeResponse> {
         self.translate_range(&mut request.range);
         let mut response = self.inner.range(request).await?;

@@ -12,18 +12,18 @@ use kube_store::{Compare, CompareTarget, Error, KeyRange, KeyValue, PutRequest, 
 use parking_lot::Mutex;
 
 use super::keys::{is_built_in, is_object_key};
-use super::{Translation, crd};
+use super::{StoreTranslation, crd};
 
 /// Translates values to and from upstream's encoding, and rejects writes that would drop fields set by a
 /// newer Kubernetes.
 #[derive(Debug, Default)]
-pub struct Values {
+pub struct UpstreamValueTranslation {
     level: Level,
     /// The keys of objects with an unknown field, each with the revision read and the name of the field.
     unknown_fields: Mutex<HashMap<Bytes, (Revision, String)>>,
 }
 
-impl Values {
+impl UpstreamValueTranslation {
     pub fn new(level: Level) -> Self {
         Self { level, unknown_fields: Mutex::default() }
     }
@@ -63,7 +63,7 @@ pub(crate) fn decode(level: Level, kv: &KeyValue) -> Result<Option<(Bytes, Optio
     crd::to_v1(&mut object);
     let (version, name) = (text(&object, "/apiVersion"), text(&object, "/kind"));
     let version = ga_version(version, name).to_owned();
-    // An upstream cluster may hold kinds that are not served at the configured API level.
+    // An upstream cluster may hold kinds that the emulated Kubernetes version does not serve.
     match [level, Level::LATEST].into_iter().find_map(|level| Kinds::at(level).of_object(&version, name)) {
         Some(kind) => {
             object["apiVersion"] = version.into();
@@ -83,7 +83,7 @@ pub(crate) fn decode(level: Level, kv: &KeyValue) -> Result<Option<(Bytes, Optio
     Ok(Some((object::encode(&object).map_err(|error| error.to_string())?, unknown)))
 }
 
-impl Translation for Values {
+impl StoreTranslation for UpstreamValueTranslation {
     /// Leaves undecodable values unchanged, so that the watch cache reports and skips them.
     fn read(&self, kv: &mut KeyValue) {
         let (decoded, revision) = (decode(self.level, kv).ok().flatten(), kv.mod_revision);

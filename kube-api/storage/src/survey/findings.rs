@@ -1,4 +1,4 @@
-//! Classifies stored keys and values by the kind of server that wrote them.
+//! Classifies stored keys and values by whether this server or upstream's kube-apiserver wrote them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,11 +8,13 @@ use kube_api_schema::Level;
 use kube_store::KeyValue;
 
 use crate::encrypt::ENCRYPTED_PREFIX;
-use crate::stock::Translation;
+use crate::stock::StoreTranslation;
 
-/// Key directories that upstream names differently from their resource.
+/// Key prefixes under `/registry/` that upstream names differently from their resource, such as `minions` for
+/// nodes.
 const UPSTREAM_RENAMED_DIRS: [&str; 4] = ["minions", "controllers", "ingress", "podsecuritypolicy"];
-/// Key directories that hold no objects: those that upstream or kine also use, and `level` for the API level.
+/// Key prefixes under `/registry/` that hold no objects: those that upstream or kine also use, and `level`
+/// for the cluster's Kubernetes version.
 const NON_OBJECT_DIRS: [&str; 5] = ["health", "level", "masterleases", "peerserverleases", "ranges"];
 /// The magic prefixes of protobuf and CBOR values.
 const BINARY_MAGIC: [&[u8]; 2] = [b"k8s\0", b"\xd9\xd9\xf7"];
@@ -20,12 +22,12 @@ const BINARY_MAGIC: [&[u8]; 2] = [b"k8s\0", b"\xd9\xd9\xf7"];
 /// The key directories directly under `/registry/`. This server uses API groups; upstream uses resource
 /// names, or groups that contain a dot.
 #[derive(Debug)]
-pub(super) struct KeyLayout<'k> {
+pub(super) struct KnownKeyDirectories<'k> {
     native: BTreeSet<&'k str>,
     upstream: BTreeSet<&'k str>,
 }
 
-impl<'k> KeyLayout<'k> {
+impl<'k> KnownKeyDirectories<'k> {
     pub(super) fn new(kinds: &'k Kinds) -> Self {
         let groups = kinds.iter().chain(Kinds::builtin().iter()).map(|kind| &*kind.storage.group);
         let resources = Kinds::builtin().iter().map(|kind| &*kind.plural);
@@ -38,12 +40,12 @@ impl<'k> KeyLayout<'k> {
 
 /// The number of keys in a category, with the first key as an example.
 #[derive(Debug, Default)]
-struct KeyCount {
+struct KeyCategoryCount {
     count: usize,
     first: Bytes,
 }
 
-impl KeyCount {
+impl KeyCategoryCount {
     fn add(&mut self, key: &Bytes) {
         if self.count == 0 {
             self.first = key.clone();
@@ -52,7 +54,7 @@ impl KeyCount {
     }
 }
 
-impl std::fmt::Display for KeyCount {
+impl std::fmt::Display for KeyCategoryCount {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} key(s) such as {}", self.count, self.first.escape_ascii())
     }
@@ -60,26 +62,27 @@ impl std::fmt::Display for KeyCount {
 
 /// A resource's key prefix, and the encryption prefix of its values (provider and key name, or empty if
 /// unencrypted).
-pub(super) type EncryptionClass = (Bytes, Bytes);
+pub(super) type ResourceAndEncryptionKey = (Bytes, Bytes);
 
 /// The results of the startup scan of the store.
 #[derive(Debug, Default)]
-pub(super) struct ScanFindings {
+pub(super) struct StartupScanResults {
     has_native: bool,
-    upstream: KeyCount,
-    unknown: KeyCount,
-    binary: KeyCount,
+    upstream: KeyCategoryCount,
+    unknown: KeyCategoryCount,
+    binary: KeyCategoryCount,
     /// The keys of an upstream cluster that failed to decode, with the first error.
-    undecodable: (KeyCount, String),
-    /// Encryption classes with at least one readable value. An unreadable value in such a class is corrupt;
-    /// its encryption key is not missing.
-    verified: BTreeSet<EncryptionClass>,
-    undecryptable: BTreeMap<EncryptionClass, (KeyCount, String)>,
+    undecodable: (KeyCategoryCount, String),
+    /// The pairs of resource and encryption key with at least one readable value. An unreadable value of such
+    /// a pair is corrupt; its encryption key is not missing.
+    verified: BTreeSet<ResourceAndEncryptionKey>,
+    undecryptable: BTreeMap<ResourceAndEncryptionKey, (KeyCategoryCount, String)>,
 }
 
-impl ScanFindings {
-    /// Classifies and records a key. Returns whether the key looks like an object in this server's layout.
-    pub(super) fn classify(&mut self, layout: &KeyLayout<'_>, kv: &KeyValue) -> bool {
+impl StartupScanResults {
+    /// Classifies and counts a storage key. Returns whether the key looks like that of an object in this
+    /// server's layout.
+    pub(super) fn classify(&mut self, layout: &KnownKeyDirectories<'_>, kv: &KeyValue) -> bool {
         let dir = kv.key.split(|byte| *byte == b'/').nth(2).unwrap_or_default();
         let dir = std::str::from_utf8(dir).unwrap_or_default();
         let is_native = layout.native.contains(dir) || dir.contains('.');
@@ -100,7 +103,7 @@ impl ScanFindings {
 
     /// Decodes a value of an upstream cluster and records any failure. Returns whether the value is encrypted
     /// or a valid object.
-    pub(super) fn decode(&mut self, keys: &impl Translation, kv: &KeyValue) -> bool {
+    pub(super) fn decode(&mut self, keys: &impl StoreTranslation, kv: &KeyValue) -> bool {
         match crate::stock::decode(Level::default(), kv) {
             _ if kv.value.starts_with(ENCRYPTED_PREFIX) => true,
             Ok(object) => object.is_some(),
@@ -114,9 +117,9 @@ impl ScanFindings {
         }
     }
 
-    /// Returns the encryption class of a value, unless a value of that class has already been read. A value
-    /// that is neither an object nor encrypted is corrupt and has no class.
-    pub(super) fn unverified_class(&self, kv: &KeyValue) -> Option<EncryptionClass> {
+    /// Returns a value's resource and encryption key, unless a value with both has already been read. Returns
+    /// `None` for a corrupt value, which is neither an object nor encrypted.
+    pub(super) fn unverified_class(&self, kv: &KeyValue) -> Option<ResourceAndEncryptionKey> {
         let through = |bytes: &Bytes, separator: u8, count: usize| {
             let mut ends = bytes.iter().enumerate().filter(|(_, byte)| **byte == separator);
             ends.nth(count - 1).map(|(at, _)| bytes.slice(..=at))
@@ -131,7 +134,7 @@ impl ScanFindings {
 
     pub(super) fn record_decryption(
         &mut self,
-        class: EncryptionClass,
+        class: ResourceAndEncryptionKey,
         kv: &KeyValue,
         outcome: Result<(), String>,
     ) {
@@ -141,13 +144,13 @@ impl ScanFindings {
                 self.verified.insert(class);
             }
             Err(error) => {
-                self.undecryptable.entry(class).or_insert((KeyCount::default(), error)).0.add(&kv.key)
+                self.undecryptable.entry(class).or_insert((KeyCategoryCount::default(), error)).0.add(&kv.key)
             }
         }
     }
 
     /// Returns the reason why the server must not start, if any. In a store with this server's objects,
-    /// unknown keys and a single binary value are tolerated.
+    /// unknown keys and a single protobuf or CBOR value are tolerated.
     pub(super) fn startup_error(&self) -> Option<String> {
         let found = if self.undecodable.0.count > 0 {
             format!("a stock Kubernetes cluster's objects ({}: {})", self.undecodable.0, self.undecodable.1)

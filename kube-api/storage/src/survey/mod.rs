@@ -9,8 +9,8 @@ use kube_api_schema::error::{Error, Result};
 use kube_store::{KeyRange, KeyValue, RangeRequest, Store};
 
 use crate::encrypt::{ENCRYPTED_PREFIX, Encryption};
-use crate::stock::UpstreamKeys;
-use findings::{KeyLayout, ScanFindings};
+use crate::stock::UpstreamKeyTranslation;
+use findings::{KnownKeyDirectories, StartupScanResults};
 
 const REGISTRY_START: &[u8] = b"/registry/";
 const REGISTRY_END: &[u8] = b"/registry0";
@@ -21,20 +21,20 @@ const EVENTS_RANGE: (&[u8], &[u8]) = (b"/registry/core/events/", b"/registry/cor
 
 /// A startup check that the server can read the store, given its kinds and encryption keys.
 #[derive(Debug)]
-pub struct StartupScan<'s> {
+pub struct StartupStoreScan<'s> {
     pub kinds: &'s Kinds,
     pub encryption: Option<&'s Encryption>,
     /// Whether undecryptable objects prevent startup.
     pub requires_keys: bool,
     /// The key translation, if the store has upstream's layout.
-    pub stock: Option<&'s UpstreamKeys>,
+    pub stock: Option<&'s UpstreamKeyTranslation>,
 }
 
-impl StartupScan<'_> {
+impl StartupStoreScan<'_> {
     /// Fails if the store holds data that the server cannot read completely. Corrupt objects are left to the
     /// watch caches, which report and skip them.
     pub async fn check(&self, store: &dyn Store) -> Result<()> {
-        let (layout, mut findings) = (KeyLayout::new(self.kinds), ScanFindings::default());
+        let (layout, mut findings) = (KnownKeyDirectories::new(self.kinds), StartupScanResults::default());
         let mut from = Bytes::from_static(REGISTRY_START);
         loop {
             let range = KeyRange::Range(from, Bytes::from_static(REGISTRY_END));
@@ -58,7 +58,7 @@ impl StartupScan<'_> {
 
     /// Tries to decrypt a value, unless another value of the same resource has already shown that the
     /// encryption key is available.
-    async fn try_decrypt(&self, kv: &KeyValue, findings: &mut ScanFindings) {
+    async fn try_decrypt(&self, kv: &KeyValue, findings: &mut StartupScanResults) {
         if self.encryption.is_none() && !kv.value.starts_with(ENCRYPTED_PREFIX) {
             return;
         }

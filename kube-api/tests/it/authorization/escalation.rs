@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Caller, RBAC, admin, binding, caller, role, server, user_subject};
+use super::{RBAC, UserClient, admin, binding, caller, role, server, user_subject};
 
 #[tokio::test]
 async fn security_rbac_prevents_privilege_escalation() {
@@ -70,7 +70,7 @@ async fn security_impersonation_needs_permission_for_every_attribute() {
     let whoami = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
     let (eve, group) = (("impersonate-user", "eve"), ("impersonate-group", "people"));
     let scopes = ("impersonate-extra-scopes", "a");
-    let impersonating = |headers: &[(&'static str, &'static str)]| Caller {
+    let impersonating = |headers: &[(&'static str, &'static str)]| UserClient {
         headers: headers.to_vec(),
         ..caller(&server, "ann", &[])
     };

@@ -22,7 +22,7 @@ const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 const PODS: &str = "/api/v1/namespaces/default/pods";
 
 /// An in-process client that sends requests as one user.
-pub(crate) struct Caller<'s> {
+pub(crate) struct UserClient<'s> {
     server: &'s ApiServer,
     user: User,
     headers: Vec<(&'static str, &'static str)>,
@@ -36,15 +36,15 @@ async fn server_with_store(store: Arc<MemoryStore>) -> ApiServer {
     ApiServer::builder(store).authorization([Node, Rbac]).build().await.unwrap()
 }
 
-pub(crate) fn caller<'s>(server: &'s ApiServer, name: &str, groups: &[&str]) -> Caller<'s> {
-    Caller { server, user: User::new(name, groups.iter().copied()), headers: Vec::new() }
+pub(crate) fn caller<'s>(server: &'s ApiServer, name: &str, groups: &[&str]) -> UserClient<'s> {
+    UserClient { server, user: User::new(name, groups.iter().copied()), headers: Vec::new() }
 }
 
-pub(crate) fn admin(server: &ApiServer) -> Caller<'_> {
+pub(crate) fn admin(server: &ApiServer) -> UserClient<'_> {
     caller(server, "admin", &["system:masters"])
 }
 
-impl Caller<'_> {
+impl UserClient<'_> {
     pub(crate) fn with_headers(self, headers: &[(&'static str, &'static str)]) -> Self {
         Self { headers: headers.to_vec(), ..self }
     }
@@ -137,7 +137,7 @@ async fn rbac_binding_takes_effect_without_restart() {
     assert_eq!(ann.get("/api/v1/namespaces/default").await.code, 200);
     admin.send("DELETE", &format!("{bindings}/ann"), Value::Null).await.ok();
     ann.send_until(403, "GET", PODS, Value::Null).await;
-    let anonymous = Caller { user: User::anonymous(), ..caller(&server, "", &[]) };
+    let anonymous = UserClient { user: User::anonymous(), ..caller(&server, "", &[]) };
     assert_eq!(anonymous.get("/version").await.code, 200);
     assert_eq!(anonymous.get("/apis").await.code, 403);
     assert_eq!(ann.get("/apis").await.code, 200);

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Caller, PODS, RBAC, admin, binding, caller, server, user_subject};
+use super::{PODS, RBAC, UserClient, admin, binding, caller, server, user_subject};
 
 #[tokio::test]
 async fn subject_access_reviews_match_actual_authorization() {
@@ -11,7 +11,7 @@ async fn subject_access_reviews_match_actual_authorization() {
     let to_ann = binding("RoleBinding", "ann", ["ClusterRole", "view"], user_subject("ann"));
     admin.send("POST", &format!("{RBAC}/namespaces/default/rolebindings"), to_ann).await.ok();
     ann.send_until(200, "GET", PODS, Value::Null).await;
-    let send_review = async |sender: &Caller<'_>, scope: &str, kind: &str, spec: Value| {
+    let send_review = async |sender: &UserClient<'_>, scope: &str, kind: &str, spec: Value| {
         let review = json!({"apiVersion": "authorization.k8s.io/v1", "kind": kind, "spec": spec});
         let target = format!("/apis/authorization.k8s.io/v1{scope}/{}s", kind.to_lowercase());
         sender.send("POST", &target, review).await

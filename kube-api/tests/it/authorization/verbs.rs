@@ -22,7 +22,7 @@ async fn security_exec_attach_and_port_forward_need_create_verb() {
     }
 }
 
-/// Security case 12: `list` does not imply `watch`, and `resourceNames` limit both.
+/// The `list` verb does not imply `watch`, and `resourceNames` limit both (case 12 in `security/mod.rs`).
 #[tokio::test]
 async fn security_watch_needs_watch_verb() {
     let server = server().await;
@@ -57,7 +57,7 @@ async fn security_watch_needs_watch_verb() {
     assert_eq!(local.get("/api/v1/pods?watch=true&timeoutSeconds=1").await.code, 403);
 }
 
-/// Security case 13: permission on a resource does not cover its subresources.
+/// Permission on a resource does not cover its subresources (case 13 in `security/mod.rs`).
 #[tokio::test]
 async fn security_subresources_need_their_own_permissions() {
     let server = server().await;

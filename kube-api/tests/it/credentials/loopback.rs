@@ -16,7 +16,7 @@ use tokio::net::TcpListener;
 
 /// Maps the server's URL, a request path and a body to a status code and a JSON document, plain text or
 /// redirect location.
-type Responder = dyn Fn(&str, &str, &Value) -> (u16, Value) + Send + Sync;
+type FakeAuthHandler = dyn Fn(&str, &str, &Value) -> (u16, Value) + Send + Sync;
 
 /// A running scripted HTTPS server that records the requested paths.
 pub(super) struct FakeAuthServer {
@@ -36,7 +36,7 @@ impl FakeAuthServer {
         let tls = tokio_rustls::TlsAcceptor::from(tls_config(&identity, pki.ca_pem()).unwrap());
         let listener = TcpListener::bind((address, 0)).await.unwrap();
         let url = format!("https://127.0.0.1:{}", listener.local_addr().unwrap().port());
-        let (calls, script): (Arc<Mutex<Vec<_>>>, Arc<Responder>) = (Arc::default(), Arc::new(script));
+        let (calls, script): (Arc<Mutex<Vec<_>>>, Arc<FakeAuthHandler>) = (Arc::default(), Arc::new(script));
         let (seen, base_url) = (Arc::clone(&calls), url.clone());
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
@@ -76,7 +76,7 @@ async fn handle_request(
     request: Request<hyper::body::Incoming>,
     base_url: &str,
     seen: &Mutex<Vec<String>>,
-    script: &Responder,
+    script: &FakeAuthHandler,
 ) -> Result<Response<Full<bytes::Bytes>>, std::convert::Infallible> {
     let path = request.uri().path().to_owned();
     let body = request.into_body().collect().await.unwrap().to_bytes();

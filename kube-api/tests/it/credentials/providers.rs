@@ -182,7 +182,7 @@ async fn oidc_resolves_groups_from_distributed_claim() {
 }
 
 #[tokio::test]
-async fn oidc_keys_survive_outage_but_not_removal() {
+async fn oidc_cached_keys_survive_provider_outage_but_not_key_removal() {
     let key = key();
     let published = Arc::new(Mutex::new((200, Signer::from_pem(&key, "").unwrap().jwks())));
     let keys = Arc::clone(&published);

@@ -1,4 +1,4 @@
-//! API levels (the served Kubernetes minor version), as seen by clients.
+//! The emulated Kubernetes minor version, as seen by clients.
 
 mod authorization;
 mod certificates;
@@ -41,7 +41,7 @@ fn warnings(response: &TestResponse) -> String {
 }
 
 #[tokio::test]
-async fn version_discovery_and_openapi_follow_api_level() {
+async fn version_discovery_and_openapi_follow_emulated_version() {
     for &level in Level::ALL {
         let server = server(level).await;
         let admin = admin(&server);
@@ -66,7 +66,7 @@ async fn version_discovery_and_openapi_follow_api_level() {
 }
 
 #[tokio::test]
-async fn api_level_persists_and_is_never_lowered() {
+async fn emulated_version_persists_and_is_never_lowered() {
     let level = async |builder: Builder| builder.build().await.map(|server| server.level());
     assert_eq!(level(builder_over(&Arc::default()).initial_level(V1_37)).await.unwrap(), V1_37);
     let store = Arc::default();
@@ -82,7 +82,7 @@ async fn api_level_persists_and_is_never_lowered() {
 }
 
 #[tokio::test]
-async fn api_level_upgrade_serves_stored_objects_or_is_blocked() {
+async fn emulated_version_upgrade_serves_stored_objects_or_is_blocked() {
     let store = Arc::default();
     let old = builder_over(&store).build().await.unwrap();
     let workloads = "/apis/scheduling.k8s.io/v1alpha1/namespaces/default/workloads";
@@ -112,7 +112,7 @@ async fn api_level_upgrade_serves_stored_objects_or_is_blocked() {
 }
 
 #[tokio::test]
-async fn newer_field_is_dropped_with_warning_at_each_api_level() {
+async fn field_newer_than_emulated_version_is_dropped_with_warning() {
     let volumes = json!([{"name": "v", "emptyDir": {"mode": 448}}]);
     let pod = object_with_spec("p", json!({"containers": [{"name": "c", "image": "i"}], "volumes": volumes}));
     for (level, warning) in [(V1_36, "unknown field"), (V1_37, "EmptyDirVolumeMode is not implemented")] {

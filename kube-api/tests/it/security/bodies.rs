@@ -108,7 +108,7 @@ async fn security_out_of_range_numbers_do_not_wrap() {
     for version in [i64::MAX.to_string(), above.to_owned(), u64::MAX.to_string()] {
         assert_eq!(admin.get(&format!("{MAPS}?resourceVersion={version}")).await.code, 504, "{version}");
     }
-    // The first three values would wrap to 80 in 32 or 16 bits.
+    // The first three numbers would wrap to port 80 if truncated to 32 or 16 bits.
     for number in ["4294967376", "65616", "-65456", above, below, "80.5"] {
         let port: Value = serde_json::from_str(number).unwrap();
         let service = json!({"metadata": {"name": "a"}, "spec": {"ports": [{"port": port}]}});
@@ -117,7 +117,7 @@ async fn security_out_of_range_numbers_do_not_wrap() {
         let pod = json!({"metadata": {"name": "a"}, "spec": {"containers": [container]}});
         assert_rejected(number, &admin.post("/api/v1/namespaces/default/pods", pod).await);
     }
-    // The first value would wrap to 1 in 32 bits.
+    // The first number would wrap to 1 if truncated to 32 bits.
     for number in ["4294967297", above, "-1"] {
         let replicas: Value = serde_json::from_str(number).unwrap();
         let template = json!({"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}});

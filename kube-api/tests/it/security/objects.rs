@@ -77,7 +77,7 @@ async fn security_pod_security_covers_init_and_ephemeral_containers() {
     assert_eq!(response.code, 403, "{response:?}");
 }
 
-/// Proxying to these addresses would reach the node itself or the cloud metadata service.
+/// Proxying to a loopback or link-local endpoint would reach the node itself or the cloud metadata service.
 #[tokio::test]
 async fn security_endpoints_reject_loopback_and_link_local_addresses() {
     let admin = admin().await;

@@ -69,7 +69,7 @@ fn names(list: &Value) -> Vec<&str> {
     list["items"].as_array().unwrap().iter().map(|item| item["metadata"]["name"].as_str().unwrap()).collect()
 }
 
-/// One resource's plural is a prefix of the other's.
+/// Uses two resources where one's plural name is a prefix of the other's, as are their storage keys.
 #[tokio::test]
 async fn security_list_and_watch_stay_within_resource_prefix() {
     let admin = admin().await;

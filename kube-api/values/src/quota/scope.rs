@@ -47,7 +47,7 @@ fn volume_attributes_classes(claim: &Value) -> Vec<&str> {
     ])
 }
 
-/// Whether any of an object's class names satisfies a scope selector requirement.
+/// Whether any of an object's PriorityClass or VolumeAttributesClass names satisfies a scope selector requirement.
 fn matches_requirement(scope: &Value, names: &[&str]) -> bool {
     let is_listed = |name: &&str| scope["values"].as_array().is_some_and(|all| all.iter().any(|v| v == name));
     match scope["operator"].as_str().unwrap_or("Exists") {

@@ -1,6 +1,6 @@
 //! Sums the resource requirements of a pod's containers, generic over the amount type.
 
-/// A container's resource requirement: a number, or several resources.
+/// A container's resource requirement: the amount of one resource, or the amounts of several.
 pub trait Need: Default {
     /// Adds the requirement of a container that runs concurrently.
     fn add(&mut self, other: &Self);
@@ -18,7 +18,7 @@ impl Need for i64 {
     }
 }
 
-/// The peak requirement of a pod's containers. Add them in start order.
+/// Accumulates the peak resource requirement of a pod's containers, which must be added in start order.
 ///
 /// ```
 /// let mut sum = kube_api_values::totals::Sum::<i64>::default();
@@ -45,7 +45,7 @@ impl<T: Need> Sum<T> {
         self.running.add(need);
     }
 
-    /// The peak requirement of the containers added.
+    /// Returns the peak resource requirement of the containers added so far.
     pub fn total(mut self) -> T {
         self.running.raise(&self.peak);
         self.running

@@ -5,7 +5,7 @@ use super::lru::LruMap;
 use jiff::{SignedDuration, Timestamp};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// The number of events differing only in their message from which they are aggregated into one event.
+/// The number of events that differ only in their message at which aggregation into one event starts.
 const AGGREGATE_THRESHOLD: usize = 10;
 /// The time without a similar event after which aggregation resets.
 const AGGREGATE_WINDOW: SignedDuration = SignedDuration::from_secs(600);
@@ -23,7 +23,7 @@ const MAX_NAME_OFFSET_NANOS: u64 = 100_000;
 pub(super) struct CorrelatedEvent {
     /// The name of the Event object.
     pub(super) name: String,
-    /// The number of occurrences. Above one, the Event object is expected to exist.
+    /// The number of occurrences of the event. If it is above one, the Event object is expected to exist already.
     pub(super) count: i32,
     pub(super) first: Timestamp,
     pub(super) last: Timestamp,
@@ -32,9 +32,9 @@ pub(super) struct CorrelatedEvent {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Correlator {
+pub(super) struct EventCorrelator {
     occurrences: LruMap<EventOccurrences>,
-    similar: LruMap<SimilarMessages>,
+    similar: LruMap<SimilarEventMessages>,
     rate_limits: LruMap<TokenBucket>,
     /// The timestamp in the most recently generated event name, in nanoseconds.
     last_name_nanos: i64,
@@ -51,7 +51,7 @@ struct EventOccurrences {
 
 /// The message hashes of recent events that differ only in their message.
 #[derive(Debug, Default)]
-struct SimilarMessages {
+struct SimilarEventMessages {
     messages: Vec<u32>,
     last: Timestamp,
 }
@@ -69,7 +69,7 @@ impl Default for TokenBucket {
     }
 }
 
-impl Correlator {
+impl EventCorrelator {
     /// Counts an occurrence of a core `v1` event. Returns `None` if it is rate-limited.
     pub(super) fn count(&mut self, event: &EventRecord, now: Timestamp) -> Option<CorrelatedEvent> {
         let source = hash_of(&(&event.component, &event.instance, &object_hash(event, false)));
@@ -116,7 +116,7 @@ impl Correlator {
     }
 }
 
-impl SimilarMessages {
+impl SimilarEventMessages {
     /// Records a message hash and returns whether the aggregation threshold is reached.
     fn should_aggregate(&mut self, message: u32, now: Timestamp) -> bool {
         if now.duration_since(self.last) > AGGREGATE_WINDOW {

@@ -1,7 +1,7 @@
 //! Writes Kubernetes Events to the API server.
 
 use super::EventRecord;
-use super::correlator::{CorrelatedEvent, Correlator};
+use super::correlator::{CorrelatedEvent, EventCorrelator};
 use super::form::EventApi;
 use crate::Clock;
 use kube::Client;
@@ -17,7 +17,7 @@ pub struct EventLog {
     client: Client,
     clock: Clock,
     api: EventApi,
-    correlator: Mutex<Correlator>,
+    correlator: Mutex<EventCorrelator>,
 }
 
 impl fmt::Debug for EventLog {

@@ -8,7 +8,7 @@ const CAPACITY: usize = 4096;
 /// A map keyed by hash. When it is full, the least recently used quarter of the entries is evicted.
 #[derive(Debug, Default)]
 pub(super) struct LruMap<V> {
-    /// The values, each with the tick of its last access.
+    /// The values, each with the value of the access counter at its last use.
     values: HashMap<u64, (u64, V)>,
     tick: u64,
 }

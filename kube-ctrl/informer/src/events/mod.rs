@@ -1,9 +1,10 @@
 //! Records Kubernetes events, which `kubectl describe` shows.
 //!
-//! [`EventLog::counted`] writes them as controllers and kubelets do. A repeated event increments the count of the
-//! first. From the tenth event within ten minutes that differs only in its message, further ones are aggregated into
-//! one. Per component and object, the rate limit is a burst of 25 events and then one every five minutes; the rest are
-//! dropped. [`EventLog::in_series`] writes them as schedulers do; a series ends after six minutes without a repeat.
+//! [`EventLog::counted`] writes events as controllers and kubelets do. A repeated event increments the count
+//! of the first. From the tenth event within ten minutes that differs only in its message, further ones are
+//! aggregated into one. Per component and object, the rate limit is a burst of 25 events and then one every
+//! five minutes; the rest are dropped. [`EventLog::in_series`] writes events as schedulers do; a series ends
+//! after six minutes without a repeat.
 //!
 //! The correlation caches are bounded: each keeps the 3,072 to 4,096 most recently used entries, keyed by hash.
 

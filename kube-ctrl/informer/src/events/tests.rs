@@ -1,4 +1,4 @@
-use super::correlator::{CorrelatedEvent, Correlator};
+use super::correlator::{CorrelatedEvent, EventCorrelator};
 use super::{EventLog, EventRecord, Recorder, Severity};
 use crate::Clock;
 use http_body_util::{BodyExt, Full};
@@ -33,7 +33,7 @@ fn at(second: i64) -> Timestamp {
 
 #[test]
 fn repeated_event_increments_count() {
-    let mut correlator = Correlator::default();
+    let mut correlator = EventCorrelator::default();
     let first = correlator.count(&warning("no"), at(1)).unwrap();
     assert!(first.name.starts_with("web.3b9") && first.count == 1, "{first:?}");
     let second = correlator.count(&warning("no"), at(9)).unwrap();
@@ -46,14 +46,14 @@ fn repeated_event_increments_count() {
 fn simultaneous_events_from_different_components_get_distinct_names() {
     let name = |component| {
         let event = EventRecord::new(component, pod_reference("web"), Severity::Warning, "Failed", "no");
-        Correlator::default().count(&event, at(1)).unwrap().name
+        EventCorrelator::default().count(&event, at(1)).unwrap().name
     };
     assert_ne!(name("endpoint-controller"), name("endpoint-slice-controller"));
 }
 
 #[test]
 fn similar_events_are_aggregated() {
-    let mut correlator = Correlator::default();
+    let mut correlator = EventCorrelator::default();
     let mut record =
         |message: i64, second| correlator.count(&warning(message.to_string()), at(second)).unwrap();
     assert!((1..10).all(|n| !record(n, n).combined));
@@ -66,8 +66,8 @@ fn similar_events_are_aggregated() {
 
 #[test]
 fn events_are_rate_limited_per_component_and_object() {
-    let mut correlator = Correlator::default();
-    let written = |correlator: &mut Correlator, times, second| {
+    let mut correlator = EventCorrelator::default();
+    let written = |correlator: &mut EventCorrelator, times, second| {
         (0..times).filter(|_| correlator.count(&warning("no"), at(second)).is_some()).count()
     };
     assert_eq!(written(&mut correlator, 40, 0), 25);
@@ -80,7 +80,7 @@ fn events_are_rate_limited_per_component_and_object() {
 
 #[test]
 fn event_series_ends_after_six_idle_minutes() {
-    let mut correlator = Correlator::default();
+    let mut correlator = EventCorrelator::default();
     let mut record = |minute: i64| correlator.count_in_series(&warning("no"), at(minute * 60)).count;
     assert_eq!([1, 5, 10, 16, 17].map(&mut record), [1, 2, 3, 1, 2]);
 }
@@ -115,7 +115,7 @@ async fn expired_event_is_recreated() {
     let series = EventLog::in_series(client, clock);
     series.write(&warning("x".repeat(2000))).await.unwrap();
     let (requests, name) =
-        (requests.lock(), Correlator::default().count(&warning("no"), at(1)).unwrap().name);
+        (requests.lock(), EventCorrelator::default().count(&warning("no"), at(1)).unwrap().name);
     assert_eq!(
         requests[..3],
         [
@@ -152,6 +152,6 @@ async fn queued_event_keeps_its_original_timestamp() {
     tokio::time::advance(std::time::Duration::from_secs(60)).await;
     writer.run(CancellationToken::new()).await;
     // The event's name is derived from its timestamp.
-    let name = Correlator::default().count(&warning("no"), at(1)).unwrap().name;
+    let name = EventCorrelator::default().count(&warning("no"), at(1)).unwrap().name;
     assert_eq!(requests.lock()[1], format!("PATCH /api/v1/namespaces/ns/events/{name} 2"));
 }

@@ -4,36 +4,36 @@ use parking_lot::RwLock;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-use super::object::{CachedObject, Change};
+use super::object::{CachedObject, ErasedChange};
 use super::state::CacheState;
 use crate::Unreadable;
 
-type ChangeHandler = Box<dyn Fn(&Change) + Send + Sync>;
-type UnreadableHandler = Box<dyn Fn(&Unreadable, bool) + Send + Sync>;
+type ChangeHandler = Box<dyn Fn(&ErasedChange) + Send + Sync>;
+type UndecodableObjectHandler = Box<dyn Fn(&Unreadable, bool) + Send + Sync>;
 
-pub(super) struct SharedCache {
+pub(super) struct SharedInformerCache {
     pub(super) state: RwLock<CacheState>,
     pub(super) handlers: RwLock<Vec<ChangeHandler>>,
-    pub(super) unreadable_handlers: RwLock<Vec<UnreadableHandler>>,
-    pub(super) progress: watch::Sender<SyncStatus>,
+    pub(super) unreadable_handlers: RwLock<Vec<UndecodableObjectHandler>>,
+    pub(super) progress: watch::Sender<CacheSyncStatus>,
 }
 
 /// The sync status of the initial list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum SyncStatus {
+pub(super) enum CacheSyncStatus {
     Waiting,
     /// The API server does not serve the kind.
     Absent,
     Synced,
 }
 
-impl SharedCache {
+impl SharedInformerCache {
     pub(super) fn new() -> Arc<Self> {
         Arc::new(Self {
             state: RwLock::default(),
             handlers: RwLock::default(),
             unreadable_handlers: RwLock::default(),
-            progress: watch::channel(SyncStatus::Waiting).0,
+            progress: watch::channel(CacheSyncStatus::Waiting).0,
         })
     }
 
@@ -46,20 +46,21 @@ impl SharedCache {
     }
 
     pub(super) fn is_synced(&self) -> bool {
-        *self.progress.borrow() == SyncStatus::Synced
+        *self.progress.borrow() == CacheSyncStatus::Synced
     }
 
-    pub(super) async fn wait_until(&self, predicate: fn(&SyncStatus) -> bool) {
-        // This cannot fail, since `self` owns the sender.
+    pub(super) async fn wait_until(&self, predicate: fn(&CacheSyncStatus) -> bool) {
+        // Waiting on the channel cannot fail, since `self` owns the sender.
         let _ = self.progress.subscribe().wait_for(predicate).await;
     }
 
     pub(super) fn resync(&self) {
-        let same = |object: Arc<dyn CachedObject>| Change { old: Some(object.clone()), new: Some(object) };
+        let same =
+            |object: Arc<dyn CachedObject>| ErasedChange { old: Some(object.clone()), new: Some(object) };
         self.publish(&Vec::from_iter(self.list().into_iter().map(same)));
     }
 
-    pub(super) fn publish(&self, changes: &[Change]) {
+    pub(super) fn publish(&self, changes: &[ErasedChange]) {
         let handlers = self.handlers.read();
         changes.iter().for_each(|change| handlers.iter().for_each(|handler| handler(change)));
     }

@@ -1,7 +1,7 @@
 //! A secondary index of cached objects, by keys that a function extracts.
 
 use super::object::CachedObject;
-use super::state::{ObjectSlot, StoreKey};
+use super::state::{SharedObjectCell, StoreKey};
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 /// Maps an object to its index keys.
 pub(super) type DynIndexFn = Box<dyn Fn(&dyn CachedObject) -> Vec<String> + Send + Sync>;
 
-pub(super) struct Index {
+pub(super) struct SecondaryIndex {
     pub(super) name: &'static str,
     index_fn: DynIndexFn,
     entries: HashMap<String, IndexBucket>,
@@ -17,11 +17,11 @@ pub(super) struct Index {
 
 /// The objects under one index key. Most keys have a single object, which needs no tree.
 enum IndexBucket {
-    One(StoreKey, ObjectSlot),
-    Many(BTreeMap<StoreKey, ObjectSlot>),
+    One(StoreKey, SharedObjectCell),
+    Many(BTreeMap<StoreKey, SharedObjectCell>),
 }
 
-impl Index {
+impl SecondaryIndex {
     pub(super) fn new(name: &'static str, index_fn: DynIndexFn) -> Self {
         Self { name, index_fn, entries: HashMap::new() }
     }
@@ -46,7 +46,7 @@ impl Index {
     pub(super) fn replace(
         &mut self,
         name: &StoreKey,
-        slot: &ObjectSlot,
+        slot: &SharedObjectCell,
         versions: [Option<&dyn CachedObject>; 2],
     ) {
         let [before, after] = versions.map(|object| object.map(&self.index_fn).unwrap_or_default());
@@ -56,7 +56,7 @@ impl Index {
         }
     }
 
-    fn insert(&mut self, name: StoreKey, slot: ObjectSlot, key: String) {
+    fn insert(&mut self, name: StoreKey, slot: SharedObjectCell, key: String) {
         match self.entries.entry(key) {
             Entry::Vacant(entry) => _ = entry.insert(IndexBucket::One(name, slot)),
             Entry::Occupied(mut entry) => match entry.get_mut() {

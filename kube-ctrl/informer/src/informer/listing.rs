@@ -7,13 +7,13 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::cache::SharedCache;
+use super::cache::SharedInformerCache;
 use super::object::CachedObject;
 use crate::reflector::Reflector;
 use crate::{Head, ReadError, Unreadable};
 
-/// The maximum number of pages decoded while the next one is fetched; each holds its JSON meanwhile. Pages
-/// arrive sequentially, so more would only wait.
+/// The maximum number of list pages that are decoded while the next page is fetched; each keeps its JSON in
+/// memory meanwhile. Pages arrive sequentially, so a higher limit would not help.
 const MAX_PARALLEL_PAGES: usize = 4;
 
 /// Decodes an object from its JSON.
@@ -40,11 +40,11 @@ impl PendingList {
         Self { items: Vec::new(), unreadable: Vec::new(), pages: VecDeque::new(), decoders }
     }
 
-    /// Starts decoding the current page, whose first item is at `first`. Returns once no page is waiting for
-    /// a thread.
+    /// Starts decoding the current list page, whose first item is at the byte range `first`. Returns once no
+    /// page is waiting for a decoder thread.
     pub(super) async fn add_page(
         &mut self,
-        cache: &Arc<SharedCache>,
+        cache: &Arc<SharedInformerCache>,
         read: &DecodeFn,
         reflector: &mut Reflector,
         first: Range<usize>,
@@ -77,7 +77,7 @@ impl PendingList {
 
 /// Decodes a page, reusing cached objects. On a relist most versions are already cached.
 async fn decode_page(
-    cache: Arc<SharedCache>,
+    cache: Arc<SharedInformerCache>,
     read: DecodeFn,
     text: String,
     ranges: impl Iterator<Item = Range<usize>>,

@@ -35,8 +35,8 @@ impl dyn CachedObject {
     }
 }
 
-/// A type-erased [`Change`](super::Change).
-pub(super) struct Change {
+/// The old and new version of a changed object, with their type erased.
+pub(super) struct ErasedChange {
     pub(super) old: Option<Arc<dyn CachedObject>>,
     pub(super) new: Option<Arc<dyn CachedObject>>,
 }

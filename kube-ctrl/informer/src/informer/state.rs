@@ -1,7 +1,7 @@
 //! The contents of an informer's cache, without locking.
 
-use super::index::{DynIndexFn, Index};
-use super::object::{CachedObject, Change};
+use super::index::{DynIndexFn, SecondaryIndex};
+use super::object::{CachedObject, ErasedChange};
 use crate::{Key, Unreadable};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Resource;
@@ -13,17 +13,17 @@ use std::sync::Arc;
 
 /// A namespace and name in one string, which sorts like a `Key` and compares in one step. Indexes share it.
 pub(super) type StoreKey = Arc<str>;
-/// The slot that holds an object's latest version. Indexes share it, so they need neither a lookup per query
-/// nor an update per version.
-pub(super) type ObjectSlot = Arc<RwLock<Arc<dyn CachedObject>>>;
+/// A shared cell that holds an object's latest version. Indexes point to the cell, so they need neither a
+/// cache lookup per query nor an update per version.
+pub(super) type SharedObjectCell = Arc<RwLock<Arc<dyn CachedObject>>>;
 
 /// The cached objects of one kind, with their indexes.
 #[derive(Default)]
 pub(super) struct CacheState {
-    objects: BTreeMap<StoreKey, ObjectSlot>,
+    objects: BTreeMap<StoreKey, SharedObjectCell>,
     /// The objects whose latest version could not be decoded.
     pub(super) unreadable: BTreeMap<Key, Arc<Unreadable>>,
-    indexes: Vec<Index>,
+    indexes: Vec<SecondaryIndex>,
     /// The latest revision that the watch has delivered, in an event or a bookmark.
     pub(super) revision: u64,
     /// The UIDs of objects that this client has deleted and whose deletion the watch has not delivered yet.
@@ -78,17 +78,18 @@ impl CacheState {
         self.indexes.iter().find(|existing| existing.name == index).map_or(0, |index| index.count(key))
     }
 
-    /// Returns the objects under whichever of the index keys has the fewest.
+    /// Returns the objects of the most selective of `keys`: the index key with the fewest objects.
     pub(super) fn rarest(&self, index: &str, keys: &[String]) -> Vec<Arc<dyn CachedObject>> {
         let index = self.indexes.iter().find(|existing| existing.name == index);
-        let rarest = |index: &Index| Some(index.get(keys.iter().min_by_key(|key| index.count(key))?));
+        let rarest =
+            |index: &SecondaryIndex| Some(index.get(keys.iter().min_by_key(|key| index.count(key))?));
         index.and_then(rarest).unwrap_or_default()
     }
 
     /// Adds an index, unless an index with this name exists.
     pub(super) fn index(&mut self, name: &'static str, index_fn: DynIndexFn) {
         if self.indexes.iter().all(|index| index.name != name) {
-            let mut index = Index::new(name, index_fn);
+            let mut index = SecondaryIndex::new(name, index_fn);
             self.objects
                 .iter()
                 .for_each(|(name, slot)| index.replace(name, slot, [None, Some(&**slot.read())]));
@@ -97,7 +98,7 @@ impl CacheState {
     }
 
     /// Inserts or updates an object, unless the cached version is at least as new.
-    pub(super) fn insert(&mut self, new: Arc<dyn CachedObject>) -> Option<Change> {
+    pub(super) fn insert(&mut self, new: Arc<dyn CachedObject>) -> Option<ErasedChange> {
         let (name, slot, old) = match self.objects.entry(store_key_of(new.metadata()).into()) {
             Entry::Vacant(entry) => {
                 (entry.key().clone(), entry.insert(Arc::new(RwLock::new(new.clone()))), None)
@@ -111,11 +112,11 @@ impl CacheState {
         let versions = [old.as_deref(), Some(&*new)];
         self.indexes.iter_mut().for_each(|index| index.replace(&name, slot, versions));
         self.forget_unreadable(|| new.key());
-        Some(Change { old, new: Some(new) })
+        Some(ErasedChange { old, new: Some(new) })
     }
 
     /// Removes the object with this name if its UID satisfies `uid_matches`.
-    pub(super) fn remove(&mut self, name: &str, uid_matches: impl Fn(&str) -> bool) -> Option<Change> {
+    pub(super) fn remove(&mut self, name: &str, uid_matches: impl Fn(&str) -> bool) -> Option<ErasedChange> {
         let (name, slot) = self.objects.remove_entry(name)?;
         let old = slot.read().clone();
         if !uid_matches(old.uid()) {
@@ -123,10 +124,11 @@ impl CacheState {
             return None;
         }
         self.indexes.iter_mut().for_each(|index| index.replace(&name, &slot, [Some(&*old), None]));
-        Some(Change { old: Some(old), new: None })
+        Some(ErasedChange { old: Some(old), new: None })
     }
 
-    /// Removes and returns an undecodable object. `key` is lazy because there are rarely any.
+    /// Removes and returns the record of an undecodable object. `key` is computed lazily because such objects
+    /// are rare.
     pub(super) fn forget_unreadable(&mut self, key: impl FnOnce() -> Key) -> Option<Arc<Unreadable>> {
         if self.unreadable.is_empty() { None } else { self.unreadable.remove(&key()) }
     }

@@ -24,7 +24,7 @@ fn lease(holder: &str) -> Lease {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lease_is_acquired_when_free_own_or_expired() {
+async fn lease_is_acquired_if_free_expired_or_already_held() {
     let start = Instant::now();
     let check = |holder: &str, waited: u64, expected: Option<(i64, i32)>| {
         let observed = observe(None, Some(&lease(holder)), start);

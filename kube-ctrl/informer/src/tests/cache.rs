@@ -67,7 +67,7 @@ fn index_tracks_updates_and_deletions() {
 }
 
 #[test]
-fn by_rarest_uses_index_key_with_fewest_objects() {
+fn index_lookup_by_rarest_uses_key_with_fewest_objects() {
     let informer = Informer::<Pod>::default();
     informer.index("uid", |pod| pod.metadata.uid.clone().into_iter().collect());
     informer.replace(vec![pod("a", "1", 1), pod("b", "1", 2), pod("c", "2", 3)], 3);
@@ -184,7 +184,7 @@ async fn undecodable_object_triggers_unreadable_handler() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn own_write_clears_undecodable_state() {
+async fn write_response_clears_undecodable_object() {
     let informer = Informer::default();
     informer.absorb(pod("a", "a", 7));
     let watched = watch(&[("ADDED", malformed_pod("a", "6")), ("MODIFIED", super::pod("a", "7"))]);
@@ -206,7 +206,7 @@ async fn metadata_informer_caches_malformed_objects() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn unserved_kind_settles_informer_without_syncing() {
+async fn unserved_kind_marks_informer_absent_not_synced() {
     let (source, _) = source(vec![failure(404), list("5", "", &[])]);
     let informer = Informer::<Pod>::default();
     tokio::select! {

@@ -63,7 +63,7 @@ fn failure(code: u16) -> ScriptedResponse {
 
 /// Builds a watch response that ends after these events.
 fn watch(events: &[(&str, Value)]) -> ScriptedResponse {
-    // `type` follows `object`, which is valid but unusual.
+    // Put the event's `type` field after `object`, which is valid JSON but an unusual order.
     let lines = events.iter().map(|(kind, object)| format!("{{\"object\":{object},\"type\":{kind:?}}}\n"));
     (200, lines.collect())
 }

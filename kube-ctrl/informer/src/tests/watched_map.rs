@@ -1,4 +1,4 @@
-//! Tests for the watched map of derived values.
+//! Tests for `WatchedMap`, which caches one derived value per watched object.
 
 use std::time::Duration;
 

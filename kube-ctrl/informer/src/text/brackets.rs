@@ -5,9 +5,9 @@ const BLOCK_SIZE: usize = 64;
 
 /// The scanner state that carries over from one block to the next.
 #[derive(Default)]
-struct BlockCarry {
+struct BracketScanState {
     depth: u32,
-    /// All ones if the previous block ended inside a string.
+    /// A bitmask of all ones if the previous 64-byte block ended inside a JSON string.
     quoted: u64,
     /// The lowest bit is set if the block's first byte is escaped by a backslash.
     escaped: u64,
@@ -15,7 +15,7 @@ struct BlockCarry {
 
 /// Returns the length of the JSON array or object at the start of `text`, or `None` if it is unterminated.
 pub(super) fn length(text: &[u8]) -> Option<usize> {
-    let ((blocks, rest), mut carry) = (text.as_chunks::<BLOCK_SIZE>(), BlockCarry::default());
+    let ((blocks, rest), mut carry) = (text.as_chunks::<BLOCK_SIZE>(), BracketScanState::default());
     let within =
         blocks.iter().enumerate().find_map(|(at, block)| Some(at * BLOCK_SIZE + carry.find_end(block)?));
     within.or_else(|| {
@@ -25,7 +25,7 @@ pub(super) fn length(text: &[u8]) -> Option<usize> {
     })
 }
 
-impl BlockCarry {
+impl BracketScanState {
     /// Scans a block, and returns the offset just past the matching bracket if the block contains it.
     fn find_end(&mut self, block: &[u8; BLOCK_SIZE]) -> Option<usize> {
         let outside = !self.string_mask(block);
@@ -59,8 +59,9 @@ impl BlockCarry {
     }
 }
 
-/// Returns the mask of the bytes that satisfy `predicate`. The first loop vectorizes only if the compiler
-/// cannot fuse it with the second, where a multiplication packs eight flags into a byte.
+/// Returns the bitmask of the bytes that satisfy `predicate`. The loop that tests the bytes vectorizes only
+/// if the compiler cannot fuse it with the packing loop, where a multiplication packs eight flags into a
+/// byte.
 #[inline(always)]
 fn bitmask(block: &[u8; BLOCK_SIZE], predicate: impl Fn(u8) -> bool) -> u64 {
     let (mut flags, mut all) = (*block, 0);

@@ -20,7 +20,8 @@ pub struct Head<'a> {
 }
 
 impl<'a> Head<'a> {
-    /// Extracts the fields from an object's JSON, scanning no further than necessary.
+    /// Extracts the namespace, name, UID and resourceVersion from an object's JSON, scanning no further than
+    /// necessary.
     pub fn of(text: &'a str) -> Self {
         let mut head = Self::default();
         JsonScanner::new(text).members(|scan, name| match name {
@@ -35,7 +36,8 @@ impl<'a> Head<'a> {
         Key::new(&*self.namespace, &*self.name)
     }
 
-    /// Consumes one metadata field. Returns `None` to stop the scan once all four fields are found.
+    /// Consumes one metadata field. Returns `None` to stop the scan once the namespace, name, UID and
+    /// resourceVersion are found.
     fn read_field(&mut self, scan: &mut JsonScanner<'a>, name: &str) -> Option<()> {
         let field = match name {
             "namespace" => &mut self.namespace,

@@ -18,7 +18,7 @@ use crate::{ReadError, decode};
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub enum JsonProjection {
-    /// Drops the field, including its name.
+    /// Drops the JSON field entirely, both name and value.
     Nothing,
     /// Applies these projections to the named fields, and keeps all other fields.
     Within(&'static [(&'static str, JsonProjection)]),

@@ -111,7 +111,7 @@ fn plain_prefix_len(bytes: &[u8; 16]) -> usize {
     const ONES: u128 = u128::MAX / 0xff;
     let equal = |byte: u8| {
         let rest = u128::from_le_bytes(*bytes) ^ (ONES * u128::from(byte));
-        // Subtracting one sets a previously clear high bit only in a zero byte.
+        // Detect zero bytes: subtracting one from each byte sets a previously clear high bit only in a zero byte.
         rest.wrapping_sub(ONES) & !rest & (ONES << 7)
     };
     (equal(b'"') | equal(b'\\')).trailing_zeros() as usize / 8

@@ -41,7 +41,7 @@ proptest! {
     }
 
     #[test]
-    fn head_ignores_nested_and_non_string_fields(other in values(), name in TRICKY_STRING) {
+    fn object_identity_scan_ignores_nested_and_non_string_fields(other in values(), name in TRICKY_STRING) {
         let metadata = json!({"labels": {"uid": other}, "name": name, "namespace": 7, "resourceVersion": "3"});
         let text = json!({"data": {"metadata": other}, "metadata": metadata}).to_string();
         prop_assert_eq!(Head::of(&text), Head { name: name.into(), version: "3".into(), ..Head::default() });
@@ -49,6 +49,6 @@ proptest! {
 }
 
 #[test]
-fn mentioning_projection_keeps_only_matching_items() {
+fn substring_projection_keeps_only_matching_items() {
     assert_eq!(Mentioning(&["b"]).sift(r#"["a", {"b": 1}, "c"]"#).unwrap(), r#"[{"b": 1}]"#);
 }

@@ -44,8 +44,9 @@ fn load_balancer_ingress(service: &Service) -> impl Iterator<Item = &LoadBalance
 }
 
 impl AddressOwners<'_> {
-    /// Returns why a node may not have a DNS name: it is neither the node's name nor an extension of it
-    /// listed in the node's addresses, or it belongs to another Node or a Service.
+    /// Returns why a DNS name is not allowed in a node's serving certificate: it is neither the node's name
+    /// nor an extension of that name listed in the node's addresses, or it belongs to another Node or a
+    /// Service.
     pub(super) fn dns_name_error(&self, requested: &str, node: &Node) -> Option<String> {
         let extends = |own: &str| requested.strip_prefix(own).is_some_and(|rest| rest.starts_with('.'));
         let reports_name = |node: &Node| {
@@ -64,8 +65,8 @@ impl AddressOwners<'_> {
         })
     }
 
-    /// Returns why a node may not have an IP: it is loopback, unspecified or multicast, is not among the
-    /// node's addresses, or belongs to another Node or a Service.
+    /// Returns why an IP is not allowed in a node's serving certificate: it is loopback, unspecified or
+    /// multicast, is not among the node's addresses, or belongs to another Node or a Service.
     pub(super) fn ip_error(&self, requested: IpAddr, node: &Node) -> Option<String> {
         let reports_ip = |node: &Node| node_ips(node).any(|ip| ip == requested);
         if requested.is_loopback()

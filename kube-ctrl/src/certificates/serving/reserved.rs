@@ -6,9 +6,9 @@ use ipnet::IpNet;
 
 /// Reserved DNS names, wildcards such as `*.example.test`, IP addresses and CIDRs.
 #[derive(Clone, Debug, Default)]
-pub(super) struct ReservedNames(pub(super) Vec<String>);
+pub(super) struct ManualApprovalSans(pub(super) Vec<String>);
 
-impl ReservedNames {
+impl ManualApprovalSans {
     pub(super) fn has_name(&self, name: &str) -> bool {
         let name = name.trim_end_matches('.');
         let wildcard = name.split_once('.').map(|(_, parent)| format!("*.{parent}"));

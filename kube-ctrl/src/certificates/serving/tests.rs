@@ -40,8 +40,13 @@ fn check(
     expected: Option<&str>,
 ) {
     let servers = servers.iter().filter_map(|ip| parse_ip(ip)).collect();
-    let found =
-        manual_approval_reason(&csr(common_name, names), node, owners, &servers, &ReservedNames::default());
+    let found = manual_approval_reason(
+        &csr(common_name, names),
+        node,
+        owners,
+        &servers,
+        &ManualApprovalSans::default(),
+    );
     let is_expected = match (&found, expected) {
         (Some(found), Some(expected)) => found.contains(expected),
         (found, expected) => found.is_none() && expected.is_none(),
@@ -93,7 +98,7 @@ fn security_serving_csr_rejects_load_balancer_addresses() {
 }
 
 #[test]
-fn serving_csr_dns_names_must_extend_node_name() {
+fn serving_csr_dns_names_must_start_with_node_name() {
     let addresses = [
         "Hostname=two.example",
         "InternalDNS=api.example",
@@ -138,7 +143,7 @@ fn security_serving_csr_cannot_impersonate_api_server() {
         &node,
         AddressOwners { nodes: &[], services: &[] },
         &BTreeSet::new(),
-        &ReservedNames::default(),
+        &ManualApprovalSans::default(),
     );
     assert!(found.is_some_and(|why| why.contains("own name")));
 }
@@ -154,8 +159,9 @@ fn serving_csr_for_reserved_name_needs_manual_approval() {
         "Hostname=two.lan",
     ];
     let two = node("two", "2026-01-02T00:00:00Z", &addresses);
-    let reserved =
-        ReservedNames(["192.0.2.101", "10.96.0.0/12", "TWO.api.test", "*.lb.test"].map(String::from).into());
+    let reserved = ManualApprovalSans(
+        ["192.0.2.101", "10.96.0.0/12", "TWO.api.test", "*.lb.test"].map(String::from).into(),
+    );
     let is_approved = |requested: &&str| {
         let request = csr("system:node:two", &["two", requested]);
         manual_approval_reason(

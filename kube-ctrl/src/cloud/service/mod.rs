@@ -33,7 +33,8 @@ pub struct ServiceController {
     cache: Mutex<HashMap<Key, CachedLoadBalancer>>,
 }
 
-/// The last successfully applied inputs of a load balancer, and the number of failures since then.
+/// The Service and node configuration that was last applied to a load balancer successfully, and the number
+/// of failures since then.
 #[derive(Debug, Default)]
 struct CachedLoadBalancer {
     applied: Option<LoadBalancerInputs>,
@@ -52,16 +53,16 @@ struct LoadBalancerInputs {
 /// The state of a Service's load balancer.
 #[derive(Debug)]
 #[non_exhaustive]
-pub enum View {
+pub enum LoadBalancerReconcileInput {
     /// The Service needs its finalizer before a load balancer is created.
     Unprotected(Arc<Service>),
-    /// The cloud provider was asked to ensure the load balancer.
+    /// The cloud provider was called to create or update the load balancer.
     Balanced {
         /// The Service that owns the load balancer.
         service: Arc<Service>,
         /// The load balancer's status, or the provider's error.
         answer: std::result::Result<LoadBalancerStatus, CloudError>,
-        /// Whether there is a backend node.
+        /// Whether the load balancer has at least one backend node.
         has_nodes: bool,
         /// Whether only the nodes have changed since the load balancer was created.
         is_update: bool,
@@ -125,7 +126,11 @@ impl ServiceController {
         first.saturating_mul(1 << cached.failures.saturating_sub(1).min(10)).min(last)
     }
 
-    async fn ensure_load_balancer(&self, key: &Key, service: Arc<Service>) -> Option<View> {
+    async fn ensure_load_balancer(
+        &self,
+        key: &Key,
+        service: Arc<Service>,
+    ) -> Option<LoadBalancerReconcileInput> {
         let nodes: Vec<Arc<Node>> =
             self.nodes.list().into_iter().filter(|node| is_backend_node(node)).collect();
         let desired = LoadBalancerInputs {
@@ -142,12 +147,18 @@ impl ServiceController {
             .is_some_and(|applied| LoadBalancerInputs { nodes: desired.nodes.clone(), ..applied } == desired);
         let result = self.cloud.load_balancers()?.ensure(&service, &nodes).await;
         let retry = self.record_result(key, Some(desired), &result);
-        Some(View::Balanced { service, answer: result, has_nodes: !nodes.is_empty(), is_update, retry })
+        Some(LoadBalancerReconcileInput::Balanced {
+            service,
+            answer: result,
+            has_nodes: !nodes.is_empty(),
+            is_update,
+            retry,
+        })
     }
 }
 
 impl Reconcile for ServiceController {
-    type View = View;
+    type View = LoadBalancerReconcileInput;
 
     fn name(&self) -> &'static str {
         "service-controller"
@@ -166,9 +177,9 @@ impl Reconcile for ServiceController {
         });
     }
 
-    /// Reads the Service and also calls the cloud provider, but only if the inputs changed since the last
-    /// successful call.
-    async fn observe(&self, key: &Key) -> Result<Option<View>> {
+    /// Reads the Service, and calls the cloud provider if the Service or the nodes have changed since the
+    /// last successful call.
+    async fn observe(&self, key: &Key) -> Result<Option<LoadBalancerReconcileInput>> {
         let Some(service) = self.services.get(key) else {
             self.cache.lock().remove(key);
             return Ok(None);
@@ -178,27 +189,28 @@ impl Reconcile for ServiceController {
             (true, false) if self.cloud.load_balancers().is_some_and(|all| all.is_elsewhere(&service)) => {
                 None
             }
-            (true, false) => Some(View::Unprotected(service)),
+            (true, false) => Some(LoadBalancerReconcileInput::Unprotected(service)),
             (true, true) => self.ensure_load_balancer(key, service).await,
             (false, true) => match self.cloud.load_balancers() {
                 Some(balancers) => {
                     let result = balancers.remove(&service).await;
                     let retry = self.record_result(key, None, &result);
-                    Some(View::Removed { service, answer: result, retry })
+                    Some(LoadBalancerReconcileInput::Removed { service, answer: result, retry })
                 }
                 None => None,
             },
         })
     }
 
-    fn plan(&self, view: &View, _: Timestamp) -> Plan {
+    fn plan(&self, view: &LoadBalancerReconcileInput, _: Timestamp) -> Plan {
         plan_service(view)
     }
 
-    /// Drops the cached inputs if the Service's status could not be written, so that the retry calls the
-    /// cloud provider again.
-    fn report(&self, view: &View, outcome: &Result<()>, _: Timestamp) -> Plan {
-        if let (View::Balanced { service, answer: Ok(_), .. }, Err(_)) = (view, outcome) {
+    /// Forgets the last applied load balancer configuration if the Service's status could not be written, so
+    /// that the retry calls the cloud provider again.
+    fn report(&self, view: &LoadBalancerReconcileInput, outcome: &Result<()>, _: Timestamp) -> Plan {
+        if let (LoadBalancerReconcileInput::Balanced { service, answer: Ok(_), .. }, Err(_)) = (view, outcome)
+        {
             self.cache.lock().remove(&Key::of(service.as_ref()));
         }
         Plan::nothing()

@@ -1,14 +1,14 @@
 //! Plans the status patches, finalizer changes and Events for a Service's load balancer.
 
-use super::{FINALIZER, View};
+use super::{FINALIZER, LoadBalancerReconcileInput};
 use crate::cloud::CloudError;
-use crate::runner::{Action, Patch, Plan, PlannedEvent, Severity, Target, reference};
+use crate::runner::{Action, EventToRecord, Patch, Plan, Severity, Target, reference};
 use k8s_openapi::api::core::v1::{LoadBalancerStatus, Service};
 use serde_json::{Value, json};
 use std::time::Duration;
 
 fn event(service: &Service, severity: Severity, reason: &'static str, message: &str) -> Action {
-    PlannedEvent { about: reference(service), severity, reason, message: message.to_owned() }.into()
+    EventToRecord { about: reference(service), severity, reason, message: message.to_owned() }.into()
 }
 
 /// Adds or removes the load balancer cleanup finalizer.
@@ -50,34 +50,40 @@ fn ensured_actions(
     written.into_iter().chain([event(service, Severity::Normal, reason, message)])
 }
 
-pub(in crate::cloud) fn plan_service(view: &View) -> Plan {
+pub(in crate::cloud) fn plan_service(view: &LoadBalancerReconcileInput) -> Plan {
     match view {
-        View::Unprotected(service) => Plan::of(vec![
+        LoadBalancerReconcileInput::Unprotected(service) => Plan::of(vec![
             event(service, Severity::Normal, "EnsuringLoadBalancer", "Ensuring load balancer"),
             set_finalizer(service, true),
         ]),
-        View::Balanced { answer: Err(CloudError::Elsewhere), .. } => Plan::nothing(),
-        View::Balanced { service, answer: Err(error), is_update: true, retry, .. } => {
+        LoadBalancerReconcileInput::Balanced { answer: Err(CloudError::Elsewhere), .. } => Plan::nothing(),
+        LoadBalancerReconcileInput::Balanced {
+            service, answer: Err(error), is_update: true, retry, ..
+        } => {
             let message = format!("Error updating load balancer with new hosts: {error}");
             Plan::of(vec![event(service, Severity::Warning, "UpdateLoadBalancerFailed", &message)])
                 .again_after(*retry)
         }
-        View::Balanced { service, answer: Err(error), retry, .. } => {
+        LoadBalancerReconcileInput::Balanced { service, answer: Err(error), retry, .. } => {
             failure_plan(service, "ensure", error, *retry)
         }
-        View::Balanced { service, answer: Ok(status), has_nodes, is_update, .. } => {
+        LoadBalancerReconcileInput::Balanced {
+            service, answer: Ok(status), has_nodes, is_update, ..
+        } => {
             let message = "There are no available nodes for LoadBalancer";
             let empty =
                 (!has_nodes).then(|| event(service, Severity::Warning, "UnAvailableLoadBalancer", message));
             Plan::of(empty.into_iter().chain(ensured_actions(service, status, *is_update)).collect())
         }
-        View::Removed { service, answer: Err(error), retry } if *error != CloudError::Elsewhere => {
+        LoadBalancerReconcileInput::Removed { service, answer: Err(error), retry }
+            if *error != CloudError::Elsewhere =>
+        {
             let mut plan = failure_plan(service, "delete", error, *retry);
             plan.actions.insert(0, deleting_event(service));
             plan
         }
-        // Remove the finalizer last, because the Service may be deleted as soon as it is gone.
-        View::Removed { service, .. } => Plan::of(vec![
+        // Remove the finalizer last, because the Service may be deleted as soon as the finalizer is gone.
+        LoadBalancerReconcileInput::Removed { service, .. } => Plan::of(vec![
             deleting_event(service),
             set_status(service, Value::Null),
             event(service, Severity::Normal, "DeletedLoadBalancer", "Deleted load balancer"),

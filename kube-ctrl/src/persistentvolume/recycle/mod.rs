@@ -18,7 +18,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{self as core, PersistentVolume, PersistentVolumeClaim};
 use kube::api::Api;
 use std::sync::Arc;
-use template::ResolvedTemplates;
+use template::DefaultedRecyclerTemplates;
 
 /// The default recycler image, which is the same as upstream's.
 pub(crate) const RECYCLER_IMAGE: &str = "registry.k8s.io/build-image/debian-base:bookworm-v1.0.4";
@@ -32,7 +32,7 @@ pub struct Recycler {
     informers: Arc<Informers>,
     volumes: Informer<PersistentVolume>,
     pods: Informer<Pod>,
-    templates: ResolvedTemplates,
+    templates: DefaultedRecyclerTemplates,
 }
 
 /// A PV and the progress of its recycling.
@@ -49,7 +49,7 @@ pub struct RecycleView {
 impl Recycler {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>, config: &Config) -> Self {
-        let templates = ResolvedTemplates::new(&config.recycler_templates, &config.recycler_image);
+        let templates = DefaultedRecyclerTemplates::new(&config.recycler_templates, &config.recycler_image);
         let pods = informers.get::<Pod>();
         pods.index(BY_CLAIM, storage::claim_index_values);
         Self { informers: informers.clone(), volumes: informers.get(), pods, templates }

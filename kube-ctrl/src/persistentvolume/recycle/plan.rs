@@ -1,10 +1,10 @@
 //! Plans the next step of recycling a PV.
 
-use super::template::ResolvedTemplates;
+use super::template::DefaultedRecyclerTemplates;
 use super::{RECYCLER_POD_PREFIX, RecycleView};
 use crate::persistentvolume::bind::{set_status, unbind};
 use crate::persistentvolume::find::phase;
-use crate::runner::{Action, Delete, Key, Plan, PlannedEvent, Target};
+use crate::runner::{Action, Delete, EventToRecord, Key, Plan, Target};
 use crate::storage::{annotation, claim_of};
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod, Volume};
 use kube::api::ObjectMeta;
@@ -23,7 +23,7 @@ pub(in crate::persistentvolume) fn recyclable_source(volume: &PersistentVolume) 
     Some(Volume { host_path, nfs, ..Volume::default() })
 }
 
-pub(super) fn plan(view: &RecycleView, templates: &ResolvedTemplates) -> Plan {
+pub(super) fn plan(view: &RecycleView, templates: &DefaultedRecyclerTemplates) -> Plan {
     let delete = |pod: &Pod| Action::from(Delete::of(Target::of(pod)));
     let Some(volume) = view.volume.as_deref() else {
         let leftover =
@@ -37,7 +37,7 @@ pub(super) fn plan(view: &RecycleView, templates: &ResolvedTemplates) -> Plan {
         None if view.users.is_empty() => Plan::of(vec![Action::Ensure(desired.into())]),
         None => {
             let message = format!("Volume is used by pods: {}", view.users.join(","));
-            Plan::of(vec![PlannedEvent::normal(volume, "VolumeFailedRecycle", message).into()])
+            Plan::of(vec![EventToRecord::normal(volume, "VolumeFailedRecycle", message).into()])
                 .again_after(IN_USE_RETRY_INTERVAL)
         }
         Some(pod) if pod.metadata.deletion_timestamp.is_some() => Plan::nothing(),
@@ -50,15 +50,15 @@ pub(super) fn plan(view: &RecycleView, templates: &ResolvedTemplates) -> Plan {
 fn apply_pod_result(volume: &PersistentVolume, pod: &Pod) -> Vec<Action> {
     match pod.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or_default() {
         "Succeeded" => {
-            let done = PlannedEvent::normal(volume, "VolumeRecycled", "Volume recycled");
-            // Record the Event first: the binder may update the phase sooner, which would abort the rest of
-            // this plan.
+            let done = EventToRecord::normal(volume, "VolumeRecycled", "Volume recycled");
+            // Record the Event first: the PV controller may update the PV's phase concurrently, and the
+            // resulting conflict would abort the remaining actions.
             [done.into()].into_iter().chain(unbind(volume)).collect()
         }
         "Failed" if phase(volume) != "Failed" => {
             let message = format!("Recycle failed: the pod {} failed; delete it to try again", Key::of(pod));
             let status = set_status(volume, json!({"phase": "Failed", "message": message}));
-            vec![status, PlannedEvent::warning(volume, "VolumeFailedRecycle", message).into()]
+            vec![status, EventToRecord::warning(volume, "VolumeFailedRecycle", message).into()]
         }
         _ => Vec::new(),
     }

@@ -34,12 +34,12 @@ impl RecyclerTemplates {
 
 /// The recycler pod template for each volume type, with defaults applied.
 #[derive(Clone, Debug)]
-pub(super) struct ResolvedTemplates {
+pub(super) struct DefaultedRecyclerTemplates {
     host_path: Pod,
     nfs: Pod,
 }
 
-impl ResolvedTemplates {
+impl DefaultedRecyclerTemplates {
     pub(super) fn new(custom: &RecyclerTemplates, image: &str) -> Self {
         let complete = |custom: &Option<Pod>| {
             let mut pod = custom.clone().unwrap_or_else(|| default_template(image));

@@ -14,7 +14,7 @@ fn plan_actions(volume: Option<Arc<PersistentVolume>>, pod: Option<Pod>, users: 
     let users = users.iter().map(ToString::to_string).collect();
     plan::plan(
         &RecycleView { volume, pod, users },
-        &ResolvedTemplates::new(&RecyclerTemplates::default(), "image"),
+        &DefaultedRecyclerTemplates::new(&RecyclerTemplates::default(), "image"),
     )
     .actions
 }
@@ -42,7 +42,7 @@ fn summarize(actions: Vec<Action>) -> String {
 }
 
 #[test]
-fn recycled_pv_becomes_available_only_after_matching_pod_succeeds() {
+fn recycled_pv_becomes_available_only_after_recycler_pod_succeeds() {
     let mut idle = pod("a", "Succeeded");
     idle.as_mut().unwrap().spec.as_mut().unwrap().containers[0].command = Some(vec!["true".into()]);
     let unrelated = pod("a", "Running").map(|pod| Pod { metadata: Default::default(), ..pod });
@@ -73,7 +73,7 @@ fn recycler_skips_pv_still_used_by_pods() {
 }
 
 #[test]
-fn recycler_template_gets_pv_source_and_pod_name() {
+fn recycler_pod_from_template_gets_pv_source_and_name() {
     let template = |volume: &str| {
         let container = json!({"name": "wipe", "args": [], "volumeMounts": [{"name": "disk", "mountPath": "/d", "readOnly": false}]});
         let metadata = json!({"generateName": "wipe-", "namespace": "storage", "labels": {"a": "b"}});
@@ -83,7 +83,7 @@ fn recycler_template_gets_pv_source_and_pod_name() {
     };
     assert!(template("disk").validate().is_ok() && template("other").validate().is_err());
     let view = RecycleView { volume: volume("Released", "a"), pod: None, users: Vec::new() };
-    let created = plan::plan(&view, &ResolvedTemplates::new(&template("disk"), "image")).actions;
+    let created = plan::plan(&view, &DefaultedRecyclerTemplates::new(&template("disk"), "image")).actions;
     let [Action::Ensure(created)] = &created[..] else { panic!("{created:?}") };
     let mut created = json!(created.get::<Pod>().unwrap());
     let metadata = json!({"name": "recycler-for-v", "namespace": "storage", "labels": {"a": "b"},
@@ -95,7 +95,7 @@ fn recycler_template_gets_pv_source_and_pod_name() {
         json!([{"name": "wipe", "volumeMounts": [{"name": "disk", "mountPath": "/d"}]}]);
     let stored = RecycleView { pod: serde_json::from_value(created).unwrap(), ..view };
     assert_eq!(
-        summarize(plan::plan(&stored, &ResolvedTemplates::new(&template("disk"), "image")).actions),
+        summarize(plan::plan(&stored, &DefaultedRecyclerTemplates::new(&template("disk"), "image")).actions),
         ""
     );
 }

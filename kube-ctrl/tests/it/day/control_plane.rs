@@ -15,7 +15,7 @@ use kube_store::MemoryStore;
 use parking_lot::Mutex;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::Failure;
+use super::SimulationError;
 
 /// Write request counts, keyed by client, method and resource, such as `deployment-controller POST replicasets`.
 pub(super) type WriteCounts = BTreeMap<String, u64>;
@@ -29,7 +29,7 @@ pub(super) struct ControlPlane {
 }
 
 impl ControlPlane {
-    pub(super) async fn start(clock: Clock, seed: u64) -> Result<Self, Failure> {
+    pub(super) async fn start(clock: Clock, seed: u64) -> Result<Self, SimulationError> {
         let config = kube_api::Config {
             clock: kube_api::Clock::starting_at(clock.now()),
             seed: Some(seed),

@@ -15,9 +15,9 @@ use tokio::time::{Instant, sleep_until};
 
 use control_plane::ControlPlane;
 use outcome::SimulationOutcome;
-use simulation::Simulation;
+use simulation::ClusterSimulation;
 
-type Failure = Box<dyn std::error::Error + Send + Sync>;
+type SimulationError = Box<dyn std::error::Error + Send + Sync>;
 
 const HOUR: Duration = Duration::from_secs(3600);
 /// The time allowed for convergence after the last change. Work that is stuck on an unreachable node finishes
@@ -40,15 +40,15 @@ pub(crate) struct SimulationSize {
 }
 
 /// Runs one simulation, including a final idle hour, and verifies its outcome.
-pub(crate) fn simulate_day(seed: u64, size: &SimulationSize) -> Result<SimulationOutcome, Failure> {
+pub(crate) fn simulate_day(seed: u64, size: &SimulationSize) -> Result<SimulationOutcome, SimulationError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build()?;
     runtime.block_on(simulate(seed, *size))
 }
 
-async fn simulate(seed: u64, size: SimulationSize) -> Result<SimulationOutcome, Failure> {
+async fn simulate(seed: u64, size: SimulationSize) -> Result<SimulationOutcome, SimulationError> {
     let (begin, clock) = (Instant::now(), Clock::anchored("2026-01-01T00:00:00Z".parse()?));
     let control_plane = ControlPlane::start(clock, seed).await?;
-    let day = Arc::new(Simulation::start(control_plane, size, seed).await?);
+    let day = Arc::new(ClusterSimulation::start(control_plane, size, seed).await?);
     day.create_workloads().await?;
     for hour in 0..size.hours - 1 {
         day.run_hour(hour).await?;

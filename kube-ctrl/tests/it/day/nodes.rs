@@ -18,7 +18,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::Failure;
+use super::SimulationError;
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(120);
 
@@ -29,11 +29,11 @@ pub(super) struct SimulatedNodes {
     seed: u64,
     names: Vec<String>,
     pub(super) pods: Informer<Pod>,
-    state: Mutex<NodesState>,
+    state: Mutex<SimulatedKubeletState>,
 }
 
 #[derive(Default)]
-struct NodesState {
+struct SimulatedKubeletState {
     /// The unreachable nodes, which send no heartbeats.
     unreachable: BTreeSet<String>,
     cordoned: BTreeSet<String>,
@@ -62,7 +62,7 @@ fn next_transition(pod: &Pod) -> Option<PodTransition> {
     let restart = pod.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref());
     match phase {
         _ if pod.metadata.deletion_timestamp.is_some() && !has_ended => Some(PodTransition::Stop),
-        // With a grace period of zero, the pod only waits for finalizers.
+        // A terminating pod with a grace period of zero only waits for its finalizers.
         _ if pod.metadata.deletion_timestamp.is_some() => {
             (pod.metadata.deletion_grace_period_seconds != Some(0)).then_some(PodTransition::Remove)
         }
@@ -81,7 +81,7 @@ impl SimulatedNodes {
         seed: u64,
         count: u16,
         shutdown: &CancellationToken,
-    ) -> Result<Arc<Self>, Failure> {
+    ) -> Result<Arc<Self>, SimulationError> {
         let informers = Informers::new(client.clone(), seed);
         let pods = informers.get::<Pod>();
         let names = (0..count).map(|number| format!("node-{number}")).collect();
@@ -100,7 +100,7 @@ impl SimulatedNodes {
         Ok(machines)
     }
 
-    async fn register(&self, name: &str) -> Result<(), Failure> {
+    async fn register(&self, name: &str) -> Result<(), SimulationError> {
         let nodes = Api::<Node>::all(self.client.clone());
         let node = serde_json::from_value(json!({"metadata": {"name": name}}))?;
         nodes.create(&PostParams::default(), &node).await?;
@@ -113,7 +113,7 @@ impl SimulatedNodes {
         Api::namespaced(self.client.clone(), "kube-node-lease")
     }
 
-    async fn report_ready(&self, name: &str) -> Result<(), Failure> {
+    async fn report_ready(&self, name: &str) -> Result<(), SimulationError> {
         let now = self.clock.now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
         let ready = json!({"type": "Ready", "status": "True", "reason": "KubeletReady", "lastHeartbeatTime": now, "lastTransitionTime": now});
         let status = Patch::Merge(json!({"status": {"conditions": [ready]}}));
@@ -126,7 +126,7 @@ impl SimulatedNodes {
             sleep(HEARTBEAT_INTERVAL).await;
             if !self.state.lock().unreachable.contains(&name) {
                 let renewal = Patch::Merge(json!({"spec": {"renewTime": MicroTime(self.clock.now())}}));
-                // A failed renewal is retried with the next heartbeat.
+                // A failed Lease renewal is retried with the next heartbeat.
                 _ = self.leases().patch(&name, &PatchParams::default(), &renewal).await;
             }
         }
@@ -141,7 +141,8 @@ impl SimulatedNodes {
                     .await;
                 this.state.lock().pending_syncs.remove(&key);
                 if let Some(pod) = this.pods.get(&key) {
-                    // A failure means that the pod has changed, which triggers another sync.
+                    // An error means that the pod has changed in the meantime, and that change triggers
+                    // another sync.
                     _ = this.advance(&pod).await;
                 }
             });
@@ -211,7 +212,11 @@ impl SimulatedNodes {
     }
 
     /// Makes a node unreachable for `time`: its heartbeats stop and its pods make no progress.
-    pub(super) async fn simulate_outage(self: &Arc<Self>, node: &str, time: Duration) -> Result<(), Failure> {
+    pub(super) async fn simulate_outage(
+        self: &Arc<Self>,
+        node: &str,
+        time: Duration,
+    ) -> Result<(), SimulationError> {
         self.state.lock().unreachable.insert(node.to_owned());
         sleep(time).await;
         self.state.lock().unreachable.remove(node);
@@ -221,7 +226,7 @@ impl SimulatedNodes {
     }
 
     /// Cordons or uncordons a node.
-    pub(super) async fn cordon(&self, node: &str, unschedulable: bool) -> Result<(), Failure> {
+    pub(super) async fn cordon(&self, node: &str, unschedulable: bool) -> Result<(), SimulationError> {
         if unschedulable {
             self.state.lock().cordoned.insert(node.to_owned());
         } else {

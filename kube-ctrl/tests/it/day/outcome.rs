@@ -12,8 +12,8 @@ use kube::api::ListParams;
 use tokio::time::sleep;
 
 use super::control_plane::WriteCounts;
-use super::simulation::Simulation;
-use super::{Failure, HOUR, workloads};
+use super::simulation::ClusterSimulation;
+use super::{HOUR, SimulationError, workloads};
 
 /// The outcome of a successful simulation.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ impl fmt::Display for SimulationOutcome {
 }
 
 /// Checks that the cluster has exactly the expected workloads, and that the controllers then stop writing.
-pub(super) async fn verify(day: &Simulation) -> Result<SimulationOutcome, Failure> {
+pub(super) async fn verify(day: &ClusterSimulation) -> Result<SimulationOutcome, SimulationError> {
     let (mut state, mut errors) = (BTreeMap::new(), std::mem::take(&mut day.expected.lock().violations));
     let mut check = |name: String, found: String, expected: String| {
         if found != expected {
@@ -86,7 +86,7 @@ pub(super) async fn verify(day: &Simulation) -> Result<SimulationOutcome, Failur
 }
 
 /// Sleeps for an idle hour and describes any controller writes during it.
-async fn idle_writes(day: &Simulation, before: &WriteCounts) -> Vec<String> {
+async fn idle_writes(day: &ClusterSimulation, before: &WriteCounts) -> Vec<String> {
     sleep(HOUR).await;
     let after = day.control_plane.write_counts();
     let more = after.iter().filter(|(request, count)| before.get(*request) != Some(count));
@@ -102,7 +102,7 @@ fn describe_workload(replicas: i32, version: u32) -> String {
 
 /// Describes each workload's replica count and image. The description matches the expected one only if all
 /// replicas are updated and available.
-async fn observed_workloads(day: &Simulation) -> Result<Vec<(String, String)>, Failure> {
+async fn observed_workloads(day: &ClusterSimulation) -> Result<Vec<(String, String)>, SimulationError> {
     let params = ListParams::default();
     let mut found = Vec::new();
     for deployment in day.api::<Deployment>().list(&params).await? {
@@ -134,7 +134,7 @@ fn describe_rollout(counts: [Option<i32>; 3], is_observed: bool, template: &PodT
 }
 
 /// Returns the day, hour and minute at which a CronJob was last due.
-fn last_run(day: &Simulation, name: &str) -> String {
+fn last_run(day: &ClusterSimulation, name: &str) -> String {
     let Some((hour, minute)) = day.expected.lock().first_runs.get(name).copied() else {
         return String::new();
     };

@@ -20,7 +20,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::control_plane::ControlPlane;
 use super::nodes::SimulatedNodes;
-use super::{Failure, HOUR, SimulationSize, workloads};
+use super::{HOUR, SimulationError, SimulationSize, workloads};
 
 /// The number of Deployment rollouts per simulated hour.
 const ROLLOUTS_PER_HOUR: usize = 10;
@@ -28,10 +28,10 @@ const ROLLOUTS_PER_HOUR: usize = 10;
 const DRAIN_ROUNDS: usize = 500;
 
 /// A simulated cluster and its expected final state.
-pub(super) struct Simulation {
+pub(super) struct ClusterSimulation {
     pub(super) control_plane: ControlPlane,
     pub(super) nodes: Arc<SimulatedNodes>,
-    pub(super) expected: Mutex<ExpectedState>,
+    pub(super) expected: Mutex<ExpectedClusterState>,
     random: Mutex<fastrand::Rng>,
     size: SimulationSize,
     _shutdown_guard: DropGuard,
@@ -39,7 +39,7 @@ pub(super) struct Simulation {
 
 /// The expected final state of the cluster, and the eviction results so far.
 #[derive(Debug, Default)]
-pub(super) struct ExpectedState {
+pub(super) struct ExpectedClusterState {
     /// The replica count and image version of each workload.
     pub(super) workloads: BTreeMap<String, (usize, u32)>,
     /// The hour and minute of each CronJob's first scheduled run.
@@ -50,12 +50,12 @@ pub(super) struct ExpectedState {
     pub(super) violations: Vec<String>,
 }
 
-impl Simulation {
+impl ClusterSimulation {
     pub(super) async fn start(
         control_plane: ControlPlane,
         size: SimulationSize,
         seed: u64,
-    ) -> Result<Self, Failure> {
+    ) -> Result<Self, SimulationError> {
         let (client, clock, shutdown) =
             (control_plane.admin.clone(), control_plane.clock, CancellationToken::new());
         let machines = SimulatedNodes::start(client, clock, seed, size.nodes, &shutdown).await?;
@@ -77,7 +77,7 @@ impl Simulation {
         Api::default_namespaced(self.control_plane.admin.clone())
     }
 
-    async fn create<K>(&self, object: Value) -> Result<(), Failure>
+    async fn create<K>(&self, object: Value) -> Result<(), SimulationError>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,
         K: Clone + DeserializeOwned + Serialize + std::fmt::Debug,
@@ -95,7 +95,7 @@ impl Simulation {
     }
 
     /// Creates all workloads and Services.
-    pub(super) async fn create_workloads(&self) -> Result<(), Failure> {
+    pub(super) async fn create_workloads(&self) -> Result<(), SimulationError> {
         let deadline = Instant::now() + Duration::from_secs(600);
         while self.api::<ServiceAccount>().get_opt("default").await?.is_none() {
             if Instant::now() >= deadline {
@@ -126,7 +126,7 @@ impl Simulation {
     }
 
     /// Records a workload's expected state, and creates a PodDisruptionBudget if it has several replicas.
-    async fn track_workload(&self, name: String, replicas: usize) -> Result<(), Failure> {
+    async fn track_workload(&self, name: String, replicas: usize) -> Result<(), SimulationError> {
         if replicas > 1 {
             self.create::<PodDisruptionBudget>(workloads::budget(&name)).await?;
         }
@@ -135,7 +135,7 @@ impl Simulation {
     }
 
     /// Simulates one hour: rollouts and, every second hour, a node outage or a drain.
-    pub(super) async fn run_hour(&self, hour: u32) -> Result<(), Failure> {
+    pub(super) async fn run_hour(&self, hour: u32) -> Result<(), SimulationError> {
         let node = format!("node-{}", self.random_below(self.size.nodes.into()));
         let disruption = async {
             match hour % 4 {
@@ -160,13 +160,13 @@ impl Simulation {
                 )
                 .await?;
             }
-            Ok::<_, Failure>(())
+            Ok::<_, SimulationError>(())
         };
         let (disruption, rollouts) = tokio::join!(disruption, rollouts);
         disruption.and(rollouts)
     }
 
-    async fn update<K>(&self, name: &str, version: u32) -> Result<(), Failure>
+    async fn update<K>(&self, name: &str, version: u32) -> Result<(), SimulationError>
     where
         K: Resource<DynamicType = (), Scope = NamespaceResourceScope>
             + Clone
@@ -182,7 +182,7 @@ impl Simulation {
     }
 
     /// Cordons a node, evicts its pods as fast as their PodDisruptionBudgets allow, and uncordons it.
-    async fn drain(&self, node: &str) -> Result<(), Failure> {
+    async fn drain(&self, node: &str) -> Result<(), SimulationError> {
         self.nodes.cordon(node, true).await?;
         for _ in 0..DRAIN_ROUNDS {
             let mut remaining = self.nodes.pods_on(node);
@@ -200,7 +200,7 @@ impl Simulation {
         Err(format!("{node} cannot be drained").into())
     }
 
-    async fn evict(&self, pod: &Pod) -> Result<(), Failure> {
+    async fn evict(&self, pod: &Pod) -> Result<(), SimulationError> {
         let name = pod.name_any();
         let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}});
         let (pods, params) = (self.api::<Pod>(), PostParams::default());
@@ -220,7 +220,7 @@ impl Simulation {
     }
 
     /// Records a violation if more than one pod of the workload is unavailable after an eviction.
-    async fn check_budget(&self, pod: &Pod) -> Result<(), Failure> {
+    async fn check_budget(&self, pod: &Pod) -> Result<(), SimulationError> {
         let Some(app) = pod.labels().get("app") else { return Ok(()) };
         let Some((replicas, _)) =
             self.expected.lock().workloads.get(app).copied().filter(|(replicas, _)| *replicas > 1)
@@ -240,7 +240,7 @@ impl Simulation {
     }
 
     /// Suspends all CronJobs.
-    pub(super) async fn suspend_cron_jobs(&self) -> Result<(), Failure> {
+    pub(super) async fn suspend_cron_jobs(&self) -> Result<(), SimulationError> {
         let (crons, patch) = (self.api::<CronJob>(), Patch::Merge(json!({"spec": {"suspend": true}})));
         let names: Vec<String> = self.expected.lock().first_runs.keys().cloned().collect();
         for name in names {

@@ -1,6 +1,6 @@
 //! User scenarios for Jobs and CronJobs.
 
-use super::{UserSession, merged, template};
+use super::{ClusterUserClient, merged, template};
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ const FIRST_INDEX_SELECTOR: &str = "batch.kubernetes.io/job-completion-index=0";
 /// Runs an Indexed Job with two pods, gives the first pod the status `end` while the other keeps running, and
 /// checks the Job's status.
 async fn check(spec: Value, end: Value, expected: Value) {
-    let user = UserSession::new().await;
+    let user = ClusterUserClient::new().await;
     let job = json!({"completionMode": "Indexed", "completions": 2, "parallelism": 2, "template": template("Never")});
     user.create("jobs", merged(job, &spec)).await;
     user.patch(&format!("{}/status", user.running_pod(FIRST_INDEX_SELECTOR).await), json!({"status": end}))
@@ -73,7 +73,7 @@ async fn cronjob_honors_concurrency_policy_and_suspend() {
     for (more, jobs) in
         [(json!({}), 2), (json!({"concurrencyPolicy": "Forbid"}), 1), (json!({"suspend": true}), 0)]
     {
-        let user = UserSession::new().await;
+        let user = ClusterUserClient::new().await;
         let cron = json!({"schedule": "* * * * *", "jobTemplate": {"spec": {"template": template("Never")}}});
         user.create("cronjobs", merged(cron, &more)).await;
         tokio::time::sleep(Duration::from_secs(130)).await;

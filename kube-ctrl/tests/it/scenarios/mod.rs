@@ -4,12 +4,12 @@ mod batch;
 mod replicas;
 mod services;
 
-use super::cluster::{Cluster, ServerKind};
+use super::cluster::{ApiServerVariant, TestCluster};
 use http::Request;
 use serde_json::{Value, json};
 
 /// A user's client for a single-node cluster. Paths start at the resource, such as `jobs/a/status`.
-struct UserSession(Cluster);
+struct ClusterUserClient(TestCluster);
 
 fn path(resource_path: &str) -> String {
     let group = match resource_path.split(['/', '?']).next().unwrap() {
@@ -46,9 +46,9 @@ fn merged(mut value: Value, more: &Value) -> Value {
     value
 }
 
-impl UserSession {
+impl ClusterUserClient {
     async fn new() -> Self {
-        let cluster = Cluster::start(ServerKind::Real, &["*"]).await;
+        let cluster = TestCluster::start(ApiServerVariant::Real, &["*"]).await;
         cluster.create_node("node-1").await;
         cluster.keep_node_alive("node-1");
         cluster.run_pods();

@@ -1,6 +1,6 @@
 //! User scenarios for long-running workloads.
 
-use super::{UserSession, merged, template};
+use super::{ClusterUserClient, merged, template};
 use serde_json::{Value, json};
 
 fn spec(resource: &str, more: Value) -> Value {
@@ -10,8 +10,8 @@ fn spec(resource: &str, more: Value) -> Value {
 }
 
 #[tokio::test(start_paused = true)]
-async fn workloads_replace_failed_pod_scale_and_cascade_delete() {
-    let user = UserSession::new().await;
+async fn workloads_replace_failed_pods_then_scale_and_delete_their_pods() {
+    let user = ClusterUserClient::new().await;
     for resource in ["deployments", "replicasets", "replicationcontrollers", "statefulsets"] {
         user.create(resource, spec(resource, json!({}))).await;
         user.patch(
@@ -29,9 +29,9 @@ async fn workloads_replace_failed_pod_scale_and_cascade_delete() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn replica_controllers_adopt_release_and_report_quota_denial() {
+async fn replicasets_adopt_and_release_pods_and_report_quota_denial() {
     for resource in ["replicasets", "replicationcontrollers"] {
-        let (user, path) = (UserSession::new().await, format!("{resource}/a"));
+        let (user, path) = (ClusterUserClient::new().await, format!("{resource}/a"));
         user.create("pods", template("Always")["spec"].take()).await;
         user.create("resourcequotas", json!({"hard": {"pods": "1"}})).await;
         user.wait_for_status("resourcequotas/a", json!({"used": {"pods": "1"}})).await;
@@ -50,7 +50,7 @@ async fn replica_controllers_adopt_release_and_report_quota_denial() {
 
 #[tokio::test(start_paused = true)]
 async fn deployment_adopts_replicaset_and_enforces_history_limit() {
-    let user = UserSession::new().await;
+    let user = ClusterUserClient::new().await;
     user.create("replicasets", spec("", json!({}))).await;
     let newer = json!({"revisionHistoryLimit": 0, "template": {"metadata": {"labels": {"new": "yes"}}}});
     user.create("deployments", spec("", newer)).await;
@@ -60,7 +60,7 @@ async fn deployment_adopts_replicaset_and_enforces_history_limit() {
 
 #[tokio::test(start_paused = true)]
 async fn eviction_is_denied_until_pdb_allows_it() {
-    let user = UserSession::new().await;
+    let user = ClusterUserClient::new().await;
     user.create("replicasets", spec("", json!({}))).await;
     let terms = json!([{"key": "app", "operator": "In", "values": ["a"]}, {"key": "tier", "operator": "NotIn", "values": ["b"]},
         {"key": "app", "operator": "Exists"}, {"key": "tier", "operator": "DoesNotExist"}]);
@@ -84,7 +84,7 @@ async fn eviction_is_denied_until_pdb_allows_it() {
 
 #[tokio::test(start_paused = true)]
 async fn foreground_deletion_resolves_owner_reference_cycle() {
-    let user = UserSession::new().await;
+    let user = ClusterUserClient::new().await;
     let owned = |by: &Value| json!([{"apiVersion": "v1", "kind": "ConfigMap", "name": by["name"], "uid": by["uid"], "blockOwnerDeletion": true}]);
     let first = user.call("POST", "configmaps", json!({"metadata": {"name": "a"}})).await.unwrap();
     let second = json!({"metadata": {"name": "b", "ownerReferences": owned(&first["metadata"])}});

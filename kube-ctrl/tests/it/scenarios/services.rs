@@ -11,7 +11,7 @@ async fn denied_endpoint_write_emits_service_event() {
         ("UPDATE", "endpoints", "FailedToUpdateEndpoint"),
         ("UPDATE", "endpointslices", "FailedToUpdateEndpointSlices"),
     ] {
-        let user = UserSession::new().await;
+        let user = ClusterUserClient::new().await;
         let rule = json!({"apiGroups": ["*"], "apiVersions": ["*"], "operations": [operation], "resources": [resource]});
         let never = json!({"expression": "false", "message": "not today"});
         let policy = json!({"matchConstraints": {"resourceRules": [rule]}, "validations": [never]});

@@ -7,7 +7,7 @@ use crate::tuning::ANNOTATIONS as TUNING;
 /// The prefix of ingress-nginx's annotations.
 pub(crate) const NGINX_PREFIX: &str = "nginx.ingress.kubernetes.io/";
 
-/// The ingress-nginx annotations that an [`AccessGuard`](super::AccessGuard) implements.
+/// The ingress-nginx annotations that an [`IngressAccessRules`](super::IngressAccessRules) implements.
 const SUPPORTED_ACCESS: [&str; 13] = [
     "auth-url",
     "auth-method",
@@ -113,8 +113,8 @@ const ACCESS_PREFIXES: [&str; 3] = ["ingress.pomerium.io", "plugins.konghq.com",
 
 /// The classification of an Ingress annotation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum AnnotationKind {
-    /// Not an ingress controller's annotation, or one that requests nothing.
+pub(super) enum AnnotationCategory {
+    /// An annotation that belongs to no ingress controller, or whose value enables nothing.
     Irrelevant,
     /// An implemented access annotation, one of [`SUPPORTED_ACCESS`].
     SupportedAccess,
@@ -130,42 +130,44 @@ pub(super) enum AnnotationKind {
     Ignored,
 }
 
-pub(super) fn classify_annotation(key: &str, value: &str) -> AnnotationKind {
+pub(super) fn classify_annotation(key: &str, value: &str) -> AnnotationCategory {
     let (key, value) = (key.to_ascii_lowercase(), value.trim().to_ascii_lowercase());
     // Traefik 1 used annotation keys without a slash.
     let (prefix, name) = key.split_once('/').or_else(|| key.split_once('.')).unwrap_or(("", &key));
     let is_off = matches!(value.as_str(), "false" | "off");
     match (name, value.as_str()) {
-        ("ingress.allow-http", _) if is_off => AnnotationKind::Redirect,
-        _ if !CONTROLLER_KEYWORDS.iter().any(|part| prefix.contains(part)) => AnnotationKind::Irrelevant,
+        ("ingress.allow-http", _) if is_off => AnnotationCategory::Redirect,
+        _ if !CONTROLLER_KEYWORDS.iter().any(|part| prefix.contains(part)) => AnnotationCategory::Irrelevant,
         _ if key.strip_prefix(NGINX_PREFIX).is_some_and(|name| SUPPORTED_ACCESS.contains(&name)) => {
-            AnnotationKind::SupportedAccess
+            AnnotationCategory::SupportedAccess
         }
         _ if key.strip_prefix(NGINX_PREFIX).is_some_and(|name| TUNING.contains(&name)) => {
-            AnnotationKind::Tuning
+            AnnotationCategory::Tuning
         }
         ("ssl-redirect" | "force-ssl-redirect" | "redirect-to-https" | "router.tls", _) if is_off => {
-            AnnotationKind::Irrelevant
+            AnnotationCategory::Irrelevant
         }
-        ("ssl-redirect", _) if !prefix.starts_with("alb.") => AnnotationKind::RedirectWithTls,
+        ("ssl-redirect", _) if !prefix.starts_with("alb.") => AnnotationCategory::RedirectWithTls,
         ("ssl-redirect" | "force-ssl-redirect" | "redirect-to-https" | "router.tls", _)
         | ("router.entrypoints", "websecure")
         | ("protocols", "https" | "grpcs")
-        | ("force-https", "true" | "enabled") => AnnotationKind::Redirect,
+        | ("force-https", "true" | "enabled") => AnnotationCategory::Redirect,
         ("router.entrypoints", ports) if ports.split(',').any(|port| port.trim() == "web") => {
-            AnnotationKind::Irrelevant
+            AnnotationCategory::Irrelevant
         }
         // An internal load balancer restricts access, and a canary inherits the access rules of another Ingress.
-        ("scheme", "internal") | ("canary" | "use-private-ip", "true") => AnnotationKind::UnsupportedAccess,
-        _ if ACCESS_PREFIXES.contains(&prefix) => AnnotationKind::UnsupportedAccess,
+        ("scheme", "internal") | ("canary" | "use-private-ip", "true") => {
+            AnnotationCategory::UnsupportedAccess
+        }
+        _ if ACCESS_PREFIXES.contains(&prefix) => AnnotationCategory::UnsupportedAccess,
         _ if is_off
             || value.is_empty()
             || NON_ACCESS_PREFIXES.iter().any(|start| name.starts_with(start)) =>
         {
-            AnnotationKind::Ignored
+            AnnotationCategory::Ignored
         }
-        _ if ACCESS_KEYWORDS.iter().any(|part| name.contains(part)) => AnnotationKind::UnsupportedAccess,
-        _ => AnnotationKind::Ignored,
+        _ if ACCESS_KEYWORDS.iter().any(|part| name.contains(part)) => AnnotationCategory::UnsupportedAccess,
+        _ => AnnotationCategory::Ignored,
     }
 }
 
@@ -176,7 +178,7 @@ pub(crate) fn find_access_annotation(metadata: &ObjectMeta) -> Option<&str> {
     let found = all.find(|(key, value)| {
         matches!(
             classify_annotation(key, value),
-            AnnotationKind::SupportedAccess | AnnotationKind::UnsupportedAccess
+            AnnotationCategory::SupportedAccess | AnnotationCategory::UnsupportedAccess
         )
     });
     found.map(|(key, _)| key.as_str())

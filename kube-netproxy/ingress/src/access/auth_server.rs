@@ -7,20 +7,20 @@ use http::Uri;
 use k8s_openapi::api::networking::v1::{Ingress, IngressServiceBackend, ServiceBackendPort};
 use kube::ResourceExt;
 
-use super::{IngressLookups, NGINX_PREFIX};
+use super::{IngressReferenceLookups, NGINX_PREFIX};
 use crate::Backend;
-use crate::destinations::{DestinationChecker, DestinationDenied};
-use crate::problems::Problem;
+use crate::destinations::{BackendAddressAuthorizer, BackendAddressDenied};
+use crate::problems::WarningEvent;
 use crate::routes::normalize_host;
 
 /// The endpoints of an authentication server, excluding those that the Ingress's namespace may not reach.
 #[derive(Debug)]
-pub(super) enum AuthServer {
+pub(super) enum ExternalAuthServer {
     /// A Service or an IP address. Services are looked up in the cache because the proxy's own DNS resolver
     /// does not know them.
     Fixed(Arc<Backend>),
     /// A DNS name that is resolved and checked for every request, since its addresses can change.
-    Resolved { namespace: String, destinations: Arc<DestinationChecker> },
+    Resolved { namespace: String, destinations: Arc<BackendAddressAuthorizer> },
 }
 
 /// The host and port of a URL.
@@ -31,12 +31,12 @@ struct UrlAuthority {
     tls: Option<Arc<str>>,
 }
 
-impl AuthServer {
+impl ExternalAuthServer {
     pub(super) fn new(
         url: &Uri,
         ingress: &Ingress,
-        lookups: &IngressLookups<'_>,
-        problems: &mut Vec<Problem>,
+        lookups: &IngressReferenceLookups<'_>,
+        problems: &mut Vec<WarningEvent>,
     ) -> Self {
         let (namespace, authority) = (ingress.namespace().unwrap_or_default(), UrlAuthority::from_url(url));
         let Some((backend, refused)) = authority
@@ -46,7 +46,7 @@ impl AuthServer {
             return Self::Resolved { namespace, destinations: lookups.destinations.clone() };
         };
         problems.extend(refused.map(|cause| {
-            Problem::new(
+            WarningEvent::new(
                 "DestinationRefused",
                 format!("{NGINX_PREFIX}auth-url: {} is not called: {cause}", authority.host),
             )
@@ -83,8 +83,8 @@ impl UrlAuthority {
     fn service_backend(
         &self,
         from: &str,
-        lookups: &IngressLookups<'_>,
-    ) -> Option<(Backend, Option<DestinationDenied>)> {
+        lookups: &IngressReferenceLookups<'_>,
+    ) -> Option<(Backend, Option<BackendAddressDenied>)> {
         let short = self.host.strip_suffix(".svc.cluster.local").or(self.host.strip_suffix(".svc"));
         let (name, namespace) = short.unwrap_or(&self.host).split_once('.')?;
         let (Some(service), slices) = (lookups.find)(namespace, name) else {
@@ -102,8 +102,8 @@ impl UrlAuthority {
     fn ip_backend(
         &self,
         from: &str,
-        lookups: &IngressLookups<'_>,
-    ) -> Option<(Backend, Option<DestinationDenied>)> {
+        lookups: &IngressReferenceLookups<'_>,
+    ) -> Option<(Backend, Option<BackendAddressDenied>)> {
         let mut endpoints = vec![SocketAddr::new(self.host.parse().ok()?, self.port)];
         let refused =
             retain_allowed(&mut endpoints, |address| lookups.destinations.check_address(from, address));
@@ -114,8 +114,8 @@ impl UrlAuthority {
 /// Removes the endpoints that `check` denies, and returns the reason for the last denial.
 fn retain_allowed(
     endpoints: &mut Vec<SocketAddr>,
-    check: impl Fn(SocketAddr) -> Result<(), DestinationDenied>,
-) -> Option<DestinationDenied> {
+    check: impl Fn(SocketAddr) -> Result<(), BackendAddressDenied>,
+) -> Option<BackendAddressDenied> {
     let mut refused = None;
     endpoints.retain(|endpoint| check(*endpoint).inspect_err(|cause| refused = Some(*cause)).is_ok());
     refused

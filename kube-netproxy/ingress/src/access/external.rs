@@ -7,13 +7,13 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Status
 use hyper::body::Incoming;
 use k8s_openapi::api::networking::v1::Ingress;
 
-use super::auth_server::AuthServer;
-use super::read::{IngressLookups, invalid_annotation, nginx_annotation};
-use crate::client_info::ClientInfo;
+use super::auth_server::ExternalAuthServer;
+use super::read::{IngressReferenceLookups, invalid_annotation, nginx_annotation};
+use crate::client_info::ClientConnectionState;
 use crate::forward::{ProxyResponse, text_response};
 use crate::headers::{convert_http_version, set_forwarding_headers, strip_hop_by_hop};
-use crate::problems::Problem;
-use crate::tuning::{Template, TemplateVariables, redirect_response};
+use crate::problems::WarningEvent;
+use crate::tuning::{NginxTemplate, TemplateVariables, redirect_response};
 use crate::upstream::UpstreamBody;
 
 const AUTH_TIMEOUT: Duration = Duration::from_secs(60);
@@ -21,10 +21,10 @@ const AUTH_TIMEOUT: Duration = Duration::from_secs(60);
 /// The external authentication settings from `auth-url` and related annotations.
 #[derive(Debug)]
 pub(crate) struct ExternalAuth {
-    url: Template,
-    server: AuthServer,
+    url: NginxTemplate,
+    server: ExternalAuthServer,
     method: Method,
-    sign_in: Option<Template>,
+    sign_in: Option<NginxTemplate>,
     /// The headers that are copied from a successful auth response to the backend request
     /// (`auth-response-headers`).
     headers: Vec<HeaderName>,
@@ -33,9 +33,9 @@ pub(crate) struct ExternalAuth {
 impl ExternalAuth {
     pub(super) fn from_annotations(
         ingress: &Ingress,
-        lookups: &IngressLookups<'_>,
-        problems: &mut Vec<Problem>,
-    ) -> Result<Option<Self>, Problem> {
+        lookups: &IngressReferenceLookups<'_>,
+        problems: &mut Vec<WarningEvent>,
+    ) -> Result<Option<Self>, WarningEvent> {
         let Some(url) = nginx_annotation(ingress, "auth-url") else {
             let orphaned = ["auth-signin", "auth-response-headers"]
                 .into_iter()
@@ -50,7 +50,7 @@ impl ExternalAuth {
         let headers: Result<_, _> = headers.filter(|name| !name.is_empty()).map(str::parse).collect();
         Ok(Some(Self {
             url,
-            server: AuthServer::new(&example, ingress, lookups, problems),
+            server: ExternalAuthServer::new(&example, ingress, lookups, problems),
             method: method.map_err(|error| invalid_annotation("auth-method", error))?,
             sign_in: parse_sign_in_url(ingress)
                 .transpose()
@@ -80,7 +80,7 @@ impl ExternalAuth {
     /// for a rejected client.
     pub(crate) async fn authenticate(
         &self,
-        visitor: &ClientInfo,
+        visitor: &ClientConnectionState,
         named: &HeaderValue,
         request: &mut Request<Incoming>,
     ) -> Result<HeaderMap, Box<ProxyResponse>> {
@@ -116,7 +116,7 @@ impl ExternalAuth {
 
     async fn send_subrequest(
         &self,
-        visitor: &ClientInfo,
+        visitor: &ClientConnectionState,
         host_header: &HeaderValue,
         variables: &TemplateVariables<'_>,
         (method, headers): (Method, HeaderMap),
@@ -141,8 +141,8 @@ impl ExternalAuth {
 
 /// Parses `auth-url`, and returns the template with a sample expansion. Rejects a URL whose host a client
 /// could choose, since the client could then authenticate against its own server.
-fn parse_auth_url(text: &str, ingress: &Ingress) -> Result<(Template, Uri), String> {
-    let url = Template::parse(text)?;
+fn parse_auth_url(text: &str, ingress: &Ingress) -> Result<(NginxTemplate, Uri), String> {
+    let url = NginxTemplate::parse(text)?;
     let example = |host: &str, request_uri| {
         let variables = TemplateVariables { scheme: "http", http_host: host, request_uri, captures: &[] };
         url.expand(&variables)
@@ -168,18 +168,20 @@ fn parse_auth_url(text: &str, ingress: &Ingress) -> Result<(Template, Uri), Stri
 }
 
 /// Parses `auth-signin`, appending the redirect parameter with the original URL unless the query already has it.
-fn parse_sign_in_url(ingress: &Ingress) -> Option<Result<Template, String>> {
+fn parse_sign_in_url(ingress: &Ingress) -> Option<Result<NginxTemplate, String>> {
     let (url, parameter) = (
         nginx_annotation(ingress, "auth-signin")?,
         nginx_annotation(ingress, "auth-signin-redirect-param").unwrap_or("rd"),
     );
     Some(match url.split_once('?') {
         Some((_, query)) if query.split('&').any(|pair| pair.split('=').next() == Some(parameter)) => {
-            Template::parse(url)
+            NginxTemplate::parse(url)
         }
         query => {
             let separator = if query.is_some() { '&' } else { '?' };
-            Template::parse(&format!("{url}{separator}{parameter}=$scheme://$http_host$escaped_request_uri"))
+            NginxTemplate::parse(&format!(
+                "{url}{separator}{parameter}=$scheme://$http_host$escaped_request_uri"
+            ))
         }
     })
 }

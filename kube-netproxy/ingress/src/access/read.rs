@@ -1,4 +1,4 @@
-//! Builds an Ingress's access guard from its annotations, and collects the problems to report.
+//! Builds an Ingress's access rules from its annotations, and collects the problems to report as Events.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -9,56 +9,56 @@ use k8s_openapi::api::networking::v1::Ingress;
 use kube::ResourceExt;
 use kube_ctrl_informer::Key;
 
-use super::annotations::{AnnotationKind, NGINX_PREFIX, classify_annotation};
+use super::annotations::{AnnotationCategory, NGINX_PREFIX, classify_annotation};
 use super::external::ExternalAuth;
-use super::guard::{AccessGuard, BasicAuth};
+use super::rules::{BasicAuth, IngressAccessRules};
 use super::users::{AuthSecretFormat, BasicAuthUsers};
 use crate::ServiceWithSlices;
-use crate::destinations::DestinationChecker;
+use crate::destinations::BackendAddressAuthorizer;
 use crate::gateway::host_key;
-use crate::problems::Problem;
+use crate::problems::WarningEvent;
 use crate::routes::ingress_class;
 
 /// Looks up the basic auth users in a Secret. Returns `None` if the Secret does not exist.
-pub(crate) type UsersLookup<'l> = &'l dyn Fn(&Key, AuthSecretFormat) -> Option<Arc<BasicAuthUsers>>;
+pub(crate) type BasicAuthUsersLookup<'l> = &'l dyn Fn(&Key, AuthSecretFormat) -> Option<Arc<BasicAuthUsers>>;
 
 /// Lookup functions for the objects that an Ingress refers to.
-pub(crate) struct IngressLookups<'l> {
+pub(crate) struct IngressReferenceLookups<'l> {
     /// Looks up a Service and its EndpointSlices by namespace and name.
     pub(crate) find: &'l dyn Fn(&str, &str) -> ServiceWithSlices,
-    pub(crate) users: UsersLookup<'l>,
-    pub(crate) destinations: &'l Arc<DestinationChecker>,
+    pub(crate) users: BasicAuthUsersLookup<'l>,
+    pub(crate) destinations: &'l Arc<BackendAddressAuthorizer>,
 }
 
-/// Builds the access guard of an Ingress. Returns `None` if access is unrestricted.
+/// Builds the access rules of an Ingress from its annotations. Returns `None` if access is unrestricted.
 pub(crate) fn build_guard(
     ingress: &Ingress,
-    lookups: &IngressLookups<'_>,
-    problems: &mut Vec<Problem>,
-) -> Option<Arc<AccessGuard>> {
-    let keys_of_kind = |kind: AnnotationKind| {
+    lookups: &IngressReferenceLookups<'_>,
+    problems: &mut Vec<WarningEvent>,
+) -> Option<Arc<IngressAccessRules>> {
+    let keys_of_kind = |kind: AnnotationCategory| {
         let found =
             ingress.annotations().iter().filter(|(key, value)| classify_annotation(key, value) == kind);
         Some(found.map(|(key, _)| key.as_str()).collect::<Vec<_>>().join(", "))
             .filter(|keys| !keys.is_empty())
     };
-    problems.extend(keys_of_kind(AnnotationKind::Ignored).map(|keys| {
-        Problem::new("IgnoredAnnotation", format!("annotations that have no effect here: {keys}"))
+    problems.extend(keys_of_kind(AnnotationCategory::Ignored).map(|keys| {
+        WarningEvent::new("IgnoredAnnotation", format!("annotations that have no effect here: {keys}"))
     }));
-    let guard = match keys_of_kind(AnnotationKind::UnsupportedAccess) {
+    let guard = match keys_of_kind(AnnotationCategory::UnsupportedAccess) {
         Some(keys) => {
-            Err(Problem::new("UnsupportedAnnotation", format!("unsupported access annotations: {keys}")))
+            Err(WarningEvent::new("UnsupportedAnnotation", format!("unsupported access annotations: {keys}")))
         }
         None => parse_access_annotations(ingress, lookups.users, problems)
             .and_then(|guard| with_external(guard, ingress, lookups, problems)),
     };
     let mut guard = guard.unwrap_or_else(|cause| {
-        problems.push(Problem::new(cause.reason, format!("not served: {}", cause.message)));
-        AccessGuard { deny_all: true, ..AccessGuard::default() }
+        problems.push(WarningEvent::new(cause.reason, format!("not served: {}", cause.message)));
+        IngressAccessRules { deny_all: true, ..IngressAccessRules::default() }
     });
-    if keys_of_kind(AnnotationKind::Redirect).is_some() {
+    if keys_of_kind(AnnotationCategory::Redirect).is_some() {
         guard.https_only = vec![String::new()];
-    } else if keys_of_kind(AnnotationKind::RedirectWithTls).is_some() || redirects_by_default(ingress) {
+    } else if keys_of_kind(AnnotationCategory::RedirectWithTls).is_some() || redirects_by_default(ingress) {
         guard.https_only = tls_hosts(ingress);
     }
     (!guard.is_open()).then(|| Arc::new(guard))
@@ -70,16 +70,16 @@ fn redirects_by_default(ingress: &Ingress) -> bool {
 }
 
 fn with_external(
-    guard: AccessGuard,
+    guard: IngressAccessRules,
     ingress: &Ingress,
-    lookups: &IngressLookups<'_>,
-    problems: &mut Vec<Problem>,
-) -> Result<AccessGuard, Problem> {
+    lookups: &IngressReferenceLookups<'_>,
+    problems: &mut Vec<WarningEvent>,
+) -> Result<IngressAccessRules, WarningEvent> {
     let external = ExternalAuth::from_annotations(ingress, lookups, problems)?;
     if external.is_some() && guard.basic.is_some() && guard.satisfy_any {
         return Err(invalid_annotation("satisfy", "any is not supported with both auth-url and auth-type"));
     }
-    Ok(AccessGuard { external, ..guard })
+    Ok(IngressAccessRules { external, ..guard })
 }
 
 /// Returns the key of the Ingress's `auth-secret`. A Secret in another namespace is rejected, as
@@ -100,15 +100,15 @@ pub(crate) fn nginx_annotation<'i>(ingress: &'i Ingress, name: &str) -> Option<&
     found.map(|(_, value)| value.trim())
 }
 
-pub(crate) fn invalid_annotation(name: &str, cause: impl std::fmt::Display) -> Problem {
-    Problem::new("InvalidAnnotation", format!("{NGINX_PREFIX}{name}: {cause}"))
+pub(crate) fn invalid_annotation(name: &str, cause: impl std::fmt::Display) -> WarningEvent {
+    WarningEvent::new("InvalidAnnotation", format!("{NGINX_PREFIX}{name}: {cause}"))
 }
 
 fn parse_access_annotations(
     ingress: &Ingress,
-    users: UsersLookup<'_>,
-    problems: &mut Vec<Problem>,
-) -> Result<AccessGuard, Problem> {
+    users: BasicAuthUsersLookup<'_>,
+    problems: &mut Vec<WarningEvent>,
+) -> Result<IngressAccessRules, WarningEvent> {
     let satisfy_any = match nginx_annotation(ingress, "satisfy") {
         None | Some("all") => false,
         Some("any") => true,
@@ -123,10 +123,16 @@ fn parse_access_annotations(
     let deny = parse_source_ranges(ingress, "denylist-source-range")?.unwrap_or_default();
     let has_auth = ["auth-type", "auth-secret"].iter().any(|name| nginx_annotation(ingress, name).is_some());
     let basic = has_auth.then(|| parse_basic_auth(ingress, users, problems)).transpose()?;
-    Ok(AccessGuard { allow: allow.or(whitelist), deny, basic, satisfy_any, ..AccessGuard::default() })
+    Ok(IngressAccessRules {
+        allow: allow.or(whitelist),
+        deny,
+        basic,
+        satisfy_any,
+        ..IngressAccessRules::default()
+    })
 }
 
-fn parse_source_ranges(ingress: &Ingress, name: &str) -> Result<Option<Vec<IpNet>>, Problem> {
+fn parse_source_ranges(ingress: &Ingress, name: &str) -> Result<Option<Vec<IpNet>>, WarningEvent> {
     let range = |text: &str| {
         let range = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
         range.map_err(|_| invalid_annotation(name, format_args!("{text:?} is not an IP address or CIDR")))
@@ -137,9 +143,9 @@ fn parse_source_ranges(ingress: &Ingress, name: &str) -> Result<Option<Vec<IpNet
 
 fn parse_basic_auth(
     ingress: &Ingress,
-    users: UsersLookup<'_>,
-    problems: &mut Vec<Problem>,
-) -> Result<BasicAuth, Problem> {
+    users: BasicAuthUsersLookup<'_>,
+    problems: &mut Vec<WarningEvent>,
+) -> Result<BasicAuth, WarningEvent> {
     if nginx_annotation(ingress, "auth-type") != Some("basic") {
         return Err(invalid_annotation("auth-type", "only basic is supported"));
     }
@@ -151,14 +157,15 @@ fn parse_basic_auth(
     let key = auth_secret(ingress)
         .ok_or_else(|| invalid_annotation("auth-secret", "must name a Secret of this namespace"))?;
     let describe = |detail: &str| format!("{NGINX_PREFIX}auth-secret: Secret {key} {detail}");
-    let users = users(&key, layout).ok_or_else(|| Problem::new("SecretNotFound", describe("not found")))?;
+    let users =
+        users(&key, layout).ok_or_else(|| WarningEvent::new("SecretNotFound", describe("not found")))?;
     if users.is_empty() {
         let detail = "has no user with a supported hash (an auth-file is under the key auth)";
-        return Err(Problem::new("InvalidSecret", describe(detail)));
+        return Err(WarningEvent::new("InvalidSecret", describe(detail)));
     }
     if users.unusable > 0 {
         let detail = format!("has {} entries with an unsupported hash, which are locked out", users.unusable);
-        problems.push(Problem::new("InvalidSecret", describe(&detail)));
+        problems.push(WarningEvent::new("InvalidSecret", describe(&detail)));
     }
     let realm = nginx_annotation(ingress, "auth-realm")
         .unwrap_or_default()

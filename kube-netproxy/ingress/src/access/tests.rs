@@ -7,7 +7,7 @@ use http::HeaderValue;
 use k8s_openapi::api::networking::v1::Ingress;
 use serde_json::{Value, json};
 
-use super::annotations::{AnnotationKind, NGINX_PREFIX, classify_annotation};
+use super::annotations::{AnnotationCategory, NGINX_PREFIX, classify_annotation};
 use super::hash::PasswordHash;
 use super::users::{AuthSecretFormat, BasicAuthUsers};
 use super::{AccessDenied, AccessRequest, regex_literal_prefix};
@@ -42,8 +42,8 @@ fn find_service(_: &str, _: &str) -> crate::ServiceWithSlices {
     )
 }
 
-/// Builds routes from an open Ingress for `/` and an annotated Ingress for `path`, and also returns the
-/// latter's problems. The Secret `users` contains the user `ann`.
+/// Builds routes from an unrestricted Ingress for `/` and an annotated Ingress for `path`, and also returns
+/// the warnings about the annotated Ingress. The Secret `users` contains the user `ann`.
 fn build_with_open_root(path: &str, annotations: &[(&str, &str)]) -> (Routes, String) {
     let file = format!("\u{feff}# users\r\nann:{}:Ann\r\n", HASHES[0]);
     let data = json!({"auth": STANDARD.encode(file), "bob": STANDARD.encode(format!("{}\n", HASHES[2]))});
@@ -157,15 +157,19 @@ async fn unsupported_access_annotation_fails_closed_and_is_reported() {
 #[test]
 fn non_access_annotations_do_not_restrict_access() {
     for (key, value, expected) in [
-        ("nginx.ingress.kubernetes.io/proxy-body-size", "8m", AnnotationKind::Tuning),
-        ("nginx.ingress.kubernetes.io/cors-allow-methods", "GET", AnnotationKind::Tuning),
-        ("nginx.ingress.kubernetes.io/enable-modsecurity", "false", AnnotationKind::Ignored),
-        ("nginx.ingress.kubernetes.io/ssl-redirect", "false", AnnotationKind::Irrelevant),
-        ("traefik.ingress.kubernetes.io/router.entrypoints", "web, websecure", AnnotationKind::Irrelevant),
-        ("traefik.ingress.kubernetes.io/router.entrypoints", "websecure", AnnotationKind::Redirect),
-        ("kubernetes.io/ingress.class", "nginx", AnnotationKind::Irrelevant),
-        ("cert-manager.io/cluster-issuer", "a", AnnotationKind::Irrelevant),
-        ("example.com/author", "ann", AnnotationKind::Irrelevant),
+        ("nginx.ingress.kubernetes.io/proxy-body-size", "8m", AnnotationCategory::Tuning),
+        ("nginx.ingress.kubernetes.io/cors-allow-methods", "GET", AnnotationCategory::Tuning),
+        ("nginx.ingress.kubernetes.io/enable-modsecurity", "false", AnnotationCategory::Ignored),
+        ("nginx.ingress.kubernetes.io/ssl-redirect", "false", AnnotationCategory::Irrelevant),
+        (
+            "traefik.ingress.kubernetes.io/router.entrypoints",
+            "web, websecure",
+            AnnotationCategory::Irrelevant,
+        ),
+        ("traefik.ingress.kubernetes.io/router.entrypoints", "websecure", AnnotationCategory::Redirect),
+        ("kubernetes.io/ingress.class", "nginx", AnnotationCategory::Irrelevant),
+        ("cert-manager.io/cluster-issuer", "a", AnnotationCategory::Irrelevant),
+        ("example.com/author", "ann", AnnotationCategory::Irrelevant),
     ] {
         assert_eq!(classify_annotation(key, value), expected, "{key}");
     }
@@ -204,7 +208,7 @@ fn path_normalization_cannot_bypass_access_rules() {
 }
 
 #[test]
-fn public_routes_api_fails_closed_for_guarded_paths() {
+fn route_lookup_returns_no_endpoints_for_access_restricted_path() {
     let ingresses = [ingress("/", &[]), ingress("/admin", &[("allowlist-source-range", "192.0.2.1")])];
     let routes =
         Routes::new(&ingresses, &[], &Config { classless: true, ..Config::default() }, &find_service);

@@ -56,7 +56,7 @@ impl BasicAuthUsers {
         };
         let (mut hashes, mut unusable) = (HashMap::new(), 0);
         for line in lines.iter().filter(|line| !line.is_empty() && !line.starts_with('#')) {
-            // An optional third field is a comment.
+            // An htpasswd line may have a third field, which is a comment.
             let mut fields = line.split(':');
             match fields.next().zip(fields.next().and_then(PasswordHash::parse)) {
                 Some((user, hash)) => _ = hashes.entry(user.into()).or_insert(hash),

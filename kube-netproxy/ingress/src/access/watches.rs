@@ -23,11 +23,11 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct SecretWatches(HashMap<Key, SecretWatch>);
 
 /// A version of a Secret and the users parsed from it.
-type ParsedUsers = (Arc<Secret>, Arc<BasicAuthUsers>);
+type ParsedBasicAuthSecret = (Arc<Secret>, Arc<BasicAuthUsers>);
 
 struct SecretWatch {
     secret: Arc<Informer<Secret>>,
-    parsed: Mutex<HashMap<AuthSecretFormat, ParsedUsers>>,
+    parsed: Mutex<HashMap<AuthSecretFormat, ParsedBasicAuthSecret>>,
     _task: AbortOnDropHandle<()>,
 }
 

@@ -1,4 +1,4 @@
-//! The informer caches that destination checks read.
+//! The informer caches used to decide whether a namespace may make the proxy connect to an address.
 
 use k8s_openapi::api::core::v1::{Namespace, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
@@ -14,14 +14,14 @@ const BY_SERVICE: &str = "service";
 /// Informers for the Services, EndpointSlices, Namespaces and NetworkPolicies that determine what an address
 /// belongs to.
 #[derive(Debug, Clone)]
-pub(crate) struct DestinationCaches {
+pub(crate) struct DestinationInformers {
     pub(crate) services: Informer<Service>,
     pub(crate) slices: Informer<EndpointSlice>,
     pub(crate) namespaces: Informer<Namespace>,
     pub(crate) policies: Informer<NetworkPolicy>,
 }
 
-impl Default for DestinationCaches {
+impl Default for DestinationInformers {
     fn default() -> Self {
         let slices = Informer::<EndpointSlice>::default();
         slices.index(BY_SERVICE, |slice| {
@@ -38,7 +38,7 @@ impl Default for DestinationCaches {
     }
 }
 
-impl DestinationCaches {
+impl DestinationInformers {
     pub(crate) fn find(&self, namespace: &str, name: &str) -> ServiceWithSlices {
         let slices = self.slices.by_index(BY_SERVICE, &format!("{namespace}/{name}"));
         (self.services.get(&Key::new(namespace, name)), slices)

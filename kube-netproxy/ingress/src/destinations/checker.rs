@@ -10,11 +10,11 @@ use k8s_openapi::api::discovery::v1::Endpoint;
 use kube::ResourceExt;
 use kube_ctrl_informer::{Field, Key};
 
-use super::DestinationCaches;
+use super::DestinationInformers;
 use super::address::{is_local, is_special};
-use super::index::{ServiceIndex, endpoint_ips, has_selector, is_manually_managed};
-use super::policy::{PolicyClient, TargetPods, policies_admit};
-use crate::gateway::SharedPorts;
+use super::index::{ServicesByIp, endpoint_ips, has_selector, is_manually_managed};
+use super::policy::{NetworkPolicySource, NetworkPolicyTargetPods, policies_admit};
+use crate::gateway::SharedListenerPorts;
 use crate::{Config, ServiceWithSlices};
 
 /// The Services whose manually managed endpoints are node addresses.
@@ -30,7 +30,7 @@ const PROXY_LABELS: [(&str, &str); 3] = [
 
 /// The reason why the proxy may not connect to an address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum DestinationDenied {
+pub(crate) enum BackendAddressDenied {
     #[error("it is a loopback, link-local or multicast address")]
     Special,
     #[error("it is an address of a node")]
@@ -41,21 +41,22 @@ pub(crate) enum DestinationDenied {
     Isolated,
 }
 
-/// Checks backend and `auth-url` destinations. One instance is created per route rebuild.
+/// Decides whether a namespace may make the proxy connect to a backend or `auth-url` address. One instance is
+/// created per route rebuild.
 #[derive(Debug, Default)]
-pub(crate) struct DestinationChecker {
-    caches: DestinationCaches,
+pub(crate) struct BackendAddressAuthorizer {
+    caches: DestinationInformers,
     checks_policies: bool,
     cluster_networks: Vec<IpNet>,
     own_addresses: Vec<IpAddr>,
-    own_ports: SharedPorts,
+    own_ports: SharedListenerPorts,
     nodes: HashSet<IpAddr>,
-    /// Built on first use, since most clusters have no address to check.
-    index: OnceLock<ServiceIndex>,
+    /// The index of Services by IP address. It is built on first use, since most clusters have no address to check.
+    index: OnceLock<ServicesByIp>,
 }
 
-impl DestinationChecker {
-    pub(crate) fn new(caches: DestinationCaches, config: &Config, own_ports: SharedPorts) -> Self {
+impl BackendAddressAuthorizer {
+    pub(crate) fn new(caches: DestinationInformers, config: &Config, own_ports: SharedListenerPorts) -> Self {
         let own_addresses: Vec<_> = config.addresses.iter().copied().chain(config.gateway_endpoint).collect();
         let mut nodes: HashSet<_> = config.gateway_endpoint.into_iter().collect();
         for slice in NODE_BACKED_SERVICES.iter().flat_map(|(namespace, name)| caches.find(namespace, name).1)
@@ -99,7 +100,7 @@ impl DestinationChecker {
         namespace: &str,
         service: &Service,
         endpoint: SocketAddr,
-    ) -> Result<(), DestinationDenied> {
+    ) -> Result<(), BackendAddressDenied> {
         match () {
             () if service.metadata.namespace.as_deref() == Some(namespace) => Ok(()),
             () if !has_selector(service) => self.check_address(namespace, endpoint),
@@ -108,7 +109,7 @@ impl DestinationChecker {
             {
                 Ok(())
             }
-            () => Err(DestinationDenied::Isolated),
+            () => Err(BackendAddressDenied::Isolated),
         }
     }
 
@@ -118,17 +119,17 @@ impl DestinationChecker {
         &self,
         namespace: &str,
         mut address: SocketAddr,
-    ) -> Result<(), DestinationDenied> {
+    ) -> Result<(), BackendAddressDenied> {
         address.set_ip(address.ip().to_canonical());
-        let (ip, SharedPorts { http, https }) = (address.ip(), self.own_ports);
+        let (ip, SharedListenerPorts { http, https }) = (address.ip(), self.own_ports);
         let is_internal = || self.cluster_networks.iter().any(|range| range.contains(&ip));
         match () {
-            () if is_special(ip) => Err(DestinationDenied::Special),
+            () if is_special(ip) => Err(BackendAddressDenied::Special),
             () if self.nodes.contains(&ip) || is_local(ip) => {
-                [http, https].contains(&Some(address.port())).then_some(()).ok_or(DestinationDenied::Node)
+                [http, https].contains(&Some(address.port())).then_some(()).ok_or(BackendAddressDenied::Node)
             }
             () if is_internal() && self.index().pods(address).next().is_none() => {
-                Err(DestinationDenied::Internal)
+                Err(BackendAddressDenied::Internal)
             }
             () => self.check_pods(namespace, address),
         }
@@ -136,19 +137,19 @@ impl DestinationChecker {
 
     /// Checks the NetworkPolicies of the pods behind an address. The evaluation per Service is conservative,
     /// so one Service that admits the client is sufficient.
-    fn check_pods(&self, namespace: &str, address: SocketAddr) -> Result<(), DestinationDenied> {
+    fn check_pods(&self, namespace: &str, address: SocketAddr) -> Result<(), BackendAddressDenied> {
         let mut views = self.index().pods(address).peekable();
         let is_allowed = views.peek().is_none() || views.any(|pods| self.policies_allow(namespace, &pods));
-        is_allowed.then_some(()).ok_or(DestinationDenied::Isolated)
+        is_allowed.then_some(()).ok_or(BackendAddressDenied::Isolated)
     }
 
-    fn policies_allow(&self, namespace: &str, pods: &TargetPods<'_>) -> bool {
+    fn policies_allow(&self, namespace: &str, pods: &NetworkPolicyTargetPods<'_>) -> bool {
         if pods.namespace == namespace || !self.may_isolate() {
             return true;
         }
         let labels =
             PROXY_LABELS.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-        let proxy = PolicyClient {
+        let proxy = NetworkPolicySource {
             labels: Some(labels),
             addresses: &self.own_addresses,
             ..self.policy_client(PROXY_NAMESPACE)
@@ -160,10 +161,10 @@ impl DestinationChecker {
                 .any(|client| policies_admit(&policies, pods, client))
     }
 
-    fn policy_client<'a>(&self, namespace: &'a str) -> PolicyClient<'a> {
+    fn policy_client<'a>(&self, namespace: &'a str) -> NetworkPolicySource<'a> {
         let cached = self.caches.namespaces.get(&Key::cluster(namespace));
         let namespace_labels = cached.map(|namespace| namespace.labels().clone()).unwrap_or_default();
-        PolicyClient { namespace, namespace_labels, labels: None, addresses: &[] }
+        NetworkPolicySource { namespace, namespace_labels, labels: None, addresses: &[] }
     }
 
     /// Whether NetworkPolicies may isolate any pod. This is assumed until the policies have synced.
@@ -171,10 +172,10 @@ impl DestinationChecker {
         self.checks_policies && (!self.caches.policies.is_synced() || self.caches.policies.count() > 0)
     }
 
-    fn index(&self) -> &ServiceIndex {
+    fn index(&self) -> &ServicesByIp {
         let find = |service: Arc<Service>| {
             self.caches.find(&service.namespace().unwrap_or_default(), &service.name_any())
         };
-        self.index.get_or_init(|| ServiceIndex::new(self.caches.services.list().into_iter().map(find)))
+        self.index.get_or_init(|| ServicesByIp::new(self.caches.services.list().into_iter().map(find)))
     }
 }

@@ -10,12 +10,12 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt;
 use kube_ctrl_informer::Field;
 
-use super::policy::TargetPods;
+use super::policy::NetworkPolicyTargetPods;
 use crate::ServiceWithSlices;
 
 /// Services with a selector, indexed by their own IPs and their pods' IPs.
 #[derive(Debug, Default)]
-pub(super) struct ServiceIndex(HashMap<IpAddr, Vec<Arc<IndexedService>>>);
+pub(super) struct ServicesByIp(HashMap<IpAddr, Vec<Arc<IndexedService>>>);
 
 #[derive(Debug)]
 struct IndexedService {
@@ -23,7 +23,7 @@ struct IndexedService {
     slices: Vec<Arc<EndpointSlice>>,
 }
 
-impl ServiceIndex {
+impl ServicesByIp {
     pub(super) fn new(services: impl Iterator<Item = ServiceWithSlices>) -> Self {
         let mut index = Self::default();
         for (service, mut slices) in services {
@@ -40,13 +40,13 @@ impl ServiceIndex {
     }
 
     /// Returns the pods that an address leads to, as described by each matching Service.
-    pub(super) fn pods(&self, address: SocketAddr) -> impl Iterator<Item = TargetPods<'_>> {
+    pub(super) fn pods(&self, address: SocketAddr) -> impl Iterator<Item = NetworkPolicyTargetPods<'_>> {
         self.0.get(&address.ip()).into_iter().flatten().filter_map(move |indexed| indexed.pods(address))
     }
 }
 
 impl IndexedService {
-    fn pods(&self, address: SocketAddr) -> Option<TargetPods<'_>> {
+    fn pods(&self, address: SocketAddr) -> Option<NetworkPolicyTargetPods<'_>> {
         let (spec, requested_port) = (self.service.spec.as_ref()?, i32::from(address.port()));
         let mut ports = spec
             .ports
@@ -66,7 +66,7 @@ impl IndexedService {
             IntOrString::Int(_) => None,
         });
         let namespace = self.service.metadata.namespace.as_deref()?;
-        Some(TargetPods { namespace, labels: spec.selector.as_ref()?, port, port_name })
+        Some(NetworkPolicyTargetPods { namespace, labels: spec.selector.as_ref()?, port, port_name })
     }
 
     fn target_port(&self, port: &ServicePort) -> Option<i32> {

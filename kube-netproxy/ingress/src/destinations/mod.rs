@@ -12,5 +12,5 @@ mod policy;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use caches::DestinationCaches;
-pub(crate) use checker::{DestinationChecker, DestinationDenied};
+pub(crate) use caches::DestinationInformers;
+pub(crate) use checker::{BackendAddressAuthorizer, BackendAddressDenied};

@@ -20,7 +20,7 @@ pub(super) type Labels = BTreeMap<String, String>;
 
 /// The pods behind a Service, and the target port on them.
 #[derive(Debug)]
-pub(super) struct TargetPods<'a> {
+pub(super) struct NetworkPolicyTargetPods<'a> {
     pub(super) namespace: &'a str,
     pub(super) labels: &'a Labels,
     pub(super) port: Option<i32>,
@@ -29,7 +29,7 @@ pub(super) struct TargetPods<'a> {
 
 /// A client in another namespace, as NetworkPolicies see it.
 #[derive(Debug)]
-pub(super) struct PolicyClient<'a> {
+pub(super) struct NetworkPolicySource<'a> {
     pub(super) namespace: &'a str,
     pub(super) namespace_labels: Labels,
     /// The client pod's labels. `None` stands for every pod of the namespace.
@@ -40,8 +40,8 @@ pub(super) struct PolicyClient<'a> {
 /// Whether the NetworkPolicies of the pods' namespace allow the client to connect.
 pub(super) fn policies_admit(
     policies: &[Arc<NetworkPolicy>],
-    pods: &TargetPods<'_>,
-    client: &PolicyClient<'_>,
+    pods: &NetworkPolicyTargetPods<'_>,
+    client: &NetworkPolicySource<'_>,
 ) -> bool {
     let specs = policies.iter().filter_map(|policy| policy.spec.as_ref()).filter(|spec| covers_ingress(spec));
     let mut isolating = specs.filter(|spec| may_select(spec.pod_selector.as_ref(), pods.labels)).peekable();
@@ -57,14 +57,18 @@ fn covers_ingress(spec: &NetworkPolicySpec) -> bool {
     types.is_empty() || types.iter().any(|policy_type| policy_type == "Ingress")
 }
 
-fn rule_allows(rule: &NetworkPolicyIngressRule, pods: &TargetPods<'_>, client: &PolicyClient<'_>) -> bool {
+fn rule_allows(
+    rule: &NetworkPolicyIngressRule,
+    pods: &NetworkPolicyTargetPods<'_>,
+    client: &NetworkPolicySource<'_>,
+) -> bool {
     let (ports, peers) =
         (rule.ports.as_deref().unwrap_or_default(), rule.from.as_deref().unwrap_or_default());
     (ports.is_empty() || ports.iter().any(|port| port_matches(port, pods)))
         && (peers.is_empty() || peers.iter().any(|peer| peer_matches(peer, pods, client)))
 }
 
-fn port_matches(rule_port: &NetworkPolicyPort, pods: &TargetPods<'_>) -> bool {
+fn port_matches(rule_port: &NetworkPolicyPort, pods: &NetworkPolicyTargetPods<'_>) -> bool {
     let is_port = match &rule_port.port {
         None => true,
         Some(IntOrString::String(name)) => pods.port_name == Some(name),
@@ -75,7 +79,11 @@ fn port_matches(rule_port: &NetworkPolicyPort, pods: &TargetPods<'_>) -> bool {
     is_port && rule_port.protocol.as_deref().is_none_or(|protocol| protocol == "TCP")
 }
 
-fn peer_matches(peer: &NetworkPolicyPeer, pods: &TargetPods<'_>, client: &PolicyClient<'_>) -> bool {
+fn peer_matches(
+    peer: &NetworkPolicyPeer,
+    pods: &NetworkPolicyTargetPods<'_>,
+    client: &NetworkPolicySource<'_>,
+) -> bool {
     if let Some(block) = &peer.ip_block {
         return client.addresses.iter().any(|ip| block_contains(block, ip));
     }

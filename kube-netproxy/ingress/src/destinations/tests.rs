@@ -1,4 +1,5 @@
-//! Tests of the destination checks. No test connects to the addresses that it checks.
+//! Tests of which addresses a namespace may make the proxy connect to. No test connects to the addresses that
+//! it checks.
 
 use std::sync::Arc;
 
@@ -6,8 +7,8 @@ use k8s_openapi::api::networking::v1::{IngressServiceBackend, ServiceBackendPort
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::{DestinationCaches, DestinationChecker, DestinationDenied};
-use crate::gateway::SharedPorts;
+use super::{BackendAddressAuthorizer, BackendAddressDenied, DestinationInformers};
+use crate::gateway::SharedListenerPorts;
 use crate::{Backend, Config};
 
 const POD: &str = "10.244.7.5:8080";
@@ -29,8 +30,8 @@ fn slice(namespace: &str, service: &str, address: &str) -> Value {
 
 /// Builds a checker where `bank/web` selects one pod and `team/own` has the manually managed slice `own`.
 /// `policies` are the NetworkPolicies of `bank`, or `None` if they have not synced.
-fn checker(policies: Option<&[Value]>, own: Value) -> DestinationChecker {
-    let caches = DestinationCaches::default();
+fn checker(policies: Option<&[Value]>, own: Value) -> BackendAddressAuthorizer {
+    let caches = DestinationInformers::default();
     let ports = json!([{"port": 80, "targetPort": "http"}]);
     let web = json!({"metadata": metadata("bank", "web"), "spec": {"selector": {"app": "web"}, "ports": ports, "clusterIPs": ["10.96.0.9"]},
         "status": {"loadBalancer": {"ingress": [{"ip": "198.51.100.80"}]}}});
@@ -57,20 +58,20 @@ fn checker(policies: Option<&[Value]>, own: Value) -> DestinationChecker {
         gateway_endpoint: NODE.parse().ok(),
         ..Config::default()
     };
-    DestinationChecker::new(caches, &config, SharedPorts { http: Some(80), https: Some(443) })
+    BackendAddressAuthorizer::new(caches, &config, SharedListenerPorts { http: Some(80), https: Some(443) })
 }
 
-fn with_policies(policies: Option<&[Value]>) -> DestinationChecker {
+fn with_policies(policies: Option<&[Value]>) -> BackendAddressAuthorizer {
     checker(policies, slice("team", "own", "10.244.7.5"))
 }
 
 fn check_service(
-    destinations: &DestinationChecker,
+    destinations: &BackendAddressAuthorizer,
     from: &str,
     namespace: &str,
     name: &str,
     endpoint: &str,
-) -> Result<(), DestinationDenied> {
+) -> Result<(), BackendAddressDenied> {
     destinations.check_endpoint(
         from,
         &destinations.find(namespace, name).0.unwrap(),
@@ -78,7 +79,7 @@ fn check_service(
     )
 }
 
-fn own_endpoint_count(destinations: &DestinationChecker) -> usize {
+fn own_endpoint_count(destinations: &BackendAddressAuthorizer) -> usize {
     let (service, slices) = destinations.find("team", "own");
     let port = Some(ServiceBackendPort { number: Some(80), name: None });
     let reference = IngressServiceBackend { name: "own".into(), port };
@@ -117,7 +118,7 @@ fn network_policies_apply_to_pod_and_service_addresses() {
         (vec![to(json!({"port": 8080, "protocol": "UDP"}))], false),
     ] {
         let (destinations, expected) =
-            (with_policies(Some(&policies)), is_admitted.then_some(()).ok_or(DestinationDenied::Isolated));
+            (with_policies(Some(&policies)), is_admitted.then_some(()).ok_or(BackendAddressDenied::Isolated));
         assert_eq!(check_service(&destinations, "team", "bank", "web", POD), expected, "{policies:?}");
         assert_eq!(check_service(&destinations, "bank", "bank", "web", POD), Ok(()));
         for address in [POD, "[::ffff:10.244.7.5]:8080", "10.96.0.9:80", "198.51.100.80:80"] {
@@ -134,7 +135,7 @@ fn network_policies_apply_to_pod_and_service_addresses() {
 #[test]
 fn cross_namespace_destinations_are_denied_until_policies_sync() {
     let destinations = with_policies(None);
-    assert_eq!(check_service(&destinations, "team", "bank", "web", POD), Err(DestinationDenied::Isolated));
+    assert_eq!(check_service(&destinations, "team", "bank", "web", POD), Err(BackendAddressDenied::Isolated));
     assert_eq!(check_service(&destinations, "bank", "bank", "web", POD), Ok(()));
 }
 
@@ -142,22 +143,22 @@ fn cross_namespace_destinations_are_denied_until_policies_sync() {
 fn node_and_unknown_cluster_addresses_are_denied() {
     let destinations = with_policies(Some(&[]));
     for (address, expected) in [
-        ("127.0.0.1:80", Err(DestinationDenied::Special)),
-        ("[::ffff:127.0.0.1]:80", Err(DestinationDenied::Special)),
-        ("0.0.0.0:80", Err(DestinationDenied::Special)),
-        ("169.254.0.1:80", Err(DestinationDenied::Special)),
-        ("[fe80::1]:80", Err(DestinationDenied::Special)),
-        ("198.51.100.7:10250", Err(DestinationDenied::Node)),
+        ("127.0.0.1:80", Err(BackendAddressDenied::Special)),
+        ("[::ffff:127.0.0.1]:80", Err(BackendAddressDenied::Special)),
+        ("0.0.0.0:80", Err(BackendAddressDenied::Special)),
+        ("169.254.0.1:80", Err(BackendAddressDenied::Special)),
+        ("[fe80::1]:80", Err(BackendAddressDenied::Special)),
+        ("198.51.100.7:10250", Err(BackendAddressDenied::Node)),
         ("198.51.100.7:443", Ok(())),
-        ("10.244.7.6:80", Err(DestinationDenied::Internal)),
-        ("10.96.7.1:443", Err(DestinationDenied::Internal)),
+        ("10.244.7.6:80", Err(BackendAddressDenied::Internal)),
+        ("10.96.7.1:443", Err(BackendAddressDenied::Internal)),
         ("198.51.100.99:8443", Ok(())),
     ] {
         assert_eq!(destinations.check_address("team", address.parse().unwrap()), expected, "{address}");
     }
     assert_eq!(
         check_service(&destinations, "team", "default", "kubernetes", "198.51.100.7:8080"),
-        Err(DestinationDenied::Node)
+        Err(BackendAddressDenied::Node)
     );
     assert!(super::address::is_local([127, 0, 0, 1].into()));
 }

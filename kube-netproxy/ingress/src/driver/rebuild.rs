@@ -16,15 +16,15 @@ use tokio::sync::Notify;
 
 use super::IngressProxy;
 use crate::Peers;
-use crate::access::{IngressLookups, SecretWatches, auth_secret};
+use crate::access::{IngressReferenceLookups, SecretWatches, auth_secret};
 use crate::certificates::CertificateSource;
-use crate::cluster_state::{ClusterState, GatewayCache};
-use crate::destinations::DestinationChecker;
-use crate::gateway::{GatewayPlan, SharedPorts};
+use crate::cluster_state::{GatewayCertAndRegexCache, IngressInformers};
+use crate::destinations::BackendAddressAuthorizer;
+use crate::gateway::{GatewayDesiredState, SharedListenerPorts};
 use crate::gateway_listeners::GatewayListeners;
 use crate::listen::ProxyServer;
 use crate::ownership::{HostOwners, ingress_claims};
-use crate::problems::{Problem, ProblemReporter, REPORT_INTERVAL, missing_certificates};
+use crate::problems::{REPORT_INTERVAL, WarningEvent, WarningEventReporter, missing_certificates};
 use crate::routes::{Routes, served_ingresses};
 use crate::secrets::CertificateCache;
 use crate::tuning::PathRegexCache;
@@ -36,13 +36,13 @@ const DEBOUNCE: Duration = Duration::from_millis(10);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// State that is kept between route rebuilds.
-struct Rebuilder<'r> {
+struct RouteReconciler<'r> {
     proxy: &'r IngressProxy,
-    state: &'r ClusterState,
+    state: &'r IngressInformers,
     server: &'r Arc<ProxyServer>,
-    ports: SharedPorts,
+    ports: SharedListenerPorts,
     ingress_certificates: CertificateCache,
-    gateway_cache: GatewayCache,
+    gateway_cache: GatewayCertAndRegexCache,
     patterns: PathRegexCache,
     secrets: SecretWatches,
     /// The TLS Secrets that the previous rebuild looked up.
@@ -54,17 +54,17 @@ impl IngressProxy {
     /// Runs the reconcile loop. Never returns.
     pub(super) async fn rebuild(
         &self,
-        state: &ClusterState,
+        state: &IngressInformers,
         changed: &Arc<Notify>,
         server: &Arc<ProxyServer>,
-        ports: SharedPorts,
-        mut reporter: ProblemReporter,
+        ports: SharedListenerPorts,
+        mut reporter: WarningEventReporter,
     ) {
         state.wait_for_sync(&self.config).await;
         let (ingress_certificates, gateway_cache, patterns, secrets, tls_secret_keys) = Default::default();
         let gateway_listeners =
             self.config.gateway_endpoint.map(|ip| GatewayListeners::new(server.clone(), ip));
-        let mut this = Rebuilder {
+        let mut this = RouteReconciler {
             proxy: self,
             state,
             server,
@@ -104,15 +104,15 @@ impl IngressProxy {
     }
 }
 
-impl Rebuilder<'_> {
-    /// Installs the new routes and certificates. Returns the plan with the pending writes, and the problems
-    /// to report as Events.
+impl RouteReconciler<'_> {
+    /// Installs the new routes and certificates. Returns the Gateways' desired state with its pending API
+    /// writes, and the problems to report as Events.
     async fn install_routes(
         &mut self,
         ingresses: &[Arc<Ingress>],
         peers: Option<&Peers>,
         changed: &Arc<Notify>,
-    ) -> (GatewayPlan, Vec<(ObjectReference, Problem)>) {
+    ) -> (GatewayDesiredState, Vec<(ObjectReference, WarningEvent)>) {
         let (proxy, state, by_name) = (self.proxy, self.state, self.proxy.config.secrets_by_name);
         let mut used: BTreeSet<_> = ingresses.iter().filter_map(|item| auth_secret(item)).collect();
         let watched = used.iter().chain(self.tls_secret_keys.iter().filter(|_| by_name)).cloned().collect();
@@ -123,12 +123,13 @@ impl Rebuilder<'_> {
             let found = if by_name { secrets.get(key) } else { state.secrets.get(key) };
             found.filter(|secret| secret.type_.as_deref() == Some("kubernetes.io/tls"))
         };
-        let destinations = Arc::new(DestinationChecker::new(state.caches.clone(), &proxy.config, self.ports));
+        let destinations =
+            Arc::new(BackendAddressAuthorizer::new(state.caches.clone(), &proxy.config, self.ports));
         let find = |namespace: &str, name: &str| destinations.find(namespace, name);
         let users = |key: &Key, layout| secrets.users(key, layout);
         let (routes, mut problems) = Routes::build_with(
             ingresses,
-            &IngressLookups { find: &find, users: &users, destinations: &destinations },
+            &IngressReferenceLookups { find: &find, users: &users, destinations: &destinations },
             &mut self.patterns,
         );
         for (ingress, problems) in ingresses.iter().zip(&mut problems) {
@@ -157,7 +158,12 @@ impl Rebuilder<'_> {
     }
 
     /// Writes Gateway Services, EndpointSlices and statuses. Returns whether all writes succeeded.
-    async fn write(&mut self, ingresses: &[Arc<Ingress>], plan: &GatewayPlan, peers: Option<&Peers>) -> bool {
+    async fn write(
+        &mut self,
+        ingresses: &[Arc<Ingress>],
+        plan: &GatewayDesiredState,
+        peers: Option<&Peers>,
+    ) -> bool {
         let (config, writer) = (&self.proxy.config, ApiWriter(self.proxy.client.clone()));
         let mut succeeded = true;
         if let Some((gateway_listeners, ip)) = self.gateway_listeners.as_mut().zip(config.gateway_endpoint) {
@@ -180,8 +186,8 @@ impl Rebuilder<'_> {
 
 fn problems_by_object(
     ingresses: &[Arc<Ingress>],
-    problems: Vec<Vec<Problem>>,
-) -> impl Iterator<Item = (ObjectReference, Problem)> {
+    problems: Vec<Vec<WarningEvent>>,
+) -> impl Iterator<Item = (ObjectReference, WarningEvent)> {
     let each = ingresses.iter().zip(problems);
     each.flat_map(|(ingress, problems)| {
         problems.into_iter().map(|problem| (ingress.object_ref(&()), problem))

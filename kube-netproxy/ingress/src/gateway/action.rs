@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use super::filter::{HeaderEdits, PathRewrite, RedirectFilter, RuleError};
-use super::objects::{BackendRef, Filter, Fraction, HttpRule, RequestMirror};
+use super::objects::{BackendRef, Fraction, HttpRouteFilter, HttpRule, RequestMirror};
 use crate::Backend;
 
 /// The compiled filters, backends and timeouts of a route rule.
@@ -16,7 +16,7 @@ pub(super) struct RuleAction {
     pub(super) host: Option<String>,
     pub(super) path: Option<PathRewrite>,
     pub(super) edits: HeaderFilters,
-    pub(super) mirrors: Vec<Mirror>,
+    pub(super) mirrors: Vec<MirrorBackend>,
     pub(super) backends: Vec<WeightedBackend>,
     /// The timeouts for the whole request and for each backend attempt.
     pub(super) timeouts: RuleTimeouts,
@@ -53,7 +53,7 @@ pub(super) struct WeightedBackend {
 
 /// The backend of a `RequestMirror` filter, and the fraction of requests to mirror.
 #[derive(Debug)]
-pub(super) struct Mirror {
+pub(super) struct MirrorBackend {
     pub(super) backend: Arc<Backend>,
     share: (u32, u32),
     counter: AtomicU32,
@@ -68,7 +68,7 @@ fn next_sample(counter: &AtomicU32) -> u64 {
 }
 
 /// Resolves a `backendRef` to its backend.
-pub(super) type ResolveBackend<'a> = &'a mut dyn FnMut(&BackendRef) -> Option<Arc<Backend>>;
+pub(super) type ResolveBackendFn<'a> = &'a mut dyn FnMut(&BackendRef) -> Option<Arc<Backend>>;
 
 impl RuleAction {
     /// Creates an action without backends, which fails all requests.
@@ -79,7 +79,7 @@ impl RuleAction {
     pub(super) fn new(
         rule: &HttpRule,
         is_grpc: bool,
-        resolve: ResolveBackend<'_>,
+        resolve: ResolveBackendFn<'_>,
     ) -> Result<Self, RuleError> {
         let mut action = Self { is_grpc, ..Self::default() };
         for filter in &rule.filters {
@@ -97,7 +97,11 @@ impl RuleAction {
         Ok(action)
     }
 
-    fn add_filter(&mut self, filter: &Filter, resolve: ResolveBackend<'_>) -> Result<(), RuleError> {
+    fn add_filter(
+        &mut self,
+        filter: &HttpRouteFilter,
+        resolve: ResolveBackendFn<'_>,
+    ) -> Result<(), RuleError> {
         match filter.kind.as_str() {
             "RequestRedirect" => {
                 self.redirect =
@@ -111,7 +115,7 @@ impl RuleAction {
             "RequestMirror" => {
                 let mirror = filter.request_mirror.clone().unwrap_or_default();
                 let backend = resolve(&mirror.backend_ref);
-                self.mirrors.extend(backend.map(|backend| Mirror::new(backend, &mirror)));
+                self.mirrors.extend(backend.map(|backend| MirrorBackend::new(backend, &mirror)));
             }
             _ => self.edits.add_filter(filter)?,
         }
@@ -133,7 +137,7 @@ impl RuleAction {
 }
 
 impl HeaderFilters {
-    fn add_filter(&mut self, filter: &Filter) -> Result<(), RuleError> {
+    fn add_filter(&mut self, filter: &HttpRouteFilter) -> Result<(), RuleError> {
         match filter.kind.as_str() {
             "RequestHeaderModifier" => {
                 self.request =
@@ -149,7 +153,7 @@ impl HeaderFilters {
     }
 }
 
-impl Mirror {
+impl MirrorBackend {
     fn new(backend: Arc<Backend>, spec: &RequestMirror) -> Self {
         let fraction = |fraction: Fraction| (fraction.numerator, fraction.denominator.unwrap_or(100));
         let share = spec.fraction.map(fraction).or_else(|| Some((spec.percent?, 100)));

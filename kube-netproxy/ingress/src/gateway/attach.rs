@@ -10,7 +10,7 @@ use super::managed::ManagedGateway;
 use super::objects::{
     GROUP, GatewayApiObject, GatewayApiSpec, GatewaySpec, GrpcRouteSpec, HttpRouteSpec, ParentReference,
 };
-use super::plan::{GatewayPlan, PlanInput};
+use super::plan::{GatewayDesiredState, GatewayReconcileInput};
 use super::route::GatewayRoute;
 use super::status::{Condition, StatusUpdate};
 use super::table::{host_key, intersect_hostnames};
@@ -20,8 +20,8 @@ use crate::ownership::HostClaim;
 pub(super) fn attach_route(
     route: &GatewayRoute,
     managed: &mut [ManagedGateway<'_>],
-    input: &PlanInput<'_>,
-    plan: &mut GatewayPlan,
+    input: &GatewayReconcileInput<'_>,
+    plan: &mut GatewayDesiredState,
 ) -> Option<StatusUpdate> {
     let compiled = CompiledRoute::new(route, input);
     let condition_context = input.condition_context(route.metadata.generation);
@@ -75,9 +75,9 @@ fn attach_to_gateway(
     route: &GatewayRoute,
     parent: &ParentReference,
     managed: &mut ManagedGateway<'_>,
-    input: &PlanInput<'_>,
+    input: &GatewayReconcileInput<'_>,
     compiled: &CompiledRoute,
-    plan: &mut GatewayPlan,
+    plan: &mut GatewayDesiredState,
 ) -> Condition {
     let is_selected = |listener: &&mut ValidatedListener<'_>| {
         parent.section_name.as_ref().is_none_or(|name| *name == listener.spec.name)

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use k8s_openapi::api::networking::v1::{IngressServiceBackend, ServiceBackendPort};
 
 use super::action::RuleAction;
-use super::grants::{Referrer, is_reference_permitted};
+use super::grants::{ReferenceSource, is_reference_permitted};
 use super::objects::{BackendRef, HttpMatch};
-use super::plan::PlanInput;
+use super::plan::GatewayReconcileInput;
 use super::route::GatewayRoute;
 use super::rule::RouteRule;
 use super::status::Condition;
@@ -24,7 +24,7 @@ pub(super) struct CompiledRoute {
 }
 
 impl CompiledRoute {
-    pub(super) fn new(route: &GatewayRoute, input: &PlanInput<'_>) -> Self {
+    pub(super) fn new(route: &GatewayRoute, input: &GatewayReconcileInput<'_>) -> Self {
         let (mut rules, mut dropped, mut resolved) = (Vec::new(), Vec::new(), None::<Condition>);
         for (index, rule_spec) in route.rules.iter().enumerate() {
             let mut resolve = |reference: &BackendRef| {
@@ -36,8 +36,8 @@ impl CompiledRoute {
                 None => RuleAction::new(rule_spec, route.is_grpc(), &mut resolve),
             };
             let mut reason = action.as_ref().err().cloned();
-            // Fail closed: without this rule, its requests would match a broader rule and bypass the filter
-            // meant to check them.
+            // Keep an invalid rule as one that fails all requests. If it were dropped, its requests would
+            // match a broader rule and bypass the filter meant to check them.
             let action = Arc::new(action.unwrap_or_else(|_| RuleAction::fail_closed(route.is_grpc())));
             let everything = [HttpMatch::default()];
             let matches = if rule_spec.matches.is_empty() { &everything[..] } else { &rule_spec.matches };
@@ -68,7 +68,7 @@ impl CompiledRoute {
 fn resolve_backend(
     route: &GatewayRoute,
     reference: &BackendRef,
-    input: &PlanInput<'_>,
+    input: &GatewayReconcileInput<'_>,
 ) -> Result<Arc<Backend>, Condition> {
     let unresolved = |reason, message| Condition::new_false("ResolvedRefs", reason, message);
     let object = &reference.object;
@@ -77,7 +77,7 @@ fn resolve_backend(
     if kind != "Service" || !object.group.as_deref().unwrap_or_default().is_empty() {
         return Err(unresolved("InvalidKind", format!("{kind} {name}: only Service backends are supported")));
     }
-    let from = Referrer { kind: route.kind, namespace: route.namespace() };
+    let from = ReferenceSource { kind: route.kind, namespace: route.namespace() };
     if !is_reference_permitted(&input.grants, from, kind, namespace, name) {
         return Err(unresolved(
             "RefNotPermitted",

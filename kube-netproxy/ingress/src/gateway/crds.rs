@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::objects::{
-    ClassSpec, GROUP, GatewayApiSpec, GatewaySpec, GrantSpec, GrpcRouteSpec, HttpRouteSpec,
+    GROUP, GatewayApiSpec, GatewayClassSpec, GatewaySpec, GrpcRouteSpec, HttpRouteSpec, ReferenceGrantSpec,
 };
 
 /// Returns the CRDs of GatewayClass, Gateway, HTTPRoute, GRPCRoute and ReferenceGrant, with the fields that
@@ -15,11 +15,11 @@ use super::objects::{
 #[must_use]
 pub fn definitions() -> Vec<Value> {
     vec![
-        crd::<ClassSpec>("Cluster", "gc", gateway_class_schema()),
+        crd::<GatewayClassSpec>("Cluster", "gc", gateway_class_schema()),
         crd::<GatewaySpec>("Namespaced", "gtw", gateway_schema()),
         crd::<HttpRouteSpec>("Namespaced", "", route_schema(http_rule())),
         crd::<GrpcRouteSpec>("Namespaced", "", route_schema(grpc_rule())),
-        crd::<GrantSpec>("Namespaced", "refgrant", reference_grant_schema()),
+        crd::<ReferenceGrantSpec>("Namespaced", "refgrant", reference_grant_schema()),
     ]
 }
 
@@ -27,7 +27,7 @@ pub fn definitions() -> Vec<Value> {
 /// configuration.
 #[must_use]
 pub fn gateway_class(name: &str, controller: &str) -> Value {
-    json!({"apiVersion": format!("{GROUP}/v1"), "kind": ClassSpec::KIND, "metadata": {"name": name}, "spec": {"controllerName": controller}})
+    json!({"apiVersion": format!("{GROUP}/v1"), "kind": GatewayClassSpec::KIND, "metadata": {"name": name}, "spec": {"controllerName": controller}})
 }
 
 fn crd<S: GatewayApiSpec>(scope: &str, short: &str, spec: Value) -> Value {

@@ -3,7 +3,7 @@
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use http::{StatusCode, Uri};
 
-use super::objects::{HeaderModifier, PathModifier, RequestRedirect, TypedValue};
+use super::objects::{HeaderModifier, NameValueMatch, PathModifier, RequestRedirect};
 
 /// An error message that explains why a rule is unsupported or invalid.
 pub(super) type RuleError = String;
@@ -20,7 +20,7 @@ impl HeaderEdits {
     pub(super) fn from_modifier(modifier: &HeaderModifier) -> Result<Self, RuleError> {
         let name =
             |name: &str| name.parse::<HeaderName>().map_err(|_| format!("invalid header name {name:?}"));
-        let pair = |header: &TypedValue| {
+        let pair = |header: &NameValueMatch| {
             let value = HeaderValue::from_str(header.value.as_deref().unwrap_or_default());
             Ok::<_, RuleError>((
                 name(&header.name)?,

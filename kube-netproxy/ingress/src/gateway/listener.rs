@@ -8,14 +8,14 @@ use kube_ctrl_informer::Key;
 use rustls::sign::CertifiedKey;
 use serde_json::{Value, json};
 
-use super::grants::{Referrer, is_reference_permitted};
+use super::grants::{ReferenceSource, is_reference_permitted};
 use super::objects::{
     GROUP, GatewayApiObject, GatewayApiSpec, GatewaySpec, GrpcRouteSpec, HttpRouteSpec, Listener,
 };
-use super::plan::PlanInput;
+use super::plan::GatewayReconcileInput;
 use super::ports::{conflict_condition, is_http, listener_keys_for};
 use super::route::GatewayRoute;
-use super::status::{Condition, ConditionContext};
+use super::status::{Condition, ConditionTimeAndGeneration};
 use super::table::{ListenerKey, host_key};
 use crate::access::find_access_annotation;
 
@@ -44,7 +44,7 @@ impl<'a> ValidatedListener<'a> {
         gateway: &'a GatewayApiObject<GatewaySpec>,
         spec: &'a Listener,
         dedicated: Option<&Key>,
-        input: &PlanInput<'_>,
+        input: &GatewayReconcileInput<'_>,
     ) -> Self {
         let is_encrypted = spec.protocol == "HTTPS";
         let ((kinds, wrong_kind), conflict) =
@@ -94,7 +94,7 @@ impl<'a> ValidatedListener<'a> {
         &self,
         gateway: &GatewayApiObject<GatewaySpec>,
         route: &GatewayRoute,
-        input: &PlanInput<'_>,
+        input: &GatewayReconcileInput<'_>,
     ) -> bool {
         let namespaces = &self.spec.allowed_routes.namespaces;
         let is_allowed = match namespaces.from.as_deref() {
@@ -110,7 +110,7 @@ impl<'a> ValidatedListener<'a> {
         is_allowed && self.kinds.contains(&route.kind)
     }
 
-    pub(super) fn status(&self, condition_context: ConditionContext, before: &Value) -> Value {
+    pub(super) fn status(&self, condition_context: ConditionTimeAndGeneration, before: &Value) -> Value {
         let old = before.as_array().into_iter().flatten().find(|old| old["name"] == self.spec.name.as_str());
         let kinds: Vec<_> = self.kinds.iter().map(|kind| json!({"group": GROUP, "kind": kind})).collect();
         json!({"name": self.spec.name, "supportedKinds": kinds, "attachedRoutes": self.attached.len(),
@@ -160,7 +160,7 @@ fn supported_kinds(spec: &Listener) -> (Vec<&'static str>, Option<Condition>) {
 fn resolve_certificates(
     gateway: &GatewayApiObject<GatewaySpec>,
     spec: &Listener,
-    input: &PlanInput<'_>,
+    input: &GatewayReconcileInput<'_>,
 ) -> (Vec<Arc<CertifiedKey>>, Option<Condition>) {
     let gateway_namespace = gateway.metadata.namespace.as_deref().unwrap_or_default();
     let invalid = |message: String| Condition::new_false("ResolvedRefs", "InvalidCertificateRef", message);
@@ -169,7 +169,7 @@ fn resolve_certificates(
         let key = Key::new(reference.namespace.as_deref().unwrap_or(gateway_namespace), &reference.name);
         let is_secret = reference.group.as_deref().unwrap_or_default().is_empty()
             && reference.kind.as_deref().unwrap_or("Secret") == "Secret";
-        let from = Referrer { kind: GatewaySpec::KIND, namespace: gateway_namespace };
+        let from = ReferenceSource { kind: GatewaySpec::KIND, namespace: gateway_namespace };
         let failure = match (input.certificate)(&key) {
             _ if !is_secret => invalid("certificateRefs must refer to Secrets".into()),
             _ if !is_reference_permitted(&input.grants, from, "Secret", &key.namespace, &key.name) => {

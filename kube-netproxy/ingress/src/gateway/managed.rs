@@ -8,22 +8,22 @@ use serde_json::json;
 
 use super::listener::ValidatedListener;
 use super::objects::{GatewayApiObject, GatewaySpec};
-use super::plan::{GatewayPlan, PlanInput};
+use super::plan::{GatewayDesiredState, GatewayReconcileInput};
 use super::service::GatewayService;
 use super::status::{Condition, StatusUpdate};
-use crate::ownership::{ClaimApi, Claimant, ClaimedCertificate, HostClaim};
+use crate::ownership::{HostClaim, HostClaimCertificate, HostClaimSource, HostClaimant};
 
 /// A Gateway managed by this controller, with its validated listeners.
 pub(super) struct ManagedGateway<'a> {
     pub(super) gateway: &'a GatewayApiObject<GatewaySpec>,
-    pub(super) claimant: Arc<Claimant>,
+    pub(super) claimant: Arc<HostClaimant>,
     pub(super) listeners: Vec<ValidatedListener<'a>>,
     /// The Gateway's LoadBalancer Service, if it gets a dedicated address.
     pub(super) service: Option<GatewayService>,
 }
 
 impl<'a> ManagedGateway<'a> {
-    pub(super) fn new(gateway: &'a GatewayApiObject<GatewaySpec>, input: &PlanInput<'_>) -> Self {
+    pub(super) fn new(gateway: &'a GatewayApiObject<GatewaySpec>, input: &GatewayReconcileInput<'_>) -> Self {
         // A terminating Gateway gets no Service, since its deletion may be waiting for the Service to be deleted.
         let accepts_any_address = gateway.spec.addresses.iter().all(|requested| requested.value.is_empty());
         let has_dedicated =
@@ -36,7 +36,7 @@ impl<'a> ManagedGateway<'a> {
             .map(|listener| ValidatedListener::new(gateway, listener, dedicated.as_ref(), input));
         Self {
             gateway,
-            claimant: Arc::new(Claimant::new(ClaimApi::Gateway, gateway)),
+            claimant: Arc::new(HostClaimant::new(HostClaimSource::Gateway, gateway)),
             listeners: listeners.collect(),
             service: has_dedicated.then(|| GatewayService::new(&gateway.metadata, input.find)),
         }
@@ -44,7 +44,7 @@ impl<'a> ManagedGateway<'a> {
 
     /// Registers the Gateway's listeners on their sockets. A listener without a certificate keeps its port,
     /// so the Gateway keeps its address.
-    pub(super) fn register_listeners(&mut self, plan: &mut GatewayPlan) {
+    pub(super) fn register_listeners(&mut self, plan: &mut GatewayDesiredState) {
         let namespace = self.gateway.metadata.namespace.as_deref().unwrap_or_default();
         for listener in &self.listeners {
             for listener_key in &listener.listener_keys {
@@ -66,7 +66,7 @@ impl<'a> ManagedGateway<'a> {
         }
     }
 
-    pub(super) fn status(&self, input: &PlanInput<'_>) -> Option<StatusUpdate> {
+    pub(super) fn status(&self, input: &GatewayReconcileInput<'_>) -> Option<StatusUpdate> {
         let (gateway, addresses) = (self.gateway, self.addresses(input));
         let (condition_context, conditions) = (
             input.condition_context(gateway.metadata.generation),
@@ -84,9 +84,10 @@ impl<'a> ManagedGateway<'a> {
         StatusUpdate::new::<GatewaySpec>(&gateway.metadata, &gateway.status, status)
     }
 
-    /// Returns the addresses for the status. With a dedicated address, that comes first and the shared
-    /// addresses are never listed alone, because clients keep the first address they see.
-    fn addresses(&self, input: &PlanInput<'_>) -> Vec<IpAddr> {
+    /// Returns the addresses for the Gateway's status. A dedicated address comes first, and until it is
+    /// assigned the proxy's shared addresses are not listed either, because clients keep the first address
+    /// they see.
+    fn addresses(&self, input: &GatewayReconcileInput<'_>) -> Vec<IpAddr> {
         let Some(service) = &self.service else { return input.addresses.to_vec() };
         let (mut addresses, mut listener_keys) =
             (service.addresses(), self.listeners.iter().flat_map(|listener| &listener.listener_keys));
@@ -133,12 +134,17 @@ impl<'a> ManagedGateway<'a> {
     }
 }
 
-/// Claims a listener's host on a shared socket. A working listener without a hostname claims hosts only
-/// through its routes, so that a new route does not inherit the age of its Gateway.
-fn claim_host(listener: &ValidatedListener<'_>, claimant: &Arc<Claimant>, plan: &mut GatewayPlan) {
+/// Claims ownership of a listener's hostname on the sockets that all Gateways and Ingresses share. The oldest
+/// claim wins, so a working listener without a hostname claims hosts only through its routes; otherwise a new
+/// route would inherit the age of its Gateway.
+fn claim_host(
+    listener: &ValidatedListener<'_>,
+    claimant: &Arc<HostClaimant>,
+    plan: &mut GatewayDesiredState,
+) {
     let claim = HostClaim::new(&listener.host, claimant);
     let key = listener.certificates.first().cloned();
-    plan.certificates.extend(key.map(|key| ClaimedCertificate { claim: claim.clone(), key }));
+    plan.certificates.extend(key.map(|key| HostClaimCertificate { claim: claim.clone(), key }));
     if listener.fails_closed || (listener.is_programmed() && !listener.host.is_empty()) {
         plan.claims.push(claim);
     }

@@ -27,13 +27,15 @@ mod tests;
 
 pub use crds::{definitions, gateway_class};
 pub(crate) use filter::HeaderEdits;
-pub(crate) use objects::{ClassSpec, GatewayApiObject, GatewaySpec, GrantSpec, GrpcRouteSpec, HttpRouteSpec};
+pub(crate) use objects::{
+    GatewayApiObject, GatewayClassSpec, GatewaySpec, GrpcRouteSpec, HttpRouteSpec, ReferenceGrantSpec,
+};
 pub(crate) use pattern::RegexCache;
-pub(crate) use plan::{GatewayPlan, PlanInput, build_plan};
-pub(crate) use ports::SharedPorts;
+pub(crate) use plan::{GatewayDesiredState, GatewayReconcileInput, build_plan};
+pub(crate) use ports::SharedListenerPorts;
 pub(crate) use route::GatewayRoute;
 pub(crate) use rule::{RequestAttributes, RouteRule, decode as form_decoded};
 pub(crate) use service::{FIELD_MANAGER, GatewayService};
 pub(crate) use status::StatusUpdate;
-pub(crate) use table::{GatewayTables, ListenerKey, host_key, matching_host_keys};
+pub(crate) use table::{GatewayRoutingTables, ListenerKey, host_key, matching_host_keys};
 pub(crate) use tee::{MirrorSender, TeeBody};

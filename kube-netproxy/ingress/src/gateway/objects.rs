@@ -76,16 +76,16 @@ macro_rules! kinds {
 }
 
 kinds! {
-    ClassSpec: "GatewayClass", "gatewayclasses", "v1";
+    GatewayClassSpec: "GatewayClass", "gatewayclasses", "v1";
     GatewaySpec: "Gateway", "gateways", "v1";
     HttpRouteSpec: "HTTPRoute", "httproutes", "v1";
     GrpcRouteSpec: "GRPCRoute", "grpcroutes", "v1";
-    GrantSpec: "ReferenceGrant", "referencegrants", "v1beta1";
+    ReferenceGrantSpec: "ReferenceGrant", "referencegrants", "v1beta1";
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(crate) struct ClassSpec {
+pub(crate) struct GatewayClassSpec {
     pub(crate) controller_name: String,
     pub(crate) parameters_ref: Option<Value>,
 }
@@ -95,7 +95,7 @@ pub(crate) struct ClassSpec {
 pub(crate) struct GatewaySpec {
     pub(crate) gateway_class_name: String,
     pub(crate) listeners: Vec<Listener>,
-    pub(crate) addresses: Vec<Address>,
+    pub(crate) addresses: Vec<GatewayAddress>,
     infrastructure: Value,
     tls: Value,
 }
@@ -116,7 +116,7 @@ impl GatewaySpec {
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Address {
+pub(crate) struct GatewayAddress {
     pub(crate) value: String,
 }
 
@@ -127,15 +127,15 @@ pub(crate) struct Listener {
     pub(crate) hostname: Option<String>,
     pub(crate) port: u32,
     pub(crate) protocol: String,
-    pub(crate) tls: Option<Tls>,
+    pub(crate) tls: Option<ListenerTlsConfig>,
     pub(crate) allowed_routes: AllowedRoutes,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(crate) struct Tls {
+pub(crate) struct ListenerTlsConfig {
     pub(crate) mode: Option<String>,
-    pub(crate) certificate_refs: Vec<Reference>,
+    pub(crate) certificate_refs: Vec<GatewayObjectReference>,
     pub(crate) frontend_validation: Value,
 }
 
@@ -164,7 +164,7 @@ pub(crate) struct RouteGroupKind {
 /// A reference to another object, by group, kind, namespace and name.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Reference {
+pub(crate) struct GatewayObjectReference {
     pub(crate) group: Option<String>,
     pub(crate) kind: Option<String>,
     pub(crate) name: String,
@@ -178,7 +178,7 @@ pub(crate) struct ParentReference {
     pub(crate) section_name: Option<String>,
     pub(crate) port: Option<u32>,
     #[serde(flatten)]
-    pub(crate) object: Reference,
+    pub(crate) object: GatewayObjectReference,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -194,24 +194,24 @@ pub(crate) struct HttpRouteSpec {
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct HttpRule {
     pub(crate) matches: Vec<HttpMatch>,
-    pub(crate) filters: Vec<Filter>,
+    pub(crate) filters: Vec<HttpRouteFilter>,
     pub(crate) backend_refs: Vec<BackendRef>,
-    pub(crate) timeouts: Timeouts,
+    pub(crate) timeouts: HttpRouteTimeouts,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct HttpMatch {
-    pub(crate) path: Option<TypedValue>,
-    pub(crate) headers: Vec<TypedValue>,
-    pub(crate) query_params: Vec<TypedValue>,
+    pub(crate) path: Option<NameValueMatch>,
+    pub(crate) headers: Vec<NameValueMatch>,
+    pub(crate) query_params: Vec<NameValueMatch>,
     pub(crate) method: Option<String>,
 }
 
 /// A name and value with an optional match type, used for path, header and query matches and for header modifiers.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct TypedValue {
+pub(crate) struct NameValueMatch {
     #[serde(rename = "type")]
     pub(crate) kind: Option<String>,
     pub(crate) name: String,
@@ -220,7 +220,7 @@ pub(crate) struct TypedValue {
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(crate) struct Timeouts {
+pub(crate) struct HttpRouteTimeouts {
     pub(crate) request: Option<String>,
     pub(crate) backend_request: Option<String>,
 }
@@ -230,14 +230,14 @@ pub(crate) struct Timeouts {
 pub(crate) struct BackendRef {
     pub(crate) port: Option<i32>,
     pub(crate) weight: Option<u32>,
-    pub(crate) filters: Vec<Filter>,
+    pub(crate) filters: Vec<HttpRouteFilter>,
     #[serde(flatten)]
-    pub(crate) object: Reference,
+    pub(crate) object: GatewayObjectReference,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(crate) struct Filter {
+pub(crate) struct HttpRouteFilter {
     #[serde(rename = "type")]
     pub(crate) kind: String,
     pub(crate) request_header_modifier: Option<HeaderModifier>,
@@ -250,8 +250,8 @@ pub(crate) struct Filter {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct HeaderModifier {
-    pub(crate) set: Vec<TypedValue>,
-    pub(crate) add: Vec<TypedValue>,
+    pub(crate) set: Vec<NameValueMatch>,
+    pub(crate) add: Vec<NameValueMatch>,
     pub(crate) remove: Vec<String>,
 }
 
@@ -305,7 +305,7 @@ pub(crate) struct GrpcRouteSpec {
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct GrpcRule {
     pub(crate) matches: Vec<GrpcMatch>,
-    pub(crate) filters: Vec<Filter>,
+    pub(crate) filters: Vec<HttpRouteFilter>,
     pub(crate) backend_refs: Vec<BackendRef>,
 }
 
@@ -313,7 +313,7 @@ pub(crate) struct GrpcRule {
 #[serde(default)]
 pub(crate) struct GrpcMatch {
     pub(crate) method: GrpcMethod,
-    pub(crate) headers: Vec<TypedValue>,
+    pub(crate) headers: Vec<NameValueMatch>,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -327,9 +327,9 @@ pub(crate) struct GrpcMethod {
 
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct GrantSpec {
+pub(crate) struct ReferenceGrantSpec {
     /// The kinds and namespaces that may make references.
-    pub(crate) from: Vec<Reference>,
+    pub(crate) from: Vec<GatewayObjectReference>,
     /// The objects that may be referenced. An empty name means all objects of the kind.
-    pub(crate) to: Vec<Reference>,
+    pub(crate) to: Vec<GatewayObjectReference>,
 }

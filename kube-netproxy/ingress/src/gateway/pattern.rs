@@ -17,7 +17,7 @@ const MAX_REGEX_SIZE: usize = 2_500;
 pub(super) type Regex = Arc<regexp::Regex>;
 
 /// Compiles a regular expression, or returns it from a cache.
-pub(super) type CompileRegex<'a> = &'a dyn Fn(&str) -> Result<Regex, RuleError>;
+pub(super) type CompileRegexFn<'a> = &'a dyn Fn(&str) -> Result<Regex, RuleError>;
 
 /// Caches the compiled expressions in use, since rules are rebuilt on every change.
 #[derive(Debug, Default)]
@@ -27,7 +27,7 @@ pub(crate) struct RegexCache {
 }
 
 impl RegexCache {
-    /// Starts a new generation. Expressions that are not requested before the next call are evicted then.
+    /// Starts a new cache generation, evicting the regexes that were not used since the previous call.
     pub(crate) fn next_generation(&mut self) {
         self.previous = std::mem::take(&mut self.current);
     }

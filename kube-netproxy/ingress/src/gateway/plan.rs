@@ -11,60 +11,63 @@ use serde_json::json;
 
 use super::attach::attach_route;
 use super::managed::ManagedGateway;
-use super::objects::{ClassSpec, GatewayApiObject, GatewaySpec, GrantSpec};
-use super::pattern::CompileRegex;
-use super::ports::SharedPorts;
+use super::objects::{GatewayApiObject, GatewayClassSpec, GatewaySpec, ReferenceGrantSpec};
+use super::pattern::CompileRegexFn;
+use super::ports::SharedListenerPorts;
 use super::route::GatewayRoute;
 use super::service::GatewayService;
-use super::status::{Condition, ConditionContext, StatusUpdate};
-use super::table::GatewayTables;
+use super::status::{Condition, ConditionTimeAndGeneration, StatusUpdate};
+use super::table::GatewayRoutingTables;
 use crate::ServiceWithSlices;
-use crate::ownership::{ClaimedCertificate, HostClaim};
+use crate::ownership::{HostClaim, HostClaimCertificate};
 
-/// The inputs for planning: the cluster's objects, the proxy's settings and lookup functions.
-pub(crate) struct PlanInput<'a> {
+/// The inputs for computing the Gateway routing tables and statuses: the cluster's objects, the proxy's
+/// settings and lookup functions.
+pub(crate) struct GatewayReconcileInput<'a> {
     pub(crate) controller: &'a str,
     pub(crate) addresses: &'a [IpAddr],
-    pub(crate) ports: SharedPorts,
+    pub(crate) ports: SharedListenerPorts,
     /// Whether Gateways get dedicated addresses.
     pub(crate) dedicated_addresses: bool,
     pub(crate) now: Timestamp,
-    pub(crate) classes: Vec<Arc<GatewayApiObject<ClassSpec>>>,
+    pub(crate) classes: Vec<Arc<GatewayApiObject<GatewayClassSpec>>>,
     pub(crate) gateways: Vec<Arc<GatewayApiObject<GatewaySpec>>>,
     pub(crate) routes: Vec<GatewayRoute>,
-    pub(crate) grants: Vec<Arc<GatewayApiObject<GrantSpec>>>,
+    pub(crate) grants: Vec<Arc<GatewayApiObject<ReferenceGrantSpec>>>,
     /// Looks up the labels of a namespace.
     pub(crate) labels: &'a dyn Fn(&str) -> BTreeMap<String, String>,
     /// Looks up a Service and its EndpointSlices by namespace and name.
     pub(crate) find: &'a dyn Fn(&str, &str) -> ServiceWithSlices,
     /// Compiles a regular expression.
-    pub(crate) pattern: CompileRegex<'a>,
+    pub(crate) pattern: CompileRegexFn<'a>,
     /// Looks up the certificate in a TLS Secret.
     pub(crate) certificate: &'a dyn Fn(&Key) -> Option<Arc<CertifiedKey>>,
 }
 
-/// The result of planning: routing tables, host claims, certificates, status updates and Gateway Services.
+/// The state computed from the Gateway API objects: routing tables, claims on host names, certificates,
+/// status updates and Gateway Services.
 #[derive(Debug, Default)]
-pub(crate) struct GatewayPlan {
-    pub(crate) tables: GatewayTables,
-    /// The hosts that listeners and routes claim on the shared sockets.
+pub(crate) struct GatewayDesiredState {
+    pub(crate) tables: GatewayRoutingTables,
+    /// The host names that listeners and routes claim on the sockets shared by all Gateways and Ingresses.
     pub(crate) claims: Vec<HostClaim>,
     /// The certificates of listeners on the shared HTTPS socket.
-    pub(crate) certificates: Vec<ClaimedCertificate>,
+    pub(crate) certificates: Vec<HostClaimCertificate>,
     pub(crate) statuses: Vec<StatusUpdate>,
     pub(crate) services: Vec<GatewayService>,
 }
 
-impl PlanInput<'_> {
-    pub(super) fn condition_context(&self, generation: Option<i64>) -> ConditionContext {
-        ConditionContext { now: self.now, generation }
+impl GatewayReconcileInput<'_> {
+    pub(super) fn condition_context(&self, generation: Option<i64>) -> ConditionTimeAndGeneration {
+        ConditionTimeAndGeneration { now: self.now, generation }
     }
 }
 
-/// Computes the complete plan from scratch.
-pub(crate) fn build_plan(input: &PlanInput<'_>) -> GatewayPlan {
-    let mut plan = GatewayPlan::default();
-    let is_ours = |class: &&Arc<GatewayApiObject<ClassSpec>>| class.spec.controller_name == input.controller;
+/// Computes the routing tables, status updates and Services of all Gateways from scratch.
+pub(crate) fn build_plan(input: &GatewayReconcileInput<'_>) -> GatewayDesiredState {
+    let mut plan = GatewayDesiredState::default();
+    let is_ours =
+        |class: &&Arc<GatewayApiObject<GatewayClassSpec>>| class.spec.controller_name == input.controller;
     let classes: Vec<_> = input.classes.iter().filter(is_ours).collect();
     plan.statuses.extend(classes.iter().filter_map(|class| class_status(class, input)));
     let is_served = |gateway: &&Arc<GatewayApiObject<GatewaySpec>>| {
@@ -90,16 +93,19 @@ pub(crate) fn build_plan(input: &PlanInput<'_>) -> GatewayPlan {
     plan
 }
 
-fn is_supported(class: &GatewayApiObject<ClassSpec>) -> bool {
+fn is_supported(class: &GatewayApiObject<GatewayClassSpec>) -> bool {
     class.spec.parameters_ref.is_none()
 }
 
-fn class_status(class: &GatewayApiObject<ClassSpec>, input: &PlanInput<'_>) -> Option<StatusUpdate> {
+fn class_status(
+    class: &GatewayApiObject<GatewayClassSpec>,
+    input: &GatewayReconcileInput<'_>,
+) -> Option<StatusUpdate> {
     let accepted = match is_supported(class) {
         true => Condition::new_true("Accepted"),
         false => Condition::new_false("Accepted", "InvalidParameters", "parametersRef is not supported"),
     };
     let condition_context = input.condition_context(class.metadata.generation);
     let conditions = condition_context.conditions(&[accepted], &class.status["conditions"]);
-    StatusUpdate::new::<ClassSpec>(&class.metadata, &class.status, json!({"conditions": conditions}))
+    StatusUpdate::new::<GatewayClassSpec>(&class.metadata, &class.status, json!({"conditions": conditions}))
 }

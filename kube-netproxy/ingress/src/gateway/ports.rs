@@ -8,7 +8,7 @@ use super::table::ListenerKey;
 
 /// The ports of the HTTP and HTTPS sockets that all Ingresses and Gateways share.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct SharedPorts {
+pub(crate) struct SharedListenerPorts {
     pub(crate) http: Option<u16>,
     pub(crate) https: Option<u16>,
 }
@@ -22,7 +22,7 @@ pub(super) fn is_http(listener: &Listener) -> bool {
 pub(super) fn listener_keys_for(
     listener: &Listener,
     dedicated: Option<&Key>,
-    ports: SharedPorts,
+    ports: SharedListenerPorts,
 ) -> Result<Vec<ListenerKey>, Condition> {
     let (protocol, not_accepted) =
         (&listener.protocol, |reason, message: String| Condition::new_false("Accepted", reason, message));

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::objects::{
     GROUP, GatewayApiObject, GatewayApiSpec, GrpcMatch, GrpcRouteSpec, GrpcRule, HttpMatch, HttpRouteSpec,
-    HttpRule, Timeouts, TypedValue,
+    HttpRouteTimeouts, HttpRule, NameValueMatch,
 };
 use super::pattern::REGULAR_EXPRESSION;
 
@@ -81,7 +81,7 @@ fn http_rule(rule: &GrpcRule) -> HttpRule {
         matches: rule.matches.iter().map(http_match).collect(),
         filters: rule.filters.clone(),
         backend_refs: rule.backend_refs.clone(),
-        timeouts: Timeouts::default(),
+        timeouts: HttpRouteTimeouts::default(),
     }
 }
 
@@ -90,7 +90,7 @@ fn http_match(grpc_match: &GrpcMatch) -> HttpMatch {
     let method = &grpc_match.method;
     let typed = |kind: &str, value: String| {
         let kind = method.kind.clone().filter(|kind| kind != "Exact").unwrap_or_else(|| kind.to_owned());
-        Some(TypedValue { kind: Some(kind), name: String::new(), value: Some(value) })
+        Some(NameValueMatch { kind: Some(kind), name: String::new(), value: Some(value) })
     };
     let any = |part: &Option<String>| format!("(?:{})", part.as_deref().unwrap_or("[^/]+"));
     let path = match (&method.service, &method.method) {

@@ -8,9 +8,9 @@ use k8s_openapi::jiff::Timestamp;
 
 use super::action::RuleAction;
 use super::filter::RuleError;
-use super::objects::{HttpMatch, TypedValue};
+use super::objects::{HttpMatch, NameValueMatch};
 use super::pattern::Regex;
-use super::pattern::{CompileRegex, REGULAR_EXPRESSION};
+use super::pattern::{CompileRegexFn, REGULAR_EXPRESSION};
 use super::route::GRPC_METHOD_MATCH;
 
 /// One match of a route rule, with the rule's action.
@@ -52,7 +52,7 @@ pub(crate) struct RequestAttributes<'a> {
 }
 
 /// The sort key for precedence among the rules of one host. The rule with the highest precedence sorts first.
-pub(super) type Precedence = (Reverse<(u8, usize, bool, usize, usize)>, Option<Timestamp>, String);
+pub(super) type RulePrecedence = (Reverse<(u8, usize, bool, usize, usize)>, Option<Timestamp>, String);
 
 impl RouteRule {
     /// Picks the backend for the next request.
@@ -64,11 +64,11 @@ impl RouteRule {
     pub(super) fn new(
         spec: &HttpMatch,
         action: &Arc<RuleAction>,
-        compile: CompileRegex<'_>,
+        compile: CompileRegexFn<'_>,
     ) -> Result<Self, RuleError> {
-        let value = |typed: &TypedValue| ValueMatch::new(typed, compile);
+        let value = |typed: &NameValueMatch| ValueMatch::new(typed, compile);
         let method = spec.method.as_deref().map(str::parse::<Method>).transpose();
-        let name = |header: &TypedValue| {
+        let name = |header: &NameValueMatch| {
             header.name.parse::<HeaderName>().map_err(|_| format!("invalid header name {:?}", header.name))
         };
         let headers = spec.headers.iter().map(|header| Ok::<_, RuleError>((name(header)?, value(header)?)));
@@ -127,7 +127,7 @@ impl RouteRule {
 
     /// Returns the rule's precedence: exact paths, then regexes, then prefixes, longest first; then a method
     /// match, more header matches and more query matches; finally the older route.
-    pub(super) fn precedence(&self, created: Option<Timestamp>, route: String) -> Precedence {
+    pub(super) fn precedence(&self, created: Option<Timestamp>, route: String) -> RulePrecedence {
         let (kind, length) = match &self.path {
             PathMatch::Exact(path) => (3, path.len()),
             PathMatch::Regex(pattern) => (2, pattern.as_str().len()),
@@ -140,7 +140,7 @@ impl RouteRule {
 }
 
 impl PathMatch {
-    fn new(path: Option<&TypedValue>, compile: CompileRegex<'_>) -> Result<Self, RuleError> {
+    fn new(path: Option<&NameValueMatch>, compile: CompileRegexFn<'_>) -> Result<Self, RuleError> {
         let value = path.and_then(|path| path.value.clone()).unwrap_or_else(|| "/".to_owned());
         match path.and_then(|path| path.kind.as_deref()).unwrap_or("PathPrefix") {
             "Exact" => Ok(Self::Exact(value)),
@@ -164,7 +164,7 @@ impl PathMatch {
 }
 
 impl ValueMatch {
-    fn new(typed: &TypedValue, compile: CompileRegex<'_>) -> Result<Self, RuleError> {
+    fn new(typed: &NameValueMatch, compile: CompileRegexFn<'_>) -> Result<Self, RuleError> {
         let value = typed.value.as_deref().unwrap_or_default();
         match typed.kind.as_deref() {
             None | Some("Exact") => Ok(Self::Exact(value.to_owned())),

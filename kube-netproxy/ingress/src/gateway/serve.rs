@@ -8,24 +8,24 @@ use http_body::Body;
 use hyper::body::Incoming;
 use tokio::time::timeout;
 
-use super::action::{Mirror, RuleTimeouts, WeightedBackend};
+use super::action::{MirrorBackend, RuleTimeouts, WeightedBackend};
 use super::filter::{RequestOrigin, with_path};
 use super::rule::RouteRule;
 use super::tee::{MirrorSender, mirror_body};
 use crate::Backend;
-use crate::client_info::ClientInfo;
-use crate::forward::{Forwarder, ProxyResponse, text_response};
+use crate::client_info::ClientConnectionState;
+use crate::forward::{ProxyResponse, RequestForwarder, text_response};
 use crate::headers::{convert_http_version, set_forwarding_headers};
 use crate::routes::normalize_host;
 use crate::upstream::UpstreamBody;
 use crate::upstream_request::{UpstreamRequest, gateway_timeout};
 
-impl Forwarder {
+impl RequestForwarder {
     /// Handles a request with a Gateway rule. Returns the response, and the backend that it was forwarded to,
     /// if any.
     pub(crate) async fn handle_gateway_rule(
         &self,
-        client_info: &Arc<ClientInfo>,
+        client_info: &Arc<ClientConnectionState>,
         host: &HeaderValue,
         rule: &RouteRule,
         mut request: Request<Incoming>,
@@ -65,9 +65,9 @@ impl Forwarder {
     /// Sends a mirrored request, whose response is discarded. Returns the sender for its body, if it has one.
     fn send_mirror(
         &self,
-        client_info: &ClientInfo,
+        client_info: &ClientConnectionState,
         host: &HeaderValue,
-        mirror: &Mirror,
+        mirror: &MirrorBackend,
         request: &Request<Incoming>,
     ) -> Option<MirrorSender> {
         // Skip mirroring above the in-flight limit, where it would only add load.
@@ -88,7 +88,7 @@ impl Forwarder {
 }
 
 fn redirect_response(
-    client_info: &ClientInfo,
+    client_info: &ClientConnectionState,
     host: &HeaderValue,
     rule: &RouteRule,
     uri: &Uri,

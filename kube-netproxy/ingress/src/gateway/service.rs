@@ -34,8 +34,8 @@ pub(crate) struct GatewayService {
 impl GatewayService {
     pub(super) fn new(gateway: &ObjectMeta, find: &dyn Fn(&str, &str) -> ServiceWithSlices) -> Self {
         let Key { namespace, name } = Key::from(gateway);
-        // Service names are shorter than Gateway names and cannot contain dots. The UID suffix avoids
-        // collisions with other Services.
+        // Derive a valid Service name from the Gateway's: Service names are shorter and cannot contain dots.
+        // The UID suffix avoids collisions with other Services.
         let name =
             format!("gateway-{:.46}-{:.8}", name.replace('.', "-"), gateway.uid.as_deref().unwrap_or("0"));
         let owner = owner_references(&format!("{GROUP}/v1"), "Gateway", gateway);

@@ -30,12 +30,12 @@ impl Condition {
 
 /// The current time and the object's generation, for `lastTransitionTime` and `observedGeneration`.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct ConditionContext {
+pub(super) struct ConditionTimeAndGeneration {
     pub(super) now: Timestamp,
     pub(super) generation: Option<i64>,
 }
 
-impl ConditionContext {
+impl ConditionTimeAndGeneration {
     /// Serializes conditions for a status. A condition whose status is unchanged keeps its `lastTransitionTime`.
     pub(super) fn conditions(self, desired: &[Condition], current: &Value) -> Value {
         let current = current.as_array().map(Vec::as_slice).unwrap_or_default();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kube_ctrl_informer::Key;
 
-use super::rule::{Precedence, RequestAttributes, RouteRule};
+use super::rule::{RequestAttributes, RouteRule, RulePrecedence};
 use crate::access::path_interpretations;
 
 /// Identifies a listening socket by its Gateway, client-facing port and use of TLS.
@@ -26,15 +26,15 @@ impl ListenerKey {
 
 /// The rules of all Gateways, keyed by socket and by Gateway namespace.
 #[derive(Debug, Default)]
-pub(crate) struct GatewayTables(BTreeMap<ListenerKey, HashMap<String, ListenerTable>>);
+pub(crate) struct GatewayRoutingTables(BTreeMap<ListenerKey, HashMap<String, RulesByListenerHostname>>);
 
 /// Rules keyed by listener hostname. A wildcard is stored without its `*`, and a missing hostname as the
 /// empty string.
 #[derive(Debug, Default)]
-pub(super) struct ListenerTable(HashMap<String, RulesByHost>);
+pub(super) struct RulesByListenerHostname(HashMap<String, RulesByHost>);
 
 /// Rules keyed by route hostname, in order of precedence.
-type RulesByHost = HashMap<String, Vec<(Precedence, Arc<RouteRule>)>>;
+type RulesByHost = HashMap<String, Vec<(RulePrecedence, Arc<RouteRule>)>>;
 
 /// Converts a hostname to a routing table key: lower case, without a leading `*`.
 pub(crate) fn host_key(host: &str) -> String {
@@ -60,7 +60,7 @@ pub(super) fn intersect_hostnames(listener: &str, route: &str) -> Option<String>
     }
 }
 
-impl ListenerTable {
+impl RulesByListenerHostname {
     /// Registers a listener, so that less specific listeners do not serve its hosts.
     pub(super) fn add_listener(&mut self, listener: &str) {
         self.0.entry(listener.to_owned()).or_default();
@@ -72,7 +72,13 @@ impl ListenerTable {
         self.add(listener, listener, rule.precedence(None, String::new()), Arc::new(rule));
     }
 
-    pub(super) fn add(&mut self, listener: &str, host: &str, precedence: Precedence, rule: Arc<RouteRule>) {
+    pub(super) fn add(
+        &mut self,
+        listener: &str,
+        host: &str,
+        precedence: RulePrecedence,
+        rule: Arc<RouteRule>,
+    ) {
         let rules = self.0.entry(listener.to_owned()).or_default().entry(host.to_owned()).or_default();
         // Rules with equal precedence keep their order within the route.
         let index = rules.partition_point(|(other, _)| *other <= precedence);
@@ -86,13 +92,17 @@ impl ListenerTable {
     }
 }
 
-impl GatewayTables {
-    pub(super) fn table_mut(&mut self, listener_key: &ListenerKey, namespace: &str) -> &mut ListenerTable {
+impl GatewayRoutingTables {
+    pub(super) fn table_mut(
+        &mut self,
+        listener_key: &ListenerKey,
+        namespace: &str,
+    ) -> &mut RulesByListenerHostname {
         self.0.entry(listener_key.clone()).or_default().entry(namespace.to_owned()).or_default()
     }
 
-    /// Finds the rule for a request. A fail-closed rule also matches paths that a backend may normalize to
-    /// its path.
+    /// Finds the rule for a request. An unsupported rule, which fails all its requests, also matches paths
+    /// that a backend may normalize to its path.
     pub(crate) fn find(
         &self,
         listener_key: &ListenerKey,

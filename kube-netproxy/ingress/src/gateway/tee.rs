@@ -26,7 +26,7 @@ pub(crate) type MirrorSender = mpsc::Sender<Option<Bytes>>;
 pub(crate) struct TeeBody {
     body: Incoming,
     mirrors: Vec<MirrorSender>,
-    /// Set whenever a frame is read, so that the response timeout restarts.
+    /// A flag that is set whenever a frame of the request body is read, so that the response timeout restarts.
     progress: Arc<AtomicBool>,
 }
 

@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 
 use super::filter::{PathRewrite, RedirectFilter, RequestOrigin};
 use super::{
-    GatewayApiObject, GatewayPlan, GatewayRoute, GrpcRouteSpec, HttpRouteSpec, ListenerKey, PlanInput,
-    RegexCache, RequestAttributes, SharedPorts, build_plan, definitions,
+    GatewayApiObject, GatewayDesiredState, GatewayReconcileInput, GatewayRoute, GrpcRouteSpec, HttpRouteSpec,
+    ListenerKey, RegexCache, RequestAttributes, SharedListenerPorts, build_plan, definitions,
 };
 use crate::ServiceWithSlices;
 
@@ -49,20 +49,20 @@ impl GatewayFixture {
             .collect()
     }
 
-    fn plan(&self) -> GatewayPlan {
+    fn plan(&self) -> GatewayDesiredState {
         self.plan_with(false)
     }
 
-    fn plan_with(&self, dedicated_addresses: bool) -> GatewayPlan {
+    fn plan_with(&self, dedicated_addresses: bool) -> GatewayDesiredState {
         let (http, grpc) = (
             self.all::<GatewayApiObject<HttpRouteSpec>>("HTTPRoute"),
             self.all::<GatewayApiObject<GrpcRouteSpec>>("GRPCRoute"),
         );
         let http = http.iter().map(|route| GatewayRoute::from(&**route));
-        build_plan(&PlanInput {
+        build_plan(&GatewayReconcileInput {
             controller: CONTROLLER,
             addresses: &["192.0.2.1".parse().unwrap()],
-            ports: SharedPorts { http: Some(80), https: Some(443) },
+            ports: SharedListenerPorts { http: Some(80), https: Some(443) },
             dedicated_addresses,
             now: Timestamp::UNIX_EPOCH,
             classes: self.all("GatewayClass"),
@@ -118,7 +118,7 @@ fn backend_refs(service: &str) -> Value {
 }
 
 /// Returns the Service that a request is routed to. The request is written as `host/path?query header`.
-fn routed_service(plan: &GatewayPlan, method: Method, request: &str) -> String {
+fn routed_service(plan: &GatewayDesiredState, method: Method, request: &str) -> String {
     let (address, header) = request.split_once(' ').unwrap_or((request, ""));
     let (address, query) = address.split_once('?').unwrap_or((address, ""));
     let (host, path) = address.split_once('/').unwrap();
@@ -289,7 +289,7 @@ fn unresolved_backend_ref_sets_condition_and_fails_requests() {
 }
 
 #[test]
-fn status_updates_are_idempotent_and_keep_other_controllers() {
+fn gateway_status_is_idempotent_and_keeps_other_controllers_entries() {
     let mut object = route("r", &[], json!([{"backendRefs": backend_refs("s")}]));
     let theirs = json!({"parentRef": {"name": "h"}, "controllerName": "example.com/x", "conditions": []});
     object["status"] = json!({"parents": [theirs]});
@@ -350,7 +350,7 @@ fn backend_weights_split_traffic_proportionally() {
     assert!((890..=910).contains(&a.get()) && a.get() + b.get() == 1000, "{a:?} {b:?}");
 }
 
-/// The cases come from the table in the Gateway API documentation.
+/// Checks the `ReplacePrefixMatch` examples from the Gateway API documentation.
 #[test]
 fn replace_prefix_match_rewrites_whole_segments() {
     for (path, prefix, other, expected) in [

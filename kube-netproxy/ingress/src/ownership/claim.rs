@@ -13,24 +13,24 @@ use crate::gateway::host_key;
 /// The annotation of an Ingress or Gateway that lists the namespaces it shares its hosts with, or `*`.
 pub(super) const SHARE_HOSTS_ANNOTATION: &str = "cluster.local/share-hosts-with";
 
-/// The API that a claim comes from. Ingresses win ties, which occur because creation timestamps have
-/// one-second resolution.
+/// Whether a claim on a host name comes from an Ingress or from the Gateway API. Ingresses win ties in age,
+/// which occur because creation timestamps have one-second resolution.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum ClaimApi {
+pub(crate) enum HostClaimSource {
     Ingress,
     Gateway,
 }
 
 /// An Ingress, Gateway or route that claims hosts.
 #[derive(Debug, Clone)]
-pub(crate) struct Claimant {
-    pub(super) api: ClaimApi,
-    /// The claimant's namespace. For a route this is its Gateway's namespace, since the Gateway decides which
-    /// routes may attach.
+pub(crate) struct HostClaimant {
+    pub(super) api: HostClaimSource,
+    /// The namespace on whose behalf the host names are claimed. For a route this is its Gateway's namespace,
+    /// since the Gateway decides which routes may attach.
     pub(super) namespace: String,
     pub(super) created: Option<Timestamp>,
     pub(super) shared_with: Vec<String>,
-    /// The objects that get an Event if the claim conflicts with another.
+    /// The objects that get a `HostConflict` Event if another object owns the claimed host name.
     pub(super) objects: Vec<ObjectReference>,
 }
 
@@ -39,18 +39,18 @@ pub(crate) struct Claimant {
 pub(crate) struct HostClaim {
     /// The host name. A wildcard is stored without its `*`, and a missing host as the empty string.
     pub(crate) name: String,
-    pub(crate) claimant: Arc<Claimant>,
+    pub(crate) claimant: Arc<HostClaimant>,
 }
 
 /// A certificate that an object provides for a claimed host name.
 #[derive(Debug, Clone)]
-pub(crate) struct ClaimedCertificate {
+pub(crate) struct HostClaimCertificate {
     pub(crate) claim: HostClaim,
     pub(crate) key: Arc<CertifiedKey>,
 }
 
-impl Claimant {
-    pub(crate) fn new(api: ClaimApi, object: &impl Resource<DynamicType = ()>) -> Self {
+impl HostClaimant {
+    pub(crate) fn new(api: HostClaimSource, object: &impl Resource<DynamicType = ()>) -> Self {
         let shared_with =
             object.annotations().get(SHARE_HOSTS_ANNOTATION).into_iter().flat_map(|list| list.split(','));
         Self {
@@ -62,22 +62,24 @@ impl Claimant {
         }
     }
 
-    /// Returns the claimant for a route attached to this Gateway. It has the later of the two creation times,
-    /// so that neither inherits the other's age.
+    /// Returns the claimant for the host names of a route attached to this Gateway. The oldest claim on a
+    /// host wins, so the claimant has the later of the two creation times, and neither object inherits the
+    /// other's age.
     pub(crate) fn with_route(&self, route: ObjectReference, created: Option<Timestamp>) -> Self {
         let mut joint = Self { created: self.created.max(created), ..self.clone() };
         joint.objects.push(route);
         joint
     }
 
-    /// Returns a sort key that orders claimants oldest first, identically on every proxy.
-    pub(super) fn seniority(&self) -> (Option<Timestamp>, ClaimApi, &str) {
+    /// Returns a sort key that orders the objects that claim a host name oldest first, identically on every
+    /// proxy replica.
+    pub(super) fn seniority(&self) -> (Option<Timestamp>, HostClaimSource, &str) {
         (self.created, self.api, &self.namespace)
     }
 }
 
 impl HostClaim {
-    pub(crate) fn new(name: &str, claimant: &Arc<Claimant>) -> Self {
+    pub(crate) fn new(name: &str, claimant: &Arc<HostClaimant>) -> Self {
         Self { name: host_key(name), claimant: claimant.clone() }
     }
 
@@ -86,7 +88,7 @@ impl HostClaim {
     /// Gateway wildcard any number.
     pub(super) fn matches(&self, host: &str) -> bool {
         let labels = host.strip_suffix(&self.name).unwrap_or_default();
-        self.claimant.api == ClaimApi::Gateway || self.name.is_empty() || !labels.contains('.')
+        self.claimant.api == HostClaimSource::Gateway || self.name.is_empty() || !labels.contains('.')
     }
 }
 
@@ -94,7 +96,7 @@ impl HostClaim {
 /// claims the catch-all host.
 pub(crate) fn ingress_claims(ingress: &Ingress) -> Vec<HostClaim> {
     let Some(spec) = &ingress.spec else { return Vec::new() };
-    let claimant = Arc::new(Claimant::new(ClaimApi::Ingress, ingress));
+    let claimant = Arc::new(HostClaimant::new(HostClaimSource::Ingress, ingress));
     let rules = spec.rules.as_deref().unwrap_or_default();
     let rule_hosts = rules.iter().map(|rule| rule.host.as_deref().unwrap_or_default());
     let tls_hosts = spec.tls.iter().flatten().flat_map(|tls| tls.hosts.iter().flatten()).map(String::as_str);

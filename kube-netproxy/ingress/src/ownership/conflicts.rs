@@ -5,15 +5,15 @@ use std::collections::HashMap;
 use k8s_openapi::api::core::v1::ObjectReference;
 
 use super::claim::SHARE_HOSTS_ANNOTATION;
-use super::owners::HostHolder;
-use super::{ClaimApi, HostClaim, HostOwners};
+use super::owners::NamespaceHostClaim;
+use super::{HostClaim, HostClaimSource, HostOwners};
 use crate::gateway::matching_host_keys;
-use crate::problems::Problem;
+use crate::problems::WarningEvent;
 
 impl HostOwners {
     /// Returns each object that does not own all the hosts it claims, with the reason.
-    pub(crate) fn conflicts(&self) -> Vec<(ObjectReference, Problem)> {
-        let mut covered = HashMap::<&str, Vec<&HostHolder>>::new();
+    pub(crate) fn conflicts(&self) -> Vec<(ObjectReference, WarningEvent)> {
+        let mut covered = HashMap::<&str, Vec<&NamespaceHostClaim>>::new();
         for owner in self.claims.iter().filter_map(|claim| self.owner_of(&claim.name)) {
             for wider in matching_host_keys(&owner.claim.name).filter(|wider| *wider != owner.claim.name) {
                 covered.entry(wider).or_default().push(owner);
@@ -25,7 +25,7 @@ impl HostOwners {
             for message in
                 self.conflict_with_older(claim).into_iter().chain(conflict_with_narrower(claim, narrower))
             {
-                let problem = Problem::new("HostConflict", message);
+                let problem = WarningEvent::new("HostConflict", message);
                 conflicts
                     .extend(claim.claimant.objects.iter().map(|object| (object.clone(), problem.clone())));
             }
@@ -36,7 +36,9 @@ impl HostOwners {
     fn conflict_with_older(&self, claim: &HostClaim) -> Option<String> {
         let owner = self.owner_of(&claim.name)?;
         let is_common = claim.name.is_empty()
-            && [claim, &owner.claim].iter().all(|candidate| candidate.claimant.api == ClaimApi::Ingress);
+            && [claim, &owner.claim]
+                .iter()
+                .all(|candidate| candidate.claimant.api == HostClaimSource::Ingress);
         (!is_common && !owner.includes(claim) && !owner.shares_with(claim)).then(|| {
             format!(
                 "{}, which is older: its rules and certificate come first, unless it lists this namespace in {SHARE_HOSTS_ANNOTATION}",
@@ -48,7 +50,7 @@ impl HostOwners {
 
 /// Describes a wildcard or catch-all claim's conflict with more specific hosts. Names only the oldest such
 /// host, so that the Event does not change with every new Ingress.
-fn conflict_with_narrower(claim: &HostClaim, narrower: &[&HostHolder]) -> Option<String> {
+fn conflict_with_narrower(claim: &HostClaim, narrower: &[&NamespaceHostClaim]) -> Option<String> {
     let owner = narrower.iter().find(|owner| claim.matches(&owner.claim.name) && !owner.trusts(claim))?;
     let rules = match claim.name.as_str() {
         "" => "rules without a host".to_owned(),
@@ -57,7 +59,7 @@ fn conflict_with_narrower(claim: &HostClaim, narrower: &[&HostHolder]) -> Option
     Some(format!("{}: {rules} do not apply to the hosts of other namespaces", describe_owner(owner)))
 }
 
-fn describe_owner(owner: &HostHolder) -> String {
+fn describe_owner(owner: &NamespaceHostClaim) -> String {
     let HostClaim { name, claimant } = &owner.claim;
     let host = match name.as_str() {
         "" => "any host that no rule names".to_owned(),
@@ -65,8 +67,8 @@ fn describe_owner(owner: &HostHolder) -> String {
         exact => format!("host {exact}"),
     };
     let kind = match claimant.api {
-        ClaimApi::Ingress => "an Ingress",
-        ClaimApi::Gateway => "a Gateway",
+        HostClaimSource::Ingress => "an Ingress",
+        HostClaimSource::Gateway => "a Gateway",
     };
     format!("on the shared address, {host} belongs to {kind} in namespace {}", claimant.namespace)
 }

@@ -10,5 +10,5 @@ mod owners;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use claim::{ClaimApi, Claimant, ClaimedCertificate, HostClaim, ingress_claims};
-pub(crate) use owners::{HostOwners, NamespaceScope, RuleGroup};
+pub(crate) use claim::{HostClaim, HostClaimCertificate, HostClaimSource, HostClaimant, ingress_claims};
+pub(crate) use owners::{HostOwners, MergedIngressNamespaces, NamespaceRouteSet};

@@ -5,44 +5,44 @@ use std::sync::Arc;
 
 use rustls::sign::CertifiedKey;
 
-use super::{ClaimApi, ClaimedCertificate, HostClaim};
+use super::{HostClaim, HostClaimCertificate, HostClaimSource};
 use crate::gateway::matching_host_keys;
 
 /// The ownership of all claimed host names.
 #[derive(Debug, Default)]
 pub(crate) struct HostOwners {
-    /// All claims, oldest first.
+    /// All claims of Ingresses, Gateways and routes on host names, oldest first.
     pub(super) claims: Vec<HostClaim>,
-    /// The holders of each host name, owner first.
-    holders: HashMap<String, Vec<HostHolder>>,
+    /// For each host name, the namespaces whose Ingresses or Gateways claim it, starting with the owner.
+    holders: HashMap<String, Vec<NamespaceHostClaim>>,
     /// The certificates for each host name, oldest first.
-    certificates: HashMap<String, Vec<ClaimedCertificate>>,
+    certificates: HashMap<String, Vec<HostClaimCertificate>>,
 }
 
 /// All Ingresses, or all Gateways, of one namespace that claim the same host name.
 #[derive(Debug)]
-pub(super) struct HostHolder {
-    /// The holder's oldest claim on the host name.
+pub(super) struct NamespaceHostClaim {
+    /// The namespace's oldest claim on the host name.
     pub(super) claim: HostClaim,
     shared_with: Vec<String>,
 }
 
-/// A group of Ingress or Gateway rules that may match a request.
+/// The Ingress rules or the Gateway rules of certain namespaces, which are tried together when a request is routed.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum RuleGroup<'a> {
-    Ingresses(NamespaceScope<'a>),
+pub(crate) enum NamespaceRouteSet<'a> {
+    Ingresses(MergedIngressNamespaces<'a>),
     /// The Gateways of the given namespace.
     Gateways(&'a str),
 }
 
 /// The namespaces whose Ingresses are merged by path.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum NamespaceScope<'a> {
+pub(crate) enum MergedIngressNamespaces<'a> {
     All,
     One { namespace: &'a str, shared_with: &'a [String] },
 }
 
-impl NamespaceScope<'_> {
+impl MergedIngressNamespaces<'_> {
     pub(crate) fn contains(self, other: &str) -> bool {
         match self {
             Self::All => true,
@@ -54,7 +54,7 @@ impl NamespaceScope<'_> {
 }
 
 impl HostOwners {
-    pub(crate) fn new(mut claims: Vec<HostClaim>, mut certificates: Vec<ClaimedCertificate>) -> Self {
+    pub(crate) fn new(mut claims: Vec<HostClaim>, mut certificates: Vec<HostClaimCertificate>) -> Self {
         claims.sort_by(|a, b| a.claimant.seniority().cmp(&b.claimant.seniority()));
         certificates.sort_by(|a, b| a.claim.claimant.seniority().cmp(&b.claim.claimant.seniority()));
         let mut owners = Self::default();
@@ -70,12 +70,15 @@ impl HostOwners {
             (self.holders.entry(claim.name.clone()).or_default(), &claim.claimant.shared_with);
         match holders.iter_mut().find(|holder| holder.includes(claim)) {
             Some(holder) => holder.shared_with.extend_from_slice(shared_with),
-            None => holders.push(HostHolder { claim: claim.clone(), shared_with: shared_with.clone() }),
+            None => {
+                holders.push(NamespaceHostClaim { claim: claim.clone(), shared_with: shared_with.clone() })
+            }
         }
     }
 
-    /// Returns the rule groups that may handle requests for a host, in the order in which they are tried.
-    pub(crate) fn candidates<'a>(&'a self, host: &'a str) -> impl Iterator<Item = RuleGroup<'a>> {
+    /// Returns the sets of Ingress or Gateway rules that may handle requests for a host, in the order in
+    /// which they are tried.
+    pub(crate) fn candidates<'a>(&'a self, host: &'a str) -> impl Iterator<Item = NamespaceRouteSet<'a>> {
         let mut holders = self.holders(host);
         let owner = holders.next();
         owner.into_iter().chain(holders).filter_map(move |holder| holder.candidate(owner?))
@@ -85,8 +88,8 @@ impl HostOwners {
     /// is shared with its owner.
     pub(crate) fn certificate(&self, host: &str) -> Option<&Arc<CertifiedKey>> {
         let owner = self.holders(host).next();
-        let is_eligible = |ClaimedCertificate { claim, .. }: &&ClaimedCertificate| {
-            let is_shared = |owner: &HostHolder| {
+        let is_eligible = |HostClaimCertificate { claim, .. }: &&HostClaimCertificate| {
+            let is_shared = |owner: &NamespaceHostClaim| {
                 claim.claimant.seniority() < owner.claim.claimant.seniority()
                     && includes_namespace(&claim.claimant.shared_with, &owner.claim.claimant.namespace)
             };
@@ -97,18 +100,18 @@ impl HostOwners {
         certificates.find(is_eligible).map(|certificate| &certificate.key)
     }
 
-    pub(super) fn owner_of(&self, name: &str) -> Option<&HostHolder> {
+    pub(super) fn owner_of(&self, name: &str) -> Option<&NamespaceHostClaim> {
         self.holders.get(name)?.first()
     }
 
-    /// Returns the holders whose names match a host, most specific name first.
-    fn holders<'a>(&'a self, host: &'a str) -> impl Iterator<Item = &'a HostHolder> {
+    /// Returns the namespaces' claims whose host name matches `host`, most specific name first.
+    fn holders<'a>(&'a self, host: &'a str) -> impl Iterator<Item = &'a NamespaceHostClaim> {
         let all = matching_host_keys(host).filter_map(|name| self.holders.get(name)).flatten();
         all.filter(move |holder| holder.claim.matches(host))
     }
 }
 
-impl HostHolder {
+impl NamespaceHostClaim {
     pub(super) fn includes(&self, other: &HostClaim) -> bool {
         let (own, other) = (&self.claim.claimant, &other.claimant);
         own.api == other.api && own.namespace == other.namespace
@@ -122,18 +125,22 @@ impl HostHolder {
         self.claim.claimant.namespace == other.claimant.namespace || self.shares_with(other)
     }
 
-    /// Returns this holder's rule group, if it applies to a host of `owner`. Ingresses of all namespaces
-    /// share the catch-all host.
-    fn candidate(&self, owner: &Self) -> Option<RuleGroup<'_>> {
+    /// Returns this namespace's Ingress or Gateway rules, if they apply to a host that `owner` owns.
+    /// Ingresses of all namespaces share the catch-all host.
+    fn candidate(&self, owner: &Self) -> Option<NamespaceRouteSet<'_>> {
         if self.claim.name != owner.claim.name && !owner.trusts(&self.claim) {
             return None;
         }
         let namespace = &self.claim.claimant.namespace;
         let shared_with = if std::ptr::eq(self, owner) { &self.shared_with[..] } else { &[] };
         Some(match self.claim.claimant.api {
-            ClaimApi::Gateway => RuleGroup::Gateways(namespace),
-            ClaimApi::Ingress if owner.claim.name.is_empty() => RuleGroup::Ingresses(NamespaceScope::All),
-            ClaimApi::Ingress => RuleGroup::Ingresses(NamespaceScope::One { namespace, shared_with }),
+            HostClaimSource::Gateway => NamespaceRouteSet::Gateways(namespace),
+            HostClaimSource::Ingress if owner.claim.name.is_empty() => {
+                NamespaceRouteSet::Ingresses(MergedIngressNamespaces::All)
+            }
+            HostClaimSource::Ingress => {
+                NamespaceRouteSet::Ingresses(MergedIngressNamespaces::One { namespace, shared_with })
+            }
         })
     }
 }

@@ -14,8 +14,8 @@ use super::{HostOwners, ingress_claims};
 use crate::access::NGINX_PREFIX;
 use crate::forward::RouteMatch;
 use crate::gateway::{
-    GatewayApiObject, GatewayPlan, GatewayRoute, GatewayTables, HttpRouteSpec, ListenerKey, PlanInput,
-    RegexCache, RequestAttributes, SharedPorts, build_plan,
+    GatewayApiObject, GatewayDesiredState, GatewayReconcileInput, GatewayRoute, GatewayRoutingTables,
+    HttpRouteSpec, ListenerKey, RegexCache, RequestAttributes, SharedListenerPorts, build_plan,
 };
 use crate::routes::served_ingresses;
 use crate::secrets::CertificateCache;
@@ -74,15 +74,15 @@ fn find_service(_: &str, _: &str) -> ServiceWithSlices {
     (Some(from_json(&json!({"spec": {"ports": [{"port": 80}]}}))), Vec::new())
 }
 
-struct OwnershipFixture {
-    tables: GatewayTables,
+struct HostOwnershipFixture {
+    tables: GatewayRoutingTables,
     routes: Routes,
     owners: Arc<HostOwners>,
     /// Maps each certificate's DER bytes to its namespace.
     certificates: BTreeMap<Vec<u8>, String>,
 }
 
-impl OwnershipFixture {
+impl HostOwnershipFixture {
     /// Builds the routing state for `objects`, which are given oldest first.
     fn new<const N: usize>(mut objects: [Value; N]) -> Self {
         let (mut secrets, mut certificates) = (BTreeMap::<String, Arc<Secret>>::new(), BTreeMap::new());
@@ -109,8 +109,8 @@ impl OwnershipFixture {
         Self { tables: plan.tables, routes, owners, certificates }
     }
 
-    /// Returns the Service that `host/path` is routed to on the shared port 80, with a `!` for each access
-    /// guard that applies.
+    /// Returns the Service that `host/path` is routed to on the shared port 80, with a `!` for each Ingress
+    /// whose access rules apply.
     fn route(&self, address: &str) -> String {
         self.route_on(&ListenerKey { gateway: None, port: 80, is_encrypted: false }, address)
     }
@@ -149,11 +149,11 @@ fn objects_of_kind<T: DeserializeOwned>(objects: &[Value], kind: &str) -> Vec<Ar
     objects.iter().filter(|object| object["kind"] == kind).map(from_json).collect()
 }
 
-fn plan_gateways(objects: &[Value], secret: &dyn Fn(&Key) -> Option<Arc<Secret>>) -> GatewayPlan {
-    build_plan(&PlanInput {
+fn plan_gateways(objects: &[Value], secret: &dyn Fn(&Key) -> Option<Arc<Secret>>) -> GatewayDesiredState {
+    build_plan(&GatewayReconcileInput {
         controller: "ours",
         addresses: &[],
-        ports: SharedPorts { http: Some(80), https: Some(443) },
+        ports: SharedListenerPorts { http: Some(80), https: Some(443) },
         dedicated_addresses: true,
         now: Timestamp::UNIX_EPOCH,
         classes: vec![from_json(&json!({"metadata": {"name": "ours"}, "spec": {"controllerName": "ours"}}))],
@@ -176,8 +176,8 @@ fn wildcard_route_never_takes_over_ingress_hosts() {
         let (bank, team) = (ingress("bank", "bank.test/app"), [gateway("team"), route("team", hostnames)]);
         let [gateway, route] = team.clone();
         for proxy in [
-            OwnershipFixture::new([bank.clone(), gateway.clone(), route.clone()]),
-            OwnershipFixture::new([gateway, route, bank]),
+            HostOwnershipFixture::new([bank.clone(), gateway.clone(), route.clone()]),
+            HostOwnershipFixture::new([gateway, route, bank]),
         ] {
             let answers =
                 ["bank.test/app", "bank.test/other", "free.test/"].map(|address| proxy.route(address));
@@ -195,17 +195,21 @@ fn host_ownership_goes_to_oldest_ingress_or_gateway() {
     let (host, bank) = (&["a.test"][..], || ingress("bank", "a.test/"));
     let (ingress_loses, route_loses) = (&["Ingress bank"][..], &["Gateway team", "HTTPRoute team"][..]);
     for (proxy, winner, losers) in [
-        (OwnershipFixture::new([bank(), gateway("team"), route("team", host)]), "bank/web", route_loses),
-        (OwnershipFixture::new([gateway("team"), bank(), route("team", host)]), "bank/web", route_loses),
-        (OwnershipFixture::new([route("team", host), bank(), gateway("team")]), "bank/web", route_loses),
-        (OwnershipFixture::new([gateway("team"), route("team", host), bank()]), "team/routed", ingress_loses),
+        (HostOwnershipFixture::new([bank(), gateway("team"), route("team", host)]), "bank/web", route_loses),
+        (HostOwnershipFixture::new([gateway("team"), bank(), route("team", host)]), "bank/web", route_loses),
+        (HostOwnershipFixture::new([route("team", host), bank(), gateway("team")]), "bank/web", route_loses),
         (
-            OwnershipFixture::new([ingress("team", "a.test/"), ingress("bank", "a.test/login")]),
+            HostOwnershipFixture::new([gateway("team"), route("team", host), bank()]),
+            "team/routed",
+            ingress_loses,
+        ),
+        (
+            HostOwnershipFixture::new([ingress("team", "a.test/"), ingress("bank", "a.test/login")]),
             "team/web",
             ingress_loses,
         ),
         (
-            OwnershipFixture::new([
+            HostOwnershipFixture::new([
                 gateway("team"),
                 gateway("bank"),
                 route("bank", host),
@@ -223,14 +227,14 @@ fn host_ownership_goes_to_oldest_ingress_or_gateway() {
 
 #[test]
 fn older_default_backend_wins_over_newer_catch_all_route() {
-    let proxy = OwnershipFixture::new([gateway("team"), default_backend("bank"), route("team", &[])]);
+    let proxy = HostOwnershipFixture::new([gateway("team"), default_backend("bank"), route("team", &[])]);
     assert_eq!((proxy.route("x.test/").as_str(), proxy.certificate("x.test")), ("bank/web", "default"));
     assert_eq!(proxy.conflicted_objects(), ["Gateway team", "HTTPRoute team"]);
 }
 
 #[test]
 fn newer_ingress_gets_only_paths_unmatched_by_host_owner() {
-    let proxy = OwnershipFixture::new([
+    let proxy = HostOwnershipFixture::new([
         ingress("bank", "a.test/app"),
         with_invalid_allowlist(ingress("team", "a.test/")),
     ]);
@@ -241,7 +245,7 @@ fn newer_ingress_gets_only_paths_unmatched_by_host_owner() {
 #[test]
 fn catch_all_ingress_skips_hosts_of_other_namespaces() {
     for catch_all in [default_backend("team"), ingress("team", "/"), ingress("team", "*.test/")] {
-        let proxy = OwnershipFixture::new([
+        let proxy = HostOwnershipFixture::new([
             catch_all,
             ingress("bank", "bank.test/app"),
             ingress("team", "team.test/app"),
@@ -255,7 +259,7 @@ fn catch_all_ingress_skips_hosts_of_other_namespaces() {
 
 #[test]
 fn ingresses_without_host_are_merged_by_path() {
-    let proxy = OwnershipFixture::new([ingress("bank", "/"), ingress("team", "/team")]);
+    let proxy = HostOwnershipFixture::new([ingress("bank", "/"), ingress("team", "/team")]);
     assert_eq!(["x.test/", "x.test/team"].map(|address| proxy.route(address)), ["bank/web", "team/web"]);
     assert!(proxy.conflicted_objects().is_empty());
 }
@@ -271,7 +275,7 @@ fn annotations_from_other_namespace_do_not_affect_host_owner() {
             [("allowlist-source-range", "none"), ("force-ssl-redirect", "true"), ("canary", "true")]
         {
             let other = annotated(other.clone(), &format!("{NGINX_PREFIX}{name}"), value);
-            let proxy = OwnershipFixture::new([ingress("bank", "a.test/"), other]);
+            let proxy = HostOwnershipFixture::new([ingress("bank", "a.test/"), other]);
             assert_eq!(
                 (proxy.route("a.test/login").as_str(), proxy.conflicted_objects()),
                 ("bank/web", vec!["Ingress team".into()])
@@ -281,8 +285,8 @@ fn annotations_from_other_namespace_do_not_affect_host_owner() {
 }
 
 #[test]
-fn pathless_owner_ingress_guards_whole_host() {
-    let proxy = OwnershipFixture::new([
+fn host_owner_ingress_without_paths_restricts_access_to_whole_host() {
+    let proxy = HostOwnershipFixture::new([
         with_invalid_allowlist(ingress("bank", "a.test")),
         ingress("bank", "a.test/own"),
         ingress("team", "a.test/"),
@@ -298,9 +302,9 @@ fn host_certificate_comes_only_from_owner() {
     tls_only["spec"]["tls"][0]["hosts"] = json!(["a.test"]);
     let lending = annotated(ingress("team", "*.test/"), SHARE_HOSTS_ANNOTATION, "*");
     for other in [tls_only, ingress("team", "*.test/"), lending, gateway("team")] {
-        assert_eq!(OwnershipFixture::new([plain.clone(), other]).certificate("a.test"), "default");
+        assert_eq!(HostOwnershipFixture::new([plain.clone(), other]).certificate("a.test"), "default");
     }
-    let proxy = OwnershipFixture::new([ingress("team", "*.test/")]);
+    let proxy = HostOwnershipFixture::new([ingress("team", "*.test/")]);
     assert_eq!(["a.test", "a.b.test"].map(|host| proxy.certificate(host)), ["team", "default"]);
 }
 
@@ -310,7 +314,7 @@ fn share_hosts_annotation_shares_paths_and_wildcard_certificate() {
         [("x, team", "team/web", "bank"), ("*", "team/web", "bank"), ("x", "bank/web", "default")]
     {
         let owner = |address| annotated(ingress("bank", address), SHARE_HOSTS_ANNOTATION, list);
-        let proxy = OwnershipFixture::new([
+        let proxy = HostOwnershipFixture::new([
             owner("a.test/"),
             annotated(ingress("team", "a.test/team"), SHARE_HOSTS_ANNOTATION, "*"),
         ]);
@@ -320,17 +324,20 @@ fn share_hosts_annotation_shares_paths_and_wildcard_certificate() {
         );
         let mut plain = ingress("team", "a.test/");
         plain["spec"]["tls"] = json!([]);
-        assert_eq!(OwnershipFixture::new([owner("*.test/"), plain]).certificate("a.test"), certificate);
+        assert_eq!(HostOwnershipFixture::new([owner("*.test/"), plain]).certificate("a.test"), certificate);
     }
 }
 
 #[test]
-fn implementation_specific_guard_matches_string_prefix() {
+fn access_rules_of_implementation_specific_path_match_string_prefix() {
     for (kind, expected) in [("ImplementationSpecific", "bank/web!"), ("Prefix", "bank/web")] {
         let mut admin = with_invalid_allowlist(ingress("bank", "a.test/admin"));
         admin["spec"]["rules"][0]["http"]["paths"][0]["pathType"] = kind.into();
-        let proxy =
-            OwnershipFixture::new([ingress("bank", "a.test/"), admin, ingress("bank", "a.test/admin-help")]);
+        let proxy = HostOwnershipFixture::new([
+            ingress("bank", "a.test/"),
+            admin,
+            ingress("bank", "a.test/admin-help"),
+        ]);
         assert_eq!(
             ["a.test/admin.php", "a.test//admin.php"].map(|address| proxy.route(address)),
             [expected; 2]

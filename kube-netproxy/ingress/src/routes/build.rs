@@ -1,16 +1,18 @@
-//! Builds routes from Ingresses, and collects their problems.
+//! Builds routes from Ingresses, and collects the warnings to report as Events.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
 
 use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressBackend};
 
-use super::{HostRoutes, IngressTarget, PathRoute, PrefixGuard, Routes, ServiceWithSlices};
+use super::{HostRoutes, IngressRuleBackend, PathPrefixAccessRules, PathRoute, Routes, ServiceWithSlices};
 use crate::Backend;
-use crate::access::{self, AccessGuard, IngressLookups, UsersLookup, regex_literal_prefix};
+use crate::access::{
+    self, BasicAuthUsersLookup, IngressAccessRules, IngressReferenceLookups, regex_literal_prefix,
+};
 use crate::gateway::host_key;
 use crate::ownership::{HostOwners, ingress_claims};
-use crate::problems::Problem;
+use crate::problems::WarningEvent;
 use crate::tuning::{NginxOptions, PathRegexCache};
 
 impl Routes {
@@ -18,21 +20,22 @@ impl Routes {
     pub(crate) fn build(
         ingresses: &[Arc<Ingress>],
         find: &dyn Fn(&str, &str) -> ServiceWithSlices,
-        users: UsersLookup<'_>,
-    ) -> (Self, Vec<Vec<Problem>>) {
-        let lookups = IngressLookups { find, users, destinations: &Arc::default() };
+        users: BasicAuthUsersLookup<'_>,
+    ) -> (Self, Vec<Vec<WarningEvent>>) {
+        let lookups = IngressReferenceLookups { find, users, destinations: &Arc::default() };
         let (routes, problems) = Self::build_with(ingresses, &lookups, &mut PathRegexCache::default());
         let claims = ingresses.iter().flat_map(|ingress| ingress_claims(ingress)).collect();
         (routes.with_owners(Arc::new(HostOwners::new(claims, Vec::new()))), problems)
     }
 
-    /// Builds the routes, reusing the compiled regexes in `patterns`. The routes match nothing until their
-    /// [owners are set](Self::with_owners).
+    /// Builds the Ingress routes, reusing the compiled regexes in `patterns`. A request is routed by the
+    /// namespace that owns its host name, so nothing matches until [`with_owners`](Self::with_owners)
+    /// supplies that ownership.
     pub(crate) fn build_with(
         ingresses: &[Arc<Ingress>],
-        lookups: &IngressLookups<'_>,
+        lookups: &IngressReferenceLookups<'_>,
         patterns: &mut PathRegexCache,
-    ) -> (Self, Vec<Vec<Problem>>) {
+    ) -> (Self, Vec<Vec<WarningEvent>>) {
         let (mut routes, mut all) = (Self::default(), Vec::new());
         for ingress in ingresses {
             let mut problems = Vec::new();
@@ -66,11 +69,11 @@ impl Routes {
 struct IngressRouteBuilder<'r> {
     ingress: &'r Ingress,
     namespace: Arc<str>,
-    guard: Option<Arc<AccessGuard>>,
+    guard: Option<Arc<IngressAccessRules>>,
     tuning: Option<Arc<NginxOptions>>,
     patterns: &'r mut PathRegexCache,
     find: &'r dyn Fn(&str, &str) -> ServiceWithSlices,
-    problems: &'r mut Vec<Problem>,
+    problems: &'r mut Vec<WarningEvent>,
 }
 
 impl IngressRouteBuilder<'_> {
@@ -86,8 +89,8 @@ impl IngressRouteBuilder<'_> {
             let host = routes.hosts.entry(host_key(name)).or_default();
             host.defaults.extend(default.clone());
             let paths = rule.http.as_ref().map(|http| http.paths.as_slice()).unwrap_or_default();
-            // An Ingress with a host but no paths guards the paths of other Ingresses, like the master of
-            // nginx's mergeable Ingresses.
+            // The access rules of an Ingress with a host but no paths apply to the paths of other Ingresses,
+            // like those of the master in nginx's mergeable Ingresses.
             if paths.is_empty() && default.is_none() && !name.is_empty() {
                 self.add_prefix_guard(host, "", usize::MAX);
             }
@@ -101,15 +104,17 @@ impl IngressRouteBuilder<'_> {
         let exact = http_path.path_type == "Exact";
         if !exact && self.tuning.as_ref().is_some_and(|tuning| tuning.uses_regex()) {
             let compiled = self.patterns.get(path);
-            target.pattern =
-                compiled.map_err(|message| self.problems.push(Problem::new("InvalidPath", message))).ok();
+            target.pattern = compiled
+                .map_err(|message| self.problems.push(WarningEvent::new("InvalidPath", message)))
+                .ok();
         }
-        // Guard the regex's literal prefix, since the paths it was meant to match would otherwise fall
-        // through to a broader rule.
+        // Apply the access rules to the regex's literal prefix, since the paths that the regex was meant to
+        // match would otherwise fall through to a broader rule.
         if let Some(prefix) = regex_literal_prefix(path).filter(|_| !exact && target.pattern.is_none()) {
             self.add_prefix_guard(host, prefix, path.len());
         }
-        // ingress-nginx matches such a path as a string, so its authors expect `/admin` to protect `/admin.php`.
+        // ingress-nginx matches an `ImplementationSpecific` path as a string prefix, so Ingress authors
+        // expect `/admin` to protect `/admin.php`.
         let restricts = self.guard.as_ref().is_some_and(|guard| guard.is_restricted());
         if restricts
             && http_path.path_type == "ImplementationSpecific"
@@ -125,13 +130,13 @@ impl IngressRouteBuilder<'_> {
             let message = format!(
                 "{name}{path} is shadowed by an earlier rule, so this Ingress's annotations do not apply to it"
             );
-            self.problems.push(Problem::new("RuleConflict", message));
+            self.problems.push(WarningEvent::new("RuleConflict", message));
         }
         host.paths.push(PathRoute { path: path.to_owned(), exact, target });
     }
 
     fn add_prefix_guard(&self, host: &mut HostRoutes, prefix: &str, max_rule_len: usize) {
-        host.guards.extend(self.guard.clone().map(|guard| PrefixGuard {
+        host.guards.extend(self.guard.clone().map(|guard| PathPrefixAccessRules {
             namespace: self.namespace.clone(),
             prefix: prefix.to_owned(),
             max_rule_len,
@@ -139,16 +144,18 @@ impl IngressRouteBuilder<'_> {
         }));
     }
 
-    /// Resolves an Ingress backend. A backend that is not a Service is unsupported and skipped, unless it has
-    /// an access guard: then it stays, without endpoints, so that its requests do not fall through to other
-    /// rules.
-    fn resolve_target(&mut self, reference: &IngressBackend) -> Option<IngressTarget> {
+    /// Resolves an Ingress backend. A backend that is not a Service is unsupported and skipped, unless its
+    /// Ingress has access rules: then it stays, without endpoints, so that its requests do not fall through
+    /// to other rules.
+    fn resolve_target(&mut self, reference: &IngressBackend) -> Option<IngressRuleBackend> {
         let namespace = self.namespace.clone();
         let guard = self.guard.clone();
         let Some(reference) = &reference.service else {
-            self.problems
-                .push(Problem::new("UnsupportedBackend", "only Service backends are supported".to_owned()));
-            return guard.is_some().then(|| IngressTarget {
+            self.problems.push(WarningEvent::new(
+                "UnsupportedBackend",
+                "only Service backends are supported".to_owned(),
+            ));
+            return guard.is_some().then(|| IngressRuleBackend {
                 namespace,
                 backend: Arc::default(),
                 guard,
@@ -164,9 +171,9 @@ impl IngressRouteBuilder<'_> {
                 Some(_) => format!("Service {} not found: it has no such TCP port", backend.name),
                 None => format!("Service {namespace}/{} not found", reference.name),
             };
-            self.problems.push(Problem::new("ServiceNotFound", message));
+            self.problems.push(WarningEvent::new("ServiceNotFound", message));
         }
-        Some(IngressTarget {
+        Some(IngressRuleBackend {
             namespace,
             backend: Arc::new(backend),
             guard,

@@ -50,8 +50,8 @@ impl CookieAffinity {
         })
     }
 
-    /// Returns the index of the endpoint that the request's cookie names. Backends of one host may share a
-    /// cookie name, with one token each.
+    /// Returns the index of the endpoint that the request's affinity cookie names. Backends of one host may
+    /// share a cookie name, so the cookie holds one endpoint hash per backend.
     pub(super) fn endpoint_index(&self, backend: &Backend, headers: &HeaderMap) -> Option<usize> {
         let mut presented = self.tokens(headers).peekable();
         presented.peek()?;
@@ -62,7 +62,7 @@ impl CookieAffinity {
         })
     }
 
-    /// Returns the endpoint tokens in the request's cookie, newest first, up to the limit of eight.
+    /// Returns the endpoint hashes in the request's affinity cookie, newest first, up to the limit of eight.
     pub(super) fn tokens<'h>(&self, headers: &'h HeaderMap) -> impl Iterator<Item = &'h str> {
         let lines = headers.get_all(COOKIE).iter().filter_map(|line| line.to_str().ok());
         let cookies =
@@ -71,7 +71,8 @@ impl CookieAffinity {
         tokens.filter(|token| token.len() == 24 && token.bytes().all(|byte| byte.is_ascii_hexdigit())).take(8)
     }
 
-    /// Builds the `Set-Cookie` value for `endpoint`, keeping the client's existing tokens `others`.
+    /// Builds the `Set-Cookie` value that pins the client to `endpoint`, keeping the endpoint hashes `others`
+    /// from the client's existing cookie.
     pub(super) fn cookie(
         &self,
         backend: &Backend,

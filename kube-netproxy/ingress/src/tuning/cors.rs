@@ -9,14 +9,14 @@ const DEFAULT_HEADERS: &str = "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Mod
 const DEFAULT_MAX_AGE: u32 = 1_728_000;
 
 #[derive(Debug)]
-pub(super) struct Cors {
+pub(super) struct CorsPolicy {
     /// The allowed origins, in lower case. A lone `*` matches any origin; within an origin, `*` matches one
     /// DNS label.
     origins: Vec<String>,
     headers: HeaderMap,
 }
 
-impl Cors {
+impl CorsPolicy {
     pub(super) fn from_annotations(reader: &mut AnnotationReader<'_>) -> Option<Self> {
         reader.get_bool("enable-cors").filter(|is_on| *is_on)?;
         let list = |text: &str| {

@@ -14,27 +14,27 @@ use http::{HeaderValue, StatusCode};
 
 use crate::Backend;
 use affinity::CookieAffinity;
-use cors::Cors;
+use cors::CorsPolicy;
 pub(crate) use pattern::{PathRegex, PathRegexCache};
 pub(crate) use read::ANNOTATIONS;
 pub(crate) use serve::redirect_response;
-pub(crate) use template::{Template, TemplateVariables};
+pub(crate) use template::{NginxTemplate, TemplateVariables};
 
 /// The proxy options from one Ingress's ingress-nginx annotations: rewrites, redirects, limits, timeouts,
 /// CORS and affinity.
 #[derive(Debug, Default)]
 pub(crate) struct NginxOptions {
     use_regex: bool,
-    rewrite: Option<Template>,
+    rewrite: Option<NginxTemplate>,
     forwarded_prefix: Option<HeaderValue>,
     app_root: Option<String>,
-    redirect: Option<(StatusCode, Template)>,
+    redirect: Option<(StatusCode, NginxTemplate)>,
     upstream_host: Option<String>,
     body_bytes: Option<u64>,
     connect_timeout: Option<Duration>,
     response_timeout: Option<Duration>,
     protocol: Option<BackendProtocol>,
-    cors: Option<Cors>,
+    cors: Option<CorsPolicy>,
     affinity: Option<CookieAffinity>,
 }
 

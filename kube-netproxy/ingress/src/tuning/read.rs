@@ -5,9 +5,9 @@ use std::time::Duration;
 use http::{HeaderValue, StatusCode};
 use k8s_openapi::api::networking::v1::Ingress;
 
-use super::{BackendProtocol, CookieAffinity, Cors, NginxOptions, Template};
+use super::{BackendProtocol, CookieAffinity, CorsPolicy, NginxOptions, NginxTemplate};
 use crate::access::{NGINX_PREFIX, invalid_annotation, nginx_annotation};
-use crate::problems::Problem;
+use crate::problems::WarningEvent;
 
 /// The names of the supported annotations, without the ingress-nginx prefix.
 pub(crate) const ANNOTATIONS: [&str; 29] = [
@@ -45,7 +45,7 @@ pub(crate) const ANNOTATIONS: [&str; 29] = [
 /// Reads an Ingress's annotations, and records invalid values as problems.
 pub(super) struct AnnotationReader<'r> {
     ingress: &'r Ingress,
-    problems: &'r mut Vec<Problem>,
+    problems: &'r mut Vec<WarningEvent>,
 }
 
 impl AnnotationReader<'_> {
@@ -71,17 +71,21 @@ impl AnnotationReader<'_> {
         self.get(name, HeaderValue::from_str)
     }
 
-    fn get_redirect(&mut self, name: &str, default_status: StatusCode) -> Option<(StatusCode, Template)> {
+    fn get_redirect(
+        &mut self,
+        name: &str,
+        default_status: StatusCode,
+    ) -> Option<(StatusCode, NginxTemplate)> {
         let code =
             |text: &str| text.parse().ok().filter(StatusCode::is_redirection).ok_or("expected a 3xx status");
-        let url = self.get(name, Template::parse)?;
+        let url = self.get(name, NginxTemplate::parse)?;
         Some((self.get(&format!("{name}-code"), code).unwrap_or(default_status), url))
     }
 }
 
 impl NginxOptions {
     /// Parses an Ingress's options. Returns `None` if it has none of the supported annotations.
-    pub(crate) fn from_annotations(ingress: &Ingress, problems: &mut Vec<Problem>) -> Option<Self> {
+    pub(crate) fn from_annotations(ingress: &Ingress, problems: &mut Vec<WarningEvent>) -> Option<Self> {
         let mut names = ingress.metadata.annotations.as_ref()?.keys().map(|key| key.to_ascii_lowercase());
         names.find(|key| key.strip_prefix(NGINX_PREFIX).is_some_and(|name| ANNOTATIONS.contains(&name)))?;
         let mut reader = AnnotationReader { ingress, problems };
@@ -89,7 +93,7 @@ impl NginxOptions {
         let host = |text: &str| text.parse::<http::uri::Authority>().map(|host| host.to_string());
         Some(Self {
             use_regex: reader.get_bool("use-regex").unwrap_or_default(),
-            rewrite: reader.get("rewrite-target", Template::parse),
+            rewrite: reader.get("rewrite-target", NginxTemplate::parse),
             forwarded_prefix: reader.get_header("x-forwarded-prefix"),
             app_root: reader.get("app-root", parse_app_root),
             redirect: temporal.or(reader.get_redirect("permanent-redirect", StatusCode::MOVED_PERMANENTLY)),
@@ -100,7 +104,7 @@ impl NginxOptions {
                 .get("proxy-read-timeout", parse_seconds)
                 .max(reader.get("proxy-send-timeout", parse_seconds)),
             protocol: reader.get("backend-protocol", parse_protocol),
-            cors: Cors::from_annotations(&mut reader),
+            cors: CorsPolicy::from_annotations(&mut reader),
             affinity: CookieAffinity::from_annotations(&mut reader),
         })
     }

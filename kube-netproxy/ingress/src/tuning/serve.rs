@@ -5,11 +5,11 @@ use http::{HeaderMap, Method, Request, Response, StatusCode, Uri};
 use http_body_util::{Either, Full};
 use hyper::body::Incoming;
 
-use super::{NginxOptions, Template, TemplateVariables};
+use super::{NginxOptions, NginxTemplate, TemplateVariables};
 use crate::Backend;
 use crate::forward::{ProxyResponse, text_response};
 use crate::gateway::form_decoded;
-use crate::routes::IngressTarget;
+use crate::routes::IngressRuleBackend;
 use crate::upstream_request::UpstreamRequest;
 
 pub(crate) fn redirect_response(status: StatusCode, location: &str) -> ProxyResponse {
@@ -36,7 +36,7 @@ impl NginxOptions {
     pub(crate) async fn serve(
         &self,
         upstream: UpstreamRequest<'_>,
-        target: &IngressTarget,
+        target: &IngressRuleBackend,
         mut request: Request<Incoming>,
     ) -> ProxyResponse {
         if self.is_preflight(&request) {
@@ -96,7 +96,7 @@ impl NginxOptions {
     }
 }
 
-fn path_captures(target: &IngressTarget, path: &str) -> Vec<String> {
+fn path_captures(target: &IngressRuleBackend, path: &str) -> Vec<String> {
     let Some(found) = target.pattern.as_ref().and_then(|pattern| pattern.captures(path.as_bytes())) else {
         return Vec::new();
     };
@@ -106,7 +106,7 @@ fn path_captures(target: &IngressTarget, path: &str) -> Vec<String> {
 
 /// Expands `rewrite-target` and appends the request's query. Returns `None` if the path contains `..` and
 /// could escape the target's directory; nginx resolves `..` before matching.
-fn rewrite_uri(template: &Template, variables: &TemplateVariables<'_>, uri: &Uri) -> Option<Uri> {
+fn rewrite_uri(template: &NginxTemplate, variables: &TemplateVariables<'_>, uri: &Uri) -> Option<Uri> {
     let mut text = template.expand(variables);
     let path = text.split('?').next().unwrap_or_default();
     if form_decoded(path).split(['/', '\\', ';']).any(|segment| segment == "..") {

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use http::{HeaderValue, Uri};
 
-use crate::client_info::ClientInfo;
+use crate::client_info::ClientConnectionState;
 use crate::routes::normalize_host;
 
 const VARIABLE_NAMES: [&str; 6] =
@@ -12,7 +12,7 @@ const VARIABLE_NAMES: [&str; 6] =
 
 /// A parsed template: literal parts, each followed by a variable name, which is empty for the last part.
 #[derive(Debug)]
-pub(crate) struct Template(Vec<(String, String)>);
+pub(crate) struct NginxTemplate(Vec<(String, String)>);
 
 /// The values of the nginx variables for one request.
 #[derive(Debug, Clone, Copy)]
@@ -25,7 +25,11 @@ pub(crate) struct TemplateVariables<'v> {
 }
 
 impl<'v> TemplateVariables<'v> {
-    pub(crate) fn from_request(client_info: &ClientInfo, host_header: &'v HeaderValue, uri: &'v Uri) -> Self {
+    pub(crate) fn from_request(
+        client_info: &ClientConnectionState,
+        host_header: &'v HeaderValue,
+        uri: &'v Uri,
+    ) -> Self {
         let request_uri = uri.path_and_query().map_or("/", |rest| rest.as_str());
         Self {
             scheme: client_info.scheme(),
@@ -41,7 +45,7 @@ impl<'v> TemplateVariables<'v> {
     }
 }
 
-impl Template {
+impl NginxTemplate {
     pub(crate) fn parse(mut text: &str) -> Result<Self, String> {
         let mut parts = Vec::new();
         while let Some((literal, rest)) = text.split_once('$') {

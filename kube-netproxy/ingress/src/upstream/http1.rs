@@ -11,7 +11,7 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::unconstrained;
 
-use super::{SendResult, UpstreamBody};
+use super::{UpstreamBody, UpstreamSendResult};
 
 /// An HTTP/1.1 connection that makes progress only while a caller polls it, and closes when dropped.
 pub(super) struct Http1Connection {
@@ -52,7 +52,7 @@ impl Http1Connection {
     }
 
     /// Sends a request and waits for the response head.
-    pub(super) async fn send(&mut self, request: Request<UpstreamBody>) -> SendResult {
+    pub(super) async fn send(&mut self, request: Request<UpstreamBody>) -> UpstreamSendResult {
         let mut response = pin!(unconstrained(self.sender.try_send_request(request)));
         poll_fn(|context| {
             self.drive(context);

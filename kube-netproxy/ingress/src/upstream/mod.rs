@@ -20,4 +20,4 @@ pub(crate) use pool::ConnectionPool;
 /// A type-erased error from a connection or a body.
 pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 /// A response, or an error that returns the request if none of it was written.
-type SendResult = Result<Response<Incoming>, Box<TrySendError<Request<UpstreamBody>>>>;
+type UpstreamSendResult = Result<Response<Incoming>, Box<TrySendError<Request<UpstreamBody>>>>;

@@ -14,15 +14,15 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::http1::Http1Connection;
-use super::{BoxError, SendResult, UpstreamBody, tls};
+use super::{BoxError, UpstreamBody, UpstreamSendResult, tls};
 
 /// Maximum number of idle connections per endpoint.
 const MAX_IDLE_PER_ENDPOINT: usize = 256;
-/// Number of sweeps that an idle connection survives.
+/// Number of periodic pool cleanups that an idle connection survives before it is closed.
 const MAX_IDLE_SWEEPS: u8 = 6;
 
 /// The pool key: the endpoint's address, whether it uses HTTP/2, and its TLS server name if it uses TLS.
-pub(super) type PoolKey = (SocketAddr, bool, Option<Arc<str>>);
+pub(super) type ConnectionPoolKey = (SocketAddr, bool, Option<Arc<str>>);
 
 /// An HTTP/1.1 or HTTP/2 connection to an endpoint.
 pub(super) enum PooledConnection {
@@ -31,9 +31,9 @@ pub(super) enum PooledConnection {
     Http2(http2::SendRequest<UpstreamBody>),
 }
 
-/// A pool of reusable upstream connections, each with the number of sweeps since its last use.
+/// A pool of reusable upstream connections, each with the number of periodic idle checks since its last use.
 pub(crate) struct ConnectionPool {
-    idle: Mutex<BTreeMap<PoolKey, Vec<(PooledConnection, u8)>>>,
+    idle: Mutex<BTreeMap<ConnectionPoolKey, Vec<(PooledConnection, u8)>>>,
     connect_timeout: Duration,
 }
 
@@ -55,14 +55,14 @@ impl ConnectionPool {
     }
 
     /// Takes the most recently used open connection to an endpoint.
-    pub(super) fn take(&self, key: &PoolKey) -> Option<PooledConnection> {
+    pub(super) fn take(&self, key: &ConnectionPoolKey) -> Option<PooledConnection> {
         let mut idle = self.idle.lock();
         let idle = idle.get_mut(key)?;
         std::iter::from_fn(|| idle.pop())
             .find_map(|(mut connection, _)| connection.is_open().then_some(connection))
     }
 
-    fn put(&self, key: PoolKey, connection: PooledConnection) {
+    fn put(&self, key: ConnectionPoolKey, connection: PooledConnection) {
         let mut idle = self.idle.lock();
         let idle = idle.entry(key).or_default();
         if idle.len() < MAX_IDLE_PER_ENDPOINT {
@@ -72,7 +72,7 @@ impl ConnectionPool {
 
     pub(super) async fn connect(
         &self,
-        key: &PoolKey,
+        key: &ConnectionPoolKey,
         connect_timeout: Option<Duration>,
     ) -> Result<PooledConnection, BoxError> {
         let ((endpoint, is_http2, name), connect_timeout) =
@@ -107,10 +107,10 @@ impl ConnectionPool {
     /// take another request.
     pub(super) async fn send_on(
         self: &Arc<Self>,
-        key: PoolKey,
+        key: ConnectionPoolKey,
         connection: PooledConnection,
         request: Request<UpstreamBody>,
-    ) -> SendResult {
+    ) -> UpstreamSendResult {
         match connection {
             PooledConnection::Http1(mut http1) => {
                 http1.send(request).await.inspect(|_| self.release(key, http1))
@@ -125,7 +125,7 @@ impl ConnectionPool {
 
     /// Returns an HTTP/1.1 connection to the pool. A small response is complete with its head; only a larger
     /// body needs a task to drive the connection.
-    fn release(self: &Arc<Self>, key: PoolKey, mut http1: Http1Connection) {
+    fn release(self: &Arc<Self>, key: ConnectionPoolKey, mut http1: Http1Connection) {
         if http1.is_idle() {
             return self.put(key, PooledConnection::Http1(http1));
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use http::{Request, Response};
 use hyper::body::Incoming;
 
-use super::pool::{PoolKey, PooledConnection};
+use super::pool::{ConnectionPoolKey, PooledConnection};
 use super::{ConnectionPool, UpstreamBody};
 use crate::Backend;
 
@@ -56,9 +56,9 @@ impl ConnectionPool {
 
     async fn connect_any(
         &self,
-        peers: Vec<PoolKey>,
+        peers: Vec<ConnectionPoolKey>,
         connect_timeout: Option<Duration>,
-    ) -> Option<(PoolKey, PooledConnection)> {
+    ) -> Option<(ConnectionPoolKey, PooledConnection)> {
         for peer in peers {
             match self.connect(&peer, connect_timeout).await {
                 Ok(connection) => return Some((peer, connection)),

@@ -6,13 +6,13 @@ pub(crate) const GET: &str = "GET / HTTP/1.1\r\nhost: a.test\r\n\r\n";
 pub(crate) const OK_RESPONSE: &str = "HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\nfine";
 pub(crate) const POST: &str = "POST / HTTP/1.1\r\nhost: a.test\r\ncontent-length: 4\r\n\r\n";
 
-pub(crate) struct RawConnection(pub(crate) TcpStream);
+pub(crate) struct RawTcpConnection(pub(crate) TcpStream);
 
 pub(crate) async fn with_timeout<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(20), future).await.expect("it happens")
 }
 
-impl RawConnection {
+impl RawTcpConnection {
     pub(crate) async fn connect(running: &ProxyFixture) -> Self {
         Self(TcpStream::connect(running.http).await.unwrap())
     }
@@ -44,12 +44,15 @@ impl RawConnection {
 }
 
 /// Starts a proxy, and returns it with a connected client and the listener of its only endpoint.
-pub(crate) async fn start_with_raw_endpoint(config: Config) -> (ProxyFixture, RawConnection, TcpListener) {
+pub(crate) async fn start_with_raw_endpoint(config: Config) -> (ProxyFixture, RawTcpConnection, TcpListener) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let running =
-        start_with(ProxySetup { config, ..ProxySetup::default() }, &[listener.local_addr().unwrap()], vec![])
-            .await;
-    let client = RawConnection::connect(&running).await;
+    let running = start_with(
+        ProxyFixtureOptions { config, ..ProxyFixtureOptions::default() },
+        &[listener.local_addr().unwrap()],
+        vec![],
+    )
+    .await;
+    let client = RawTcpConnection::connect(&running).await;
     (running, client, listener)
 }
 
@@ -57,7 +60,7 @@ pub(crate) async fn start_with_raw_endpoint(config: Config) -> (ProxyFixture, Ra
 async fn upstream_connection_is_reused_only_after_complete_response() {
     let (_running, mut client, listener) = start_with_raw_endpoint(Config::default()).await;
     client.send(GET).await;
-    let mut endpoint = RawConnection::accept(&listener).await;
+    let mut endpoint = RawTcpConnection::accept(&listener).await;
     let partial_response = "HTTP/1.1 200 OK\r\ncontent-length: 6\r\n\r\nabc";
     endpoint.read_until("\r\n\r\n").await.send(OK_RESPONSE).await;
     client.read_until("fine").await.send(GET).await;
@@ -76,7 +79,7 @@ async fn closed_pooled_connection_retries_only_idempotent_requests() {
     let (_running, mut client, listener) = start_with_raw_endpoint(Config::default()).await;
     client.send(GET).await;
     for next in [GET, "POST / HTTP/1.1\r\nhost: a.test\r\n\r\n"] {
-        let mut endpoint = RawConnection::accept(&listener).await;
+        let mut endpoint = RawTcpConnection::accept(&listener).await;
         endpoint.read_until("\r\n\r\n").await.send(OK_RESPONSE).await;
         client.read_until("fine").await.send(next).await;
         endpoint.read_until("\r\n\r\n").await;
@@ -88,7 +91,7 @@ async fn closed_pooled_connection_retries_only_idempotent_requests() {
 async fn request_body_keeps_streaming_after_early_response() {
     let (_running, mut client, listener) = start_with_raw_endpoint(Config::default()).await;
     client.send(POST).await.send("<<").await;
-    let mut endpoint = RawConnection::accept(&listener).await;
+    let mut endpoint = RawTcpConnection::accept(&listener).await;
     endpoint.read_until("<<").await.send(OK_RESPONSE).await;
     client.read_until("fine").await.send(">>").await;
     endpoint.read_until(">>").await;
@@ -100,10 +103,10 @@ async fn request_body_survives_failover_to_next_endpoint() {
         (tokio::net::TcpSocket::new_v4().unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
     dead.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let running = start(&[dead.local_addr().unwrap(), listener.local_addr().unwrap()], vec![]).await;
-    let mut client = RawConnection::connect(&running).await;
+    let mut client = RawTcpConnection::connect(&running).await;
     for _ in 0..2 {
         client.send(POST).await.send("body").await;
-        RawConnection::accept(&listener)
+        RawTcpConnection::accept(&listener)
             .await
             .read_until("body")
             .await

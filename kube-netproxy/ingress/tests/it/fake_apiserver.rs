@@ -16,14 +16,14 @@ struct FakeResource {
     queue: Mutex<mpsc::UnboundedReceiver<Value>>,
 }
 
-struct ServerState {
+struct FakeApiServerState {
     kinds: HashMap<&'static str, FakeResource>,
     written: mpsc::UnboundedSender<Value>,
     patches: Mutex<mpsc::UnboundedReceiver<Value>>,
 }
 
 #[derive(Clone)]
-pub(crate) struct FakeApiServer(Arc<ServerState>);
+pub(crate) struct FakeApiServer(Arc<FakeApiServerState>);
 
 impl FakeApiServer {
     /// Creates a server with initial objects, keyed by the suffix of their resource path, such as `/services`.
@@ -34,7 +34,7 @@ impl FakeApiServer {
         };
         let kinds = kinds.into_iter().map(|(path, items)| (path, kind(items))).collect();
         let (written, patches) = mpsc::unbounded_channel();
-        Self(Arc::new(ServerState { kinds, written, patches: Mutex::new(patches) }))
+        Self(Arc::new(FakeApiServerState { kinds, written, patches: Mutex::new(patches) }))
     }
 
     pub(crate) fn client(&self) -> kube::Client {

@@ -3,9 +3,9 @@
 use http::HeaderMap;
 
 use super::*;
-use crate::endpoints::{OK_RESPONSE, RawConnection, start_with_raw_endpoint, with_timeout};
+use crate::endpoints::{OK_RESPONSE, RawTcpConnection, start_with_raw_endpoint, with_timeout};
 
-async fn http2_client(client: RawConnection) -> hyper::client::conn::http2::SendRequest<Full<Bytes>> {
+async fn http2_client(client: RawTcpConnection) -> hyper::client::conn::http2::SendRequest<Full<Bytes>> {
     let (sender, connection) =
         hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(client.0)).await.unwrap();
     tokio::spawn(connection);
@@ -15,7 +15,8 @@ async fn http2_client(client: RawConnection) -> hyper::client::conn::http2::Send
 #[tokio::test]
 async fn grpc_keeps_authority_and_trailers_on_shared_connection() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let setup = ProxySetup { app_protocol: Some("kubernetes.io/h2c"), ..ProxySetup::default() };
+    let setup =
+        ProxyFixtureOptions { app_protocol: Some("kubernetes.io/h2c"), ..ProxyFixtureOptions::default() };
     let running = start_with(setup, &[listener.local_addr().unwrap()], vec![]).await;
     let echo = service_fn(|request: Request<Incoming>| async {
         let seen = format!("{} {:?}", request.uri(), request.headers()["te"]);
@@ -25,9 +26,9 @@ async fn grpc_keeps_authority_and_trailers_on_shared_connection() {
     });
     let http = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
     tokio::spawn(async move {
-        http.serve_connection(TokioIo::new(RawConnection::accept(&listener).await.0), echo).await
+        http.serve_connection(TokioIo::new(RawTcpConnection::accept(&listener).await.0), echo).await
     });
-    let mut client = http2_client(RawConnection::connect(&running).await).await;
+    let mut client = http2_client(RawTcpConnection::connect(&running).await).await;
     for _ in 0..2 {
         let call = Request::post("http://a.test/a.B/C").body("message".into()).unwrap();
         let response = with_timeout(client.send_request(call)).await.unwrap().collect().await.unwrap();
@@ -42,7 +43,7 @@ async fn http2_cookies_are_joined_for_http1_backend() {
     let request = Request::get("http://a.test/x").header("cookie", "a=1").header("cookie", "b=2");
     let mut client = http2_client(client).await;
     let response = client.send_request(request.body(Full::default()).unwrap());
-    let mut endpoint = RawConnection::accept(&listener).await;
+    let mut endpoint = RawTcpConnection::accept(&listener).await;
     endpoint
         .read_until("GET /x HTTP/1.1")
         .await
@@ -56,12 +57,12 @@ async fn http2_cookies_are_joined_for_http1_backend() {
 #[tokio::test]
 async fn h2c_upgrade_and_connect_cannot_bypass_routing() {
     let running = start(&[start_backend().await], vec![]).await;
-    let mut client = RawConnection::connect(&running).await;
+    let mut client = RawTcpConnection::connect(&running).await;
     client
         .send("GET / HTTP/1.1\r\nhost: a.test\r\nconnection: upgrade\r\nupgrade: h2c\r\n\r\n")
         .await
         .read_until("HTTP/1.1 200")
         .await;
-    let mut client = RawConnection::connect(&running).await;
+    let mut client = RawTcpConnection::connect(&running).await;
     client.send("CONNECT a.test:80 HTTP/1.1\r\n\r\n").await.read_until("HTTP/1.1 400").await;
 }

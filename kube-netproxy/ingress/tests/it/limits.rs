@@ -1,7 +1,7 @@
 //! Tests of the proxy's timeouts and size limits.
 
 use super::*;
-use crate::endpoints::{GET, OK_RESPONSE, POST, RawConnection, start_with_raw_endpoint};
+use crate::endpoints::{GET, OK_RESPONSE, POST, RawTcpConnection, start_with_raw_endpoint};
 
 /// Advances tokio's clock without waiting in real time.
 async fn advance_time(seconds: u64) {
@@ -14,7 +14,7 @@ async fn advance_time(seconds: u64) {
 async fn response_timeout_fires_for_silent_endpoint_not_slow_upload() {
     let (_running, mut client, listener) = start_with_raw_endpoint(Config::default()).await;
     client.send(POST).await;
-    let mut endpoint = RawConnection::accept(&listener).await;
+    let mut endpoint = RawTcpConnection::accept(&listener).await;
     for _ in 0..4 {
         client.send("#").await;
         endpoint.read_until("#").await;
@@ -33,7 +33,7 @@ async fn idle_client_connections_are_closed() {
     let (running, ..) =
         start_with_raw_endpoint(Config { idle_timeout: Duration::from_millis(20), ..Config::default() })
             .await;
-    assert_eq!(RawConnection::connect(&running).await.read_to_close().await, "");
+    assert_eq!(RawTcpConnection::connect(&running).await.read_to_close().await, "");
     let (_running, mut client, _) = start_with_raw_endpoint(Config::default()).await;
     client.send("GET / HTTP/1.1\r\n\r\n").await.read_until("matches the request\n").await;
     advance_time(61).await;
@@ -46,7 +46,7 @@ async fn websocket_counts_toward_connection_limit() {
         start_with_raw_endpoint(Config { connections: 1, ..Config::default() }).await;
     let upgrade = "connection: upgrade\r\nupgrade: websocket\r\n\r\n";
     client.send("GET / HTTP/1.1\r\nhost: a.test\r\n").await.send(upgrade).await;
-    let mut endpoint = RawConnection::accept(&listener).await;
+    let mut endpoint = RawTcpConnection::accept(&listener).await;
     endpoint
         .read_until("\r\n\r\n")
         .await
@@ -54,7 +54,7 @@ async fn websocket_counts_toward_connection_limit() {
         .await
         .send(upgrade)
         .await;
-    let mut next = RawConnection::connect(&running).await;
+    let mut next = RawTcpConnection::connect(&running).await;
     next.send("GET / HTTP/1.1\r\n\r\n").await;
     for _ in 0..10 {
         endpoint.send("#").await;

@@ -86,17 +86,21 @@ fn tls_secret(name: &str, host: &str, version: u64) -> (Value, Vec<u8>) {
 }
 
 async fn start(endpoints: &[SocketAddr], secrets: Vec<Value>) -> ProxyFixture {
-    start_with(ProxySetup::default(), endpoints, secrets).await
+    start_with(ProxyFixtureOptions::default(), endpoints, secrets).await
 }
 
 #[derive(Default)]
-struct ProxySetup {
+struct ProxyFixtureOptions {
     config: Config,
     runtimes: Vec<Handle>,
     app_protocol: Option<&'static str>,
 }
 
-async fn start_with(setup: ProxySetup, endpoints: &[SocketAddr], secrets: Vec<Value>) -> ProxyFixture {
+async fn start_with(
+    setup: ProxyFixtureOptions,
+    endpoints: &[SocketAddr],
+    secrets: Vec<Value>,
+) -> ProxyFixture {
     let service = |name: &str| json!({"metadata": {"name": name, "namespace": "shop", "uid": name, "resourceVersion": "1"}, "spec": {"ports": [{"port": 80, "appProtocol": setup.app_protocol}]}});
     let slices = endpoints.iter().enumerate().map(|(index, endpoint)| {
         json!({"metadata": {"name": index.to_string(), "namespace": "shop", "uid": index.to_string(), "resourceVersion": "1",
@@ -166,7 +170,10 @@ fn spawn_runtime(end: &CancellationToken) -> Handle {
 #[tokio::test]
 async fn connections_are_distributed_round_robin_over_runtimes() {
     let ends = [CancellationToken::new(), CancellationToken::new()];
-    let setup = ProxySetup { runtimes: ends.iter().map(spawn_runtime).collect(), ..ProxySetup::default() };
+    let setup = ProxyFixtureOptions {
+        runtimes: ends.iter().map(spawn_runtime).collect(),
+        ..ProxyFixtureOptions::default()
+    };
     let running = start_with(setup, &[start_backend().await], vec![]).await;
     let mut streams = Vec::new();
     for _ in 0..2 {
@@ -177,7 +184,8 @@ async fn connections_are_distributed_round_robin_over_runtimes() {
         assert_eq!(&response, b"HTTP/1.1 200 OK");
         streams.push(stream);
     }
-    // Each connection closes when its runtime stops; otherwise it would stay open for a minute.
+    // Each client connection closes when the tokio runtime that serves it stops; otherwise it would stay open
+    // for a minute.
     for (end, mut stream) in ends.into_iter().zip(streams) {
         end.cancel();
         let ended = tokio::time::timeout(Duration::from_secs(20), stream.read_to_end(&mut Vec::new())).await;

@@ -8,7 +8,7 @@ use crate::addresses::{gateway_with_redirect, store_applied};
 use crate::gateways::object;
 
 #[tokio::test]
-async fn leader_publishes_peers_and_follower_binds_assigned_port() {
+async fn leader_replica_publishes_gateway_endpoints_and_follower_binds_their_port() {
     let (gateway, route) = gateway_with_redirect(("a", 301));
     let class = object("GatewayClass", "ours", json!({"controllerName": Config::default().controller}));
     let mut peers = Peers::default();

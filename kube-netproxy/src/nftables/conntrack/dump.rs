@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use super::stale::{ChangedFrontends, is_stale};
 use super::{DELETE, GET, UDP, header};
-use crate::netlink::{Batch, NetlinkSocket, flags};
+use crate::netlink::{NetlinkBatch, NetlinkSocket, flags};
 use crate::{Backend, Family};
 
 /// Deletes the stale conntrack entries of `frontends`. Failures are only logged, since the entries also time out.
@@ -23,7 +23,7 @@ fn delete_stale_in_family(
     family: Family,
 ) -> crate::Result<()> {
     let mut stale_tuples: Vec<Vec<u8>> = Vec::new();
-    let mut request = Batch::non_atomic();
+    let mut request = NetlinkBatch::non_atomic();
     request.message(header(GET, family, flags::DUMP), |_| {});
     socket.dump(request, |entry| {
         if let Some(tuple) = stale_tuple(entry, frontends) {
@@ -31,9 +31,9 @@ fn delete_stale_in_family(
         }
     })?;
     for tuple in stale_tuples {
-        let mut delete = Batch::non_atomic();
+        let mut delete = NetlinkBatch::non_atomic();
         delete.message(header(DELETE, family, 0), |out| out.raw(&tuple));
-        // The entry may have timed out since the dump.
+        // Deleting a conntrack entry may fail because it has timed out since the dump.
         if let Err(error) = socket.execute(delete) {
             tracing::debug!(%error, "failed to delete conntrack entry");
         }

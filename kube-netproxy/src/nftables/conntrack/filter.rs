@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
-use super::stale::{RemovedEndpoint, StaleEntries};
+use super::stale::{RemovedEndpoint, StaleConntrackEntries};
 use super::{DELETE, UDP, header};
-use crate::netlink::{AttributeWriter, Batch, NetlinkSocket};
+use crate::netlink::{AttributeWriter, NetlinkBatch, NetlinkSocket};
 use crate::nftables::layout::address_bytes;
 use crate::{Destination, Family};
 
@@ -13,15 +13,18 @@ use crate::{Destination, Family};
 const MAX_FILTERED_DELETES: usize = 8;
 
 /// Deletes the conntrack entries of removed endpoints with kernel-side filters where possible, and otherwise
-/// requests a sweep.
+/// requests a scan of the whole conntrack table.
 ///
-/// Kernels before 6.11 return an error, and cannot misread the request because they require a complete tuple.
+/// Kernels before 6.11 reject a filtered delete, and cannot misread it because they require a complete tuple.
 /// Many kernels invert the comparison of IPv6 addresses, so filters are used for IPv4 only.
-pub(in crate::nftables) fn delete_with_filters(socket: &mut NetlinkSocket, stale: &mut StaleEntries) {
+pub(in crate::nftables) fn delete_with_filters(
+    socket: &mut NetlinkSocket,
+    stale: &mut StaleConntrackEntries,
+) {
     let is_ipv4 = |gone: &RemovedEndpoint| gone.service.destination.family() == Family::V4;
     let can_filter = stale.removed.len() <= MAX_FILTERED_DELETES && stale.removed.iter().all(is_ipv4);
     let mut delete = |gone: &RemovedEndpoint| {
-        let mut request = Batch::non_atomic();
+        let mut request = NetlinkBatch::non_atomic();
         request.message(header(DELETE, Family::V4, 0), |out| encode_filter(gone, out));
         socket
             .execute(request)

@@ -13,7 +13,7 @@ mod stale;
 mod sweeper;
 
 pub(super) use filter::delete_with_filters;
-pub(super) use stale::StaleEntries;
+pub(super) use stale::StaleConntrackEntries;
 pub(super) use sweeper::ConntrackSweeper;
 
 use super::expr::nfproto;

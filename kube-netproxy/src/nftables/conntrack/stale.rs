@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use crate::nftables::diff::{DesiredChange, ServiceTable};
+use crate::nftables::diff::{ServiceTable, ServiceTableChange};
 use crate::{Backend, Destination, Family, Frontend, FrontendKey, Protocol, Target};
 
 /// The UDP frontends that changed, with their new state (`None` if deleted).
@@ -12,7 +12,7 @@ pub(super) type ChangedFrontends = HashMap<FrontendKey, Option<Arc<Frontend>>>;
 
 /// The UDP frontends that changed, and the endpoints removed from them.
 #[derive(Debug, Default)]
-pub(in crate::nftables) struct StaleEntries {
+pub(in crate::nftables) struct StaleConntrackEntries {
     pub(super) frontends: ChangedFrontends,
     pub(super) removed: Vec<RemovedEndpoint>,
     /// Whether stale entries may remain that only a dump of the conntrack table can find.
@@ -28,11 +28,16 @@ pub(super) struct RemovedEndpoint {
     pub(super) port: u16,
 }
 
-impl StaleEntries {
-    /// Records the UDP frontends among `changes`. Without the table's previous contents, a sweep is requested.
-    pub(in crate::nftables) fn record(&mut self, changes: &[DesiredChange], before: Option<&ServiceTable>) {
+impl StaleConntrackEntries {
+    /// Records the UDP Service ports that `changes` affects. If the nftables table's previous contents are
+    /// unknown, requests a scan of the whole conntrack table.
+    pub(in crate::nftables) fn record(
+        &mut self,
+        changes: &[ServiceTableChange],
+        before: Option<&ServiceTable>,
+    ) {
         for change in changes {
-            let DesiredChange::Frontend(key, desired) = change else { continue };
+            let ServiceTableChange::Frontend(key, desired) = change else { continue };
             if key.protocol != Protocol::Udp {
                 continue;
             }
@@ -97,7 +102,7 @@ pub(super) fn is_stale(frontends: &ChangedFrontends, original: &Backend, reply: 
         FrontendKey { destination: Destination::NodePort(Family::of(original.address)), ..address };
     match frontends.get(&address).or_else(|| frontends.get(&node_port)) {
         Some(Some(frontend)) => !has_backend(frontend, reply),
-        // The frontend was deleted: only entries that were DNATed are stale.
+        // The Service address was deleted, so only the conntrack entries that were DNATed are stale.
         Some(None) => original != reply,
         None => false,
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::dump::delete_stale;
-use super::stale::{ChangedFrontends, StaleEntries};
+use super::stale::{ChangedFrontends, StaleConntrackEntries};
 use crate::Result;
 use crate::netlink::NetlinkSocket;
 
@@ -21,7 +21,8 @@ pub(in crate::nftables) struct ConntrackSweeper(Arc<SweeperState>);
 #[derive(Debug)]
 struct SweeperState {
     socket: Mutex<NetlinkSocket>,
-    /// The frontends for the next sweep; `None` while no sweep task is running.
+    /// The changed Service addresses whose conntrack entries the next sweep checks; `None` while no sweep
+    /// task is running.
     pending: Mutex<Option<ChangedFrontends>>,
 }
 
@@ -35,10 +36,10 @@ impl ConntrackSweeper {
     }
 
     /// Schedules a sweep for the remaining stale entries. Requires a tokio runtime.
-    pub(in crate::nftables) fn schedule(&self, stale: StaleEntries) {
+    pub(in crate::nftables) fn schedule(&self, stale: StaleConntrackEntries) {
         let mut next = self.0.pending.lock();
         match next.as_mut() {
-            // Update the frontends that are already queued to their latest state.
+            // A sweep task is already running, so update the Service addresses in its queue to their latest state.
             Some(next) => {
                 for (key, now) in stale.frontends {
                     if stale.needs_sweep || next.contains_key(&key) {
@@ -54,7 +55,7 @@ impl ConntrackSweeper {
         }
     }
 
-    /// Runs sweeps until no frontends are queued.
+    /// Scans the conntrack table for stale entries until no changed Service addresses are queued.
     async fn run(self) {
         while let Some(frontends) = self.take_pending() {
             let shared = self.0.clone();

@@ -14,16 +14,16 @@ pub struct CgroupCounters {
     /// The CFS quota per `period` in microseconds, or `None` if unlimited.
     pub quota: Option<u64>,
     pub period: u64,
-    /// Page cache in bytes; `swap` is also in bytes.
+    /// The cgroup's page cache in bytes. The `swap` field is also in bytes.
     pub cache: u64,
     pub swap: u64,
     /// Block I/O counters, keyed by the device's `major:minor`.
-    pub io: BTreeMap<String, BlockIo>,
+    pub io: BTreeMap<String, BlockIoCounters>,
 }
 
 /// Read and write counters of one block device.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct BlockIo {
+pub struct BlockIoCounters {
     pub reads: u64,
     pub read_bytes: u64,
     pub writes: u64,
@@ -47,7 +47,7 @@ fn read_v1_counters(read: impl Fn(&str, &str) -> String) -> CgroupCounters {
         let (reads, writes) = (keyed_value(&counts, &read), keyed_value(&counts, &write));
         (
             device.to_owned(),
-            BlockIo {
+            BlockIoCounters {
                 reads,
                 writes,
                 read_bytes: keyed_value(&bytes, &read),
@@ -75,7 +75,7 @@ fn read_v2_counters(read: impl Fn(&str, &str) -> String) -> CgroupCounters {
         let number =
             |key: &str| pairs.split(' ').find_map(|pair| pair.strip_prefix(key)?.parse().ok()).unwrap_or(0);
         let [reads, read_bytes, writes, written_bytes] = ["rios=", "rbytes=", "wios=", "wbytes="].map(number);
-        Some((device.to_owned(), BlockIo { reads, read_bytes, writes, written_bytes }))
+        Some((device.to_owned(), BlockIoCounters { reads, read_bytes, writes, written_bytes }))
     };
     CgroupCounters {
         periods: keyed_value(&cpu, "nr_periods"),
@@ -101,8 +101,11 @@ mod tests {
 
     #[test]
     fn cgroup_v1_and_v2_yield_same_counters() {
-        let io = [("8:0".to_owned(), BlockIo { reads: 1, read_bytes: 512, writes: 2, written_bytes: 8192 })]
-            .into();
+        let io = [(
+            "8:0".to_owned(),
+            BlockIoCounters { reads: 1, read_bytes: 512, writes: 2, written_bytes: 8192 },
+        )]
+        .into();
         let expected = CgroupCounters {
             periods: 9,
             throttled_periods: 4,

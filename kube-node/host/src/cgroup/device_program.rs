@@ -55,7 +55,8 @@ pub(super) fn compile(rules: &[DeviceRule]) -> Vec<BpfInstruction> {
         program.extend(conditions);
         program.extend(verdict(rule.allow));
         if matches_all {
-            // The BPF verifier rejects programs with unreachable instructions.
+            // Stop after a rule that matches every device, because the BPF verifier rejects programs with
+            // unreachable instructions.
             return program;
         }
     }

@@ -39,7 +39,8 @@ impl CgroupHierarchies {
         retries.iter().try_for_each(|setting| self.write_setting(group, setting))
     }
 
-    /// Returns whether a cgroup has these limits. A limit that would be skipped on write counts as applied.
+    /// Returns whether a cgroup already has these limits. An optional limit whose cgroup file the kernel
+    /// lacks counts as applied.
     pub fn has_limits(&self, group: &str, resources: &Resources) -> bool {
         /// The largest page size. The kernel rounds memory limits down to whole pages.
         const MAX_PAGE_SIZE: u64 = 64 << 10;

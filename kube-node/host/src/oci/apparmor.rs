@@ -6,9 +6,9 @@ use serde_json::Value;
 /// The name of a container's AppArmor profile, if it has one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[doc(hidden)]
-pub struct AppArmor(pub Option<String>);
+pub struct AppArmorProfileName(pub Option<String>);
 
-impl AppArmor {
+impl AppArmorProfileName {
     /// Adds this AppArmor profile, if set, to a serialized `config.json`.
     #[doc(hidden)]
     pub fn add_to_config(&self, config: Vec<u8>) -> serde_json::Result<Vec<u8>> {
@@ -24,14 +24,14 @@ impl AppArmor {
     #[doc(hidden)]
     pub fn from_config(config: &[u8]) -> serde_json::Result<Self> {
         #[derive(Deserialize)]
-        struct Config {
-            process: Process,
+        struct AppArmorSpecFragment {
+            process: AppArmorProcessFragment,
         }
         #[derive(Deserialize)]
-        struct Process {
+        struct AppArmorProcessFragment {
             #[serde(default, rename = "apparmorProfile")]
-            profile: AppArmor,
+            profile: AppArmorProfileName,
         }
-        Ok(serde_json::from_slice::<Config>(config)?.process.profile)
+        Ok(serde_json::from_slice::<AppArmorSpecFragment>(config)?.process.profile)
     }
 }

@@ -58,10 +58,10 @@ impl Hooks {
     #[doc(hidden)]
     pub fn from_config(config: &[u8]) -> serde_json::Result<Self> {
         #[derive(Deserialize)]
-        struct Config {
+        struct HooksSpecFragment {
             #[serde(default)]
             hooks: Hooks,
         }
-        Ok(serde_json::from_slice::<Config>(config)?.hooks)
+        Ok(serde_json::from_slice::<HooksSpecFragment>(config)?.hooks)
     }
 }

@@ -12,7 +12,7 @@ use super::Spec;
 pub struct Seccomp {
     /// The action for system calls that match no rule.
     #[doc(hidden)]
-    pub default_action: Action,
+    pub default_action: SeccompAction,
     /// The errno that the default action returns. Defaults to `EPERM`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[doc(hidden)]
@@ -47,14 +47,14 @@ impl Seccomp {
     #[doc(hidden)]
     pub fn from_config(config: &[u8]) -> serde_json::Result<Option<Self>> {
         #[derive(Deserialize)]
-        struct Config {
-            linux: Linux,
+        struct SeccompSpecFragment {
+            linux: SeccompLinuxFragment,
         }
         #[derive(Deserialize)]
-        struct Linux {
+        struct SeccompLinuxFragment {
             seccomp: Option<Seccomp>,
         }
-        Ok(serde_json::from_slice::<Config>(config)?.linux.seccomp)
+        Ok(serde_json::from_slice::<SeccompSpecFragment>(config)?.linux.seccomp)
     }
 }
 
@@ -67,7 +67,7 @@ pub struct Syscall {
     #[doc(hidden)]
     pub names: Vec<String>,
     #[doc(hidden)]
-    pub action: Action,
+    pub action: SeccompAction,
     /// The errno that the action returns. Defaults to `EPERM`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[doc(hidden)]
@@ -75,32 +75,32 @@ pub struct Syscall {
     /// Argument conditions, which must all match. If two conditions refer to the same argument, any match suffices.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[doc(hidden)]
-    pub args: Vec<Arg>,
+    pub args: Vec<SeccompArg>,
 }
 
 /// A seccomp condition on a system call argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[doc(hidden)]
-pub struct Arg {
+pub struct SeccompArg {
     /// The zero-based index of the argument.
     #[doc(hidden)]
     pub index: u32,
-    /// The value to compare the argument with, or the mask for [`Operator::MaskedEqual`].
+    /// The value to compare the argument with, or the mask for [`SeccompOperator::MaskedEqual`].
     #[doc(hidden)]
     pub value: u64,
-    /// The value to compare the masked argument with, for [`Operator::MaskedEqual`].
+    /// The value to compare the masked argument with, for [`SeccompOperator::MaskedEqual`].
     #[serde(default)]
     #[doc(hidden)]
     pub value_two: u64,
     #[doc(hidden)]
-    pub op: Operator,
+    pub op: SeccompOperator,
 }
 
 /// A comparison operator for a system call argument.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[doc(hidden)]
-pub enum Operator {
+pub enum SeccompOperator {
     #[serde(rename = "SCMP_CMP_NE")]
     NotEqual,
     #[serde(rename = "SCMP_CMP_LT")]
@@ -120,7 +120,7 @@ pub enum Operator {
 /// The seccomp action for a system call. User-space notification (`SCMP_ACT_NOTIFY`) is not supported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[doc(hidden)]
-pub enum Action {
+pub enum SeccompAction {
     #[serde(rename = "SCMP_ACT_KILL", alias = "SCMP_ACT_KILL_THREAD")]
     KillThread,
     #[serde(rename = "SCMP_ACT_KILL_PROCESS")]

@@ -9,8 +9,8 @@ use rustix::{
 
 use super::SafeDir;
 
-/// The maximum number of passes before assuming that another process keeps refilling the directory. A tree
-/// too deep for this limit needs several calls.
+/// The maximum number of removal passes over a directory before assuming that another process keeps refilling
+/// it. A tree too deep for this limit needs several calls.
 const MAX_PASSES: usize = 100_000;
 
 impl SafeDir {
@@ -48,7 +48,7 @@ impl SafeDir {
                     self.move_up(&subdir, &inner, name_counter)?;
                 }
             }
-            // If an entry was added concurrently, the next pass removes it.
+            // If an entry was added to the subdirectory concurrently, the next removal pass deletes it.
             self.rmdir(&name)?;
         }
         Ok(())

@@ -4,7 +4,7 @@ use rustix::fs::{CWD, FileType, Mode, OFlags, mkdirat, mknodat, openat};
 
 use super::*;
 
-const MODE_0755: FileAccess = FileAccess { mode: 0o755, owner: None, group: None };
+const MODE_0755: FileModeAndOwner = FileModeAndOwner { mode: 0o755, owner: None, group: None };
 
 /// Creates a directory `in` that contains a FIFO and symlinks, some pointing to the sibling directory `out`.
 fn tree() -> (tempfile::TempDir, SafeDir) {

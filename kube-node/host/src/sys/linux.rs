@@ -10,7 +10,7 @@ use rustix::mount::{
     open_tree, unmount,
 };
 
-use super::{InotifyEvents, PathTraversal, Propagation};
+use super::{InotifyEvents, PathResolutionMode, Propagation};
 
 /// Opens a file without read access, and without side effects on FIFOs or devices.
 pub const O_PATH: OFlags = OFlags::PATH;
@@ -21,11 +21,11 @@ pub fn open_beneath(
     path: &Path,
     flags: OFlags,
     mode: Mode,
-    cross: PathTraversal,
+    cross: PathResolutionMode,
 ) -> Result<OwnedFd> {
     let restrictions = match cross {
-        PathTraversal::Nothing => ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV,
-        PathTraversal::LinksAndMounts => ResolveFlags::empty(),
+        PathResolutionMode::Nothing => ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV,
+        PathResolutionMode::LinksAndMounts => ResolveFlags::empty(),
     };
     openat2(dir, path, flags, mode, ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS | restrictions)
 }

@@ -10,9 +10,9 @@ pub use linux::{O_PATH, bind, chown, detach, inotify, mount, open_beneath, propa
 #[cfg(not(target_os = "linux"))]
 pub use other::{O_PATH, bind, chown, detach, inotify, mount, open_beneath, propagate};
 
-/// The boundaries that path resolution may cross.
+/// Whether path resolution may follow symlinks and cross mount points.
 #[derive(Debug, Clone, Copy)]
-pub enum PathTraversal {
+pub enum PathResolutionMode {
     Nothing,
     /// Path resolution may cross mount points, and follow symlinks that stay beneath the directory.
     LinksAndMounts,

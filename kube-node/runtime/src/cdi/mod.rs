@@ -14,4 +14,4 @@ mod spec_file;
 mod tests;
 
 pub(crate) use resolve::resolve_edits;
-pub(crate) use spec_file::{ContainerEdits, DeviceNode, Hook, Mount};
+pub(crate) use spec_file::{CdiHook, CdiMount, ContainerEdits, DeviceNode};

@@ -32,8 +32,8 @@ pub(crate) struct ContainerEdits {
     /// Environment variables as `NAME=value`.
     pub(crate) env: Vec<String>,
     pub(crate) device_nodes: Vec<DeviceNode>,
-    pub(crate) mounts: Vec<Mount>,
-    pub(crate) hooks: Vec<Hook>,
+    pub(crate) mounts: Vec<CdiMount>,
+    pub(crate) hooks: Vec<CdiHook>,
     pub(crate) additional_gids: Vec<u32>,
     device_cgroup_rules: Option<IgnoredAny>,
     net_devices: Option<IgnoredAny>,
@@ -87,7 +87,7 @@ pub(crate) struct DeviceNode {
 /// A mount that CDI adds to a container.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Mount {
+pub(crate) struct CdiMount {
     pub(crate) host_path: PathBuf,
     pub(crate) container_path: PathBuf,
     #[serde(default)]
@@ -99,7 +99,7 @@ pub(crate) struct Mount {
 /// An OCI hook that runs during container creation.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Hook {
+pub(crate) struct CdiHook {
     /// The OCI hook name, such as `createContainer`.
     pub(crate) hook_name: String,
     pub(crate) path: PathBuf,

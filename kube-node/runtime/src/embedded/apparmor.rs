@@ -14,7 +14,8 @@ const PARSER_PATHS: [&str; 3] =
     ["/usr/sbin/apparmor_parser", "/sbin/apparmor_parser", "/usr/bin/apparmor_parser"];
 const LOADED_PROFILES_PATH: &str = "/sys/kernel/security/apparmor/profiles";
 
-/// Loads this version's default profile, and returns whether AppArmor is usable on this host. Blocks.
+/// Loads the runtime's default AppArmor profile, and returns whether AppArmor is usable on this host. Does
+/// blocking I/O.
 pub(super) fn prepare() -> bool {
     let warn = |error: &io::Error| tracing::warn!(%error, "AppArmor is enabled but unusable: containers run unconfined, and those that request a profile are rejected");
     kernel::has_apparmor() && load_default_profile().inspect_err(warn).is_ok()
@@ -32,7 +33,7 @@ pub(super) fn select_profile(security: &ContainerSecurity, usable: bool) -> Resu
         }
         SecurityProfile::Localhost(name) => Ok(Some(name.clone())),
         SecurityProfile::RuntimeDefault if usable && !security.privileged => {
-            // `aa-remove-unknown` and `aa-teardown` unload the default profile.
+            // Reload the default AppArmor profile if `aa-remove-unknown` or `aa-teardown` has unloaded it.
             if !is_loaded(DEFAULT_PROFILE_NAME) {
                 load_default_profile()
                     .map_err(|error| format!("load AppArmor profile {DEFAULT_PROFILE_NAME}: {error}"))?;

@@ -4,30 +4,30 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use kube_node_host::oci::{AppArmor, Hooks, Seccomp, Spec};
+use kube_node_host::oci::{AppArmorProfileName, Hooks, Seccomp, Spec};
 use kube_node_host::private::{create_private_dir, replace};
 use kube_node_seam::{ContainerState, ContainerUser, NamespaceMode};
 use kube_node_seam::{Error, Result};
 
 use super::record::{ContainerRecord, SandboxRecord};
-use super::runtime::{Inner, Sandbox};
+use super::runtime::{EmbeddedRuntimeInner, SandboxHandle};
 use super::sandbox::hostname;
-use super::spec::{self, MountInputs, SpecInputs};
+use super::spec::{self, OciMountInputs, OciSpecInputs};
 use super::{apparmor, identity};
 use crate::cdi;
 use crate::image::{Image, ImageStore};
 use crate::shim::{Overlay, StartContainer};
 
-impl Inner {
+impl EmbeddedRuntimeInner {
     /// Writes a container's OCI bundle: `config.json`, `rootfs/`, and the overlayfs upper and work directories.
-    pub(super) fn write_bundle(&self, record: &ContainerRecord, sandbox: &Sandbox) -> Result<()> {
+    pub(super) fn write_bundle(&self, record: &ContainerRecord, sandbox: &SandboxHandle) -> Result<()> {
         let dir = self.layout.container(&record.sandbox, &record.id);
         let failed = |message: String| Error::Failed(message);
         let layers: Vec<PathBuf> =
             layer_names(&record.image).map(|name| self.images.layers_dir().join(name)).collect();
         let security = &record.config.linux.security;
         let identity = identity::resolve(security, &record.image.config.user, &layers).map_err(failed)?;
-        let inputs = SpecInputs {
+        let inputs = OciSpecInputs {
             config: &record.config,
             image: &record.image.config,
             identity: &identity,
@@ -45,13 +45,13 @@ impl Inner {
         let filter = spec::seccomp_filter(&spec, security).map_err(failed)?;
         let profile =
             apparmor::select_profile(security, self.apparmor && sandbox.record.apparmor_and_volumes);
-        let profile = AppArmor(profile.map_err(failed)?);
+        let profile = AppArmorProfileName(profile.map_err(failed)?);
         let write = || {
             for name in ["rootfs", "upper", "work"] {
                 create_private_dir(&dir.join(name))?;
             }
-            // `upper` becomes the container's root, which all container users must be able to traverse. Its
-            // private parent keeps host users out.
+            // The overlayfs `upper` directory becomes the container's root, which all container users must be
+            // able to traverse. Its private parent keeps host users out.
             fs::set_permissions(dir.join("upper"), fs::Permissions::from_mode(0o755))?;
             let config = profile
                 .add_to_config(hooks.add_to_config(Seccomp::serialize_config(&spec, filter.as_ref())?)?)?;
@@ -116,9 +116,9 @@ impl Inner {
     }
 }
 
-fn mount_inputs(record: &ContainerRecord, sandbox: &SandboxRecord, dir: &Path) -> MountInputs {
+fn mount_inputs(record: &ContainerRecord, sandbox: &SandboxRecord, dir: &Path) -> OciMountInputs {
     let layers = |(name, image): (&String, &Image)| (name.clone(), layer_names(image).collect());
-    MountInputs {
+    OciMountInputs {
         volumes: sandbox.apparmor_and_volumes.then(|| dir.join("volumes")),
         images: record.volume_images.iter().map(layers).collect(),
         users: sandbox.config.linux.user_namespace,

@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn capabilities_default_to_14_and_privileged_gets_bounding_set() {
+    fn container_gets_default_capabilities_and_privileged_gets_bounding_set() {
         assert_eq!(resolve(&Capabilities::default(), false, u64::MAX).unwrap().len(), 14);
         check(&[], &[], true, 0b101, &["CHOWN", "DAC_READ_SEARCH"]);
         assert!(resolve(&Capabilities { add: vec!["FLY".into()], drop: vec![] }, false, 0).is_err());

@@ -13,7 +13,7 @@ use kube_node_seam::{
 use kube_node_seam::{Error, Result};
 
 use super::record::{ContainerRecord, ContainerTermination, SandboxRecord};
-use super::runtime::{EmbeddedRuntime, Inner};
+use super::runtime::{EmbeddedRuntime, EmbeddedRuntimeInner};
 use super::sandbox::{new_id, remove_dir_tree};
 use crate::shim::Request;
 
@@ -35,8 +35,8 @@ impl EmbeddedRuntime {
             return Err(Error::Conflict(format!("sandbox {sandbox} is not ready")));
         }
         if let Some(feature) = self.inner.unsupported_feature(&found.record, config) {
-            // A shim from an older version would run the container without this feature. Stop the sandbox so
-            // that the pod gets a new one.
+            // The sandbox's shim is from an older version and would run the container without a feature that
+            // it needs. Stop the sandbox so that the pod gets a new one.
             self.shut_down_sandbox(sandbox).await?;
             return Err(Error::Conflict(format!("sandbox {sandbox} is too old for {feature}")));
         }
@@ -153,7 +153,8 @@ impl EmbeddedRuntime {
                 .filter(|container| container.sandbox == id && container.end.is_some());
             all.map(|container| container.cgroup.clone()).collect()
         };
-        // Cgroup v1 rejects a CPU quota below that of a child cgroup, even an empty one.
+        // Remove the cgroups of exited containers first, because cgroup v1 rejects a CPU quota below that of
+        // a child cgroup, even an empty one.
         exited_cgroups.iter().for_each(|group| _ = self.inner.hierarchies.remove(group));
         self.apply_cgroup_limits(group, resources).await
     }
@@ -183,7 +184,7 @@ impl EmbeddedRuntime {
     }
 }
 
-impl Inner {
+impl EmbeddedRuntimeInner {
     /// Returns a feature that the container needs but the sandbox's shim does not support, if any.
     fn unsupported_feature(&self, sandbox: &SandboxRecord, config: &ContainerConfig) -> Option<&'static str> {
         let security = &config.linux.security;

@@ -6,20 +6,20 @@ use kube_node_seam::ContainerSecurity;
 
 /// The user, groups and home directory of a container's process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct ProcessIdentity {
+pub(super) struct ResolvedContainerUser {
     pub(super) uid: u32,
     pub(super) gid: u32,
     pub(super) groups: Vec<u32>,
     pub(super) home: String,
 }
 
-/// Resolves the process identity from the security context and the image's user (`user[:group]`, as names or
-/// IDs). `layers` are the image's layer directories, topmost first.
+/// Resolves a container's UID, GID, groups and home directory from the security context and the image's user
+/// (`user[:group]`, as names or IDs). `layers` are the image's layer directories, topmost first.
 pub(super) fn resolve(
     security: &ContainerSecurity,
     image_user: &str,
     layers: &[PathBuf],
-) -> Result<ProcessIdentity, String> {
+) -> Result<ResolvedContainerUser, String> {
     let passwd = read_from_layers(layers, "etc/passwd");
     let group = read_from_layers(layers, "etc/group");
     let (user, image_group) = match (security.run_as_user, &security.run_as_username) {
@@ -45,7 +45,7 @@ pub(super) fn resolve(
     }
     groups.sort_unstable();
     groups.dedup();
-    Ok(ProcessIdentity { uid: entry.uid, gid, groups, home: entry.home })
+    Ok(ResolvedContainerUser { uid: entry.uid, gid, groups, home: entry.home })
 }
 
 struct PasswdEntry {
@@ -118,7 +118,7 @@ mod tests {
     const PASSWD: &str = "root:x:0:0:root:/root:/bin/sh\nweb:x:33:34:web:/srv:/bin/false\n";
     const GROUP: &str = "root:x:0:\nweb:x:34:\nlogs:x:50:web,other\n";
 
-    fn check(security: ContainerSecurity, image_user: &str) -> Result<ProcessIdentity, String> {
+    fn check(security: ContainerSecurity, image_user: &str) -> Result<ResolvedContainerUser, String> {
         let layer = tempfile::tempdir().unwrap();
         std::fs::create_dir(layer.path().join("etc")).unwrap();
         std::fs::write(layer.path().join("etc/passwd"), PASSWD).unwrap();
@@ -126,8 +126,8 @@ mod tests {
         resolve(&security, image_user, &[layer.path().join("no such layer"), layer.path().to_owned()])
     }
 
-    fn identity(uid: u32, gid: u32, groups: &[u32], home: &str) -> ProcessIdentity {
-        ProcessIdentity { uid, gid, groups: groups.to_vec(), home: home.to_owned() }
+    fn identity(uid: u32, gid: u32, groups: &[u32], home: &str) -> ResolvedContainerUser {
+        ResolvedContainerUser { uid, gid, groups: groups.to_vec(), home: home.to_owned() }
     }
 
     #[test]

@@ -24,10 +24,10 @@
 //! | `identity` | user and group lookup in an image |
 //! | `capability` | Linux capabilities of containers |
 //! | `seccomp` | seccomp profiles |
-//! | `orphans` | cleanup of sandboxes and containers whose records are lost |
+//! | `orphans` | cleanup of sandboxes and containers whose state files are lost |
 //!
-//! All state is in one directory that only root can access. Records are replaced atomically; a record that is
-//! corrupt nonetheless is moved to `damaged/`, and its sandbox or container is stopped.
+//! All state is in one directory that only root can access. State files are replaced atomically; a file that
+//! is corrupt nonetheless is moved to `damaged/`, and its sandbox or container is stopped.
 //!
 //! Container Device Interface (CDI) device names are resolved with the spec files in
 //! [`EmbeddedConfig::cdi_spec_dirs`].

@@ -6,10 +6,11 @@ use kube_node_seam::SandboxConfig;
 use kube_node_seam::{Error, Result};
 
 use super::record::{ContainerRecord, SandboxRecord};
-use super::runtime::{EmbeddedRuntime, Inner};
+use super::runtime::{EmbeddedRuntime, EmbeddedRuntimeInner};
 
-impl Inner {
-    /// Loads all records from disk. A lost record is replaced by a placeholder with just enough data for cleanup.
+impl EmbeddedRuntimeInner {
+    /// Loads the state files of all sandboxes and containers. A missing or corrupt file is replaced by a
+    /// placeholder with just enough data for cleanup.
     pub(super) fn load_records(&self) -> Result<(Vec<SandboxRecord>, Vec<ContainerRecord>)> {
         let failed = || Error::io(format!("read the records in {}", self.layout.data.display()));
         let (mut sandboxes, mut containers) = (Vec::new(), Vec::new());

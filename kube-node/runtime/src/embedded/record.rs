@@ -38,7 +38,7 @@ pub(super) struct SandboxRecord {
     /// Whether the sandbox's shim supports AppArmor profiles, image volumes and the `VOLUME`s of images.
     #[serde(default)]
     pub(super) apparmor_and_volumes: bool,
-    /// Whether this is a placeholder for a lost record, used only to clean up the sandbox.
+    /// Whether this is a placeholder for a missing or corrupt state file, used only to clean up the sandbox.
     #[serde(default)]
     pub(super) lost: bool,
 }
@@ -82,7 +82,7 @@ pub(super) struct ContainerRecord {
     pub(super) started_at: Option<Timestamp>,
     pub(super) pid: Option<i32>,
     pub(super) end: Option<ContainerTermination>,
-    /// Whether this is a placeholder for a lost record, used only to clean up the container.
+    /// Whether this is a placeholder for a missing or corrupt state file, used only to clean up the container.
     #[serde(default)]
     pub(super) lost: bool,
 }
@@ -198,7 +198,7 @@ impl DataDirLayout {
         self.sandbox(sandbox).join("shm")
     }
 
-    /// Returns the directory to which corrupt records are moved.
+    /// Returns the directory to which corrupt state files are moved.
     fn damaged_dir(&self) -> PathBuf {
         self.data.join("damaged")
     }
@@ -260,7 +260,8 @@ impl DataDirLayout {
         Ok(records)
     }
 
-    /// Reads a record, or returns `None` if it is missing. A corrupt record is moved aside and treated as missing.
+    /// Reads a JSON state file of a sandbox or container, or returns `None` if it is missing. A corrupt file
+    /// is moved aside and treated as missing.
     fn read<T: DeserializeOwned>(&self, id: &str, path: &Path) -> io::Result<Option<T>> {
         let text = match fs::read(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -284,7 +285,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn corrupt_record_is_moved_aside_and_others_still_load() {
+    fn corrupt_state_file_is_moved_aside_and_others_still_load() {
         let dir = tempfile::tempdir().unwrap();
         let layout = DataDirLayout { data: dir.path().to_owned() };
         assert!(layout.load_sandboxes().unwrap().is_empty());
@@ -292,7 +293,7 @@ mod tests {
             create_private_dir(&layout.containers(id)).unwrap();
         }
         fs::write(layout.sandbox("cut").join(SANDBOX_FILE), "{\"id\": \"cut\", \"conf").unwrap();
-        // A record in the format of the first release.
+        // A state file in the format of the first release.
         let old = r#"{"id": "whole", "config": CONFIG, "created_at": "2026-01-01T00:00:00Z", "ready": true, "cgroup": "/g", "network": null}"#;
         let config = serde_json::to_string(&SandboxConfig::default()).unwrap();
         fs::write(layout.sandbox("whole").join(SANDBOX_FILE), old.replace("CONFIG", &config)).unwrap();

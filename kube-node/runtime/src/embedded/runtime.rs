@@ -34,25 +34,25 @@ const EVENT_BACKLOG: usize = 1024;
 
 /// A sandbox's record and the client for its shim.
 #[derive(Clone, Debug)]
-pub(super) struct Sandbox {
+pub(super) struct SandboxHandle {
     pub(super) record: SandboxRecord,
     pub(super) shim: ShimClient,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct RuntimeState {
-    pub(super) sandboxes: BTreeMap<String, Sandbox>,
+pub(super) struct EmbeddedRuntimeState {
+    pub(super) sandboxes: BTreeMap<String, SandboxHandle>,
     pub(super) containers: BTreeMap<String, ContainerRecord>,
 }
 
 /// The embedded runtime; see [the module's documentation](super). Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct EmbeddedRuntime {
-    pub(super) inner: Arc<Inner>,
+    pub(super) inner: Arc<EmbeddedRuntimeInner>,
 }
 
 #[derive(Debug)]
-pub(super) struct Inner {
+pub(super) struct EmbeddedRuntimeInner {
     pub(super) config: EmbeddedConfig,
     pub(super) layout: DataDirLayout,
     pub(super) images: ImageStore,
@@ -60,9 +60,9 @@ pub(super) struct Inner {
     pub(super) own_capabilities: u64,
     /// Whether AppArmor profiles can be applied to containers.
     pub(super) apparmor: bool,
-    pub(super) state: Mutex<RuntimeState>,
-    /// Striped locks held while a record is saved. They keep writes in the order of the changes, without a
-    /// slow disk blocking readers.
+    pub(super) state: Mutex<EmbeddedRuntimeState>,
+    /// Striped locks held while a sandbox's or container's state file is saved. They keep writes in the order
+    /// of the changes, without a slow disk blocking readers.
     save_locks: [Mutex<()>; 16],
     events: broadcast::Sender<RuntimeEvent>,
     /// Notifies waiters whenever a container or sandbox changes.
@@ -90,7 +90,7 @@ impl EmbeddedRuntime {
         }
         let images = ImageStore::open(&config.data_dir).await?;
         let hierarchies = CgroupHierarchies::detect().map_err(Error::io("detect cgroup hierarchies"))?;
-        let inner = Inner {
+        let inner = EmbeddedRuntimeInner {
             layout,
             images,
             hierarchies,
@@ -143,7 +143,7 @@ impl EmbeddedRuntime {
             }
             for record in sandboxes {
                 let shim = ShimClient::new(&self.inner.layout.sandbox(&record.id));
-                state.sandboxes.insert(record.id.clone(), Sandbox { record, shim });
+                state.sandboxes.insert(record.id.clone(), SandboxHandle { record, shim });
             }
         }
         let ids: Vec<String> = self.inner.state.lock().sandboxes.keys().cloned().collect();
@@ -153,8 +153,8 @@ impl EmbeddedRuntime {
     }
 }
 
-impl Inner {
-    pub(super) fn sandbox(&self, id: &str) -> Result<Sandbox> {
+impl EmbeddedRuntimeInner {
+    pub(super) fn sandbox(&self, id: &str) -> Result<SandboxHandle> {
         self.state.lock().sandboxes.get(id).cloned().ok_or_else(|| Error::not_found("sandbox", id))
     }
 
@@ -218,7 +218,7 @@ impl Inner {
 
     pub(super) fn publish(&self, pod_uid: &str, kind: RuntimeEventKind) {
         self.changed.send_replace(());
-        // Having no subscribers is not an error.
+        // Ignore a failure to send the runtime event, which only means that there are no subscribers.
         let _ignored = self.events.send(RuntimeEvent { pod_uid: pod_uid.to_owned(), kind });
     }
 
@@ -431,7 +431,7 @@ pub(super) fn unknown_exit(at: jiff::Timestamp) -> ContainerTermination {
 }
 
 /// An `ImageService` over the image store that keeps the layers used by containers when images are removed.
-struct EmbeddedImageService(Arc<Inner>);
+struct EmbeddedImageService(Arc<EmbeddedRuntimeInner>);
 
 #[async_trait]
 impl ImageService for EmbeddedImageService {

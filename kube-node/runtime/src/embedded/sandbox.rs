@@ -10,13 +10,13 @@ use kube_node_host::private::create_private_dir;
 use kube_node_host::safe_dir::SafeDir;
 use kube_node_seam::{
     Bandwidth, DnsConfig, IdRange, NamespaceMode, Namespaces, PodNetwork, RuntimeEventKind, SandboxConfig,
-    SandboxId, SysctlScope, sysctl_file,
+    SandboxId, SysctlNamespace, sysctl_file,
 };
 use kube_node_seam::{Error, Result};
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 
 use super::record::SandboxRecord;
-use super::runtime::{EmbeddedRuntime, Inner, Sandbox};
+use super::runtime::{EmbeddedRuntime, EmbeddedRuntimeInner, SandboxHandle};
 use crate::shim::{self, Request, ShimClient, ShimConfig};
 
 /// The time a shim is given to shut down its pod.
@@ -50,7 +50,7 @@ impl EmbeddedRuntime {
         };
         self.inner.write_sandbox_files(&record).map_err(Error::io(format!("create sandbox {id}")))?;
         let shim = ShimClient::new(&self.inner.layout.sandbox(&id));
-        self.inner.state.lock().sandboxes.insert(id.clone(), Sandbox { record: record.clone(), shim });
+        self.inner.state.lock().sandboxes.insert(id.clone(), SandboxHandle { record: record.clone(), shim });
         match self.set_up_sandbox(&record).await {
             Ok(()) => {
                 self.inner.publish(&config.pod.uid, RuntimeEventKind::SandboxChanged(SandboxId(id.clone())));
@@ -99,8 +99,8 @@ impl EmbeddedRuntime {
         let inner = &self.inner;
         let Ok(sandbox) = inner.sandbox(id) else { return Ok(()) };
         let was_ready = sandbox.record.ready;
-        // Continue even if the disk is full: stopping pods frees space, and after a restart the runtime sees
-        // that the shim is gone.
+        // Continue even if the sandbox's state cannot be saved on a full disk: stopping pods frees space, and
+        // after a restart the runtime sees that the shim is gone.
         if let Err(error) = inner.update_sandbox(id, |record| record.ready = false) {
             tracing::warn!(sandbox = id, %error, "failed to save the stopped sandbox's state");
         }
@@ -160,7 +160,7 @@ impl SandboxRecord {
     }
 }
 
-impl Inner {
+impl EmbeddedRuntimeInner {
     fn write_sandbox_files(&self, record: &SandboxRecord) -> std::io::Result<()> {
         let dir = self.layout.sandbox(&record.id);
         create_private_dir(&dir)?;
@@ -172,7 +172,8 @@ impl Inner {
         let hostname = format!("{}\n", hostname(&record.config));
         for (name, text) in [("resolv.conf", resolv_conf(&record.config.dns)), ("hostname", hostname)] {
             fs::write(dir.join(name), text)?;
-            // Both files are mounted into containers, so they must be readable regardless of this process's umask.
+            // `resolv.conf` and `hostname` are mounted into containers, so they must be readable regardless
+            // of this process's umask.
             fs::set_permissions(dir.join(name), fs::Permissions::from_mode(0o644))?;
         }
         Ok(())
@@ -263,9 +264,9 @@ fn check(config: &SandboxConfig) -> Result<()> {
             "a pod with a user namespace cannot use hostNetwork, hostPID or hostIPC".to_owned(),
         ));
     }
-    let is_namespaced = |name: &&String| match SysctlScope::from_name(name) {
-        Some(SysctlScope::Network) => linux.namespaces.network != NamespaceMode::Node,
-        Some(SysctlScope::Ipc) => linux.namespaces.ipc != NamespaceMode::Node,
+    let is_namespaced = |name: &&String| match SysctlNamespace::from_name(name) {
+        Some(SysctlNamespace::Network) => linux.namespaces.network != NamespaceMode::Node,
+        Some(SysctlNamespace::Ipc) => linux.namespaces.ipc != NamespaceMode::Node,
         None => false,
     };
     match linux.sysctls.keys().find(|name| !is_namespaced(name) || sysctl_file(name).is_none()) {

@@ -7,7 +7,7 @@ use std::io::Read;
 use std::path::Path;
 
 use kube_node_host::kernel::KernelVersion;
-use kube_node_host::oci::{Action, Arg, Seccomp, Syscall};
+use kube_node_host::oci::{Seccomp, SeccompAction, SeccompArg, Syscall};
 use kube_node_seam::SecurityProfile;
 use serde::{Deserialize, Deserializer};
 
@@ -27,7 +27,7 @@ const HOST_ARCH: &str = match std::env::consts::ARCH.as_bytes() {
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct SeccompProfile {
-    default_action: Action,
+    default_action: SeccompAction,
     default_errno_ret: Option<u32>,
     #[serde(default, deserialize_with = "nullable")]
     architectures: Vec<String>,
@@ -56,10 +56,10 @@ struct SyscallRule {
     /// The name of a single syscall, used by old profiles instead of `names`.
     #[serde(default)]
     name: String,
-    action: Action,
+    action: SeccompAction,
     errno_ret: Option<u32>,
     #[serde(default, deserialize_with = "nullable")]
-    args: Vec<Arg>,
+    args: Vec<SeccompArg>,
     #[serde(default, deserialize_with = "nullable")]
     includes: RuleConditions,
     #[serde(default, deserialize_with = "nullable")]
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_depend_on_capabilities_architecture_and_kernel() {
+    fn seccomp_rules_depend_on_capabilities_architecture_and_kernel() {
         let check = |conditions: Value, expected: bool| {
             let mut rule = json!({"names": ["read"], "action": "SCMP_ACT_ALLOW", "args": null});
             rule.as_object_mut().unwrap().extend(conditions.as_object().unwrap().clone());
@@ -192,7 +192,7 @@ mod tests {
         };
         let (few, many) = (filter(&[]), filter(&["CAP_SYS_ADMIN"]));
         let denied = |filter: &Seccomp| {
-            let denied = filter.syscalls.iter().filter(|rule| rule.action != Action::Allow);
+            let denied = filter.syscalls.iter().filter(|rule| rule.action != SeccompAction::Allow);
             denied.flat_map(|rule| rule.names.clone()).collect::<Vec<_>>()
         };
         assert_eq!((denied(&few), denied(&many)), (vec!["clone3".to_owned()], vec![]));

@@ -108,7 +108,7 @@ async fn relay_output(
     };
     drop((stdout, stderr));
     if let Some(ended) = ended {
-        // A dropped receiver is not an error.
+        // Ignore a failure to send the exit code: the caller may have dropped the exec session.
         let _ignored = exit.send(ended);
     }
     stream.close().await;

@@ -15,20 +15,20 @@ use kube_node_host::oci::{
 };
 use kube_node_seam::{ContainerConfig, ContainerSecurity, IdRange, MountPropagation, NamespaceMode};
 
-use super::identity::ProcessIdentity;
+use super::identity::ResolvedContainerUser;
 use super::{capability, seccomp};
 use crate::image::ImageConfig;
 
-pub(super) use mounts::MountInputs;
+pub(super) use mounts::OciMountInputs;
 
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// The inputs for building a container's OCI runtime spec.
 #[derive(Clone, Debug)]
-pub(super) struct SpecInputs<'a> {
+pub(super) struct OciSpecInputs<'a> {
     pub(super) config: &'a ContainerConfig,
     pub(super) image: &'a ImageConfig,
-    pub(super) identity: &'a ProcessIdentity,
+    pub(super) identity: &'a ResolvedContainerUser,
     pub(super) hostname: &'a str,
     pub(super) cgroup: &'a str,
     /// The sandbox directory, which holds `resolv.conf` and `hostname`.
@@ -41,11 +41,11 @@ pub(super) struct SpecInputs<'a> {
     pub(super) cgroup_v2: bool,
     /// The pod's `/dev/shm` directory, if its containers share one.
     pub(super) shm: Option<PathBuf>,
-    pub(super) storage: MountInputs,
+    pub(super) storage: OciMountInputs,
 }
 
 /// Builds the OCI runtime spec. An error is a user-facing message about a config that cannot be satisfied.
-pub(super) fn build(inputs: &SpecInputs<'_>) -> Result<Spec, String> {
+pub(super) fn build(inputs: &OciSpecInputs<'_>) -> Result<Spec, String> {
     let security = &inputs.config.linux.security;
     inputs.storage.users.map_or(Ok(()), |users| validate_user_namespace(inputs, users))?;
     Ok(Spec {
@@ -58,8 +58,8 @@ pub(super) fn build(inputs: &SpecInputs<'_>) -> Result<Spec, String> {
 }
 
 /// Rejects IDs outside the pod's user namespace, and `Bidirectional` mount propagation.
-fn validate_user_namespace(inputs: &SpecInputs<'_>, users: IdRange) -> Result<(), String> {
-    let ProcessIdentity { uid, groups, .. } = inputs.identity;
+fn validate_user_namespace(inputs: &OciSpecInputs<'_>, users: IdRange) -> Result<(), String> {
+    let ResolvedContainerUser { uid, groups, .. } = inputs.identity;
     if let Some(id) = groups.iter().chain([uid]).find(|id| users.map_to_host(**id).is_none()) {
         return Err(format!("ID {id} is not among the {} of the pod's user namespace", users.length));
     }
@@ -71,7 +71,7 @@ fn validate_user_namespace(inputs: &SpecInputs<'_>, users: IdRange) -> Result<()
     }
 }
 
-fn process(inputs: &SpecInputs<'_>) -> Result<Process, String> {
+fn process(inputs: &OciSpecInputs<'_>) -> Result<Process, String> {
     let (config, image) = (inputs.config, inputs.image);
     let security = &config.linux.security;
     let args = arguments(config, image);
@@ -81,7 +81,7 @@ fn process(inputs: &SpecInputs<'_>) -> Result<Process, String> {
     let names = capability::resolve(&security.capabilities, security.privileged, inputs.own_capabilities)?;
     let directory =
         [&config.working_dir, &image.working_dir].into_iter().find(|directory| !directory.is_empty());
-    let ProcessIdentity { uid, gid, groups, .. } = inputs.identity;
+    let ResolvedContainerUser { uid, gid, groups, .. } = inputs.identity;
     Ok(Process {
         terminal: config.tty,
         user: User { uid: *uid, gid: *gid, additional_gids: groups.clone() },
@@ -116,7 +116,7 @@ fn arguments(config: &ContainerConfig, image: &ImageConfig) -> Vec<String> {
     [&image.entrypoint[..], args].concat()
 }
 
-fn environment(inputs: &SpecInputs<'_>) -> Vec<String> {
+fn environment(inputs: &OciSpecInputs<'_>) -> Vec<String> {
     let mut env: Vec<(String, String)> =
         vec![("PATH".into(), DEFAULT_PATH.into()), ("HOSTNAME".into(), inputs.hostname.into())];
     if inputs.config.tty {
@@ -140,7 +140,7 @@ fn environment(inputs: &SpecInputs<'_>) -> Vec<String> {
     env.into_iter().map(|(name, value)| format!("{name}={value}")).collect()
 }
 
-fn linux(inputs: &SpecInputs<'_>) -> Result<Linux, String> {
+fn linux(inputs: &OciSpecInputs<'_>) -> Result<Linux, String> {
     let security = &inputs.config.linux.security;
     let paths = |paths: &[String]| -> Vec<PathBuf> {
         if security.privileged { Vec::new() } else { paths.iter().map(PathBuf::from).collect() }
@@ -163,7 +163,7 @@ fn linux(inputs: &SpecInputs<'_>) -> Result<Linux, String> {
 }
 
 /// Lists the namespaces to create or join. The network, IPC and UTS namespaces are inherited from the shim.
-fn namespaces(inputs: &SpecInputs<'_>) -> Vec<Namespace> {
+fn namespaces(inputs: &OciSpecInputs<'_>) -> Vec<Namespace> {
     let new = |kind| Namespace { kind, path: None };
     let mut namespaces = vec![new(NamespaceKind::Mount)];
     if inputs.config.linux.security.namespaces.pid != NamespaceMode::Node {

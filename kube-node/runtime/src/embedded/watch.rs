@@ -4,7 +4,7 @@ use kube_node_seam::Result;
 use kube_node_seam::{ContainerState, RuntimeEventKind, SandboxId};
 
 use super::record::ContainerTermination;
-use super::runtime::{EmbeddedRuntime, Inner, unknown_exit};
+use super::runtime::{EmbeddedRuntime, EmbeddedRuntimeInner, unknown_exit};
 use crate::shim::{ContainerReport, Event, Frame, Report, Request, ShimStream};
 
 impl EmbeddedRuntime {
@@ -33,27 +33,33 @@ impl EmbeddedRuntime {
 
 /// Handles shim events until the connection closes. Holds only a weak reference between events, so that
 /// dropping the runtime also ends this task.
-async fn handle_shim_events(inner: std::sync::Weak<Inner>, id: String, mut events: ShimStream) {
+async fn handle_shim_events(
+    inner: std::sync::Weak<EmbeddedRuntimeInner>,
+    id: String,
+    mut events: ShimStream,
+) {
     while let Some(frame) = events.next().await {
         let Some(inner) = inner.upgrade() else { return };
         match frame {
             Frame::Event(Event::Exited { id, exit }) => {
                 inner.record_exit(&id, ContainerTermination::from(exit))
             }
-            // The start is normally recorded already, unless the start request was cancelled midway.
+            // A container's start is normally recorded before its `Started` event arrives, unless the start
+            // request was cancelled midway.
             Frame::Event(Event::Started { .. }) => inner.sync_from_shim(&id).await,
             _ => {}
         }
     }
     let Some(inner) = inner.upgrade() else { return };
-    // A sandbox that is being stopped is marked not ready before its shim exits.
+    // The shim's exit is unexpected only if the sandbox is still ready: a sandbox that is being stopped is
+    // marked not ready first.
     if inner.sandbox(&id).is_ok_and(|sandbox| sandbox.record.ready) {
         tracing::warn!(sandbox = id, "supervisor ended");
         inner.handle_shim_exit(&id);
     }
 }
 
-impl Inner {
+impl EmbeddedRuntimeInner {
     /// Fetches and applies the state of a sandbox's shim. Errors are ignored, because a dead shim is detected
     /// by its closed connection.
     async fn sync_from_shim(&self, id: &str) {

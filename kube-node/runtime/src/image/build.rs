@@ -95,7 +95,7 @@ impl ImageStore {
     }
 }
 
-/// Computes a fingerprint of the files, using only metadata for host files.
+/// Computes a fingerprint of an image's files, using only metadata for host files.
 fn fingerprint(files: &[ImageFile]) -> io::Result<String> {
     let mut text = String::new();
     for file in files {

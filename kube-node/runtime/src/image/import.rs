@@ -6,12 +6,12 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use futures::future::BoxFuture;
-use kube_node_seam::progress::{Meter, Metered, Progress};
+use kube_node_seam::progress::{ByteCountingReader, LayerByteCounter, Progress};
 use kube_node_seam::{Error, Result};
 
 use super::index::ImageIndex;
 use super::layer::extract;
-use super::layout::{self, LayoutImage};
+use super::layout::{self, OciLayoutImage};
 use super::record::Image;
 use super::scratch::ScratchDir;
 use super::stack::{LayerExtractor, LayerSource, StagedLayer};
@@ -97,8 +97,8 @@ impl ImageStore {
         Ok(images)
     }
 
-    async fn load_parts(&self, parts: LayoutImage, progress: &Progress) -> Result<Image> {
-        let local = |path| Box::new(LocalLayer(path, Meter::default())) as Box<dyn LayerSource>;
+    async fn load_parts(&self, parts: OciLayoutImage, progress: &Progress) -> Result<Image> {
+        let local = |path| Box::new(LocalLayer(path, LayerByteCounter::default())) as Box<dyn LayerSource>;
         let sources = parts.layers.into_iter().map(local).collect();
         let (mut image, leases) = self.unpack_layers(&parts.config, sources, progress).await?;
         (image.digests, image.tags) = parts.names.into_iter().partition(|name| name.contains('@'));
@@ -113,7 +113,7 @@ impl ImageStore {
 }
 
 /// A layer blob in a local file.
-struct LocalLayer(PathBuf, Meter);
+struct LocalLayer(PathBuf, LayerByteCounter);
 
 impl LayerSource for LocalLayer {
     fn register_progress(&self, progress: &Progress) {
@@ -124,7 +124,7 @@ impl LayerSource for LocalLayer {
         Box::pin(async move {
             let _permit = extractor.acquire_permits().await;
             let file = File::open(&self.0).map_err(Error::io(format!("read {}", self.0.display())))?;
-            extractor.extract(Metered(file, self.1.clone())).await
+            extractor.extract(ByteCountingReader(file, self.1.clone())).await
         })
     }
 }

@@ -14,10 +14,10 @@ use super::store::ImageStore;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Maps each file in the import directory to its fingerprint.
-type DirSnapshot = BTreeMap<PathBuf, String>;
+type ImportDirSnapshot = BTreeMap<PathBuf, String>;
 
-/// An exclusive claim on importing from a store's `images/` directory. While it is held, [`ImageStore::open`]
-/// skips the directory and returns immediately.
+/// An exclusive lock on importing from an image store's `images/` directory. While it is held,
+/// [`ImageStore::open`] skips the directory and returns immediately.
 ///
 /// ```no_run
 /// # async fn example(data: &std::path::Path) -> kube_node_seam::Result<()> {
@@ -85,7 +85,7 @@ impl ImportFolder {
         let _closed_anyway = self.lock_file.unlock();
     }
 
-    fn scan(&self) -> DirSnapshot {
+    fn scan(&self) -> ImportDirSnapshot {
         let entries = fs::read_dir(&self.path).into_iter().flatten().flatten();
         // Skip hidden files, which tools such as rsync use for incomplete transfers.
         let visible = entries.filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));

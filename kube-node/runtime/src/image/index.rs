@@ -18,7 +18,7 @@ use super::store::ImageStore;
 const INDEX_FILE: &str = "images.json";
 const RECORDS_DIR: &str = "records";
 
-/// The index of stored images, import sources and layer sizes.
+/// The index of stored images, the archives and OCI layouts already imported, and layer sizes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct ImageIndex {
     pub(super) images: Vec<Image>,
@@ -29,7 +29,8 @@ pub(super) struct ImageIndex {
 }
 
 impl ImageIndex {
-    /// Loads the index of the store in `dir`, rebuilding it from the records if necessary.
+    /// Loads the index of the image store in `dir`, rebuilding it from the per-image files in `records/` if
+    /// necessary.
     pub(super) fn load(dir: &Path) -> io::Result<Self> {
         let stored: Option<Self> = files::read_json(&dir.join(INDEX_FILE))?;
         let mut index = stored.clone().unwrap_or_else(|| Self::rebuild_from_records(&dir.join(RECORDS_DIR)));
@@ -43,7 +44,7 @@ impl ImageIndex {
         Ok(index)
     }
 
-    /// Writes the index, and the image records that changed since `before`.
+    /// Writes the image index, and the per-image files in `records/` that changed since `before`.
     pub(super) fn save(&self, dir: &Path, before: &Self) -> io::Result<()> {
         files::write_json(&dir.join(INDEX_FILE), self)?;
         self.write_records(dir, before);
@@ -66,7 +67,7 @@ impl ImageIndex {
                 existing.digests.extend(image.digests);
                 existing.imported |= image.imported;
                 existing.layers = image.layers;
-                // Replace the config, because older releases stored fewer of its fields.
+                // Replace the stored image config, because older releases stored fewer of its fields.
                 existing.config = image.config;
             }
             None => self.images.push(image),
@@ -84,7 +85,7 @@ impl ImageIndex {
                 found.push(((meta.mtime(), meta.mtime_nsec()), record));
             }
         }
-        // If several records claim a tag, the most recently written record wins.
+        // If several per-image files in `records/` have the same tag, the most recently written file wins.
         found.sort_by_key(|(written, _)| *written);
         let mut index = Self::default();
         for (_, record) in found {
@@ -103,14 +104,14 @@ impl ImageIndex {
         let is_incomplete = |image: &mut Image| !image.layers.iter().all(exists);
         for image in self.images.extract_if(.., is_incomplete) {
             tracing::warn!(id = image.id, names = ?image.tags, "dropped an image with missing layers");
-            // Clear the fingerprints, or unchanged archives would not be reimported.
+            // Clear the fingerprints of imported archives, or unchanged archives would not be reimported.
             self.sources.clear();
         }
         self.layers.retain(|layer, _| exists(layer));
     }
 
-    /// Writes a record file for each image. Failures are only logged, because the records are needed only if
-    /// the index is corrupt too.
+    /// Writes each image's file in `records/`. Failures are only logged, because these files are needed only
+    /// if the index is corrupt too.
     fn write_records(&self, dir: &Path, before: &Self) {
         let write = |image: &Image| {
             let path = record_path(dir, image);

@@ -28,8 +28,8 @@ use std::rc::Rc;
 
 use tar::Archive;
 
-use self::entry::EntryWriter;
-use self::headers::{HeaderRecorder, RecordingReader};
+use self::entry::TarEntryWriter;
+use self::headers::{TarHeaderRecorder, TarHeaderRecordingReader};
 use self::stream::{HashingReader, decompress};
 use self::tree::LayerTree;
 
@@ -67,7 +67,8 @@ pub(super) fn extract(source: impl Read + Send, target: &Path) -> io::Result<Ext
         let written = write_entries(archive, target);
         match (decoding.join().map_err(|_| io::Error::other("uncompressing panicked"))?, written) {
             (Ok((diff_id, bytes)), Ok(implicit_dirs)) => Ok(ExtractedLayer { diff_id, bytes, implicit_dirs }),
-            // When one thread fails, the other sees a closed pipe. Report the root cause instead.
+            // When the decompressing or the writing thread fails, the other sees a closed pipe. Report the
+            // root cause instead.
             (Err(error), _) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
             (_, Err(error)) | (Err(error), _) => Err(error),
         }
@@ -76,8 +77,8 @@ pub(super) fn extract(source: impl Read + Send, target: &Path) -> io::Result<Ext
 
 fn write_entries(source: impl Read, target: &Path) -> io::Result<Vec<PathBuf>> {
     let (headers, mut writer) =
-        (Rc::new(RefCell::new(HeaderRecorder::default())), EntryWriter::new(LayerTree::open(target)?));
-    let mut archive = Archive::new(RecordingReader { inner: source, headers: Rc::clone(&headers) });
+        (Rc::new(RefCell::new(TarHeaderRecorder::default())), TarEntryWriter::new(LayerTree::open(target)?));
+    let mut archive = Archive::new(TarHeaderRecordingReader { inner: source, headers: Rc::clone(&headers) });
     headers.borrow_mut().begin();
     for entry in archive.entries()? {
         let mut entry =
@@ -88,7 +89,8 @@ fn write_entries(source: impl Read, target: &Path) -> io::Result<Vec<PathBuf>> {
         written.map_err(|error| {
             io::Error::new(error.kind(), sanitize_message(&format!("{}: {error}", path.display())))
         })?;
-        // Drain any content that the entry type does not use, so that it is not recorded as header bytes.
+        // Drain any content that the tar entry's type does not use, so that it is not mistaken for the next
+        // entry's headers.
         io::copy(&mut entry, &mut io::sink())?;
         headers.borrow_mut().begin();
     }

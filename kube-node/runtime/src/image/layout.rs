@@ -25,7 +25,7 @@ struct DockerManifest {
 }
 
 /// An image found in an OCI layout or `docker save` directory.
-pub(super) struct LayoutImage {
+pub(super) struct OciLayoutImage {
     pub(super) config: Vec<u8>,
     pub(super) layers: Vec<PathBuf>,
     /// The image's normalized tag and digest references. Never empty.
@@ -33,7 +33,7 @@ pub(super) struct LayoutImage {
 }
 
 /// Returns the images for the host platform, and fails if there are none. Unnamed images are named after `file`.
-pub(super) fn images(dir: &Path, file: &str) -> io::Result<Vec<LayoutImage>> {
+pub(super) fn images(dir: &Path, file: &str) -> io::Result<Vec<OciLayoutImage>> {
     let stem = [".gz", ".zst", ".tgz", ".tzst", ".tar"]
         .iter()
         .fold(file, |name, end| name.strip_suffix(end).unwrap_or(name));
@@ -53,7 +53,7 @@ pub(super) fn images(dir: &Path, file: &str) -> io::Result<Vec<LayoutImage>> {
     Ok(images)
 }
 
-fn docker_images(dir: &Path, stem: &str) -> io::Result<Vec<LayoutImage>> {
+fn docker_images(dir: &Path, stem: &str) -> io::Result<Vec<OciLayoutImage>> {
     let manifests: Vec<DockerManifest> = read_document(&resolve_within(dir, Path::new("manifest.json"))?)?;
     let parts = |manifest: DockerManifest| {
         let layers =
@@ -65,14 +65,14 @@ fn docker_images(dir: &Path, stem: &str) -> io::Result<Vec<LayoutImage>> {
                 format_digest(&Sha256::digest(&config)).chars().skip("sha256:".len()).take(12).collect();
             names.push(format!("localhost/{stem}:{id}"));
         }
-        Ok(LayoutImage { config, layers, names })
+        Ok(OciLayoutImage { config, layers, names })
     };
     manifests.into_iter().map(parts).collect()
 }
 
 /// Adds the digest references from `index.json`, because Docker's `manifest.json` has only tags and pods may
 /// refer to an image by digest.
-fn with_digests(mut images: Vec<LayoutImage>, indexed: &[LayoutImage]) -> Vec<LayoutImage> {
+fn with_digests(mut images: Vec<OciLayoutImage>, indexed: &[OciLayoutImage]) -> Vec<OciLayoutImage> {
     for image in &mut images {
         let names =
             indexed.iter().filter(|other| other.config == image.config).flat_map(|other| &other.names);
@@ -81,7 +81,7 @@ fn with_digests(mut images: Vec<LayoutImage>, indexed: &[LayoutImage]) -> Vec<La
     images
 }
 
-fn oci_images(dir: &Path, stem: &str) -> io::Result<Vec<LayoutImage>> {
+fn oci_images(dir: &Path, stem: &str) -> io::Result<Vec<OciLayoutImage>> {
     let index: OciDocument = read_document(&resolve_within(dir, Path::new("index.json"))?)?;
     let mut images = Vec::new();
     // Process the best platform last, so that it wins a name shared by several manifests.
@@ -91,7 +91,7 @@ fn oci_images(dir: &Path, stem: &str) -> io::Result<Vec<LayoutImage>> {
         let name = normalize(&oci_name(entry, stem));
         let by_digest = (!name.starts_with("localhost/")).then(|| digest_name(&name, &entry.digest));
         let names = by_digest.into_iter().chain([name]).collect();
-        images.push(LayoutImage { config: read_verified(dir, &config.digest)?, layers, names });
+        images.push(OciLayoutImage { config: read_verified(dir, &config.digest)?, layers, names });
     }
     Ok(images)
 }

@@ -8,18 +8,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::future::BoxFuture;
 use kube_node_seam::RegistryAuth;
 use kube_node_seam::image_name::digest_name;
-use kube_node_seam::progress::{Meter, Progress};
+use kube_node_seam::progress::{LayerByteCounter, Progress};
 use kube_node_seam::{Error, Result};
 
 use super::document::OciDocument;
 use super::gc::DOWNLOAD_RETENTION;
-use super::registry::{Download, ImageReference, PullSources, RegistryError, ResolvedReference};
+use super::registry::{BlobDownload, ImageReference, PullEndpoints, RegistryError, ResolvedReference};
 use super::stack::{LayerExtractor, LayerSource, MAX_LAYERS, StagedLayer};
 use super::store::{ImageStore, blocking};
 
 /// State shared by concurrent pulls of one manifest. One pull does the work while the others follow its progress.
 #[derive(Debug, Default)]
-pub(super) struct SharedPull {
+pub(super) struct InFlightPull {
     lock: tokio::sync::Mutex<()>,
     progress: Progress,
 }
@@ -29,7 +29,7 @@ pub(super) struct SharedPull {
 pub(super) struct BlobFile {
     path: PathBuf,
     write_lock: tokio::sync::Mutex<()>,
-    meter: Meter,
+    meter: LayerByteCounter,
     is_extracted: AtomicBool,
 }
 
@@ -50,7 +50,7 @@ impl ImageStore {
             self.registries().sources(&reference, auth).await.map_err(|error| error.into_pull_error(name))?;
         let resolved = sources.resolve().await.map_err(|error| error.into_pull_error(name))?;
         let by_digest = digest_name(name, &resolved.digest);
-        let pull = self.pulls().get_or_insert_with(&by_digest, SharedPull::default);
+        let pull = self.pulls().get_or_insert_with(&by_digest, InFlightPull::default);
         pull.progress.register();
         let _guard = pull.lock.lock().await;
         if let Some(image) = self.get(&by_digest)
@@ -66,7 +66,7 @@ impl ImageStore {
         &self,
         name: &str,
         by_digest: String,
-        (sources, resolved): (&PullSources<'_>, ResolvedReference),
+        (sources, resolved): (&PullEndpoints<'_>, ResolvedReference),
         progress: &Progress,
     ) -> Result<String> {
         let (manifest, config) =
@@ -78,7 +78,7 @@ impl ImageStore {
         }
         let mut origins: Vec<Box<dyn LayerSource + '_>> = Vec::new();
         for layer in &manifest.layers {
-            let file = Download::file_name(layer).map_err(|error| error.into_pull_error(name))?;
+            let file = BlobDownload::file_name(layer).map_err(|error| error.into_pull_error(name))?;
             let blob =
                 self.blobs().get_or_insert_with(&file, || BlobFile::new(self.downloads_dir().join(&file)));
             origins.push(Box::new(RemoteLayer { name, sources, layer, blob }));
@@ -100,14 +100,19 @@ impl ImageStore {
 
 impl BlobFile {
     fn new(path: PathBuf) -> Self {
-        Self { path, write_lock: Default::default(), meter: Meter::default(), is_extracted: false.into() }
+        Self {
+            path,
+            write_lock: Default::default(),
+            meter: LayerByteCounter::default(),
+            is_extracted: false.into(),
+        }
     }
 }
 
 /// A layer blob in a registry.
 struct RemoteLayer<'a> {
     name: &'a str,
-    sources: &'a PullSources<'a>,
+    sources: &'a PullEndpoints<'a>,
     layer: &'a OciDocument,
     blob: Arc<BlobFile>,
 }
@@ -119,7 +124,7 @@ impl RemoteLayer<'_> {
         extractor: &LayerExtractor<'_>,
     ) -> std::result::Result<StagedLayer, RegistryError> {
         let (mut download, reader) =
-            Download::open(self.layer, &self.blob.path, self.blob.meter.clone()).await?;
+            BlobDownload::open(self.layer, &self.blob.path, self.blob.meter.clone()).await?;
         let fetch = async move {
             self.sources.fetch_blob(&mut download).await?;
             download.verify()

@@ -52,7 +52,8 @@ pub(super) struct LayerExtractor<'a> {
 }
 
 impl LayerExtractor<'_> {
-    /// Acquires the per-image and global extraction permits, which are held until the result is dropped.
+    /// Acquires the semaphore permits that limit concurrent layer extractions per image and across all
+    /// images. They are held until the result is dropped.
     pub(super) async fn acquire_permits(&self) -> impl Send {
         (self.permits.acquire().await, self.store.permits().acquire().await)
     }
@@ -84,13 +85,14 @@ struct ImageUnpacker<'a> {
     layers: Vec<String>,
     leases: Arc<[LayerLease]>,
     permits: Semaphore,
-    /// The number of layers committed so far, counted from the lowest.
+    /// The number of the image's layers that have been moved into the store so far, counted from the lowest.
     committed: watch::Sender<usize>,
 }
 
 impl ImageStore {
-    /// Unpacks the missing layers of the image with the given config. Returns the image without names, and
-    /// layer leases to hold until it is added to the index.
+    /// Unpacks the missing layers of the image with the given config. Returns the image without tags or
+    /// digests, and the leases that protect its layers from garbage collection until it is added to the
+    /// index.
     pub(super) async fn unpack_layers(
         &self,
         config: &[u8],
@@ -159,13 +161,13 @@ impl ImageUnpacker<'_> {
     }
 }
 
-type LayerSources<'a> = (Vec<String>, Vec<Box<dyn LayerSource + 'a>>);
+type DiffIdsAndLayerSources<'a> = (Vec<String>, Vec<Box<dyn LayerSource + 'a>>);
 
 /// Adds an empty layer to an image that has none, because overlayfs needs at least one lower directory.
 fn with_at_least_one_layer<'a>(
     diff_ids: Vec<String>,
     sources: Vec<Box<dyn LayerSource + 'a>>,
-) -> Result<LayerSources<'a>> {
+) -> Result<DiffIdsAndLayerSources<'a>> {
     match diff_ids.len() {
         count if count != sources.len() => {
             Err(Error::Failed("configuration and manifest disagree about the layers".to_owned()))

@@ -15,7 +15,7 @@ use tokio::sync::{Semaphore, watch};
 use super::gc::{DOWNLOAD_RETENTION, dir_size};
 use super::import_dir::ImportFolder;
 use super::index::ImageIndex;
-use super::pull::{BlobFile, SharedPull};
+use super::pull::{BlobFile, InFlightPull};
 use super::record::Image;
 use super::registry::{RegistryAccess, RegistryClient};
 use super::stack::{LayerLease, MAX_PARALLEL_EXTRACTIONS};
@@ -24,22 +24,23 @@ use super::weak_map::WeakValueMap;
 /// Stores a node's images and layers under one directory. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct ImageStore {
-    shared: Arc<StoreInner>,
+    shared: Arc<ImageStoreInner>,
 }
 
 #[derive(Debug)]
-struct StoreInner {
+struct ImageStoreInner {
     dir: PathBuf,
     index: Mutex<ImageIndex>,
     /// Serializes index updates during disk writes, so that readers of the index are not blocked by them.
     write_lock: Mutex<()>,
     registries: RegistryClient,
-    /// Layer leases, keyed by layer directory name.
+    /// The leases that protect layers from garbage collection during pulls and imports, keyed by layer
+    /// directory name.
     leases: WeakValueMap<tokio::sync::Mutex<()>>,
     /// Blob downloads, keyed by file name.
     blobs: WeakValueMap<BlobFile>,
     /// Pulls in progress, keyed by the image's digest reference.
-    pulls: WeakValueMap<SharedPull>,
+    pulls: WeakValueMap<InFlightPull>,
     permits: Semaphore,
     /// The number of imports from `images/` in progress. Also notifies when the index changes.
     imports: watch::Sender<usize>,
@@ -85,7 +86,7 @@ impl ImageStore {
         }
         let index =
             ImageIndex::load(&dir).map_err(Error::io(format!("read the images in {}", dir.display())))?;
-        let shared = StoreInner {
+        let shared = ImageStoreInner {
             dir,
             index: Mutex::new(index),
             write_lock: Mutex::default(),
@@ -118,7 +119,7 @@ impl ImageStore {
         &self.shared.blobs
     }
 
-    pub(super) fn pulls(&self) -> &WeakValueMap<SharedPull> {
+    pub(super) fn pulls(&self) -> &WeakValueMap<InFlightPull> {
         &self.shared.pulls
     }
 

@@ -10,11 +10,11 @@ use netlink_packet_core::{NLM_F_APPEND, NLM_F_CREATE};
 
 use super::family::IpFamily;
 use super::link::HostNetns;
-use super::nft::{self, AddressSet, Expressions, Hook, NftMessage};
+use super::nft::{self, AddressSet, NetfilterHook, NftExpressions, NftMessage};
 
 /// The desired contents of the nftables table for one IP family.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct DesiredTable {
+pub(super) struct DesiredNftTable {
     pub(super) family: IpFamily,
     /// The node's pod CIDRs. Traffic from them that leaves the cluster is masqueraded.
     pub(super) pod_cidrs: Vec<IpNet>,
@@ -32,13 +32,16 @@ const LOOPBACK_6: IpNet = IpNet::new_assert(IpAddr::V6(Ipv6Addr::LOCALHOST), 128
 const MULTICAST_6: IpNet = IpNet::new_assert(IpAddr::V6(Ipv6Addr::new(0xff00, 0, 0, 0, 0, 0, 0, 0)), 8);
 
 /// A list of nftables rules, each with the hook of its chain.
-pub(super) type Rules = Vec<(Hook, Expressions)>;
+pub(super) type NftRules = Vec<(NetfilterHook, NftExpressions)>;
 
 /// Replaces the nftables table with the desired contents.
-pub(super) fn apply(host: &HostNetns, table: &str, desired: &DesiredTable) -> Result<()> {
-    let filtering = (desired.family == IpFamily::V4 && !desired.host_ports.is_empty()).then_some(Hook::Input);
-    let hooks: Vec<_> =
-        [Hook::Postrouting, Hook::Prerouting, Hook::Output].into_iter().chain(filtering).collect();
+pub(super) fn apply(host: &HostNetns, table: &str, desired: &DesiredNftTable) -> Result<()> {
+    let filtering =
+        (desired.family == IpFamily::V4 && !desired.host_ports.is_empty()).then_some(NetfilterHook::Input);
+    let hooks: Vec<_> = [NetfilterHook::Postrouting, NetfilterHook::Prerouting, NetfilterHook::Output]
+        .into_iter()
+        .chain(filtering)
+        .collect();
     replace(host, desired.family, table, &hooks, &[], &rules(desired))
 }
 
@@ -48,9 +51,9 @@ pub(super) fn replace(
     host: &HostNetns,
     family: IpFamily,
     table: &str,
-    hooks: &[Hook],
+    hooks: &[NetfilterHook],
     sets: &[AddressSet],
-    rules: &[(Hook, Expressions)],
+    rules: &[(NetfilterHook, NftExpressions)],
 ) -> Result<()> {
     // Create the table first, so that deleting it cannot fail.
     let start = [
@@ -99,33 +102,33 @@ pub(super) fn remove(host: &HostNetns, family: IpFamily, table: &str) -> Result<
     }
 }
 
-pub(super) fn rules(desired: &DesiredTable) -> Rules {
+pub(super) fn rules(desired: &DesiredNftTable) -> NftRules {
     let multicast = if desired.family == IpFamily::V4 { MULTICAST } else { MULTICAST_6 };
     let mut rules = host_port_rules(desired);
     for pods in &desired.pod_cidrs {
         for inside in desired.cluster_cidrs.iter().chain(&desired.pod_cidrs).chain([&multicast]) {
             rules.push((
-                Hook::Postrouting,
+                NetfilterHook::Postrouting,
                 [nft::source_in(*pods), nft::destination_in(*inside), nft::accept()].concat(),
             ));
         }
-        rules.push((Hook::Postrouting, [nft::source_in(*pods), nft::masquerade()].concat()));
+        rules.push((NetfilterHook::Postrouting, [nft::source_in(*pods), nft::masquerade()].concat()));
     }
     rules
 }
 
 /// Returns the rules that make host ports reachable from other hosts, from the node (including 127.0.0.1) and
 /// from the pod itself (hairpin).
-fn host_port_rules(desired: &DesiredTable) -> Rules {
+fn host_port_rules(desired: &DesiredNftTable) -> NftRules {
     if desired.host_ports.is_empty() {
-        return Rules::new();
+        return NftRules::new();
     }
     let mut rules = loopback_guard_rules(desired);
     // A host port with a `hostIP` is open only in that IP family, except that `::` means all addresses.
     let is_open = |(address, port): &&(IpAddr, PortMapping)| {
         port.host_ip.is_none_or(|ip| ip.is_ipv4() == address.is_ipv4() || ip == Ipv6Addr::UNSPECIFIED)
     };
-    for hook in [Hook::Prerouting, Hook::Output] {
+    for hook in [NetfilterHook::Prerouting, NetfilterHook::Output] {
         rules.extend(
             desired
                 .host_ports
@@ -135,40 +138,43 @@ fn host_port_rules(desired: &DesiredTable) -> Rules {
         );
     }
     let pods: BTreeSet<IpNet> = desired.host_ports.iter().map(|(address, _)| (*address).into()).collect();
-    // Masquerade loopback and hairpin traffic, because the pod's replies to either source would never leave
-    // the pod.
+    // Masquerade loopback and hairpin traffic to host ports, because the pod's replies to 127.0.0.1 or to its
+    // own IP would never leave the pod.
     let flows = pods.into_iter().flat_map(|pod| [(LOOPBACK, pod), (pod, pod)]);
     let masqueraded =
         |(from, to)| [nft::source_in(from), nft::destination_in(to), nft::masquerade()].concat();
     rules.extend(
         flows
             .filter(|(from, _)| desired.family.matches(from.addr()))
-            .map(|flow| (Hook::Postrouting, masqueraded(flow))),
+            .map(|flow| (NetfilterHook::Postrouting, masqueraded(flow))),
     );
     rules
 }
 
-fn loopback_guard_rules(desired: &DesiredTable) -> Rules {
+fn loopback_guard_rules(desired: &DesiredNftTable) -> NftRules {
     let from_pod = || nft::input_interface_prefix(&desired.interface_prefix);
     match desired.family {
         IpFamily::V4 => vec![
             // Do not DNAT incoming packets addressed to loopback: only the host may use it, but a neighbour
             // could send such packets too.
-            (Hook::Prerouting, [nft::destination_in(LOOPBACK), nft::accept()].concat()),
-            // `route_localnet` would let a pod reach the host's loopback listeners or impersonate the host.
+            (NetfilterHook::Prerouting, [nft::destination_in(LOOPBACK), nft::accept()].concat()),
+            // Drop a pod's packets to or from loopback addresses, because `route_localnet` would let it reach
+            // the host's loopback listeners or impersonate the host.
             (
-                Hook::Input,
+                NetfilterHook::Input,
                 [from_pod(), nft::destination_in(LOOPBACK), nft::not_dnated(), nft::drop_packet()].concat(),
             ),
-            (Hook::Input, [from_pod(), nft::source_in(LOOPBACK), nft::drop_packet()].concat()),
+            (NetfilterHook::Input, [from_pod(), nft::source_in(LOOPBACK), nft::drop_packet()].concat()),
         ],
         // Do not DNAT connections to `::1`, which would hang. Once refused, a `localhost` client falls back
         // to 127.0.0.1.
-        IpFamily::V6 => vec![(Hook::Output, [nft::destination_in(LOOPBACK_6), nft::accept()].concat())],
+        IpFamily::V6 => {
+            vec![(NetfilterHook::Output, [nft::destination_in(LOOPBACK_6), nft::accept()].concat())]
+        }
     }
 }
 
-fn dnat_rule(address: IpAddr, port: &PortMapping) -> Expressions {
+fn dnat_rule(address: IpAddr, port: &PortMapping) -> NftExpressions {
     const TCP: u8 = 6;
     const UDP: u8 = 17;
     let host = match port.host_ip {

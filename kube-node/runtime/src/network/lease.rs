@@ -27,7 +27,7 @@ pub(super) struct LeasedAddress {
 
 /// The content of an IP lease file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Lease {
+pub(super) struct PodIpLease {
     pub(super) sandbox: String,
     pub(super) ports: Vec<PortMapping>,
     /// The pod's gateway, from the node's pod CIDR at the time of allocation.
@@ -38,7 +38,7 @@ pub(super) struct Lease {
 #[derive(Debug)]
 pub(super) struct IpAllocator {
     dir: PathBuf,
-    allocated: BTreeMap<IpAddr, Lease>,
+    allocated: BTreeMap<IpAddr, PodIpLease>,
     /// The last allocated address per IP family. Allocation continues after it, which delays the reuse of
     /// released addresses.
     last_allocated: BTreeMap<IpFamily, u128>,
@@ -47,7 +47,7 @@ pub(super) struct IpAllocator {
 impl IpAllocator {
     pub(super) fn open(dir: &Path) -> io::Result<Self> {
         fs::create_dir_all(dir)?;
-        let mut allocated = BTreeMap::<IpAddr, Lease>::new();
+        let mut allocated = BTreeMap::<IpAddr, PodIpLease>::new();
         for entry in fs::read_dir(dir)? {
             let path = entry?.path();
             let Some(address) = path.file_name().and_then(|name| name.to_str()?.parse().ok()) else {
@@ -68,7 +68,7 @@ impl IpAllocator {
         Ok(Self { dir: dir.to_owned(), allocated, last_allocated: last })
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (IpAddr, &Lease)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (IpAddr, &PodIpLease)> {
         self.allocated.iter().map(|(address, lease)| (*address, lease))
     }
 
@@ -93,8 +93,9 @@ impl IpAllocator {
         }
         let free = self.next_free(range).zip(gateway(range));
         let (address, gateway) = free.ok_or_else(|| Error::Failed(format!("no free address in {range}")))?;
-        let lease = Lease { sandbox: sandbox.to_owned(), ports: ports.to_vec(), gateway };
-        // Advance even if the write fails, so that the next pod tries a different address.
+        let lease = PodIpLease { sandbox: sandbox.to_owned(), ports: ports.to_vec(), gateway };
+        // Advance the last allocated address even if writing the lease file fails, so that the next pod tries
+        // a different address.
         self.last_allocated.insert(family, ip_to_u128(address));
         let path = self.dir.join(address.to_string());
         let written =

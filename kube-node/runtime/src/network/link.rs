@@ -159,7 +159,8 @@ impl HostNetns {
             .set_up_host_side(&routes, veth)
             .and_then(|()| pod_end(veth).map_err(Error::io("set up the pod's end of the veth pair")));
         if set_up.is_err() {
-            // An existing veth counts as fully set up, so remove the partial one. Report the original error.
+            // Remove the partly configured veth pair, because an existing one is assumed to be fully set up.
+            // Report the original error.
             let _ = self.delete_veth(&veth.host.interface);
         }
         set_up

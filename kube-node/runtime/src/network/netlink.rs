@@ -13,8 +13,7 @@ use rustix::io::Errno;
 use rustix::net::{self, AddressFamily, Protocol, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-/// The length of `nlmsghdr`, and the two message types whose payload starts with an errno: an ACK or error,
-/// and the end of a dump.
+/// The length of a netlink message header (`nlmsghdr`) in bytes.
 const HEADER_LEN: usize = 16;
 const NLMSG_ERROR: u16 = 2;
 const NLMSG_DONE: u16 = 3;

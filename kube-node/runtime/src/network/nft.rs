@@ -27,7 +27,7 @@ const PORT_REGISTER: u32 = 2;
 
 /// A netfilter hook. Input and forward chains filter packets, and the others do NAT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Hook {
+pub(super) enum NetfilterHook {
     Prerouting,
     Input,
     Forward,
@@ -35,7 +35,7 @@ pub(super) enum Hook {
     Postrouting,
 }
 
-impl Hook {
+impl NetfilterHook {
     /// Returns the hook's name, which is also its chain's name.
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -72,7 +72,7 @@ impl Hook {
 }
 
 /// A sequence of nftables expressions that forms all or part of a rule.
-pub(super) type Expressions = Vec<DefaultNla>;
+pub(super) type NftExpressions = Vec<DefaultNla>;
 
 /// An nfnetlink message for nftables.
 #[derive(Debug)]
@@ -113,12 +113,12 @@ impl NftMessage {
         Self::new(2, vec![text(1, name)])
     }
 
-    pub(super) fn new_chain(table: &str, hook: Hook) -> Self {
+    pub(super) fn new_chain(table: &str, hook: NetfilterHook) -> Self {
         let at = [number(1, hook.number()), bytes(2, hook.priority().to_be_bytes())];
         Self::new(3, vec![text(1, table), text(3, hook.name()), nested(4, &at), text(7, hook.chain_type())])
     }
 
-    pub(super) fn new_rule(table: &str, hook: Hook, expressions: &Expressions) -> Self {
+    pub(super) fn new_rule(table: &str, hook: NetfilterHook, expressions: &NftExpressions) -> Self {
         Self::new(6, vec![text(1, table), text(2, hook.name()), nested(4, expressions)])
     }
 }
@@ -220,7 +220,7 @@ fn destination(family: IpFamily) -> DefaultNla {
     if family == IpFamily::V4 { payload(1, 16, 4) } else { payload(1, 24, 16) }
 }
 
-fn address_in(load: fn(IpFamily) -> DefaultNla, range: IpNet) -> Expressions {
+fn address_in(load: fn(IpFamily) -> DefaultNla, range: IpNet) -> NftExpressions {
     vec![
         load(IpFamily::from_address(range.addr())),
         masked(&octets(range.netmask())),
@@ -229,17 +229,17 @@ fn address_in(load: fn(IpFamily) -> DefaultNla, range: IpNet) -> Expressions {
 }
 
 /// Matches packets whose source address is in `range`.
-pub(super) fn source_in(range: IpNet) -> Expressions {
+pub(super) fn source_in(range: IpNet) -> NftExpressions {
     address_in(source, range)
 }
 
 /// Matches packets whose destination address is in `range`.
-pub(super) fn destination_in(range: IpNet) -> Expressions {
+pub(super) fn destination_in(range: IpNet) -> NftExpressions {
     address_in(destination, range)
 }
 
 /// Matches packets whose input interface name starts with `prefix`.
-pub(super) fn input_interface_prefix(prefix: &str) -> Expressions {
+pub(super) fn input_interface_prefix(prefix: &str) -> NftExpressions {
     const INPUT_NAME: u32 = 6;
     let name = nested(3, &[DefaultNla::new(1, prefix.as_bytes().to_vec())]);
     let load = expression("meta", &[number(1, DATA_REGISTER), number(2, INPUT_NAME)]);
@@ -247,7 +247,7 @@ pub(super) fn input_interface_prefix(prefix: &str) -> Expressions {
 }
 
 /// Matches packets whose connection was not DNATed.
-pub(super) fn not_dnated() -> Expressions {
+pub(super) fn not_dnated() -> NftExpressions {
     const STATUS: u32 = 2;
     const IPS_DST_NAT: u32 = 1 << 5;
     let load = expression("ct", &[number(1, DATA_REGISTER), number(2, STATUS)]);
@@ -255,7 +255,7 @@ pub(super) fn not_dnated() -> Expressions {
 }
 
 /// Matches packets addressed to this host (FIB type 2, `RTN_LOCAL`).
-pub(super) fn destination_is_local() -> Expressions {
+pub(super) fn destination_is_local() -> NftExpressions {
     const ADDRESS_TYPE: u32 = 3;
     const OF_DESTINATION: u32 = 2;
     let look_up = [number(1, DATA_REGISTER), number(2, ADDRESS_TYPE), number(3, OF_DESTINATION)];
@@ -263,37 +263,38 @@ pub(super) fn destination_is_local() -> Expressions {
 }
 
 /// Matches packets with the given L4 protocol and destination port.
-pub(super) fn to_port(l4_protocol: u8, port: u16) -> Expressions {
+pub(super) fn to_port(l4_protocol: u8, port: u16) -> NftExpressions {
     vec![protocol(), equals([l4_protocol]), payload(2, 2, 2), equals(port.to_be_bytes())]
 }
 
-/// Returns the matches for two consecutive rules: a different L4 protocol, then a different destination port.
-pub(super) fn to_other_port(l4_protocol: u8, port: u16) -> [Expressions; 2] {
+/// Returns the matches for two consecutive rules that together select all other traffic than `l4_protocol` to
+/// `port`: first a different L4 protocol, then a different destination port.
+pub(super) fn to_other_port(l4_protocol: u8, port: u16) -> [NftExpressions; 2] {
     [vec![protocol(), differs([l4_protocol])], vec![payload(2, 2, 2), differs(port.to_be_bytes())]]
 }
 
 /// The `accept` verdict, which skips the rest of the chain.
-pub(super) fn accept() -> Expressions {
+pub(super) fn accept() -> NftExpressions {
     verdict(1)
 }
 
 /// The `drop` verdict.
-pub(super) fn drop_packet() -> Expressions {
+pub(super) fn drop_packet() -> NftExpressions {
     verdict(0)
 }
 
-fn verdict(code: u32) -> Expressions {
+fn verdict(code: u32) -> NftExpressions {
     let given = nested(2, &[nested(2, &[number(1, code)])]);
     vec![expression("immediate", &[number(1, VERDICT_REGISTER), given])]
 }
 
 /// Masquerades the packet with the address of its output interface.
-pub(super) fn masquerade() -> Expressions {
+pub(super) fn masquerade() -> NftExpressions {
     vec![expression("masq", &[])]
 }
 
 /// DNATs the packet to `address` and `port`.
-pub(super) fn dnat(address: IpAddr, port: u16) -> Expressions {
+pub(super) fn dnat(address: IpAddr, port: u16) -> NftExpressions {
     const DESTINATION: u32 = 1;
     let nat = [
         number(1, DESTINATION),

@@ -15,37 +15,38 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::config::NetworkConfig;
 use super::family::IpFamily;
-use super::filter::{self, DesiredTable};
+use super::filter::{self, DesiredNftTable};
 use super::lease::IpAllocator;
 use super::link::{HostNetns, HostVeth, VethPair};
-use super::undo::HostChanges;
+use super::undo::HostNetworkChanges;
 
 /// The built-in routed pod network. See the [module documentation](super).
 #[derive(Debug)]
 pub struct RoutedNetwork {
-    inner: Arc<Inner>,
+    inner: Arc<RoutedNetworkInner>,
     /// The periodic resync task, started by the first `configure` call.
     audit: OnceLock<AbortOnDropHandle<()>>,
 }
 
-// The state is shared only with the resync task, which is aborted when the network is dropped.
+// `RoutedNetwork` is unwind safe because its state is shared only with the resync task, which is aborted when
+// the network is dropped.
 impl std::panic::UnwindSafe for RoutedNetwork {}
 
 #[derive(Debug)]
-struct Inner {
+struct RoutedNetworkInner {
     config: NetworkConfig,
     host: HostNetns,
-    state: Mutex<NetworkState>,
+    state: Mutex<RoutedNetworkState>,
 }
 
 #[derive(Debug)]
-struct NetworkState {
+struct RoutedNetworkState {
     leases: IpAllocator,
     /// The sandboxes that have an IP allocated but no veth pair yet.
     adding: BTreeSet<String>,
     pod_cidrs: Vec<IpNet>,
     /// The last contents applied to each IP family's nftables table, if known.
-    applied: BTreeMap<IpFamily, DesiredTable>,
+    applied: BTreeMap<IpFamily, DesiredNftTable>,
 }
 
 impl RoutedNetwork {
@@ -58,9 +59,16 @@ impl RoutedNetwork {
         let dir = config.state_dir.join("leases");
         let leases = IpAllocator::open(&dir).map_err(Error::io(format!("read {}", dir.display())))?;
         let host = HostNetns { netns: config.host_netns.clone() };
-        let state =
-            NetworkState { leases, adding: BTreeSet::new(), pod_cidrs: Vec::new(), applied: BTreeMap::new() };
-        Ok(Self { inner: Arc::new(Inner { config, host, state: Mutex::new(state) }), audit: OnceLock::new() })
+        let state = RoutedNetworkState {
+            leases,
+            adding: BTreeSet::new(),
+            pod_cidrs: Vec::new(),
+            applied: BTreeMap::new(),
+        };
+        Ok(Self {
+            inner: Arc::new(RoutedNetworkInner { config, host, state: Mutex::new(state) }),
+            audit: OnceLock::new(),
+        })
     }
 
     /// Returns whether any sandbox holds an IP lease, including leases from an earlier process.
@@ -71,7 +79,7 @@ impl RoutedNetwork {
     /// Returns whether there are host changes for [`cleanup`](Self::cleanup) to revert.
     #[must_use]
     pub fn has_changed_host(&self) -> bool {
-        HostChanges::has_record(&self.inner.config.state_dir)
+        HostNetworkChanges::has_record(&self.inner.config.state_dir)
     }
 
     /// Reverts the changes to the host, including those of earlier processes: the nftables tables, the pod
@@ -86,7 +94,7 @@ impl RoutedNetwork {
         self.inner
             .on_host(move |host| {
                 IpFamily::BOTH.into_iter().try_for_each(|family| filter::remove(host, family, &name))?;
-                HostChanges::undo(&dir, host)
+                HostNetworkChanges::undo(&dir, host)
             })
             .await
     }
@@ -99,14 +107,16 @@ impl NetworkPlugin for RoutedNetwork {
         ranges.iter().try_for_each(|range| self.inner.validate_pod_cidr(range))?;
         let mut state = self.inner.state.lock().await;
         let (desired, dir) = (ranges.clone(), self.inner.config.state_dir.clone());
-        self.inner.on_host(move |host| HostChanges::record(&dir, host, &desired)).await?;
+        self.inner.on_host(move |host| HostNetworkChanges::record(&dir, host, &desired)).await?;
         state.pod_cidrs = ranges;
         self.audit
             .get_or_init(|| AbortOnDropHandle::new(tokio::spawn(resync::run(Arc::downgrade(&self.inner)))));
         self.inner.release_stale_leases(&mut state).await?;
         self.inner.sync_nftables(&mut state).await?;
         let dir = self.inner.config.state_dir.clone();
-        if let Err(error) = self.inner.on_host(move |host| HostChanges::raise_close_wait(&dir, host)).await {
+        if let Err(error) =
+            self.inner.on_host(move |host| HostNetworkChanges::raise_close_wait(&dir, host)).await
+        {
             tracing::warn!(%error, "failed to raise conntrack's CLOSE_WAIT timeout");
         }
         self.inner.restore_host(&state).await

@@ -15,7 +15,7 @@ use super::link::HostNetns;
 /// The host settings that the pod network changed, stored next to the IP leases.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct HostChanges {
+pub(super) struct HostNetworkChanges {
     /// Whether IPv4 forwarding was originally off.
     forwarding: bool,
     /// Set if IPv6 forwarding was originally off. Lists the interfaces that had `accept_ra=1`.
@@ -30,7 +30,7 @@ fn record_path(state_dir: &Path) -> PathBuf {
     state_dir.join("host.json")
 }
 
-impl HostChanges {
+impl HostNetworkChanges {
     /// Loads the recorded changes. A missing or corrupt file counts as no changes, since nothing is known to
     /// revert.
     fn read(state_dir: &Path) -> Self {

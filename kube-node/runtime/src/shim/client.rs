@@ -18,7 +18,7 @@ use super::entry::{FAILED_PREFIX, PROGRAM_NAME, READY_LINE, SOCKET_NAME, short_s
 use super::protocol::{
     Frame, FrameKind, HEADER_LEN, Reply, Report, Request, ShimConfig, encode, parse_header,
 };
-use super::seal::SealedBinary;
+use super::seal::ReadOnlyBinary;
 
 /// The time after which an unresponsive shim is considered dead. Matches the kubelet's `runtimeRequestTimeout`.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
@@ -35,7 +35,7 @@ pub async fn start(program: &Path, args: &[String], config: &ShimConfig) -> Resu
     let text = serde_json::to_vec(config).map_err(|error| Error::Invalid(error.to_string()))?;
     replace(&file, &text).map_err(Error::io(context()))?;
     let errors = create_private_file(&config.dir.join("shim.log")).map_err(Error::io(context()))?;
-    let sealed = SealedBinary::new(program).map_err(Error::io(context()))?;
+    let sealed = ReadOnlyBinary::new(program).map_err(Error::io(context()))?;
     let mut command = Command::new(sealed.path());
     command.arg0(PROGRAM_NAME).args(args).arg(&file).env_clear();
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(errors);

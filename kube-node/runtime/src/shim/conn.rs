@@ -14,7 +14,7 @@ const DISCONNECT_BYTES: usize = 8 << 20;
 
 /// The purpose of a shim connection.
 #[derive(Debug)]
-pub(super) enum ConnectionRole {
+pub(super) enum ShimConnectionKind {
     /// The connection carries requests and replies.
     Control,
     /// The connection receives container events.
@@ -26,24 +26,24 @@ pub(super) enum ConnectionRole {
 }
 
 #[derive(Debug)]
-pub(super) struct Conn {
+pub(super) struct ShimConnection {
     socket: UnixStream,
     input: Vec<u8>,
     output: Vec<u8>,
-    pub(super) role: ConnectionRole,
+    pub(super) role: ShimConnectionKind,
     /// Whether to close the connection once the output buffer is flushed.
     pub(super) closing: bool,
     pub(super) dead: bool,
 }
 
-impl Conn {
+impl ShimConnection {
     pub(super) fn new(socket: UnixStream) -> io::Result<Self> {
         socket.set_nonblocking(true)?;
         Ok(Self {
             socket,
             input: Vec::new(),
             output: Vec::new(),
-            role: ConnectionRole::Control,
+            role: ShimConnectionKind::Control,
             closing: false,
             dead: false,
         })

@@ -28,7 +28,7 @@ impl LogStream {
 }
 
 #[derive(Debug)]
-pub(super) struct LogFile {
+pub(super) struct CriLogWriter {
     path: PathBuf,
     file: File,
     limit: usize,
@@ -36,7 +36,7 @@ pub(super) struct LogFile {
     stderr: Vec<u8>,
 }
 
-impl LogFile {
+impl CriLogWriter {
     /// Opens `path` for appending, creating the file and its parent directories. Lines longer than `limit`
     /// bytes are split.
     pub(super) fn open(path: &Path, limit: usize) -> io::Result<Self> {
@@ -120,7 +120,7 @@ mod tests {
     fn check(input: &[&[u8]], limit: usize, expected: &str) {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("pod/0.log");
-        let mut log = LogFile::open(&path, limit).unwrap();
+        let mut log = CriLogWriter::open(&path, limit).unwrap();
         for chunk in input {
             log.write(LogStream::Stdout, chunk, Timestamp::UNIX_EPOCH).unwrap();
         }
@@ -154,7 +154,7 @@ mod tests {
     fn cri_log_reopen_writes_to_new_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("0.log");
-        let mut log = LogFile::open(&path, 100).unwrap();
+        let mut log = CriLogWriter::open(&path, 100).unwrap();
         log.write(LogStream::Stderr, b"one\n", Timestamp::UNIX_EPOCH).unwrap();
         std::fs::rename(&path, dir.path().join("0.log.1")).unwrap();
         log.reopen().unwrap();

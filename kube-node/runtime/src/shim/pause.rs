@@ -49,7 +49,8 @@ fn run(dir: &Path) -> io::Result<std::convert::Infallible> {
     dup2_stderr(&null)?;
     close_all_but(null.as_fd())?;
     loop {
-        // With no children `waitid` fails immediately, so sleep. This process is killed when the pod stops.
+        // With no children `waitid` fails immediately, so sleep before retrying. The pause process is killed
+        // when the pod stops.
         if waitid(WaitId::All, WaitIdOptions::EXITED).is_err() {
             let _woken = poll(&mut [], Some(&Timespec { tv_sec: 1, tv_nsec: 0 }));
         }

@@ -13,13 +13,13 @@ use std::path::{Path, PathBuf};
 use rustix::fs::CWD;
 use rustix::mount::{MountAttrFlags, OpenTreeFlags, open_tree};
 
-use super::sys::{MountChange, MountDepth, change_mount};
+use super::sys::{MountAttrChange, MountDepth, change_mount};
 
 /// A binary that cannot be written through its processes' `/proc/PID/exe` links.
 #[derive(Debug)]
-pub(super) struct SealedBinary(OwnedFd);
+pub(super) struct ReadOnlyBinary(OwnedFd);
 
-impl SealedBinary {
+impl ReadOnlyBinary {
     pub(super) fn new(program: &Path) -> io::Result<Self> {
         let mount =
             open_tree(CWD, program, OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC)?;
@@ -27,7 +27,7 @@ impl SealedBinary {
         change_mount(
             mount.as_fd(),
             MountDepth::Single,
-            MountChange { attributes: read_only, propagation: 0 },
+            MountAttrChange { attributes: read_only, propagation: 0 },
         )?;
         Ok(Self(mount))
     }

@@ -20,7 +20,7 @@ use arch::{HOST_ARCHES, SyscallArch};
 use instruction::{KILL_PROCESS, jump_if_equal, load, ret, skip};
 use verdict::{SyscallRules, is_permissive};
 
-pub(super) use instruction::Instruction;
+pub(super) use instruction::ClassicBpfInstruction;
 
 /// The kernel's limit on the number of instructions in a BPF filter.
 const MAX_INSTRUCTIONS: usize = 4096;
@@ -28,7 +28,7 @@ const MAX_INSTRUCTIONS: usize = 4096;
 /// A compiled seccomp filter with its flags.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct SeccompFilter {
-    pub(super) program: Vec<Instruction>,
+    pub(super) program: Vec<ClassicBpfInstruction>,
     pub(super) flags: libc::c_ulong,
 }
 
@@ -38,7 +38,8 @@ impl SeccompFilter {
         let rules = SyscallRules::by_name(profile);
         let allows_execve =
             rules.get("execve").map_or(is_permissive(profile.default_action), |r| r.can_permit(profile));
-        // Without `execve`, the container could neither start nor report why once the filter is installed.
+        // Reject a seccomp profile that forbids `execve`: once the filter is installed, the container could
+        // neither start nor report why.
         if !allows_execve {
             return Err(
                 "the seccomp profile does not allow execve, which starts the container's program".to_owned()
@@ -58,7 +59,7 @@ impl SeccompFilter {
 fn build_program(
     profile: &Seccomp,
     rules: &BTreeMap<&str, SyscallRules<'_>>,
-) -> Result<Vec<Instruction>, String> {
+) -> Result<Vec<ClassicBpfInstruction>, String> {
     let native = HOST_ARCHES.first().ok_or("seccomp is not supported on this architecture")?;
     let is_enabled = |candidate: &&SyscallArch| {
         candidate.name == native.name || profile.architectures.iter().any(|name| name == candidate.name)

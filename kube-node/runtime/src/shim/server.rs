@@ -16,10 +16,10 @@ use rustix::event::PollFlags;
 use rustix::process::getpid;
 use rustix::termios::{Winsize, tcsetwinsize};
 
-use super::conn::{Conn, ConnectionRole};
+use super::conn::{ShimConnection, ShimConnectionKind};
 use super::log::LogStream;
 use super::protocol::{Event, Exit, Frame, FrameKind, Reply, Report, ShimConfig, Streams, encode};
-use super::task::Task;
+use super::task::ShimProcess;
 use super::users::UserNamespace;
 
 /// Identifies the owner of a file descriptor in the poll set.
@@ -39,8 +39,8 @@ pub(super) struct ShimServer {
     listener: UnixListener,
     hierarchies: CgroupHierarchies,
     users: Option<UserNamespace>,
-    conns: BTreeMap<u64, Conn>,
-    tasks: BTreeMap<u64, Task>,
+    conns: BTreeMap<u64, ShimConnection>,
+    tasks: BTreeMap<u64, ShimProcess>,
     bundles: BTreeMap<String, (PathBuf, String)>,
     report: Report,
     last_id: u64,
@@ -114,7 +114,7 @@ impl ShimServer {
 
     fn accept(&mut self) {
         while let Ok((socket, _)) = self.listener.accept() {
-            if let Ok(conn) = Conn::new(socket) {
+            if let Ok(conn) = ShimConnection::new(socket) {
                 let id = self.allocate_id();
                 self.conns.insert(id, conn);
             }
@@ -133,7 +133,7 @@ impl ShimServer {
         }
         let peer_closed =
             flags.intersects(PollFlags::IN | PollFlags::HUP | PollFlags::ERR) && conn.read_available();
-        while let Some((kind, payload)) = self.conns.get_mut(&id).and_then(Conn::next_frame) {
+        while let Some((kind, payload)) = self.conns.get_mut(&id).and_then(ShimConnection::next_frame) {
             self.on_frame(id, kind, payload);
         }
         if peer_closed && let Some(conn) = self.conns.get_mut(&id) {
@@ -153,9 +153,9 @@ impl ShimServer {
             return;
         };
         match (&mut conn.role, frame) {
-            (ConnectionRole::Forward(forward), Frame::Data(data)) => forward.push(&data),
-            (ConnectionRole::Forward(forward), Frame::DataEof) => forward.shutdown_write(),
-            (ConnectionRole::Streams(task), frame) => {
+            (ShimConnectionKind::Forward(forward), Frame::Data(data)) => forward.push(&data),
+            (ShimConnectionKind::Forward(forward), Frame::DataEof) => forward.shutdown_write(),
+            (ShimConnectionKind::Streams(task), frame) => {
                 let task = *task;
                 self.on_stream_frame(task, id, frame);
             }
@@ -171,8 +171,8 @@ impl ShimServer {
         match frame {
             Frame::Stdin(data) => task.push_stdin(&data),
             Frame::StdinEof if !task.is_init || task.stdin_once => task.close_stdin(),
-            // The container's stdin stays open, so detach the client as containerd does; it would otherwise
-            // wait forever.
+            // The container's stdin stays open after the client's EOF, so detach the client as containerd
+            // does. The client would otherwise wait forever.
             Frame::StdinEof if !task.tty => {
                 task.conns.retain(|(id, _)| *id != conn);
                 if let Some(conn) = self.conns.get_mut(&conn) {
@@ -183,7 +183,7 @@ impl ShimServer {
             Frame::Resize(columns, rows) => {
                 let size = Winsize { ws_col: columns, ws_row: rows, ws_xpixel: 0, ws_ypixel: 0 };
                 if let Some(terminal) = task.stdout.as_ref().filter(|_| task.tty) {
-                    // Ignore the error: the process may have just exited.
+                    // Ignore a failed terminal resize: the process may have just exited.
                     let _ended = tcsetwinsize(terminal, size);
                 }
             }
@@ -208,7 +208,7 @@ impl ShimServer {
 
     fn on_forward(&mut self, id: u64) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
-        let ConnectionRole::Forward(forward) = &mut conn.role else { return };
+        let ShimConnectionKind::Forward(forward) = &mut conn.role else { return };
         forward.flush();
         if forward.pod_eof {
             return;
@@ -224,7 +224,8 @@ impl ShimServer {
     }
 
     fn publish(&mut self, event: &Event) {
-        for conn in self.conns.values_mut().filter(|conn| matches!(conn.role, ConnectionRole::Subscriber)) {
+        for conn in self.conns.values_mut().filter(|conn| matches!(conn.role, ShimConnectionKind::Subscriber))
+        {
             conn.send(&Frame::Event(event.clone()));
         }
     }

@@ -20,15 +20,15 @@ pub(super) use rustix::thread::UnshareFlags as Namespaces;
 /// Whether a mount operation applies to submounts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MountDepth {
-    /// Only the top mount.
+    /// The operation applies only to the top mount, not to its submounts.
     Single,
-    /// The top mount and all its submounts.
+    /// The operation applies to the top mount and all its submounts.
     Recursive,
 }
 
 /// The changes that [`change_mount`] applies to a mount.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct MountChange {
+pub(super) struct MountAttrChange {
     /// The `MOUNT_ATTR_…` flags to set. No flags are ever cleared.
     pub(super) attributes: u32,
     /// The new propagation type (`MS_PRIVATE`, `MS_SLAVE` or `MS_SHARED`), or 0 to keep the current one.
@@ -68,7 +68,7 @@ pub(super) fn install_filter(filter: &SeccompFilter) -> io::Result<()> {
     #[repr(C)]
     struct SockFprog {
         length: libc::c_ushort,
-        first: *const seccomp::Instruction,
+        first: *const seccomp::ClassicBpfInstruction,
     }
     let length = filter.program.len().try_into().map_err(|_| io::ErrorKind::InvalidInput)?;
     let program = SockFprog { length, first: filter.program.as_ptr() };
@@ -114,7 +114,11 @@ pub(super) fn close_all_but(keep: BorrowedFd<'_>) -> io::Result<()> {
 }
 
 /// Changes an attached or detached mount, or mount tree, with `mount_setattr`. Requires Linux 5.12.
-pub(super) fn change_mount(mount: BorrowedFd<'_>, depth: MountDepth, change: MountChange) -> io::Result<()> {
+pub(super) fn change_mount(
+    mount: BorrowedFd<'_>,
+    depth: MountDepth,
+    change: MountAttrChange,
+) -> io::Result<()> {
     let attributes = libc::mount_attr {
         attr_set: change.attributes.into(),
         attr_clr: 0,

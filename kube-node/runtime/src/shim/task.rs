@@ -9,7 +9,7 @@ use rustix::io::ioctl_fionbio;
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 use super::conn::BACKPRESSURE_BYTES;
-use super::log::{LogFile, LogStream};
+use super::log::{CriLogWriter, LogStream};
 use super::protocol::{Exit, Streams};
 
 /// A newly started process, with the shim's ends of its stdio streams.
@@ -23,7 +23,7 @@ pub(super) struct LaunchedProcess {
 }
 
 #[derive(Debug)]
-pub(super) struct Task {
+pub(super) struct ShimProcess {
     pub(super) container: String,
     /// Whether this is the container's init process.
     pub(super) is_init: bool,
@@ -35,7 +35,7 @@ pub(super) struct Task {
     pub(super) stdin: Option<File>,
     pub(super) stdout: Option<File>,
     pub(super) stderr: Option<File>,
-    pub(super) log: Option<LogFile>,
+    pub(super) log: Option<CriLogWriter>,
     /// The connections attached to the process's streams.
     pub(super) conns: Vec<(u64, Streams)>,
     pub(super) exit: Option<Exit>,
@@ -43,7 +43,7 @@ pub(super) struct Task {
     stdin_ended: bool,
 }
 
-impl Task {
+impl ShimProcess {
     pub(super) fn new(container: &str, init: bool, tty: bool, launched: LaunchedProcess) -> io::Result<Self> {
         let file = |fd: Option<OwnedFd>| -> io::Result<Option<File>> {
             fd.map(|fd| {
@@ -137,7 +137,7 @@ impl Task {
             Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {
                 None
             }
-            // This is EOF, or `EIO` from a pty whose slave side was closed.
+            // The output stream has ended: the read returned EOF, or `EIO` from a pty whose slave side was closed.
             _ => {
                 *source = None;
                 if let Some(log) = &mut self.log {

@@ -1,9 +1,8 @@
 //! A pod's user namespace.
 //!
-//! The supervisor stays in the host's user namespace, so that it can mount and create device nodes for
-//! containers, which enter the pod's user namespace as their last step. The pod's network, IPC and UTS
-//! namespaces must be owned by that user namespace, so a child process creates all four and the supervisor
-//! joins those three.
+//! The shim stays in the host's user namespace, so that it can mount and create device nodes for containers,
+//! which enter the pod's user namespace as their last step. The pod's network, IPC and UTS namespaces must be
+//! owned by that user namespace, so a child process creates all four and the shim joins those three.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -80,7 +79,8 @@ pub(super) fn set_effective_ids(id: u32) -> io::Result<()> {
     Ok(set_capabilities(None, sets)?)
 }
 
-/// Reports the result of a setup step to the supervisor, and waits for the signal to continue.
+/// Sends the result of a namespace setup step from the child process to the shim and, on success, waits for
+/// the shim's signal to continue.
 fn report_step(mut channel: &UnixStream, result: io::Result<()>) -> io::Result<()> {
     writeln!(channel, "{}", result.as_ref().err().map(ToString::to_string).unwrap_or_default())?;
     result.and_then(|()| channel.read_exact(&mut [0]))

@@ -19,8 +19,8 @@
 //! # }
 //! ```
 //!
-//! A runtime whose images include a shell is just as easy to test; other runtimes define their own workloads
-//! in a [`RuntimeHarness`]:
+//! A runtime whose images include a shell can run the suite with shell scripts as workloads; other runtimes
+//! define their own workloads in a [`RuntimeHarness`]:
 //!
 //! ```no_run
 //! # async fn check(runtime: std::sync::Arc<dyn kube_node_seam::Runtime>, scratch: std::path::PathBuf) {

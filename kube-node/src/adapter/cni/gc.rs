@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cni_client::Cached;
 
 use super::convert;
-use super::network::{Inner, is_namespace};
+use super::network::{CniNetworkState, is_namespace};
 use crate::Result;
 
 /// Maximum number of failed `ADD`s kept for another `DEL` attempt. A pod that retries with a broken
@@ -13,7 +13,7 @@ use crate::Result;
 const MAX_FAILED_ADDS: usize = 64;
 
 /// Runs `CHECK` on all attachments, then collects garbage periodically until the task is aborted.
-pub(super) async fn run(network: Arc<Inner>) {
+pub(super) async fn run(network: Arc<CniNetworkState>) {
     network.check_all().await;
     loop {
         if let Err(error) = network.collect_garbage(|cached| !is_namespace(&cached.attachment.netns)).await {
@@ -23,7 +23,7 @@ pub(super) async fn run(network: Arc<Inner>) {
     }
 }
 
-impl Inner {
+impl CniNetworkState {
     async fn check_all(&self) {
         for Cached { network, attachment, .. } in self.client.cached().await.unwrap_or_default() {
             let _sandbox_guard = self.lock_sandbox(&attachment.container_id).await;
@@ -58,7 +58,8 @@ impl Inner {
     }
 
     async fn send_gc(&self, is_stale: impl Fn(&Cached) -> bool) -> Result<()> {
-        // Skip `GC` if the lock is busy: waiting for it would block every pod behind one whose plugin hangs.
+        // Skip CNI `GC` while an `ADD` or `DEL` holds the lock: waiting for exclusive access would block
+        // every pod behind one whose plugin hangs.
         let (Ok(network), Ok(_exclusive)) = (self.current_network(), self.operations.try_write()) else {
             return Ok(());
         };

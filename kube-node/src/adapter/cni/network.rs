@@ -27,28 +27,28 @@ const STATUS_TTL: Duration = Duration::from_secs(2);
 /// A pod network provided by the plugins of a CNI configuration; see [the module's documentation](super).
 #[derive(Debug)]
 pub struct CniNetwork {
-    inner: Arc<Inner>,
+    inner: Arc<CniNetworkState>,
     /// The garbage collection task, started by the first call to `ready`.
     collector: OnceLock<AbortOnDropHandle<()>>,
 }
 
 #[derive(Debug)]
-pub(super) struct Inner {
+pub(super) struct CniNetworkState {
     pub(super) config: CniConfig,
     pub(super) client: Client,
     pod_cidrs: Mutex<Vec<IpNet>>,
-    /// Held shared by `ADD` and `DEL`, and exclusively by `GC`.
+    /// A lock that CNI `ADD` and `DEL` hold in shared mode, and `GC` exclusively.
     pub(super) operations: RwLock<()>,
     /// Per-sandbox locks that serialize the operations on one sandbox.
     sandbox_locks: Mutex<BTreeMap<String, Weak<tokio::sync::Mutex<()>>>>,
     /// Sandboxes whose `ADD` has just been rolled back, so that `remove` does not wait for a hanging plugin again.
     rolled_back: Mutex<BTreeSet<SandboxId>>,
-    status: Mutex<Option<CachedStatus>>,
+    status: Mutex<Option<CachedCniStatus>>,
 }
 
 /// The cached result of the last `STATUS` call.
 #[derive(Clone, Debug)]
-struct CachedStatus {
+struct CachedCniStatus {
     network: NetworkList,
     checked_at: Instant,
     result: Result<(), String>,
@@ -61,7 +61,7 @@ impl CniNetwork {
     /// Returns [`Error::Invalid`] if the configuration is invalid.
     pub fn new(config: CniConfig) -> Result<Self> {
         config.validate()?;
-        let inner = Inner {
+        let inner = CniNetworkState {
             client: config.client(Duration::MAX),
             config,
             pod_cidrs: Mutex::default(),
@@ -89,7 +89,7 @@ impl CniNetwork {
     }
 }
 
-impl Inner {
+impl CniNetworkState {
     /// Loads the network configuration for new pods, or returns the reason why none is usable.
     pub(super) fn current_network(&self) -> Result<NetworkList, String> {
         let found = NetworkList::first_in(&self.config.conf_dir);
@@ -112,7 +112,7 @@ impl Inner {
         let result =
             self.config.client(STATUS_TIMEOUT).status(&network).await.map_err(|error| describe(&error));
         *self.status.lock() =
-            Some(CachedStatus { network, checked_at: Instant::now(), result: result.clone() });
+            Some(CachedCniStatus { network, checked_at: Instant::now(), result: result.clone() });
         result
     }
 

@@ -24,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 #[must_use]
 pub fn conflist(name: &str, socket: &Path) -> Value {
     let plugin = json!({"type": name, "socket": socket.to_string_lossy(), "capabilities": {"portMappings": true, "bandwidth": true}});
-    // A runtime that does not support `cniVersions` may not support CNI 1.0.0 either.
+    // Set `cniVersion` to 0.4.0, since a runtime that does not read `cniVersions` may not support CNI 1.0.0 either.
     json!({"cniVersion": "0.4.0", "cniVersions": SUPPORTED_VERSIONS, "name": name, "plugins": [plugin]})
 }
 

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn runtime_dirs_parse_old_and_new_containerd_config() {
+    fn cni_dirs_are_parsed_from_old_and_new_containerd_config() {
         let old = RuntimeDirs::parse(r#"{"cni": {"binDir": "/b", "confDir": "/c", "confTemplate": "/t"}}"#);
         assert_eq!(
             old,

@@ -31,7 +31,8 @@ impl CriRuntime {
         }
         linux.cgroup_parent = driver.parent(&linux.cgroup_parent);
         if let Some(security) = &mut linux.security_context {
-            // Runtimes reject a group without a user, and the pause process needs no group.
+            // Drop `run_as_group` if no user is set: runtimes reject a group without a user, and the pause
+            // process needs no group.
             security.run_as_group = security.run_as_group.filter(|_| security.run_as_user.is_some());
         }
         cri_config

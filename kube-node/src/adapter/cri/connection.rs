@@ -21,13 +21,13 @@ const EVENT_CHANNEL_CAPACITY: usize = 1024;
 /// is dropped.
 #[derive(Clone, Debug)]
 pub struct CriRuntime {
-    inner: Arc<Inner>,
+    inner: Arc<CriConnection>,
     config: Arc<CriConfig>,
     pub(super) cni: Option<CniServer>,
 }
 
 #[derive(Debug)]
-struct Inner {
+struct CriConnection {
     client: Client,
     events: broadcast::Sender<RuntimeEvent>,
     _watch_task: AbortOnDropHandle<()>,
@@ -65,7 +65,7 @@ impl CriRuntime {
         let initial = RuntimeSnapshot::fetch(&client).await.map_err(rpc_error)?;
         let (events, _) = broadcast::channel(EVENT_CHANNEL_CAPACITY);
         let watch_task = tokio::spawn(watch::watch(client.clone(), events.clone(), initial));
-        let inner = Inner { client, events, _watch_task: AbortOnDropHandle::new(watch_task) };
+        let inner = CriConnection { client, events, _watch_task: AbortOnDropHandle::new(watch_task) };
         Ok(Self { inner: Arc::new(inner), config: Arc::default(), cni: None })
     }
 

@@ -127,8 +127,8 @@ pub(super) fn state(from: v1::ContainerState) -> ContainerState {
 pub(super) fn status(sandbox: SandboxId, from: v1::ContainerStatus) -> ContainerStatus {
     let state = state(from.state());
     let finished_at = timestamp_from_nanos(from.finished_at);
-    // containerd records the start time only after the start call returns, and a short-lived process has
-    // exited by then.
+    // Cap the start time at the finish time: containerd records the start time only after the start call
+    // returns, when a short-lived process has already exited.
     let started_at =
         timestamp_from_nanos(from.started_at).map(|at| finished_at.map_or(at, |end| at.min(end)));
     let reason = reason(state, &from.reason, from.exit_code);

@@ -19,8 +19,8 @@ pub(super) fn object_error(kind: &'static str, name: &str) -> impl FnOnce(CriErr
         CriError::Unsupported { rpc } => Error::Unsupported(rpc),
         CriError::Failed { message, .. } => Error::Failed(message),
         CriError::Unavailable { message, .. } => Error::Unavailable { what: RUNTIME, reason: message },
-        // Connection failures, broken streaming sessions and future variants: the RPC is not known to have
-        // had any effect.
+        // Map connection failures, broken streaming sessions and future error variants to `Unavailable`,
+        // since the RPC is not known to have had any effect.
         other => Error::Unavailable { what: RUNTIME, reason: format_error_chain(&other) },
     }
 }

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn isolation_follows_reported_handler_features_and_version() {
+    fn isolation_features_follow_runtime_handler_and_runtime_version() {
         let features =
             Some(v1::RuntimeHandlerFeatures { recursive_read_only_mounts: true, user_namespaces: true });
         let status = v1::StatusResponse {

@@ -36,8 +36,8 @@ pub(super) fn is_running(status: &ContainerStatus) -> bool {
 
 /// Returns whether the container's state allows starting it.
 pub(super) fn is_startable(status: &ContainerStatus) -> bool {
-    // A command that cannot be executed leaves the container exited, but that state is the result of the
-    // failure being classified, not its cause.
+    // A container that exited with `StartError` counts as startable: its command could not be
+    // executed, so that state is the result of the failed start, not its cause.
     status.state == ContainerState::Created || status.reason == ContainerReason::StartError
 }
 

@@ -58,7 +58,7 @@ pub(super) fn container_security(from: &ContainerSecurity) -> v1::LinuxContainer
         run_as_user: int64_value(from.run_as_user),
         run_as_group: int64_value(from.run_as_group),
         run_as_username: match from.run_as_user {
-            // The UID takes precedence; runtimes reject a UID together with a user name.
+            // Omit the user name if a UID is set, since runtimes reject both together.
             Some(_) => String::new(),
             None => from.run_as_username.clone().unwrap_or_default(),
         },

@@ -63,7 +63,8 @@ impl Runtime for CriRuntime {
 
     async fn remove_sandbox(&self, id: &SandboxId) -> Result<()> {
         self.stop_sandbox(id).await?;
-        // Remove the cgroup first: after a crash between the two steps, the sandbox is the only record of the pod.
+        // Remove the pod's cgroup before its sandbox: after a crash between the two steps, the sandbox is the
+        // only record of the pod.
         if let Err(error) = self.remove_pod_cgroup(id).await {
             tracing::warn!(sandbox = %id, %error, "failed to remove a cgroup");
         }
@@ -249,7 +250,8 @@ impl Runtime for CriRuntime {
         Ok(self.features().await?.handlers())
     }
 
-    /// Always true. A runtime without CDI support (containerd before 1.7) silently ignores CDI devices.
+    /// Reports CDI device support unconditionally. A runtime without it (containerd before 1.7) silently
+    /// ignores CDI devices.
     fn knows_cdi(&self) -> bool {
         true
     }

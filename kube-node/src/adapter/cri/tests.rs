@@ -19,8 +19,8 @@ fn cri_error(make: fn(&'static str, String) -> CriError) -> CriError {
 
 #[test]
 fn cri_errors_map_to_kubelet_errors() {
-    type Expected = fn(&Error) -> bool;
-    let cases: [(CriError, Expected); 8] = [
+    type ErrorPredicate = fn(&Error) -> bool;
+    let cases: [(CriError, ErrorPredicate); 8] = [
         (cri_error(|rpc, message| CriError::NotFound { rpc, message }), Error::is_not_found),
         (cri_error(|rpc, message| CriError::AlreadyExists { rpc, message }), |e| {
             matches!(e, Error::Conflict(_))
@@ -202,7 +202,7 @@ fn container_start_time_never_exceeds_finish_time() {
 }
 
 #[test]
-fn sandbox_image_and_exec_messages_convert_correctly() {
+fn cri_conversion_handles_sandbox_status_image_uid_and_exec() {
     let network = v1::PodSandboxNetworkStatus {
         ip: "10.0.0.2".into(),
         additional_ips: vec![v1::PodIp { ip: "fd00::2".into() }],

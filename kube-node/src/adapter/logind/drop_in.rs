@@ -18,7 +18,7 @@ pub(super) fn write(dir: &Path, max_delay: Duration) -> Result<()> {
     let text = format!("{HEADER_COMMENT}[Login]\nInhibitDelayMaxSec={seconds}\n");
     let written = fs::create_dir_all(dir)
         .and_then(|()| files::write(&path, text.as_bytes()))
-        // Configuration files are world-readable.
+        // Make the drop-in file world-readable, like other configuration files.
         .and_then(|()| fs::set_permissions(&path, fs::Permissions::from_mode(0o644)));
     written.map_err(Error::io(format!("write {}", path.display())))
 }

@@ -102,7 +102,8 @@ impl Logind {
                 return Ok(());
             }
         }
-        // Continue anyway: a shorter delay still lets some pods terminate gracefully.
+        // Continue even if `InhibitDelayMaxSec` stays too low: a shorter shutdown delay still lets some pods
+        // terminate gracefully.
         let max_delay = inhibit_delay_max(logind).await?;
         tracing::warn!(
             longest = ?max_delay,
@@ -150,8 +151,8 @@ impl ShutdownWatch {
                     return Some((ShutdownEvent::Begins(hold), self));
                 }
                 Ok(false) => {
-                    // The next shutdown can only be delayed with a new lock. If taking it fails, end the
-                    // stream so that the watch is restarted.
+                    // The next shutdown can only be delayed with a new inhibitor lock. If taking the lock
+                    // fails, end the stream so that the kubelet subscribes to logind again.
                     self.lock = Some(inhibit(&self.logind).await.ok()?);
                     return Some((ShutdownEvent::CalledOff, self));
                 }

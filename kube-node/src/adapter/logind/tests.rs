@@ -127,7 +127,7 @@ async fn logind_inhibitor_lock_delays_shutdown_until_released() {
     assert!(matches!(events.next().await, Some(ShutdownEvent::CalledOff)));
     assert_eq!(login.locks.lock().len(), 1, "it is held again");
 
-    // Any D-Bus client can emit the signal, but only signals from logind count.
+    // Any D-Bus client can emit `PrepareForShutdown`, but only signals from logind count.
     let other_client = connection::Builder::address(format!("unix:path={}", source.bus.display()).as_str());
     emit_prepare_for_shutdown(&other_client.build().await.unwrap(), true).await;
     emit_prepare_for_shutdown(&mock, false).await;

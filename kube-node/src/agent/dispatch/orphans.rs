@@ -5,23 +5,23 @@ use std::{collections::BTreeMap, sync::Arc};
 use k8s_openapi::api::core::v1::Pod;
 use tokio::time::Instant;
 
-use super::Dispatcher;
+use super::PodDispatcher;
 use crate::{
     Files, Result,
     agent::{logs, manifest::StaticPods, mirrors::name_of},
-    ownership::{PodInventory, PodUids},
+    ownership::{PodDirInventory, PodUidSet},
     pod::{
         mirror::{SOURCE_ANNOTATION, is_static},
         names,
     },
     seam::{ContainerFilter, PodRef, SandboxFilter, SandboxState, SandboxStatus},
-    worker::PodState,
+    worker::ApiPodState,
 };
 
 /// The grace period for a replaced static pod, whose original manifest is no longer available.
 const REPLACED_STATIC_POD_GRACE_SECONDS: i64 = 10;
 
-impl Dispatcher {
+impl PodDispatcher {
     /// Finds this kubelet's sandboxes, containers and directories that belong to no pod, and spawns workers
     /// to remove them.
     pub(in crate::agent) async fn clean_up_orphans(&mut self) -> Result<()> {
@@ -37,7 +37,7 @@ impl Dispatcher {
         for (uid, pod) in orphans {
             if !uid.is_empty() && !self.workers.contains_key(&uid) && !self.unreadable.contains(&uid) {
                 tracing::info!(uid, "cleaning up an orphaned pod");
-                let gone = PodState::Deleted(self.context.clock.now());
+                let gone = ApiPodState::Deleted(self.context.clock.now());
                 self.spawn(&uid, &Arc::new(orphan_pod(pod)), gone);
             }
         }
@@ -66,14 +66,14 @@ impl Dispatcher {
                 .get(&name_of(&pod))
                 .is_some_and(|successor| successor.metadata.uid != pod.metadata.uid);
             if is_replaced && is_static(&pod) && own.contains_key(&uid) && !self.workers.contains_key(&uid) {
-                self.spawn(&uid, &Arc::new(pod), PodState::Deleted(self.context.clock.now()));
+                self.spawn(&uid, &Arc::new(pod), ApiPodState::Deleted(self.context.clock.now()));
             }
         }
         Ok(())
     }
 
     /// Returns this kubelet's pods that have a sandbox or container in the runtime, by UID.
-    async fn runtime_pods(&self, survey: &PodInventory) -> Result<BTreeMap<String, PodRef>> {
+    async fn runtime_pods(&self, survey: &PodDirInventory) -> Result<BTreeMap<String, PodRef>> {
         let (runtime, config) = (&self.context.runtime, &self.context.config);
         let is_shared = config.files == Files::Write && runtime.isolation("").await?.shared;
         let root = config.root_dir.to_string_lossy();
@@ -94,14 +94,18 @@ impl Dispatcher {
         Ok(found)
     }
 
-    /// Writes missing ownership records for pods known to belong to this kubelet. The first cleanup also
-    /// adopts what an earlier kubelet version left behind.
-    async fn record_ownership(&mut self, survey: &mut PodInventory, runtime_pods: &BTreeMap<String, PodRef>) {
+    /// Writes the missing files that record which pods belong to this kubelet. The first orphan cleanup also
+    /// adopts the pods that an earlier kubelet version left behind.
+    async fn record_ownership(
+        &mut self,
+        survey: &mut PodDirInventory,
+        runtime_pods: &BTreeMap<String, PodRef>,
+    ) {
         let was_here =
             runtime_pods.keys().any(|uid| survey.unclaimed.contains(uid) && survey.pods.contains(uid));
         let inherited = survey.unclaimed.iter().filter(|uid| was_here || self.mirrored.contains(*uid));
         let own = self.workers.keys().chain(&self.unreadable).chain(runtime_pods.keys()).chain(inherited);
-        let new: PodUids = own.filter(|uid| !survey.owned.contains(*uid)).cloned().collect();
+        let new: PodUidSet = own.filter(|uid| !survey.owned.contains(*uid)).cloned().collect();
         survey.owned.extend(new.clone());
         let ledger = &self.context.ledger;
         let mut recorded = ledger.claim(new).await;
@@ -110,7 +114,8 @@ impl Dispatcher {
         }
         match recorded {
             Ok(()) => (self.unclaimed, self.mirrored) = Default::default(),
-            // Continue anyway: the disk may be full, and removing pods frees space.
+            // Continue the cleanup even if a pod's ownership cannot be recorded: the disk may be full, and
+            // removing pods frees space.
             Err(error) => tracing::warn!(%error, "failed to record the node's pods"),
         }
     }
@@ -118,7 +123,7 @@ impl Dispatcher {
     /// Removes the logs, device allocations and ownership records of pods that have nothing else left.
     async fn remove_leftovers(
         &self,
-        survey: &PodInventory,
+        survey: &PodDirInventory,
         orphans: &BTreeMap<String, PodRef>,
         started_at: Instant,
     ) {
@@ -131,11 +136,12 @@ impl Dispatcher {
         self.context.metrics.record_relist(started_at, exists);
         self.context.devices.retain(exists);
         self.context.claims.retain(exists);
-        let mut gone: PodUids = survey.owned.iter().filter(|uid| !exists(uid)).cloned().collect();
+        let mut gone: PodUidSet = survey.owned.iter().filter(|uid| !exists(uid)).cloned().collect();
         logs::remove_orphans(
             survey.logs.iter().filter(|(uid, _)| gone.contains(uid)).map(|(_, path)| path.clone()),
         );
-        // The ownership record is removed last, after a later cleanup has seen that the logs are gone.
+        // Keep the file that marks a pod as this kubelet's until a later cleanup has seen that the pod's logs
+        // are gone.
         survey.logs.iter().for_each(|(uid, _)| _ = gone.remove(uid));
         if let Err(error) = self.context.ledger.release(gone).await {
             tracing::debug!(%error, "failed to delete the records of removed pods");
@@ -144,13 +150,14 @@ impl Dispatcher {
 }
 
 /// Returns whether this kubelet, with the root directory `root`, created a sandbox in a shared runtime.
-fn is_own_sandbox(sandbox: &SandboxStatus, root: &str, survey: &PodInventory) -> bool {
+fn is_own_sandbox(sandbox: &SandboxStatus, root: &str, survey: &PodDirInventory) -> bool {
     let uid = &sandbox.pod.uid;
     if let Some(owner_root) = sandbox.annotations.get(names::KUBELET_ROOT_DIR) {
         return owner_root == root || survey.owned.contains(uid);
     }
-    // For a terminated pod, an earlier kubelet version kept only the logs. The upstream kubelet sets the
-    // config source annotation on every pod.
+    // An earlier version of this kubelet kept only the logs of a terminated pod, so recognize that pod by its
+    // stopped sandbox. The upstream kubelet's sandboxes differ in that they always have the config source
+    // annotation.
     let is_terminated =
         sandbox.state == SandboxState::NotReady && !sandbox.annotations.contains_key(SOURCE_ANNOTATION);
     survey.owned.contains(uid)
@@ -176,7 +183,7 @@ mod tests {
     #[test]
     fn sandbox_ownership_is_detected_in_shared_runtime() {
         let uids = |uids: &[&str]| uids.iter().map(|uid| (*uid).to_owned()).collect();
-        let survey = PodInventory {
+        let survey = PodDirInventory {
             owned: uids(&["noted"]),
             pods: uids(&["old"]),
             unclaimed: uids(&["old", "logs"]),

@@ -4,30 +4,31 @@ use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Pod;
 
-use super::{Dispatcher, is_pod_terminal, uid_of};
+use super::{PodDispatcher, is_pod_terminal, uid_of};
 use crate::{
-    pod::{conditions::RESIZE_CONDITIONS, resize::PendingResize, stored::StoredPod},
-    worker::PodState,
+    pod::{conditions::RESIZE_CONDITIONS, resize::PendingResize, stored::CompressiblePod},
+    worker::ApiPodState,
 };
 
-impl Dispatcher {
+impl PodDispatcher {
     /// Returns all other non-terminal pods, with their allocated resources.
-    pub(super) fn other_active_pods(&self, pod: &Pod) -> Vec<StoredPod> {
+    pub(super) fn other_active_pods(&self, pod: &Pod) -> Vec<CompressiblePod> {
         let uid = uid_of(pod);
         let others = self.table.matching(|other| other.pod_ref.uid != uid && !other.is_terminal);
-        let is_pending = |other: &StoredPod| self.allocations.is_resize_pending(&other.summary().pod_ref.uid);
+        let is_pending =
+            |other: &CompressiblePod| self.allocations.is_resize_pending(&other.summary().pod_ref.uid);
         others
             .into_iter()
             .map(|other| if is_pending(&other) { self.allocated_pod(&other.get()) } else { other })
             .collect()
     }
 
-    /// Returns a pod with its allocated resources. Usually that is the pod table's own entry, which the table
-    /// and the worker then share in serialized form.
-    pub(super) fn allocated_pod(&self, pod: &Arc<Pod>) -> StoredPod {
+    /// Returns a pod with its allocated instead of its desired resources. If they are equal, returns the pod
+    /// table's entry, so that the table and the pod worker share one serialized copy.
+    pub(super) fn allocated_pod(&self, pod: &Arc<Pod>) -> CompressiblePod {
         let allocated = self.allocations.with_allocated_resources(pod);
         let own = self.table.get_stored(&uid_of(pod)).filter(|_| Arc::ptr_eq(&allocated, pod));
-        own.unwrap_or_else(|| StoredPod::new(allocated))
+        own.unwrap_or_else(|| CompressiblePod::new(allocated))
     }
 
     /// Updates a changed pod's allocation, and runs resize admission if its resources changed.
@@ -41,7 +42,7 @@ impl Dispatcher {
         }
         self.allocations.track(pod);
         if self.allocations.needs_resize(pod) && self.listing.is_some() {
-            // The free capacity is unknown until the pod list is complete.
+            // Keep the resize pending, since the node's free capacity is unknown until the pod list is complete.
             let refusal = self.allocations.refusal(pod).unwrap_or_else(|| resize_decision_from_status(pod));
             self.allocations.record_decision(pod, Some(refusal), self.context.clock.now());
         } else if self.allocations.needs_resize(pod) {
@@ -49,7 +50,7 @@ impl Dispatcher {
             // Shrinking one pod may free resources for other pending resizes.
             self.retry_pending_resizes();
         } else if self.allocations.refusal(pod).is_some() {
-            // The pending resize was reverted.
+            // The pod's spec matches its allocated resources again, so clear any pending resize.
             self.allocations.record_decision(pod, None, self.context.clock.now());
         }
     }
@@ -60,7 +61,7 @@ impl Dispatcher {
             return;
         }
         let waiting = self.table.matching(|pod| self.allocations.is_resize_pending(&pod.pod_ref.uid));
-        let mut waiting: Vec<_> = waiting.iter().map(StoredPod::get).collect();
+        let mut waiting: Vec<_> = waiting.iter().map(CompressiblePod::get).collect();
         self.allocations.sort_pending(&mut waiting);
         for pod in waiting {
             if self.admit_resize(&pod) {
@@ -84,7 +85,7 @@ impl Dispatcher {
         let Some(handle) = self.workers.get(&uid_of(pod)) else { return };
         let (allocated, refusal) = (self.allocated_pod(pod), self.pending_resize_reason(pod));
         handle.updates.send_modify(|news| {
-            news.state = PodState::Pod(allocated);
+            news.state = ApiPodState::Pod(allocated);
             news.resize_refusal = refusal;
         });
     }

@@ -3,10 +3,10 @@
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use kube_ctrl_informer::Unreadable;
 
-use super::{Dispatcher, uid_of};
+use super::{PodDispatcher, uid_of};
 use crate::pod::mirror::is_mirror;
 
-impl Dispatcher {
+impl PodDispatcher {
     /// Handles a pod that cannot be deserialized. A running pod continues with its last known spec until it
     /// is deleted. A pod whose spec was never readable is not started, and any containers from an earlier
     /// kubelet process are left alone until it is deleted.

@@ -9,14 +9,14 @@ use std::{collections::BTreeMap, sync::Arc};
 use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::watch;
 
-use super::{Dispatcher, is_pod_terminal, uid_of};
+use super::{PodDispatcher, is_pod_terminal, uid_of};
 use crate::{
     events::Level,
-    pod::{mirror::is_static, stored::StoredPod},
-    worker::{PodState, TerminationStage},
+    pod::{mirror::is_static, stored::CompressiblePod},
+    worker::{ApiPodState, PodTerminationStage},
 };
 
-impl Dispatcher {
+impl PodDispatcher {
     /// Updates the pod's worker, spawning one if needed, unless the pod has to wait for resources.
     pub(super) fn dispatch_pod(&mut self, pod: &Arc<Pod>) {
         let uid = uid_of(pod);
@@ -28,7 +28,7 @@ impl Dispatcher {
             self.spawn(
                 &uid,
                 &self.allocations.with_allocated_resources(pod),
-                PodState::Pod(self.allocated_pod(pod)),
+                ApiPodState::Pod(self.allocated_pod(pod)),
             );
         }
         self.notify_worker(pod);
@@ -56,7 +56,7 @@ impl Dispatcher {
             return false;
         }
         let others = self.other_active_pods(pod);
-        let all: Vec<StoredPod> = others.iter().cloned().chain(terminating).collect();
+        let all: Vec<CompressiblePod> = others.iter().cloned().chain(terminating).collect();
         self.context.check_fit(pod, &others).is_none() && self.context.check_fit(pod, &all).is_some()
     }
 
@@ -66,14 +66,14 @@ impl Dispatcher {
     }
 
     /// Returns deleted or terminal pods whose containers have not exited yet.
-    fn terminating_pods(&self) -> Vec<StoredPod> {
+    fn terminating_pods(&self) -> Vec<CompressiblePod> {
         let terminal =
             self.table.matching(|pod| pod.is_terminal && self.context.stages.is_running(&pod.pod_ref.uid));
         self.deleted.values().cloned().chain(terminal).collect()
     }
 
     /// Records a deleted pod. Its resources are released once its containers have exited.
-    pub(super) fn track_deleted(&mut self, uid: &str, pod: Option<StoredPod>) {
+    pub(super) fn track_deleted(&mut self, uid: &str, pod: Option<CompressiblePod>) {
         self.waiting.remove(uid);
         if !self.context.stages.is_running(uid) {
             self.context.devices.release(uid);
@@ -83,7 +83,7 @@ impl Dispatcher {
     }
 
     /// Subscribes to the termination progress of pods.
-    pub(in crate::agent) fn stage_changes(&self) -> watch::Receiver<BTreeMap<String, TerminationStage>> {
+    pub(in crate::agent) fn stage_changes(&self) -> watch::Receiver<BTreeMap<String, PodTerminationStage>> {
         self.context.stages.subscribe()
     }
 

@@ -1,8 +1,8 @@
 //! Evicts pods from a node under memory, disk or PID pressure, and pods that exceed their ephemeral storage limits.
 //!
-//! `plan` evaluates the thresholds, `reclaim` frees resources that no running pod needs, and `ranking`
-//! picks the pod to evict. The pod's worker then stops and removes it, and the next eviction waits for that
-//! cleanup.
+//! `thresholds` evaluates the eviction thresholds, `reclaim` frees resources that no running pod needs, and
+//! `ranking` picks the pod to evict. The pod's worker then stops and removes it, and the next eviction waits
+//! for that cleanup.
 
 mod ranking;
 mod reclaim;
@@ -21,14 +21,14 @@ use self::{
     ranking::{
         EvictionCandidate, eviction_message, has_storage_limit, select_victim, storage_limit_violation,
     },
-    thresholds::{EvictionResource, Filesystem, StarvedResource, ThresholdTracker},
+    thresholds::{EvictionFilesystem, EvictionResource, StarvedResource, ThresholdTracker},
 };
 use super::{PodTable, images::ImageReclaimer};
 use crate::{
     Clock, Result,
     config::{Config, Files},
-    events::{Level, Recorder},
-    metrics::Metric,
+    events::{KubeletEventRecorder, Level},
+    metrics::KubeletMetric,
     node::SIGNALS,
     pod::{
         observed::{EVICTED, PodTermination},
@@ -37,7 +37,7 @@ use crate::{
         spec::pod_ref,
     },
     seam::{PodRef, Runtime},
-    worker::TerminationStages,
+    worker::PodTerminationTracker,
 };
 
 pub(super) use stats_provider::{EvictionStatsProvider, HostStatsProvider};
@@ -61,11 +61,11 @@ pub(super) type EvictionRequest = (String, PodTermination);
 pub(super) struct EvictionManager {
     pub(super) readings: Box<dyn EvictionStatsProvider>,
     pub(super) runtime: Arc<dyn Runtime>,
-    pub(super) stages: TerminationStages,
+    pub(super) stages: PodTerminationTracker,
     pub(super) config: Arc<Config>,
     pub(super) clock: Clock,
-    pub(super) metrics: crate::metrics::Metrics,
-    pub(super) events: Recorder,
+    pub(super) metrics: crate::metrics::KubeletMetrics,
+    pub(super) events: KubeletEventRecorder,
     pub(super) table: PodTable,
     pub(super) images: ImageReclaimer,
     pub(super) requests: mpsc::Sender<EvictionRequest>,
@@ -93,7 +93,7 @@ impl EvictionManager {
             std::future::pending::<()>().await;
         }
         let mut state = EvictionState::default();
-        SIGNALS.into_iter().for_each(|signal| self.metrics.declare(Metric::Evictions, signal));
+        SIGNALS.into_iter().for_each(|signal| self.metrics.declare(KubeletMetric::Evictions, signal));
         loop {
             if let Err(error) = self.synchronize(&mut state).await {
                 tracing::warn!(%error, "failed to get pod resource usage");
@@ -104,7 +104,8 @@ impl EvictionManager {
 
     async fn synchronize(&self, state: &mut EvictionState) -> Result<()> {
         let now = self.clock.now();
-        // Do this before reading the signals, so that the signals include what these pods have freed.
+        // Check which evicted pods are cleaned up before reading the eviction signals, so that the signals
+        // include the resources that those pods have freed.
         self.forget_cleaned_up(state, now).await;
         let starved = self.check_thresholds(state).await;
         let is_on_disk = starved.is_none_or(|starved| starved.resource.is_on_disk());
@@ -151,7 +152,7 @@ impl EvictionManager {
             return Some(starved);
         }
         self.remove_dead_containers().await;
-        if starved.filesystem != Filesystem::Node {
+        if starved.filesystem != EvictionFilesystem::Node {
             self.images.delete_unused_images().await;
         }
         tokio::time::sleep(RECLAIM_SETTLE_DELAY).await;
@@ -187,7 +188,7 @@ impl EvictionManager {
             candidate.pod.spec.as_ref().and_then(|spec| spec.termination_grace_period_seconds).unwrap_or(30);
         let max_grace = i64::try_from(self.config.eviction_max_pod_grace.as_secs()).unwrap_or(i64::MAX);
         let grace = if starved.is_hard { 1 } else { pod_grace.min(max_grace) };
-        self.metrics.observe(Metric::Evictions, SIGNALS[starved.threshold.signal], Duration::ZERO);
+        self.metrics.observe(KubeletMetric::Evictions, SIGNALS[starved.threshold.signal], Duration::ZERO);
         self.request_eviction(
             state,
             pod_ref(&candidate.pod),
@@ -232,7 +233,7 @@ impl EvictionManager {
         state.evicted.insert(uid.clone());
         tracing::info!(uid, message, "evicting a pod");
         let ending = PodTermination { reason: EVICTED, message, grace: Some(grace), is_disruption: disrupts };
-        // The receiver is closed when the kubelet shuts down.
+        // Ignore a failure to send the eviction request: the receiver is closed when the kubelet shuts down.
         let _closed = self.requests.send((uid, ending)).await;
     }
 }

@@ -7,7 +7,7 @@ use k8s_openapi::{
     apimachinery::pkg::api::resource::Quantity,
 };
 
-use super::thresholds::{EvictionResource, Filesystem, StarvedResource};
+use super::thresholds::{EvictionFilesystem, EvictionResource, StarvedResource};
 use crate::{
     pod::{quantity, resources},
     stats::summary::{self, FsStats},
@@ -25,13 +25,13 @@ fn total_used_bytes(disks: [Option<FsStats>; 2]) -> u64 {
 }
 
 /// Returns a pod's usage of one filesystem.
-fn disk_usage(pod: &summary::PodSummary, filesystem: Filesystem, amount: fn(FsStats) -> u64) -> u64 {
+fn disk_usage(pod: &summary::PodSummary, filesystem: EvictionFilesystem, amount: fn(FsStats) -> u64) -> u64 {
     let total = pod.ephemeral_storage.map_or(0, amount);
     let layers = pod.containers.iter().filter_map(|container| container.rootfs).map(amount).sum();
     match filesystem {
-        Filesystem::Shared => total,
-        Filesystem::Node => total.saturating_sub(layers),
-        Filesystem::Image => layers,
+        EvictionFilesystem::Shared => total,
+        EvictionFilesystem::Node => total.saturating_sub(layers),
+        EvictionFilesystem::Image => layers,
     }
 }
 

@@ -28,7 +28,8 @@ impl EvictionManager {
     async fn remove_dead_containers_of(&self, pod: &Arc<Pod>) -> Result<()> {
         let owner = pod_ref(pod);
         let observed = ObservedPod::new(Vec::new(), self.pod_containers(&owner).await?);
-        // After a kubelet restart, a static pod's containers are the only record that it has run.
+        // Keep a finished static pod's containers: after a kubelet restart, they are the only record that the
+        // pod has run.
         let is_finished = is_pod_terminal(pod) && self.stages.is_settled(&owner.uid) && !is_static(pod);
         let exited = observed.containers().iter().filter(|c| c.state == ContainerState::Exited);
         for container in exited.filter(|c| is_finished || is_replaced(pod, &observed, c)) {

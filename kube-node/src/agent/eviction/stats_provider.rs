@@ -65,7 +65,8 @@ impl EvictionStatsProvider for HostStatsProvider {
         let image_fs = image_fs_availability(&*self.runtime.images(), &config.root_dir).await;
         let read = move || {
             let mut available = read_eviction_signals(&config.root_dir, image_fs);
-            // With reserved memory, pods hit their cgroup limit while the host still has free memory.
+            // Cap the available memory at what the pods' cgroup still allows: with reserved memory, pods hit
+            // that limit while the host still has free memory.
             available[0].available = cgroups::pods_memory_available(&config)
                 .map_or(available[0].available, |pods_available| pods_available.min(available[0].available));
             available
@@ -78,7 +79,8 @@ impl EvictionStatsProvider for HostStatsProvider {
         let detail =
             if resource == EvictionResource::Memory { StatsScope::CpuAndMemory } else { StatsScope::All };
         if resource.is_on_disk() {
-            // Disk usage is cached for a minute, and a pod can fill a disk faster than that.
+            // Expire the cached disk usage, which is otherwise kept for a minute, since a pod can fill a disk
+            // faster than that.
             self.collector.expire_disk_usage().await;
         }
         let mut summary = self.collector.summary(detail).await?;

@@ -9,7 +9,7 @@ use crate::{
     node::{Availability, SignalObservations},
     runtime::fake::FakeRuntime,
     stats::summary::{self, CpuMemoryStats, FsStats, Summary, VolumeSummary},
-    worker::TerminationStage,
+    worker::PodTerminationStage,
 };
 
 /// A stats provider whose signals and pod usage are set by the test.
@@ -41,15 +41,16 @@ impl EvictionFixture {
     fn new() -> Self {
         let clock = Clock::starting_at("2026-01-01T00:00:00Z".parse().unwrap());
         let (api, stats) = (FakeApi::new(clock), FakeStatsProvider::default());
-        let (events, write) = Recorder::new(api.client(), clock, "n1".to_owned(), CancellationToken::new());
+        let (events, write) =
+            KubeletEventRecorder::new(api.client(), clock, "n1".to_owned(), CancellationToken::new());
         tokio::spawn(write);
         let (evictions, received) = mpsc::channel(QUEUE_CAPACITY);
         stats.0.lock().0 = [FULLY_AVAILABLE; 6];
         let evictor = EvictionManager {
-            metrics: crate::metrics::Metrics::default(),
+            metrics: crate::metrics::KubeletMetrics::default(),
             readings: Box::new(stats.clone()),
             runtime: Arc::new(FakeRuntime::new(clock, Vec::new())),
-            stages: TerminationStages::default(),
+            stages: PodTerminationTracker::default(),
             config: Arc::new(Config::default()),
             clock,
             events,
@@ -151,7 +152,7 @@ async fn eviction_waits_for_previous_pod_to_terminate() {
     node.add_pod("a", json!({}), 50, 0);
     node.add_pod("b", json!({}), 40, 0);
     node.stats.0.lock().0[0].available = 0;
-    node.evictor.stages.set("a", TerminationStage::Running);
+    node.evictor.stages.set("a", PodTerminationStage::Running);
     assert_eq!(node.synchronize().await.len(), 1);
     node.evictor.synchronize(&mut node.state).await.unwrap();
     assert!(node.requests.try_recv().is_err(), "it is still ending");

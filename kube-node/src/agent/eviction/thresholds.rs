@@ -4,7 +4,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::{
     Config,
-    node::{MetThreshold, SignalObservations},
+    node::{MetEvictionThreshold, SignalObservations},
 };
 
 /// A node resource whose exhaustion triggers evictions.
@@ -52,7 +52,7 @@ impl EvictionResource {
 
 /// The filesystem under pressure, which determines what counts as a pod's disk usage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Filesystem {
+pub(super) enum EvictionFilesystem {
     /// A single filesystem serves as both nodefs and imagefs.
     Shared,
     /// nodefs, which holds logs and volumes.
@@ -61,7 +61,7 @@ pub(super) enum Filesystem {
     Image,
 }
 
-impl Filesystem {
+impl EvictionFilesystem {
     /// Returns the filesystem that a signal refers to. A shared filesystem is detected by equal capacity and
     /// free space, because device numbers differ between the subvolumes of one Btrfs pool.
     fn from_signal(signal: usize, [_, node, _, image, ..]: &SignalObservations) -> Self {
@@ -81,8 +81,8 @@ impl Filesystem {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct StarvedResource {
     pub(super) resource: EvictionResource,
-    pub(super) filesystem: Filesystem,
-    pub(super) threshold: MetThreshold,
+    pub(super) filesystem: EvictionFilesystem,
+    pub(super) threshold: MetEvictionThreshold,
     /// Whether the threshold is a hard one, which evicts without a grace period.
     pub(super) is_hard: bool,
 }
@@ -119,14 +119,14 @@ impl ThresholdTracker {
         let pressures = self
             .pressure_last_seen
             .map(|seen| seen.is_some_and(|seen| seen == now || is_in_transition(seen)));
-        let is_due = |(crossed, grace_period): &(MetThreshold, std::time::Duration)| {
+        let is_due = |(crossed, grace_period): &(MetEvictionThreshold, std::time::Duration)| {
             let since = self.soft_met_since[crossed.signal].unwrap_or(now);
             !is_within(*grace_period, now)(since)
         };
         let starved = |is_hard| {
-            move |crossed: MetThreshold| StarvedResource {
+            move |crossed: MetEvictionThreshold| StarvedResource {
                 resource: EvictionResource::from_signal(crossed.signal),
-                filesystem: Filesystem::from_signal(crossed.signal, signals),
+                filesystem: EvictionFilesystem::from_signal(crossed.signal, signals),
                 threshold: crossed,
                 is_hard,
             }

@@ -20,16 +20,16 @@ use super::{PodTable, eviction::EvictionRequest};
 use crate::{
     Clock,
     config::Config,
-    events::{Level, Recorder},
+    events::{KubeletEventRecorder, Level},
     pod::observed::PodTermination,
     seam::{ShutdownEvent, ShutdownHold, ShutdownSource},
-    worker::{TerminationStage, TerminationStages},
+    worker::{PodTerminationStage, PodTerminationTracker},
 };
 
 pub use grace::ShutdownGrace;
 pub use switch::ShutdownSwitch;
 
-/// The delay before subscribing to the shutdown source again.
+/// The delay before resubscribing to node shutdown notifications after a failure.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Waits for a node shutdown and terminates pods gracefully, like upstream's node shutdown manager.
@@ -37,9 +37,9 @@ pub(super) struct ShutdownManager {
     pub(super) source: Option<Arc<dyn ShutdownSource>>,
     pub(super) config: Arc<Config>,
     pub(super) clock: Clock,
-    pub(super) events: Recorder,
+    pub(super) events: KubeletEventRecorder,
     pub(super) table: PodTable,
-    pub(super) stages: TerminationStages,
+    pub(super) stages: PodTerminationTracker,
     pub(super) requests: mpsc::Sender<EvictionRequest>,
     /// Whether the node is shutting down.
     pub(super) shutting_down: watch::Sender<bool>,
@@ -106,7 +106,7 @@ impl ShutdownManager {
         loop {
             let is_terminating = {
                 let stages = stages.borrow_and_update().clone();
-                move |uid: &str| stages.get(uid).is_some_and(|stage| *stage != TerminationStage::Settled)
+                move |uid: &str| stages.get(uid).is_some_and(|stage| *stage != PodTerminationStage::Settled)
             };
             match schedule.next_step(self.clock.now(), is_terminating) {
                 ShutdownStep::Terminate(group) => {
@@ -129,7 +129,7 @@ impl ShutdownManager {
         let message = "Pod was terminated in response to imminent node shutdown.".to_owned();
         let ending =
             PodTermination { reason: "Terminated", message, grace: Some(grace), is_disruption: true };
-        // The receiver is closed when the kubelet shuts down.
+        // Ignore a failure to send the termination request: the receiver is closed when the kubelet shuts down.
         let _closed = self.requests.send((uid, ending)).await;
     }
 }

@@ -30,7 +30,8 @@ pub(super) enum ShutdownStep {
 pub(super) struct ShutdownSchedule {
     /// The groups that are not terminating yet, each with its grace period.
     groups: VecDeque<(Duration, PriorityGroup)>,
-    /// The UIDs of all pods told to terminate. The group being waited for comes last and starts at index `current`.
+    /// The UIDs of all pods whose termination has been requested. The priority group that the shutdown is
+    /// waiting for comes last and starts at index `current`.
     terminating: Vec<String>,
     current: usize,
     group_deadline: Timestamp,

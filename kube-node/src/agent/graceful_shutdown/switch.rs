@@ -17,7 +17,7 @@ use crate::{
 const CHANNEL_CAPACITY: usize = 8;
 
 #[derive(Debug, Default)]
-struct SwitchState {
+struct ShutdownSwitchState {
     subscribers: Vec<mpsc::Sender<ShutdownEvent>>,
     /// Whether the node is shutting down.
     is_shutting_down: bool,
@@ -35,7 +35,7 @@ struct SwitchState {
 /// # }
 /// ```
 #[derive(Debug, Clone, Default)]
-pub struct ShutdownSwitch(Arc<Mutex<SwitchState>>);
+pub struct ShutdownSwitch(Arc<Mutex<ShutdownSwitchState>>);
 
 impl ShutdownSwitch {
     /// Announces a node shutdown, and returns once all subscribed kubelets have terminated their pods.
@@ -43,7 +43,8 @@ impl ShutdownSwitch {
         let (guard, mut held) = mpsc::channel::<Infallible>(1);
         self.broadcast(true, || ShutdownEvent::Begins(ShutdownHold::new(guard.clone()))).await;
         drop(guard);
-        // No message is ever sent; `recv` returns when the last hold is dropped.
+        // No message is ever sent on this channel: `recv` returns once every subscribed kubelet has dropped
+        // its `ShutdownHold`.
         held.recv().await;
     }
 
@@ -72,7 +73,8 @@ impl ShutdownSource for ShutdownSwitch {
         let (sender, receiver) = mpsc::channel(CHANNEL_CAPACITY);
         let mut state = self.0.lock();
         if state.is_shutting_down {
-            // A late subscriber is notified, but the `begin` call in progress does not wait for it.
+            // A kubelet that subscribes during a node shutdown is notified, but the `begin` call in progress
+            // does not wait for it.
             let _ = sender.try_send(ShutdownEvent::Begins(ShutdownHold::default()));
         }
         state.subscribers.push(sender);

@@ -13,7 +13,7 @@ use self::policy::{ImageRecord, bytes_to_free, is_used, removable_images};
 use crate::{
     Clock, Result,
     config::{Config, Files},
-    events::{Level, Recorder},
+    events::{KubeletEventRecorder, Level},
     image::ImagePullManager,
     node::{Availability, image_fs_availability},
     seam::{ContainerFilter, ImageStatus, Runtime},
@@ -24,14 +24,14 @@ pub(super) struct ImageGcManager {
     pub(super) runtime: Arc<dyn Runtime>,
     pub(super) clock: Clock,
     pub(super) config: Arc<Config>,
-    pub(super) events: Recorder,
+    pub(super) events: KubeletEventRecorder,
     pub(super) pulls: ImagePullManager,
     /// The usage record of each image on the node, by image ID.
     pub(super) records: BTreeMap<String, ImageRecord>,
 }
 
 /// Requests to remove all unused images. Each carries a channel that signals completion.
-pub(super) type ReclaimRequests = mpsc::Receiver<oneshot::Sender<()>>;
+pub(super) type ImageReclaimReceiver = mpsc::Receiver<oneshot::Sender<()>>;
 
 /// A handle that asks the image garbage collector to remove all unused images.
 #[derive(Clone)]
@@ -39,7 +39,7 @@ pub(super) struct ImageReclaimer(mpsc::Sender<oneshot::Sender<()>>);
 
 impl ImageReclaimer {
     /// Returns the handle and the receiver to pass to the image garbage collector.
-    pub(super) fn new() -> (Self, ReclaimRequests) {
+    pub(super) fn new() -> (Self, ImageReclaimReceiver) {
         let (sender, requests) = mpsc::channel(1);
         (Self(sender), requests)
     }
@@ -62,7 +62,7 @@ impl ImageReclaimer {
 
 impl ImageGcManager {
     /// Checks disk usage periodically and serves reclaim requests. Never returns.
-    pub(super) async fn run(mut self, mut requests: ReclaimRequests) {
+    pub(super) async fn run(mut self, mut requests: ImageReclaimReceiver) {
         if self.config.files == Files::Skip {
             requests.close();
             std::future::pending::<()>().await;
@@ -142,7 +142,7 @@ impl ImageGcManager {
             tracing::info!(id = image.id, names = ?image.repo_tags, "removing an unused image");
             match service.remove(&image.id).await {
                 Ok(()) => freed += image.size,
-                // Keep removing the remaining images.
+                // Remember the first error, and keep removing the remaining images.
                 Err(error) => failure = failure.or(Some(error)),
             }
         }

@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn image_gc_selects_lru_and_skips_pinned_and_new() {
+    fn image_gc_selects_lru_and_skips_pinned_and_recent_images() {
         let at = |second| Timestamp::from_second(second).unwrap();
         let image = |id: &str| ImageStatus { id: id.to_owned(), ..ImageStatus::default() };
         let mut images =

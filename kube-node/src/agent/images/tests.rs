@@ -20,7 +20,8 @@ impl ImageGcFixture {
         let clock = Clock::starting_at("2026-01-01T00:00:00Z".parse().unwrap());
         let (api, runtime) = (FakeApi::new(clock), FakeRuntime::new(clock, Vec::new()));
         let config = Arc::new(Config { node_name: "n1".to_owned(), ..Config::default() });
-        let (events, write) = Recorder::new(api.client(), clock, "n1".to_owned(), CancellationToken::new());
+        let (events, write) =
+            KubeletEventRecorder::new(api.client(), clock, "n1".to_owned(), CancellationToken::new());
         tokio::spawn(write);
         let seen = BTreeMap::new();
         let collector = ImageGcManager {

@@ -46,7 +46,8 @@ fn symlink_for(container: &ContainerStatus, log_dir: &Path) -> Option<(String, P
         (container.labels.get(names::POD_NAME)?, container.labels.get(names::POD_NAMESPACE)?);
     let mut name = format!("{pod}_{namespace}_{}-{}", container.name, container.id.0);
     name.truncate(name.floor_char_boundary(MAX_STEM_LEN));
-    // The runtime may report the log directory under the path it had before it was mounted at `log_dir`.
+    // Use only the last three components of the log path, since the runtime may report the log directory
+    // under the path it had before it was mounted at `log_dir`.
     let relative = container.log_path.strip_prefix(container.log_path.ancestors().nth(3)?).ok()?;
     (!name.contains('/')).then(|| (name + ".log", log_dir.join(relative)))
 }

@@ -61,7 +61,7 @@ async fn rotate_log(
     reopen: impl Future<Output = Result<()>>,
 ) -> Result<()> {
     let target = files::rotated_path(path, now);
-    // Two of the files are the new log and the log being rotated.
+    // The new log and the log being rotated count toward `max_files`, so keep two fewer old logs.
     let keep = max_files.saturating_sub(2) as usize;
     let (log, to) = (path.to_owned(), target.clone());
     let renamed = tokio::task::spawn_blocking(move || {

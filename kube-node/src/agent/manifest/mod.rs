@@ -21,7 +21,7 @@ use self::{cache::ManifestCache, reader::ManifestContents};
 use super::mirrors::name_of;
 use crate::{
     Clock, Config,
-    events::{Level, Recorder},
+    events::{KubeletEventRecorder, Level},
     log::DirWatcher,
 };
 
@@ -43,7 +43,7 @@ const WATCHED_EVENTS: InotifyEvents = InotifyEvents::Files;
 pub(super) struct StaticPodSource {
     pub(super) config: Arc<Config>,
     pub(super) clock: Clock,
-    pub(super) events: Recorder,
+    pub(super) events: KubeletEventRecorder,
     /// The static pods supplied by the embedding application.
     pub(super) embedded: Vec<Arc<Pod>>,
     pub(super) cache: ManifestCache,

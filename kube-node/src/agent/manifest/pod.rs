@@ -26,14 +26,14 @@ pub(in crate::agent) fn embedded_static_pod(pod: Pod, node: &str) -> Result<Pod>
 
 fn decode(document: &Document) -> Result<Vec<Pod>, String> {
     #[derive(serde::Deserialize)]
-    struct List {
+    struct ManifestPodList {
         items: Vec<Pod>,
     }
     let object: Value = document.decode().map_err(|error| error.to_string())?;
     let pods = match (object.get("kind").and_then(Value::as_str), object.get("items")) {
         (Some("List" | "PodList"), Some(Value::Array(items))) => {
             items.iter().try_for_each(check_pod_kind)?;
-            document.decode_as_json().map(|List { items }| items)
+            document.decode_as_json().map(|ManifestPodList { items }| items)
         }
         _ => {
             check_pod_kind(&object)?;

@@ -43,7 +43,7 @@ fn manifest_becomes_static_pod_bound_to_node() {
 }
 
 #[test]
-fn exported_manifest_gets_new_uid_when_changed() {
+fn manifest_with_copied_uid_gets_new_uid_when_changed() {
     let saved = |image: &str| {
         let text = serde_json::json!({"kind": "List", "items": [{
             "metadata": {"name": "j", "namespace": "kube-system", "uid": "old", "creationTimestamp": null},

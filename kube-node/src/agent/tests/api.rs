@@ -14,10 +14,10 @@ use tokio::sync::watch;
 use crate::Clock;
 
 type ObjectKey = (String, String, String);
-type Body = UnsyncBoxBody<Bytes, Infallible>;
+type FakeResponseBody = UnsyncBoxBody<Bytes, Infallible>;
 
 #[derive(Default)]
-struct FakeApiState {
+struct FakeApiServerState {
     objects: BTreeMap<ObjectKey, Value>,
     /// The event type, key and object of every change. The position in the log is the resourceVersion.
     log: Vec<(&'static str, ObjectKey, Value)>,
@@ -27,7 +27,7 @@ struct FakeApiState {
 
 #[derive(Clone)]
 pub(crate) struct FakeApi {
-    state: Arc<Mutex<FakeApiState>>,
+    state: Arc<Mutex<FakeApiServerState>>,
     log_len: Arc<watch::Sender<usize>>,
     clock: Clock,
     /// The delay before a patch response is sent. Watches see the change earlier.
@@ -41,7 +41,7 @@ pub(crate) struct FakeApi {
 }
 
 #[derive(Clone)]
-struct RequestTarget {
+struct ParsedRequestUri {
     resource: String,
     namespace: String,
     name: Option<String>,
@@ -49,7 +49,7 @@ struct RequestTarget {
     query: String,
 }
 
-impl RequestTarget {
+impl ParsedRequestUri {
     fn parse(uri: &http::Uri) -> Self {
         let mut parts: Vec<&str> = uri.path().trim_matches('/').split('/').collect();
         parts.drain(..if parts[0] == "api" { 2 } else { 3 });
@@ -227,10 +227,10 @@ impl FakeApi {
         now
     }
 
-    async fn handle(&self, request: Request<kube::client::Body>) -> Response<Body> {
+    async fn handle(&self, request: Request<kube::client::Body>) -> Response<FakeResponseBody> {
         drop(self.outage.read().await);
         let (parts, body) = request.into_parts();
-        let target = RequestTarget::parse(&parts.uri);
+        let target = ParsedRequestUri::parse(&parts.uri);
         let bytes = body.collect().await.map(|b| b.to_bytes()).unwrap_or_default();
         let sent: Value = serde_json::from_slice(&bytes).unwrap_or_default();
         if target.query.contains("watch=true") {
@@ -257,7 +257,7 @@ impl FakeApi {
         }
     }
 
-    fn create(&self, target: &RequestTarget, mut object: Value) -> Response<Body> {
+    fn create(&self, target: &ParsedRequestUri, mut object: Value) -> Response<FakeResponseBody> {
         match target.subresource.as_deref() {
             Some("token") => return reply(StatusCode::CREATED, &self.issue_token(object)),
             Some(_) => return failure(404, "NotFound"),
@@ -287,7 +287,7 @@ impl FakeApi {
         request
     }
 
-    fn list(&self, target: &RequestTarget) -> Response<Body> {
+    fn list(&self, target: &ParsedRequestUri) -> Response<FakeResponseBody> {
         let state = self.state.lock();
         let items: Vec<_> =
             state.objects.iter().filter(|(k, _)| target.matches_key(k)).map(|(_, o)| o.clone()).collect();
@@ -298,7 +298,7 @@ impl FakeApi {
         )
     }
 
-    fn watch(&self, target: RequestTarget) -> Response<Body> {
+    fn watch(&self, target: ParsedRequestUri) -> Response<FakeResponseBody> {
         let from = target
             .query
             .split('&')
@@ -330,13 +330,13 @@ impl FakeApi {
     }
 }
 
-fn reply(code: StatusCode, object: &Value) -> Response<Body> {
+fn reply(code: StatusCode, object: &Value) -> Response<FakeResponseBody> {
     let mut response = Response::new(Full::new(Bytes::from(object.to_string())).boxed_unsync());
     *response.status_mut() = code;
     response
 }
 
-fn failure(code: u16, reason: &str) -> Response<Body> {
+fn failure(code: u16, reason: &str) -> Response<FakeResponseBody> {
     let status = json!({"kind": "Status", "apiVersion": "v1", "status": "Failure", "code": code, "reason": reason, "message": reason});
     reply(StatusCode::from_u16(code).unwrap_or_default(), &status)
 }

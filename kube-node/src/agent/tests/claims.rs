@@ -78,7 +78,7 @@ impl DraFixture {
 }
 
 #[tokio::test]
-async fn dra_claims_are_prepared_first_and_survive_kubelet_restart() {
+async fn dra_claims_are_prepared_before_pod_starts_and_survive_restart() {
     let node = DraFixture::new();
     let (cluster, driver) = (&node.cluster, &node.driver);
     let _driver = driver.start(&node.dir.path().join("root"));

@@ -6,9 +6,9 @@ use super::*;
 use crate::EvictionSoft;
 
 /// A temporary directory for the kubelet's files, with fake images that write logs.
-struct DiskFixture(tempfile::TempDir);
+struct KubeletDirFixture(tempfile::TempDir);
 
-impl DiskFixture {
+impl KubeletDirFixture {
     fn new(cluster: &KubeletFixture) -> Self {
         let logging = Script { logs: vec!["hello".to_owned()], ..Script::default() };
         let short = Script { run_for: Some(Duration::from_secs(1)), ..logging.clone() };
@@ -54,9 +54,9 @@ async fn crash(cluster: &KubeletFixture, name: &str) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn crash_loop_keeps_files_of_last_two_instances() {
+async fn crash_loop_keeps_logs_of_last_two_container_instances() {
     let cluster = KubeletFixture::new();
-    let disk = DiskFixture::new(&cluster);
+    let disk = KubeletDirFixture::new(&cluster);
     cluster.start_with(disk.config(), Vec::new());
     cluster.api.put("pods", pod("p", "Always", json!([{"name": "c", "image": "web"}])));
     crash(&cluster, "p").await;
@@ -75,7 +75,7 @@ async fn crash_loop_keeps_files_of_last_two_instances() {
 #[tokio::test(start_paused = true)]
 async fn stale_logs_from_earlier_kubelet_version_are_removed() {
     let cluster = KubeletFixture::new();
-    let disk = DiskFixture::new(&cluster);
+    let disk = KubeletDirFixture::new(&cluster);
     let (stop, kubelet) = cluster.start_with(disk.config(), Vec::new());
     cluster.api.put("pods", pod("p", "Always", json!([{"name": "c", "image": "web"}])));
     crash(&cluster, "p").await;
@@ -92,7 +92,7 @@ async fn stale_logs_from_earlier_kubelet_version_are_removed() {
 #[tokio::test(start_paused = true)]
 async fn evicted_pod_keeps_only_its_status() {
     let cluster = KubeletFixture::new();
-    let disk = DiskFixture::new(&cluster);
+    let disk = KubeletDirFixture::new(&cluster);
     cluster.start_with(disk.config(), Vec::new());
     let mut object = pod("p", "Always", json!([{"name": "c", "image": "web"}]));
     object["spec"]["volumes"] = json!([{"name": "scratch", "emptyDir": {"sizeLimit": "64Ki"}}]);
@@ -117,7 +117,7 @@ async fn evicted_pod_keeps_only_its_status() {
 #[tokio::test(start_paused = true)]
 async fn disk_pressure_removes_dead_containers_and_their_images() {
     let cluster = KubeletFixture::new();
-    let disk = DiskFixture::new(&cluster);
+    let disk = KubeletDirFixture::new(&cluster);
     let (stop, kubelet) = cluster.start_with(disk.config(), Vec::new());
     let mut critical = pod("critical", "Always", json!([{"name": "c", "image": "web"}]));
     critical["spec"]["priority"] = json!(2_000_000_000);

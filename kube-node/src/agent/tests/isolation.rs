@@ -14,8 +14,8 @@ use crate::{
     },
 };
 
-/// A runtime that implements only the required trait methods. Its counter sets how many filtered sandbox
-/// listings panic.
+/// A runtime that implements only the required trait methods. The counter is the number of upcoming filtered
+/// sandbox listings that panic, for fault injection.
 pub(super) struct MinimalRuntime(pub(super) FakeRuntime, pub(super) Arc<AtomicU32>);
 
 #[async_trait]

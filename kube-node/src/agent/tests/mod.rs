@@ -132,7 +132,7 @@ async fn pod_status_is_not_delayed_when_watch_precedes_patch_response() {
     assert!(started.elapsed() < Duration::from_secs(1), "{:?}", started.elapsed());
 }
 
-/// Labels added to the Node take effect immediately.
+/// Pod admission uses labels that were added to the Node after the kubelet started.
 #[tokio::test(start_paused = true)]
 async fn admission_rejects_pod_with_mismatched_node_selector() {
     let cluster = KubeletFixture::new();
@@ -287,7 +287,7 @@ async fn preloading_image_ends_image_pull_backoff() {
     cluster.runtime.script("late:1", broken);
     cluster.start();
     cluster.api.put("pods", pod("p", "Always", json!([{"name": "c", "image": "late:1"}])));
-    // The next pull is due after 610 s.
+    // The image pull backoff allows the next pull only after 610 s.
     tokio::time::sleep(Duration::from_secs(400)).await;
     cluster.runtime.script("late:1", Script::default());
     cluster.runtime.images().pull("late:1", None).await.expect("the image");

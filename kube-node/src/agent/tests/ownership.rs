@@ -5,7 +5,7 @@ use std::{fs, os::unix::net::UnixListener, path::Path};
 use super::*;
 use crate::seam::{PodRef, SandboxConfig};
 
-/// Long enough for several rounds of orphan cleanup.
+/// A wait that is long enough for several rounds of orphaned pod cleanup.
 const CLEANUP_WAIT: Duration = Duration::from_secs(300);
 
 fn config(dir: &Path) -> Config {
@@ -49,7 +49,8 @@ async fn orphan_cleanup_keeps_other_kubelets_pods_and_sockets() {
     tokio::time::sleep(CLEANUP_WAIT).await;
     stop.cancel();
     task.await.expect("the agent ends");
-    // The next kubelet has an empty runtime, so only the ownership record shows that the pod was its own.
+    // The next kubelet has an empty runtime, so only the pod's file in `owners/` shows that the pod belongs
+    // to this kubelet.
     cluster.api.delete("web", 0);
     cluster.runtime = FakeRuntime::new(cluster.clock, Vec::new());
     cluster.start_with(config(dir.path()), Vec::new());
@@ -66,7 +67,7 @@ async fn orphan_cleanup_keeps_other_kubelets_pods_and_sockets() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn orphan_cleanup_removes_pods_of_version_without_ownership_records() {
+async fn orphan_cleanup_removes_pods_left_by_older_kubelet_version() {
     let (cluster, dir) = (KubeletFixture::new(), tempfile::tempdir().expect("a directory"));
     ["running", "gone", "noted"].into_iter().for_each(|uid| write_pod_files(dir.path(), uid));
     let other = dir.path().join("root/owners/fake/n2");
@@ -81,7 +82,7 @@ async fn orphan_cleanup_removes_pods_of_version_without_ownership_records() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn mirror_pod_proves_ownership_of_old_static_pod() {
+async fn orphan_cleanup_removes_leftover_static_pod_identified_by_mirror_pod() {
     let (cluster, dir) = (KubeletFixture::new(), tempfile::tempdir().expect("a directory"));
     ["hash", "other"].into_iter().for_each(|uid| write_pod_files(dir.path(), uid));
     let mut mirror = pod("etcd-n1", "Always", json!([{"name": "c", "image": "web"}]));

@@ -54,7 +54,7 @@ async fn resize_updates_running_container_in_place() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn resize_policy_restart_container_restarts_it() {
+async fn resize_restarts_container_with_restart_container_policy() {
     let (cluster, config) = KubeletFixture::with_one_cpu();
     cluster.start_with(config, Vec::new());
     let mut object = pod_with_cpu("web", "100m");

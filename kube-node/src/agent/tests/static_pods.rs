@@ -61,7 +61,7 @@ async fn static_pod_runs_and_gets_mirror_pod() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn deleted_mirror_pod_is_recreated_without_restart() {
+async fn deleted_mirror_pod_is_recreated_without_restarting_static_pod() {
     let (cluster, dir) = cluster();
     write_manifest(&dir, "etcd:1");
     cluster.start_with(config(&dir), Vec::new());
@@ -176,7 +176,7 @@ async fn static_pod_runs_and_restarts_without_api_server() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn embedded_static_pods_run_and_are_validated() {
+async fn programmatic_static_pods_run_and_are_validated() {
     let cluster = KubeletFixture::new();
     let pod = |name: &str| {
         let spec = json!({"containers": [{"name": "c", "image": "web"}]});

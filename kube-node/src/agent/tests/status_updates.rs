@@ -31,7 +31,7 @@ fn delete(cluster: &KubeletFixture) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn fast_start_and_stop_cause_one_status_update_each() {
+async fn fast_pod_start_and_stop_cause_one_status_update_each() {
     let cluster = with_pod(Duration::from_millis(300));
     cluster.start();
     tokio::time::sleep(Duration::from_secs(5)).await;
@@ -42,7 +42,7 @@ async fn fast_start_and_stop_cause_one_status_update_each() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn slow_start_and_stop_report_intermediate_status() {
+async fn slow_pod_start_and_stop_report_intermediate_status() {
     let cluster = with_pod(Duration::from_secs(10));
     cluster.start();
     tokio::time::sleep(Duration::from_secs(2)).await;

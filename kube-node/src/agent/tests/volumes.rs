@@ -123,8 +123,8 @@ async fn downward_api_volume_follows_labels_annotations_and_resources() {
         subdirs.map(|subdir| std::fs::read_to_string(volumes.join(subdir).join(name)).unwrap_or_default())
     };
     assert_eq!(read("labels"), ["a=\"1\""; 2]);
-    type Change = fn(&mut Value);
-    let changes: [(&str, &str, Change); 3] = [
+    type PodMutation = fn(&mut Value);
+    let changes: [(&str, &str, PodMutation); 3] = [
         ("labels", "a=\"2\"", |pod| pod["metadata"]["labels"] = json!({"a": "2"})),
         ("annotations", "b=\"3\"", |pod| pod["metadata"]["annotations"] = json!({"b": "3"})),
         ("limit", "7", |pod| pod["spec"]["containers"][0]["resources"] = json!({"limits": {"cpu": "7"}})),
@@ -164,7 +164,8 @@ async fn failed_configmap_volume_update_is_retried() {
     eventually("renewed", || std::fs::read_to_string(volume.join("a")).is_ok_and(|data| data == "2")).await;
 }
 
-/// The permissions are restricted even if no pod runs and the runtime does not respond.
+/// The kubelet restricts the permissions of its root directory even if no pod runs and the runtime does not
+/// respond.
 #[tokio::test(start_paused = true)]
 async fn security_kubelet_restricts_root_dir_permissions_at_startup() {
     use std::os::unix::fs::PermissionsExt;

@@ -34,7 +34,7 @@ pub(super) struct Empty {}
 
 /// Any message whose only field is an enum.
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct EnumValue {
+pub(super) struct EnumWrapperMessage {
     #[prost(int32, tag = "1")]
     pub(super) value: i32,
 }
@@ -57,9 +57,9 @@ pub(super) struct CapabilitiesResponse {
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct ServiceCapability {
     #[prost(message, optional, tag = "1")]
-    pub(super) kind: Option<EnumValue>,
+    pub(super) kind: Option<EnumWrapperMessage>,
     #[prost(message, optional, tag = "2")]
-    pub(super) volume_expansion: Option<EnumValue>,
+    pub(super) volume_expansion: Option<EnumWrapperMessage>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -69,7 +69,7 @@ pub(super) struct VolumeCapability {
     #[prost(message, optional, tag = "2")]
     pub(super) mount: Option<MountVolume>,
     #[prost(message, optional, tag = "3")]
-    pub(super) access_mode: Option<EnumValue>,
+    pub(super) access_mode: Option<EnumWrapperMessage>,
 }
 
 #[derive(Clone, PartialEq, Message)]

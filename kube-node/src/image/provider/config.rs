@@ -10,32 +10,32 @@ const VERSIONS: [&str; 3] = ["v1", "v1beta1", "v1alpha1"];
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct Document {
+struct CredentialProviderConfig {
     api_version: String,
     kind: String,
-    providers: Vec<Provider>,
+    providers: Vec<CredentialProviderSpec>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(super) struct Provider {
+pub(super) struct CredentialProviderSpec {
     pub(super) name: String,
     pub(super) match_images: Vec<String>,
     pub(super) default_cache_duration: GoDuration,
     pub(super) api_version: String,
     pub(super) args: Option<Vec<String>>,
-    pub(super) env: Option<Vec<Variable>>,
+    pub(super) env: Option<Vec<ExecEnvVar>>,
     pub(super) token_attributes: Option<TokenAttributes>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Variable {
+pub(super) struct ExecEnvVar {
     pub(super) name: String,
     pub(super) value: String,
 }
 
-impl std::fmt::Debug for Variable {
+impl std::fmt::Debug for ExecEnvVar {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.name)
     }
@@ -46,7 +46,7 @@ impl std::fmt::Debug for Variable {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct TokenAttributes {
     pub(crate) service_account_token_audience: String,
-    pub(super) cache_type: CacheType,
+    pub(super) cache_type: ServiceAccountTokenCacheType,
     pub(crate) require_service_account: bool,
     #[serde(default)]
     pub(crate) required_service_account_annotation_keys: Vec<String>,
@@ -55,7 +55,7 @@ pub(crate) struct TokenAttributes {
 }
 
 #[derive(Debug, PartialEq, Deserialize)]
-pub(super) enum CacheType {
+pub(super) enum ServiceAccountTokenCacheType {
     Token,
     ServiceAccount,
 }
@@ -74,8 +74,8 @@ impl<'de> Deserialize<'de> for GoDuration {
 }
 
 /// Reads the providers from a file, or from a directory's files in name order.
-pub(super) fn read(path: &Path) -> Result<Vec<Provider>, String> {
-    let mut providers: Vec<Provider> = Vec::new();
+pub(super) fn read(path: &Path) -> Result<Vec<CredentialProviderSpec>, String> {
+    let mut providers: Vec<CredentialProviderSpec> = Vec::new();
     for file in config_files(path).map_err(|error| format!("{}: {error}", path.display()))? {
         let with_path = |cause: String| format!("{}: {cause}", file.display());
         for provider in
@@ -111,8 +111,9 @@ fn config_files(path: &Path) -> std::io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-fn parse(text: &str) -> Result<Vec<Provider>, String> {
-    let document: Document = kube_api_compat::yaml::from_str(text).map_err(|error| error.to_string())?;
+fn parse(text: &str) -> Result<Vec<CredentialProviderSpec>, String> {
+    let document: CredentialProviderConfig =
+        kube_api_compat::yaml::from_str(text).map_err(|error| error.to_string())?;
     if document.kind != "CredentialProviderConfig"
         || !is_supported_version(&document.api_version, "kubelet.config.k8s.io/")
     {
@@ -128,7 +129,7 @@ fn is_supported_version(text: &str, group: &str) -> bool {
     text.strip_prefix(group).is_some_and(|version| VERSIONS.contains(&version))
 }
 
-impl Provider {
+impl CredentialProviderSpec {
     fn validation_error(&self) -> Option<&'static str> {
         let token =
             |is_invalid: fn(&TokenAttributes) -> bool| self.token_attributes.as_ref().is_some_and(is_invalid);

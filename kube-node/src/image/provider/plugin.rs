@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
 
-use super::config::{CacheType, GoDuration, Provider, TokenAttributes};
+use super::config::{CredentialProviderSpec, GoDuration, ServiceAccountTokenCacheType, TokenAttributes};
 use crate::{Error, Result};
 
 /// The timeout for one plugin execution, the same as upstream.
@@ -22,7 +22,7 @@ const MAX_OUTPUT_BYTES: u64 = 256 << 10;
 const MAX_CACHE_ENTRIES: usize = 128;
 
 /// Credentials by registry pattern, like the `auths` map of a Docker configuration.
-type Auths = Map<String, Value>;
+type CredentialsByRegistry = Map<String, Value>;
 
 /// The service account of the pod that an image is pulled for.
 #[derive(Clone)]
@@ -39,7 +39,7 @@ struct CredentialProviderResponse {
     kind: String,
     cache_key_type: CacheKeyType,
     cache_duration: Option<GoDuration>,
-    auth: Option<Auths>,
+    auth: Option<CredentialsByRegistry>,
 }
 
 #[derive(Clone, Copy, Deserialize)]
@@ -50,10 +50,10 @@ enum CacheKeyType {
 }
 
 pub(crate) struct CredentialProviderPlugin {
-    provider: Provider,
+    provider: CredentialProviderSpec,
     binary: PathBuf,
     /// The response cache. Locked while the plugin runs, so that concurrent pulls by replicas execute it only once.
-    cache: tokio::sync::Mutex<BTreeMap<String, (Instant, Auths)>>,
+    cache: tokio::sync::Mutex<BTreeMap<String, (Instant, CredentialsByRegistry)>>,
 }
 
 impl std::fmt::Debug for CredentialProviderPlugin {
@@ -63,7 +63,7 @@ impl std::fmt::Debug for CredentialProviderPlugin {
 }
 
 impl CredentialProviderPlugin {
-    pub(super) fn new(provider: Provider, bin_dir: &Path) -> Result<Self> {
+    pub(super) fn new(provider: CredentialProviderSpec, bin_dir: &Path) -> Result<Self> {
         let binary = bin_dir.join(&provider.name);
         match rustix::fs::access(&binary, Access::EXEC_OK) {
             Ok(()) => Ok(Self { provider, binary, cache: Default::default() }),
@@ -90,7 +90,7 @@ impl CredentialProviderPlugin {
         &self,
         image: &str,
         account: Option<&ServiceAccountInfo>,
-    ) -> Result<Auths, String> {
+    ) -> Result<CredentialsByRegistry, String> {
         let (mut cache, key) = (self.cache.lock().await, |kind| self.cache_key(kind, image, account));
         cache.retain(|_, (expires_at, _)| *expires_at > Instant::now());
         if let Some((_, auths)) = [CacheKeyType::Image, CacheKeyType::Registry, CacheKeyType::Global]
@@ -118,7 +118,8 @@ impl CredentialProviderPlugin {
     }
 
     fn caches_by_token(&self) -> bool {
-        self.token_attributes().is_some_and(|attributes| attributes.cache_type == CacheType::Token)
+        self.token_attributes()
+            .is_some_and(|attributes| attributes.cache_type == ServiceAccountTokenCacheType::Token)
     }
 
     /// Builds the cache key. It includes the service account, so that credentials are never shared between
@@ -148,7 +149,7 @@ impl CredentialProviderPlugin {
         }
         let output = tokio::time::timeout(EXEC_TIMEOUT, self.run(format!("{request}\n"))).await;
         let output = output.map_err(|_| "timed out")?.map_err(|error| error.to_string())?;
-        // Discard the parser's error, which might quote a password.
+        // Discard the error from parsing the plugin's response, since it might quote a password.
         let response: CredentialProviderResponse = serde_json::from_slice(&output)
             .map_err(|_| "its output is not a valid CredentialProviderResponse")?;
         match response.kind == "CredentialProviderResponse" && response.api_version == *version {

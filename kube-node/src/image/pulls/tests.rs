@@ -1,12 +1,12 @@
 use super::*;
 use crate::{Clock, runtime::fake::FakeRuntime, seam::Runtime};
 
-struct PullFixture {
+struct ImagePullFixture {
     root: tempfile::TempDir,
     images: Arc<dyn ImageService>,
 }
 
-impl PullFixture {
+impl ImagePullFixture {
     fn new() -> Self {
         Self {
             root: tempfile::tempdir().unwrap(),
@@ -30,8 +30,8 @@ impl PullFixture {
 }
 
 #[tokio::test]
-async fn interrupted_pull_leaves_image_private() {
-    let node = PullFixture::new();
+async fn image_from_interrupted_pull_does_not_count_as_preloaded() {
+    let node = ImagePullFixture::new();
     let (pulls, before) = (node.open().await, node.pull("example.com/app:1").await);
     let _killed = pulls.begin_pull(&*node.images, "example.com/app:2").await.unwrap();
     let (private, other) = (node.pull("example.com/app:2").await, node.pull("example.com/other").await);
@@ -47,7 +47,7 @@ async fn interrupted_pull_leaves_image_private() {
 
 #[tokio::test]
 async fn pull_intent_lasts_until_last_concurrent_pull_ends() {
-    let node = PullFixture::new();
+    let node = ImagePullFixture::new();
     let (pulls, images) = (node.open().await, &*node.images);
     let (first, second) =
         (pulls.begin_pull(images, "app:1").await.unwrap(), pulls.begin_pull(images, "app:2").await.unwrap());
@@ -62,7 +62,7 @@ async fn pull_intent_lasts_until_last_concurrent_pull_ends() {
 
 #[tokio::test]
 async fn pull_records_are_bounded_and_pruned_with_images() {
-    let node = PullFixture::new();
+    let node = ImagePullFixture::new();
     let (pulls, image) = (node.open().await, node.pull("app").await);
     pulls.record_pulled(&image.id, &Vec::from_iter((0..500).map(|n| n.to_string()))).await;
     assert_eq!(node.open().await.record_of(&image).await.fingerprints.len(), 200);
@@ -73,7 +73,7 @@ async fn pull_records_are_bounded_and_pruned_with_images() {
 
 #[tokio::test]
 async fn corrupt_pull_records_mark_no_image_as_preloaded() {
-    let node = PullFixture::new();
+    let node = ImagePullFixture::new();
     let image = node.pull("app").await;
     node.open().await.record_pulled(&image.id, &["a".to_owned()]).await;
     std::fs::write(node.file(), "{").unwrap();

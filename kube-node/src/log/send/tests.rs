@@ -80,7 +80,7 @@ async fn lines_appended_after_open_are_sent_only_with_follow() {
         let mut reader = LogReader::open(&path, &query).await.unwrap();
         append(&path, &entries(3..4));
         let mut received = String::new();
-        while let ReadOutcome::Lines(lines) = reader.read().await.unwrap() {
+        while let LogReadOutcome::Lines(lines) = reader.read().await.unwrap() {
             received.push_str(std::str::from_utf8(&lines).unwrap());
         }
         assert_eq!(received, expected.concat(), "follow: {follow}");

@@ -21,7 +21,7 @@ fn final_states(init: Value, codes: &[i32]) -> Vec<String> {
     let observed = ObservedPod::new(Vec::new(), containers.iter().zip(codes).map(ended).collect());
     let (worker_state, now) = (&PodWorkerState::default(), Timestamp::UNIX_EPOCH);
     let input =
-        SyncInput { pod: &pod, containers: &containers, observed: &observed, memory: worker_state, now };
+        PodSyncInput { pod: &pod, containers: &containers, observed: &observed, memory: worker_state, now };
     let facts = PodStatusContext { node_ips: Vec::new(), runtime_name: "r".to_owned() };
     let status = compute(&input, DesiredPodState::Stop { deadline: now }, true, &facts);
     let reason = |status: ApiContainerStatus| match status.state.unwrap_or_default() {
@@ -54,7 +54,7 @@ fn terminal_pod_keeps_statuses_of_containers_lost_by_runtime() {
     let pod = serde_json::from_value(pod).expect("a pod");
     let (containers, observed) = (&containers(&pod), &ObservedPod::new(Vec::new(), Vec::new()));
     let (worker_state, now) = (&PodWorkerState::default(), Timestamp::UNIX_EPOCH);
-    let input = SyncInput { pod: &pod, containers, observed, memory: worker_state, now };
+    let input = PodSyncInput { pod: &pod, containers, observed, memory: worker_state, now };
     let facts = PodStatusContext { node_ips: Vec::new(), runtime_name: "r".to_owned() };
     let status = compute(&input, DesiredPodState::Stop { deadline: now }, true, &facts);
     assert_eq!(json!(status.container_statuses), json!([app]));

@@ -11,7 +11,7 @@ use super::state::FakeRuntimeState;
 use crate::seam::{FsUsage, ImageRef, ImageService, ImageStatus, RegistryAuth};
 use crate::{Error, Result};
 
-pub(super) struct FakeImages {
+pub(super) struct FakeImageService {
     pub(super) state: Arc<Mutex<FakeRuntimeState>>,
 }
 
@@ -22,7 +22,7 @@ fn digest_of(image: &str) -> String {
 }
 
 #[async_trait]
-impl ImageService for FakeImages {
+impl ImageService for FakeImageService {
     async fn list(&self) -> Result<Vec<ImageStatus>> {
         Ok(self.state.lock().images.values().cloned().collect())
     }

@@ -36,7 +36,7 @@ impl SimulatedUsage {
         let mut random = fastrand::Rng::with_seed(seed);
         let (percent, small) = (random.u64(30..=70), random.u64(1..=20));
         let resources = &config.linux.resources;
-        // A container without a CPU request gets two shares.
+        // A container without a CPU request has the minimum of two cgroup CPU shares.
         let cpu = resources.cpu_shares.filter(|shares| *shares > 2).map(|shares| shares * 1000 / 1024);
         let limit = resources.memory_limit.and_then(|limit| u64::try_from(limit).ok());
         let amount = |value: i64| u64::try_from(value).unwrap_or(0);
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn simulated_usage_comes_from_annotations_or_share_of_request() {
+    fn simulated_usage_comes_from_annotations_or_fraction_of_request() {
         let (mut config, mut pod) = (ContainerConfig::default(), SandboxConfig::default());
         config.linux.resources.cpu_shares = Some(1024);
         config.linux.resources.memory_limit = Some(100 << 20);

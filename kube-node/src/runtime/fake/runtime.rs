@@ -13,7 +13,7 @@ use tokio_stream::wrappers::{BroadcastStream, errors::BroadcastStreamRecvError};
 
 use super::{
     Script,
-    images::FakeImages,
+    images::FakeImageService,
     session,
     state::{FakeRuntimeState, reason_for},
 };
@@ -379,10 +379,10 @@ impl Runtime for FakeRuntime {
     }
 
     fn images(&self) -> Arc<dyn ImageService> {
-        Arc::new(FakeImages { state: self.state.clone() })
+        Arc::new(FakeImageService { state: self.state.clone() })
     }
 
-    /// Claims every isolation feature, which is trivially true because no process runs.
+    /// Reports every isolation feature as supported, which is trivially true because no process runs.
     async fn isolation(&self, _handler: &str) -> Result<Isolation> {
         let mut isolation = Isolation::default();
         isolation.seccomp = true;

@@ -11,9 +11,9 @@ use crate::seam::{ExecRequest, ExecSession, TerminalSize};
 /// The number of bytes that a stream buffers before writes block.
 const BUFFER_SIZE: usize = 16 * 1024;
 
-/// The process side of a session's streams.
+/// The simulated process's ends of the streams of an exec or attach session.
 pub(super) struct FakeProcess {
-    /// Set only if the session requested stdin.
+    /// The process's stdin, if the exec or attach session requested it.
     stdin: Option<DuplexStream>,
     stdout: DuplexStream,
     stderr: DuplexStream,

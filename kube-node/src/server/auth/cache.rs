@@ -11,23 +11,23 @@ use tokio::time::Instant;
 const MAX_ENTRIES: usize = 256;
 
 /// A TTL cache keyed by the hash of the review request, so that no token stays in memory.
-pub(super) struct ReviewCache<T>(Mutex<HashMap<[u8; 32], (Instant, T)>>);
+pub(super) struct AuthReviewCache<T>(Mutex<HashMap<[u8; 32], (Instant, T)>>);
 
-impl<T> Default for ReviewCache<T> {
+impl<T> Default for AuthReviewCache<T> {
     fn default() -> Self {
         Self(Mutex::default())
     }
 }
 
-impl<T: Clone> ReviewCache<T> {
+impl<T: Clone> AuthReviewCache<T> {
     pub(super) fn get(&self, request: &[u8]) -> Option<T> {
         let entries = self.0.lock();
         let (expires_at, result) = entries.get(&<[u8; 32]>::from(Sha256::digest(request)))?;
         (Instant::now() < *expires_at).then(|| result.clone())
     }
 
-    /// Inserts a result. A full cache evicts the entry that expires first, so denials are evicted before a
-    /// scraper's allowed result.
+    /// Caches a review result. A full cache evicts the entry that expires first, so short-lived denials are
+    /// evicted before the result that allows a metrics scraper.
     pub(super) fn put(&self, request: &[u8], result: T, ttl: Duration) {
         let mut entries = self.0.lock();
         if entries.len() >= MAX_ENTRIES
@@ -46,7 +46,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn review_cache_expires_entries_and_evicts_denials_first() {
-        let cache = ReviewCache::default();
+        let cache = AuthReviewCache::default();
         cache.put(b"scraper", true, Duration::from_secs(300));
         (0..1000_u32).for_each(|n| cache.put(&n.to_be_bytes(), false, Duration::from_secs(30)));
         assert_eq!((cache.get(b"scraper"), cache.0.lock().len()), (Some(true), MAX_ENTRIES));

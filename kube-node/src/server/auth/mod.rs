@@ -14,9 +14,9 @@ use kube::{Api, Client};
 use tokio::sync::Semaphore;
 
 use super::Peer;
-use super::route::RequiredAccess;
+use super::route::RequiredNodePermission;
 use crate::{Error, Result};
-use cache::ReviewCache;
+use cache::AuthReviewCache;
 
 /// Cache TTLs of review results, as in the upstream kubelet's defaults.
 const AUTHENTICATED_TTL: Duration = Duration::from_secs(120);
@@ -32,15 +32,21 @@ const REVIEW_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) struct DelegatingAuth {
     client: Client,
     node: String,
-    users: ReviewCache<Option<UserInfo>>,
-    decisions: ReviewCache<bool>,
+    users: AuthReviewCache<Option<UserInfo>>,
+    decisions: AuthReviewCache<bool>,
     token_reviews: Semaphore,
 }
 
 impl DelegatingAuth {
     pub(super) fn new(client: Client, node: String) -> Self {
         let token_reviews = Semaphore::new(CONCURRENT_TOKEN_REVIEWS);
-        Self { client, node, users: ReviewCache::default(), decisions: ReviewCache::default(), token_reviews }
+        Self {
+            client,
+            node,
+            users: AuthReviewCache::default(),
+            decisions: AuthReviewCache::default(),
+            token_reviews,
+        }
     }
 
     /// Identifies the client by its certificate, or else by its bearer token.
@@ -73,7 +79,7 @@ impl DelegatingAuth {
     }
 
     /// Returns whether the user may access at least one of the given subresources of this Node.
-    pub(super) async fn authorize(&self, user: &UserInfo, access: RequiredAccess) -> Result<bool> {
+    pub(super) async fn authorize(&self, user: &UserInfo, access: RequiredNodePermission) -> Result<bool> {
         for subresource in access.subresources {
             if with_review_timeout(self.review_access(self.access_review_spec(
                 user,

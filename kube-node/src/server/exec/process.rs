@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use crate::Result;
 use crate::seam::{ExecSession, InputStream, OutputStream, TerminalSize};
 use crate::server::attach;
-use crate::server::channel::{self, ChannelProtocol, ClientMessage, STDERR, STDOUT};
+use crate::server::channel::{self, ChannelProtocol, ExecClientMessage, STDERR, STDOUT};
 
 /// The maximum number of output bytes in one message.
 const CHUNK_SIZE: usize = 32 << 10;
@@ -25,19 +25,19 @@ const QUEUE_CAPACITY: usize = 8;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The exec or attach session that a client requested, with its negotiated protocol.
-pub(super) struct SessionRelay {
+pub(super) struct ExecSessionRelay {
     pub(super) protocol: ChannelProtocol,
     pub(super) session: ExecSession,
-    /// The log to replay if the container exits without the session having seen any output.
+    /// The container log to send to an attach client if the container exits before the session has seen any output.
     pub(super) replay_log: Option<PathBuf>,
 }
 
-impl SessionRelay {
+impl ExecSessionRelay {
     /// Relays the session until `write` has sent all messages, or until `inputs` ends because the client
     /// disconnected. A disconnect drops the session, which terminates it.
     pub(super) async fn relay<W: Future>(
         self,
-        inputs: impl Stream<Item = ClientMessage>,
+        inputs: impl Stream<Item = ExecClientMessage>,
         write: impl FnOnce(mpsc::Receiver<Bytes>) -> W,
     ) {
         let (Self { protocol, session, replay_log }, (sender, messages)) =
@@ -107,14 +107,14 @@ async fn forward_stream(
 
 /// Forwards the client's stdin and resize messages. Returns when the client disconnects.
 async fn forward_input(
-    inputs: impl Stream<Item = ClientMessage>,
+    inputs: impl Stream<Item = ExecClientMessage>,
     mut stdin: Option<InputStream>,
     resize: Option<mpsc::Sender<TerminalSize>>,
 ) {
     let mut inputs = pin!(inputs);
     while let Some(input) = inputs.next().await {
         match input {
-            ClientMessage::Stdin(data) => {
+            ExecClientMessage::Stdin(data) => {
                 if let Some(input) = &mut stdin
                     && (input.write_all(&data).await.is_err() || input.flush().await.is_err())
                 {
@@ -122,17 +122,17 @@ async fn forward_input(
                     stdin = None;
                 }
             }
-            ClientMessage::StdinEof => {
+            ExecClientMessage::StdinEof => {
                 if let Some(mut input) = stdin.take() {
                     let _ = input.shutdown().await;
                 }
             }
-            ClientMessage::Resize(size) => {
+            ExecClientMessage::Resize(size) => {
                 if let Some(resize) = &resize {
                     let _ = resize.try_send(size);
                 }
             }
-            ClientMessage::Ignored => {}
+            ExecClientMessage::Ignored => {}
         }
     }
 }

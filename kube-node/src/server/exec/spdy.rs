@@ -10,18 +10,18 @@ use futures::{Stream, StreamExt, stream};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::process::SessionRelay;
+use super::process::ExecSessionRelay;
 use crate::seam::ExecRequest;
-use crate::server::channel::{self, ClientMessage, RESIZE, STATUS, STDERR, STDIN, STDOUT};
+use crate::server::channel::{self, ExecClientMessage, RESIZE, STATUS, STDERR, STDIN, STDOUT};
 use crate::server::upgrade::LINGER;
 
 /// How long a client may take to open its streams.
 const STREAM_CREATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The channel number for each `streamtype` that the client must open.
-pub(super) type ExpectedStreams = BTreeMap<&'static str, u8>;
+pub(super) type ExpectedSpdyStreams = BTreeMap<&'static str, u8>;
 
-pub(super) fn expected_streams(request: &ExecRequest) -> ExpectedStreams {
+pub(super) fn expected_streams(request: &ExecRequest) -> ExpectedSpdyStreams {
     let all = [
         ("error", STATUS, true),
         ("stdin", STDIN, request.stdin),
@@ -34,17 +34,17 @@ pub(super) fn expected_streams(request: &ExecRequest) -> ExpectedStreams {
         .collect()
 }
 
-pub(super) async fn serve(mut session: Session, expected: ExpectedStreams, process: SessionRelay) {
+pub(super) async fn serve(mut session: Session, expected: ExpectedSpdyStreams, process: ExecSessionRelay) {
     let Ok(Some((mut readers, writers))) =
         timeout(STREAM_CREATION_TIMEOUT, accept_streams(&mut session, expected)).await
     else {
         return;
     };
     let stdin = chunks(readers.remove(&STDIN))
-        .map(ClientMessage::Stdin)
-        .chain(stream::iter([ClientMessage::StdinEof]));
+        .map(ExecClientMessage::Stdin)
+        .chain(stream::iter([ExecClientMessage::StdinEof]));
     let sizes = chunks(readers.remove(&RESIZE)).map(|size| {
-        channel::parse_terminal_size(&size).map_or(ClientMessage::Ignored, ClientMessage::Resize)
+        channel::parse_terminal_size(&size).map_or(ExecClientMessage::Ignored, ExecClientMessage::Resize)
     });
     drop(readers);
     let inputs = stream::select(stdin, sizes).chain(stream::pending()).boxed();
@@ -58,7 +58,7 @@ pub(super) async fn serve(mut session: Session, expected: ExpectedStreams, proce
 /// client disconnects first.
 async fn accept_streams(
     session: &mut Session,
-    mut expected: ExpectedStreams,
+    mut expected: ExpectedSpdyStreams,
 ) -> Option<(BTreeMap<u8, Reader>, BTreeMap<u8, Writer>)> {
     let (mut readers, mut writers) = (BTreeMap::new(), BTreeMap::new());
     while !expected.is_empty() {

@@ -8,8 +8,8 @@ use futures::{SinkExt, StreamExt};
 use tokio::sync::{Notify, mpsc};
 use tokio_tungstenite::tungstenite::Message;
 
-use super::process::SessionRelay;
-use crate::server::channel::ClientMessage;
+use super::process::ExecSessionRelay;
+use crate::server::channel::ExecClientMessage;
 use crate::server::upgrade::{self, UpgradedWebSocket};
 
 /// How long to wait for the reply to the initial ping.
@@ -18,12 +18,12 @@ const PONG_TIMEOUT: Duration = Duration::from_millis(100);
 /// for a stream before then.
 const STREAM_SETUP_DELAY: Duration = Duration::from_millis(5);
 
-pub(super) async fn serve(mut socket: UpgradedWebSocket, process: SessionRelay) {
+pub(super) async fn serve(mut socket: UpgradedWebSocket, process: ExecSessionRelay) {
     exchange(&mut socket, process).await;
     upgrade::close(socket).await;
 }
 
-async fn exchange(socket: &mut UpgradedWebSocket, process: SessionRelay) {
+async fn exchange(socket: &mut UpgradedWebSocket, process: ExecSessionRelay) {
     let ((mut sink, stream), protocol, received) = (socket.split(), process.protocol, &Notify::new());
     let incoming = stream.inspect(|_| received.notify_one()).scan((), |(), message| ready(message.ok()));
     let write = |mut messages: mpsc::Receiver<Bytes>| async move {
@@ -37,5 +37,7 @@ async fn exchange(socket: &mut UpgradedWebSocket, process: SessionRelay) {
             }
         }
     };
-    process.relay(incoming.map(|message| ClientMessage::parse(protocol, message.into_data())), write).await;
+    process
+        .relay(incoming.map(|message| ExecClientMessage::parse(protocol, message.into_data())), write)
+        .await;
 }

@@ -14,19 +14,19 @@ use http::request::Parts;
 use hyper_util::rt::TokioIo;
 
 use super::Body;
-use super::route::PodPath;
-use super::upgrade::{self, Subprotocol, Transport};
+use super::route::PodPathParams;
+use super::upgrade::{self, Subprotocol, UpgradeProtocol};
 use crate::seam::{DuplexStream, PodRef, Runtime, SandboxFilter, SandboxId, SandboxState};
 use crate::{Error, Result};
 
 const SUBPROTOCOLS: [Subprotocol; 2] =
-    [(Transport::Spdy, "portforward.k8s.io"), (Transport::WebSocket, "v4.channel.k8s.io")];
+    [(UpgradeProtocol::Spdy, "portforward.k8s.io"), (UpgradeProtocol::WebSocket, "v4.channel.k8s.io")];
 
 /// Handles a port-forward request with an upgrade response. A refused connection is reported over the
 /// session, which stays open.
 pub(super) async fn handle(
     runtime: Arc<dyn Runtime>,
-    pod_path: &PodPath,
+    pod_path: &PodPathParams,
     parameters: &[(String, String)],
     parts: Parts,
 ) -> Result<Response<Body>> {
@@ -42,15 +42,15 @@ pub(super) fn start(
     let ((transport, _), upgrade, response) = upgrade::accept(&mut parts, &SUBPROTOCOLS)?;
     // Over SPDY, each stream carries its port in a header.
     let ports = match transport {
-        Transport::WebSocket => websocket::check_port_count(ports()?)?,
-        Transport::Spdy => Vec::new(),
+        UpgradeProtocol::WebSocket => websocket::check_port_count(ports()?)?,
+        UpgradeProtocol::Spdy => Vec::new(),
     };
     tokio::spawn(async move {
         let served = match transport {
-            Transport::WebSocket => upgrade::into_websocket(upgrade)
+            UpgradeProtocol::WebSocket => upgrade::into_websocket(upgrade)
                 .await
                 .map(|socket| websocket::serve(socket, target, ports).boxed()),
-            Transport::Spdy => upgrade
+            UpgradeProtocol::Spdy => upgrade
                 .await
                 .map(|connection| spdy::serve(Session::server(TokioIo::new(connection)), target).boxed()),
         };
@@ -72,7 +72,7 @@ pub(super) struct PortForwardTarget {
 
 impl PortForwardTarget {
     /// Finds the pod's ready sandbox. If several pods have the same name, picks the newest.
-    async fn find(runtime: Arc<dyn Runtime>, pod_path: &PodPath) -> Result<Self> {
+    async fn find(runtime: Arc<dyn Runtime>, pod_path: &PodPathParams) -> Result<Self> {
         let ready = SandboxFilter { state: Some(SandboxState::Ready), ..SandboxFilter::default() };
         let found = runtime.sandboxes(&ready).await?;
         let matching =

@@ -35,25 +35,30 @@ impl StreamHeaders {
     }
 }
 
-/// Streams that are waiting for the other stream of their pair, oldest first.
+/// Port-forward data or error streams that are waiting for the other stream of their connection, oldest first.
 #[derive(Debug)]
-pub(super) struct PendingStreams<S>(VecDeque<(Instant, StreamHeaders, S)>);
+pub(super) struct UnpairedStreams<S>(VecDeque<(Instant, StreamHeaders, S)>);
 
 /// The data and error streams of one forwarded connection.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct StreamPair<S> {
+pub(super) struct PortForwardStreamPair<S> {
     pub(super) port: u16,
     pub(super) data: S,
     pub(super) errors: S,
 }
 
-impl<S> PendingStreams<S> {
+impl<S> UnpairedStreams<S> {
     pub(super) fn new() -> Self {
         Self(VecDeque::new())
     }
 
     /// Adds a stream that arrived at `now`. If that completes a pair, removes and returns the pair.
-    pub(super) fn add(&mut self, request: StreamHeaders, stream: S, now: Instant) -> Option<StreamPair<S>> {
+    pub(super) fn add(
+        &mut self,
+        request: StreamHeaders,
+        stream: S,
+        now: Instant,
+    ) -> Option<PortForwardStreamPair<S>> {
         let is_counterpart = |other: &StreamHeaders| other.id == request.id && other.kind != request.kind;
         let other =
             self.0.iter().position(|(_, other, _)| is_counterpart(other)).and_then(|at| self.0.remove(at));
@@ -63,10 +68,10 @@ impl<S> PendingStreams<S> {
                 None
             }
             (Some((_, _, errors)), StreamType::Data) => {
-                Some(StreamPair { port: request.port, data: stream, errors })
+                Some(PortForwardStreamPair { port: request.port, data: stream, errors })
             }
             (Some((_, first, data)), StreamType::Error) => {
-                Some(StreamPair { port: first.port, data, errors: stream })
+                Some(PortForwardStreamPair { port: first.port, data, errors: stream })
             }
         }
     }
@@ -109,17 +114,17 @@ mod tests {
         let now = Instant::now();
         let stream =
             |kind, port, id| request([("streamtype", kind), ("port", port), ("requestid", id)], 1).unwrap();
-        let mut pairs = PendingStreams::new();
+        let mut pairs = UnpairedStreams::new();
         assert_eq!(pairs.add(stream("error", "80", "1"), "e1", now), None);
         assert_eq!(pairs.add(stream("data", "81", "2"), "d2", now), None);
         assert_eq!(pairs.add(stream("error", "80", "1"), "again", now), None);
         assert_eq!(
             pairs.add(stream("data", "80", "1"), "d1", now),
-            Some(StreamPair { port: 80, data: "d1", errors: "e1" })
+            Some(PortForwardStreamPair { port: 80, data: "d1", errors: "e1" })
         );
         assert_eq!(
             pairs.add(stream("error", "81", "2"), "e2", now),
-            Some(StreamPair { port: 81, data: "d2", errors: "e2" })
+            Some(PortForwardStreamPair { port: 81, data: "d2", errors: "e2" })
         );
         assert_eq!(pairs.oldest(), Some(now));
         assert_eq!(pairs.pop_oldest().map(|(_, stream)| stream), Some("again"));

@@ -6,20 +6,20 @@ use cri_client::streaming::spdy::{Session, Stream};
 use tokio::time::{Instant, sleep_until};
 
 use super::PortForwardTarget;
-use super::pairs::{PendingStreams, StreamHeaders, StreamPair};
+use super::pairs::{PortForwardStreamPair, StreamHeaders, UnpairedStreams};
 
-/// How long a stream waits for the other stream of its pair.
+/// How long a port-forward data or error stream waits for the other stream of its connection.
 const STREAM_PAIR_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Forwards connections until the client disconnects.
 pub(super) async fn serve(mut session: Session, target: PortForwardTarget) {
-    let mut pairs = PendingStreams::new();
+    let mut pairs = UnpairedStreams::new();
     loop {
         let deadline = pairs.oldest().map(|since| since + STREAM_PAIR_TIMEOUT);
         let stream = tokio::select! {
             stream = session.accept() => stream,
             () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
-                // Dropping a stream resets it.
+                // Dropping the unpaired SPDY stream resets it.
                 drop(pairs.pop_oldest());
                 continue;
             }
@@ -38,7 +38,7 @@ pub(super) async fn serve(mut session: Session, target: PortForwardTarget) {
 /// Forwards one connection. A failure is written to the error stream before the data stream is closed.
 async fn forward_connection(
     target: PortForwardTarget,
-    StreamPair { port, data, errors }: StreamPair<Stream>,
+    PortForwardStreamPair { port, data, errors }: PortForwardStreamPair<Stream>,
 ) {
     let (_, errors) = errors.split();
     let (error, refused) = match target.connect(port).await {

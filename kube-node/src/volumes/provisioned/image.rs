@@ -25,7 +25,7 @@ pub(super) fn round_up_size(bytes: u64) -> Result<u64> {
 
 /// Creates an image atomically, and formats it if a filesystem type is given.
 pub(super) async fn create(path: PathBuf, bytes: u64, fs_type: Option<&String>) -> Result<()> {
-    // A volume name cannot start with a dot.
+    // The temporary file's name starts with a dot, which no volume name can.
     let temp_path = path.with_file_name(format!(".{}", path.file_name().unwrap_or_default().display()));
     let result = async {
         let file = temp_path.clone();
@@ -83,7 +83,8 @@ pub(super) async fn attach(image: &Path) -> Result<PathBuf> {
 pub(super) async fn detach(image: &Path) -> Result<()> {
     for device in loop_devices(image).await? {
         let detached = run("losetup", &["--detach"], &[device.as_os_str()]).await;
-        // A loop device that `mount` set up is released automatically, possibly just now.
+        // A loop device that `mount` set up is released automatically, so a failed detach is an error only if
+        // the device still exists.
         if detached.is_err() && loop_devices(image).await?.contains(&device) {
             return detached.map(drop);
         }

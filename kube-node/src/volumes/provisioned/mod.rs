@@ -30,7 +30,7 @@ pub struct LocalVolumes {
 }
 
 /// The on-disk form of a local volume.
-enum StoredVolume {
+enum LocalVolumeBacking {
     Directory(PathBuf),
     /// An image file and its size in bytes.
     Image(PathBuf, u64),
@@ -46,7 +46,7 @@ impl LocalVolumes {
     /// The driver's default name.
     pub const DRIVER: &str = "local.kube-node";
 
-    /// Creates a driver that stores its volumes in `folders`.
+    /// Creates a driver that stores its volumes in the directory that `folders` manages.
     pub fn new(folders: VolumeFolders) -> Self {
         Self { folders, name: Self::DRIVER.to_owned(), node: NodeInfo::default(), locks: Arc::default() }
     }
@@ -88,12 +88,12 @@ impl LocalVolumes {
         Ok(())
     }
 
-    async fn find(&self, name: &str) -> Result<StoredVolume> {
+    async fn find(&self, name: &str) -> Result<LocalVolumeBacking> {
         let missing = Error::not_found("volume", name);
         let Ok(path) = self.path(name) else { return Err(missing) };
         blocking(move || match path.metadata() {
-            Ok(found) if found.is_dir() => Ok(StoredVolume::Directory(path)),
-            Ok(found) => Ok(StoredVolume::Image(path, found.len())),
+            Ok(found) if found.is_dir() => Ok(LocalVolumeBacking::Directory(path)),
+            Ok(found) => Ok(LocalVolumeBacking::Image(path, found.len())),
             Err(error) if error.kind() == ErrorKind::NotFound => Err(missing),
             Err(error) => Err(io("look at", &path)(error)),
         })
@@ -139,7 +139,7 @@ impl VolumeProvisioner for LocalVolumes {
     async fn delete(&self, name: &str) -> Result<()> {
         let _guard = self.locks.lock(&name.to_owned()).await;
         match self.find(name).await {
-            Ok(StoredVolume::Image(path, _)) if !image::loop_devices(&path).await?.is_empty() => {
+            Ok(LocalVolumeBacking::Image(path, _)) if !image::loop_devices(&path).await?.is_empty() => {
                 Err(Error::Conflict(format!("volume {name:?} is still staged")))
             }
             Ok(_) => self.folders.remove(name).await,
@@ -150,8 +150,8 @@ impl VolumeProvisioner for LocalVolumes {
 
     async fn capacity(&self, name: &str) -> Result<u64> {
         Ok(match self.find(name).await? {
-            StoredVolume::Directory(_) => 0,
-            StoredVolume::Image(_, bytes) => bytes,
+            LocalVolumeBacking::Directory(_) => 0,
+            LocalVolumeBacking::Image(_, bytes) => bytes,
         })
     }
 }

@@ -5,7 +5,7 @@ use std::{io::ErrorKind, os::unix::fs::FileTypeExt, path::Path};
 use async_trait::async_trait;
 use kube_node_host::usage::measure_dir;
 
-use super::{LocalVolumes, StoredVolume, image};
+use super::{LocalVolumeBacking, LocalVolumes, image};
 use crate::node::disk_availability;
 use crate::seam::{
     ExpandVolume, NodeInfo, PublishVolume, StageVolume, StoragePlugin, VolumeRef, VolumeStats,
@@ -23,12 +23,12 @@ impl StoragePlugin for LocalVolumes {
     async fn stage(&self, request: &StageVolume) -> Result<()> {
         let _guard = self.locks.lock(&request.volume.id).await;
         match (self.find(&request.volume.id).await?, request.options.block) {
-            (StoredVolume::Directory(_), false) => Ok(()),
-            (StoredVolume::Directory(_), true) => {
+            (LocalVolumeBacking::Directory(_), false) => Ok(()),
+            (LocalVolumeBacking::Directory(_), true) => {
                 Err(Error::Invalid("a directory is no raw block volume".to_owned()))
             }
-            (StoredVolume::Image(path, _), true) => image::attach(&path).await.map(drop),
-            (StoredVolume::Image(path, _), false) => {
+            (LocalVolumeBacking::Image(path, _), true) => image::attach(&path).await.map(drop),
+            (LocalVolumeBacking::Image(path, _), false) => {
                 let options = with_option(&request.mount_flags, "loop", true);
                 mount(path.as_os_str(), &request.staging_path, &request.fs_type, &options).await
             }
@@ -39,7 +39,7 @@ impl StoragePlugin for LocalVolumes {
         let _guard = self.locks.lock(&volume.id).await;
         unmount(staging_path).await?;
         match self.find(&volume.id).await {
-            Ok(StoredVolume::Image(path, _)) => image::detach(&path).await,
+            Ok(LocalVolumeBacking::Image(path, _)) => image::detach(&path).await,
             Err(error) if !error.is_not_found() => Err(error),
             _ => Ok(()),
         }
@@ -50,16 +50,16 @@ impl StoragePlugin for LocalVolumes {
         let (target, not_staged) =
             (&request.target_path, || Error::Conflict("the volume is not staged".to_owned()));
         let (source, flags) = match self.find(&request.volume.id).await? {
-            StoredVolume::Directory(path) => (path, request.mount_flags.as_slice()),
-            StoredVolume::Image(path, _) if request.options.block => {
+            LocalVolumeBacking::Directory(path) => (path, request.mount_flags.as_slice()),
+            LocalVolumeBacking::Image(path, _) if request.options.block => {
                 let device = image::loop_devices(&path).await?.pop().ok_or_else(not_staged)?;
                 create_mount_file(target).await?;
                 (device, &[][..])
             }
-            StoredVolume::Image(..) if is_mounted(&request.staging_path).await? => {
+            LocalVolumeBacking::Image(..) if is_mounted(&request.staging_path).await? => {
                 (request.staging_path.clone(), &[][..])
             }
-            StoredVolume::Image(..) => return Err(not_staged()),
+            LocalVolumeBacking::Image(..) => return Err(not_staged()),
         };
         mount(
             source.as_os_str(),
@@ -102,7 +102,7 @@ impl StoragePlugin for LocalVolumes {
 
     async fn expand(&self, request: &ExpandVolume) -> Result<()> {
         let _guard = self.locks.lock(&request.volume.id).await;
-        let StoredVolume::Image(path, current_size) =
+        let LocalVolumeBacking::Image(path, current_size) =
             self.find_published(&request.volume, &request.path).await?
         else {
             return Ok(());
@@ -117,7 +117,7 @@ impl StoragePlugin for LocalVolumes {
 }
 
 impl LocalVolumes {
-    async fn find_published(&self, volume: &VolumeRef, path: &Path) -> Result<StoredVolume> {
+    async fn find_published(&self, volume: &VolumeRef, path: &Path) -> Result<LocalVolumeBacking> {
         let stored = self.find(&volume.id).await?;
         if is_mounted(path).await? {
             Ok(stored)
@@ -139,16 +139,16 @@ async fn create_mount_file(path: &Path) -> Result<()> {
     }
 }
 
-fn usage(stored: &StoredVolume, path: &Path) -> Result<VolumeStats> {
+fn usage(stored: &LocalVolumeBacking, path: &Path) -> Result<VolumeStats> {
     let [bytes, inodes] = disk_availability(path);
     let (used_bytes, inodes_used) = match stored {
-        StoredVolume::Image(_, size) if is_device(path) => {
+        LocalVolumeBacking::Image(_, size) if is_device(path) => {
             return Ok(VolumeStats { capacity_bytes: *size, ..VolumeStats::default() });
         }
-        StoredVolume::Image(..) => {
+        LocalVolumeBacking::Image(..) => {
             (bytes.capacity.saturating_sub(bytes.available), inodes.capacity.saturating_sub(inodes.available))
         }
-        StoredVolume::Directory(_) => {
+        LocalVolumeBacking::Directory(_) => {
             measure_dir(path).map(|found| (found.bytes, found.files)).map_err(io("measure", path))?
         }
     };

@@ -18,7 +18,7 @@ fn can_mount() -> bool {
 }
 
 #[tokio::test]
-async fn local_directory_and_image_volumes_pass_storage_suite() {
+async fn local_directory_and_disk_image_volumes_pass_conformance_suite() {
     if !can_mount() {
         return;
     }

@@ -125,7 +125,7 @@ async fn csi_driver_appears_in_csinode_and_mounts_survive_deregistration() {
 }
 
 #[tokio::test]
-async fn csi_calls_get_their_secrets_and_repeat_only_with_republish() {
+async fn csi_calls_include_secrets_and_repeat_only_if_requires_republish() {
     for (republish, again) in [(false, &[][..]), (true, &[r#"publish {"p"}"#])] {
         let secret = |name: &str| json!({"namespace": "system", "name": name});
         let volume = json!({"csi": {"nodeStageSecretRef": secret("s"), "nodePublishSecretRef": secret("p")}});
@@ -170,7 +170,7 @@ async fn csi_read_write_once_pod_rejects_second_pod() {
 }
 
 #[tokio::test]
-async fn csi_failed_stage_is_undone_only_if_outcome_is_uncertain() {
+async fn csi_failed_stage_is_unstaged_only_after_non_final_error() {
     for (failure, is_undone) in [(Error::Invalid("no".into()), false), (Error::Deadline("slow".into()), true)]
     {
         let CsiFixture { volumes, driver, .. } = &csi_fixture(json!({}), json!({})).await;

@@ -11,9 +11,9 @@ use std::{
 use rustix::fs::{CWD, FileType, Mode, makedev, mknodat};
 
 use super::*;
-use crate::volumes::atomic_writer::{FileProjection, Payload, write};
+use crate::volumes::atomic_writer::{FileProjection, VolumePayload, write};
 
-fn payload(files: &[(&str, &str)]) -> Payload {
+fn payload(files: &[(&str, &str)]) -> VolumePayload {
     let file = |data: &str| FileProjection { data: data.as_bytes().to_vec(), mode: 0o644, owner: None };
     files.iter().map(|(path, data)| (PathBuf::from(path), file(data))).collect()
 }
@@ -58,7 +58,7 @@ fn entry_names(dir: &Path) -> Vec<String> {
 }
 
 /// A way in which a container tampers with a volume, given the volume's path and a host directory.
-type Tampering = fn(&Path, &Path);
+type VolumeTamperFn = fn(&Path, &Path);
 
 fn remove_existing(path: PathBuf) -> PathBuf {
     match fs::symlink_metadata(&path) {
@@ -73,7 +73,7 @@ fn create_special_file(path: &Path, kind: FileType, device: u64) {
     mknodat(CWD, remove_existing(path.to_owned()), kind, Mode::from_raw_mode(0o666), device).unwrap();
 }
 
-const TAMPERINGS: [(&str, Tampering); 9] = [
+const TAMPERINGS: [(&str, VolumeTamperFn); 9] = [
     ("..data leads to a host folder", |volume, host| {
         symlink(host, remove_existing(volume.join("..data"))).unwrap()
     }),

@@ -21,7 +21,7 @@ use super::{MountedVolumes, PodDirs, VolumeManager, container_mounts};
 use crate::{
     Clock, Config, Result,
     agent::tests::api::FakeApi,
-    objects::ReferencedObjects,
+    objects::ReferencedObjectManager,
     pod::downward_api::DownwardApiContext,
     seam::{Mount, StoragePlugin},
 };
@@ -52,7 +52,7 @@ impl VolumeFixture {
     fn volumes(&self, plugins: Vec<Arc<dyn StoragePlugin>>) -> VolumeManager {
         let config = Config { root_dir: self.root(), ..Config::default() };
         let client = self.api.client();
-        let objects = ReferencedObjects::new(client.clone(), "n1", CancellationToken::new());
+        let objects = ReferencedObjectManager::new(client.clone(), "n1", CancellationToken::new());
         VolumeManager::new(client, Arc::new(config), self.clock, objects, super::StoragePlugins::new(plugins))
     }
 

@@ -125,7 +125,7 @@ async fn restarted_kubelet_unstages_leftover_csi_volumes() {
     mount(&before, &pod_with_pvc("b", "two")).await.unwrap();
     before.unmount("uid-a").await.unwrap();
     drop(before);
-    // Without the driver nothing is unstaged, and the records on disk are kept.
+    // Without the CSI driver nothing is unstaged, and the `vol_data.json` files are kept.
     node.volumes(Vec::new()).drivers.unstage_unused_now().await;
     assert_eq!((driver.staged().len(), node.staging_dirs().len()), (2, 2));
     node.volumes(vec![driver.clone()]).drivers.unstage_unused_now().await;
@@ -133,7 +133,7 @@ async fn restarted_kubelet_unstages_leftover_csi_volumes() {
 }
 
 #[tokio::test]
-async fn unreadable_vol_data_blocks_unmount_and_unstage() {
+async fn unreadable_vol_data_json_blocks_csi_unmount_and_unstage() {
     let node = VolumeFixture::new();
     let driver = node.driver();
     let volumes = node.volumes(vec![driver.clone()]);
@@ -150,14 +150,14 @@ async fn unreadable_vol_data_blocks_unmount_and_unstage() {
 }
 
 /// A storage plugin whose `stage` blocks until the test releases it.
-struct GatedPlugin {
+struct BlockingStagePlugin {
     driver: Arc<FakeStorage>,
     started: Semaphore,
     release: Semaphore,
 }
 
 #[async_trait]
-impl StoragePlugin for GatedPlugin {
+impl StoragePlugin for BlockingStagePlugin {
     fn name(&self) -> &str {
         self.driver.name()
     }
@@ -188,7 +188,8 @@ impl StoragePlugin for GatedPlugin {
 #[tokio::test]
 async fn csi_volume_is_not_unstaged_while_being_mounted() {
     let node = VolumeFixture::new();
-    let slow = GatedPlugin { driver: node.driver(), started: Semaphore::new(0), release: Semaphore::new(1) };
+    let slow =
+        BlockingStagePlugin { driver: node.driver(), started: Semaphore::new(0), release: Semaphore::new(1) };
     let slow = Arc::new(slow);
     let volumes = node.volumes(vec![slow.clone()]);
     node.csi_claim("one", "v1");

@@ -17,7 +17,7 @@ async fn assert_refused(volumes: &VolumeManager, pod: &str) {
 }
 
 #[tokio::test]
-async fn read_write_once_pod_holds_across_restart_until_unmount() {
+async fn read_write_once_pod_stays_exclusive_across_kubelet_restart_until_unmount() {
     for kind in ["hostPath", "local"] {
         let node = node_with_claim(kind, "ReadWriteOncePod");
         mount(&node.volumes(Vec::new()), &pod_with_pvc("a", "data")).await.unwrap();
@@ -42,7 +42,7 @@ async fn only_read_write_once_pod_refuses_concurrent_mounts() {
 }
 
 #[tokio::test]
-async fn read_write_once_pod_respects_running_pod_without_reservation() {
+async fn read_write_once_pod_rejects_second_pod_if_older_kubelet_started_first() {
     let (node, running) = (node_with_claim("hostPath", "ReadWriteOncePod"), pod_with_pvc("a", "data"));
     node.api.put("pods", json!(running));
     std::fs::create_dir_all(PodDirs::new(&node.root(), "uid-a").containers()).unwrap();

@@ -146,13 +146,15 @@ fn security_sub_path_never_escapes_during_symlink_race() {
         let (found, new) = (subpath::find(&root, Path::new("in/part")), format!("in/new-{number}"));
         let inode = found.ok().flatten().map(|found| rustix::fs::fstat(&found).unwrap().st_ino);
         assert_ne!(inode, Some(outside));
-        // An error is fine too: it means that the directory was a symlink at that moment.
+        // A failure to create the `subPath` is fine too: it means that the swapped directory was a symlink at
+        // that moment.
         let _ = subpath::create_dirs(&root, Path::new(&new));
     }
     assert_eq!(fs::read_dir(&host).unwrap().count(), 1, "nothing is made outside");
 }
 
-/// The runtime resolves a mount's source path again, later than the kubelet.
+/// The container runtime resolves a mount's source path again after the kubelet has checked it, so a symlink
+/// swap in between must have no effect.
 #[tokio::test]
 async fn security_sub_path_bind_mount_ignores_later_symlink_swap() {
     if !test_support::require_root() {

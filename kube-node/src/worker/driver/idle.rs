@@ -13,21 +13,21 @@ use tokio::{
 use super::PodWorker;
 use crate::{
     objects::ObjectWatch,
-    pod::{observed::OperationKey, spec::containers, stored::StoredPod},
+    pod::{observed::PodOperationKey, spec::containers, stored::CompressiblePod},
     probe::ProbeResult,
-    worker::{PodState, PodUpdate, ops::OperationResult, probes::apply_probe_result},
+    worker::{ApiPodState, PodUpdate, ops::PodOperationResult, probes::apply_probe_result},
 };
 
-/// The placeholder that all workers share while their pod is packed.
+/// The empty Pod that all pod workers share while their own pod is compressed.
 static PLACEHOLDER_POD: LazyLock<Arc<Pod>> = LazyLock::new(Arc::default);
 
 /// The event that wakes a pod worker.
-pub(super) enum Wakeup {
+pub(super) enum WakeupReason {
     Update(PodUpdate),
     /// The runtime's state may have changed.
     RuntimeEvent,
     Timer,
-    OperationDone(Result<(Option<OperationKey>, OperationResult), JoinError>),
+    OperationDone(Result<(Option<PodOperationKey>, PodOperationResult), JoinError>),
     Probe(ProbeResult),
     /// An API object that one of the pod's volumes uses has changed.
     VolumeSourceChanged,
@@ -35,7 +35,7 @@ pub(super) enum Wakeup {
 
 /// The work that a pod worker does after waking up.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum NextStep {
+pub(super) enum WakeupAction {
     Sync,
     /// Query the runtime, and sync only if something changed. Most runtime events are caused by the worker's
     /// own actions.
@@ -51,19 +51,19 @@ impl PodWorker {
         updates: &mut watch::Receiver<PodUpdate>,
         runtime_event: &Notify,
         until: Instant,
-    ) -> Option<Wakeup> {
+    ) -> Option<WakeupReason> {
         let packed = self.pack(updates);
         let wakeup = self.next_wakeup(updates, runtime_event, until).await?;
         packed.inspect(|pod| self.unpack(pod));
-        if let Wakeup::OperationDone(Ok((_, OperationResult::Reported(Ok(response))))) = &wakeup {
+        if let WakeupReason::OperationDone(Ok((_, PodOperationResult::Reported(Ok(response))))) = &wakeup {
             Box::pin(self.await_watch_echo(updates, response)).await;
         }
         Some(wakeup)
     }
 
     /// Drops the decoded pod to save memory, if no operation is running and the status is fully reported.
-    fn pack(&mut self, updates: &watch::Receiver<PodUpdate>) -> Option<StoredPod> {
-        let PodState::Pod(kept) = updates.borrow().state.clone() else { return None };
+    fn pack(&mut self, updates: &watch::Receiver<PodUpdate>) -> Option<CompressiblePod> {
+        let ApiPodState::Pod(kept) = updates.borrow().state.clone() else { return None };
         if !self.ops.is_empty()
             || !Arc::ptr_eq(&self.pod, &self.api_pod)
             || !kept.pack(&self.api_pod, &self.context.model)
@@ -72,12 +72,12 @@ impl PodWorker {
         }
         (self.pod, self.api_pod, self.containers) =
             (PLACEHOLDER_POD.clone(), PLACEHOLDER_POD.clone(), Arc::default());
-        // Cloning releases the spare capacity that emptied maps keep.
+        // Clone the worker's state to release the spare capacity that emptied maps keep.
         (self.memory, self.starts) = (self.memory.clone(), self.starts.clone());
         Some(kept)
     }
 
-    fn unpack(&mut self, kept: &StoredPod) {
+    fn unpack(&mut self, kept: &CompressiblePod) {
         self.api_pod = kept.get();
         (self.pod, self.containers) = (Arc::clone(&self.api_pod), Arc::new(containers(&self.api_pod)));
     }
@@ -87,44 +87,46 @@ impl PodWorker {
         updates: &mut watch::Receiver<PodUpdate>,
         runtime_event: &Notify,
         until: Instant,
-    ) -> Option<Wakeup> {
+    ) -> Option<WakeupReason> {
         Some(tokio::select! {
-            changed = updates.changed() => Wakeup::Update(changed.map(|()| updates.borrow_and_update().clone()).ok()?),
-            Some(joined) = self.ops.join_next() => Wakeup::OperationDone(joined),
-            Some(probe_result) = self.probes.next_result() => Wakeup::Probe(probe_result),
-            () = volume_source_changed(&mut self.changes) => Wakeup::VolumeSourceChanged,
-            () = runtime_event.notified() => Wakeup::RuntimeEvent,
-            () = tokio::time::sleep_until(until) => Wakeup::Timer,
+            changed = updates.changed() => WakeupReason::Update(changed.map(|()| updates.borrow_and_update().clone()).ok()?),
+            Some(joined) = self.ops.join_next() => WakeupReason::OperationDone(joined),
+            Some(probe_result) = self.probes.next_result() => WakeupReason::Probe(probe_result),
+            () = volume_source_changed(&mut self.changes) => WakeupReason::VolumeSourceChanged,
+            () = runtime_event.notified() => WakeupReason::RuntimeEvent,
+            () = tokio::time::sleep_until(until) => WakeupReason::Timer,
         })
     }
 
     /// Applies a wakeup to the worker's state, and returns what to do next.
-    pub(super) fn handle_wakeup(&mut self, wakeup: Wakeup) -> NextStep {
+    pub(super) fn handle_wakeup(&mut self, wakeup: WakeupReason) -> WakeupAction {
         let next = match &wakeup {
-            Wakeup::Update(_) | Wakeup::Probe(_) => NextStep::Sync,
-            Wakeup::OperationDone(Ok((
+            WakeupReason::Update(_) | WakeupReason::Probe(_) => WakeupAction::Sync,
+            WakeupReason::OperationDone(Ok((
                 _,
-                OperationResult::Reported(Ok(_)) | OperationResult::Mounted(Ok(_)),
-            ))) => NextStep::Sync,
-            Wakeup::RuntimeEvent => NextStep::Observe,
-            Wakeup::OperationDone(_) | Wakeup::Timer | Wakeup::VolumeSourceChanged => {
-                NextStep::ObserveAndSync
+                PodOperationResult::Reported(Ok(_)) | PodOperationResult::Mounted(Ok(_)),
+            ))) => WakeupAction::Sync,
+            WakeupReason::RuntimeEvent => WakeupAction::Observe,
+            WakeupReason::OperationDone(_) | WakeupReason::Timer | WakeupReason::VolumeSourceChanged => {
+                WakeupAction::ObserveAndSync
             }
         };
         match wakeup {
-            Wakeup::Update(update) => self.apply_update(update),
-            Wakeup::RuntimeEvent | Wakeup::Timer => {}
-            Wakeup::OperationDone(Ok((busy, outcome))) => self.handle_outcome(busy, outcome),
+            WakeupReason::Update(update) => self.apply_update(update),
+            WakeupReason::RuntimeEvent | WakeupReason::Timer => {}
+            WakeupReason::OperationDone(Ok((busy, outcome))) => self.handle_outcome(busy, outcome),
             // A panicked operation leaves unknown state, so propagate the panic and let a new worker observe
             // everything again.
-            Wakeup::OperationDone(Err(error)) if error.is_panic() => {
+            WakeupReason::OperationDone(Err(error)) if error.is_panic() => {
                 std::panic::resume_unwind(error.into_panic())
             }
-            Wakeup::OperationDone(Err(_)) => self.clear_aborted_starts(),
-            Wakeup::Probe(probe_result) => {
+            WakeupReason::OperationDone(Err(_)) => self.clear_aborted_starts(),
+            WakeupReason::Probe(probe_result) => {
                 apply_probe_result(&probe_result, &self.containers, &self.observed, &mut self.memory)
             }
-            Wakeup::VolumeSourceChanged => (self.memory.mount_retry, self.volumes_outdated) = (None, true),
+            WakeupReason::VolumeSourceChanged => {
+                (self.memory.mount_retry, self.volumes_outdated) = (None, true)
+            }
         }
         next
     }

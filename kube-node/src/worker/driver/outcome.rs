@@ -11,16 +11,16 @@ use crate::{
     events::Level,
     pod::{
         backoff::Backoff,
-        observed::{OperationKey, StartFailure, VolumeMountState},
+        observed::{ContainerStartFailure, PodOperationKey, VolumeMountState},
         resize::PodLevelResources,
         spec::{full_name, pod_ref},
     },
     seam::{ContainerId, ContainerReason, ContainerState},
-    worker::{ops::OperationResult, start::StartError},
+    worker::{ops::PodOperationResult, start::ContainerStartError},
 };
 
 /// A container and the resources that were applied to it.
-type AppliedResources = (ContainerId, ResourceRequirements);
+type AppliedContainerResources = (ContainerId, ResourceRequirements);
 
 /// The delay before a failed resize is retried.
 const RESIZE_RETRY_DELAY: SignedDuration = SignedDuration::from_secs(10);
@@ -34,12 +34,12 @@ impl PodWorker {
             self.starts.iter().filter(|(_, h)| h.is_finished()).map(|(n, _)| n.clone()).collect();
         for name in ended {
             self.starts.remove(&name);
-            self.memory.in_flight.remove(&OperationKey::Start(name));
+            self.memory.in_flight.remove(&PodOperationKey::Start(name));
         }
     }
 
-    /// Ends all retry delays after the wall clock was stepped. A step backwards would otherwise extend them
-    /// by its length.
+    /// Ends all retry delays after the wall clock has jumped. A jump backwards would otherwise extend them by
+    /// its length.
     pub(super) fn handle_clock_step(&mut self) {
         if self.context.clock.has_stepped_since(self.clock_step) {
             self.clock_step = self.context.clock.step();
@@ -51,66 +51,66 @@ impl PodWorker {
         }
     }
 
-    pub(super) fn handle_outcome(&mut self, busy: Option<OperationKey>, outcome: OperationResult) {
+    pub(super) fn handle_outcome(&mut self, busy: Option<PodOperationKey>, outcome: PodOperationResult) {
         if let Some(busy) = &busy {
             self.memory.in_flight.remove(busy);
         }
         let now = self.context.clock.now();
         match outcome {
-            OperationResult::Mounted(Ok(mounted)) => {
+            PodOperationResult::Mounted(Ok(mounted)) => {
                 self.mounted = Arc::new(mounted);
                 self.memory.volumes = VolumeMountState::Mounted;
                 self.memory.mount_retry = None;
             }
-            OperationResult::Unmounted(Ok(())) => self.memory.volumes = VolumeMountState::Unmounted,
-            OperationResult::Mounted(Err(error)) | OperationResult::Unmounted(Err(error)) => {
+            PodOperationResult::Unmounted(Ok(())) => self.memory.volumes = VolumeMountState::Unmounted,
+            PodOperationResult::Mounted(Err(error)) | PodOperationResult::Unmounted(Err(error)) => {
                 tracing::debug!(pod = %pod_ref(&self.pod), %error, "volumes");
                 self.volumes_outdated = true;
                 self.memory.mount_retry = Some(now + RETRY_DELAY);
             }
-            OperationResult::SandboxCreated(result) => {
+            PodOperationResult::SandboxCreated(result) => {
                 if let Err(error) = result {
                     self.on_sandbox_failed(&error, now);
                 }
             }
-            OperationResult::SandboxTornDown(result) => {
+            PodOperationResult::SandboxTornDown(result) => {
                 if let Err(error) = result {
                     tracing::warn!(pod = %pod_ref(&self.pod), %error, "sandbox");
-                    self.retry_after.insert(OperationKey::Sandbox, now + RETRY_DELAY);
+                    self.retry_after.insert(PodOperationKey::Sandbox, now + RETRY_DELAY);
                 }
             }
-            OperationResult::Started(name, result) => self.on_container_started(&name, result, now),
-            OperationResult::PreStopFinished => {}
-            OperationResult::Resized(applied, result) => self.on_resized(applied, result, now),
-            OperationResult::Stopped(id, result) => {
+            PodOperationResult::Started(name, result) => self.on_container_started(&name, result, now),
+            PodOperationResult::PreStopFinished => {}
+            PodOperationResult::Resized(applied, result) => self.on_resized(applied, result, now),
+            PodOperationResult::Stopped(id, result) => {
                 if let Err(error) = result {
                     tracing::warn!(pod = %pod_ref(&self.pod), %id, %error, "cannot stop a container");
                     self.memory.stopping.remove(&id);
-                    self.retry_after.insert(OperationKey::Stop(id), now + RETRY_DELAY);
+                    self.retry_after.insert(PodOperationKey::Stop(id), now + RETRY_DELAY);
                 }
             }
-            OperationResult::Removed(id, result) => {
+            PodOperationResult::Removed(id, result) => {
                 if let Err(error) = result {
                     tracing::warn!(pod = %pod_ref(&self.pod), %id, %error, "failed to remove a container");
-                    self.retry_after.insert(OperationKey::Remove(id), now + RETRY_DELAY);
+                    self.retry_after.insert(PodOperationKey::Remove(id), now + RETRY_DELAY);
                 }
             }
-            OperationResult::Deleted(result) => {
-                // The watch should report the deletion. If it does not, the delete is repeated.
+            PodOperationResult::Deleted(result) => {
+                // The pod watch should report the deletion. If it does not, the delete request is sent again.
                 let retry_delay = if result.is_ok() { RETRY_DELAY * 5 } else { RETRY_DELAY };
-                self.retry_after.insert(OperationKey::Delete, now + retry_delay);
+                self.retry_after.insert(PodOperationKey::Delete, now + retry_delay);
                 if let Err(error) = result {
                     tracing::warn!(pod = %pod_ref(&self.pod), %error, "cannot delete the pod");
                 }
             }
-            OperationResult::Reported(result) => self.on_status_reported(result, now),
+            PodOperationResult::Reported(result) => self.on_status_reported(result, now),
         }
     }
 
     fn on_container_started(
         &mut self,
         name: &str,
-        result: Result<AppliedResources, StartError>,
+        result: Result<AppliedContainerResources, ContainerStartError>,
         now: Timestamp,
     ) {
         self.starts.remove(name);
@@ -126,7 +126,7 @@ impl PodWorker {
 
     fn on_resized(
         &mut self,
-        applied: Vec<AppliedResources>,
+        applied: Vec<AppliedContainerResources>,
         result: Result<PodLevelResources>,
         now: Timestamp,
     ) {
@@ -134,7 +134,7 @@ impl PodWorker {
         self.memory.resize_error =
             result.map(|whole| self.memory.pod_level_resources = whole).err().map(|error| error.to_string());
         if self.memory.resize_error.is_some() {
-            self.retry_after.insert(OperationKey::Resize, now + RESIZE_RETRY_DELAY);
+            self.retry_after.insert(PodOperationKey::Resize, now + RESIZE_RETRY_DELAY);
         }
     }
 
@@ -149,10 +149,10 @@ impl PodWorker {
         self.memory.sandbox_retry = self.memory.sandbox_retry.max(Some(now + delay));
     }
 
-    fn record_start_error(&mut self, name: &str, error: StartError, now: Timestamp) {
+    fn record_start_error(&mut self, name: &str, error: ContainerStartError, now: Timestamp) {
         let Some(image) = error.image else {
             let until = now + SignedDuration::from_secs(10);
-            let problem = StartFailure {
+            let problem = ContainerStartFailure {
                 reason: error.reason,
                 message: error.message,
                 retry_at: until,
@@ -168,7 +168,7 @@ impl PodWorker {
         self.memory.pull_backoffs.insert(name.to_owned(), next);
         let text = format!("Back-off pulling image {image:?}: {}: {}", error.reason, error.message);
         let later = Some((now + next.delay / 5, "ImagePullBackOff", text));
-        let problem = StartFailure {
+        let problem = ContainerStartFailure {
             reason: error.reason,
             message: error.message,
             retry_at: now + next.delay,

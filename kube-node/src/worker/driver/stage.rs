@@ -18,34 +18,34 @@ use crate::{
 
 /// How far a pod's termination has progressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum TerminationStage {
+pub(crate) enum PodTerminationStage {
     /// Some part of the pod is running or may still start.
     Running,
     /// Nothing of the pod is running, and nothing will start again.
     Terminated,
-    /// The pod's volumes are also unmounted, and its final status is reported.
+    /// The pod is terminated, its volumes are unmounted, and its final status is reported.
     Settled,
 }
 
 /// The termination stages of all pods that have a worker, by UID. Clones share their state.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct TerminationStages(Arc<watch::Sender<BTreeMap<String, TerminationStage>>>);
+pub(crate) struct PodTerminationTracker(Arc<watch::Sender<BTreeMap<String, PodTerminationStage>>>);
 
-impl TerminationStages {
+impl PodTerminationTracker {
     /// Returns whether any part of the pod is running or may still start.
     pub(crate) fn is_running(&self, uid: &str) -> bool {
-        self.0.borrow().get(uid) == Some(&TerminationStage::Running)
+        self.0.borrow().get(uid) == Some(&PodTerminationStage::Running)
     }
 
     pub(crate) fn is_settled(&self, uid: &str) -> bool {
-        self.0.borrow().get(uid) == Some(&TerminationStage::Settled)
+        self.0.borrow().get(uid) == Some(&PodTerminationStage::Settled)
     }
 
-    pub(crate) fn subscribe(&self) -> watch::Receiver<BTreeMap<String, TerminationStage>> {
+    pub(crate) fn subscribe(&self) -> watch::Receiver<BTreeMap<String, PodTerminationStage>> {
         self.0.subscribe()
     }
 
-    pub(crate) fn set(&self, uid: &str, stage: TerminationStage) {
+    pub(crate) fn set(&self, uid: &str, stage: PodTerminationStage) {
         self.0.send_if_modified(|stages| match stages.get_mut(uid) {
             Some(current) => std::mem::replace(current, stage) != stage,
             None => stages.insert(uid.to_owned(), stage).is_none(),
@@ -67,11 +67,11 @@ impl PodWorker {
             self.observed.sandboxes().iter().any(|sandbox| sandbox.state == SandboxState::Ready);
         let stage =
             match !is_terminating || !self.is_stopped() || has_sandbox || self.memory.is_sandbox_busy() {
-                true => TerminationStage::Running,
+                true => PodTerminationStage::Running,
                 false if is_reported && self.memory.volumes == VolumeMountState::Unmounted => {
-                    TerminationStage::Settled
+                    PodTerminationStage::Settled
                 }
-                false => TerminationStage::Terminated,
+                false => PodTerminationStage::Terminated,
             };
         if self.stage.replace(stage) != Some(stage) {
             self.context.stages.set(&pod_ref(&self.pod).uid, stage);

@@ -87,7 +87,7 @@ impl PodWorker {
         false
     }
 
-    /// Waits briefly for the watch to deliver the pod version in a patch response.
+    /// Waits briefly for the pod watch to deliver the resourceVersion that a status patch returned.
     pub(super) async fn await_watch_echo(
         &mut self,
         updates: &mut watch::Receiver<PodUpdate>,

@@ -16,7 +16,7 @@ use crate::{
         spec::containers,
     },
     volumes::uses_downward_api,
-    worker::{PodState, PodUpdate, probes::adopt_reported_health},
+    worker::{ApiPodState, PodUpdate, probes::adopt_reported_health},
 };
 
 impl PodWorker {
@@ -28,10 +28,10 @@ impl PodWorker {
     /// Applies a pod update.
     pub(super) fn apply_update(&mut self, update: PodUpdate) {
         match update.state {
-            PodState::Deleted(at) => {
+            ApiPodState::Deleted(at) => {
                 self.deleted_at.get_or_insert(at);
             }
-            PodState::Pod(pod) => self.apply_pod(pod.get()),
+            ApiPodState::Pod(pod) => self.apply_pod(pod.get()),
         }
         self.set_resize_refusal(update.resize_refusal);
         // The pod may have reached a terminal phase on its own in the meantime.
@@ -89,8 +89,8 @@ impl PodWorker {
         }
     }
 
-    /// Returns whether this is the first mirror pod that a static pod's worker sees, and it has an earlier
-    /// kubelet's status for containers that are still running.
+    /// Returns whether a static pod's worker should adopt the status of this mirror pod. That is the case for
+    /// the first mirror pod it sees, if an earlier kubelet reported a container there that is still running.
     fn is_first_mirror(&self, pod: &Pod) -> bool {
         let running = || self.observed.containers().iter().filter(|c| is_alive(c));
         let mut reported = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
@@ -158,7 +158,8 @@ fn merge_status(remote: PodStatus, local: Option<PodStatus>) -> PodStatus {
     let missing: Vec<_> = others.into_iter().filter(is_missing).collect();
     all.extend(missing);
     local.conditions = Some(all);
-    // These fields belong to a controller, which may create claims after the pod was bound to this node.
+    // `resourceClaimStatuses` and related fields belong to a controller, which may create ResourceClaims
+    // after the pod was bound to this node.
     local.resource_claim_statuses = remote.resource_claim_statuses;
     local.extended_resource_claim_status = remote.extended_resource_claim_status;
     local

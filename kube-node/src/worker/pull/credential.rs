@@ -5,7 +5,7 @@ use sha2::{Digest, Sha256};
 
 use super::{keyring, plugins};
 use crate::{
-    image::Fingerprint,
+    image::CredentialFingerprint,
     pod::spec::{pod_ref, spec_of},
     seam::RegistryAuth,
     worker::ops::PodSnapshot,
@@ -14,8 +14,9 @@ use crate::{
 #[derive(Debug, Clone, Default)]
 pub(super) struct PullCredential {
     pub(super) auth: RegistryAuth,
-    /// Identifies the credential in pull records. Empty for a node-wide credential, which every pod may use.
-    pub(super) fingerprints: Vec<Fingerprint>,
+    /// The fingerprints that identify the credential in the records of which credentials pulled an image.
+    /// Empty for a node-wide credential, which every pod may use.
+    pub(super) fingerprints: Vec<CredentialFingerprint>,
 }
 
 impl PullCredential {

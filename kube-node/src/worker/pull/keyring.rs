@@ -48,8 +48,8 @@ pub(super) fn select<S: Copy>(
         .into_iter()
         .map(|((pattern, entry), source)| (normalize_pattern(&pattern), (entry, source)))
         .collect();
-    // Reverse order puts a longer path before its prefix, and a letter before an asterisk. The sort is
-    // stable, so Secrets with the same pattern keep the pod's order.
+    // Sort the registry patterns in reverse, which puts a longer path before its prefix, and a letter before
+    // an asterisk. The sort is stable, so Secrets with the same pattern keep the pod's order.
     patterns.sort_by(|(one, _), (other, _)| other.cmp(one));
     let image = normalize(image);
     let auths = |is_match: &dyn Fn(&str) -> bool| -> Vec<PullCredential> {

@@ -85,7 +85,7 @@ async fn cni_is_ready_once_config_plugins_and_status_are_ok() {
 }
 
 #[tokio::test]
-async fn cni_del_uses_config_of_add_after_restart() {
+async fn cni_del_after_restart_reuses_config_cached_by_add() {
     let node = CniFixture::new();
     node.configure("old", &["ipam"]);
     let port_mappings = vec![PortMapping { host_port: 80, container_port: 8080, ..PortMapping::default() }];

@@ -152,7 +152,7 @@ async fn check_port_forward(runtime: &dyn Runtime, pod: &(SandboxId, SandboxConf
         loop {
             let mut port = runtime.port_forward(&pod.0, 8080).await.unwrap();
             let _not_yet = port.write_all(b"hello").await;
-            // The echoed response ends once the request side is closed.
+            // The echo server's response ends only once the client closes its write half.
             let _not_yet = port.shutdown().await;
             let mut response = String::new();
             match port.read_to_string(&mut response).await {

@@ -106,7 +106,7 @@ async fn root_security_48_unusable_seccomp_profile_prevents_container_start() {
 }
 
 #[tokio::test]
-async fn root_security_48_old_sandbox_without_seccomp_rejects_filtered_container() {
+async fn root_security_48_sandbox_of_older_shim_rejects_container_with_seccomp() {
     if skip() {
         return;
     }
@@ -144,7 +144,8 @@ async fn root_security_42_pod_sysctls_do_not_affect_host() {
         node.output(&(id, config.clone()), shell_container("c", &format!("cat {SYSCTL_PATH}"))).await,
         ["1234"]
     );
-    // Use the host's current value, so that the host is unchanged even if the request is wrongly accepted.
+    // Set the sysctl to the host's current value, so that the host is unchanged even if the sandbox is
+    // wrongly accepted.
     config.linux.sysctls.insert("net.ipv4.ip_unprivileged_port_start".into(), before.trim().to_owned());
     config.linux.namespaces.network = NamespaceMode::Node;
     let refusal = node.runtime.run_sandbox(&config).await.unwrap_err().to_string();

@@ -57,7 +57,7 @@ async fn root_container_over_memory_limit_is_oom_killed() {
     }
     let node = NodeFixture::start().await;
     let pod = node.sandbox("web").await;
-    // `tail` buffers the last line, and `/dev/zero` never ends one.
+    // `tail` buffers a whole line, and `/dev/zero` has no newline, so memory use grows without bound.
     let mut config = shell_container("c", "exec tail -n 1 /dev/zero");
     config.linux.resources.memory_limit = Some(16 << 20);
     config.linux.resources.oom_score_adj = Some(-997);

@@ -23,7 +23,7 @@ async fn root_embedded_runtime_passes_conformance_suite_over_cri() {
     let runtime = Arc::new(CriRuntime::from_client(client).await.unwrap());
     let mut harness =
         RuntimeHarness::with_shell(runtime.clone(), TOOLS_IMAGE, &["sh"], node.dir.path().join("logs"));
-    // Use a different cgroup parent than the suite without CRI, which creates the same pods.
+    // Use a different cgroup parent than the conformance test without CRI, which creates the same pods.
     harness.cgroup_parent = "/kube-node-test/cri".into();
     runtime_checks().run(&harness).await;
     image_suite(&*runtime.images(), TOOLS_IMAGE).await;

@@ -217,7 +217,7 @@ async fn root_container_sees_its_own_cgroup_limits() {
     config.linux.resources.cpu_shares = Some(512);
     let output = node.output(&pod, config).await;
     let version1 = Path::new("/sys/fs/cgroup/memory").exists();
-    // The second value, the swap limit, is missing without swap accounting.
+    // The expected swap limit, which the container's output lacks on a host without swap accounting.
     let swap = if version1 { "67108864" } else { "0" };
     let has_swap = output.len() == 5;
     assert!(has_swap || !Path::new("/sys/fs/cgroup/memory/memory.memsw.limit_in_bytes").exists());
@@ -228,7 +228,7 @@ async fn root_container_sees_its_own_cgroup_limits() {
 }
 
 #[tokio::test]
-async fn root_supervisor_binary_is_read_only_through_proc_exe() {
+async fn root_shim_binary_is_read_only_through_proc_exe() {
     if skip() {
         return;
     }

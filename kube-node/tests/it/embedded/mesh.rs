@@ -279,7 +279,8 @@ async fn root_mesh_vxlan_accepts_packets_only_from_cluster_nodes() {
     let (listener, end) = (PodUdpListener::new(&other), [198, 51, 100, 10]);
     listener.send_forged(&between, end);
     listener.assert_nothing_received(&one);
-    // Let the sender join the cluster, which proves that the packet is valid, and then leave again.
+    // Add the sender as a cluster node, to prove that the spoofed VXLAN packet is well-formed, and then
+    // remove it again.
     all.insert("c".to_owned(), machine("198.51.100.1", "10.98.2.0/24"));
     other.router.apply(&all).await.unwrap();
     listener.send_forged(&between, end);
@@ -300,10 +301,10 @@ async fn root_mesh_vxlan_rejects_packets_sent_by_pods() {
         host.router.apply(&all).await.unwrap();
     }
     let listener = PodUdpListener::new(&other);
-    // The node itself may send it, which proves that the packet is valid.
+    // The spoofed VXLAN packet is delivered when a node sends it, which proves that it is well-formed.
     listener.send_forged(&one.netns, [198, 51, 100, 10]);
     assert_eq!(listener.receive(), ("forged".into(), "10.98.0.77".into()));
-    // Try the node's own address and its two addresses in the pod CIDR.
+    // From a pod, send the spoofed packet to the other node's IP and to that node's two addresses in its pod CIDR.
     for address in [[198, 51, 100, 10], [10, 98, 1, 0], [10, 98, 1, 1]] {
         listener.send_forged(&one.pod, address);
     }

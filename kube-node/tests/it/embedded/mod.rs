@@ -1,5 +1,5 @@
-//! Tests of the embedded runtime, its supervisor, images and network with real containers. They need root,
-//! and each creates its own host network namespace so that the machine's network is untouched.
+//! Tests of the embedded runtime, its shim, images and network with real containers. They need root, and each
+//! creates its own host network namespace so that the machine's network is untouched.
 
 #![expect(clippy::unwrap_used, reason = "a step that fails is a failed test")]
 
@@ -23,7 +23,7 @@ mod suite;
 mod user_namespaces;
 mod volumes;
 
-/// Not a real test: the other tests start this binary as their supervisor, with this test's name and with
+/// Not a real test: the other tests start this binary as their pod shim, with this test's name and with
 /// `kube-shim` as `argv[0]`.
 #[test]
 fn supervisor_entry() {

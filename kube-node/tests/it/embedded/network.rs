@@ -121,7 +121,8 @@ async fn root_concurrent_pods_get_distinct_addresses() {
     assert_eq!(addresses.len(), 100);
     let first = pod(&pods[0].1, &pods[0].0.path);
     network.check(&first).await.unwrap();
-    // Adding the pod again, even through another instance with the same leases, returns the same address.
+    // Adding the pod again, even through a second network plugin instance with the same IP leases, returns
+    // the same address.
     let again = open(dir.path(), &host).await;
     assert_eq!(again.add(&first).await.unwrap(), network.add(&first).await.unwrap());
     for (netns, name) in &pods {
@@ -195,7 +196,7 @@ async fn root_addresses_of_vanished_sandboxes_are_reclaimed() {
 }
 
 #[tokio::test]
-async fn root_corrupt_lease_does_not_reassign_running_pod_address() {
+async fn root_corrupt_ip_lease_does_not_reassign_running_pod_address() {
     if skip() {
         return;
     }
@@ -228,7 +229,7 @@ async fn root_network_cleanup_restores_host_state() {
     let host_state = || {
         let host_state = || {
             let table = std::fs::read_to_string("/proc/thread-self/net/route").unwrap();
-            // Skip the header line, which appears with the first route and then stays.
+            // Skip the routing table's header line, which appears with the first route and then stays.
             let table: Vec<String> = table.lines().skip(1).map(str::to_owned).collect();
             let forwarding = std::fs::read_to_string("/proc/sys/net/ipv4/ip_forward").unwrap();
             (table, forwarding)

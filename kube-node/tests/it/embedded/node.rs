@@ -67,7 +67,8 @@ pub(crate) fn skip() -> bool {
 
 /// A test node with an embedded runtime and a pod network, cleaned up by [`NodeFixture::finish`].
 pub(crate) struct NodeFixture {
-    /// Declared before `dir` so that it is dropped first, while the directory still exists.
+    /// Cleans up after a failed test. Declared before `dir` so that it is dropped first, while the directory
+    /// still exists.
     cleanup: CleanupOnPanic,
     pub(crate) dir: tempfile::TempDir,
     pub(crate) host: TestNetns,
@@ -206,7 +207,7 @@ impl NodeFixture {
         );
         assert_eq!(node_cgroups(self.dir.path()), Vec::<PathBuf>::new(), "a cgroup is left");
         for root in test_cgroup_roots() {
-            // Other tests may still be using this cgroup.
+            // Ignore a failed removal: other tests may still be using the shared root cgroup.
             let _busy = fs::remove_dir(root);
         }
     }
@@ -239,7 +240,7 @@ fn kill(pid: Pid) {
     let _gone = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
 }
 
-/// Kills the supervisors of the node at `dir`, by the PIDs in their state files.
+/// Kills the pod shims of the node at `dir`, by the PIDs in their state files.
 pub(crate) fn kill_supervisors(dir: &Path) {
     for sandbox in fs::read_dir(dir.join("sandboxes")).into_iter().flatten().flatten() {
         let state = fs::read_to_string(sandbox.path().join("state.json")).unwrap_or_default();

@@ -21,7 +21,7 @@ fn processes(sandbox: &Path) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn root_corrupt_record_stops_its_sandbox_or_container() {
+async fn root_corrupt_state_file_stops_its_sandbox_or_container() {
     if skip() {
         return;
     }
@@ -52,14 +52,14 @@ async fn root_corrupt_record_stops_its_sandbox_or_container() {
     assert!(!lost_processes.iter().any(runs), "a container of the lost sandbox runs");
     assert_eq!(kept_processes.iter().map(runs).collect::<Vec<_>>(), [false, true]);
     assert_eq!(fs::read_dir(node.dir.path().join("damaged")).unwrap().count(), 2, "both are put aside");
-    // The pod can be created again.
+    // The pod whose state file was corrupt can be created again.
     let again = node.sandbox("lost").await;
     assert_eq!(node.output(&again, shell_container("again", "echo again")).await, ["again"]);
     node.finish().await;
 }
 
 #[tokio::test]
-async fn root_unwritable_records_do_not_block_pod_lifecycle() {
+async fn root_unwritable_state_files_do_not_block_pod_lifecycle() {
     if skip() {
         return;
     }
@@ -108,7 +108,7 @@ async fn root_security_43_other_users_cannot_read_state_or_run_image_binaries() 
         ImageFile { path: "/bin/setuid".into(), source: Source::Host("/bin/true".into()), mode: 0o4755 };
     build_image_with(&node.runtime, IMAGE, vec![setuid]).await;
     let data = node.dir.path().to_owned();
-    // Restore the permissions that an older version used.
+    // Make the data directory world-readable, as an older version left it.
     let node =
         node.restart_after(|| fs::set_permissions(&data, fs::Permissions::from_mode(0o755)).unwrap()).await;
     let pod = node.sandbox("web").await;

@@ -1,4 +1,4 @@
-//! Tests of recovery after the kubelet or a supervisor is killed.
+//! Tests of recovery after the kubelet or a pod's shim is killed.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ async fn root_restarted_kubelet_adopts_running_pods() {
     let state = node.dir.path().join("sandboxes").join(&pod.0.0).join("state.json");
     let node = node
         .restart_after(|| {
-            // The container exits while no kubelet is running, and the supervisor records the exit code.
+            // The container exits while no kubelet is running, and the shim records the exit code.
             std::fs::write(gate.join("open"), "").unwrap();
             let deadline = Deadline::start();
             while !std::fs::read_to_string(&state).unwrap().contains("\"code\":6") {
@@ -51,7 +51,7 @@ async fn root_restarted_kubelet_adopts_running_pods() {
 }
 
 #[tokio::test]
-async fn root_killed_supervisor_stops_pod_and_emits_event() {
+async fn root_killed_shim_stops_pod_and_emits_event() {
     if skip() {
         return;
     }

@@ -21,7 +21,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tower::Service;
 
 /// A single-node test cluster that shuts down on drop.
-pub(super) struct Cluster {
+pub(super) struct SingleNodeCluster {
     pub(super) runtime: FakeRuntime,
     pub(super) api: ApiServer,
     dir: tempfile::TempDir,
@@ -56,7 +56,7 @@ impl NodeConnector for KubeletConnector {
     }
 }
 
-impl Cluster {
+impl SingleNodeCluster {
     /// Starts the cluster. Returns `None` if kubectl is missing, and prints the reason for skipping the test
     /// to stderr.
     pub(super) async fn start() -> Option<Self> {

@@ -9,7 +9,7 @@ use kube_api::{ApiServer, User};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tower::Service;
 
-use super::cluster::Cluster;
+use super::cluster::SingleNodeCluster;
 use super::with_timeout;
 
 /// Sends a request over an in-memory connection that supports HTTP upgrades, like a connection to a remote server.
@@ -28,7 +28,7 @@ async fn send(api: ApiServer, request: Request<Body>) -> Result<Response<Incomin
 
 #[tokio::test(flavor = "multi_thread")]
 async fn port_forward_works_with_kube_rs_client() {
-    let Some(cluster) = Cluster::start().await else { return };
+    let Some(cluster) = SingleNodeCluster::start().await else { return };
     cluster.run_ok("run web --image=web").await;
     cluster.run_ok("wait --for=condition=Ready pod/web --timeout=50s").await;
     let api = cluster.api.clone();

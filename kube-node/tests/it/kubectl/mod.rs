@@ -19,7 +19,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::process::Child;
 
-use cluster::Cluster;
+use cluster::SingleNodeCluster;
 
 async fn with_timeout<T>(work: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(60), work).await.expect("an answer in time")
@@ -40,7 +40,7 @@ const WEBSOCKET_MODES: [&str; 2] = ["true", "false"];
 
 /// Starts `kubectl port-forward`, and returns the process and the (local, remote) port pairs that it prints.
 async fn start_port_forward(
-    cluster: &Cluster,
+    cluster: &SingleNodeCluster,
     websockets: &str,
     target: &str,
     count: usize,
@@ -63,7 +63,7 @@ async fn start_port_forward(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kubectl_port_forward_reaches_pod_and_service() {
-    let Some(cluster) = Cluster::start().await else { return };
+    let Some(cluster) = SingleNodeCluster::start().await else { return };
     cluster.run_ok("run web --image=web --port=80").await;
     cluster.run_ok("expose pod web --port=8000 --target-port=81").await;
     cluster.run_ok("wait --for=condition=Ready pod/web --timeout=50s").await;
@@ -78,7 +78,7 @@ async fn kubectl_port_forward_reaches_pod_and_service() {
         assert_eq!((ports[0].1, echo(ports[0].0, "hello").await.as_str()), (81, "hello"));
         let (mut kubectl, ports) = start_port_forward(&cluster, over, "pod/web :1", 1).await;
         assert_eq!(echo(ports[0].0, "anybody?").await, "");
-        // This kubectl version exits after the first error.
+        // `kubectl port-forward` in this version exits after the first error.
         let mut errors = String::new();
         with_timeout(kubectl.stderr.take().unwrap().read_to_string(&mut errors)).await.unwrap();
         assert!(errors.contains("unable to do port forwarding: connection refused"), "{errors}");
@@ -87,7 +87,7 @@ async fn kubectl_port_forward_reaches_pod_and_service() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kubectl_logs_explains_why_container_has_no_log() {
-    let Some(cluster) = Cluster::start().await else { return };
+    let Some(cluster) = SingleNodeCluster::start().await else { return };
     let broken = Script { pull_error: Some("no such image".into()), ..Script::default() };
     cluster.runtime.script("broken", broken);
     cluster.run_ok("run web --image=broken").await;
@@ -113,7 +113,7 @@ async fn kubectl_logs_explains_why_container_has_no_log() {
 /// command's exit code.
 #[tokio::test(flavor = "multi_thread")]
 async fn kubectl_run_prints_output_once_and_propagates_exit_code() {
-    let Some(cluster) = Cluster::start().await else { return };
+    let Some(cluster) = SingleNodeCluster::start().await else { return };
     for (name, takes) in [("over", 0), ("ends", 150), ("lasts", 3000)] {
         let logs = vec!["said at the start".to_owned()];
         let run_for = Some(Duration::from_millis(takes));

@@ -77,7 +77,8 @@ async fn attach_ends_with_success_when_container_exits() {
     session.send(0, b"hello").await;
     assert_eq!(session.next().await, (1, "hello".into()));
     node.runtime.exit(&node.app, 7);
-    // With any other status, `kubectl run --rm -i` assumes that attaching failed and prints the log a second time.
+    // With any status other than success, `kubectl run --rm -i` assumes that attaching failed and prints the
+    // log a second time.
     assert_eq!(session.read_to_end().await.1["status"], "Success");
 }
 

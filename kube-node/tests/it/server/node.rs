@@ -116,13 +116,13 @@ impl KubeletFixture {
         &self,
         path: &str,
         protocols: &'static str,
-    ) -> Result<ChannelSession, (StatusCode, String)> {
+    ) -> Result<WebSocketChannelClient, (StatusCode, String)> {
         let mut request = format!("ws://node{path}").into_client_request().unwrap();
         request.headers_mut().insert("sec-websocket-protocol", protocols.parse().unwrap());
         match tokio_tungstenite::client_async(request, self.connect(api_server_peer())).await {
             Ok((socket, response)) => {
                 let protocol = response.headers()["sec-websocket-protocol"].to_str().unwrap().to_owned();
-                Ok(ChannelSession { socket, protocol })
+                Ok(WebSocketChannelClient { socket, protocol })
             }
             Err(Error::Http(response)) => {
                 let body = response.body().clone().unwrap_or_default();
@@ -141,12 +141,12 @@ pub(crate) async fn status_and_body(response: Response<Incoming>) -> (StatusCode
 }
 
 /// A WebSocket client for the Kubernetes channel protocol (`channel.k8s.io`).
-pub(crate) struct ChannelSession {
+pub(crate) struct WebSocketChannelClient {
     socket: WebSocketStream<DuplexStream>,
     pub(crate) protocol: String,
 }
 
-impl ChannelSession {
+impl WebSocketChannelClient {
     pub(crate) async fn send(&mut self, channel: u8, data: &[u8]) {
         let message = [&[channel], data].concat();
         self.socket.send(Message::Binary(message.into())).await.unwrap();

@@ -55,7 +55,7 @@ async fn port_forward_multiplexes_connections_and_supports_half_close() {
     for number in 0..100 {
         open.push((number, open_streams(&session, number, 8000 + number as u16).await));
     }
-    // Go in reverse order to show that no connection blocks another.
+    // Use the forwarded connections in reverse order, to show that none blocks another.
     for (number, (errors, data)) in open.into_iter().rev() {
         let (reader, writer) = data.split();
         let payload = format!("{number}").repeat(1000);

@@ -13,7 +13,7 @@ fn condition(name: &str, message: &str) -> ApiWrite {
         pod: pod(name),
         reason: "Unschedulable",
         message: message.into(),
-        nomination: Nomination::Keep,
+        nomination: NominatedNodeUpdate::Keep,
     }
 }
 
@@ -21,14 +21,16 @@ fn eviction(name: &str) -> ApiWrite {
     ApiWrite::Eviction { victim: pod(name), by: pod("by"), node: "n".into() }
 }
 
-fn describe(next: &NextAction, start: Instant) -> String {
+fn describe(next: &OutboxPollResult, start: Instant) -> String {
     match next {
-        NextAction::Write(ApiWrite::Condition { pod, message, .. }) => format!("{} {message}", pod.name()),
-        NextAction::Write(ApiWrite::Eviction { victim, .. }) => format!("evict {}", victim.name()),
-        NextAction::Write(ApiWrite::Deallocation { key, .. }) => format!("deallocate {key}"),
-        NextAction::Until(due) => format!("in {:?}", *due - start),
-        NextAction::Wait => "wait".into(),
-        NextAction::End => "end".into(),
+        OutboxPollResult::Write(ApiWrite::Condition { pod, message, .. }) => {
+            format!("{} {message}", pod.name())
+        }
+        OutboxPollResult::Write(ApiWrite::Eviction { victim, .. }) => format!("evict {}", victim.name()),
+        OutboxPollResult::Write(ApiWrite::Deallocation { key, .. }) => format!("deallocate {key}"),
+        OutboxPollResult::Until(due) => format!("in {:?}", *due - start),
+        OutboxPollResult::Wait => "wait".into(),
+        OutboxPollResult::End => "end".into(),
     }
 }
 
@@ -117,7 +119,7 @@ fn outbox_skips_cancelled_writes() {
 }
 
 #[tokio::test]
-async fn wait_until_idle_waits_for_in_flight_write() {
+async fn outbox_wait_until_idle_blocks_on_in_flight_write() {
     let outbox = Outbox::default();
     outbox.put(condition("a", "1"));
     assert!(outbox.next().await.is_some());

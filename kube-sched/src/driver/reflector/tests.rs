@@ -44,7 +44,7 @@ fn failure(code: u16) -> (u16, String) {
 
 /// A watch response that ends after these events.
 fn events(events: &[(&str, Value)]) -> (u16, String) {
-    // The `type` field comes last, which is valid but unusual.
+    // The watch event's `type` field comes after `object`, which is valid but unusual.
     let lines = events.iter().map(|(kind, object)| format!("{{\"object\":{object},\"type\":{kind:?}}}\n"));
     (200, lines.collect())
 }
@@ -71,7 +71,7 @@ async fn run_reflector(script: Vec<(u16, String)>, number: usize) -> (Vec<String
 }
 
 #[tokio::test(start_paused = true)]
-async fn relist_deletes_missing_objects() {
+async fn reflector_relist_emits_deletions_for_missing_objects() {
     let script = vec![
         list("5", "more", &[pod("a", "3")]),
         list("5", "", &[pod("b", "4")]),
@@ -92,7 +92,7 @@ async fn relist_deletes_missing_objects() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn identical_pods_share_one_template() {
+async fn reflector_deduplicates_spec_of_identical_pods() {
     let script = vec![
         list("5", "more", &[pod("a", "3")]),
         list("5", "", &[pod("b", "4")]),
@@ -122,7 +122,7 @@ async fn reflector_treats_404_as_empty_and_retries_other_errors() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn undecodable_object_is_skipped_but_not_deleted() {
+async fn reflector_skips_undecodable_object_without_deleting_it() {
     let malformed = |name: &str| json!({"metadata": {"namespace": "ns", "name": name}, "spec": 7});
     let script = vec![
         list("1", "", &[malformed("odd"), pod("a", "1")]),

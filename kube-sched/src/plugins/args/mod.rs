@@ -13,7 +13,7 @@ use crate::field_error::{FieldError, FieldErrors};
 use crate::framework::PluginArgs;
 
 pub(super) use selector::check_affinity;
-pub(super) use shape::{ShapePoint, check_shape};
+pub(super) use shape::{UtilizationShapePoint, check_shape};
 
 /// Builds the error for arguments that cannot be decoded.
 fn decode_error(plugin: &str, reason: String) -> Error {

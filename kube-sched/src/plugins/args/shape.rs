@@ -9,7 +9,7 @@ use crate::field_error::FieldErrors;
 /// One point of a utilization-to-score function.
 #[derive(Debug, Clone, Copy, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::plugins) struct ShapePoint {
+pub(in crate::plugins) struct UtilizationShapePoint {
     /// The utilization, as a percentage of capacity.
     #[serde(default)]
     pub(in crate::plugins) utilization: i64,
@@ -18,8 +18,12 @@ pub(in crate::plugins) struct ShapePoint {
     pub(in crate::plugins) score: i64,
 }
 
-/// Checks that the shape is non-empty, sorted by utilization and within range.
-pub(in crate::plugins) fn check_shape(path: impl Display, shape: &[ShapePoint], errors: &mut FieldErrors) {
+/// Checks that the points of the `shape` argument are non-empty, sorted by utilization and within range.
+pub(in crate::plugins) fn check_shape(
+    path: impl Display,
+    shape: &[UtilizationShapePoint],
+    errors: &mut FieldErrors,
+) {
     if shape.is_empty() {
         return errors.required(path, "at least one point must be specified");
     }
@@ -28,7 +32,7 @@ pub(in crate::plugins) fn check_shape(path: impl Display, shape: &[ShapePoint], 
         let field = format!("{path}[{index}].utilization");
         errors.invalid(field, point.utilization, "values must be sorted in increasing order");
     }
-    for (index, ShapePoint { utilization, score }) in shape.iter().enumerate() {
+    for (index, UtilizationShapePoint { utilization, score }) in shape.iter().enumerate() {
         for (name, value, max) in [("utilization", *utilization, 100), ("score", *score, 10)] {
             let reason = format_args!("not in valid range [0, {max}]");
             let is_invalid = !(0..=max).contains(&value);

@@ -14,8 +14,8 @@ use crate::field_error::{FieldErrors, go_duration};
 use crate::framework::PluginArgs;
 use crate::plugins::args::{decode, errors_to_result};
 
-/// The cost units that count as one second. The scheduling cycle has no clock, so `filterTimeout` is
-/// converted into a cost budget.
+/// The number of CEL cost units that count as one second. The scheduling cycle has no clock, so
+/// `filterTimeout` is converted into a cost budget.
 const COST_PER_SECOND: u64 = 20_000_000;
 /// The default `filterTimeout` in seconds, as in upstream.
 const DEFAULT_FILTER_TIMEOUT_SECS: u64 = 10;

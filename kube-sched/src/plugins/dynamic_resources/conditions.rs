@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use super::pre_bind::decode_claim;
 use crate::Error;
 use crate::pod::PodInfo;
-use crate::request::RawApi;
+use crate::request::UntypedApi;
 use crate::snapshot::{PlannedClaim, allocation, claim_key};
 
 /// The minimum and maximum interval for polling a claim.
@@ -48,8 +48,8 @@ fn is_ready(claim: &ResourceClaim) -> Result<bool, &'static str> {
     Ok(is_ready)
 }
 
-/// Waits until a claim's binding conditions are met. On failure or timeout it releases the pod's reservation,
-/// so that other devices can be allocated.
+/// Waits until a claim's binding conditions are met. On failure or timeout it removes the pod from the
+/// claim's `reservedFor`, so that other devices can be allocated.
 pub(super) async fn wait_until_met(
     client: &Client,
     planned: &PlannedClaim,
@@ -60,7 +60,7 @@ pub(super) async fn wait_until_met(
         return Ok(());
     }
     let (key, claims, start) =
-        (claim_key(&planned.claim), RawApi::device_claims(client, pod.namespace()), Instant::now());
+        (claim_key(&planned.claim), UntypedApi::device_claims(client, pod.namespace()), Instant::now());
     let name = planned.claim.metadata.name.as_deref().unwrap_or_default();
     let failed = |error| Error::from_api(&key, error);
     loop {

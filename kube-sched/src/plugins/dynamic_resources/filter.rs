@@ -18,14 +18,14 @@ pub(super) const CLAIM_UNAVAILABLE: &str = "resourceclaim not available on the n
 
 /// A pod's ResourceClaims, prepared for filtering nodes.
 #[derive(Debug)]
-pub(super) struct PodClaims<'a> {
+pub(super) struct PodResourceClaims<'a> {
     pub(super) all: Vec<&'a Arc<ResourceClaim>>,
     /// The allocator for the unallocated claims; `None` if all are allocated.
     pub(super) allocator: Option<Allocator<'a>>,
 }
 
-impl<'a> PodClaims<'a> {
-    /// Returns `None` if the pod has no claims.
+impl<'a> PodResourceClaims<'a> {
+    /// Prepares the pod's ResourceClaims for filtering nodes; returns `None` if the pod has no claims.
     pub(super) fn for_pod(
         plugin: &DynamicResources,
         snapshot: &'a Snapshot,
@@ -101,14 +101,14 @@ impl Filter for DynamicResources {
         if !claims::has_claims(cycle.pod) {
             return None;
         }
-        match PodClaims::for_pod(self, cycle.snapshot, cycle.pod) {
+        match PodResourceClaims::for_pod(self, cycle.snapshot, cycle.pod) {
             Ok(claims) => Some(Box::new(claims?)),
             Err(status) => Some(Box::new(RejectAllNodes(status))),
         }
     }
 }
 
-impl NodeFilter for PodClaims<'_> {
+impl NodeFilter for PodResourceClaims<'_> {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
         let Some(info) = node.info() else { return Ok(()) };
         self.check_node(info)

@@ -16,7 +16,7 @@ impl PostFilter for DynamicResources {
     fn post_filter(&self, cycle: &Cycle<'_>, _: &Profile, refused: &[NodeStatus]) -> PostFilterOutcome {
         let claims = claims::pod_claims(cycle.pod, cycle.snapshot.devices()).unwrap_or_default();
         let ineligible = |reason: &'static str| PostFilterOutcome::Ineligible(vec![reason.into()]);
-        // If PreFilter failed, upstream has no claims in its cycle state and returns this message.
+        // If PreFilter failed, upstream has no claims in its cycle state and reports `no new claims to deallocate`.
         if claims.is_empty() || self.pre_filter(cycle).is_err() {
             return ineligible("no new claims to deallocate");
         }

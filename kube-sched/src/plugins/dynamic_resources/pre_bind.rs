@@ -1,4 +1,4 @@
-//! The DRA PreBind: writes each claim's allocation and reservation before the pod is bound.
+//! The DRA PreBind: writes each claim's allocation and `reservedFor` entry before the pod is bound.
 
 use async_trait::async_trait;
 use k8s_openapi::api::resource::v1::ResourceClaim;
@@ -10,7 +10,7 @@ use super::{DynamicResources, claims, conditions};
 use crate::Error;
 use crate::framework::{Binding, PreBind};
 use crate::pod::PodInfo;
-use crate::request::RawApi;
+use crate::request::UntypedApi;
 use crate::snapshot::{PlannedClaim, allocation, claim_key};
 
 /// The finalizer that protects allocated claims from deletion.
@@ -33,11 +33,11 @@ impl PreBind for DynamicResources {
     }
 }
 
-/// Writes the claim's allocation and its reservation for the pod, retrying on conflicts.
+/// Writes the claim's allocation and adds the pod to its `reservedFor`, retrying on conflicts.
 async fn bind_claim(client: &Client, planned: &PlannedClaim, pod: &PodInfo) -> Result<(), Error> {
     let key = claim_key(&planned.claim);
     let name = key.rsplit('/').next().unwrap_or_default();
-    let claims = RawApi::device_claims(client, pod.namespace());
+    let claims = UntypedApi::device_claims(client, pod.namespace());
     let mut claim = (*planned.claim).clone();
     for attempt in 1..=MAX_ATTEMPTS {
         match patch_claim(&claims, &claim, planned, pod).await {
@@ -55,7 +55,7 @@ async fn bind_claim(client: &Client, planned: &PlannedClaim, pod: &PodInfo) -> R
 
 /// Makes one attempt to update the claim. Fails with a conflict if its resourceVersion has changed.
 async fn patch_claim(
-    claims: &RawApi<'_>,
+    claims: &UntypedApi<'_>,
     claim: &ResourceClaim,
     planned: &PlannedClaim,
     pod: &PodInfo,
@@ -87,7 +87,7 @@ async fn patch_claim(
     }
     let patch = json!({"metadata": {"resourceVersion": version}, "status": status});
     let response = claims.merge_patch_status(name, patch).await.map_err(failed)?;
-    // From here on the devices are allocated, even if binding the pod fails.
+    // Once the claim's status is written, its devices stay allocated even if binding the pod fails.
     let written = decode_claim(&response).ok().and_then(|claim| claim.metadata.resource_version).or(version);
     _ = planned.written.set(written.unwrap_or_default());
     Ok(())

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::filter::PodClaims;
+use super::filter::PodResourceClaims;
 use super::{DynamicResources, claims, conditions};
 use crate::framework::{Binding, Reserve, Status};
 use crate::snapshot::{DevicePlan, PlannedClaim, Snapshot, allocation};
@@ -31,7 +31,7 @@ fn plan_allocations(
     snapshot: &Snapshot,
     binding: &Binding<'_>,
 ) -> Result<DevicePlan, Status> {
-    let Some(mut claims) = PodClaims::for_pod(plugin, snapshot, binding.pod)? else {
+    let Some(mut claims) = PodResourceClaims::for_pod(plugin, snapshot, binding.pod)? else {
         return Ok(DevicePlan::default());
     };
     let Some(node) = snapshot.node(binding.node).and_then(|view| view.info()) else {

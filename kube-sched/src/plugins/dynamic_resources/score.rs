@@ -1,13 +1,13 @@
 //! The DRA Score: prefers nodes that satisfy earlier subrequests of prioritized lists.
 
-use super::filter::PodClaims;
+use super::filter::PodResourceClaims;
 use super::{DynamicResources, claims};
 use crate::framework::{Cycle, NodeScore, Score, normalize};
 use crate::snapshot::{NodeId, Snapshot};
 
 struct PrioritizedListScorer<'a> {
     snapshot: &'a Snapshot,
-    claims: PodClaims<'a>,
+    claims: PodResourceClaims<'a>,
 }
 
 impl Score for DynamicResources {
@@ -15,7 +15,7 @@ impl Score for DynamicResources {
         if !claims::has_claims(cycle.pod) {
             return None;
         }
-        let claims = PodClaims::for_pod(self, cycle.snapshot, cycle.pod).ok()??;
+        let claims = PodResourceClaims::for_pod(self, cycle.snapshot, cycle.pod).ok()??;
         claims.allocator.as_ref().filter(|allocator| allocator.has_alternatives())?;
         Some(Box::new(PrioritizedListScorer { snapshot: cycle.snapshot, claims }))
     }

@@ -185,7 +185,7 @@ fn dra_reserve_prevents_double_allocation() {
 }
 
 #[test]
-fn dra_reserve_plans_only_claims_that_need_updates() {
+fn dra_reserve_schedules_writes_only_for_claims_needing_update() {
     let mut snapshot = cluster();
     upsert(
         &mut snapshot,
@@ -292,15 +292,15 @@ fn dra_args_set_feature_gates_and_filter_timeout() {
 
 /// A selector compiler whose selectors match every device.
 #[derive(Debug)]
-struct MatchAllSelectors;
+struct MatchAllSelectorCompiler;
 
-impl SelectorCompiler for MatchAllSelectors {
+impl SelectorCompiler for MatchAllSelectorCompiler {
     fn compile(&self, _: &str) -> Result<Arc<dyn DeviceSelector>, String> {
         Ok(Arc::new(Self))
     }
 }
 
-impl DeviceSelector for MatchAllSelectors {
+impl DeviceSelector for MatchAllSelectorCompiler {
     fn matches(&self, _: &crate::snapshot::DeviceFacts, _: &mut u64) -> Result<bool, String> {
         Ok(true)
     }
@@ -315,7 +315,7 @@ fn dra_accepts_custom_selector_compiler() {
     let pod = pod("p", &["c"]);
     let plugin = DynamicResources::default();
     assert!(plugin.reserve(&mut snapshot.fork(), &binding(&pod, "a")).is_err());
-    let plugin = plugin.with_selectors(Arc::new(MatchAllSelectors));
+    let plugin = plugin.with_selectors(Arc::new(MatchAllSelectorCompiler));
     assert_eq!(plugin.reserve(&mut snapshot, &binding(&pod, "a")), Ok(()));
 }
 

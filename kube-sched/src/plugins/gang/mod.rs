@@ -64,15 +64,15 @@ fn min_count(
     gangs: &Gangs,
     pod: &PodInfo,
     reference: &WorkloadReference,
-) -> Result<Option<usize>, MissingReference> {
-    let workload = gangs.workload(&workload_key(pod, reference)).ok_or(MissingReference::Workload)?;
-    let policy = Gangs::policy(workload, &reference.pod_group).ok_or(MissingReference::Group)?;
+) -> Result<Option<usize>, WorkloadRefError> {
+    let workload = gangs.workload(&workload_key(pod, reference)).ok_or(WorkloadRefError::Workload)?;
+    let policy = Gangs::policy(workload, &reference.pod_group).ok_or(WorkloadRefError::Group)?;
     let number = policy.gang.as_ref().map(|gang| usize::try_from(gang.min_count).unwrap_or_default());
     Ok(number)
 }
 
 /// A missing object that a pod's `workloadRef` refers to.
-enum MissingReference {
+enum WorkloadRefError {
     Workload,
     Group,
 }
@@ -86,11 +86,11 @@ impl PreEnqueue for GangScheduling {
         let Some((reference, gang)) = reference(pod).zip(GangKey::of(pod)) else { return Ok(()) };
         let required = min_count(view.gangs(), pod, &reference).map_err(|missing| {
             Status::unresolvable(match missing {
-                // The grammar mistake matches upstream's message.
-                MissingReference::Workload => {
+                // The grammar mistake in this rejection message is intentional, to match upstream.
+                WorkloadRefError::Workload => {
                     format!("waiting for pods's workload {:?} to appear in scheduling queue", reference.name)
                 }
-                MissingReference::Group => missing_group_message(&reference),
+                WorkloadRefError::Group => missing_group_message(&reference),
             })
         })?;
         if view.gangs().members(&gang).count() < required.unwrap_or_default() {
@@ -110,15 +110,15 @@ impl Permit for GangScheduling {
         let required = min_count(snapshot.gangs(), pod, &reference).map_err(|missing| {
             let (namespace, name) = (pod.namespace(), &reference.name);
             Status::error(match missing {
-                MissingReference::Workload => {
+                WorkloadRefError::Workload => {
                     let absent = format!("workload.scheduling.k8s.io {name:?} not found");
                     format!("failed to get workload {namespace}/{name}: {absent}")
                 }
-                MissingReference::Group => missing_group_message(&reference),
+                WorkloadRefError::Group => missing_group_message(&reference),
             })
         })?;
         let Some(required) = required else { return Ok(PermitDecision::Allow) };
-        // The current pod counts too, although it is not yet assumed in the snapshot.
+        // The pod being scheduled counts towards `minCount` too, although it is not yet assumed in the snapshot.
         let others = snapshot.gangs().members(&gang).filter(|key| ***key != *pod.key);
         let assigned: Vec<Arc<str>> = others.filter(|key| snapshot.pod(key).is_some()).cloned().collect();
         if assigned.len() + 1 < required {

@@ -7,7 +7,7 @@ use super::strategy::{ResourceWeight, ScoringStrategy, cpu_and_memory};
 use crate::Error;
 use crate::field_error::{FieldErrors, validate_qualified_name};
 use crate::framework::PluginArgs;
-use crate::plugins::args::{ShapePoint, check_shape, decode, errors_to_result};
+use crate::plugins::args::{UtilizationShapePoint, check_shape, decode, errors_to_result};
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -30,7 +30,7 @@ struct ScoringStrategyArgs {
 #[serde(deny_unknown_fields)]
 struct RequestedToCapacityRatioArgs {
     #[serde(default)]
-    shape: Vec<ShapePoint>,
+    shape: Vec<UtilizationShapePoint>,
 }
 
 const LEAST_ALLOCATED: &str = "LeastAllocated";
@@ -41,8 +41,8 @@ impl NodeResourcesFit {
     /// Parses `NodeResourcesFitArgs`.
     ///
     /// # Errors
-    /// [`Error::PluginArgs`] for unknown fields, invalid names, an unknown strategy, weights outside 1 to 100 and
-    /// invalid shapes.
+    /// [`Error::PluginArgs`] for unknown fields, invalid names, an unknown strategy, weights outside 1 to 100
+    /// and an invalid `requestedToCapacityRatio.shape`.
     pub fn from_args(args: &PluginArgs) -> Result<Self, Error> {
         let fields = &["ignoredResources", "ignoredResourceGroups", "scoringStrategy"];
         let NodeResourcesFitArgs { ignored_resources, ignored_resource_groups, scoring_strategy } =
@@ -94,7 +94,8 @@ impl ScoringStrategyArgs {
             (MOST_ALLOCATED, _) => ScoringStrategy::MostAllocated,
             (REQUESTED_TO_CAPACITY_RATIO, shape) => {
                 if shape.is_none() {
-                    // Upstream panics on this input.
+                    // Upstream panics if the `RequestedToCapacityRatio` strategy lacks its
+                    // `requestedToCapacityRatio` field.
                     errors.required("scoringStrategy.requestedToCapacityRatio", "");
                 }
                 let points = shape.unwrap_or_default().into_iter();

@@ -80,7 +80,8 @@ impl ResourceFitFilter<'_> {
         let too_many_pods = (used.pods + 1 > total.pods).then(|| Reason::from("Too many pods"));
         let reasons =
             too_many_pods.into_iter().chain(insufficient.map(|(reason, ..)| reason.into())).chain(extended);
-        // The fallback is not expected to be used: the same comparisons rejected the node.
+        // The generic fallback reason should be unreachable: the comparisons that rejected the node also
+        // produce a specific reason.
         let reasons = Reasons::new(reasons).unwrap_or_else(|| Reason::from("Insufficient resources").into());
         let unresolvable = base.iter().any(|(_, request, total, _)| request > total)
             || self.extended.iter().any(|(name, request)| *request > node.extended(name).0);

@@ -7,7 +7,7 @@ use crate::pod::PodInfo;
 use crate::resources::Amounts;
 use crate::snapshot::NodeView;
 
-/// The maximum score in the shape of a [`ScoringStrategy::RequestedToCapacityRatio`].
+/// The maximum score of a point in the `shape` function of [`ScoringStrategy::RequestedToCapacityRatio`].
 const MAX_SHAPE_SCORE: i64 = 10;
 
 /// A resource and its scoring weight.

@@ -53,7 +53,7 @@ fn fit_score_ignores_pod_level_requests_of_incoming_pod() {
 }
 
 #[test]
-fn fit_scoring_strategies_compute_expected_scores() {
+fn fit_scores_nodes_by_utilization_under_each_strategy() {
     let requests = || json!({"cpu": "4", "memory": "200"});
     check_score(json!({"type": "LeastAllocated"}), requests(), 70);
     check_score(json!({"type": "MostAllocated"}), requests(), 30);
@@ -71,11 +71,12 @@ fn fit_scoring_strategies_compute_expected_scores() {
     check_score(shape(&[(0, 10), (100, 0)]), requests(), 70);
     check_score(shape(&[(0, 0), (40, 10), (50, 0)]), requests(), 75);
     check_score(shape(&[(30, 0), (50, 10)]), requests(), 50);
-    // The shape is applied to each listed resource, then weighted: GPUs are at 75 %, CPU at 40 %.
+    // The `shape` function is applied to each listed resource's utilization, then weighted: GPUs are at 75 %,
+    // CPU at 40 %.
     let mut listed = shape(&[(0, 0), (100, 10)]);
     listed["resources"] = json!([{"name": "example.com/gpu", "weight": 3}, {"name": "cpu"}]);
     check_score(listed, json!({"cpu": "4", "example.com/gpu": "3"}), 66);
-    // As in upstream, other strategies ignore the shape.
+    // As in upstream, strategies other than `RequestedToCapacityRatio` ignore the `shape` argument.
     let mut other = shape(&[(0, 0), (100, 10)]);
     other["type"] = json!("MostAllocated");
     check_score(other, requests(), 30);

@@ -2,7 +2,7 @@
 
 use super::InterPodAffinity;
 use crate::framework::{Cycle, Filter, NodeFilter, Status};
-use crate::snapshot::{NodeView, Snapshot, TopologyCounts, TopologySums};
+use crate::snapshot::{NodeView, Snapshot, TopologyPodCounts, WeightedDomainSums};
 use crate::terms::{PodTerms, Role};
 
 const REASON_AFFINITY: &str = "node(s) didn't match pod affinity rules";
@@ -13,14 +13,14 @@ const REASON_EXISTING_ANTI_AFFINITY: &str = "node(s) didn't satisfy existing pod
 #[derive(Default)]
 struct PodAffinityFilter {
     /// Counts of pods that match all affinity terms, by each term's topology.
-    affinity_counts: Vec<TopologyCounts>,
+    affinity_counts: Vec<TopologyPodCounts>,
     /// Whether the pod is the first of its group: no existing pod matches its affinity terms, but the pod
     /// itself does.
     is_first_in_group: bool,
     /// Counts of pods that match each anti-affinity term.
-    anti_affinity_counts: Vec<TopologyCounts>,
+    anti_affinity_counts: Vec<TopologyPodCounts>,
     /// Counts of existing pods whose anti-affinity terms match the incoming pod.
-    existing_anti_affinity_counts: Vec<TopologySums>,
+    existing_anti_affinity_counts: Vec<WeightedDomainSums>,
 }
 
 impl Filter for InterPodAffinity {
@@ -42,8 +42,8 @@ fn compile_pod_terms(cycle: &Cycle<'_>, terms: &PodTerms) -> PodAffinityFilter {
     let affinity_counts: Vec<_> = terms.company_tallies().collect();
     let anti_affinity_keys: Vec<_> =
         terms.anti_affinity.iter().map(|term| term.tally(Role::Matching)).collect();
-    // The snapshot has no counts for these terms until a pod with the same terms is assigned, so compute them
-    // in a fork.
+    // The snapshot keeps per-domain pod counts for these affinity terms only once a pod with the same terms
+    // is assigned, so compute missing counts in a copy of the snapshot.
     let fork = cycle.snapshot.fork_with_tallies(affinity_counts.iter().chain(&anti_affinity_keys));
     let snapshot: &Snapshot = fork.as_ref().unwrap_or(cycle.snapshot);
     let affinity_counts: Vec<_> = affinity_counts.iter().filter_map(|key| snapshot.counts(key)).collect();

@@ -6,8 +6,8 @@ use crate::node::NodeInfo;
 use crate::pod::PodInfo;
 use crate::terms::PodQuery;
 
-/// Whether a query may match a pod. Events do not carry namespace labels, so namespace selectors are assumed
-/// to match.
+/// Whether an affinity term's selectors may match a pod. Events do not carry namespace labels, so namespace
+/// selectors are assumed to match.
 fn may_select(query: &PodQuery, pod: &PodInfo) -> bool {
     query.terms.iter().all(|term| {
         let by_labels = || term.labels.as_ref().is_some_and(|labels| labels.matches(pod.labels()));

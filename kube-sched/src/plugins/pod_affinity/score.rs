@@ -2,11 +2,11 @@
 
 use super::InterPodAffinity;
 use crate::framework::{Cycle, MAX_NODE_SCORE, NodeScore, Score};
-use crate::snapshot::{NodeId, TopologySums};
+use crate::snapshot::{NodeId, WeightedDomainSums};
 use crate::terms::Role;
 
 /// The affinity score of each topology domain, by topology key.
-struct PodAffinityScorer(Vec<TopologySums>);
+struct PodAffinityScorer(Vec<WeightedDomainSums>);
 
 impl Score for InterPodAffinity {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>, _feasible: &[NodeId]) -> Option<Box<dyn NodeScore + 'a>> {

@@ -8,17 +8,19 @@ use crate::snapshot::{NodeId, Snapshot};
 /// The result of a preemption dry run on one node.
 pub(super) type DryRunResult = Result<PreemptionCandidate, Status>;
 
-/// Dry-run results for equivalent pods. Each is valid until its node or any PDB changes.
+/// Preemption dry-run results, reused for pods that differ only in name. Each is valid until its node or any
+/// PDB changes.
 #[derive(Debug, Default)]
 pub(super) struct DryRunCache {
-    /// The PDB change stamp that the cached results are based on.
+    /// The generation of the snapshot's PDBs that the cached results are based on.
     pdb_stamp: u64,
-    by_node: Vec<Option<DryRunEntry>>,
+    by_node: Vec<Option<CachedDryRun>>,
 }
 
 #[derive(Debug)]
-struct DryRunEntry {
-    /// The node's change stamp; `None` if the result depends on other nodes or on the specific pod.
+struct CachedDryRun {
+    /// The node's generation at the time of the dry run; `None` if the result depends on other nodes or on
+    /// the specific pod.
     stamp: Option<u64>,
     outcome: DryRunResult,
 }
@@ -45,7 +47,7 @@ impl DryRunCache {
         }
         let evaluate = || {
             let (outcome, depends_on_node_alone) = run.evaluate(node);
-            DryRunEntry { stamp: stamp.filter(|_| depends_on_node_alone), outcome }
+            CachedDryRun { stamp: stamp.filter(|_| depends_on_node_alone), outcome }
         };
         &entry.get_or_insert_with(evaluate).outcome
     }
@@ -54,7 +56,7 @@ impl DryRunCache {
         Some(&self.by_node.get(node.index())?.as_ref()?.outcome)
     }
 
-    /// Returns the node's candidate, if its dry run succeeded.
+    /// Returns the node's victims as a preemption candidate, if its dry run succeeded.
     pub(super) fn candidate(&self, node: NodeId) -> Option<&PreemptionCandidate> {
         self.outcome(node)?.as_ref().ok()
     }

@@ -6,14 +6,15 @@ use super::candidate::{PreemptionCandidate, importance_key};
 use crate::framework::{Cycle, ObserverHandle, Profile, Status};
 use crate::pod::PodInfo;
 use crate::schedule::CompiledFilters;
-use crate::snapshot::{NodeId, Snapshot, UpdateScope};
+use crate::snapshot::{DryRunUpdateScope, NodeId, Snapshot};
 
-/// Simulates preemption on one snapshot fork for all nodes. The fork is restored after each node, so that few
-/// of its chunks are copied.
+/// Simulates preemption on all nodes in one copy-on-write copy of the snapshot. The copy is restored after
+/// each node, so that little of its data is duplicated.
 pub(super) struct PreemptionDryRun<'a> {
     cycle: Cycle<'a>,
     profile: &'a Profile,
-    /// The filters, compiled once: removing pods does not change their inputs other than the node.
+    /// The pod's filters, compiled once for all dry runs: removing victims changes none of their inputs
+    /// except the node that is passed to them.
     filters: CompiledFilters<'a>,
     fork: Snapshot,
     /// Whether the last node's result depended on cluster state beyond that node.
@@ -26,23 +27,25 @@ impl<'a> PreemptionDryRun<'a> {
         Self { cycle: *cycle, profile, filters, fork: cycle.snapshot.fork(), used_cluster_state: false }
     }
 
-    /// Returns the node's change stamp, or `None` if the result cannot be reused for equivalent pods.
+    /// Returns the node's generation, under which its dry-run result is cached, or `None` if the result
+    /// cannot be reused for equivalent pods.
     pub(super) fn stamp(&self, node: NodeId) -> Option<u64> {
         let snapshot = self.cycle.snapshot;
         (!snapshot.is_nominated(self.cycle.pod, node)).then(|| snapshot.view(node).stamp())
     }
 
-    /// Runs the dry run on a node. The flag tells whether the result depends only on that node.
+    /// Runs the preemption dry run on a node. Also returns whether the result depends only on that node.
     pub(super) fn evaluate(&mut self, node: NodeId) -> (Result<PreemptionCandidate, Status>, bool) {
         self.used_cluster_state = self.filters.has_cluster_wide();
         let outcome = self.select_victims(node);
         (outcome, !self.used_cluster_state)
     }
 
-    /// Returns how much of the fork must be kept up to date to evaluate the node.
-    fn extent(&self, node: NodeId) -> UpdateScope {
+    /// Returns whether removing a victim from the node must update only that node, or also the cluster-wide
+    /// topology counts.
+    fn extent(&self, node: NodeId) -> DryRunUpdateScope {
         let everything = self.filters.has_cluster_wide() || self.cycle.snapshot.has_nominated(node);
-        if everything { UpdateScope::Cluster } else { UpdateScope::Node }
+        if everything { DryRunUpdateScope::Cluster } else { DryRunUpdateScope::Node }
     }
 
     /// Selects the least important pods whose removal from `node` lets the pod fit.
@@ -71,7 +74,7 @@ impl<'a> PreemptionDryRun<'a> {
         &mut self,
         node: NodeId,
         suspended: Vec<Arc<PodInfo>>,
-        extent: UpdateScope,
+        extent: DryRunUpdateScope,
     ) -> PreemptionCandidate {
         let violates = self.cycle.snapshot.pdb_violations(&suspended);
         let pods_where = |violating: bool| {
@@ -97,7 +100,7 @@ impl<'a> PreemptionDryRun<'a> {
     }
 
     /// Adds a pod back, and removes it again if the preemptor no longer fits. Returns whether the pod stays.
-    fn try_reprieve(&mut self, node: NodeId, pod: &Arc<PodInfo>, extent: UpdateScope) -> bool {
+    fn try_reprieve(&mut self, node: NodeId, pod: &Arc<PodInfo>, extent: DryRunUpdateScope) -> bool {
         self.fork.resume(node, pod, extent);
         let stays = self.fits(node).is_ok();
         if !stays {

@@ -55,7 +55,8 @@ impl DefaultPreemption {
     /// Parses `DefaultPreemptionArgs`.
     ///
     /// # Errors
-    /// [`Error::PluginArgs`] for unknown fields, numbers out of range, and when both are zero.
+    /// [`Error::PluginArgs`] for unknown fields, numbers out of range, and when `minCandidateNodesPercentage`
+    /// and `minCandidateNodesAbsolute` are both zero.
     pub fn from_args(args: &PluginArgs) -> Result<Self, Error> {
         let fields = &["minCandidateNodesPercentage", "minCandidateNodesAbsolute"];
         let DefaultPreemptionArgs {
@@ -110,7 +111,7 @@ impl PostFilter for DefaultPreemption {
             return PostFilterOutcome::Ineligible(vec![format!("preemption: {reason}").into()]);
         }
         let cache = memo.get::<DryRunCache>();
-        let EvaluatedNodes { candidates: found, failed } =
+        let DryRunNodeResults { candidates: found, failed } =
             self.find_candidates(cycle, profile, refused, cache);
         let candidates = found.iter().filter_map(|node| cache.candidate(*node));
         match candidates.min_by_key(|candidate| candidate.cost) {
@@ -136,7 +137,7 @@ impl PostFilter for DefaultPreemption {
 }
 
 /// The nodes that the dry run evaluated, split into candidates and failures.
-struct EvaluatedNodes {
+struct DryRunNodeResults {
     candidates: Vec<NodeId>,
     failed: Vec<NodeId>,
 }
@@ -149,13 +150,13 @@ impl DefaultPreemption {
         profile: &Profile,
         refused: &[NodeStatus],
         cache: &mut DryRunCache,
-    ) -> EvaluatedNodes {
+    ) -> DryRunNodeResults {
         let num_candidates = self.num_candidates(cycle.snapshot.node_count());
         let potential_nodes = refused.iter().filter(|refused| refused.status.code == Code::Unschedulable);
         let mut run = PreemptionDryRun::new(cycle, profile);
         cache.refresh(cycle.snapshot);
         let (mut evaluated, mut has_non_violating) =
-            (EvaluatedNodes { candidates: Vec::new(), failed: Vec::new() }, false);
+            (DryRunNodeResults { candidates: Vec::new(), failed: Vec::new() }, false);
         for NodeStatus { node, .. } in potential_nodes {
             match cache.get_or_evaluate(&mut run, *node) {
                 Ok(candidate) => {

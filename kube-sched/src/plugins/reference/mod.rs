@@ -13,7 +13,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelecto
 use crate::selector::labels_match;
 use crate::{NodeInfo, PodInfo};
 
-pub(super) type Labels = BTreeMap<String, String>;
+pub(super) type LabelMap = BTreeMap<String, String>;
 
 /// A cluster modeled as plain maps of objects.
 #[derive(Debug, Default)]
@@ -21,7 +21,7 @@ pub(super) struct ReferenceCluster {
     pub(super) nodes: BTreeMap<String, Arc<NodeInfo>>,
     /// The assigned pods and their node names, by pod key.
     pub(super) pods: BTreeMap<String, (PodInfo, String)>,
-    pub(super) namespaces: BTreeMap<String, Labels>,
+    pub(super) namespaces: BTreeMap<String, LabelMap>,
 }
 
 /// A pod's required and preferred affinity terms.
@@ -48,7 +48,7 @@ fn anti_affinity(pod: &PodInfo) -> AffinityTerms {
 pub(super) fn with_keys(
     selector: Option<&LabelSelector>,
     keys: Option<&Vec<String>>,
-    labels: Option<&Labels>,
+    labels: Option<&LabelMap>,
     operator: &str,
 ) -> Option<LabelSelector> {
     let mut selector = selector?.clone();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proptest::prelude::*;
 use serde_json::{Value, from_value, json};
 
-use super::{Labels, ReferenceCluster};
+use super::{LabelMap, ReferenceCluster};
 use crate::framework::{Cycle, Plugin, Registry};
 use crate::{NodeInfo, PodInfo, Snapshot};
 
@@ -37,8 +37,8 @@ fn selector() -> impl Strategy<Value = Value> {
     ]
 }
 
-/// Whether `rev` is allowed in `matchLabelKeys` with this selector: the selector must be set and must not use
-/// that key.
+/// Whether the label key `rev` is allowed in `matchLabelKeys` with this selector: the selector must be set
+/// and must not use that key.
 fn allows_label_keys(selector: &Value) -> bool {
     !selector.is_null() && !selector.to_string().contains("rev")
 }
@@ -124,14 +124,14 @@ fn spec() -> impl Strategy<Value = Value> {
     )
 }
 
-/// A pod's number, namespace index, labels, spec and whether it is terminating.
-type PodParams = (u8, usize, Value, Value, bool);
+/// The inputs of a randomly generated pod: its number, namespace index, labels, spec and whether it is terminating.
+type RandomPodParams = (u8, usize, Value, Value, bool);
 
-fn pod_params() -> impl Strategy<Value = PodParams> {
+fn pod_params() -> impl Strategy<Value = RandomPodParams> {
     (0..14_u8, 0..3_usize, labels(), spec(), proptest::bool::weighted(0.1))
 }
 
-fn pod((number, namespace, labels, spec, terminating): &PodParams, prefix: &str) -> PodInfo {
+fn pod((number, namespace, labels, spec, terminating): &RandomPodParams, prefix: &str) -> PodInfo {
     let mut object = json!({"metadata": {"name": format!("{prefix}{number}"), "namespace": NAMESPACES[*namespace], "labels": labels}, "spec": spec});
     if *terminating {
         object["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
@@ -143,7 +143,7 @@ fn pod((number, namespace, labels, spec, terminating): &PodParams, prefix: &str)
 enum ClusterChange {
     Node(u8, Option<&'static str>, Option<&'static str>, bool, bool),
     NodeDeleted(u8),
-    Pod(PodParams, u8),
+    Pod(RandomPodParams, u8),
     PodDeleted(u8, usize),
     Namespace(usize, Option<&'static str>),
 }
@@ -189,7 +189,7 @@ fn apply(change: &ClusterChange, reference: &mut ReferenceCluster, snapshot: &mu
         }
         ClusterChange::Namespace(name, team) => {
             let name = NAMESPACES[*name];
-            let labels: Labels = team.iter().map(|team| ("team".to_owned(), (*team).to_owned())).collect();
+            let labels: LabelMap = team.iter().map(|team| ("team".to_owned(), (*team).to_owned())).collect();
             reference.namespaces.insert(name.to_owned(), labels.clone());
             snapshot.upsert_namespace(name, labels);
         }
@@ -219,7 +219,7 @@ fn scores(
 proptest! {
     #![proptest_config(ProptestConfig { cases: 150, ..ProptestConfig::default() })]
     #[test]
-    fn affinity_and_spread_plugins_match_reference(
+    fn affinity_and_spread_plugins_match_reference_implementation(
         changes in proptest::collection::vec(change(), 0..40),
         pending in proptest::collection::vec(pod_params(), 1..5),
     ) {

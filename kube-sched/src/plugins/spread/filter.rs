@@ -1,9 +1,9 @@
 //! The `PodTopologySpread` Filter, for `DoNotSchedule` constraints.
 
 use super::PodTopologySpread;
-use super::inclusion::{DomainCounts, NodeInclusion};
+use super::inclusion::{DomainPodCounts, NodeInclusionPolicies};
 use crate::framework::{Cycle, Filter, NodeFilter, Status};
-use crate::snapshot::{NodeView, TopologyCounts};
+use crate::snapshot::{NodeView, TopologyPodCounts};
 use crate::terms::SpreadConstraint;
 
 const REASON_MISSING_LABEL: &str =
@@ -12,14 +12,17 @@ const REASON_SKEW: &str = "node(s) didn't match pod topology spread constraints"
 
 /// The maximum number of matching pods that a domain may have for the incoming pod to fit.
 struct SkewLimit {
-    counts: TopologyCounts,
+    counts: TopologyPodCounts,
     max_count: i64,
 }
 
 impl SkewLimit {
-    fn new(constraint: &SpreadConstraint, DomainCounts { counts, min_count, domains }: DomainCounts) -> Self {
+    fn new(
+        constraint: &SpreadConstraint,
+        DomainPodCounts { counts, min_count, domains }: DomainPodCounts,
+    ) -> Self {
         let has_min_domains = i64::try_from(domains).unwrap_or(i64::MAX) >= constraint.min_domains;
-        // With no domains there can be no skew.
+        // Without any eligible topology domain, there can be no skew.
         let min_count = if has_min_domains { min_count.unwrap_or(i64::from(i32::MAX)) } else { 0 };
         Self { counts, max_count: constraint.max_skew + min_count - i64::from(constraint.itself) }
     }
@@ -33,7 +36,7 @@ impl Filter for PodTopologySpread {
         let keys: Vec<_> = constraints.list.iter().flat_map(SpreadConstraint::tallies).collect();
         let fork = cycle.snapshot.fork_with_tallies(&keys);
         let snapshot = fork.as_ref().unwrap_or(cycle.snapshot);
-        let inclusion = NodeInclusion::new(cycle, snapshot, &constraints);
+        let inclusion = NodeInclusionPolicies::new(cycle, snapshot, &constraints);
         let limit = |constraint| {
             let domain_counts = inclusion.count_domains(snapshot, &constraints, constraint)?;
             Some(SkewLimit::new(constraint, domain_counts))

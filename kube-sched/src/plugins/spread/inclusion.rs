@@ -4,28 +4,29 @@ use super::SpreadConstraints;
 use crate::framework::Cycle;
 use crate::plugins::node_affinity::RequiredNodeAffinity;
 use crate::plugins::taints::find_untolerated_taint;
-use crate::snapshot::{CowColumn, NodeView, Snapshot, TopologyCounts};
+use crate::snapshot::{ChunkedCowVec, NodeView, Snapshot, TopologyPodCounts};
 use crate::terms::{Inclusion, SpreadConstraint};
 
 /// Decides, by `nodeAffinityPolicy` and `nodeTaintsPolicy`, whether a node counts towards a constraint.
-pub(super) struct NodeInclusion<'a> {
+pub(super) struct NodeInclusionPolicies<'a> {
     node_affinity: Option<RequiredNodeAffinity<'a>>,
-    /// Whether the pod tolerates each interned taint set.
+    /// Whether the pod tolerates each distinct list of node taints, by the list's interned ID.
     tolerated: Vec<bool>,
     /// Whether all topology keys are required and some node lacks one.
     has_missing_keys: bool,
 }
 
 /// The number of matching pods in each domain that has eligible nodes.
-pub(super) struct DomainCounts {
-    pub(super) counts: TopologyCounts,
+pub(super) struct DomainPodCounts {
+    pub(super) counts: TopologyPodCounts,
     /// The smallest count of any domain; `None` if there are no domains.
     pub(super) min_count: Option<i64>,
     pub(super) domains: usize,
 }
 
-impl<'a> NodeInclusion<'a> {
-    /// `snapshot` must have the pod counts of all the constraints.
+impl<'a> NodeInclusionPolicies<'a> {
+    /// Prepares the node inclusion policies of the pod's spread constraints. `snapshot` must maintain the
+    /// matching pod counts of all these constraints.
     pub(super) fn new(cycle: &Cycle<'a>, snapshot: &Snapshot, constraints: &SpreadConstraints<'_>) -> Self {
         let tolerations = cycle.pod.tolerations();
         let reads_taints = constraints.list.iter().any(|c| c.node_taints == Inclusion::Honor);
@@ -59,17 +60,18 @@ impl<'a> NodeInclusion<'a> {
         snapshot: &Snapshot,
         constraints: &SpreadConstraints<'_>,
         constraint: &SpreadConstraint,
-    ) -> Option<DomainCounts> {
+    ) -> Option<DomainPodCounts> {
         self.count_domains_over(snapshot.nodes(), snapshot, constraints, constraint)
     }
 
-    /// Returns only the per-domain counts, which allows skipping nodes without matching pods.
+    /// Counts the matching pods per topology domain without computing the minimum, so that nodes without
+    /// matching pods can be skipped.
     pub(super) fn counts(
         &self,
         snapshot: &Snapshot,
         constraints: &SpreadConstraints<'_>,
         constraint: &SpreadConstraint,
-    ) -> Option<TopologyCounts> {
+    ) -> Option<TopologyPodCounts> {
         let nodes = std::iter::once_with(|| snapshot.candidate_nodes(&constraint.query)).flatten();
         Some(
             self.count_domains_over(
@@ -88,11 +90,11 @@ impl<'a> NodeInclusion<'a> {
         snapshot: &Snapshot,
         constraints: &SpreadConstraints<'_>,
         constraint: &SpreadConstraint,
-    ) -> Option<DomainCounts> {
+    ) -> Option<DomainPodCounts> {
         if self.includes_all_nodes(constraint) {
             let (key, counts) = (constraint.by_domain(), snapshot.counts(&constraint.by_domain())?);
             let by_domain = snapshot.domain_counts(&key);
-            return Some(DomainCounts {
+            return Some(DomainPodCounts {
                 counts,
                 min_count: by_domain.iter().copied().min(),
                 domains: by_domain.len(),
@@ -114,8 +116,8 @@ impl<'a> NodeInclusion<'a> {
         }
         let min_count = by_domain.iter().flatten().copied().min();
         let domains = by_domain.iter().flatten().count();
-        let mut counts = CowColumn::default();
+        let mut counts = ChunkedCowVec::default();
         by_domain.iter().for_each(|count| counts.push(count.unwrap_or_default()));
-        Some(DomainCounts { counts: TopologyCounts::new(slots, counts), min_count, domains })
+        Some(DomainPodCounts { counts: TopologyPodCounts::new(slots, counts), min_count, domains })
     }
 }

@@ -26,7 +26,7 @@ pub enum Defaulting {
     /// Pods of one service or workload are spread over hosts and zones, as a preference.
     #[default]
     System,
-    /// The constraints listed in the arguments apply.
+    /// The `defaultConstraints` of the plugin's arguments apply.
     List,
 }
 

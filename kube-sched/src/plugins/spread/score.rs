@@ -1,16 +1,16 @@
 //! The `PodTopologySpread` Score, for `ScheduleAnyway` constraints.
 
-use super::inclusion::NodeInclusion;
+use super::inclusion::NodeInclusionPolicies;
 use super::{PodTopologySpread, SpreadConstraints};
 use crate::framework::{Cycle, MAX_NODE_SCORE, NodeScore, Score};
-use crate::snapshot::{NodeId, Snapshot, TopologyCounts};
+use crate::snapshot::{NodeId, Snapshot, TopologyPodCounts};
 use crate::terms::{HOSTNAME, SpreadConstraint};
 
 /// The scoring inputs of one constraint.
-struct ConstraintCost {
+struct ConstraintScoringInputs {
     /// Per-domain counts, used only to tell whether a node has the topology key.
-    membership: TopologyCounts,
-    counts: TopologyCounts,
+    membership: TopologyPodCounts,
+    counts: TopologyPodCounts,
     /// The topology normalizing weight, which grows with the number of domains: one pod matters less when
     /// there are few.
     weight: f64,
@@ -18,7 +18,7 @@ struct ConstraintCost {
 }
 
 struct TopologySpreadScorer {
-    list: Vec<ConstraintCost>,
+    list: Vec<ConstraintScoringInputs>,
     /// Whether nodes that lack a topology key are scored too.
     allows_missing_keys: bool,
     /// The indices of the nodes that were ignored for lacking a topology key, set by `score`.
@@ -31,7 +31,7 @@ impl Score for PodTopologySpread {
         let keys: Vec<_> = constraints.list.iter().flat_map(SpreadConstraint::tallies).collect();
         let fork = cycle.snapshot.fork_with_tallies(&keys);
         let snapshot = fork.as_ref().unwrap_or(cycle.snapshot);
-        let inclusion = NodeInclusion::new(cycle, snapshot, &constraints);
+        let inclusion = NodeInclusionPolicies::new(cycle, snapshot, &constraints);
         let scorable = scorable_nodes(snapshot, &constraints, feasible);
         let cost = |constraint: &SpreadConstraint| {
             let membership = snapshot.counts(&constraint.by_domain())?;
@@ -41,7 +41,7 @@ impl Score for PodTopologySpread {
                 let domains = count_domains(&membership, &scorable);
                 (inclusion.counts(snapshot, &constraints, constraint)?, domains)
             };
-            Some(ConstraintCost {
+            Some(ConstraintScoringInputs {
                 membership,
                 counts,
                 weight: topology_weight(domains),
@@ -72,7 +72,7 @@ fn scorable_nodes(
 }
 
 /// Counts the domains that the nodes are in. As in upstream, nodes without the topology key form one extra domain.
-fn count_domains(counts: &TopologyCounts, nodes: &[NodeId]) -> usize {
+fn count_domains(counts: &TopologyPodCounts, nodes: &[NodeId]) -> usize {
     let mut domains: Vec<_> = nodes.iter().map(|node| counts.domain(*node)).collect();
     domains.sort_unstable();
     domains.dedup();
@@ -93,7 +93,7 @@ impl TopologySpreadScorer {
     )]
     fn raw_score(&self, node: NodeId) -> Option<i64> {
         let mut sum = 0.0;
-        for ConstraintCost { membership, counts, weight, max_skew } in &self.list {
+        for ConstraintScoringInputs { membership, counts, weight, max_skew } in &self.list {
             match membership.domain(node).and_then(|_| counts.at(node)) {
                 Some(count) => sum += count as f64 * weight + (max_skew - 1) as f64,
                 None if self.allows_missing_keys => {}

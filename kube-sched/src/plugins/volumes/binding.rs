@@ -12,7 +12,7 @@ use crate::framework::{
     Binding, ClusterEvent, Code, Cycle, EventKind, Feasible, Filter, Hint, NodeFilter, Plugin, PluginArgs,
     PreFilter, QueueingHints, Reason, Reasons, Reserve, Status,
 };
-use crate::plugins::args::{ShapePoint, check_shape, decode, errors_to_result};
+use crate::plugins::args::{UtilizationShapePoint, check_shape, decode, errors_to_result};
 use crate::pod::PodInfo;
 use crate::snapshot::{Claim, NodeView, Snapshot, Storage, VolumePlan};
 
@@ -76,7 +76,7 @@ impl VolumeBinding {
 #[serde(rename_all = "camelCase", default)]
 struct VolumeBindingArgs {
     bind_timeout_seconds: Option<i64>,
-    shape: Option<Vec<ShapePoint>>,
+    shape: Option<Vec<UtilizationShapePoint>>,
 }
 
 impl Plugin for VolumeBinding {
@@ -134,7 +134,7 @@ fn check_claim(storage: &Storage, pod: &PodInfo, reference: &PvcReference) -> Re
 pub(super) struct PodVolumeClaims<'a> {
     storage: &'a Storage,
     bound: Vec<&'a Claim>,
-    /// Sorted by size, smallest first, so that each PVC gets the smallest matching PV.
+    /// The unbound PVCs, sorted by size with the smallest first, so that each PVC gets the smallest matching PV.
     unbound: Vec<&'a Claim>,
 }
 

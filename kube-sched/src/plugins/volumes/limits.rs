@@ -31,7 +31,7 @@ type CsiAttachment = (String, String);
 /// its PVCs.
 fn attachments(storage: &Storage, pod: &PodInfo) -> Vec<CsiAttachment> {
     let to_attachment = |claim: &crate::snapshot::Claim| -> Option<CsiAttachment> {
-        // A PV that is not in the snapshot counts as one still to be provisioned.
+        // If the PVC's PV is not in the snapshot, it counts as a volume that is still to be provisioned.
         if let Some(volume) = claim.volume.as_ref().and_then(|name| storage.volume(name)) {
             let csi = volume.object.spec.as_ref()?.csi.as_ref()?;
             return Some((csi.driver.clone(), csi.volume_handle.clone()));

@@ -9,7 +9,7 @@ use crate::resources::value;
 use crate::selector::labels_match;
 use crate::snapshot::{Claim, Storage, Volume};
 
-type Labels = BTreeMap<String, String>;
+type NodeLabels = BTreeMap<String, String>;
 
 /// The provisioner name of StorageClasses that have only statically created PVs.
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
@@ -25,7 +25,7 @@ pub(super) fn is_delayed_binding(storage: &Storage, claim: &Claim) -> bool {
 pub(super) fn find_matching_volume<'a>(
     storage: &'a Storage,
     claim: &Claim,
-    labels: &Labels,
+    labels: &NodeLabels,
     chosen: &[(Claim, Volume)],
 ) -> Option<&'a Volume> {
     let taken = |volume: &Volume| {
@@ -92,7 +92,7 @@ pub(super) enum ProvisionError {
 pub(super) fn check_provisionable(
     storage: &Storage,
     claim: &Claim,
-    labels: &Labels,
+    labels: &NodeLabels,
 ) -> Result<(), ProvisionError> {
     let class = storage.class(&claim.class).ok_or(ProvisionError::Unavailable)?;
     let provisioner = class.provisioner.as_str();
@@ -111,14 +111,14 @@ pub(super) fn check_provisionable(
 }
 
 /// Whether the labels match an `allowedTopologies` term. As in node selectors, an empty term matches nothing.
-fn topology_matches(term: &TopologySelectorTerm, labels: &Labels) -> bool {
+fn topology_matches(term: &TopologySelectorTerm, labels: &NodeLabels) -> bool {
     let requirements = term.match_label_expressions.as_deref().unwrap_or_default();
     !requirements.is_empty()
         && requirements.iter().all(|r| labels.get(&r.key).is_some_and(|value| r.values.contains(value)))
 }
 
 /// Whether the CSI driver has enough storage capacity for the node; true if it does not report capacity.
-fn has_enough_capacity(storage: &Storage, claim: &Claim, class: &StorageClass, labels: &Labels) -> bool {
+fn has_enough_capacity(storage: &Storage, claim: &Claim, class: &StorageClass, labels: &NodeLabels) -> bool {
     let driver = storage.csi_driver(&class.provisioner);
     let reports = driver.and_then(|driver| driver.spec.storage_capacity).unwrap_or_default();
     let name = class.metadata.name.as_deref().unwrap_or_default();

@@ -60,8 +60,8 @@ fn claims<'a>(snapshot: &'a Snapshot, pod: &PodInfo) -> impl Iterator<Item = &'a
     pvc_references(pod).filter_map(|reference| snapshot.storage().claim(&reference.key))
 }
 
-/// Returns the hint for a storage event: any change may help the pod, except that of a PVC it does not use.
-/// `None` for other events.
+/// Returns the queueing hint for a storage event: any change may make the pod schedulable, except a change of
+/// a PVC that it does not use. `None` for other events.
 fn storage_hint(pod: &PodInfo, event: &ClusterEvent) -> Option<Hint> {
     let ClusterEvent::StorageChanged { claim } = event else { return None };
     let should_queue =

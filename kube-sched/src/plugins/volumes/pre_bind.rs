@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use super::VolumeBinding;
 use crate::Error;
 use crate::framework::{Binding, PreBind};
-use crate::request::RawApi;
+use crate::request::UntypedApi;
 use crate::snapshot::{Claim, SELECTED_NODE, Storage, Volume};
 
 /// The minimum and maximum interval for polling a PVC that is being bound. A local PV binds in milliseconds;
@@ -55,7 +55,7 @@ async fn set_claim_ref(client: &Client, claim: &Claim, volume: &Volume) -> Resul
         "spec": {"claimRef": {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "namespace": metadata.namespace, "name": metadata.name,
             "uid": metadata.uid, "resourceVersion": metadata.resource_version}},
     });
-    let response = RawApi::volumes(client).merge_patch(&volume.name, patch).await;
+    let response = UntypedApi::volumes(client).merge_patch(&volume.name, patch).await;
     response.map_err(|error| Error::from_api(&volume.name, error))
 }
 
@@ -99,7 +99,7 @@ fn decode_claim(text: &str) -> kube::Result<PersistentVolumeClaim> {
     serde_json::from_str(text).map_err(kube::Error::SerdeError)
 }
 
-fn pvc_api<'a>(client: &'a Client, claim: &Claim) -> RawApi<'a> {
+fn pvc_api<'a>(client: &'a Client, claim: &Claim) -> UntypedApi<'a> {
     let namespace = claim.key.split_once('/').map_or("", |(namespace, _)| namespace);
-    RawApi::claims(client, namespace)
+    UntypedApi::claims(client, namespace)
 }

@@ -340,7 +340,7 @@ fn volume_binding_args_set_bind_timeout() {
 }
 
 #[test]
-fn storage_hints_skip_unrelated_pvcs() {
+fn volume_queueing_hints_skip_unrelated_pvcs() {
     let p = pod("p", &["data"]);
     let of = |claim: Option<&str>| {
         VolumeBinding::default().hint(&p, &ClusterEvent::StorageChanged { claim: claim.map(Into::into) })
@@ -349,7 +349,7 @@ fn storage_hints_skip_unrelated_pvcs() {
 }
 
 #[test]
-fn pod_without_pvcs_schedules_with_empty_storage() {
+fn pod_without_pvcs_schedules_without_storage_objects() {
     assert!(Storage::default().claim("ns/data").is_none());
     assert_eq!(outcome(&cluster(), &pod("p", &[])).len(), 1);
 }

@@ -71,7 +71,7 @@ fn parse_attribute(attribute: &DeviceAttribute) -> Fact {
 impl Facts {
     fn new<'a>(driver: &Arc<str>, facts: impl Iterator<Item = (&'a str, Fact)>) -> Self {
         let (mut qualified, mut plain) = (Vec::new(), Vec::new());
-        // Intern the domains: there are few, and they repeat often.
+        // Intern the domains of the attribute names: there are few, and they repeat often.
         let mut domains: BTreeMap<&str, Arc<str>> = BTreeMap::new();
         for (name, fact) in facts {
             match name.split_once('/') {

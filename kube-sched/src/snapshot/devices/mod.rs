@@ -19,8 +19,8 @@ pub use attributes::{DeviceFacts, Fact, Facts};
 pub use plan::{DevicePlan, PlannedClaim};
 pub(crate) use pool::node_selector_matches;
 pub use pool::{Counters, Device, Pool, PoolId, Reachable, Slice};
-pub(crate) use state::ClaimChange;
 pub use state::Devices;
+pub(crate) use state::ResourceClaimChange;
 
 /// Identifies a device by its pool and name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -72,7 +72,7 @@ impl Snapshot {
         &self.devices
     }
 
-    /// Mutable access to devices and ResourceClaims. Forks are unaffected.
+    /// Returns mutable access to devices and ResourceClaims. Copies of the snapshot are unaffected.
     pub fn devices_mut(&mut self) -> &mut Devices {
         Arc::make_mut(&mut self.devices)
     }

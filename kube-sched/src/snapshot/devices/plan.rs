@@ -20,7 +20,7 @@ pub struct PlannedClaim {
     pub claim: Arc<ResourceClaim>,
     /// The allocation to write, if the claim is not allocated yet.
     pub allocation: Option<AllocationResult>,
-    /// The claim's resourceVersion after the allocation was written; set by the writer.
+    /// The claim's resourceVersion after the allocation was written to the API server; set during PreBind.
     pub written: Arc<OnceLock<String>>,
 }
 

@@ -17,7 +17,7 @@ use crate::snapshot::map::CowMap;
 /// claims can allocate a device twice.
 type DeviceRefCounts = BTreeMap<Arc<str>, u32>;
 /// The number of ResourceSlices, by pool.
-type SliceCounts = BTreeMap<PoolId, usize>;
+type SliceCountsByPool = BTreeMap<PoolId, usize>;
 
 /// The DRA state: ResourceSlices, ResourceClaims and DeviceClasses. An empty one behaves as a cluster without devices.
 #[derive(Clone, Default)]
@@ -28,13 +28,13 @@ pub struct Devices {
     /// The pool of each ResourceSlice, by slice name.
     slices: CowMap<Arc<str>, PoolId>,
     /// The pools with node-local slices, by node name.
-    local: CowMap<Arc<str>, Arc<SliceCounts>>,
+    local: CowMap<Arc<str>, Arc<SliceCountsByPool>>,
     /// The pools with slices that are not local to one node.
-    shared: Arc<SliceCounts>,
+    shared: Arc<SliceCountsByPool>,
     allocated: CowMap<PoolId, Arc<DeviceRefCounts>>,
     /// The in-flight allocations, by claim key.
     pending: CowMap<Arc<str>, PendingAllocation>,
-    /// The allocation plans, by pod key.
+    /// The ResourceClaims to allocate and reserve for each pod, by pod key.
     plans: CowMap<Arc<str>, Arc<DevicePlan>>,
     counts: DraObjectCounts,
 }
@@ -56,7 +56,7 @@ impl fmt::Debug for Devices {
 
 /// The aspects of a ResourceClaim update that matter to queueing hints.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct ClaimChange {
+pub(crate) struct ResourceClaimChange {
     /// Whether the claim is new.
     pub(crate) created: bool,
     /// Whether the claim was deallocated.
@@ -71,7 +71,7 @@ impl Devices {
         self.apply_claim(claim);
     }
 
-    pub(crate) fn apply_claim(&mut self, claim: ResourceClaim) -> ClaimChange {
+    pub(crate) fn apply_claim(&mut self, claim: ResourceClaim) -> ResourceClaimChange {
         let key = claim_key(&claim);
         if self.pending.get(&*key).is_some_and(|pending| pending.is_superseded_by(&claim)) {
             self.clear_pending(&key);
@@ -81,10 +81,10 @@ impl Devices {
         self.adjust_ref_counts(allocated_devices(&claim), 1);
         let Some(old) = old else {
             self.counts.claims += 1;
-            return ClaimChange { created: true, ..ClaimChange::default() };
+            return ResourceClaimChange { created: true, ..ResourceClaimChange::default() };
         };
         self.adjust_ref_counts(allocated_devices(&old), -1);
-        ClaimChange {
+        ResourceClaimChange {
             created: false,
             deallocated: allocation(&old).is_some() && allocation(&claim).is_none(),
             status: old.status != claim.status,
@@ -136,7 +136,7 @@ impl Devices {
     }
 
     fn index(&mut self, slice: &Slice, change: isize) {
-        let count = |pools: &mut SliceCounts| {
+        let count = |pools: &mut SliceCountsByPool| {
             let slices = pools.entry(slice.pool.clone()).or_default();
             *slices = slices.saturating_add_signed(change);
             if *slices == 0 {
@@ -183,13 +183,14 @@ impl Devices {
         self.counts.pending > 0 && self.pending.get(claim).is_some()
     }
 
-    /// The allocation plan of the pod with this key.
+    /// Returns the ResourceClaims to allocate and reserve for the pod with this key.
     #[must_use]
     pub fn plan(&self, pod: &str) -> Option<&Arc<DevicePlan>> {
         self.plans.get(pod)
     }
 
-    /// Stores the allocation plan of the pod with this key, and marks its devices as allocated.
+    /// Stores the ResourceClaims to allocate and reserve for the pod with this key, and marks their devices
+    /// as allocated.
     pub fn set_plan(&mut self, pod: &Arc<str>, plan: DevicePlan) {
         self.drop_plan(pod);
         for planned in &plan.claims {
@@ -204,8 +205,8 @@ impl Devices {
         self.plans.insert(Arc::clone(pod), Arc::new(plan));
     }
 
-    /// Drops a plan, whether or not it was executed. Devices whose allocation was written but not yet observed stay
-    /// allocated.
+    /// Forgets a pod's planned allocations, whether or not they were written to the API server. Devices whose
+    /// allocation was written but not yet observed stay allocated.
     pub fn drop_plan(&mut self, pod: &str) {
         let Some(plan) = self.plans.remove(pod) else { return };
         for planned in &plan.claims {

@@ -64,7 +64,7 @@ enum DraOperation {
     SliceDeleted(u8),
     /// Plans the allocation of a device to a pod's claim.
     Plan(u8, u8, (u8, u8)),
-    /// Marks the allocations of a pod's plan as written to the API server.
+    /// Marks a pod's planned allocations as written to the API server.
     Write(u8),
     Drop(u8),
     Fork,
@@ -92,7 +92,7 @@ struct DraModel {
     slices: BTreeMap<u8, (u8, i64, Option<u8>, u8)>,
     /// The in-flight allocations by claim: the pod, the device, and whether it was written.
     pending: BTreeMap<u8, (u8, (u8, u8), bool)>,
-    /// The planned claim of each pod.
+    /// The claim that each pod has a planned allocation for.
     plans: BTreeMap<u8, u8>,
 }
 
@@ -108,8 +108,8 @@ impl DraModel {
     fn apply(&mut self, step: &DraOperation) {
         match *step {
             DraOperation::Claim(n, device) => {
-                // The test's resourceVersions are older than the written one, so only an allocation clears
-                // the pending entry.
+                // The observed claims have older resourceVersions than the written allocation, so only a
+                // claim that is allocated clears the in-flight allocation.
                 if device.is_some() {
                     self.pending.remove(&n);
                 }
@@ -201,7 +201,7 @@ proptest! {
 }
 
 #[test]
-fn dra_allocation_stays_pending_until_superseded() {
+fn dra_allocation_stays_in_flight_until_claim_update_is_observed() {
     let taken =
         |devices: &Devices| devices.taken_of(&PoolId { driver: "d".into(), name: "p0".into() }).is_some();
     let pod: Arc<str> = "ns/p".into();
@@ -214,12 +214,12 @@ fn dra_allocation_stays_pending_until_superseded() {
     };
     let write =
         |devices: &Devices| devices.plan(&pod).unwrap().claims[0].written.set("5".to_owned()).unwrap();
-    // Dropping an unwritten plan frees the device.
+    // Cancelling an allocation that was not written to the API server frees the device.
     let mut devices = begin();
     devices.drop_plan(&pod);
     assert!(!devices.is_pending("ns/c0") && !taken(&devices));
-    // After the write, a stale update changes nothing; observing the allocation or a later deallocation
-    // clears the pending entry.
+    // After the allocation is written, a stale claim update changes nothing; observing the allocation or a
+    // later deallocation clears the in-flight allocation.
     for (version, device, pending, held) in
         [(4, None, true, true), (5, Some((0, 0, false)), false, true), (6, None, false, false)]
     {
@@ -242,7 +242,7 @@ fn dra_allocation_stays_pending_until_superseded() {
 fn claim_update_reports_creation_deallocation_and_status_change() {
     let mut devices = Devices::default();
     let taken = Some((0, 0, false));
-    let change = |created, deallocated, status| ClaimChange { created, deallocated, status };
+    let change = |created, deallocated, status| ResourceClaimChange { created, deallocated, status };
     let steps = [
         (None, change(true, false, false)),
         (taken, change(false, false, true)),

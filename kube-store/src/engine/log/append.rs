@@ -15,19 +15,19 @@ const PAGE_SIZE: u32 = 4096;
 
 /// The preallocation of the next segment on a background thread.
 #[derive(Debug)]
-pub(super) struct Preallocation {
+pub(super) struct SegmentPreallocation {
     capacity: u32,
     thread: JoinHandle<io::Result<File>>,
 }
 
-impl Preallocation {
+impl SegmentPreallocation {
     fn start(disk: SegmentDir, segment: u32, capacity: u32, retired: Option<u32>) -> io::Result<Self> {
         let thread = std::thread::Builder::new().name("kube-store-log".into());
         let thread = thread.spawn(move || disk.create(segment, capacity, retired))?;
         Ok(Self { capacity, thread })
     }
 
-    /// Waits until the preallocation thread has stopped touching files.
+    /// Waits until the preallocation thread has finished its file operations.
     #[cfg(test)]
     pub(super) fn wait(&self) {
         while !self.thread.is_finished() {
@@ -82,8 +82,9 @@ impl LogEngine {
     /// Switches to the next segment, which must have room for `space` bytes.
     pub(super) fn roll_segment(&mut self, space: usize) -> io::Result<()> {
         let next = self.next_segment_number()?;
-        let ready = match self.preallocation.take().map(Preallocation::finish) {
-            // A smaller segment may still fit, or space may have been freed since.
+        let ready = match self.preallocation.take().map(SegmentPreallocation::finish) {
+            // Preallocation failed on a full disk, so create the segment here: a smaller one may still fit,
+            // or space may have been freed since.
             Some(Err(error)) if error.kind() == io::ErrorKind::StorageFull => None,
             ready => ready.transpose()?,
         };
@@ -124,12 +125,12 @@ impl LogEngine {
         if half && self.preallocation.is_none() {
             let (next, capacity) = (self.next_segment_number()?, self.next_segment_capacity(0));
             let (disk, retired) = (self.disk.clone(), self.retired.take_if(|_| self.shrinking.is_none()));
-            self.preallocation = Some(Preallocation::start(disk, next, capacity, retired)?);
+            self.preallocation = Some(SegmentPreallocation::start(disk, next, capacity, retired)?);
         }
         Ok(())
     }
 
-    /// Retires the segments that the last synced frame marks as obsolete, keeping one file for reuse.
+    /// Removes the segments that the last synced frame marks as obsolete, keeping one file for reuse.
     pub(super) fn retire_segments(&mut self) {
         while let Some(first) = self.extents.first_entry()
             && *first.key() < self.last_frame.oldest

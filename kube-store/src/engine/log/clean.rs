@@ -16,7 +16,8 @@ use crate::engine::Batch;
 
 /// The minimum number of bytes of the oldest segment that one commit scans.
 const MIN_SCAN_BYTES: usize = 64 << 10;
-/// Bytes scanned per byte committed. Must exceed 2, or garbage would accumulate faster than it is collected.
+/// The bytes of old segments that garbage collection scans per byte committed. Must exceed 2, or garbage
+/// would accumulate faster than it is collected.
 pub(super) const SCAN_RATIO: usize = 4;
 
 /// A garbage collection cursor over one segment.
@@ -31,8 +32,8 @@ pub(super) struct SegmentCleaner {
 }
 
 impl LogEngine {
-    /// Copies live entries from the oldest segment to `self.moved`, within the scan budget of a commit of
-    /// `fresh` bytes.
+    /// Copies live entries from the oldest segment to `self.moved`. The amount scanned grows with `fresh`,
+    /// the size of the current commit in bytes.
     pub(super) fn collect_live_entries(&mut self, fresh: usize) -> io::Result<()> {
         self.moved.clear();
         let oldest = self.index.oldest_live_segment().unwrap_or(self.current);

@@ -90,14 +90,14 @@ impl SegmentDir {
         open(&self.path(segment), SYNC_WRITE_FLAGS)
     }
 
-    /// Creates a segment of `capacity` bytes, recycling a retired file of the same size. The file is complete
-    /// and synced before it gets its final name. Its space is written in advance, because a write that
-    /// allocates blocks takes twice as long to sync.
+    /// Creates a segment of `capacity` bytes, reusing the file of an obsolete segment of the same size. The
+    /// file is complete and synced before it gets its final name. Its space is written in advance, because a
+    /// write that allocates blocks takes twice as long to sync.
     pub(super) fn create(&self, segment: u32, capacity: u32, retired: Option<u32>) -> io::Result<File> {
         let temp_path = self.dir.join(TEMP_FILE_NAME);
         let result = self.create_via_temp_file(&temp_path, segment, capacity, retired);
         if result.is_err() && self.fail_point().is_ok() {
-            // Free the space of the incomplete file.
+            // Remove the incomplete segment file to free its disk space.
             let _ = std::fs::remove_file(temp_path);
         }
         result

@@ -1,16 +1,16 @@
-//! Fault injection that fails a log at any I/O step.
+//! Fault injection that makes the log engine fail at any chosen I/O operation.
 
 use std::io;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// Counts a log's I/O steps and fails those beyond a limit. Clones share their state.
+/// Counts the log engine's I/O operations and fails those beyond a limit. Clones share their state.
 #[derive(Debug, Clone, Default)]
-pub(super) struct FaultInjector(Arc<Mutex<FaultState>>);
+pub(super) struct FaultInjector(Arc<Mutex<FaultInjectorState>>);
 
 #[derive(Debug, Default)]
-struct FaultState {
+struct FaultInjectorState {
     steps: usize,
     remaining_steps: Option<usize>,
     /// The fraction of the failing write that reaches the disk, in tenths.
@@ -19,14 +19,17 @@ struct FaultState {
 }
 
 impl FaultInjector {
-    /// Simulates a crash after `steps` more steps, and `tenths` tenths into the next write.
+    /// Simulates a crash after `steps` more I/O operations. Only `tenths` tenths of the next write reach the disk.
     pub(super) fn crash_after(&self, steps: usize, tenths: usize) {
-        *self.0.lock() = FaultState { steps: 0, remaining_steps: Some(steps), tenths, disk_full: false };
+        *self.0.lock() =
+            FaultInjectorState { steps: 0, remaining_steps: Some(steps), tenths, disk_full: false };
     }
 
-    /// Simulates a full disk after `steps` more steps, and `tenths` tenths into the next write.
+    /// Simulates a full disk after `steps` more I/O operations. Only `tenths` tenths of the next write reach
+    /// the disk.
     pub(super) fn disk_full_after(&self, steps: usize, tenths: usize) {
-        *self.0.lock() = FaultState { steps: 0, remaining_steps: Some(steps), tenths, disk_full: true };
+        *self.0.lock() =
+            FaultInjectorState { steps: 0, remaining_steps: Some(steps), tenths, disk_full: true };
     }
 
     /// Stops injecting failures.
@@ -34,12 +37,12 @@ impl FaultInjector {
         self.0.lock().remaining_steps = None;
     }
 
-    /// Returns the number of successful steps since a fault was last armed.
+    /// Returns the number of successful I/O operations since a fault was last configured.
     pub(super) fn steps(&self) -> usize {
         self.0.lock().steps
     }
 
-    /// Counts a step. If the step must fail, returns how many of its `length` bytes are still written.
+    /// Counts an I/O operation. If it must fail, returns how many of its `length` bytes are still written.
     pub(super) fn torn_length(&self, length: usize) -> Option<usize> {
         let mut state = self.0.lock();
         let Some(left) = &mut state.remaining_steps else {

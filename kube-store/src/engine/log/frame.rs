@@ -27,7 +27,7 @@ const TOMBSTONE: u32 = u32::MAX;
 /// The maximum frame size, limited by the 32-bit offsets within a segment.
 const MAX_FRAME_LEN: usize = u32::MAX as usize - (1 << 20);
 
-/// A frame's sequence number and what it records about earlier frames.
+/// A frame's sequence number, with the last synced frame and the oldest live segment at the time it was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct FrameMeta {
     pub(super) sequence: u64,

@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn index_builder_matches_incremental_inserts() {
+    fn key_index_bulk_build_matches_incremental_inserts() {
         let mut rng = fastrand::Rng::with_seed(3);
         let (mut one, mut all) = (KeyIndex::default(), KeyIndexBuilder::new());
         for n in 0..2000u32 {

@@ -44,7 +44,7 @@ use std::path::Path;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use self::append::Preallocation;
+use self::append::SegmentPreallocation;
 use self::clean::SegmentCleaner;
 pub(super) use self::disk::MAGIC;
 use self::disk::SegmentDir;
@@ -52,7 +52,7 @@ use self::frame::FrameMeta;
 use self::index::KeyIndex;
 use self::recover::{RecoveredLog, SegmentExtent};
 use self::segment_reader::FIRST_FRAME_OFFSET;
-use self::value_cache::ValueCache;
+use self::value_cache::RecoveredValueCache;
 use super::{Batch, Engine, Format, Keep, Visit};
 
 /// The maximum buffer capacity retained between batches, in bytes.
@@ -62,41 +62,42 @@ const MAX_RETAINED_BUFFER: usize = 1 << 20;
 pub struct LogEngine {
     disk: SegmentDir,
     _lock: File,
-    sizes: SegmentSizes,
+    sizes: SegmentSizeLimits,
     index: KeyIndex,
     /// The values read during recovery that the store has not loaded yet.
-    value_cache: Mutex<ValueCache>,
+    value_cache: Mutex<RecoveredValueCache>,
     extents: BTreeMap<u32, SegmentExtent>,
     /// The number of the active segment.
     current: u32,
     file: File,
     /// The metadata of the last frame.
     last_frame: FrameMeta,
-    preallocation: Option<Preallocation>,
+    preallocation: Option<SegmentPreallocation>,
     /// An obsolete segment whose file can be recycled.
     retired: Option<u32>,
     cleaner: Option<SegmentCleaner>,
-    /// During defragmentation, segments up to this one are cleaned regardless of how much of them is live.
+    /// During defragmentation, segments up to this number are garbage-collected regardless of how much of
+    /// them is live.
     shrinking: Option<u32>,
     moved: Batch,
     buffer: Vec<u8>,
-    state: WriteState,
+    state: LogWriteHealth,
 }
 
 /// The minimum and maximum segment size, in bytes.
 #[derive(Debug, Clone, Copy)]
-struct SegmentSizes {
+struct SegmentSizeLimits {
     min: u32,
     max: u32,
 }
 
 /// The outcome of the engine's last write, which decides whether it accepts more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum WriteState {
+enum LogWriteHealth {
     /// Nothing has been written since the log was opened.
     Untouched,
     Healthy,
-    /// The disk was full, so the tail of the log must be rewritten.
+    /// The last write failed on a full disk, so the tail of the log must be rewritten.
     DiskFull,
     /// A write or sync failed. The state on disk is unknown, and a retry would not reveal it.
     Failed,
@@ -113,10 +114,10 @@ impl LogEngine {
         Format::Log.check(dir)?;
         std::fs::create_dir_all(dir)?;
         let (disk, lock) = SegmentDir::lock(dir)?;
-        Self::open_locked(disk, lock, SegmentSizes { min: 1 << 20, max: 64 << 20 })
+        Self::open_locked(disk, lock, SegmentSizeLimits { min: 1 << 20, max: 64 << 20 })
     }
 
-    fn open_locked(disk: SegmentDir, lock: File, sizes: SegmentSizes) -> io::Result<Self> {
+    fn open_locked(disk: SegmentDir, lock: File, sizes: SegmentSizeLimits) -> io::Result<Self> {
         let RecoveredLog { index, value_cache, extents, mark } = match recover::recover(&disk)? {
             Some(recovered) => recovered,
             None => create(&disk, sizes)?,
@@ -141,27 +142,28 @@ impl LogEngine {
             shrinking: None,
             moved: Batch::default(),
             buffer: Vec::new(),
-            state: WriteState::Untouched,
+            state: LogWriteHealth::Untouched,
         })
     }
 
     /// Runs a write operation and records its outcome. Any failure other than a full disk is permanent.
     fn run_write<T>(&mut self, work: impl FnOnce(&mut Self) -> io::Result<T>) -> io::Result<T> {
-        *self.value_cache.get_mut() = ValueCache::default();
-        if self.state == WriteState::Failed {
+        *self.value_cache.get_mut() = RecoveredValueCache::default();
+        if self.state == LogWriteHealth::Failed {
             return Err(io::Error::other("an earlier write failed"));
         }
-        // The state stays `Failed` if the operation panics.
-        let before = std::mem::replace(&mut self.state, WriteState::Failed);
-        let result = if before == WriteState::DiskFull { self.erase_torn_frame() } else { Ok(()) };
+        // The engine's state stays `Failed` if the write operation panics.
+        let before = std::mem::replace(&mut self.state, LogWriteHealth::Failed);
+        let result = if before == LogWriteHealth::DiskFull { self.erase_torn_frame() } else { Ok(()) };
         let result = result.and_then(|()| work(self));
         self.state = match &result {
-            Ok(_) => WriteState::Healthy,
-            Err(error) if error.kind() == io::ErrorKind::StorageFull => WriteState::DiskFull,
-            Err(_) => WriteState::Failed,
+            Ok(_) => LogWriteHealth::Healthy,
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => LogWriteHealth::DiskFull,
+            Err(_) => LogWriteHealth::Failed,
         };
-        if self.state == WriteState::DiskFull {
-            // Restart the cleaner, because the entries that it moved were in the failed frame.
+        if self.state == LogWriteHealth::DiskFull {
+            // Restart garbage collection of the oldest segment, because the entries that it moved were in the
+            // frame that failed to be written.
             self.cleaner = None;
         }
         result
@@ -190,11 +192,11 @@ impl LogEngine {
 }
 
 /// Creates an empty log with one segment.
-fn create(disk: &SegmentDir, sizes: SegmentSizes) -> io::Result<RecoveredLog> {
+fn create(disk: &SegmentDir, sizes: SegmentSizeLimits) -> io::Result<RecoveredLog> {
     disk.create(1, sizes.min, None)?;
     let extent = SegmentExtent { capacity: sizes.min, end: FIRST_FRAME_OFFSET as u32 };
     let mark = FrameMeta { sequence: 0, synced: 0, oldest: 1 };
-    let (index, value_cache) = (KeyIndex::default(), ValueCache::default());
+    let (index, value_cache) = (KeyIndex::default(), RecoveredValueCache::default());
     Ok(RecoveredLog { index, value_cache, extents: [(1, extent)].into(), mark })
 }
 
@@ -220,7 +222,7 @@ impl Engine for LogEngine {
     }
 
     fn can_go_on(&self) -> bool {
-        self.state == WriteState::DiskFull
+        self.state == LogWriteHealth::DiskFull
     }
 
     fn shrink(&mut self) -> io::Result<bool> {
@@ -239,7 +241,7 @@ impl Engine for LogEngine {
 impl Drop for LogEngine {
     /// Appends an empty frame that marks all earlier frames as synced.
     fn drop(&mut self) {
-        if self.state == WriteState::Healthy
+        if self.state == LogWriteHealth::Healthy
             && let Err(error) = self.commit(&Batch::default())
         {
             tracing::warn!(%error, "failed to close the log cleanly");

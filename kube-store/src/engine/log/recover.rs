@@ -14,7 +14,7 @@ use super::disk::{SegmentDir, corrupt};
 use super::frame::{self, ALIGN, FRAME_HEADER_LEN, FrameMeta};
 use super::index::{KeyIndex, KeyIndexBuilder, ValueLocation};
 use super::segment_reader::{FIRST_FRAME_OFFSET, READ_CHUNK_BYTES, SegmentReader};
-use super::value_cache::{ValueCache, ValueCopier};
+use super::value_cache::{HeapPreallocatingCopier, RecoveredValueCache};
 
 /// A segment's capacity and the offset at which its frames end.
 #[derive(Debug, Clone, Copy)]
@@ -28,7 +28,7 @@ pub(super) struct SegmentExtent {
 pub(super) struct RecoveredLog {
     pub(super) index: KeyIndex,
     /// The values of all keys in the index.
-    pub(super) value_cache: ValueCache,
+    pub(super) value_cache: RecoveredValueCache,
     pub(super) extents: BTreeMap<u32, SegmentExtent>,
     /// The metadata of the last frame.
     pub(super) mark: FrameMeta,
@@ -44,21 +44,22 @@ struct ParsedSegment {
     keys: Vec<u8>,
     /// Each entry's key length, with its location and value or `None` for a tombstone.
     entries: Vec<(u32, Option<(ValueLocation, Bytes)>)>,
-    copier: ValueCopier,
+    copier: HeapPreallocatingCopier,
 }
 
 /// The maximum number of reader threads. Each holds one parsed segment in memory until it is consumed.
 const MAX_READERS: usize = 4;
-/// Data with a sequence number this far ahead is not a frame, because that many writes cannot be in flight at once.
+/// The maximum distance by which a valid frame's sequence number can be ahead of the end of the log. More
+/// writes than this cannot be in flight at once, so data further ahead is not a frame.
 const MAX_SEQUENCE_GAP: u64 = 1 << 20;
 
 /// Recovers the log. Returns `None` if the directory has no segments.
 pub(super) fn recover(disk: &SegmentDir) -> io::Result<Option<RecoveredLog>> {
     let run = newest_run(&disk.segments()?);
     let Some(start) = run.first().copied() else { return Ok(None) };
-    let mut log = LogRecovery {
+    let mut log = LogRecoveryState {
         index: KeyIndexBuilder::new(),
-        value_cache: ValueCache::default(),
+        value_cache: RecoveredValueCache::default(),
         extents: BTreeMap::new(),
         last: None,
         start,
@@ -83,7 +84,7 @@ fn parse_all(
         let start = |first: usize| {
             let (sender, parsed) = mpsc::sync_channel(0);
             let mut numbers = run.iter().copied().skip(first).step_by(readers);
-            // The thread stops early if the receiver is dropped.
+            // The reader thread stops early if the receiver of the parsed segments is dropped.
             scope.spawn(move || numbers.try_for_each(|number| sender.send(parse_segment(disk, number))));
             parsed
         };
@@ -95,7 +96,8 @@ fn parse_all(
     })
 }
 
-/// Returns the newest run of consecutive segments. Segments before a gap were being removed.
+/// Returns the newest run of consecutively numbered segments. Segments before a gap in the numbers are left
+/// over from an interrupted removal.
 fn newest_run(segments: &[u32]) -> Vec<u32> {
     let gap = segments.windows(2).rposition(|pair| matches!(pair, [a, b] if b - a > 1));
     segments.get(gap.map_or(0, |at| at + 1)..).unwrap_or_default().to_vec()
@@ -111,7 +113,7 @@ fn parse_segment(disk: &SegmentDir, segment: u32) -> io::Result<ParsedSegment> {
         last: None,
         keys: Vec::new(),
         entries: Vec::new(),
-        copier: ValueCopier::default(),
+        copier: HeapPreallocatingCopier::default(),
     };
     let mut at = FIRST_FRAME_OFFSET;
     while let Some(head) = window.frame_header(at)? {
@@ -150,16 +152,16 @@ impl ParsedSegment {
 }
 
 /// The state of a recovery in progress.
-struct LogRecovery {
+struct LogRecoveryState {
     index: KeyIndexBuilder,
-    value_cache: ValueCache,
+    value_cache: RecoveredValueCache,
     extents: BTreeMap<u32, SegmentExtent>,
     /// The segment and metadata of the last frame.
     last: Option<(u32, FrameMeta)>,
     start: u32,
 }
 
-impl LogRecovery {
+impl LogRecoveryState {
     /// Returns the sequence number that the next frame must have, if known.
     fn next_sequence(&self) -> Option<u64> {
         match self.last {
@@ -168,7 +170,7 @@ impl LogRecovery {
         }
     }
 
-    /// Replays a segment if its first frame continues the sequence.
+    /// Replays a segment if its first frame has the next expected sequence number.
     fn add(&mut self, parsed: ParsedSegment) {
         let is_consecutive = self.next_sequence().is_none_or(|expected| parsed.first == Some(expected));
         let Some(mark) = parsed.last.filter(|_| is_consecutive) else {
@@ -183,7 +185,7 @@ impl LogRecovery {
             let Some((key, rest)) = keys.split_at_checked(length as usize) else { return };
             keys = rest;
             let old = self.index.set(key, value.as_ref().map(|(location, _)| *location));
-            // Free the overwritten value immediately.
+            // Drop the overwritten value from the recovery cache immediately, to free its memory.
             old.and_then(|old| self.value_cache.take(old));
             if let Some((location, value)) = value {
                 self.value_cache.push(location, value);

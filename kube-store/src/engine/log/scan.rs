@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::disk::{SegmentDir, corrupt};
 use super::index::{KeyIndex, ValueLocation};
 use super::segment_reader::SegmentReader;
-use super::value_cache::ValueCache;
+use super::value_cache::RecoveredValueCache;
 use crate::engine::{Keep, Visit};
 
 /// The number of segments kept open. Values moved by garbage collection lie in other segments than their
@@ -40,7 +40,7 @@ pub(super) fn scan(
 pub(super) fn load(
     disk: &SegmentDir,
     index: &KeyIndex,
-    cache: &mut ValueCache,
+    cache: &mut RecoveredValueCache,
     prefix: &[u8],
     visit: &mut Keep<'_>,
 ) -> io::Result<()> {
@@ -79,7 +79,7 @@ impl ValueReader<'_> {
 
 /// Consecutive entries sent by the read-ahead thread.
 #[derive(Default)]
-struct EntryChunk<'a> {
+struct ReadAheadChunk<'a> {
     bytes: Vec<u8>,
     entries: Vec<(&'a [u8], Range<usize>)>,
 }
@@ -94,13 +94,13 @@ fn scan_with_read_ahead(
         let (sender, chunks) = mpsc::sync_channel(1);
         let (recycle, recycled) = mpsc::channel();
         scope.spawn(move || read_ahead(disk, index, prefix, &sender, &recycled));
-        chunks.iter().try_for_each(|chunk: io::Result<EntryChunk<'_>>| {
+        chunks.iter().try_for_each(|chunk: io::Result<ReadAheadChunk<'_>>| {
             let mut chunk = chunk?;
             for (key, range) in chunk.entries.drain(..) {
                 visit(key, chunk.bytes.get(range).unwrap_or_default())?;
             }
             chunk.bytes.clear();
-            // The read-ahead thread may have exited.
+            // Ignore a failure to return the chunk for reuse: the read-ahead thread may have exited.
             let _ = recycle.send(chunk);
             Ok(())
         })
@@ -112,17 +112,17 @@ fn read_ahead<'a>(
     disk: &SegmentDir,
     index: &'a KeyIndex,
     prefix: &'a [u8],
-    sender: &mpsc::SyncSender<io::Result<EntryChunk<'a>>>,
-    recycled: &mpsc::Receiver<EntryChunk<'a>>,
+    sender: &mpsc::SyncSender<io::Result<ReadAheadChunk<'a>>>,
+    recycled: &mpsc::Receiver<ReadAheadChunk<'a>>,
 ) {
     let mut values = ValueReader { disk, windows: Vec::new() };
-    let mut chunk = EntryChunk::default();
+    let mut chunk = ReadAheadChunk::default();
     for (key, location) in index.with_prefix(prefix) {
         let start = chunk.bytes.len();
         match values.get(location) {
             Ok(value) => chunk.bytes.extend_from_slice(value),
             Err(error) => {
-                // The receiver may have been dropped.
+                // Ignore a failure to send the read error: the receiver may have been dropped.
                 let _ = sender.send(Err(error));
                 return;
             }

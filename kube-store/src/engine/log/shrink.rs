@@ -5,7 +5,7 @@
 use std::io;
 
 use super::LogEngine;
-use super::append::Preallocation;
+use super::append::SegmentPreallocation;
 use super::clean::SCAN_RATIO;
 use crate::engine::Batch;
 
@@ -18,7 +18,8 @@ impl LogEngine {
         if self.shrinking.is_none() {
             self.run_write(Self::begin_shrinking)?;
         }
-        // Keep each step small relative to a segment, or large frames would waste space at the ends of segments.
+        // Keep each defragmentation step small relative to a segment, or large frames would waste space at
+        // the ends of segments.
         let capacity = self.extents.get(&self.current).map_or(0, |extent| extent.capacity as usize);
         self.run_write(|log| {
             log.write_batch(&Batch::default(), MAX_STEP_BYTES.min(capacity / 16) / SCAN_RATIO)
@@ -34,10 +35,11 @@ impl LogEngine {
         Ok(false)
     }
 
-    /// Switches to a new segment and marks all earlier ones for cleaning.
+    /// Starts defragmentation: switches to a new segment and marks all earlier ones for garbage collection.
     fn begin_shrinking(&mut self) -> io::Result<()> {
-        // Discard the preallocated segment, which may be a recycled file. The new one replaces it.
-        drop(self.preallocation.take().map(Preallocation::finish));
+        // Discard the preallocated segment, which may be a recycled file that still holds deleted values. A
+        // newly created segment replaces it.
+        drop(self.preallocation.take().map(SegmentPreallocation::finish));
         self.shrinking = Some(self.current);
         self.roll_segment(0).inspect_err(|_| self.shrinking = None)
     }

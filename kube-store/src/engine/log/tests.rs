@@ -8,10 +8,10 @@ use proptest::prelude::*;
 use super::disk::SEGMENT_HEADER_LEN;
 use super::*;
 
-type Map = BTreeMap<Vec<u8>, Vec<u8>>;
-type Change = (Vec<u8>, Option<Vec<u8>>);
+type ModelKeyValues = BTreeMap<Vec<u8>, Vec<u8>>;
+type PutOrDelete = (Vec<u8>, Option<Vec<u8>>);
 
-const SMALL_SEGMENTS: SegmentSizes = SegmentSizes { min: 4096, max: 16384 };
+const SMALL_SEGMENTS: SegmentSizeLimits = SegmentSizeLimits { min: 4096, max: 16384 };
 
 fn open(dir: &Path) -> io::Result<LogEngine> {
     let (disk, lock) = SegmentDir::lock(dir)?;
@@ -25,7 +25,7 @@ fn open_faulty(dir: &Path, faults: &faults::FaultInjector) -> io::Result<LogEngi
     LogEngine::open_locked(disk, lock, SMALL_SEGMENTS)
 }
 
-fn batch(changes: &[Change]) -> Batch {
+fn batch(changes: &[PutOrDelete]) -> Batch {
     let mut batch = Batch::default();
     for (key, value) in changes {
         match value {
@@ -36,7 +36,7 @@ fn batch(changes: &[Change]) -> Batch {
     batch
 }
 
-fn apply(map: &mut Map, changes: &[Change]) {
+fn apply(map: &mut ModelKeyValues, changes: &[PutOrDelete]) {
     for (key, value) in changes {
         match value {
             Some(value) => map.insert(key.clone(), value.clone()),
@@ -55,11 +55,11 @@ fn contents(engine: &LogEngine, prefix: &[u8]) -> Vec<(Vec<u8>, Vec<u8>)> {
     found
 }
 
-fn has_contents(engine: &LogEngine, map: &Map) -> bool {
+fn has_contents(engine: &LogEngine, map: &ModelKeyValues) -> bool {
     contents(engine, b"").into_iter().eq(map.clone())
 }
 
-fn put(key: impl AsRef<[u8]>, length: usize) -> Change {
+fn put(key: impl AsRef<[u8]>, length: usize) -> PutOrDelete {
     (key.as_ref().to_vec(), Some(vec![length as u8; length]))
 }
 
@@ -67,7 +67,7 @@ fn put(key: impl AsRef<[u8]>, length: usize) -> Change {
 fn copy_dir(from: &Path) -> tempfile::TempDir {
     loop {
         let to = tempfile::tempdir().unwrap();
-        // A retired segment may be recycled while it is being copied.
+        // The file of an obsolete segment may be recycled while it is being copied.
         let one = |entry: fs::DirEntry| {
             fs::copy(entry.path(), to.path().join(entry.file_name()))?;
             fs::metadata(entry.path())
@@ -84,7 +84,7 @@ fn segment_path(dir: &Path, number: u32) -> PathBuf {
     dir.join(format!("{number:08x}.log"))
 }
 
-fn changes() -> impl Strategy<Value = Vec<Change>> {
+fn changes() -> impl Strategy<Value = Vec<PutOrDelete>> {
     let key = (0u8..24).prop_map(|n| if n < 20 { vec![b'k', n] } else { vec![n; 40] });
     let length = prop_oneof![8 => 0usize..200, 1 => 1000usize..9000];
     let value = prop::option::weighted(0.7, (any::<u8>(), length).prop_map(|(n, length)| vec![n; length]));
@@ -95,10 +95,10 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 48, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn log_engine_matches_map_across_restarts_and_crashes(batches in prop::collection::vec((changes(), 0u8..12), 1..60)) {
+    fn log_engine_matches_model_across_restarts_and_crashes(batches in prop::collection::vec((changes(), 0u8..12), 1..60)) {
         let dir = tempfile::tempdir().unwrap();
         let mut engine = open(dir.path()).unwrap();
-        let mut map = Map::new();
+        let mut map = ModelKeyValues::new();
         for (changes, action) in batches {
             engine.commit(&batch(&changes)).unwrap();
             apply(&mut map, &changes);
@@ -123,14 +123,14 @@ proptest! {
 /// Returns a copy of the files that a crash at this moment would leave.
 fn crash_image(engine: &LogEngine) -> tempfile::TempDir {
     if let Some(preparing) = &engine.preallocation {
-        // Files must not be renamed while they are copied.
+        // Wait for segment preallocation, so that it renames no file while the directory is copied.
         preparing.wait();
     }
     copy_dir(engine.disk.dir())
 }
 
 /// Returns the files left by a crash after committing `batches`.
-fn crash_image_after(batches: &[Vec<Change>]) -> tempfile::TempDir {
+fn crash_image_after(batches: &[Vec<PutOrDelete>]) -> tempfile::TempDir {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = open(dir.path()).unwrap();
     batches.iter().for_each(|changes| engine.commit(&batch(changes)).unwrap());
@@ -138,7 +138,7 @@ fn crash_image_after(batches: &[Vec<Change>]) -> tempfile::TempDir {
 }
 
 /// Returns three batches whose frames differ in length.
-fn three_batches() -> Vec<Vec<Change>> {
+fn three_batches() -> Vec<Vec<PutOrDelete>> {
     vec![vec![put("a", 10), put("b", 33)], vec![put("a", 21), (b"b".to_vec(), None)], vec![put("c", 5)]]
 }
 
@@ -146,7 +146,7 @@ fn three_batches() -> Vec<Vec<Change>> {
 fn log_never_serves_corrupted_byte() {
     let batches = three_batches();
     let dir = crash_image_after(&batches);
-    let (mut old, mut new) = (Map::new(), Map::new());
+    let (mut old, mut new) = (ModelKeyValues::new(), ModelKeyValues::new());
     batches.iter().take(2).for_each(|changes| apply(&mut old, changes));
     batches.iter().for_each(|changes| apply(&mut new, changes));
     let path = segment_path(dir.path(), 1);
@@ -167,7 +167,8 @@ fn log_never_serves_corrupted_byte() {
                 rejected += 1;
             }
         }
-        // Opening alone writes nothing, so the last frame stays the last.
+        // Opening the log writes nothing, so only the last commit's frame can be mistaken for a torn write
+        // and dropped.
         let last = frame::padded_len(frame::ENTRY_HEADER_LEN + 1 + 5);
         assert!(dropped <= last, "only what looks like it was being written may be dropped");
         assert!(at >= end - last || dropped == 0, "byte {at}");
@@ -201,7 +202,7 @@ fn recovery_rejects_truncated_file_and_drops_torn_write() {
     let ends: Vec<usize> = (0..=3)
         .map(|count| {
             let frames = batches.iter().take(count);
-            let length = |changes: &Vec<Change>| {
+            let length = |changes: &Vec<PutOrDelete>| {
                 changes.iter().map(|(key, value)| 8 + key.len() + value.as_ref().map_or(0, Vec::len)).sum()
             };
             SEGMENT_HEADER_LEN as usize
@@ -218,14 +219,14 @@ fn recovery_rejects_truncated_file_and_drops_torn_write() {
         let torn = [&whole[..at], &vec![0; whole.len() - at]].concat();
         fs::write(&path, torn).unwrap();
         let count = ends.iter().filter(|end| **end <= at).count() - 1;
-        let mut map = Map::new();
+        let mut map = ModelKeyValues::new();
         batches.iter().take(count).for_each(|changes| apply(&mut map, changes));
         let mut engine = open(dir.path()).unwrap();
         // A frame that lost only its trailing padding is still valid.
         let mut more = map.clone();
         batches.iter().skip(count).take(1).for_each(|changes| apply(&mut more, changes));
         assert!(has_contents(&engine, &map) || has_contents(&engine, &more), "torn at {at}");
-        let map: Map = contents(&engine, b"").into_iter().collect();
+        let map: ModelKeyValues = contents(&engine, b"").into_iter().collect();
         engine.commit(&batch(&[put("after", 3)])).unwrap();
         drop(engine);
         let mut after = map;
@@ -267,7 +268,7 @@ fn recovery_drops_frame_after_unsynced_torn_frame() {
     };
     later(1, end + 40);
     let mut engine = open(dir.path()).unwrap();
-    let mut map = Map::new();
+    let mut map = ModelKeyValues::new();
     apply(&mut map, &[put("a", 10)]);
     assert!(has_contents(&engine, &map));
     // A new frame that ends exactly where the dropped frame starts must not resurrect it.
@@ -298,7 +299,7 @@ fn log_directory_lock_excludes_second_engine() {
 }
 
 /// Returns the changes of round `n`: a few long-lived keys among frequently overwritten ones.
-fn churn(n: usize) -> Vec<Change> {
+fn churn(n: usize) -> Vec<PutOrDelete> {
     let mut changes = vec![put(format!("churn/{}", n % 5), 700)];
     if n.is_multiple_of(40) {
         changes.push(put(format!("stays/{n:04}"), 300));
@@ -313,7 +314,7 @@ fn churn(n: usize) -> Vec<Change> {
 fn garbage_collection_bounds_disk_usage_and_write_amplification() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = open(dir.path()).unwrap();
-    let (mut map, mut committed_bytes, mut peak_bytes) = (Map::new(), 0, 0);
+    let (mut map, mut committed_bytes, mut peak_bytes) = (ModelKeyValues::new(), 0, 0);
     for n in 0..2000 {
         let changes = churn(n);
         committed_bytes += changes
@@ -355,7 +356,7 @@ fn fifo_workload_frees_segments_without_moving_entries() {
 
 /// Crashes at every I/O step, with none, part or all of the current write on disk, and checks the recovered state.
 #[test]
-fn crash_at_any_step_loses_no_acknowledged_write() {
+fn crash_at_any_io_operation_loses_no_acknowledged_write() {
     let rounds = 120;
     let counting = tempfile::tempdir().unwrap();
     let faults = faults::FaultInjector::default();
@@ -366,7 +367,7 @@ fn crash_at_any_step_loses_no_acknowledged_write() {
     for stop in 0..faults.steps() {
         let (dir, faults) = (tempfile::tempdir().unwrap(), faults::FaultInjector::default());
         faults.crash_after(stop, stop % 11);
-        let (mut map, mut next) = (Map::new(), Map::new());
+        let (mut map, mut next) = (ModelKeyValues::new(), ModelKeyValues::new());
         if let Ok(mut engine) = open_faulty(dir.path(), &faults) {
             for n in 0..rounds {
                 apply(&mut next, &churn(n));
@@ -398,7 +399,7 @@ fn commit_retry_succeeds_after_disk_full() {
         let (dir, faults) = (tempfile::tempdir().unwrap(), faults::FaultInjector::default());
         let mut engine = open_faulty(dir.path(), &faults).unwrap();
         faults.disk_full_after(stop - opening, stop % 11);
-        let mut map = Map::new();
+        let mut map = ModelKeyValues::new();
         for n in 0..rounds {
             let mut changes = churn(n);
             if engine.commit(&batch(&changes)).is_err() {
@@ -423,7 +424,7 @@ fn commit_retry_succeeds_after_disk_full() {
 #[test]
 fn log_recovers_from_repeated_crashes() {
     let dir = tempfile::tempdir().unwrap();
-    let mut map = Map::new();
+    let mut map = ModelKeyValues::new();
     for run in 0..60 {
         let faults = faults::FaultInjector::default();
         let mut engine = open_faulty(dir.path(), &faults).unwrap();
@@ -444,7 +445,7 @@ fn log_recovers_from_repeated_crashes() {
 fn log_accepts_batch_larger_than_segment() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = open(dir.path()).unwrap();
-    let mut map = Map::new();
+    let mut map = ModelKeyValues::new();
     for changes in
         [vec![put("large", 700_000)], vec![put("small", 1)], vec![put("large", 10)], vec![put("l2", 90_000)]]
     {
@@ -466,8 +467,8 @@ fn log_accepts_batch_larger_than_segment() {
 fn defragmentation_reclaims_space_and_survives_crashes() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = open(dir.path()).unwrap();
-    let mut map = Map::new();
-    let mut commit = |engine: &mut LogEngine, changes: &[Change]| {
+    let mut map = ModelKeyValues::new();
+    let mut commit = |engine: &mut LogEngine, changes: &[PutOrDelete]| {
         engine.commit(&batch(changes)).unwrap();
         apply(&mut map, changes);
         map.clone()
@@ -477,7 +478,7 @@ fn defragmentation_reclaims_space_and_survives_crashes() {
     }
     let before = engine.disk_bytes();
     assert!(before > engine.index.bytes() * 5 / 4, "there is something to give back");
-    let (mut parts, mut expected) = (0, Map::new());
+    let (mut parts, mut expected) = (0, ModelKeyValues::new());
     while engine.shrink().unwrap() {
         parts += 1;
         expected = commit(&mut engine, &[put(format!("new/{parts}"), 10)]);
@@ -511,7 +512,7 @@ fn garbage_collection_fails_on_corrupt_frame() {
 fn large_scan_reads_ahead_and_stops_on_error() {
     let dir = tempfile::tempdir().unwrap();
     let mut engine = LogEngine::open(dir.path()).unwrap();
-    let mut map = Map::new();
+    let mut map = ModelKeyValues::new();
     for n in 0..40u8 {
         let changes: Vec<_> = (0..30u8).map(|m| put([n % 32, m], 9000 + usize::from(m))).collect();
         engine.commit(&batch(&changes)).unwrap();

@@ -7,14 +7,14 @@ use super::index::ValueLocation;
 /// The live values read during recovery, in log order. An overwritten value is dropped immediately, so
 /// garbage in the log does not add to memory use.
 #[derive(Debug, Default)]
-pub(super) struct ValueCache {
+pub(super) struct RecoveredValueCache {
     values: Vec<(u32, u32, Bytes)>,
     /// The index after the last value taken, which is most likely to be taken next.
     next: usize,
     remaining: usize,
 }
 
-impl ValueCache {
+impl RecoveredValueCache {
     /// Appends a value, whose location must come after all earlier ones.
     pub(super) fn push(&mut self, location: ValueLocation, value: Bytes) {
         if !value.is_empty() {
@@ -49,13 +49,14 @@ impl ValueCache {
 
 /// Copies values out of a read buffer, growing the heap in large steps.
 #[derive(Debug, Default)]
-pub(super) struct ValueCopier {
-    /// An estimate of the bytes that can be allocated without a system call.
+pub(super) struct HeapPreallocatingCopier {
+    /// An estimate of the bytes that can still be allocated before the heap has to grow through a system call.
     reserved: usize,
 }
 
-impl ValueCopier {
-    /// The size of each heap reservation. A larger block would not be taken from the top of the heap.
+impl HeapPreallocatingCopier {
+    /// The size of the block that is allocated and freed to grow the heap in advance. The allocator would not
+    /// take a larger block from the top of the heap.
     const RESERVE_BYTES: usize = 120 << 10;
 
     /// Copies `value` into its own allocation.
@@ -80,7 +81,7 @@ mod tests {
     #[test]
     fn value_cache_yields_each_value_once() {
         let location = |segment, offset, length| ValueLocation { segment, offset, length };
-        let mut cache = ValueCache::default();
+        let mut cache = RecoveredValueCache::default();
         for (n, byte) in (0..4).zip(b"abcd") {
             cache.push(location(n / 2, n * 8, 1), Bytes::copy_from_slice(&[*byte]));
         }

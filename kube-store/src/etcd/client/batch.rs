@@ -8,13 +8,13 @@ use std::io;
 
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, DuplexStream, duplex, join, split};
 
-use crate::etcd::dial::Io;
+use crate::etcd::dial::AsyncByteStream;
 
 /// The maximum number of bytes buffered, or transferred by one system call.
 const BUFFER_SIZE: usize = 64 * 1024;
 
 /// Wraps `connection` with read buffering and write coalescing. A send error surfaces on the next write.
-pub(super) fn coalesce_writes(connection: Box<dyn Io>) -> Box<dyn Io> {
+pub(super) fn coalesce_writes(connection: Box<dyn AsyncByteStream>) -> Box<dyn AsyncByteStream> {
     let ((reading, writing), (buffer_in, buffer_out)) = (split(connection), duplex(BUFFER_SIZE));
     tokio::spawn(forward_writes(buffer_out, writing));
     Box::new(join(BufReader::with_capacity(BUFFER_SIZE, reading), buffer_in))
@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn consecutive_flushes_coalesce_into_one_write_before_eof() {
+    async fn consecutive_flushes_coalesce_into_one_socket_write() {
         let (client, mut server) = duplex(1024);
         let mut client = coalesce_writes(Box::new(client));
         for piece in ["head", "body"] {

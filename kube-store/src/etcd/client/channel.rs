@@ -25,13 +25,13 @@ static GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
 /// The transport for gRPC requests to one member.
 #[derive(Debug, Clone)]
-pub(in crate::etcd) enum Channel {
+pub(in crate::etcd) enum MemberChannel {
     /// A tonic channel that the caller provides and manages.
     External(tonic::transport::Channel),
     Managed(Arc<ReconnectingConnection>),
 }
 
-impl Channel {
+impl MemberChannel {
     /// Sends a unary gRPC request, without the overhead of the generated clients.
     pub(in crate::etcd) async fn unary<A: Message + Default>(
         self,
@@ -103,7 +103,7 @@ fn decode_grpc_message<A: Message + Default>(mut chunks: Vec<Bytes>) -> Result<A
     }
 }
 
-impl Service<Request<Body>> for Channel {
+impl Service<Request<Body>> for MemberChannel {
     type Response = Response<Body>;
     type Error = Status;
     type Future = BoxFuture<'static, Result<Response<Body>, Status>>;

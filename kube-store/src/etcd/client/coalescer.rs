@@ -1,8 +1,8 @@
 //! Coalesces the writes of concurrent gRPC requests.
 //!
-//! tokio runs a woken task next, so the connection would send each request immediately, costing a system call
-//! here and a wake-up in etcd each time. Under load, the connection yields to the other runnable tasks first.
-//! A lone request is never delayed.
+//! tokio polls a just-woken task next, so the connection's task would send each request immediately, costing
+//! a system call in the client and a wake-up in etcd each time. Under load, the connection's task yields to
+//! the other runnable tasks first. A lone request is never delayed.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -21,12 +21,12 @@ pub(super) struct RequestCoalescer(Arc<AtomicUsize>);
 
 /// Counts one request as in flight until dropped.
 #[derive(Debug)]
-pub(super) struct CoalescerGuard(RequestCoalescer);
+pub(super) struct InFlightRequestGuard(RequestCoalescer);
 
 impl RequestCoalescer {
-    pub(super) fn track_request(&self) -> CoalescerGuard {
+    pub(super) fn track_request(&self) -> InFlightRequestGuard {
         self.0.fetch_add(1, Ordering::Relaxed);
-        CoalescerGuard(self.clone())
+        InFlightRequestGuard(self.clone())
     }
 
     /// Drives `connection`. Under load, it yields once after each wake-up, so that more requests can be queued.
@@ -46,7 +46,7 @@ impl RequestCoalescer {
     }
 }
 
-impl Drop for CoalescerGuard {
+impl Drop for InFlightRequestGuard {
     fn drop(&mut self) {
         self.0.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn connection_yields_only_under_load() {
+    async fn connection_yields_to_batch_requests_only_under_load() {
         let coalescer = RequestCoalescer::default();
         assert_eq!(queued_at_first_poll(&coalescer, YIELD_THRESHOLD).await, 3);
         assert_eq!(

@@ -11,17 +11,18 @@ use crate::{
 /// rounds, and its value is the last compacted revision.
 const COMPACT_REV_KEY: &str = "compact_rev_key";
 
-/// One client's view of the compaction rounds.
+/// One client's state for periodic compaction: the version of `compact_rev_key` and the revision at the
+/// previous interval.
 #[derive(Debug, Default)]
 struct EtcdCompactor {
     key_version: i64,
-    /// The store's revision at the previous round, or 0 before the first.
+    /// The store's revision at the previous compaction interval, or 0 before the first.
     revision: Revision,
 }
 
 impl EtcdCompactor {
-    /// Claims this round unless another client has claimed one since the previous call, then compacts up to
-    /// the previous round's revision. Returns the compacted revision.
+    /// Updates `compact_rev_key` unless another client has done so since the previous call, and then compacts
+    /// up to the revision seen at that call. Returns the compacted revision.
     async fn run_round(&mut self, store: &impl Store) -> Result<Option<Revision>> {
         let claim = TxnRequest::of([Op::Put(PutRequest::new(COMPACT_REV_KEY, self.revision.to_string()))])
             .when(Compare::key(COMPACT_REV_KEY, CompareTarget::Version(self.key_version), CompareOp::Equal))
@@ -58,9 +59,10 @@ async fn compact(store: &impl Store, revision: Revision) -> Result<Option<Revisi
 }
 
 impl EtcdStore {
-    /// Every `interval`, compacts etcd up to the revision of the previous round, so that the cluster does not fill up;
-    /// runs until it is dropped. If several clients do this, only one compacts, and another takes over when it is gone:
-    /// they coordinate through a key, as upstream kube-apiservers do, and with them.
+    /// Every `interval`, compacts etcd up to the revision seen one interval earlier, so that the cluster does
+    /// not fill up; runs until it is dropped. If several clients do this, only one compacts, and another
+    /// takes over when it is gone. They coordinate with each other, and with upstream kube-apiservers,
+    /// through the key `compact_rev_key`.
     pub async fn compact_every(&self, interval: Duration) {
         let mut compactor = EtcdCompactor::default();
         loop {

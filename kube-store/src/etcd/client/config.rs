@@ -83,7 +83,7 @@ fn tls_config_error(error: impl fmt::Display) -> Error {
 }
 
 impl fmt::Debug for EtcdConfig {
-    /// Omits the private key.
+    /// Formats the configuration without the client's private key.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("EtcdConfig").field("endpoints", &self.endpoints).finish_non_exhaustive()
     }

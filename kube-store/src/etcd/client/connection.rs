@@ -86,7 +86,8 @@ impl ReconnectingConnection {
         }
     }
 
-    /// Returns the current connection attempt, starting a new one if the last one failed or is `ended`.
+    /// Returns the current connection attempt. Starts a new attempt if the last one failed, or is the attempt
+    /// `ended`, whose connection has closed.
     fn attempt(&self, ended: Option<&ConnectAttempt>) -> ConnectAttempt {
         let mut last = self.attempt.lock();
         last.take_if(|last| last.peek().is_some_and(Result::is_err) || ended.is_some_and(|e| e.ptr_eq(last)));
@@ -122,7 +123,8 @@ async fn connect(dialer: Dialer, coalescer: RequestCoalescer) -> Result<Establis
 
 /// Sends keepalive pings while requests are in flight, and returns when one fails or times out.
 async fn keepalive(mut pings: PingPong, in_flight: InFlightToken) {
-    /// The token's reference count without requests: one for the connection and one for this task.
+    /// The reference count of the `InFlightToken` while no request is in flight: one for the connection and
+    /// one for the keepalive task.
     const IDLE_REF_COUNT: usize = 2;
     loop {
         tokio::time::sleep(KEEPALIVE[0]).await;

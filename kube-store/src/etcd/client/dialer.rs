@@ -11,7 +11,7 @@ use tonic::codegen::http::uri::{Parts, Uri};
 
 use super::EtcdConfig;
 use super::batch::coalesce_writes;
-use crate::etcd::dial::{DialTarget, Io};
+use crate::etcd::dial::{AsyncByteStream, DialTarget};
 use crate::{Error, Result};
 
 /// Connects to the first reachable endpoint, starting with the preferred one. Clones share that preference.
@@ -56,7 +56,7 @@ impl Dialer {
         Uri::from_parts(parts).map_err(|error| Status::internal(error.to_string()))
     }
 
-    pub(super) async fn connect(self) -> io::Result<Box<dyn Io>> {
+    pub(super) async fn connect(self) -> io::Result<Box<dyn AsyncByteStream>> {
         let (first, count) = (self.next.load(Ordering::Relaxed), self.targets.len());
         let mut reasons = Vec::new();
         for at in first..first + count {

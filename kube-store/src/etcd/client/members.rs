@@ -9,7 +9,7 @@ use tonic::{Code, Status};
 
 use super::connection::ReconnectingConnection;
 use super::dialer::Dialer;
-use super::{Channel, EtcdConfig};
+use super::{EtcdConfig, MemberChannel};
 use crate::{Error, Result};
 
 /// Routes requests to a member of the etcd cluster.
@@ -40,10 +40,10 @@ impl MemberRouter {
     }
 
     /// Returns a channel to the current member.
-    pub(in crate::etcd) fn channel(&self) -> Channel {
+    pub(in crate::etcd) fn channel(&self) -> MemberChannel {
         match self {
-            Self::External(channel) => Channel::External(channel.clone()),
-            Self::Members(current) => Channel::Managed(Arc::clone(&current.lock())),
+            Self::External(channel) => MemberChannel::External(channel.clone()),
+            Self::Members(current) => MemberChannel::Managed(Arc::clone(&current.lock())),
         }
     }
 
@@ -53,8 +53,8 @@ impl MemberRouter {
     }
 
     /// Switches from `member` to the next member, unless another request has already done so.
-    pub(in crate::etcd) fn fail_over(&self, member: &Channel) {
-        let (Self::Members(current), Channel::Managed(failed)) = (self, member) else { return };
+    pub(in crate::etcd) fn fail_over(&self, member: &MemberChannel) {
+        let (Self::Members(current), MemberChannel::Managed(failed)) = (self, member) else { return };
         let mut current = current.lock();
         if Arc::ptr_eq(&current, failed) && failed.dialer.endpoint_count() > 1 {
             failed.dialer.rotate();
@@ -81,7 +81,7 @@ impl MemberRouter {
     /// Sends a request without retrying, because an unanswered write may have been applied.
     pub(in crate::etcd) async fn write<T, F: Future<Output = Result<T, Status>>>(
         &self,
-        call: impl FnOnce(Channel) -> F,
+        call: impl FnOnce(MemberChannel) -> F,
     ) -> Result<T, Status> {
         let member = self.channel();
         let result = call(member.clone()).await;

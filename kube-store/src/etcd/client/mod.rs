@@ -12,7 +12,7 @@ mod members;
 mod progress;
 mod read_batcher;
 
-pub(super) use self::channel::{Channel, encode_grpc_message};
+pub(super) use self::channel::{MemberChannel, encode_grpc_message};
 pub use self::config::EtcdConfig;
 pub(super) use self::members::{MemberRouter, should_fail_over};
 pub(super) use self::progress::{ProgressVerifier, has_reliable_progress};

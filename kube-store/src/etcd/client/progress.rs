@@ -76,7 +76,7 @@ impl<S: Store> ProgressVerifier<S> {
         let before = keys().count_only().at_revision(seen);
         let result = self.store.txn(TxnRequest::of([changed.into(), before.into()])).await;
         let TxnResponse { revision, results, .. } = match result {
-            // The watch starts at a future revision.
+            // A watch that starts at a future revision has no progress to report yet.
             Err(Error::FutureRevision { .. }) => return Ok(None),
             result => result?,
         };

@@ -36,7 +36,7 @@ struct ReadQueue {
 }
 
 /// A permit for one in-flight request. Dropping it, also on cancellation, sends the next queued batch.
-struct ReadPermit {
+struct InFlightReadPermit {
     batcher: Arc<ReadBatcher>,
     router: MemberRouter,
 }
@@ -60,7 +60,7 @@ impl ReadBatcher {
             }
         };
         let Some(response) = response else {
-            let _permit = ReadPermit { batcher: Arc::clone(self), router: router.clone() };
+            let _permit = InFlightReadPermit { batcher: Arc::clone(self), router: router.clone() };
             return range(router, request).await;
         };
         response.await.unwrap_or_else(|_| Err(Status::unavailable("etcd client is closed")))
@@ -79,11 +79,11 @@ impl ReadBatcher {
     }
 }
 
-impl Drop for ReadPermit {
+impl Drop for InFlightReadPermit {
     fn drop(&mut self) {
         let Some(reads) = self.batcher.next_batch() else { return };
         let permit = Self { batcher: Arc::clone(&self.batcher), router: self.router.clone() };
-        // Without a runtime, no caller can still be waiting.
+        // If the tokio runtime is gone, no caller is waiting for the queued reads, so they need not be sent.
         if let Ok(runtime) = Handle::try_current() {
             runtime.spawn(async move { run_batch(&permit.router, reads).await });
         }
@@ -95,7 +95,7 @@ async fn run_batch(router: &MemberRouter, reads: Vec<QueuedRead>) {
     match read_in_txn(router, &reads).await {
         Ok(responses) if responses.len() == reads.len() => {
             for ((_, sender), response) in reads.into_iter().zip(responses) {
-                // The caller may have been cancelled.
+                // Ignore a failed send: the caller of the read may have been cancelled.
                 let _ = sender.send(Ok(response));
             }
         }

@@ -12,12 +12,12 @@ use super::convert;
 use crate::Store;
 use crate::etcd::r#gen::etcdserverpb::{AlarmMember, AlarmType};
 
-/// The record prefix for alarms, named after etcd's bucket.
+/// The key prefix of the metadata records that store alarms, named after etcd's `alarm` bucket.
 const ALARM_PREFIX: &[u8] = b"alarm/";
 
 /// The active alarms by member and type. They are persisted as metadata records and reloaded when those change.
 #[derive(Debug)]
-pub(super) struct Alarms {
+pub(super) struct AlarmStore {
     store: Arc<dyn Store>,
     member: u64,
     /// Whether `NOSPACE` rejects puts.
@@ -32,7 +32,7 @@ struct CachedAlarms {
     all: BTreeSet<(u64, i32)>,
 }
 
-impl Alarms {
+impl AlarmStore {
     pub(super) fn new(store: Arc<dyn Store>, member: u64, blocks_puts: bool) -> Self {
         Self { store, member, blocks_puts, active: RwLock::default() }
     }

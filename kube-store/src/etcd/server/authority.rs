@@ -38,15 +38,16 @@ pub(crate) struct AuthorityRewriter<C> {
     inner: C,
     client_identity: ClientIdentity,
     traffic: Arc<TrafficCounters>,
-    /// Bytes read but not yet returned: first those that are ready, then an incomplete frame.
+    /// Bytes read from the client but not yet passed to the HTTP/2 server: first the scanned bytes, then an
+    /// incomplete frame.
     buffered: Vec<u8>,
     ready: usize,
-    scan: ScanState,
+    scan: FrameScanState,
 }
 
 /// The scanner's position in the client's byte stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum ScanState {
+enum FrameScanState {
     Preface,
     /// Between frames, or `skip` bytes before the end of a frame that is passed through.
     Frames {
@@ -58,7 +59,14 @@ enum ScanState {
 
 impl<C> AuthorityRewriter<C> {
     pub(super) fn new(inner: C, client_identity: ClientIdentity, traffic: Arc<TrafficCounters>) -> Self {
-        Self { inner, client_identity, traffic, buffered: Vec::new(), ready: 0, scan: ScanState::Preface }
+        Self {
+            inner,
+            client_identity,
+            traffic,
+            buffered: Vec::new(),
+            ready: 0,
+            scan: FrameScanState::Preface,
+        }
     }
 
     /// Returns the identity from the client's certificate.
@@ -72,7 +80,7 @@ impl<C> AuthorityRewriter<C> {
         }
     }
 
-    /// Scans the buffered bytes that are not ready yet.
+    /// Scans the buffered bytes that have not been checked for an invalid `:authority` yet.
     fn advance(&mut self) {
         loop {
             let rest = self.buffered.get_mut(self.ready..).unwrap_or_default();
@@ -94,35 +102,41 @@ impl<C> AuthorityRewriter<C> {
     }
 }
 
-/// Advances the scan by one step. Returns the number of bytes that became ready, and the new state.
-fn scan_step(scan: ScanState, bytes: &mut [u8]) -> (usize, ScanState) {
+/// Advances the scan for an invalid `:authority` by one step. Returns the number of bytes that may be passed
+/// on, and the new state.
+fn scan_step(scan: FrameScanState, bytes: &mut [u8]) -> (usize, FrameScanState) {
     match scan {
-        ScanState::Off => (bytes.len(), ScanState::Off),
-        ScanState::Preface if bytes.starts_with(PREFACE) => (PREFACE.len(), ScanState::Frames { skip: 0 }),
-        ScanState::Preface if PREFACE.starts_with(bytes) => (0, ScanState::Preface),
-        ScanState::Preface => (bytes.len(), ScanState::Off),
-        ScanState::Frames { skip: 0 } => scan_frame(bytes),
-        ScanState::Frames { skip } => {
+        FrameScanState::Off => (bytes.len(), FrameScanState::Off),
+        FrameScanState::Preface if bytes.starts_with(PREFACE) => {
+            (PREFACE.len(), FrameScanState::Frames { skip: 0 })
+        }
+        FrameScanState::Preface if PREFACE.starts_with(bytes) => (0, FrameScanState::Preface),
+        FrameScanState::Preface => (bytes.len(), FrameScanState::Off),
+        FrameScanState::Frames { skip: 0 } => scan_frame(bytes),
+        FrameScanState::Frames { skip } => {
             let taken = skip.min(bytes.len());
-            (taken, ScanState::Frames { skip: skip - taken })
+            (taken, FrameScanState::Frames { skip: skip - taken })
         }
     }
 }
 
 /// Scans the frame at the start of `bytes`, and patches it if it is a HEADERS frame.
-fn scan_frame(bytes: &mut [u8]) -> (usize, ScanState) {
+fn scan_frame(bytes: &mut [u8]) -> (usize, FrameScanState) {
     let Some(([high, middle, low, kind, flags, ..], payload)) =
         bytes.split_first_chunk_mut::<FRAME_HEADER_LEN>()
     else {
-        return (0, ScanState::Frames { skip: 0 });
+        return (0, FrameScanState::Frames { skip: 0 });
     };
     let length = u32::from_be_bytes([0, *high, *middle, *low]) as usize;
     if *kind != HEADERS || length > MAX_BUFFERED_FRAME {
-        return (FRAME_HEADER_LEN, ScanState::Frames { skip: length });
+        return (FRAME_HEADER_LEN, FrameScanState::Frames { skip: length });
     }
-    let Some(payload) = payload.get_mut(..length) else { return (0, ScanState::Frames { skip: 0 }) };
+    let Some(payload) = payload.get_mut(..length) else { return (0, FrameScanState::Frames { skip: 0 }) };
     let patched = header_block(payload, *flags).is_some_and(patch_authority);
-    (FRAME_HEADER_LEN + length, if patched { ScanState::Frames { skip: 0 } } else { ScanState::Off })
+    (
+        FRAME_HEADER_LEN + length,
+        if patched { FrameScanState::Frames { skip: 0 } } else { FrameScanState::Off },
+    )
 }
 
 /// Returns the HPACK header block of a HEADERS frame, without padding and priority.
@@ -280,7 +294,7 @@ impl<C: AsyncRead + Unpin> AuthorityRewriter<C> {
         ready!(Pin::new(&mut self.inner).poll_read(cx, &mut read))?;
         if read.filled().is_empty() {
             // At EOF, release all buffered bytes as they are.
-            self.scan = ScanState::Off;
+            self.scan = FrameScanState::Off;
             self.ready = self.buffered.len();
             return Poll::Ready(Ok(false));
         }
@@ -299,7 +313,7 @@ impl<C: AsyncRead + Unpin> AsyncRead for AuthorityRewriter<C> {
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
         while this.ready == 0 {
-            if this.scan == ScanState::Off && this.buffered.is_empty() {
+            if this.scan == FrameScanState::Off && this.buffered.is_empty() {
                 let before = buffer.filled().len();
                 let read = Pin::new(&mut this.inner).poll_read(cx, buffer);
                 this.traffic.received.add((buffer.filled().len() - before) as u64);
@@ -394,7 +408,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn authority_with_scheme_or_path_is_replaced() {
+    async fn http2_authority_with_scheme_or_path_is_replaced_by_placeholder() {
         let other = [&[0, 0, 3, 0, 0, 0, 0, 0, 1][..], b"abc"].concat();
         for (value, expected) in [
             ("http://127.0.0.1:2379", "aaaaaaaaaaaaaaaaaaaaa"),
@@ -445,7 +459,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn huffman_coded_authority_is_replaced_with_same_length() {
+    async fn invalid_huffman_coded_authority_is_replaced_by_plain_placeholder() {
         for (invalid, bits) in INVALID_PREFIXES_HUFFMAN {
             // The bits after the prefix are irrelevant, so fill them with ones, like HPACK padding.
             let coded = (invalid << (64 - bits) | u64::MAX >> bits).to_be_bytes();

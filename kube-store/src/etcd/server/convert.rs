@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use tonic::Status;
 
-use super::group::HeaderFields;
+use super::group::ResponseHeaderFields;
 use crate::etcd::r#gen::etcdserverpb as pb;
 use crate::{
     Compare, CompareOp, CompareTarget, DeleteRequest, DeleteResponse, Error, Event, EventFilter, EventKind,
@@ -19,7 +19,7 @@ pub(super) fn range(key: Bytes, end: Bytes) -> KeyRange {
         (_, [0]) => KeyRange::From(key),
         _ => {
             let prefix = KeyRange::Prefix(key.clone());
-            // Prefixes are the common case and are matched faster.
+            // Use a prefix range where possible, because prefixes are the common case and are matched faster.
             if !key.is_empty() && prefix.end().as_ref() == Some(&end) {
                 prefix
             } else {
@@ -85,7 +85,7 @@ fn sort(order: pb::range_request::SortOrder, target: pb::range_request::SortTarg
     Some(Sort { target, order })
 }
 
-pub(super) fn range_response(stamp: HeaderFields, response: RangeResponse) -> pb::RangeResponse {
+pub(super) fn range_response(stamp: ResponseHeaderFields, response: RangeResponse) -> pb::RangeResponse {
     pb::RangeResponse {
         header: stamp.header(response.revision),
         kvs: response.kvs.into_iter().map(key_value).collect(),
@@ -105,7 +105,7 @@ pub(super) fn put_request(request: pb::PutRequest) -> PutRequest {
     }
 }
 
-pub(super) fn put_response(stamp: HeaderFields, response: PutResponse) -> pb::PutResponse {
+pub(super) fn put_response(stamp: ResponseHeaderFields, response: PutResponse) -> pb::PutResponse {
     pb::PutResponse { header: stamp.header(response.revision), prev_kv: response.prev.map(key_value) }
 }
 
@@ -113,7 +113,10 @@ pub(super) fn delete_request(request: pb::DeleteRangeRequest) -> DeleteRequest {
     DeleteRequest { range: range(request.key, request.range_end), prev_kv: request.prev_kv }
 }
 
-pub(super) fn delete_response(stamp: HeaderFields, response: DeleteResponse) -> pb::DeleteRangeResponse {
+pub(super) fn delete_response(
+    stamp: ResponseHeaderFields,
+    response: DeleteResponse,
+) -> pb::DeleteRangeResponse {
     pb::DeleteRangeResponse {
         header: stamp.header(response.revision),
         deleted: i64::try_from(response.deleted).unwrap_or(i64::MAX),
@@ -165,7 +168,7 @@ fn compare(compare: pb::Compare) -> Compare {
     Compare { op, target, range: range(compare.key, compare.range_end) }
 }
 
-pub(super) fn txn_response(stamp: HeaderFields, response: TxnResponse) -> pb::TxnResponse {
+pub(super) fn txn_response(stamp: ResponseHeaderFields, response: TxnResponse) -> pb::TxnResponse {
     pb::TxnResponse {
         header: stamp.header(response.revision),
         succeeded: response.succeeded,
@@ -174,7 +177,7 @@ pub(super) fn txn_response(stamp: HeaderFields, response: TxnResponse) -> pb::Tx
 }
 
 /// Converts a response nested in a transaction. Its header has no cluster or member ID.
-fn response_op(stamp: HeaderFields, result: OpResult) -> pb::ResponseOp {
+fn response_op(stamp: ResponseHeaderFields, result: OpResult) -> pb::ResponseOp {
     use pb::response_op::Response;
     let revision_header = |revision| Some(pb::ResponseHeader { revision, ..Default::default() });
     let response = match result {
@@ -193,7 +196,7 @@ fn response_op(stamp: HeaderFields, result: OpResult) -> pb::ResponseOp {
                 ..delete_response(stamp, delete)
             })
         }
-        // A nested transaction's header has no revision either.
+        // The response header of a nested transaction has no revision, cluster ID or member ID.
         OpResult::Txn(txn) => {
             Response::ResponseTxn(pb::TxnResponse { header: revision_header(0), ..txn_response(stamp, txn) })
         }

@@ -8,7 +8,7 @@ use tonic::{Request, Response, Status, async_trait};
 
 use super::convert;
 use super::etcd_server::{EtcdServer, RpcResult};
-use super::waiters::{CallerClient, WaiterKey, queue_prefix};
+use super::waiters::{ImpersonatingKvClient, LockWaiterKey, queue_prefix};
 use crate::etcd::r#gen::etcdserverpb as keys;
 use crate::etcd::r#gen::v3electionpb as pb;
 use crate::{EventKind, WatchRequest, WatchStream};
@@ -23,7 +23,7 @@ fn require_leader_key(leader: Option<pb::LeaderKey>) -> Result<pb::LeaderKey, St
     leader.ok_or_else(|| Status::unknown("\"leader\" field must be provided"))
 }
 
-impl CallerClient {
+impl ImpersonatingKvClient {
     async fn proclaim(
         &self,
         leader: pb::LeaderKey,
@@ -41,7 +41,7 @@ impl CallerClient {
     async fn update_candidate_value(
         &self,
         leader: &pb::LeaderKey,
-        entry: &WaiterKey,
+        entry: &LockWaiterKey,
         value: Bytes,
     ) -> Result<(), Status> {
         match &entry.existing {
@@ -57,7 +57,8 @@ impl pb::election_server::Election for EtcdServer {
 
     /// Responds once the caller is elected. Leadership lasts until its lease expires or it resigns.
     async fn campaign(&self, request: Request<pb::CampaignRequest>) -> RpcResult<pb::CampaignResponse> {
-        let (caller, pb::CampaignRequest { name, lease, value }) = CallerClient::from_request(self, request);
+        let (caller, pb::CampaignRequest { name, lease, value }) =
+            ImpersonatingKvClient::from_request(self, request);
         let entry = caller.enqueue(&name, lease, value.clone()).await?;
         let cleanup = caller.cleanup_guard(&entry);
         let leader = pb::LeaderKey {
@@ -73,13 +74,13 @@ impl pb::election_server::Election for EtcdServer {
     }
 
     async fn proclaim(&self, request: Request<pb::ProclaimRequest>) -> RpcResult<pb::ProclaimResponse> {
-        let (caller, request) = CallerClient::from_request(self, request);
+        let (caller, request) = ImpersonatingKvClient::from_request(self, request);
         let header = caller.proclaim(require_leader_key(request.leader)?, request.value).await?;
         Ok(Response::new(pb::ProclaimResponse { header }))
     }
 
     async fn leader(&self, request: Request<pb::LeaderRequest>) -> RpcResult<pb::LeaderResponse> {
-        let (caller, request) = CallerClient::from_request(self, request);
+        let (caller, request) = ImpersonatingKvClient::from_request(self, request);
         match caller.first_waiter(&request.name).await? {
             (header, kv @ Some(_)) => Ok(Response::new(pb::LeaderResponse { header, kv })),
             (_, None) => Err(Status::unknown("election: no leader")),
@@ -87,7 +88,7 @@ impl pb::election_server::Election for EtcdServer {
     }
 
     async fn observe(&self, request: Request<pb::LeaderRequest>) -> RpcResult<Self::ObserveStream> {
-        let (caller, request) = CallerClient::from_request(self, request);
+        let (caller, request) = ImpersonatingKvClient::from_request(self, request);
         let observer = ElectionObserver { caller, name: request.name, leader_watch: None };
         let responses = futures::stream::try_unfold(observer, |mut observer| async {
             let response = observer.next_response().await?;
@@ -97,7 +98,7 @@ impl pb::election_server::Election for EtcdServer {
     }
 
     async fn resign(&self, request: Request<pb::ResignRequest>) -> RpcResult<pb::ResignResponse> {
-        let (caller, request) = CallerClient::from_request(self, request);
+        let (caller, request) = ImpersonatingKvClient::from_request(self, request);
         let pb::LeaderKey { key, rev, .. } = require_leader_key(request.leader)?;
         let delete = keys::DeleteRangeRequest { key: key.clone(), ..keys::DeleteRangeRequest::default() };
         let (header, _) = caller.if_created(key, rev, Op::RequestDeleteRange(delete)).await?;
@@ -107,7 +108,7 @@ impl pb::election_server::Election for EtcdServer {
 
 /// The state of an Observe stream on one election.
 struct ElectionObserver {
-    caller: CallerClient,
+    caller: ImpersonatingKvClient,
     name: Bytes,
     /// The watch on the current leader's key.
     leader_watch: Option<WatchStream>,

@@ -9,13 +9,13 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
-use super::alarm::Alarms;
-use super::auth::{Auth, AuthConfig, Caller, JsonWebTokens};
+use super::alarm::AlarmStore;
+use super::auth::{AuthConfig, AuthStore, AuthenticatedCaller, JsonWebTokens};
 use super::client_identity::ClientIdentity;
 use super::group::ClusterMembership;
-use super::health::Health;
+use super::health::GrpcHealthService;
 use super::listen::{self, AcceptConfig, Keepalive, Listener};
-use super::metrics::Metrics;
+use super::metrics::EtcdServerMetrics;
 use super::{convert, http1, router, rpc, watch};
 use crate::engine::DiskMetrics;
 use crate::etcd::r#gen::{etcdserverpb as pb, v3electionpb, v3lockpb};
@@ -123,8 +123,8 @@ impl Default for ServerConfig {
 /// under `/v3/`: `curl http://127.0.0.1:2379/v3/kv/range -d '{"key":"Zm9v"}'`.
 ///
 /// # Where it differs from etcd 3.4
-/// A differential test sends the same random traffic to both (or to 3.5, if that is installed) and finds no other
-/// difference. Requests:
+/// A differential test sends the same random traffic to this server and to etcd 3.4 (or 3.5, if that is
+/// installed), and finds only the differences listed here. Differences in request handling:
 /// - A transaction that puts a key and also deletes it, by an open-ended range or in a later sibling of the nested
 ///   transaction that puts it, is rejected as a duplicate key, as etcd documents; etcd itself executes it.
 /// - A range with a sort target other than the key, a limit and no sort order is sorted before the limit applies; etcd
@@ -209,10 +209,10 @@ pub struct EtcdServer {
     pub(super) store: Arc<dyn Store>,
     pub(super) group: ClusterMembership,
     pub(super) config: Arc<ServerConfig>,
-    pub(super) auth: Arc<Auth>,
-    pub(super) alarms: Arc<Alarms>,
-    pub(super) metrics: Arc<Metrics>,
-    pub(super) feeds: Arc<watch::SharedFeeds>,
+    pub(super) auth: Arc<AuthStore>,
+    pub(super) alarms: Arc<AlarmStore>,
+    pub(super) metrics: Arc<EtcdServerMetrics>,
+    pub(super) feeds: Arc<watch::SharedEventBuffers>,
     /// The client certificate identity of the connection that this clone serves.
     client_identity: ClientIdentity,
     /// Ends long-running requests, such as watches, on shutdown.
@@ -244,7 +244,7 @@ impl EtcdServer {
 
     fn in_group(store: Arc<dyn Store>, group: ClusterMembership, config: ServerConfig) -> Self {
         let member = group.header_fields().member;
-        let metrics = Arc::new(Metrics::new(config.extensive_metrics));
+        let metrics = Arc::new(EtcdServerMetrics::new(config.extensive_metrics));
         group.count_leader_changes(&metrics);
         let auth = AuthConfig {
             bcrypt_cost: config.bcrypt_cost,
@@ -255,8 +255,8 @@ impl EtcdServer {
         };
         Self {
             group,
-            auth: Arc::new(Auth::new(store.clone(), auth)),
-            alarms: Arc::new(Alarms::new(store.clone(), member, config.space_alarm_blocks_puts)),
+            auth: Arc::new(AuthStore::new(store.clone(), auth)),
+            alarms: Arc::new(AlarmStore::new(store.clone(), member, config.space_alarm_blocks_puts)),
             metrics,
             feeds: Arc::default(),
             client_identity: ClientIdentity::default(),
@@ -291,7 +291,7 @@ impl EtcdServer {
             .add_service(service!(AuthServer))
             .add_service(service!(LockServer))
             .add_service(service!(ElectionServer))
-            .add_service(HealthServer::new(Health { shutdown: self.shutdown.clone() }))
+            .add_service(HealthServer::new(GrpcHealthService { shutdown: self.shutdown.clone() }))
     }
 
     /// Serves on `listener` until `shutdown`; then closes watches and lets in-flight requests finish.
@@ -348,7 +348,11 @@ impl EtcdServer {
         Ok(())
     }
 
-    async fn serve_connection(mut self, mut connection: listen::Connection, router: router::RequestRouter) {
+    async fn serve_connection(
+        mut self,
+        mut connection: listen::AcceptedConnection,
+        router: router::RequestRouter,
+    ) {
         let shutdown = self.shutdown.clone();
         match shutdown.run_until_cancelled(connection.speaks_http2()).await {
             Some(Ok(true)) => {
@@ -379,7 +383,7 @@ impl EtcdServer {
         Ok(self.group.header_fields().header(self.revision().await?))
     }
 
-    pub(super) async fn caller<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
+    pub(super) async fn caller<T>(&self, request: &Request<T>) -> Result<AuthenticatedCaller, Status> {
         self.auth.caller(request.metadata(), self.client_identity(request)).await
     }
 

@@ -7,7 +7,7 @@ use tonic::Status;
 #[cfg(feature = "raft")]
 use super::convert;
 use super::etcd_server::Member;
-use super::metrics::Metrics;
+use super::metrics::EtcdServerMetrics;
 use crate::etcd::r#gen::etcdserverpb as pb;
 #[cfg(feature = "raft")]
 use crate::raft::{MemberChange, MemberInfo, RaftStore};
@@ -32,13 +32,13 @@ pub(super) enum ClusterMembership {
 
 /// The cluster ID, member ID and Raft term that every response header carries.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct HeaderFields {
+pub(super) struct ResponseHeaderFields {
     cluster: u64,
     pub(super) member: u64,
     term: u64,
 }
 
-impl HeaderFields {
+impl ResponseHeaderFields {
     pub(super) fn header(self, revision: Revision) -> Option<pb::ResponseHeader> {
         let Self { cluster, member, term } = self;
         Some(pb::ResponseHeader { cluster_id: cluster, member_id: member, revision, raft_term: term })
@@ -47,7 +47,7 @@ impl HeaderFields {
 
 /// A snapshot of this member's Raft status.
 #[derive(Debug, Clone, Default)]
-pub(super) struct RaftView {
+pub(super) struct MemberRaftStatus {
     /// The leader's member ID, or 0 if there is no leader.
     pub(super) leader: u64,
     pub(super) term: u64,
@@ -59,33 +59,35 @@ pub(super) struct RaftView {
 }
 
 impl ClusterMembership {
-    pub(super) fn header_fields(&self) -> HeaderFields {
+    pub(super) fn header_fields(&self) -> ResponseHeaderFields {
         match self {
-            Self::Standalone(_) => HeaderFields { cluster: STANDALONE_ID, member: STANDALONE_ID, term: 1 },
+            Self::Standalone(_) => {
+                ResponseHeaderFields { cluster: STANDALONE_ID, member: STANDALONE_ID, term: 1 }
+            }
             #[cfg(feature = "raft")]
             Self::Raft(store) => {
-                HeaderFields { cluster: store.cluster(), member: store.id(), term: store.term() }
+                ResponseHeaderFields { cluster: store.cluster(), member: store.id(), term: store.term() }
             }
         }
     }
 
     /// Returns the Raft status. A standalone server reports `revision` as its Raft index.
-    pub(super) fn raft_view(&self, revision: Revision) -> RaftView {
+    pub(super) fn raft_view(&self, revision: Revision) -> MemberRaftStatus {
         match self {
             Self::Standalone(_) => {
                 let index = u64::try_from(revision).unwrap_or(0);
-                RaftView {
+                MemberRaftStatus {
                     leader: STANDALONE_ID,
                     term: 1,
                     committed: index,
                     applied: index,
-                    ..RaftView::default()
+                    ..MemberRaftStatus::default()
                 }
             }
             #[cfg(feature = "raft")]
             Self::Raft(store) => {
                 let status = store.raft_status();
-                RaftView {
+                MemberRaftStatus {
                     leader: status.leader.unwrap_or(0),
                     term: status.term,
                     committed: status.committed,
@@ -174,7 +176,7 @@ impl ClusterMembership {
     }
 
     /// Counts leader changes in `metrics` for as long as the Raft group runs.
-    pub(super) fn count_leader_changes(&self, metrics: &Arc<Metrics>) {
+    pub(super) fn count_leader_changes(&self, metrics: &Arc<EtcdServerMetrics>) {
         match self {
             // A standalone server becomes leader once, at startup.
             Self::Standalone(_) => metrics.leader_changes.add(1),
@@ -346,7 +348,8 @@ async fn change_membership(store: &RaftStore, change: MemberChange) -> Result<()
             members.iter().any(|member| member.id == new.id && member.peer_urls == new.peer_urls)
         }
     };
-    // The wait fails if this member removed itself, but the change has been applied.
+    // Waiting for the updated member list fails if this member removed itself, but the membership change has
+    // then been applied.
     let _ = store.wait_for(|status| is_applied(&status.members)).await;
     Ok(())
 }
@@ -367,10 +370,10 @@ async fn wait_until_leaderless(store: &RaftStore) {
 #[cfg(feature = "raft")]
 async fn count_leader_changes(
     mut status: tokio::sync::watch::Receiver<crate::raft::RaftStatus>,
-    metrics: Arc<Metrics>,
+    metrics: Arc<EtcdServerMetrics>,
 ) {
     let mut last_leader = None;
-    // The loop ends when the member stops.
+    // Count leader changes until the member stops, which closes the status channel.
     while let Ok(status) =
         status.wait_for(|status| status.leader.is_some() && status.leader != last_leader).await
     {
@@ -384,7 +387,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quorum_and_started_member_counts() {
+    fn quorum_is_majority_and_unnamed_members_count_as_unstarted() {
         let member = |name: &str| pb::Member { name: name.into(), ..Default::default() };
         let all = [member("a"), member("b"), member("")];
         let all: Vec<_> = all.iter().collect();

@@ -13,7 +13,7 @@ use super::etcd_server::RpcResult;
 
 /// Always reports `SERVING`, because a server that is not serving accepts no connections.
 #[derive(Debug, Clone)]
-pub(super) struct Health {
+pub(super) struct GrpcHealthService {
     /// Ends the Watch streams on shutdown.
     pub(super) shutdown: CancellationToken,
 }
@@ -23,7 +23,7 @@ fn response(status: Code) -> HealthCheckResponse {
 }
 
 #[async_trait]
-impl health_server::Health for Health {
+impl health_server::Health for GrpcHealthService {
     async fn check(&self, request: Request<HealthCheckRequest>) -> RpcResult<HealthCheckResponse> {
         match request.get_ref().service.as_str() {
             "" => Ok(Response::new(response(Code::Serving))),

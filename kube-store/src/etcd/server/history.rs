@@ -13,7 +13,7 @@ use prost::Message;
 use super::bolt::write::{BoltWriter, BucketBuilder};
 use super::{checksum, convert};
 use crate::etcd::r#gen::etcdserverpb as pb;
-use crate::mvcc::Version;
+use crate::mvcc::StoredKeyVersion;
 use crate::{
     Error, KeyRange, KeyValue, LeaseRequest, LeaseResponse, Packer, RangeRequest, RangeResponse, Result,
     Revision, Store, WatchRequest,
@@ -39,7 +39,7 @@ const PAGE_SIZE: usize = 1024;
 
 /// The retained history up to one revision, with compressed values.
 #[derive(Debug)]
-pub(super) struct HistorySnapshot {
+pub(super) struct MvccHistorySnapshot {
     pub(super) revision: Revision,
     pub(super) compacted: Revision,
     /// The keys that existed at the compaction revision, in the order in which they were written.
@@ -48,9 +48,9 @@ pub(super) struct HistorySnapshot {
     changes: Vec<KeyVersion>,
 }
 
-type KeyVersion = (Bytes, Version);
+type KeyVersion = (Bytes, StoredKeyVersion);
 
-impl HistorySnapshot {
+impl MvccHistorySnapshot {
     /// Reads the history up to `revision`, or up to the current revision if `None`.
     pub(super) async fn read(store: &dyn Store, revision: Option<Revision>) -> Result<Self> {
         loop {
@@ -139,7 +139,7 @@ impl HistorySnapshot {
         writer.finish()
     }
 
-    /// Builds all buckets except the `key` bucket.
+    /// Builds all buckets of a bbolt snapshot except the `key` bucket.
     fn metadata_buckets(
         &self,
         leases: &[pb::LeaseRecord],
@@ -170,7 +170,7 @@ impl HistorySnapshot {
 }
 
 fn pack_version(kv: KeyValue, sub: u32, packer: &mut Packer) -> KeyVersion {
-    let (key, mut version) = Version::new(kv, sub);
+    let (key, mut version) = StoredKeyVersion::new(kv, sub);
     version.pack(&key, packer);
     (key, version)
 }

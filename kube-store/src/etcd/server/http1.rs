@@ -12,14 +12,18 @@ use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 
-use super::listen::Connection;
+use super::listen::AcceptedConnection;
 use super::router::RequestRouter;
 
 /// Serves a connection until the client closes it. On `shutdown`, lets the in-flight request finish first.
-pub(super) async fn serve(connection: Connection, router: RequestRouter, shutdown: CancellationToken) {
+pub(super) async fn serve(
+    connection: AcceptedConnection,
+    router: RequestRouter,
+    shutdown: CancellationToken,
+) {
     let builder = Builder::new(TokioExecutor::new());
     let service =
-        TowerToHyperService::new(BodyAdapter(router.with_client_identity(connection.client_identity())));
+        TowerToHyperService::new(HyperBodyAdapter(router.with_client_identity(connection.client_identity())));
     let mut serving = pin!(builder.serve_connection(TokioIo::new(connection), service));
     let ended = tokio::select! {
         ended = serving.as_mut() => ended,
@@ -35,9 +39,9 @@ pub(super) async fn serve(connection: Connection, router: RequestRouter, shutdow
 
 /// Adapts hyper's request body type to the one that the router takes.
 #[derive(Clone)]
-struct BodyAdapter(RequestRouter);
+struct HyperBodyAdapter(RequestRouter);
 
-impl<B> Service<http::Request<B>> for BodyAdapter
+impl<B> Service<http::Request<B>> for HyperBodyAdapter
 where
     B: http_body::Body<Data = Bytes> + Send + 'static,
     B::Error: Into<Box<dyn Error + Send + Sync>>,

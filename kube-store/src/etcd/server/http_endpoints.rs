@@ -11,7 +11,7 @@ use super::etcd_server::{EtcdServer, VERSION};
 use crate::RangeRequest;
 use crate::etcd::r#gen::etcdserverpb::AlarmType;
 
-pub(super) type Response = http::Response<Body>;
+pub(super) type HttpResponse = http::Response<Body>;
 
 const TEXT_PLAIN: &str = "text/plain; charset=utf-8";
 
@@ -34,14 +34,14 @@ const READYZ_CHECKS: [HealthCheck; 4] = [
 
 /// The query parameters of the health endpoints.
 #[derive(Debug, Default)]
-struct HealthQuery {
+struct HealthQueryParams {
     /// The names of checks or alarms to ignore.
     exclude: Vec<String>,
     serializable: bool,
     verbose: bool,
 }
 
-impl HealthQuery {
+impl HealthQueryParams {
     fn from_uri(uri: &http::Uri) -> Self {
         let mut query = Self::default();
         for part in uri.query().unwrap_or_default().split('&') {
@@ -61,8 +61,8 @@ impl HealthQuery {
 }
 
 /// Serves a GET request to a health, version or metrics endpoint.
-pub(super) async fn serve_endpoint(server: &EtcdServer, uri: &http::Uri) -> Response {
-    let query = HealthQuery::from_uri(uri);
+pub(super) async fn serve_endpoint(server: &EtcdServer, uri: &http::Uri) -> HttpResponse {
+    let query = HealthQueryParams::from_uri(uri);
     match uri.path() {
         "/health" => health(server, &query).await,
         "/version" => json(200, format!("{{\"etcdserver\":\"{VERSION}\",\"etcdcluster\":\"3.5.0\"}}")),
@@ -88,22 +88,22 @@ fn checks_for_path(path: &str) -> Option<Vec<HealthCheck>> {
     (!chosen.is_empty()).then_some(chosen)
 }
 
-pub(super) fn not_found() -> Response {
+pub(super) fn not_found() -> HttpResponse {
     plain(404, "404 page not found\n")
 }
 
-pub(super) fn plain(status: u16, text: &str) -> Response {
+pub(super) fn plain(status: u16, text: &str) -> HttpResponse {
     respond(status, TEXT_PLAIN, text.into())
 }
 
-fn respond(status: u16, kind: &'static str, text: String) -> Response {
+fn respond(status: u16, kind: &'static str, text: String) -> HttpResponse {
     let mut response = http::Response::new(Body::new(Full::new(Bytes::from(text))));
     *response.status_mut() = http::StatusCode::from_u16(status).unwrap_or_default();
     response.headers_mut().insert(http::header::CONTENT_TYPE, http::HeaderValue::from_static(kind));
     response
 }
 
-pub(super) fn json(status: u16, text: String) -> Response {
+pub(super) fn json(status: u16, text: String) -> HttpResponse {
     respond(status, "application/json", text)
 }
 
@@ -123,7 +123,7 @@ async fn check_linearizable_read(server: &EtcdServer) -> Result<(), String> {
 }
 
 /// Fails if an alarm of this type is active and not excluded.
-async fn check_alarms(server: &EtcdServer, kind: AlarmType, query: &HealthQuery) -> Result<(), String> {
+async fn check_alarms(server: &EtcdServer, kind: AlarmType, query: &HealthQueryParams) -> Result<(), String> {
     let active = server.alarms.list(kind).await.map_err(|status| status.message().to_owned())?;
     let mut names = active.iter().map(|alarm| alarm.alarm().as_str_name());
     match names.find(|name| query.includes(name)) {
@@ -133,7 +133,7 @@ async fn check_alarms(server: &EtcdServer, kind: AlarmType, query: &HealthQuery)
 }
 
 /// Serves `/health`. The kubelet probes kubeadm's etcd static pod with `/health?exclude=NOSPACE&serializable=true`.
-async fn health(server: &EtcdServer, query: &HealthQuery) -> Response {
+async fn health(server: &EtcdServer, query: &HealthQueryParams) -> HttpResponse {
     let mut result = check_alarms(server, AlarmType::None, query).await;
     if result.is_ok() {
         let read = if query.serializable {
@@ -163,7 +163,9 @@ impl HealthCheck {
 
     async fn run(self, server: &EtcdServer) -> Result<(), String> {
         match self {
-            Self::DataCorruption => check_alarms(server, AlarmType::Corrupt, &HealthQuery::default()).await,
+            Self::DataCorruption => {
+                check_alarms(server, AlarmType::Corrupt, &HealthQueryParams::default()).await
+            }
             Self::SerializableRead => check_local_store(server).await,
             Self::LinearizableRead => check_linearizable_read(server).await,
             Self::NonLearner if server.group.raft_view(0).is_learner => {
@@ -174,7 +176,7 @@ impl HealthCheck {
     }
 }
 
-async fn probe(server: &EtcdServer, checks: &[HealthCheck], query: &HealthQuery) -> Response {
+async fn probe(server: &EtcdServer, checks: &[HealthCheck], query: &HealthQueryParams) -> HttpResponse {
     let (mut ok, mut text) = (true, String::new());
     for check in checks.iter().filter(|check| query.includes(check.name())) {
         // Writing to a `String` cannot fail.

@@ -3,7 +3,7 @@
 use tokio::time::Instant;
 use tonic::{Code, Request, Response, Status, async_trait};
 
-use super::auth::{RequiredAccess, StreamAuth};
+use super::auth::{RequiredAccess, StreamCredentials};
 use super::etcd_server::{EtcdServer, RpcResult, not_supported_for_learner, response_mismatch};
 use super::metrics::GaugeGuard;
 use super::{check, convert, watch};
@@ -149,7 +149,7 @@ impl pb::watch_server::Watch for EtcdServer {
         &self,
         request: Request<tonic::Streaming<pb::WatchRequest>>,
     ) -> RpcResult<Self::WatchStream> {
-        let guard = StreamAuth::new(self, &request);
+        let guard = StreamCredentials::new(self, &request);
         // Reject a stream with an invalid token immediately.
         guard.caller().await?;
         Ok(Response::new(watch::serve_tonic_stream(self.clone(), guard, request.into_inner())))

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::{Stream, StreamExt, stream};
 use tonic::{Request, Response, Status, Streaming, async_trait};
 
-use super::auth::{Access, StreamAuth};
+use super::auth::{KeyAccess, StreamCredentials};
 use super::convert;
 use super::etcd_server::{EtcdServer, RpcResult, no_leader, response_mismatch};
 use super::group::ClusterMembership;
@@ -87,7 +87,7 @@ impl pb::lease_server::Lease for EtcdServer {
     ) -> RpcResult<pb::LeaseRevokeResponse> {
         let caller = self.caller(&request).await?;
         let id = request.into_inner().id;
-        self.auth.require_lease(&caller, Access::Write, id).await?;
+        self.auth.require_lease(&caller, KeyAccess::Write, id).await?;
         match self.lease(LeaseRequest::Revoke { id }).await? {
             LeaseResponse::Revoked { revision } => {
                 self.metrics.leases_revoked.add(1);
@@ -103,7 +103,7 @@ impl pb::lease_server::Lease for EtcdServer {
         &self,
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> RpcResult<Self::LeaseKeepAliveStream> {
-        let guard = StreamAuth::new(self, &request);
+        let guard = StreamCredentials::new(self, &request);
         let caller = Arc::new(guard.caller().await?);
         caller.require_user()?;
         let (server, requires_leader) = (self.clone(), guard.requires_leader());
@@ -132,7 +132,7 @@ impl pb::lease_server::Lease for EtcdServer {
         caller.require_user()?;
         let request = request.into_inner();
         if request.keys {
-            self.auth.require_lease(&caller, Access::Read, request.id).await?;
+            self.auth.require_lease(&caller, KeyAccess::Read, request.id).await?;
         }
         let header = self.header().await?;
         let mut response =

@@ -15,7 +15,7 @@ use tokio_util::task::TaskTracker;
 use super::authority::AuthorityRewriter;
 use super::client_identity::ClientIdentity;
 use super::metrics::TrafficCounters;
-use crate::etcd::dial::Io;
+use crate::etcd::dial::AsyncByteStream;
 
 const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -32,7 +32,7 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(10);
 
 /// An accepted client connection, with or without TLS.
-pub(crate) type Connection = AuthorityRewriter<Box<dyn Io>>;
+pub(crate) type AcceptedConnection = AuthorityRewriter<Box<dyn AsyncByteStream>>;
 
 /// A listening socket for client connections.
 #[derive(Debug)]
@@ -57,7 +57,7 @@ impl From<UnixListener> for Listener {
 }
 
 impl Listener {
-    async fn accept(&self, keepalive: Option<Keepalive>) -> io::Result<Box<dyn Io>> {
+    async fn accept(&self, keepalive: Option<Keepalive>) -> io::Result<Box<dyn AsyncByteStream>> {
         let listener = match self {
             Self::Tcp(listener) => listener,
             Self::Unix(listener) => return Ok(Box::new(listener.accept().await?.0)),
@@ -125,7 +125,7 @@ pub(crate) fn connections(
     listener: Listener,
     accept_config: AcceptConfig,
     shutdown: CancellationToken,
-) -> ReceiverStream<io::Result<Connection>> {
+) -> ReceiverStream<io::Result<AcceptedConnection>> {
     let (sender, receiver) = mpsc::channel(ACCEPT_QUEUE_LEN);
     tokio::spawn(async move {
         let accept = accept(listener, accept_config, sender);
@@ -137,7 +137,7 @@ pub(crate) fn connections(
 async fn accept(
     listener: Listener,
     accept_config: AcceptConfig,
-    sender: mpsc::Sender<io::Result<Connection>>,
+    sender: mpsc::Sender<io::Result<AcceptedConnection>>,
 ) {
     let AcceptConfig { tls, keepalive, traffic } = accept_config;
     let handshakes = Arc::new(Semaphore::new(MAX_CONCURRENT_HANDSHAKES));
@@ -172,9 +172,9 @@ async fn accept(
 /// Runs `serve` for each connection in its own task. After `shutdown`, waits for a grace period and then
 /// cancels the remaining tasks.
 pub(super) async fn serve_each<F>(
-    mut connections: ReceiverStream<io::Result<Connection>>,
+    mut connections: ReceiverStream<io::Result<AcceptedConnection>>,
     shutdown: CancellationToken,
-    serve: impl Fn(Connection) -> F,
+    serve: impl Fn(AcceptedConnection) -> F,
 ) where
     F: Future<Output = ()> + Send + 'static,
 {
@@ -199,10 +199,10 @@ pub(super) async fn serve_each<F>(
 }
 
 async fn tls_handshake(
-    stream: Box<dyn Io>,
+    stream: Box<dyn AsyncByteStream>,
     config: Arc<rustls::ServerConfig>,
     traffic: Arc<TrafficCounters>,
-) -> Option<Connection> {
+) -> Option<AcceptedConnection> {
     match tokio::time::timeout(TLS_HANDSHAKE_TIMEOUT, TlsAcceptor::from(config).accept(stream)).await {
         Ok(Ok(stream)) => {
             let client_identity = ClientIdentity::from_connection(stream.get_ref().1);

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use tonic::{Request, Response, Status, async_trait};
 
 use super::etcd_server::{EtcdServer, RpcResult};
-use super::waiters::CallerClient;
+use super::waiters::ImpersonatingKvClient;
 use crate::etcd::r#gen::etcdserverpb as keys;
 use crate::etcd::r#gen::v3lockpb as pb;
 
@@ -12,11 +12,11 @@ use crate::etcd::r#gen::v3lockpb as pb;
 impl pb::lock_server::Lock for EtcdServer {
     /// Responds once the caller holds the lock. The lock is held until its lease expires or its key is deleted.
     async fn lock(&self, request: Request<pb::LockRequest>) -> RpcResult<pb::LockResponse> {
-        let (caller, pb::LockRequest { name, lease }) = CallerClient::from_request(self, request);
+        let (caller, pb::LockRequest { name, lease }) = ImpersonatingKvClient::from_request(self, request);
         let entry = caller.enqueue(&name, lease, Bytes::new()).await?;
         let cleanup = caller.cleanup_guard(&entry);
         caller.wait_for_predecessors(&name, entry.revision).await?;
-        // The lease may have expired during the wait.
+        // Check that the caller's key still exists, because its lease may have expired while waiting for the lock.
         let own = keys::RangeRequest { key: entry.key.clone(), ..keys::RangeRequest::default() };
         let own = caller.range(own).await?;
         if own.kvs.is_empty() {
@@ -27,7 +27,7 @@ impl pb::lock_server::Lock for EtcdServer {
     }
 
     async fn unlock(&self, request: Request<pb::UnlockRequest>) -> RpcResult<pb::UnlockResponse> {
-        let (caller, request) = CallerClient::from_request(self, request);
+        let (caller, request) = ImpersonatingKvClient::from_request(self, request);
         Ok(Response::new(pb::UnlockResponse { header: caller.delete(request.key).await? }))
     }
 }

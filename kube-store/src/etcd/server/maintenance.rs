@@ -11,8 +11,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, async_trait};
 
 use super::etcd_server::{EtcdServer, RpcResult, VERSION};
-use super::group::HeaderFields;
-use super::history::{self, HistorySnapshot};
+use super::group::ResponseHeaderFields;
+use super::history::{self, MvccHistorySnapshot};
 use super::metrics::GaugeGuard;
 use super::{checksum, convert};
 use crate::etcd::r#gen::etcdserverpb as pb;
@@ -29,8 +29,8 @@ type SnapshotChunk = Result<pb::SnapshotResponse, Status>;
 
 impl EtcdServer {
     /// Reads the MVCC history up to `revision`, or up to the current revision if `None`.
-    async fn history(&self, revision: Option<Revision>) -> Result<HistorySnapshot, Status> {
-        HistorySnapshot::read(&*self.store, revision).await.map_err(convert::status)
+    async fn history(&self, revision: Option<Revision>) -> Result<MvccHistorySnapshot, Status> {
+        MvccHistorySnapshot::read(&*self.store, revision).await.map_err(convert::status)
     }
 
     async fn check_hash_revision(&self, revision: Revision) -> Result<Option<Revision>, Status> {
@@ -51,8 +51,8 @@ impl EtcdServer {
 
 /// Writes a bbolt snapshot to an anonymous temporary file and streams it, followed by its SHA-256.
 fn send_snapshot(
-    header_fields: HeaderFields,
-    history: &HistorySnapshot,
+    header_fields: ResponseHeaderFields,
+    history: &MvccHistorySnapshot,
     leases: &[pb::LeaseRecord],
     records: &std::collections::BTreeMap<Bytes, Bytes>,
     sender: &mpsc::Sender<SnapshotChunk>,
@@ -170,7 +170,7 @@ impl pb::maintenance_server::Maintenance for EtcdServer {
         self.authorize_admin(request).await?;
         let start = Instant::now();
         let store = self.group.local_store(&*self.store).await;
-        let history = HistorySnapshot::read(store, None).await.map_err(convert::status)?;
+        let history = MvccHistorySnapshot::read(store, None).await.map_err(convert::status)?;
         let leases = history::leases(store).await.map_err(convert::status)?;
         let records = store.records(Vec::new()).await.map_err(convert::status)?;
         let (sender, receiver) = mpsc::channel(SNAPSHOT_QUEUE_LEN);
@@ -180,7 +180,7 @@ impl pb::maintenance_server::Maintenance for EtcdServer {
             metrics.snapshots.observe_duration(start.elapsed());
             if let Err(error) = sent {
                 tracing::warn!(%error, "failed to send snapshot");
-                // The error may be that the client has disconnected.
+                // Ignore a failed send: the snapshot may have failed because the client disconnected.
                 let _ = sender.blocking_send(Err(Status::unavailable(format!("etcdserver: {error}"))));
             }
         });
@@ -193,11 +193,11 @@ impl pb::maintenance_server::Maintenance for EtcdServer {
     ) -> RpcResult<pb::MoveLeaderResponse> {
         let request = self.authorize_admin(request).await?;
         self.group.move_leader(request.target_id).await?;
-        // etcd's `MoveLeader` response has no header either.
+        // etcd's `MoveLeader` response has no header.
         Ok(Response::new(pb::MoveLeaderResponse { header: None }))
     }
 
-    /// Always fails, because there is no older version to downgrade to.
+    /// Rejects every Downgrade request, because this server has no older version to downgrade to.
     async fn downgrade(&self, request: Request<pb::DowngradeRequest>) -> RpcResult<pb::DowngradeResponse> {
         let request = self.authorize_admin(request).await?;
         Err(match request.action() {

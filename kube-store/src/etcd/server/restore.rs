@@ -14,13 +14,13 @@ use super::bolt::read::BoltReader;
 use super::history::{FINISHED_COMPACT_KEY, KEY_BUCKET, LEASE_BUCKET, META_BUCKET, SCHEDULED_COMPACT_KEY};
 use crate::engine::{Batch, Engine};
 use crate::etcd::r#gen::etcdserverpb as pb;
-use crate::mvcc::{Change, MvccState};
+use crate::mvcc::{MvccChange, MvccState};
 use crate::{Error, KeyValue, Result, Revision};
 
 /// The buckets that are restored as metadata records. The member and cluster buckets are skipped.
 const RECORD_BUCKETS: [&str; 4] = ["alarm", "auth", "authRoles", "authUsers"];
 
-/// The number of bytes after which a batch is committed.
+/// The number of restored bytes after which a batch is committed to the storage engine.
 const BATCH_BYTES: usize = 4 << 20;
 
 /// Whether a snapshot must end with its integrity hash.
@@ -56,7 +56,8 @@ pub(crate) fn restore(snapshot: &Path, check: SnapshotCheck, engine: &mut dyn En
 
 /// Verifies the snapshot's SHA-256 if required, and returns the database's length without it.
 pub(super) fn checked_length(file: &mut File, check: SnapshotCheck) -> Result<u64> {
-    /// Page sizes are multiples of this, so any remainder is the checksum.
+    /// The smallest bbolt page size. The database's length is a multiple of it, so any remaining bytes of a
+    /// snapshot file are the checksum.
     const MIN_PAGE_SIZE: u64 = 512;
     let length = file.metadata().map_err(Error::storage)?.len();
     let sum_length = length % MIN_PAGE_SIZE;
@@ -111,8 +112,8 @@ pub(crate) type BucketEntries = Vec<(Vec<u8>, Vec<u8>)>;
 /// Converts every entry of a bbolt database to a change and commits them to `engine`.
 pub(crate) fn import_database(source: impl Read + Seek, length: u64, engine: &mut dyn Engine) -> Result<()> {
     let mut reader = BoltReader::open(source, length)?;
-    let mut sink = BatchSink { engine, batch: Batch::default(), bytes: 0 };
-    sink.add(&Change::Format)?;
+    let mut sink = RestoreBatchWriter { engine, batch: Batch::default(), bytes: 0 };
+    sink.add(&MvccChange::Format)?;
     let mut compacted = 0;
     reader.visit(META_BUCKET.as_bytes(), &mut |key, value| {
         if [SCHEDULED_COMPACT_KEY.as_bytes(), FINISHED_COMPACT_KEY.as_bytes()].contains(&key) {
@@ -121,13 +122,13 @@ pub(crate) fn import_database(source: impl Read + Seek, length: u64, engine: &mu
         Ok(())
     })?;
     if compacted > 0 {
-        sink.add(&Change::Compact { revision: compacted })?;
+        sink.add(&MvccChange::Compact { revision: compacted })?;
     }
     reader.visit(LEASE_BUCKET.as_bytes(), &mut |_, value| sink.add(&decode_lease(value)?))?;
     for bucket in RECORD_BUCKETS {
         reader.visit(bucket.as_bytes(), &mut |key, value| {
             let key = [bucket.as_bytes(), b"/", key].concat().into();
-            sink.add(&Change::Record { key, value: Some(Bytes::copy_from_slice(value)) })
+            sink.add(&MvccChange::Record { key, value: Some(Bytes::copy_from_slice(value)) })
         })?;
     }
     let found =
@@ -138,17 +139,17 @@ pub(crate) fn import_database(source: impl Read + Seek, length: u64, engine: &mu
     sink.commit()
 }
 
-struct BatchSink<'a> {
+struct RestoreBatchWriter<'a> {
     engine: &'a mut dyn Engine,
     batch: Batch,
     bytes: usize,
 }
 
-impl BatchSink<'_> {
-    fn add(&mut self, change: &Change) -> Result<()> {
+impl RestoreBatchWriter<'_> {
+    fn add(&mut self, change: &MvccChange) -> Result<()> {
         change.encode(&mut self.batch);
         self.bytes += match change {
-            Change::Write { kv, .. } => kv.bytes() + 64,
+            MvccChange::Write { kv, .. } => kv.bytes() + 64,
             _ => 64,
         };
         if self.bytes < BATCH_BYTES { Ok(()) } else { self.commit() }
@@ -162,26 +163,30 @@ impl BatchSink<'_> {
     }
 }
 
-struct RevisionKey {
+struct BoltRevisionKey {
     main: Revision,
     sub: u32,
     deleted: bool,
 }
 
 /// Parses a revision in the key format of etcd's `key` bucket.
-fn parse_revision(key: &[u8]) -> Result<RevisionKey> {
+fn parse_revision(key: &[u8]) -> Result<BoltRevisionKey> {
     let parse = || {
         let (main, rest) = key.split_first_chunk()?;
         let (sub, rest) = rest.strip_prefix(b"_")?.split_first_chunk()?;
         let main = Revision::from_be_bytes(*main);
         let sub = u32::try_from(i64::from_be_bytes(*sub)).ok()?;
-        (main > 0 && matches!(rest, b"" | b"t")).then_some(RevisionKey { main, sub, deleted: rest == b"t" })
+        (main > 0 && matches!(rest, b"" | b"t")).then_some(BoltRevisionKey {
+            main,
+            sub,
+            deleted: rest == b"t",
+        })
     };
     parse().ok_or_else(|| Error::corrupt(format!("invalid revision {}", key.escape_ascii())))
 }
 
-fn decode_version(key: &[u8], value: &[u8]) -> Result<Change> {
-    let RevisionKey { main, sub, deleted } = parse_revision(key)?;
+fn decode_version(key: &[u8], value: &[u8]) -> Result<MvccChange> {
+    let BoltRevisionKey { main, sub, deleted } = parse_revision(key)?;
     let kv = pb::KeyValue::decode(value).map_err(|error| Error::corrupt(error.to_string()))?;
     let is_consistent = !kv.key.is_empty() && (deleted || (kv.mod_revision == main && kv.version > 0));
     if !is_consistent {
@@ -198,11 +203,11 @@ fn decode_version(key: &[u8], value: &[u8]) -> Result<Change> {
     if deleted {
         kv = KeyValue { key: kv.key, mod_revision: main, ..KeyValue::default() };
     }
-    Ok(Change::Write { sub, kv })
+    Ok(MvccChange::Write { sub, kv })
 }
 
-fn decode_lease(value: &[u8]) -> Result<Change> {
+fn decode_lease(value: &[u8]) -> Result<MvccChange> {
     let lease = pb::LeaseRecord::decode(value).map_err(|error| Error::corrupt(error.to_string()))?;
     let seconds = u64::try_from(lease.ttl).unwrap_or(0).max(1);
-    Ok(Change::Grant { id: lease.id, ttl: Duration::from_secs(seconds), left: None })
+    Ok(MvccChange::Grant { id: lease.id, ttl: Duration::from_secs(seconds), left: None })
 }

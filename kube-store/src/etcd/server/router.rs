@@ -14,14 +14,14 @@ use tonic::service::Routes;
 use super::client_identity::ClientIdentity;
 use super::etcd_server::{EtcdServer, no_leader, not_supported_for_learner};
 use super::gateway;
-use super::http_endpoints::{self, Response, serve_endpoint};
-use super::metrics::Metrics;
+use super::http_endpoints::{self, HttpResponse, serve_endpoint};
+use super::metrics::EtcdServerMetrics;
 
 /// A tower service that serves plain HTTP requests itself and forwards the rest to the gRPC services.
 #[derive(Debug, Clone)]
 pub(super) struct RequestRouter {
     server: EtcdServer,
-    /// `None` on a listener that serves only health and metrics endpoints.
+    /// The gRPC services, or `None` on a listener that serves only the health and metrics endpoints.
     routes: Option<Routes>,
     client_identity: ClientIdentity,
 }
@@ -36,7 +36,7 @@ impl RequestRouter {
         Self { routes: None, server, client_identity: ClientIdentity::default() }
     }
 
-    pub(super) fn metrics(&self) -> &Arc<Metrics> {
+    pub(super) fn metrics(&self) -> &Arc<EtcdServerMetrics> {
         &self.server.metrics
     }
 
@@ -48,7 +48,7 @@ impl RequestRouter {
     fn gateway(
         &self,
         request: http::Request<Body>,
-    ) -> impl Future<Output = Result<Response, Infallible>> + use<> {
+    ) -> impl Future<Output = Result<HttpResponse, Infallible>> + use<> {
         let services = self.routes.clone().filter(|_| self.server.config.json_gateway);
         let (server, client_identity) = (self.server.clone(), self.client_identity.clone());
         async move {
@@ -66,9 +66,9 @@ impl RequestRouter {
 }
 
 impl Service<http::Request<Body>> for RequestRouter {
-    type Response = Response;
+    type Response = HttpResponse;
     type Error = Infallible;
-    type Future = Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>;
+    type Future = Pin<Box<dyn Future<Output = Result<HttpResponse, Infallible>> + Send>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         match &mut self.routes {

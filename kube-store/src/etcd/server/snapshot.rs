@@ -8,11 +8,11 @@ use std::path::Path;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
-use super::history::{self, HistorySnapshot};
+use super::history::{self, MvccHistorySnapshot};
 use super::restore::checked_length;
-use crate::driver::Driver;
+use crate::driver::MvccDriver;
 use crate::engine::{Batch, Engine, has_prefix};
-use crate::mvcc::{Change, MvccState};
+use crate::mvcc::{MvccChange, MvccState};
 use crate::{Config, Error, Result, Revision, SnapshotCheck, Store};
 
 /// Writes a snapshot of `engine`, which holds a standalone store or a Raft member's data, to an empty file
@@ -26,8 +26,8 @@ pub async fn save(engine: impl Engine, file: File) -> Result<Revision> {
         false => MvccState::load_prefixes(&engine, &MvccState::PREFIXES, now),
     };
     let state = tokio::task::spawn_blocking(load).await.map_err(|_| Error::closed())??;
-    let store = Driver::start(state, Config::default());
-    let (history, leases) = (HistorySnapshot::read(&store, None).await?, history::leases(&store).await?);
+    let store = MvccDriver::start(state, Config::default());
+    let (history, leases) = (MvccHistorySnapshot::read(&store, None).await?, history::leases(&store).await?);
     let (records, revision) = (store.records(Vec::new()).await?, history.revision);
     let write =
         move || append_checksum(history.write(BufWriter::new(file), &leases, &records)?.into_inner()?);
@@ -63,7 +63,7 @@ pub fn bump_revision(engine: &mut dyn Engine, by: u64) -> Result<Revision> {
     let too_far = || Error::FutureRevision { requested: Revision::MAX, current: head };
     let revision = head.checked_add_unsigned(by).filter(|to| *to < Revision::MAX / 2).ok_or_else(too_far)?;
     let mut batch = Batch::default();
-    Change::Compact { revision }.encode(&mut batch);
+    MvccChange::Compact { revision }.encode(&mut batch);
     engine.commit(&batch).map_err(Error::storage)?;
     Ok(revision)
 }

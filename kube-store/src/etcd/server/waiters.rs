@@ -22,11 +22,11 @@ use pb::lease_server::Lease;
 /// The TTL in seconds of the lease created for a caller that has none, as in etcd.
 const DEFAULT_LEASE_TTL: i64 = 60;
 
-type Header = Option<pb::ResponseHeader>;
+type OptionalResponseHeader = Option<pb::ResponseHeader>;
 
 /// An in-process client that issues requests with the original caller's credentials.
 #[derive(Debug)]
-pub(super) struct CallerClient {
+pub(super) struct ImpersonatingKvClient {
     server: EtcdServer,
     metadata: MetadataMap,
     extensions: Extensions,
@@ -34,19 +34,19 @@ pub(super) struct CallerClient {
 
 /// A waiter's key in a lock or election queue.
 #[derive(Debug)]
-pub(super) struct WaiterKey {
+pub(super) struct LockWaiterKey {
     pub(super) key: Bytes,
     /// The key's create revision, which determines its position in the queue.
     pub(super) revision: i64,
     pub(super) lease: i64,
-    pub(super) header: Header,
+    pub(super) header: OptionalResponseHeader,
     /// The existing key, if this lease was already in the queue.
     pub(super) existing: Option<pb::KeyValue>,
 }
 
 /// Deletes a waiter's key on drop, unless cancelled.
 #[derive(Debug)]
-pub(super) struct WaiterGuard(Option<(Arc<dyn Store>, Bytes)>);
+pub(super) struct WaiterKeyCleanupGuard(Option<(Arc<dyn Store>, Bytes)>);
 
 /// Returns the key prefix of the queue `name`.
 pub(super) fn queue_prefix(name: &[u8]) -> Bytes {
@@ -86,7 +86,7 @@ fn op(request: pb::request_op::Request) -> pb::RequestOp {
     pb::RequestOp { request: Some(request) }
 }
 
-impl CallerClient {
+impl ImpersonatingKvClient {
     /// Splits `request` into a client with its credentials and the request message.
     pub(super) fn from_request<T>(server: &EtcdServer, request: Request<T>) -> (Self, T) {
         let (metadata, extensions, message) = request.into_parts();
@@ -102,23 +102,27 @@ impl CallerClient {
     }
 
     /// Returns the oldest key in the queue, which is the lock owner or leader.
-    pub(super) async fn first_waiter(&self, name: &[u8]) -> Result<(Header, Option<pb::KeyValue>), Status> {
+    pub(super) async fn first_waiter(
+        &self,
+        name: &[u8],
+    ) -> Result<(OptionalResponseHeader, Option<pb::KeyValue>), Status> {
         let mut response = self.range(first_created(queue_prefix(name))).await?;
         Ok((response.header, response.kvs.pop()))
     }
 
-    pub(super) async fn delete(&self, key: Bytes) -> Result<Header, Status> {
+    pub(super) async fn delete(&self, key: Bytes) -> Result<OptionalResponseHeader, Status> {
         let request = pb::DeleteRangeRequest { key, ..pb::DeleteRangeRequest::default() };
         Ok(self.server.delete_range(self.request(request)).await?.into_inner().header)
     }
 
-    /// Executes `request` if the create revision of `key` is `revision`, and returns whether it was.
+    /// Executes `request` only if the create revision of `key` equals `revision`. Returns whether that
+    /// comparison succeeded.
     pub(super) async fn if_created(
         &self,
         key: Bytes,
         revision: i64,
         request: pb::request_op::Request,
-    ) -> Result<(Header, bool), Status> {
+    ) -> Result<(OptionalResponseHeader, bool), Status> {
         let txn = pb::TxnRequest {
             compare: vec![created_at(key, revision)],
             success: vec![op(request)],
@@ -129,7 +133,12 @@ impl CallerClient {
     }
 
     /// Adds the lease's key to the queue `name`, or finds its existing key. Grants a new lease if `lease` is 0.
-    pub(super) async fn enqueue(&self, name: &[u8], lease: i64, value: Bytes) -> Result<WaiterKey, Status> {
+    pub(super) async fn enqueue(
+        &self,
+        name: &[u8],
+        lease: i64,
+        value: Bytes,
+    ) -> Result<LockWaiterKey, Status> {
         let lease = match lease {
             0 => {
                 let grant = pb::LeaseGrantRequest { id: 0, ttl: DEFAULT_LEASE_TTL };
@@ -152,11 +161,15 @@ impl CallerClient {
         });
         let now = txn_response.header.as_ref().map_or(0, |header| header.revision);
         let revision = existing.as_ref().map_or(now, |kv| kv.create_revision);
-        Ok(WaiterKey { key, revision, lease, header: txn_response.header, existing })
+        Ok(LockWaiterKey { key, revision, lease, header: txn_response.header, existing })
     }
 
     /// Waits until all keys in the queue that were created before `revision` are deleted.
-    pub(super) async fn wait_for_predecessors(&self, name: &[u8], revision: i64) -> Result<Header, Status> {
+    pub(super) async fn wait_for_predecessors(
+        &self,
+        name: &[u8],
+        revision: i64,
+    ) -> Result<OptionalResponseHeader, Status> {
         loop {
             let mut before = self.range(last_created_before(queue_prefix(name), revision)).await?;
             let Some(kv) = before.kvs.pop() else { return Ok(before.header) };
@@ -194,24 +207,24 @@ impl CallerClient {
         }
     }
 
-    pub(super) fn header(&self, revision: i64) -> Header {
+    pub(super) fn header(&self, revision: i64) -> OptionalResponseHeader {
         self.server.group.header_fields().header(revision)
     }
 
     /// Returns a guard that removes the waiter's key if the request is cancelled.
-    pub(super) fn cleanup_guard(&self, waiter: &WaiterKey) -> WaiterGuard {
-        WaiterGuard(Some((self.server.store.clone(), waiter.key.clone())))
+    pub(super) fn cleanup_guard(&self, waiter: &LockWaiterKey) -> WaiterKeyCleanupGuard {
+        WaiterKeyCleanupGuard(Some((self.server.store.clone(), waiter.key.clone())))
     }
 }
 
-impl WaiterGuard {
+impl WaiterKeyCleanupGuard {
     /// Disarms the guard and keeps the key.
     pub(super) fn cancel(mut self) {
         self.0 = None;
     }
 }
 
-impl Drop for WaiterGuard {
+impl Drop for WaiterKeyCleanupGuard {
     fn drop(&mut self) {
         let (Some((store, key)), Ok(runtime)) = (self.0.take(), tokio::runtime::Handle::try_current()) else {
             return;

@@ -1,7 +1,7 @@
 //! etcd's `Watch` gRPC service, which multiplexes many watches on one stream.
 
 mod encode;
-mod feed;
+mod event_buffer;
 mod session;
 mod subscription;
 mod tonic_stream;
@@ -13,15 +13,15 @@ use tonic::codegen::http;
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Status};
 
-pub(super) use self::feed::SharedFeeds;
+pub(super) use self::event_buffer::SharedEventBuffers;
 use self::session::WatchSession;
 pub(super) use self::tonic_stream::{WatchResponseStream, serve_tonic_stream};
-use super::auth::StreamAuth;
+use super::auth::StreamCredentials;
 use super::etcd_server::{EtcdServer, no_leader};
 use super::metrics::{GaugeGuard, code_of};
 use super::rpc::{
-    Disconnected, MessageDecoder, Responder, ResponseSender, deadline_exceeded, grpc_timeout, send_error,
-    wait_for_deadline,
+    ClientDisconnectedError, H2Responder, MessageDecoder, ResponseSender, deadline_exceeded, grpc_timeout,
+    send_error, wait_for_deadline,
 };
 use crate::etcd::r#gen::etcdserverpb as pb;
 
@@ -31,7 +31,7 @@ trait WatchTransport {
     fn poll_request(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<pb::WatchRequest>, Status>>;
 
     /// Waits until the client accepts data, then sends as much of the framed responses in `buffer` as fits.
-    async fn send(&mut self, buffer: &mut BytesMut) -> Result<(), Disconnected>;
+    async fn send(&mut self, buffer: &mut BytesMut) -> Result<(), ClientDisconnectedError>;
 
     /// Resolves when the client disconnects.
     async fn closed(&mut self);
@@ -48,7 +48,7 @@ impl WatchTransport for H2Transport {
         self.requests.poll_next(cx)
     }
 
-    async fn send(&mut self, buffer: &mut BytesMut) -> Result<(), Disconnected> {
+    async fn send(&mut self, buffer: &mut BytesMut) -> Result<(), ClientDisconnectedError> {
         self.output.send(buffer).await
     }
 
@@ -58,7 +58,7 @@ impl WatchTransport for H2Transport {
 }
 
 /// The reason why a Watch stream ended.
-enum StreamEnd {
+enum WatchStreamEndReason {
     /// The client disconnected.
     ClientDisconnected,
     /// The server ends the stream with this status.
@@ -69,13 +69,13 @@ enum StreamEnd {
 pub(super) async fn call(
     server: &EtcdServer,
     request: http::Request<h2::RecvStream>,
-    mut respond: Responder,
+    mut respond: H2Responder,
 ) {
     let in_flight = server.metrics.calls.begin(request.uri().path());
     let timeout = grpc_timeout(request.headers());
     let (parts, body) = request.into_parts();
     let metadata = MetadataMap::from_headers(parts.headers);
-    let guard = StreamAuth::new(server, &tonic::Request::from_parts(metadata, Extensions::new(), ()));
+    let guard = StreamCredentials::new(server, &tonic::Request::from_parts(metadata, Extensions::new(), ()));
     // Reject a stream with an invalid token immediately.
     if let Err(status) = guard.caller().await {
         in_flight.end(status.code());
@@ -86,15 +86,19 @@ pub(super) async fn call(
         H2Transport { requests: MessageDecoder::new(body, server.config.max_message_bytes()), output };
     let ended = tokio::select! {
         ended = serve(server, guard, &mut client) => ended,
-        () = wait_for_deadline(timeout) => StreamEnd::ClosedByServer(Err(deadline_exceeded())),
+        () = wait_for_deadline(timeout) => WatchStreamEndReason::ClosedByServer(Err(deadline_exceeded())),
     };
-    if let StreamEnd::ClosedByServer(outcome) = ended {
+    if let WatchStreamEndReason::ClosedByServer(outcome) = ended {
         in_flight.end(code_of(&outcome));
         client.output.end(outcome);
     }
 }
 
-async fn serve(server: &EtcdServer, guard: StreamAuth, client: &mut impl WatchTransport) -> StreamEnd {
+async fn serve(
+    server: &EtcdServer,
+    guard: StreamCredentials,
+    client: &mut impl WatchTransport,
+) -> WatchStreamEndReason {
     let _stream = GaugeGuard::new(&server.metrics.watch_streams);
     let requires_leader = guard.requires_leader();
     let mut session = WatchSession::new(server, guard);
@@ -110,10 +114,10 @@ async fn serve(server: &EtcdServer, guard: StreamAuth, client: &mut impl WatchTr
         if !session.buffer.is_empty() {
             let sent = tokio::select! {
                 sent = client.send(&mut session.buffer) => sent,
-                () = server.shutdown.cancelled() => return StreamEnd::ClosedByServer(Ok(())),
+                () = server.shutdown.cancelled() => return WatchStreamEndReason::ClosedByServer(Ok(())),
             };
             if sent.is_err() {
-                return StreamEnd::ClientDisconnected;
+                return WatchStreamEndReason::ClientDisconnected;
             }
             continue;
         }
@@ -123,9 +127,9 @@ async fn serve(server: &EtcdServer, guard: StreamAuth, client: &mut impl WatchTr
         let next = tokio::select! {
             next = next_request(client, more_requests) => next,
             () = session.wake.notified() => continue,
-            () = server.shutdown.cancelled() => return StreamEnd::ClosedByServer(Ok(())),
-            // The client then fails over to a member that has a leader.
-            () = &mut leaderless => return StreamEnd::ClosedByServer(Err(no_leader())),
+            () = server.shutdown.cancelled() => return WatchStreamEndReason::ClosedByServer(Ok(())),
+            // End the stream when there is no leader, so that the client fails over to a member that has a leader.
+            () = &mut leaderless => return WatchStreamEndReason::ClosedByServer(Err(no_leader())),
         };
         let request = match next {
             Ok(Some(request)) => request,
@@ -139,9 +143,9 @@ async fn serve(server: &EtcdServer, guard: StreamAuth, client: &mut impl WatchTr
         // Handling a request may be slow or wait for a leader, so keep it cancellable.
         tokio::select! {
             () = session.handle(request) => {}
-            () = client.closed() => return StreamEnd::ClientDisconnected,
-            () = server.shutdown.cancelled() => return StreamEnd::ClosedByServer(Ok(())),
-            () = &mut leaderless => return StreamEnd::ClosedByServer(Err(no_leader())),
+            () = client.closed() => return WatchStreamEndReason::ClientDisconnected,
+            () = server.shutdown.cancelled() => return WatchStreamEndReason::ClosedByServer(Ok(())),
+            () = &mut leaderless => return WatchStreamEndReason::ClosedByServer(Err(no_leader())),
         }
     }
 }
@@ -150,12 +154,13 @@ async fn serve(server: &EtcdServer, guard: StreamAuth, client: &mut impl WatchTr
 async fn next_request(
     client: &mut impl WatchTransport,
     more: bool,
-) -> Result<Option<pb::WatchRequest>, StreamEnd> {
+) -> Result<Option<pb::WatchRequest>, WatchStreamEndReason> {
     if more {
         let request = std::future::poll_fn(|cx| client.poll_request(cx)).await;
-        // The error is lost on a client that disconnected, but reaches one that sent a malformed request.
-        return request.map_err(|status| StreamEnd::ClosedByServer(Err(status)));
+        // End the stream with the read error. A client that sent a malformed request receives that status; a
+        // disconnected client does not.
+        return request.map_err(|status| WatchStreamEndReason::ClosedByServer(Err(status)));
     }
     client.closed().await;
-    Err(StreamEnd::ClientDisconnected)
+    Err(WatchStreamEndReason::ClientDisconnected)
 }

@@ -21,7 +21,7 @@ fn pack(state: &mut MvccState) -> usize {
 }
 
 #[test]
-fn packed_state_behaves_like_unpacked_state() {
+fn compressed_state_behaves_like_uncompressed_state() {
     for seed in 0..20 {
         let mut rng = fastrand::Rng::with_seed(seed);
         let (mut packed, mut plain) = (MvccState::new(false), MvccState::new(false));
@@ -51,7 +51,7 @@ fn reloaded(state: &MvccState) -> MvccState {
 }
 
 #[test]
-fn similar_values_pack_to_small_fraction() {
+fn compression_shrinks_similar_values_in_memory() {
     for keys in [1, 100] {
         let mut state = MvccState::new(false);
         for number in 0..100 {
@@ -64,7 +64,7 @@ fn similar_values_pack_to_small_fraction() {
 }
 
 #[test]
-fn versions_older_than_event_log_are_packed_on_load() {
+fn versions_older_than_event_log_are_compressed_on_load() {
     let mut state = MvccState::new(false);
     for number in 0..100 {
         state
@@ -81,7 +81,7 @@ fn versions_older_than_event_log_are_packed_on_load() {
 }
 
 #[test]
-fn packer_replaces_poorly_matching_dictionary() {
+fn compression_replaces_poorly_matching_dictionary() {
     let mut state = MvccState::new(false);
     let odd = format!("{}{}", "-".repeat(250), &similar_value(0)[250..]);
     for value in [odd].into_iter().chain((0..500).map(similar_value)) {
@@ -91,7 +91,7 @@ fn packer_replaces_poorly_matching_dictionary() {
 }
 
 #[test]
-fn packed_value_is_transparent_to_compares_puts_and_events() {
+fn value_compression_is_transparent_to_compares_puts_and_events() {
     let mut state = MvccState::new(false);
     for (key, number) in [("a", 1), ("b", 2)] {
         let put = PutRequest::new(key, similar_value(number));
@@ -110,7 +110,7 @@ fn packed_value_is_transparent_to_compares_puts_and_events() {
 }
 
 #[test]
-fn incompressible_values_stay_unpacked() {
+fn incompressible_values_stay_uncompressed() {
     let (mut state, mut rng) = (MvccState::new(false), fastrand::Rng::with_seed(3));
     for _ in 0..200 {
         let noise: Vec<u8> = (0..1000).map(|_| rng.u8(..)).collect();

@@ -8,11 +8,11 @@ use raft::prelude::{ConfChangeSingle, ConfChangeType, ConfChangeV2, Entry, Entry
 use tokio::time::Instant;
 
 use super::super::MemberChange;
-use super::super::command::{Command, CommandResult};
+use super::super::command::{CommandResult, RaftCommand};
 use super::super::record::LogPosition;
 use super::RaftCore;
 use crate::engine::Batch;
-use crate::mvcc::{Change, MvccState};
+use crate::mvcc::{MvccChange, MvccState};
 use crate::{Error, Result};
 
 impl RaftCore {
@@ -58,12 +58,12 @@ impl RaftCore {
             }
             return Ok(());
         }
-        let (request, command) = Command::decode(encoded)?;
+        let (request, command) = RaftCommand::decode(encoded)?;
         let answer = match command {
-            Command::Members(changes) => self.apply_members(&changes, &entry),
+            RaftCommand::Members(changes) => self.apply_members(&changes, &entry),
             command => {
-                self.sweeping |= matches!(command, Command::Compact(_));
-                if let Command::Revoke(id) = command {
+                self.sweeping |= matches!(command, RaftCommand::Compact(_));
+                if let RaftCommand::Revoke(id) = command {
                     self.expiring.remove(&id);
                 }
                 command.apply(state, now)
@@ -147,13 +147,13 @@ pub(super) fn put_changes(state: &mut MvccState, batch: &mut Batch) {
 }
 
 /// Returns the deduplication key of a change whose record can be written more than once.
-fn dedup_key(change: &Change) -> Option<(u8, i64, Bytes)> {
+fn dedup_key(change: &MvccChange) -> Option<(u8, i64, Bytes)> {
     match change {
-        Change::Grant { id, .. } | Change::Revoke { id } => Some((b'l', *id, Bytes::new())),
-        Change::Compact { .. } => Some((b'm', 0, Bytes::new())),
-        Change::Format => Some((b'f', 0, Bytes::new())),
-        Change::Record { key: dedup_key, .. } => Some((b's', 0, dedup_key.clone())),
+        MvccChange::Grant { id, .. } | MvccChange::Revoke { id } => Some((b'l', *id, Bytes::new())),
+        MvccChange::Compact { .. } => Some((b'm', 0, Bytes::new())),
+        MvccChange::Format => Some((b'f', 0, Bytes::new())),
+        MvccChange::Record { key: dedup_key, .. } => Some((b's', 0, dedup_key.clone())),
         // Each version of a key is written only once.
-        Change::Write { .. } | Change::Drop { .. } => None,
+        MvccChange::Write { .. } | MvccChange::Drop { .. } => None,
     }
 }

@@ -9,9 +9,9 @@ use raft::prelude::{Entry, Message, MessageType};
 use tokio::time::Instant;
 
 use super::super::MemberChange;
-use super::super::command::{Command, RequestId};
-use super::super::transfer::{ReceivedChunk, SnapshotLimits};
-use super::super::wire::{Frame, RejectReason};
+use super::super::command::{RaftCommand, RequestId};
+use super::super::transfer::{ReceivedChunk, SnapshotSizeLimits};
+use super::super::wire::{PeerFrame, ProposalRejectReason};
 use super::apply::conf_change;
 use super::leader_removal::member_removed_error;
 use super::{RaftCore, StateRole};
@@ -23,11 +23,11 @@ const MAX_HELD_PROPOSALS: usize = 4096;
 
 /// Pending proposals from this member's clients, by request number.
 #[derive(Debug, Default)]
-pub(super) struct Proposals(pub(super) BTreeMap<u64, Proposal>);
+pub(super) struct PendingProposals(pub(super) BTreeMap<u64, PendingProposal>);
 
 /// A client's proposal that has not been answered yet.
 #[derive(Debug)]
-pub(super) struct Proposal {
+pub(super) struct PendingProposal {
     pub(super) command: Bytes,
     pub(super) state: ProposalState,
 }
@@ -55,12 +55,12 @@ impl ProposalState {
 
 /// A command that the leader is about to append to its log.
 #[derive(Debug)]
-pub(super) struct StagedEntry {
+pub(super) struct UnappendedLogEntry {
     pub(super) entry: Entry,
     pub(super) origin: ProposalOrigin,
 }
 
-/// The source of a staged command, which is notified if the append fails.
+/// The source of a Raft proposal, which is notified if appending it to the log fails.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum ProposalOrigin {
     /// A client of this member, by request number.
@@ -73,13 +73,13 @@ pub(super) enum ProposalOrigin {
     Checkpoint,
 }
 
-impl Proposals {
+impl PendingProposals {
     pub(super) fn remove(&mut self, number: u64) {
         self.0.remove(&number);
     }
 
     /// Requeues proposals of earlier terms when the first entry of `term` is applied. No entry of an earlier
-    /// term can follow, so they will never be applied and are safe to retry.
+    /// term can follow, so those proposals will never be applied and are safe to retry.
     pub(super) fn begin_term(&mut self, term: u64) {
         for proposal in self.0.values_mut().filter(|proposal| proposal.state.term() < term) {
             proposal.state = ProposalState::Queued;
@@ -95,16 +95,23 @@ impl Proposals {
 }
 
 impl RaftCore {
-    /// Proposes a command. Its result arrives under `number` in a later [`RaftWork`](super::RaftWork), or
+    /// Proposes a command. Its result arrives under `number` in a later [`RaftDriverActions`](super::RaftDriverActions), or
     /// never. Request numbers must increase.
-    pub(crate) fn propose(&mut self, number: u64, command: &Command, state: &mut MvccState, now: Instant) {
+    pub(crate) fn propose(
+        &mut self,
+        number: u64,
+        command: &RaftCommand,
+        state: &mut MvccState,
+        now: Instant,
+    ) {
         if self.has_left() {
             return self.results.push((number, Err(member_removed_error())));
         }
         let request = RequestId { member: self.id, nonce: self.nonce, number };
-        self.proposals
-            .0
-            .insert(number, Proposal { command: command.encode(request), state: ProposalState::Queued });
+        self.proposals.0.insert(
+            number,
+            PendingProposal { command: command.encode(request), state: ProposalState::Queued },
+        );
         self.dispatch_proposal(number, state, now);
     }
 
@@ -135,7 +142,7 @@ impl RaftCore {
 
     /// Handles a frame from a peer. A corrupt or invalid frame is dropped, as if it had been lost.
     pub(crate) fn step(&mut self, frame: Bytes, state: &mut MvccState, now: Instant) {
-        match Frame::decode(frame, self.config.cluster) {
+        match PeerFrame::decode(frame, self.config.cluster) {
             Ok((from, frame)) if self.has_left() => self.handle_removal_ack(from, &frame),
             Ok((from, frame)) if from != self.id && !self.is_fully_removed(from) => {
                 self.step_frame(from, frame, state, now);
@@ -148,24 +155,24 @@ impl RaftCore {
         }
     }
 
-    fn step_frame(&mut self, from: u64, frame: Frame, state: &mut MvccState, now: Instant) {
+    fn step_frame(&mut self, from: u64, frame: PeerFrame, state: &mut MvccState, now: Instant) {
         match frame {
-            Frame::Raft(bytes) => match Message::parse_from_bytes(&bytes) {
+            PeerFrame::Raft(bytes) => match Message::parse_from_bytes(&bytes) {
                 // Snapshots arrive only as chunks; `MsgSnapshot` is stepped once all of them are received.
                 Ok(message) if message.get_msg_type() == MessageType::MsgSnapshot => {}
                 Ok(message) => self.step_message(from, message, now),
                 Err(error) => tracing::warn!(from, %error, "dropped malformed Raft message"),
             },
-            Frame::Forward { term, request, command } => {
+            PeerFrame::Forward { term, request, command } => {
                 self.handle_forward(from, term, request, command, state, now)
             }
-            Frame::Rejected { term, request, reason } => {
+            PeerFrame::Rejected { term, request, reason } => {
                 self.handle_rejection(term, request, reason, state, now)
             }
-            Frame::Chunk { transfer: id, offset, last, data } => {
+            PeerFrame::Chunk { transfer: id, offset, last, data } => {
                 self.handle_chunk(ReceivedChunk { from, id, offset, last, data }, now);
             }
-            Frame::ChunkAck { transfer, offset } => {
+            PeerFrame::ChunkAck { transfer, offset } => {
                 match self.transfers.handle_ack(from, transfer, offset, state, self.config.chunk_bytes) {
                     Some(frames) => {
                         let frames: Vec<_> = frames.iter().map(|frame| self.outgoing(from, frame)).collect();
@@ -184,9 +191,10 @@ impl RaftCore {
         }
         let (from, id) = (chunk.from, chunk.id);
         let quota = self.config.store.quota_bytes.saturating_mul(4);
-        let limits = SnapshotLimits { bytes: quota, record: usize::try_from(quota).unwrap_or(usize::MAX) };
+        let limits =
+            SnapshotSizeLimits { bytes: quota, record: usize::try_from(quota).unwrap_or(usize::MAX) };
         let (offset, complete) = self.transfers.receive_chunk(chunk, limits, now);
-        let received = self.outgoing(from, &Frame::ChunkAck { transfer: id, offset });
+        let received = self.outgoing(from, &PeerFrame::ChunkAck { transfer: id, offset });
         self.outbox.push(received);
         if let Some((message, snapshot)) = complete {
             self.step_message(from, message, now);
@@ -195,7 +203,7 @@ impl RaftCore {
     }
 
     fn step_message(&mut self, from: u64, mut message: Message, now: Instant) {
-        // Drop `MsgPropose`: proposals arrive as `Frame::Forward`, which is deduplicated.
+        // Drop `MsgPropose`: proposals arrive as `PeerFrame::Forward`, which is deduplicated.
         if message.from != from || message.to != self.id || message.get_msg_type() == MessageType::MsgPropose
         {
             return;
@@ -232,14 +240,14 @@ impl RaftCore {
                 }
             }
             ProposalState::Queued if leader != 0 && leader != self.id => {
-                let forward = self.outgoing(leader, &Frame::Forward { term, request, command });
+                let forward = self.outgoing(leader, &PeerFrame::Forward { term, request, command });
                 self.outbox.push(forward);
                 ProposalState::Forwarded { term, ticks: 0 }
             }
             ProposalState::Forwarded { term: sent, .. }
                 if sent == term && leader != 0 && leader != self.id =>
             {
-                let forward = self.outgoing(leader, &Frame::Forward { term, request, command });
+                let forward = self.outgoing(leader, &PeerFrame::Forward { term, request, command });
                 self.outbox.push(forward);
                 ProposalState::Forwarded { term, ticks: 0 }
             }
@@ -257,17 +265,18 @@ impl RaftCore {
         origin: ProposalOrigin,
         state: &mut MvccState,
         now: Instant,
-    ) -> Result<(), RejectReason> {
-        let (_, command) = Command::decode(encoded.clone()).map_err(|_| RejectReason::ConfChangePending)?;
-        if let Command::Members(changes) = &command
+    ) -> Result<(), ProposalRejectReason> {
+        let (_, command) =
+            RaftCommand::decode(encoded.clone()).map_err(|_| ProposalRejectReason::ConfChangePending)?;
+        if let RaftCommand::Members(changes) = &command
             && let Some(change) = conf_change(changes)
         {
             self.check_membership_change(changes)?;
             let proposed = self.node.propose_conf_change(encoded.to_vec(), change);
-            return proposed.map_err(|_| RejectReason::Busy);
+            return proposed.map_err(|_| ProposalRejectReason::Busy);
         }
         self.stage(encoded.clone(), origin);
-        if let Command::KeepAlive(id) = command {
+        if let RaftCommand::KeepAlive(id) = command {
             // Extend the lease immediately, so that this leader never logs an expiry after a keep-alive.
             state.extend_lease(id, now);
         }
@@ -276,10 +285,10 @@ impl RaftCore {
 
     pub(super) fn stage(&mut self, command: Bytes, origin: ProposalOrigin) {
         let entry = Entry { data: command, ..Entry::default() };
-        self.staged.push(StagedEntry { entry, origin });
+        self.staged.push(UnappendedLogEntry { entry, origin });
     }
 
-    /// Appends all staged commands to the log at once, so that they are replicated as one batch.
+    /// Appends all buffered proposals to the Raft log at once, so that they are replicated as one batch.
     pub(super) fn append_staged(&mut self) {
         let is_transferring = self.is_leader() && self.node.raft.lead_transferee.is_some();
         // Raft drops proposals during a leadership transfer, so hold them until it completes or times out.
@@ -290,10 +299,11 @@ impl RaftCore {
             std::mem::take(&mut self.staged).into_iter().map(|staged| (staged.entry, staged.origin)).unzip();
         let mut message = Message { from: self.id, entries: entries.into(), ..Message::default() };
         message.set_msg_type(MessageType::MsgPropose);
-        // A follower would forward `MsgPropose` to the leader, but only `Frame::Forward` may be used for that.
+        // A follower would forward `MsgPropose` to the leader, but only `PeerFrame::Forward` may be used for that.
         let logged = self.is_leader() && self.node.step(message).is_ok();
         if !logged {
-            let reason = if self.is_leader() { RejectReason::Busy } else { RejectReason::NotLeader };
+            let reason =
+                if self.is_leader() { ProposalRejectReason::Busy } else { ProposalRejectReason::NotLeader };
             origins.into_iter().for_each(|origin| self.reject(origin, reason));
         }
     }
@@ -308,7 +318,7 @@ impl RaftCore {
         state: &mut MvccState,
         now: Instant,
     ) {
-        let id_matches = Command::decode(command.clone()).is_ok_and(|(inner, _)| inner == request);
+        let id_matches = RaftCommand::decode(command.clone()).is_ok_and(|(inner, _)| inner == request);
         if request.member != from || !id_matches || self.is_duplicate(term, request) {
             return;
         }
@@ -319,9 +329,10 @@ impl RaftCore {
                 Err(reason) => reason,
             }
         } else if term > self.boot_term && self.window.tracks_term(term) {
-            RejectReason::NotLeader
+            ProposalRejectReason::NotLeader
         } else {
-            // This member may have accepted the proposal before a restart, or as the leader of that term.
+            // Do not reject the forwarded proposal: this member may have accepted it before a restart, or as
+            // the leader of its term.
             return;
         };
         self.reject(ProposalOrigin::Peer(term, request), reason);
@@ -339,7 +350,7 @@ impl RaftCore {
         &mut self,
         term: u64,
         request: RequestId,
-        reason: RejectReason,
+        reason: ProposalRejectReason,
         state: &mut MvccState,
         now: Instant,
     ) {
@@ -348,7 +359,7 @@ impl RaftCore {
         if (request.member, request.nonce) != (self.id, self.nonce) || !was_sent {
             return;
         }
-        if reason == RejectReason::NotLeader {
+        if reason == ProposalRejectReason::NotLeader {
             proposal.state = ProposalState::Queued;
             // Retry immediately only if the term has changed. Otherwise wait for the next tick, so that two
             // members do not bounce the proposal between them.
@@ -361,7 +372,7 @@ impl RaftCore {
     }
 
     /// Reports a rejected command to its origin.
-    fn reject(&mut self, origin: ProposalOrigin, reason: RejectReason) {
+    fn reject(&mut self, origin: ProposalOrigin, reason: ProposalRejectReason) {
         let number = match origin {
             ProposalOrigin::LeaseExpiry(id) => {
                 self.expiring.remove(&id);
@@ -369,24 +380,24 @@ impl RaftCore {
             }
             ProposalOrigin::Checkpoint => return,
             ProposalOrigin::Peer(term, request) => {
-                let refused = self.outgoing(request.member, &Frame::Rejected { term, request, reason });
+                let refused = self.outgoing(request.member, &PeerFrame::Rejected { term, request, reason });
                 return self.outbox.push(refused);
             }
             ProposalOrigin::Local(number) => number,
         };
         let error = match reason {
-            RejectReason::NotLeader => {
+            ProposalRejectReason::NotLeader => {
                 // The proposal is retried at the next tick.
                 if let Some(proposal) = self.proposals.0.get_mut(&number) {
                     proposal.state = ProposalState::Queued;
                 }
                 return;
             }
-            RejectReason::Busy => Error::Unavailable { reason: "too many requests".into() },
-            RejectReason::ConfChangePending => {
+            ProposalRejectReason::Busy => Error::Unavailable { reason: "too many requests".into() },
+            ProposalRejectReason::ConfChangePending => {
                 Error::Unavailable { reason: "another membership change is in progress".into() }
             }
-            RejectReason::LearnerBehind => Precondition::LearnerBehind.into(),
+            ProposalRejectReason::LearnerBehind => Precondition::LearnerBehind.into(),
         };
         self.proposals.remove(number);
         self.results.push((number, Err(error)));
@@ -394,11 +405,11 @@ impl RaftCore {
 
     /// Checks that a membership change may start: no other is in progress, and no learner being promoted is
     /// far behind.
-    fn check_membership_change(&self, changes: &[MemberChange]) -> Result<(), RejectReason> {
+    fn check_membership_change(&self, changes: &[MemberChange]) -> Result<(), ProposalRejectReason> {
         let raft = &self.node.raft;
         let is_joint = !self.node.store().applied.conf.voters_outgoing.is_empty();
         if raft.state != StateRole::Leader || raft.has_pending_conf() || is_joint {
-            return Err(RejectReason::ConfChangePending);
+            return Err(ProposalRejectReason::ConfChangePending);
         }
         let caught_up = |change: &MemberChange| match change {
             // Whether the member is a learner at all is validated when the change is applied.
@@ -409,11 +420,11 @@ impl RaftCore {
             }
             _ => true,
         };
-        if changes.iter().all(caught_up) { Ok(()) } else { Err(RejectReason::LearnerBehind) }
+        if changes.iter().all(caught_up) { Ok(()) } else { Err(ProposalRejectReason::LearnerBehind) }
     }
 }
 
-/// Whether only a leader sends such a message.
+/// Whether a Raft message is of a type that only a leader sends.
 fn is_leader_message(message: &Message) -> bool {
     let kind = message.get_msg_type();
     matches!(kind, MessageType::MsgHeartbeat | MessageType::MsgAppend | MessageType::MsgSnapshot)

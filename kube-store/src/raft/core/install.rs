@@ -16,9 +16,9 @@ use tokio::time::Instant;
 
 use super::super::record::{self, LogPosition};
 use super::super::transfer::ReceivedSnapshot;
-use super::{RaftCore, RaftWork};
+use super::{RaftCore, RaftDriverActions};
 use crate::engine::Batch;
-use crate::mvcc::{Change, MvccState, StateDump, StateLoader};
+use crate::mvcc::{MvccChange, MvccState, StateDump, StateLoader};
 use crate::{Error, Result};
 
 /// The number of snapshot chunks written to disk per sync.
@@ -30,11 +30,11 @@ pub(super) struct SnapshotInstall {
     snapshot: ReceivedSnapshot,
     /// The log position that counts as lost if the member restarts during the install.
     marker: LogPosition,
-    step: InstallPhase,
+    step: SnapshotInstallPhase,
 }
 
 #[derive(Debug)]
-enum InstallPhase {
+enum SnapshotInstallPhase {
     WriteMarker,
     DeleteOld(StateDump),
     WriteNew(StateDump),
@@ -44,48 +44,54 @@ enum InstallPhase {
 impl SnapshotInstall {
     pub(super) fn new(snapshot: ReceivedSnapshot, lost: Option<LogPosition>) -> Self {
         let marker = lost.unwrap_or_default().max(snapshot.applied.position);
-        Self { snapshot, marker, step: InstallPhase::WriteMarker }
+        Self { snapshot, marker, step: SnapshotInstallPhase::WriteMarker }
     }
 
     /// Returns the next batch of about `size` bytes, or `None` when the snapshot is fully written.
     fn next_batch(&mut self, old: &mut MvccState, size: usize) -> Option<Batch> {
         let mut batch = Batch::default();
         match &mut self.step {
-            InstallPhase::WriteMarker => {
+            SnapshotInstallPhase::WriteMarker => {
                 record::put_install_marker(&mut batch, self.marker);
-                // Discard pending writes, but still carry out pending deletes.
+                // Discard the old state's unpersisted writes, which the snapshot replaces, but still carry
+                // out its deletes.
                 let (_, changes) = old.take_changes();
                 changes.iter().filter_map(record_key).for_each(|key| batch.delete(&key));
-                self.step = InstallPhase::DeleteOld(StateDump::new(old));
+                self.step = SnapshotInstallPhase::DeleteOld(StateDump::new(old));
             }
-            InstallPhase::DeleteOld(dump) => {
+            SnapshotInstallPhase::DeleteOld(dump) => {
                 drain_dump(dump, old, size, |change| {
                     record_key(change).into_iter().for_each(|key| batch.delete(&key));
                     64
                 });
                 if batch.is_empty() {
-                    self.step = InstallPhase::WriteNew(StateDump::new(&self.snapshot.state));
+                    self.step = SnapshotInstallPhase::WriteNew(StateDump::new(&self.snapshot.state));
                     return self.next_batch(old, size);
                 }
             }
-            InstallPhase::WriteNew(dump) => {
+            SnapshotInstallPhase::WriteNew(dump) => {
                 drain_dump(dump, &self.snapshot.state, size, |change| {
                     change.encode(&mut batch);
-                    64 + if let Change::Write { kv, .. } = change { kv.bytes() } else { 0 }
+                    64 + if let MvccChange::Write { kv, .. } = change { kv.bytes() } else { 0 }
                 });
                 if batch.is_empty() {
-                    self.step = InstallPhase::Done;
+                    self.step = SnapshotInstallPhase::Done;
                     return None;
                 }
             }
-            InstallPhase::Done => return None,
+            SnapshotInstallPhase::Done => return None,
         }
         Some(batch)
     }
 }
 
 /// Passes changes from `dump` to `add` until the costs that it returns add up to `size`.
-fn drain_dump(dump: &mut StateDump, state: &MvccState, size: usize, mut add: impl FnMut(&Change) -> usize) {
+fn drain_dump(
+    dump: &mut StateDump,
+    state: &MvccState,
+    size: usize,
+    mut add: impl FnMut(&MvccChange) -> usize,
+) {
     let mut bytes = 0;
     while bytes < size
         && let Some(change) = dump.next(state)
@@ -95,7 +101,7 @@ fn drain_dump(dump: &mut StateDump, state: &MvccState, size: usize, mut add: imp
 }
 
 /// Returns the on-disk key of a change.
-fn record_key(change: &Change) -> Option<Vec<u8>> {
+fn record_key(change: &MvccChange) -> Option<Vec<u8>> {
     let mut batch = Batch::default();
     change.encode(&mut batch);
     batch.iter().next().map(|(key, _)| key.to_vec())
@@ -104,14 +110,14 @@ fn record_key(change: &Change) -> Option<Vec<u8>> {
 impl RaftCore {
     /// Returns the next batch of a snapshot install, or of the cleanup after an interrupted one. This work
     /// precedes all other work.
-    pub(super) fn poll_install(&mut self, state: &mut MvccState) -> Option<RaftWork> {
+    pub(super) fn poll_install(&mut self, state: &mut MvccState) -> Option<RaftDriverActions> {
         let size = self.config.chunk_bytes.saturating_mul(CHUNKS_PER_SYNC);
         let batch = match &mut self.install {
             _ if !self.stale_keys.is_empty() => self.delete_stale_records(size),
             Some(install) => install.next_batch(state, size)?,
             None => return None,
         };
-        let mut work = RaftWork { batch, ..RaftWork::default() };
+        let mut work = RaftDriverActions { batch, ..RaftDriverActions::default() };
         self.drain_outputs(&mut work);
         Some(work)
     }
@@ -129,18 +135,20 @@ impl RaftCore {
         batch
     }
 
-    /// Returns whether a candidate's log is behind the position that this member has lost.
+    /// Returns whether a candidate's log ends before the entries that this member lost in an interrupted
+    /// snapshot install.
     pub(super) fn is_candidate_behind_lost(&self, message: &Message) -> bool {
         self.lost.is_some_and(|lost| LogPosition { term: message.log_term, index: message.index } < lost)
     }
 
-    /// Returns whether this member's log is still behind the position that it has lost. It must not become
-    /// leader until it catches up.
+    /// Returns whether this member still lacks log entries that it lost in an interrupted snapshot install.
+    /// It must not become leader until it catches up.
     pub(super) fn is_missing_lost_entries(&self) -> bool {
         self.lost.is_some_and(|lost| self.node.store().last() < lost)
     }
 
-    /// Adds the lost position to `batch`, or deletes that record once the log has caught up.
+    /// Records in `batch` the position up to which an interrupted snapshot install lost the log, or deletes
+    /// that record once the log has caught up.
     pub(super) fn persist_lost_position(&mut self, batch: &mut Batch) {
         match self.lost {
             Some(lost) if self.is_missing_lost_entries() => record::put_lost_position(batch, lost),
@@ -171,7 +179,8 @@ impl RaftCore {
         state: &mut MvccState,
         batch: &mut Batch,
     ) -> Result<()> {
-        let install = self.install.take().filter(|install| matches!(install.step, InstallPhase::Done));
+        let install =
+            self.install.take().filter(|install| matches!(install.step, SnapshotInstallPhase::Done));
         let Some(ReceivedSnapshot { applied, state: mut new }) = install.map(|install| install.snapshot)
         else {
             return Err(Error::corrupt("snapshot to install was not received"));
@@ -189,7 +198,7 @@ impl RaftCore {
         let dropped = self.node.mut_store().reset_to_snapshot(applied);
         record::delete_install_marker(batch);
         record::put_truncated(batch, self.node.store().truncated());
-        // A batch must not contain a key twice.
+        // Do not delete log entries that this batch also writes, because a batch must not contain a key twice.
         dropped
             .filter(|index| ready.entries().iter().all(|entry| entry.index != *index))
             .for_each(|index| record::delete_entry(batch, index));
@@ -204,4 +213,4 @@ pub(super) fn empty_state(now: Instant) -> Result<MvccState> {
 }
 
 /// Keys of the records left by an interrupted snapshot install.
-pub(super) type StaleKeys = Vec<Bytes>;
+pub(super) type InterruptedInstallKeys = Vec<Bytes>;

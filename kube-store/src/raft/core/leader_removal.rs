@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use protobuf::Message as _;
 use raft::prelude::{Message, MessageType};
 
-use super::super::wire::Frame;
+use super::super::wire::PeerFrame;
 use super::RaftCore;
 use crate::Error;
 
@@ -29,8 +29,8 @@ pub(super) struct LeaderRemoval {
 }
 
 impl RaftCore {
-    /// Starts announcing the commit if this member is the leader and has just applied its own removal, at log
-    /// index `change`.
+    /// Starts announcing to the followers that the removal is committed, if this member is the leader and has
+    /// just applied its own removal at log index `change`.
     pub(super) fn begin_leader_removal(&mut self, change: u64) {
         if !self.is_leader() || !self.is_fully_removed(self.id) {
             return;
@@ -40,7 +40,7 @@ impl RaftCore {
             return;
         }
         let prs = self.node.raft.prs();
-        // Voters that lack the entry get it later from the voters that have it.
+        // Voters that lack the log entry of the leader's removal get it later from the voters that have it.
         let to: BTreeMap<_, _> = prs
             .iter()
             .filter(|(id, progress)| prs.conf().voters().contains(**id) && progress.matched >= change)
@@ -73,7 +73,7 @@ impl RaftCore {
             let messages: Vec<_> = removal.unacknowledged.iter().map(heartbeat).collect();
             for message in messages {
                 if let Ok(bytes) = message.write_to_bytes() {
-                    let frame = self.outgoing(message.to, &Frame::Raft(bytes.into()));
+                    let frame = self.outgoing(message.to, &PeerFrame::Raft(bytes.into()));
                     self.outbox.push(frame);
                 }
             }
@@ -81,8 +81,8 @@ impl RaftCore {
     }
 
     /// Handles a frame received after removal, which may acknowledge the commit.
-    pub(super) fn handle_removal_ack(&mut self, from: u64, frame: &Frame) {
-        let (Some(removal), Frame::Raft(bytes)) = (&mut self.leader_removal, frame) else { return };
+    pub(super) fn handle_removal_ack(&mut self, from: u64, frame: &PeerFrame) {
+        let (Some(removal), PeerFrame::Raft(bytes)) = (&mut self.leader_removal, frame) else { return };
         let acknowledges = |message: Message| message.from == from && message.commit >= removal.change_index;
         if Message::parse_from_bytes(bytes).is_ok_and(acknowledges) {
             removal.unacknowledged.remove(&from);

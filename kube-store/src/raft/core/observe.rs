@@ -3,14 +3,14 @@
 use raft::prelude::{Entry, HardState};
 use tokio::time::Instant;
 
-use super::super::command::Command;
+use super::super::command::RaftCommand;
 use super::super::record::LogPosition;
 use super::RaftCore;
 use crate::Op;
 use crate::testing::simulation::Mutation;
 
 impl RaftCore {
-    /// Injects a bug.
+    /// Injects a bug into this member, to check that the simulation detects it.
     pub(crate) fn mutate(&mut self, mutation: Mutation) {
         self.mutation = Some(mutation);
         match mutation {
@@ -29,11 +29,13 @@ impl RaftCore {
     }
 
     fn skip_range(&self, entry: &mut Entry) {
-        let Ok((request, Command::Txn(mut txn))) = Command::decode(entry.data.clone()) else { return };
+        let Ok((request, RaftCommand::Txn(mut txn))) = RaftCommand::decode(entry.data.clone()) else {
+            return;
+        };
         if request.member != self.id {
             txn.success.retain(|op| !matches!(op, Op::Range(_)));
             txn.failure.retain(|op| !matches!(op, Op::Range(_)));
-            entry.data = Command::Txn(txn).encode(request);
+            entry.data = RaftCommand::Txn(txn).encode(request);
         }
     }
 

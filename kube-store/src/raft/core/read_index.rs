@@ -4,7 +4,7 @@ use raft::ReadState;
 use raft::prelude::{Message, MessageType};
 use tokio::time::Instant;
 
-use super::super::wire::Frame;
+use super::super::wire::PeerFrame;
 use super::RaftCore;
 
 /// The context with which the `raft` crate marks a vote request caused by a leadership transfer.
@@ -63,7 +63,7 @@ impl RaftCore {
         };
         response.set_msg_type(MessageType::MsgReadIndexResp);
         if let Ok(bytes) = protobuf::Message::write_to_bytes(&response) {
-            let frame = self.outgoing(message.from, &Frame::Raft(bytes.into()));
+            let frame = self.outgoing(message.from, &PeerFrame::Raft(bytes.into()));
             self.outbox.push(frame);
         }
         true
@@ -78,7 +78,8 @@ impl RaftCore {
         is_vote_request && (is_lease_active || self.is_candidate_behind_lost(message))
     }
 
-    /// Updates the read lease and the removal reports after a Raft message has been stepped.
+    /// Updates the read lease, and the peers' pending reports that this member was removed, after a Raft
+    /// message has been processed.
     pub(super) fn after_message(&mut self, from_leader: bool, term: u64) {
         if from_leader && term == self.node.raft.term {
             self.lease.heard_from_leader();

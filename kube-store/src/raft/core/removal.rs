@@ -12,16 +12,17 @@ use super::RaftCore;
 /// The number of election timeouts for which a member that was reported as removed waits for a leader.
 const GRACE_ELECTION_TIMEOUTS: usize = 4;
 
-/// Reports of this member's removal that are neither accepted nor expired.
+/// Peers' reports that this member was removed from the cluster, which are neither accepted nor expired yet.
 #[derive(Debug, Default)]
-pub(super) struct RemovalReports {
-    /// Ticks since each peer's last report. `None` is a peer that the transport did not identify.
+pub(super) struct MemberRemovalNotices {
+    /// Ticks since each peer last reported that this member was removed. The key `None` is a peer that the
+    /// transport did not identify.
     age: BTreeMap<Option<u64>, usize>,
-    /// Ticks spent with pending reports and no leader.
+    /// Ticks spent without a leader while peers report that this member was removed.
     leaderless_ticks: usize,
 }
 
-impl RemovalReports {
+impl MemberRemovalNotices {
     pub(super) fn heard_from_leader(&mut self) {
         self.leaderless_ticks = 0;
     }
@@ -41,8 +42,8 @@ impl RaftCore {
         let (reports, removed) = (&mut self.removal_reports, &self.node.store().applied.members.removed);
         reports.age.retain(|peer, age| {
             *age += 1;
-            // A leader that has lost its quorum takes several election timeouts to notice, and its followers
-            // take longer.
+            // Keep a peer's removal report for three grace periods: a leader that has lost its quorum takes
+            // several election timeouts to notice, and its followers take longer.
             *age <= 3 * grace && !peer.is_some_and(|id| removed.contains(&id))
         });
         reports.leaderless_ticks =

@@ -3,7 +3,7 @@
 use raft::SnapshotStatus;
 use tokio::time::Instant;
 
-use super::super::command::{Command, RequestId};
+use super::super::command::{RaftCommand, RequestId};
 use super::RaftCore;
 use super::inputs::{ProposalOrigin, ProposalState};
 use crate::mvcc::MvccState;
@@ -104,7 +104,7 @@ impl RaftCore {
         self.last_checkpoint = now;
         let all: Vec<_> = state.leases_to_checkpoint(interval, now).collect();
         for part in all.chunks(MAX_LEASES_PER_CHECKPOINT) {
-            let command = Command::Checkpoint(part.to_vec()).encode(RequestId::default());
+            let command = RaftCommand::Checkpoint(part.to_vec()).encode(RequestId::default());
             self.stage(command, ProposalOrigin::Checkpoint);
         }
     }
@@ -119,7 +119,7 @@ impl RaftCore {
             .collect();
         for id in due {
             let no_request = RequestId::default();
-            self.stage(Command::Revoke(id).encode(no_request), ProposalOrigin::LeaseExpiry(id));
+            self.stage(RaftCommand::Revoke(id).encode(no_request), ProposalOrigin::LeaseExpiry(id));
             self.expiring.insert(id);
         }
     }

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tonic::codegen::{Service, http};
 use tonic::transport::{Channel, Endpoint};
 
-use crate::etcd::dial::{DialTarget, Io};
+use crate::etcd::dial::{AsyncByteStream, DialTarget};
 use crate::{Error, Result};
 
 /// The peer TLS client configuration (certificate and trusted CAs); it can be replaced while in use.
@@ -33,7 +33,7 @@ pub(super) async fn dial(url: &str, tls: Option<&PeerTls>) -> Result<Channel> {
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
         .keep_alive_timeout(2 * KEEP_ALIVE_INTERVAL)
         .keep_alive_while_idle(true);
-    endpoint.connect_with_connector(Dialer(target)).await.map_err(unavailable_error)
+    endpoint.connect_with_connector(PeerConnector(target)).await.map_err(unavailable_error)
 }
 
 fn unavailable_error(error: impl std::error::Error) -> Error {
@@ -43,10 +43,10 @@ fn unavailable_error(error: impl std::error::Error) -> Error {
 }
 
 /// A tonic connector that opens connections to one peer.
-struct Dialer(DialTarget);
+struct PeerConnector(DialTarget);
 
-impl Service<http::Uri> for Dialer {
-    type Response = TokioIo<Box<dyn Io>>;
+impl Service<http::Uri> for PeerConnector {
+    type Response = TokioIo<Box<dyn AsyncByteStream>>;
     type Error = io::Error;
     type Future = Pin<Box<dyn Future<Output = io::Result<Self::Response>> + Send>>;
 

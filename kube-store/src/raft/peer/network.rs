@@ -50,10 +50,10 @@ impl PeerConfig {
 
 /// A member's gRPC transport to its peers. Clones share it.
 #[derive(Debug, Clone)]
-pub struct PeerNetwork(Arc<Inner>);
+pub struct PeerNetwork(Arc<PeerNetworkState>);
 
 #[derive(Debug)]
-struct Inner {
+struct PeerNetworkState {
     config: PeerConfig,
     links: Mutex<HashMap<u64, PeerLink>>,
     inbox: Arc<OnceLock<Inbox>>,
@@ -70,7 +70,7 @@ struct PeerLink {
 }
 
 #[derive(Debug, Clone, Copy)]
-enum StreamKind {
+enum PeerStreamKind {
     Messages,
     Snapshots,
 }
@@ -79,7 +79,7 @@ impl PeerNetwork {
     /// Creates a member's peer transport. Call it within a tokio runtime.
     pub fn new(config: PeerConfig) -> Self {
         let members = config.members.clone();
-        let network = Self(Arc::new(Inner {
+        let network = Self(Arc::new(PeerNetworkState {
             config,
             links: Mutex::default(),
             inbox: Arc::default(),
@@ -115,15 +115,15 @@ impl PeerNetwork {
             };
             AbortOnDropHandle::new(tokio::spawn(sender.run()))
         };
-        let tasks = [send(StreamKind::Messages, &messages), send(StreamKind::Snapshots, &snapshots)];
+        let tasks = [send(PeerStreamKind::Messages, &messages), send(PeerStreamKind::Snapshots, &snapshots)];
         PeerLink { urls: member.peer_urls.clone(), messages, snapshots, _tasks: tasks }
     }
 
-    fn push(&self, to: u64, frame: Bytes, kind: StreamKind) {
+    fn push(&self, to: u64, frame: Bytes, kind: PeerStreamKind) {
         if let Some(link) = self.0.links.lock().get(&to) {
             match kind {
-                StreamKind::Messages => link.messages.push(frame),
-                StreamKind::Snapshots => link.snapshots.push(frame),
+                PeerStreamKind::Messages => link.messages.push(frame),
+                PeerStreamKind::Snapshots => link.snapshots.push(frame),
             }
         }
     }
@@ -131,11 +131,11 @@ impl PeerNetwork {
 
 impl Transport for PeerNetwork {
     fn send(&self, to: u64, frame: Bytes) {
-        self.push(to, frame, StreamKind::Messages);
+        self.push(to, frame, PeerStreamKind::Messages);
     }
 
     fn send_part(&self, to: u64, frame: Bytes) {
-        self.push(to, frame, StreamKind::Snapshots);
+        self.push(to, frame, PeerStreamKind::Snapshots);
     }
 
     fn members(&self, members: &[MemberInfo]) {
@@ -154,7 +154,7 @@ impl Transport for PeerNetwork {
 
 /// Streams the frames of one send queue to a peer.
 struct PeerSender {
-    kind: StreamKind,
+    kind: PeerStreamKind,
     queue: Arc<SendQueue>,
     to: u64,
     urls: Vec<String>,
@@ -206,11 +206,11 @@ impl PeerSender {
             }
         }
         let ended = match self.kind {
-            StreamKind::Messages => tokio::select! {
+            PeerStreamKind::Messages => tokio::select! {
                 ended = client.messages(request) => ended,
                 failed = probing => Err(failed),
             },
-            StreamKind::Snapshots => client.snapshots(request).await,
+            PeerStreamKind::Snapshots => client.snapshots(request).await,
         };
         ended.map_or_else(|status| status, |_| Status::unavailable("peer closed the stream"))
     }

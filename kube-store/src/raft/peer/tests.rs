@@ -244,7 +244,7 @@ async fn peer_metrics_count_sent_and_received_bytes() {
     let sent = sender.network.metrics().for_peer(follower.store.id());
     let received = follower.network.metrics().for_peer(leader);
     let deadline = Deadline::start();
-    // This follower may not have been part of the write's quorum, so wait for it.
+    // Wait for the metrics, because the follower may not have been part of the write's quorum.
     while received.received.get() < 10_000 || sent.round_trips.sum() == 0.0 {
         deadline.sleep(Duration::from_millis(5)).await;
     }

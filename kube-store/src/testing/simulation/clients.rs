@@ -6,11 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use fastrand::Rng;
 
-use super::invariants::Invariants;
-use super::linearizability::{Effect, Operation, Value, is_linearizable};
+use super::invariants::RaftInvariantChecker;
+use super::linearizability::{KeyOperationOutcome, ObservedKeyValue, TimedKeyOperation, is_linearizable};
 use super::rule::{Checked, Rule};
 use super::{Settings, Variety};
-use crate::raft::{Command, CommandResult};
+use crate::raft::{CommandResult, RaftCommand};
 use crate::{
     Compare, DeleteRequest, KeyValue, OpResult, PutRequest, RangeRequest, Result, Revision, TxnRequest,
     TxnResponse,
@@ -25,7 +25,7 @@ const LEASE_TTL: Duration = Duration::from_millis(700);
 #[derive(Debug, Clone)]
 pub(super) enum ClientRequest {
     Read,
-    Propose(Command),
+    Propose(RaftCommand),
 }
 
 /// A client operation on a shared key.
@@ -41,7 +41,7 @@ enum ClientOp {
 
 /// A client operation that is awaiting its response.
 #[derive(Debug)]
-struct PendingOp {
+struct PendingClientOp {
     /// The member ID, the member's incarnation and the request number.
     request_id: (u64, u64, u64),
     key: Bytes,
@@ -51,7 +51,7 @@ struct PendingOp {
 
 #[derive(Debug, Default)]
 struct SimClient {
-    pending: Option<PendingOp>,
+    pending: Option<PendingClientOp>,
     /// The latest mod revision that the client has seen for each key.
     seen: BTreeMap<Bytes, Revision>,
     /// The latest store revision that the client has seen in a transaction response.
@@ -61,7 +61,7 @@ struct SimClient {
 
 /// The revision of a response, with the start and end time of its operation.
 #[derive(Debug)]
-struct TimedRevision {
+struct TimedResponseRevision {
     start: u64,
     end: u64,
     revision: Revision,
@@ -73,10 +73,10 @@ struct TimedRevision {
 pub(super) struct SimClients {
     all: Vec<SimClient>,
     keys: Vec<Bytes>,
-    calls: BTreeMap<Bytes, Vec<Operation>>,
+    calls: BTreeMap<Bytes, Vec<TimedKeyOperation>>,
     unanswered: Vec<(Bytes, ClientOp, u64)>,
-    stamps: Vec<TimedRevision>,
-    reads: Vec<(Bytes, Revision, Value)>,
+    stamps: Vec<TimedResponseRevision>,
+    reads: Vec<(Bytes, Revision, ObservedKeyValue)>,
     values: u64,
     variety: Variety,
     pub(super) operations: usize,
@@ -122,11 +122,12 @@ impl SimClients {
         self.values += 1;
         let value = Bytes::from(self.values.to_string());
         let sim_client = self.all.get_mut(client)?;
-        let txn = |txn: TxnRequest| ClientRequest::Propose(Command::Txn(txn));
+        let txn = |txn: TxnRequest| ClientRequest::Propose(RaftCommand::Txn(txn));
         let is_wide = self.variety == Variety::Wide;
         let newest = sim_client.newest;
         let (op, request) = match rng.u8(..20) {
-            // The read may hit a compacted revision, in which case no member may apply the put either.
+            // Send a transaction with a put and a read at an old revision. If that revision is compacted, no
+            // member may apply the put.
             7..9 if is_wide => {
                 let old = (newest - rng.i64(..12)).max(1);
                 let put = PutRequest::new(key.clone(), value.clone());
@@ -149,23 +150,24 @@ impl SimClients {
             15..17 => (ClientOp::Delete, txn(TxnRequest::of([DeleteRequest::key(key.clone()).into()]))),
             17 => {
                 sim_client.lease = rng.i64(1..i64::MAX);
-                (ClientOp::Other, ClientRequest::Propose(Command::Grant(sim_client.lease, LEASE_TTL)))
+                (ClientOp::Other, ClientRequest::Propose(RaftCommand::Grant(sim_client.lease, LEASE_TTL)))
             }
             18 if sim_client.lease != 0 => {
                 let put = PutRequest::new(format!("leased-{client}"), value).with_lease(sim_client.lease);
                 (ClientOp::Other, txn(TxnRequest::of([put.into()])))
             }
-            18 => (ClientOp::Other, ClientRequest::Propose(Command::KeepAlive(sim_client.lease))),
-            // The latest revision may be a delete, which compaction removes entirely.
+            18 => (ClientOp::Other, ClientRequest::Propose(RaftCommand::KeepAlive(sim_client.lease))),
+            // Compact at the latest revision, to cover the case where that revision is a delete, which
+            // compaction removes entirely.
             _ if is_wide && rng.bool() => {
-                (ClientOp::Other, ClientRequest::Propose(Command::Compact(newest.max(1))))
+                (ClientOp::Other, ClientRequest::Propose(RaftCommand::Compact(newest.max(1))))
             }
             _ => {
                 let newest = sim_client.seen.values().max().copied().unwrap_or(0);
-                (ClientOp::Other, ClientRequest::Propose(Command::Compact((newest - 5).max(1))))
+                (ClientOp::Other, ClientRequest::Propose(RaftCommand::Compact((newest - 5).max(1))))
             }
         };
-        sim_client.pending = Some(PendingOp { request_id, key, op, start: now });
+        sim_client.pending = Some(PendingClientOp { request_id, key, op, start: now });
         self.operations += 1;
         Some(request)
     }
@@ -179,7 +181,7 @@ impl SimClients {
         }
     }
 
-    fn finish(&mut self, request_id: (u64, u64, u64)) -> Option<(usize, PendingOp)> {
+    fn finish(&mut self, request_id: (u64, u64, u64)) -> Option<(usize, PendingClientOp)> {
         let is = |client: &SimClient| {
             client.pending.as_ref().is_some_and(|pending| pending.request_id == request_id)
         };
@@ -208,9 +210,9 @@ impl SimClients {
         let Some((client, pending)) = self.finish(request_id) else { return };
         let value = kv.map(|kv| (kv.mod_revision, kv.value));
         self.record_seen(client, &pending.key, &value);
-        self.stamps.push(TimedRevision { start: pending.start, end: now, revision, wrote: false });
+        self.stamps.push(TimedResponseRevision { start: pending.start, end: now, revision, wrote: false });
         self.reads.push((pending.key.clone(), revision, value.clone()));
-        self.record_operation(pending, now, Effect::Read(value));
+        self.record_operation(pending, now, KeyOperationOutcome::Read(value));
     }
 
     pub(super) fn record_response(
@@ -222,57 +224,57 @@ impl SimClients {
         let Some((client, pending)) = self.finish(request_id) else { return };
         match answer {
             Ok(CommandResult::Txn(response)) => self.record_txn(client, pending, &response, now),
-            // An error may come from the path to the leader, so the outcome is unknown.
+            // A write that returned an error may still have reached the leader, so its outcome is unknown.
             Err(_) => self.unanswered.push((pending.key, pending.op, pending.start)),
             Ok(_) => self.answered += 1,
         }
     }
 
-    fn record_txn(&mut self, client: usize, pending: PendingOp, response: &TxnResponse, now: u64) {
+    fn record_txn(&mut self, client: usize, pending: PendingClientOp, response: &TxnResponse, now: u64) {
         let revision = response.revision;
         if let Some(client) = self.all.get_mut(client) {
             client.newest = client.newest.max(revision);
         }
         let (effect, wrote) = match (&pending.op, response.results.first()) {
-            (ClientOp::Put(value), _) => (Effect::Wrote(revision, value.clone()), true),
+            (ClientOp::Put(value), _) => (KeyOperationOutcome::Wrote(revision, value.clone()), true),
             (ClientOp::Swap(old, value), _) if response.succeeded => {
-                (Effect::Swapped(*old, revision, value.clone()), true)
+                (KeyOperationOutcome::Swapped(*old, revision, value.clone()), true)
             }
             (ClientOp::Swap(old, _), Some(OpResult::Range(range))) => {
                 let value = range.kvs.first().map(|kv| (kv.mod_revision, kv.value.clone()));
                 self.record_seen(client, &pending.key, &value);
-                (Effect::SwapFailed(*old), false)
+                (KeyOperationOutcome::SwapFailed(*old), false)
             }
             (ClientOp::Delete, Some(OpResult::Delete(delete))) if delete.deleted > 0 => {
-                (Effect::Deleted(revision), true)
+                (KeyOperationOutcome::Deleted(revision), true)
             }
-            (ClientOp::Delete, _) => (Effect::Absent, false),
+            (ClientOp::Delete, _) => (KeyOperationOutcome::Absent, false),
             _ => {
                 self.answered += 1;
                 return;
             }
         };
-        if wrote && !matches!(effect, Effect::Deleted(_)) {
+        if wrote && !matches!(effect, KeyOperationOutcome::Deleted(_)) {
             self.record_seen(client, &pending.key, &Some((revision, Bytes::new())));
         }
-        self.stamps.push(TimedRevision { start: pending.start, end: now, revision, wrote });
+        self.stamps.push(TimedResponseRevision { start: pending.start, end: now, revision, wrote });
         self.record_operation(pending, now, effect);
     }
 
-    fn record_seen(&mut self, client: usize, key: &Bytes, value: &Value) {
+    fn record_seen(&mut self, client: usize, key: &Bytes, value: &ObservedKeyValue) {
         if let Some(client) = self.all.get_mut(client) {
             client.seen.insert(key.clone(), value.as_ref().map_or(0, |(revision, _)| *revision));
         }
     }
 
-    fn record_operation(&mut self, pending: PendingOp, end: u64, effect: Effect) {
+    fn record_operation(&mut self, pending: PendingClientOp, end: u64, effect: KeyOperationOutcome) {
         self.answered += 1;
-        let call = Operation { start: pending.start, end, effect };
+        let call = TimedKeyOperation { start: pending.start, end, effect };
         self.calls.entry(pending.key).or_default().push(call);
     }
 
     /// Checks the client history: revision order, read results and linearizability.
-    pub(super) fn check(&mut self, history: &Invariants) -> Checked {
+    pub(super) fn check(&mut self, history: &RaftInvariantChecker) -> Checked {
         self.check_order()?;
         for (key, revision, value) in &self.reads {
             if history.value_at(key, *revision) != *value {
@@ -318,18 +320,18 @@ impl SimClients {
     /// Adds unanswered writes that took effect to the history; their unique values identify the revision. A
     /// delete that no response reported must be one of the unanswered deletes, so it started no earlier than
     /// the first of them.
-    fn add_unanswered(&mut self, history: &Invariants) {
+    fn add_unanswered(&mut self, history: &RaftInvariantChecker) {
         let pending = self.all.iter_mut().filter_map(|client| client.pending.take());
         self.unanswered.extend(pending.map(|pending| (pending.key, pending.op, pending.start)));
         let mut deletes: BTreeMap<Bytes, u64> = BTreeMap::new();
         for (key, op, start) in self.unanswered.drain(..) {
             let effect = match op {
-                ClientOp::Put(value) => {
-                    history.revision_of_write(&key, &value).map(|revision| Effect::Wrote(revision, value))
-                }
+                ClientOp::Put(value) => history
+                    .revision_of_write(&key, &value)
+                    .map(|revision| KeyOperationOutcome::Wrote(revision, value)),
                 ClientOp::Swap(old, value) => history
                     .revision_of_write(&key, &value)
-                    .map(|revision| Effect::Swapped(old, revision, value)),
+                    .map(|revision| KeyOperationOutcome::Swapped(old, revision, value)),
                 ClientOp::Delete => {
                     let first = deletes.entry(key.clone()).or_insert(start);
                     *first = start.min(*first);
@@ -338,15 +340,15 @@ impl SimClients {
                 ClientOp::Get | ClientOp::Other => None,
             };
             if let Some(effect) = effect {
-                self.calls.entry(key).or_default().push(Operation { start, end: u64::MAX, effect });
+                self.calls.entry(key).or_default().push(TimedKeyOperation { start, end: u64::MAX, effect });
             }
         }
         for (key, start) in deletes {
             let calls = self.calls.entry(key.clone()).or_default();
             for revision in history.delete_revisions(&key) {
-                let effect = Effect::Deleted(revision);
+                let effect = KeyOperationOutcome::Deleted(revision);
                 if calls.iter().all(|call| call.effect != effect) {
-                    calls.push(Operation { start, end: u64::MAX, effect });
+                    calls.push(TimedKeyOperation { start, end: u64::MAX, effect });
                 }
             }
         }

@@ -11,9 +11,9 @@ use super::Mutation;
 use super::rule::{Checked, Rule};
 use crate::engine::{Batch, Engine, Visit};
 
-type Map = BTreeMap<Vec<u8>, Vec<u8>>;
+type DiskContents = BTreeMap<Vec<u8>, Vec<u8>>;
 /// A key and its new value, or `None` for a delete.
-type Write = (Vec<u8>, Option<Vec<u8>>);
+type DiskWrite = (Vec<u8>, Option<Vec<u8>>);
 
 /// The number of batches that a faulty disk acknowledges before they are durable.
 const MAX_DELAYED_BATCHES: usize = 8;
@@ -21,13 +21,13 @@ const MAX_DELAYED_BATCHES: usize = 8;
 /// A simulated storage engine with a write-ahead log. A batch takes effect once its log record is complete.
 #[derive(Debug, Clone, Default)]
 pub(super) struct SimDisk {
-    durable: Arc<Mutex<Map>>,
+    durable: Arc<Mutex<DiskContents>>,
     /// The log record of the batch being written.
     writing: Option<Vec<u8>>,
     /// The injected bug, if any.
     fault: Option<Mutation>,
     /// Writes that were acknowledged but are not durable yet.
-    delayed: VecDeque<Vec<Write>>,
+    delayed: VecDeque<Vec<DiskWrite>>,
 }
 
 impl SimDisk {
@@ -74,7 +74,7 @@ impl SimDisk {
     }
 
     /// Applies the injected snapshot-install bug, if any, to a batch.
-    fn apply_snapshot_fault(&self, mut writes: Vec<Write>) -> Vec<Write> {
+    fn apply_snapshot_fault(&self, mut writes: Vec<DiskWrite>) -> Vec<DiskWrite> {
         const INSTALL_MARKER_KEY: &[u8] = b"rs";
         match self.fault {
             Some(Mutation::ForgetMark) => writes.retain(|(key, _)| key != INSTALL_MARKER_KEY),
@@ -116,7 +116,7 @@ impl SimDisk {
         self.durable.lock().clear();
     }
 
-    fn put(&self, writes: Vec<Write>) {
+    fn put(&self, writes: Vec<DiskWrite>) {
         let mut durable = self.durable.lock();
         for (key, value) in writes {
             match value {
@@ -144,13 +144,13 @@ fn is_delayed(fault: Option<Mutation>, key: &[u8]) -> bool {
 }
 
 /// Decodes a log record, or returns `None` if its checksum does not match.
-fn decode_record(record: &[u8]) -> Option<Vec<Write>> {
+fn decode_record(record: &[u8]) -> Option<Vec<DiskWrite>> {
     let (body, sum) = record.split_last_chunk::<4>()?;
     (crc32fast::hash(body) == u32::from_be_bytes(*sum)).then(|| parse(body))
 }
 
 /// Decodes all complete writes in a possibly truncated record.
-fn parse(mut rest: &[u8]) -> Vec<Write> {
+fn parse(mut rest: &[u8]) -> Vec<DiskWrite> {
     let mut writes = Vec::new();
     while let Some(Some(key)) = take_field(&mut rest) {
         let Some(value) = take_field(&mut rest) else { break };

@@ -1,14 +1,14 @@
 //! Injects faults and operator actions into the simulated cluster.
 
 use super::Variety;
-use super::world::{SimEvent, SimInput, Simulation};
-use crate::raft::{Command, MemberChange, MemberInfo};
+use super::event_loop::{SimEvent, SimInput, Simulation};
+use crate::raft::{MemberChange, MemberInfo, RaftCommand};
 
 /// The cluster size limit, however often members are replaced.
 const MAX_MEMBERS: usize = 5;
 
 impl Simulation {
-    /// Injects a random fault or operator action, or heals the network.
+    /// The maximum number of members in the simulated cluster, however often members are replaced.
     pub(super) fn inject_fault(&mut self) {
         if self.settings.removes_leaders {
             return self.remove_leader();
@@ -48,7 +48,7 @@ impl Simulation {
             _ => MemberChange::Add(self.new_member(false)),
         };
         self.log(|| format!("member {leader} is asked for {change:?}"));
-        self.propose(leader, Command::Members(vec![change]));
+        self.propose(leader, RaftCommand::Members(vec![change]));
     }
 
     fn crash_one(&mut self) {
@@ -143,7 +143,7 @@ impl Simulation {
             changes.push(MemberChange::Add(self.new_member(learner)));
         }
         self.log(|| format!("member {id} is asked for {changes:?}"));
-        self.propose(id, Command::Members(changes));
+        self.propose(id, RaftCommand::Members(changes));
     }
 
     fn new_member(&mut self, learner: bool) -> MemberInfo {

@@ -46,7 +46,7 @@ pub enum StoreFault {
     ReuseRevision,
     /// A read returns the wrong lease ID.
     WrongLease,
-    /// The records version never changes, which hides other writers' changes to the metadata records.
+    /// The change counter of the metadata records never advances, which hides other writers' changes to them.
     OldRecords,
 }
 
@@ -58,11 +58,11 @@ const FAULT_PERIOD: u64 = 7;
 pub struct FaultyStore {
     inner: Arc<dyn Store>,
     fault: StoreFault,
-    state: Arc<Mutex<FaultState>>,
+    state: Arc<Mutex<FaultInjectionState>>,
 }
 
 #[derive(Debug, Default)]
-struct FaultState {
+struct FaultInjectionState {
     operations: u64,
     /// The latest compaction revision.
     compacted: Revision,
@@ -72,7 +72,7 @@ struct FaultState {
     records_version: Option<u64>,
 }
 
-impl FaultState {
+impl FaultInjectionState {
     /// Counts an operation and returns whether the bug should fire.
     fn should_fire(&mut self) -> bool {
         self.operations += 1;
@@ -106,7 +106,7 @@ impl Store for FaultyStore {
         let is_current = request.revision().is_none();
         if self.fault == StoreFault::StaleRead && is_current && before > 0 {
             let old = self.inner.range(request.clone().at_revision(before)).await;
-            // The old revision may have been compacted.
+            // Return the stale read only if it succeeded, because the old revision may have been compacted.
             if old.is_ok() {
                 return old;
             }
@@ -190,7 +190,7 @@ impl Store for FaultyStore {
 struct FaultyWatch {
     inner: WatchStream,
     fault: StoreFault,
-    state: Arc<Mutex<FaultState>>,
+    state: Arc<Mutex<FaultInjectionState>>,
     /// Whether the watch starts at the revision that was last compacted when it was opened.
     is_at_compaction: bool,
     /// The compaction revision when the watch was opened.

@@ -1,7 +1,7 @@
 //! Injects crashes during snapshot installs.
 
-use super::world::Simulation;
-use crate::raft::core::{RaftCore, RaftWork};
+use super::event_loop::Simulation;
+use crate::raft::core::{RaftCore, RaftDriverActions};
 
 /// The phase of a snapshot install, identified by the batch that the member was writing when it crashed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,7 +24,7 @@ impl InstallStep {
     pub(super) const ALL: [Self; 5] = [Self::Mark, Self::Clear, Self::Fill, Self::Swap, Self::Litter];
 
     /// Returns the install phase that a batch belongs to, or `None` if it is not part of a snapshot install.
-    fn from_work(core: &RaftCore, work: &RaftWork) -> Option<Self> {
+    fn from_work(core: &RaftCore, work: &RaftDriverActions) -> Option<Self> {
         let puts: Vec<&[u8]> =
             work.batch.iter().filter(|(_, value)| value.is_some()).map(|(key, _)| key).collect();
         let has = |key: &[u8]| puts.contains(&key);
@@ -33,7 +33,8 @@ impl InstallStep {
             _ if work.replaced => Some(Self::Swap),
             None if core.is_installing() => Some(Self::Clear),
             None => Some(Self::Litter),
-            // The last cleanup batch writes the initial state of a member, without the identity record.
+            // The last batch of the cleanup after an interrupted snapshot install writes a new member's
+            // initial state, without the cluster and member IDs.
             _ if core.position().index == 0 && has(b"rt") && !has(b"ri") => Some(Self::Litter),
             _ if !core.is_installing() => None,
             Some(key) if key.starts_with(b"r") => Some(Self::Mark),
@@ -44,7 +45,7 @@ impl InstallStep {
 
 impl Simulation {
     /// Decides whether to crash a member while it writes this batch, and counts the interrupted phase.
-    pub(super) fn should_interrupt_install(&mut self, id: u64, work: &RaftWork) -> bool {
+    pub(super) fn should_interrupt_install(&mut self, id: u64, work: &RaftDriverActions) -> bool {
         if !self.settings.interrupt_snapshots || self.have_faults_ended() {
             return false;
         }

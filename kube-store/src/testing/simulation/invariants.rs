@@ -13,7 +13,7 @@ use crate::{Event, EventKind, Revision};
 
 /// The progress observed on one member. Only the durable term is kept across restarts.
 #[derive(Debug, Default)]
-pub(super) struct ObservedProgress {
+pub(super) struct ObservedMemberProgress {
     /// The highest term that the member has persisted.
     pub(super) durable_term: u64,
     term: u64,
@@ -22,7 +22,7 @@ pub(super) struct ObservedProgress {
     visible: Revision,
 }
 
-impl ObservedProgress {
+impl ObservedMemberProgress {
     /// Resets everything but the durable term, since unsynced state may be lost in a restart.
     pub(super) fn restart(&mut self) {
         *self = Self { durable_term: self.durable_term, ..Self::default() };
@@ -31,7 +31,7 @@ impl ObservedProgress {
 
 /// A summary of a store's state, for comparing members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct StateSummary {
+struct StoreStateSummary {
     revision: Revision,
     compacted: Revision,
     keys: u64,
@@ -40,7 +40,7 @@ struct StateSummary {
 
 /// The observations of all members, against which Raft's invariants are checked.
 #[derive(Debug, Default)]
-pub(super) struct Invariants {
+pub(super) struct RaftInvariantChecker {
     leaders: BTreeMap<u64, u64>,
     /// The previous entry's term and the entry's hash, by log index and term.
     entries: BTreeMap<(u64, u64), (u64, u64)>,
@@ -49,12 +49,12 @@ pub(super) struct Invariants {
     /// The hash of each revision's events.
     revisions: BTreeMap<Revision, u64>,
     /// The state summary after applying each log index.
-    states: BTreeMap<u64, StateSummary>,
+    states: BTreeMap<u64, StoreStateSummary>,
     /// The versions of each key by revision. `None` is a delete.
     versions: BTreeMap<Bytes, BTreeMap<Revision, Option<Bytes>>>,
 }
 
-impl Invariants {
+impl RaftInvariantChecker {
     pub(super) fn leaders(&self) -> usize {
         self.leaders.len()
     }
@@ -93,7 +93,7 @@ impl Invariants {
         id: u64,
         core: &RaftCore,
         state: &MvccState,
-        observed: &mut ObservedProgress,
+        observed: &mut ObservedMemberProgress,
         appended: &std::ops::Range<u64>,
     ) -> Checked {
         self.check_monotonic(id, core, observed)?;
@@ -108,7 +108,7 @@ impl Invariants {
     /// just restarted.
     pub(super) fn check_same_state(&mut self, id: u64, core: &RaftCore, state: &MvccState) -> Checked {
         let index = core.position().index;
-        let summary = StateSummary {
+        let summary = StoreStateSummary {
             revision: state.visible(),
             compacted: state.compacted(),
             keys: state.keys(),
@@ -122,7 +122,7 @@ impl Invariants {
             .broken(format!("member {id}: after entry {index} it has {summary:?}, known is {recorded:?}"))
     }
 
-    fn check_monotonic(&self, id: u64, core: &RaftCore, observed: &mut ObservedProgress) -> Checked {
+    fn check_monotonic(&self, id: u64, core: &RaftCore, observed: &mut ObservedMemberProgress) -> Checked {
         let (term, applied, committed) =
             (core.hard_state().term, core.position().index, core.committed_index());
         if term < observed.term || term < observed.durable_term {
@@ -170,7 +170,7 @@ impl Invariants {
         &mut self,
         id: u64,
         core: &RaftCore,
-        observed: &mut ObservedProgress,
+        observed: &mut ObservedMemberProgress,
     ) -> Checked {
         let committed = core.committed_index();
         if committed == observed.committed {
@@ -215,7 +215,12 @@ impl Invariants {
     }
 
     /// Checks state machine safety: each revision has the same events on every member.
-    fn check_same_history(&mut self, id: u64, state: &MvccState, observed: &mut ObservedProgress) -> Checked {
+    fn check_same_history(
+        &mut self,
+        id: u64,
+        state: &MvccState,
+        observed: &mut ObservedMemberProgress,
+    ) -> Checked {
         for revision in observed.visible.max(state.compacted()) + 1..=state.visible() {
             let Some(events) = state.events(revision) else { continue };
             let hash = hash(|h| events.iter().for_each(|event| hash_event(event, h)));

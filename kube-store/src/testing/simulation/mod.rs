@@ -5,7 +5,7 @@
 //! corrupted and partitioned in one or both directions; processes crash and pause; unsynced writes are lost or torn;
 //! syncs fail, which stops the member; clocks drift; members are added, promoted and removed, and lose their disks.
 //! Raft's invariants are checked after every step, and the histories of clients and watchers at the end. [`scenario`]
-//! lists the injected bugs that show that each invariant detects something; [`exercise`] tests any store as a black
+//! lists the injected bugs that show that each invariant detects something; [`model_test`] tests any store as a black
 //! box.
 //!
 //! ```
@@ -20,12 +20,13 @@
 
 mod clients;
 mod disk;
-mod exercise;
+mod event_loop;
 mod faults;
 mod faulty_store;
 mod installs;
 mod invariants;
 mod linearizability;
+mod model_test;
 mod network;
 mod rule;
 pub mod scenario;
@@ -33,38 +34,37 @@ pub mod scenario;
 mod tests;
 mod watch_check;
 mod watcher;
-mod world;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 #[doc(hidden)]
-#[deprecated(note = "renamed to `ExerciseEnv`")]
-pub use self::ExerciseEnv as Stage;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ExerciseReport`")]
-pub use self::ExerciseReport as Exercised;
-#[doc(hidden)]
 #[deprecated(note = "renamed to `FaultyStore`")]
 pub use self::FaultyStore as Liar;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `InvariantViolation`")]
+pub use self::InvariantViolation as Broken;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ModelTestEnvironment`")]
+pub use self::ModelTestEnvironment as Stage;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ModelTestReport`")]
+pub use self::ModelTestReport as Exercised;
 #[doc(hidden)]
 #[deprecated(note = "renamed to `RecordedWatch`")]
 pub use self::RecordedWatch as Watched;
 #[doc(hidden)]
-#[deprecated(note = "renamed to `RuleViolation`")]
-pub use self::RuleViolation as Broken;
+#[deprecated(note = "renamed to `RecordedWatchResponse`")]
+pub use self::RecordedWatchResponse as Told;
 #[doc(hidden)]
 #[deprecated(note = "renamed to `StoreFault`")]
 pub use self::StoreFault as Lie;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `WatchOutput`")]
-pub use self::WatchOutput as Told;
-pub use self::exercise::{ExerciseEnv, ExerciseReport, Immediate, exercise};
 pub use self::faulty_store::{FaultyStore, StoreFault};
 pub use self::installs::InstallStep;
-pub use self::rule::{Checked, Rule, RuleViolation};
+pub use self::model_test::{Immediate, ModelTestEnvironment, ModelTestReport, exercise};
+pub use self::rule::{Checked, InvariantViolation, Rule};
 pub use self::scenario::Scenario;
-pub use self::watch_check::{History, RecordedWatch, WatchOutput};
+pub use self::watch_check::{History, RecordedWatch, RecordedWatchResponse};
 
 /// The parameters of a simulation run.
 #[derive(Debug, Clone)]
@@ -91,8 +91,8 @@ pub struct Settings {
     pub mutation: Option<Mutation>,
 }
 
-/// The set of client operations and faults in a run. A seed gives a different run with each variety, so a
-/// test that relies on a seed pins its variety.
+/// The set of client operations and faults in a run. The same seed gives a different run with each set, so a
+/// test that relies on a seed must fix the set too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Variety {
     /// Excludes transactions that read old revisions, compaction of the latest revision, and full disks.
@@ -158,7 +158,7 @@ pub enum Mutation {
 }
 
 impl Mutation {
-    /// All mutations.
+    /// All bugs that can be injected into members or their disks.
     pub const ALL: [Self; 16] = [
         Self::AckBeforePersist,
         Self::StaleRead,
@@ -214,7 +214,7 @@ pub struct Report {
 #[error("{broken}")]
 pub struct Violation {
     /// The violated invariant, with details.
-    pub broken: RuleViolation,
+    pub broken: InvariantViolation,
     /// The last trace lines before the violation.
     pub trace: Vec<String>,
 }
@@ -224,7 +224,7 @@ pub struct Violation {
 /// # Errors
 /// Returns the first invariant violation.
 pub fn run(seed: u64, settings: &Settings) -> Result<Report, Violation> {
-    let mut world = world::Simulation::new(seed, settings);
+    let mut world = event_loop::Simulation::new(seed, settings);
     let run = || world.run();
     // A panic in a member, such as a failed assertion, also counts as a violation.
     let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(run));

@@ -52,7 +52,7 @@ pub enum Rule {
 /// A violated invariant, with details.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{rule:?}: {what}")]
-pub struct RuleViolation {
+pub struct InvariantViolation {
     /// The violated invariant.
     pub rule: Rule,
     /// A description of the violation.
@@ -60,7 +60,7 @@ pub struct RuleViolation {
 }
 
 /// The result of checking an invariant.
-pub type Checked<T = ()> = Result<T, RuleViolation>;
+pub type Checked<T = ()> = Result<T, InvariantViolation>;
 
 impl Rule {
     /// Returns a violation of this invariant as an error.
@@ -71,7 +71,7 @@ impl Rule {
         Err(self.violation(what))
     }
 
-    pub(super) fn violation(self, what: impl Into<String>) -> RuleViolation {
-        RuleViolation { rule: self, what: what.into() }
+    pub(super) fn violation(self, what: impl Into<String>) -> InvariantViolation {
+        InvariantViolation { rule: self, what: what.into() }
     }
 }

@@ -35,13 +35,13 @@
 
 use std::sync::Arc;
 
-use super::exercise::{Immediate, exercise};
 use super::faulty_store::{FaultyStore, StoreFault};
-use super::rule::{Checked, Rule, RuleViolation};
+use super::model_test::{Immediate, exercise};
+use super::rule::{Checked, InvariantViolation, Rule};
 use super::{Mutation, Settings, run};
 use crate::{MemoryStore, Store};
 
-/// The number of steps in each `exercise` run.
+/// The number of steps in each run of the randomized model-based test.
 const STEPS: usize = 400;
 
 /// A bug to inject, and the invariants that must detect it.
@@ -171,7 +171,7 @@ impl Scenario {
     }
 
     /// Returns the first of `seeds` that detects the bug, and the violation found.
-    pub fn first_seen(&self, mut seeds: std::ops::Range<u64>) -> Option<(u64, RuleViolation)> {
+    pub fn first_seen(&self, mut seeds: std::ops::Range<u64>) -> Option<(u64, InvariantViolation)> {
         seeds.find_map(|seed| self.run(seed).err().map(|broken| (seed, broken)))
     }
 
@@ -212,7 +212,7 @@ const PARTIAL_SNAPSHOT_RULES: &[Rule] = &[Rule::Starts, Rule::OneState, Rule::On
 /// The invariants that may be the first to detect a skipped watch event.
 const SKIPPED_EVENT_RULES: &[Rule] = &[Rule::WatchGap, Rule::WatchProgress];
 
-/// Runs `exercise` on an in-memory store, which needs no waiting.
+/// Runs the randomized model-based test on an in-memory store, which delivers watch responses without delay.
 fn exercise_store(seed: u64, store: Arc<dyn Store>) -> Checked {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     let runtime = runtime.map_err(|error| Rule::Runs.violation(error.to_string()))?;

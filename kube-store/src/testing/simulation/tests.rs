@@ -1,7 +1,7 @@
 //! Runs the Raft simulation, and tests that it detects injected bugs.
 
+use super::event_loop::has_majorities;
 use super::scenario::{InjectedBug, Scenario};
-use super::world::has_majorities;
 use super::{InstallStep, Mutation, Report, Settings, Variety, run};
 
 /// The number of seeds within which every injected bug must be detected.
@@ -98,7 +98,7 @@ fn injected_bugs_are_detected_by_expected_invariants() {
 }
 
 #[test]
-fn every_mutation_has_scenario() {
+fn every_injectable_raft_bug_has_scenario() {
     let planted: Vec<InjectedBug> = Scenario::ALL.iter().map(|scenario| scenario.planted).collect();
     for mutation in Mutation::ALL {
         assert!(planted.contains(&InjectedBug::Group(mutation)), "{mutation:?}");
@@ -112,8 +112,9 @@ fn lease_expiry_is_retried_after_failed_leader_transfer() {
     assert!(violation.is_none(), "{violation:?}");
 }
 
-/// The second-to-last case occurs in one seed of 240,000: one member is removed and stops, and another loses
-/// its disk, before the rest learn that joint consensus has ended.
+/// During joint consensus, the outgoing voters need a majority too. The case without members 3 and 4 occurs
+/// in one seed of 240,000: one member is removed and stops, and another loses its disk, before the rest learn
+/// that joint consensus has ended.
 #[test]
 fn joint_consensus_requires_majority_of_outgoing_voters() {
     for (voters, leaving, lost, has) in [
@@ -129,9 +130,10 @@ fn joint_consensus_requires_majority_of_outgoing_voters() {
     }
 }
 
-/// Regression test: the simulation must not treat a snapshot install batch as persisting the latest term.
+/// Regression test: the simulation must not assume that the disk writes of a snapshot install persist the
+/// latest Raft term.
 #[test]
-fn snapshot_install_batch_does_not_make_term_durable() {
+fn raft_simulation_does_not_assume_snapshot_install_persists_term() {
     let violation = run(3_009_063, &Settings::default()).err();
     assert!(violation.is_none(), "{violation:?}");
 }

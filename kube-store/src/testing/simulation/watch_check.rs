@@ -12,7 +12,7 @@ pub struct History(BTreeMap<Revision, Vec<Event>>);
 
 /// One response received by a watcher.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum WatchOutput {
+pub enum RecordedWatchResponse {
     /// The events of a revision.
     Events(Vec<Event>),
     /// A progress notification: there are no further events up to this revision.
@@ -29,7 +29,7 @@ pub struct RecordedWatch {
     /// The store's revision when the watch was established.
     pub opened: Revision,
     /// The responses received, in order.
-    pub told: Vec<WatchOutput>,
+    pub told: Vec<RecordedWatchResponse>,
 }
 
 impl History {
@@ -91,9 +91,11 @@ impl RecordedWatch {
     /// Returns whether the watch has delivered everything up to `revision`, or has ended because of compaction.
     pub fn is_done(&self, revision: Revision) -> bool {
         match self.told.last() {
-            Some(WatchOutput::Compacted(_)) => true,
-            Some(WatchOutput::Progress(received)) => *received >= revision,
-            Some(WatchOutput::Events(events)) => events.last().is_some_and(|e| e.kv.mod_revision >= revision),
+            Some(RecordedWatchResponse::Compacted(_)) => true,
+            Some(RecordedWatchResponse::Progress(received)) => *received >= revision,
+            Some(RecordedWatchResponse::Events(events)) => {
+                events.last().is_some_and(|e| e.kv.mod_revision >= revision)
+            }
             None => false,
         }
     }
@@ -104,16 +106,18 @@ impl RecordedWatch {
     /// # Errors
     /// Returns the first violation.
     pub fn check(&self, history: &History) -> Checked {
-        let mut cursor = WatchCursor { last: self.start() - 1, reported: 0 };
+        let mut cursor = WatchCheckPosition { last: self.start() - 1, reported: 0 };
         for received in &self.told {
             match received {
-                WatchOutput::Events(events) => {
+                RecordedWatchResponse::Events(events) => {
                     for events in events.chunk_by(|a, b| a.kv.mod_revision == b.kv.mod_revision) {
                         self.check_events(history, events, &mut cursor)?;
                     }
                 }
-                WatchOutput::Progress(revision) => self.check_progress(history, *revision, &mut cursor)?,
-                WatchOutput::Compacted(compacted) => {
+                RecordedWatchResponse::Progress(revision) => {
+                    self.check_progress(history, *revision, &mut cursor)?
+                }
+                RecordedWatchResponse::Compacted(compacted) => {
                     if cursor.last + 1 >= *compacted {
                         let message =
                             format!("cut by compaction at {compacted}, having seen {}", cursor.last);
@@ -125,7 +129,7 @@ impl RecordedWatch {
         Ok(())
     }
 
-    fn check_events(&self, history: &History, events: &[Event], cursor: &mut WatchCursor) -> Checked {
+    fn check_events(&self, history: &History, events: &[Event], cursor: &mut WatchCheckPosition) -> Checked {
         let Some(revision) = events.first().map(|event| event.kv.mod_revision) else { return Ok(()) };
         if revision < self.start() {
             return Rule::WatchStart.broken(format!("told {revision}, began at {}", self.start()));
@@ -161,7 +165,7 @@ impl RecordedWatch {
         }
         let is_same = |(received, expected): (&Event, &&Event)| {
             let same_prev = match (&received.prev, self.request.prev_kv) {
-                // The previous value may have been compacted.
+                // Accept an event without its previous value, which may have been compacted.
                 (None, _) => true,
                 (prev, true) => *prev == expected.prev,
                 (Some(_), false) => false,
@@ -174,7 +178,12 @@ impl RecordedWatch {
         Ok(())
     }
 
-    fn check_progress(&self, history: &History, revision: Revision, cursor: &mut WatchCursor) -> Checked {
+    fn check_progress(
+        &self,
+        history: &History,
+        revision: Revision,
+        cursor: &mut WatchCheckPosition,
+    ) -> Checked {
         if revision < self.start() - 1 {
             let message = format!("told progress at {revision}, began at {}", self.start());
             return Rule::WatchStart.broken(message);
@@ -192,7 +201,7 @@ impl RecordedWatch {
 }
 
 /// The position reached while checking a watch's responses.
-struct WatchCursor {
+struct WatchCheckPosition {
     last: Revision,
     /// The revision of the latest progress notification.
     reported: Revision,

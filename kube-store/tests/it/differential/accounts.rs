@@ -7,7 +7,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
-use super::server_client::{NormalizedResponse, ServerClient, answer, header};
+use super::server_client::{NormalizedResponse, NormalizingEtcdClient, answer, header};
 use kube_store::testing::wire::etcdserverpb as pb;
 use pb::permission::Type;
 
@@ -43,7 +43,7 @@ pub(super) enum AuthOp {
 const USERS: [&str; 4] = ["root", "ann", "bob", ""];
 const ROLES: [&str; 4] = ["root", "reader", "writer", ""];
 
-/// Picks one of `names`, rarely the empty last one.
+/// Picks a random name from `names`. The last name is empty, and is picked rarely.
 fn random_name(rng: &mut fastrand::Rng, names: [&'static str; 4]) -> &'static str {
     let last = if rng.u32(0..20) == 0 { 4 } else { 3 };
     names[rng.usize(0..last)]
@@ -132,7 +132,7 @@ impl Interceptor for TokenInterceptor {
     }
 }
 
-impl ServerClient {
+impl NormalizingEtcdClient {
     pub(super) async fn send_auth_op(&mut self, op: AuthOp) -> NormalizedResponse {
         let auth = &mut self.auth;
         macro_rules! ask {

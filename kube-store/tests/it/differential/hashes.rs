@@ -7,9 +7,9 @@ use test_support::Deadline;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use super::server_client::ServerClient;
-use super::traffic::EtcdCall;
-use crate::real_etcd::{Etcd, scratch};
+use super::server_client::NormalizingEtcdClient;
+use super::traffic::EtcdRequest;
+use crate::real_etcd::{RealEtcdProcess, scratch};
 use kube_store::testing::wire::etcdserverpb as pb;
 use pb::request_op::Request;
 
@@ -18,57 +18,59 @@ fn put(key: &'static str) -> pb::PutRequest {
 }
 
 /// Returns a transaction that puts `keys` in the given order.
-fn puts(keys: &[&'static str]) -> EtcdCall {
+fn puts(keys: &[&'static str]) -> EtcdRequest {
     let op = |key: &&'static str| pb::RequestOp { request: Some(Request::RequestPut(put(key))) };
-    EtcdCall::Txn(pb::TxnRequest { success: keys.iter().map(op).collect(), ..Default::default() })
+    EtcdRequest::Txn(pb::TxnRequest { success: keys.iter().map(op).collect(), ..Default::default() })
 }
 
-fn delete(key: &'static str, end: &'static [u8]) -> EtcdCall {
-    EtcdCall::Delete(pb::DeleteRangeRequest { key: key.into(), range_end: end.into(), prev_kv: false })
+fn delete(key: &'static str, end: &'static [u8]) -> EtcdRequest {
+    EtcdRequest::Delete(pb::DeleteRangeRequest { key: key.into(), range_end: end.into(), prev_kv: false })
 }
 
-fn compact(revision: i64) -> EtcdCall {
+fn compact(revision: i64) -> EtcdRequest {
     // A physical compaction responds only after it has removed everything.
-    EtcdCall::Compact(pb::CompactionRequest { revision, physical: true })
+    EtcdRequest::Compact(pb::CompactionRequest { revision, physical: true })
 }
 
 /// Returns requests that write several keys per transaction out of key order, and compactions that retain
 /// only some of them.
-fn calls() -> Vec<EtcdCall> {
+fn calls() -> Vec<EtcdRequest> {
     vec![
         puts(&["d", "c", "b", "a"]),
-        EtcdCall::Grant(pb::LeaseGrantRequest { id: 7, ttl: 3600 }),
-        EtcdCall::Put(pb::PutRequest { lease: 7, ..put("leased") }),
-        EtcdCall::Put(put("c")),
+        EtcdRequest::Grant(pb::LeaseGrantRequest { id: 7, ttl: 3600 }),
+        EtcdRequest::Put(pb::PutRequest { lease: 7, ..put("leased") }),
+        EtcdRequest::Put(put("c")),
         delete("d", b""),
         compact(4),
         compact(5),
         puts(&["z", "y"]),
-        EtcdCall::Put(put("z")),
+        EtcdRequest::Put(put("z")),
         compact(7),
-        EtcdCall::Revoke(pb::LeaseRevokeRequest { id: 7 }),
+        EtcdRequest::Revoke(pb::LeaseRevokeRequest { id: 7 }),
         delete("\0", b"\0"),
         compact(8),
         compact(9),
-        EtcdCall::Put(put("new")),
+        EtcdRequest::Put(put("new")),
     ]
 }
 
 /// Serves `store`, and returns a client, the shutdown token and the server task.
-async fn serve(store: Arc<EmbeddedStore>) -> (ServerClient, CancellationToken, tokio::task::JoinHandle<()>) {
+async fn serve(
+    store: Arc<EmbeddedStore>,
+) -> (NormalizingEtcdClient, CancellationToken, tokio::task::JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     let stop = CancellationToken::new();
     let serving = EtcdServer::new(store, Member::default()).serve(listener, stop.clone());
     let task = tokio::spawn(async move { serving.await.unwrap() });
-    (ServerClient::connect_ours(&endpoint).await, stop, task)
+    (NormalizingEtcdClient::connect_ours(&endpoint).await, stop, task)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hash_kv_matches_etcd_across_compactions_and_restarts() {
-    let Some(etcd) = Etcd::start().await else { return };
+    let Some(etcd) = RealEtcdProcess::start().await else { return };
     let caches_hashes = !super::is_etcd_3_4();
-    let mut etcd_side = ServerClient::connect_etcd(&etcd.endpoint).await;
+    let mut etcd_side = NormalizingEtcdClient::connect_etcd(&etcd.endpoint).await;
     let dir = scratch();
     // A task of the server that has just stopped may briefly keep the store locked.
     let open = async || {

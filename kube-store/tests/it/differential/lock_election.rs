@@ -6,27 +6,28 @@ use std::time::Duration;
 use test_support::Deadline;
 use tokio::task::JoinHandle;
 
-use super::server_client::{NormalizedResponse, ServerClient, answer, header};
+use super::server_client::{NormalizedResponse, NormalizingEtcdClient, answer, header};
 use kube_store::testing::wire::etcdserverpb as pb;
 use kube_store::testing::wire::{v3electionpb as election, v3lockpb as lock};
 
 /// The leases of the two contending clients. They need not exist, and may be the same.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Contention {
+pub(super) struct LockContentionScenario {
     pub(super) first: i64,
     pub(super) second: i64,
-    pub(super) kind: ContendedService,
+    pub(super) kind: LockOrElection,
 }
 
 /// The etcd service on which the clients contend.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum ContendedService {
+pub(super) enum LockOrElection {
     Lock,
     Election,
 }
 
 const NAME: &str = "queue";
-/// The key range of the contenders. Its end has `0`, the byte after the slash.
+/// The range of the keys that clients waiting for the lock or election create. The range end has `0`, the
+/// byte after the slash.
 const PREFIX: (&str, &str) = ("queue/", "queue0");
 
 fn key(lease: i64) -> String {
@@ -44,15 +45,18 @@ fn combine(steps: Vec<NormalizedResponse>) -> NormalizedResponse {
     NormalizedResponse { revision, result: Ok(lines.join("\n  ")) }
 }
 
-impl ServerClient {
-    pub(super) async fn contend(&mut self, contention: Contention) -> NormalizedResponse {
+impl NormalizingEtcdClient {
+    pub(super) async fn contend(&mut self, contention: LockContentionScenario) -> NormalizedResponse {
         match contention.kind {
-            ContendedService::Lock => self.contend_for_lock(contention).await,
-            ContendedService::Election => self.contend_for_leadership(contention).await,
+            LockOrElection::Lock => self.contend_for_lock(contention).await,
+            LockOrElection::Election => self.contend_for_leadership(contention).await,
         }
     }
 
-    async fn contend_for_lock(&mut self, Contention { first, second, .. }: Contention) -> NormalizedResponse {
+    async fn contend_for_lock(
+        &mut self,
+        LockContentionScenario { first, second, .. }: LockContentionScenario,
+    ) -> NormalizedResponse {
         let request = |lease| lock::LockRequest { name: NAME.into(), lease };
         let mut steps = vec![answer(self.lock.lock(request(first)).await, |m| header(&mut m.header))];
         let mut other = self.lock.clone();
@@ -72,7 +76,7 @@ impl ServerClient {
 
     async fn contend_for_leadership(
         &mut self,
-        Contention { first, second, .. }: Contention,
+        LockContentionScenario { first, second, .. }: LockContentionScenario,
     ) -> NormalizedResponse {
         let request = |lease, value: &'static str| election::CampaignRequest {
             name: NAME.into(),

@@ -2,8 +2,8 @@
 
 use tonic::{Response, Status};
 
-use super::server_client::{NormalizedResponse, ServerClient, answer, header};
-use super::traffic::ServerKind;
+use super::server_client::{NormalizedResponse, NormalizingEtcdClient, answer, header};
+use super::traffic::BackingStoreKind;
 use kube_store::testing::wire::etcdserverpb as pb;
 
 /// The member whose ID a request refers to.
@@ -42,15 +42,15 @@ const UNKNOWN_MEMBER_ID: u64 = 4711;
 
 impl MembershipOp {
     /// Returns a random membership request that this kind of server supports.
-    pub(super) fn random(rng: &mut fastrand::Rng, kind: ServerKind) -> Self {
+    pub(super) fn random(rng: &mut fastrand::Rng, kind: BackingStoreKind) -> Self {
         match (rng.u32(0..12), kind) {
             (0, _) => Self::List { linearizable: rng.bool() },
             (1, _) => Self::AddDuplicateVoter,
             (2..4, _) => Self::MoveLeader(random_target(rng, kind)),
-            (4, ServerKind::Raft) if rng.bool() => Self::AddLearner(invalid_urls(rng)),
+            (4, BackingStoreKind::Raft) if rng.bool() => Self::AddLearner(invalid_urls(rng)),
             (..5, _) => Self::Promote(random_target(rng, kind)),
-            (5.., ServerKind::Standalone) => Self::Remove(random_target(rng, kind)),
-            (5.., ServerKind::Raft) => Self::random_change(rng),
+            (5.., BackingStoreKind::Standalone) => Self::Remove(random_target(rng, kind)),
+            (5.., BackingStoreKind::Raft) => Self::random_change(rng),
         }
     }
 
@@ -59,18 +59,18 @@ impl MembershipOp {
         match rng.u32(0..8) {
             0..2 => Self::AddLearner(random_urls(rng)),
             // Never update a learner, because etcd then drops its learner flag.
-            2..4 => Self::Update(random_target(rng, ServerKind::Standalone), random_urls(rng)),
-            4..6 => Self::Remove(random_target(rng, ServerKind::Raft)),
+            2..4 => Self::Update(random_target(rng, BackingStoreKind::Standalone), random_urls(rng)),
+            4..6 => Self::Remove(random_target(rng, BackingStoreKind::Raft)),
             6 => Self::UpdateToDuplicateUrls,
-            _ => Self::Promote(random_target(rng, ServerKind::Raft)),
+            _ => Self::Promote(random_target(rng, BackingStoreKind::Raft)),
         }
     }
 }
 
-fn random_target(rng: &mut fastrand::Rng, kind: ServerKind) -> TargetMember {
+fn random_target(rng: &mut fastrand::Rng, kind: BackingStoreKind) -> TargetMember {
     match (rng.u32(0..4), kind) {
         (0, _) => TargetMember::Local,
-        (1, _) | (_, ServerKind::Standalone) => TargetMember::Unknown,
+        (1, _) | (_, BackingStoreKind::Standalone) => TargetMember::Unknown,
         _ => TargetMember::Learner,
     }
 }
@@ -149,7 +149,7 @@ macro_rules! ask {
     }};
 }
 
-impl ServerClient {
+impl NormalizingEtcdClient {
     pub(super) async fn membership(&mut self, call: MembershipOp) -> NormalizedResponse {
         match call {
             MembershipOp::List { linearizable } => {
@@ -179,7 +179,8 @@ impl ServerClient {
                 if let Err(error) = &mut outcome.result
                     && error.ends_with("not enough started members")
                 {
-                    // etcd 3.5 returns a different status code for this error.
+                    // Normalize the error for removing a member that the quorum needs, because etcd 3.5
+                    // returns a different status code for it.
                     *error = "too few would be left".into();
                 }
                 outcome

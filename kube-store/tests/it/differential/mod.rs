@@ -1,6 +1,6 @@
 //! Differential tests: sends the same random requests to Debian's etcd and to this crate's server, and
 //! requires identical responses, errors and revisions, field by field. Intentional differences are listed in
-//! the documentation of `EtcdServer`, and are excluded or normalized only in the `ServerClient` and
+//! the documentation of `EtcdServer`, and are excluded or normalized only in the `NormalizingEtcdClient` and
 //! `TrafficGenerator` modules.
 
 mod accounts;
@@ -20,9 +20,9 @@ use kube_store::{AutoCompaction, Config, EtcdServer, Member, MemoryStore, Server
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use self::server_client::{NormalizedResponse, ServerClient};
-use self::traffic::{EtcdCall, ServerKind, TrafficGenerator};
-use crate::real_etcd::Etcd;
+use self::server_client::{NormalizedResponse, NormalizingEtcdClient};
+use self::traffic::{BackingStoreKind, EtcdRequest, TrafficGenerator};
+use crate::real_etcd::RealEtcdProcess;
 
 /// The number of requests between comparisons of watch events.
 const WATCH_CHECK_INTERVAL: usize = 40;
@@ -37,7 +37,7 @@ const MAX_DIFFERENCES: usize = 20;
 const PEER_URL: &str = "http://127.0.0.1:9";
 
 /// Starts this crate's server on an empty store, and returns its endpoint.
-async fn serve(kind: ServerKind) -> String {
+async fn serve(kind: BackingStoreKind) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     let store = Config { auto_compaction: AutoCompaction::Off, ..Config::default() };
@@ -45,10 +45,10 @@ async fn serve(kind: ServerKind) -> String {
     let member = Member { name: name.clone(), peer_urls: peer_urls.clone(), ..Member::default() };
     let config = ServerConfig { member, bcrypt_cost: 4, ..ServerConfig::default() };
     let server = match kind {
-        ServerKind::Standalone => {
+        BackingStoreKind::Standalone => {
             EtcdServer::with_config(Arc::new(MemoryStore::with_config(store).unwrap()), config)
         }
-        ServerKind::Raft => {
+        BackingStoreKind::Raft => {
             let start = Start::New(vec![MemberInfo { name, peer_urls, ..MemberInfo::new(1) }]);
             let tick = Duration::from_millis(20);
             let raft = RaftConfig { start, tick, store, ..RaftConfig::member(1, 1) };
@@ -62,17 +62,17 @@ async fn serve(kind: ServerKind) -> String {
     endpoint
 }
 
-async fn compare(seed: u64, calls: usize, kind: ServerKind) {
-    let Some(etcd) = Etcd::start().await else { return };
-    let mut theirs = ServerClient::connect_etcd(&etcd.endpoint).await;
-    let mut ours = ServerClient::connect_ours(&serve(kind).await).await;
+async fn compare(seed: u64, calls: usize, kind: BackingStoreKind) {
+    let Some(etcd) = RealEtcdProcess::start().await else { return };
+    let mut theirs = NormalizingEtcdClient::connect_etcd(&etcd.endpoint).await;
+    let mut ours = NormalizingEtcdClient::connect_ours(&serve(kind).await).await;
     let mut traffic = TrafficGenerator::new(seed, kind);
     let mut differences = Vec::new();
     for n in 0..calls {
         let was_free = traffic.is_unrestricted();
         let call = traffic.next();
-        let is_due =
-            n % WATCH_CHECK_INTERVAL == 0 || matches!(call, EtcdCall::Compact(_) | EtcdCall::CancelWatch(_));
+        let is_due = n % WATCH_CHECK_INTERVAL == 0
+            || matches!(call, EtcdRequest::Compact(_) | EtcdRequest::CancelWatch(_));
         if is_due && was_free {
             // Drain the watches first: in etcd, a lagging watch races with compaction and cancellation.
             traffic.revision = compare_watches(&mut ours, &mut theirs, n, &mut differences).await;
@@ -88,7 +88,7 @@ async fn compare(seed: u64, calls: usize, kind: ServerKind) {
             differences.push(format!("call {n}: {call:?}\nours: {actual:?}\netcd: {expected:?}"));
         }
         // After an auth difference, the servers may not even agree on the current user.
-        let has_diverged = !differences.is_empty() && matches!(call, EtcdCall::Auth(_));
+        let has_diverged = !differences.is_empty() && matches!(call, EtcdRequest::Auth(_));
         if has_diverged || differences.len() > MAX_DIFFERENCES {
             break;
         }
@@ -104,8 +104,8 @@ async fn compare(seed: u64, calls: usize, kind: ServerKind) {
 
 /// Compares the events that the watches have delivered, and returns the current revision.
 async fn compare_watches(
-    ours: &mut ServerClient,
-    theirs: &mut ServerClient,
+    ours: &mut NormalizingEtcdClient,
+    theirs: &mut NormalizingEtcdClient,
     n: usize,
     differences: &mut Vec<String>,
 ) -> i64 {
@@ -135,8 +135,8 @@ fn is_etcd_3_4() -> bool {
 /// Compares `HashKV` results with retries: etcd keeps compacting after it responds, and when no key is left
 /// its hash covers entries that are not yet removed.
 async fn compare_hashes(
-    ours: &mut ServerClient,
-    theirs: &mut ServerClient,
+    ours: &mut NormalizingEtcdClient,
+    theirs: &mut NormalizingEtcdClient,
     revision: i64,
     differences: &mut Vec<String>,
 ) {
@@ -158,19 +158,19 @@ async fn compare_hashes(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn standalone_server_matches_etcd_on_random_traffic() {
-    compare(1, 3_000, ServerKind::Standalone).await;
+    compare(1, 3_000, BackingStoreKind::Standalone).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn single_member_raft_server_matches_etcd_on_random_traffic() {
-    compare(2, 3_000, ServerKind::Raft).await;
+    compare(2, 3_000, BackingStoreKind::Raft).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes longer than a test should; run it after changes of the server"]
 async fn server_matches_etcd_on_long_random_traffic() {
     for seed in 1..4 {
-        for kind in [ServerKind::Standalone, ServerKind::Raft] {
+        for kind in [BackingStoreKind::Standalone, BackingStoreKind::Raft] {
             compare(seed, 10_000, kind).await;
         }
     }

@@ -14,7 +14,7 @@ use tonic::{Response, Status, Streaming};
 
 use super::accounts::TokenInterceptor;
 use super::members::MemberIds;
-use super::traffic::EtcdCall;
+use super::traffic::EtcdRequest;
 use kube_store::testing::wire::etcdserverpb as pb;
 use kube_store::testing::wire::v3electionpb::election_client::ElectionClient;
 use kube_store::testing::wire::v3lockpb::lock_client::LockClient;
@@ -43,16 +43,19 @@ pub(super) type WatchResponses = BTreeMap<i64, Vec<String>>;
 /// A channel that adds the current auth token to each request.
 type AuthedChannel = InterceptedService<Channel, TokenInterceptor>;
 
-/// The fence key: once its event arrives, all earlier writes have been delivered. The random traffic never uses it.
+/// The sentinel key that is written as a barrier (fence): once its watch event arrives, all earlier writes
+/// have been delivered. The random traffic never uses this key.
 const FENCE: &[u8] = b"~fence";
-/// The IDs of the permanent watch on the fence key and of a temporary one. No other watch gets these IDs.
+/// The IDs of the permanent watch on the sentinel key `FENCE` and of a temporary watch. No other watch gets
+/// these IDs.
 const PERMANENT_FENCE_WATCH_ID: i64 = 1000;
 const TEMPORARY_FENCE_WATCH_ID: i64 = 1001;
-/// The number of consecutive fence writes, enough that no random watch starts at a later revision.
+/// The number of consecutive writes to the sentinel key `FENCE`, enough that no random watch starts at a
+/// later revision.
 const FENCE_WRITES: usize = 3;
 
 /// The gRPC clients and the watch stream for one of the two compared servers.
-pub(super) struct ServerClient {
+pub(super) struct NormalizingEtcdClient {
     address: String,
     is_ours: bool,
     pub(super) kv: KvClient<AuthedChannel>,
@@ -119,7 +122,7 @@ fn normalize_leases(message: &mut pb::LeaseLeasesResponse) -> Option<i64> {
     header(&mut message.header)
 }
 
-impl ServerClient {
+impl NormalizingEtcdClient {
     /// Connects to the real etcd.
     pub(super) async fn connect_etcd(endpoint: &str) -> Self {
         Self::connect(endpoint, false).await
@@ -169,57 +172,62 @@ impl ServerClient {
         side
     }
 
-    pub(super) async fn call(&mut self, call: EtcdCall) -> NormalizedResponse {
+    pub(super) async fn call(&mut self, call: EtcdRequest) -> NormalizedResponse {
         match call {
-            EtcdCall::Range(request) => answer(self.kv.range(request).await, |m| header(&mut m.header)),
-            EtcdCall::Put(request) => answer(self.kv.put(request).await, |m| header(&mut m.header)),
-            EtcdCall::Delete(request) => {
+            EtcdRequest::Range(request) => answer(self.kv.range(request).await, |m| header(&mut m.header)),
+            EtcdRequest::Put(request) => answer(self.kv.put(request).await, |m| header(&mut m.header)),
+            EtcdRequest::Delete(request) => {
                 answer(self.kv.delete_range(request).await, |m| header(&mut m.header))
             }
-            EtcdCall::Txn(request) => answer(self.kv.txn(request).await, |m| header(&mut m.header)),
-            EtcdCall::Compact(request) => answer(self.kv.compact(request).await, |m| header(&mut m.header)),
-            EtcdCall::Grant(request) => {
+            EtcdRequest::Txn(request) => answer(self.kv.txn(request).await, |m| header(&mut m.header)),
+            EtcdRequest::Compact(request) => {
+                answer(self.kv.compact(request).await, |m| header(&mut m.header))
+            }
+            EtcdRequest::Grant(request) => {
                 answer(self.lease.lease_grant(request).await, |m| header(&mut m.header))
             }
-            EtcdCall::Revoke(request) => {
+            EtcdRequest::Revoke(request) => {
                 answer(self.lease.lease_revoke(request).await, |m| header(&mut m.header))
             }
-            EtcdCall::KeepAlive(id) => answer(self.keep_alive(id).await, |m| header(&mut m.header)),
-            EtcdCall::TimeToLive(request) => {
+            EtcdRequest::KeepAlive(id) => answer(self.keep_alive(id).await, |m| header(&mut m.header)),
+            EtcdRequest::TimeToLive(request) => {
                 answer(self.lease.lease_time_to_live(request).await, normalize_time_to_live)
             }
-            EtcdCall::Leases => {
+            EtcdRequest::Leases => {
                 answer(self.lease.lease_leases(pb::LeaseLeasesRequest {}).await, normalize_leases)
             }
-            EtcdCall::Membership(call) => self.membership(call).await,
-            EtcdCall::Contention(queue) => self.contend(queue).await,
-            EtcdCall::Health(service) => {
+            EtcdRequest::Membership(call) => self.membership(call).await,
+            EtcdRequest::Contention(queue) => self.contend(queue).await,
+            EtcdRequest::Health(service) => {
                 let request = HealthCheckRequest { service: service.into() };
                 answer(self.health.check(request).await, |_| None)
             }
-            EtcdCall::Hash => self.hash_all().await,
-            EtcdCall::Status => answer(self.maintenance.status(pb::StatusRequest {}).await, normalize_status),
-            EtcdCall::Alarm(request) => {
+            EtcdRequest::Hash => self.hash_all().await,
+            EtcdRequest::Status => {
+                answer(self.maintenance.status(pb::StatusRequest {}).await, normalize_status)
+            }
+            EtcdRequest::Alarm(request) => {
                 // etcd 3.4 sends no header in alarm and defragment responses.
                 answer(self.maintenance.alarm(request).await, |m| {
                     m.header = None;
                     None
                 })
             }
-            EtcdCall::Defragment => {
+            EtcdRequest::Defragment => {
                 answer(self.maintenance.defragment(pb::DefragmentRequest {}).await, |m| {
                     m.header = None;
                     None
                 })
             }
-            EtcdCall::Auth(account) => self.send_auth_op(account).await,
-            EtcdCall::CreateWatch(create) => {
+            EtcdRequest::Auth(account) => self.send_auth_op(account).await,
+            EtcdRequest::CreateWatch(create) => {
                 self.request(RequestUnion::CreateRequest(create));
                 self.read_until(|response| response.created).await
             }
-            EtcdCall::CancelWatch(watch_id) => {
+            EtcdRequest::CancelWatch(watch_id) => {
                 self.request(RequestUnion::CancelRequest(pb::WatchCancelRequest { watch_id }));
-                // Cancelling an unknown watch gets no response, so use a fence.
+                // Cancelling an unknown watch gets no response, so create and cancel another watch to know
+                // that the request was handled.
                 self.fence().await
             }
         }
@@ -251,7 +259,8 @@ impl ServerClient {
         if [PERMANENT_FENCE_WATCH_ID, TEMPORARY_FENCE_WATCH_ID].contains(&response.watch_id) {
             return response;
         }
-        // The order of watches within one revision is unspecified, so drop fence events from all other watches.
+        // The order of watches within one revision is unspecified, so drop the sentinel key's events from all
+        // watches but its own.
         response.events.retain(|event| event.kv.as_ref().is_none_or(|kv| kv.key != FENCE));
         if response.events.is_empty() && !response.created && !response.canceled {
             return response;
@@ -267,7 +276,8 @@ impl ServerClient {
     }
 
     async fn read_until(&mut self, is_done: impl Fn(&pb::WatchResponse) -> bool) -> NormalizedResponse {
-        /// Long enough never to expire normally; on timeout the test reports what it received.
+        /// The timeout for reading a watch response. It never expires normally; if it does, the test reports
+        /// what it received.
         const READ_TIMEOUT: Duration = Duration::from_secs(60);
         loop {
             let read = tokio::time::timeout(READ_TIMEOUT, self.read()).await;
@@ -291,12 +301,13 @@ impl ServerClient {
         NormalizedResponse { revision: None, result: Ok(String::new()) }
     }
 
-    /// Returns all watch responses since the last call, and the revision after writing the fences.
+    /// Returns all watch responses since the last call, and the revision after writing the sentinel key that
+    /// marks their end.
     ///
     /// A watch that is not lagging receives a revision only after all other watches have received the earlier
-    /// ones. So a fence written while no watch lags arrives after everything before it. This crate's server
-    /// may serve one watch faster than another, but answers a progress request only once all watches have
-    /// caught up; etcd does not guarantee that.
+    /// ones. So the event of a sentinel key written while no watch lags arrives after all earlier events.
+    /// This crate's server may serve one watch faster than another, but answers a progress request only once
+    /// all watches have caught up; etcd does not guarantee that.
     pub(super) async fn take_watch_responses(&mut self) -> (WatchResponses, i64) {
         self.write_fences().await;
         self.wait_for_watches().await;
@@ -308,7 +319,7 @@ impl ServerClient {
         (std::mem::take(&mut self.reported), revision)
     }
 
-    /// Writes the fence key several times, and reads until the last write's event arrives.
+    /// Writes the sentinel key `FENCE` several times, and reads until the last write's watch event arrives.
     async fn write_fences(&mut self) -> i64 {
         let mut revision = 0;
         for _ in 0..FENCE_WRITES {

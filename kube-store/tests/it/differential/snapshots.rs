@@ -7,7 +7,7 @@ use std::time::Duration;
 use prost::Message;
 use tokio::time::Instant;
 
-use super::server_client::{NormalizedResponse, ServerClient, answer, header};
+use super::server_client::{NormalizedResponse, NormalizingEtcdClient, answer, header};
 use kube_store::testing::wire::etcdserverpb as pb;
 
 /// The entries of each snapshot bucket, as text.
@@ -21,8 +21,8 @@ const MEMBERSHIP_BUCKETS: [&str; 3] = ["cluster", "members", "members_removed"];
 
 /// Compares the snapshots of both servers.
 pub(super) async fn compare(
-    ours: &mut ServerClient,
-    theirs: &mut ServerClient,
+    ours: &mut NormalizingEtcdClient,
+    theirs: &mut NormalizingEtcdClient,
     differences: &mut Vec<String>,
 ) {
     let actual = ours.snapshot().await;
@@ -47,7 +47,7 @@ pub(super) async fn compare(
     }
 }
 
-impl ServerClient {
+impl NormalizingEtcdClient {
     /// Reports whether the `Hash` result is stable while the server is idle. Its value intentionally differs
     /// from etcd's.
     pub(super) async fn hash_all(&mut self) -> NormalizedResponse {

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use super::accounts::AuthOp;
-use super::lock_election::{ContendedService, Contention};
+use super::lock_election::{LockContentionScenario, LockOrElection};
 use super::members::MembershipOp;
 use kube_store::testing::wire::etcdserverpb as pb;
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -13,7 +13,7 @@ use pb::request_op::Request;
 
 /// A request to one of etcd's gRPC services.
 #[derive(Debug, Clone)]
-pub(super) enum EtcdCall {
+pub(super) enum EtcdRequest {
     Range(pb::RangeRequest),
     Put(pb::PutRequest),
     Delete(pb::DeleteRangeRequest),
@@ -27,7 +27,7 @@ pub(super) enum EtcdCall {
     CreateWatch(pb::WatchCreateRequest),
     CancelWatch(i64),
     Membership(MembershipOp),
-    Contention(Contention),
+    Contention(LockContentionScenario),
     /// A health check of the named service, or of the whole server if the name is empty.
     Health(&'static str),
     Hash,
@@ -39,7 +39,7 @@ pub(super) enum EtcdCall {
 
 /// The kind of store behind this crate's server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ServerKind {
+pub(super) enum BackingStoreKind {
     /// A standalone store, whose membership cannot be changed.
     Standalone,
     /// The only running member of a Raft group.
@@ -48,7 +48,7 @@ pub(super) enum ServerKind {
 
 /// The server state that determines which requests are generated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum TrafficMode {
+enum AlarmAndAuthState {
     /// No alarm is active and auth is disabled.
     Unrestricted,
     /// An alarm of this type is active for this many more requests.
@@ -64,106 +64,106 @@ const KEYS: [&[u8]; 11] =
 /// A generator of random requests.
 pub(super) struct TrafficGenerator {
     rng: fastrand::Rng,
-    kind: ServerKind,
+    kind: BackingStoreKind,
     /// Whether etcd is version 3.4, which lacks `AuthStatus`.
     is_etcd_3_4: bool,
     /// The current revision.
     pub(super) revision: i64,
     compacted: i64,
-    mode: TrafficMode,
+    mode: AlarmAndAuthState,
     /// A stack of requests to send before any random ones.
-    queued: Vec<EtcdCall>,
+    queued: Vec<EtcdRequest>,
 }
 
-fn alarm(action: pb::alarm_request::AlarmAction, kind: pb::AlarmType) -> EtcdCall {
-    EtcdCall::Alarm(pb::AlarmRequest { action: action.into(), member_id: 0, alarm: kind.into() })
+fn alarm(action: pb::alarm_request::AlarmAction, kind: pb::AlarmType) -> EtcdRequest {
+    EtcdRequest::Alarm(pb::AlarmRequest { action: action.into(), member_id: 0, alarm: kind.into() })
 }
 
 impl TrafficGenerator {
-    pub(super) fn new(seed: u64, kind: ServerKind) -> Self {
+    pub(super) fn new(seed: u64, kind: BackingStoreKind) -> Self {
         Self {
             rng: fastrand::Rng::with_seed(seed),
             kind,
             is_etcd_3_4: super::is_etcd_3_4(),
             revision: 1,
             compacted: 0,
-            mode: TrafficMode::Unrestricted,
+            mode: AlarmAndAuthState::Unrestricted,
             queued: Vec::new(),
         }
     }
 
     /// Updates the generator's state from a response.
-    pub(super) fn observe(&mut self, call: &EtcdCall, revision: Option<i64>, succeeded: bool) {
+    pub(super) fn observe(&mut self, call: &EtcdRequest, revision: Option<i64>, succeeded: bool) {
         self.revision = self.revision.max(revision.unwrap_or(0));
-        if let (EtcdCall::Compact(compact), true) = (call, succeeded) {
+        if let (EtcdRequest::Compact(compact), true) = (call, succeeded) {
             self.compacted = compact.revision;
         }
         match call {
-            EtcdCall::Auth(AuthOp::Enable) if succeeded => {
-                self.mode = TrafficMode::AuthEnabled(self.rng.u32(20..60))
+            EtcdRequest::Auth(AuthOp::Enable) if succeeded => {
+                self.mode = AlarmAndAuthState::AuthEnabled(self.rng.u32(20..60))
             }
-            EtcdCall::Auth(AuthOp::Disable) if succeeded => self.mode = TrafficMode::Unrestricted,
+            EtcdRequest::Auth(AuthOp::Disable) if succeeded => self.mode = AlarmAndAuthState::Unrestricted,
             _ => {}
         }
     }
 
     /// Returns whether no alarm or auth restricts requests, so that the harness can inspect the servers.
     pub(super) fn is_unrestricted(&self) -> bool {
-        self.mode == TrafficMode::Unrestricted
+        self.mode == AlarmAndAuthState::Unrestricted
     }
 
-    pub(super) fn next(&mut self) -> EtcdCall {
+    pub(super) fn next(&mut self) -> EtcdRequest {
         if let Some(call) = self.queued.pop() {
             return call;
         }
         match self.mode {
-            TrafficMode::Unrestricted => self.next_unrestricted(),
-            TrafficMode::Alarmed(kind, remaining) => self.next_under_alarm(kind, remaining),
-            TrafficMode::AuthEnabled(remaining) => self.next_under_auth(remaining),
+            AlarmAndAuthState::Unrestricted => self.next_unrestricted(),
+            AlarmAndAuthState::Alarmed(kind, remaining) => self.next_under_alarm(kind, remaining),
+            AlarmAndAuthState::AuthEnabled(remaining) => self.next_under_auth(remaining),
         }
     }
 
     /// Returns a request for while a NOSPACE or CORRUPT alarm is active, and finally one that disarms it.
-    fn next_under_alarm(&mut self, kind: pb::AlarmType, remaining: u32) -> EtcdCall {
+    fn next_under_alarm(&mut self, kind: pb::AlarmType, remaining: u32) -> EtcdRequest {
         if remaining == 0 {
-            self.mode = TrafficMode::Unrestricted;
+            self.mode = AlarmAndAuthState::Unrestricted;
             return alarm(pb::alarm_request::AlarmAction::Deactivate, kind);
         }
-        self.mode = TrafficMode::Alarmed(kind, remaining - 1);
+        self.mode = AlarmAndAuthState::Alarmed(kind, remaining - 1);
         match self.rng.u32(0..100) {
-            0..30 => EtcdCall::Put(self.put()),
+            0..30 => EtcdRequest::Put(self.put()),
             // Read only under NOSPACE: our server rejects reads under a CORRUPT alarm, while etcd serves them.
-            30..50 if kind == pb::AlarmType::Nospace => EtcdCall::Range(self.range()),
-            30..60 => EtcdCall::Delete(self.delete()),
-            60..80 if kind == pb::AlarmType::Nospace => EtcdCall::Txn(self.txn(0)),
-            60..85 => EtcdCall::Grant(self.grant()),
-            85..90 => EtcdCall::Status,
-            90..95 if kind == pb::AlarmType::Nospace => EtcdCall::Contention(self.contention()),
+            30..50 if kind == pb::AlarmType::Nospace => EtcdRequest::Range(self.range()),
+            30..60 => EtcdRequest::Delete(self.delete()),
+            60..80 if kind == pb::AlarmType::Nospace => EtcdRequest::Txn(self.txn(0)),
+            60..85 => EtcdRequest::Grant(self.grant()),
+            85..90 => EtcdRequest::Status,
+            90..95 if kind == pb::AlarmType::Nospace => EtcdRequest::Contention(self.contention()),
             _ => alarm(pb::alarm_request::AlarmAction::Get, pb::AlarmType::None),
         }
     }
 
     /// Returns a request for while auth is enabled, and finally those that disable it. Uses only requests
     /// that etcd 3.4 also authorizes, and no nested transactions, which it does not check.
-    fn next_under_auth(&mut self, remaining: u32) -> EtcdCall {
+    fn next_under_auth(&mut self, remaining: u32) -> EtcdRequest {
         if remaining == 0 {
             let end = [AuthOp::Disable, AuthOp::log_in("root")];
-            self.queued = end.map(EtcdCall::Auth).into();
+            self.queued = end.map(EtcdRequest::Auth).into();
             return self.next();
         }
-        self.mode = TrafficMode::AuthEnabled(remaining - 1);
+        self.mode = AlarmAndAuthState::AuthEnabled(remaining - 1);
         match self.rng.u32(0..100) {
-            0..20 => EtcdCall::Auth(AuthOp::random_log_in(&mut self.rng)),
-            20..23 => EtcdCall::Auth(AuthOp::LogOut),
-            23..40 => EtcdCall::Put(self.put()),
-            40..60 => EtcdCall::Range(self.range()),
-            60..68 => EtcdCall::Delete(self.delete()),
-            68..80 => EtcdCall::Txn(self.auth_txn()),
-            80..83 if self.kind == ServerKind::Raft => {
-                EtcdCall::Membership(MembershipOp::random_change(&mut self.rng))
+            0..20 => EtcdRequest::Auth(AuthOp::random_log_in(&mut self.rng)),
+            20..23 => EtcdRequest::Auth(AuthOp::LogOut),
+            23..40 => EtcdRequest::Put(self.put()),
+            40..60 => EtcdRequest::Range(self.range()),
+            60..68 => EtcdRequest::Delete(self.delete()),
+            68..80 => EtcdRequest::Txn(self.auth_txn()),
+            80..83 if self.kind == BackingStoreKind::Raft => {
+                EtcdRequest::Membership(MembershipOp::random_change(&mut self.rng))
             }
-            80..83 if !self.is_etcd_3_4 => EtcdCall::Auth(AuthOp::Status),
-            83 => EtcdCall::Health(""),
+            80..83 if !self.is_etcd_3_4 => EtcdRequest::Auth(AuthOp::Status),
+            83 => EtcdRequest::Health(""),
             _ => self.auth_op(),
         }
     }
@@ -184,62 +184,63 @@ impl TrafficGenerator {
         }
     }
 
-    fn auth_op(&mut self) -> EtcdCall {
+    fn auth_op(&mut self) -> EtcdRequest {
         let key = self.key();
         let end = self.range_end(&key);
-        EtcdCall::Auth(AuthOp::random(&mut self.rng, (key, end)))
+        EtcdRequest::Auth(AuthOp::random(&mut self.rng, (key, end)))
     }
 
     /// Returns a request to a less common service, or one that raises an alarm or enables auth.
-    fn next_rare(&mut self) -> EtcdCall {
+    fn next_rare(&mut self) -> EtcdRequest {
         match self.rng.u32(0..100) {
             0..48 => self.auth_op(),
-            48..60 => EtcdCall::Membership(MembershipOp::random(&mut self.rng, self.kind)),
-            60..68 => EtcdCall::Contention(self.contention()),
-            68..71 => EtcdCall::Hash,
-            71..73 => EtcdCall::Health(if self.rng.bool() { "" } else { "etcdserverpb.KV" }),
-            73..82 => EtcdCall::Status,
-            82..84 => EtcdCall::Defragment,
-            84..86 if !self.is_etcd_3_4 => EtcdCall::Auth(AuthOp::Status),
+            48..60 => EtcdRequest::Membership(MembershipOp::random(&mut self.rng, self.kind)),
+            60..68 => EtcdRequest::Contention(self.contention()),
+            68..71 => EtcdRequest::Hash,
+            71..73 => EtcdRequest::Health(if self.rng.bool() { "" } else { "etcdserverpb.KV" }),
+            73..82 => EtcdRequest::Status,
+            82..84 => EtcdRequest::Defragment,
+            84..86 if !self.is_etcd_3_4 => EtcdRequest::Auth(AuthOp::Status),
             84..90 => {
-                self.queued = AuthOp::enable_auth_ops().into_iter().rev().map(EtcdCall::Auth).collect();
+                self.queued = AuthOp::enable_auth_ops().into_iter().rev().map(EtcdRequest::Auth).collect();
                 self.next()
             }
             90..94 => alarm(pb::alarm_request::AlarmAction::Get, pb::AlarmType::None),
             94..96 => alarm(pb::alarm_request::AlarmAction::Deactivate, pb::AlarmType::Nospace),
             _ => {
                 let kind = if self.rng.bool() { pb::AlarmType::Nospace } else { pb::AlarmType::Corrupt };
-                self.mode = TrafficMode::Alarmed(kind, self.rng.u32(5..20));
+                self.mode = AlarmAndAuthState::Alarmed(kind, self.rng.u32(5..20));
                 alarm(pb::alarm_request::AlarmAction::Activate, kind)
             }
         }
     }
 
-    fn next_unrestricted(&mut self) -> EtcdCall {
+    fn next_unrestricted(&mut self) -> EtcdRequest {
         if self.chance(10) {
             return self.next_rare();
         }
         match self.rng.u32(0..100) {
-            0..30 => EtcdCall::Put(self.put()),
-            30..50 => EtcdCall::Range(self.range()),
-            50..58 => EtcdCall::Delete(self.delete()),
-            58..80 => EtcdCall::Txn(self.txn(2)),
-            80..81 => EtcdCall::Compact(self.compact()),
-            81..84 => EtcdCall::Grant(self.grant()),
-            84..86 => EtcdCall::Revoke(pb::LeaseRevokeRequest { id: self.lease() }),
-            86..88 => EtcdCall::KeepAlive(self.lease()),
-            88..90 => {
-                EtcdCall::TimeToLive(pb::LeaseTimeToLiveRequest { id: self.lease(), keys: self.rng.bool() })
-            }
-            90..91 => EtcdCall::Leases,
-            91..97 => EtcdCall::CreateWatch(self.watch()),
-            _ => EtcdCall::CancelWatch(self.rng.i64(0..30)),
+            0..30 => EtcdRequest::Put(self.put()),
+            30..50 => EtcdRequest::Range(self.range()),
+            50..58 => EtcdRequest::Delete(self.delete()),
+            58..80 => EtcdRequest::Txn(self.txn(2)),
+            80..81 => EtcdRequest::Compact(self.compact()),
+            81..84 => EtcdRequest::Grant(self.grant()),
+            84..86 => EtcdRequest::Revoke(pb::LeaseRevokeRequest { id: self.lease() }),
+            86..88 => EtcdRequest::KeepAlive(self.lease()),
+            88..90 => EtcdRequest::TimeToLive(pb::LeaseTimeToLiveRequest {
+                id: self.lease(),
+                keys: self.rng.bool(),
+            }),
+            90..91 => EtcdRequest::Leases,
+            91..97 => EtcdRequest::CreateWatch(self.watch()),
+            _ => EtcdRequest::CancelWatch(self.rng.i64(0..30)),
         }
     }
 
-    fn contention(&mut self) -> Contention {
-        let kind = if self.rng.bool() { ContendedService::Lock } else { ContendedService::Election };
-        Contention { first: self.lease(), second: self.lease(), kind }
+    fn contention(&mut self) -> LockContentionScenario {
+        let kind = if self.rng.bool() { LockOrElection::Lock } else { LockOrElection::Election };
+        LockContentionScenario { first: self.lease(), second: self.lease(), kind }
     }
 
     fn chance(&mut self, percent: u32) -> bool {
@@ -269,7 +270,7 @@ impl TrafficGenerator {
         };
         // etcd's permission check on an empty range is unpredictable.
         let is_none = !matches!(end.as_ref(), [] | [0]) && end <= key;
-        if is_none && matches!(self.mode, TrafficMode::AuthEnabled(_)) { Bytes::new() } else { end }
+        if is_none && matches!(self.mode, AlarmAndAuthState::AuthEnabled(_)) { Bytes::new() } else { end }
     }
 
     /// Returns 0 or a revision near the current one, usually an earlier one.

@@ -8,7 +8,7 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use super::EtcdctlFixture;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn etcdctl_put_get_txn_delete_and_compact() {
+async fn etcdctl_put_get_txn_delete_and_compact_succeed() {
     let Some(server) = EtcdctlFixture::start().await else { return };
     assert_eq!(server.ok(&["put", "/a", "1"]).await, "OK\n");
     assert_eq!(server.ok(&["put", "/a", "2", "--prev-kv"]).await, "OK\n/a\n1\n");
@@ -35,7 +35,7 @@ async fn etcdctl_put_get_txn_delete_and_compact() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn etcdctl_lease_grant_keep_alive_and_revoke() {
+async fn etcdctl_grants_renews_and_revokes_lease() {
     let Some(server) = EtcdctlFixture::start().await else { return };
     let granted = server.ok(&["lease", "grant", "600"]).await;
     assert!(granted.contains("granted with TTL(600s)"), "{granted}");

@@ -4,7 +4,7 @@ use kube_store::{Config, EmbeddedStore, RangeRequest, SnapshotCheck, Store, Stor
 use tokio::process::Command;
 
 use super::EtcdctlFixture;
-use crate::real_etcd::{Etcd, free_urls, scratch};
+use crate::real_etcd::{RealEtcdProcess, free_urls, scratch};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn etcdctl_endpoint_and_maintenance_commands_succeed() {
@@ -33,14 +33,14 @@ async fn etcdctl_check_perf_and_datascale_pass() {
     let Some(server) = EtcdctlFixture::start().await else { return };
     let (_, text) = server.run(&["check", "perf", "--load", "s"], "").await;
     assert!(text.contains("PASS: Throughput"), "{text}");
-    // etcdctl reads the process's memory usage before and after.
+    // `etcdctl check datascale` reads the server's memory usage before and after its writes.
     let scale = server.ok(&["check", "datascale", "--load", "s"]).await;
     assert!(scale.contains("PASS: Approximate system memory used"), "{scale}");
     server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn etcdctl_member_commands_keep_single_member() {
+async fn etcdctl_cannot_add_or_remove_members_of_standalone_server() {
     let Some(server) = EtcdctlFixture::start().await else { return };
     let members = server.ok(&["member", "list"]).await;
     assert!(members.contains(&server.endpoint) && members.contains("one"), "{members}");
@@ -129,7 +129,7 @@ async fn upstream_etcd_restores_our_snapshot() {
         .await
         .unwrap();
     assert!(restored.status.success(), "{restored:?}");
-    let Some(etcd) = Etcd::start_in(&data, &urls).await else { return };
+    let Some(etcd) = RealEtcdProcess::start_in(&data, &urls).await else { return };
     assert_same(&*server.store, &etcd.store).await;
     let next = etcd.store.put("/after", "1").await.unwrap();
     assert_eq!(next, revision + 1);
@@ -138,7 +138,7 @@ async fn upstream_etcd_restores_our_snapshot() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn embedded_store_restores_upstream_etcd_snapshot() {
-    let Some(etcd) = Etcd::start().await else { return };
+    let Some(etcd) = RealEtcdProcess::start().await else { return };
     write_history(&etcd.store).await;
     let dir = scratch();
     let file = dir.path().join("snapshot.db");

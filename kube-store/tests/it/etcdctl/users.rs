@@ -54,7 +54,7 @@ async fn auth_enforces_role_permissions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn auth_denies_indirect_access_and_admin_commands() {
+async fn auth_denies_indirect_key_access_and_admin_commands_to_non_root() {
     let Some(server) = with_users().await else { return };
     let lease = server.ok(as_user!("root:secret", "lease", "grant", "600")).await;
     let lease = lease.split(' ').nth(1).unwrap().to_owned();

@@ -2,7 +2,7 @@
 //! byte-identical responses.
 
 use super::{enable_auth, log_in, post, post_lines, serve_empty};
-use crate::real_etcd::Etcd;
+use crate::real_etcd::RealEtcdProcess;
 
 /// The requests to compare, in order, since later ones depend on earlier ones. Excludes responses that vary
 /// by release or at random: alarm headers, generated lease IDs and hashes.
@@ -132,7 +132,7 @@ fn blank_field(text: &str, name: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn json_gateway_matches_etcd() {
-    let Some(etcd) = Etcd::start().await else { return };
+    let Some(etcd) = RealEtcdProcess::start().await else { return };
     let (theirs, ours) = (etcd.endpoint.trim_start_matches("http://"), &serve_empty().await);
     let mut differences = Vec::new();
     let mut compare = |label: &str, actual: (u16, String), expected: (u16, String)| {

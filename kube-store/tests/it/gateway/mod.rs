@@ -287,7 +287,8 @@ async fn gateway_authenticates_requests_by_token() {
     assert!(received.ends_with(r#""members":[{"ID":"1","name":"default"}]}"#), "{received}");
 }
 
-/// This matches etcd, which would mistake the name for the gateway's own.
+/// With auth enabled, the gateway rejects a client certificate that has a Common Name. This matches etcd,
+/// which would mistake that name for the gateway's own.
 #[tokio::test(flavor = "multi_thread")]
 async fn gateway_rejects_client_cert_common_name_when_auth_enabled() {
     if !require_programs(&["curl"]) {

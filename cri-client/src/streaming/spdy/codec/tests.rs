@@ -7,7 +7,7 @@ fn from_hex(hex: &str) -> BytesMut {
     digits.chunks(2).map(byte).collect::<Vec<_>>().as_slice().into()
 }
 
-fn decode_all(decoder: &mut Decoder, input: &mut BytesMut) -> Result<Vec<Frame>, ProtocolError> {
+fn decode_all(decoder: &mut FrameDecoder, input: &mut BytesMut) -> Result<Vec<Frame>, ProtocolError> {
     let mut frames = Vec::new();
     while let Some(frame) = decoder.decode(input)? {
         frames.push(frame);
@@ -36,9 +36,9 @@ fn spdy_frames_without_headers_match_wire_format() {
     ];
     for (frame, hex) in cases {
         let mut encoded = BytesMut::new();
-        Encoder::new().encode(&frame, &mut encoded);
+        FrameEncoder::new().encode(&frame, &mut encoded);
         assert_eq!(encoded, from_hex(hex), "{frame:?}");
-        assert_eq!(decode_all(&mut Decoder::new(), &mut encoded), Ok(vec![frame]));
+        assert_eq!(decode_all(&mut FrameDecoder::new(), &mut encoded), Ok(vec![frame]));
     }
 }
 
@@ -54,11 +54,11 @@ fn spdy_header_compression_interoperates_with_zlib() {
         Frame::SynStream { id, headers, is_last: false }
     };
     let frames = vec![open(1, "error"), open(3, "data"), Frame::SynReply { id: 1, is_last: true }];
-    let read = decode_all(&mut Decoder::new(), &mut from_hex(SYN_STREAMS_HEX));
+    let read = decode_all(&mut FrameDecoder::new(), &mut from_hex(SYN_STREAMS_HEX));
     assert_eq!(read.as_deref(), Ok(&frames[..2]));
-    let (mut encoder, mut encoded) = (Encoder::new(), BytesMut::new());
+    let (mut encoder, mut encoded) = (FrameEncoder::new(), BytesMut::new());
     frames.iter().for_each(|frame| encoder.encode(frame, &mut encoded));
-    assert_eq!(decode_all(&mut Decoder::new(), &mut encoded), Ok(frames));
+    assert_eq!(decode_all(&mut FrameDecoder::new(), &mut encoded), Ok(frames));
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn spdy_decoder_handles_input_split_at_any_offset() {
     let whole =
         [from_hex(SYN_STREAMS_HEX), from_hex("00000001 01000003 616263 80030006 00000004 00000007")].concat();
     for cut in 0..whole.len() {
-        let (mut decoder, mut input) = (Decoder::new(), BytesMut::from(&whole[..cut]));
+        let (mut decoder, mut input) = (FrameDecoder::new(), BytesMut::from(&whole[..cut]));
         let mut frames = decode_all(&mut decoder, &mut input).unwrap();
         input.extend_from_slice(&whole[cut..]);
         frames.extend(decode_all(&mut decoder, &mut input).unwrap());
@@ -85,14 +85,14 @@ fn spdy_decoder_handles_input_split_at_any_offset() {
 fn spdy_decoder_ignores_unused_control_frames() {
     // `SETTINGS`, `WINDOW_UPDATE` and an unknown frame type.
     let unused = "80030004 00000004 00000000 80030009 00000008 00000001 00000001 800300ff 00000000";
-    assert_eq!(decode_all(&mut Decoder::new(), &mut from_hex(unused)), Ok(vec![Frame::Ignored; 3]));
+    assert_eq!(decode_all(&mut FrameDecoder::new(), &mut from_hex(unused)), Ok(vec![Frame::Ignored; 3]));
 }
 
 #[test]
 fn spdy_decoder_rejects_malformed_and_oversized_frames() {
     let mut long = BytesMut::new();
     let value = "x".repeat(MAX_CONTROL_BYTES);
-    Encoder::new().encode(
+    FrameEncoder::new().encode(
         &Frame::SynStream { id: 1, headers: [("a", value.as_str())].into(), is_last: false },
         &mut long,
     );
@@ -108,6 +108,6 @@ fn spdy_decoder_rejects_malformed_and_oversized_frames() {
     ];
     for (mut input, expected) in cases {
         let shown = format!("{input:?}");
-        assert_eq!(decode_all(&mut Decoder::new(), &mut input), Err(ProtocolError(expected)), "{shown}");
+        assert_eq!(decode_all(&mut FrameDecoder::new(), &mut input), Err(ProtocolError(expected)), "{shown}");
     }
 }

@@ -83,7 +83,7 @@ fn raw_connection() -> (Session, DuplexStream) {
 }
 
 async fn send_frames(connection: &mut DuplexStream, frames: &[Frame]) {
-    let (mut encoder, mut bytes) = (Encoder::new(), BytesMut::new());
+    let (mut encoder, mut bytes) = (FrameEncoder::new(), BytesMut::new());
     frames.iter().for_each(|frame| encoder.encode(frame, &mut bytes));
     connection.write_all(&bytes).await.unwrap();
 }

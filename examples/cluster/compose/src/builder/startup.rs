@@ -15,25 +15,25 @@ use super::Builder;
 use crate::clients::{self, ADMIN_ACCOUNT, ClientFactory};
 use crate::cluster::NodeDefaults;
 use crate::component_status::ComponentStatuses;
-use crate::kubelets::{self, KubeletConnector, RemoteConnector};
-use crate::{Assembly, Cluster, Dns, Error, Node, Result, node, rbac, volumes};
+use crate::kubelets::{self, KubeletConnector, RemoteKubeletConnector};
+use crate::{Cluster, ClusterDnsServer, ComponentAssembler, Error, Node, Result, node, rbac, volumes};
 
 /// A partially started cluster whose API server is running. Each method starts a component as configured on
 /// the [`Builder`], at most once, and waits until it is ready. Dropping the future does not cancel the start.
 #[derive(Debug)]
 #[must_use]
-pub struct Startup {
+pub struct StartingCluster {
     cluster: Cluster,
     remaining: Builder,
 }
 
-impl Startup {
+impl StartingCluster {
     pub(super) async fn new(mut builder: Builder) -> Result<Self> {
         let store = builder.store.take().unwrap_or_else(|| Arc::new(MemoryStore::new()));
         let (clock, seed) = (builder.clock.unwrap_or(builder.api.clock), builder.seed.or(builder.api.seed));
         (builder.api.clock, builder.api.seed) = (clock, seed);
         let (kubelets, roles) = (
-            Arc::new(KubeletConnector::new(RemoteConnector(builder.connector.take()))),
+            Arc::new(KubeletConnector::new(RemoteKubeletConnector(builder.connector.take()))),
             ComponentStatuses::default(),
         );
         let api =
@@ -50,7 +50,7 @@ impl Startup {
         let supervisor = builder.supervisor.clone().unwrap_or_default();
         let _stop = builder.supervisor.is_none().then(|| Arc::new(supervisor.shutdown().drop_guard()));
         let (assembly, node_defaults) =
-            (Assembly { clients, supervisor, clock }, node_defaults(&mut builder));
+            (ComponentAssembler { clients, supervisor, clock }, node_defaults(&mut builder));
         let cluster = Cluster {
             api,
             store,
@@ -167,7 +167,7 @@ fn node_defaults(builder: &mut Builder) -> NodeDefaults {
     NodeDefaults { cluster_dns, network_policies: builder.network_policies }
 }
 
-async fn start_dns(cluster: &Cluster, dns: Dns, node: &str) -> Result<()> {
+async fn start_dns(cluster: &Cluster, dns: ClusterDnsServer, node: &str) -> Result<()> {
     cluster.grant_addon_roles().await;
     let supervisor = cluster.assembly.supervisor();
     let dns = dns.component(&cluster.assembly, node, supervisor.shutdown())?;

@@ -16,9 +16,9 @@ use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use crate::builder::Customizer;
+use crate::builder::CustomizeFn;
 use crate::node::{NetworkComponent, is_valid_endpoint_address};
-use crate::{Assembly, Error, Failure, Result, objects};
+use crate::{ComponentAssembler, Error, Failure, Result, objects};
 use endpoints::DnsEndpointsReconciler;
 
 /// The index of the DNS Service's cluster IP in the Service CIDR, as in kubeadm.
@@ -38,17 +38,17 @@ pub fn nth_address(range: IpNet, n: u32) -> Option<IpAddr> {
 /// A DNS server for `cluster.local`. Pass it to [`Builder::dns`](crate::Builder::dns) or
 /// [`Node::dns`](crate::Node::dns).
 #[must_use]
-pub struct Dns {
+pub struct ClusterDnsServer {
     udp: UdpSocket,
     tcp: TcpListener,
     address: SocketAddr,
     config: Config,
     pub(crate) service_ip: Option<IpAddr>,
     /// The mutex exists only to keep [`Node`](crate::Node) `Sync`.
-    customizers: Mutex<Vec<Customizer<Server>>>,
+    customizers: Mutex<Vec<CustomizeFn<Server>>>,
 }
 
-impl Dns {
+impl ClusterDnsServer {
     /// Binds the server to `address`. Pods reach a server on the node IP through the Service, which requires
     /// the same port on all nodes. No Service is created for a server on loopback.
     ///
@@ -93,7 +93,7 @@ impl Dns {
 
     pub(crate) fn component(
         self,
-        assembly: &Assembly,
+        assembly: &ComponentAssembler,
         node: &str,
         stop: CancellationToken,
     ) -> Result<NetworkComponent> {
@@ -120,7 +120,11 @@ impl Dns {
     }
 }
 
-async fn install(assembly: &Assembly, service: Option<serde_json::Value>, endpoints: DnsEndpointsReconciler) {
+async fn install(
+    assembly: &ComponentAssembler,
+    service: Option<serde_json::Value>,
+    endpoints: DnsEndpointsReconciler,
+) {
     assembly
         .reconcile(
             "the role of cluster DNS",
@@ -153,8 +157,8 @@ fn dns_service(ip: IpAddr, port: u16) -> serde_json::Value {
             {"name": "dns-tcp", "port": 53, "protocol": "TCP", "targetPort": port}]}})
 }
 
-impl fmt::Debug for Dns {
+impl fmt::Debug for ClusterDnsServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Dns").field("address", &self.address).finish_non_exhaustive()
+        f.debug_struct("ClusterDnsServer").field("address", &self.address).finish_non_exhaustive()
     }
 }

@@ -9,7 +9,7 @@ use kube::{Api, Client, ResourceExt};
 use kube_netproxy_ingress::{Config, gateway_class, gateway_definitions};
 use serde_json::json;
 
-use crate::Assembly;
+use crate::ComponentAssembler;
 
 const CLASS_NAME: &str = "cluster";
 /// The annotation that marks the default IngressClass, for Ingresses that specify no class.
@@ -18,7 +18,7 @@ const DEFAULT_CLASS_ANNOTATION: &str = "ingressclass.kubernetes.io/is-default-cl
 const EXTRA_CLASS_ANNOTATION: &str = "cluster.local/ingress-class";
 const API_APPROVED_ANNOTATION: &str = "api-approved.kubernetes.io";
 
-pub(super) async fn reconcile(assembly: &Assembly, extra_classes: Vec<String>, gateway_api: bool) {
+pub(super) async fn reconcile(assembly: &ComponentAssembler, extra_classes: Vec<String>, gateway_api: bool) {
     let kept = [&[CLASS_NAME.to_owned()], &extra_classes[..]].concat();
     assembly.reconcile("the IngressClasses", move |admin| create_classes(admin, extra_classes.clone())).await;
     assembly.reconcile_once("former IngressClasses", move |admin| remove_classes(admin, kept.clone())).await;

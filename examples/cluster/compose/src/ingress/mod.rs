@@ -13,20 +13,20 @@ use kube_netproxy_ingress::Peers;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use crate::builder::Customizer;
+use crate::builder::CustomizeFn;
 use crate::cores::Cores;
-use crate::{Assembly, Error, Result};
-use peers::PeerTracker;
+use crate::{ComponentAssembler, Error, Result};
+use peers::IngressNodeTracker;
 
 pub use kube_netproxy_ingress::{Config, Identity, IngressProxy};
 #[doc(hidden)]
 pub use {classes::remove_classes, peers::label_node};
 
 /// An ingress controller with the default IngressClass `cluster`. Pass it to
-/// [`Builder::ingress`](crate::Builder::ingress) or [`Assembly::start_ingress`].
+/// [`Builder::ingress`](crate::Builder::ingress) or [`ComponentAssembler::start_ingress`].
 #[must_use]
 #[non_exhaustive]
-pub struct Ingress {
+pub struct IngressController {
     /// The listener for HTTP.
     pub http: Option<TcpListener>,
     /// The listener for HTTPS.
@@ -46,10 +46,10 @@ pub struct Ingress {
     pub leader_election: bool,
     /// Dedicated threads for serving connections. Default: the current runtime.
     pub threads: Option<Cores>,
-    customizers: Vec<Customizer<IngressProxy>>,
+    customizers: Vec<CustomizeFn<IngressProxy>>,
 }
 
-impl Ingress {
+impl IngressController {
     /// Creates an ingress controller that serves on the given listeners.
     pub fn new(http: Option<TcpListener>, https: Option<TcpListener>) -> Self {
         let config = Config { classless: true, gateways: true, announce: true, ..Config::default() };
@@ -74,7 +74,7 @@ impl Ingress {
         self
     }
 
-    async fn install(&mut self, assembly: &Assembly) {
+    async fn install(&mut self, assembly: &ComponentAssembler) {
         classes::reconcile(assembly, std::mem::take(&mut self.classes), self.gateway_api).await;
         if self.config.gateway_endpoint.is_some() {
             let addresses = |admin| async move { rbac::grant_gateway_addresses(&admin).await };
@@ -85,7 +85,7 @@ impl Ingress {
     /// Tracks the ingress proxies on other nodes, and grants those on workers read access to the Secrets in use.
     fn track_peers(
         &self,
-        assembly: &Assembly,
+        assembly: &ComponentAssembler,
         proxy: IngressProxy,
         node: &str,
         addresses: Vec<IpAddr>,
@@ -93,7 +93,7 @@ impl Ingress {
         let (peers, peers_receiver) = watch::channel(Peers::default());
         if assembly.is_control_plane() {
             let (supervisor, (has_workers, workers)) = (&assembly.supervisor, watch::channel(None));
-            let tracker = PeerTracker {
+            let tracker = IngressNodeTracker {
                 node: node.to_owned(),
                 addresses,
                 is_ha: self.leader_election,
@@ -112,7 +112,7 @@ impl Ingress {
     }
 }
 
-impl Assembly {
+impl ComponentAssembler {
     /// Starts an ingress controller on the node with the given name and addresses. Returns a receiver that
     /// reports when the routes are loaded, or `None` if there is no listener to serve. Requires the [add-on
     /// RBAC roles](Self::grant_addon_roles).
@@ -121,7 +121,7 @@ impl Assembly {
     /// Returns an error if the ingress configuration is invalid.
     pub async fn start_ingress(
         &self,
-        mut ingress: Ingress,
+        mut ingress: IngressController,
         node: &str,
         addresses: Vec<IpAddr>,
     ) -> Result<Option<watch::Receiver<bool>>> {
@@ -145,7 +145,7 @@ impl Assembly {
         let proxy = IngressProxy::new(self.addon_client(crate::rbac::INGRESS), config)
             .map_err(Error::for_component("ingress"))?;
         let proxy = ingress.track_peers(self, proxy, node, addresses);
-        let Ingress { http, https, threads, customizers: changes, .. } = ingress;
+        let IngressController { http, https, threads, customizers: changes, .. } = ingress;
         let proxy = changes.into_iter().fold(proxy, |proxy, change| change(proxy));
         let proxy = threads.iter().map(Cores::runtimes).fold(proxy, IngressProxy::with_runtimes);
         let ready = proxy.ready();
@@ -157,9 +157,9 @@ impl Assembly {
     }
 }
 
-impl fmt::Debug for Ingress {
+impl fmt::Debug for IngressController {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Ingress")
+        f.debug_struct("IngressController")
             .field("http", &self.http)
             .field("https", &self.https)
             .finish_non_exhaustive()

@@ -40,7 +40,8 @@ pub async fn label_node(client: Client, node: String, serves: bool) {
 
 #[derive(Clone, PartialEq)]
 struct IngressNode {
-    /// The value of the ingress label. `None` on a node with an older release that does not track peers.
+    /// The value of the node's `cluster.local/ingress` label. `None` on a node that runs an older release,
+    /// which does not set the label.
     serves_ingress: Option<bool>,
     is_control_plane: bool,
     peer: Peer,
@@ -67,7 +68,7 @@ fn ingress_node(node: &Node) -> Option<IngressNode> {
 }
 
 /// Tracks the ingress proxies of all nodes. Runs on each control plane node.
-pub(super) struct PeerTracker {
+pub(super) struct IngressNodeTracker {
     pub(super) node: String,
     pub(super) addresses: Vec<IpAddr>,
     /// Whether the cluster has several control plane nodes, which requires leader election.
@@ -77,7 +78,7 @@ pub(super) struct PeerTracker {
     pub(super) has_workers: watch::Sender<Option<bool>>,
 }
 
-impl PeerTracker {
+impl IngressNodeTracker {
     pub(super) async fn run(self, admin: Client, shutdown: CancellationToken) -> Result<(), Failure> {
         let (elected, mut is_elected) = watch::channel(!self.is_ha);
         let source = Source::all::<Node>(admin.clone(), seed_for(&self.node));

@@ -14,9 +14,9 @@ use kube_node::seam::{Runtime, StoragePlugin};
 use kube_node::{Agent, Capacity, Clock, Config, Files};
 use tokio::net::TcpListener;
 
-use crate::builder::Customizer;
+use crate::builder::CustomizeFn;
 use crate::volumes::FOLDERS;
-use crate::{Dns, Failure, NetworkPolicies};
+use crate::{ClusterDnsServer, Failure, NetworkPolicyEnforcer};
 
 pub(crate) use start::NetworkComponent;
 pub use start::{READY_TIMEOUT, RunningNode};
@@ -39,18 +39,18 @@ pub struct Node {
     pub(crate) config: Config,
     pub(crate) storage: Vec<Arc<dyn StoragePlugin>>,
     pub(crate) proxy: Option<(Arc<dyn Dataplane>, kube_netproxy::Config)>,
-    pub(crate) policies: Option<NetworkPolicies>,
-    pub(crate) dns: Option<Dns>,
+    pub(crate) policies: Option<NetworkPolicyEnforcer>,
+    pub(crate) dns: Option<ClusterDnsServer>,
     #[cfg(feature = "embedded")]
     routes: Option<kube_node::network::mesh::Mesh>,
     listener: Option<(TcpListener, Arc<rustls::ServerConfig>)>,
     /// The mutex exists only to keep `Node` `Sync`.
-    hooks: parking_lot::Mutex<NodeHooks>,
+    hooks: parking_lot::Mutex<NodeStartupHooks>,
 }
 
 #[derive(Default)]
-struct NodeHooks {
-    proxy: Vec<Customizer<Proxy>>,
+struct NodeStartupHooks {
+    proxy: Vec<CustomizeFn<Proxy>>,
     kubelet: Vec<KubeletCustomizer>,
     api_server_ready: Option<BoxFuture<'static, ()>>,
 }
@@ -155,12 +155,12 @@ impl Node {
     }
 
     /// Enforces NetworkPolicies for the node's pods. Default: not enforced.
-    pub fn network_policies(self, policies: NetworkPolicies) -> Self {
+    pub fn network_policies(self, policies: NetworkPolicyEnforcer) -> Self {
         Self { policies: Some(policies), ..self }
     }
 
     /// Runs a cluster DNS server on this node. Default: none.
-    pub fn dns(self, dns: Dns) -> Self {
+    pub fn dns(self, dns: ClusterDnsServer) -> Self {
         Self { dns: Some(dns), ..self }
     }
 
@@ -199,8 +199,8 @@ pub(crate) fn numbered_name(n: usize) -> String {
 }
 
 pub(crate) fn fake_runtime(clock: Clock) -> FakeRuntime {
-    // Pod IPs come from the node's `podCIDR`. This range is the fallback for clusters without the node IPAM
-    // controller.
+    // Pod IPs come from the node's `podCIDR`. 100.64.0.0/16 is the fallback for clusters without the node
+    // IPAM controller.
     FakeRuntime::new(clock, "100.64.0.0/16".parse().into_iter().collect())
 }
 

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::Node;
-use crate::{Assembly, Error, Failure, Result, kubelets};
+use crate::{ComponentAssembler, Error, Failure, Result, kubelets};
 
 /// The time that startup waits for a component to become ready before it continues, because static pods must
 /// run without an API server.
@@ -38,7 +38,7 @@ pub struct RunningNode {
     pub(crate) server: KubeletServer,
 }
 
-impl Assembly {
+impl ComponentAssembler {
     /// Starts a node's components without waiting for their readiness. Must be called within a tokio runtime.
     ///
     /// # Errors
@@ -84,7 +84,7 @@ impl Assembly {
 impl Node {
     fn network_components(
         &mut self,
-        assembly: &Assembly,
+        assembly: &ComponentAssembler,
         stop: &CancellationToken,
     ) -> Result<Vec<NetworkComponent>> {
         let (name, mut components) = (self.config.node_name.clone(), Vec::new());

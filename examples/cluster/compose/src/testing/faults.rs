@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
-use crate::clients::Transport;
+use crate::clients::InProcessTransport;
 
 /// An API failure for [`TestCluster::inject`](super::TestCluster::inject). A failed request does not reach
 /// the API server.
@@ -124,7 +124,7 @@ impl FaultInjector {
         Some(fault.response())
     }
 
-    pub(super) fn wrap_transport(self: Arc<Self>, next: Transport) -> Transport {
+    pub(super) fn wrap_transport(self: Arc<Self>, next: InProcessTransport) -> InProcessTransport {
         Arc::new(move |user, request| {
             let Ok(info) = RequestInfo::parse(
                 request.method(),

@@ -13,7 +13,7 @@ use super::{Script, TestCluster};
 use crate::node::{fake_runtime, numbered_name};
 use crate::{Cluster, Error, Node, Result};
 
-/// The container scripts by image, which are reapplied when a node restarts.
+/// The simulated container behaviours (`Script`s) by image name, which are reapplied when a node restarts.
 pub(super) type ScriptsByImage = Arc<Mutex<BTreeMap<String, Script>>>;
 
 /// A simulated node of a [`TestCluster`].
@@ -38,7 +38,7 @@ impl TestNode {
         &self.name
     }
 
-    /// Returns the node's fake container runtime, for scripts that apply only to this node.
+    /// Returns the node's fake container runtime, to script container behaviour on this node only.
     pub fn runtime(&self) -> FakeRuntime {
         self.running.lock().0.clone()
     }

@@ -14,7 +14,7 @@ use http::Request;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use crate::clients::Transport;
+use crate::clients::InProcessTransport;
 
 /// The resolution of tokio's timers.
 const TICK: Duration = Duration::from_millis(1);
@@ -25,14 +25,14 @@ const QUEUE_CAPACITY: usize = 1024;
 type RequestSortKey = (Instant, String, String, Bytes);
 type QueuedRequest = (RequestSortKey, oneshot::Sender<()>);
 
-pub(super) fn sequential_transport(next: Transport) -> Transport {
+pub(super) fn sequential_transport(next: InProcessTransport) -> InProcessTransport {
     let (sender, queue) = mpsc::channel(QUEUE_CAPACITY);
     tokio::spawn(release_in_order(queue));
     Arc::new(move |user, request| {
         let (sender, next) = (sender.clone(), next.clone());
         Box::pin(async move {
             let (parts, body) = request.into_parts();
-            // A client's request body is already in memory.
+            // Collecting the body does not block, because a client's request body is already in memory.
             let body = body.collect_bytes().await.unwrap_or_default();
             let sort_key =
                 (Instant::now(), user.name.clone(), format!("{} {}", parts.method, parts.uri), body.clone());

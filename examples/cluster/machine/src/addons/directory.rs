@@ -15,7 +15,7 @@ const MAX_FILE_BYTES: u64 = 32 << 20;
 const MAX_DEPTH: usize = 4;
 
 /// The size and modification time of each file, by relative path, for change detection.
-pub(super) type FileStamps = BTreeMap<String, (u64, SystemTime)>;
+pub(super) type FileSizesAndMtimes = BTreeMap<String, (u64, SystemTime)>;
 
 /// The manifest files in an addons directory.
 #[derive(Clone, PartialEq)]
@@ -23,18 +23,19 @@ pub(super) struct ManifestListing {
     /// Identifies the directory. It changes with the path, and when another directory takes the same path,
     /// such as a recreated directory or the mount point of a missing disk.
     pub(super) identity: String,
-    pub(super) files: FileStamps,
+    pub(super) files: FileSizesAndMtimes,
 }
 
 pub(super) fn list(dir: &Path) -> io::Result<ManifestListing> {
-    let (metadata, mut files) = (fs::metadata(dir)?, FileStamps::new());
-    // Uses the creation time as well, because inode numbers are reused and device numbers change on reboot.
+    let (metadata, mut files) = (fs::metadata(dir)?, FileSizesAndMtimes::new());
+    // The directory's identity includes its creation time, because inode numbers are reused and device
+    // numbers change on reboot.
     let created = metadata.created().ok().and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok());
     let identity = format!("{}:{}:{}", metadata.ino(), created.unwrap_or_default().as_nanos(), dir.display());
     collect_manifests(dir, "", &mut files).map(|()| ManifestListing { identity, files })
 }
 
-fn collect_manifests(dir: &Path, prefix: &str, files: &mut FileStamps) -> io::Result<()> {
+fn collect_manifests(dir: &Path, prefix: &str, files: &mut FileSizesAndMtimes) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let (path, name) =
             entry.map(|entry| (entry.path(), entry.file_name().to_string_lossy().into_owned()))?;

@@ -19,18 +19,22 @@ use tokio::time::{Instant, sleep};
 use crate::MachineConfig;
 use apply::{AddonApplier, AppliedObject};
 use directory::ManifestListing;
-use kube_cluster_compose::Supervisor;
+use kube_cluster_compose::TaskSupervisor;
 
 const INVENTORY_FILE: &str = "addons.json";
 /// The resync period, after which modified or deleted addon objects are repaired.
 const RESYNC_PERIOD: Duration = Duration::from_secs(30);
-/// The retry interval after a failed apply, whose CRD, namespace or webhook may have become available.
+/// The retry interval after a failed apply. A missing CRD, namespace or webhook may have become available by then.
 const RETRY_INTERVAL: Duration = Duration::from_secs(4);
 
 /// The applied objects by UID, each with the name of its manifest file.
 type AddonInventory = BTreeMap<String, (String, AppliedObject)>;
 
-pub(super) fn start(machine: &MachineConfig, admin: Client, supervisor: &Supervisor) -> Result<(), Failure> {
+pub(super) fn start(
+    machine: &MachineConfig,
+    admin: Client,
+    supervisor: &TaskSupervisor,
+) -> Result<(), Failure> {
     let dir = machine.control_plane.addons_dir.clone().unwrap_or_else(|| machine.data_dir.join("addons"));
     if machine.control_plane.addons_dir.is_some() && !dir.exists() {
         tracing::warn!("--addons-dir {} does not exist, and is created empty", dir.display());

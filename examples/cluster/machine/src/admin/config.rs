@@ -20,7 +20,7 @@ use resolution::ResolvedConfig;
 /// The effective value of a setting at the next start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Setting {
+pub struct EffectiveSetting {
     /// The value in the flag's syntax. Empty if the setting is unset.
     pub value: String,
     /// The source of the value.
@@ -41,7 +41,7 @@ pub enum Origin {
     FirstStart,
     /// The value is stored in the cluster.
     Cluster {
-        /// The other control plane nodes that explicitly set this value.
+        /// The other control plane nodes whose flags explicitly set this cluster-wide setting.
         owners: Vec<String>,
     },
 }
@@ -64,7 +64,9 @@ impl fmt::Display for Origin {
 ///
 /// # Errors
 /// Returns an error if a file is corrupt, or the configuration conflicts with the stored settings.
-pub async fn effective_settings(machine: MachineConfig) -> Result<BTreeMap<String, Setting>, Failure> {
+pub async fn effective_settings(
+    machine: MachineConfig,
+) -> Result<BTreeMap<String, EffectiveSetting>, Failure> {
     Ok(ResolvedConfig::resolve(machine).await?.settings)
 }
 
@@ -79,21 +81,21 @@ pub async fn validate_config(machine: MachineConfig, request: Option<&JoinReques
     machine.validate()?;
     state_dir::check(&dir)?;
     DataDirState::read(&dir)?;
-    let role = MachineRole::detect(&dir, request)?;
-    if role == MachineRole::Worker {
+    let role = NodeStartMode::detect(&dir, request)?;
+    if role == NodeStartMode::Worker {
         machine.roles.check_worker()?;
     }
     let sets_lan_addresses =
         machine.cluster.virtual_ip.is_some() || machine.cluster.load_balancer_range.is_some();
     let machine = ResolvedConfig::resolve(machine).await?.machine;
-    if role == MachineRole::FirstControlPlane && !cluster_exists(&machine) {
+    if role == NodeStartMode::FirstControlPlane && !cluster_exists(&machine) {
         ranges::choose_initial(&machine, drop)?;
     }
-    if sets_lan_addresses && role != MachineRole::Worker {
+    if sets_lan_addresses && role != NodeStartMode::Worker {
         virtual_ips::check(&machine)?;
     }
     check_node(&machine)?;
-    if role == MachineRole::Worker { Ok(()) } else { check_control_plane(machine).await }
+    if role == NodeStartMode::Worker { Ok(()) } else { check_control_plane(machine).await }
 }
 
 /// Returns the stored node name if an earlier release derived it from `configured` by parsing the value as a
@@ -105,13 +107,13 @@ pub fn earlier_node_name(data_dir: &Path, configured: &str) -> Option<String> {
 }
 
 #[derive(Clone, Copy, PartialEq)]
-enum MachineRole {
+enum NodeStartMode {
     FirstControlPlane,
     JoinedControlPlane,
     Worker,
 }
 
-impl MachineRole {
+impl NodeStartMode {
     fn detect(dir: &Path, request: Option<&JoinRequest>) -> Result<Self, Failure> {
         let Some(request) = request else {
             return join::refuse_joined(dir).map(|()| Self::FirstControlPlane);

@@ -12,7 +12,7 @@ use kube_cluster_programs::client;
 use kube_cluster_programs::progress::Progress;
 use tokio::time::{Instant, sleep};
 
-use super::Administrator;
+use super::ClusterAdminAccess;
 use crate::encryption::keyring::{CONFIGURATION, Keyring};
 use crate::encryption::published::PublishedKeyring;
 use crate::ha;
@@ -42,8 +42,8 @@ pub enum EncryptionAction {
 /// # Errors
 /// Returns an error if the cluster does not manage its own encryption keys, or a control plane node does not
 /// load them.
-pub async fn encryption(administrator: &Administrator, action: EncryptionAction) -> Result<(), Failure> {
-    let mut session = KeyringSession::open(administrator).await?;
+pub async fn encryption(administrator: &ClusterAdminAccess, action: EncryptionAction) -> Result<(), Failure> {
+    let mut session = EncryptionKeyUpdater::open(administrator).await?;
     let active = session.keyring.active.clone();
     match (action, active) {
         (EncryptionAction::Status, _) => {}
@@ -62,14 +62,14 @@ pub async fn encryption(administrator: &Administrator, action: EncryptionAction)
     Ok(())
 }
 
-struct KeyringSession {
+struct EncryptionKeyUpdater {
     admin: Client,
     pki: PathBuf,
     keyring: Keyring,
 }
 
-impl KeyringSession {
-    async fn open(Administrator { data_dir, kubeconfig }: &Administrator) -> Result<Self, Failure> {
+impl EncryptionKeyUpdater {
+    async fn open(ClusterAdminAccess { data_dir, kubeconfig }: &ClusterAdminAccess) -> Result<Self, Failure> {
         let pki = data_dir.join("pki");
         if !pki.join(CONFIGURATION).exists() {
             let reason = "it is no control plane node, has its own --encryption-provider-config, or keeps its store in memory";
@@ -89,8 +89,8 @@ impl KeyringSession {
         Ok(Self { keyring: newer.map_or(Ok(local), |published| published.open(&pki))?, admin, pki })
     }
 
-    /// Activates a key that all API servers have loaded, or disables encryption for `None`, and rewrites all
-    /// Secrets. The previous key is kept for store-only snapshots.
+    /// Activates an encryption key that all API servers have loaded, or disables encryption for `None`, and
+    /// rewrites all Secrets. The previous key is kept, to decrypt etcd snapshots that contain no keys.
     async fn switch_to(&mut self, key: Option<String>) -> Result<(), Failure> {
         let previous = std::mem::replace(&mut self.keyring.active, key.clone());
         self.keyring.is_rewritten = false;
@@ -137,8 +137,8 @@ impl KeyringSession {
     async fn lagging_nodes(&self) -> Result<Option<String>, Failure> {
         let Some(published) = PublishedKeyring::get(&self.admin).await? else { return Ok(None) };
         let nodes = objects::all::<Node>(&self.admin).list(&ListParams::default().labels(ha::LABEL)).await?;
-        // A single control plane node may or may not have the HA label.
-        let is_ha = self.pki.parent().map(ha::Membership::read).transpose()?.flatten().is_some();
+        // The Node of a non-HA control plane may or may not have the control plane label.
+        let is_ha = self.pki.parent().map(ha::ControlPlaneMembership::read).transpose()?.flatten().is_some();
         let names = nodes.iter().filter(|_| is_ha).map(ResourceExt::name_any);
         let lagging: Vec<_> =
             names.filter(|node| published.confirmed_by(node) != self.keyring.generation).collect();

@@ -10,7 +10,7 @@ mod token;
 
 pub use backup::{backup, list_backups};
 pub use certificate::{check_certificates, rotate_certificates};
-pub use config::{Origin, Setting, earlier_node_name, effective_settings, validate_config};
+pub use config::{EffectiveSetting, Origin, earlier_node_name, effective_settings, validate_config};
 pub use encryption::{EncryptionAction, encryption};
 pub use status::status;
-pub use token::{Administrator, TokenOutput};
+pub use token::{ClusterAdminAccess, TokenOutputFormat};

@@ -16,7 +16,7 @@ use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::{client, reach, state_dir};
 use serde_json::{Value, json};
 
-use crate::ha::{EtcdMembers, Membership};
+use crate::ha::{ControlPlaneMembership, EtcdMembershipClient};
 use crate::maintenance::state::DataDirState;
 use crate::maintenance::store;
 use crate::static_pods::PROGRAM;
@@ -100,7 +100,9 @@ async fn etcd_status(dir: &Path) -> StatusSection {
     let list = store::call(dir, "cluster/member/list", json!({})).await?;
     let (status, has_quorum) =
         (store::call(dir, "maintenance/status", json!({})).await?, store::has_quorum(dir).await);
-    let others = Membership::read(dir)?.map(|membership| EtcdMembers::new(dir, &membership)).transpose()?;
+    let others = ControlPlaneMembership::read(dir)?
+        .map(|membership| EtcdMembershipClient::new(dir, &membership))
+        .transpose()?;
     let (mut rows, mut problems) =
         (Vec::new(), Vec::from_iter((!has_quorum).then(|| "etcd has no quorum".to_owned())));
     for member in list["members"].as_array().into_iter().flatten() {

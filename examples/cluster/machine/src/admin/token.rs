@@ -27,10 +27,10 @@ const SECRET_NAME_PREFIX: &str = "bootstrap-token-";
 const MAX_POLLS: usize = 2400;
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
-/// Selects the output of [`Administrator::create_token`].
+/// Selects the output of [`ClusterAdminAccess::create_token`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum TokenOutput {
+pub enum TokenOutputFormat {
     /// Prints only the bootstrap token.
     Token,
     /// Prints the `cluster join` command for a worker node.
@@ -42,12 +42,12 @@ pub enum TokenOutput {
 
 /// Admin access to a running control plane node, through its data directory and kubeconfig.
 #[derive(Clone, Debug)]
-pub struct Administrator {
+pub struct ClusterAdminAccess {
     pub(super) data_dir: PathBuf,
     pub(super) kubeconfig: Option<PathBuf>,
 }
 
-impl Administrator {
+impl ClusterAdminAccess {
     /// Creates the admin handle. `kubeconfig` defaults to `admin.kubeconfig` in the data directory.
     pub fn new(data_dir: PathBuf, kubeconfig: Option<PathBuf>) -> Self {
         Self { data_dir, kubeconfig }
@@ -62,16 +62,16 @@ impl Administrator {
         &self,
         ttl: SignedDuration,
         description: Option<String>,
-        output: TokenOutput,
+        output: TokenOutputFormat,
     ) -> Result<(), Failure> {
         let line = match output {
-            TokenOutput::ControlPlaneJoinCommand => {
+            TokenOutputFormat::ControlPlaneJoinCommand => {
                 control_plane_join_command(self, ttl, description).await?
             }
-            TokenOutput::JoinCommand => create_signed_token(&self.client().await?, ttl, description)
+            TokenOutputFormat::JoinCommand => create_signed_token(&self.client().await?, ttl, description)
                 .await
                 .and_then(|(token, data)| join_command(&data, &token))?,
-            TokenOutput::Token => {
+            TokenOutputFormat::Token => {
                 format_token(&create_signed_token(&self.client().await?, ttl, description).await?.0)
             }
         };
@@ -176,7 +176,7 @@ fn join_command(data: &Value, token: &BootstrapToken) -> Result<String, Failure>
 /// Creates a token, uploads the cluster's encrypted keys, and returns the `cluster join` command for a new
 /// control plane node.
 async fn control_plane_join_command(
-    administrator: &Administrator,
+    administrator: &ClusterAdminAccess,
     ttl: SignedDuration,
     description: Option<String>,
 ) -> Result<String, Failure> {

@@ -10,7 +10,7 @@ use kube_store::Store;
 
 use super::ControlPlaneConfig;
 
-type Customizer<T> = Arc<dyn Fn(T) -> T + Send + Sync>;
+type CustomizeFn<T> = Arc<dyn Fn(T) -> T + Send + Sync>;
 type StoreFactory = Arc<dyn Fn(PathBuf) -> BoxFuture<'static, Result<Arc<dyn Store>, Failure>> + Send + Sync>;
 
 /// Custom backends and customizations for a machine. Customizations apply in the order in which they are added.
@@ -21,16 +21,16 @@ type StoreFactory = Arc<dyn Fn(PathBuf) -> BoxFuture<'static, Result<Arc<dyn Sto
 /// A machine applies changed settings by re-executing its binary, so a custom store must persist its data on disk.
 #[derive(Clone, Default)]
 #[must_use]
-pub struct Backends {
+pub struct CustomBackends {
     open_store: Option<StoreFactory>,
-    pub(crate) store: Customizers<Arc<dyn Store>>,
-    pub(crate) cluster: Customizers<Builder>,
-    pub(crate) runtime: Customizers<Arc<dyn Runtime>>,
-    pub(crate) network: Customizers<Arc<dyn NetworkPlugin>>,
-    pub(crate) node: Customizers<Node>,
+    pub(crate) store: CustomizeFnChain<Arc<dyn Store>>,
+    pub(crate) cluster: CustomizeFnChain<Builder>,
+    pub(crate) runtime: CustomizeFnChain<Arc<dyn Runtime>>,
+    pub(crate) network: CustomizeFnChain<Arc<dyn NetworkPlugin>>,
+    pub(crate) node: CustomizeFnChain<Node>,
 }
 
-impl Backends {
+impl CustomBackends {
     /// Uses the store that `open` returns for the data directory. The caller is then responsible for backups
     /// and compaction.
     pub fn store<F>(self, open: impl Fn(PathBuf) -> F + Send + Sync + 'static) -> Self
@@ -109,15 +109,15 @@ impl Backends {
     }
 }
 
-impl fmt::Debug for Backends {
+impl fmt::Debug for CustomBackends {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Backends").field("has_store", &self.has_store()).finish_non_exhaustive()
+        f.debug_struct("CustomBackends").field("has_store", &self.has_store()).finish_non_exhaustive()
     }
 }
 
-pub(crate) struct Customizers<T>(Vec<Customizer<T>>);
+pub(crate) struct CustomizeFnChain<T>(Vec<CustomizeFn<T>>);
 
-impl<T> Customizers<T> {
+impl<T> CustomizeFnChain<T> {
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -127,13 +127,13 @@ impl<T> Customizers<T> {
     }
 }
 
-impl<T> Clone for Customizers<T> {
+impl<T> Clone for CustomizeFnChain<T> {
     fn clone(&self) -> Self {
         Self(self.0.clone())
     }
 }
 
-impl<T> Default for Customizers<T> {
+impl<T> Default for CustomizeFnChain<T> {
     fn default() -> Self {
         Self(Vec::new())
     }

@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::Taint;
 use kube_api_schema::names::{label_key, label_value};
 
-use super::RoleConfig;
+use super::ComponentOptions;
 
 const TAINT_EFFECTS: [&str; 3] = ["NoSchedule", "PreferNoSchedule", "NoExecute"];
 /// The reserved Kubernetes labels that NodeRestriction lets a kubelet set, in addition to those under
@@ -46,7 +46,7 @@ pub fn taint(text: &str) -> Result<String, String> {
     }
 }
 
-impl RoleConfig {
+impl ComponentOptions {
     /// Adds the configured node labels and taints to a kubelet configuration.
     pub(crate) fn apply_labels_and_taints(&self, config: &mut kube_node::Config) {
         let labels =

@@ -22,16 +22,16 @@ use kube_cluster_programs::host;
 use kube_node::adapter::cri::CgroupDriver;
 
 use crate::join::JoinRecord;
-use crate::ranges::AddressRanges;
+use crate::ranges::ClusterCidrs;
 use crate::settings::{ClusterSettings, DeclaredSettings, PublishedSettings};
 use crate::{ha, node_name, ranges, settings};
 
 pub use backend_kinds::{Runtime, Store};
-pub use backends::Backends;
+pub use backends::CustomBackends;
 pub use control_plane::ControlPlaneConfig;
 pub use maintenance::{BackupTarget, MaintenanceConfig};
 pub use node::NodeConfig;
-pub use roles::RoleConfig;
+pub use roles::ComponentOptions;
 
 /// The complete configuration of one machine in a cluster. [`new`](Self::new) returns the defaults of the
 /// `cluster` binary.
@@ -45,11 +45,11 @@ pub struct MachineConfig {
     /// The store and API server configuration. A joining machine gets it from the cluster.
     pub control_plane: ControlPlaneConfig,
     /// The node's labels and taints, and the extra arguments of each component.
-    pub roles: RoleConfig,
+    pub roles: ComponentOptions,
     /// The cluster's CIDRs, which are fixed at the first start. A joining machine gets them from the cluster.
-    pub ranges: AddressRanges,
-    /// The cluster-wide settings. The machine sets those that differ from their defaults, and keeps the
-    /// stored values of the rest.
+    pub ranges: ClusterCidrs,
+    /// The cluster-wide settings. The machine writes non-default values to the cluster, and uses the
+    /// cluster's stored values for the rest.
     pub cluster: ClusterSettings,
     /// The flag names of the CIDRs and cluster-wide settings that count as explicitly set, even if they have
     /// their default values.
@@ -57,9 +57,9 @@ pub struct MachineConfig {
     /// Settings for certificates and backups.
     pub maintenance: MaintenanceConfig,
     /// Custom backends and customizations.
-    pub backends: Backends,
-    /// The cluster-wide settings that this machine set explicitly, saved once `cluster` holds the effective
-    /// settings.
+    pub backends: CustomBackends,
+    /// The cluster-wide settings that this machine sets explicitly. They are kept here because startup
+    /// overwrites `cluster` with the effective settings.
     pub(crate) statement: Option<DeclaredSettings>,
     /// The settings that a joined machine received from the cluster.
     pub(crate) inherited: Option<PublishedSettings>,
@@ -73,19 +73,19 @@ impl MachineConfig {
             data_dir: std::path::absolute(&data_dir).unwrap_or(data_dir),
             node: NodeConfig::default(),
             control_plane: ControlPlaneConfig::default(),
-            roles: RoleConfig::default(),
-            ranges: AddressRanges::default(),
+            roles: ComponentOptions::default(),
+            ranges: ClusterCidrs::default(),
             cluster: ClusterSettings::default(),
             explicit: BTreeSet::new(),
             maintenance: MaintenanceConfig::default(),
-            backends: Backends::default(),
+            backends: CustomBackends::default(),
             statement: None,
             inherited: None,
         }
     }
 
     /// Loads the part of a machine's configuration that its data directory records, for admin commands. The
-    /// first machine records neither its node options nor its runtime.
+    /// machine that created the cluster records neither its node options nor its runtime.
     ///
     /// # Errors
     /// Returns an error if a file in the data directory is corrupt.

@@ -22,8 +22,8 @@ use crate::{MachineConfig, Part, encryption, ranges};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 #[non_exhaustive]
-pub struct RoleConfig {
-    /// The Kubernetes version to serve, such as `1.36`. Setting it raises the version of an existing cluster.
+pub struct ComponentOptions {
+    /// The Kubernetes version to serve, such as `1.36`. A newer version upgrades an existing cluster.
     /// Default: the cluster's version, or the latest for a new cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub emulated_version: Option<String>,
@@ -46,7 +46,7 @@ pub struct RoleConfig {
     pub kube_proxy_arg: Vec<String>,
 }
 
-impl RoleConfig {
+impl ComponentOptions {
     /// Returns this configuration with unset values and empty lists taken from `previous`. A list with one
     /// empty string clears the previous list.
     pub(crate) fn or(&self, previous: Self) -> Self {
@@ -119,11 +119,11 @@ impl RoleConfig {
         self.kube_apiserver_arg.iter().any(|argument| role::name(argument) == "encryption-provider-config")
     }
 
-    pub(crate) fn scheduler(&self) -> Result<scheduler::Flags, Failure> {
+    pub(crate) fn scheduler(&self) -> Result<scheduler::SchedulerFlags, Failure> {
         SCHEDULER.read(&self.kube_scheduler_arg)
     }
 
-    pub(crate) fn kubelet(&self) -> Result<kubelet::Options, Failure> {
+    pub(crate) fn kubelet(&self) -> Result<kubelet::KubeletOptions, Failure> {
         KUBELET.read(&self.kubelet_arg)
     }
 
@@ -157,7 +157,7 @@ impl MachineConfig {
             .collect()
     }
 
-    pub(crate) fn api_server_options(&self) -> Result<kube_apiserver::Options, Failure> {
+    pub(crate) fn api_server_options(&self) -> Result<kube_apiserver::ApiServerOptions, Failure> {
         let mut arguments = self.api_server_arguments(&self.data_dir.join("pki"));
         let modes: Vec<_> = self.control_plane.authorization_modes.iter().map(ToString::to_string).collect();
         for default_argument in [
@@ -171,7 +171,9 @@ impl MachineConfig {
         API_SERVER.read(&arguments)
     }
 
-    pub(crate) fn controller_options(&self) -> Result<kube_controller_manager::Options, Failure> {
+    pub(crate) fn controller_options(
+        &self,
+    ) -> Result<kube_controller_manager::ControllerManagerOptions, Failure> {
         let range = format!("--cluster-cidr={}", ranges::comma_separated(&self.cluster_cidrs()));
         CONTROLLER_MANAGER.read(&[&[range], &self.roles.kube_controller_manager_arg[..]].concat())
     }

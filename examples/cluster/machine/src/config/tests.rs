@@ -1,10 +1,10 @@
 use serde_json::json;
 
-use super::{Backends, MachineConfig, MaintenanceConfig, Runtime, Store};
+use super::{CustomBackends, MachineConfig, MaintenanceConfig, Runtime, Store};
 
-type ConfigChange = fn(&mut MachineConfig);
+type MachineConfigMutator = fn(&mut MachineConfig);
 
-fn kubelet_config(change: ConfigChange) -> Result<kube_node::Config, String> {
+fn kubelet_config(change: MachineConfigMutator) -> Result<kube_node::Config, String> {
     let mut machine = MachineConfig::example(change);
     machine.node.runtime = Some(Runtime::Fake);
     let mut config = kube_node::Config { node_name: "one".into(), ..Default::default() };
@@ -62,7 +62,7 @@ fn kubelet_config_gets_labels_taints_and_arguments() {
 
 #[test]
 fn invalid_or_unsupported_component_settings_are_rejected() {
-    let cases: [(ConfigChange, &str); 12] = [
+    let cases: [(MachineConfigMutator, &str); 12] = [
         (|machine| machine.roles.node_label.push("node-role.kubernetes.io/worker=".into()), "kubectl label"),
         (|machine| machine.roles.node_label.push("a=b!".into()), "valid label"),
         (|machine| machine.roles.node_taint.push("a=b".into()), "NoSchedule"),
@@ -79,14 +79,14 @@ fn invalid_or_unsupported_component_settings_are_rejected() {
         (
             |machine| {
                 (machine.control_plane.static_pods, machine.backends) =
-                    (true, Backends::default().cluster(|builder| builder))
+                    (true, CustomBackends::default().cluster(|builder| builder))
             },
             "static pods",
         ),
         (
             |machine| {
                 (machine.control_plane.store, machine.backends) =
-                    (Store::Memory, Backends::default().store(|_| async { Err("unused".into()) }))
+                    (Store::Memory, CustomBackends::default().store(|_| async { Err("unused".into()) }))
             },
             "store of its own",
         ),

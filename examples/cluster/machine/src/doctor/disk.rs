@@ -4,7 +4,7 @@ use std::path::Path;
 
 use rustix::fs::{StatVfsMountFlags, statfs, statvfs};
 
-use super::Finding;
+use super::PreflightCheckResult;
 use crate::MachineConfig;
 
 /// The magic numbers of file systems that cannot be the upper layer of an overlayfs mount.
@@ -17,12 +17,14 @@ fn nearest_existing_dir(machine: &MachineConfig) -> &Path {
     machine.data_dir.ancestors().find(|dir| dir.exists()).unwrap_or(&machine.data_dir)
 }
 
-pub(super) fn check(machine: &MachineConfig) -> Vec<Finding> {
+pub(super) fn check(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
     let (dir, remedy) =
         (nearest_existing_dir(machine), "set --data-dir to a directory on another file system");
     let (space, kind) = match statvfs(dir).and_then(|space| Ok((space, statfs(dir)?))) {
         Ok(found) => found,
-        Err(error) => return vec![Finding::failure(format!("{}: {error}", dir.display()), remedy)],
+        Err(error) => {
+            return vec![PreflightCheckResult::failure(format!("{}: {error}", dir.display()), remedy)];
+        }
     };
     let unsupported = UNSUPPORTED_FILE_SYSTEMS
         .iter()
@@ -33,9 +35,9 @@ pub(super) fn check(machine: &MachineConfig) -> Vec<Finding> {
     let problems = unsupported
         .into_iter()
         .chain(options)
-        .map(|problem| Finding::failure(format!("{} is {problem}", dir.display()), remedy));
+        .map(|problem| PreflightCheckResult::failure(format!("{} is {problem}", dir.display()), remedy));
     let free = space.f_bavail.saturating_mul(space.f_frsize) as f64 / GIB;
-    Finding::problems_or_ok(
+    PreflightCheckResult::problems_or_ok(
         problems.chain(check_eviction_threshold(machine)),
         format!("{free:.1} GiB free at {}", dir.display()),
     )
@@ -46,7 +48,7 @@ pub(crate) fn pressure(machine: &MachineConfig) -> Option<String> {
     check_eviction_threshold(machine).map(|finding| format!("{}; {}", finding.message, finding.remedy))
 }
 
-fn check_eviction_threshold(machine: &MachineConfig) -> Option<Finding> {
+fn check_eviction_threshold(machine: &MachineConfig) -> Option<PreflightCheckResult> {
     let (space, mut config) = (statvfs(nearest_existing_dir(machine)).ok()?, kube_node::Config::default());
     machine.cluster.apply_to_kubelet(&serde_json::json!({}), &mut config).ok()?;
     let [free, size] = [space.f_bavail, space.f_blocks].map(|blocks| blocks.saturating_mul(space.f_frsize));
@@ -58,5 +60,5 @@ fn check_eviction_threshold(machine: &MachineConfig) -> Option<Finding> {
         threshold as f64 / GIB,
     );
     let remedy = "make room, or lower it: --eviction-hard 'memory.available<100Mi,nodefs.available<1Gi' --image-gc-high-threshold 100";
-    Some(Finding::failure(message, remedy))
+    Some(PreflightCheckResult::failure(message, remedy))
 }

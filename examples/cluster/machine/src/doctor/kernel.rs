@@ -5,7 +5,7 @@ use std::path::Path;
 
 use kube_cluster_programs::host;
 
-use super::Finding;
+use super::PreflightCheckResult;
 use crate::{MachineConfig, Runtime};
 
 const MIN_KERNEL_VERSION: (u32, u32) = (5, 13);
@@ -24,21 +24,22 @@ const REQUIRED_OPTIONS: [(&str, &str); 10] = [
 ];
 const REQUIRED_CGROUP_CONTROLLERS: [&str; 3] = ["cpu", "memory", "pids"];
 
-pub(super) fn kernel(machine: &MachineConfig) -> Vec<Finding> {
+pub(super) fn kernel(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
     let release = rustix::system::uname().release().to_string_lossy().into_owned();
     let mut numbers = release.split(['.', '-']).map(|number| number.parse().unwrap_or_default());
     let is_old = numbers.next().zip(numbers.next()).is_some_and(|version| version < MIN_KERNEL_VERSION);
-    let old = is_old
-        .then(|| Finding::failure(format!("Linux {release} is older than 5.13"), "install a newer kernel"));
+    let old = is_old.then(|| {
+        PreflightCheckResult::failure(format!("Linux {release} is older than 5.13"), "install a newer kernel")
+    });
     let simulated = (!host::is_root() && machine.runtime() == Runtime::Fake)
-        .then(|| Finding::warning("not root: containers would be simulated", "run as root"));
-    Finding::problems_or_ok(
+        .then(|| PreflightCheckResult::warning("not root: containers would be simulated", "run as root"));
+    PreflightCheckResult::problems_or_ok(
         [old, check_modules(&release), simulated].into_iter().flatten(),
         format!("Linux {release}"),
     )
 }
 
-fn check_modules(release: &str) -> Option<Finding> {
+fn check_modules(release: &str) -> Option<PreflightCheckResult> {
     let dir = Path::new("/lib/modules").join(release);
     let lists =
         ["modules.builtin", "modules.dep"].map(|list| fs::read_to_string(dir.join(list)).unwrap_or_default());
@@ -55,10 +56,10 @@ fn check_modules(release: &str) -> Option<Finding> {
         REQUIRED_OPTIONS.iter().filter(|option| !is_available(option)).map(|(_, module)| *module).collect();
     let remedy = format!("install the modules of Linux {release}, or reboot if the kernel was upgraded");
     (has_loaded && !missing.is_empty())
-        .then(|| Finding::failure(format!("missing modules: {}", missing.join(", ")), remedy))
+        .then(|| PreflightCheckResult::failure(format!("missing modules: {}", missing.join(", ")), remedy))
 }
 
-pub(super) fn cgroups() -> Vec<Finding> {
+pub(super) fn cgroups() -> Vec<PreflightCheckResult> {
     let root = Path::new("/sys/fs/cgroup");
     let unified = fs::read_to_string(root.join("cgroup.controllers")).ok();
     let has = |name: &str| match &unified {
@@ -67,8 +68,11 @@ pub(super) fn cgroups() -> Vec<Finding> {
     };
     let missing = REQUIRED_CGROUP_CONTROLLERS.into_iter().filter(|name| !has(name)).map(|name| {
         let remedy = format!("add cgroup_enable={name} to the kernel's command line, or delegate the controller to this container");
-        Finding::failure(format!("no {name} controller"), remedy)
+        PreflightCheckResult::failure(format!("no {name} controller"), remedy)
     });
     let version = if unified.is_some() { "v2" } else { "v1" };
-    Finding::problems_or_ok(missing, format!("{version} with {}", REQUIRED_CGROUP_CONTROLLERS.join(", ")))
+    PreflightCheckResult::problems_or_ok(
+        missing,
+        format!("{version} with {}", REQUIRED_CGROUP_CONTROLLERS.join(", ")),
+    )
 }

@@ -13,7 +13,7 @@ use crate::{JoinRequest, MachineConfig, admin, join, ranges};
 pub(super) use disk::pressure as disk_pressure;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Severity {
+enum CheckSeverity {
     Ok,
     Warning,
     Failure,
@@ -21,26 +21,26 @@ enum Severity {
 
 /// One result of a preflight check.
 #[derive(Debug)]
-struct Finding {
-    level: Severity,
+struct PreflightCheckResult {
+    level: CheckSeverity,
     message: String,
     remedy: String,
 }
 
-impl Finding {
+impl PreflightCheckResult {
     fn ok(message: impl Into<String>) -> Self {
-        Self { level: Severity::Ok, message: message.into(), remedy: String::new() }
+        Self { level: CheckSeverity::Ok, message: message.into(), remedy: String::new() }
     }
 
     fn warning(message: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self { level: Severity::Warning, message: message.into(), remedy: remedy.into() }
+        Self { level: CheckSeverity::Warning, message: message.into(), remedy: remedy.into() }
     }
 
     fn failure(message: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self { level: Severity::Failure, ..Self::warning(message, remedy) }
+        Self { level: CheckSeverity::Failure, ..Self::warning(message, remedy) }
     }
 
-    /// Returns the problems, or a single OK finding if there are none.
+    /// Returns the failed checks and warnings in `problems`, or a single OK result if there are none.
     fn problems_or_ok(problems: impl IntoIterator<Item = Self>, ok_message: impl Into<String>) -> Vec<Self> {
         let problems: Vec<_> = problems.into_iter().collect();
         if problems.is_empty() { vec![Self::ok(ok_message)] } else { problems }
@@ -48,9 +48,9 @@ impl Finding {
 
     fn render(&self, subject: &str) -> String {
         let level = match self.level {
-            Severity::Ok => "ok",
-            Severity::Warning => "warning",
-            Severity::Failure => "FAILED",
+            CheckSeverity::Ok => "ok",
+            CheckSeverity::Warning => "warning",
+            CheckSeverity::Failure => "FAILED",
         };
         let remedy = if self.remedy.is_empty() {
             String::new()
@@ -62,7 +62,7 @@ impl Finding {
 }
 
 /// The cluster or node under diagnosis.
-struct DoctorTarget {
+struct PreflightCheckContext {
     machine: MachineConfig,
     /// Whether the machine has never been started.
     is_new: bool,
@@ -70,7 +70,7 @@ struct DoctorTarget {
     is_running: bool,
 }
 
-impl DoctorTarget {
+impl PreflightCheckContext {
     fn new(machine: MachineConfig) -> Result<Self, Failure> {
         let joined = join::has_joined(&machine.data_dir)
             .then(|| MachineConfig::stored(&machine.data_dir))
@@ -85,21 +85,22 @@ impl DoctorTarget {
     }
 }
 
-async fn check_config(machine: MachineConfig) -> Finding {
+async fn check_config(machine: MachineConfig) -> PreflightCheckResult {
     let request = join::has_joined(&machine.data_dir).then(JoinRequest::default);
     match admin::validate_config(machine, request.as_ref()).await {
-        Ok(()) => Finding::ok("the settings and the data directory are valid"),
-        Err(error) => Finding::failure(error.to_string(), ""),
+        Ok(()) => PreflightCheckResult::ok("the settings and the data directory are valid"),
+        Err(error) => PreflightCheckResult::failure(error.to_string(), ""),
     }
 }
 
-/// Checks whether this host can run a machine so configured, and prints every finding with its remedy. Changes nothing.
+/// Checks whether this host can run a node with the given configuration, and prints each result with a
+/// suggested fix. Changes nothing.
 ///
 /// # Errors
 /// Fails if any check fails. Warnings are not errors.
 pub async fn doctor(machine: MachineConfig) -> Result<(), Failure> {
     let configuration = check_config(machine.clone()).await;
-    let target = DoctorTarget::new(machine)?;
+    let target = PreflightCheckContext::new(machine)?;
     let checks = [
         ("config", vec![configuration]),
         ("kernel", kernel::kernel(&target.machine)),
@@ -114,7 +115,7 @@ pub async fn doctor(machine: MachineConfig) -> Result<(), Failure> {
     let findings =
         checks.iter().flat_map(|(subject, findings)| findings.iter().map(move |finding| (subject, finding)));
     findings.clone().for_each(|(subject, finding)| Progress::new().say(&finding.render(subject)));
-    match findings.filter(|(_, finding)| finding.level == Severity::Failure).count() {
+    match findings.filter(|(_, finding)| finding.level == CheckSeverity::Failure).count() {
         0 => Ok(()),
         1 => Err("1 check has failed".into()),
         failed => Err(format!("{failed} checks have failed").into()),

@@ -6,27 +6,31 @@ use std::net::{Ipv4Addr, TcpListener};
 use kube_cluster_programs::host;
 use kube_node::network::firewall::Finding as Firewall;
 
-use super::{DoctorTarget, Finding};
+use super::{PreflightCheckContext, PreflightCheckResult};
 use crate::{MachineConfig, dns, host_setup, ranges};
 
-pub(super) async fn firewall(DoctorTarget { machine, is_running: runs, .. }: &DoctorTarget) -> Vec<Finding> {
+pub(super) async fn firewall(
+    PreflightCheckContext { machine, is_running: runs, .. }: &PreflightCheckContext,
+) -> Vec<PreflightCheckResult> {
     if !host::is_root() {
-        return vec![Finding::warning("only root can read it", "run as root")];
+        return vec![PreflightCheckResult::warning("only root can read it", "run as root")];
     }
     let found = match host_setup::firewall(machine).inspect().await {
         Ok(found) => found,
-        Err(error) => return vec![Finding::failure(error.to_string(), "load the module nf_tables")],
+        Err(error) => {
+            return vec![PreflightCheckResult::failure(error.to_string(), "load the module nf_tables")];
+        }
     };
     let findings = found.iter().map(|finding| match finding {
         Firewall::Blocked { firewall, can_open: true, .. } if machine.manages_firewall() && !runs => {
-            Finding::ok(format!("{firewall} gets rules for the interfaces of pods at the start"))
+            PreflightCheckResult::ok(format!("{firewall} gets rules for the interfaces of pods at the start"))
         }
         Firewall::Blocked { firewall, remedy, .. } => {
-            Finding::failure(format!("{firewall} may drop the traffic of pods"), remedy)
+            PreflightCheckResult::failure(format!("{firewall} may drop the traffic of pods"), remedy)
         }
-        open => Finding::ok(open.to_string()),
+        open => PreflightCheckResult::ok(open.to_string()),
     });
-    Finding::problems_or_ok(
+    PreflightCheckResult::problems_or_ok(
         findings.chain(found.iter().filter_map(|finding| open_ports_hint(finding, machine))),
         "none that drops by default",
     )
@@ -34,7 +38,7 @@ pub(super) async fn firewall(DoctorTarget { machine, is_running: runs, .. }: &Do
 
 /// Suggests the commands that open the cluster's ports. Opening them is left to the administrator, and
 /// matters only in a multi-node cluster.
-fn open_ports_hint(finding: &Firewall, machine: &MachineConfig) -> Option<Finding> {
+fn open_ports_hint(finding: &Firewall, machine: &MachineConfig) -> Option<PreflightCheckResult> {
     let (Firewall::Open { firewall, .. } | Firewall::Blocked { firewall, .. }) = finding else { return None };
     let ports = [
         machine.control_plane.secure_port,
@@ -52,14 +56,14 @@ fn open_ports_hint(finding: &Firewall, machine: &MachineConfig) -> Option<Findin
         ),
         _ => return None,
     };
-    Some(Finding::ok(format!("for other machines: {commands}")))
+    Some(PreflightCheckResult::ok(format!("for other machines: {commands}")))
 }
 
 pub(super) fn ports(
-    DoctorTarget { machine, is_running: runs, is_worker, .. }: &DoctorTarget,
-) -> Vec<Finding> {
+    PreflightCheckContext { machine, is_running: runs, is_worker, .. }: &PreflightCheckContext,
+) -> Vec<PreflightCheckResult> {
     if *runs {
-        return vec![Finding::ok("the cluster is running")];
+        return vec![PreflightCheckResult::ok("the cluster is running")];
     }
     // Each entry: the port, the component that uses it, its flag, and whether startup fails without it.
     let ports = [
@@ -81,13 +85,19 @@ pub(super) fn ports(
             format!("{port}, for {user}, is in use"),
             format!("stop what `ss -ltnp sport = {port}` shows{other}"),
         );
-        if *is_required { Finding::failure(message, remedy) } else { Finding::warning(message, remedy) }
+        if *is_required {
+            PreflightCheckResult::failure(message, remedy)
+        } else {
+            PreflightCheckResult::warning(message, remedy)
+        }
     });
     let numbers: Vec<_> = ports.map(|(port, ..)| port.to_string()).collect();
-    Finding::problems_or_ok(taken, format!("{} are free", numbers.join(", ")))
+    PreflightCheckResult::problems_or_ok(taken, format!("{} are free", numbers.join(", ")))
 }
 
-pub(super) fn address_ranges(DoctorTarget { machine, is_new, .. }: &DoctorTarget) -> Vec<Finding> {
+pub(super) fn address_ranges(
+    PreflightCheckContext { machine, is_new, .. }: &PreflightCheckContext,
+) -> Vec<PreflightCheckResult> {
     let checked = || {
         let chosen =
             if *is_new { ranges::choose_initial(machine, drop)? } else { ranges::primary_cidrs(machine) };
@@ -95,11 +105,14 @@ pub(super) fn address_ranges(DoctorTarget { machine, is_new, .. }: &DoctorTarget
         let conflicts = ranges::conflicts(chosen, &ranges::host_networks(machine)?).into_iter();
         let [services, pods, balancers] = chosen;
         let ok_message = format!("Services {services}, pods {pods}, load balancers {balancers}");
-        Ok(Finding::problems_or_ok(conflicts.map(|conflict| Finding::warning(conflict, remedy)), ok_message))
+        Ok(PreflightCheckResult::problems_or_ok(
+            conflicts.map(|conflict| PreflightCheckResult::warning(conflict, remedy)),
+            ok_message,
+        ))
     };
     checked().unwrap_or_else(|error: kube_cluster_compose::Failure| {
         let error = error.to_string();
         let (message, remedy) = error.rsplit_once(": ").unwrap_or((&error, ""));
-        vec![Finding::failure(message, remedy)]
+        vec![PreflightCheckResult::failure(message, remedy)]
     })
 }

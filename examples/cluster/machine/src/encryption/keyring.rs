@@ -19,7 +19,7 @@ pub(crate) struct Keyring {
     /// Incremented on every change to the keyring.
     pub(crate) generation: u64,
     /// All decryption keys, oldest first.
-    pub(crate) keys: Vec<Key>,
+    pub(crate) keys: Vec<EncryptionKey>,
     /// The name of the key that encrypts new writes, if any.
     pub(crate) active: Option<String>,
     /// Whether all Secrets have been rewritten since the active key last changed.
@@ -27,7 +27,7 @@ pub(crate) struct Keyring {
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Key {
+pub(crate) struct EncryptionKey {
     pub(crate) name: String,
     secret: String,
 }
@@ -58,7 +58,7 @@ impl Keyring {
     /// Adds an inactive (decrypt-only) key and returns its name.
     pub(crate) fn add(&mut self) -> Result<String, Failure> {
         let name = format!("key-{}", self.generation + 1);
-        self.keys.push(Key { name: name.clone(), secret: STANDARD.encode(random::<32>()?) });
+        self.keys.push(EncryptionKey { name: name.clone(), secret: STANDARD.encode(random::<32>()?) });
         Ok(name)
     }
 

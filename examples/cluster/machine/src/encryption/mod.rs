@@ -23,7 +23,7 @@ use kube_ctrl_informer::{Source, WatchedMap, seed_for};
 use crate::maintenance::store;
 use crate::{MachineConfig, Store};
 use keyring::{CONFIGURATION, Keyring};
-use kube_cluster_compose::Supervisor;
+use kube_cluster_compose::TaskSupervisor;
 use published::PublishedKeyring;
 
 /// The poll intervals while a key change is in progress, and when idle.
@@ -59,8 +59,8 @@ pub(super) async fn fetch(machine: &MachineConfig, admin: &Client) -> Result<(),
     published.map_or(Ok(()), |published| published.open(&pki)?.write(&pki))
 }
 
-/// Starts the task that keeps the local keyring in sync with the published one.
-pub(super) fn start(machine: &MachineConfig, admin: Client, supervisor: &Supervisor) {
+/// Starts the task that keeps the local encryption keyring in sync with the keyring in the cluster's ConfigMap.
+pub(super) fn start(machine: &MachineConfig, admin: Client, supervisor: &TaskSupervisor) {
     if !is_managed(machine) {
         return;
     }
@@ -96,7 +96,8 @@ struct EmbeddedStore {
     erased_for: Option<u64>,
 }
 
-/// Reconciles the local keyring with the published one. Returns `true` if nothing is left to do.
+/// Reconciles the local encryption keyring with the keyring in the cluster's ConfigMap. Returns `true` if
+/// nothing is left to do.
 async fn sync_keyring(
     published: Option<&PublishedKeyring>,
     pki: &Path,

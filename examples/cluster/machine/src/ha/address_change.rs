@@ -1,7 +1,8 @@
 //! Handles a change of a control plane node's IP address.
 //!
-//! Updates the member's peer URL in etcd, saves the membership and restarts the process. The restart issues
-//! certificates for the new address and updates the static pod manifests.
+//! An address change updates the etcd member's peer URL, saves the new address in the data directory and
+//! restarts the process. The restart issues certificates for the new address and updates the static pod
+//! manifests.
 
 mod plan;
 
@@ -17,35 +18,36 @@ use tokio::time::{Instant, sleep};
 
 use super::member::accepts_connections;
 use super::membership::CLIENT_PORT;
-use super::{EtcdMembers, LocalMemberList, Member, Membership, retry_for};
-use crate::lifecycle::Restart;
+use super::{ControlPlaneMembership, EtcdMember, EtcdMembershipClient, LocalMemberList, retry_for};
+use crate::lifecycle::RestartRequest;
 use crate::{MachineConfig, host_setup};
-use plan::{AddressDecision, AddressFacts, decide};
+use plan::{AddressChangeDecision, ObservedNodeAddresses, decide};
 
-/// Long enough for the other members to elect a new leader, in case this member was the leader.
+/// How long to wait for etcd quorum. Long enough for the other members to elect a new leader, in case this
+/// member was the leader.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for an address that is on no local interface to be forwarded to this machine.
 const FORWARDING_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Reconciles the membership's address before the static pods start. Returns `Ok` if the address is current,
-/// and a [`Restart`] error after a change.
+/// Updates the node's saved etcd member address, if the machine's IP has changed, before the static pods
+/// start. Returns `Ok` if the address is current, and a [`RestartRequest`] error after a change.
 pub(crate) async fn reconcile_address(machine: &MachineConfig, progress: &Progress) -> Result<(), Failure> {
-    let Some(mut membership) = Membership::read(&machine.data_dir)? else { return Ok(()) };
+    let Some(mut membership) = ControlPlaneMembership::read(&machine.data_dir)? else { return Ok(()) };
     let (old, started, mut has_waited) = (membership.address, Instant::now(), false);
     loop {
         match decide(&observe(machine, &membership, started.elapsed())?)? {
-            AddressDecision::Wait if has_waited => {}
-            AddressDecision::Wait => progress.say(&format!(
+            AddressChangeDecision::Wait if has_waited => {}
+            AddressChangeDecision::Wait => progress.say(&format!(
                 "  waiting for the network: this control plane node has the address {old}, which no interface has now"
             )),
             // Restart, because this process resolved the node IP before the wait.
-            AddressDecision::Stay { .. } if has_waited => return Err(Restart::because(format!("{old} is back"))),
-            AddressDecision::Stay { is_node_ip } if is_node_ip == membership.is_node_ip => return Ok(()),
-            AddressDecision::Stay { is_node_ip } => {
+            AddressChangeDecision::Stay { .. } if has_waited => return Err(RestartRequest::because(format!("{old} is back"))),
+            AddressChangeDecision::Stay { is_node_ip } if is_node_ip == membership.is_node_ip => return Ok(()),
+            AddressChangeDecision::Stay { is_node_ip } => {
                 membership.is_node_ip = is_node_ip;
                 return membership.write(&machine.data_dir);
             }
-            AddressDecision::Follow(new) => return Err(move_to_address(&machine.data_dir, membership, new).await),
+            AddressChangeDecision::Follow(new) => return Err(move_to_address(&machine.data_dir, membership, new).await),
         }
         has_waited = true;
         sleep(POLL).await;
@@ -54,35 +56,35 @@ pub(crate) async fn reconcile_address(machine: &MachineConfig, progress: &Progre
 
 fn observe(
     machine: &MachineConfig,
-    membership: &Membership,
+    membership: &ControlPlaneMembership,
     waited: Duration,
-) -> Result<AddressFacts, Failure> {
-    Ok(AddressFacts {
+) -> Result<ObservedNodeAddresses, Failure> {
+    Ok(ObservedNodeAddresses {
         recorded: membership.address,
         is_on_interface: HostNetwork::read()?.has(membership.address),
         // A joined machine does not accept `--advertise-address`, so its address is the node IP.
         was_node_ip: membership.is_node_ip || machine.inherited.is_some(),
-        advertised: Membership::explicit_advertise_address(machine),
+        advertised: ControlPlaneMembership::explicit_advertise_address(machine),
         configured_node_ip: machine.node.ip,
         detected: host_setup::detect_node_ip(machine),
         waited,
     })
 }
 
-/// Moves the member to the new address. Returns a [`Restart`], or the error that prevents the move.
-async fn move_to_address(dir: &Path, mut membership: Membership, new: IpAddr) -> Failure {
+/// Moves the member to the new address. Returns a [`RestartRequest`], or the error that prevents the move.
+async fn move_to_address(dir: &Path, mut membership: ControlPlaneMembership, new: IpAddr) -> Failure {
     let change =
         format!("this control plane node's address has changed from {} to {new}", membership.address);
     membership.address = new;
     match update_peer_url_on_peers(dir, &membership).await.and_then(|()| membership.write(dir)) {
-        Ok(()) => Restart::because(change),
+        Ok(()) => RestartRequest::because(change),
         Err(error) => format!("{change}, which it cannot follow: {error}").into(),
     }
 }
 
 /// Updates this member's peer URL through the other voters. A sole voter has no peers, so
 /// [`publish_peer_url`] updates its URL once it runs.
-async fn update_peer_url_on_peers(dir: &Path, moved: &Membership) -> Result<(), Failure> {
+async fn update_peer_url_on_peers(dir: &Path, moved: &ControlPlaneMembership) -> Result<(), Failure> {
     let Some(view) = LocalMemberList::read(dir).await? else {
         let unfinished = "it has not finished joining; run `cluster leave`, then join again";
         return moved.sponsor.map_or(Ok(()), |_| Err(unfinished.into()));
@@ -90,8 +92,10 @@ async fn update_peer_url_on_peers(dir: &Path, moved: &Membership) -> Result<(), 
     if view.other_voters().next().is_none() {
         return Ok(());
     }
-    let (etcd, peers) =
-        (EtcdMembers::new(dir, moved)?, Vec::from_iter(view.other_voters().filter_map(Member::address)));
+    let (etcd, peers) = (
+        EtcdMembershipClient::new(dir, moved)?,
+        Vec::from_iter(view.other_voters().filter_map(EtcdMember::address)),
+    );
     match retry_for(QUORUM_TIMEOUT, || etcd.update_peer_url(&view.own_id, &peers)).await {
         Ok(true) => Ok(()),
         Ok(false) => Err("its etcd member was removed from the cluster: run `cluster leave --force`, then join again".into()),
@@ -103,14 +107,14 @@ async fn update_peer_url_on_peers(dir: &Path, moved: &Membership) -> Result<(), 
     }
 }
 
-/// Sets the running etcd member's peer URL to the one in the membership. This also completes an interrupted
-/// address change.
-pub(crate) async fn publish_peer_url(dir: PathBuf, membership: Membership) {
+/// Sets the running etcd member's peer URL to the URL saved in the data directory. This also completes an
+/// interrupted address change.
+pub(crate) async fn publish_peer_url(dir: PathBuf, membership: ControlPlaneMembership) {
     let publish = async || {
         let view = LocalMemberList::from_running_member(&dir).await?;
-        let candidates = view.other_voters().filter_map(Member::address).chain([membership.address]);
+        let candidates = view.other_voters().filter_map(EtcdMember::address).chain([membership.address]);
         let candidates = Vec::from_iter(candidates);
-        EtcdMembers::new(&dir, &membership)?.update_peer_url(&view.own_id, &candidates).await
+        EtcdMembershipClient::new(&dir, &membership)?.update_peer_url(&view.own_id, &candidates).await
     };
     while let Err(error) = publish().await {
         tracing::debug!(%error, "failed to check this member's peer URL, retrying");
@@ -120,7 +124,7 @@ pub(crate) async fn publish_peer_url(dir: PathBuf, membership: Membership) {
 
 /// Resolves with an error if etcd is running locally but the member's address is on no interface and is not
 /// forwarded here. Otherwise startup would hang forever.
-pub(crate) async fn wait_until_unreachable(membership: &Membership) -> Failure {
+pub(crate) async fn wait_until_unreachable(membership: &ControlPlaneMembership) -> Failure {
     let (address, mut since) = (membership.address, Instant::now());
     while since.elapsed() < FORWARDING_TIMEOUT {
         sleep(POLL).await;

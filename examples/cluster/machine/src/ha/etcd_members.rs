@@ -9,37 +9,37 @@ use std::time::Duration;
 use futures::future::{join_all, select_ok};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::etcd_member;
-use kube_cluster_programs::etcdctl::Server;
+use kube_cluster_programs::etcdctl::EndpointClient;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
 
 use super::membership::{CLIENT_PORT, url};
-use super::peers::{Peer, PeerState};
-use super::{CaPair, LocalMemberList, Member, Membership, retry};
+use super::peers::{ControlPlanePeer, PeerState};
+use super::{CaPair, ControlPlaneMembership, EtcdMember, LocalMemberList, retry};
 
 /// The request timeout. A member without quorum fails sooner, with a more specific error.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A client for etcd's membership API that acts on behalf of one control plane node.
-pub(crate) struct EtcdMembers {
-    membership: Membership,
+pub(crate) struct EtcdMembershipClient {
+    membership: ControlPlaneMembership,
     tls: Arc<rustls::ClientConfig>,
 }
 
 /// The current etcd member list, and the address of the member that returned it.
-pub(crate) struct QuorumView {
+pub(crate) struct QuorumMemberList {
     pub(crate) source: IpAddr,
-    pub(crate) members: Vec<Member>,
+    pub(crate) members: Vec<EtcdMember>,
 }
 
-impl EtcdMembers {
+impl EtcdMembershipClient {
     /// Creates a client from the etcd CA in the data directory, without writing any file.
-    pub(crate) fn new(dir: &Path, membership: &Membership) -> Result<Self, Failure> {
+    pub(crate) fn new(dir: &Path, membership: &ControlPlaneMembership) -> Result<Self, Failure> {
         Self::with_ca(&CaPair::read(&etcd_member::pki_dir(&dir.join("pki")))?, membership)
     }
 
-    pub(crate) fn with_ca(ca: &CaPair, membership: &Membership) -> Result<Self, Failure> {
+    pub(crate) fn with_ca(ca: &CaPair, membership: &ControlPlaneMembership) -> Result<Self, Failure> {
         let tls = etcd_member::client_tls(Some(&ca.issue_admin(&membership.node)?), &ca.cert_pem)?;
         Ok(Self { membership: membership.clone(), tls: Arc::new(tls) })
     }
@@ -52,7 +52,7 @@ impl EtcdMembers {
             // Retry, because etcd allows only one learner at a time.
             None => retry(|| self.call(sponsor, "add", learner.clone())).await.map(drop),
             Some(own) if own.name.is_empty() => Ok(()),
-            Some(Member { name, id, .. }) => {
+            Some(EtcdMember { name, id, .. }) => {
                 let (address, id) = (self.membership.address, id.parse::<u64>()?);
                 Err(format!("etcd already has a member {name} at {address}: run `etcdctl member remove {id:x}` if that machine is gone").into())
             }
@@ -86,10 +86,10 @@ impl EtcdMembers {
         .await
     }
 
-    /// Sets the peer URL of member `id` to this membership's, through one of the `candidates`. Returns
-    /// `false` if there is no such member.
+    /// Sets the peer URL of etcd member `id` to this node's peer URL, through one of the `candidates`.
+    /// Returns `false` if there is no such member.
     pub(super) async fn update_peer_url(&self, id: &str, candidates: &[IpAddr]) -> Result<bool, Failure> {
-        let QuorumView { source, members } = self.quorum_view(candidates).await?;
+        let QuorumMemberList { source, members } = self.quorum_view(candidates).await?;
         let Some(own) = members.iter().find(|member| member.id == id) else { return Ok(false) };
         if own.address() != Some(self.membership.address) {
             self.call(source, "update", json!({"ID": id, "peerURLs": [self.membership.peer_url()]})).await?;
@@ -98,23 +98,24 @@ impl EtcdMembers {
     }
 
     /// Returns the member list from the first of the `candidates` that responds with quorum.
-    pub(crate) async fn quorum_view(&self, candidates: &[IpAddr]) -> Result<QuorumView, Failure> {
+    pub(crate) async fn quorum_view(&self, candidates: &[IpAddr]) -> Result<QuorumMemberList, Failure> {
         if candidates.is_empty() {
             return Err("no other etcd member has an IP address".into());
         }
-        let query = async |source| Ok::<_, Failure>(QuorumView { source, members: self.list(source).await? });
+        let query =
+            async |source| Ok::<_, Failure>(QuorumMemberList { source, members: self.list(source).await? });
         Ok(select_ok(candidates.iter().map(|source| Box::pin(query(*source)))).await?.0)
     }
 
     /// Probes the other voters in the local member's list, whether or not the local member is running.
-    pub(crate) async fn probe_peers(&self, dir: &Path) -> Result<Vec<Peer>, Failure> {
+    pub(crate) async fn probe_peers(&self, dir: &Path) -> Result<Vec<ControlPlanePeer>, Failure> {
         let Some(view) = LocalMemberList::read(dir).await? else { return Ok(Vec::new()) };
-        let probe = async |member: &Member| {
+        let probe = async |member: &EtcdMember| {
             let state = match member.address() {
                 Some(address) => self.probe_peer(address).await,
                 None => PeerState::Unknown("its peer URL has no IP address".into()),
             };
-            Peer { name: member.name.clone(), state }
+            ControlPlanePeer { name: member.name.clone(), state }
         };
         Ok(join_all(view.other_voters().map(probe)).await)
     }
@@ -143,18 +144,18 @@ impl EtcdMembers {
         tokio::time::timeout(TIMEOUT / 5, request).await.is_ok_and(|response| response.is_ok())
     }
 
-    async fn find_own_member(&self, endpoint: IpAddr) -> Result<Option<Member>, Failure> {
-        let is_own = |member: &Member| member.address() == Some(self.membership.address);
+    async fn find_own_member(&self, endpoint: IpAddr) -> Result<Option<EtcdMember>, Failure> {
+        let is_own = |member: &EtcdMember| member.address() == Some(self.membership.address);
         Ok(self.list(endpoint).await?.into_iter().find(is_own))
     }
 
-    async fn list(&self, endpoint: IpAddr) -> Result<Vec<Member>, Failure> {
+    async fn list(&self, endpoint: IpAddr) -> Result<Vec<EtcdMember>, Failure> {
         Ok(Vec::deserialize(&self.call(endpoint, "list", json!({"linearizable": true})).await?["members"])?)
     }
 
     async fn call(&self, endpoint: IpAddr, verb: &str, request: Value) -> Result<Value, Failure> {
         let (url, method) = (url(endpoint, CLIENT_PORT), format!("cluster/member/{verb}"));
-        let server = Server::new(&url, Some(&self.tls))?;
+        let server = EndpointClient::new(&url, Some(&self.tls))?;
         let response = tokio::time::timeout(TIMEOUT, server.call(&method, &request)).await;
         let response = response.unwrap_or_else(|_| Err("request timed out".into()));
         Ok(response.map_err(|error| format!("etcd at {url}: {error}"))?)

@@ -17,7 +17,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-pub(crate) struct Member {
+pub(crate) struct EtcdMember {
     /// The member ID in decimal, as in etcd's JSON API.
     #[serde(rename = "ID")]
     pub(crate) id: String,
@@ -28,13 +28,13 @@ pub(crate) struct Member {
     pub(crate) is_learner: bool,
 }
 
-impl From<MemberInfo> for Member {
+impl From<MemberInfo> for EtcdMember {
     fn from(MemberInfo { id, name, peer_urls, learner, .. }: MemberInfo) -> Self {
         Self { id: id.to_string(), name, peer_urls, is_learner: learner }
     }
 }
 
-impl Member {
+impl EtcdMember {
     pub(crate) fn address(&self) -> Option<IpAddr> {
         Some(self.peer_urls.first()?.strip_prefix("https://")?.parse::<SocketAddr>().ok()?.ip())
     }
@@ -56,7 +56,7 @@ pub(super) async fn accepts_connections(address: IpAddr, port: u16) -> bool {
 /// The member list as the local etcd member sees it. Reading it needs no quorum, so it may be stale.
 pub(crate) struct LocalMemberList {
     pub(crate) own_id: String,
-    pub(crate) members: Vec<Member>,
+    pub(crate) members: Vec<EtcdMember>,
 }
 
 impl LocalMemberList {
@@ -70,7 +70,7 @@ impl LocalMemberList {
             return Ok(None);
         }
         let engine = store::open(dir).await?;
-        let members = RaftStore::stored_members(&engine)?.into_iter().map(Member::from).collect();
+        let members = RaftStore::stored_members(&engine)?.into_iter().map(EtcdMember::from).collect();
         Ok(RaftStore::identity(&engine)?.map(|(_, id)| Self { own_id: id.to_string(), members }))
     }
 
@@ -83,7 +83,7 @@ impl LocalMemberList {
         })
     }
 
-    pub(crate) fn other_voters(&self) -> impl Iterator<Item = &Member> {
+    pub(crate) fn other_voters(&self) -> impl Iterator<Item = &EtcdMember> {
         self.members.iter().filter(|member| !member.is_learner && member.id != self.own_id)
     }
 }

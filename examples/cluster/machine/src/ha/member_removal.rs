@@ -19,33 +19,33 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::Member;
+use super::EtcdMember;
 use crate::maintenance::store;
-use plan::{GracePeriod, MemberFacts, RemovalFacts};
+use plan::{MemberRemovalInput, ObservedEtcdMember, RemovalGraceTimer};
 
 /// The ConfigMap in `kube-system` that maps each etcd member ID to its Node's UID.
 const CONFIG_MAP: &str = "etcd-members";
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Records each member's Node. Every control plane node does this at startup, because the leader may fail
-/// before it has seen the Nodes.
+/// Records the Node UID of each etcd member in a ConfigMap. Every control plane node does this at startup,
+/// because the leader may fail before it has seen the Nodes.
 pub(crate) async fn record(dir: PathBuf, admin: Client) -> Result<(), Failure> {
     write_records(&admin, &observe(&dir, &admin).await?).await
 }
 
 /// Runs the removal controller on the elected control plane node until the future is dropped.
 pub(crate) async fn run(dir: &Path, admin: &Client) {
-    let mut grace = GracePeriod::default();
+    let mut grace = RemovalGraceTimer::default();
     loop {
         if let Err(error) = reconcile(dir, admin, &mut grace).await {
             tracing::debug!(%error, "failed to compare the etcd members with the Nodes, retrying");
-            grace = GracePeriod::default();
+            grace = RemovalGraceTimer::default();
         }
         sleep(POLL_INTERVAL).await;
     }
 }
 
-async fn reconcile(dir: &Path, admin: &Client, grace: &mut GracePeriod) -> Result<(), Failure> {
+async fn reconcile(dir: &Path, admin: &Client, grace: &mut RemovalGraceTimer) -> Result<(), Failure> {
     let facts = observe(dir, admin).await?;
     if let Some(member) = grace.expired(plan::member_to_remove(&facts), Instant::now()) {
         let (name, id) = (&member.name, member.id.parse::<u64>()?);
@@ -60,20 +60,20 @@ async fn reconcile(dir: &Path, admin: &Client, grace: &mut GracePeriod) -> Resul
     write_records(admin, &facts).await
 }
 
-async fn observe(dir: &Path, admin: &Client) -> Result<RemovalFacts, Failure> {
-    // Read the records before the member list, so that the record of a member that has just joined is not
-    // mistaken for a stale one.
+async fn observe(dir: &Path, admin: &Client) -> Result<MemberRemovalInput, Failure> {
+    // Read the ConfigMap of Node UIDs before the etcd member list, so that the entry of a member that has
+    // just joined is not mistaken for a stale entry.
     let map = config_maps(admin).get_opt(CONFIG_MAP).await?;
     let records = map.and_then(|map| BTreeMap::deserialize(&map.data["data"]).ok()).unwrap_or_default();
     let list = store::call(dir, "cluster/member/list", json!({"linearizable": true})).await?;
-    let members: Vec<Member> = Vec::deserialize(&list["members"])?;
-    let mut facts = RemovalFacts { records, members: Vec::new() };
-    for Member { id, name, is_learner, .. } in members.iter().cloned() {
+    let members: Vec<EtcdMember> = Vec::deserialize(&list["members"])?;
+    let mut facts = MemberRemovalInput { records, members: Vec::new() };
+    for EtcdMember { id, name, is_learner, .. } in members.iter().cloned() {
         let node_uid = node_uid(admin, &name).await?;
-        facts.members.push(MemberFacts { id, name, is_learner, node_uid, is_listening: true });
+        facts.members.push(ObservedEtcdMember { id, name, is_learner, node_uid, is_listening: true });
     }
     if plan::needs_probe(&facts) {
-        let probes = join_all(members.iter().map(Member::is_listening)).await;
+        let probes = join_all(members.iter().map(EtcdMember::is_listening)).await;
         facts
             .members
             .iter_mut()
@@ -90,7 +90,7 @@ async fn node_uid(admin: &Client, name: &str) -> Result<Option<String>, Failure>
     Ok(objects::all::<Node>(admin).get_metadata_opt(name).await?.and_then(|node| node.metadata.uid))
 }
 
-async fn write_records(admin: &Client, facts: &RemovalFacts) -> Result<(), Failure> {
+async fn write_records(admin: &Client, facts: &MemberRemovalInput) -> Result<(), Failure> {
     let (changes, maps) = (plan::record_changes(facts), config_maps(admin));
     if !changes.is_empty() {
         objects::ensure(&maps, json!({"metadata": {"name": CONFIG_MAP}})).await?;

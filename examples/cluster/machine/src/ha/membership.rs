@@ -8,7 +8,7 @@ use kube_cluster_programs::json_file;
 use serde::{Deserialize, Serialize};
 
 use crate::MachineConfig;
-use crate::join::Departure;
+use crate::join::LeaveMarker;
 use crate::maintenance::state;
 
 const FILE: &str = "control-plane.json";
@@ -20,7 +20,7 @@ const ADVERTISE_ADDRESS: &str = "advertise-address";
 /// A machine's membership in a multi-node control plane.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Membership {
+pub(crate) struct ControlPlaneMembership {
     pub(crate) node: String,
     /// The address at which the other control plane nodes reach this one.
     pub(crate) address: IpAddr,
@@ -38,14 +38,14 @@ pub(crate) struct Membership {
     pub(super) secure_port: u16,
     authorization_mode: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) departure: Option<Departure>,
+    pub(crate) departure: Option<LeaveMarker>,
 }
 
 pub(super) fn url(address: IpAddr, port: u16) -> String {
     format!("https://{}", SocketAddr::new(address, port))
 }
 
-impl Membership {
+impl ControlPlaneMembership {
     pub(crate) fn first(node: String, machine: &MachineConfig) -> Self {
         let authorization_mode =
             machine.control_plane.authorization_modes.iter().map(ToString::to_string).collect();
@@ -116,7 +116,8 @@ impl Membership {
 
     /// Returns the clustering flags for this node's etcd, whose certificates are in `pki`.
     pub(crate) fn etcd_flags(&self, pki: &str) -> [String; 8] {
-        // `Sponsor` cannot collide with a node name, because node names are lowercase.
+        // The existing member is listed in `--initial-cluster` under the placeholder name `Sponsor`, which
+        // cannot collide with a node name because node names are lowercase.
         let sponsor = self.sponsor.map(|at| format!(",Sponsor={}", url(at, PEER_PORT))).unwrap_or_default();
         [
             format!("--initial-advertise-peer-urls={}", self.peer_url()),

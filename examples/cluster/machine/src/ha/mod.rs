@@ -1,6 +1,6 @@
 //! A highly available control plane on several machines.
 //!
-//! Each control plane node has a [`Membership`] and runs all components as static pods. The nodes' stores
+//! Each control plane node has a [`ControlPlaneMembership`] and runs all components as static pods. The nodes' stores
 //! form one Raft group.
 //!
 //! | module | purpose |
@@ -29,9 +29,9 @@ use tokio::time::{Instant, sleep};
 
 pub use certificate_key::CertificateKey;
 pub(super) use ephemeral::CaPair;
-pub(super) use etcd_members::EtcdMembers;
-pub(super) use member::{LocalMemberList, Member};
-pub(super) use membership::Membership;
+pub(super) use etcd_members::EtcdMembershipClient;
+pub(super) use member::{EtcdMember, LocalMemberList};
+pub(super) use membership::ControlPlaneMembership;
 pub(super) use promotion::{await_promotion, request_promotion, with_membership};
 pub(super) use shared_keys::SharedKeys;
 

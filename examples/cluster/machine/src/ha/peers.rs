@@ -14,14 +14,14 @@ pub(crate) enum PeerState {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Peer {
+pub(crate) struct ControlPlanePeer {
     pub(crate) name: String,
     pub(crate) state: PeerState,
 }
 
 /// Refuses `cluster recover` unless the peers are known to have no quorum. `force` skips the check, except
 /// when a peer reports quorum.
-pub(crate) fn check_recovery(peers: &[Peer], force: bool) -> Result<(), String> {
+pub(crate) fn check_recovery(peers: &[ControlPlanePeer], force: bool) -> Result<(), String> {
     if let Some(peer) = peers.iter().find(|peer| peer.state == PeerState::HasQuorum) {
         return Err(format!(
             "etcd has a quorum, as {} says, so nothing was changed: start this machine's `cluster`, and it catches up",
@@ -41,7 +41,7 @@ pub(crate) fn check_recovery(peers: &[Peer], force: bool) -> Result<(), String> 
 }
 
 /// Refuses `cluster restore` while a peer is running or the peers may have quorum.
-pub(crate) fn check_restore(peers: &[Peer]) -> Result<(), String> {
+pub(crate) fn check_restore(peers: &[ControlPlanePeer]) -> Result<(), String> {
     match peers.iter().find(|peer| matches!(peer.state, PeerState::HasQuorum | PeerState::Running)) {
         Some(peer) => Err(format!(
             "the control plane node {} is running, and a restore would found a second cluster with the same CA; nothing was changed: \
@@ -52,7 +52,7 @@ pub(crate) fn check_restore(peers: &[Peer]) -> Result<(), String> {
     }
 }
 
-fn refuse_possible_quorum(peers: &[Peer]) -> Result<(), String> {
+fn refuse_possible_quorum(peers: &[ControlPlanePeer]) -> Result<(), String> {
     if peers.iter().filter(|peer| peer.state != PeerState::Stopped).count() < quorum(peers) {
         return Ok(());
     }
@@ -68,20 +68,20 @@ fn refuse_possible_quorum(peers: &[Peer]) -> Result<(), String> {
 }
 
 /// Returns the quorum size of a cluster made up of the peers and this machine.
-fn quorum(peers: &[Peer]) -> usize {
+fn quorum(peers: &[ControlPlanePeer]) -> usize {
     peers.len().div_ceil(2) + 1
 }
 
 /// Builds one peer per letter: `q` has quorum, `r` is running, `s` is stopped, anything else is unknown.
 #[cfg(test)]
-pub(crate) fn example(states: &str) -> Vec<Peer> {
+pub(crate) fn example(states: &str) -> Vec<ControlPlanePeer> {
     let state = |letter| match letter {
         'q' => PeerState::HasQuorum,
         'r' => PeerState::Running,
         's' => PeerState::Stopped,
         _ => PeerState::Unknown("timed out".into()),
     };
-    states.chars().map(|letter| Peer { name: letter.into(), state: state(letter) }).collect()
+    states.chars().map(|letter| ControlPlanePeer { name: letter.into(), state: state(letter) }).collect()
 }
 
 #[cfg(test)]
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn recover_requires_evidence_of_lost_quorum() {
+    fn recover_refuses_while_peers_may_have_quorum() {
         for (states, refusal, forced) in [
             ("qq", "has a quorum", "has a quorum"),
             ("?q", "has a quorum", "has a quorum"),

@@ -1,8 +1,9 @@
 //! Promotes a running single control plane node to the first member of an HA control plane.
 //!
-//! Only the running process knows its flags, so it has to do the promotion. An empty file requests it. The
-//! process responds by writing its membership, or by writing the reason for refusing into that file. A signal
-//! could not carry a response, and would kill a process that is still starting.
+//! Only the running process knows its flags, so that process converts the node to an HA member. The CLI
+//! requests this by creating an empty file. The process responds by saving its HA membership record, or by
+//! writing the reason for refusing into that file. A signal could not carry a response, and would kill a
+//! process that is still starting.
 
 use std::fs;
 use std::path::Path;
@@ -13,17 +14,17 @@ use kube::{Client, ResourceExt};
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::{json_file, kubeconfig};
 
-use super::{LABEL, Membership, retry};
+use super::{ControlPlaneMembership, LABEL, retry};
 use crate::{MachineConfig, Runtime, Store};
 
 const REQUEST_FILE: &str = "control-plane.wish";
 
-/// Returns the membership of the machine with this data directory, once its static pods are working. Requests
-/// a promotion if the machine has no membership yet.
-pub(crate) async fn request_promotion(dir: &Path, admin: &Client) -> Result<Membership, Failure> {
+/// Returns the HA membership record of the machine with this data directory, once its static pods are
+/// working. If there is no record yet, asks the running process to convert its control plane to HA.
+pub(crate) async fn request_promotion(dir: &Path, admin: &Client) -> Result<ControlPlaneMembership, Failure> {
     // Fail fast if the cluster is not running.
     admin.apiserver_version().await?;
-    let membership = match Membership::read(dir)? {
+    let membership = match ControlPlaneMembership::read(dir)? {
         Some(membership) => membership,
         None => send_request(dir).await?,
     };
@@ -38,12 +39,12 @@ pub(crate) async fn request_promotion(dir: &Path, admin: &Client) -> Result<Memb
     Ok(membership)
 }
 
-async fn send_request(dir: &Path) -> Result<Membership, Failure> {
+async fn send_request(dir: &Path) -> Result<ControlPlaneMembership, Failure> {
     let request = dir.join(REQUEST_FILE);
     kubeconfig::replace(&request, "")?;
     let response = retry(|| async {
         let refusal = fs::read_to_string(&request).ok().filter(|reason| !reason.is_empty());
-        let response = Membership::read(dir)?.map(Ok).or(refusal.map(Err));
+        let response = ControlPlaneMembership::read(dir)?.map(Ok).or(refusal.map(Err));
         response.ok_or_else(|| format!("no `cluster` runs with {}", dir.display()).into())
     })
     .await;
@@ -51,19 +52,21 @@ async fn send_request(dir: &Path) -> Result<Membership, Failure> {
     Ok(response??)
 }
 
-/// Waits for a promotion request, then writes this machine's membership. The membership takes effect at the
-/// next start.
+/// Waits for a request to convert the control plane to HA, then saves this machine's HA membership record,
+/// which takes effect at the next start.
 pub(crate) async fn await_promotion(machine: &MachineConfig) -> Result<(), Failure> {
     let request = machine.data_dir.join(REQUEST_FILE);
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
         if !fs::metadata(&request).is_ok_and(|request| request.len() == 0)
-            || Membership::read(&machine.data_dir)?.is_some()
+            || ControlPlaneMembership::read(&machine.data_dir)?.is_some()
         {
             continue;
         }
         match check_ha_supported(machine) {
-            Ok(()) => return Membership::first(machine.node_name(), machine).write(&machine.data_dir),
+            Ok(()) => {
+                return ControlPlaneMembership::first(machine.node_name(), machine).write(&machine.data_dir);
+            }
             Err(reason) => kubeconfig::replace(&request, &reason)?,
         }
     }
@@ -71,7 +74,7 @@ pub(crate) async fn await_promotion(machine: &MachineConfig) -> Result<(), Failu
 
 /// Applies the machine's HA membership to its configuration, if it has one.
 pub(crate) fn with_membership(machine: MachineConfig) -> Result<MachineConfig, Failure> {
-    let Some(membership) = Membership::read(&machine.data_dir)? else { return Ok(machine) };
+    let Some(membership) = ControlPlaneMembership::read(&machine.data_dir)? else { return Ok(machine) };
     let machine = membership.apply(machine)?;
     check_ha_supported(&machine)?;
     Ok(machine)
@@ -101,10 +104,10 @@ mod tests {
 
     use super::*;
 
-    type Change = fn(&mut MachineConfig);
+    type MachineConfigMutator = fn(&mut MachineConfig);
 
     /// Requests a promotion from a running machine with this configuration, and returns the response.
-    async fn promote_with(change: Change) -> Result<Membership, Failure> {
+    async fn promote_with(change: MachineConfigMutator) -> Result<ControlPlaneMembership, Failure> {
         let dir = tempfile::tempdir().unwrap();
         let mut machine = MachineConfig::new(dir.path());
         (machine.node.runtime, machine.node.ip) = (Some(Runtime::Embedded), Some([192, 0, 2, 1].into()));
@@ -124,10 +127,13 @@ mod tests {
         let first = promote_with(|machine| machine.control_plane.secure_port = 7443).await.unwrap();
         let second = first.for_joining_node("two", [192, 0, 2, 2].into());
         assert_eq!(second.apply(MachineConfig::new("/data")).unwrap().server(), "https://192.0.2.2:7443");
-        let obstacles: [(Change, &str); 4] = [
+        let obstacles: [(MachineConfigMutator, &str); 4] = [
             (|machine| machine.control_plane.store = Store::Memory, "embedded store"),
             (|machine| machine.control_plane.simulated_nodes = 1, "--nodes"),
-            (|machine| machine.backends = crate::Backends::default().wrap_store(|store| store), "own store"),
+            (
+                |machine| machine.backends = crate::CustomBackends::default().wrap_store(|store| store),
+                "own store",
+            ),
             (|machine| machine.control_plane.advertise_address = Some([127, 0, 0, 1].into()), "an address"),
         ];
         for (change, why) in obstacles {

@@ -13,7 +13,7 @@ use kube_cluster_programs::state_dir::make_private;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{CaPair, CertificateKey, Membership, promotion};
+use super::{CaPair, CertificateKey, ControlPlaneMembership, promotion};
 use crate::MachineConfig;
 
 /// The shared files, relative to `pki`. Each control plane node signs its own certificates with them.
@@ -45,12 +45,12 @@ impl SharedKeys {
         Ok(keys)
     }
 
-    /// Encrypts the keys and this machine's membership into a Secret that is owned by the bootstrap token
-    /// Secret `token`.
+    /// Encrypts the shared CA and service account keys, and this machine's HA membership record, into a
+    /// Secret that is owned by the bootstrap token Secret `token`.
     pub(crate) async fn upload(
         &self,
         admin: &Client,
-        membership: &Membership,
+        membership: &ControlPlaneMembership,
         token: &str,
     ) -> Result<CertificateKey, Failure> {
         let (key, secrets) =
@@ -69,7 +69,7 @@ impl SharedKeys {
         key: &CertificateKey,
         node: &str,
         machine: &MachineConfig,
-    ) -> Result<(Self, Membership), Failure> {
+    ) -> Result<(Self, ControlPlaneMembership), Failure> {
         promotion::check_ha_supported(machine)?;
         let secret =
             objects::namespaced::<Secret>(bootstrap_client, "kube-system").get_opt(Self::SECRET).await?;
@@ -77,7 +77,7 @@ impl SharedKeys {
         let opened = key.open(STANDARD.decode(secret.data["data"]["sealed"].as_str().unwrap_or_default())?);
         let opened = opened
             .ok_or_else(|| format!("--certificate-key does not decrypt the cluster's keys: {ADVICE}"))?;
-        let (keys, sponsor): (Self, Membership) = serde_json::from_slice(&opened)?;
+        let (keys, sponsor): (Self, ControlPlaneMembership) = serde_json::from_slice(&opened)?;
         Ok((keys, sponsor.for_joining_node(node, machine.node_ip())))
     }
 

@@ -13,9 +13,9 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::runs_pods;
-use crate::ha::Membership;
+use crate::ha::ControlPlaneMembership;
 use crate::{MachineConfig, Store, ranges};
-use kube_cluster_compose::Supervisor;
+use kube_cluster_compose::TaskSupervisor;
 
 /// How long the host may have no address before the node switches to a fallback address. DHCP and link
 /// outages are often temporary.
@@ -37,7 +37,7 @@ pub(crate) fn detect_node_ip(machine: &MachineConfig) -> Option<IpAddr> {
 
 pub(super) fn start(
     machine: &MachineConfig,
-    supervisor: &Supervisor,
+    supervisor: &TaskSupervisor,
     progress: &Progress,
 ) -> Result<(), Failure> {
     host::pin_node_ip(select_node_ip(machine));
@@ -117,7 +117,8 @@ pub(crate) async fn wait_for_address_change(machine: &MachineConfig) -> String {
         sleep(POLL).await;
         let is_gone = || HostNetwork::read().is_ok_and(|host| !host.has(node_ip));
         // An HA control plane node cannot start without an address, so it keeps running until it has one.
-        let is_member = || Membership::read(&machine.data_dir).is_ok_and(|membership| membership.is_some());
+        let is_member =
+            || ControlPlaneMembership::read(&machine.data_dir).is_ok_and(|membership| membership.is_some());
         let next = || if is_member() { detect_node_ip(machine) } else { Some(select_node_ip(machine)) };
         let Some(new) =
             (machine.node.ip.is_none() && is_gone()).then(next).flatten().filter(|new| *new != node_ip)

@@ -7,7 +7,7 @@ use kube_cluster_programs::progress::Progress;
 use kube_node::network::firewall::{Finding, Firewall};
 
 use crate::{MachineConfig, Runtime};
-use kube_cluster_compose::Supervisor;
+use kube_cluster_compose::TaskSupervisor;
 
 const SYNC_PERIOD: Duration = Duration::from_secs(3);
 
@@ -25,7 +25,7 @@ pub(super) fn built_in() -> Firewall {
     Firewall::new("kube")
 }
 
-pub(super) async fn start(machine: &MachineConfig, supervisor: &Supervisor, progress: &mut Progress) {
+pub(super) async fn start(machine: &MachineConfig, supervisor: &TaskSupervisor, progress: &mut Progress) {
     let (firewall, is_managed) = (for_machine(machine), machine.manages_firewall());
     let findings = match is_managed {
         true => firewall.open().await,

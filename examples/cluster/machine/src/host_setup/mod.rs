@@ -14,7 +14,7 @@ use kube_node::Agent;
 use kube_node::adapter::logind::Logind;
 
 use crate::{MachineConfig, Runtime, disabled, doctor, pod_network};
-use kube_cluster_compose::Supervisor;
+use kube_cluster_compose::TaskSupervisor;
 
 pub(super) use address::{detect_node_ip, wait_for_address_change, watch_overlapping_networks};
 pub(super) use firewall::for_machine as firewall;
@@ -27,7 +27,7 @@ pub(super) fn runs_pods(machine: &MachineConfig) -> bool {
 /// Fixes the node IP for the lifetime of this process, prepares the host for pods, and keeps it prepared.
 pub(super) async fn start(
     machine: &MachineConfig,
-    supervisor: &Supervisor,
+    supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
     address::start(machine, supervisor, progress)?;

@@ -11,10 +11,10 @@ use kube_node::seam::{FsUsage, ImageRef, ImageService, ImageStatus, RegistryAuth
 pub(super) const NAME: &str = "localhost/this-process";
 
 /// Wraps a runtime's image service so that it also reports the placeholder image as present.
-pub(super) struct InProcessImages(pub(super) Arc<dyn ImageService>);
+pub(super) struct PlaceholderImageService(pub(super) Arc<dyn ImageService>);
 
 #[async_trait]
-impl ImageService for InProcessImages {
+impl ImageService for PlaceholderImageService {
     async fn list(&self) -> Result<Vec<ImageStatus>> {
         self.0.list().await
     }

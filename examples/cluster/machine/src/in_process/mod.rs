@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use kube_cluster_compose::Failure;
-use kube_cluster_compose::wrap::Wrapped;
+use kube_cluster_compose::wrap::WrapperAdapter;
 use kube_node::Agent;
 use kube_node::seam::Runtime;
 
@@ -27,7 +27,7 @@ pub(super) use store::serve as serve_store;
 /// Wraps a container runtime so that it also hosts the in-process containers.
 pub(super) fn wrap_runtime(inner: Arc<dyn Runtime>, machine: &MachineConfig) -> Arc<dyn Runtime> {
     remove_stale_logs(&machine.data_dir.join("logs"), &machine.node_name());
-    Arc::new(Wrapped(InProcessRuntime::new(inner, Timestamp::now(), exec::environment(machine))))
+    Arc::new(WrapperAdapter(InProcessRuntime::new(inner, Timestamp::now(), exec::environment(machine))))
 }
 
 /// Registers the in-process components as static pods with this node's kubelet.

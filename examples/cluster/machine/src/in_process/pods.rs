@@ -11,8 +11,8 @@ use crate::MachineConfig;
 pub(super) const COMPONENTS: [&str; 4] =
     ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "etcd"];
 
-/// Returns the pods of the components in a process that `command` started at the time `since`. A different
-/// start time yields different pods.
+/// Returns the static pods that represent the in-process components of a process that `command` started at
+/// the time `since`. A different start time yields different pods.
 pub(super) fn pods(machine: &MachineConfig, command: &[String], since: &str) -> Result<Vec<Pod>, Failure> {
     // An external etcd gets no pod.
     let is_in_process = |name: &&str| *name != "etcd" || !machine.has_external_store();

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::net::TcpStream;
 
 use super::exec;
-use super::images::InProcessImages;
+use super::images::PlaceholderImageService;
 
 /// The annotation that the kubelet sets on static pods supplied by the embedding process, and strips from all
 /// other pods.
@@ -31,12 +31,12 @@ pub(crate) struct InProcessRuntime {
     started_at: Timestamp,
     /// The environment variables for exec commands.
     environment: Vec<(String, String)>,
-    state: Mutex<InProcessState>,
+    state: Mutex<InProcessContainers>,
 }
 
 /// The sandboxes and containers that represent this process.
 #[derive(Default)]
-struct InProcessState {
+struct InProcessContainers {
     sandboxes: BTreeMap<SandboxId, SandboxStatus>,
     containers: BTreeMap<ContainerId, ContainerStatus>,
 }
@@ -236,7 +236,7 @@ impl RuntimeWrapper for InProcessRuntime {
     }
 
     fn images(&self) -> Arc<dyn ImageService> {
-        Arc::new(InProcessImages(self.inner.images()))
+        Arc::new(PlaceholderImageService(self.inner.images()))
     }
 }
 
@@ -259,8 +259,11 @@ mod tests {
         let dir = tempfile::tempdir().expect("a folder");
         let started_at = Timestamp::from_second(7).expect("a time");
         let inner = Arc::new(FakeRuntime::new(Clock::system(), Vec::new()));
-        let hosting =
-            kube_cluster_compose::wrap::Wrapped(InProcessRuntime::new(inner.clone(), started_at, Vec::new()));
+        let hosting = kube_cluster_compose::wrap::WrapperAdapter(InProcessRuntime::new(
+            inner.clone(),
+            started_at,
+            Vec::new(),
+        ));
         let mut ids = Vec::new();
         for source in ["process", "file"] {
             let sandbox_config = config(source, dir.path());

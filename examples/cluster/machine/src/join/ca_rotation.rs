@@ -22,7 +22,7 @@ const SERVING_CERT_FILE: &str = "kubelet/pki/kubelet-server-current.pem";
 /// Waits until the node's CA bundle has changed or its certificates were reissued by a new CA, then returns
 /// the reason for a restart.
 pub(crate) async fn wait_for_ca_change(dir: &Path) -> String {
-    let mut follower = CaRotationFollower { dir, client: None };
+    let mut follower = CaRotationWatcher { dir, client: None };
     loop {
         match tokio::time::timeout(TIMEOUT, follower.sync())
             .await
@@ -39,12 +39,12 @@ pub(crate) async fn wait_for_ca_change(dir: &Path) -> String {
     }
 }
 
-struct CaRotationFollower<'d> {
+struct CaRotationWatcher<'d> {
     dir: &'d Path,
     client: Option<Client>,
 }
 
-impl CaRotationFollower<'_> {
+impl CaRotationWatcher<'_> {
     async fn sync(&mut self) -> Result<Option<&'static str>, Failure> {
         let mut joined = JoinRecord::read(self.dir)?.ok_or("the node has left")?;
         let client = self.client(&joined).await?;

@@ -23,13 +23,14 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::fence;
-use crate::fence::Epoch;
+use crate::fence::RecoveryEpoch;
 
 /// The timeout of a readiness probe.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// The number of consecutive failed probes after which connections are re-established.
 const RECONNECT_THRESHOLD: u8 = 2;
-/// How often the certificate of a healthy server is checked for a newer recovery epoch.
+/// How often a healthy API server's certificate is checked for the SAN that marks a newer quorum recovery or
+/// restore.
 const EPOCH_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Tracks which of the cluster's API servers is in use, and fails over between them.
@@ -43,8 +44,9 @@ pub(crate) struct ApiServerFailover {
     failed_probes: Arc<AtomicU8>,
     probe: Arc<Mutex<Option<ProbeClient>>>,
     ca_pem: Arc<str>,
-    /// The latest recovery epoch seen. Every TLS connection requires its server name.
-    epoch: Arc<Mutex<Option<Epoch>>>,
+    /// The epoch of the latest quorum recovery or restore seen. Every TLS connection requires the SAN that
+    /// encodes this epoch, which fences off stale API servers.
+    epoch: Arc<Mutex<Option<RecoveryEpoch>>>,
     /// The servers that have already been logged as predating the latest recovery.
     fenced: Arc<Mutex<HashSet<Uri>>>,
 }
@@ -58,7 +60,7 @@ struct ProbeClient {
 
 impl ApiServerFailover {
     /// Uses `first` until a [health check](Self::check_and_fail_over) finds it not ready.
-    pub(crate) fn new(first: Config, ca_pem: &str, epoch: Option<Epoch>) -> Self {
+    pub(crate) fn new(first: Config, ca_pem: &str, epoch: Option<RecoveryEpoch>) -> Self {
         Self {
             current: Arc::new(Mutex::new((first.cluster_url.clone(), CancellationToken::new()))),
             initial_config: Arc::new(first),
@@ -70,14 +72,14 @@ impl ApiServerFailover {
         }
     }
 
-    pub(crate) fn epoch(&self) -> Option<Epoch> {
+    pub(crate) fn epoch(&self) -> Option<RecoveryEpoch> {
         *self.epoch.lock()
     }
 
     /// Returns a client with these credentials that follows failovers. On failover, in-flight requests are
     /// cancelled and not retried.
     pub(crate) fn client(&self, config: Config) -> Client {
-        let (servers, mut cached) = (self.clone(), None::<((Uri, Option<Epoch>), Client)>);
+        let (servers, mut cached) = (self.clone(), None::<((Uri, Option<RecoveryEpoch>), Client)>);
         let send = move |request: Request<Body>| {
             let (url, cancel) = servers.current.lock().clone();
             let target = (url.clone(), servers.epoch());
@@ -142,8 +144,9 @@ impl ApiServerFailover {
         Some(url)
     }
 
-    /// Returns the epoch to require of a server: the newer of its own epoch and the latest one seen.
-    async fn epoch_for(&self, url: &Uri) -> Option<Epoch> {
+    /// Returns the recovery epoch (a fencing timestamp) that an API server's certificate must contain: the
+    /// newer of that server's own epoch and the latest epoch seen.
+    async fn epoch_for(&self, url: &Uri) -> Option<RecoveryEpoch> {
         let address = format!("{}:{}", url.host().unwrap_or_default(), url.port_u16().unwrap_or(443));
         let handshake = OptionFuture::from(
             (!self.ca_pem.is_empty()).then(|| fence::fetch_epochs(&address, &self.ca_pem)),
@@ -160,17 +163,17 @@ impl ApiServerFailover {
     }
 }
 
-fn connect(config: &Config, url: &Uri, epoch: Option<Epoch>) -> kube::Result<Client> {
+fn connect(config: &Config, url: &Uri, epoch: Option<RecoveryEpoch>) -> kube::Result<Client> {
     let mut config = config.clone();
     config.cluster_url = url.clone();
     config.headers.retain(|(name, _)| name != http::header::USER_AGENT);
     config.headers.push(reach::user_agent("kubelet"));
-    // A node may have taken over a former API server's IP and hold a certificate for it. No node can get a
-    // certificate for this name.
+    // Verify the certificate against `kubernetes.default.svc`, which no node can get a certificate for. A
+    // node may have taken over a former API server's IP and hold a certificate for that IP.
     if url.authority().is_some_and(|address| address.as_str().parse::<SocketAddr>().is_ok()) {
         config.tls_server_name = Some(fence::API_SERVER_NAME.into());
     }
-    config.tls_server_name = epoch.map(Epoch::server_name).or(config.tls_server_name);
+    config.tls_server_name = epoch.map(RecoveryEpoch::server_name).or(config.tls_server_name);
     reach::client(config)
 }
 

@@ -10,7 +10,7 @@ use kube_cluster_programs::json_file;
 use serde::{Deserialize, Serialize};
 
 use super::has_joined;
-use crate::{ControlPlaneConfig, MachineConfig, NodeConfig, RoleConfig};
+use crate::{ComponentOptions, ControlPlaneConfig, MachineConfig, NodeConfig};
 
 pub(crate) const FORMER_JOIN_FILE: &str = "former-join.json";
 
@@ -18,7 +18,7 @@ pub(crate) const FORMER_JOIN_FILE: &str = "former-join.json";
 #[serde(rename_all = "camelCase")]
 struct FormerJoinSettings {
     node: NodeConfig,
-    roles: RoleConfig,
+    roles: ComponentOptions,
     secure_port: u16,
     authorization_modes: Vec<String>,
 }
@@ -27,8 +27,8 @@ pub(super) fn was_restored(dir: &Path) -> bool {
     dir.join(FORMER_JOIN_FILE).exists()
 }
 
-/// Saves a joined machine's settings before a restore removes its `joined.json` and its membership. Settings
-/// saved by an earlier restore are kept unless they are corrupt.
+/// Saves a joined machine's settings before a restore removes its `joined.json` and its HA membership record.
+/// Settings saved by an earlier restore are kept unless they are corrupt.
 pub(crate) fn save_former_settings(stored: &MachineConfig) -> Result<(), Failure> {
     let file = stored.data_dir.join(FORMER_JOIN_FILE);
     if !has_joined(&stored.data_dir) && json_file::read::<FormerJoinSettings>(&file).is_ok() {

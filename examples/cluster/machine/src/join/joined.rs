@@ -1,4 +1,4 @@
-//! The record of its cluster and its own settings that a joined machine keeps in the data directory.
+//! The `joined.json` file, in which a joined machine saves its cluster's address and CA, and its own settings.
 
 use std::path::Path;
 
@@ -13,10 +13,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::failover::ApiServerFailover;
-use super::{Departure, discover};
-use crate::fence::Epoch;
+use super::{LeaveMarker, discover};
+use crate::fence::RecoveryEpoch;
 use crate::settings::PublishedSettings;
-use crate::{ControlPlaneConfig, MachineConfig, NodeConfig, RoleConfig};
+use crate::{ComponentOptions, ControlPlaneConfig, MachineConfig, NodeConfig};
 
 pub(super) const FILE: &str = "joined.json";
 
@@ -29,25 +29,26 @@ pub(crate) struct JoinRecord {
     /// The API servers seen since the join, most recent first.
     #[serde(default)]
     pub(crate) others: Vec<String>,
-    /// The latest recovery epoch that this node has seen. The node rejects API servers from earlier epochs.
+    /// The epoch of the latest quorum recovery or restore that this node has seen. The node rejects API
+    /// servers that predate it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) recovery: Option<Epoch>,
+    pub(crate) recovery: Option<RecoveryEpoch>,
     /// The cluster CA bundle, in PEM format.
     pub(crate) ca: String,
     pub(crate) node_name: String,
     #[serde(flatten)]
     node: NodeConfig,
     #[serde(default, rename = "options")]
-    roles: RoleConfig,
+    roles: ComponentOptions,
     pub(crate) settings: PublishedSettings,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) departure: Option<Departure>,
+    pub(crate) departure: Option<LeaveMarker>,
 }
 
 impl JoinRecord {
     pub(crate) fn new(info: ClusterInfo, settings: PublishedSettings, machine: &MachineConfig) -> Self {
         let (server, ca, node_name) = (info.server, info.ca_pem, machine.node_name());
-        let (node, roles) = (NodeConfig::default(), RoleConfig::default());
+        let (node, roles) = (NodeConfig::default(), ComponentOptions::default());
         Self {
             server,
             others: Vec::new(),

@@ -14,13 +14,13 @@ mod worker;
 use std::ffi::OsString;
 use std::path::Path;
 
-use kube_cluster_compose::{Failure, Supervisor};
+use kube_cluster_compose::{Failure, TaskSupervisor};
 use kube_cluster_programs::progress::Progress;
 use kube_node::identity::{BootstrapToken, KeyHash};
 use tokio_util::sync::CancellationToken;
 
-use crate::ha::{self, CertificateKey, Membership};
-use crate::lifecycle::{self, Restart, RunningMachine};
+use crate::ha::{self, CertificateKey, ControlPlaneMembership};
+use crate::lifecycle::{self, RestartRequest, RunningMachine};
 use crate::maintenance::state::DataDirState;
 use crate::procedure::join::JoinOutcome;
 use crate::{MachineConfig, encryption, maintenance, pki, procedure, start};
@@ -30,7 +30,7 @@ pub(crate) use discover::ADVICE;
 pub(crate) use former::{FORMER_JOIN_FILE, save_former_settings, with_former_settings};
 pub(crate) use joined::JoinRecord;
 pub(crate) use rbac::{APPROVER, BOOTSTRAPPERS, allow_joining, publish_cluster_info};
-pub(crate) use role::{Departure, MachineRecords, Role, refuse_joined};
+pub(crate) use role::{LeaveMarker, MachineRole, PersistedJoinState, refuse_joined};
 
 /// Identifies the cluster to join. A machine that has already joined can omit all of it.
 #[derive(Clone, Debug, Default)]
@@ -47,7 +47,8 @@ pub struct JoinRequest {
     /// The arguments with which the process re-executes itself after joining. Set this if the original
     /// command line exposes the token to every user of the host.
     pub restart_arguments: Option<Vec<OsString>>,
-    /// Lets a worker rejoin under a new CA, even though no record proves that it is the same cluster.
+    /// Lets a worker rejoin under a new CA, even if it cannot verify that the cluster is the one that it
+    /// originally joined.
     pub force: bool,
     /// Runs the checks and prints the steps without changing anything.
     pub dry_run: bool,
@@ -95,11 +96,11 @@ async fn start(
     requested: MachineConfig,
     joined: JoinRecord,
     request: &JoinRequest,
-    supervisor: &Supervisor,
+    supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<RunningMachine, Failure> {
     let (name, server) = (joined.node_name.clone(), joined.server.clone());
-    let (machine, assembly) = match Membership::read(&requested.data_dir)? {
+    let (machine, assembly) = match ControlPlaneMembership::read(&requested.data_dir)? {
         Some(membership) => {
             request.hide_token()?;
             let mut machine = control_plane_config(requested, &joined)?;
@@ -138,9 +139,11 @@ impl JoinRequest {
         })
     }
 
-    /// Requests a restart without the token on the command line. Called once the machine can start without
-    /// the token, which may stay valid long after the join.
+    /// Requests a restart without the bootstrap token on the command line, because the token may stay valid
+    /// long after the join. Called once the machine can start without the token.
     fn hide_token(&self) -> Result<(), Failure> {
-        self.restart_arguments.clone().map_or(Ok(()), |arguments| Err(Restart::with_arguments(arguments)))
+        self.restart_arguments
+            .clone()
+            .map_or(Ok(()), |arguments| Err(RestartRequest::with_arguments(arguments)))
     }
 }

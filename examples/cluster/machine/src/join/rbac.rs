@@ -8,8 +8,8 @@ use kube_cluster_compose::{Failure, objects};
 use kube_node::identity::ClusterInfo;
 use serde_json::{Value, json};
 
-use crate::control_plane::ControlPlane;
-use crate::ha::{Membership, SharedKeys};
+use crate::control_plane::ControlPlaneHandle;
+use crate::ha::{ControlPlaneMembership, SharedKeys};
 use crate::{MachineConfig, api_server_names};
 
 const RBAC: &str = "rbac.authorization.k8s.io";
@@ -42,10 +42,10 @@ const BINDINGS: [(&str, &str, &str); 6] = [
 /// Applies the RBAC objects and `cluster-info` in the background.
 pub(crate) async fn allow_joining(
     machine: &MachineConfig,
-    ControlPlane { assembly, pki }: &ControlPlane,
+    ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
 ) -> Result<(), Failure> {
     // In an HA control plane, the leader publishes its own address instead.
-    let cluster_info = Membership::read(&machine.data_dir)?
+    let cluster_info = ControlPlaneMembership::read(&machine.data_dir)?
         .is_none()
         .then(|| ClusterInfo::new(machine.server(), pki.ca_pem()));
     let write = move |admin: Client| {
@@ -101,7 +101,8 @@ async fn apply_custom_roles(client: &Client) -> Result<(), Failure> {
     let account = json!({"kind": "ServiceAccount", "name": APPROVER, "namespace": "kube-system"});
     for (name, rules, subject) in [
         ("kubeadm:get-nodes", &node_rule("get")[..], group(BOOTSTRAPPERS)),
-        // Admission restricts this: a node may delete only its own Node, and only if that does not shed its taints.
+        // Admission restricts this permission: a node may delete only its own Node, and only if the deletion
+        // would not remove taints from the node.
         ("cluster:nodes-leave", &node_rule("delete")[..], group(NODES)),
         ("cluster:kubelet-serving-approver", &approver[..], account),
     ] {

@@ -1,4 +1,5 @@
-//! A machine's role in the cluster, derived from the files in its data directory.
+//! A machine's role in the cluster, such as worker or control plane node, derived from the files in its data
+//! directory.
 
 use std::path::Path;
 
@@ -6,10 +7,10 @@ use kube_cluster_compose::Failure;
 use serde::{Deserialize, Serialize};
 
 use super::{JoinRecord, former};
-use crate::ha::{Membership, SharedKeys};
+use crate::ha::{ControlPlaneMembership, SharedKeys};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Role {
+pub(crate) enum MachineRole {
     /// The machine belongs to no cluster.
     New,
     /// The machine created the cluster and is its only control plane node.
@@ -27,11 +28,11 @@ pub(crate) enum Role {
     Leaving,
 }
 
-/// Marks the point of no return of `cluster leave`. Stored in the record that is removed last, so that the
-/// marker never outlives that record.
+/// A marker that `cluster leave` has passed its point of no return. It is stored in the state file that is
+/// removed last, so that it never outlives that file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct Departure {
+pub(crate) struct LeaveMarker {
     /// The URL of an API server of the cluster that the machine has left.
     pub(crate) server: String,
     /// Whether to keep the store and the keys, because they may be the last copy.
@@ -39,34 +40,35 @@ pub(crate) struct Departure {
 }
 
 /// The records in the data directory that identify a machine's cluster and role.
-pub(crate) struct MachineRecords {
-    pub(crate) role: Role,
+pub(crate) struct PersistedJoinState {
+    pub(crate) role: MachineRole,
     pub(crate) joined: Option<JoinRecord>,
-    pub(crate) membership: Option<Membership>,
+    pub(crate) membership: Option<ControlPlaneMembership>,
     /// Whether a backup was restored on this machine after it had joined a cluster.
     pub(crate) was_restored: bool,
 }
 
-impl MachineRecords {
+impl PersistedJoinState {
     pub(crate) fn read(dir: &Path) -> Result<Self, Failure> {
-        let (joined, membership) = (JoinRecord::read(dir)?, Membership::read(dir)?);
+        let (joined, membership) = (JoinRecord::read(dir)?, ControlPlaneMembership::read(dir)?);
         let mut records =
-            Self { role: Role::New, joined, membership, was_restored: former::was_restored(dir) };
-        let is_learner = |membership: &Membership| membership.sponsor.is_some() && !membership.votes;
+            Self { role: MachineRole::New, joined, membership, was_restored: former::was_restored(dir) };
+        let is_learner =
+            |membership: &ControlPlaneMembership| membership.sponsor.is_some() && !membership.votes;
         records.role = match (&records.joined, &records.membership) {
-            _ if records.departure().is_some() => Role::Leaving,
-            (Some(_), Some(own)) if is_learner(own) && SharedKeys::exist(dir) => Role::Learner,
-            (_, Some(own)) if is_learner(own) => Role::Enrolling,
-            (Some(_), Some(_)) => Role::ControlPlane,
-            (None, Some(_)) => Role::FirstMember,
-            (Some(_), None) => Role::Worker,
-            (None, None) if dir.join("pki/ca.key").exists() => Role::First,
-            (None, None) => Role::New,
+            _ if records.departure().is_some() => MachineRole::Leaving,
+            (Some(_), Some(own)) if is_learner(own) && SharedKeys::exist(dir) => MachineRole::Learner,
+            (_, Some(own)) if is_learner(own) => MachineRole::Enrolling,
+            (Some(_), Some(_)) => MachineRole::ControlPlane,
+            (None, Some(_)) => MachineRole::FirstMember,
+            (Some(_), None) => MachineRole::Worker,
+            (None, None) if dir.join("pki/ca.key").exists() => MachineRole::First,
+            (None, None) => MachineRole::New,
         };
         Ok(records)
     }
 
-    pub(crate) fn departure(&self) -> Option<&Departure> {
+    pub(crate) fn departure(&self) -> Option<&LeaveMarker> {
         match &self.membership {
             Some(membership) => membership.departure.as_ref(),
             None => self.joined.as_ref()?.departure.as_ref(),
@@ -79,7 +81,7 @@ impl MachineRecords {
     }
 }
 
-impl Role {
+impl MachineRole {
     /// Returns the error message for a machine that cannot start because a join or leave was interrupted.
     pub(crate) fn interruption_message(self, dir: &Path) -> Option<String> {
         let dir = dir.display();
@@ -98,7 +100,7 @@ impl Role {
 /// Prevents a machine that has joined a cluster, or is partway through joining or leaving, from starting its
 /// own cluster in the same directory.
 pub(crate) fn refuse_joined(dir: &Path) -> Result<(), Failure> {
-    let MachineRecords { role, joined, .. } = MachineRecords::read(dir)?;
+    let PersistedJoinState { role, joined, .. } = PersistedJoinState::read(dir)?;
     let belongs = joined.map(|JoinRecord { node_name, server, .. }| {
         let dir = dir.display();
         format!("{dir} belongs to the node {node_name} of {server}: `cluster join` runs it, `cluster leave` ends that")
@@ -107,7 +109,7 @@ pub(crate) fn refuse_joined(dir: &Path) -> Result<(), Failure> {
 }
 
 #[cfg(test)]
-impl Role {
+impl MachineRole {
     /// Creates a data directory with the files that a machine of this role has after startup.
     pub(crate) fn example_dir(self) -> tempfile::TempDir {
         let dir = tempfile::tempdir().unwrap();
@@ -117,7 +119,7 @@ impl Role {
                 std::fs::write(path, "{}").unwrap();
             }
         };
-        let mut membership = Membership::example();
+        let mut membership = ControlPlaneMembership::example();
         if matches!(self, Self::Worker | Self::Learner | Self::ControlPlane) {
             JoinRecord::example().write(dir.path()).unwrap();
             write(&["kubelet/pki/kubelet-client-current.pem", "kubelet.kubeconfig", "state.json"]);
@@ -141,7 +143,7 @@ impl Role {
             membership.votes = self != Self::Learner;
             membership.write(dir.path()).unwrap();
         }
-        assert_eq!(MachineRecords::read(dir.path()).unwrap().role, self);
+        assert_eq!(PersistedJoinState::read(dir.path()).unwrap().role, self);
         dir
     }
 }

@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use k8s_openapi::api::discovery::v1::EndpointSlice;
-use kube_cluster_compose::{Assembly, Failure, Supervisor};
+use kube_cluster_compose::{ComponentAssembler, Failure, TaskSupervisor};
 use kube_cluster_programs::progress::Progress;
 use kube_ctrl_informer::{Field, Source, WatchedMap, seed_for};
 
 use super::failover::ApiServerFailover;
 use super::{JoinRecord, JoinRequest, discover};
-use crate::node::{self, NodeRole};
+use crate::node::{self, ControlPlaneHosting};
 use crate::{MachineConfig, host_setup, ingress, settings, virtual_ips};
 
 /// The interval between readiness probes of the current API server.
@@ -24,9 +24,9 @@ pub(super) async fn start(
     requested: MachineConfig,
     mut joined: JoinRecord,
     request: &JoinRequest,
-    supervisor: &Supervisor,
+    supervisor: &TaskSupervisor,
     progress: &mut Progress,
-) -> Result<(MachineConfig, Assembly), Failure> {
+) -> Result<(MachineConfig, ComponentAssembler), Failure> {
     if requested.backends.changes_control_plane() {
         tracing::info!("this program's store and control plane changes do not apply to a worker");
     }
@@ -40,7 +40,7 @@ pub(super) async fn start(
         tracing::warn!("{refusal}");
     }
     let (machine, assembly) =
-        (joined.apply(requested), Assembly::as_node(identity.client(), supervisor.clone()));
+        (joined.apply(requested), ComponentAssembler::as_node(identity.client(), supervisor.clone()));
     host_setup::start(&machine, supervisor, progress).await?;
     progress.ready("cluster", &joined.server);
     progress.ready("identity", &format!("system:node:{}", joined.node_name));
@@ -49,7 +49,7 @@ pub(super) async fn start(
         follow_servers(joined.clone(), dir.clone(), servers, identity.client()),
     );
     supervisor.spawn_infallible("identity", identity.run(supervisor.shutdown()));
-    let role = NodeRole::Worker { identity: discover::config(&joined, &dir), ca_pem: &joined.ca };
+    let role = ControlPlaneHosting::Worker { identity: discover::config(&joined, &dir), ca_pem: &joined.ca };
     node::start_and_wait(&machine, &assembly, role, progress).await?;
     virtual_ips::start(&machine, &assembly, progress);
     ingress::start(&machine, &assembly, None, progress).await?;

@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rotation_abort_blocked_only_by_node_signing_with_new_key() {
+    fn ca_rotation_abort_blocked_only_by_node_signing_with_new_key() {
         let own = TrustedKeys([(TRUSTED_CAS, vec!["old".into(), "new".into()])].into());
         for (theirs, expected) in
             [("old", false), ("old,new", false), ("old,other", false), ("new,old", true)]
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn rotation_step_requires_matching_node_annotations() {
+    fn ca_rotation_step_completes_when_node_annotations_list_same_keys() {
         let list = |text: &str| text.split(',').map(str::to_owned).collect();
         let own = TrustedKeys([(TRUSTED_CAS, list("new,old")), (SERVICE_ACCOUNT_KEYS, list("b,a"))].into());
         for (annotations, expected) in [

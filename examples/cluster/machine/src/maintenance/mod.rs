@@ -17,14 +17,14 @@ use jiff::Timestamp;
 use kube_api::pki::Pki;
 use kube_cluster_backup::{Reason, Restore};
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::etcd_member::Removed;
+use kube_cluster_programs::etcd_member::MemberRemovedError;
 use kube_cluster_programs::progress::Progress;
 
 use crate::{MachineConfig, join};
 use report::MaintenanceReporter;
 use state::DataDirState;
 
-/// The interval between checks of the files and the clock.
+/// The interval at which maintenance tasks poll the data directory's files and the wall clock.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Runs before a control plane node starts. Refuses a data directory whose data is lost, has a newer format
@@ -91,5 +91,5 @@ pub(super) async fn wait_for_member_removal(dir: &Path) -> Failure {
 
 pub(super) fn refuse_removed(dir: &Path) -> Result<(), Failure> {
     let message = "this machine's etcd member was removed from the cluster: run `cluster leave --force`, then join again";
-    Ok(Removed::check(&dir.join("store")).map_err(|_| message)?)
+    Ok(MemberRemovedError::check(&dir.join("store")).map_err(|_| message)?)
 }

@@ -1,8 +1,8 @@
 //! Recovers automatically when the store reaches its quota.
 //!
-//! A full store rejects new objects, and uses a reserve for heartbeats and deletions. This task compacts the
-//! history early, so that deletions free space immediately and the reserve lasts. It disarms the `NOSPACE`
-//! alarm once there is space again.
+//! A store at its quota rejects new objects, but keeps reserved space for heartbeats and deletions. This task
+//! compacts the history early, so that deletions free space immediately and the reserved space lasts. It
+//! disarms the `NOSPACE` alarm once there is space again.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,9 +15,9 @@ use super::store;
 
 pub(crate) const DEFAULT_BYTES: u64 = 8 << 30;
 pub(crate) const RESERVE_BYTES: u64 = 64 << 20;
-/// The key prefixes that may use the reserve, because the control plane creates these objects in order to
-/// run: a controller's ServiceAccount at its first request, mirror pods, and Leases. Covers both this API
-/// server's key layout and upstream's, which remains after a takeover.
+/// The key prefixes that may still be created when the store is at its quota, because the control plane needs
+/// these objects to run: a controller's ServiceAccount at its first request, mirror pods, and Leases. Covers
+/// both this API server's key layout and upstream's, which remains in data migrated from an upstream cluster.
 pub(crate) const RESERVE_PREFIXES: [&str; 7] = [
     "/registry/masterleases/",
     "/registry/core/serviceaccounts/kube-system/",

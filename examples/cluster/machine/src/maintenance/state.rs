@@ -8,7 +8,7 @@ use kube_cluster_programs::json_file;
 use serde::{Deserialize, Serialize};
 
 use super::store;
-use crate::ha::Membership;
+use crate::ha::ControlPlaneMembership;
 
 pub(crate) const FILE: &str = "state.json";
 /// The format version of the data directory. Increment it for every change that earlier releases would misread.
@@ -83,7 +83,7 @@ impl DataDirState {
             )
             .into());
         }
-        let is_member = Membership::read(dir)?.is_some_and(|membership| membership.votes);
+        let is_member = ControlPlaneMembership::read(dir)?.is_some_and(|membership| membership.votes);
         let has_ca = self.keys.is_none()
             || ["ca.crt", "ca.key"].iter().any(|file| dir.join("pki").join(file).exists());
         let lost = match (store::exists(dir), has_ca) {
@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lost_or_newer_data_dir_is_refused() {
+    fn startup_rejects_data_dir_with_lost_data_or_newer_format() {
         let temp_dir = tempfile::tempdir().unwrap();
         let dir = temp_dir.path();
         let refusal = || {

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::etcdctl::Server;
+use kube_cluster_programs::etcdctl::EndpointClient;
 use kube_store::engine::{Format, LogEngine};
 use kube_store::{Store, snapshot};
 use serde_json::{Value, json};
@@ -47,7 +47,7 @@ async fn call_with_timeout(
     request: Value,
 ) -> Result<Value, Failure> {
     let socket = StoreSocket::open(dir)?;
-    timeout(limit, Server::new(&socket.url(), None)?.call(method, &request))
+    timeout(limit, EndpointClient::new(&socket.url(), None)?.call(method, &request))
         .await
         .map_err(|_| "request timed out")?
 }
@@ -99,7 +99,7 @@ pub(super) async fn save(dir: &Path, file: File) -> Result<(), Failure> {
     if let Ok(socket) = StoreSocket::open(dir)
         && is_running(&socket).await
     {
-        let saved = Server::new(&socket.url(), None)?.snapshot(file.into(), SNAPSHOT_TIMEOUT).await;
+        let saved = EndpointClient::new(&socket.url(), None)?.snapshot(file.into(), SNAPSHOT_TIMEOUT).await;
         return saved.map_err(|error| format!("failed to save the etcd snapshot: {error}").into());
     }
     if !exists(dir) {

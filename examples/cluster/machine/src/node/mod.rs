@@ -1,5 +1,5 @@
 //! Starts the machine's node. Control plane nodes and workers share this code, and differ only in their
-//! [`NodeRole`].
+//! [`ControlPlaneHosting`].
 
 mod runtime;
 pub(crate) mod simulated;
@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use futures::future::BoxFuture;
 use kube_api::pki::Pki;
 use kube_api::serve::tls_config_with;
-use kube_cluster_compose::{Assembly, Failure, Node, RunningNode, volumes};
+use kube_cluster_compose::{ComponentAssembler, Failure, Node, RunningNode, volumes};
 use kube_cluster_programs::node_role::{bind, wildcard_address};
 use kube_cluster_programs::pod_validation;
 use kube_cluster_programs::progress::Progress;
@@ -21,7 +21,7 @@ use crate::{MachineConfig, Runtime, dns, host_setup, in_process, mesh, pki, pod_
 
 pub(crate) use runtime::{NodeRuntime, open_runtime};
 
-pub(crate) enum NodeRole<'a> {
+pub(crate) enum ControlPlaneHosting<'a> {
     /// The control plane runs in this process, and the kubelet presents its components as pods.
     InProcess(&'a Pki),
     /// The kubelet runs the control plane as static pods. The future resolves when the API server responds.
@@ -33,8 +33,8 @@ pub(crate) enum NodeRole<'a> {
 /// Starts a node that does not host its API server, and prints each component as it becomes ready.
 pub(crate) async fn start_and_wait(
     machine: &MachineConfig,
-    assembly: &Assembly,
-    role: NodeRole<'_>,
+    assembly: &ComponentAssembler,
+    role: ControlPlaneHosting<'_>,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
     let runtime = open_runtime(machine, assembly.supervisor(), progress).await?;
@@ -47,12 +47,12 @@ pub(crate) async fn start_and_wait(
 
 pub(crate) async fn start(
     machine: &MachineConfig,
-    assembly: &Assembly,
+    assembly: &ComponentAssembler,
     NodeRuntime { mut runtime, policies }: NodeRuntime,
-    role: NodeRole<'_>,
+    role: ControlPlaneHosting<'_>,
     progress: &Progress,
 ) -> Result<RunningNode, Failure> {
-    let is_in_process = matches!(role, NodeRole::InProcess(_));
+    let is_in_process = matches!(role, ControlPlaneHosting::InProcess(_));
     if is_in_process {
         runtime = in_process::wrap_runtime(runtime, machine);
     }
@@ -67,7 +67,7 @@ pub(crate) async fn start(
             host_setup::with_graceful_shutdown(agent.with_local_volumes(storage::local(&config)), &config);
         if is_in_process { in_process::with_component_pods(agent, &config) } else { Ok(agent) }
     });
-    if let NodeRole::StaticPods(_, api_ready) = role {
+    if let ControlPlaneHosting::StaticPods(_, api_ready) = role {
         node = node.hosts_api_server(api_ready);
     }
     Ok(assembly.start_node(machine.backends.node.apply(node))?)
@@ -102,11 +102,14 @@ pub(crate) async fn wait_for_network(
     Ok(())
 }
 
-fn kubelet_config(machine: &MachineConfig, role: &NodeRole<'_>) -> Result<kube_node::Config, Failure> {
+fn kubelet_config(
+    machine: &MachineConfig,
+    role: &ControlPlaneHosting<'_>,
+) -> Result<kube_node::Config, Failure> {
     let mut config = base_config(machine, machine.node_name(), machine.node_ips());
     config.credential_providers = machine.node.images.credential_providers()?;
     match (role, &machine.inherited) {
-        (NodeRole::Worker { .. }, Some(cluster)) => {
+        (ControlPlaneHosting::Worker { .. }, Some(cluster)) => {
             config.labels.extend(volumes::worker_labels());
             (config.cluster_dns, config.cluster_domain) = (cluster.dns.clone(), cluster.domain.clone());
         }
@@ -145,18 +148,18 @@ fn volume_label() -> (String, String) {
 async fn listen(
     node: Node,
     machine: &MachineConfig,
-    assembly: &Assembly,
-    role: &NodeRole<'_>,
+    assembly: &ComponentAssembler,
+    role: &ControlPlaneHosting<'_>,
 ) -> Result<Node, Failure> {
     if machine.kubelet_port() == 0 {
         return Ok(node);
     }
     let tls = match role {
-        NodeRole::InProcess(pki) | NodeRole::StaticPods(pki, _) => tls_config_with(
+        ControlPlaneHosting::InProcess(pki) | ControlPlaneHosting::StaticPods(pki, _) => tls_config_with(
             pki::kubelet_serving(pki, &machine.node_name(), &machine.node_ips())?,
             pki.ca_pem(),
         )?,
-        NodeRole::Worker { identity, ca_pem } => {
+        ControlPlaneHosting::Worker { identity, ca_pem } => {
             let (serving, supervisor) = (ServingIdentity::open(identity)?, assembly.supervisor());
             let tls = tls_config_with(serving.resolver(), ca_pem)?;
             supervisor.spawn_infallible(

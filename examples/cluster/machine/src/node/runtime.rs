@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kube_cluster_compose::{Failure, NetworkPolicies, Supervisor};
+use kube_cluster_compose::{Failure, NetworkPolicyEnforcer, TaskSupervisor};
 use kube_cluster_programs::demo_image;
 use kube_cluster_programs::node_role::open_cri;
 use kube_cluster_programs::progress::Progress;
@@ -16,25 +16,25 @@ use crate::{MachineConfig, Part, Runtime, host_setup, pod_network};
 pub(crate) struct NodeRuntime {
     pub(crate) runtime: Arc<dyn Seam>,
     /// The NetworkPolicy enforcer. New pods wait until their policies are applied.
-    pub(super) policies: Option<NetworkPolicies>,
+    pub(super) policies: Option<NetworkPolicyEnforcer>,
 }
 
 pub(crate) async fn open_runtime(
     machine: &MachineConfig,
-    supervisor: &Supervisor,
+    supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<NodeRuntime, Failure> {
     let is_enforced = host_setup::runs_pods(machine) && machine.cluster.has(Part::NetworkPolicy);
     let dataplane = is_enforced.then(|| Nftables::new(kube_netproxy::Config::default())).transpose()?;
-    let policies = dataplane.map(|dataplane| NetworkPolicies::new(Arc::new(dataplane)));
+    let policies = dataplane.map(|dataplane| NetworkPolicyEnforcer::new(Arc::new(dataplane)));
     let runtime = open_built_in(machine, policies.as_ref(), supervisor, progress).await?;
     Ok(NodeRuntime { runtime: machine.backends.runtime.apply(runtime), policies })
 }
 
 async fn open_built_in(
     machine: &MachineConfig,
-    policies: Option<&NetworkPolicies>,
-    supervisor: &Supervisor,
+    policies: Option<&NetworkPolicyEnforcer>,
+    supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<Arc<dyn Seam>, Failure> {
     Ok(match machine.runtime() {

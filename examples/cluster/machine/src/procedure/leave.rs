@@ -11,14 +11,14 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::progress::Progress;
 
 use super::plan::execute;
-use crate::join::MachineRecords;
+use crate::join::PersistedJoinState;
 use executor::LeaveExecutor;
 
 /// Removes a machine from its cluster: drains and deletes its Node, removes its etcd member, and reverts the
 /// changes to the host.
 #[derive(Debug, Default)]
 #[non_exhaustive]
-pub struct Leave {
+pub struct LeaveProcedure {
     /// The machine's data directory.
     pub data_dir: std::path::PathBuf,
     /// How long to wait for the drain, in seconds.
@@ -29,7 +29,7 @@ pub struct Leave {
     pub dry_run: bool,
 }
 
-impl Leave {
+impl LeaveProcedure {
     /// Removes the machine from its cluster.
     ///
     /// # Errors
@@ -40,8 +40,8 @@ impl Leave {
     }
 
     /// Like [`run`](Self::run), for a machine that a service manager starts. `remove_service` is called while
-    /// the data directory still refuses to start, because a service left running after that point would
-    /// create a new cluster in it.
+    /// the leave marker in the data directory still blocks startup, because a service that restarted later
+    /// would create a new cluster there.
     ///
     /// # Errors
     /// Returns the errors of `run` and of `remove_service`.
@@ -49,7 +49,7 @@ impl Leave {
         self,
         remove_service: impl AsyncFn() -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let records = MachineRecords::read(&self.data_dir)?;
+        let records = PersistedJoinState::read(&self.data_dir)?;
         let facts = observe::observe(&self, &records).await;
         let steps = plan::plan(&facts)?;
         let mut executor = LeaveExecutor::new(&self, &records, &facts, remove_service)?;

@@ -1,8 +1,8 @@
 //! Procedures that change a machine's cluster membership or replace its data.
 //!
-//! Each procedure gathers facts, turns them into steps with a pure function that may refuse, and applies the
-//! steps in order. `dry_run` prints the steps instead. After an interruption, repeating the call completes
-//! the procedure.
+//! Each procedure reads the current state, plans its steps with a pure function that may refuse, and applies
+//! the steps in order. `dry_run` prints the steps instead. After an interruption, repeating the call
+//! completes the procedure.
 
 mod drain;
 pub(crate) mod join;
@@ -13,8 +13,8 @@ mod recover;
 mod restore;
 mod rotate_ca;
 
-pub use leave::Leave;
-pub use raise_version::RaiseVersion;
-pub use recover::Recover;
+pub use leave::LeaveProcedure;
+pub use raise_version::VersionUpgradeProcedure;
+pub use recover::QuorumRecoveryProcedure;
 pub use restore::Restore;
-pub use rotate_ca::RotateCa;
+pub use rotate_ca::CaRotationProcedure;

@@ -1,5 +1,5 @@
-//! Raises the Kubernetes version of a running cluster. Every control plane node picks up the new version
-//! automatically.
+//! Upgrades the emulated Kubernetes version of a running cluster. Every control plane node picks up the new
+//! version automatically.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{DynamicObject, ListParams};
 use kube::{Client, ResourceExt};
 use kube_api::{ApiServer, Level};
-use kube_api_storage::level::LevelRecord;
+use kube_api_storage::level::ClusterVersionRecord;
 use kube_cluster_backup::Reason;
 use kube_cluster_compose::{Failure, explained, objects};
 use kube_cluster_programs::progress::Progress;
@@ -18,17 +18,17 @@ use kube_store::MemoryStore;
 
 use super::plan::execute;
 use crate::admin::status::admin_client;
-use crate::ha::{self, Membership, retry};
+use crate::ha::{self, ControlPlaneMembership, retry};
 use crate::maintenance::backups;
 use crate::maintenance::state::DataDirState;
 use crate::static_pods::PROGRAM;
-use crate::version::{LocalStore, served_version};
+use crate::version::{LocalStoreClient, served_version};
 use crate::{MachineConfig, MaintenanceConfig, pki};
 
-/// Raises the Kubernetes version that the cluster serves. Downgrades are refused.
+/// Upgrades the emulated Kubernetes version that the cluster serves. Downgrades are refused.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct RaiseVersion {
+pub struct VersionUpgradeProcedure {
     /// The data directory of a running control plane node.
     pub data_dir: PathBuf,
     /// The target Kubernetes version.
@@ -40,7 +40,7 @@ pub struct RaiseVersion {
 }
 
 #[derive(Clone, Debug)]
-enum RaiseVersionFacts {
+enum VersionUpgradePlanInput {
     Worker,
     Stopped,
     /// The store is in memory, an external etcd, or a custom backend.
@@ -64,13 +64,13 @@ struct ApiServerInfo {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-enum RaiseVersionStep {
+enum VersionUpgradeStep {
     Backup,
     Store(Level),
     Await { node: String, url: String, version: Level },
 }
 
-impl fmt::Display for RaiseVersionStep {
+impl fmt::Display for VersionUpgradeStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Backup => f.write_str("take a backup"),
@@ -80,23 +80,27 @@ impl fmt::Display for RaiseVersionStep {
     }
 }
 
-fn plan(facts: &RaiseVersionFacts, version: Level, force: bool) -> Result<Vec<RaiseVersionStep>, String> {
+fn plan(
+    facts: &VersionUpgradePlanInput,
+    version: Level,
+    force: bool,
+) -> Result<Vec<VersionUpgradeStep>, String> {
     let (stored, obstacle, servers) = match facts {
-        RaiseVersionFacts::Worker => {
+        VersionUpgradePlanInput::Worker => {
             return Err("this machine has no control plane: run this on a control plane node".into());
         }
-        RaiseVersionFacts::Stopped => {
+        VersionUpgradePlanInput::Stopped => {
             return Err(
                 "the cluster is not running here: start it, or start it with --emulated-version".into()
             );
         }
-        RaiseVersionFacts::OtherStore => {
+        VersionUpgradePlanInput::OtherStore => {
             return Err(
                 "the store is not in this data directory: start every API server with --emulated-version"
                     .into(),
             );
         }
-        RaiseVersionFacts::Running { stored, obstacle, servers } => (*stored, obstacle, servers),
+        VersionUpgradePlanInput::Running { stored, obstacle, servers } => (*stored, obstacle, servers),
     };
     if version < stored {
         return Err(format!(
@@ -109,10 +113,10 @@ fn plan(facts: &RaiseVersionFacts, version: Level, force: bool) -> Result<Vec<Ra
             .clone()
             .map_or(Ok(()), Err)
             .and_then(|()| if force { Ok(()) } else { check_servers(servers) })?;
-        steps = vec![RaiseVersionStep::Backup, RaiseVersionStep::Store(version)];
+        steps = vec![VersionUpgradeStep::Backup, VersionUpgradeStep::Store(version)];
     }
     let behind = servers.iter().filter(|server| server.served_version.is_some_and(|serves| serves < version));
-    steps.extend(behind.map(|ApiServerInfo { node, url, .. }| RaiseVersionStep::Await {
+    steps.extend(behind.map(|ApiServerInfo { node, url, .. }| VersionUpgradeStep::Await {
         node: node.clone(),
         url: url.clone(),
         version,
@@ -138,13 +142,14 @@ fn check_servers(servers: &[ApiServerInfo]) -> Result<(), String> {
     })
 }
 
-impl RaiseVersion {
+impl VersionUpgradeProcedure {
     /// Creates the procedure with `force` and `dry_run` off.
     pub fn new(data_dir: PathBuf, version: Level) -> Self {
         Self { data_dir, version, force: false, dry_run: false }
     }
 
-    /// Raises the version, and returns once every reachable control plane node serves it.
+    /// Upgrades the cluster's emulated Kubernetes version, and returns once every reachable control plane
+    /// node serves the new version.
     ///
     /// # Errors
     /// Fails without changing anything if the plan is refused. Also fails if a node does not serve the new
@@ -159,24 +164,24 @@ impl RaiseVersion {
         Ok(())
     }
 
-    async fn observe(&self) -> Result<RaiseVersionFacts, Failure> {
+    async fn observe(&self) -> Result<VersionUpgradePlanInput, Failure> {
         let (dir, state) = (&self.data_dir, DataDirState::read(&self.data_dir)?);
         if !dir.join("pki/ca.crt").exists() {
-            return Ok(RaiseVersionFacts::Worker);
+            return Ok(VersionUpgradePlanInput::Worker);
         } else if state_dir::holder(dir).is_none() {
-            return Ok(RaiseVersionFacts::Stopped);
+            return Ok(VersionUpgradePlanInput::Stopped);
         } else if state.external_store || !state.has_store {
-            return Ok(RaiseVersionFacts::OtherStore);
+            return Ok(VersionUpgradePlanInput::OtherStore);
         }
-        let LocalStore { store, .. } = &LocalStore::open(dir).await?;
-        let record = LevelRecord::read(store).await?;
+        let LocalStoreClient { store, .. } = &LocalStoreClient::open(dir).await?;
+        let record = ClusterVersionRecord::read(store).await?;
         let checked = match record.check_raise(store, self.version).await {
             Ok(()) => check_features(state.api_features, self.version).await,
             Err(error) => Err(error.into()),
         };
         let (obstacle, servers) =
             (checked.err().map(|error| explained(&*error)), list_api_servers(dir, state.server).await?);
-        Ok(RaiseVersionFacts::Running { stored: record.level().unwrap_or_default(), obstacle, servers })
+        Ok(VersionUpgradePlanInput::Running { stored: record.level().unwrap_or_default(), obstacle, servers })
     }
 }
 
@@ -193,7 +198,7 @@ async fn check_features(arguments: Vec<String>, version: Level) -> Result<(), Fa
 async fn list_api_servers(dir: &Path, own_url: String) -> Result<Vec<ApiServerInfo>, Failure> {
     let (admin, machine) = (admin_client(dir).await?, MachineConfig::stored(dir)?);
     let mut urls = vec![(machine.node_name(), own_url)];
-    if let Some(membership) = Membership::read(dir)? {
+    if let Some(membership) = ControlPlaneMembership::read(dir)? {
         let nodes = objects::all::<Node>(&admin).list(&ListParams::default().labels(ha::LABEL)).await?;
         let others = nodes.iter().filter(|node| node.name_any() != membership.node);
         urls.extend(others.filter_map(|node| Some((node.name_any(), membership.server(internal_ip(node)?)))));
@@ -222,18 +227,18 @@ async fn fetch_build_id(admin: &Client, node: &str) -> Option<String> {
     pod.annotations().get(PROGRAM)?.split('.').next().map(str::to_owned)
 }
 
-async fn apply(dir: &Path, step: RaiseVersionStep) -> Result<(), Failure> {
+async fn apply(dir: &Path, step: VersionUpgradeStep) -> Result<(), Failure> {
     match step {
-        RaiseVersionStep::Backup => {
+        VersionUpgradeStep::Backup => {
             let (_, file) =
                 backups::take(dir, &MaintenanceConfig::stored(dir)?, Reason::Manual, None).await?;
             Progress::new().say(&format!("{} is written and verified", file.display()));
         }
-        RaiseVersionStep::Store(version) => {
-            let LocalStore { store, .. } = &LocalStore::open(dir).await?;
-            LevelRecord::read(store).await?.raise(store, version).await?;
+        VersionUpgradeStep::Store(version) => {
+            let LocalStoreClient { store, .. } = &LocalStoreClient::open(dir).await?;
+            ClusterVersionRecord::read(store).await?.raise(store, version).await?;
         }
-        RaiseVersionStep::Await { node, url, version } => {
+        VersionUpgradeStep::Await { node, url, version } => {
             let machine = MachineConfig::stored(dir)?;
             let behind = |serves| {
                 format!("{node} still serves {serves}: restart its `cluster`, and run this again").into()

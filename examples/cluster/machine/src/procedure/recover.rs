@@ -12,19 +12,19 @@ use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::{StateDir, holder};
 
 use super::plan::execute;
-use crate::ha::{EtcdMembers, Membership};
+use crate::ha::{ControlPlaneMembership, EtcdMembershipClient};
 use crate::maintenance::state::DataDirState;
 use crate::maintenance::store;
 use crate::{MachineConfig, fence, maintenance};
 use executor::RecoverExecutor;
-use plan::{LocalMemberState, RecoverFacts, plan};
+use plan::{LocalMemberState, RecoveryPlanInput, plan};
 
 pub(super) use executor::stop_static_pods;
 
 /// Recovers from a loss of etcd quorum by making a surviving control plane node the only member.
 #[derive(Debug, Default)]
 #[non_exhaustive]
-pub struct Recover {
+pub struct QuorumRecoveryProcedure {
     /// The machine's data directory.
     pub data_dir: PathBuf,
     /// Proceeds even if the other control plane nodes cannot be reached.
@@ -33,7 +33,7 @@ pub struct Recover {
     pub dry_run: bool,
 }
 
-impl Recover {
+impl QuorumRecoveryProcedure {
     /// Runs the recovery.
     ///
     /// # Errors
@@ -53,21 +53,22 @@ impl Recover {
         Ok(())
     }
 
-    async fn observe(&self, is_running: bool) -> Result<RecoverFacts, Failure> {
+    async fn observe(&self, is_running: bool) -> Result<RecoveryPlanInput, Failure> {
         let dir = &self.data_dir;
         DataDirState::read(dir)?;
-        let member = match Membership::read(dir)?.filter(|membership| membership.votes && store::exists(dir))
+        let member = match ControlPlaneMembership::read(dir)?
+            .filter(|membership| membership.votes && store::exists(dir))
         {
             None => LocalMemberState::None,
             Some(own) if own.departure.is_some() || maintenance::refuse_removed(dir).is_err() => {
                 LocalMemberState::Removed
             }
             Some(_) if store::has_quorum(dir).await => LocalMemberState::HasQuorum,
-            Some(membership) => {
-                LocalMemberState::NoQuorum(EtcdMembers::new(dir, &membership)?.probe_peers(dir).await?)
-            }
+            Some(membership) => LocalMemberState::NoQuorum(
+                EtcdMembershipClient::new(dir, &membership)?.probe_peers(dir).await?,
+            ),
         };
         let has_epoch = !fence::read_epochs(dir)?.is_empty();
-        Ok(RecoverFacts { member, has_epoch, is_running, force: self.force })
+        Ok(RecoveryPlanInput { member, has_epoch, is_running, force: self.force })
     }
 }

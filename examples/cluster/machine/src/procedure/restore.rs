@@ -29,10 +29,10 @@ use kube_store::{Config, EmbeddedStore};
 
 use super::plan::execute;
 use crate::maintenance::{backups, state};
-use crate::{AddressRanges, Backends, BackupTarget, MachineConfig, ranges};
+use crate::{BackupTarget, ClusterCidrs, CustomBackends, MachineConfig, ranges};
 use executor::RestoreExecutor;
-use plan::{RestoreFacts, plan};
-use report::Inventory;
+use plan::{RestorePlanInput, plan};
+use report::NodeAndVolumeInventory;
 
 /// Replaces a machine's data with a backup.
 #[derive(Debug, Default)]
@@ -57,14 +57,14 @@ pub struct Restore {
     /// The S3 location from which `s3:NAME` is downloaded.
     pub target: BackupTarget,
     /// The caller's custom backends. The restore is refused if they include a custom store.
-    pub backends: Backends,
+    pub backends: CustomBackends,
 }
 
-/// An unpacked and verified backup, with the facts needed to plan its restore.
+/// An unpacked and verified backup, with the machine state that is needed to plan its restore.
 struct PreparedRestore {
     executor: RestoreExecutor,
-    facts: RestoreFacts,
-    inventory: Inventory,
+    facts: RestorePlanInput,
+    inventory: NodeAndVolumeInventory,
 }
 
 impl Restore {
@@ -134,7 +134,7 @@ impl Restore {
         if !self.force {
             facts.preflight = facts::preflight(&machine, &restored, &store).await;
         }
-        let inventory = Inventory::read(&machine.data_dir, &store).await?;
+        let inventory = NodeAndVolumeInventory::read(&machine.data_dir, &store).await?;
         Ok(PreparedRestore { executor: RestoreExecutor::new(machine, staged), facts, inventory })
     }
 
@@ -145,7 +145,7 @@ impl Restore {
         staged: &Staged,
         store: &EmbeddedStore,
     ) -> Result<MachineConfig, Failure> {
-        let mut ranges = AddressRanges::default();
+        let mut ranges = ClusterCidrs::default();
         (ranges.services, ranges.pods) =
             (self.service_cidr.unwrap_or(ranges.services), self.cluster_cidr.unwrap_or(ranges.pods));
         let restored = MachineConfig { data_dir: staged.dir().to_owned(), ranges, ..machine.clone() };

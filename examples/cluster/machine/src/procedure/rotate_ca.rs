@@ -19,10 +19,10 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::plan::execute;
 use crate::admin::status;
-use crate::ha::{Membership, retry};
+use crate::ha::{ControlPlaneMembership, retry};
 use crate::maintenance::keys::{self, TrustedKeys};
 use crate::maintenance::state::DataDirState;
-use plan::{RotateCaStep, RotationFacts, RotationPhase, plan};
+use plan::{RotateCaStep, RotationPhase, RotationPlanInput, plan};
 
 /// How long to wait for the other nodes to complete the previous phase.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -33,7 +33,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// A phase fails unless the previous phase is complete on this machine and on all other nodes.
 #[derive(Debug, Default)]
 #[non_exhaustive]
-pub struct RotateCa {
+pub struct CaRotationProcedure {
     /// The machine's data directory.
     pub data_dir: PathBuf,
     /// Proceeds regardless of which phase the other nodes are in.
@@ -42,7 +42,7 @@ pub struct RotateCa {
     pub dry_run: bool,
 }
 
-impl RotateCa {
+impl CaRotationProcedure {
     /// Generates new keys and writes them to `file`, which must not exist.
     pub fn create(file: &Path, only_service_account_key: bool) -> Result<(), Failure> {
         let authorities: &[&str] = if only_service_account_key { &[] } else { &AUTHORITIES };
@@ -92,15 +92,15 @@ impl RotateCa {
         Ok(())
     }
 
-    async fn observe(&self, phase: &RotationPhase) -> Result<RotationFacts, Failure> {
+    async fn observe(&self, phase: &RotationPhase) -> Result<RotationPlanInput, Failure> {
         let (dir, pki) = (&self.data_dir, self.data_dir.join("pki"));
         let own = TrustedKeys::read(dir)?;
-        let mut facts = RotationFacts {
+        let mut facts = RotationPlanInput {
             reached_step: Rotation::step(&pki)?,
             interrupted: Rotation::interrupted(&pki)?,
             is_redundant: !own.has_overlap(),
             is_running: state_dir::holder(dir).is_some(),
-            has_peers: Membership::read(dir)?.is_some(),
+            has_peers: ControlPlaneMembership::read(dir)?.is_some(),
             blocking_nodes: Ok(Vec::new()),
             force: self.force,
         };

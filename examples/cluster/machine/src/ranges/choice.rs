@@ -11,7 +11,7 @@ use super::stored::StoredCidrs;
 pub(crate) type PrimaryCidrs = [IpNet; 3];
 
 #[derive(Clone, Copy)]
-pub(super) struct CidrKind {
+pub(super) struct CidrFlagSpec {
     pub(super) flag: &'static str,
     pub(super) users: &'static str,
     pub(super) default: IpNet,
@@ -25,22 +25,22 @@ const fn net(a: u8, b: u8, length: u8) -> IpNet {
     IpNet::V4(Ipv4Net::new_assert(Ipv4Addr::new(a, b, 0, 0), length))
 }
 
-pub(super) const KINDS: [CidrKind; 3] = [
-    CidrKind {
+pub(super) const KINDS: [CidrFlagSpec; 3] = [
+    CidrFlagSpec {
         flag: "service-cidr",
         users: "Services",
         default: net(10, 96, 12),
         fallback_prefix_len: 16,
         is_immovable: true,
     },
-    CidrKind {
+    CidrFlagSpec {
         flag: "cluster-cidr",
         users: "pods",
         default: net(10, 244, 16),
         fallback_prefix_len: 16,
         is_immovable: true,
     },
-    CidrKind {
+    CidrFlagSpec {
         flag: "load-balancer-cidr",
         users: "load balancers",
         default: net(10, 112, 24),
@@ -105,7 +105,7 @@ pub(super) fn resolve_existing(
     stored: &StoredCidrs,
 ) -> Result<PrimaryCidrs, String> {
     let mut ranges = KINDS.map(|kind| kind.default);
-    for (n, (CidrKind { flag, users, is_immovable: binds, .. }, range)) in
+    for (n, (CidrFlagSpec { flag, users, is_immovable: binds, .. }, range)) in
         KINDS.iter().zip(&mut ranges).enumerate()
     {
         *range = explicit[n].or(stored.ranges[n]).unwrap_or(*range);
@@ -146,7 +146,7 @@ pub(crate) fn refuse_overlap(
 /// Describes the host networks that overlap the cluster's CIDRs. Ignores single addresses and routes that lie
 /// entirely within a CIDR, because administrators add those to reach the cluster.
 pub(crate) fn conflicts(ranges: PrimaryCidrs, host: &HostNetwork) -> Vec<String> {
-    let conflict = |(kind, range): (&CidrKind, IpNet)| {
+    let conflict = |(kind, range): (&CidrFlagSpec, IpNet)| {
         let is_foreign = |network: &&Network| match network {
             Network::Address(subnet, _) => subnet.prefix_len() < subnet.max_prefix_len(),
             Network::Route(to, _) => !range.contains(to),

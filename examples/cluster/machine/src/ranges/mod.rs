@@ -24,7 +24,7 @@ pub(super) use choice::{conflicts, refuse_overlap};
 /// A cluster's Service, pod and load balancer CIDRs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct AddressRanges {
+pub struct ClusterCidrs {
     /// The Service CIDR; its IP family is the primary one. Default: 10.96.0.0/12, or a free range if that overlaps a host network.
     pub services: IpNet,
     /// The pod CIDR. Default: 10.244.0.0/16, or a free range.
@@ -37,7 +37,7 @@ pub struct AddressRanges {
     pub second_pods: Option<IpNet>,
 }
 
-impl Default for AddressRanges {
+impl Default for ClusterCidrs {
     fn default() -> Self {
         let [services, pods, load_balancers] = KINDS.map(|kind| kind.default);
         Self { services, pods, load_balancers, second_services: None, second_pods: None }
@@ -127,7 +127,7 @@ fn with_primary_cidrs(
     [services, pods, load_balancers]: PrimaryCidrs,
 ) -> MachineConfig {
     MachineConfig {
-        ranges: AddressRanges { services, pods, load_balancers, ..machine.ranges },
+        ranges: ClusterCidrs { services, pods, load_balancers, ..machine.ranges },
         ..machine.clone()
     }
 }

@@ -1,4 +1,4 @@
-//! Builds the settings that are published only for users and `kubeadm`. Does no I/O.
+//! Builds the ConfigMap contents that only users and `kubeadm` read. Does no I/O.
 
 use serde_json::{Value, json};
 

@@ -2,7 +2,7 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `ownership` | merges the settings that a machine declares into the stored settings |
+//! | `ownership` | merges the settings that a machine sets explicitly into the settings stored in the cluster |
 //! | `published` | defines their format in the `kubeadm-config` and `kubelet-config` ConfigMaps |
 //! | `sync` | reads them at startup, writes them, and restarts a machine when they change |
 
@@ -28,8 +28,9 @@ pub(crate) use sync::{
 
 /// The settings that all machines of a cluster share. Fields serialize under the names of their flags.
 ///
-/// A control plane node owns the settings that it sets, and resets a setting by no longer setting it. Every
-/// machine applies a change by restarting its process; containers keep running.
+/// A control plane node owns the settings that its configuration sets, and removing a setting from that
+/// configuration resets it. Every machine applies a change by restarting its process; containers keep
+/// running.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 #[non_exhaustive]

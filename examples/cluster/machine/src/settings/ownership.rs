@@ -1,8 +1,8 @@
-//! Merges the settings that one machine declares into the stored settings, much like server-side apply. Does
-//! no I/O.
+//! Merges the cluster-wide settings that one machine's flags set into the settings stored in the cluster,
+//! much like server-side apply. Does no I/O.
 //!
-//! A value wins when it is first declared, not at every start. Otherwise two machines that disagree would
-//! restart each other forever.
+//! A machine's flag value overrides the stored setting only when the flag is added or changed, not at every
+//! start. Otherwise two machines that disagree would restart each other forever.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -11,30 +11,31 @@ use serde_json::{Value, json};
 
 use super::ClusterSettings;
 
-/// The setting values that a machine declares, by flag name.
+/// The cluster-wide settings that a machine's flags set, by flag name.
 pub(crate) type DeclaredSettings = BTreeMap<String, Value>;
-/// The settings that each control plane node last declared, by node name.
-pub(super) type Owners = BTreeMap<String, DeclaredSettings>;
+/// The cluster-wide settings that each control plane node's flags last set, by node name. Comparable to
+/// `managedFields`.
+pub(super) type SettingOwners = BTreeMap<String, DeclaredSettings>;
 
-/// The owner name prefix for settings that an earlier release published; the API endpoint follows it. No node
-/// name can start with it.
+/// The prefix of the placeholder owner of settings that an earlier release stored without owners. The API
+/// endpoint follows the prefix. No node name can start with it.
 pub(super) const LEGACY_OWNER_PREFIX: &str = "@";
 
 #[derive(Debug, PartialEq)]
-pub(super) struct MergeResult {
+pub(super) struct SettingsMergeResult {
     pub(super) settings: ClusterSettings,
-    pub(super) owners: Owners,
-    pub(super) notes: Vec<MergeNote>,
+    pub(super) owners: SettingOwners,
+    pub(super) notes: Vec<SettingChangeNotice>,
 }
 
 #[derive(Debug, PartialEq)]
-pub(super) enum MergeNote {
+pub(super) enum SettingChangeNotice {
     Set { setting: String, value: Value },
     Reset { setting: String, was: Value },
     Overridden { setting: String, by: String, value: Value },
 }
 
-impl fmt::Display for MergeNote {
+impl fmt::Display for SettingChangeNotice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Set { setting, value } => write!(f, "the cluster's --{setting} is now {value}"),
@@ -65,10 +66,10 @@ impl ClusterSettings {
 
 pub(super) fn merge(
     stored: &ClusterSettings,
-    owners: &Owners,
+    owners: &SettingOwners,
     node: &str,
     declared: &DeclaredSettings,
-) -> MergeResult {
+) -> SettingsMergeResult {
     let (mut values, mut owners, mut notes) = (stored.values(), owners.clone(), Vec::new());
     let earlier = owners.remove(node).unwrap_or_default();
     for ((setting, value), default) in
@@ -81,20 +82,20 @@ pub(super) fn merge(
         match (declared.get(&setting), other_owner) {
             (Some(own), _) if own == value => {}
             (Some(own), Some((by, _))) if previously_declared == Some(own) => {
-                notes.push(MergeNote::Overridden { setting, by: by.clone(), value: value.clone() })
+                notes.push(SettingChangeNotice::Overridden { setting, by: by.clone(), value: value.clone() })
             }
             (Some(own), _) => {
                 value.clone_from(own);
-                notes.push(MergeNote::Set { setting, value: own.clone() });
+                notes.push(SettingChangeNotice::Set { setting, value: own.clone() });
             }
             (None, None) if previously_declared == Some(value) && *value != default => {
-                notes.push(MergeNote::Reset { setting, was: std::mem::replace(value, default) })
+                notes.push(SettingChangeNotice::Reset { setting, was: std::mem::replace(value, default) })
             }
             (None, _) => {}
         }
     }
     owners.insert(node.to_owned(), declared.clone());
-    MergeResult {
+    SettingsMergeResult {
         settings: serde_json::from_value(json!(values)).unwrap_or_else(|_| stored.clone()),
         owners,
         notes,
@@ -108,7 +109,7 @@ mod tests {
     /// Starts machines in sequence, each with or without an HTTP port setting. Returns the effective port
     /// after each start.
     fn ports(starts: &[(&str, Option<u16>)]) -> Vec<u16> {
-        let (mut settings, mut owners) = (ClusterSettings::default(), Owners::new());
+        let (mut settings, mut owners) = (ClusterSettings::default(), SettingOwners::new());
         let start = |(node, port): &(&str, Option<u16>)| {
             let declared =
                 DeclaredSettings::from_iter(port.map(|port| ("ingress-http-port".to_owned(), json!(port))));
@@ -126,12 +127,12 @@ mod tests {
     }
 
     #[test]
-    fn setting_is_untouched_by_machine_that_never_declared_it() {
+    fn cluster_setting_is_unchanged_by_machine_that_never_set_it() {
         assert_eq!(ports(&[("a", Some(81)), ("b", None), ("b", None)]), [81, 81, 81]);
     }
 
     #[test]
-    fn dropped_setting_resets_unless_another_machine_declares_it() {
+    fn cluster_setting_resets_when_last_machine_removes_its_flag() {
         assert_eq!(ports(&[("a", Some(81)), ("a", None)]), [81, 80]);
         assert_eq!(ports(&[("a", Some(81)), ("b", Some(81)), ("a", None), ("b", None)]), [81, 81, 81, 80]);
         assert_eq!(ports(&[("a", Some(81)), ("b", Some(82)), ("a", None)]), [81, 82, 82]);
@@ -152,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn default_setting_is_declared_only_if_explicit() {
+    fn default_value_is_owned_only_if_flag_is_set_explicitly() {
         let settings = ClusterSettings { gateway_api: true, ..ClusterSettings::default() };
         let declared = settings.statement(&["pod-network".to_owned()].into());
         assert_eq!(json!(declared), json!({"gateway-api": true, "pod-network": "auto"}));

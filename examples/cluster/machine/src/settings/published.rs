@@ -12,9 +12,9 @@ use kube_cluster_compose::{Failure, objects};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::ownership::{LEGACY_OWNER_PREFIX, Owners};
+use super::ownership::{LEGACY_OWNER_PREFIX, SettingOwners};
 use super::{ClusterSettings, Part, kubelet};
-use crate::ranges::AddressRanges;
+use crate::ranges::ClusterCidrs;
 use crate::{MachineConfig, dns, ranges};
 
 pub(super) const CLUSTER: (&str, &str) = ("kubeadm-config", "ClusterConfiguration");
@@ -45,16 +45,16 @@ pub(crate) struct PublishedSettings {
     #[serde(default)]
     pub(crate) kubelet: Map<String, Value>,
     #[serde(default)]
-    features: Features,
+    features: BuiltInComponentSettings,
     /// The ingress ports for HTTP and HTTPS, in that order.
     pub(crate) ingress_ports: Option<[u16; 2]>,
-    #[serde(default, skip_serializing_if = "Owners::is_empty")]
-    pub(crate) owners: Owners,
+    #[serde(default, skip_serializing_if = "SettingOwners::is_empty")]
+    pub(crate) owners: SettingOwners,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-struct Features {
+struct BuiltInComponentSettings {
     disable: Vec<Part>,
     ingress_class: Vec<String>,
     virtual_ip: Option<IpAddr>,
@@ -65,7 +65,7 @@ struct Features {
 
 impl PublishedSettings {
     /// Combines a machine's CIDRs and DNS configuration with `settings`.
-    pub(crate) fn new(machine: &MachineConfig, settings: ClusterSettings, owners: Owners) -> Self {
+    pub(crate) fn new(machine: &MachineConfig, settings: ClusterSettings, owners: SettingOwners) -> Self {
         let (kubelet, inherited) = (settings.kubelet_fields(), machine.inherited.as_ref());
         let ClusterSettings {
             disable,
@@ -92,14 +92,20 @@ impl PublishedSettings {
             domain: inherited.map_or("cluster.local", |cluster| &cluster.domain).to_owned(),
             pod_network: Some(pod_network.to_string()),
             kubelet,
-            features: Features { disable, ingress_class, virtual_ip, load_balancer_range, gateway_api },
+            features: BuiltInComponentSettings {
+                disable,
+                ingress_class,
+                virtual_ip,
+                load_balancer_range,
+                gateway_api,
+            },
             ingress_ports: Some([ingress_http_port, ingress_https_port]),
             owners,
         }
     }
 
     pub(crate) fn settings(&self) -> ClusterSettings {
-        let Features { disable, ingress_class, virtual_ip, load_balancer_range, gateway_api } =
+        let BuiltInComponentSettings { disable, ingress_class, virtual_ip, load_balancer_range, gateway_api } =
             self.features.clone();
         let mut settings = ClusterSettings {
             disable,
@@ -118,8 +124,8 @@ impl PublishedSettings {
         settings
     }
 
-    pub(crate) fn ranges(&self) -> AddressRanges {
-        AddressRanges {
+    pub(crate) fn ranges(&self) -> ClusterCidrs {
+        ClusterCidrs {
             services: self.service_cidr,
             pods: self.cluster_cidr,
             load_balancers: self.load_balancer_cidr.unwrap_or(self.service_cidr),
@@ -128,7 +134,7 @@ impl PublishedSettings {
         }
     }
 
-    /// Builds the `kubeadm-config` and `kubelet-config` ConfigMaps. `first` holds extra fields for the
+    /// Builds the `kubeadm-config` and `kubelet-config` ConfigMaps, with extra fields for the
     /// `ClusterConfiguration`.
     pub(crate) fn objects(&self, server: &str, first: &Value) -> [Value; 2] {
         let join_cidrs =
@@ -211,7 +217,8 @@ impl PublishedSettings {
             .with_first_machine_as_owner(cluster_config["controlPlaneEndpoint"].as_str().unwrap_or_default()))
     }
 
-    /// Assigns all settings to the machine at `endpoint` if no owners are recorded, as in earlier releases.
+    /// Makes the machine at `endpoint` the owner of all cluster-wide settings, if the ConfigMap comes from an
+    /// earlier release that did not record which node set each setting.
     fn with_first_machine_as_owner(mut self, endpoint: &str) -> Self {
         if self.owners.is_empty() {
             let statement = self.settings().statement(&BTreeSet::new());
@@ -232,7 +239,10 @@ impl PublishedSettings {
             domain: "cluster.local".into(),
             pod_network: Some("vxlan".into()),
             kubelet: Map::from_iter([("shutdownGracePeriod".into(), "30s".into())]),
-            features: Features { virtual_ip: "192.0.2.100".parse().ok(), ..Features::default() },
+            features: BuiltInComponentSettings {
+                virtual_ip: "192.0.2.100".parse().ok(),
+                ..BuiltInComponentSettings::default()
+            },
             ingress_ports: Some([80, 0]),
             owners: [("one".to_owned(), Default::default())].into(),
         }

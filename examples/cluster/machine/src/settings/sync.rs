@@ -1,4 +1,5 @@
-//! Reads the cluster-wide settings at startup, publishes them, and polls them for changes.
+//! Reads the cluster-wide settings from their ConfigMaps at startup, writes this machine's values to them,
+//! and polls them for changes.
 
 use std::path::Path;
 use std::time::Duration;
@@ -6,14 +7,14 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::{ConfigMap, Node};
 use kube::Client;
 use kube::api::DynamicObject;
-use kube_cluster_compose::{Assembly, Failure, objects};
+use kube_cluster_compose::{ComponentAssembler, Failure, objects};
 use kube_cluster_programs::json_file;
 use tokio::time::{sleep, timeout};
 
-use super::ownership::{LEGACY_OWNER_PREFIX, MergeNote, merge};
+use super::ownership::{LEGACY_OWNER_PREFIX, SettingChangeNotice, merge};
 use super::published::{CLUSTER, KUBELET};
 use super::{DeclaredSettings, PublishedSettings, kubeadm};
-use crate::lifecycle::Restart;
+use crate::lifecycle::RestartRequest;
 use crate::maintenance::store::peek;
 use crate::{MachineConfig, Store};
 
@@ -28,8 +29,8 @@ pub(crate) fn cached(dir: &Path) -> Result<Option<PublishedSettings>, Failure> {
     json_file::read(&dir.join(CACHE_FILE))
 }
 
-/// Resolves a control plane node's effective settings: the stored settings merged with those that it
-/// declares. `store` is `None` with static pods.
+/// Resolves a control plane node's effective settings: the settings stored in the cluster, merged with those
+/// that the node's flags set. `store` is `None` with static pods.
 pub(crate) async fn resolve(
     machine: &mut MachineConfig,
     store: Option<&dyn kube_store::Store>,
@@ -43,13 +44,13 @@ pub(crate) async fn resolve(
     let (desired, notes) = desired(machine, in_store.or(cache).or(machine.inherited.clone()));
     notes
         .iter()
-        .filter(|note| matches!(note, MergeNote::Overridden { .. }))
+        .filter(|note| matches!(note, SettingChangeNotice::Overridden { .. }))
         .for_each(|note| tracing::warn!("{note}"));
     (machine.cluster, machine.ranges) = (desired.settings(), desired.ranges());
     Ok(())
 }
 
-/// Rejects a worker that declares a setting with a value that differs from the cluster's.
+/// Rejects a worker whose flags set a cluster-wide setting to a value that differs from the cluster's.
 pub(crate) fn check_worker(machine: &MachineConfig, cluster: &PublishedSettings) -> Result<(), String> {
     let values = cluster.settings().values();
     let differing =
@@ -74,12 +75,12 @@ async fn read_store(store: &dyn kube_store::Store) -> Result<Option<PublishedSet
     Ok(maps.and_then(|(cluster, kubelet)| PublishedSettings::read(&cluster, &kubelet).ok()))
 }
 
-/// Computes the settings that the cluster should store, given the `stored` ones. Only a machine that has not
-/// joined decides the CIDRs.
+/// Computes the settings that the cluster's ConfigMaps should hold, given the `stored` settings. Only the
+/// machine that created the cluster decides the CIDRs.
 fn desired(
     machine: &MachineConfig,
     stored: Option<PublishedSettings>,
-) -> (PublishedSettings, Vec<MergeNote>) {
+) -> (PublishedSettings, Vec<SettingChangeNotice>) {
     let (node, mut machine) = (machine.node_name(), machine.clone());
     let settings = stored.as_ref().map(PublishedSettings::settings).unwrap_or_default();
     let mut owners = stored.as_ref().map(|stored| stored.owners.clone()).unwrap_or_default();
@@ -94,8 +95,9 @@ fn desired(
     (PublishedSettings::new(&machine, merged.settings, merged.owners), merged.notes)
 }
 
-/// Keeps this control plane node's declared settings published.
-pub(crate) async fn publish(machine: &MachineConfig, assembly: &Assembly) {
+/// Continuously writes the cluster-wide settings that this control plane node's flags set to the
+/// `kubeadm-config` and `kubelet-config` ConfigMaps.
+pub(crate) async fn publish(machine: &MachineConfig, assembly: &ComponentAssembler) {
     let machine = machine.clone();
     assembly.reconcile("the cluster's settings", move |admin| write(machine.clone(), admin)).await;
 }
@@ -116,8 +118,9 @@ async fn write(machine: MachineConfig, admin: Client) -> Result<(), Failure> {
     let has_version =
         cluster.as_ref().is_some_and(|map| map.data["data"][CLUSTER.1].to_string().contains(&version));
     let is_current = stored.as_ref() == Some(&desired);
-    // The endpoint and the paths come from the last writer. Only the first machine keeps rewriting its own
-    // values, or the machines would overwrite each other in turn.
+    // `kubeadm-config` holds the API endpoint and local paths of the machine that wrote it last. Only the
+    // machine that created the cluster keeps rewriting these values, or the machines would overwrite each
+    // other in turn.
     if !is_current || !has_version || machine.inherited.is_none() {
         let mut extra_fields = kubeadm::local_paths(&machine);
         extra_fields["kubernetesVersion"] = version.into();
@@ -127,8 +130,8 @@ async fn write(machine: MachineConfig, admin: Client) -> Result<(), Failure> {
                 map["metadata"]["resourceVersion"] = version.into();
             }
         }
-        // Write `kubeadm-config`, which holds the owners, last. Until it is written, this machine's change
-        // counts as new and is retried.
+        // Write `kubeadm-config` last, because it records which node set each setting. Until it is written,
+        // this machine's change counts as new and is retried.
         for map in [kubeadm::proxy(&machine), kubelet_map, cluster_map] {
             objects::apply(&maps, &map).await?;
         }
@@ -143,7 +146,7 @@ fn fallback(machine: &MachineConfig) -> Result<PublishedSettings, Failure> {
     Ok(PublishedSettings::new(machine, machine.cluster.clone(), owners))
 }
 
-/// Removes the owners whose Node was deleted. Their settings remain, without an owner.
+/// Removes deleted Nodes from the record of which node set each setting. The settings keep their values.
 async fn without_deleted_owners(
     mut stored: PublishedSettings,
     node_name: &str,
@@ -163,10 +166,10 @@ async fn without_deleted_owners(
     Ok(stored)
 }
 
-fn log(note: &MergeNote) {
+fn log(note: &SettingChangeNotice) {
     match note {
-        MergeNote::Reset { .. } => tracing::warn!("{note}"),
-        MergeNote::Set { .. } | MergeNote::Overridden { .. } => tracing::info!("{note}"),
+        SettingChangeNotice::Reset { .. } => tracing::warn!("{note}"),
+        SettingChangeNotice::Set { .. } | SettingChangeNotice::Overridden { .. } => tracing::info!("{note}"),
     }
 }
 
@@ -178,7 +181,7 @@ fn save(machine: &MachineConfig, settings: &PublishedSettings) -> Result<(), Fai
 }
 
 /// Returns the effective settings if they differ from those that the machine started with.
-async fn fetch_changed(machine: &MachineConfig, assembly: &Assembly) -> Option<PublishedSettings> {
+async fn fetch_changed(machine: &MachineConfig, assembly: &ComponentAssembler) -> Option<PublishedSettings> {
     let stored = timeout(REQUEST_TIMEOUT, PublishedSettings::fetch(&assembly.admin_without_retries()))
         .await
         .ok()?
@@ -188,19 +191,24 @@ async fn fetch_changed(machine: &MachineConfig, assembly: &Assembly) -> Option<P
     (!is_same && machine.control_plane.store != Store::Memory).then_some(current)
 }
 
-fn restart(machine: &MachineConfig, assembly: &Assembly, current: &PublishedSettings) -> Failure {
+fn restart(machine: &MachineConfig, assembly: &ComponentAssembler, current: &PublishedSettings) -> Failure {
     let (before, after) = (machine.cluster.values(), current.settings().values());
     let names =
         after.iter().filter(|(name, value)| before.get(*name) != Some(value)).map(|(name, _)| name.as_str());
     let names =
         Vec::from_iter(names.chain((current.ranges() != machine.ranges).then_some("ranges"))).join(", ");
     let saved = if assembly.is_control_plane() { save(machine, current) } else { Ok(()) };
-    saved.err().unwrap_or_else(|| Restart::because(format!("the cluster's settings have changed: {names}")))
+    saved
+        .err()
+        .unwrap_or_else(|| RestartRequest::because(format!("the cluster's settings have changed: {names}")))
 }
 
 /// Requests a restart if the settings have changed. A control plane node that started from its cache calls
 /// this before acting on the cached settings.
-pub(crate) async fn restart_if_changed(machine: &MachineConfig, assembly: &Assembly) -> Result<(), Failure> {
+pub(crate) async fn restart_if_changed(
+    machine: &MachineConfig,
+    assembly: &ComponentAssembler,
+) -> Result<(), Failure> {
     fetch_changed(machine, assembly).await.map_or(Ok(()), |current| Err(restart(machine, assembly, &current)))
 }
 
@@ -215,8 +223,8 @@ fn delay(machine: &MachineConfig, settings: &PublishedSettings) -> Duration {
     RESTART_STAGGER * position.and_then(|position| u32::try_from(position).ok()).unwrap_or(0)
 }
 
-/// Waits for the settings to change, then returns a [`Restart`].
-pub(crate) async fn wait_for_change(machine: &MachineConfig, assembly: &Assembly) -> Failure {
+/// Waits for the settings to change, then returns a [`RestartRequest`].
+pub(crate) async fn wait_for_change(machine: &MachineConfig, assembly: &ComponentAssembler) -> Failure {
     loop {
         sleep(POLL_INTERVAL).await;
         let Some(current) = fetch_changed(machine, assembly).await else { continue };
@@ -235,8 +243,8 @@ mod tests {
     use super::*;
     use crate::Part;
 
-    /// Returns the settings published by a release without owners, whose first machine at 192.0.2.1 had
-    /// `--disable dns`.
+    /// Returns the settings stored by an earlier release that recorded no owners, for a cluster created at
+    /// 192.0.2.1 with `--disable dns`.
     fn legacy() -> PublishedSettings {
         let first = MachineConfig::example(|machine| machine.cluster.disable = vec![Part::Dns]);
         let settings = PublishedSettings::new(&first, first.cluster.clone(), Default::default());
@@ -247,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn legacy_settings_are_owned_only_by_first_machine() {
+    fn settings_from_earlier_release_are_owned_by_first_control_plane_node() {
         let machine = |host: u8, has_joined: bool| {
             MachineConfig::example(|machine| {
                 (machine.node.name, machine.node.ip) =
@@ -260,7 +268,10 @@ mod tests {
         let (after_restore, _) = desired(&machine(2, false), Some(legacy()));
         assert_eq!(after_restore.settings().disable, [Part::Dns]);
         let (after_first, notes) = desired(&machine(1, false), Some(after_joined));
-        assert!(after_first.settings().disable.is_empty() && matches!(notes[..], [MergeNote::Reset { .. }]));
+        assert!(
+            after_first.settings().disable.is_empty()
+                && matches!(notes[..], [SettingChangeNotice::Reset { .. }])
+        );
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{Patch, PatchParams};
 use kube::{Client, ResourceExt};
-use kube_cluster_compose::{Assembly, Failure, objects};
+use kube_cluster_compose::{ComponentAssembler, Failure, objects};
 use kube_cluster_programs::reach;
 use kube_ctrl::ControllerManager;
 use kube_ctrl_informer::leader;
@@ -16,8 +16,8 @@ use kube_node::identity::ClusterInfo;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
-use crate::control_plane::ControlPlane;
-use crate::ha::{LABEL, Membership, member_removal};
+use crate::control_plane::ControlPlaneHandle;
+use crate::ha::{ControlPlaneMembership, LABEL, member_removal};
 use crate::readiness::{is_ready_in_time, wait_until_ready};
 use crate::{MachineConfig, control_plane, join, metrics};
 
@@ -26,9 +26,9 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) async fn start(
     machine: &MachineConfig,
-    ControlPlane { assembly, pki }: &ControlPlane,
+    ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
 ) -> Result<(), Failure> {
-    let (supervisor, membership) = (assembly.supervisor(), Membership::read(&machine.data_dir)?);
+    let (supervisor, membership) = (assembly.supervisor(), ControlPlaneMembership::read(&machine.data_dir)?);
     control_plane::ensure_storage_classes(machine, assembly).await;
     let volumes = control_plane::with_local_provisioners(machine, empty_manager(assembly));
     let ready = volumes.ready();
@@ -44,7 +44,7 @@ pub(super) async fn start(
         assembly.reconcile_once("the record of the etcd members' Nodes", record).await;
     }
     let info = ClusterInfo::new(machine.server(), pki.ca_pem());
-    let controllers = ClusterControllers { api: assembly.clone(), info, machine: machine.clone() };
+    let controllers = LeaderElectedControllers { api: assembly.clone(), info, machine: machine.clone() };
     supervisor.spawn("controllers of the machine", controllers.run(membership, supervisor.shutdown()));
     is_ready_in_time("the volume provisioner", wait_until_ready(ready)).await.map(drop)
 }
@@ -59,7 +59,7 @@ async fn label_control_plane_node(admin: Client, node: String) -> Result<(), Fai
 }
 
 /// Returns a controller manager with none of the upstream controllers enabled.
-fn empty_manager(assembly: &Assembly) -> ControllerManager {
+fn empty_manager(assembly: &ComponentAssembler) -> ControllerManager {
     let config = kube_ctrl::Config { controllers: Vec::new(), ..kube_ctrl::Config::default() };
     let accounts = assembly.clone();
     ControllerManager::new(assembly.component("kube-controller-manager"), config)
@@ -67,14 +67,18 @@ fn empty_manager(assembly: &Assembly) -> ControllerManager {
 }
 
 /// The controllers that run only on the elected leader.
-struct ClusterControllers {
-    api: Assembly,
+struct LeaderElectedControllers {
+    api: ComponentAssembler,
     info: ClusterInfo,
     machine: MachineConfig,
 }
 
-impl ClusterControllers {
-    async fn run(self, membership: Option<Membership>, shutdown: CancellationToken) -> Result<(), Failure> {
+impl LeaderElectedControllers {
+    async fn run(
+        self,
+        membership: Option<ControlPlaneMembership>,
+        shutdown: CancellationToken,
+    ) -> Result<(), Failure> {
         let Some(membership) = membership else { return self.run_controllers(shutdown).await };
         let mut result = Ok(());
         while result.is_ok() && !shutdown.is_cancelled() {

@@ -47,7 +47,8 @@ pub(super) fn write(dir: &Path, plan: &ManifestParams<'_>, roles: &[&str]) -> Re
         };
         let mut text = with_build_annotation(&text, &revision::compute(plan.data_dir, role, plan.program));
         if plan.membership.is_some_and(|membership| membership.votes) {
-            // Otherwise a member that lost its data would bootstrap a second cluster.
+            // Switch `--initial-cluster-state` away from `new`, or an etcd member that lost its data would
+            // bootstrap a second cluster.
             text = text.replace("--initial-cluster-state=new", "--initial-cluster-state=existing");
         }
         let text = super::manifest_patch::patch_manifest(text, role, &plan.options)?;
@@ -143,13 +144,14 @@ async fn stop_pod(runtime: &EmbeddedRuntime, role: &str, node: &str) -> Result<(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ha::Membership;
+    use crate::ha::ControlPlaneMembership;
     use crate::static_pods::ROLES;
     use crate::static_pods::manifests::tests::plan;
 
     #[test]
     fn standalone_etcd_manifest_is_replaced_by_member_manifest() {
-        let (dir, membership) = (tempfile::tempdir().expect("a directory"), Membership::example());
+        let (dir, membership) =
+            (tempfile::tempdir().expect("a directory"), ControlPlaneMembership::example());
         let text = |name: &str| fs::read_to_string(dir.path().join(name)).expect(name);
         write(dir.path(), &plan("a"), &ROLES).expect("written");
         let alone = text("etcd.yaml");
@@ -170,7 +172,7 @@ mod tests {
     #[test]
     fn manifests_are_updated_after_address_change() {
         let manifests = |addresses: &[&str]| {
-            let (dir, mut membership) = (tempfile::tempdir().unwrap(), Membership::example());
+            let (dir, mut membership) = (tempfile::tempdir().unwrap(), ControlPlaneMembership::example());
             for address in addresses {
                 membership.address = address.parse().unwrap();
                 let plan = ManifestParams {
@@ -193,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn manifest_edits_survive_upgrade_and_being_moved_aside() {
+    fn manual_manifest_edits_survive_upgrade_and_static_pod_stop() {
         let dir = tempfile::tempdir().expect("a directory");
         let at = |name: &str| dir.path().join(name);
         let text = |name: &str| fs::read_to_string(at(name)).expect(name);

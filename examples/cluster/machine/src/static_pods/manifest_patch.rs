@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::demo_image;
-use kube_cluster_programs::role_arguments::{self as role, API_SERVER, CONTROLLER_MANAGER, Role, SCHEDULER};
+use kube_cluster_programs::role_arguments::{
+    self as role, API_SERVER, CONTROLLER_MANAGER, ComponentFlagSet, SCHEDULER,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -60,7 +62,7 @@ impl ManifestPatch {
     /// Builds a patch that mounts each file argument's parent directory, so that the file can be replaced or
     /// rotated and can refer to its siblings. Mounts only the file if the directory would hide too much of
     /// the container.
-    fn new(role: &Role, mut arguments: Vec<String>, host_arguments: &[String]) -> Self {
+    fn new(role: &ComponentFlagSet, mut arguments: Vec<String>, host_arguments: &[String]) -> Self {
         let mut mounts = BTreeMap::new();
         for (argument, file) in
             host_arguments.iter().filter_map(|argument| Some((argument, role.file(argument)?)))

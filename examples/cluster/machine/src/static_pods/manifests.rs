@@ -7,7 +7,7 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::demo_image::ROLES as IMAGE;
 use serde_json::{Value, json};
 
-use crate::ha::Membership;
+use crate::ha::ControlPlaneMembership;
 
 /// The annotation that identifies the binary's build, so that an upgrade replaces the static pods.
 pub(crate) const PROGRAM: &str = "cluster.local/program";
@@ -25,7 +25,7 @@ pub(super) struct ManifestParams<'a> {
     pub(super) data_dir: &'a Path,
     pub(super) node: &'a str,
     /// The node's HA membership, if it has one.
-    pub(super) membership: Option<&'a Membership>,
+    pub(super) membership: Option<&'a ControlPlaneMembership>,
     /// The address at which other machines reach the API server.
     pub(super) advertise_address: IpAddr,
     pub(super) secure_port: u16,
@@ -89,8 +89,10 @@ impl ManifestParams<'_> {
 
     fn etcd(&self) -> Value {
         let dir = format!("{PKI}/etcd");
-        let clients =
-            SocketAddr::new(self.membership.map_or([127, 0, 0, 1].into(), Membership::listen_address), 2379);
+        let clients = SocketAddr::new(
+            self.membership.map_or([127, 0, 0, 1].into(), ControlPlaneMembership::listen_address),
+            2379,
+        );
         let mut flags = vec![
             format!("--advertise-client-urls=https://{}", SocketAddr::new(self.advertise_address, 2379)),
             format!("--cert-file={dir}/server.crt"),
@@ -213,7 +215,8 @@ fn probe(scheme: &str, port: u16, path: &str, period: u32) -> Value {
     json!({"httpGet": get, "periodSeconds": period, "timeoutSeconds": 15, "failureThreshold": 8})
 }
 
-/// Sets the build annotation in a manifest, preserving all other text, including manual edits.
+/// Sets the annotation that holds this binary's build ID in a static pod manifest, preserving all other text,
+/// including manual edits.
 pub(super) fn with_build_annotation(text: &str, program: &str) -> String {
     let line = |line: &str| match line.split_once(&format!("{PROGRAM}: ")) {
         Some((indent, _)) => format!("{indent}{PROGRAM}: {program}\n"),
@@ -259,7 +262,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn build_annotation_update_preserves_manifest_edits() {
+    fn binary_upgrade_preserves_manual_manifest_edits() {
         let text = format!("# mine\nmetadata:\n  annotations:\n    {PROGRAM}: abc\nspec: {{}}\n");
         assert_eq!(with_build_annotation(&text, "def"), text.replace("abc", "def"));
         assert_eq!(with_build_annotation(&text, "abc"), text);

@@ -19,16 +19,16 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use k8s_openapi::api::core::v1::Namespace;
-use kube_cluster_compose::{Assembly, Failure, RunningNode, Supervisor, objects};
+use kube_cluster_compose::{ComponentAssembler, Failure, RunningNode, TaskSupervisor, objects};
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::make_private;
 use kube_cluster_programs::{demo_image, etcd_member};
 use kube_node::seam::Runtime as Seam;
 
-use crate::control_plane::ControlPlane;
-use crate::ha::{EtcdMembers, Membership, address_change};
-use crate::lifecycle::Restart;
-use crate::node::NodeRole;
+use crate::control_plane::ControlPlaneHandle;
+use crate::ha::{ControlPlaneMembership, EtcdMembershipClient, address_change};
+use crate::lifecycle::RestartRequest;
+use crate::node::ControlPlaneHosting;
 use crate::{MachineConfig, Runtime, host_setup, maintenance, node, pki, pod_network, ranges};
 use manifests::ManifestParams;
 
@@ -43,9 +43,9 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 /// also run.
 pub(super) async fn start(
     machine: &MachineConfig,
-    supervisor: &Supervisor,
+    supervisor: &TaskSupervisor,
     progress: &mut Progress,
-) -> Result<ControlPlane, Failure> {
+) -> Result<ControlPlaneHandle, Failure> {
     if machine.runtime() != Runtime::Embedded {
         return Err("--static-pods: their image is made for the embedded runtime, which needs root".into());
     }
@@ -53,16 +53,16 @@ pub(super) async fn start(
     tokio::select! {
         started = Box::pin(start_at_address(machine, supervisor, progress)) => started,
         // Restart on an address change, or startup would keep waiting for an API server at the old address.
-        change = host_setup::wait_for_address_change(machine) => Err(Restart::because(change)),
+        change = host_setup::wait_for_address_change(machine) => Err(RestartRequest::because(change)),
     }
 }
 
 async fn start_at_address(
     machine: &MachineConfig,
-    supervisor: &Supervisor,
+    supervisor: &TaskSupervisor,
     progress: &mut Progress,
-) -> Result<ControlPlane, Failure> {
-    if let Some(membership) = Membership::read(&machine.data_dir)? {
+) -> Result<ControlPlaneHandle, Failure> {
+    if let Some(membership) = ControlPlaneMembership::read(&machine.data_dir)? {
         supervisor.spawn_until_shutdown(
             "etcd peer URL",
             address_change::publish_peer_url(machine.data_dir.clone(), membership),
@@ -75,8 +75,8 @@ async fn start_at_address(
     for dir in ["store", "etcd"] {
         make_private(&machine.data_dir.join(dir))?;
     }
-    let assembly = Assembly::impersonating(admin::client(machine), supervisor.clone());
-    let control_plane = ControlPlane { assembly, pki: pki::open(machine)? };
+    let assembly = ComponentAssembler::impersonating(admin::client(machine), supervisor.clone());
+    let control_plane = ControlPlaneHandle { assembly, pki: pki::open(machine)? };
     let node = start_node(machine, &control_plane, progress).await?;
     progress.ready(
         "control plane",
@@ -91,19 +91,20 @@ async fn start_at_address(
 /// Writes the manifests and starts the node. Returns once the API server is up and the node has registered.
 async fn start_node(
     machine: &MachineConfig,
-    ControlPlane { assembly, pki }: &ControlPlane,
+    ControlPlaneHandle { assembly, pki }: &ControlPlaneHandle,
     progress: &mut Progress,
 ) -> Result<RunningNode, Failure> {
     let opened = node::open_runtime(machine, assembly.supervisor(), progress).await?;
     let (runtime, host) = (opened.runtime.clone(), machine.node_name());
-    let (membership, program) = (Membership::read(&machine.data_dir)?, build_id(&*runtime).await?);
+    let (membership, program) =
+        (ControlPlaneMembership::read(&machine.data_dir)?, build_id(&*runtime).await?);
     let api_ready = until_api_is_ready(assembly.clone(), machine.has_rbac()).boxed().shared();
     let started = async {
         let node = node::start(
             machine,
             assembly,
             opened,
-            NodeRole::StaticPods(pki, api_ready.clone().boxed()),
+            ControlPlaneHosting::StaticPods(pki, api_ready.clone().boxed()),
             progress,
         )
         .await?;
@@ -121,7 +122,7 @@ async fn start_node(
 
 /// Waits until a read that needs the store succeeds. Unlike the kubelet's registration, a read cannot be
 /// rejected by admission.
-async fn until_api_is_ready(assembly: Assembly, has_rbac: bool) {
+async fn until_api_is_ready(assembly: ComponentAssembler, has_rbac: bool) {
     let namespaces = objects::all::<Namespace>(&assembly.admin_without_retries());
     while namespaces.get("kube-system").await.is_err() {
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -131,8 +132,8 @@ async fn until_api_is_ready(assembly: Assembly, has_rbac: bool) {
     }
 }
 
-/// Writes any missing manifests and waits for `node_ready`, which covers the kubelet that starts them and the
-/// API server.
+/// Writes any missing static pod manifests, then waits for `node_ready`, which resolves once the kubelet and
+/// the API server are both up.
 async fn bring_up(
     machine: &MachineConfig,
     plan: &ManifestParams<'_>,
@@ -162,9 +163,9 @@ async fn bring_up(
 async fn join_etcd_cluster(
     machine: &MachineConfig,
     plan: &ManifestParams<'_>,
-    membership: &Membership,
+    membership: &ControlPlaneMembership,
 ) -> Result<(), Failure> {
-    let (members, dir) = (EtcdMembers::new(&machine.data_dir, membership)?, machine.manifests());
+    let (members, dir) = (EtcdMembershipClient::new(&machine.data_dir, membership)?, machine.manifests());
     if !dir.join("etcd.yaml").exists() && !maintenance::store::exists(&machine.data_dir) {
         members.add().await?;
     }
@@ -187,7 +188,7 @@ async fn build_id(runtime: &dyn Seam) -> Result<String, Failure> {
 fn manifest_params<'a>(
     machine: &'a MachineConfig,
     host: &'a str,
-    membership: Option<&'a Membership>,
+    membership: Option<&'a ControlPlaneMembership>,
     program: &'a str,
 ) -> ManifestParams<'a> {
     let modes: Vec<String> =

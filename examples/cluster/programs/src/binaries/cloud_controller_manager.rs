@@ -15,14 +15,14 @@ use crate::{client, roles};
 /// Runs the cloud controllers. To use your own cloud provider, call `kube_ctrl::cloud::attach` instead.
 #[derive(Parser)]
 #[command(version)]
-struct Flags {
-    /// The kubeconfig to reach the API server with.
+struct CloudControllerManagerFlags {
+    /// Path to the kubeconfig file for the API server.
     #[arg(long, value_name = "FILE")]
     kubeconfig: PathBuf,
     /// The cloud provider.
     #[arg(long, value_enum, default_value = "local")]
-    cloud_provider: Cloud,
-    /// The addresses that services of type LoadBalancer get. Other machines need a route to them.
+    cloud_provider: CloudProviderKind,
+    /// CIDR from which Services of type LoadBalancer get their IPs. Other machines need a route to it.
     #[arg(long, default_value = "10.112.0.0/24", value_name = "CIDR")]
     load_balancer_cidr: IpNet,
     /// Enable leader election, with the Lease kube-system/cloud-controller-manager.
@@ -31,14 +31,14 @@ struct Flags {
 }
 
 #[derive(Clone, Copy, ValueEnum)]
-enum Cloud {
+enum CloudProviderKind {
     /// No cloud: load balancer addresses are served by kube-proxy.
     Local,
 }
 
 /// The entry point of `cloud-controller-manager`.
 pub fn main() -> ExitCode {
-    let flags = Flags::parse();
+    let flags = CloudControllerManagerFlags::parse();
     roles::main(|shutdown| async move {
         let client = client::from_kubeconfig(&flags.kubeconfig).await?;
         let config = Config { controllers: Vec::new(), ..Config::default() };
@@ -46,7 +46,7 @@ pub fn main() -> ExitCode {
         let manager = ControllerManager::new(client.clone(), config);
         let manager = manager.acting_as(move |name| accounts.client(name));
         let manager = match flags.cloud_provider {
-            Cloud::Local => manager.with_account("service-controller", move |informers| {
+            CloudProviderKind::Local => manager.with_account("service-controller", move |informers| {
                 let balancers = LocalBalancers::new(informers.get(), flags.load_balancer_cidr);
                 ServiceController::new(informers, Arc::new(balancers))
             }),

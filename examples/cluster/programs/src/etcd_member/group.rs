@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::initial_cluster::MemberIdentity;
-use super::{BoundListener, InitialClusterConfig, Removed};
+use super::{BoundListener, InitialClusterConfig, MemberRemovedError};
 
 /// How long a stopping leader waits for the leadership transfer.
 const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -42,7 +42,7 @@ impl GroupMember {
             origin.identity(&engine, tls.as_ref()).await?;
         let peers = RaftStore::stored_members(&engine)?;
         if was_removed(cluster, id, &peers, tls.as_ref()).await {
-            return Err(Removed.into());
+            return Err(MemberRemovedError.into());
         }
         tracing::info!(cluster = %format_args!("{cluster:x}"), member = %format_args!("{id:x}"), "starting");
         let network = PeerNetwork::new(PeerConfig { tls, ..PeerConfig::new(cluster, id, known) });
@@ -82,7 +82,8 @@ impl GroupMember {
         let config = ServerConfig { peers: Some(network.metrics()), ..config };
         tokio::select! {
             served = clients(EtcdServer::of_group(store.clone(), config)) => served?,
-            // Stays pending after publishing, so that the `select!` does not cancel the other branches.
+            // This branch stays pending after the member's attributes are published, so that the `select!`
+            // does not cancel the other branches.
             () = async { publish.await; std::future::pending().await } => {}
             _ = store.wait_for(|_| false) => return exit_result(&store),
         }

@@ -23,7 +23,7 @@ pub use group::GroupMember;
 pub use initial_cluster::InitialClusterConfig;
 pub use listen::{BoundListener, listen};
 #[doc(hidden)]
-pub use removed::Removed;
+pub use removed::MemberRemovedError;
 #[doc(hidden)]
 pub use tls::client_tls;
 pub use tls::{identity, mutual_tls, pki_dir};

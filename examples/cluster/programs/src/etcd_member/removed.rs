@@ -14,9 +14,9 @@ const MARKER: &str = "REMOVED";
 #[error(
     "the member has been permanently removed from the cluster: add a new one with an empty data directory"
 )]
-pub struct Removed;
+pub struct MemberRemovedError;
 
-impl Removed {
+impl MemberRemovedError {
     pub(crate) fn mark(dir: &Path) -> Result<(), Failure> {
         Ok(kubeconfig::replace(&dir.join(MARKER), &format!("{Self}\n"))?)
     }

@@ -20,8 +20,8 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
+trait AsyncByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> AsyncByteStream for T {}
 
 #[derive(Debug, PartialEq, Eq)]
 enum DialAddress {
@@ -32,14 +32,14 @@ enum DialAddress {
 /// A client for one etcd endpoint.
 #[doc(hidden)]
 #[expect(missing_debug_implementations, reason = "no public API")]
-pub struct Server {
+pub struct EndpointClient {
     /// The endpoint URL as the user wrote it.
     pub(super) url: String,
     address: DialAddress,
     tls: Option<(TlsConnector, ServerName<'static>)>,
 }
 
-impl Server {
+impl EndpointClient {
     /// Parses an endpoint URL. A URL without a scheme uses HTTPS if `tls` is given.
     pub fn new(url: &str, tls: Option<&Arc<ClientConfig>>) -> Result<Self, Failure> {
         let (scheme, rest) = match url.split_once("://") {
@@ -111,8 +111,8 @@ impl Server {
         Ok(out.sync_all().await?)
     }
 
-    async fn connect(&self) -> Result<Box<dyn Io>, Failure> {
-        let stream: Box<dyn Io> = match &self.address {
+    async fn connect(&self) -> Result<Box<dyn AsyncByteStream>, Failure> {
+        let stream: Box<dyn AsyncByteStream> = match &self.address {
             DialAddress::Tcp(address) => Box::new(TcpStream::connect(address).await?),
             DialAddress::Unix(path) => Box::new(UnixStream::connect(path).await?),
         };
@@ -129,7 +129,7 @@ mod tests {
 
     #[test]
     fn endpoint_url_parses_like_etcdctl() {
-        let parse = |url: &str| Server::new(url, None).map(|server| server.address);
+        let parse = |url: &str| EndpointClient::new(url, None).map(|server| server.address);
         let address = |text: &str| DialAddress::Tcp(text.to_owned());
         for (url, expected) in [
             ("127.0.0.1:2379", address("127.0.0.1:2379")),

@@ -10,42 +10,50 @@ use kube_cluster_compose::Failure;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
-use super::client::Server;
-use super::flags::{Command, Endpoint, Flags, Format, Get, Keys, Member, Snapshot};
+use super::client::EndpointClient;
+use super::flags::{
+    EndpointCommand, EtcdctlCommand, EtcdctlFlags, GetArgs, KeyRangeArgs, MemberCommand, OutputFormat,
+    SnapshotCommand,
+};
 use super::maintenance;
 use super::table::{size, table};
 
-pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
+pub(super) async fn run(flags: &EtcdctlFlags) -> Result<(), Failure> {
     match &flags.command {
-        Command::Get(get) => print_range(flags, get, &call_any(flags, "kv/range", range_request(get)).await?),
-        Command::Put { key, value } => {
+        EtcdctlCommand::Get(get) => {
+            print_range(flags, get, &call_any(flags, "kv/range", range_request(get)).await?)
+        }
+        EtcdctlCommand::Put { key, value } => {
             let response =
                 call_any(flags, "kv/put", json!({"key": encode(key), "value": encode(value)})).await?;
-            println!("{}", if flags.write_out == Format::Json { response.to_string() } else { "OK".into() });
+            println!(
+                "{}",
+                if flags.write_out == OutputFormat::Json { response.to_string() } else { "OK".into() }
+            );
             Ok(())
         }
-        Command::Del(keys) => {
+        EtcdctlCommand::Del(keys) => {
             if keys.key.is_empty() && !keys.prefix && keys.range_end.is_none() {
                 return Err("key is not provided".into());
             }
             let response = call_any(flags, "kv/deleterange", key_range(keys)).await?;
             print(flags, &["DELETED"], &[vec![number(&response["deleted"]).to_string()]], &response)
         }
-        Command::Compaction { revision, physical } => {
+        EtcdctlCommand::Compaction { revision, physical } => {
             call_any(flags, "kv/compaction", json!({"revision": revision.to_string(), "physical": physical}))
                 .await?;
             println!("compacted revision {revision}");
             Ok(())
         }
-        Command::Defrag { cluster } => maintenance::defragment(flags, *cluster).await,
-        Command::Alarm { command } => maintenance::alarm(flags, command).await,
-        Command::Member { command: Member::List } => {
+        EtcdctlCommand::Defrag { cluster } => maintenance::defragment(flags, *cluster).await,
+        EtcdctlCommand::Alarm { command } => maintenance::alarm(flags, command).await,
+        EtcdctlCommand::Member { command: MemberCommand::List } => {
             let response = call_any(flags, "cluster/member/list", json!({})).await?;
             let headings = ["ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER"];
             let rows: Vec<_> = response["members"].as_array().into_iter().flatten().map(member_row).collect();
             print(flags, &headings, &rows, &response)
         }
-        Command::Member { command: Member::Remove { id } } => {
+        EtcdctlCommand::Member { command: MemberCommand::Remove { id } } => {
             let response = call_any(flags, "cluster/member/remove", json!({"ID": id.to_string()})).await?;
             println!(
                 "Member {id:16x} removed from cluster {:16x}",
@@ -53,22 +61,22 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
             );
             Ok(())
         }
-        Command::Endpoint { command: Endpoint::Health } => health(flags).await,
-        Command::Endpoint { command: Endpoint::Status } => status(flags).await,
-        Command::Snapshot { command: Snapshot::Save { file } } => save(flags, file).await,
-        Command::Version => {
+        EtcdctlCommand::Endpoint { command: EndpointCommand::Health } => health(flags).await,
+        EtcdctlCommand::Endpoint { command: EndpointCommand::Status } => status(flags).await,
+        EtcdctlCommand::Snapshot { command: SnapshotCommand::Save { file } } => save(flags, file).await,
+        EtcdctlCommand::Version => {
             println!("etcdctl version: {}\nAPI version: 3.5", kube_store::EtcdServer::RELEASE);
             Ok(())
         }
     }
 }
 
-fn command_timeout(flags: &Flags) -> Duration {
+fn command_timeout(flags: &EtcdctlFlags) -> Duration {
     flags.command_timeout.unsigned_abs()
 }
 
 /// Tries the endpoints in order and returns the first successful response.
-pub(super) async fn call_any(flags: &Flags, method: &str, request: Value) -> Result<Value, Failure> {
+pub(super) async fn call_any(flags: &EtcdctlFlags, method: &str, request: Value) -> Result<Value, Failure> {
     let mut failure: Failure = "no endpoint".into();
     for server in flags.servers()? {
         match call_endpoint(flags, &server, method, &request).await {
@@ -80,8 +88,8 @@ pub(super) async fn call_any(flags: &Flags, method: &str, request: Value) -> Res
 }
 
 pub(super) async fn call_endpoint(
-    flags: &Flags,
-    server: &Server,
+    flags: &EtcdctlFlags,
+    server: &EndpointClient,
     method: &str,
     request: &Value,
 ) -> Result<Value, Failure> {
@@ -105,7 +113,7 @@ fn prefix_range_end(prefix: &[u8]) -> Vec<u8> {
     vec![0]
 }
 
-fn key_range(keys: &Keys) -> Value {
+fn key_range(keys: &KeyRangeArgs) -> Value {
     let mut request = json!({"key": encode(if keys.key.is_empty() { "\0" } else { &keys.key })});
     let end = match (&keys.range_end, keys.prefix) {
         (Some(end), _) => Some(end.clone().into_bytes()),
@@ -118,14 +126,14 @@ fn key_range(keys: &Keys) -> Value {
     request
 }
 
-fn range_request(get: &Get) -> Value {
+fn range_request(get: &GetArgs) -> Value {
     let mut request = key_range(&get.keys);
     (request["keys_only"], request["limit"]) = (get.keys_only.into(), get.limit.to_string().into());
     request
 }
 
-fn print_range(flags: &Flags, get: &Get, response: &Value) -> Result<(), Failure> {
-    if flags.write_out == Format::Json {
+fn print_range(flags: &EtcdctlFlags, get: &GetArgs, response: &Value) -> Result<(), Failure> {
+    if flags.write_out == OutputFormat::Json {
         println!("{response}");
         return Ok(());
     }
@@ -144,15 +152,15 @@ fn print_range(flags: &Flags, get: &Get, response: &Value) -> Result<(), Failure
 }
 
 pub(super) fn print(
-    flags: &Flags,
+    flags: &EtcdctlFlags,
     headings: &[&str],
     rows: &[Vec<String>],
     response: &Value,
 ) -> Result<(), Failure> {
     match flags.write_out {
-        Format::Json => println!("{response}"),
-        Format::Table => print!("{}", table(headings, rows)),
-        Format::Simple => rows.iter().for_each(|row| println!("{}", row.join(", "))),
+        OutputFormat::Json => println!("{response}"),
+        OutputFormat::Table => print!("{}", table(headings, rows)),
+        OutputFormat::Simple => rows.iter().for_each(|row| println!("{}", row.join(", "))),
     }
     Ok(())
 }
@@ -174,7 +182,7 @@ fn member_row(member: &Value) -> Vec<String> {
     vec![id, state.to_owned(), name.to_owned(), list("peerURLs"), list("clientURLs"), learner]
 }
 
-async fn health(flags: &Flags) -> Result<(), Failure> {
+async fn health(flags: &EtcdctlFlags) -> Result<(), Failure> {
     let (mut rows, mut all) = (Vec::new(), Vec::new());
     for server in flags.servers()? {
         let start = Instant::now();
@@ -186,7 +194,7 @@ async fn health(flags: &Flags) -> Result<(), Failure> {
         rows.push(vec![url, error.is_empty().to_string(), took, error]);
     }
     match flags.write_out {
-        Format::Simple => rows.iter().for_each(|row| match row.as_slice() {
+        OutputFormat::Simple => rows.iter().for_each(|row| match row.as_slice() {
             [url, _, took, error] if error.is_empty() => {
                 println!("{url} is healthy: successfully committed proposal: took = {took}");
             }
@@ -212,7 +220,7 @@ const STATUS_HEADINGS: [&str; 10] = [
     "ERRORS",
 ];
 
-async fn status(flags: &Flags) -> Result<(), Failure> {
+async fn status(flags: &EtcdctlFlags) -> Result<(), Failure> {
     let (mut rows, mut all, mut failed) = (Vec::new(), Vec::new(), false);
     for server in flags.servers()? {
         match call_endpoint(flags, &server, "maintenance/status", &json!({})).await {
@@ -248,7 +256,7 @@ fn status_row(url: &str, response: &Value) -> Vec<String> {
 }
 
 /// Saves a snapshot to a `.part` file and renames it when complete.
-async fn save(flags: &Flags, file: &Path) -> Result<(), Failure> {
+async fn save(flags: &EtcdctlFlags, file: &Path) -> Result<(), Failure> {
     let servers = flags.servers()?;
     let [server] = servers.as_slice() else {
         return Err("snapshot must be requested to one selected node".into());

@@ -9,7 +9,7 @@ use kube_api::pki::Identity;
 use kube_cluster_compose::Failure;
 use rustls::ClientConfig;
 
-use super::client::Server;
+use super::client::EndpointClient;
 use crate::etcd_member;
 
 /// The certificate directory inside a control plane container.
@@ -21,8 +21,9 @@ pub const PKI_VARIABLE: &str = "KUBERNETES_PKI";
 /// A command line client for etcd.
 #[derive(Debug, Parser)]
 #[command(name = "etcdctl", version)]
-pub(super) struct Flags {
-    /// The endpoints of members: http://, https:// or unix:// and a path [default: $ETCDCTL_ENDPOINTS or 127.0.0.1:2379].
+pub(super) struct EtcdctlFlags {
+    /// The etcd endpoints, as http:// or https:// URLs, or unix:// followed by a socket path [default:
+    /// $ETCDCTL_ENDPOINTS or 127.0.0.1:2379].
     #[arg(long, global = true, value_delimiter = ',', value_name = "URLS")]
     endpoints: Vec<String>,
     /// The CA that verifies server certificates, PEM [default: $ETCDCTL_CACERT].
@@ -36,29 +37,29 @@ pub(super) struct Flags {
     key: Option<PathBuf>,
     /// The output format.
     #[arg(long, short, global = true, value_enum, default_value = "simple", value_name = "FORMAT")]
-    pub(super) write_out: Format,
+    pub(super) write_out: OutputFormat,
     /// The timeout of each request.
     #[arg(long, global = true, default_value = "5s", value_name = "TIME")]
     pub(super) command_timeout: SignedDuration,
     #[command(subcommand)]
-    pub(super) command: Command,
+    pub(super) command: EtcdctlCommand,
 }
 
-/// How answers are printed.
+/// The output format of responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum Format {
+pub(super) enum OutputFormat {
     /// Comma-separated text.
     Simple,
     /// The response as JSON.
     Json,
-    /// A table with a frame.
+    /// A table with borders.
     Table,
 }
 
 #[derive(Debug, Subcommand)]
-pub(super) enum Command {
-    /// Prints a key and its value, or those of a range.
-    Get(Get),
+pub(super) enum EtcdctlCommand {
+    /// Prints a key and its value, or all keys and values in a range.
+    Get(GetArgs),
     /// Sets a key.
     Put {
         // A separate argument ID avoids a clash with the global `--key` flag.
@@ -66,61 +67,61 @@ pub(super) enum Command {
         key: String,
         value: String,
     },
-    /// Deletes a key, or those of a range.
-    Del(Keys),
+    /// Deletes a key or a range of keys.
+    Del(KeyRangeArgs),
     /// Discards the history before a revision.
     #[command(visible_alias = "compact")]
     Compaction {
         revision: u64,
-        /// Accepted as in etcd; there is nothing to wait for.
+        /// Accepted for compatibility with etcdctl; has no effect.
         #[arg(long)]
         physical: bool,
     },
-    /// Rewrites the files of each endpoint without what was compacted.
+    /// Defragments the storage of each endpoint, to free the space of compacted revisions.
     Defrag {
-        /// Of all members, instead of --endpoints.
+        /// Use the endpoints of all cluster members instead of --endpoints.
         #[arg(long)]
         cluster: bool,
     },
     /// Alarm commands.
     Alarm {
         #[command(subcommand)]
-        command: Alarm,
+        command: AlarmCommand,
     },
     /// Membership commands.
     Member {
         #[command(subcommand)]
-        command: Member,
+        command: MemberCommand,
     },
     /// Endpoint commands.
     Endpoint {
         #[command(subcommand)]
-        command: Endpoint,
+        command: EndpointCommand,
     },
     /// Snapshot commands.
     Snapshot {
         #[command(subcommand)]
-        command: Snapshot,
+        command: SnapshotCommand,
     },
     /// Prints the version of the API.
     Version,
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Keys {
+pub(super) struct KeyRangeArgs {
     #[arg(id = "stored_key", value_name = "KEY")]
     pub(super) key: String,
     /// The exclusive end of the range.
     pub(super) range_end: Option<String>,
-    /// All keys with this prefix.
+    /// Select all keys that have the given key as a prefix.
     #[arg(long, conflicts_with = "range_end")]
     pub(super) prefix: bool,
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Get {
+pub(super) struct GetArgs {
     #[command(flatten)]
-    pub(super) keys: Keys,
+    pub(super) keys: KeyRangeArgs,
     /// Print only keys.
     #[arg(long)]
     pub(super) keys_only: bool,
@@ -133,7 +134,7 @@ pub(super) struct Get {
 }
 
 #[derive(Debug, Subcommand)]
-pub(super) enum Alarm {
+pub(super) enum AlarmCommand {
     /// Lists all alarms.
     List,
     /// Disarms all alarms.
@@ -141,7 +142,7 @@ pub(super) enum Alarm {
 }
 
 #[derive(Debug, Subcommand)]
-pub(super) enum Member {
+pub(super) enum MemberCommand {
     /// Lists the members.
     List,
     /// Removes a member by its ID.
@@ -152,7 +153,7 @@ pub(super) enum Member {
 }
 
 #[derive(Debug, Subcommand)]
-pub(super) enum Endpoint {
+pub(super) enum EndpointCommand {
     /// Checks the health of each endpoint.
     Health,
     /// Prints the status of each endpoint.
@@ -160,7 +161,7 @@ pub(super) enum Endpoint {
 }
 
 #[derive(Debug, Subcommand)]
-pub(super) enum Snapshot {
+pub(super) enum SnapshotCommand {
     /// Saves a snapshot to a file.
     Save { file: PathBuf },
 }
@@ -176,14 +177,14 @@ fn read(path: &Path) -> Result<String, Failure> {
     kube_api_compat::text::read(&path).map_err(|error| format!("{}: {error}", path.display()).into())
 }
 
-impl Flags {
+impl EtcdctlFlags {
     /// Returns a client for each configured endpoint.
-    pub(super) fn servers(&self) -> Result<Vec<Server>, Failure> {
+    pub(super) fn servers(&self) -> Result<Vec<EndpointClient>, Failure> {
         let tls = self.tls()?;
         let default_urls = env_var("ETCDCTL_ENDPOINTS").unwrap_or_else(|| "127.0.0.1:2379".to_owned());
         let default_urls: Vec<String> = default_urls.split(',').map(str::to_owned).collect();
         let urls = if self.endpoints.is_empty() { &default_urls } else { &self.endpoints };
-        urls.iter().map(|url| Server::new(url, tls.as_ref())).collect()
+        urls.iter().map(|url| EndpointClient::new(url, tls.as_ref())).collect()
     }
 
     pub(super) fn tls(&self) -> Result<Option<Arc<ClientConfig>>, Failure> {
@@ -208,7 +209,7 @@ mod tests {
             "etcdctl put a b --key=/k --cert=/c",
             "etcdctl endpoint status --cert /c -w table --key /k",
         ] {
-            let flags = Flags::parse_from(line.split(' '));
+            let flags = EtcdctlFlags::parse_from(line.split(' '));
             assert_eq!((flags.key, flags.cert), (Some("/k".into()), Some("/c".into())), "{line}");
         }
     }

@@ -3,17 +3,17 @@
 use kube_cluster_compose::Failure;
 use serde_json::{Value, json};
 
-use super::client::Server;
+use super::client::EndpointClient;
 use super::commands::{call_any, call_endpoint, number, print};
-use super::flags::{Alarm, Flags};
+use super::flags::{AlarmCommand, EtcdctlFlags};
 
 /// Lists or disarms the active alarms, and prints them.
-pub(super) async fn alarm(flags: &Flags, command: &Alarm) -> Result<(), Failure> {
+pub(super) async fn alarm(flags: &EtcdctlFlags, command: &AlarmCommand) -> Result<(), Failure> {
     let (response, mut rows) =
         (call_any(flags, "maintenance/alarm", json!({"action": "GET"})).await?, Vec::new());
     for alarm in response["alarms"].as_array().into_iter().flatten() {
         let (member, kind) = (number(&alarm["memberID"]), alarm["alarm"].as_str().unwrap_or_default());
-        if let Alarm::Disarm = command {
+        if let AlarmCommand::Disarm = command {
             let request = json!({"action": "DEACTIVATE", "alarm": kind, "memberID": member.to_string()});
             call_any(flags, "maintenance/alarm", request).await?;
         }
@@ -22,7 +22,7 @@ pub(super) async fn alarm(flags: &Flags, command: &Alarm) -> Result<(), Failure>
     print(flags, &["ALARM"], &rows, &response)
 }
 
-pub(super) async fn defragment(flags: &Flags, whole_cluster: bool) -> Result<(), Failure> {
+pub(super) async fn defragment(flags: &EtcdctlFlags, whole_cluster: bool) -> Result<(), Failure> {
     let mut outcome = Ok(());
     for server in if whole_cluster { members(flags).await? } else { flags.servers()? } {
         match call_endpoint(flags, &server, "maintenance/defragment", &json!({})).await {
@@ -36,8 +36,9 @@ pub(super) async fn defragment(flags: &Flags, whole_cluster: bool) -> Result<(),
     outcome
 }
 
-async fn members(flags: &Flags) -> Result<Vec<Server>, Failure> {
+async fn members(flags: &EtcdctlFlags) -> Result<Vec<EndpointClient>, Failure> {
     let (list, tls) = (call_any(flags, "cluster/member/list", json!({})).await?, flags.tls()?);
-    let url = |member: &Value| member["clientURLs"][0].as_str().map(|url| Server::new(url, tls.as_ref()));
+    let url =
+        |member: &Value| member["clientURLs"][0].as_str().map(|url| EndpointClient::new(url, tls.as_ref()));
     list["members"].as_array().into_iter().flatten().filter_map(url).collect()
 }

@@ -13,15 +13,15 @@ use std::process::ExitCode;
 use clap::Parser;
 
 #[doc(hidden)]
-pub use client::Server;
+pub use client::EndpointClient;
 #[doc(hidden)]
 pub use commands::number;
-use flags::Flags;
+use flags::EtcdctlFlags;
 pub use flags::PKI_VARIABLE;
 
 /// Runs `etcdctl`.
 pub fn main() -> ExitCode {
-    let flags = Flags::parse();
+    let flags = EtcdctlFlags::parse();
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return failed(&error.to_string()),

@@ -47,7 +47,8 @@ impl DelegatedAuth {
         let unavailable = |error: kube::Error| (StatusCode::INTERNAL_SERVER_ERROR, error.to_string());
         let header = request.headers().get(AUTHORIZATION).and_then(|value| value.to_str().ok());
         let token = header.and_then(|value| value.strip_prefix("Bearer "));
-        // Without a client CA, TLS verifies against the serving CA, whose client certificates must not be trusted.
+        // Client certificates are ignored unless a client CA is configured, because the TLS layer then checks
+        // them only against the serving CA, which is not trusted to identify users.
         let certificate =
             request.extensions().get::<ClientCertificate>().filter(|_| self.client_ca.is_some());
         let user = match (certificate, token) {

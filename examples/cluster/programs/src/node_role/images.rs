@@ -22,20 +22,21 @@ use crate::reach::proxy::proxies;
 /// The default file name for `--private-registry`, in the data directory.
 const REGISTRIES_FILE: &str = "registries.yaml";
 
-/// How a node gets to registries.
+/// The flags that configure a node's access to image registries.
 #[derive(Args, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 #[command(about = None, long_about = None)]
 #[non_exhaustive]
 pub struct ImageFlags {
-    /// Mirrors, credentials and certificates of registries, in the format of k3s; edits count from the next pull [default: registries.yaml in
-    /// the data folder].
+    /// Path to a file with registry mirrors, credentials and certificates, in k3s format; changes apply from
+    /// the next pull [default: registries.yaml in the data directory].
     #[arg(long, value_parser = host::absolute, value_name = "FILE")]
     pub private_registry: Option<PathBuf>,
-    /// A CredentialProviderConfig, or a folder of them: plugins that are asked for the credentials of registries.
+    /// Path to a CredentialProviderConfig file, or a directory of such files, which configures the plugins
+    /// that provide registry credentials.
     #[arg(long, requires = "image_credential_provider_bin_dir", value_parser = host::absolute, value_name = "PATH")]
     pub image_credential_provider_config: Option<PathBuf>,
-    /// The folder of those plugins.
+    /// The directory of the image credential provider plugin binaries.
     #[arg(long, value_parser = host::absolute, value_name = "DIR")]
     pub image_credential_provider_bin_dir: Option<PathBuf>,
 }

@@ -19,7 +19,7 @@ use crate::{host, json_file};
 const SAVED_FLAGS_FILE: &str = "network/cni.json";
 const CNI_CACHE_DIR: &str = "network/cni";
 
-/// Whether a node's pod network is made by CNI plugins, and where they are.
+/// The flags that enable CNI plugins for a node's pod network, and locate them.
 #[derive(Args, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 #[command(about = None, long_about = None)]
@@ -79,7 +79,8 @@ impl CniFlags {
     /// Selects the pod network for the embedded runtime in `dir`. `built_in` is that directory's built-in network.
     ///
     /// # Errors
-    /// Fails if pods remain on the other network, because only that network can detach them.
+    /// Fails if pods are still attached to the previously used pod network, because only that network can
+    /// detach them.
     pub async fn choose(
         &self,
         dir: &Path,
@@ -132,17 +133,17 @@ mod tests {
     use super::*;
 
     #[derive(Parser)]
-    struct Flags {
+    struct CniTestFlags {
         #[command(flatten)]
         network: CniFlags,
     }
 
     fn flags(line: &str) -> CniFlags {
-        Flags::parse_from(["cluster"].into_iter().chain(line.split_whitespace())).network
+        CniTestFlags::parse_from(["cluster"].into_iter().chain(line.split_whitespace())).network
     }
 
     #[test]
-    fn cni_flags_persist_until_reverted() {
+    fn cni_flags_persist_across_restarts_until_cni_is_disabled() {
         let first = flags("--cni --cni-bin-dir /a,/b");
         assert_eq!(
             flags("--cni-timeout 5").or(first.clone()),

@@ -70,8 +70,8 @@ pub fn variables(ranges: [&str; 2]) -> Vec<(&'static str, String)> {
 pub(super) enum ProxyRoute {
     /// Always uses the kubeconfig's `proxy-url`.
     Always(Proxy),
-    /// Tries a direct connection first, because the server is usually a node and node addresses are unknown
-    /// until it responds.
+    /// Tries a direct connection before the proxy, because the API server usually runs on a node, and the
+    /// node addresses that bypass the proxy are unknown until it responds.
     Fallback(Proxies),
 }
 

@@ -19,7 +19,7 @@ use crate::{client, stock_flags};
 #[command(name = "kube-scheduler", version)]
 #[doc(hidden)]
 #[expect(missing_debug_implementations, reason = "no public API")]
-pub struct Flags {
+pub struct SchedulerFlags {
     /// A KubeSchedulerConfiguration, YAML or JSON.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
@@ -38,13 +38,13 @@ pub struct Flags {
     #[arg(long, short, value_name = "LEVEL")]
     v: Option<u8>,
     #[command(flatten)]
-    election: ElectionFlags,
+    election: LeaderElectionFlags,
     #[command(flatten)]
     deprecated: DeprecatedFlags,
 }
 
 #[derive(Args)]
-struct ElectionFlags {
+struct LeaderElectionFlags {
     /// Enable leader election [default: true].
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     leader_elect: Option<bool>,
@@ -63,21 +63,22 @@ struct ElectionFlags {
     /// The lease's namespace [default: kube-system].
     #[arg(long, value_name = "NAMESPACE")]
     leader_elect_resource_namespace: Option<String>,
-    /// The kind of lock; leases is the only one.
+    /// The type of resource used as the leader election lock; only leases is supported.
     #[arg(long, default_value = "leases", value_parser = ["leases"])]
     leader_elect_resource_lock: String,
 }
 
-/// As upstream's, which counts them only without a configuration file.
+/// The deprecated flags, which apply only without a config file, as upstream.
 #[derive(Args)]
 struct DeprecatedFlags {
-    /// The kubeconfig to reach the API server with. Not used with a --config that names its own.
+    /// The kubeconfig for connecting to the API server. Ignored if --config sets its own kubeconfig.
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
-    /// Requests per second of upstream's client; ours leaves it to the server to limit them. Not used with --config.
+    /// The client QPS limit, accepted for compatibility; this scheduler leaves rate limiting to the API
+    /// server. Ignored with --config.
     #[arg(long, value_name = "NUMBER")]
     kube_api_qps: Option<f32>,
-    /// Requests that upstream's client may send at once above that rate. Not used with --config.
+    /// The client burst limit above --kube-api-qps, accepted for compatibility. Ignored with --config.
     #[arg(long, value_name = "NUMBER")]
     kube_api_burst: Option<i32>,
     /// How long a pod may stay unschedulable before it is tried again anyway.
@@ -85,7 +86,7 @@ struct DeprecatedFlags {
     pod_max_in_unschedulable_pods_duration: SignedDuration,
 }
 
-impl Flags {
+impl SchedulerFlags {
     /// Parses the command line and warns on stderr about flags that have no effect.
     ///
     /// # Errors
@@ -148,7 +149,7 @@ impl Flags {
 /// An empty `KubeSchedulerConfiguration`.
 const EMPTY_CONFIG: &str = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n";
 
-impl ElectionFlags {
+impl LeaderElectionFlags {
     fn apply(&self, election: &mut LeaderElection) -> Result<(), Failure> {
         let mut durations = [
             (&mut election.lease_duration, self.leader_elect_lease_duration),

@@ -28,7 +28,7 @@ use crate::health::{Check, Health, master};
 use crate::roles;
 
 #[doc(hidden)]
-pub use flags::Flags;
+pub use flags::SchedulerFlags;
 
 /// Upstream's default secure port.
 #[doc(hidden)]
@@ -36,7 +36,7 @@ pub const PORT: u16 = 10259;
 
 /// Runs `kube-scheduler` with the given plugin registry.
 pub fn main(plugins: Plugins) -> ExitCode {
-    let flags = match Flags::read() {
+    let flags = match SchedulerFlags::read() {
         Ok(flags) => flags,
         Err(error) => return crate::stock_flags::ended(&error),
     };
@@ -49,7 +49,7 @@ pub fn main(plugins: Plugins) -> ExitCode {
     })
 }
 
-async fn run(flags: Flags, settings: Settings, shutdown: CancellationToken) -> Result<(), Failure> {
+async fn run(flags: SchedulerFlags, settings: Settings, shutdown: CancellationToken) -> Result<(), Failure> {
     let client = flags.client(&settings).await?;
     let gate = flags.serving.gate().await?;
     let configz = settings.to_configz()?;

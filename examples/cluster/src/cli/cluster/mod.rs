@@ -18,7 +18,7 @@ mod service;
 use std::process::ExitCode;
 
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::{self as machine, Backends};
+use kube_cluster_machine::{self as machine, CustomBackends};
 use tokio_util::sync::CancellationToken;
 
 pub use command::Command;
@@ -28,9 +28,9 @@ pub use flags::{
 pub use kube_cluster_machine::{Runtime, Store};
 
 /// The entry point of the `cluster` binary. Call it first in `main`, because the process may have been
-/// started as a pod's supervisor.
+/// started as a pod's runtime shim.
 pub fn main() -> ExitCode {
-    Runner::default().main()
+    CliRunner::default().main()
 }
 
 /// Runs the complete `cluster` CLI, with all flags and subcommands, on custom backends.
@@ -45,13 +45,13 @@ pub fn main() -> ExitCode {
 /// }
 /// ```
 #[derive(Debug, Default)]
-pub struct Runner {
-    backends: Backends,
+pub struct CliRunner {
+    backends: CustomBackends,
 }
 
-impl Runner {
+impl CliRunner {
     /// Creates a runner that uses `backends` for `cluster`, `cluster join` and `--clean`.
-    pub fn new(backends: Backends) -> Self {
+    pub fn new(backends: CustomBackends) -> Self {
         Self { backends }
     }
 
@@ -70,10 +70,14 @@ impl Runner {
 /// # Errors
 /// Returns an error if a component fails to start, or fails while running.
 pub async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failure> {
-    run_with(flags, Backends::default(), shutdown).await
+    run_with(flags, CustomBackends::default(), shutdown).await
 }
 
-async fn run_with(flags: Flags, backends: Backends, shutdown: CancellationToken) -> Result<(), Failure> {
+async fn run_with(
+    flags: Flags,
+    backends: CustomBackends,
+    shutdown: CancellationToken,
+) -> Result<(), Failure> {
     let (certificates_only, clean) = (flags.certificates_only, flags.clean);
     let config = assign!(machine::MachineConfig::try_from(flags)?; backends);
     match (certificates_only, clean) {

@@ -23,29 +23,29 @@ pub(super) const DISCOVERY: &str = "json;g=apidiscovery.k8s.io;v=v2;as=APIGroupD
 
 /// An API client with admin credentials.
 #[derive(Clone)]
-pub(super) struct Client {
+pub(super) struct AdminApiClient {
     address: SocketAddr,
     tls: TlsConnector,
 }
 
-impl std::fmt::Debug for Client {
+impl std::fmt::Debug for AdminApiClient {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Client").field(&self.address).finish()
+        f.debug_tuple("AdminApiClient").field(&self.address).finish()
     }
 }
 
-impl Client {
+impl AdminApiClient {
     pub(super) fn new(address: SocketAddr, identity: &Identity, ca: &str) -> Result<Self, Failure> {
         let config = crate::tls::client(ca, &identity.cert_pem, &identity.key_pem)?;
         Ok(Self { address, tls: Arc::new(config).into() })
     }
 
-    pub(super) async fn connect(&self) -> Result<Connection, Failure> {
+    pub(super) async fn connect(&self) -> Result<Http1Connection, Failure> {
         self.connect_from(1).await
     }
 
     /// Connects from `127.0.0.<last_octet>`, because our server limits the connections per source address.
-    pub(super) async fn connect_from(&self, last_octet: u8) -> Result<Connection, Failure> {
+    pub(super) async fn connect_from(&self, last_octet: u8) -> Result<Http1Connection, Failure> {
         let socket = TcpSocket::new_v4()?;
         socket.bind((Ipv4Addr::new(127, 0, 0, last_octet), 0).into())?;
         let stream = socket.connect(self.address).await?;
@@ -53,10 +53,10 @@ impl Client {
         let stream = self.tls.connect(ServerName::IpAddress(self.address.ip().into()), stream).await?;
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
         tokio::spawn(connection);
-        Ok(Connection(sender))
+        Ok(Http1Connection(sender))
     }
 
-    pub(super) async fn connect_many(&self, count: usize) -> Result<Vec<Connection>, Failure> {
+    pub(super) async fn connect_many(&self, count: usize) -> Result<Vec<Http1Connection>, Failure> {
         let mut all = Vec::with_capacity(count);
         for _ in 0..count {
             all.push(self.connect().await?);
@@ -67,9 +67,9 @@ impl Client {
 
 /// An HTTP/1.1 connection, which carries one request at a time.
 #[derive(Debug)]
-pub(super) struct Connection(SendRequest<Full<Bytes>>);
+pub(super) struct Http1Connection(SendRequest<Full<Bytes>>);
 
-impl Connection {
+impl Http1Connection {
     /// Sends a request and returns the response body. Fails on a non-2xx status.
     pub(super) async fn call(
         &mut self,

@@ -6,7 +6,7 @@ use http::Method;
 use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::client::{Connection, DISCOVERY};
+use super::client::{DISCOVERY, Http1Connection};
 use super::programs::{ApiServerBinary, ApiServerProcess};
 use crate::Failure;
 use crate::store::compare::{OptimizationGoal, Workload};
@@ -29,8 +29,8 @@ const MEASUREMENTS: [&str; 7] = [
 pub(super) struct CrdWorkload;
 
 impl Workload<ApiServerBinary> for CrdWorkload {
-    /// All results, measured during setup: each is a first-time operation, and stopping the server early
-    /// keeps it from competing with the other for CPU.
+    /// All CRD benchmark results. They are measured during setup, because each is a first-time operation and
+    /// the server can then stop before it competes for CPU with the other server.
     type Ready = Vec<f64>;
 
     fn measurements(&self) -> Vec<(String, OptimizationGoal)> {
@@ -70,7 +70,7 @@ impl Workload<ApiServerBinary> for CrdWorkload {
 
 /// Creates all CRDs and waits until discovery lists them.
 async fn install(server: &ApiServerProcess) -> Result<(), Failure> {
-    let worker = async |(worker, mut connection): (usize, Connection)| {
+    let worker = async |(worker, mut connection): (usize, Http1Connection)| {
         for n in (worker..COUNT).step_by(CLIENTS) {
             connection.call(Method::POST, CRDS, "json", crd(n).to_string()).await?;
         }

@@ -3,7 +3,7 @@
 use http::Method;
 use tokio::time::Instant;
 
-use super::client::Connection;
+use super::client::Http1Connection;
 use super::objects::{self, PODS};
 use super::programs::{ApiServerBinary, ApiServerProcess};
 use crate::Failure;
@@ -18,7 +18,7 @@ pub(super) struct ListWorkload;
 
 impl Workload<ApiServerBinary> for ListWorkload {
     /// The server, a connection, and the server's RSS in MiB before the pods were created.
-    type Ready = (ApiServerProcess, Connection, f64);
+    type Ready = (ApiServerProcess, Http1Connection, f64);
 
     fn measurements(&self) -> Vec<(String, OptimizationGoal)> {
         let names = ["list-10000-ms", "list-10000-cpu-ms", "list-10000-rss-mib", "resident-per-100-bytes"];
@@ -29,7 +29,7 @@ impl Workload<ApiServerBinary> for ListWorkload {
         let server = ApiServerProcess::start(program).await?;
         objects::create_service_account(&server).await?;
         let before = machine::memory(server.pid(), "VmRSS")?;
-        let worker = async |(worker, mut connection): (usize, Connection)| {
+        let worker = async |(worker, mut connection): (usize, Http1Connection)| {
             for n in (worker..COUNT).step_by(CLIENTS) {
                 connection.call(Method::POST, PODS, "json", objects::pod(&format!("pod-{n}"))).await?;
             }

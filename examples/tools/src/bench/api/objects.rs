@@ -5,7 +5,7 @@ use http::Method;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::client::Connection;
+use super::client::Http1Connection;
 use super::programs::{ApiServerBinary, ApiServerProcess};
 use crate::Failure;
 use crate::store::compare::{OptimizationGoal, Workload};
@@ -37,19 +37,20 @@ impl Workload<ApiServerBinary> for PodCrudWorkload {
     }
 
     async fn sample(&self, server: &mut Self::Ready) -> Result<Vec<f64>, Failure> {
-        // Reconnects for each sample, because a server closes connections that idle through two samples of
-        // the other server.
+        // Reconnects for each sample, because an API server closes connections that stay idle while the other
+        // API server runs two samples.
         let mut connections = server.client.connect_many(CLIENTS).await?;
         let (mut figures, mut pods) = (Vec::new(), vec![Bytes::new(); COUNT]);
         for step in STEPS {
             let (started, cpu) = (Instant::now(), server.cpu()?);
             let batches = connections.iter_mut().zip(pods.chunks_mut(COUNT / CLIENTS)).enumerate();
-            let run_batch = async |(client, (connection, pods)): (usize, (&mut Connection, &mut [Bytes]))| {
-                for (n, pod) in pods.iter_mut().enumerate() {
-                    *pod = run_step(connection, step, &format!("pod-{client}-{n}"), pod).await?;
-                }
-                Ok::<_, Failure>(())
-            };
+            let run_batch =
+                async |(client, (connection, pods)): (usize, (&mut Http1Connection, &mut [Bytes]))| {
+                    for (n, pod) in pods.iter_mut().enumerate() {
+                        *pod = run_step(connection, step, &format!("pod-{client}-{n}"), pod).await?;
+                    }
+                    Ok::<_, Failure>(())
+                };
             futures::future::try_join_all(batches.map(run_batch)).await?;
             figures.push(COUNT as f64 / started.elapsed().as_secs_f64());
             figures.push((server.cpu()? - cpu) * 1e6 / COUNT as f64);
@@ -60,7 +61,7 @@ impl Workload<ApiServerBinary> for PodCrudWorkload {
 
 /// Performs one operation on a pod. `last_response` is the previous response for that pod.
 async fn run_step(
-    connection: &mut Connection,
+    connection: &mut Http1Connection,
     step: &str,
     name: &str,
     last_response: &Bytes,

@@ -9,7 +9,7 @@ use http::Method;
 use kube_api::pki::{Pki, Subject};
 use tokio::time::{Instant, sleep};
 
-use super::client::Client;
+use super::client::AdminApiClient;
 use crate::Failure;
 use crate::store::machine;
 
@@ -52,7 +52,7 @@ impl ApiServerBinary {
 /// A running API server with its own etcd. Both are killed on drop.
 #[derive(Debug)]
 pub(super) struct ApiServerProcess {
-    pub(super) client: Client,
+    pub(super) client: AdminApiClient,
     /// The etcd client URL.
     pub(super) store: String,
     /// The time from process start until `/readyz` passed.
@@ -67,13 +67,14 @@ impl ApiServerProcess {
         let dir = tempfile::tempdir()?;
         let (etcd, store) = spawn_etcd(&program.etcd, dir.path())?;
         let pki = Pki::open(dir.path().join("pki"), jiff::Timestamp::now())?;
-        // Upstream's server cannot derive the public key from a private key in this format.
+        // Writes the service account public key separately, because upstream's kube-apiserver cannot derive
+        // it from a private key in this format.
         let accounts = rcgen::KeyPair::from_pem(pki.service_account_key())?;
         std::fs::write(pki.dir().join("sa.pub"), accounts.public_key_pem())?;
         let address = free_address()?;
         pki.server("apiserver", NAME, &["localhost"], &[address.ip()])?;
         let admin = pki.client("admin", &Subject::new("admin").organization("system:masters"))?;
-        let client = Client::new(address, &admin, pki.ca_pem())?;
+        let client = AdminApiClient::new(address, &admin, pki.ca_pem())?;
         std::fs::write(pki.dir().join("audit.yaml"), AUDIT_POLICY)?;
         // Waits out etcd's leader election, which takes up to a second and is not measured.
         sleep(Duration::from_millis(1500)).await;

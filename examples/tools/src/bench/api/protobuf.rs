@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::Method;
 use tokio::time::Instant;
 
-use super::client::{Connection, PROTOBUF};
+use super::client::{Http1Connection, PROTOBUF};
 use super::objects::{self, PODS};
 use super::programs::{ApiServerBinary, ApiServerProcess};
 use crate::Failure;
@@ -48,14 +48,15 @@ impl Workload<ApiServerBinary> for ProtobufWorkload {
         for step in STEPS {
             let (started, cpu) = (Instant::now(), server.cpu()?);
             let batches = connections.iter_mut().zip(pods.chunks_mut(COUNT / CLIENTS)).enumerate();
-            let run_batch = async |(client, (connection, pods)): (usize, (&mut Connection, &mut [Bytes]))| {
-                // A single list request returns all pods.
-                let calls = if step == "list" { usize::from(client == 0) } else { pods.len() };
-                for (n, pod) in pods.iter_mut().enumerate().take(calls) {
-                    *pod = run_step(connection, step, &format!("pod-{client:02}-{n:03}"), pod).await?;
-                }
-                Ok::<_, Failure>(())
-            };
+            let run_batch =
+                async |(client, (connection, pods)): (usize, (&mut Http1Connection, &mut [Bytes]))| {
+                    // A single list request returns all pods.
+                    let calls = if step == "list" { usize::from(client == 0) } else { pods.len() };
+                    for (n, pod) in pods.iter_mut().enumerate().take(calls) {
+                        *pod = run_step(connection, step, &format!("pod-{client:02}-{n:03}"), pod).await?;
+                    }
+                    Ok::<_, Failure>(())
+                };
             futures::future::try_join_all(batches.map(run_batch)).await?;
             figures.push(COUNT as f64 / started.elapsed().as_secs_f64());
             figures.push((server.cpu()? - cpu) * 1e6 / COUNT as f64);
@@ -65,7 +66,7 @@ impl Workload<ApiServerBinary> for ProtobufWorkload {
 }
 
 async fn run_step(
-    connection: &mut Connection,
+    connection: &mut Http1Connection,
     step: &str,
     name: &str,
     last_response: &Bytes,

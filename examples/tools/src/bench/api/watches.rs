@@ -6,7 +6,7 @@ use http_body_util::BodyExt;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::client::Connection;
+use super::client::Http1Connection;
 use super::programs::{ApiServerBinary, ApiServerProcess};
 use crate::Failure;
 use crate::store::compare::{OptimizationGoal, Workload};
@@ -24,7 +24,7 @@ pub(super) struct WatchWorkload {
 
 pub(super) struct WatchFixture {
     server: ApiServerProcess,
-    writer: Connection,
+    writer: Http1Connection,
     /// The total number of events received by all watchers.
     seen: watch::Receiver<usize>,
     written: usize,

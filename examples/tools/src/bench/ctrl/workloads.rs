@@ -20,20 +20,20 @@ const SETUP_DELAY: Duration = Duration::from_secs(2);
 /// How long the process idles before its memory and idle CPU time are read.
 const SETTLE_TIME: Duration = Duration::from_secs(10);
 
-/// One of the workloads.
+/// A workload of the controller manager benchmark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(super) enum Workload {
-    /// One Deployment with 5,000 pods, until all are ready.
+pub(super) enum ControllerWorkload {
+    /// Create one Deployment with 5,000 pods and wait until all are ready.
     Pods,
-    /// A namespace with 10,000 objects is deleted.
+    /// Delete a namespace with 10,000 objects.
     Namespace,
-    /// An owner of 10,000 objects is deleted.
+    /// Delete an owner with 10,000 dependents.
     Dependents,
-    /// Controllers start where 100,000 objects are, half of them pods.
+    /// Start the controller manager with 100,000 existing objects, half of them pods.
     Restart,
 }
 
-impl Workload {
+impl ControllerWorkload {
     pub(super) const ALL: [Self; 4] = [Self::Pods, Self::Namespace, Self::Dependents, Self::Restart];
 
     /// Runs the workload against `program` with `percent` percent of the objects.
@@ -49,7 +49,7 @@ impl Workload {
 }
 
 /// Measures time, CPU time and writes from a starting point.
-struct CostMeter<'a> {
+struct CpuAndWriteMeter<'a> {
     harness: &'a ControllerHarness,
     program: &'a ControllerProcess,
     since: Instant,
@@ -57,7 +57,7 @@ struct CostMeter<'a> {
     calls: [f64; 2],
 }
 
-impl<'a> CostMeter<'a> {
+impl<'a> CpuAndWriteMeter<'a> {
     fn start(harness: &'a ControllerHarness, program: &'a ControllerProcess) -> Result<Self, Failure> {
         Ok(Self { harness, program, since: Instant::now(), cpu: program.cpu()?, calls: harness.calls() })
     }
@@ -119,7 +119,7 @@ async fn pods(program: &Path, count: usize) -> Result<Vec<Measurement>, Failure>
     let program = start_controllers(&harness, program).await?;
     let _nodes = HollowNodes::start(&harness, NODES).await?;
     sleep(SETUP_DELAY).await;
-    let meter = CostMeter::start(&harness, &program)?;
+    let meter = CpuAndWriteMeter::start(&harness, &program)?;
     harness.create(DEPLOYMENTS, &deployment("many", count)).await?;
     harness
         .wait_until(&format!("{DEPLOYMENTS}/many"), |many| many["status"]["readyReplicas"] == count)
@@ -133,7 +133,7 @@ async fn namespace(program: &Path, count: usize) -> Result<Vec<Measurement>, Fai
     harness.create("/api/v1/namespaces", &json!({"metadata": {"name": "full"}})).await?;
     harness.create_many("/api/v1/namespaces/full/configmaps", count, config_map).await?;
     sleep(SETUP_DELAY).await;
-    let meter = CostMeter::start(&harness, &program)?;
+    let meter = CpuAndWriteMeter::start(&harness, &program)?;
     harness.delete("/api/v1/namespaces/full").await?;
     harness.wait_until("/api/v1/namespaces/full", Value::is_null).await?;
     meter.finish("namespace", count)
@@ -153,7 +153,7 @@ async fn dependents(program: &Path, count: usize) -> Result<Vec<Measurement>, Fa
     };
     harness.create_many(CONFIG_MAPS, count, owned).await?;
     sleep(SETUP_DELAY).await;
-    let meter = CostMeter::start(&harness, &program)?;
+    let meter = CpuAndWriteMeter::start(&harness, &program)?;
     harness.delete(&format!("{CONFIG_MAPS}/owner")).await?;
     harness.wait_until(&format!("{CONFIG_MAPS}?labelSelector=owned&limit=1"), is_empty).await?;
     meter.finish("dependents", count)
@@ -177,7 +177,7 @@ async fn restart(program: &Path, count: usize) -> Result<Vec<Measurement>, Failu
     let sets = "/apis/apps/v1/namespaces/default/replicasets?labelSelector=app%3Dwaiting";
     program.wait_for(harness.wait_until(sets, |sets| !is_empty(sets))).await?;
     let first = started.elapsed();
-    // Unlike the first action, this step needs the full pod list.
+    // Unlike creating the ReplicaSet, reconciling it requires the controller manager to have listed all pods.
     program
         .wait_for(harness.wait_until(sets, |sets| sets["items"][0]["status"]["observedGeneration"] == 1))
         .await?;

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::netns::NetNamespace;
-use super::objects::{POD_CIDR, ServiceSet, service, slice};
+use super::objects::{GeneratedServices, POD_CIDR, service, slice};
 use super::{Measurement, measure_full_sync, median, partial_sync_times};
 use crate::Failure;
 
@@ -37,7 +37,7 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 pub(super) async fn run(peer_bin: &Path, sizes: &[usize]) -> Result<Vec<Measurement>, Failure> {
     let (ours, mut figures) = (NetNamespace::new()?, Vec::new());
     for &services in sizes {
-        let shape = ServiceSet::standard(services, "TCP");
+        let shape = GeneratedServices::standard(services, "TCP");
         let (full, partial) = measure(&peer_bin.join("kube-proxy"), shape).await?;
         let own =
             (measure_full_sync(&ours, None, shape).await?, median(partial_sync_times(&ours, shape).await?));
@@ -49,7 +49,7 @@ pub(super) async fn run(peer_bin: &Path, sizes: &[usize]) -> Result<Vec<Measurem
 }
 
 /// Returns the seconds for a full sync and for a partial sync of one endpoint.
-async fn measure(program: &Path, shape: ServiceSet) -> Result<(f64, f64), Failure> {
+async fn measure(program: &Path, shape: GeneratedServices) -> Result<(f64, f64), Failure> {
     let cluster = KubeProxyFixture::new(shape).await?;
     let mut proxy = cluster.start(program)?;
     let (started, mut first) = (Instant::now(), SyncMetrics::default());
@@ -85,7 +85,7 @@ struct KubeProxyFixture {
 }
 
 impl KubeProxyFixture {
-    async fn new(shape: ServiceSet) -> Result<Self, Failure> {
+    async fn new(shape: GeneratedServices) -> Result<Self, Failure> {
         let api = ApiServer::builder(Arc::new(MemoryStore::new())).build().await?;
         let client = Client::new(api.as_user(User::admin()), "default");
         let node: Node = from_value(json!({"metadata": {"name": NODE}}))?;

@@ -7,18 +7,18 @@ use rustix::thread::{UnshareFlags, gettid};
 
 use crate::Failure;
 
-type Job = Box<dyn FnOnce() + Send>;
+type NetnsClosure = Box<dyn FnOnce() + Send>;
 
 /// A network namespace, which is destroyed on drop.
 pub(crate) struct NetNamespace {
-    work: mpsc::Sender<Job>,
+    work: mpsc::Sender<NetnsClosure>,
     /// The ID of the namespace's thread, by which `ip` can refer to the namespace.
     pub(crate) id: String,
 }
 
 impl NetNamespace {
     pub(crate) fn new() -> Result<Self, Failure> {
-        let (work, queue) = mpsc::channel::<Job>();
+        let (work, queue) = mpsc::channel::<NetnsClosure>();
         let (id_sender, id_receiver) = mpsc::channel();
         std::thread::spawn(move || {
             #[expect(deprecated, reason = "safe: the namespace of file descriptors is not unshared")]

@@ -14,14 +14,14 @@ pub(super) const POD_CIDR: &str = "10.0.0.0/8";
 
 /// The number, size and protocol of the generated Services.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct ServiceSet {
+pub(super) struct GeneratedServices {
     pub(super) services: usize,
     /// The number of endpoints per Service.
     pub(super) endpoints: usize,
     pub(super) protocol: &'static str,
 }
 
-impl ServiceSet {
+impl GeneratedServices {
     /// Returns a set of Services with three endpoints each.
     pub(super) fn standard(services: usize, protocol: &'static str) -> Self {
         Self { services, endpoints: 3, protocol }
@@ -65,7 +65,7 @@ pub(super) fn slice(
 }
 
 /// Returns a rule compiler loaded with these Services, none of them compiled yet.
-pub(super) fn loaded_compiler(shape: ServiceSet) -> Result<Compiler, Failure> {
+pub(super) fn loaded_compiler(shape: GeneratedServices) -> Result<Compiler, Failure> {
     let config =
         Config { node_name: "n1".into(), cluster_cidrs: vec![POD_CIDR.parse()?], ..Config::default() };
     let mut compiler = Compiler::new(config);

@@ -8,7 +8,7 @@ use kube_netproxy::Dataplane;
 use tokio::time::Instant;
 
 use super::netns::NetNamespace;
-use super::objects::{ServiceSet, endpoint_ip, loaded_compiler, service_ip};
+use super::objects::{GeneratedServices, endpoint_ip, loaded_compiler, service_ip};
 use super::peer::{self, NftScript};
 use super::{Measurement, dataplane};
 use crate::Failure;
@@ -94,7 +94,7 @@ pub(super) async fn run() -> Result<Vec<Measurement>, Failure> {
     let (network, mut figures) = (TestTopology::new()?, Vec::new());
     for (services, compared) in SIZES {
         let (dataplane, mut compiler) =
-            (dataplane(&network.node).await?, loaded_compiler(ServiceSet::standard(services, "UDP"))?);
+            (dataplane(&network.node).await?, loaded_compiler(GeneratedServices::standard(services, "UDP"))?);
         dataplane.apply(compiler.refresh()).await?;
         let (times, replies) = network.probe()?;
         dataplane.cleanup().await?;

@@ -74,8 +74,8 @@ impl BenchEnvironment {
     }
 }
 
-/// Inside the namespaces, returns the environment. Outside, re-executes this binary in them with the same
-/// arguments and returns `None`.
+/// Returns the benchmark environment if this process is already inside the benchmark's namespaces. Otherwise
+/// re-executes this binary in them with the same arguments and returns `None`.
 pub(super) async fn enter() -> Result<Option<BenchEnvironment>, Failure> {
     if let Some(dir) = std::env::var_os(BENCH_DIR_VAR) {
         return Ok(Some(BenchEnvironment::new(dir.into())));

@@ -21,7 +21,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(300);
 pub(super) const NODE: &str = "measured";
 
 #[derive(Clone, Copy)]
-pub(super) enum KubeletKind<'a> {
+pub(super) enum KubeletImplementation<'a> {
     Ours,
     /// Upstream's kubelet, with the directory that contains its binary.
     Upstream(&'a Path),
@@ -41,17 +41,20 @@ pub(super) struct NodeUnderTest {
 }
 
 impl NodeUnderTest {
-    pub(super) async fn start(kind: KubeletKind<'_>, machine: &BenchEnvironment) -> Result<Self, Failure> {
-        let is_upstream = matches!(kind, KubeletKind::Upstream(_));
+    pub(super) async fn start(
+        kind: KubeletImplementation<'_>,
+        machine: &BenchEnvironment,
+    ) -> Result<Self, Failure> {
+        let is_upstream = matches!(kind, KubeletImplementation::Upstream(_));
         let dir = machine.dir.join(if is_upstream { "stock" } else { "ours" });
         fs::create_dir_all(dir.join("kubelet/images"))?;
         let (control_plane, client) = control_plane(&dir).await?;
         let node = match kind {
-            KubeletKind::Ours => {
+            KubeletImplementation::Ours => {
                 fs::copy(machine.dir.join("images.tar"), dir.join("kubelet/images/images.tar"))?;
                 vec![kubelet(&std::env::current_exe()?.with_file_name("kubelet"), &dir, machine, None)?]
             }
-            KubeletKind::Upstream(bin_dir) => {
+            KubeletImplementation::Upstream(bin_dir) => {
                 let (runtime, socket) = containerd(&dir, machine).await?;
                 vec![kubelet(&bin_dir.join("kubelet"), &dir, machine, Some(&socket))?, runtime]
             }

@@ -70,7 +70,8 @@ impl SimulatedClient {
         let response = self.sender().await?.send_request(request.body(Full::new(body))?).await?;
         if response.status() == StatusCode::TOO_MANY_REQUESTS || response.status().is_server_error() {
             self.stats.rejected.update(|count| count + 1);
-            // Honours `Retry-After` like client-go. The caller's backoff covers the last second.
+            // Honours `Retry-After` like client-go, but sleeps one second less, because the caller adds its
+            // own backoff.
             let retry_after = response.headers().get(header::RETRY_AFTER);
             let seconds = retry_after.and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
             sleep(Duration::from_secs(seconds.unwrap_or(1).saturating_sub(1))).await;

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::client::{JSON, SimulatedClient};
 use super::harness::{FIRST_NON_NODE_CLIENT, ScaleHarness};
 use super::objects::node_name;
-use super::observer::ObservedState;
+use super::observer::ObservedPodsAndNodes;
 use crate::Failure;
 
 const LISTERS: usize = 50;
@@ -58,7 +58,7 @@ pub(super) async fn restart(harness: &mut ScaleHarness) -> Result<(), Failure> {
     harness.end_phase("restart").map(drop)
 }
 
-fn running(state: &ObservedState) -> usize {
+fn running(state: &ObservedPodsAndNodes) -> usize {
     ["first", "second", "daemon"].into_iter().map(|wave| state.done(wave)).sum()
 }
 

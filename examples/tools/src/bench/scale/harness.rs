@@ -8,13 +8,13 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::Options;
+use super::ScaleBenchOptions;
 use super::client::{JSON, SimulatedClient};
 use super::control_plane::ControlPlaneProcesses;
-use super::load::{self, LoadApp};
+use super::load::{self, LoadTestDeployment};
 use super::node::HollowKubelet;
 use super::objects::node_name;
-use super::observer::{self, ObservedState};
+use super::observer::{self, ObservedPodsAndNodes};
 use super::stats::{ClientStats, p99};
 use crate::Failure;
 use crate::measurement::Measurement;
@@ -24,13 +24,13 @@ pub(super) const FIRST_NON_NODE_CLIENT: usize = 60_000;
 
 pub(super) struct ScaleHarness {
     pub(super) size: usize,
-    pub(super) apps: Vec<LoadApp>,
+    pub(super) apps: Vec<LoadTestDeployment>,
     /// The nodes by number. A stopped node's tasks are aborted.
     pub(super) nodes: Vec<(Rc<HollowKubelet>, JoinSet<()>)>,
-    pub(super) observed: Rc<RefCell<ObservedState>>,
+    pub(super) observed: Rc<RefCell<ObservedPodsAndNodes>>,
     pub(super) admin: Rc<SimulatedClient>,
     pub(super) figures: Vec<Measurement>,
-    options: Options,
+    options: ScaleBenchOptions,
     /// The current phase's start time, and the CPU time at that point.
     phase_start: (Instant, f64),
     _observers: JoinSet<()>,
@@ -41,7 +41,7 @@ impl ScaleHarness {
     pub(super) async fn start(
         peer_bin: Option<&Path>,
         size: usize,
-        options: &Options,
+        options: &ScaleBenchOptions,
     ) -> Result<Self, Failure> {
         let (control_plane, stats) =
             (ControlPlaneProcesses::start(peer_bin).await?, Rc::<ClientStats>::default());
@@ -52,7 +52,7 @@ impl ScaleHarness {
                 Rc::clone(&stats),
             ))
         };
-        let (observed, mut observers) = (Rc::<RefCell<ObservedState>>::default(), JoinSet::new());
+        let (observed, mut observers) = (Rc::<RefCell<ObservedPodsAndNodes>>::default(), JoinSet::new());
         observers.spawn_local(observer::watch_pods(admin(1)?, Rc::clone(&observed)));
         observers.spawn_local(observer::watch_nodes(admin(2)?, Rc::clone(&observed)));
         let (admin, apps, options, phase_start) =
@@ -101,11 +101,11 @@ impl ScaleHarness {
         Ok(())
     }
 
-    /// Waits until `condition` holds for the observed state.
+    /// Waits until `condition` holds for the pods and nodes that the observer has seen.
     pub(super) async fn wait_until(
         &mut self,
         what: &str,
-        condition: impl Fn(&ObservedState) -> bool,
+        condition: impl Fn(&ObservedPodsAndNodes) -> bool,
     ) -> Result<(), Failure> {
         while !condition(&self.observed.borrow()) {
             self.pause(what).await?;

@@ -12,7 +12,7 @@ pub(super) const JOB_COMPLETIONS: [usize; 2] = [5, 30];
 
 /// A Deployment with a ConfigMap and a Secret. One in two has a Service, one in ten mounts both volumes, and
 /// one in ten gets a rolling update.
-pub(super) struct LoadApp {
+pub(super) struct LoadTestDeployment {
     pub(super) namespace: String,
     number: usize,
     pub(super) replicas: usize,
@@ -22,10 +22,14 @@ pub(super) fn namespaces(nodes: usize) -> impl Iterator<Item = String> {
     (0..nodes.div_ceil(100)).map(|number| format!("load-{number}"))
 }
 
-pub(super) fn apps(nodes: usize) -> Vec<LoadApp> {
+pub(super) fn apps(nodes: usize) -> Vec<LoadTestDeployment> {
     let of_namespace = |(at, namespace): (usize, String)| {
         let sizes = sizes((nodes - 100 * at).min(100) * PODS_PER_NODE).into_iter().enumerate();
-        sizes.map(move |(number, replicas)| LoadApp { namespace: namespace.clone(), number, replicas })
+        sizes.map(move |(number, replicas)| LoadTestDeployment {
+            namespace: namespace.clone(),
+            number,
+            replicas,
+        })
     };
     namespaces(nodes).enumerate().flat_map(of_namespace).collect()
 }
@@ -37,7 +41,7 @@ fn sizes(pods: usize) -> Vec<usize> {
     sizes
 }
 
-impl LoadApp {
+impl LoadTestDeployment {
     fn name(&self) -> String {
         format!("app{}", self.number)
     }

@@ -13,9 +13,9 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::client::SimulatedClient;
 use super::objects::{self, PartialObject};
-use super::observer::ObservedState;
+use super::observer::ObservedPodsAndNodes;
 use super::reflector::{Reflector, ReflectorEvent};
-use super::stats::WatchChecker;
+use super::stats::WatchDeliveryChecker;
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
 const LEASE_RENEW_INTERVAL: Duration = Duration::from_secs(10);
@@ -25,10 +25,10 @@ pub(super) struct HollowKubelet {
     number: usize,
     name: String,
     client: Rc<SimulatedClient>,
-    observed: Rc<RefCell<ObservedState>>,
+    observed: Rc<RefCell<ObservedPodsAndNodes>>,
     /// The node's pods, by UID.
     pub(super) pods: RefCell<HashMap<String, TrackedPod>>,
-    pub(super) watch_checker: RefCell<WatchChecker>,
+    pub(super) watch_checker: RefCell<WatchDeliveryChecker>,
 }
 
 /// A hollow kubelet's state for one pod.
@@ -47,7 +47,7 @@ impl HollowKubelet {
     pub(super) fn start(
         number: usize,
         client: Rc<SimulatedClient>,
-        observed: &Rc<RefCell<ObservedState>>,
+        observed: &Rc<RefCell<ObservedPodsAndNodes>>,
         has_proxy: bool,
     ) -> (Rc<Self>, JoinSet<()>) {
         let (name, observed) = (objects::node_name(number), Rc::clone(observed));

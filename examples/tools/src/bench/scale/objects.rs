@@ -11,58 +11,59 @@ pub(super) const IMAGE: &str = "registry.k8s.io/pause:3.10.1";
 #[derive(Deserialize, Default)]
 #[serde(default)]
 pub(super) struct PartialObject {
-    pub(super) metadata: Metadata,
-    pub(super) spec: Spec,
-    status: Status,
+    pub(super) metadata: PartialObjectMeta,
+    pub(super) spec: PartialPodSpec,
+    status: PartialObjectStatus,
     pub(super) endpoints: Option<Vec<serde::de::IgnoredAny>>,
 }
 
 #[derive(Deserialize, Default)]
 #[serde(default, rename_all = "camelCase")]
-pub(super) struct Metadata {
+pub(super) struct PartialObjectMeta {
     pub(super) name: String,
     pub(super) namespace: String,
     pub(super) uid: String,
     resource_version: String,
     pub(super) deletion_timestamp: Option<String>,
-    pub(super) labels: Labels,
+    pub(super) labels: LoadPodLabels,
     pub(super) r#continue: String,
 }
 
 #[derive(Deserialize, Default)]
 #[serde(default)]
-pub(super) struct Labels {
-    /// The `wave` label, set only on the load's pods: `first`, `second`, `daemon` or `job`.
+pub(super) struct LoadPodLabels {
+    /// The `wave` label, which groups the load test's pods by origin: `first` (initial Deployments), `second`
+    /// (rolling update), `daemon` or `job`.
     pub(super) wave: String,
 }
 
 #[derive(Deserialize, Default)]
 #[serde(default, rename_all = "camelCase")]
-pub(super) struct Spec {
+pub(super) struct PartialPodSpec {
     pub(super) node_name: String,
-    pub(super) volumes: Vec<Volume>,
+    pub(super) volumes: Vec<PartialPodVolume>,
 }
 
 #[derive(Deserialize)]
-pub(super) struct Volume {
+pub(super) struct PartialPodVolume {
     /// The volume name: `config-` or `secret-`, followed by the name of the ConfigMap or Secret.
     pub(super) name: String,
 }
 
 #[derive(Deserialize, Default)]
 #[serde(default)]
-struct Status {
+struct PartialObjectStatus {
     phase: String,
-    conditions: Vec<Condition>,
+    conditions: Vec<PartialStatusCondition>,
 }
 
 #[derive(Deserialize)]
-struct Condition {
+struct PartialStatusCondition {
     r#type: String,
     status: String,
 }
 
-impl Metadata {
+impl PartialObjectMeta {
     pub(super) fn revision(&self) -> u64 {
         self.resource_version.parse().unwrap_or_default()
     }
@@ -143,7 +144,7 @@ pub(super) fn pod_status(pod: &PartialObject, address: &str) -> Value {
 }
 
 pub(super) fn started_event(pod: &PartialObject) -> Value {
-    let (Metadata { name, namespace, uid, .. }, now) = (&pod.metadata, now());
+    let (PartialObjectMeta { name, namespace, uid, .. }, now) = (&pod.metadata, now());
     json!({"apiVersion": "v1", "kind": "Event", "metadata": {"name": format!("{name}.started")}, "type": "Normal", "reason": "Started",
         "involvedObject": {"apiVersion": "v1", "kind": "Pod", "name": name, "namespace": namespace, "uid": uid},
         "message": "Started container main", "source": {"component": "kubelet", "host": pod.spec.node_name},

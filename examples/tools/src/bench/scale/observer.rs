@@ -9,18 +9,18 @@ use tokio::time::Instant;
 use super::client::SimulatedClient;
 use super::objects::{PartialObject, SIMULATED_LABEL};
 use super::reflector::{Reflector, ReflectorEvent};
-use super::stats::{ClientStats, WatchChecker};
+use super::stats::{ClientStats, WatchDeliveryChecker};
 
-/// The list path for the load's pods.
+/// The API path that lists the pods created by the load test.
 pub(super) const PODS: &str = "/api/v1/pods?labelSelector=wave&";
 
 #[derive(Default)]
-pub(super) struct ObservedState {
+pub(super) struct ObservedPodsAndNodes {
     /// The observed pods, by UID.
     pub(super) pods: HashMap<String, ObservedPod>,
-    /// The number of ready or succeeded pods, by wave.
+    /// The number of ready or succeeded pods, keyed by the value of their `wave` label.
     done: HashMap<String, usize>,
-    pub(super) watch_checker: WatchChecker,
+    pub(super) watch_checker: WatchDeliveryChecker,
     pub(super) ready_nodes: HashSet<String>,
     /// The nodes that were stopped on purpose.
     pub(super) lost: HashSet<String>,
@@ -30,13 +30,13 @@ pub(super) struct ObservedState {
 
 pub(super) struct ObservedPod {
     pub(super) revision: u64,
-    /// The pod's wave, while it is ready or has succeeded.
+    /// The value of the pod's `wave` label, set only while the pod is ready or has succeeded.
     done: Option<String>,
     /// When the pod was first seen. Cleared once it is first ready or has succeeded.
     created: Option<Instant>,
 }
 
-impl ObservedState {
+impl ObservedPodsAndNodes {
     pub(super) fn done(&self, wave: &str) -> usize {
         self.done.get(wave).copied().unwrap_or_default()
     }
@@ -73,7 +73,7 @@ impl ObservedState {
     }
 }
 
-pub(super) async fn watch_pods(client: Rc<SimulatedClient>, state: Rc<RefCell<ObservedState>>) {
+pub(super) async fn watch_pods(client: Rc<SimulatedClient>, state: Rc<RefCell<ObservedPodsAndNodes>>) {
     let mut pods = Reflector::new(&client, PODS);
     loop {
         let event = pods.next().await;
@@ -93,7 +93,7 @@ pub(super) async fn watch_pods(client: Rc<SimulatedClient>, state: Rc<RefCell<Ob
     }
 }
 
-pub(super) async fn watch_nodes(client: Rc<SimulatedClient>, state: Rc<RefCell<ObservedState>>) {
+pub(super) async fn watch_nodes(client: Rc<SimulatedClient>, state: Rc<RefCell<ObservedPodsAndNodes>>) {
     let mut nodes = Reflector::new(&client, format!("/api/v1/nodes?labelSelector={SIMULATED_LABEL}&"));
     loop {
         match nodes.next().await {

@@ -61,7 +61,7 @@ async fn create(harness: &mut ScaleHarness) -> Result<(), Failure> {
         harness
             .wait_until("pods to start", |state| requested < state.done("first") + MAX_OUTSTANDING_PODS)
             .await?;
-        let objects: Vec<_> = batch.iter().flat_map(load::LoadApp::objects).collect();
+        let objects: Vec<_> = batch.iter().flat_map(load::LoadTestDeployment::objects).collect();
         join_all(objects.iter().map(|(path, object)| admin.write(Method::POST, path, object))).await;
         requested += batch.iter().map(|app| app.replicas).sum::<usize>();
     }

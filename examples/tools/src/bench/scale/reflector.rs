@@ -9,7 +9,7 @@ use hyper::body::Incoming;
 use serde::Deserialize;
 
 use super::client::{JSON, SimulatedClient};
-use super::objects::{Metadata, PartialObject};
+use super::objects::{PartialObject, PartialObjectMeta};
 
 pub(super) enum ReflectorEvent {
     /// A full list and its resourceVersion.
@@ -20,7 +20,7 @@ pub(super) enum ReflectorEvent {
 
 #[derive(Deserialize)]
 struct ListPage {
-    metadata: Metadata,
+    metadata: PartialObjectMeta,
     items: Vec<PartialObject>,
 }
 

@@ -30,7 +30,7 @@ pub(super) fn p99(mut times: Vec<Duration>) -> Option<f64> {
 
 /// Compares the revisions that a watcher must receive with those that it received.
 #[derive(Default)]
-pub(super) struct WatchChecker {
+pub(super) struct WatchDeliveryChecker {
     pub(super) written: Vec<u64>,
     seen: HashSet<u64>,
     /// The revision ranges covered by lists instead of events.
@@ -39,7 +39,7 @@ pub(super) struct WatchChecker {
     out_of_order: usize,
 }
 
-impl WatchChecker {
+impl WatchDeliveryChecker {
     pub(super) fn record_event(&mut self, revision: u64) {
         self.out_of_order += usize::from(revision <= self.last);
         self.seen.insert(revision);
@@ -65,7 +65,8 @@ mod tests {
 
     #[test]
     fn watch_checker_requires_each_write_once_unless_relisted() {
-        let mut checker = WatchChecker { written: vec![3, 5, 7, 12], ..WatchChecker::default() };
+        let mut checker =
+            WatchDeliveryChecker { written: vec![3, 5, 7, 12], ..WatchDeliveryChecker::default() };
         checker.record_event(3);
         checker.record_event(6);
         checker.record_list(10);

@@ -40,7 +40,8 @@ pub(super) fn commands(bin: &Path, dir: &Path) -> Result<Vec<Command>, Failure> 
 
 fn write_credentials(dir: &Path) -> Result<(), Failure> {
     let pki = Pki::open(dir.join("data/pki"), jiff::Timestamp::now())?;
-    // Upstream's server cannot derive the public key from a private key in this format.
+    // Writes the service account public key separately, because upstream's kube-apiserver cannot derive it
+    // from a private key in this format.
     std::fs::write(
         pki.dir().join("sa.pub"),
         rcgen::KeyPair::from_pem(pki.service_account_key())?.public_key_pem(),

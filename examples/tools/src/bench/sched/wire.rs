@@ -66,7 +66,8 @@ async fn measure(shape: &Shape, program: &Path) -> Result<SchedulerStats, Failur
 fn start(program: &Path, kubeconfig: &Path) -> Result<Child, Failure> {
     let mut command = Command::new(program);
     command.arg("--kubeconfig").arg(kubeconfig).args(["--leader-elect=false", "--secure-port=0"]);
-    // Upstream's client is rate limited by default, and ours supports only JSON.
+    // Raises the client rate limit, which is low by default upstream, and selects JSON, the only encoding
+    // that our scheduler supports.
     command.args(["--kube-api-qps=100000", "--kube-api-burst=100000"]);
     command.arg("--kube-api-content-type=application/json");
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);

@@ -7,7 +7,7 @@ use http::{HeaderMap, Method, Request};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 
-use super::wire::MessageBuilder;
+use super::wire::ProtobufMessageBuilder;
 use crate::Failure;
 
 /// The HTTP/2 flow control window sizes, per stream and per connection.
@@ -45,7 +45,7 @@ impl GrpcConnection {
         let deadline = Instant::now() + Duration::from_secs(60);
         let attempt = async || {
             let connection = Self::open(address).await?;
-            connection.call(RANGE, MessageBuilder::default().bytes(1, b"none").framed()).await?;
+            connection.call(RANGE, ProtobufMessageBuilder::default().bytes(1, b"none").framed()).await?;
             Ok::<_, Failure>(connection)
         };
         loop {

@@ -37,13 +37,13 @@ pub(crate) trait Workload<P = StoreBinary> {
 
 /// One measurement's samples for both servers.
 #[derive(Clone, Debug)]
-pub(crate) struct Comparison {
+pub(crate) struct MeasurementComparison {
     pub(crate) name: String,
     pub(crate) better: OptimizationGoal,
     pub(crate) samples: PairedSamples,
 }
 
-/// Both servers' samples, in the order taken. `peer` is empty if there is no peer.
+/// Both servers' samples, in the order taken. `peer` is empty if there is no upstream server to compare with.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PairedSamples {
     pub(crate) ours: Vec<f64>,
@@ -55,14 +55,14 @@ pub(crate) async fn run<P, W: Workload<P>>(
     workload: &W,
     programs: &[P],
     pairs: usize,
-) -> Result<Vec<Comparison>, Failure> {
+) -> Result<Vec<MeasurementComparison>, Failure> {
     let mut ready = Vec::new();
     for program in programs {
         ready.push(workload.prepare(program).await?);
     }
     let figures = workload.measurements().into_iter();
     let mut all: Vec<_> = figures
-        .map(|(name, better)| Comparison { name, better, samples: PairedSamples::default() })
+        .map(|(name, better)| MeasurementComparison { name, better, samples: PairedSamples::default() })
         .collect();
     for pair in 0..=workload.pairs(pairs) {
         let mut order: Vec<usize> = (0..ready.len()).collect();
@@ -82,8 +82,8 @@ pub(crate) async fn run<P, W: Workload<P>>(
     Ok(all)
 }
 
-impl Comparison {
-    /// Returns each pair's ratio, where above 1 means that ours is better.
+impl MeasurementComparison {
+    /// Returns the ratio of each sample pair. A ratio above 1 means that our server is better.
     pub(crate) fn ratios(&self) -> Vec<f64> {
         let pairs = self.samples.ours.iter().zip(&self.samples.peer);
         pairs
@@ -115,7 +115,7 @@ pub(crate) fn median(mut values: Vec<f64>) -> f64 {
     low.zip(high).map_or(f64::NAN, |(low, high)| f64::midpoint(*low, *high))
 }
 
-impl fmt::Display for Comparison {
+impl fmt::Display for MeasurementComparison {
     /// Formats the name, both medians, the ratio and its confidence interval, separated by tabs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}\t{:.1}", self.name, median(self.samples.ours.clone()))?;
@@ -136,7 +136,8 @@ mod tests {
     #[test]
     fn ratio_is_inverted_when_lower_is_better() {
         let samples = PairedSamples { ours: vec![10.0, 12.0, 11.0], peer: vec![40.0, 36.0, 55.0] };
-        let mut figure = Comparison { name: "cpu-us".into(), better: OptimizationGoal::Minimize, samples };
+        let mut figure =
+            MeasurementComparison { name: "cpu-us".into(), better: OptimizationGoal::Minimize, samples };
         assert_eq!(figure.to_string(), "cpu-us\t11.0\t40.0\t4.00\t[3.00, 5.00]");
         figure.better = OptimizationGoal::Maximize;
         assert_eq!(figure.ratio().map(|(ratio, _)| ratio), Some(0.25));

@@ -3,7 +3,7 @@
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use serde_json::{Value, json};
 
-use super::compare::{Comparison, OptimizationGoal};
+use super::compare::{MeasurementComparison, OptimizationGoal};
 use super::programs::StoreBinary;
 use crate::Failure;
 
@@ -56,12 +56,12 @@ pub(crate) fn reset_peak_rss(pid: u32) -> Result<(), Failure> {
 
 /// A snapshot of the host's load average and CPU steal time.
 #[derive(Debug)]
-pub(super) struct HostConditions {
+pub(super) struct HostLoadSnapshot {
     load: String,
     steal_ticks: u64,
 }
 
-impl HostConditions {
+impl HostLoadSnapshot {
     pub(super) fn now() -> Result<Self, Failure> {
         let stat = std::fs::read_to_string("/proc/stat")?;
         let steal_ticks = stat.lines().next().and_then(|all| all.split_whitespace().nth(8)).unwrap_or("0");
@@ -72,9 +72,9 @@ impl HostConditions {
 
 /// Returns a JSON report of all samples, with the versions and host conditions.
 pub(super) fn report(
-    before: &HostConditions,
+    before: &HostLoadSnapshot,
     programs: &[StoreBinary],
-    all: &[Comparison],
+    all: &[MeasurementComparison],
 ) -> Result<Value, Failure> {
     let versions = programs.iter().map(StoreBinary::version).collect::<Result<Vec<_>, _>>()?;
     let figures = all.iter().map(|figure| {
@@ -93,8 +93,8 @@ pub(super) fn report(
         "versions": versions,
         "kernel": std::fs::read_to_string("/proc/sys/kernel/osrelease")?.trim(),
         "processors": {"servers": SERVER_CPU, "load": LOAD_CPU},
-        "load": [before.load, HostConditions::now()?.load],
-        "stolen_ticks": HostConditions::now()?.steal_ticks - before.steal_ticks,
+        "load": [before.load, HostLoadSnapshot::now()?.load],
+        "stolen_ticks": HostLoadSnapshot::now()?.steal_ticks - before.steal_ticks,
         "figures": figures,
     }))
 }

@@ -6,7 +6,7 @@ use super::client::{GrpcConnection, RANGE};
 use super::compare::{OptimizationGoal, Workload};
 use super::machine;
 use super::programs::{StoreBinary, StoreCluster};
-use super::wire::{self, FieldValue, MessageBuilder, fields};
+use super::wire::{self, ProtobufFieldValue, ProtobufMessageBuilder, fields};
 use crate::Failure;
 
 const KEYS: usize = 100_000;
@@ -31,10 +31,12 @@ impl PopulatedStore {
         let connection =
             GrpcConnection::connect_when_ready(server.addresses().first().ok_or("no member")?).await?;
         for from in (0..keys).step_by(PUTS_PER_TXN) {
-            let puts = (from..keys.min(from + PUTS_PER_TXN)).fold(MessageBuilder::default(), |txn, n| {
-                let put = MessageBuilder::default().bytes(1, key(n).as_bytes()).bytes(2, &value(n));
-                txn.message(2, MessageBuilder::default().message(2, put))
-            });
+            let puts =
+                (from..keys.min(from + PUTS_PER_TXN)).fold(ProtobufMessageBuilder::default(), |txn, n| {
+                    let put =
+                        ProtobufMessageBuilder::default().bytes(1, key(n).as_bytes()).bytes(2, &value(n));
+                    txn.message(2, ProtobufMessageBuilder::default().message(2, put))
+                });
             connection.call("/etcdserverpb.KV/Txn", puts.framed()).await?;
         }
         Ok(Self { server, connection })
@@ -81,8 +83,9 @@ impl Workload for PagedRangeWorkload {
         let started = Instant::now();
         let (mut revision, mut seen) = (0, 0);
         while seen < KEYS {
-            let request =
-                MessageBuilder::default().bytes(1, key(seen).as_bytes()).bytes(2, b"/registry/pods/default0");
+            let request = ProtobufMessageBuilder::default()
+                .bytes(1, key(seen).as_bytes())
+                .bytes(2, b"/registry/pods/default0");
             let request = request.number(3, PAGE_SIZE as i64).number(4, revision).framed();
             let page = ready.connection.call(RANGE, request).await?;
             revision = wire::revision(&page)?;
@@ -99,7 +102,7 @@ fn check_page(page: &[u8], seen: usize) -> Result<usize, Failure> {
     let (mut next, mut more, mut count) = (seen, 0, 0);
     fields(page, |field, content| {
         match (field, content) {
-            (2, FieldValue::Bytes(kv)) => {
+            (2, ProtobufFieldValue::Bytes(kv)) => {
                 let (found, length) = (wire::bytes(kv, 1)?, wire::bytes(kv, 5)?.len());
                 if found != key(next).as_bytes() || length != VALUE_SIZE {
                     return Err(format!(
@@ -111,8 +114,8 @@ fn check_page(page: &[u8], seen: usize) -> Result<usize, Failure> {
                 }
                 next += 1;
             }
-            (3, FieldValue::Number(is_more)) => more = is_more,
-            (4, FieldValue::Number(number)) => count = number,
+            (3, ProtobufFieldValue::Number(is_more)) => more = is_more,
+            (4, ProtobufFieldValue::Number(number)) => count = number,
             _ => {}
         }
         Ok(())

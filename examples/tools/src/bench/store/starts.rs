@@ -17,9 +17,9 @@ const IDLE_TIME: Duration = Duration::from_secs(1);
 const KEYS_PER_GIB: usize = 1 << 18;
 
 /// Measures an empty server's time to first response, and its idle memory.
-pub(super) struct EmptyStartWorkload;
+pub(super) struct EmptyStoreStartupWorkload;
 
-impl Workload for EmptyStartWorkload {
+impl Workload for EmptyStoreStartupWorkload {
     type Ready = StoreBinary;
 
     fn measurements(&self) -> Vec<(String, OptimizationGoal)> {
@@ -70,7 +70,7 @@ impl Workload for RestartWorkload {
         populated.server.restart()?;
         let startup_ms = time_to_first_response(&populated.server, started).await?;
         let resident = resident(&populated.server)?;
-        // Stops the server so that it does not compete with the other one.
+        // Stops this server so that it does not compete for CPU with the other server under test.
         populated.server.stop()?;
         Ok(vec![startup_ms, resident])
     }

@@ -6,11 +6,11 @@ use tokio::time::Instant;
 use super::client::GrpcConnection;
 use super::compare::{OptimizationGoal, Workload};
 use super::programs::{StoreBinary, StoreCluster};
-use super::wire::{self, MessageBuilder};
+use super::wire::{self, ProtobufMessageBuilder};
 use crate::Failure;
 
-/// The number of connections shared by all clients. An API server's clients share a connection, but not 300
-/// of them.
+/// The number of gRPC connections shared by all clients. An API server also multiplexes its requests, but not
+/// 300 on one connection.
 pub(super) const CONNECTIONS: usize = 8;
 const CLIENTS: usize = 300;
 const TXNS: usize = 30_000;
@@ -64,13 +64,13 @@ impl WriteFixture {
 async fn txn(connection: &GrpcConnection, client: usize, revision: i64) -> Result<i64, Failure> {
     let key = format!("/registry/pods/default/pod-{client}");
     // Compares the key's `mod_revision` for equality.
-    let compare = MessageBuilder::default().number(2, 2).bytes(3, key.as_bytes()).number(6, revision);
-    let put = MessageBuilder::default().bytes(1, key.as_bytes()).bytes(2, &[7; 1024]);
-    let range = MessageBuilder::default().bytes(1, key.as_bytes());
-    let txn = MessageBuilder::default()
+    let compare = ProtobufMessageBuilder::default().number(2, 2).bytes(3, key.as_bytes()).number(6, revision);
+    let put = ProtobufMessageBuilder::default().bytes(1, key.as_bytes()).bytes(2, &[7; 1024]);
+    let range = ProtobufMessageBuilder::default().bytes(1, key.as_bytes());
+    let txn = ProtobufMessageBuilder::default()
         .message(1, compare)
-        .message(2, MessageBuilder::default().message(2, put))
-        .message(3, MessageBuilder::default().message(1, range));
+        .message(2, ProtobufMessageBuilder::default().message(2, put))
+        .message(3, ProtobufMessageBuilder::default().message(1, range));
     let response = connection.call("/etcdserverpb.KV/Txn", txn.framed()).await?;
     if wire::number(&response, 2)? != 1 {
         return Err("a transaction lost a race that nobody else ran".into());
@@ -160,6 +160,6 @@ async fn put(connection: &GrpcConnection, key: &str) -> Result<i64, Failure> {
 
 /// Puts one key and returns the encoded response.
 pub(super) async fn write(connection: &GrpcConnection, key: &[u8], value: &[u8]) -> Result<Bytes, Failure> {
-    let put = MessageBuilder::default().bytes(1, key).bytes(2, value);
+    let put = ProtobufMessageBuilder::default().bytes(1, key).bytes(2, value);
     connection.call("/etcdserverpb.KV/Put", put.framed()).await
 }

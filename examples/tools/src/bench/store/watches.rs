@@ -11,7 +11,7 @@ use super::compare::{OptimizationGoal, Workload};
 use super::machine;
 use super::programs::{StoreBinary, StoreCluster};
 use super::txns::{CONNECTIONS, write};
-use super::wire::{self, FieldValue, MessageBuilder, fields};
+use super::wire::{self, ProtobufFieldValue, ProtobufMessageBuilder, fields};
 use crate::Failure;
 
 const WATCHERS: usize = 10_000;
@@ -95,8 +95,8 @@ impl Workload for WatchWorkload {
 impl WatchStream {
     async fn open(connection: &GrpcConnection) -> Result<Self, Failure> {
         let create = || {
-            let create = MessageBuilder::default().bytes(1, b"/watched/").bytes(2, b"/watched0");
-            MessageBuilder::default().message(1, create).framed()
+            let create = ProtobufMessageBuilder::default().bytes(1, b"/watched/").bytes(2, b"/watched0");
+            ProtobufMessageBuilder::default().message(1, create).framed()
         };
         let creates: Vec<_> = (0..WATCHERS_PER_STREAM).map(|_| create()).collect();
         let (mut responses, requests) =
@@ -128,7 +128,7 @@ impl WatchStream {
                     let watcher = usize::try_from(wire::number(response, 2)?)?;
                     let seen = seen.get_mut(watcher).ok_or("an unknown watcher")?;
                     fields(response, |field, event| match (field, event) {
-                        (11, FieldValue::Bytes(event)) => {
+                        (11, ProtobufFieldValue::Bytes(event)) => {
                             left = left.checked_sub(1).ok_or("too many events")?;
                             check_event(event, seen)
                         }

@@ -7,16 +7,16 @@ use crate::Failure;
 
 /// A protobuf message builder. As in proto3, zero and empty fields are omitted.
 #[derive(Debug, Default)]
-pub(super) struct MessageBuilder(Vec<u8>);
+pub(super) struct ProtobufMessageBuilder(Vec<u8>);
 
 /// The value of a protobuf field: a varint or length-delimited bytes.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum FieldValue<'a> {
+pub(super) enum ProtobufFieldValue<'a> {
     Number(i64),
     Bytes(&'a [u8]),
 }
 
-impl MessageBuilder {
+impl ProtobufMessageBuilder {
     pub(super) fn number(mut self, field: u8, number: i64) -> Self {
         if number != 0 {
             self.0.push(field << 3);
@@ -56,17 +56,17 @@ impl MessageBuilder {
 /// Calls `visit` with each field of a message.
 pub(super) fn fields<'a>(
     mut message: &'a [u8],
-    mut visit: impl FnMut(u64, FieldValue<'a>) -> Result<(), Failure>,
+    mut visit: impl FnMut(u64, ProtobufFieldValue<'a>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     while !message.is_empty() {
         let tag = varint(&mut message)?;
         let field = match tag & 7 {
-            0 => FieldValue::Number(varint(&mut message)?.cast_signed()),
+            0 => ProtobufFieldValue::Number(varint(&mut message)?.cast_signed()),
             2 => {
                 let length = usize::try_from(varint(&mut message)?)?;
                 let (bytes, rest) = message.split_at_checked(length).ok_or("a message is cut")?;
                 message = rest;
-                FieldValue::Bytes(bytes)
+                ProtobufFieldValue::Bytes(bytes)
             }
             other => return Err(format!("wire type {other} is not in etcd's messages").into()),
         };
@@ -92,7 +92,7 @@ fn varint(message: &mut &[u8]) -> Result<u64, Failure> {
 pub(super) fn number(message: &[u8], field_number: u64) -> Result<i64, Failure> {
     let mut found = 0;
     fields(message, |field, value| {
-        if let (true, FieldValue::Number(number)) = (field == field_number, value) {
+        if let (true, ProtobufFieldValue::Number(number)) = (field == field_number, value) {
             found = number;
         }
         Ok(())
@@ -104,7 +104,7 @@ pub(super) fn number(message: &[u8], field_number: u64) -> Result<i64, Failure> 
 pub(super) fn bytes(message: &[u8], field_number: u64) -> Result<&[u8], Failure> {
     let mut found = &[][..];
     fields(message, |field, value| {
-        if let (true, FieldValue::Bytes(bytes)) = (field == field_number, value) {
+        if let (true, ProtobufFieldValue::Bytes(bytes)) = (field == field_number, value) {
             found = bytes;
         }
         Ok(())
@@ -123,8 +123,9 @@ mod tests {
 
     #[test]
     fn protobuf_fields_round_trip() {
-        let header = MessageBuilder::default().number(3, 300);
-        let message = MessageBuilder::default().message(1, header).number(2, -1).bytes(5, b"value").framed();
+        let header = ProtobufMessageBuilder::default().number(3, 300);
+        let message =
+            ProtobufMessageBuilder::default().message(1, header).number(2, -1).bytes(5, b"value").framed();
         assert_eq!(message.get(..5), Some(&[0, 0, 0, 0, 23][..]));
         let message = &message[5..];
         assert_eq!(revision(message).unwrap(), 300);

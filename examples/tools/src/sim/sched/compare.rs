@@ -5,9 +5,9 @@ use std::fmt::Debug;
 use super::outcome::SchedulingOutcome;
 use super::prediction::SchedulingPrediction;
 
-/// Both schedulers' outcomes for a pod, and the scheduling library's prediction.
+/// Both schedulers' outcomes for a pod, and the decision that the `kube-sched` library predicts.
 #[derive(Debug)]
-pub(super) struct OutcomePair<'a> {
+pub(super) struct SchedulingOutcomePair<'a> {
     pub(super) peer: &'a SchedulingOutcome,
     pub(super) ours: &'a SchedulingOutcome,
     pub(super) prediction: &'a SchedulingPrediction,
@@ -15,7 +15,7 @@ pub(super) struct OutcomePair<'a> {
     pub(super) scores: std::collections::BTreeMap<(String, String), i64>,
 }
 
-impl OutcomePair<'_> {
+impl SchedulingOutcomePair<'_> {
     /// Returns a description of each difference.
     pub(super) fn differences(&self) -> Vec<String> {
         let mut found = Vec::new();
@@ -28,7 +28,8 @@ impl OutcomePair<'_> {
         }
         if peer.node.is_some() != ours.node.is_some() {
             differ("bound", &(&peer.node, &peer.condition[2]), &(&ours.node, &ours.condition[2]));
-            // The prediction from a fresh snapshot of our cluster shows which scheduler saw the true state.
+            // The report includes the nodes predicted from a fresh snapshot of our cluster, to show which
+            // scheduler acted on up-to-date state.
             found
                 .push(format!("expected {:?} of {:?}", self.prediction.best_nodes, self.prediction.feasible));
             return found;
@@ -63,8 +64,8 @@ impl OutcomePair<'_> {
         found
     }
 
-    /// Whether our pod was bound to a preemption node before its nomination was observed, because the victims
-    /// vanished at once.
+    /// Whether our scheduler bound the preemptor before its `nominatedNodeName` was observed, because the
+    /// victims were deleted immediately.
     fn was_bound_before_nomination(&self) -> bool {
         let is_candidate = |node: &String| {
             self.prediction.preemption_candidates.iter().any(|(candidate, _)| candidate == node)
@@ -82,8 +83,8 @@ impl OutcomePair<'_> {
             .collect();
         keys.sort_unstable();
         keys.dedup();
-        // Nothing is scored if only one node is feasible, and an upstream retry logs scores that the
-        // prediction lacks.
+        // Skips the score comparison if there are no scores, as with a single feasible node, or if upstream's
+        // scheduler did not bind the pod, since its retries log scores that the prediction lacks.
         if keys.is_empty() || self.peer.node.is_none() {
             return Vec::new();
         }

@@ -15,7 +15,7 @@ const METRIC_PREFIXES: &[&str] = &["scheduler_", "leader_election_"];
 /// The type and label names of each metric family.
 type MetricFamilies = BTreeMap<String, (String, BTreeSet<String>)>;
 
-/// Returns the differences between both schedulers' endpoints after the same pods.
+/// Returns the differences between both schedulers' HTTPS responses, after they have scheduled the same pods.
 pub(super) async fn differences(
     peer: &SchedulerHarness,
     ours: &SchedulerHarness,

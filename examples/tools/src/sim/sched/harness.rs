@@ -1,4 +1,4 @@
-//! One side of the comparison: an in-process API server and a scheduler in a child process.
+//! Runs one of the two compared schedulers as a child process, with its own in-process API server.
 
 use std::fs::File;
 use std::path::Path;
@@ -181,7 +181,7 @@ impl SchedulerHarness {
             "leaderElection": {"leaderElect": false}, "percentageOfNodesToScore": 100, "profiles": cluster.profiles});
         let config = dir.path().join("config");
         std::fs::write(&config, settings.to_string())?;
-        // The seed fails if another process takes the port before the scheduler binds it.
+        // If another process takes this port before the scheduler binds it, the run for this seed fails.
         let port = TcpListener::bind("127.0.0.1:0").await?.local_addr()?.port();
         let scheduler = spawn_scheduler(binary, &config, port, &dir.path().join("log"))?;
         let harness = Self { api, dir, port, _scheduler: scheduler, _stop };

@@ -18,39 +18,39 @@ use futures::{StreamExt, stream};
 use kube_sched::framework::Profile;
 use serde_json::{Value, json};
 
-use cluster::{RandomCluster, Theme};
-use compare::OutcomePair;
+use cluster::{RandomCluster, SchedulingFeatureSet};
+use compare::SchedulingOutcomePair;
 use harness::SchedulerHarness;
 use outcome::{SchedulingOutcome, list_pod_keys, path};
 
 /// The binary name of both our scheduler and upstream's.
 const PROGRAM: &str = "kube-scheduler";
 
-/// What is compared.
+/// The options for comparing our scheduler with upstream's.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Flags {
-    /// The folder of the stock kube-scheduler.
+pub(crate) struct SchedulerComparisonFlags {
+    /// The directory that contains upstream's kube-scheduler.
     #[arg(long, value_name = "DIR")]
     peer_bin: PathBuf,
-    /// The folder of our kube-scheduler [default: this program's].
+    /// The directory that contains our kube-scheduler [default: the directory of this binary].
     #[arg(long, value_name = "DIR")]
     bin: Option<PathBuf>,
     /// The seeds, as FIRST..END.
     #[arg(long, default_value = "0..20", value_parser = crate::seeds, value_name = "RANGE")]
     seeds: Range<u64>,
-    /// Pods of each seed.
+    /// The number of pods to schedule per seed.
     #[arg(long, default_value_t = 25, value_name = "N")]
     pods: usize,
-    /// What there is in the cluster.
-    #[arg(long, value_enum, default_value_t = Theme::All)]
-    theme: Theme,
-    /// Compare what both serve over HTTPS too, after the pods of each seed.
+    /// The scheduling features that the generated clusters use.
+    #[arg(long, value_enum, default_value_t = SchedulingFeatureSet::All)]
+    theme: SchedulingFeatureSet,
+    /// Also compare both schedulers' HTTPS endpoints after each seed's pods are scheduled.
     #[arg(long)]
     endpoints: bool,
-    /// Tell what there is in the cluster of the first seed, and nothing else.
+    /// Print the generated cluster of the first seed and exit.
     #[arg(long)]
     show: bool,
-    /// Seeds at a time.
+    /// The number of seeds to run concurrently.
     #[arg(long, default_value_t = 3, value_name = "N")]
     jobs: usize,
 }
@@ -69,7 +69,7 @@ struct ComparisonSummary {
 /// # Errors
 /// Fails if the tokio runtime cannot be created.
 #[expect(clippy::print_stdout, reason = "a command-line tool")]
-pub(crate) fn run(flags: &Flags) -> Result<bool, Failure> {
+pub(crate) fn run(flags: &SchedulerComparisonFlags) -> Result<bool, Failure> {
     if flags.show {
         let cluster = RandomCluster::new(flags.seeds.start, flags.theme, flags.pods);
         cluster
@@ -163,7 +163,7 @@ impl SchedulerPair {
         let key = format!("{namespace}/{}", pod["metadata"]["name"].as_str().unwrap_or_default());
         let scores = scores::parse_scores(&self.peer.log(), &key);
         let differences =
-            OutcomePair { peer: &peer, ours: &ours, prediction: &prediction, scores }.differences();
+            SchedulingOutcomePair { peer: &peer, ours: &ours, prediction: &prediction, scores }.differences();
         summary.pods += 1;
         summary.bound += usize::from(peer.node.is_some());
         summary.preempted += usize::from(peer.nominated.is_some());

@@ -71,7 +71,7 @@ impl StoreProcess {
     }
 }
 
-/// Returns the pairs of a range response as `key=value` strings, in order.
+/// Returns the key-value pairs of a range response as `key=value` strings, in order.
 fn key_values(response: &GetResponse) -> Vec<String> {
     let pair = |kv: &etcd_client::KeyValue| format!("{}={}", kv.key_str().unwrap(), kv.value_str().unwrap());
     response.kvs().iter().map(pair).collect()

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use kube_store::Revision;
-use kube_store::testing::simulation::{History, RecordedWatch, RuleViolation};
+use kube_store::testing::simulation::{History, InvariantViolation, RecordedWatch};
 
 /// The start and end time of an operation, in arbitrary units.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct TimeSpan {
+pub(super) struct OperationTimeSpan {
     pub(super) start: u64,
     pub(super) end: u64,
 }
@@ -18,7 +18,7 @@ pub(super) struct TimeSpan {
 pub(super) struct AcknowledgedWrite {
     pub(super) key: String,
     pub(super) revision: Revision,
-    pub(super) span: TimeSpan,
+    pub(super) span: OperationTimeSpan,
 }
 
 /// A linearizable read of one key.
@@ -29,7 +29,7 @@ pub(super) struct ObservedRead {
     pub(super) revision: Revision,
     /// The key's mod revision, if the key existed.
     pub(super) mod_revision: Option<Revision>,
-    pub(super) span: TimeSpan,
+    pub(super) span: OperationTimeSpan,
 }
 
 /// All writes, reads and watch responses that the clients observed.
@@ -55,7 +55,7 @@ pub(super) enum ConsistencyViolation {
 }
 
 /// A predicate that tells whether a violation matches the injected fault.
-pub(super) type ViolationMatcher = fn(&ConsistencyViolation) -> bool;
+pub(super) type ExpectedViolationPredicate = fn(&ConsistencyViolation) -> bool;
 
 impl fmt::Display for ConsistencyViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -68,8 +68,8 @@ impl fmt::Display for ConsistencyViolation {
     }
 }
 
-impl From<RuleViolation> for ConsistencyViolation {
-    fn from(broken: RuleViolation) -> Self {
+impl From<InvariantViolation> for ConsistencyViolation {
+    fn from(broken: InvariantViolation) -> Self {
         Self::Watch(broken.to_string())
     }
 }
@@ -162,7 +162,7 @@ fn common_history(members: &[History]) -> Result<&History, ConsistencyViolation>
 
 #[cfg(test)]
 mod tests {
-    use kube_store::testing::simulation::WatchOutput;
+    use kube_store::testing::simulation::RecordedWatchResponse;
     use kube_store::{Event, EventKind, KeyRange, KeyValue, WatchRequest};
 
     use super::*;
@@ -186,7 +186,7 @@ mod tests {
     }
 
     fn write(revision: Revision, start: u64, end: u64) -> AcknowledgedWrite {
-        AcknowledgedWrite { key: format!("k{revision}"), revision, span: TimeSpan { start, end } }
+        AcknowledgedWrite { key: format!("k{revision}"), revision, span: OperationTimeSpan { start, end } }
     }
 
     fn read(key: Revision, revision: Revision, found: bool, start: u64, end: u64) -> ObservedRead {
@@ -194,13 +194,15 @@ mod tests {
             key: format!("k{key}"),
             revision,
             mod_revision: found.then_some(key),
-            span: TimeSpan { start, end },
+            span: OperationTimeSpan { start, end },
         }
     }
 
     fn watched(revisions: impl IntoIterator<Item = Revision>) -> RecordedWatch {
-        let responses =
-            revisions.into_iter().map(|revision| WatchOutput::Events(vec![event(revision)])).collect();
+        let responses = revisions
+            .into_iter()
+            .map(|revision| RecordedWatchResponse::Events(vec![event(revision)]))
+            .collect();
         RecordedWatch {
             request: WatchRequest::new(KeyRange::All).from_revision(1),
             opened: 1,
@@ -218,7 +220,7 @@ mod tests {
         (observations, vec![history(2..6), history(2..7), history(2..5)])
     }
 
-    type InjectFault = fn(&mut ClientObservations, &mut Vec<History>);
+    type HistoryCorruptionFn = fn(&mut ClientObservations, &mut Vec<History>);
 
     #[test]
     fn checker_accepts_consistent_history() {
@@ -228,11 +230,11 @@ mod tests {
 
     #[test]
     fn checker_classifies_each_consistency_violation() {
-        let history_differs: ViolationMatcher = |v| matches!(v, ConsistencyViolation::History(_));
-        let lost_write: ViolationMatcher = |v| matches!(v, ConsistencyViolation::LostWrite(_));
-        let stale_read: ViolationMatcher = |v| matches!(v, ConsistencyViolation::StaleRead(_));
-        let bad_watch: ViolationMatcher = |v| matches!(v, ConsistencyViolation::Watch(_));
-        let cases: [(&str, InjectFault, ViolationMatcher); 11] = [
+        let history_differs: ExpectedViolationPredicate = |v| matches!(v, ConsistencyViolation::History(_));
+        let lost_write: ExpectedViolationPredicate = |v| matches!(v, ConsistencyViolation::LostWrite(_));
+        let stale_read: ExpectedViolationPredicate = |v| matches!(v, ConsistencyViolation::StaleRead(_));
+        let bad_watch: ExpectedViolationPredicate = |v| matches!(v, ConsistencyViolation::Watch(_));
+        let cases: [(&str, HistoryCorruptionFn, ExpectedViolationPredicate); 11] = [
             ("a gap in a history", |_, m| m[0] = history([2, 3, 5]), history_differs),
             (
                 "two histories",

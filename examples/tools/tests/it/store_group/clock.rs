@@ -8,7 +8,7 @@ use kube_store::{EtcdStore, LeaseRequest, LeaseResponse, PutRequest, Store, Stor
 use test_support::skip;
 
 use super::cluster::{CLUSTER_SIZE, StoreCluster};
-use super::workload::Workload;
+use super::workload::ReadWriteWatchWorkload;
 use super::{WRITES_PER_FAULT, assert_consistent, run_in_namespaces};
 
 const HOUR: i64 = 3600;
@@ -72,7 +72,7 @@ fn wall_clock_jumps_do_not_affect_leases_or_elections() {
             cluster.spawn(member);
             cluster.wait_in_sync().await;
         }
-        let load = Workload::start(cluster.endpoints());
+        let load = ReadWriteWatchWorkload::start(cluster.endpoints());
         let leader = cluster.find_member(true).await;
         let leased = LeasedKey::new(cluster.endpoints().swap_remove(leader)).await;
         let term = cluster.term(leader).await;
@@ -97,7 +97,7 @@ fn monotonic_clock_reset_preserves_leases() {
             return skip("needs time namespaces");
         }
         let mut cluster = StoreCluster::start().await;
-        let load = Workload::start(cluster.endpoints());
+        let load = ReadWriteWatchWorkload::start(cluster.endpoints());
         let leased = LeasedKey::new(cluster.endpoints().swap_remove(0)).await;
         for (member, seconds) in [(2, "10000000"), (1, "-1000"), (2, "0")] {
             cluster.stop(member).await;

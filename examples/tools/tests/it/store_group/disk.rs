@@ -4,7 +4,7 @@ use kube_store::{EtcdStore, StoreExt};
 use test_support::Deadline;
 
 use super::cluster::{REQUEST_TIMEOUT, StoreCluster, run};
-use super::workload::Workload;
+use super::workload::ReadWriteWatchWorkload;
 use super::{WRITES_PER_FAULT, assert_consistent, run_in_namespaces};
 
 /// The name of the file that fills the disk.
@@ -63,7 +63,7 @@ impl StoreCluster {
 fn member_exits_on_full_disk_and_recovers() {
     run_in_namespaces("disk::member_exits_on_full_disk_and_recovers", async {
         let mut cluster = StoreCluster::start().await;
-        let load = Workload::start(cluster.endpoints());
+        let load = ReadWriteWatchWorkload::start(cluster.endpoints());
         for is_leader in [true, false] {
             let member = cluster.find_member(is_leader).await;
             cluster.stop(member).await;

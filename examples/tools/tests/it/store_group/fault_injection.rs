@@ -7,9 +7,9 @@ use kube_store::{EtcdServer, EtcdStore, Member};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use super::checker::{ConsistencyViolation, ViolationMatcher};
+use super::checker::{ConsistencyViolation, ExpectedViolationPredicate};
 use super::cluster::{StoreCluster, run};
-use super::workload::{Workload, read_histories};
+use super::workload::{ReadWriteWatchWorkload, read_histories};
 use super::{WRITES_PER_FAULT, run_in_namespaces};
 
 /// Starts an etcd proxy in front of a member that injects the given fault, and returns the proxy's URL.
@@ -26,7 +26,7 @@ async fn start_faulty_proxy(endpoint: &str, fault: StoreFault) -> String {
 fn checker_detects_faults_injected_by_proxy() {
     run_in_namespaces("fault_injection::checker_detects_faults_injected_by_proxy", async {
         let cluster = StoreCluster::start().await;
-        let cases: [(StoreFault, ViolationMatcher); 5] = [
+        let cases: [(StoreFault, ExpectedViolationPredicate); 5] = [
             (StoreFault::LoseWrite, |violation| matches!(violation, ConsistencyViolation::LostWrite(_))),
             (StoreFault::StaleRead, |violation| matches!(violation, ConsistencyViolation::StaleRead(_))),
             (StoreFault::SkipEvent, |violation| matches!(violation, ConsistencyViolation::Watch(_))),
@@ -40,7 +40,7 @@ fn checker_detects_faults_injected_by_proxy() {
             }
             // The checker needs each key to be written once, but every workload run uses the same keys.
             cluster.etcdctl(0, &["del", "/load/", "--prefix"]).await;
-            let load = Workload::start(endpoints);
+            let load = ReadWriteWatchWorkload::start(endpoints);
             load.wait_for_writes(WRITES_PER_FAULT).await;
             let observations = load.stop().await;
             let result = observations.check(&read_histories(&cluster.endpoints()).await);
@@ -60,7 +60,7 @@ fn checker_detects_lost_writes_after_disk_rollback() {
         let third = (0..super::cluster::CLUSTER_SIZE)
             .find(|member| ![rolled_back, partitioned].contains(member))
             .unwrap();
-        let load = Workload::start(cluster.endpoints());
+        let load = ReadWriteWatchWorkload::start(cluster.endpoints());
         load.wait_for_writes(WRITES_PER_FAULT).await;
         let (data, copy) = (cluster.data_dir(rolled_back), cluster.temp_dir().join("copy"));
         cluster.stop(rolled_back).await;

@@ -17,7 +17,7 @@ use std::process::{Command, Stdio};
 use test_support::{require_programs, require_root};
 
 use self::cluster::StoreCluster;
-use self::workload::{Workload, read_histories};
+use self::workload::{ReadWriteWatchWorkload, read_histories};
 
 /// The environment variable that marks the re-executed test process inside its namespaces.
 const IN_NAMESPACE_ENV: &str = "KUBE_STORE_GROUP_TEST";
@@ -58,7 +58,7 @@ fn reexec_in_namespaces(test: &str) {
 fn acknowledged_writes_survive_crashes_and_partitions() {
     run_in_namespaces("acknowledged_writes_survive_crashes_and_partitions", async {
         let mut cluster = StoreCluster::start().await;
-        let load = Workload::start(cluster.endpoints());
+        let load = ReadWriteWatchWorkload::start(cluster.endpoints());
         kill_and_pause_members(&mut cluster, &load).await;
         partition_members(&cluster, &load).await;
         restart_members(&mut cluster, &load).await;
@@ -68,7 +68,7 @@ fn acknowledged_writes_survive_crashes_and_partitions() {
 }
 
 /// Stops the workload and checks its observations against the members' histories.
-async fn assert_consistent(cluster: &StoreCluster, load: Workload) {
+async fn assert_consistent(cluster: &StoreCluster, load: ReadWriteWatchWorkload) {
     let observations = load.stop().await;
     let result = observations.check(&read_histories(&cluster.endpoints()).await);
     result.unwrap_or_else(|violation| panic!("{violation}"));
@@ -145,7 +145,7 @@ async fn check_auth_replication(cluster: &StoreCluster) {
 }
 
 /// Kills the leader and a follower in turn, then pauses each with SIGSTOP.
-async fn kill_and_pause_members(cluster: &mut StoreCluster, load: &Workload) {
+async fn kill_and_pause_members(cluster: &mut StoreCluster, load: &ReadWriteWatchWorkload) {
     for is_leader in [true, false] {
         let member = cluster.find_member(is_leader).await;
         cluster.kill(member).await;
@@ -162,7 +162,7 @@ async fn kill_and_pause_members(cluster: &mut StoreCluster, load: &Workload) {
     }
 }
 
-async fn partition_members(cluster: &StoreCluster, load: &Workload) {
+async fn partition_members(cluster: &StoreCluster, load: &ReadWriteWatchWorkload) {
     for is_leader in [true, false] {
         let member = cluster.find_member(is_leader).await;
         cluster.partition(member);
@@ -173,7 +173,7 @@ async fn partition_members(cluster: &StoreCluster, load: &Workload) {
 }
 
 /// Performs a graceful rolling restart, then kills and restarts all members at once.
-async fn restart_members(cluster: &mut StoreCluster, load: &Workload) {
+async fn restart_members(cluster: &mut StoreCluster, load: &ReadWriteWatchWorkload) {
     for member in 0..cluster::CLUSTER_SIZE {
         cluster.stop(member).await;
         cluster.spawn(member);
@@ -189,7 +189,7 @@ async fn restart_members(cluster: &mut StoreCluster, load: &Workload) {
 }
 
 /// Kills a follower, wipes its data, and replaces it with a new member.
-async fn replace_member(cluster: &mut StoreCluster, load: &Workload) {
+async fn replace_member(cluster: &mut StoreCluster, load: &ReadWriteWatchWorkload) {
     let member = cluster.find_member(false).await;
     cluster.kill(member).await;
     cluster.replace(member).await;

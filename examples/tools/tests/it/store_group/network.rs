@@ -1,7 +1,7 @@
 //! Tests a store cluster under asymmetric network faults.
 
 use super::cluster::{CLUSTER_SIZE, StoreCluster};
-use super::workload::Workload;
+use super::workload::ReadWriteWatchWorkload;
 use super::{WRITES_PER_FAULT, assert_consistent, run_in_namespaces};
 
 /// The direction of traffic, from a member's point of view.
@@ -41,7 +41,7 @@ impl StoreCluster {
 fn cluster_tolerates_asymmetric_partitions() {
     run_in_namespaces("network::cluster_tolerates_asymmetric_partitions", async {
         let cluster = StoreCluster::start().await;
-        let load = Workload::start(cluster.endpoints());
+        let load = ReadWriteWatchWorkload::start(cluster.endpoints());
         for direction in [TrafficDirection::In, TrafficDirection::Out] {
             for is_leader in [true, false] {
                 let member = cluster.find_member(is_leader).await;
@@ -60,7 +60,7 @@ fn cluster_tolerates_asymmetric_partitions() {
 fn cluster_tolerates_packet_loss_and_slow_links() {
     run_in_namespaces("network::cluster_tolerates_packet_loss_and_slow_links", async {
         let cluster = StoreCluster::start().await;
-        let load = Workload::start(cluster.endpoints());
+        let load = ReadWriteWatchWorkload::start(cluster.endpoints());
         for (direction, is_leader) in [(TrafficDirection::In, true), (TrafficDirection::Out, false)] {
             let member = cluster.find_member(is_leader).await;
             cluster.add_packet_filter(member, direction, "numgen random mod 100 < 20 drop");

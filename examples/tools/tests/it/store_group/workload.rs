@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use kube_store::testing::simulation::{History, RecordedWatch, WatchOutput};
+use kube_store::testing::simulation::{History, RecordedWatch, RecordedWatchResponse};
 use kube_store::{EtcdStore, KeyRange, RangeRequest, Revision, Store, StoreExt, WatchRequest};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
-use super::checker::{AcknowledgedWrite, ClientObservations, ObservedRead, TimeSpan};
+use super::checker::{AcknowledgedWrite, ClientObservations, ObservedRead, OperationTimeSpan};
 use super::cluster::REQUEST_TIMEOUT;
 
 const WRITERS: usize = 6;
@@ -20,7 +20,7 @@ const READERS: usize = 2;
 /// The number of consecutive empty watches after which the watcher gives up, once all writes are done.
 const MAX_EMPTY_WATCHES: usize = 8;
 
-pub(super) struct Workload {
+pub(super) struct ReadWriteWatchWorkload {
     clients: Vec<JoinHandle<Vec<CompletedOperation>>>,
     watcher: JoinHandle<Vec<RecordedWatch>>,
     acknowledged: watch::Sender<usize>,
@@ -29,9 +29,9 @@ pub(super) struct Workload {
     stop: watch::Sender<bool>,
 }
 
-/// The role of a workload client.
+/// Whether a workload client writes or reads.
 #[derive(Clone, Copy)]
-enum ClientRole {
+enum ClientOperationKind {
     /// Writes a sequence of keys, each exactly once.
     Write(usize),
     /// Reads the most recently written key.
@@ -55,7 +55,7 @@ struct WorkloadClient {
     stop: watch::Receiver<bool>,
 }
 
-impl Workload {
+impl ReadWriteWatchWorkload {
     pub(super) fn start(endpoints: Vec<String>) -> Self {
         let (acknowledged, stop) = (watch::Sender::new(0), watch::Sender::new(false));
         let target_revision = watch::Sender::new(None);
@@ -66,7 +66,8 @@ impl Workload {
             acknowledged: acknowledged.clone(),
             stop: stop.subscribe(),
         };
-        let roles = (0..WRITERS).map(ClientRole::Write).chain((0..READERS).map(ClientRole::Read));
+        let roles =
+            (0..WRITERS).map(ClientOperationKind::Write).chain((0..READERS).map(ClientOperationKind::Read));
         let clients = roles.map(|role| tokio::spawn(client.clone().run(role))).collect();
         let watcher = tokio::spawn(run_watcher(client.endpoints, target_revision.subscribe()));
         Self { clients, watcher, acknowledged, target_revision, stop }
@@ -104,8 +105,9 @@ impl WorkloadClient {
 
     /// Issues requests until stopped, failing over to the next member after an error or timeout. A request
     /// without a response may still have been applied.
-    async fn run(self, role: ClientRole) -> Vec<CompletedOperation> {
-        let (ClientRole::Write(mut endpoint_index) | ClientRole::Read(mut endpoint_index)) = role;
+    async fn run(self, role: ClientOperationKind) -> Vec<CompletedOperation> {
+        let (ClientOperationKind::Write(mut endpoint_index) | ClientOperationKind::Read(mut endpoint_index)) =
+            role;
         let (mut connected, mut operations) = (None, Vec::new());
         for n in 0u64.. {
             if *self.stop.borrow() {
@@ -119,10 +121,10 @@ impl WorkloadClient {
                         .ok()?,
                 };
                 let operation = match role {
-                    ClientRole::Write(writer) => {
+                    ClientOperationKind::Write(writer) => {
                         self.write(&store, writer, n).await.map(CompletedOperation::Write)?
                     }
-                    ClientRole::Read(_) => self.read(&store).await.map(CompletedOperation::Read)?,
+                    ClientOperationKind::Read(_) => self.read(&store).await.map(CompletedOperation::Read)?,
                 };
                 Some((store, operation))
             };
@@ -143,7 +145,7 @@ impl WorkloadClient {
     async fn write(&self, store: &EtcdStore, writer: usize, n: u64) -> Option<AcknowledgedWrite> {
         let (key, start) = (format!("/load/{writer}/{n}"), self.now());
         let revision = store.put(key.clone(), key.clone()).await.ok()?;
-        let span = TimeSpan { start, end: self.now() };
+        let span = OperationTimeSpan { start, end: self.now() };
         self.last_key.lock().clone_from(&key);
         self.acknowledged.send_modify(|count| *count += 1);
         Some(AcknowledgedWrite { key, revision, span })
@@ -153,7 +155,7 @@ impl WorkloadClient {
         let (key, start) = (self.last_key.lock().clone(), self.now());
         let response = store.range(RangeRequest::key(key.clone())).await.ok()?;
         let (mod_revision, span) =
-            (response.kvs.first().map(|kv| kv.mod_revision), TimeSpan { start, end: self.now() });
+            (response.kvs.first().map(|kv| kv.mod_revision), OperationTimeSpan { start, end: self.now() });
         // Throttles reads so that they do not starve the writers.
         tokio::time::sleep(Duration::from_millis(5)).await;
         Some(ObservedRead { key, revision: response.revision, mod_revision, span })
@@ -182,8 +184,8 @@ async fn run_watcher(
             let Ok(Some(Ok(response))) = timeout(REQUEST_TIMEOUT, stream.next()).await else { break };
             next = response.events.last().map_or(next, |event| event.kv.mod_revision + 1);
             watched.told.push(match response.events.is_empty() {
-                true => WatchOutput::Progress(response.revision),
-                false => WatchOutput::Events(response.events),
+                true => RecordedWatchResponse::Progress(response.revision),
+                false => RecordedWatchResponse::Events(response.events),
             });
         }
         empty_watches =

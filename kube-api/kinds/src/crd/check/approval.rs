@@ -3,7 +3,7 @@
 
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
 const APPROVAL_ANNOTATION: &str = "api-approved.kubernetes.io";

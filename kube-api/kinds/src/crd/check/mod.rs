@@ -15,7 +15,7 @@ mod tests;
 
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{field_mut, text};
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_schema::schema::{Definition, builtin};
 use serde_json::{Value, json};
 

@@ -148,8 +148,8 @@ fn validate_junctors(schema: &Value, skips: [bool; 2], path: &str, errors: &mut 
     }
 }
 
-/// The keywords forbidden inside `allOf`, `anyOf`, `oneOf` and `not`, each with the state that the error
-/// message requires.
+/// The keywords forbidden inside `allOf`, `anyOf`, `oneOf` and `not`, each with the word, such as `empty` or
+/// `undefined`, that its error message uses.
 const FORBIDDEN_IN_JUNCTORS: [(&str, &str); 13] = [
     ("type", "empty"),
     ("additionalProperties", "undefined"),

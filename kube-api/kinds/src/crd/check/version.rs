@@ -3,7 +3,7 @@
 use kube_api_schema::field::FieldError;
 use kube_api_schema::names::dns1035_label;
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Value, json};
 
 use super::schema;

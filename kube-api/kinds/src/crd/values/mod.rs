@@ -40,31 +40,33 @@ pub(super) fn validate_with_ratcheting(
     old: Option<&Value>,
     base: &str,
 ) -> Vec<FieldError> {
-    let found = without_error_budget(|| ValueContext { base, path: "", old }.validate_value(schema, value));
+    let found = without_error_budget(|| {
+        SchemaValidationContext { base, path: "", old }.validate_value(schema, value)
+    });
     found.violations.into_iter().map(|violation| charge_error(violation.error)).collect()
 }
 
 /// A schema validation error, with the message by which upstream deduplicates it.
-struct Violation {
+struct SchemaViolation {
     message: String,
     error: FieldError,
 }
 
 /// The result of validating a value against a schema.
 #[derive(Default)]
-struct ValidationResult {
-    violations: Vec<Violation>,
+struct SchemaValidationResult {
+    violations: Vec<SchemaViolation>,
     bytes: usize,
     /// The number of checks that passed or at least ran, which ranks the alternatives of `anyOf` and `oneOf`.
     passed: usize,
 }
 
-impl ValidationResult {
+impl SchemaValidationResult {
     fn passed() -> Self {
         Self { passed: 1, ..Self::default() }
     }
 
-    fn add(&mut self, violation: Violation) {
+    fn add(&mut self, violation: SchemaViolation) {
         if self.violations.len() < MAX_VIOLATIONS
             && self.bytes < MAX_VIOLATION_BYTES
             && self.violations.iter().all(|existing| existing.message != violation.message)
@@ -86,14 +88,14 @@ impl ValidationResult {
 
 /// The position of the value being validated: `path` under `base`. Error messages mention only `path`.
 #[derive(Clone, Copy)]
-struct ValueContext<'p> {
+struct SchemaValidationContext<'p> {
     base: &'p str,
     path: &'p str,
     /// The correlated value in the old object, for ratcheting.
     old: Option<&'p Value>,
 }
 
-impl ValueContext<'_> {
+impl SchemaValidationContext<'_> {
     /// Returns the full field path for an error; `<nil>` for the root of an object.
     fn full_path(self, path: &str) -> String {
         match (self.base, path.trim_start_matches('.')) {
@@ -105,35 +107,35 @@ impl ValueContext<'_> {
     }
 
     /// Creates an `Invalid` error with the message `<path> in body <detail>`.
-    fn invalid(self, value: impl Into<Value>, detail: &str) -> Violation {
+    fn invalid(self, value: impl Into<Value>, detail: &str) -> SchemaViolation {
         let text = format!("{} in body {detail}", self.path);
-        Violation {
+        SchemaViolation {
             error: FieldError::invalid(self.full_path(self.path), value, text.as_str()),
             message: text,
         }
     }
 
     /// Creates an error for a value of the wrong type or format.
-    fn type_violation(self, expected: &str, value: &str) -> Violation {
+    fn type_violation(self, expected: &str, value: &str) -> SchemaViolation {
         let text = format!("{} in body must be of type {expected}: {value:?}", self.path);
         let (kind, path) = (FieldErrorKind::TypeInvalid, self.full_path(self.path));
-        Violation {
+        SchemaViolation {
             error: FieldError { kind, path, value: Some(value.into()), detail: text.clone() },
             message: text,
         }
     }
 
     /// Creates an error for a failed `anyOf`, `oneOf`, `allOf` or `not`.
-    fn junctor_violation(self, detail: &str) -> Violation {
+    fn junctor_violation(self, detail: &str) -> SchemaViolation {
         let text = format!("{:?} {detail}", self.path);
-        Violation { error: FieldError::invalid(self.full_path(""), "", text.as_str()), message: text }
+        SchemaViolation { error: FieldError::invalid(self.full_path(""), "", text.as_str()), message: text }
     }
 
-    fn validate_value(self, schema: &StructuralSchema, value: &Value) -> ValidationResult {
+    fn validate_value(self, schema: &StructuralSchema, value: &Value) -> SchemaValidationResult {
         if self.old == Some(value) {
-            return ValidationResult::passed();
+            return SchemaValidationResult::passed();
         }
-        let mut result = ValidationResult::default();
+        let mut result = SchemaValidationResult::default();
         let validations = schema.validations.as_deref();
         let mistyped = scalar::validate_type(self, schema, value);
         let has_type = !schema.ty.is_empty()
@@ -146,7 +148,9 @@ impl ValueContext<'_> {
         }
         if let Some(validations) = validations {
             if !value.is_null() {
-                result.merge(ValueContext { old: None, ..self }.validate_junctors(validations, value));
+                result.merge(
+                    SchemaValidationContext { old: None, ..self }.validate_junctors(validations, value),
+                );
             }
             result.merge(self.validate_scalar_constraints(validations, value));
         }
@@ -158,14 +162,18 @@ impl ValueContext<'_> {
             Value::Array(items) => result.merge(self.validate_list(schema, items)),
             _ => {}
         }
-        // Count each of the checks as having run.
+        // Count the checks on this value as having run, for ranking the alternatives of `anyOf` and `oneOf`.
         result.passed += 5;
         result
     }
 
     /// Validates the string, number and `enum` constraints of a single value.
-    fn validate_scalar_constraints(self, validations: &ValueValidations, value: &Value) -> ValidationResult {
-        let mut result = ValidationResult::default();
+    fn validate_scalar_constraints(
+        self,
+        validations: &ValueValidations,
+        value: &Value,
+    ) -> SchemaValidationResult {
+        let mut result = SchemaValidationResult::default();
         match value {
             Value::String(text) => {
                 scalar::validate_string(self, validations, text).into_iter().for_each(|c| result.add(c))
@@ -181,7 +189,7 @@ impl ValueContext<'_> {
             let named = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
             let values: Vec<String> = validations.enum_values.iter().map(named).collect();
             let text = format!("{} in body should be one of {values:?}", self.path);
-            result.add(Violation {
+            result.add(SchemaViolation {
                 error: FieldError::not_supported(self.full_path(self.path), value.clone(), &values),
                 message: text,
             });
@@ -189,8 +197,8 @@ impl ValueContext<'_> {
         result
     }
 
-    fn validate_junctors(self, validations: &ValueValidations, value: &Value) -> ValidationResult {
-        let mut result = ValidationResult::passed();
+    fn validate_junctors(self, validations: &ValueValidations, value: &Value) -> SchemaValidationResult {
+        let mut result = SchemaValidationResult::passed();
         if !validations.any_of.is_empty() {
             let (valid_count, best) = self.best_alternative(&validations.any_of, value);
             if valid_count == 0 {
@@ -232,8 +240,12 @@ impl ValueContext<'_> {
     }
 
     /// Returns the number of valid alternatives, and the result of the first valid one, or else of the best match.
-    fn best_alternative(self, schemas: &[StructuralSchema], value: &Value) -> (usize, ValidationResult) {
-        let (mut valid_count, mut best): (usize, Option<ValidationResult>) = (0, None);
+    fn best_alternative(
+        self,
+        schemas: &[StructuralSchema],
+        value: &Value,
+    ) -> (usize, SchemaValidationResult) {
+        let (mut valid_count, mut best): (usize, Option<SchemaValidationResult>) = (0, None);
         for schema in schemas {
             let outcome = self.validate_value(schema, value);
             if outcome.is_valid() {
@@ -252,8 +264,8 @@ impl ValueContext<'_> {
         self,
         schema: &StructuralSchema,
         map: &serde_json::Map<String, Value>,
-    ) -> ValidationResult {
-        let mut result = ValidationResult::default();
+    ) -> SchemaValidationResult {
+        let mut result = SchemaValidationResult::default();
         let child_path =
             |name: &str| if self.path.is_empty() { name.to_owned() } else { format!("{}.{name}", self.path) };
         let validations = schema.validations.as_deref();
@@ -268,7 +280,8 @@ impl ValueContext<'_> {
         }
         for (name, value) in map {
             let path = child_path(name);
-            let context = ValueContext { path: &path, old: self.old.and_then(|old| old.get(name)), ..self };
+            let context =
+                SchemaValidationContext { path: &path, old: self.old.and_then(|old| old.get(name)), ..self };
             match (schema.properties.get(name), &schema.additional_properties) {
                 (Some(schema), _) => result.merge(context.validate_value(schema, value)),
                 (None, AdditionalProperties::Schema(schema)) => {
@@ -277,7 +290,7 @@ impl ValueContext<'_> {
                 (None, AdditionalProperties::Allowed(false)) => {
                     let text = format!("{}.{name} in body is a forbidden property", self.path);
                     let error = FieldError::invalid(self.full_path(self.path), name.as_str(), text.as_str());
-                    result.add(Violation { error, message: text });
+                    result.add(SchemaViolation { error, message: text });
                 }
                 _ => {}
             }
@@ -286,19 +299,20 @@ impl ValueContext<'_> {
         for name in required.filter(|name| !map.contains_key(*name)) {
             let path = format!("{}.{name}", self.path);
             let error = FieldError::required(self.full_path(&path), "");
-            result.add(Violation { error, message: format!("{path} in body is required") });
+            result.add(SchemaViolation { error, message: format!("{path} in body is required") });
         }
         result
     }
 
-    fn validate_list(self, schema: &StructuralSchema, items: &[Value]) -> ValidationResult {
+    fn validate_list(self, schema: &StructuralSchema, items: &[Value]) -> SchemaValidationResult {
         let (mut result, old_item) =
-            (ValidationResult::passed(), lists::correlate_old_items(&schema.list_type, self.old));
+            (SchemaValidationResult::passed(), lists::correlate_old_items(&schema.list_type, self.old));
         if let Some(schema) = schema.items.as_deref() {
             for (at, value) in items.iter().enumerate() {
                 let path = format!("{}[{at}]", self.path);
                 result.merge(
-                    ValueContext { path: &path, old: old_item(value), ..self }.validate_value(schema, value),
+                    SchemaValidationContext { path: &path, old: old_item(value), ..self }
+                        .validate_value(schema, value),
                 );
             }
         }
@@ -316,10 +330,10 @@ impl ValueContext<'_> {
         result
     }
 
-    fn too_many(self, size: i64, max: i64, of: &str) -> Violation {
+    fn too_many(self, size: i64, max: i64, of: &str) -> SchemaViolation {
         let count = |number: i64| usize::try_from(number).unwrap_or_default();
         let text = format!("{} in body should have at most {max} {of}", self.path);
-        Violation {
+        SchemaViolation {
             error: FieldError::too_many(self.full_path(self.path), count(size), count(max)),
             message: text,
         }

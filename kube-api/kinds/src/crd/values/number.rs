@@ -2,7 +2,7 @@
 
 use serde_json::{Number, Value};
 
-use super::{ValueContext, Violation};
+use super::{SchemaValidationContext, SchemaViolation};
 use crate::crd::structural_schema::ValueValidations;
 
 /// Whether two JSON values are equal, comparing numbers by value.
@@ -12,10 +12,10 @@ pub(super) fn values_equal(a: &Value, b: &Value) -> bool {
 
 /// Validates a number. For an integer, the bounds are truncated to integers.
 pub(super) fn validate_number(
-    context: ValueContext<'_>,
+    context: SchemaValidationContext<'_>,
     validations: &ValueValidations,
     number: &Number,
-) -> Vec<Violation> {
+) -> Vec<SchemaViolation> {
     let (value, is_integer) = (number.as_f64().unwrap_or_default(), !number.is_f64());
     let bound = |bound: f64| if is_integer { bound.trunc() } else { bound };
     let mut violations = Vec::new();
@@ -27,7 +27,7 @@ pub(super) fn validate_number(
                 factor,
                 text.as_str(),
             );
-            violations.push(Violation { error, message: text });
+            violations.push(SchemaViolation { error, message: text });
         } else if !is_multiple(number, factor) {
             violations.push(context.invalid(number.clone(), &format!("should be a multiple of {factor}")));
         }

@@ -3,7 +3,7 @@
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::{ValueContext, Violation, formats};
+use super::{SchemaValidationContext, SchemaViolation, formats};
 use crate::crd::structural_schema::{StructuralSchema, ValueValidations};
 
 /// 2^53: from this magnitude on, an `f64` cannot represent every integer.
@@ -24,10 +24,10 @@ fn type_of(value: &Value) -> (&'static str, &'static str) {
 
 /// Returns a violation if the value does not have the schema's type.
 pub(super) fn validate_type(
-    context: ValueContext<'_>,
+    context: SchemaValidationContext<'_>,
     schema: &StructuralSchema,
     value: &Value,
-) -> Option<Violation> {
+) -> Option<SchemaViolation> {
     let own = [schema.ty];
     let expected: &[&str] = match schema.ty {
         _ if schema.is_int_or_string => &["integer", "string"],
@@ -62,10 +62,10 @@ pub(super) fn validate_type(
 
 /// Validates a string's length, or its pattern if the length is valid, and its format.
 pub(super) fn validate_string(
-    context: ValueContext<'_>,
+    context: SchemaValidationContext<'_>,
     limits: &ValueValidations,
     text: &str,
-) -> Vec<Violation> {
+) -> Vec<SchemaViolation> {
     let mut violations = Vec::new();
     let length = i64::try_from(text.chars().count()).unwrap_or(i64::MAX);
     let (min, max) = limits.length;
@@ -73,7 +73,7 @@ pub(super) fn validate_string(
         let message = format!("{} in body should be at most {max} chars long", context.path);
         let error =
             FieldError::too_long(context.full_path(context.path), usize::try_from(max).unwrap_or_default());
-        violations.push(Violation { error, message });
+        violations.push(SchemaViolation { error, message });
     } else if let Some(min) = min.filter(|min| length < *min) {
         violations.push(context.invalid(text, &format!("should be at least {min} chars long")));
     } else if let Some(pattern) = limits.pattern.as_ref().filter(|pattern| !pattern.matches(text)) {

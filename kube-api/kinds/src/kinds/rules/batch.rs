@@ -1,6 +1,6 @@
 //! The strategies for Jobs and CronJobs.
 
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
 use super::{BuiltinStrategy, object_at, pod, set_default, text, warnings};
@@ -27,7 +27,8 @@ pub(super) fn cron_job() -> BuiltinStrategy {
 fn default(job: &mut Value) {
     pod::default_template(job, "/spec/template");
     let Some(spec) = job.get_mut("spec").and_then(Value::as_object_mut) else { return };
-    // With neither field set, the Job runs one pod. If only `parallelism` is set, `completions` stays unset.
+    // With neither `completions` nor `parallelism` set, the Job runs one pod. If only `parallelism` is set,
+    // `completions` stays unset.
     if spec.get("parallelism").is_none() {
         spec.entry("completions").or_insert_with(|| 1.into());
         spec.insert("parallelism".to_owned(), 1.into());
@@ -43,7 +44,8 @@ fn default(job: &mut Value) {
         "podReplacementPolicy",
         if has_failure_policy { "Failed" } else { "TerminatingOrFailed" },
     );
-    // A new Job without a selector copies the labels later, after the generated labels are added.
+    // A new Job without a selector copies its pod template's labels later, after the generated labels are
+    // added to the template.
     if spec.contains_key("selector") {
         default_labels(job);
     }

@@ -4,10 +4,10 @@
 use serde_json::Value;
 
 /// A field path, which descends through lists, and the edit to apply to each object at that path.
-pub(super) type CleanupRule = (&'static [&'static str], CleanupEdit);
+pub(super) type FieldCleanupRule = (&'static [&'static str], FieldCleanupAction);
 
 #[derive(Clone, Copy)]
-pub(super) enum CleanupEdit {
+pub(super) enum FieldCleanupAction {
     /// Removes these fields.
     Omit(&'static [&'static str]),
     /// Removes all fields except this one.
@@ -15,19 +15,19 @@ pub(super) enum CleanupEdit {
     /// Rounds the quantities in these resource lists up to milli-units.
     Round(&'static [&'static str]),
 }
-use CleanupEdit::{KeepOnly, Omit, Round};
+use FieldCleanupAction::{KeepOnly, Omit, Round};
 use kube_api_values::quantity::Quantity;
 
-const ROUND_RESOURCES: CleanupEdit = Round(&["limits", "requests"]);
+const ROUND_RESOURCES: FieldCleanupAction = Round(&["limits", "requests"]);
 
 /// The cleanup rules relative to the `spec` of a pod or pod template.
-pub(super) const POD_SPEC: &[CleanupRule] = &[
+pub(super) const POD_SPEC: &[FieldCleanupRule] = &[
     (&["containers", "resources"], ROUND_RESOURCES),
     (&["initContainers", "resources"], ROUND_RESOURCES),
     (&["resources"], ROUND_RESOURCES),
 ];
 
-pub(super) fn rules_for(group: &str, kind: &str) -> &'static [CleanupRule] {
+pub(super) fn rules_for(group: &str, kind: &str) -> &'static [FieldCleanupRule] {
     match (group, kind) {
         ("", "LimitRange") => &[(&["spec", "limits"], Round(&["max", "min", "default", "defaultRequest"]))],
         ("", "Node") => &[
@@ -41,18 +41,18 @@ pub(super) fn rules_for(group: &str, kind: &str) -> &'static [CleanupRule] {
         }
         ("", "ResourceQuota") => &[(&["spec"], Round(&["hard"]))],
         ("", "ServiceAccount") => &[(&["secrets"], KeepOnly("name"))],
-        // Defaulting then sets the correct `apiVersion` and `kind`.
+        // Drop the `apiVersion` and `kind` of `volumeClaimTemplates`; defaulting then sets the correct values.
         ("apps", "StatefulSet") => &[(&["spec", "volumeClaimTemplates"], Omit(&["apiVersion", "kind"]))],
         ("discovery.k8s.io", "EndpointSlice") => &[(&["endpoints"], Omit(&["deprecatedTopology"]))],
         _ => &[],
     }
 }
 
-pub(super) fn apply(rules: &[CleanupRule], object: &mut Value) {
+pub(super) fn apply(rules: &[FieldCleanupRule], object: &mut Value) {
     rules.iter().for_each(|(path, edit)| apply_at_path(object, path, *edit));
 }
 
-fn apply_at_path(value: &mut Value, path: &[&str], edit: CleanupEdit) {
+fn apply_at_path(value: &mut Value, path: &[&str], edit: FieldCleanupAction) {
     match (value, path, edit) {
         (Value::Array(list), ..) => list.iter_mut().for_each(|element| apply_at_path(element, path, edit)),
         (value, [name, rest @ ..], _) => {

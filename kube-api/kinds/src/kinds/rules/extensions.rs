@@ -1,12 +1,13 @@
 //! The strategies for APIServices, CSRs, ResourceClaims and other kinds that extend or configure the API server.
 
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Value, json};
 
 use super::{BuiltinStrategy, object_at};
 use crate::kinds::validate::allocation::drop_deallocated_device_statuses;
 
-/// Returns the hand-written hooks of these kinds, in addition to their table-driven defaults and validation.
+/// Returns the hand-written strategy hooks of a kind that extends or configures the API server, in addition
+/// to its table-driven defaults and validation.
 pub(super) fn hooks_for(group: &str, kind: &str) -> Option<BuiltinStrategy> {
     Some(match (group, kind) {
         ("admissionregistration.k8s.io", "ValidatingAdmissionPolicy")

@@ -1,6 +1,6 @@
 //! Helpers for reading and writing the fields of JSON objects.
 
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Value, json};
 
 /// Returns the object at `path`, creating it and its parents if they are absent.

@@ -1,7 +1,7 @@
 //! Merges a new pod's `matchLabelKeys` and `mismatchLabelKeys` into the label selectors of its terms, using
 //! the pod's own label values, so that components that count pods need to read only selectors.
 
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Value, json};
 
 use super::pod::items;

@@ -1,6 +1,6 @@
 //! The `Lifecycle` options of the built-in kinds.
 
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
 use super::text;

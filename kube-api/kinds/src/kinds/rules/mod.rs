@@ -28,7 +28,7 @@ use serde_json::Value;
 
 use super::validate::tables::KindValidator;
 use super::{Lifecycle, Strategy, convert};
-use defaults::Defaults;
+use defaults::DefaultingRules;
 use fields::{list, object_at, restore, set_default, sync_singular_and_plural, text};
 pub(super) use pod::qos_class;
 
@@ -36,8 +36,8 @@ pub(super) use pod::qos_class;
 struct BuiltinStrategy {
     /// Normalizes the fields that the schema does not describe, and returns the paths of unknown fields.
     normalize: fn(&mut Value) -> Vec<String>,
-    /// The constant, table-driven defaults; see [`Defaults`].
-    table_defaults: Defaults,
+    /// The constant, table-driven defaults; see [`DefaultingRules`].
+    table_defaults: DefaultingRules,
     /// Sets the defaults that depend on other fields. Runs after the table-driven defaults.
     set_defaults: fn(&mut Value),
     on_create: fn(&mut Value),
@@ -50,7 +50,7 @@ struct BuiltinStrategy {
     /// Restores the fields that a status update may not change.
     on_status_update: fn(&mut Value, &Value),
     /// The fields that are dropped or rounded when an object is received.
-    cleanups: &'static [cleanup::CleanupRule],
+    cleanups: &'static [cleanup::FieldCleanupRule],
     deprecation: Option<&'static str>,
     checks: KindValidator,
     warnings: fn(&Value) -> Vec<String>,
@@ -71,7 +71,7 @@ impl BuiltinStrategy {
     /// A strategy without hooks, as the base for each kind's strategy.
     const NONE: Self = Self {
         normalize: |_| Vec::new(),
-        table_defaults: Defaults::NONE,
+        table_defaults: DefaultingRules::NONE,
         set_defaults: |_| {},
         on_create: |_| {},
         pod_pointer: "",
@@ -128,7 +128,8 @@ impl Strategy for BuiltinStrategy {
     fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
         let mut found = self.checks.validate_update(new, old);
         if !found.is_empty() {
-            // The stored object may predate a default, and adding that default is not a change.
+            // Apply defaults to the old object too: it may predate a default, and adding that default is not
+            // a change.
             let mut old = old.clone();
             self.default(&mut old);
             let errors_after_defaulting = self.checks.validate_update(new, &old);
@@ -173,8 +174,10 @@ impl Strategy for BuiltinStrategy {
 
 /// Builds the strategy of a built-in kind.
 pub(super) fn strategy(level: Level, group: &str, kind: &str) -> Arc<dyn Strategy> {
-    let (defaults, checks) =
-        (Defaults::from_table(level, &format!("{group}/{kind}")), KindValidator::builtin(level, group, kind));
+    let (defaults, checks) = (
+        DefaultingRules::from_table(level, &format!("{group}/{kind}")),
+        KindValidator::builtin(level, group, kind),
+    );
     let (lifecycle, versions) = (lifecycle::lifecycle(group, kind), convert::builtin_conversion(group, kind));
     let rules = BuiltinStrategy {
         cleanups: cleanup::rules_for(group, kind),

@@ -6,16 +6,16 @@ use std::sync::LazyLock;
 
 use serde_json::{Value, json};
 
-use super::defaults::Defaults;
+use super::defaults::DefaultingRules;
 use super::image_reference::is_latest;
 use super::{BuiltinStrategy, app_armor, cleanup, label_keys, list, warnings};
 use kube_api_schema::Level;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_values::quantity::Quantity;
 use kube_api_values::totals::{is_shared, of_containers};
 
-static POD_SPEC_DEFAULTS: LazyLock<Defaults> =
-    LazyLock::new(|| Defaults::from_table(Level::default(), "PodSpec"));
+static POD_SPEC_DEFAULTS: LazyLock<DefaultingRules> =
+    LazyLock::new(|| DefaultingRules::from_table(Level::default(), "PodSpec"));
 
 /// The container lists of a pod spec.
 pub(super) const CONTAINER_LISTS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];

@@ -142,10 +142,10 @@ fn keep_node_ports(spec: &mut Map<String, Value>, old_spec: &Value) {
 }
 
 /// A predicate on a Service spec: whether the Service needs a field.
-type NeedsField = fn(&Value) -> bool;
+type ServiceSpecPredicate = fn(&Value) -> bool;
 
 /// The fields that only some Service types have, grouped by how they are kept or dropped together.
-const TYPE_DEPENDENT_FIELDS: [(NeedsField, &[&str]); 7] = [
+const TYPE_DEPENDENT_FIELDS: [(ServiceSpecPredicate, &[&str]); 7] = [
     (service_needs::needs_cluster_ip, &["clusterIP", "clusterIPs"]),
     (service_needs::needs_cluster_ip, &["ipFamilies"]),
     (service_needs::needs_cluster_ip, &["ipFamilyPolicy"]),
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn service_update_keeps_omitted_allocations_and_explicit_changes() {
+    fn service_update_keeps_omitted_ips_and_ports_and_explicit_changes() {
         let spec = updated(
             |spec| *spec = json!({"type": "LoadBalancer", "externalTrafficPolicy": "Local", "ports": [{"name": "a", "port": 81}]}),
         );

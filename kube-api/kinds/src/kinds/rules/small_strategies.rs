@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Map, Value, json};
 
 use super::{BuiltinStrategy, list, object_at, set_default, text, warnings};
@@ -88,7 +88,7 @@ pub(super) fn persistent_volume_claim() -> BuiltinStrategy {
 fn sync_data_sources(claim: &mut Value, old: Option<&Value>) {
     const NAMES: [&str; 2] = ["dataSource", "dataSourceRef"];
     let Some(Value::Object(spec)) = claim.get_mut("spec") else { return };
-    // If neither field changes, keep them as stored, even if only one is set.
+    // If neither `dataSource` nor `dataSourceRef` changes, keep both as stored, even if only one is set.
     if old.is_some_and(|old| NAMES.iter().all(|name| spec.get(*name) == old.get(*name))) {
         return;
     }

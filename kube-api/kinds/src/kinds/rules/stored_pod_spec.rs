@@ -4,7 +4,7 @@
 //! roll out new pods that the user did not ask for. So a pod spec or template that differs from the stored
 //! one only by defaults is left as stored.
 
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_schema::schema::FieldValidation;
 use serde_json::Value;
 

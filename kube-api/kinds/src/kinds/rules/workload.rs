@@ -1,6 +1,6 @@
 //! The strategies for workloads that run replicas of a pod template.
 
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
 use super::{BuiltinStrategy, pod, warnings};

@@ -7,17 +7,18 @@ use std::sync::LazyLock;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{AtLeast, OneOfIfSet, Required, StrictFormat, Supported, With};
+use super::check::FieldConstraint::{AtLeast, OneOfIfSet, Required, StrictFormat, Supported, With};
 use super::{
-    Check, Checks, ErrorList, FieldPath, ValueExt, each, items, label_selector, names, number, text,
+    CompiledFieldRules, ErrorList, FieldConstraint, FieldPath, JsonLookupExt, each, items, label_selector,
+    names, number, text,
 };
 
 const NODE_INCLUSION_POLICIES: &[&str] = &["Honor", "Ignore"];
 const UNSATISFIABLE_ACTIONS: &[&str] = &["DoNotSchedule", "ScheduleAnyway"];
-const WEIGHT: Check = With(validate_weight);
+const WEIGHT: FieldConstraint = With(validate_weight);
 
-static AFFINITY: LazyLock<Checks> = LazyLock::new(|| {
-    Checks::new(&[
+static AFFINITY: LazyLock<CompiledFieldRules> = LazyLock::new(|| {
+    CompiledFieldRules::new(&[
         ("nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution", With(validate_node_selector)),
         ("nodeAffinity.preferredDuringSchedulingIgnoredDuringExecution[].weight", WEIGHT),
         (
@@ -42,8 +43,8 @@ static AFFINITY: LazyLock<Checks> = LazyLock::new(|| {
     ])
 });
 
-static SPREAD_CONSTRAINT: LazyLock<Checks> = LazyLock::new(|| {
-    Checks::new(&[
+static SPREAD_CONSTRAINT: LazyLock<CompiledFieldRules> = LazyLock::new(|| {
+    CompiledFieldRules::new(&[
         ("maxSkew", AtLeast(1, "must be greater than zero")),
         ("topologyKey", Required("can not be empty")),
         ("whenUnsatisfiable", Supported(UNSATISFIABLE_ACTIONS)),
@@ -67,8 +68,8 @@ fn validate_weight(errors: &mut ErrorList, weight: &Value, path: &FieldPath<'_>)
     }
 }
 
-static POD_AFFINITY_TERM: LazyLock<Checks> = LazyLock::new(|| {
-    Checks::new(&[
+static POD_AFFINITY_TERM: LazyLock<CompiledFieldRules> = LazyLock::new(|| {
+    CompiledFieldRules::new(&[
         ("labelSelector", With(label_selector)),
         ("namespaceSelector", With(label_selector)),
         ("namespaces", With(validate_namespaces)),

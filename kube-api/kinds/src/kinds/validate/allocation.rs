@@ -6,12 +6,12 @@ use std::sync::LazyLock;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{
+use super::check::FieldConstraint::{
     Forbidden, Include, MaxBytes, MaxItems, OneOf, Required, StrictFormat, Unique, Update, When, With,
 };
 use super::{
-    Check, Checks, ErrorList, FieldPath, FieldRule, affinity, device, each, formats, has, items, names,
-    resource_slice, status, storage, text,
+    CompiledFieldRules, ErrorList, FieldConstraint, FieldPath, FieldRule, affinity, device, each, formats,
+    has, items, names, resource_slice, status, storage, text,
 };
 
 pub(super) const STATUS: &[FieldRule] = &[
@@ -27,7 +27,8 @@ pub(super) const STATUS: &[FieldRule] = &[
     ("", Update(validate_status_update)),
 ];
 
-const FORBIDDEN_WITHOUT_ALLOCATION: Check = Forbidden("may not be specified when `allocated` is not set");
+const FORBIDDEN_WITHOUT_ALLOCATION: FieldConstraint =
+    Forbidden("may not be specified when `allocated` is not set");
 const DEVICE: &[FieldRule] = &[
     ("driver", storage::DRIVER_NAME),
     ("pool", resource_slice::POOL_NAME),
@@ -122,7 +123,7 @@ fn validate_allocation(
     path: &FieldPath<'_>,
     device_claim: &Value,
 ) {
-    static CHECKS: LazyLock<Checks> = LazyLock::new(|| Checks::new(ALLOCATION));
+    static CHECKS: LazyLock<CompiledFieldRules> = LazyLock::new(|| CompiledFieldRules::new(ALLOCATION));
     let (devices, here) = (&allocation["devices"], path.child("devices"));
     for (path, result) in each(devices, &here, "results") {
         device::validate_request_reference(errors, &result["request"], &path.child("request"), device_claim);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kube_api_schema::field::FieldError;
 use serde_json::{Map, Value, json};
 
-use super::{ErrorList, FieldPath, SPEC, ValueExt, each, formats, has, items, text};
+use super::{ErrorList, FieldPath, JsonLookupExt, SPEC, each, formats, has, items, text};
 
 /// The prefix of AppArmor profile annotations; the container's name follows it.
 pub(in crate::kinds) const APP_ARMOR_ANNOTATION_PREFIX: &str =
@@ -82,7 +82,7 @@ pub(super) fn validate_annotations_match_fields(errors: &mut ErrorList, pod: &Va
     let mut compare = |annotation: Option<&str>,
                        profile: Option<&Value>,
                        (path, field): (FieldPath<'_>, &str),
-                       kind: &ProfileType| {
+                       kind: &SecurityProfileType| {
         if let (Some(annotation), Some(profile)) = (annotation, profile)
             && let Some(mismatch) = find_mismatch(annotation, profile, kind)
         {
@@ -119,21 +119,21 @@ pub(super) fn validate_annotations_match_fields(errors: &mut ErrorList, pod: &Va
 }
 
 /// A type of security profile, with the annotation values that mean `RuntimeDefault`.
-struct ProfileType {
+struct SecurityProfileType {
     name: &'static str,
     runtime_default_values: &'static [&'static str],
 }
 
-const PROFILE_TYPES: [ProfileType; 2] = [
-    ProfileType { name: "seccomp", runtime_default_values: &["runtime/default", "docker/default"] },
-    ProfileType { name: "apparmor", runtime_default_values: &["runtime/default"] },
+const PROFILE_TYPES: [SecurityProfileType; 2] = [
+    SecurityProfileType { name: "seccomp", runtime_default_values: &["runtime/default", "docker/default"] },
+    SecurityProfileType { name: "apparmor", runtime_default_values: &["runtime/default"] },
 ];
 
 /// Returns the profile field that an annotation contradicts, and that field's name in the error message.
 fn find_mismatch(
     annotation: &str,
     profile: &Value,
-    kind: &ProfileType,
+    kind: &SecurityProfileType,
 ) -> Option<(&'static str, &'static str)> {
     let file = profile.get("localhostProfile").and_then(Value::as_str);
     match text(profile, "type") {

@@ -7,12 +7,13 @@ use kube_api_schema::field::FieldError;
 use kube_api_values::quantity::Quantity;
 use serde_json::Value;
 
-use super::check::Check::{
+use super::check::FieldConstraint::{
     AtLeast, AtMost, Before, Forbidden, Format, Include, NotNegative, OneOfIfSet, Required, RequiredFormat,
     Satisfies, Since, Supported, When, With,
 };
 use super::{
-    Check, Checks, ErrorList, FieldPath, FieldRule, SPEC, formats, has, items, names, number, resources, text,
+    CompiledFieldRules, ErrorList, FieldConstraint, FieldPath, FieldRule, SPEC, formats, has, items, names,
+    number, resources, text,
 };
 use crate::kinds::convert::autoscaler::to_v2;
 
@@ -95,8 +96,9 @@ const RESOURCE_METRIC: &[FieldRule] = &[
     ("target", When(|to| !has(to, "averageValue"), &[("averageUtilization", TARGET_REQUIRED)])),
     ("target", When(|to| has(to, "averageUtilization"), &[("averageValue", BOTH_TARGETS_FORBIDDEN)])),
 ];
-const TARGET_REQUIRED: Check = Required("must set either a target raw value or a target utilization");
-const BOTH_TARGETS_FORBIDDEN: Check =
+const TARGET_REQUIRED: FieldConstraint =
+    Required("must set either a target raw value or a target utilization");
+const BOTH_TARGETS_FORBIDDEN: FieldConstraint =
     Forbidden("may not set both a target raw value and a target utilization");
 const CONTAINER_RESOURCE_METRIC: &[FieldRule] = &[
     ("name", With(validate_resource_name)),
@@ -115,15 +117,15 @@ const METRIC_AND_TARGET: &[FieldRule] = &[
 ];
 
 fn validate_as_v2(errors: &mut ErrorList, v1: &Value, _: &FieldPath<'_>) {
-    static CHECKS: LazyLock<Checks> = LazyLock::new(|| Checks::new(V2_SPEC));
+    static CHECKS: LazyLock<CompiledFieldRules> = LazyLock::new(|| CompiledFieldRules::new(V2_SPEC));
     let mut v2 = v1.clone();
     to_v2(&mut v2);
     CHECKS.apply(errors, &v2["spec"], SPEC);
 }
 
 fn validate_metric(errors: &mut ErrorList, metric: &Value, path: &FieldPath<'_>) {
-    static CHECKS: LazyLock<[Checks; 5]> =
-        LazyLock::new(|| METRIC_SOURCES.map(|(.., lines)| Checks::new(lines)));
+    static CHECKS: LazyLock<[CompiledFieldRules; 5]> =
+        LazyLock::new(|| METRIC_SOURCES.map(|(.., lines)| CompiledFieldRules::new(lines)));
     let given = || METRIC_SOURCES.iter().zip(&*CHECKS).filter(|((_, field, _), _)| has(metric, field));
     if let Some(((_, field, _), checks)) = given().next() {
         checks.apply(errors, &metric[*field], &path.child(field));

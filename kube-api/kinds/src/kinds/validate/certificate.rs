@@ -12,9 +12,9 @@ use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::pem::Pem;
 use x509_parser::prelude::FromDer;
 
-use super::check::Check::{AtLeast, OneOfIfSet, Required, Unique, With};
+use super::check::FieldConstraint::{AtLeast, OneOfIfSet, Required, Unique, With};
 use super::formats::FormatValidator;
-use super::{Check, ErrorList, FieldPath, FieldRule, ValueExt, each, names, text};
+use super::{ErrorList, FieldConstraint, FieldPath, FieldRule, JsonLookupExt, each, names, text};
 
 pub(super) const SIGNING_REQUEST: &[FieldRule] = &[
     ("spec!", With(validate_request_pem)),
@@ -22,7 +22,7 @@ pub(super) const SIGNING_REQUEST: &[FieldRule] = &[
     ("spec.usages[]", OneOfIfSet(USAGES)),
     ("spec.usages", Unique("")),
     ("spec!.signerName", Required("")),
-    ("spec.signerName", Check::Format(signer_name_errors)),
+    ("spec.signerName", FieldConstraint::Format(signer_name_errors)),
     ("spec.expirationSeconds", AtLeast(600, "may not specify a duration less than 600 seconds (10 minutes)")),
 ];
 

@@ -10,11 +10,11 @@ use super::checks::FieldCursor;
 use super::{ErrorList, FieldPath, formats, number};
 
 /// One rule of a validation table: a field path (see [`super::checks`]) and its check.
-pub(super) type FieldRule = (&'static str, Check);
+pub(super) type FieldRule = (&'static str, FieldConstraint);
 
 /// A constraint on a value. An absent value passes, unless the variant says otherwise.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Check {
+pub(super) enum FieldConstraint {
     /// The value must be present and non-empty; the string is the error detail.
     Required(&'static str),
     /// The value must be absent, or else it is a `Forbidden` error with this detail.
@@ -65,7 +65,7 @@ pub(super) enum Check {
     /// Applies these rules before this Kubernetes version.
     Before(Level, &'static [FieldRule]),
     /// Applies a check, reporting its errors under the field name that upstream uses.
-    ReportAs(&'static str, &'static Check),
+    ReportAs(&'static str, &'static FieldConstraint),
     /// On update, the value must not change.
     Immutable,
     /// On update, the value must not change, or else it is a `Forbidden` error with this detail.
@@ -76,7 +76,7 @@ pub(super) enum Check {
     Update(fn(&Value, &Value) -> Vec<FieldError>),
 }
 
-impl Check {
+impl FieldConstraint {
     /// Whether this check compares the new value with the old one.
     pub(super) fn is_update_check(self) -> bool {
         matches!(self, Self::Immutable | Self::ForbidChange(_) | Self::NonDecreasing(_) | Self::Update(_))

@@ -12,22 +12,22 @@
 use kube_api_schema::Level;
 use serde_json::Value;
 
-use super::{Check, ErrorList, FieldPath, FieldRule, ROOT, ValueExt};
+use super::{ErrorList, FieldConstraint, FieldPath, FieldRule, JsonLookupExt, ROOT};
 
-/// A validation table, compiled into a tree.
+/// A kind's list of validation rules, compiled into a tree.
 #[derive(Debug)]
-pub(super) struct Checks(Vec<CheckNode>);
+pub(super) struct CompiledFieldRules(Vec<FieldRuleNode>);
 
 #[derive(Debug, Clone)]
-enum CheckNode {
-    Field(FieldStep, Vec<CheckNode>),
-    When(fn(&Value) -> bool, Vec<CheckNode>),
-    ReportAs(&'static str, Vec<CheckNode>),
-    Leaf(Check),
+enum FieldRuleNode {
+    Field(FieldPathStep, Vec<FieldRuleNode>),
+    When(fn(&Value) -> bool, Vec<FieldRuleNode>),
+    ReportAs(&'static str, Vec<FieldRuleNode>),
+    Leaf(FieldConstraint),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
-struct FieldStep {
+struct FieldPathStep {
     name: &'static str,
     default_to_empty: bool,
     each_item: bool,
@@ -54,10 +54,11 @@ impl<'v> FieldCursor<'v> {
     }
 }
 
-impl Checks {
+impl CompiledFieldRules {
     pub(super) const NONE: Self = Self(Vec::new());
 
-    /// Compiles the rules that validate a single value, for a table that is the same in all Kubernetes versions.
+    /// Compiles the rules that validate a single value, for a rule list that is the same in all Kubernetes
+    /// versions.
     pub(super) fn new(rules: &[FieldRule]) -> Self {
         Self::for_level(Level::LATEST, rules)
     }
@@ -69,7 +70,7 @@ impl Checks {
 
     /// Compiles the rules that compare the new and the old value of an update.
     pub(super) fn for_update(level: Level, rules: &[FieldRule]) -> Self {
-        Self(compile_rules(level, rules, Check::is_update_check))
+        Self(compile_rules(level, rules, FieldConstraint::is_update_check))
     }
 
     /// Validates `value`, which is at the field path `path`.
@@ -85,64 +86,73 @@ impl Checks {
     }
 }
 
-fn compile_rules(level: Level, rules: &[FieldRule], filter: fn(Check) -> bool) -> Vec<CheckNode> {
+fn compile_rules(
+    level: Level,
+    rules: &[FieldRule],
+    filter: fn(FieldConstraint) -> bool,
+) -> Vec<FieldRuleNode> {
     let mut all = Vec::new();
     for (path, check) in rules {
         let inside =
             |rules: &[FieldRule]| Some(compile_rules(level, rules, filter)).filter(|nodes| !nodes.is_empty());
         let node = match *check {
-            Check::Since(first, _) if level < first => None,
-            Check::Before(end, _) if level >= end => None,
-            Check::Include(rules) | Check::Since(_, rules) | Check::Before(_, rules) => {
-                inside(rules).map(|nodes| CheckNode::When(|_| true, nodes))
+            FieldConstraint::Since(first, _) if level < first => None,
+            FieldConstraint::Before(end, _) if level >= end => None,
+            FieldConstraint::Include(rules)
+            | FieldConstraint::Since(_, rules)
+            | FieldConstraint::Before(_, rules) => {
+                inside(rules).map(|nodes| FieldRuleNode::When(|_| true, nodes))
             }
-            Check::When(predicate, rules) => inside(rules).map(|nodes| CheckNode::When(predicate, nodes)),
-            Check::ReportAs(name, check) => {
-                inside(&[("", *check)]).map(|nodes| CheckNode::ReportAs(name, nodes))
+            FieldConstraint::When(predicate, rules) => {
+                inside(rules).map(|nodes| FieldRuleNode::When(predicate, nodes))
             }
-            check => filter(check).then_some(CheckNode::Leaf(check)),
+            FieldConstraint::ReportAs(name, check) => {
+                inside(&[("", *check)]).map(|nodes| FieldRuleNode::ReportAs(name, nodes))
+            }
+            check => filter(check).then_some(FieldRuleNode::Leaf(check)),
         };
         node.iter().for_each(|node| insert(&mut all, path, node));
     }
     all
 }
 
-fn insert(nodes: &mut Vec<CheckNode>, path: &'static str, node: &CheckNode) {
+fn insert(nodes: &mut Vec<FieldRuleNode>, path: &'static str, node: &FieldRuleNode) {
     if path.is_empty() {
         return nodes.push(node.clone());
     }
     let (first, rest) = path.split_once('.').unwrap_or((path, ""));
     for part in first.split('|') {
         let name = part.trim_end_matches(['!', '[', ']']);
-        let step = FieldStep { name, default_to_empty: part.ends_with('!'), each_item: part.ends_with(']') };
-        if !matches!(nodes.last(), Some(CheckNode::Field(last, _)) if *last == step) {
-            nodes.push(CheckNode::Field(step, Vec::new()));
+        let step =
+            FieldPathStep { name, default_to_empty: part.ends_with('!'), each_item: part.ends_with(']') };
+        if !matches!(nodes.last(), Some(FieldRuleNode::Field(last, _)) if *last == step) {
+            nodes.push(FieldRuleNode::Field(step, Vec::new()));
         }
-        if let Some(CheckNode::Field(_, inside)) = nodes.last_mut() {
+        if let Some(FieldRuleNode::Field(_, inside)) = nodes.last_mut() {
             insert(inside, rest, node);
         }
     }
 }
 
-fn walk(nodes: &[CheckNode], errors: &mut ErrorList, cursor: FieldCursor<'_>, path: &FieldPath<'_>) {
+fn walk(nodes: &[FieldRuleNode], errors: &mut ErrorList, cursor: FieldCursor<'_>, path: &FieldPath<'_>) {
     for node in nodes {
         match node {
-            CheckNode::Leaf(check) => check.run(errors, cursor, path),
-            CheckNode::When(predicate, inside) if predicate(cursor.value) => {
+            FieldRuleNode::Leaf(check) => check.run(errors, cursor, path),
+            FieldRuleNode::When(predicate, inside) if predicate(cursor.value) => {
                 walk(inside, errors, cursor, path)
             }
-            CheckNode::ReportAs(name, inside) => walk(inside, errors, cursor, &path.with_name(name)),
-            CheckNode::Field(step, inside) if !cursor.is_absent => {
+            FieldRuleNode::ReportAs(name, inside) => walk(inside, errors, cursor, &path.with_name(name)),
+            FieldRuleNode::Field(step, inside) if !cursor.is_absent => {
                 walk_field(*step, inside, errors, cursor, &path.child(step.name))
             }
-            CheckNode::When(..) | CheckNode::Field(..) => {}
+            FieldRuleNode::When(..) | FieldRuleNode::Field(..) => {}
         }
     }
 }
 
 fn walk_field(
-    step: FieldStep,
-    inside: &[CheckNode],
+    step: FieldPathStep,
+    inside: &[FieldRuleNode],
     errors: &mut ErrorList,
     from: FieldCursor<'_>,
     path: &FieldPath<'_>,
@@ -169,13 +179,13 @@ mod tests {
 
     #[track_caller]
     fn check(object: Value, path: &str, expected: &[&str]) {
-        let checks = Checks::new(&[
-            ("made!.kind", Check::Required("say which")),
-            ("list[].name", Check::Format(names::dns1123_label)),
-            ("list[].mode", Check::OneOf(&["a", "b"])),
-            ("list[].deep.size", Check::InRange(1, 9)),
-            ("list", Check::Required("")),
-            ("policy", Check::OneOfIfSet(&["x"])),
+        let checks = CompiledFieldRules::new(&[
+            ("made!.kind", FieldConstraint::Required("say which")),
+            ("list[].name", FieldConstraint::Format(names::dns1123_label)),
+            ("list[].mode", FieldConstraint::OneOf(&["a", "b"])),
+            ("list[].deep.size", FieldConstraint::InRange(1, 9)),
+            ("list", FieldConstraint::Required("")),
+            ("policy", FieldConstraint::OneOfIfSet(&["x"])),
         ]);
         let mut errors = ErrorList::default();
         checks.apply(&mut errors, &object, &FieldPath::new(path));
@@ -187,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn table_errors_are_ordered_by_list_item() {
+    fn validation_errors_are_ordered_by_list_item() {
         check(
             json!({"list": [{"name": "A", "mode": ""}, {"mode": "c", "deep": {"size": 0}}], "policy": "y"}),
             "",

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use kube_api_schema::field::FieldError;
 use serde_json::{Value, json};
 
-use super::check::Check::{ForbidChange, Immutable, OneOf, ReportAs, StrictFormat, With};
-use super::requirements::{RequirementsScope, validate_resource_requirements};
+use super::check::FieldConstraint::{ForbidChange, Immutable, OneOf, ReportAs, StrictFormat, With};
+use super::requirements::{ResourceRequirementsLevel, validate_resource_requirements};
 use super::workload::{validate_at_most_100_percent, validate_int_or_percent};
 use super::{
-    ErrorList, FieldPath, FieldRule, ValueExt, each, label_selector, names, number, pod_spec, pod_update,
-    selector,
+    ErrorList, FieldPath, FieldRule, JsonLookupExt, each, label_selector, names, number, pod_spec,
+    pod_update, selector,
 };
 
 pub(super) const PRIORITY_CLASS: &[FieldRule] = &[
@@ -63,7 +63,7 @@ pub(super) fn validate_overhead(errors: &mut ErrorList, amounts: &Value, path: &
         errors,
         &json!({"limits": amounts}),
         path,
-        &RequirementsScope::Container(&BTreeSet::new()),
+        &ResourceRequirementsLevel::Container(&BTreeSet::new()),
     );
 }
 

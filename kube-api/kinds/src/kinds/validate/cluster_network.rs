@@ -5,8 +5,10 @@ use std::net::IpAddr;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{Format, Immutable, Required, Update, With};
-use super::{ErrorList, FieldPath, FieldRule, SPEC, ValueExt, formats, is_true, items, names, number, text};
+use super::check::FieldConstraint::{Format, Immutable, Required, Update, With};
+use super::{
+    ErrorList, FieldPath, FieldRule, JsonLookupExt, SPEC, formats, is_true, items, names, number, text,
+};
 
 pub(super) const IP_ADDRESS: &[FieldRule] = &[
     ("metadata.name", Format(canonical_ip_errors)),

@@ -6,14 +6,14 @@ use kube_api_schema::field::FieldError;
 use serde_json::{Value, json};
 
 use super::mounts::{validate_volume_devices, validate_volume_mounts};
-use super::requirements::{RequirementsScope, validate_resource_requirements};
+use super::requirements::{ResourceRequirementsLevel, validate_resource_requirements};
 use super::{
-    ErrorList, FieldPath, PROTOCOLS, ValueExt, each, environment, has, items, names, number, pod_spec, probe,
-    restart, security, text,
+    ErrorList, FieldPath, JsonLookupExt, PROTOCOLS, each, environment, has, items, names, number, pod_spec,
+    probe, restart, security, text,
 };
 
 /// The pod-level information that container validation needs.
-pub(super) struct PodContext<'v> {
+pub(super) struct ContainerValidationContext<'v> {
     /// The pod's volumes by name.
     pub(super) volumes: BTreeMap<&'v str, &'v Value>,
     /// The names of the pod's resource claims.
@@ -33,7 +33,7 @@ fn validate_container_common(
     errors: &mut ErrorList,
     container: &Value,
     path: &FieldPath<'_>,
-    pod: &PodContext<'_>,
+    pod: &ContainerValidationContext<'_>,
 ) {
     if errors.required(container, path, "name") {
         let name = text(container, "name");
@@ -58,7 +58,7 @@ fn validate_container_common(
             errors,
             resources,
             &path.child("resources"),
-            &RequirementsScope::Container(&pod.claims),
+            &ResourceRequirementsLevel::Container(&pod.claims),
         );
     }
     errors.one_of_if_set(container, path, "restartPolicy", &["Always", "Never", "OnFailure"]);
@@ -124,7 +124,7 @@ pub(super) fn validate_containers(
     errors: &mut ErrorList,
     spec: &Value,
     path: &FieldPath<'_>,
-    pod: &PodContext<'_>,
+    pod: &ContainerValidationContext<'_>,
 ) {
     if items(spec, "containers").is_empty() {
         errors.add(FieldError::required(path.child("containers"), ""));
@@ -159,7 +159,7 @@ fn validate_init_container(
     errors: &mut ErrorList,
     container: &Value,
     path: &FieldPath<'_>,
-    pod: &PodContext<'_>,
+    pod: &ContainerValidationContext<'_>,
 ) {
     restart::validate_init_restart_rules(errors, container, path);
     if text(container, "restartPolicy") == "Always" {

@@ -6,7 +6,7 @@ use kube_api_cel::{Environment, Type};
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{
+use super::check::FieldConstraint::{
     AtLeast, Format, Immutable, Include, Invalid, MaxItems, OneOf, OneOfIfSet, Required, RequiredFormat,
     StrictFormat, Supported, Unique, When, With,
 };
@@ -143,7 +143,7 @@ pub(super) fn validate_request_reference(
         if name.matches('/').count() < 2 {
             errors.add_invalid(path, name, names::dns1123_label(part));
         }
-        // Search at most 64 entries: longer lists are rejected anyway.
+        // Search at most 64 requests or subrequests: longer lists are rejected anyway.
         found = found.and_then(|holder| items(holder, list).iter().take(64).find(|it| it["name"] == part));
         list = "firstAvailable";
     }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{
+use super::check::FieldConstraint::{
     Format, Immutable, InRange, Include, MaxItems, OneOf, Required, RequiredFormat, StrictFormat, Unique,
     When, With,
 };

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::downward::{ENV_FIELDS, validate_field_ref, validate_resource_field_ref};
 use super::formats::{self, FormatValidator};
-use super::{ErrorList, FieldPath, ValueExt, container, each, has, names, text};
+use super::{ErrorList, FieldPath, JsonLookupExt, container, each, has, names, text};
 
 /// Validates a container's `env` and `envFrom`.
 pub(super) fn validate_env(errors: &mut ErrorList, container: &Value, path: &FieldPath<'_>) {
@@ -82,7 +82,7 @@ fn validate_env_from(errors: &mut ErrorList, source: &Value, path: &FieldPath<'_
             errors.check_format(&path, "name", text(reference, "name"), names::dns1123_subdomain);
         }
     }
-    // Upstream reports this error on the list, without the item's index.
+    // Upstream reports this environment variable error on the list's field path, without the item's index.
     let list = path.without_subscript();
     match source_count {
         0 => errors.add(FieldError::invalid(list, "", "must specify one of: `configMapRef` or `secretRef`")),
@@ -98,7 +98,7 @@ pub(super) fn validate_file_key_ref_volumes(
     errors: &mut ErrorList,
     holder: &Value,
     path: &FieldPath<'_>,
-    pod: &container::PodContext<'_>,
+    pod: &container::ContainerValidationContext<'_>,
 ) {
     for (path, variable) in each(holder, path, "env") {
         let Some(name) = variable["valueFrom"]["fileKeyRef"]["volumeName"].as_str() else { continue };

@@ -3,7 +3,7 @@
 use kube_api_schema::field::FieldError;
 use serde_json::{Map, Value};
 
-use super::check::Check::{Immutable, Include, ReportAs, Required, StrictFormat, When, With};
+use super::check::FieldConstraint::{Immutable, Include, ReportAs, Required, StrictFormat, When, With};
 use super::{ErrorList, FieldPath, FieldRule, has, is_new, names, text};
 
 /// The checks for a core `v1` Event, which is barely validated unless it has an `eventTime`.

@@ -3,8 +3,10 @@
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{Format, Required, With};
-use super::{ErrorList, FieldPath, FieldRule, SPEC, ValueExt, each, is_true, items, names, number, text};
+use super::check::FieldConstraint::{Format, Required, With};
+use super::{
+    ErrorList, FieldPath, FieldRule, JsonLookupExt, SPEC, each, is_true, items, names, number, text,
+};
 
 const VERBS: &[&str] =
     &["create", "delete", "deletecollection", "get", "list", "patch", "proxy", "update", "watch"];
@@ -283,6 +285,6 @@ fn validate_queuing(errors: &mut ErrorList, queuing: &Value, path: &FieldPath<'_
 fn required_entropy_bits(queues: i64, hand_size: i64) -> f64 {
     #[expect(clippy::cast_precision_loss, reason = "there are no more than ten million queues")]
     let bits = |left: i64| (left as f64).log2();
-    // A hand of more than 64 queues exceeds the limit anyway, so stop counting there.
+    // A shuffle sharding hand of more than 64 queues exceeds the entropy limit anyway, so stop counting at 64.
     (0..hand_size.min(64)).map(|dealt| bits((queues - dealt).max(1))).sum::<f64>().ceil()
 }

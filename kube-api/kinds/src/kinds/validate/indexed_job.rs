@@ -106,7 +106,7 @@ mod tests {
     use super::count_indexes;
 
     #[test]
-    fn index_list_must_be_increasing_and_in_range() {
+    fn job_index_list_must_be_increasing_and_in_range() {
         assert_eq!(count_indexes("", 5), Ok(0));
         assert_eq!(count_indexes("0,2-4", 5), Ok(4));
         for (list, why) in [

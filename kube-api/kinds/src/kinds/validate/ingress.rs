@@ -6,11 +6,14 @@ use kube_api_schema::Level::V1_36;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{
+use super::check::FieldConstraint::{
     Before, Format, Immutable, Include, MaxBytes, Required, RequiredFormat, Since, StrictFormat, Supported,
     With,
 };
-use super::{Checks, ErrorList, FieldPath, FieldRule, ValueExt, formats, is_new, items, names, number, text};
+use super::{
+    CompiledFieldRules, ErrorList, FieldPath, FieldRule, JsonLookupExt, formats, is_new, items, names,
+    number, text,
+};
 
 pub(super) const INGRESS: &[FieldRule] = &[
     ("spec!", With(validate_has_backend_or_rules)),
@@ -134,8 +137,8 @@ fn validate_backend(errors: &mut ErrorList, backend: &Value, path: &FieldPath<'_
 
 /// Validates a typed reference to another object: `apiGroup`, `kind` and `name`.
 fn validate_typed_reference(errors: &mut ErrorList, reference: &Value, path: &FieldPath<'_>) {
-    static REFERENCE: LazyLock<Checks> = LazyLock::new(|| {
-        Checks::new(&[
+    static REFERENCE: LazyLock<CompiledFieldRules> = LazyLock::new(|| {
+        CompiledFieldRules::new(&[
             ("apiGroup", StrictFormat(names::dns1123_subdomain)),
             ("kind|name", RequiredFormat(formats::path_segment)),
         ])

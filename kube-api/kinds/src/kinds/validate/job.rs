@@ -7,11 +7,13 @@ use kube_api_schema::field::FieldError;
 use kube_api_schema::selector::LabelSelector;
 use serde_json::{Value, json};
 
-use super::check::Check::{Before, Immutable, MaxBytes, NotNegative, OneOfIfSet, Since, Update, When, With};
+use super::check::FieldConstraint::{
+    Before, Immutable, MaxBytes, NotNegative, OneOfIfSet, Since, Update, When, With,
+};
 use super::ingress::validate_domain_prefixed_path;
 use super::{
-    Checks, ErrorList, FieldPath, FieldRule, SPEC, ValueExt, has, indexed_job, is_new, is_true, items,
-    job_policies, names, number, pod, text, validate_workload_selector,
+    CompiledFieldRules, ErrorList, FieldPath, FieldRule, JsonLookupExt, SPEC, has, indexed_job, is_new,
+    is_true, items, job_policies, names, number, pod, text, validate_workload_selector,
 };
 
 pub(super) const JOB: &[FieldRule] = &[
@@ -106,8 +108,8 @@ fn strip_scheduling_directives(template: &mut Value) {
     }
 }
 
-static JOB_SPEC: LazyLock<Checks> = LazyLock::new(|| {
-    Checks::new(&[
+static JOB_SPEC: LazyLock<CompiledFieldRules> = LazyLock::new(|| {
+    CompiledFieldRules::new(&[
         ("parallelism|completions|activeDeadlineSeconds|backoffLimit|ttlSecondsAfterFinished", NotNegative),
         ("backoffLimitPerIndex|maxFailedIndexes", NotNegative),
         ("managedBy", With(validate_domain_prefixed_path)),

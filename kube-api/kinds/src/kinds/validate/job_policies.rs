@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kube_api_schema::field::{FieldError, FieldErrorKind};
 use serde_json::{Value, json};
 
-use super::{ErrorList, FieldPath, ValueExt, each, indexed_job, items, names, number, text};
+use super::{ErrorList, FieldPath, JsonLookupExt, each, indexed_job, items, names, number, text};
 
 const MAX_RULES: usize = 20;
 const MAX_EXIT_CODES: usize = 255;

@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{
+use super::check::FieldConstraint::{
     AtMost, Invalid, NonDecreasing, NotAbove, NotNegative, Required, Satisfies, Update, When, With,
 };
-use super::{Check, ErrorList, FieldPath, FieldRule, each, has, indexed_job, is_true, items, number, text};
+use super::{
+    ErrorList, FieldConstraint, FieldPath, FieldRule, each, has, indexed_job, is_true, items, number, text,
+};
 
 pub(super) const STATUS: &[FieldRule] = &[
     ("status.active|succeeded|failed|ready|terminating", NotNegative),
@@ -28,8 +30,8 @@ pub(super) const STATUS: &[FieldRule] = &[
     ("", When(|job| !is_elastic(&job["spec"]), &[("status.succeeded", SUCCEEDED_NON_DECREASING)])),
 ];
 
-const SUCCEEDED_NON_DECREASING: Check = NonDecreasing("cannot decrease the succeeded counter");
-const REQUIRES_COMPLETE: Check =
+const SUCCEEDED_NON_DECREASING: FieldConstraint = NonDecreasing("cannot decrease the succeeded counter");
+const REQUIRES_COMPLETE: FieldConstraint =
     Invalid("cannot set completionTime when there is no Complete=True condition");
 const WHEN_COMPLETE: &[FieldRule] =
     &[("completionTime", Required("completionTime is required for Complete jobs"))];

@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::{ErrorList, FieldPath, ValueExt, each, names, text};
+use super::{ErrorList, FieldPath, JsonLookupExt, each, names, text};
 
 pub(super) fn validate_label_keys(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
     for kind in ["podAffinity", "podAntiAffinity"] {

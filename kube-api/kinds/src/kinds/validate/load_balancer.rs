@@ -1,7 +1,7 @@
 //! Validates the `status.loadBalancer` of Services and Ingresses.
 
-use super::check::Check::{Forbidden, Format, Include, OneOfIfSet, Satisfies, When};
-use super::{Check, FieldRule, formats, has, names};
+use super::check::FieldConstraint::{Forbidden, Format, Include, OneOfIfSet, Satisfies, When};
+use super::{FieldConstraint, FieldRule, formats, has, names};
 use crate::kinds::service_needs;
 
 pub(super) const SERVICE: &[FieldRule] = &[
@@ -14,7 +14,8 @@ pub(super) const SERVICE: &[FieldRule] = &[
         ),
     ),
 ];
-const REQUIRES_LOAD_BALANCER_TYPE: Check = Forbidden("may only be used when `spec.type` is 'LoadBalancer'");
+const REQUIRES_LOAD_BALANCER_TYPE: FieldConstraint =
+    Forbidden("may only be used when `spec.type` is 'LoadBalancer'");
 
 pub(super) const INGRESS: &[FieldRule] = &[("status.loadBalancer.ingress[]", Include(INGRESS_POINT))];
 

@@ -74,11 +74,11 @@ mod workload;
 mod tests;
 
 use kube_api_schema::names;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
-use check::{Check, FieldRule};
-use checks::Checks;
+use check::{FieldConstraint, FieldRule};
+use checks::CompiledFieldRules;
 use errors::ErrorList;
 use path::{FieldPath, ROOT, SPEC};
 use selector::{label_selector, validate_workload_selector};

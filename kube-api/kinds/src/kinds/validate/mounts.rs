@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::container::PodContext;
-use super::{ErrorList, FieldPath, ValueExt, each, formats, is_true, items, text};
+use super::container::ContainerValidationContext;
+use super::{ErrorList, FieldPath, JsonLookupExt, each, formats, is_true, items, text};
 
 pub(super) fn validate_volume_mounts(
     errors: &mut ErrorList,
     container: &Value,
     path: &FieldPath<'_>,
-    pod: &PodContext<'_>,
+    pod: &ContainerValidationContext<'_>,
 ) {
     let [names, device_paths] =
         ["name", "devicePath"].map(|key| field_values(container, "volumeDevices", key));
@@ -99,7 +99,7 @@ pub(super) fn validate_volume_devices(
     errors: &mut ErrorList,
     container: &Value,
     path: &FieldPath<'_>,
-    pod: &PodContext<'_>,
+    pod: &ContainerValidationContext<'_>,
 ) {
     if items(container, "volumeDevices").is_empty() {
         return;

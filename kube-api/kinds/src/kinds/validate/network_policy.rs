@@ -4,7 +4,7 @@ use ipnet::IpNet;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{Satisfies, Supported, With};
+use super::check::FieldConstraint::{Satisfies, Supported, With};
 use super::{ErrorList, FieldPath, FieldRule, each, formats, label_selector, number, text};
 
 pub(super) const NETWORK_POLICY: &[FieldRule] = &[

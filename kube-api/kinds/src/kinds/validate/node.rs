@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{ForbidChange, Include, OneOf, ReportAs, Satisfies, StrictFormat, Update, With};
+use super::check::FieldConstraint::{
+    ForbidChange, Include, OneOf, ReportAs, Satisfies, StrictFormat, Update, With,
+};
 use super::{ErrorList, FieldPath, FieldRule, SPEC, each, formats, has, names, quota, text};
 
 pub(super) const NODE: &[FieldRule] = &[

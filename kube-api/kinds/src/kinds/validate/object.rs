@@ -6,8 +6,10 @@ use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
 use serde_json::{Map, Value};
 
-use super::check::Check::{AtLeast, Immutable, NotNegative, Object, Required, Since, Update, When, With};
-use super::{ErrorList, FieldPath, FieldRule, ValueExt, formats, is_true, names, text};
+use super::check::FieldConstraint::{
+    AtLeast, Immutable, NotNegative, Object, Required, Since, Update, When, With,
+};
+use super::{ErrorList, FieldPath, FieldRule, JsonLookupExt, formats, is_true, names, text};
 
 pub(super) const CONFIG_MAP: &[FieldRule] =
     &[("", Object(validate_config_map)), ("", Update(validate_immutable_data))];

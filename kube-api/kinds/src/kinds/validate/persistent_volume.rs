@@ -4,10 +4,13 @@ use kube_api_schema::field::FieldError;
 use kube_api_values::quantity::Quantity;
 use serde_json::Value;
 
-use super::check::Check::{
+use super::check::FieldConstraint::{
     ForbidChange, Forbidden, Format, Immutable, Include, OneOfIfSet, ReportAs, Required, Update, When, With,
 };
-use super::{Check, ErrorList, FieldPath, FieldRule, ValueExt, affinity, names, pvc, text, volume_source};
+use super::{
+    ErrorList, FieldConstraint, FieldPath, FieldRule, JsonLookupExt, affinity, names, pvc, text,
+    volume_source,
+};
 
 pub(super) const PERSISTENT_VOLUME: &[FieldRule] = &[
     ("spec!.accessModes", Required("")),
@@ -42,8 +45,8 @@ pub(super) const INLINE_VOLUME_SPEC: &[FieldRule] = &[
     ("", With(volume_source::validate_persistent_volume_source)),
     ("volumeMode", When(|mode| mode != "Filesystem", &[("", ONLY_FILESYSTEM)])),
 ];
-const ONLY_RETAIN: Check = Forbidden("may only be Retain in the context of inline volumes");
-const ONLY_FILESYSTEM: Check =
+const ONLY_RETAIN: FieldConstraint = Forbidden("may only be Retain in the context of inline volumes");
+const ONLY_FILESYSTEM: FieldConstraint =
     Forbidden("may not specify volumeMode other than Filesystem in the context of inline volumes");
 
 pub(super) fn validate_quantity(errors: &mut ErrorList, size: &Value, path: &FieldPath<'_>) {

@@ -9,18 +9,19 @@ use serde_json::Value;
 use super::annotations::{
     validate_annotations_match_fields, validate_annotations_update, validate_pod_annotations,
 };
-use super::check::Check::{
+use super::check::FieldConstraint::{
     Forbidden, Format, InRange, MaxBytes, OneOf, OneOfIfSet, Required, StrictFormat, Update, When, With,
 };
-use super::container::{PodContext, validate_containers};
+use super::container::{ContainerValidationContext, validate_containers};
 use super::label_keys::validate_label_keys;
 use super::requirements::{
-    RequirementsScope, validate_pod_resource_consistency, validate_resource_requirements,
+    ResourceRequirementsLevel, validate_pod_resource_consistency, validate_resource_requirements,
 };
 use super::volume::validate_volumes;
 use super::{
-    Check, Checks, ErrorList, FieldPath, FieldRule, SPEC, ValueExt, affinity, classes, each, formats, has,
-    is_new, is_true, names, number, pod_spec, pod_update, security, text, windows,
+    CompiledFieldRules, ErrorList, FieldConstraint, FieldPath, FieldRule, JsonLookupExt, SPEC, affinity,
+    classes, each, formats, has, is_new, is_true, names, number, pod_spec, pod_update, security, text,
+    windows,
 };
 use crate::kinds::metadata;
 
@@ -37,7 +38,8 @@ const ON_CREATE: &[FieldRule] = &[
     ("spec", When(|spec| has(spec, "schedulingGates"), &[("nodeName", FORBIDDEN_WHILE_GATED)])),
     ("", With(validate_annotations_match_fields)),
 ];
-const FORBIDDEN_WHILE_GATED: Check = Forbidden("cannot be set until all schedulingGates have been cleared");
+const FORBIDDEN_WHILE_GATED: FieldConstraint =
+    Forbidden("cannot be set until all schedulingGates have been cleared");
 
 const HOSTNAME_OVERRIDE: &[FieldRule] = &[
     (
@@ -58,15 +60,15 @@ const HOSTNAME_OVERRIDE: &[FieldRule] = &[
     ("hostnameOverride", StrictFormat(names::dns1123_subdomain)),
 ];
 
-static POLICIES: LazyLock<Checks> = LazyLock::new(|| {
-    Checks::new(&[
+static POLICIES: LazyLock<CompiledFieldRules> = LazyLock::new(|| {
+    CompiledFieldRules::new(&[
         ("restartPolicy", OneOf(&["Always", "OnFailure", "Never"])),
         ("dnsPolicy", OneOf(&["ClusterFirstWithHostNet", "ClusterFirst", "Default", "None"])),
     ])
 });
 
-static NAMES: LazyLock<Checks> = LazyLock::new(|| {
-    Checks::new(&[
+static NAMES: LazyLock<CompiledFieldRules> = LazyLock::new(|| {
+    CompiledFieldRules::new(&[
         ("", When(|spec| has(spec, "hostnameOverride"), HOSTNAME_OVERRIDE)),
         ("serviceAccountName", Format(names::dns1123_subdomain)),
         ("nodeName", Format(names::dns1123_subdomain)),
@@ -76,8 +78,8 @@ static NAMES: LazyLock<Checks> = LazyLock::new(|| {
     ])
 });
 
-static CLASSES: LazyLock<Checks> = LazyLock::new(|| {
-    Checks::new(&[
+static CLASSES: LazyLock<CompiledFieldRules> = LazyLock::new(|| {
+    CompiledFieldRules::new(&[
         ("hostAliases[].ip", StrictFormat(formats::ip)),
         ("hostAliases[].hostnames[]", StrictFormat(names::dns1123_subdomain)),
         ("priorityClassName", Format(names::dns1123_subdomain)),
@@ -90,7 +92,9 @@ static CLASSES: LazyLock<Checks> = LazyLock::new(|| {
 fn validate_pod(errors: &mut ErrorList, object: &Value, path: &FieldPath<'_>) {
     validate_pod_annotations(errors, object, &path.child("metadata.annotations"));
     match object.field("spec") {
-        Some(spec) => validate_pod_spec(errors, spec, SPEC, &PodSpecContext { is_pod: true, claims: &[] }),
+        Some(spec) => {
+            validate_pod_spec(errors, spec, SPEC, &PodSpecValidationContext { is_pod: true, claims: &[] })
+        }
         None => errors.add(FieldError::required("spec.containers", "")),
     }
 }
@@ -113,9 +117,12 @@ pub(super) fn validate_pod_template(
     errors.0.extend(metadata::validate_annotations(at("/metadata/annotations"), &path.child("annotations")));
     validate_pod_annotations(errors, template, &path.child("annotations"));
     match template.field("spec") {
-        Some(spec) => {
-            validate_pod_spec(errors, spec, &path.child("spec"), &PodSpecContext { is_pod: false, claims })
-        }
+        Some(spec) => validate_pod_spec(
+            errors,
+            spec,
+            &path.child("spec"),
+            &PodSpecValidationContext { is_pod: false, claims },
+        ),
         None => errors.add(FieldError::required(path.child("spec.containers"), "")),
     }
     if has(&template["spec"], "ephemeralContainers") {
@@ -125,7 +132,7 @@ pub(super) fn validate_pod_template(
 }
 
 /// The context in which a pod spec is validated.
-struct PodSpecContext<'v> {
+struct PodSpecValidationContext<'v> {
     /// Whether the spec belongs to a pod rather than a template.
     is_pod: bool,
     /// The extra volumes from a StatefulSet's `volumeClaimTemplates`, which are not in the spec.
@@ -136,11 +143,11 @@ fn validate_pod_spec(
     errors: &mut ErrorList,
     spec: &Value,
     path: &FieldPath<'_>,
-    context: &PodSpecContext<'_>,
+    context: &PodSpecValidationContext<'_>,
 ) {
     let mut volumes = validate_volumes(errors, spec, path);
     volumes.extend(context.claims.iter().map(|claim| (text(claim, "name"), claim)));
-    let pod = PodContext {
+    let pod = ContainerValidationContext {
         volumes,
         claims: validate_resource_claims(errors, spec, path),
         grace_period: number(spec, "terminationGracePeriodSeconds"),
@@ -152,7 +159,12 @@ fn validate_pod_spec(
     if spec.at("/os/name").is_some_and(|name| name == "windows") && spec.field("resources").is_some() {
         errors.add(FieldError::forbidden(path.child("resources"), "may not be set for a windows pod"));
     } else if let Some(resources) = spec.field("resources") {
-        validate_resource_requirements(errors, resources, &path.child("resources"), &RequirementsScope::Pod);
+        validate_resource_requirements(
+            errors,
+            resources,
+            &path.child("resources"),
+            &ResourceRequirementsLevel::Pod,
+        );
         validate_pod_resource_consistency(errors, spec, &path.child("resources"));
     }
     pod_spec::validate_host_network_ports(errors, spec, path, context.is_pod);

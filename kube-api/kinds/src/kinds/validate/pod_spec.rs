@@ -6,13 +6,15 @@ use std::sync::LazyLock;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{StrictFormat, With};
-use super::{Checks, ErrorList, FieldPath, ValueExt, each, formats, items, names, number, text};
+use super::check::FieldConstraint::{StrictFormat, With};
+use super::{
+    CompiledFieldRules, ErrorList, FieldPath, JsonLookupExt, each, formats, items, names, number, text,
+};
 
 const TOLERATION_EFFECTS: &[&str] = &["NoSchedule", "PreferNoSchedule", "NoExecute"];
 
-static DNS: LazyLock<Checks> = LazyLock::new(|| {
-    Checks::new(&[
+static DNS: LazyLock<CompiledFieldRules> = LazyLock::new(|| {
+    CompiledFieldRules::new(&[
         ("nameservers[]", StrictFormat(formats::ip)),
         ("searches[]", StrictFormat(formats::search_domain)),
         ("options[]", With(validate_dns_option)),

@@ -9,15 +9,16 @@ use std::collections::BTreeSet;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{
+use super::check::FieldConstraint::{
     AtLeast, ForbidChange, Format, Include, ReportAs, StrictFormat, Unique, Update, When, With,
 };
 use super::{
-    Check, ErrorList, FieldPath, FieldRule, annotations, each, formats, has, items, names, security, text,
+    ErrorList, FieldConstraint, FieldPath, FieldRule, annotations, each, formats, has, items, names,
+    security, text,
 };
 use crate::kinds::rules::qos_class;
 
-const NON_NEGATIVE: Check = AtLeast(0, "must be a non-negative integer");
+const NON_NEGATIVE: FieldConstraint = AtLeast(0, "must be a non-negative integer");
 const CONTAINER_USER: &[FieldRule] = &[("user.linux.uid|gid|supplementalGroups[]", security::ID)];
 
 pub(super) const STATUS: &[FieldRule] = &[
@@ -42,7 +43,8 @@ pub(super) const STATUS: &[FieldRule] = &[
     ),
 ];
 
-const FROZEN_WHEN_BOUND: Check = ForbidChange("may not be set on pods that are already bound to a node");
+const FROZEN_WHEN_BOUND: FieldConstraint =
+    ForbidChange("may not be set on pods that are already bound to a node");
 
 fn is_bound_and_nominated(pod: &Value) -> bool {
     has(&pod["spec"], "nodeName") && has(&pod["status"], "nominatedNodeName")

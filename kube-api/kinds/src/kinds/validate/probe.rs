@@ -3,7 +3,7 @@
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::{ErrorList, FieldPath, ValueExt, each, formats, number, text};
+use super::{ErrorList, FieldPath, JsonLookupExt, each, formats, number, text};
 
 /// Validates the lifecycle hooks and probes of a long-running container. `grace` is the pod's termination
 /// grace period in seconds.

@@ -7,12 +7,12 @@ use kube_api_schema::field::FieldError;
 use kube_api_values::quantity::Quantity;
 use serde_json::{Map, Value, json};
 
-use super::check::Check::{
+use super::check::FieldConstraint::{
     ForbidChange, Format, Immutable, Include, OneOfIfSet, ReportAs, Required, Update, When, With,
 };
 use super::{
-    Check, Checks, ErrorList, FieldPath, FieldRule, ValueExt, has, items, label_selector, names, selector,
-    text,
+    CompiledFieldRules, ErrorList, FieldConstraint, FieldPath, FieldRule, JsonLookupExt, has, items,
+    label_selector, names, selector, text,
 };
 use crate::kinds::metadata;
 
@@ -30,14 +30,14 @@ const KEEPS_ATTRIBUTES_CLASS: &[FieldRule] = &[
     ("spec.volumeAttributesClassName", When(Value::is_null, &[("", FORBID_UPDATE_TO_NIL)])),
     ("spec.volumeAttributesClassName", When(|class| class == "", &[("", FORBID_UPDATE_TO_EMPTY)])),
 ];
-const FORBID_UPDATE_TO_NIL: Check =
+const FORBID_UPDATE_TO_NIL: FieldConstraint =
     ForbidChange("update to nil is forbidden when status.currentVolumeAttributesClassName is not nil");
-const FORBID_UPDATE_TO_EMPTY: Check = ForbidChange(
+const FORBID_UPDATE_TO_EMPTY: FieldConstraint = ForbidChange(
     "update to empty string is forbidden when status.currentVolumeAttributesClassName is not nil",
 );
 
-static CLAIM_SPEC: LazyLock<Checks> = LazyLock::new(|| {
-    Checks::new(&[
+static CLAIM_SPEC: LazyLock<CompiledFieldRules> = LazyLock::new(|| {
+    CompiledFieldRules::new(&[
         ("accessModes", Required("at least 1 access mode is required")),
         ("selector", With(label_selector)),
         ("accessModes", With(validate_access_modes)),

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{Include, Update, With};
+use super::check::FieldConstraint::{Include, Update, With};
 use super::resources::{is_integer_resource, is_standard_quota_resource, validate_resource_name};
-use super::{ErrorList, FieldPath, FieldRule, ValueExt, pvc, text};
+use super::{ErrorList, FieldPath, FieldRule, JsonLookupExt, pvc, text};
 
 /// Quota resources that track pods: their count, and their containers' requests and limits.
 const POD_RESOURCES: [&str; 7] =

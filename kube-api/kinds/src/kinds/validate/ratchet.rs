@@ -54,7 +54,8 @@ fn error_key(error: &FieldError) -> (FieldErrorKind, String) {
     (error.kind, format!("{names:?} {:?} {}", error.value, error.detail))
 }
 
-/// Errors that omit the field's value match only if that value is unchanged.
+/// Whether the field of two validation errors has the same value in both objects. Errors that omit the
+/// field's value match for ratcheting only in that case.
 fn is_value_unchanged(new: &Value, new_error: &FieldError, old: &Value, old_error: &FieldError) -> bool {
     new_error.value.is_some() || value_at(new, &new_error.path) == value_at(old, &old_error.path)
 }
@@ -142,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn field_paths_resolve_to_values() {
+    fn error_field_paths_resolve_to_object_values() {
         let object = json!({"a": [{"b": {"c.d/e": 1}}], "f": 2});
         assert_eq!(value_at(&object, "a[0].b[c.d/e]"), Some(&json!(1)));
         assert_eq!((value_at(&object, "f"), value_at(&object, "a[1].b")), (Some(&json!(2)), None));

@@ -5,8 +5,10 @@ use std::sync::LazyLock;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{Format, Required, Supported, Update, With};
-use super::{Checks, ErrorList, FieldPath, FieldRule, formats, items, label_selector, names, text};
+use super::check::FieldConstraint::{Format, Required, Supported, Update, With};
+use super::{
+    CompiledFieldRules, ErrorList, FieldPath, FieldRule, formats, items, label_selector, names, text,
+};
 
 const GROUP: &str = "rbac.authorization.k8s.io";
 
@@ -50,8 +52,8 @@ fn validate_namespaced_rule(errors: &mut ErrorList, policy_rule: &Value, path: &
 
 /// Validates a `PolicyRule`, which applies to resources or to non-resource URLs, but not to both.
 fn validate_policy_rule(errors: &mut ErrorList, rule: &Value, path: &FieldPath<'_>) {
-    static RESOURCE_RULE: LazyLock<Checks> = LazyLock::new(|| {
-        Checks::new(&[
+    static RESOURCE_RULE: LazyLock<CompiledFieldRules> = LazyLock::new(|| {
+        CompiledFieldRules::new(&[
             ("apiGroups", Required("resource rules must supply at least one api group")),
             ("resources", Required("resource rules must supply at least one resource")),
         ])

@@ -8,13 +8,13 @@ use super::resources::{
     CONTAINER_RESOURCES, is_integer_resource, is_native, validate_container_resource_name,
     validate_resource_name,
 };
-use super::{ErrorList, FieldPath, ValueExt, each, names, text};
+use super::{ErrorList, FieldPath, JsonLookupExt, each, names, text};
 use kube_api_schema::field::FieldError;
 use kube_api_values::quantity::Quantity;
 use kube_api_values::totals::of_containers;
 
 /// Whether resource requirements are container-level or pod-level.
-pub(super) enum RequirementsScope<'a> {
+pub(super) enum ResourceRequirementsLevel<'a> {
     /// Container-level, with the names in the pod's `resourceClaims`.
     Container(&'a BTreeSet<&'a str>),
     /// Pod-level (`spec.resources`).
@@ -28,7 +28,7 @@ pub(super) fn validate_resource_requirements(
     errors: &mut ErrorList,
     resources: &Value,
     path: &FieldPath<'_>,
-    scope: &RequirementsScope<'_>,
+    scope: &ResourceRequirementsLevel<'_>,
 ) {
     let list = |name: &str| resources.field(name).and_then(Value::as_object).filter(|list| !list.is_empty());
     let (limits, requests) = (list("limits"), list("requests"));
@@ -47,12 +47,14 @@ pub(super) fn validate_resource_requirements(
         errors.add(FieldError::forbidden(path, "HugePages require cpu or memory"));
     }
     match scope {
-        RequirementsScope::Container(claims) => validate_container_claims(errors, resources, path, claims),
-        RequirementsScope::Pod if resources.field("claims").is_some() => {
+        ResourceRequirementsLevel::Container(claims) => {
+            validate_container_claims(errors, resources, path, claims)
+        }
+        ResourceRequirementsLevel::Pod if resources.field("claims").is_some() => {
             let detail = "claims may not be set for Resources at pod-level";
             errors.add(FieldError::forbidden(path.child("claims"), detail));
         }
-        RequirementsScope::Pod => {}
+        ResourceRequirementsLevel::Pod => {}
     }
 }
 
@@ -70,14 +72,15 @@ fn validate_resource(
     name: &str,
     value: &Value,
     path: &FieldPath<'_>,
-    scope: &RequirementsScope<'_>,
+    scope: &ResourceRequirementsLevel<'_>,
 ) {
     match scope {
         // Fast path: nearly every name is a standard container resource.
-        RequirementsScope::Container(_) if CONTAINER_RESOURCES.contains(&name) => {}
-        RequirementsScope::Container(_) => validate_container_resource_name(errors, name, path),
-        RequirementsScope::Pod if POD_LEVEL_RESOURCES.contains(&name) || is_huge_page_resource(name) => {}
-        RequirementsScope::Pod => {
+        ResourceRequirementsLevel::Container(_) if CONTAINER_RESOURCES.contains(&name) => {}
+        ResourceRequirementsLevel::Container(_) => validate_container_resource_name(errors, name, path),
+        ResourceRequirementsLevel::Pod
+            if POD_LEVEL_RESOURCES.contains(&name) || is_huge_page_resource(name) => {}
+        ResourceRequirementsLevel::Pod => {
             let before = errors.0.len();
             validate_resource_name(errors, name, path);
             if errors.0.len() == before {

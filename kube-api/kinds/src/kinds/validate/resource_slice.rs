@@ -3,13 +3,13 @@
 use kube_api_schema::field::FieldError;
 use serde_json::{Map, Value};
 
-use super::check::Check::{
+use super::check::FieldConstraint::{
     AtLeast, Format, Immutable, Include, MaxBytes, MaxItems, OneOf, Required, RequiredFormat, Satisfies,
     StrictFormat, Unique, When, With,
 };
 use super::{
-    Check, ErrorList, FieldPath, FieldRule, affinity, device, formats, has, is_true, items, names, storage,
-    text,
+    ErrorList, FieldConstraint, FieldPath, FieldRule, affinity, device, formats, has, is_true, items, names,
+    storage, text,
 };
 
 pub(super) const SLICE: &[FieldRule] = &[
@@ -56,7 +56,7 @@ const TAINT: &[FieldRule] = &[
     ("effect", OneOf(device::TAINT_EFFECTS)),
 ];
 
-pub(super) const POOL_NAME: Check =
+pub(super) const POOL_NAME: FieldConstraint =
     Include(&[("", Required("")), ("", MaxBytes(253)), ("", With(validate_pool_name))]);
 
 const NODE_SELECTION_FIELDS: [&str; 4] = ["nodeName", "nodeSelector", "allNodes", "perDeviceNodeSelection"];

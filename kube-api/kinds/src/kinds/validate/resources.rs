@@ -6,7 +6,7 @@ use kube_api_schema::field::FieldError;
 use kube_api_values::quantity::Quantity;
 use serde_json::Value;
 
-use super::{ErrorList, FieldPath, SPEC, ValueExt, each, names, text};
+use super::{ErrorList, FieldPath, JsonLookupExt, SPEC, each, names, text};
 
 pub(super) const CONTAINER_RESOURCES: [&str; 3] = ["cpu", "memory", "ephemeral-storage"];
 /// Object count quota resources, whose quantities are integers.
@@ -97,7 +97,7 @@ pub(super) fn limit_range(object: &Value) -> Vec<FieldError> {
         let names: BTreeSet<_> = lists.values().flat_map(BTreeMap::keys).copied().collect();
         for name in names {
             let quantity_in = |list: &str| lists.get(list).and_then(|list| list.get(name)).copied();
-            ResourceConstraints { name, path: &path, quantity_in: &quantity_in }.check(&mut errors);
+            LimitRangeConstraints { name, path: &path, quantity_in: &quantity_in }.check(&mut errors);
         }
     }
     errors.0
@@ -147,14 +147,14 @@ fn parse_limit_quantities<'v>(
 }
 
 /// The constraints that a `LimitRangeItem` puts on one resource.
-struct ResourceConstraints<'a> {
+struct LimitRangeConstraints<'a> {
     name: &'a str,
     path: &'a FieldPath<'a>,
     /// Looks up the resource's quantity in a field such as `min` or `max`.
     quantity_in: &'a dyn Fn(&str) -> Option<Quantity>,
 }
 
-impl ResourceConstraints<'_> {
+impl LimitRangeConstraints<'_> {
     fn check(&self, errors: &mut ErrorList) {
         let check_order =
             |errors: &mut ErrorList, (small, small_is), (large, large_is), (at, shown): (&str, &str)| {

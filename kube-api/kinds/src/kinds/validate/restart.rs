@@ -1,10 +1,10 @@
 //! Validates a container's `restartPolicyRules`. The allowed actions depend on the Kubernetes version: see
-//! [`super::pod_level`].
+//! [`super::versioned_pod_spec`].
 
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::{ErrorList, FieldPath, ValueExt, each, has, items, text};
+use super::{ErrorList, FieldPath, JsonLookupExt, each, has, items, text};
 
 const RULES: &str = "restartPolicyRules";
 const MAX_RULES: usize = 20;

@@ -6,7 +6,7 @@ use jiff::tz::TimeZoneDatabase;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{Format, Invalid, NotNegative, OneOf, RequiredFormat, With};
+use super::check::FieldConstraint::{Format, Invalid, NotNegative, OneOf, RequiredFormat, With};
 use super::{ErrorList, FieldPath, FieldRule, formats, is_true, job};
 
 pub(super) const CRON_JOB: &[FieldRule] = &[
@@ -18,7 +18,7 @@ pub(super) const CRON_JOB: &[FieldRule] = &[
     ("spec.jobTemplate.spec.selector", Invalid("`selector` will be auto-generated")),
     ("spec.jobTemplate.spec", With(forbid_manual_selector)),
     ("spec.successfulJobsHistoryLimit|failedJobsHistoryLimit", NotNegative),
-    // The name must still be a valid Job name once the timestamp suffix is appended.
+    // The CronJob's name must still be a valid Job name once the timestamp suffix is appended.
     (
         "metadata.name",
         Format(|name| formats::error_unless(name.len() <= 52, "must be no more than 52 characters")),

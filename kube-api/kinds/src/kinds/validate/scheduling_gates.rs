@@ -5,7 +5,7 @@ use kube_api_schema::field::FieldError;
 use serde_json::{Map, Value, json};
 
 use super::pod_update::restore_field;
-use super::{ErrorList, ValueExt, items};
+use super::{ErrorList, JsonLookupExt, items};
 
 const NODE_SELECTOR_TERMS_PATH: &str =
     "affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms";

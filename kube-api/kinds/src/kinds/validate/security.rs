@@ -6,33 +6,41 @@ use std::sync::LazyLock;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::{Check, Checks, ErrorList, FieldPath, ValueExt, each, formats, is_true, text, windows};
+use super::{
+    CompiledFieldRules, ErrorList, FieldConstraint, FieldPath, JsonLookupExt, each, formats, is_true, text,
+    windows,
+};
 
 const MAX_ID: i64 = i32::MAX as i64;
-pub(super) const ID: Check = Check::InRange(0, MAX_ID);
+pub(super) const ID: FieldConstraint = FieldConstraint::InRange(0, MAX_ID);
 const PROFILE_TYPES: &[&str] = &["Localhost", "RuntimeDefault", "Unconfined"];
 
-static IDS: LazyLock<Checks> = LazyLock::new(|| {
-    Checks::new(&[("fsGroup", ID), ("runAsUser", ID), ("runAsGroup", ID), ("supplementalGroups[]", ID)])
-});
-static POLICIES: LazyLock<Checks> = LazyLock::new(|| {
-    Checks::new(&[
-        ("fsGroupChangePolicy", Check::OneOfIfSet(&["Always", "OnRootMismatch"])),
-        ("seccompProfile", Check::With(validate_seccomp_profile)),
-        ("windowsOptions", Check::With(windows::validate_windows_options)),
-        ("appArmorProfile", Check::With(validate_app_armor_profile)),
-        ("supplementalGroupsPolicy", Check::OneOfIfSet(&["Merge", "Strict"])),
-        ("seLinuxChangePolicy", Check::OneOfIfSet(&["MountOption", "Recursive"])),
-    ])
-});
-static CONTAINER: LazyLock<Checks> = LazyLock::new(|| {
-    Checks::new(&[
+static IDS: LazyLock<CompiledFieldRules> = LazyLock::new(|| {
+    CompiledFieldRules::new(&[
+        ("fsGroup", ID),
         ("runAsUser", ID),
         ("runAsGroup", ID),
-        ("procMount", Check::OneOfIfSet(&["Default", "Unmasked"])),
-        ("seccompProfile", Check::With(validate_seccomp_profile)),
-        ("windowsOptions", Check::With(windows::validate_windows_options)),
-        ("appArmorProfile", Check::With(validate_app_armor_profile)),
+        ("supplementalGroups[]", ID),
+    ])
+});
+static POLICIES: LazyLock<CompiledFieldRules> = LazyLock::new(|| {
+    CompiledFieldRules::new(&[
+        ("fsGroupChangePolicy", FieldConstraint::OneOfIfSet(&["Always", "OnRootMismatch"])),
+        ("seccompProfile", FieldConstraint::With(validate_seccomp_profile)),
+        ("windowsOptions", FieldConstraint::With(windows::validate_windows_options)),
+        ("appArmorProfile", FieldConstraint::With(validate_app_armor_profile)),
+        ("supplementalGroupsPolicy", FieldConstraint::OneOfIfSet(&["Merge", "Strict"])),
+        ("seLinuxChangePolicy", FieldConstraint::OneOfIfSet(&["MountOption", "Recursive"])),
+    ])
+});
+static CONTAINER: LazyLock<CompiledFieldRules> = LazyLock::new(|| {
+    CompiledFieldRules::new(&[
+        ("runAsUser", ID),
+        ("runAsGroup", ID),
+        ("procMount", FieldConstraint::OneOfIfSet(&["Default", "Unmasked"])),
+        ("seccompProfile", FieldConstraint::With(validate_seccomp_profile)),
+        ("windowsOptions", FieldConstraint::With(windows::validate_windows_options)),
+        ("appArmorProfile", FieldConstraint::With(validate_app_armor_profile)),
     ])
 });
 
@@ -208,7 +216,7 @@ fn sysctl_namespace(name: &str) -> Option<SysctlNamespace> {
         "kernel.msgmni",
         "kernel.msg",
     ];
-    // If the first separator is a slash, then only slashes are separators and dots are literal.
+    // If a sysctl name's first separator is a slash, then only slashes are separators and dots are literal.
     let slashes = name.find(['.', '/']).is_some_and(|at| name.as_bytes().get(at) == Some(&b'/'));
     let name =
         if slashes { name.replace('.', "\0").replace('/', ".").replace('\0', "/") } else { name.to_owned() };

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{Object, Update};
+use super::check::FieldConstraint::{Object, Update};
 use super::endpoints::validate_non_special_ip;
 use super::{
-    ErrorList, FieldPath, FieldRule, PROTOCOLS, SPEC, ValueExt, each, formats, has, items, names, number,
-    text,
+    ErrorList, FieldPath, FieldRule, JsonLookupExt, PROTOCOLS, SPEC, each, formats, has, items, names,
+    number, text,
 };
 use crate::kinds::metadata;
 use crate::kinds::service_needs;

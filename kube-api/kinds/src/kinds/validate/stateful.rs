@@ -3,7 +3,7 @@
 use kube_api_schema::field::FieldError;
 use serde_json::{Value, json};
 
-use super::check::Check::{Format, NotNegative, Satisfies, Supported, Update, When, With};
+use super::check::FieldConstraint::{Format, NotNegative, Satisfies, Supported, Update, When, With};
 use super::workload::{
     STRATEGY_FIELDS, int_or_percent_value, validate_at_most_100_percent, validate_int_or_percent,
     validate_long_running_template,

@@ -4,15 +4,18 @@ use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{
+use super::check::FieldConstraint::{
     AtLeast, Include, MaxBytes, MaxItems, NonDecreasing, NotAbove, NotNegative, Required, RequiredFormat,
     Since, StrictFormat, Supported, Unique, With,
 };
-use super::{Check, ErrorList, FieldPath, FieldRule, has, names, persistent_volume, resources, text};
+use super::{
+    ErrorList, FieldConstraint, FieldPath, FieldRule, has, names, persistent_volume, resources, text,
+};
 
-const AT_MOST_REPLICAS: Check = NotAbove("replicas", "cannot be greater than status.replicas");
-const AT_MOST_READY_REPLICAS: Check = NotAbove("readyReplicas", "cannot be greater than readyReplicas");
-const CONDITION_STATUSES: Check = Supported(&["False", "True", "Unknown"]);
+const AT_MOST_REPLICAS: FieldConstraint = NotAbove("replicas", "cannot be greater than status.replicas");
+const AT_MOST_READY_REPLICAS: FieldConstraint =
+    NotAbove("readyReplicas", "cannot be greater than readyReplicas");
+const CONDITION_STATUSES: FieldConstraint = Supported(&["False", "True", "Unknown"]);
 
 const REPLICA_COUNTS: &[FieldRule] = &[
     ("observedGeneration|replicas|readyReplicas|availableReplicas|terminatingReplicas", NotNegative),

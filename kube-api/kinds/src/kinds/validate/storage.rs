@@ -6,17 +6,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{
+use super::check::FieldConstraint::{
     AtLeast, ForbidChange, Forbidden, Immutable, InRange, Include, MaxBytes, NotNegative, OneOf, OneOfIfSet,
     ReportAs, Required, RequiredFormat, StrictFormat, Unique, Update, When, With,
 };
 use super::{
-    Check, ErrorList, FieldPath, FieldRule, each, formats, has, items, label_selector, names,
+    ErrorList, FieldConstraint, FieldPath, FieldRule, each, formats, has, items, label_selector, names,
     persistent_volume, text, volume,
 };
 
 /// Validates the name of a CSI or DRA driver.
-pub(super) const DRIVER_NAME: Check =
+pub(super) const DRIVER_NAME: FieldConstraint =
     Include(&[("", Required("")), ("", MaxBytes(63)), ("", StrictFormat(formats::case_insensitive_domain))]);
 
 pub(super) const STORAGE_CLASS: &[FieldRule] = &[

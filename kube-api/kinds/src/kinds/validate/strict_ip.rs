@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use serde_json::Value;
 
 use super::FieldRule;
-use super::check::Check::{Include, ReportAs, StrictFormat, When};
+use super::check::FieldConstraint::{Include, ReportAs, StrictFormat, When};
 use super::formats::{error_unless, parse_cidr, parse_ip};
 
 pub(super) const POD_SPEC: &[FieldRule] = &[

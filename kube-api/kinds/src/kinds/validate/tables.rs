@@ -4,10 +4,10 @@ use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{Object, Since, StrictFormat, Update, With};
+use super::check::FieldConstraint::{Object, Since, StrictFormat, Update, With};
 use super::{
-    Checks, FieldRule, allocation, autoscaler, certificate, classes, cluster_network, device, endpoints,
-    event, flow_control, ingress, job, job_status, load_balancer, network_policy, node, object,
+    CompiledFieldRules, FieldRule, allocation, autoscaler, certificate, classes, cluster_network, device,
+    endpoints, event, flow_control, ingress, job, job_status, load_balancer, network_policy, node, object,
     persistent_volume, pod, pod_certificate, pod_status, pvc, quota, ratchet, rbac, registration,
     resource_slice, resources, schedule, service, stateful, status, storage, strict_ip, trust_bundle,
     versioned_pod_spec, workload,
@@ -89,18 +89,18 @@ const FINALIZERS: &[FieldRule] = &[("metadata.finalizers[]", StrictFormat(object
 /// The compiled validation rules of one kind.
 #[derive(Debug)]
 pub(in crate::kinds) struct KindValidator {
-    object: Checks,
-    changes: Checks,
-    status: Checks,
-    status_changes: Checks,
+    object: CompiledFieldRules,
+    changes: CompiledFieldRules,
+    status: CompiledFieldRules,
+    status_changes: CompiledFieldRules,
 }
 
 impl KindValidator {
     pub(in crate::kinds) const NONE: Self = Self {
-        object: Checks::NONE,
-        changes: Checks::NONE,
-        status: Checks::NONE,
-        status_changes: Checks::NONE,
+        object: CompiledFieldRules::NONE,
+        changes: CompiledFieldRules::NONE,
+        status: CompiledFieldRules::NONE,
+        status_changes: CompiledFieldRules::NONE,
     };
 
     pub(in crate::kinds) fn builtin(level: Level, group: &str, kind: &str) -> Self {
@@ -114,10 +114,10 @@ impl KindValidator {
         lines.extend(versioned_pod_spec::rule_for(group, kind));
         let status = [status, &[("", Since(Level::V1_36, status_ips))]].concat();
         Self {
-            object: Checks::for_level(level, &lines),
-            changes: Checks::for_update(level, &lines),
-            status: Checks::for_level(level, &status),
-            status_changes: Checks::for_update(level, &status),
+            object: CompiledFieldRules::for_level(level, &lines),
+            changes: CompiledFieldRules::for_update(level, &lines),
+            status: CompiledFieldRules::for_level(level, &status),
+            status_changes: CompiledFieldRules::for_update(level, &status),
         }
     }
 

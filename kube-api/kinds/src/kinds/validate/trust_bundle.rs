@@ -7,7 +7,9 @@ use serde_json::Value;
 use x509_parser::pem::Pem;
 
 use super::certificate::signer_name_errors;
-use super::check::Check::{Format, Immutable, Invalid, Required, RequiredFormat, StrictFormat, When, With};
+use super::check::FieldConstraint::{
+    Format, Immutable, Invalid, Required, RequiredFormat, StrictFormat, When, With,
+};
 use super::{ErrorList, FieldPath, FieldRule, formats, has, label_selector, names, text};
 
 pub(super) const BUNDLE: &[FieldRule] = &[
@@ -80,6 +82,6 @@ fn validate_trust_anchors(errors: &mut ErrorList, spec: &Value, path: &FieldPath
     });
     let error =
         error.or_else(|| seen.is_empty().then(|| "at least one trust anchor must be provided".to_owned()));
-    // Omit the value from the error: it might contain a private key.
+    // Omit the trust bundle's PEM text from the error: it might contain a private key.
     errors.add_invalid(path, "<value omitted>", error.into_iter().collect());
 }

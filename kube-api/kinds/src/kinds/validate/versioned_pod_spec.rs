@@ -3,7 +3,9 @@
 use kube_api_schema::Level::{V1_36, V1_37};
 use serde_json::Value;
 
-use super::check::Check::{Before, Forbidden, Include, OneOfIfSet, Required, Satisfies, Since, When};
+use super::check::FieldConstraint::{
+    Before, Forbidden, Include, OneOfIfSet, Required, Satisfies, Since, When,
+};
 use super::{FieldRule, has, items, strict_ip};
 
 /// Returns the rule that applies these checks to a kind's pod spec; `None` if the kind has no pod spec.

@@ -6,11 +6,11 @@ use std::sync::LazyLock;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{AtLeast, AtMost, When};
+use super::check::FieldConstraint::{AtLeast, AtMost, When};
 use super::downward::{VOLUME_FIELDS, validate_field_ref, validate_resource_field_ref};
 use super::{
-    Checks, ErrorList, FieldPath, FieldRule, ValueExt, each, formats, items, names, pod_certificate, text,
-    trust_bundle, volume_source,
+    CompiledFieldRules, ErrorList, FieldPath, FieldRule, JsonLookupExt, each, formats, items, names,
+    pod_certificate, text, trust_bundle, volume_source,
 };
 
 /// Validates the volumes of a pod spec, and returns the valid ones by name.
@@ -133,8 +133,8 @@ pub(super) fn validate_downward_api_volume(errors: &mut ErrorList, volume: &Valu
     items(volume, "items").iter().for_each(|file| validate_downward_api_file(errors, file, path));
 }
 
-static CERTIFICATES: LazyLock<Checks> = LazyLock::new(|| {
-    Checks::new(&[
+static CERTIFICATES: LazyLock<CompiledFieldRules> = LazyLock::new(|| {
+    CompiledFieldRules::new(&[
         ("clusterTrustBundle", When(Value::is_object, trust_bundle::PROJECTION)),
         ("podCertificate", When(Value::is_object, pod_certificate::PROJECTION)),
     ])
@@ -145,4 +145,5 @@ pub(super) const TOKEN_EXPIRATION_SECONDS: &[FieldRule] = &[
     ("", AtLeast(600, "may not specify a duration less than 10 minutes")),
     ("", AtMost(1 << 32, "may not specify a duration larger than 2^32 seconds")),
 ];
-static TOKEN: LazyLock<Checks> = LazyLock::new(|| Checks::new(TOKEN_EXPIRATION_SECONDS));
+static TOKEN: LazyLock<CompiledFieldRules> =
+    LazyLock::new(|| CompiledFieldRules::new(TOKEN_EXPIRATION_SECONDS));

@@ -5,15 +5,16 @@ use std::sync::LazyLock;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{
+use super::check::FieldConstraint::{
     Forbidden, Format, InRange, Include, Invalid, OneOfIfSet, ReportAs, Required, RequiredFormat,
     StrictFormat, When, With,
 };
 use super::{
-    Check, Checks, ErrorList, FieldPath, FieldRule, formats, has, is_true, names, pvc, storage, text, volume,
+    CompiledFieldRules, ErrorList, FieldConstraint, FieldPath, FieldRule, formats, has, is_true, names, pvc,
+    storage, text, volume,
 };
 
-const REQUIRED: Check = Required("");
+const REQUIRED: FieldConstraint = Required("");
 
 /// A volume source: its field name, its common rules, and its extra rules in a pod and in a PV.
 type VolumeSourceRules = (&'static str, &'static [FieldRule], [&'static [FieldRule]; 2]);
@@ -58,11 +59,12 @@ const SOURCES: &[VolumeSourceRules] = &[
 ];
 
 const MODE: FieldRule = ("defaultMode", With(volume::validate_file_mode));
-const INVALID_SIZE_LIMIT: Check = Forbidden("SizeLimit field must be a valid resource quantity");
+const INVALID_SIZE_LIMIT: FieldConstraint = Forbidden("SizeLimit field must be a valid resource quantity");
 const PARTITION: FieldRule = ("partition", InRange(1, 255));
 const HOST_PORT_PAIRS_MESSAGE: &str = "must be a host:port pair or multiple pairs separated by commas";
-const SECRET_NAME: Check = RequiredFormat(names::dns1123_subdomain);
-const SECRET: Check = Include(&[("name", SECRET_NAME), ("namespace", RequiredFormat(names::dns1123_label))]);
+const SECRET_NAME: FieldConstraint = RequiredFormat(names::dns1123_subdomain);
+const SECRET: FieldConstraint =
+    Include(&[("name", SECRET_NAME), ("namespace", RequiredFormat(names::dns1123_label))]);
 
 const PERSISTENT_CSI: &[FieldRule] = &[
     ("volumeHandle", REQUIRED),
@@ -91,9 +93,9 @@ const FIBRE_CHANNEL: &[FieldRule] = &[
     ("", When(|it| has(it, "wwids"), &[("targetWWNs", TWO_TARGETS)])),
     ("", When(|it| has(it, "targetWWNs"), &[("lun", NO_LUN), ("lun", InRange(0, 255))])),
 ];
-const NO_TARGET: Check = Required("must specify either targetWWNs or wwids, but not both");
-const TWO_TARGETS: Check = Invalid("targetWWNs and wwids can not be specified simultaneously");
-const NO_LUN: Check = Required("lun is required if targetWWNs is specified");
+const NO_TARGET: FieldConstraint = Required("must specify either targetWWNs or wwids, but not both");
+const TWO_TARGETS: FieldConstraint = Invalid("targetWWNs and wwids can not be specified simultaneously");
+const NO_LUN: FieldConstraint = Required("lun is required if targetWWNs is specified");
 const AZURE_DISK: &[FieldRule] = &[
     ("diskName|diskURI", REQUIRED),
     ("cachingMode", OneOfIfSet(&["None", "ReadOnly", "ReadWrite"])),
@@ -119,7 +121,7 @@ pub(super) fn validate_pod_volume_source(
     path: &FieldPath<'_>,
     only: Option<&str>,
 ) {
-    static TABLE: LazyLock<Vec<(&str, Checks)>> = LazyLock::new(|| compile_source_checks(0));
+    static TABLE: LazyLock<Vec<(&str, CompiledFieldRules)>> = LazyLock::new(|| compile_source_checks(0));
     validate_single_source(
         errors,
         volume,
@@ -130,19 +132,22 @@ pub(super) fn validate_pod_volume_source(
 
 /// Validates the source of a `PersistentVolume`.
 pub(super) fn validate_persistent_volume_source(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
-    static TABLE: LazyLock<Vec<(&str, Checks)>> = LazyLock::new(|| compile_source_checks(1));
+    static TABLE: LazyLock<Vec<(&str, CompiledFieldRules)>> = LazyLock::new(|| compile_source_checks(1));
     validate_single_source(errors, spec, path, TABLE.iter());
 }
 
-fn compile_source_checks(column: usize) -> Vec<(&'static str, Checks)> {
-    SOURCES.iter().map(|(name, lines, own)| (*name, Checks::new(&[*lines, own[column]].concat()))).collect()
+fn compile_source_checks(column: usize) -> Vec<(&'static str, CompiledFieldRules)> {
+    SOURCES
+        .iter()
+        .map(|(name, lines, own)| (*name, CompiledFieldRules::new(&[*lines, own[column]].concat())))
+        .collect()
 }
 
 fn validate_single_source(
     errors: &mut ErrorList,
     parent: &Value,
     path: &FieldPath<'_>,
-    sources: impl Iterator<Item = &'static (&'static str, Checks)>,
+    sources: impl Iterator<Item = &'static (&'static str, CompiledFieldRules)>,
 ) {
     let mut present = sources.filter(|(name, _)| has(parent, name));
     match present.next() {

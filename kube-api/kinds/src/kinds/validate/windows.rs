@@ -3,7 +3,7 @@
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::{ErrorList, FieldPath, ValueExt, each, is_true, names, text};
+use super::{ErrorList, FieldPath, JsonLookupExt, each, is_true, names, text};
 
 /// The maximum lengths of a GMSA credential spec, a domain and a user name, in bytes.
 const MAX_CREDENTIALS: usize = 64 * 1024;

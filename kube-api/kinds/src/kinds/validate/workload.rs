@@ -3,9 +3,9 @@
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::check::Check::{Immutable, Object};
+use super::check::FieldConstraint::{Immutable, Object};
 use super::{
-    ErrorList, FieldPath, FieldRule, SPEC, ValueExt, formats, pod, text, validate_workload_selector,
+    ErrorList, FieldPath, FieldRule, JsonLookupExt, SPEC, formats, pod, text, validate_workload_selector,
 };
 
 pub(super) const REPLICA_SET: &[FieldRule] =

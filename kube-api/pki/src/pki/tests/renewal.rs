@@ -96,7 +96,7 @@ fn new_keys() -> Rotation {
 }
 
 #[test]
-fn rotation_can_be_aborted_only_before_switch() {
+fn key_rotation_can_be_aborted_only_before_new_key_signs() {
     let temp_dir = tempfile::tempdir().unwrap();
     let dir = temp_dir.path();
     open_pki(dir, now());

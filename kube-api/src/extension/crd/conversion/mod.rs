@@ -23,7 +23,7 @@ use kube_api_kinds::crd::structural_schema::StructuralSchema;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
 use crate::net::outbound::{OutboundClient, OutboundTarget};

@@ -15,10 +15,10 @@ use crate::Body;
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 const SHORT_TIMEOUT: Duration = Duration::from_millis(500);
 
-type AnyBody = UnsyncBoxBody<Bytes, Infallible>;
+type BoxedResponseBody = UnsyncBoxBody<Bytes, Infallible>;
 
 /// Upgrades the connection and echoes everything that it receives.
-fn echo(request: Request<Incoming>) -> Response<AnyBody> {
+fn echo(request: Request<Incoming>) -> Response<BoxedResponseBody> {
     tokio::spawn(async move {
         let (mut reader, mut writer) =
             tokio::io::split(TokioIo::new(hyper::upgrade::on(request).await.unwrap()));
@@ -34,7 +34,7 @@ fn echo(request: Request<Incoming>) -> Response<AnyBody> {
 
 /// The test handler: `/watch` sends one chunk and stays open, `/never` never responds, `/long` sends 1 MiB,
 /// `/echo` upgrades, and any other path returns the size of the request headers.
-async fn handle(request: Request<Incoming>) -> Result<Response<AnyBody>, Infallible> {
+async fn handle(request: Request<Incoming>) -> Result<Response<BoxedResponseBody>, Infallible> {
     if request.uri().path() == "/echo" {
         return Ok(echo(request));
     }
@@ -147,7 +147,7 @@ async fn security_idle_connections_are_closed_without_blocking_others() {
 }
 
 #[tokio::test]
-async fn security_timeouts_close_idle_connections_below_limit() {
+async fn security_idle_connections_time_out_below_connection_limit() {
     let config = ServeConfig {
         handshake_timeout: SHORT_TIMEOUT,
         header_timeout: SHORT_TIMEOUT,

@@ -31,7 +31,7 @@ pub(crate) struct NodeRestriction {
 }
 
 /// A write request from a kubelet.
-struct KubeletRequest<'w> {
+struct KubeletWriteRequest<'w> {
     node: &'w str,
     review: &'w Review<'w>,
     /// The new object, or `None` for a delete.
@@ -78,7 +78,7 @@ impl NodeRestriction {
         lookup: &dyn Lookup,
     ) -> Result<()> {
         let node = node_identity(review.user).unwrap_or_default();
-        let request = KubeletRequest { node, review, object, old, lookup };
+        let request = KubeletWriteRequest { node, review, object, old, lookup };
         if node.is_empty() {
             return request.forbid(format!("could not determine node from user {:?}", review.user.name));
         }
@@ -105,7 +105,7 @@ impl NodeRestriction {
     }
 }
 
-impl KubeletRequest<'_> {
+impl KubeletWriteRequest<'_> {
     fn forbid<T>(&self, detail: impl std::fmt::Display) -> Result<T> {
         Err(Error::forbidden(self.review.target(), detail))
     }

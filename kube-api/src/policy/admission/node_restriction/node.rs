@@ -2,10 +2,10 @@
 
 use kube_api_schema::error::Result;
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
-use super::KubeletRequest;
+use super::KubeletWriteRequest;
 use crate::policy::admission::Operation;
 
 /// The labels in Kubernetes' reserved domains that a kubelet may set.
@@ -26,7 +26,7 @@ const KUBELET_LABELS: [&str; 11] = [
 const RESTRICTED_PREFIX: &str = "node-restriction.kubernetes.io";
 const KUBELET_PREFIXES: [&str; 2] = ["kubelet.kubernetes.io", "node.kubernetes.io"];
 
-impl KubeletRequest<'_> {
+impl KubeletWriteRequest<'_> {
     pub(super) fn admit_node(&self) -> Result<()> {
         let (node, name) = (self.node, self.review.name);
         if name != node {
@@ -59,14 +59,15 @@ impl KubeletRequest<'_> {
     }
 }
 
-impl KubeletRequest<'_> {
+impl KubeletWriteRequest<'_> {
     /// Checks a node's deletion of itself, which the default roles do not permit anyway. Rejects it if
     /// re-registering would shed a taint or label that the kubelet may not remove.
     fn admit_node_delete(&self) -> Result<()> {
         let taints = items(self.old, "/spec/taints").iter().map(|taint| text(taint, "/key"));
         let labels = self.old.and_then(|old| old.at("/metadata/labels")?.as_object());
         let labels = labels.into_iter().flat_map(|labels| labels.keys()).map(String::as_str);
-        // Kubernetes itself adds and removes these taints according to the node's conditions.
+        // Taints that Kubernetes itself adds and removes according to the node's conditions do not count as
+        // protected.
         let mut protected = taints
             .filter(|key| !key.starts_with("node.kubernetes.io/"))
             .chain(labels.filter(|key| is_in_domain(label_prefix(key), RESTRICTED_PREFIX)));

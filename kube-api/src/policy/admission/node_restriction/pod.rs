@@ -3,10 +3,10 @@
 
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::object::{meta, text};
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
-use super::KubeletRequest;
+use super::KubeletWriteRequest;
 use crate::policy::admission::Operation;
 use crate::policy::auth::{VertexType, visit_pod_references};
 
@@ -23,7 +23,7 @@ const API_VOLUME_TYPES: [(&str, &str); 8] = [
     ("projected", "projected volumes"),
 ];
 
-impl KubeletRequest<'_> {
+impl KubeletWriteRequest<'_> {
     pub(super) async fn admit_pod(&self) -> Result<()> {
         match (self.review.operation, self.object) {
             (Operation::Delete, _) => self.require_own_pod("delete"),
@@ -52,7 +52,7 @@ impl KubeletRequest<'_> {
         let pod = self.lookup.get("", "pods", self.review.namespace, name).await?;
         let pod = pod.ok_or_else(|| Error::NotFound(Target::new("", "pods", name)))?;
         let (node, review, object, lookup) = (self.node, self.review, self.object, self.lookup);
-        KubeletRequest { node, review, object, old: Some(&pod), lookup }.require_own_pod("evict")
+        KubeletWriteRequest { node, review, object, old: Some(&pod), lookup }.require_own_pod("evict")
     }
 
     pub(super) fn admit_pod_status(&self) -> Result<()> {
@@ -128,7 +128,7 @@ fn is_empty(value: &Value) -> bool {
 
 /// Returns a type of API object that a pod references, if any.
 fn referenced_api_object(spec: &Value) -> Option<&'static str> {
-    /// In priority order: the error names the first match.
+    /// The types of referenced objects in priority order: the error names the first type that the pod references.
     const REFERENCE_TYPES: [(VertexType, &str); 5] = [
         (VertexType::ServiceAccount, "serviceaccounts"),
         (VertexType::Secret, "secrets"),

@@ -7,14 +7,14 @@ use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{list, meta, text};
 use serde_json::Value;
 
-use super::{KubeletRequest, Operation};
+use super::{KubeletWriteRequest, Operation};
 use crate::policy::auth::{Authorizer, Question};
 
-/// The verb that allows requesting a signer that the pod does not mount. The checked resource is the signer,
-/// and the name is the ServiceAccount.
+/// The RBAC verb that lets a node request a certificate from a signer that the pod's volumes do not name. The
+/// authorization check uses the signer as the resource and the ServiceAccount as the name.
 const REQUEST_SIGNER_VERB: &str = "request-serviceaccounts-podcertificate-signer";
 
-impl KubeletRequest<'_> {
+impl KubeletWriteRequest<'_> {
     pub(super) async fn admit_pod_certificate_request(&self, authorizer: &dyn Authorizer) -> Result<()> {
         let Some(request) = self.object.filter(|_| self.review.operation == Operation::Create) else {
             return self.forbid("nodes may only create PodCertificateRequests");

@@ -3,13 +3,13 @@
 
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::object::{meta, text};
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
-use super::KubeletRequest;
+use super::KubeletWriteRequest;
 use crate::policy::auth::{Authorizer, Question};
 
-impl KubeletRequest<'_> {
+impl KubeletWriteRequest<'_> {
     pub(super) async fn admit_token_request(&self, authorizer: &dyn Authorizer) -> Result<()> {
         let Some(request) = self.object else { return Ok(()) };
         let bound_field = |key: &str| text(request, &format!("/spec/boundObjectRef/{key}"));

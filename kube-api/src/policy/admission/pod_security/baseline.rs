@@ -1,24 +1,29 @@
 //! The checks of the `baseline` Pod Security Standard, which prevent known privilege escalations.
 
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
-use super::Violation;
-use super::containers::{PodView, describe_names, pluralize, quoted, security_context, sorted_unique, uses};
-use super::standard::SecurityCheck;
+use super::PodSecurityViolation;
+use super::containers::{
+    PodSecurityInput, describe_names, pluralize, quoted, security_context, sorted_unique, uses,
+};
+use super::standard::PodSecurityCheck;
 
-const fn check(id: &'static str, find: fn(&PodView<'_>, u32) -> Option<Violation>) -> SecurityCheck {
-    SecurityCheck { id, since: 0, overrides: "", check_pod: find }
+const fn check(
+    id: &'static str,
+    find: fn(&PodSecurityInput<'_>, u32) -> Option<PodSecurityViolation>,
+) -> PodSecurityCheck {
+    PodSecurityCheck { id, since: 0, overrides: "", check_pod: find }
 }
 
 /// The `baseline` checks, in the order in which violations are reported.
-pub(super) const CHECKS: &[SecurityCheck] = &[
+pub(super) const CHECKS: &[PodSecurityCheck] = &[
     check("appArmorProfile", app_armor),
     check("capabilities", capabilities),
     check("hostNamespaces", host_namespaces),
     check("hostPathVolumes", host_paths),
     check("hostPorts", host_ports),
-    SecurityCheck { since: 34, ..check("hostProbes", host_probes) },
+    PodSecurityCheck { since: 34, ..check("hostProbes", host_probes) },
     check("privileged", privileged),
     check("procMount", proc_mount),
     check("seLinuxOptions", se_linux),
@@ -27,15 +32,15 @@ pub(super) const CHECKS: &[SecurityCheck] = &[
     check("windowsHostProcess", host_process),
 ];
 
-fn violation(reason: &'static str, detail: String) -> Option<Violation> {
-    Some(Violation { reason, detail })
+fn violation(reason: &'static str, detail: String) -> Option<PodSecurityViolation> {
+    Some(PodSecurityViolation { reason, detail })
 }
 
 fn text<'v>(value: &'v Value, pointer: &str) -> Option<&'v str> {
     value.at(pointer).and_then(Value::as_str)
 }
 
-fn app_armor(pod: &PodView<'_>, _: u32) -> Option<Violation> {
+fn app_armor(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolation> {
     const PREFIX: &str = "container.apparmor.security.beta.kubernetes.io/";
     let bad = |context: &Value| {
         text(context, "/appArmorProfile/type")
@@ -73,7 +78,7 @@ pub(super) fn added_capabilities(container: &Value) -> impl Iterator<Item = &str
     list.into_iter().flatten().filter_map(Value::as_str)
 }
 
-fn capabilities(pod: &PodView<'_>, _: u32) -> Option<Violation> {
+fn capabilities(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolation> {
     const DEFAULT_CAPABILITIES: [&str; 13] = [
         "AUDIT_WRITE",
         "CHOWN",
@@ -95,7 +100,7 @@ fn capabilities(pod: &PodView<'_>, _: u32) -> Option<Violation> {
     let capabilities = sorted_unique(
         pod.containers.iter().flat_map(|container| added_capabilities(container)).filter(is_non_default),
     );
-    (!names.is_empty()).then(|| Violation {
+    (!names.is_empty()).then(|| PodSecurityViolation {
         reason: "non-default capabilities",
         detail: format!(
             "{} must not include {} in securityContext.capabilities.add",
@@ -105,25 +110,25 @@ fn capabilities(pod: &PodView<'_>, _: u32) -> Option<Violation> {
     })
 }
 
-fn host_namespaces(pod: &PodView<'_>, _: u32) -> Option<Violation> {
+fn host_namespaces(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolation> {
     let shared = ["hostNetwork", "hostPID", "hostIPC"].into_iter().filter(|key| pod.spec[*key] == true);
     let shared: Vec<String> = shared.map(|key| format!("{key}=true")).collect();
     if shared.is_empty() { None } else { violation("host namespaces", shared.join(", ")) }
 }
 
 /// Iterates over a pod's volumes, each with its name.
-pub(super) fn volumes<'p>(pod: &PodView<'p>) -> impl Iterator<Item = (&'p str, &'p Value)> {
+pub(super) fn volumes<'p>(pod: &PodSecurityInput<'p>) -> impl Iterator<Item = (&'p str, &'p Value)> {
     let list = pod.spec.get("volumes").and_then(Value::as_array).into_iter().flatten();
     list.map(|volume| (text(volume, "/name").unwrap_or_default(), volume))
 }
 
-fn host_paths(pod: &PodView<'_>, _: u32) -> Option<Violation> {
+fn host_paths(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolation> {
     let names = volumes(pod).filter(|(_, volume)| volume.get("hostPath").is_some()).map(|(name, _)| name);
     let names: Vec<&str> = names.collect();
     if names.is_empty() { None } else { violation("hostPath volumes", describe_names("volume", &names)) }
 }
 
-fn host_ports(pod: &PodView<'_>, _: u32) -> Option<Violation> {
+fn host_ports(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolation> {
     let ports = |container: &Value| -> Vec<String> {
         let ports = container.get("ports").and_then(Value::as_array).into_iter().flatten();
         let ports = ports.filter_map(|port| port.get("hostPort")?.as_i64()).filter(|port| *port != 0);
@@ -142,7 +147,7 @@ fn host_ports(pod: &PodView<'_>, _: u32) -> Option<Violation> {
     )
 }
 
-fn host_probes(pod: &PodView<'_>, _: u32) -> Option<Violation> {
+fn host_probes(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolation> {
     const HANDLER_FIELDS: [&str; 5] =
         ["/livenessProbe", "/readinessProbe", "/startupProbe", "/lifecycle/postStart", "/lifecycle/preStop"];
     let hosts = |container: &Value| -> Vec<String> {
@@ -165,9 +170,9 @@ fn host_probes(pod: &PodView<'_>, _: u32) -> Option<Violation> {
     violation("probe or lifecycle host", detail)
 }
 
-fn privileged(pod: &PodView<'_>, _: u32) -> Option<Violation> {
+fn privileged(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolation> {
     let names = pod.container_names_where(|container| security_context(container)["privileged"] == true);
-    (!names.is_empty()).then(|| Violation {
+    (!names.is_empty()).then(|| PodSecurityViolation {
         reason: "privileged",
         detail: format!(
             "{} must not set securityContext.privileged=true",
@@ -176,13 +181,13 @@ fn privileged(pod: &PodView<'_>, _: u32) -> Option<Violation> {
     })
 }
 
-fn proc_mount(pod: &PodView<'_>, _: u32) -> Option<Violation> {
+fn proc_mount(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolation> {
     let mount = |container: &'_ Value| {
         text(security_context(container), "/procMount").filter(|ty| *ty != "Default").map(str::to_owned)
     };
     let names = pod.container_names_where(|container| mount(container).is_some());
     let types: Vec<String> = pod.containers.iter().filter_map(|container| mount(container)).collect();
-    (!names.is_empty()).then(|| Violation {
+    (!names.is_empty()).then(|| PodSecurityViolation {
         reason: "procMount",
         detail: format!(
             "{} must not set securityContext.procMount to {}",
@@ -192,7 +197,7 @@ fn proc_mount(pod: &PodView<'_>, _: u32) -> Option<Violation> {
     })
 }
 
-fn se_linux(pod: &PodView<'_>, version: u32) -> Option<Violation> {
+fn se_linux(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecurityViolation> {
     let allowed = |ty: &str| {
         matches!(ty, "" | "container_t" | "container_init_t" | "container_kvm_t")
             || (version >= 31 && ty == "container_engine_t")
@@ -231,7 +236,7 @@ pub(super) fn is_unconfined(context: &Value) -> bool {
 }
 
 /// Reports the pod and containers that set an unconfined seccomp profile.
-pub(super) fn unconfined_seccomp(pod: &PodView<'_>) -> Option<Violation> {
+pub(super) fn unconfined_seccomp(pod: &PodSecurityInput<'_>) -> Option<PodSecurityViolation> {
     let setters = pod.bad_setters(is_unconfined)?;
     let contexts =
         std::iter::once(security_context(pod.spec)).chain(pod.containers.iter().map(|c| security_context(c)));
@@ -244,7 +249,7 @@ pub(super) fn unconfined_seccomp(pod: &PodView<'_>) -> Option<Violation> {
 }
 
 /// Checks the seccomp profile, which is set by annotations before policy version 1.19.
-fn seccomp(pod: &PodView<'_>, version: u32) -> Option<Violation> {
+fn seccomp(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecurityViolation> {
     const POD: &str = "seccomp.security.alpha.kubernetes.io/pod";
     const PREFIX: &str = "container.seccomp.security.alpha.kubernetes.io/";
     if version >= 19 {
@@ -269,7 +274,7 @@ fn seccomp(pod: &PodView<'_>, version: u32) -> Option<Violation> {
     )
 }
 
-fn sysctls(pod: &PodView<'_>, version: u32) -> Option<Violation> {
+fn sysctls(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecurityViolation> {
     /// The safe sysctls, each with the minor version from which it is allowed.
     const SAFE_SYSCTLS: [(&str, u32); 12] = [
         ("kernel.shm_rmid_forced", 0),
@@ -293,7 +298,7 @@ fn sysctls(pod: &PodView<'_>, version: u32) -> Option<Violation> {
     if names.is_empty() { None } else { violation("forbidden sysctls", names.join(", ")) }
 }
 
-fn host_process(pod: &PodView<'_>, _: u32) -> Option<Violation> {
+fn host_process(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolation> {
     let setters =
         pod.bad_setters(|context| context.at("/windowsOptions/hostProcess") == Some(&Value::Bool(true)))?;
     violation(

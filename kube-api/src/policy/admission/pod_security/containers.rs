@@ -1,19 +1,19 @@
-//! The view of a pod that Pod Security checks use, and helpers that format violation messages.
+//! The pod fields that Pod Security checks read, and helpers that format violation messages.
 
 use std::collections::BTreeSet;
 
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
 /// The annotations, spec and containers of a pod or pod template.
 #[derive(Debug)]
-pub(super) struct PodView<'p> {
+pub(super) struct PodSecurityInput<'p> {
     pub(super) annotations: &'p Value,
     pub(super) spec: &'p Value,
     pub(super) containers: Vec<&'p Value>,
 }
 
-impl<'p> PodView<'p> {
+impl<'p> PodSecurityInput<'p> {
     pub(super) fn new(pod: &'p Value) -> Self {
         let spec = pod.get("spec").unwrap_or(&Value::Null);
         let lists = ["initContainers", "containers", "ephemeralContainers"].into_iter();

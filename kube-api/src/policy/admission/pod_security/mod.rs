@@ -19,12 +19,12 @@ use kube_api_kinds::admission_context;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{meta, text};
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
 use super::{Admission, Operation, Review, namespace};
-use containers::PodView;
-use standard::{NamespacePolicy, SecurityLevel, SecurityStandard};
+use containers::PodSecurityInput;
+use standard::{NamespacePodSecurityPolicy, PodSecurityLevel, PodSecurityStandard};
 
 /// Cluster-wide defaults and exemptions for Pod Security admission.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -57,37 +57,37 @@ const POD_TEMPLATE_POINTERS: [(&str, &str, &str); 8] = [
 ];
 
 /// The type of object that Pod Security checks in a request.
-enum CheckedObject {
+enum CheckedObjectKind {
     Namespace,
     Pod,
     Template(&'static str),
 }
 
-fn checked_object(review: &Review<'_>) -> Option<CheckedObject> {
+fn checked_object(review: &Review<'_>) -> Option<CheckedObjectKind> {
     let is = |group: &str, plural: &str| review.kind.group == group && review.kind.plural == plural;
     if review.operation == Operation::Delete {
         return None;
     }
     if is("", "pods") {
         return matches!(review.subresource, "" | "ephemeralcontainers" | "resize")
-            .then_some(CheckedObject::Pod);
+            .then_some(CheckedObjectKind::Pod);
     }
     if !review.subresource.is_empty() {
         return None;
     }
     if is("", "namespaces") {
-        return Some(CheckedObject::Namespace);
+        return Some(CheckedObjectKind::Namespace);
     }
     let template = POD_TEMPLATE_POINTERS.iter().find(|(group, plural, _)| is(group, plural));
-    template.map(|(.., pointer)| CheckedObject::Template(pointer))
+    template.map(|(.., pointer)| CheckedObjectKind::Template(pointer))
 }
 
 /// Returns the JSON pointer to the pod or pod template in a request's object.
 pub(super) fn pod_pointer(review: &Review<'_>) -> Option<&'static str> {
     match checked_object(review)? {
-        CheckedObject::Namespace => None,
-        CheckedObject::Pod => Some(""),
-        CheckedObject::Template(pointer) => Some(pointer),
+        CheckedObjectKind::Namespace => None,
+        CheckedObjectKind::Pod => Some(""),
+        CheckedObjectKind::Template(pointer) => Some(pointer),
     }
 }
 
@@ -111,7 +111,7 @@ impl Admission for PodSecurity {
             return Ok(());
         }
         let Some(policy) = self.policy(review, pod, lookup).await? else { return Ok(()) };
-        let pod = PodView::new(pod);
+        let pod = PodSecurityInput::new(pod);
         if let Some(message) = violation_message(policy.audit, &pod) {
             add_audit_annotation("audit-violations", format!("would violate {message}"));
         }
@@ -143,7 +143,7 @@ impl Admission for PodSecurity {
 }
 
 /// Returns a message with the standard and the pod's violations of it, if there are any.
-fn violation_message(standard: SecurityStandard, pod: &PodView<'_>) -> Option<String> {
+fn violation_message(standard: PodSecurityStandard, pod: &PodSecurityInput<'_>) -> Option<String> {
     let violations = standard.violations(pod);
     (!violations.is_empty())
         .then(|| format!("PodSecurity \"{standard}\": {}", format_violations(&violations)))
@@ -155,12 +155,12 @@ fn add_audit_annotation(key: &str, value: String) {
 
 /// A failed Pod Security check, with a short reason and the details.
 #[derive(Debug, PartialEq, Eq)]
-struct Violation {
+struct PodSecurityViolation {
     reason: &'static str,
     detail: String,
 }
 
-fn format_violations(violations: &[Violation]) -> String {
+fn format_violations(violations: &[PodSecurityViolation]) -> String {
     let messages = violations.iter().map(|violation| format!("{} ({})", violation.reason, violation.detail));
     messages.collect::<Vec<_>>().join(", ")
 }
@@ -171,7 +171,7 @@ fn is_significant_update(new: &Value, old: &Value) -> bool {
 }
 
 fn images(pod: &Value) -> Vec<[&Value; 2]> {
-    let containers = PodView::new(pod).containers.into_iter();
+    let containers = PodSecurityInput::new(pod).containers.into_iter();
     containers.map(|container| [&container["name"], &container["image"]]).collect()
 }
 
@@ -187,7 +187,7 @@ impl PodSecurity {
         review: &Review<'_>,
         pod: &Value,
         lookup: &dyn Lookup,
-    ) -> Result<Option<NamespacePolicy>> {
+    ) -> Result<Option<NamespacePodSecurityPolicy>> {
         let class = text(pod, "/spec/runtimeClassName");
         let exemptions = [
             ("namespace", self.is_exempt(review.namespace)),
@@ -199,14 +199,17 @@ impl PodSecurity {
             return Ok(None);
         }
         let namespace = namespace::read(review.namespace, lookup).await?;
-        Ok(namespace.map(|namespace| NamespacePolicy::from_namespace(&self.0.defaults, &namespace).0))
+        Ok(namespace
+            .map(|namespace| NamespacePodSecurityPolicy::from_namespace(&self.0.defaults, &namespace).0))
     }
 
     /// Rejects a namespace whose Pod Security labels are newly invalid.
     fn validate_labels(&self, review: &Review<'_>, namespace: &Value, old: Option<&Value>) -> Result<()> {
-        let errors = NamespacePolicy::from_namespace(&self.0.defaults, namespace).1;
+        let errors = NamespacePodSecurityPolicy::from_namespace(&self.0.defaults, namespace).1;
         if errors.is_empty()
-            || old.is_some_and(|old| NamespacePolicy::from_namespace(&self.0.defaults, old).1 == errors)
+            || old.is_some_and(|old| {
+                NamespacePodSecurityPolicy::from_namespace(&self.0.defaults, old).1 == errors
+            })
         {
             return Ok(());
         }
@@ -223,16 +226,17 @@ impl PodSecurity {
     ) -> Result<Vec<String>> {
         const MAX_PODS_TO_CHECK: usize = 3000;
         let name = meta(namespace, "name");
-        let policy = NamespacePolicy::from_namespace(&self.0.defaults, namespace).0;
+        let policy = NamespacePodSecurityPolicy::from_namespace(&self.0.defaults, namespace).0;
         if self.is_exempt(name) {
             return Ok(policy.exempt_warning(name, namespace).into_iter().collect());
         }
-        let Some(before) = old.map(|old| NamespacePolicy::from_namespace(&self.0.defaults, old).0.enforce)
+        let Some(before) =
+            old.map(|old| NamespacePodSecurityPolicy::from_namespace(&self.0.defaults, old).0.enforce)
         else {
             return Ok(Vec::new());
         };
         let new_standard = policy.enforce;
-        if new_standard.level == SecurityLevel::Privileged
+        if new_standard.level == PodSecurityLevel::Privileged
             || (new_standard.version == before.version && new_standard.level <= before.level)
         {
             return Ok(Vec::new());
@@ -256,13 +260,13 @@ impl PodSecurity {
     fn violating_pod_warnings<'p>(
         &self,
         name: &str,
-        new_standard: SecurityStandard,
+        new_standard: PodSecurityStandard,
         pods: impl Iterator<Item = &'p Value>,
     ) -> Vec<String> {
         let mut by_reason: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
         for pod in pods {
             let class = text(pod, "/spec/runtimeClassName");
-            let violations = new_standard.violations(&PodView::new(pod));
+            let violations = new_standard.violations(&PodSecurityInput::new(pod));
             if violations.is_empty() || self.0.exempt_runtime_classes.iter().any(|exempt| exempt == class) {
                 continue;
             }

@@ -1,36 +1,38 @@
 //! The checks of the `restricted` Pod Security Standard, which require pods to drop unneeded privileges.
 
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
-use super::Violation;
+use super::PodSecurityViolation;
 use super::baseline::{added_capabilities, is_unconfined, unconfined_seccomp, volumes};
-use super::containers::{PodView, describe_names, pluralize, quoted, security_context, sorted_unique, uses};
-use super::standard::SecurityCheck;
+use super::containers::{
+    PodSecurityInput, describe_names, pluralize, quoted, security_context, sorted_unique, uses,
+};
+use super::standard::PodSecurityCheck;
 
 /// The `restricted` checks, in the order in which violations are reported.
-pub(super) const CHECKS: &[SecurityCheck] = &[
-    SecurityCheck {
+pub(super) const CHECKS: &[PodSecurityCheck] = &[
+    PodSecurityCheck {
         id: "allowPrivilegeEscalation",
         since: 8,
         overrides: "",
         check_pod: allow_privilege_escalation,
     },
-    SecurityCheck {
+    PodSecurityCheck {
         id: "capabilities_restricted",
         since: 22,
         overrides: "capabilities",
         check_pod: capabilities,
     },
-    SecurityCheck {
+    PodSecurityCheck {
         id: "restrictedVolumes",
         since: 0,
         overrides: "hostPathVolumes",
         check_pod: volume_types,
     },
-    SecurityCheck { id: "runAsNonRoot", since: 0, overrides: "", check_pod: run_as_non_root },
-    SecurityCheck { id: "runAsUser", since: 23, overrides: "", check_pod: run_as_user },
-    SecurityCheck {
+    PodSecurityCheck { id: "runAsNonRoot", since: 0, overrides: "", check_pod: run_as_non_root },
+    PodSecurityCheck { id: "runAsUser", since: 23, overrides: "", check_pod: run_as_user },
+    PodSecurityCheck {
         id: "seccompProfile_restricted",
         since: 19,
         overrides: "seccompProfile",
@@ -41,14 +43,14 @@ pub(super) const CHECKS: &[SecurityCheck] = &[
 /// The minor version from which Windows pods are exempt from Linux-only checks.
 const WINDOWS_EXEMPT_SINCE: u32 = 25;
 
-fn is_windows_exempt(pod: &PodView<'_>, version: u32) -> bool {
+fn is_windows_exempt(pod: &PodSecurityInput<'_>, version: u32) -> bool {
     version >= WINDOWS_EXEMPT_SINCE && pod.is_windows()
 }
 
-fn allow_privilege_escalation(pod: &PodView<'_>, version: u32) -> Option<Violation> {
+fn allow_privilege_escalation(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecurityViolation> {
     let names = pod
         .container_names_where(|container| security_context(container)["allowPrivilegeEscalation"] != false);
-    (!names.is_empty() && !is_windows_exempt(pod, version)).then(|| Violation {
+    (!names.is_empty() && !is_windows_exempt(pod, version)).then(|| PodSecurityViolation {
         reason: "allowPrivilegeEscalation != false",
         detail: format!(
             "{} must set securityContext.allowPrivilegeEscalation=false",
@@ -57,7 +59,7 @@ fn allow_privilege_escalation(pod: &PodView<'_>, version: u32) -> Option<Violati
     })
 }
 
-fn capabilities(pod: &PodView<'_>, version: u32) -> Option<Violation> {
+fn capabilities(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecurityViolation> {
     const ALLOWED_CAPABILITY: &str = "NET_BIND_SERVICE";
     let drops_all = |container: &Value| {
         let dropped = security_context(container).at("/capabilities/drop").and_then(Value::as_array);
@@ -82,7 +84,7 @@ fn capabilities(pod: &PodView<'_>, version: u32) -> Option<Violation> {
         details.push(format!("{subject} must not include {names} in securityContext.capabilities.add"));
     }
     (!details.is_empty() && !is_windows_exempt(pod, version))
-        .then(|| Violation { reason: "unrestricted capabilities", detail: details.join("; ") })
+        .then(|| PodSecurityViolation { reason: "unrestricted capabilities", detail: details.join("; ") })
 }
 
 /// The allowed volume types, which expose nothing of the node.
@@ -98,7 +100,7 @@ const ALLOWED_VOLUME_TYPES: [&str; 9] = [
     "secret",
 ];
 
-fn volume_types(pod: &PodView<'_>, _: u32) -> Option<Violation> {
+fn volume_types(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolation> {
     let is_allowed = |volume: &Value| ALLOWED_VOLUME_TYPES.iter().any(|ty| volume.get(*ty).is_some());
     let bad: Vec<_> = volumes(pod).filter(|(_, volume)| !is_allowed(volume)).collect();
     let names: Vec<&str> = bad.iter().map(|(name, _)| *name).collect();
@@ -106,7 +108,7 @@ fn volume_types(pod: &PodView<'_>, _: u32) -> Option<Violation> {
         let fields = volume.as_object().into_iter().flatten().map(|(key, _)| key.as_str());
         fields.into_iter().find(|key| *key != "name").unwrap_or("unknown")
     }));
-    (!names.is_empty()).then(|| Violation {
+    (!names.is_empty()).then(|| PodSecurityViolation {
         reason: "restricted volume types",
         detail: format!(
             "{} {} {} {}",
@@ -118,17 +120,17 @@ fn volume_types(pod: &PodView<'_>, _: u32) -> Option<Violation> {
     })
 }
 
-fn run_as_non_root(pod: &PodView<'_>, _: u32) -> Option<Violation> {
+fn run_as_non_root(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolation> {
     const REASON: &str = "runAsNonRoot != true";
     if let Some(setters) = pod.bad_setters(|context| context["runAsNonRoot"] == false) {
         let detail = format!("{setters} must not set securityContext.runAsNonRoot=false");
-        return Some(Violation { reason: REASON, detail });
+        return Some(PodSecurityViolation { reason: REASON, detail });
     }
     if security_context(pod.spec)["runAsNonRoot"] == true {
         return None;
     }
     let unset = pod.container_names_where(|container| security_context(container)["runAsNonRoot"] != true);
-    (!unset.is_empty()).then(|| Violation {
+    (!unset.is_empty()).then(|| PodSecurityViolation {
         reason: REASON,
         detail: format!(
             "pod or {} must set securityContext.runAsNonRoot=true",
@@ -137,12 +139,15 @@ fn run_as_non_root(pod: &PodView<'_>, _: u32) -> Option<Violation> {
     })
 }
 
-fn run_as_user(pod: &PodView<'_>, _: u32) -> Option<Violation> {
+fn run_as_user(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolation> {
     let setters = pod.bad_setters(|context| context["runAsUser"] == 0)?;
-    Some(Violation { reason: "runAsUser=0", detail: format!("{setters} must not set runAsUser=0") })
+    Some(PodSecurityViolation {
+        reason: "runAsUser=0",
+        detail: format!("{setters} must not set runAsUser=0"),
+    })
 }
 
-fn seccomp(pod: &PodView<'_>, version: u32) -> Option<Violation> {
+fn seccomp(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecurityViolation> {
     if is_windows_exempt(pod, version) {
         return None;
     }
@@ -152,7 +157,7 @@ fn seccomp(pod: &PodView<'_>, version: u32) -> Option<Violation> {
         return bad;
     }
     let unset = pod.container_names_where(|container| !has(security_context(container)));
-    (!unset.is_empty()).then(|| Violation {
+    (!unset.is_empty()).then(|| PodSecurityViolation {
         reason: "seccompProfile",
         detail: format!(
             "pod or {} must set securityContext.seccompProfile.type to \"RuntimeDefault\" or \"Localhost\"",

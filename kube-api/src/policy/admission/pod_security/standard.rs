@@ -4,37 +4,37 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use kube_api_schema::field::FieldError;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
-use super::containers::PodView;
-use super::{Violation, baseline, restricted};
+use super::containers::PodSecurityInput;
+use super::{PodSecurityViolation, baseline, restricted};
 
 /// A Pod Security level, ordered from least to most restrictive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum SecurityLevel {
+pub(super) enum PodSecurityLevel {
     Privileged,
     Baseline,
     Restricted,
 }
 
-const LEVELS: [(&str, SecurityLevel); 3] = [
-    ("privileged", SecurityLevel::Privileged),
-    ("baseline", SecurityLevel::Baseline),
-    ("restricted", SecurityLevel::Restricted),
+const LEVELS: [(&str, PodSecurityLevel); 3] = [
+    ("privileged", PodSecurityLevel::Privileged),
+    ("baseline", PodSecurityLevel::Baseline),
+    ("restricted", PodSecurityLevel::Restricted),
 ];
 
 /// The minor version that stands for `latest`.
 pub(super) const LATEST: u32 = u32::MAX;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct SecurityStandard {
-    pub(super) level: SecurityLevel,
+pub(super) struct PodSecurityStandard {
+    pub(super) level: PodSecurityLevel,
     /// The minor version: 34 for `v1.34`.
     pub(super) version: u32,
 }
 
-impl fmt::Display for SecurityStandard {
+impl fmt::Display for PodSecurityStandard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let level = LEVELS.iter().find(|(_, level)| *level == self.level).map_or("", |(name, _)| name);
         match self.version {
@@ -45,46 +45,47 @@ impl fmt::Display for SecurityStandard {
 }
 
 /// One Pod Security check, with the minor version that introduced it and the ID of the check that it overrides.
-pub(super) struct SecurityCheck {
+pub(super) struct PodSecurityCheck {
     pub(super) id: &'static str,
     pub(super) since: u32,
     pub(super) overrides: &'static str,
     /// Checks a pod under the given minor version of the standard.
-    pub(super) check_pod: fn(&PodView<'_>, u32) -> Option<Violation>,
+    pub(super) check_pod: fn(&PodSecurityInput<'_>, u32) -> Option<PodSecurityViolation>,
 }
 
-impl SecurityStandard {
+impl PodSecurityStandard {
     /// Returns a pod's violations of this standard.
-    pub(super) fn violations(self, pod: &PodView<'_>) -> Vec<Violation> {
-        let strict: &[SecurityCheck] =
-            if self.level == SecurityLevel::Restricted { restricted::CHECKS } else { &[] };
-        let strict: Vec<&SecurityCheck> = strict.iter().filter(|check| check.since <= self.version).collect();
-        let common: &[SecurityCheck] =
-            if self.level == SecurityLevel::Privileged { &[] } else { baseline::CHECKS };
-        let is_replaced = |check: &&SecurityCheck| strict.iter().any(|other| other.overrides == check.id);
+    pub(super) fn violations(self, pod: &PodSecurityInput<'_>) -> Vec<PodSecurityViolation> {
+        let strict: &[PodSecurityCheck] =
+            if self.level == PodSecurityLevel::Restricted { restricted::CHECKS } else { &[] };
+        let strict: Vec<&PodSecurityCheck> =
+            strict.iter().filter(|check| check.since <= self.version).collect();
+        let common: &[PodSecurityCheck] =
+            if self.level == PodSecurityLevel::Privileged { &[] } else { baseline::CHECKS };
+        let is_replaced = |check: &&PodSecurityCheck| strict.iter().any(|other| other.overrides == check.id);
         let common = common.iter().filter(|check| check.since <= self.version && !is_replaced(check));
-        let all: Vec<&SecurityCheck> = common.chain(strict.iter().copied()).collect();
+        let all: Vec<&PodSecurityCheck> = common.chain(strict.iter().copied()).collect();
         all.into_iter().filter_map(|check| (check.check_pod)(pod, self.version)).collect()
     }
 }
 
 /// A namespace's Pod Security standards for the `enforce`, `audit` and `warn` modes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct NamespacePolicy {
-    pub(super) enforce: SecurityStandard,
-    pub(super) audit: SecurityStandard,
-    pub(super) warn: SecurityStandard,
+pub(super) struct NamespacePodSecurityPolicy {
+    pub(super) enforce: PodSecurityStandard,
+    pub(super) audit: PodSecurityStandard,
+    pub(super) warn: PodSecurityStandard,
 }
 
 pub(super) const LABEL_PREFIX: &str = "pod-security.kubernetes.io/";
 
-impl NamespacePolicy {
+impl NamespacePodSecurityPolicy {
     /// Parses a namespace's policy from its labels, and also returns the errors for invalid labels.
     pub(super) fn from_namespace(
         defaults: &BTreeMap<String, String>,
         namespace: &Value,
     ) -> (Self, Vec<FieldError>) {
-        let none = SecurityStandard { level: SecurityLevel::Privileged, version: LATEST };
+        let none = PodSecurityStandard { level: PodSecurityLevel::Privileged, version: LATEST };
         let mut policy = Self { enforce: none, audit: none, warn: none };
         let labels = &namespace["metadata"]["labels"];
         if defaults.is_empty()
@@ -100,7 +101,7 @@ impl NamespacePolicy {
     fn apply_labels<'l>(&mut self, label: impl Fn(&str) -> Option<&'l str>) -> Vec<FieldError> {
         let mut errors = Vec::new();
         let mut parse_mode =
-            |mode: &str, standard: &mut SecurityStandard, fallback: SecurityLevel| -> [bool; 2] {
+            |mode: &str, standard: &mut PodSecurityStandard, fallback: PodSecurityLevel| -> [bool; 2] {
                 let mut add_error = |label: &str, value: &str, detail: &str| {
                     errors.push(FieldError::invalid(format!("metadata.labels[{label}]"), value, detail));
                 };
@@ -126,9 +127,9 @@ impl NamespacePolicy {
                 [parsed.is_some(), version_label.is_some()]
             };
         // An invalid level falls back to `restricted` for `enforce`, and to `privileged` for the other modes.
-        let enforced = parse_mode("enforce", &mut self.enforce, SecurityLevel::Restricted)[0];
-        parse_mode("audit", &mut self.audit, SecurityLevel::Privileged);
-        let [_, versioned] = parse_mode("warn", &mut self.warn, SecurityLevel::Privileged);
+        let enforced = parse_mode("enforce", &mut self.enforce, PodSecurityLevel::Restricted)[0];
+        parse_mode("audit", &mut self.audit, PodSecurityLevel::Privileged);
+        let [_, versioned] = parse_mode("warn", &mut self.warn, PodSecurityLevel::Privileged);
         if enforced && label(&format!("{LABEL_PREFIX}warn")).is_none() && self.enforce.level > self.warn.level
         {
             self.warn.level = self.enforce.level;
@@ -145,7 +146,7 @@ impl NamespacePolicy {
         let modes = [("enforce", self.enforce), ("audit", self.audit), ("warn", self.warn)];
         let given = modes.iter().filter(|(mode, standard)| {
             let label = |suffix: &str| labels.get(format!("{LABEL_PREFIX}{mode}{suffix}")).is_some();
-            standard.level != SecurityLevel::Privileged && (label("") || label("-version"))
+            standard.level != PodSecurityLevel::Privileged && (label("") || label("-version"))
         });
         let given: Vec<String> = given.map(|(mode, standard)| format!("{mode}={standard}")).collect();
         (!given.is_empty()).then(|| {

@@ -3,19 +3,19 @@ use serde_json::json;
 
 use super::*;
 
-fn standard(level: SecurityLevel, version: u32) -> SecurityStandard {
-    SecurityStandard { level, version }
+fn standard(level: PodSecurityLevel, version: u32) -> PodSecurityStandard {
+    PodSecurityStandard { level, version }
 }
 
 /// Returns the formatted violations of a pod under a standard.
-fn violations_text(level: SecurityLevel, version: u32, pod: &Value) -> String {
-    format_violations(&standard(level, version).violations(&PodView::new(pod)))
+fn violations_text(level: PodSecurityLevel, version: u32, pod: &Value) -> String {
+    format_violations(&standard(level, version).violations(&PodSecurityInput::new(pod)))
 }
 
 #[track_caller]
 fn check(spec: Value, expected: &str) {
     let pod = json!({"spec": spec});
-    assert_eq!(violations_text(SecurityLevel::Baseline, standard::LATEST, &pod), expected, "{pod}");
+    assert_eq!(violations_text(PodSecurityLevel::Baseline, standard::LATEST, &pod), expected, "{pod}");
 }
 
 fn spec_with_container(container: Value) -> Value {
@@ -75,7 +75,7 @@ fn security_pod_security_baseline_blocks_host_access() {
 #[test]
 fn security_pod_security_restricted_requires_least_privilege() {
     let latest =
-        |spec: Value| violations_text(SecurityLevel::Restricted, standard::LATEST, &json!({"spec": spec}));
+        |spec: Value| violations_text(PodSecurityLevel::Restricted, standard::LATEST, &json!({"spec": spec}));
     assert_eq!(
         latest(spec_with_container(json!({}))),
         "allowPrivilegeEscalation != false (container \"a\" must set securityContext.allowPrivilegeEscalation=false), \
@@ -104,12 +104,12 @@ fn security_pod_security_restricted_requires_least_privilege() {
 #[test]
 fn pod_security_checks_follow_pinned_version() {
     let sysctl = json!({"spec": {"securityContext": {"sysctls": [{"name": "net.ipv4.tcp_rmem"}]}}});
-    assert!(violations_text(SecurityLevel::Baseline, 31, &sysctl).starts_with("forbidden sysctls"));
-    assert_eq!(violations_text(SecurityLevel::Baseline, 32, &sysctl), "");
+    assert!(violations_text(PodSecurityLevel::Baseline, 31, &sysctl).starts_with("forbidden sysctls"));
+    assert_eq!(violations_text(PodSecurityLevel::Baseline, 32, &sysctl), "");
     let probe = json!({"spec": spec_with_container(json!({"livenessProbe": {"tcpSocket": {"host": "h"}}}))});
-    assert_eq!(violations_text(SecurityLevel::Baseline, 33, &probe), "");
-    assert_ne!(violations_text(SecurityLevel::Baseline, 34, &probe), "");
-    assert_eq!(violations_text(SecurityLevel::Privileged, 34, &probe), "");
+    assert_eq!(violations_text(PodSecurityLevel::Baseline, 33, &probe), "");
+    assert_ne!(violations_text(PodSecurityLevel::Baseline, 34, &probe), "");
+    assert_eq!(violations_text(PodSecurityLevel::Privileged, 34, &probe), "");
 }
 
 fn namespace(labels: &[(&str, &str)]) -> Value {
@@ -122,7 +122,7 @@ fn namespace(labels: &[(&str, &str)]) -> Value {
 fn pod_security_policy_is_parsed_from_namespace_labels() {
     let none = BTreeMap::new();
     let policy = |labels: &[(&str, &str)]| {
-        let (policy, errors) = NamespacePolicy::from_namespace(&none, &namespace(labels));
+        let (policy, errors) = NamespacePodSecurityPolicy::from_namespace(&none, &namespace(labels));
         let modes = [policy.enforce, policy.audit, policy.warn].map(|standard| standard.to_string());
         (modes.join(" "), errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
     };
@@ -148,7 +148,7 @@ fn pod_security_stricter_enforce_level_warns_about_existing_pods() {
     let pods = ["b", "a", "c"].map(|name| json!({"metadata": {"name": name}, "spec": {"hostPID": true}}));
     let step = PodSecurity(PodSecurityConfig::default());
     assert_eq!(
-        step.violating_pod_warnings("n", standard(SecurityLevel::Baseline, standard::LATEST), pods.iter()),
+        step.violating_pod_warnings("n", standard(PodSecurityLevel::Baseline, standard::LATEST), pods.iter()),
         [
             "existing pods in namespace \"n\" violate the new PodSecurity enforce level \"baseline:latest\"",
             "a (and 2 other pods): host namespaces",

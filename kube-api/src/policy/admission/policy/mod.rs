@@ -20,21 +20,21 @@ use tokio::time::Instant;
 
 use super::AdmissionMetrics;
 use super::expression::{CelInputs, MatchConditions, environment};
-use super::matching::{AdmissionAttributes, MatchedVersion, RequestMatcher};
+use super::matching::{AdmissionAttributes, MatchedApiVersion, RequestMatcher};
 use super::webhook::GROUP;
-use crate::catalog::view::{KindName, View, ViewObjects};
+use crate::catalog::view::{MaterializedView, StaticGroupResource, WatchedObjects};
 use crate::policy::auth::Authorizer;
 
-use mutation::Mutations;
+use mutation::CompiledPolicyMutations;
 use params::{ParamKind, ParamRef};
-use validation::Validations;
+use validation::CompiledPolicyValidations;
 
-pub(super) use mutating::MutatingPolicies;
-pub(super) use validating::ValidatingPolicies;
+pub(super) use mutating::MutatingAdmissionPolicyPlugin;
+pub(super) use validating::ValidatingAdmissionPolicyPlugin;
 
-pub(super) const VALIDATING: &[KindName] =
+pub(super) const VALIDATING: &[StaticGroupResource] =
     &[(GROUP, "validatingadmissionpolicies"), (GROUP, "validatingadmissionpolicybindings")];
-pub(super) const MUTATING: &[KindName] =
+pub(super) const MUTATING: &[StaticGroupResource] =
     &[(GROUP, "mutatingadmissionpolicies"), (GROUP, "mutatingadmissionpolicybindings")];
 
 /// A compiled admission policy with its bindings. `R` holds its validations or mutations.
@@ -64,30 +64,30 @@ struct PolicyBinding {
 /// The compiled policies and the authorizer, as used by both the validating and the mutating policy plugin.
 #[derive(Debug)]
 pub(super) struct PolicySource<R> {
-    pub(super) view: View<Vec<CompiledPolicy<R>>>,
+    pub(super) view: MaterializedView<Vec<CompiledPolicy<R>>>,
     pub(super) authorizer: Arc<dyn Authorizer>,
 }
 
 /// Compiles all MutatingAdmissionPolicies.
 pub(super) fn compile_mutating(
-    objects: &ViewObjects,
+    objects: &WatchedObjects,
     metrics: &AdmissionMetrics,
-) -> Vec<CompiledPolicy<Mutations>> {
-    compile_policies(objects, MUTATING, Mutations::new, metrics)
+) -> Vec<CompiledPolicy<CompiledPolicyMutations>> {
+    compile_policies(objects, MUTATING, CompiledPolicyMutations::new, metrics)
 }
 
 /// Compiles all ValidatingAdmissionPolicies.
 pub(super) fn compile_validating(
-    objects: &ViewObjects,
+    objects: &WatchedObjects,
     metrics: &AdmissionMetrics,
-) -> Vec<CompiledPolicy<Validations>> {
-    compile_policies(objects, VALIDATING, Validations::new, metrics)
+) -> Vec<CompiledPolicy<CompiledPolicyValidations>> {
+    compile_policies(objects, VALIDATING, CompiledPolicyValidations::new, metrics)
 }
 
 /// Compiles the policies of one kind with their bindings, sorted by name.
 fn compile_policies<R>(
-    objects: &ViewObjects,
-    kinds: &[KindName],
+    objects: &WatchedObjects,
+    kinds: &[StaticGroupResource],
     rules: fn(&Value, &Environment) -> R,
     metrics: &AdmissionMetrics,
 ) -> Vec<CompiledPolicy<R>> {
@@ -119,7 +119,8 @@ impl<R> CompiledPolicy<R> {
         }
         let variables = spec.get("variables").and_then(Value::as_array).into_iter().flatten();
         for variable in variables {
-            // An invalid variable reports its error in the expressions that use it.
+            // An error in a policy's CEL variable is ignored here, and reported by the expressions that use
+            // the variable.
             let _ = environment.define(text(variable, "/name"), text(variable, "/expression"));
         }
         Self {
@@ -137,7 +138,7 @@ impl<R> CompiledPolicy<R> {
 
     /// Returns the version in which the request matches the policy's `matchConstraints`, if any. An error
     /// means that the policy is misconfigured.
-    async fn matches(&self, attrs: &AdmissionAttributes<'_>) -> Result<Option<MatchedVersion>, String> {
+    async fn matches(&self, attrs: &AdmissionAttributes<'_>) -> Result<Option<MatchedApiVersion>, String> {
         let matching =
             self.matcher.as_ref().ok_or("policy contained no match constraints, a required field")?;
         matching.matches(attrs, false).await.map_err(|error| error.to_string())
@@ -149,7 +150,7 @@ impl<R> CompiledPolicy<R> {
         &self,
         binding: &PolicyBinding,
         attrs: &AdmissionAttributes<'_>,
-        matched: &MatchedVersion,
+        matched: &MatchedApiVersion,
     ) -> Result<Vec<CelInputs>, String> {
         let text = |error: kube_api_schema::error::Error| error.to_string();
         if let Some(matching) = &binding.matcher

@@ -8,21 +8,21 @@ use kube_api_schema::object::meta;
 use serde_json::{Value, json};
 
 use super::super::expression::{COST_BUDGET, CelInputs, evaluate_with_authorizer};
-use super::super::matching::{AdmissionAttributes, MatchedVersion};
+use super::super::matching::{AdmissionAttributes, MatchedApiVersion};
 use super::super::webhook::is_exempt;
 use super::super::{Admission, Review, operation_name};
-use super::mutation::Mutations;
+use super::mutation::CompiledPolicyMutations;
 use super::{CompiledPolicy, PolicyBinding, PolicySource};
 
 const PLUGIN_NAME: &str = "MutatingAdmissionPolicy";
 
 #[derive(Debug)]
-pub(in crate::policy::admission) struct MutatingPolicies(
-    pub(in crate::policy::admission) PolicySource<Mutations>,
+pub(in crate::policy::admission) struct MutatingAdmissionPolicyPlugin(
+    pub(in crate::policy::admission) PolicySource<CompiledPolicyMutations>,
 );
 
 #[async_trait]
-impl Admission for MutatingPolicies {
+impl Admission for MutatingAdmissionPolicyPlugin {
     fn name(&self) -> &str {
         PLUGIN_NAME
     }
@@ -66,16 +66,16 @@ impl Admission for MutatingPolicies {
     }
 }
 
-/// The review, current object, old object and lookup of a request that is being mutated.
+/// The attributes, current object, old object and object lookup of a request that is being mutated.
 type MutationContext<'w> = (&'w Review<'w>, &'w Value, Option<&'w Value>, &'w dyn Lookup);
 
-impl MutatingPolicies {
+impl MutatingAdmissionPolicyPlugin {
     /// Applies a policy through one binding, once per parameter object, and returns the mutated object.
     async fn apply_binding(
         &self,
-        policy: &CompiledPolicy<Mutations>,
+        policy: &CompiledPolicy<CompiledPolicyMutations>,
         binding: &PolicyBinding,
-        matched: &MatchedVersion,
+        matched: &MatchedApiVersion,
         (review, object, old, lookup): MutationContext<'_>,
     ) -> Result<Value> {
         let attrs = AdmissionAttributes {
@@ -120,9 +120,9 @@ impl MutatingPolicies {
 
     async fn apply_mutations(
         &self,
-        policy: &CompiledPolicy<Mutations>,
+        policy: &CompiledPolicy<CompiledPolicyMutations>,
         attrs: &AdmissionAttributes<'_>,
-        matched: &MatchedVersion,
+        matched: &MatchedApiVersion,
         mut inputs: CelInputs,
         mut object: Value,
     ) -> Result<Value, String> {
@@ -153,7 +153,7 @@ impl MutatingPolicies {
 }
 
 fn handle_config_error(
-    policy: &CompiledPolicy<Mutations>,
+    policy: &CompiledPolicy<CompiledPolicyMutations>,
     binding: Option<&PolicyBinding>,
     attrs: &AdmissionAttributes<'_>,
     error: &str,
@@ -164,7 +164,7 @@ fn handle_config_error(
 
 /// Rejects the request, unless the policy's `failurePolicy` is `Ignore`.
 fn apply_failure_policy(
-    policy: &CompiledPolicy<Mutations>,
+    policy: &CompiledPolicy<CompiledPolicyMutations>,
     binding: Option<&PolicyBinding>,
     attrs: &AdmissionAttributes<'_>,
     error: &str,

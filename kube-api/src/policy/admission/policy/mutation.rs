@@ -6,24 +6,24 @@ use kube_api_schema::patch::{PatchError, json_patch};
 use kube_api_schema::schema::SchemaRef;
 use serde_json::Value;
 
-use super::super::expression::{CompiledExpression, EvalInterrupt, Evaluation, compile};
+use super::super::expression::{CelEvalInterrupt, CelEvaluator, CompiledExpression, compile};
 
 /// A policy's mutations in order, and whether its `reinvocationPolicy` is `IfNeeded`.
 #[derive(Debug)]
-pub(in crate::policy::admission) struct Mutations {
-    pub(super) list: Vec<Mutation>,
+pub(in crate::policy::admission) struct CompiledPolicyMutations {
+    pub(super) list: Vec<CompiledMutation>,
     pub(super) reinvoke_if_needed: bool,
 }
 
 /// A compiled `JSONPatch` or `ApplyConfiguration` mutation.
 #[derive(Debug)]
-pub(super) struct Mutation {
+pub(super) struct CompiledMutation {
     is_json_patch: bool,
     expression: String,
     program: CompiledExpression,
 }
 
-impl Mutations {
+impl CompiledPolicyMutations {
     pub(super) fn new(spec: &Value, environment: &Environment) -> Self {
         let mutation = |mutation: &Value| {
             let is_json_patch = text(mutation, "/patchType") == "JSONPatch";
@@ -35,7 +35,7 @@ impl Mutations {
             } else {
                 compile(environment, &expression, "Object", |of| of.to_string() == "Object")
             };
-            Mutation { is_json_patch, expression, program }
+            CompiledMutation { is_json_patch, expression, program }
         };
         let list = spec.get("mutations").and_then(Value::as_array).into_iter().flatten();
         let reinvoke_if_needed = text(spec, "/reinvocationPolicy") == "IfNeeded";
@@ -43,12 +43,12 @@ impl Mutations {
     }
 }
 
-impl Mutation {
+impl CompiledMutation {
     /// Evaluates the mutation's expression to a patch.
     pub(super) fn patch(
         &self,
-        evaluation: &mut Evaluation<'_>,
-    ) -> Result<Result<Value, String>, EvalInterrupt> {
+        evaluation: &mut CelEvaluator<'_>,
+    ) -> Result<Result<Value, String>, CelEvalInterrupt> {
         let value = evaluation.evaluate(&self.expression, &self.program)?;
         Ok(value
             .and_then(|value: Cel<'_>| value.to_json().map_err(|error| format!("type mismatch: {error}"))))

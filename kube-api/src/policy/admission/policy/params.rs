@@ -2,7 +2,7 @@
 
 use kube_api_kinds::convert;
 use kube_api_schema::object::text;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_schema::selector::LabelSelector;
 use serde_json::Value;
 

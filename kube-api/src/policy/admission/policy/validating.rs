@@ -14,16 +14,16 @@ use super::super::expression::{COST_BUDGET, CelInputs, evaluate_with_authorizer}
 use super::super::matching::AdmissionAttributes;
 use super::super::webhook::is_exempt;
 use super::super::{Admission, CONNECT, Review, operation_name};
-use super::validation::{ValidationFailure, Validations};
+use super::validation::{CompiledPolicyValidations, ValidationFailure};
 use super::{CompiledPolicy, PolicyBinding, PolicySource};
 
 #[derive(Debug)]
-pub(in crate::policy::admission) struct ValidatingPolicies(
-    pub(in crate::policy::admission) PolicySource<Validations>,
+pub(in crate::policy::admission) struct ValidatingAdmissionPolicyPlugin(
+    pub(in crate::policy::admission) PolicySource<CompiledPolicyValidations>,
 );
 
 #[async_trait]
-impl Admission for ValidatingPolicies {
+impl Admission for ValidatingAdmissionPolicyPlugin {
     fn name(&self) -> &str {
         "ValidatingAdmissionPolicy"
     }
@@ -55,7 +55,7 @@ impl Admission for ValidatingPolicies {
     }
 }
 
-impl ValidatingPolicies {
+impl ValidatingAdmissionPolicyPlugin {
     /// Evaluates every policy, so that all warnings and audit annotations are recorded, and returns the first
     /// denial.
     async fn validate_all(&self, attrs: &AdmissionAttributes<'_>) -> Result<()> {
@@ -68,7 +68,7 @@ impl ValidatingPolicies {
 
     async fn validate_policy(
         &self,
-        policy: &CompiledPolicy<Validations>,
+        policy: &CompiledPolicy<CompiledPolicyValidations>,
         attrs: &AdmissionAttributes<'_>,
     ) -> Result<()> {
         let matched = match policy.matches(attrs).await {
@@ -103,7 +103,7 @@ impl ValidatingPolicies {
 
     async fn evaluate(
         &self,
-        policy: &CompiledPolicy<Validations>,
+        policy: &CompiledPolicy<CompiledPolicyValidations>,
         attrs: &AdmissionAttributes<'_>,
         inputs: &CelInputs,
         annotations: &mut BTreeMap<String, Vec<String>>,
@@ -144,7 +144,7 @@ impl ValidatingPolicies {
 
 /// Applies a binding's `validationActions` to a failed validation. `elapsed` is the evaluation time, for metrics.
 fn apply_validation_actions(
-    policy: &CompiledPolicy<Validations>,
+    policy: &CompiledPolicy<CompiledPolicyValidations>,
     binding: &PolicyBinding,
     attrs: &AdmissionAttributes<'_>,
     failure: &ValidationFailure,
@@ -184,7 +184,7 @@ fn apply_validation_actions(
 }
 
 fn handle_config_error(
-    policy: &CompiledPolicy<Validations>,
+    policy: &CompiledPolicy<CompiledPolicyValidations>,
     binding: Option<&PolicyBinding>,
     attrs: &AdmissionAttributes<'_>,
     error: &str,
@@ -198,7 +198,7 @@ fn handle_config_error(
 }
 
 fn denial(
-    policy: &CompiledPolicy<Validations>,
+    policy: &CompiledPolicy<CompiledPolicyValidations>,
     binding: Option<&PolicyBinding>,
     attrs: &AdmissionAttributes<'_>,
     failure: &ValidationFailure,

@@ -4,7 +4,7 @@ use kube_api_cel::{Environment, Type, Value as Cel};
 use kube_api_schema::object::text;
 use serde_json::Value;
 
-use super::super::expression::{CompiledExpression, EvalInterrupt, Evaluation, compile};
+use super::super::expression::{CelEvalInterrupt, CelEvaluator, CompiledExpression, compile};
 
 /// The maximum lengths of a `messageExpression` result and of an audit annotation value, in bytes.
 const MAX_MESSAGE_BYTES: usize = 5 * 1024;
@@ -12,7 +12,7 @@ const MAX_ANNOTATION_BYTES: usize = 10 * 1024;
 
 /// A policy's compiled `validations` and `auditAnnotations`.
 #[derive(Debug)]
-pub(in crate::policy::admission) struct Validations {
+pub(in crate::policy::admission) struct CompiledPolicyValidations {
     rules: Vec<ValidationRule>,
     /// The key, source expression and compiled program of each audit annotation.
     annotations: Vec<(String, String, CompiledExpression)>,
@@ -55,7 +55,7 @@ fn list<'v>(spec: &'v Value, key: &str) -> impl Iterator<Item = &'v Value> {
     spec.get(key).and_then(Value::as_array).into_iter().flatten()
 }
 
-impl Validations {
+impl CompiledPolicyValidations {
     pub(super) fn new(spec: &Value, environment: &Environment) -> Self {
         let rule = |rule: &Value| {
             let expression = text(rule, "/expression").to_owned();
@@ -71,7 +71,8 @@ impl Validations {
         };
         let annotation = |annotation: &Value| {
             let expression = text(annotation, "/valueExpression").to_owned();
-            // Accept any type here. Evaluation checks that the value is a string or null.
+            // An audit annotation's `valueExpression` compiles with any result type. Evaluation checks that
+            // the value is a string or null.
             let program = compile(environment, &expression, "string", |_| true);
             (text(annotation, "/key").to_owned(), expression, program)
         };
@@ -84,8 +85,8 @@ impl Validations {
     /// Evaluates the validations, and returns those that are false or fail to evaluate.
     pub(super) fn failures(
         &self,
-        evaluation: &mut Evaluation<'_>,
-    ) -> Result<Vec<ValidationFailure>, EvalInterrupt> {
+        evaluation: &mut CelEvaluator<'_>,
+    ) -> Result<Vec<ValidationFailure>, CelEvalInterrupt> {
         let mut failures = Vec::new();
         for (position, rule) in self.rules.iter().enumerate() {
             failures.push(match evaluation.evaluate(&rule.expression, &rule.program)? {
@@ -104,9 +105,9 @@ impl Validations {
     /// evaluate is an error.
     pub(super) fn annotations(
         &self,
-        evaluation: &mut Evaluation<'_>,
+        evaluation: &mut CelEvaluator<'_>,
         strict: bool,
-    ) -> Result<Result<Vec<(String, String)>, String>, EvalInterrupt> {
+    ) -> Result<Result<Vec<(String, String)>, String>, CelEvalInterrupt> {
         let mut values = Vec::new();
         for (key, expression, program) in &self.annotations {
             match evaluation.evaluate(expression, program)? {
@@ -134,7 +135,7 @@ impl Validations {
 
 impl ValidationRule {
     /// Returns the message for a failed validation: from `messageExpression`, else from `message`, else a default.
-    fn message(&self, evaluation: &mut Evaluation<'_>) -> Result<String, EvalInterrupt> {
+    fn message(&self, evaluation: &mut CelEvaluator<'_>) -> Result<String, CelEvalInterrupt> {
         if let Some((text, program)) = &self.message_program {
             match evaluation.evaluate(text, program) {
                 Ok(Ok(Cel::Text(message))) => {
@@ -143,7 +144,7 @@ impl ValidationRule {
                         return Ok(message.to_owned());
                     }
                 }
-                Err(EvalInterrupt::OutOfBudget(error)) => {
+                Err(CelEvalInterrupt::OutOfBudget(error)) => {
                     return Ok(format!("failed messageExpression: {error}"));
                 }
                 Err(stop) => return Err(stop),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use kube_api_schema::object::{field_mut, meta, text};
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Map, Value};
 
 use super::super::totals::{Amounts, amounts};
@@ -13,7 +13,7 @@ use super::usage::{GroupResource, add_usage, applies_to_kind, usage};
 
 /// The creation, update or deletion of an object, for quota accounting.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct QuotaChange<'c> {
+pub(crate) struct QuotaObjectChange<'c> {
     /// The object's API group and plural resource name.
     pub(crate) kind: GroupResource<'c>,
     /// The object before the write, or `None` for a create.
@@ -23,7 +23,7 @@ pub(crate) struct QuotaChange<'c> {
     pub(crate) now: Timestamp,
 }
 
-impl QuotaChange<'_> {
+impl QuotaObjectChange<'_> {
     /// Whether the change cannot affect the usage of any quota. This is true of most status updates.
     pub(crate) fn is_quota_neutral(&self) -> bool {
         let (Some(old), Some(new)) = (self.old, self.new) else { return false };
@@ -67,9 +67,9 @@ pub(crate) fn calculate_usage<'o>(
 ///
 /// # Errors
 /// Fails with the denial message if the change exceeds the quota or violates its constraints.
-pub(crate) fn charge(quota: &Value, change: &QuotaChange<'_>) -> Result<Option<Value>, String> {
+pub(crate) fn charge(quota: &Value, change: &QuotaObjectChange<'_>) -> Result<Option<Value>, String> {
     check_constraints(quota, change)?;
-    let QuotaChange { kind, now, .. } = *change;
+    let QuotaObjectChange { kind, now, .. } = *change;
     let amounts_at = |pointer: &str| amounts(quota.at(pointer).unwrap_or(&Value::Null));
     let (hard, used) = (amounts_at("/status/hard"), amounts_at("/status/used"));
     let covered = |object: Option<&Value>| {
@@ -124,7 +124,7 @@ pub(crate) fn charge(quota: &Value, change: &QuotaChange<'_>) -> Result<Option<V
 ///
 /// # Errors
 /// Fails with a message that lists the missing resources and their containers.
-pub(crate) fn check_constraints(quota: &Value, change: &QuotaChange<'_>) -> Result<(), String> {
+pub(crate) fn check_constraints(quota: &Value, change: &QuotaObjectChange<'_>) -> Result<(), String> {
     let needs_check = |new: &&Value| {
         change.kind == ("", "pods")
             && change.old.is_none_or(|old| needs_constraint_check(old, new))

@@ -10,5 +10,7 @@ mod usage;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use charge::{QuotaChange, calculate_usage, charge, check_constraints, resources_without_usage};
+pub(crate) use charge::{
+    QuotaObjectChange, calculate_usage, charge, check_constraints, resources_without_usage,
+};
 pub(crate) use usage::is_counted;

@@ -1,6 +1,6 @@
 //! Matches objects against ResourceQuota scopes.
 
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
 use super::usage::GroupResource;

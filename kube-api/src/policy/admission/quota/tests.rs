@@ -9,8 +9,12 @@ fn quota(spec: Value, used: Value) -> Value {
     json!({"metadata": {"name": "q"}, "spec": spec, "status": {"hard": spec["hard"], "used": used}})
 }
 
-fn change<'c>(kind: (&'c str, &'c str), old: Option<&'c Value>, new: Option<&'c Value>) -> QuotaChange<'c> {
-    QuotaChange { kind, old, new, now: Timestamp::UNIX_EPOCH }
+fn change<'c>(
+    kind: (&'c str, &'c str),
+    old: Option<&'c Value>,
+    new: Option<&'c Value>,
+) -> QuotaObjectChange<'c> {
+    QuotaObjectChange { kind, old, new, now: Timestamp::UNIX_EPOCH }
 }
 
 fn pod(cpu: &str) -> Value {
@@ -19,7 +23,7 @@ fn pod(cpu: &str) -> Value {
 }
 
 /// Returns the quota's `status.used` after a change, or the denial message.
-fn used_after(quota: &Value, change: &QuotaChange<'_>) -> Result<Value, String> {
+fn used_after(quota: &Value, change: &QuotaObjectChange<'_>) -> Result<Value, String> {
     charge(quota, change).map(|quota| quota.map(|quota| quota["status"]["used"].clone()).unwrap_or_default())
 }
 

@@ -33,7 +33,8 @@ pub(super) fn usage((group, plural): GroupResource<'_>, object: &Value, now: Tim
     quota::usage(group, plural, object)
 }
 
-/// Adds an amount to a total. The total keeps the format of its first non-zero amount.
+/// Adds a quantity to the total for a resource name. The total keeps the quantity format (binary or decimal)
+/// of its first non-zero term.
 pub(super) fn add_usage(sums: &mut Amounts, name: String, amount: Quantity) {
     let sum = sums.entry(name).or_insert(amount.zero());
     *sum = if sum.nanos() == 0 { amount } else { *sum + amount };

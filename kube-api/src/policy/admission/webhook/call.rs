@@ -7,7 +7,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::super::expression::admission_request;
-use super::super::matching::{AdmissionAttributes, MatchedVersion};
+use super::super::matching::{AdmissionAttributes, MatchedApiVersion};
 use super::AdmissionWebhook;
 use super::review::{self, AdmissionResponse};
 
@@ -25,7 +25,7 @@ impl AdmissionWebhook {
     pub(super) async fn call(
         &self,
         attrs: &AdmissionAttributes<'_>,
-        matched: &MatchedVersion,
+        matched: &MatchedApiVersion,
         object: Value,
         mutating: bool,
     ) -> Result<AdmissionResponse, WebhookError> {
@@ -38,7 +38,7 @@ impl AdmissionWebhook {
     async fn call_unmetered(
         &self,
         attrs: &AdmissionAttributes<'_>,
-        matched: &MatchedVersion,
+        matched: &MatchedApiVersion,
         object: Value,
         mutating: bool,
     ) -> Result<AdmissionResponse, WebhookError> {
@@ -64,7 +64,7 @@ impl AdmissionWebhook {
     async fn send_review(
         &self,
         attrs: &AdmissionAttributes<'_>,
-        matched: &MatchedVersion,
+        matched: &MatchedApiVersion,
         object: Value,
         mutating: bool,
     ) -> Result<AdmissionResponse, String> {

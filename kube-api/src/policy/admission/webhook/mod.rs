@@ -22,17 +22,17 @@ use tokio::time::Instant;
 
 use super::AdmissionMetrics;
 use super::expression::{CelInputs, MatchConditions, environment};
-use super::matching::{AdmissionAttributes, MatchedVersion, RequestMatcher};
-use crate::catalog::view::{KindName, View, ViewObjects};
+use super::matching::{AdmissionAttributes, MatchedApiVersion, RequestMatcher};
+use crate::catalog::view::{MaterializedView, StaticGroupResource, WatchedObjects};
 use crate::net::outbound::{OutboundClient, OutboundTarget};
 use crate::policy::auth::Authorizer;
 
-pub(super) use mutating::MutatingWebhooks;
-pub(super) use validating::ValidatingWebhooks;
+pub(super) use mutating::MutatingAdmissionWebhookPlugin;
+pub(super) use validating::ValidatingAdmissionWebhookPlugin;
 
 pub(super) const GROUP: &str = "admissionregistration.k8s.io";
-pub(super) const MUTATING: &[KindName] = &[(GROUP, "mutatingwebhookconfigurations")];
-pub(super) const VALIDATING: &[KindName] = &[(GROUP, "validatingwebhookconfigurations")];
+pub(super) const MUTATING: &[StaticGroupResource] = &[(GROUP, "mutatingwebhookconfigurations")];
+pub(super) const VALIDATING: &[StaticGroupResource] = &[(GROUP, "validatingwebhookconfigurations")];
 
 static ENVIRONMENT: LazyLock<Environment> = LazyLock::new(|| environment(false));
 
@@ -63,8 +63,8 @@ pub(super) struct AdmissionWebhook {
 
 /// Compiles the webhooks of all configurations of one kind.
 pub(super) fn compile_webhooks(
-    objects: &ViewObjects,
-    kind: KindName,
+    objects: &WatchedObjects,
+    kind: StaticGroupResource,
     metrics: &AdmissionMetrics,
 ) -> AdmissionWebhooks {
     let ty = if kind == MUTATING[0] { "admit" } else { "validating" };
@@ -100,12 +100,13 @@ impl AdmissionWebhook {
         }
     }
 
-    /// Returns the version in which to call the webhook, if its rules and `matchConditions` match the request.
+    /// Returns the API version in which to send the object to the webhook, if its rules and `matchConditions`
+    /// match the request.
     async fn should_call(
         &self,
         attrs: &AdmissionAttributes<'_>,
         authorizer: &dyn Authorizer,
-    ) -> Result<Option<MatchedVersion>> {
+    ) -> Result<Option<MatchedApiVersion>> {
         let Some(matched) = self.matcher.matches(attrs, false).await? else { return Ok(None) };
         if self.conditions.is_empty() {
             return Ok(Some(matched));
@@ -126,7 +127,7 @@ impl AdmissionWebhook {
 /// The compiled webhooks and the authorizer, as used by both the mutating and the validating webhook plugin.
 #[derive(Debug)]
 pub(super) struct WebhookSource {
-    pub(super) hooks: View<AdmissionWebhooks>,
+    pub(super) hooks: MaterializedView<AdmissionWebhooks>,
     pub(super) authorizer: Arc<dyn Authorizer>,
 }
 

@@ -7,7 +7,7 @@ use kube_api_schema::error::{Error, Result};
 use kube_api_schema::patch::{PatchError, json_patch};
 use serde_json::{Value, json};
 
-use super::super::matching::{AdmissionAttributes, MatchedVersion};
+use super::super::matching::{AdmissionAttributes, MatchedApiVersion};
 use super::super::{Admission, Review, operation_name};
 use super::call::WebhookError;
 use super::{AdmissionWebhook, WebhookSource, is_exempt};
@@ -16,10 +16,12 @@ const AUDIT_ANNOTATION_PREFIX: &str = "mutation.webhook.admission.k8s.io/";
 const PLUGIN_NAME: &str = "MutatingAdmissionWebhook";
 
 #[derive(Debug)]
-pub(in crate::policy::admission) struct MutatingWebhooks(pub(in crate::policy::admission) WebhookSource);
+pub(in crate::policy::admission) struct MutatingAdmissionWebhookPlugin(
+    pub(in crate::policy::admission) WebhookSource,
+);
 
 #[async_trait]
-impl Admission for MutatingWebhooks {
+impl Admission for MutatingAdmissionWebhookPlugin {
     fn name(&self) -> &str {
         PLUGIN_NAME
     }
@@ -103,7 +105,7 @@ impl Admission for MutatingWebhooks {
     }
 }
 
-impl MutatingWebhooks {
+impl MutatingAdmissionWebhookPlugin {
     async fn call_without_mutation(&self, attrs: &AdmissionAttributes<'_>) -> Result<()> {
         for (index, hook) in self.0.hooks.get().iter().enumerate() {
             if let Some(matched) = hook.should_call(attrs, &*self.0.authorizer).await?
@@ -121,7 +123,7 @@ impl MutatingWebhooks {
 /// Calls one webhook and returns the patched object, or `None` if it is unchanged.
 async fn call_and_patch(
     hook: &AdmissionWebhook,
-    matched: &MatchedVersion,
+    matched: &MatchedApiVersion,
     attrs: &AdmissionAttributes<'_>,
     index: usize,
 ) -> Result<Option<Value>> {

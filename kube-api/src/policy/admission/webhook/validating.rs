@@ -6,7 +6,7 @@ use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
 use serde_json::Value;
 
-use super::super::matching::{AdmissionAttributes, MatchedVersion};
+use super::super::matching::{AdmissionAttributes, MatchedApiVersion};
 use super::super::{Admission, Review, operation_name};
 use super::call::WebhookError;
 use super::{AdmissionWebhook, WebhookSource, is_exempt};
@@ -14,10 +14,12 @@ use super::{AdmissionWebhook, WebhookSource, is_exempt};
 const AUDIT_ANNOTATION_PREFIX: &str = "validating.webhook.admission.k8s.io/";
 
 #[derive(Debug)]
-pub(in crate::policy::admission) struct ValidatingWebhooks(pub(in crate::policy::admission) WebhookSource);
+pub(in crate::policy::admission) struct ValidatingAdmissionWebhookPlugin(
+    pub(in crate::policy::admission) WebhookSource,
+);
 
 #[async_trait]
-impl Admission for ValidatingWebhooks {
+impl Admission for ValidatingAdmissionWebhookPlugin {
     fn name(&self) -> &str {
         "ValidatingAdmissionWebhook"
     }
@@ -49,7 +51,7 @@ impl Admission for ValidatingWebhooks {
     }
 }
 
-impl ValidatingWebhooks {
+impl ValidatingAdmissionWebhookPlugin {
     async fn call_all(&self, attrs: &AdmissionAttributes<'_>) -> Result<()> {
         let hooks = self.0.hooks.get();
         let mut matching = Vec::new();
@@ -66,7 +68,7 @@ impl ValidatingWebhooks {
 
 async fn call_webhook(
     hook: &AdmissionWebhook,
-    matched: &MatchedVersion,
+    matched: &MatchedApiVersion,
     attrs: &AdmissionAttributes<'_>,
     index: usize,
 ) -> Result<()> {

@@ -19,7 +19,7 @@ const TIMESTAMP_FORMAT: &str = "%Y-%m-%dT%H-%M-%S%.3f";
 /// Prunes and compresses rotated log files on a dedicated thread, so that slow compression does not block logging.
 #[derive(Debug)]
 pub(super) struct LogBackups {
-    names: BackupNames,
+    names: LogBackupNaming,
     last_rotation: Timestamp,
     cleanup_sender: Option<Sender<()>>,
     thread: Option<std::thread::JoinHandle<()>>,
@@ -27,13 +27,13 @@ pub(super) struct LogBackups {
 
 /// The naming scheme for rotated files: `audit-TIME.log` next to `audit.log`.
 #[derive(Debug, Clone)]
-struct BackupNames {
+struct LogBackupNaming {
     dir: PathBuf,
     stem: String,
     extension: String,
 }
 
-impl BackupNames {
+impl LogBackupNaming {
     fn new(path: &Path) -> Self {
         let part = |part: Option<&std::ffi::OsStr>| part.map(|part| part.to_string_lossy().into_owned());
         let extension = part(path.extension()).map_or(String::new(), |extension| format!(".{extension}"));
@@ -67,7 +67,7 @@ impl BackupNames {
 impl LogBackups {
     /// Starts the cleanup thread, which runs once immediately and then on request.
     pub(super) fn start(config: &LogConfig) -> io::Result<Self> {
-        let names = BackupNames::new(&config.path);
+        let names = LogBackupNaming::new(&config.path);
         let (cleanup_sender, requests) = channel();
         let (files, config) = (names.clone(), config.clone());
         let work = move || {
@@ -112,7 +112,7 @@ impl Drop for LogBackups {
     }
 }
 
-fn tidy(names: &BackupNames, config: &LogConfig, now: Timestamp) -> io::Result<()> {
+fn tidy(names: &LogBackupNaming, config: &LogConfig, now: Timestamp) -> io::Result<()> {
     let oldest = now.checked_sub(SignedDuration::from_hours(24 * i64::from(config.max_age_days)));
     let oldest = oldest.ok().filter(|_| config.max_age_days > 0).unwrap_or(Timestamp::MIN);
     for (index, (time, path)) in names.list()?.into_iter().enumerate() {

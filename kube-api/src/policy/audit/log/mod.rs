@@ -111,12 +111,12 @@ pub fn log(config: LogConfig) -> io::Result<Arc<dyn AuditSink>> {
 const MAX_COALESCED_WRITES: usize = 256;
 
 /// The lines to write, and the channel that reports the result.
-type WriteRequest = (Vec<Bytes>, oneshot::Sender<Result<(), String>>);
+type LogWriteRequest = (Vec<Bytes>, oneshot::Sender<Result<(), String>>);
 
 #[derive(Debug)]
 struct LogBackend {
     format: LogFormat,
-    sender: mpsc::Sender<WriteRequest>,
+    sender: mpsc::Sender<LogWriteRequest>,
 }
 
 #[async_trait]
@@ -143,8 +143,8 @@ impl AuditBackend for LogBackend {
 /// Combines write requests, first yielding so that runnable tasks can add theirs. Waking the writer thread
 /// for each line would cost more than writing it.
 async fn coalesce_writes(
-    mut requests: mpsc::Receiver<WriteRequest>,
-    batch_sender: mpsc::Sender<Vec<WriteRequest>>,
+    mut requests: mpsc::Receiver<LogWriteRequest>,
+    batch_sender: mpsc::Sender<Vec<LogWriteRequest>>,
 ) {
     while let (Some(first), Ok(permit)) = (requests.recv().await, batch_sender.reserve().await) {
         tokio::task::yield_now().await;
@@ -157,7 +157,7 @@ async fn coalesce_writes(
 }
 
 /// Writes lines until all senders are dropped. A hung disk blocks only this thread, not the runtime.
-fn write_loop(mut writer: Box<dyn Write + Send>, mut requests: mpsc::Receiver<Vec<WriteRequest>>) {
+fn write_loop(mut writer: Box<dyn Write + Send>, mut requests: mpsc::Receiver<Vec<LogWriteRequest>>) {
     while let Some(batch) = requests.blocking_recv() {
         let lines = batch.iter().flat_map(|(lines, _)| lines);
         let text: Vec<u8> = lines.flat_map(|line| [line.as_ref(), b"\n"]).collect::<Vec<_>>().concat();

@@ -112,7 +112,8 @@ fn parse_request_body(
         let object = decode_value(body, media);
         (object.as_ref().and_then(|object| PartialObject::deserialize(object).ok()), object)
     } else {
-        // Only the identity is needed, so skip decoding the rest.
+        // Only the object's name, namespace, UID and resourceVersion are needed, so the rest of the body is
+        // not decoded.
         (serde_json::from_slice::<PartialObject>(body).ok(), None)
     };
     let object =

@@ -18,9 +18,9 @@ use tokio::net::TcpStream;
 use super::endpoint::WebhookEndpoint;
 use crate::net::outbound::blocked_address_reason;
 use crate::net::outbound::egress;
-use crate::net::outbound::egress::Stream;
+use crate::net::outbound::egress::EgressStream;
 
-type Connection = SendRequest<Full<Bytes>>;
+type WebhookConnection = SendRequest<Full<Bytes>>;
 
 /// The maximum bytes of a response body to drain so that the connection can be reused. The body is discarded.
 const MAX_RESPONSE_BYTES: usize = 64 * 1024;
@@ -29,7 +29,7 @@ const MAX_IDLE_CONNECTIONS: usize = 8;
 #[derive(Debug)]
 pub(super) struct AuditWebhookClient {
     endpoint: WebhookEndpoint,
-    idle: Mutex<Vec<Connection>>,
+    idle: Mutex<Vec<WebhookConnection>>,
 }
 
 impl AuditWebhookClient {
@@ -58,7 +58,7 @@ impl AuditWebhookClient {
     async fn read_response(
         &self,
         response: Response<Incoming>,
-        connection: Connection,
+        connection: WebhookConnection,
     ) -> Result<(), String> {
         let status = response.status();
         if Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await.is_ok() {
@@ -70,7 +70,7 @@ impl AuditWebhookClient {
         if status.is_success() { Ok(()) } else { Err(format!("the server answered {status}")) }
     }
 
-    fn take_idle_connection(&self) -> Option<Connection> {
+    fn take_idle_connection(&self) -> Option<WebhookConnection> {
         let mut idle = self.idle.lock();
         idle.retain(SendRequest::is_ready);
         idle.pop()
@@ -89,7 +89,7 @@ impl AuditWebhookClient {
         request.body(Full::new(body)).map_err(|error| error.to_string())
     }
 
-    async fn dial(&self) -> Result<Connection, String> {
+    async fn dial(&self) -> Result<WebhookConnection, String> {
         let stream = self.open_stream().await?;
         let Some(tls) = &self.endpoint.tls else { return http1_handshake(TokioIo::new(stream)).await };
         let name = ServerName::try_from(self.endpoint.host.clone()).map_err(|error| error.to_string())?;
@@ -98,7 +98,7 @@ impl AuditWebhookClient {
         http1_handshake(TokioIo::new(stream)).await
     }
 
-    async fn open_stream(&self) -> Result<Box<dyn Stream>, String> {
+    async fn open_stream(&self) -> Result<Box<dyn EgressStream>, String> {
         let WebhookEndpoint { host, port, tls, .. } = &self.endpoint;
         let text = |error: std::io::Error| error.to_string();
         if let Some(tunnel) = tls.as_ref().and_then(|_| egress::tunnel(host, *port)) {
@@ -125,7 +125,9 @@ async fn connect(addresses: impl Iterator<Item = SocketAddr>) -> Result<TcpStrea
     Err(last_error)
 }
 
-async fn http1_handshake(io: impl Read + Write + Unpin + Send + 'static) -> Result<Connection, String> {
+async fn http1_handshake(
+    io: impl Read + Write + Unpin + Send + 'static,
+) -> Result<WebhookConnection, String> {
     let (sender, connection) = handshake(io).await.map_err(|error| error.to_string())?;
     // The connection task ends when the sender is dropped.
     tokio::spawn(async move { drop(connection.await) });

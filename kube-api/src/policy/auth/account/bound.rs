@@ -9,11 +9,11 @@ use kube_api_schema::object::meta;
 use serde_json::Value;
 
 use super::CLOCK_SKEW_SECONDS;
-use crate::catalog::Reader;
+use crate::catalog::ApiStateReader;
 
 /// Whether a token's ServiceAccount and its bound object still exist. The node in a pod-bound token is
 /// informational only, and may be deleted before the pod.
-pub(super) async fn bound_objects_exist(bound: &Kubernetes, reader: &Reader) -> Result<bool> {
+pub(super) async fn bound_objects_exist(bound: &Kubernetes, reader: &ApiStateReader) -> Result<bool> {
     let namespace = bound.namespace.as_str();
     let node = bound.node.as_ref().filter(|_| bound.pod.is_none());
     let objects = [
@@ -40,7 +40,8 @@ pub(super) async fn bound_objects_exist(bound: &Kubernetes, reader: &Reader) -> 
     Ok(true)
 }
 
-/// Whether an object has the referenced UID, and is not past its `deletionTimestamp` by more than the leeway.
+/// Whether an object has the UID that the token references, and is not past its `deletionTimestamp` by more
+/// than the allowed clock skew.
 fn matches_reference(object: &Value, reference: &Bound, now: Timestamp) -> bool {
     let end = meta(object, "deletionTimestamp").parse::<Timestamp>();
     let is_deleted =

@@ -18,7 +18,7 @@ const LAST_USED_LABEL: &str = "kubernetes.io/legacy-token-last-used";
 const INVALID_SINCE: &str = "/metadata/labels/kubernetes.io~1legacy-token-invalid-since";
 
 #[derive(Debug, Deserialize)]
-struct LegacyClaims {
+struct LegacyTokenClaims {
     #[serde(rename = "kubernetes.io/serviceaccount/namespace")]
     namespace: String,
     #[serde(rename = "kubernetes.io/serviceaccount/service-account.name")]
@@ -39,7 +39,7 @@ impl ServiceAccountAuthenticator {
         audiences: &[String],
         objects: &dyn AuthnStorage,
     ) -> Result<Result<Option<AuthenticatedToken>, TokenError>> {
-        let claims: LegacyClaims = match signed.claims() {
+        let claims: LegacyTokenClaims = match signed.claims() {
             Ok(claims) => claims,
             Err(error) => return Ok(Err(error)),
         };

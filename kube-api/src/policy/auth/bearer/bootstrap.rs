@@ -14,10 +14,10 @@ use serde_json::Value;
 
 use super::secret_hasher::SecretHasher;
 use super::{TokenAuthenticator, TokenOwner, secret_data};
-use crate::catalog::Reader;
-use crate::catalog::view::{KindName, View, ViewObjects};
+use crate::catalog::ApiStateReader;
+use crate::catalog::view::{MaterializedView, StaticGroupResource, WatchedObjects};
 
-const SECRETS: KindName = ("", "secrets");
+const SECRETS: StaticGroupResource = ("", "secrets");
 const SECRET_TYPE: &str = "bootstrap.kubernetes.io/token";
 const SECRET_NAME_PREFIX: &str = "bootstrap-token-";
 const GROUP: &str = "system:bootstrappers";
@@ -25,7 +25,7 @@ const GROUP: &str = "system:bootstrappers";
 /// Authenticates bootstrap tokens against the current bootstrap token Secrets.
 #[derive(Debug, Clone)]
 pub(in crate::policy::auth) struct BootstrapTokens {
-    tokens: View<BootstrapTokenIndex>,
+    tokens: MaterializedView<BootstrapTokenIndex>,
     clock: Clock,
 }
 
@@ -45,10 +45,10 @@ struct BootstrapToken {
 
 impl BootstrapTokens {
     /// Starts watching the bootstrap token Secrets, and waits for the initial list if they can be read.
-    pub(in crate::policy::auth) async fn start(reader: &Reader) -> Result<Self> {
+    pub(in crate::policy::auth) async fn start(reader: &ApiStateReader) -> Result<Self> {
         let hasher = SecretHasher::new()?;
         let query = format!("fieldSelector=type%3D{SECRET_TYPE}");
-        let compile = move |objects: &ViewObjects| {
+        let compile = move |objects: &WatchedObjects| {
             BootstrapTokenIndex::new(objects.list(SECRETS.0, SECRETS.1), hasher.clone())
         };
         let tokens = reader.filtered_view(&[SECRETS], "kube-system", &query, compile);
@@ -58,8 +58,8 @@ impl BootstrapTokens {
         };
         match listed {
             Ok(()) => tokens.ready().await,
-            // Start anyway: the view would wait indefinitely, and a server that fails to start cannot be used
-            // to fix the problem.
+            // Start even if Secrets cannot be listed: waiting for the token index would block indefinitely,
+            // and a server that fails to start cannot be used to fix the problem.
             Err(error) => {
                 tracing::warn!(%error, "bootstrap tokens are unavailable until Secrets can be read");
             }
@@ -195,7 +195,7 @@ mod tests {
         assert!(user(&secret(&[("expiration", "2026-01-01T00:00:01Z")]), TOKEN).is_some());
     }
 
-    /// See also [`SecretHasher`], which does the constant-time comparison.
+    /// Bootstrap token secrets are compared in constant time by [`SecretHasher`].
     #[test]
     fn security_bootstrap_token_rejects_wrong_expired_or_unusable_tokens() {
         for token in [

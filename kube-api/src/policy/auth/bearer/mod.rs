@@ -36,8 +36,8 @@ pub trait TokenAuthenticator: Send + Sync + Debug + 'static {
 pub struct TokenOwner {
     /// The user that the token authenticates as.
     pub user: User,
-    /// The audiences that the token is valid for. `None` means that it names none, so the server's own
-    /// audiences apply.
+    /// The audiences that the token is valid for. `None` means that the token names no audience, so the
+    /// server's own audiences apply.
     pub audiences: Option<Vec<String>>,
 }
 

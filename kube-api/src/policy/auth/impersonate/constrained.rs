@@ -19,8 +19,8 @@ pub(crate) fn associated_node(user: &User) -> Option<&str> {
 }
 
 impl ImpersonationRequest {
-    /// Returns the verb, such as `impersonate:user-info`, that allows the caller to make `request` as this
-    /// identity.
+    /// Returns the constrained impersonation verb, such as `impersonate:user-info`, that allows the caller to
+    /// make `request` as the impersonated user.
     pub(super) async fn authorize_constrained(
         &self,
         request: &Question,

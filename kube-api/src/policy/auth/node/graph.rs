@@ -12,13 +12,13 @@ use super::references::{VertexType, pv_secrets, visit_pod_references};
 
 /// A vertex of the graph: an object's type, namespace and name.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) struct Vertex {
+pub(super) struct NodeGraphVertex {
     pub(super) vertex_type: VertexType,
     pub(super) namespace: Box<str>,
     pub(super) name: Box<str>,
 }
 
-impl Vertex {
+impl NodeGraphVertex {
     pub(super) fn new(vertex_type: VertexType, namespace: &str, name: &str) -> Self {
         Self { vertex_type, namespace: namespace.into(), name: name.into() }
     }
@@ -28,15 +28,15 @@ impl Vertex {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct NodeEdges {
     node: Box<str>,
-    vertices: Vec<Vertex>,
+    vertices: Vec<NodeGraphVertex>,
 }
 
 /// A PersistentVolume, which is accessible to the nodes whose pods use its PVC.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct VolumeEdges {
     name: Box<str>,
-    claim: Vertex,
-    secrets: Vec<Vertex>,
+    claim: NodeGraphVertex,
+    secrets: Vec<NodeGraphVertex>,
 }
 
 /// The graph edges that one stored object contributes.
@@ -52,12 +52,12 @@ pub(super) enum ObjectEdges {
 pub(super) struct NodeGraph {
     edges: HashMap<Bytes, ObjectEdges>,
     /// The reference count of each accessible object, by node.
-    nodes: HashMap<Box<str>, HashMap<Vertex, usize>>,
+    nodes: HashMap<Box<str>, HashMap<NodeGraphVertex, usize>>,
 }
 
 impl NodeGraph {
     /// Whether the graph has a path from an object to a node.
-    pub(super) fn has_path(&self, node: &str, vertex: &Vertex) -> bool {
+    pub(super) fn has_path(&self, node: &str, vertex: &NodeGraphVertex) -> bool {
         let Some(accessible) = self.nodes.get(node) else { return false };
         if accessible.contains_key(vertex) {
             return true;
@@ -112,7 +112,7 @@ impl NodeGraph {
 }
 
 impl VolumeEdges {
-    fn grants(&self, vertex: &Vertex) -> bool {
+    fn grants(&self, vertex: &NodeGraphVertex) -> bool {
         match vertex.vertex_type {
             VertexType::Pv => self.name == vertex.name,
             _ => self.secrets.contains(vertex),
@@ -122,7 +122,7 @@ impl VolumeEdges {
 
 #[derive(Debug, Deserialize)]
 struct GraphObject {
-    metadata: Metadata,
+    metadata: GraphObjectMeta,
     #[serde(default)]
     spec: Value,
     #[serde(default)]
@@ -130,7 +130,7 @@ struct GraphObject {
 }
 
 #[derive(Debug, Deserialize)]
-struct Metadata {
+struct GraphObjectMeta {
     name: String,
     #[serde(default)]
     namespace: String,
@@ -142,13 +142,13 @@ struct Metadata {
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct PodClaimStatuses {
-    resource_claim_statuses: Option<Vec<ClaimStatus>>,
-    extended_resource_claim_status: Option<ClaimStatus>,
+    resource_claim_statuses: Option<Vec<PodResourceClaimStatus>>,
+    extended_resource_claim_status: Option<PodResourceClaimStatus>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct ClaimStatus {
+struct PodResourceClaimStatus {
     resource_claim_name: Option<String>,
 }
 
@@ -156,7 +156,7 @@ struct ClaimStatus {
 #[derive(Debug, Deserialize)]
 struct RawEdgeFields<'o> {
     #[serde(borrow)]
-    metadata: RawMetadata<'o>,
+    metadata: RawObjectAnnotations<'o>,
     #[serde(borrow, default)]
     spec: Option<&'o RawValue>,
     #[serde(borrow, default)]
@@ -164,7 +164,7 @@ struct RawEdgeFields<'o> {
 }
 
 #[derive(Debug, Deserialize)]
-struct RawMetadata<'o> {
+struct RawObjectAnnotations<'o> {
     #[serde(borrow, default)]
     annotations: Option<&'o RawValue>,
 }
@@ -193,7 +193,7 @@ pub(super) fn decode_edges(plural: &str, bytes: &[u8]) -> serde_json::Result<Opt
     let field = |key: &str| object.spec.get(key).and_then(Value::as_str).unwrap_or_default();
     let name = object.metadata.name.as_str();
     let node_edges = |vertex_type, namespace| {
-        let vertices = vec![Vertex::new(vertex_type, namespace, name)];
+        let vertices = vec![NodeGraphVertex::new(vertex_type, namespace, name)];
         NodeEdges { node: field("nodeName").into(), vertices }
     };
     let node_edges = match plural {
@@ -212,13 +212,14 @@ pub(super) fn decode_edges(plural: &str, bytes: &[u8]) -> serde_json::Result<Opt
 
 impl GraphObject {
     /// Returns the objects that a pod references. A mirror pod grants no access, because the node created it.
-    fn references(&self) -> Vec<Vertex> {
-        let Metadata { name, namespace, annotations } = &self.metadata;
+    fn references(&self) -> Vec<NodeGraphVertex> {
+        let GraphObjectMeta { name, namespace, annotations } = &self.metadata;
         if annotations.as_ref().is_some_and(|all| all.contains_key("kubernetes.io/config.mirror")) {
             return Vec::new();
         }
         let mut vertices = Vec::new();
-        let mut add = |vertex_type, name: &str| vertices.push(Vertex::new(vertex_type, namespace, name));
+        let mut add =
+            |vertex_type, name: &str| vertices.push(NodeGraphVertex::new(vertex_type, namespace, name));
         visit_pod_references(&self.spec, &mut add);
         let volumes = self.spec.get("volumes").and_then(Value::as_array).into_iter().flatten();
         for volume in volumes.filter(|volume| volume.get("ephemeral").is_some_and(Value::is_object)) {
@@ -239,9 +240,9 @@ fn volume_edges(object: &GraphObject) -> Option<VolumeEdges> {
     let secrets = pv_secrets(&object.spec, text("namespace")).into_iter();
     Some(VolumeEdges {
         name: object.metadata.name.as_str().into(),
-        claim: Vertex::new(VertexType::Pvc, text("namespace"), text("name")),
+        claim: NodeGraphVertex::new(VertexType::Pvc, text("namespace"), text("name")),
         secrets: secrets
-            .map(|(namespace, name)| Vertex::new(VertexType::Secret, &namespace, &name))
+            .map(|(namespace, name)| NodeGraphVertex::new(VertexType::Secret, &namespace, &name))
             .collect(),
     })
 }

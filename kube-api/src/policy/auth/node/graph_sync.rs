@@ -11,12 +11,12 @@ use kube_api_storage::cache::CacheEntry;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
-use super::graph::{NodeGraph, Vertex, decode_edges, fingerprint};
-use crate::catalog::Reader;
-use crate::catalog::view::{KindName, ReflectorEvent, follow};
+use super::graph::{NodeGraph, NodeGraphVertex, decode_edges, fingerprint};
+use crate::catalog::ApiStateReader;
+use crate::catalog::view::{ReflectorEvent, StaticGroupResource, follow};
 
 /// The watched kinds with their selectors. Unscheduled pods are skipped, because they grant no node any access.
-const WATCHED_KINDS: [(KindName, &str); 5] = [
+const WATCHED_KINDS: [(StaticGroupResource, &str); 5] = [
     (("", "pods"), "fieldSelector=spec.nodeName!%3D"),
     (("", "persistentvolumes"), ""),
     (("storage.k8s.io", "volumeattachments"), ""),
@@ -41,7 +41,7 @@ pub(super) struct SyncedGraph {
 
 impl SyncedGraph {
     /// Starts syncing the graph, until the registry is dropped.
-    pub(super) fn start(reader: &Reader) -> Arc<Self> {
+    pub(super) fn start(reader: &ApiStateReader) -> Arc<Self> {
         let synced = Arc::new(Self {
             graph: RwLock::default(),
             fingerprints: Mutex::default(),
@@ -100,7 +100,7 @@ impl SyncedGraph {
     }
 
     /// Whether an object is related to a node, waiting briefly for the graph to catch up.
-    pub(super) async fn wait_for_path(&self, node: &str, object: &Vertex) -> bool {
+    pub(super) async fn wait_for_path(&self, node: &str, object: &NodeGraphVertex) -> bool {
         let mut changed = self.changed.subscribe();
         let reached = async {
             while !self.graph.read().has_path(node, object) {

@@ -17,8 +17,8 @@ use kube_api_storage::request::RequestInfo;
 use kube_api_storage::user::User;
 
 use super::{Attributes, Authorizer, Decision, PolicyRule, Question, RuleList, Verdict, rbac};
-use crate::catalog::Reader;
-use graph::Vertex;
+use crate::catalog::ApiStateReader;
+use graph::NodeGraphVertex;
 use graph_sync::SyncedGraph;
 pub(crate) use references::{VertexType, visit_pod_references};
 
@@ -45,7 +45,7 @@ const OWNER_VERBS: &[&str] = &["get", "create", "update", "patch", "delete"];
 const NODE_LEASE_NAMESPACE: &str = "kube-node-lease";
 
 impl NodeAuthorizer {
-    pub(crate) fn new(reader: &Reader) -> Self {
+    pub(crate) fn new(reader: &ApiStateReader) -> Self {
         Self { graph: SyncedGraph::start(reader), rules: rbac::role_rules(reader.level(), "system:node") }
     }
 
@@ -97,7 +97,7 @@ impl NodeAuthorizer {
         if info.name.is_empty() {
             return Err("No Object name found".to_owned());
         }
-        let vertex = Vertex::new(vertex_type, &info.namespace, &info.name);
+        let vertex = NodeGraphVertex::new(vertex_type, &info.namespace, &info.name);
         if self.graph.wait_for_path(node, &vertex).await {
             return Ok(());
         }
@@ -145,7 +145,7 @@ impl NodeAuthorizer {
         let info = &question.attributes.info;
         require_no_subresource(info, "cannot authorize ResourceSlice subresources")?;
         match info.verb.as_str() {
-            // `NodeRestriction` admission checks the created object.
+            // `NodeRestriction` admission checks the ResourceSlice that the node creates.
             "create" => Ok(()),
             "get" | "update" | "patch" | "delete" => self.authorize_related(node, VertexType::ResourceSlice, info).await,
             "watch" | "list" | "deletecollection" if has_node_field_selector(question, node) => Ok(()),
@@ -167,7 +167,7 @@ impl NodeAuthorizer {
             "nodes may not access the status subresource of PodCertificateRequests",
         )?;
         match info.verb.as_str() {
-            // `NodeRestriction` admission checks the created object.
+            // `NodeRestriction` admission checks the PodCertificateRequest that the node creates.
             "create" => Ok(()),
             "get" => self.authorize_related(node, VertexType::PodCertificateRequest, info).await,
             "list" | "watch" if has_node_field_selector(question, node) => Ok(()),
@@ -265,8 +265,8 @@ impl Authorizer for NodeAuthorizer {
         let result = match node_identity(user) {
             None => Err(DenialReason::new()),
             Some("") => Err(format!("unknown node for user {:?}", user.name)),
-            // Deny explicitly: a role may let nodes delete Nodes so that each can deregister itself, and
-            // admission would reject only deletes of Nodes that exist.
+            // Explicitly deny deleting another Node: an RBAC role may let kubelets delete Nodes so that each
+            // can deregister itself, and admission would reject only deletes of Nodes that exist.
             Some(node) if deletes_other_node(node, &question.attributes.info) => {
                 return Verdict::Deny(format!("node '{node}' cannot delete another node").into());
             }

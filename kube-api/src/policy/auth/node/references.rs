@@ -1,6 +1,6 @@
 //! Finds the objects that a pod spec or a PersistentVolume spec references.
 
-use kube_api_schema::pointer::{ValueExt, split_first_segment};
+use kube_api_schema::pointer::{JsonLookupExt, split_first_segment};
 use serde_json::Value;
 
 /// The type of an object in the node authorizer's graph.

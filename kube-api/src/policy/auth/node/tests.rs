@@ -83,7 +83,7 @@ fn node_graph_links_node_to_objects_its_pods_reference() {
     let attachment = json!({"metadata": {"name": "a"}, "spec": {"nodeName": "one"}});
     put(&mut graph, "volumeattachments", &attachment);
     for (vertex_type, namespace, name) in REACHABLE {
-        let vertex = Vertex::new(vertex_type, namespace, name);
+        let vertex = NodeGraphVertex::new(vertex_type, namespace, name);
         assert_eq!(
             [graph.has_path("one", &vertex), graph.has_path("two", &vertex)],
             [true, false],
@@ -91,19 +91,20 @@ fn node_graph_links_node_to_objects_its_pods_reference() {
         );
     }
     for (vertex_type, namespace, name) in UNREACHABLE {
-        assert!(!graph.has_path("one", &Vertex::new(vertex_type, namespace, name)), "{name}");
+        assert!(!graph.has_path("one", &NodeGraphVertex::new(vertex_type, namespace, name)), "{name}");
     }
 }
 
 #[test]
 fn node_graph_drops_access_with_last_referencing_pod() {
     let (mut graph, mut greedy) = (NodeGraph::default(), pod_with_all_references());
-    let secret = Vertex::new(VertexType::Secret, "n", "pull");
+    let secret = NodeGraphVertex::new(VertexType::Secret, "n", "pull");
     put(&mut graph, "pods", &greedy);
     put(&mut graph, "pods", &pod("r", "one", json!({"imagePullSecrets": [{"name": "pull"}]})));
     graph.set(&"pods/\"p\"".into(), None);
     assert!(
-        graph.has_path("one", &secret) && !graph.has_path("one", &Vertex::new(VertexType::Pod, "n", "p"))
+        graph.has_path("one", &secret)
+            && !graph.has_path("one", &NodeGraphVertex::new(VertexType::Pod, "n", "p"))
     );
     graph.set(&"pods/\"r\"".into(), None);
     assert!(!graph.has_path("one", &secret));
@@ -111,7 +112,8 @@ fn node_graph_drops_access_with_last_referencing_pod() {
     greedy["metadata"]["annotations"] = json!({"kubernetes.io/config.mirror": "x"});
     put(&mut graph, "pods", &greedy);
     assert!(
-        !graph.has_path("one", &secret) && graph.has_path("one", &Vertex::new(VertexType::Pod, "n", "p"))
+        !graph.has_path("one", &secret)
+            && graph.has_path("one", &NodeGraphVertex::new(VertexType::Pod, "n", "p"))
     );
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kube_api_clock::Clock;
 
 use super::file::{
-    AuthenticationConfigFile, ClaimMappings, ClaimValidationRule, Issuer, JwtAuthenticatorConfig,
+    AuthenticationConfigFile, ClaimMappings, ClaimValidationRule, JwtAuthenticatorConfig, JwtIssuerConfig,
     PrefixedClaimOrExpression,
 };
 use super::{ConfigurationError, OidcUsers};
@@ -80,11 +80,11 @@ impl ClassicProvider {
             ..ClaimValidationRule::default()
         });
         let jwt = JwtAuthenticatorConfig {
-            issuer: Issuer {
+            issuer: JwtIssuerConfig {
                 url: self.issuer_url,
                 audiences: vec![self.client_id],
                 certificate_authority: self.ca_pem,
-                ..Issuer::default()
+                ..JwtIssuerConfig::default()
             },
             claim_validation_rules: required.collect(),
             claim_mappings: ClaimMappings {

@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 
 use super::OidcProvider;
 use super::keys::{FETCH_TIMEOUT, RemoteKeySet};
-use super::mapping::AttributeSource;
+use super::mapping::UserAttributeSource;
 use crate::net::outbound::OutboundClient;
 
 /// The maximum number of other issuers whose keys are cached.
@@ -26,7 +26,7 @@ impl OidcProvider {
         &self,
         claims: &mut Map<String, Value>,
     ) -> Result<(), String> {
-        let Some(AttributeSource::Claim(name, _)) = &self.mapping.groups else { return Ok(()) };
+        let Some(UserAttributeSource::Claim(name, _)) = &self.mapping.groups else { return Ok(()) };
         let Some((endpoint, token)) = claim_source(claims, name)? else { return Ok(()) };
         let target = self.keys.target_for(endpoint)?;
         let target = if token.is_empty() { target } else { target.with_token(token)? };

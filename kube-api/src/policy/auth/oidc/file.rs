@@ -30,7 +30,7 @@ pub(super) struct AnonymousAuthCondition {
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub(super) struct JwtAuthenticatorConfig {
-    pub(super) issuer: Issuer,
+    pub(super) issuer: JwtIssuerConfig,
     pub(super) claim_validation_rules: Vec<ClaimValidationRule>,
     pub(super) claim_mappings: ClaimMappings,
     pub(super) user_validation_rules: Vec<UserValidationRule>,
@@ -38,7 +38,7 @@ pub(super) struct JwtAuthenticatorConfig {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
-pub(super) struct Issuer {
+pub(super) struct JwtIssuerConfig {
     pub(super) url: String,
     #[serde(rename = "discoveryURL")]
     pub(super) discovery_url: Option<String>,

@@ -67,7 +67,7 @@ impl RemoteKeySet {
         format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'))
     }
 
-    /// Creates a target for a URL that the provider returned.
+    /// Creates the outbound request target for a URL that the OIDC provider returned.
     pub(super) fn target_for(&self, url: &str) -> Result<OutboundTarget, String> {
         self.discovery.target.for_referenced_url(url)
     }

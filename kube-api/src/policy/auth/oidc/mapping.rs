@@ -7,7 +7,7 @@ use kube_api_cel::{Environment, Scope, Type, Value as Cel, escape};
 use kube_api_storage::user::User;
 use serde_json::{Map, Value, json};
 
-use super::super::expression::Expression;
+use super::super::expression::AuthConfigExpression;
 
 /// The CEL environment for expressions over `claims`.
 pub(super) static CLAIMS_ENV: LazyLock<Environment> =
@@ -27,31 +27,31 @@ pub(super) static USER_ENV: LazyLock<Environment> = LazyLock::new(|| {
 
 /// The source of a user attribute.
 #[derive(Debug)]
-pub(super) enum AttributeSource {
+pub(super) enum UserAttributeSource {
     /// A claim name, and the prefix for its value.
     Claim(String, String),
     /// A CEL expression over all claims.
-    Expression(Expression),
+    Expression(AuthConfigExpression),
 }
 
 /// A CEL validation rule and its failure message.
 #[derive(Debug)]
-pub(super) struct CompiledRule {
-    pub(super) condition: Expression,
+pub(super) struct CompiledValidationRule {
+    pub(super) condition: AuthConfigExpression,
     pub(super) message: String,
 }
 
 /// The compiled claim mappings and validation rules of one provider.
 #[derive(Debug)]
 pub(super) struct ClaimMapper {
-    pub(super) username: AttributeSource,
-    pub(super) groups: Option<AttributeSource>,
-    pub(super) uid: Option<AttributeSource>,
-    pub(super) extra: Vec<(String, Expression)>,
+    pub(super) username: UserAttributeSource,
+    pub(super) groups: Option<UserAttributeSource>,
+    pub(super) uid: Option<UserAttributeSource>,
+    pub(super) extra: Vec<(String, AuthConfigExpression)>,
     /// The required claims and their values.
     pub(super) required_claims: Vec<(String, String)>,
-    pub(super) claim_rules: Vec<CompiledRule>,
-    pub(super) user_rules: Vec<CompiledRule>,
+    pub(super) claim_rules: Vec<CompiledValidationRule>,
+    pub(super) user_rules: Vec<CompiledValidationRule>,
 }
 
 impl ClaimMapper {
@@ -85,11 +85,11 @@ impl ClaimMapper {
     fn map_username(&self, claims: &Map<String, Value>, scope: &mut Scope<'_>) -> Result<String, String> {
         let name = string_attribute(&self.username, claims, scope, "username")?;
         match &self.username {
-            AttributeSource::Expression(_) if name.is_empty() => {
+            UserAttributeSource::Expression(_) if name.is_empty() => {
                 Err("empty username via CEL expression is not allowed".to_owned())
             }
             // An unverified email address must not authenticate as the address's owner.
-            AttributeSource::Claim(claim, _) if claim == "email" => match claims.get("email_verified") {
+            UserAttributeSource::Claim(claim, _) if claim == "email" => match claims.get("email_verified") {
                 None | Some(Value::Bool(true)) => Ok(name),
                 Some(_) => Err("email not verified".to_owned()),
             },
@@ -121,8 +121,8 @@ impl ClaimMapper {
     }
 }
 
-fn check_rules(rules: &[CompiledRule], scope: &mut Scope<'_>) -> Result<(), String> {
-    for CompiledRule { condition, message } in rules {
+fn check_rules(rules: &[CompiledValidationRule], scope: &mut Scope<'_>) -> Result<(), String> {
+    for CompiledValidationRule { condition, message } in rules {
         if !condition.evaluate_bool(scope)? {
             return Err(format!("validation expression '{}' failed: {message}", condition.text));
         }
@@ -131,13 +131,13 @@ fn check_rules(rules: &[CompiledRule], scope: &mut Scope<'_>) -> Result<(), Stri
 }
 
 fn string_attribute(
-    source: &AttributeSource,
+    source: &UserAttributeSource,
     claims: &Map<String, Value>,
     scope: &mut Scope<'_>,
     attribute: &str,
 ) -> Result<String, String> {
     match source {
-        AttributeSource::Claim(claim, prefix) => {
+        UserAttributeSource::Claim(claim, prefix) => {
             let value = claims
                 .get(claim)
                 .ok_or_else(|| format!("parse {attribute} claims {claim:?}: claim not present"))?;
@@ -145,7 +145,7 @@ fn string_attribute(
                 value.as_str().ok_or_else(|| format!("parse {attribute} claims {claim:?}: it is no text"))?;
             Ok(format!("{prefix}{value}"))
         }
-        AttributeSource::Expression(expression) => match expression.evaluate(scope)? {
+        UserAttributeSource::Expression(expression) => match expression.evaluate(scope)? {
             Cel::Text(text) => Ok(text.to_string()),
             _ => Err(format!("{attribute} claim expression must return a string")),
         },
@@ -153,13 +153,13 @@ fn string_attribute(
 }
 
 fn map_groups(
-    source: &AttributeSource,
+    source: &UserAttributeSource,
     claims: &Map<String, Value>,
     scope: &mut Scope<'_>,
 ) -> Result<Vec<String>, String> {
     let (claim, prefix) = match source {
-        AttributeSource::Claim(claim, prefix) => (claim, prefix),
-        AttributeSource::Expression(expression) => return evaluate_strings(expression, scope),
+        UserAttributeSource::Claim(claim, prefix) => (claim, prefix),
+        UserAttributeSource::Expression(expression) => return evaluate_strings(expression, scope),
     };
     let Some(value) = claims.get(claim) else { return Ok(Vec::new()) };
     let groups = to_string_list(value)
@@ -168,7 +168,7 @@ fn map_groups(
 }
 
 /// Evaluates an expression to a string or a list of strings, and drops the empty ones.
-fn evaluate_strings(expression: &Expression, scope: &mut Scope<'_>) -> Result<Vec<String>, String> {
+fn evaluate_strings(expression: &AuthConfigExpression, scope: &mut Scope<'_>) -> Result<Vec<String>, String> {
     let value = expression.evaluate(scope)?.to_json()?;
     let texts = to_string_list(&value).ok_or("expression must return a string or a list of strings")?;
     Ok(texts.into_iter().filter(|text| !text.is_empty()).collect())

@@ -1,7 +1,7 @@
 //! Authentication with OpenID Connect ID tokens.
 //!
 //! A token's issuer selects the provider. The provider's keys then verify the token ([`keys`]), and
-//! [`mapping`] maps its claims to a user. [`check`] validates the configuration beforehand.
+//! [`mapping`] maps its claims to a user. [`validation`] checks the configuration beforehand.
 
 mod classic;
 mod distributed;
@@ -48,7 +48,7 @@ pub struct AuthenticationConfiguration {
     /// The authenticator for the configured JWT providers, for
     /// [`Authentication::tokens`](super::Authentication::tokens).
     pub users: OidcUsers,
-    /// The anonymous authentication settings, if the file has them.
+    /// The anonymous authentication settings, if the configuration file has any.
     pub anonymous: Option<Anonymous>,
 }
 

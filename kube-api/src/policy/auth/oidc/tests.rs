@@ -72,7 +72,7 @@ fn oidc_claims_map_to_user() {
 }
 
 #[test]
-fn oidc_rejects_invalid_claims_and_failed_rules() {
+fn oidc_rejects_invalid_claims_and_failed_validation_rules() {
     let email = [("/claimMappings/username", json!({"claim": "email", "prefix": ""}))];
     let rules = |value: Value| ("/claimValidationRules", value);
     let masters =

@@ -6,12 +6,12 @@ use http::Uri;
 use kube_api_schema::field::FieldError;
 
 use super::super::configuration::ok_or_collect;
-use super::super::expression::Expression;
+use super::super::expression::AuthConfigExpression;
 use super::file::{
-    AuthenticationConfigFile, ClaimMappings, ClaimValidationRule, ExtraMapping, Issuer,
-    JwtAuthenticatorConfig, PrefixedClaimOrExpression, UserValidationRule,
+    AuthenticationConfigFile, ClaimMappings, ClaimValidationRule, ExtraMapping, JwtAuthenticatorConfig,
+    JwtIssuerConfig, PrefixedClaimOrExpression, UserValidationRule,
 };
-use super::mapping::{AttributeSource, CLAIMS_ENV, ClaimMapper, CompiledRule, USER_ENV};
+use super::mapping::{CLAIMS_ENV, ClaimMapper, CompiledValidationRule, USER_ENV, UserAttributeSource};
 use crate::net::outbound::client_config;
 
 type FieldErrors = Vec<FieldError>;
@@ -19,7 +19,7 @@ type FieldErrors = Vec<FieldError>;
 /// A validated JWT provider with its compiled claim mapping.
 #[derive(Debug)]
 pub(super) struct ValidatedProvider {
-    pub(super) issuer: Issuer,
+    pub(super) issuer: JwtIssuerConfig,
     pub(super) mapping: ClaimMapper,
 }
 
@@ -65,7 +65,12 @@ fn require_unique(seen: &mut BTreeSet<String>, text: &str, path: &str, errors: &
     }
 }
 
-fn validate_issuer(issuer: &Issuer, disallowed_issuers: &[String], path: &str, errors: &mut FieldErrors) {
+fn validate_issuer(
+    issuer: &JwtIssuerConfig,
+    disallowed_issuers: &[String],
+    path: &str,
+    errors: &mut FieldErrors,
+) {
     let url = format!("{path}.url");
     if issuer.url.is_empty() {
         errors.push(FieldError::required(&url, ""));
@@ -118,7 +123,7 @@ fn validate_url(url: &str, path: &str, errors: &mut FieldErrors) {
     }
 }
 
-fn validate_audiences(issuer: &Issuer, path: &str, errors: &mut FieldErrors) {
+fn validate_audiences(issuer: &JwtIssuerConfig, path: &str, errors: &mut FieldErrors) {
     let (audiences, policy) = (&issuer.audiences, issuer.audience_match_policy.as_str());
     let list = format!("{path}.audiences");
     if audiences.is_empty() {
@@ -157,7 +162,7 @@ fn compile_mapping(
     let username = compile_claim_source(
         mappings.username,
         &format!("{field_path}.username"),
-        PrefixRequirement::Required,
+        ClaimPrefixRequirement::Required,
         errors,
     );
     if is_missing {
@@ -167,11 +172,15 @@ fn compile_mapping(
     let groups = compile_claim_source(
         mappings.groups,
         &format!("{field_path}.groups"),
-        PrefixRequirement::Required,
+        ClaimPrefixRequirement::Required,
         errors,
     );
-    let uid =
-        compile_claim_source(mappings.uid, &format!("{field_path}.uid"), PrefixRequirement::Optional, errors);
+    let uid = compile_claim_source(
+        mappings.uid,
+        &format!("{field_path}.uid"),
+        ClaimPrefixRequirement::Optional,
+        errors,
+    );
     let extra = self::compile_extra(mappings.extra, &format!("{field_path}.extra"), errors);
     let user_rules = self::compile_user_rules(user_rules, &format!("{path}.userValidationRules"), errors);
     let mapping = ClaimMapper {
@@ -192,8 +201,8 @@ fn compile_mapping(
 
 /// Whether the user name expression uses `claims.email` while no expression checks `claims.email_verified`.
 fn uses_unverified_email(mapping: &ClaimMapper) -> bool {
-    let AttributeSource::Expression(name) = &mapping.username else { return false };
-    let uses_claim = |expression: &Expression, claim: &str| {
+    let UserAttributeSource::Expression(name) = &mapping.username else { return false };
+    let uses_claim = |expression: &AuthConfigExpression, claim: &str| {
         CLAIMS_ENV.references_field(&expression.program, "claims", claim)
     };
     let rules = mapping.claim_rules.iter().map(|rule| &rule.condition);
@@ -203,7 +212,7 @@ fn uses_unverified_email(mapping: &ClaimMapper) -> bool {
 
 /// Whether a claim mapping requires a `prefix`.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum PrefixRequirement {
+enum ClaimPrefixRequirement {
     Required,
     Optional,
 }
@@ -211,9 +220,9 @@ enum PrefixRequirement {
 fn compile_claim_source(
     source: PrefixedClaimOrExpression,
     path: &str,
-    requirement: PrefixRequirement,
+    requirement: ClaimPrefixRequirement,
     errors: &mut FieldErrors,
-) -> Option<AttributeSource> {
+) -> Option<UserAttributeSource> {
     let PrefixedClaimOrExpression { claim, prefix, expression } = source;
     match (claim.is_empty(), expression.is_empty(), prefix) {
         (false, false, _) => {
@@ -225,15 +234,16 @@ fn compile_claim_source(
             errors.push(FieldError::invalid(format!("{path}.prefix"), prefix, detail));
         }
         (true, false, None) => {
-            let expression = Expression::new(&CLAIMS_ENV, &format!("{path}.expression"), &expression);
-            return ok_or_collect(expression, errors).map(AttributeSource::Expression);
+            let expression =
+                AuthConfigExpression::new(&CLAIMS_ENV, &format!("{path}.expression"), &expression);
+            return ok_or_collect(expression, errors).map(UserAttributeSource::Expression);
         }
-        (false, true, None) if requirement == PrefixRequirement::Required => {
+        (false, true, None) if requirement == ClaimPrefixRequirement::Required => {
             let detail =
                 "prefix is required when claim is set. It can be set to an empty string to disable prefixing";
             errors.push(FieldError::required(format!("{path}.prefix"), detail));
         }
-        (false, true, prefix) => return Some(AttributeSource::Claim(claim, prefix.unwrap_or_default())),
+        (false, true, prefix) => return Some(UserAttributeSource::Claim(claim, prefix.unwrap_or_default())),
     }
     None
 }
@@ -243,7 +253,7 @@ fn compile_claim_rules(
     rules: Vec<ClaimValidationRule>,
     path: &str,
     errors: &mut FieldErrors,
-) -> (Vec<(String, String)>, Vec<CompiledRule>) {
+) -> (Vec<(String, String)>, Vec<CompiledValidationRule>) {
     let (mut claims, mut expressions) = (BTreeSet::new(), BTreeSet::new());
     let (mut required, mut validated) = (Vec::new(), Vec::new());
     for (index, rule) in rules.into_iter().enumerate() {
@@ -270,8 +280,9 @@ fn compile_claim_rules(
                 );
                 let path = format!("{path}.expression");
                 require_unique(&mut expressions, &expression, &path, errors);
-                let condition = ok_or_collect(Expression::condition(&CLAIMS_ENV, &path, &expression), errors);
-                validated.extend(condition.map(|condition| CompiledRule { condition, message }));
+                let condition =
+                    ok_or_collect(AuthConfigExpression::condition(&CLAIMS_ENV, &path, &expression), errors);
+                validated.extend(condition.map(|condition| CompiledValidationRule { condition, message }));
             }
         }
     }
@@ -282,7 +293,7 @@ fn compile_user_rules(
     rules: Vec<UserValidationRule>,
     path: &str,
     errors: &mut FieldErrors,
-) -> Vec<CompiledRule> {
+) -> Vec<CompiledValidationRule> {
     let (mut seen, mut validated) = (BTreeSet::new(), Vec::new());
     for (index, UserValidationRule { expression, message }) in rules.into_iter().enumerate() {
         let path = format!("{path}[{index}].expression");
@@ -291,8 +302,8 @@ fn compile_user_rules(
             continue;
         }
         require_unique(&mut seen, &expression, &path, errors);
-        let condition = ok_or_collect(Expression::condition(&USER_ENV, &path, &expression), errors);
-        validated.extend(condition.map(|condition| CompiledRule { condition, message }));
+        let condition = ok_or_collect(AuthConfigExpression::condition(&USER_ENV, &path, &expression), errors);
+        validated.extend(condition.map(|condition| CompiledValidationRule { condition, message }));
     }
     validated
 }
@@ -301,7 +312,7 @@ fn compile_extra(
     extra: Vec<ExtraMapping>,
     path: &str,
     errors: &mut FieldErrors,
-) -> Vec<(String, Expression)> {
+) -> Vec<(String, AuthConfigExpression)> {
     let (mut seen, mut validated) = (BTreeSet::new(), Vec::new());
     for (index, ExtraMapping { key, value_expression }) in extra.into_iter().enumerate() {
         let (field_path, value) =
@@ -314,7 +325,8 @@ fn compile_extra(
             errors.push(FieldError::required(value, ""));
             continue;
         }
-        let expression = ok_or_collect(Expression::new(&CLAIMS_ENV, &value, &value_expression), errors);
+        let expression =
+            ok_or_collect(AuthConfigExpression::new(&CLAIMS_ENV, &value, &value_expression), errors);
         validated.extend(expression.map(|expression| (key, expression)));
     }
     validated

@@ -19,15 +19,15 @@ pub(crate) struct AggregatedRoleUpdate {
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Role {
-    metadata: Metadata,
+struct ClusterRoleFields {
+    metadata: ClusterRoleMeta,
     #[serde(default, deserialize_with = "list")]
     rules: Vec<PolicyRule>,
     aggregation_rule: Option<AggregationRule>,
 }
 
 #[derive(Debug, Deserialize)]
-struct Metadata {
+struct ClusterRoleMeta {
     name: String,
     labels: Option<Map<String, Value>>,
 }
@@ -41,7 +41,8 @@ struct AggregationRule {
 
 /// Returns the aggregated ClusterRoles whose rules need an update. Aggregated roles may select each other.
 pub(crate) fn pending_aggregations<'o>(roles: impl Iterator<Item = &'o Value>) -> Vec<AggregatedRoleUpdate> {
-    let mut roles: Vec<Role> = roles.filter_map(|role| Role::deserialize(role).ok()).collect();
+    let mut roles: Vec<ClusterRoleFields> =
+        roles.filter_map(|role| ClusterRoleFields::deserialize(role).ok()).collect();
     roles.sort_by(|a, b| a.metadata.name.cmp(&b.metadata.name));
     let aggregated: Vec<(usize, Vec<usize>)> =
         (0..roles.len()).filter_map(|at| Some((at, selected_roles(&roles, at)?))).collect();
@@ -68,7 +69,7 @@ pub(crate) fn pending_aggregations<'o>(roles: impl Iterator<Item = &'o Value>) -
 
 /// Returns the indices of the roles that an aggregated role selects, or `None` if it has no `aggregationRule`
 /// or an invalid selector.
-fn selected_roles(roles: &[Role], at: usize) -> Option<Vec<usize>> {
+fn selected_roles(roles: &[ClusterRoleFields], at: usize) -> Option<Vec<usize>> {
     let rule = roles.get(at)?.aggregation_rule.as_ref()?;
     let selectors = rule.cluster_role_selectors.iter().map(LabelSelector::from_object);
     let selectors: Vec<LabelSelector> = selectors.collect::<Result<_, _>>().ok()?;
@@ -82,7 +83,7 @@ fn selected_roles(roles: &[Role], at: usize) -> Option<Vec<usize>> {
     Some(selectors.into_iter().flat_map(selected).collect())
 }
 
-fn union_of_rules(roles: &[Role], parts: &[usize]) -> Vec<PolicyRule> {
+fn union_of_rules(roles: &[ClusterRoleFields], parts: &[usize]) -> Vec<PolicyRule> {
     let mut seen = HashSet::new();
     let rules = parts.iter().filter_map(|part| roles.get(*part)).flat_map(|role| &role.rules);
     rules.filter(|rule| seen.insert(*rule)).cloned().collect()

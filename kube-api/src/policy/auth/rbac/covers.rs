@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::PolicyRule;
 use super::rule::url_covers;
 
-/// The limit on atomic rules that a role is expanded into, since verbs, groups, resources and names multiply.
+/// The maximum number of single-verb, single-resource rules that a role is expanded into, since verbs,
+/// groups, resources and names multiply.
 const MAX_ATOMIC_RULES: usize = 20_000;
 /// The maximum number of lines of missing permissions in an error message.
 const MAX_LISTED: usize = 100;
@@ -13,20 +14,20 @@ const MAX_LISTED: usize = 100;
 /// The rules expand into too many combinations to compare.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the rules have more than {MAX_ATOMIC_RULES} combinations of verbs, groups, resources and names")]
-pub(super) struct TooManyCombinations;
+pub(super) struct TooManyRuleCombinations;
 
-/// Returns the atomic rules in `requested` that none of the `owned` rules covers.
+/// Returns the single-verb, single-resource rules in `requested` that none of the `owned` rules covers.
 pub(super) fn uncovered_rules(
     owned: &[PolicyRule],
     requested: &[PolicyRule],
-) -> Result<Vec<PolicyRule>, TooManyCombinations> {
+) -> Result<Vec<PolicyRule>, TooManyRuleCombinations> {
     let uncovered = requested.iter().filter(|rule| !owned.iter().any(|own| covers(own, rule)));
     let (mut missing, mut seen) = (Vec::new(), 0);
     for rule in uncovered {
         for atomic_rule in expand_rule(rule) {
             seen += 1;
             if seen > MAX_ATOMIC_RULES {
-                return Err(TooManyCombinations);
+                return Err(TooManyRuleCombinations);
             }
             if !owned.iter().any(|own| covers(own, &atomic_rule)) {
                 missing.push(atomic_rule);
@@ -84,7 +85,7 @@ fn all_in(names: &[String], requested: &[String]) -> bool {
     requested.iter().all(|name| names.contains(name))
 }
 
-/// Formats atomic rules like upstream's escalation error: one line per resource, sorted.
+/// Formats missing permissions like upstream's privilege escalation error: one line per resource, sorted.
 pub(super) fn format_rules(rules: &[PolicyRule]) -> String {
     let mut verbs: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     let mut lines = BTreeSet::new();

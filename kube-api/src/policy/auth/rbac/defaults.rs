@@ -10,8 +10,8 @@ use super::{GROUP, PolicyRule};
 /// `NAMESPACE/NAME` for a Role. The rest of that line holds options: `part-of=NAME` and `sum-of=NAME` for
 /// aggregation, and the subjects to bind, or just `bound` for a binding without subjects. The binding has the
 /// role's name unless `as=NAME` overrides it. The indented lines below are the rules: verbs, API groups
-/// (`core` for the empty group), resources and names; or verbs and non-resource URLs. If a later API level
-/// repeats a role, its rules are appended.
+/// (`core` for the empty group), resources and names; or verbs and non-resource URLs. If a later Kubernetes
+/// version repeats a role, its rules are appended.
 fn parse_table(level: Level) -> Vec<(&'static str, Vec<PolicyRule>)> {
     let (mut roles, mut lines) = (Vec::<(&str, Vec<_>)>::new(), level.roles().peekable());
     while let Some(head) = lines.next() {

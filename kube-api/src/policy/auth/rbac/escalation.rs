@@ -7,13 +7,13 @@ use kube_api_kinds::admission_context;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::object::{meta_mut, text};
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::covers::{format_quoted_list, format_rules, uncovered_rules};
 use super::{GROUP, PolicyRule, RbacIndex};
-use crate::catalog::view::View;
+use crate::catalog::view::MaterializedView;
 use crate::policy::admission::{Admission, Operation, Review};
 use crate::policy::auth::{Authorizer, Question, RuleList};
 
@@ -25,7 +25,7 @@ const GC_FIELDS: [&str; 4] = ["ownerReferences", "finalizers", "managedFields", 
 #[derive(Debug)]
 pub(crate) struct NoEscalation {
     pub(crate) authorizer: Arc<dyn Authorizer>,
-    pub(crate) rbac_index: View<RbacIndex>,
+    pub(crate) rbac_index: MaterializedView<RbacIndex>,
 }
 
 #[async_trait]
@@ -56,7 +56,7 @@ impl Admission for NoEscalation {
 
 impl NoEscalation {
     async fn validate_role(&self, review: &Review<'_>, role: &Value, old: Option<&Value>) -> Result<()> {
-        // As for any verb, `resourceNames` only match the name in the request URL.
+        // For `escalate`, as for any verb, `resourceNames` only match the name in the request URL.
         let name = if old.is_some() || admission_context::has_name_in_url() { review.name } else { "" };
         if self.is_authorized(review, "escalate", &review.kind.plural, name).await {
             return Ok(());
@@ -85,7 +85,7 @@ impl NoEscalation {
         if self.is_authorized(review, "bind", plural, name).await {
             return Ok(());
         }
-        // Read from the store, because the role may have just been created.
+        // Read the bound role from the store, because it may have just been created.
         let role = lookup.get(GROUP, plural, namespace, name).await?;
         let role = role.ok_or_else(|| Error::NotFound(Target::new(GROUP, plural, name)))?;
         self.confirm_no_escalation(review, &rules(&role)?)

@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use super::rule::list;
 use super::{GROUP, PolicyRule};
-use crate::catalog::view::ViewObjects;
+use crate::catalog::view::WatchedObjects;
 use crate::policy::auth::{Attributes, RuleList, Verdict};
 
 /// RBAC permissions indexed by subject, so that the cost of a decision does not grow with the number of bindings.
@@ -18,17 +18,17 @@ pub(crate) struct RbacIndex {
     by_namespace: HashMap<Box<str>, GrantsBySubject>,
 }
 
-/// The grants of one scope: the cluster or a namespace. Service accounts are in `users`, under their full
-/// usernames.
+/// The RBAC rules bound to each subject, in the cluster or in one namespace. Service accounts are in `users`,
+/// under their full usernames.
 #[derive(Debug, Default)]
 struct GrantsBySubject {
-    users: HashMap<Box<str>, Vec<Grant>>,
-    groups: HashMap<Box<str>, Vec<Grant>>,
+    users: HashMap<Box<str>, Vec<BindingGrant>>,
+    groups: HashMap<Box<str>, Vec<BindingGrant>>,
 }
 
 /// The rules that one binding grants to one subject.
 #[derive(Debug)]
-struct Grant {
+struct BindingGrant {
     /// The reason reported when this grant allows a request.
     reason: Arc<str>,
     /// The role's rules, or the error from resolving the `roleRef`.
@@ -36,29 +36,29 @@ struct Grant {
 }
 
 #[derive(Debug, Deserialize)]
-struct Metadata<'o> {
+struct RbacObjectMeta<'o> {
     name: &'o str,
     #[serde(default)]
     namespace: &'o str,
 }
 
 #[derive(Debug, Deserialize)]
-struct Role<'o> {
+struct RbacRole<'o> {
     #[serde(borrow)]
-    metadata: Metadata<'o>,
+    metadata: RbacObjectMeta<'o>,
     #[serde(default, deserialize_with = "list")]
     rules: Vec<PolicyRule>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Binding<'o> {
+struct RbacBinding<'o> {
     #[serde(borrow)]
-    metadata: Metadata<'o>,
+    metadata: RbacObjectMeta<'o>,
     #[serde(borrow)]
     role_ref: RoleRef<'o>,
     #[serde(borrow, default, deserialize_with = "list")]
-    subjects: Vec<Subject<'o>>,
+    subjects: Vec<RbacSubject<'o>>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -68,7 +68,7 @@ struct RoleRef<'o> {
 }
 
 #[derive(Debug, Deserialize)]
-struct Subject<'o> {
+struct RbacSubject<'o> {
     kind: &'o str,
     name: &'o str,
     #[serde(default)]
@@ -79,22 +79,22 @@ struct Subject<'o> {
 type RulesByRole<'o> = HashMap<(&'o str, &'o str), Arc<[PolicyRule]>>;
 
 impl RbacIndex {
-    pub(crate) fn new(objects: &ViewObjects) -> Self {
+    pub(crate) fn new(objects: &WatchedObjects) -> Self {
         let mut roles = RulesByRole::new();
         for plural in ["clusterroles", "roles"] {
-            let found = objects.parse_each(GROUP, plural, Role::deserialize);
-            roles.extend(found.map(|Role { metadata: m, rules }| ((m.namespace, m.name), rules.into())));
+            let found = objects.parse_each(GROUP, plural, RbacRole::deserialize);
+            roles.extend(found.map(|RbacRole { metadata: m, rules }| ((m.namespace, m.name), rules.into())));
         }
         let mut index = Self::default();
         for plural in ["clusterrolebindings", "rolebindings"] {
-            for binding in objects.parse_each(GROUP, plural, Binding::deserialize) {
+            for binding in objects.parse_each(GROUP, plural, RbacBinding::deserialize) {
                 index.add_binding(&binding, &roles);
             }
         }
         index
     }
 
-    fn add_binding(&mut self, binding: &Binding<'_>, roles: &RulesByRole<'_>) {
+    fn add_binding(&mut self, binding: &RbacBinding<'_>, roles: &RulesByRole<'_>) {
         let namespace = binding.metadata.namespace;
         let rules = binding.role_ref.rules(namespace, roles);
         let scope = if namespace.is_empty() {
@@ -112,13 +112,14 @@ impl RbacIndex {
                 }
                 _ => continue,
             };
-            let grant = Grant { reason: binding.reason(subject, subject_namespace), rules: rules.clone() };
+            let grant =
+                BindingGrant { reason: binding.reason(subject, subject_namespace), rules: rules.clone() };
             map.entry(key.into()).or_default().push(grant);
         }
     }
 
-    /// Returns a user's grants, cluster-wide and in one namespace.
-    fn grants<'r>(&'r self, user: &'r User, namespace: &str) -> impl Iterator<Item = &'r Grant> {
+    /// Returns the rules that bindings grant to a user, cluster-wide and in one namespace.
+    fn grants<'r>(&'r self, user: &'r User, namespace: &str) -> impl Iterator<Item = &'r BindingGrant> {
         let scopes = std::iter::once(&self.cluster_wide).chain(self.by_namespace.get(namespace));
         scopes.flat_map(|scope| {
             let groups = user.groups.iter().filter_map(|group| scope.groups.get(group.as_str()));
@@ -187,8 +188,8 @@ impl RoleRef<'_> {
     }
 }
 
-impl Binding<'_> {
-    fn reason(&self, subject: &Subject<'_>, subject_namespace: &str) -> Arc<str> {
+impl RbacBinding<'_> {
+    fn reason(&self, subject: &RbacSubject<'_>, subject_namespace: &str) -> Arc<str> {
         let (name, namespace) = (self.metadata.name, self.metadata.namespace);
         let binding = match namespace {
             "" => format!("ClusterRoleBinding {name:?}"),

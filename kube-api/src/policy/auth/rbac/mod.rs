@@ -1,8 +1,8 @@
 //! The RBAC authorizer: permissions from Roles, ClusterRoles and their bindings.
 //!
-//! [`RbacIndex`] is recompiled by a view whenever one of these objects changes. Authorization therefore never
-//! reads the store, and changes apply without a restart. `defaults` holds the bootstrap roles, `aggregate`
-//! fills in aggregated ClusterRoles, and `escalation` prevents privilege escalation.
+//! [`RbacIndex`] is rebuilt from the watch caches whenever a role or binding changes. Authorization therefore
+//! never reads the store, and changes apply without a restart. `defaults` holds the bootstrap roles,
+//! `aggregate` fills in aggregated ClusterRoles, and `escalation` prevents privilege escalation.
 
 pub(crate) mod aggregate;
 mod covers;
@@ -24,17 +24,17 @@ pub(crate) use index::RbacIndex;
 pub use rule::PolicyRule;
 
 use super::{Attributes, Authorizer, Decision, Question, RuleList, Verdict};
-use crate::catalog::view::{KindName, View};
+use crate::catalog::view::{MaterializedView, StaticGroupResource};
 
 pub(crate) const GROUP: &str = "rbac.authorization.k8s.io";
 
 /// The resources that the RBAC index is built from.
-pub(crate) const KINDS: &[KindName] =
+pub(crate) const KINDS: &[StaticGroupResource] =
     &[(GROUP, "clusterroles"), (GROUP, "clusterrolebindings"), (GROUP, "roles"), (GROUP, "rolebindings")];
 
 /// Authorizes requests by RBAC roles and bindings.
 #[derive(Debug, Clone)]
-pub(crate) struct RbacAuthorizer(pub(crate) View<RbacIndex>);
+pub(crate) struct RbacAuthorizer(pub(crate) MaterializedView<RbacIndex>);
 
 #[async_trait]
 impl Authorizer for RbacAuthorizer {

@@ -9,10 +9,10 @@ use super::covers::uncovered_rules;
 
 /// The write needed to reconcile a bootstrap role or binding.
 #[derive(Debug, PartialEq)]
-pub(crate) enum ReconcileAction {
+pub(crate) enum RbacReconcileAction {
     /// The object does not exist.
     Create,
-    /// The object lacks some defaults and must be updated to this value.
+    /// The stored role or binding lacks some defaults and must be updated to this value.
     Update(Value),
     /// The binding has a different `roleRef`, which is immutable, so it must be recreated.
     Replace,
@@ -23,12 +23,12 @@ const SELECTORS: &str = "/aggregationRule/clusterRoleSelectors";
 
 /// Returns the write that adds everything in `desired` to a stored object. Extra rules, subjects and metadata
 /// are kept.
-pub(crate) fn reconcile_action(stored: &Value, desired: &Value) -> Option<ReconcileAction> {
+pub(crate) fn reconcile_action(stored: &Value, desired: &Value) -> Option<RbacReconcileAction> {
     if text(stored, AUTOUPDATE_ANNOTATION) == "false" {
         return None;
     }
     if stored.get("roleRef") != desired.get("roleRef") {
-        return Some(ReconcileAction::Replace);
+        return Some(RbacReconcileAction::Replace);
     }
     let mut object = stored.clone();
     for key in ["labels", "annotations"] {
@@ -46,7 +46,7 @@ pub(crate) fn reconcile_action(stored: &Value, desired: &Value) -> Option<Reconc
         let absent = uncovered_rules(&rules(stored), &rules(desired)).unwrap_or_default();
         append_missing(&mut object, "rules", absent.iter().map(|rule| json!(rule)));
     }
-    (object != *stored).then_some(ReconcileAction::Update(object))
+    (object != *stored).then_some(RbacReconcileAction::Update(object))
 }
 
 fn field_value<'v>(object: &'v mut Value, key: &str) -> &'v mut Value {

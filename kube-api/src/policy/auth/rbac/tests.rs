@@ -3,11 +3,11 @@ use serde_json::{Value, json};
 use super::aggregate::pending_aggregations;
 use super::covers::{format_rules, uncovered_rules};
 use super::*;
-use crate::catalog::view::ViewObjects;
+use crate::catalog::view::WatchedObjects;
 use crate::policy::auth::Question;
 
 fn build_index(objects: &[(&str, Value)]) -> RbacIndex {
-    let mut all = ViewObjects::new(KINDS);
+    let mut all = WatchedObjects::new(KINDS);
     for (plural, object) in objects {
         all.add((GROUP, plural), object.clone());
     }
@@ -24,7 +24,8 @@ fn binding(namespace: &str, name: &str, role: [&str; 2], subjects: Value) -> Val
 }
 
 fn authorize(index: &RbacIndex, user: &User, request: &str) -> Verdict {
-    // The format is `verb group resource namespace name`, with `-` for an empty value, or `verb path`.
+    // A test request is written as `verb group resource namespace name`, with `-` for an empty value, or as
+    // `verb path`.
     let words: Vec<&str> = request.split(' ').map(|word| if word == "-" { "" } else { word }).collect();
     let request = match words.as_slice() {
         [verb, path] => Question::of_path(user, verb, path),

@@ -16,17 +16,17 @@ const ENTRY_OVERHEAD: usize = 128;
 /// Caches responses by the hash of the request, so that neither tokens nor large requests stay in memory.
 /// When the cache is full, it evicts expired entries, and all entries if that is not enough.
 #[derive(Debug)]
-pub(super) struct WebhookResponseCache<T>(Mutex<CacheState<T>>);
+pub(super) struct WebhookResponseCache<T>(Mutex<WebhookCacheEntries<T>>);
 
 #[derive(Debug)]
-struct CacheState<T> {
+struct WebhookCacheEntries<T> {
     entries: HashMap<[u8; 32], (Instant, usize, T)>,
     bytes: usize,
 }
 
 impl<T> Default for WebhookResponseCache<T> {
     fn default() -> Self {
-        Self(Mutex::new(CacheState { entries: HashMap::new(), bytes: 0 }))
+        Self(Mutex::new(WebhookCacheEntries { entries: HashMap::new(), bytes: 0 }))
     }
 }
 

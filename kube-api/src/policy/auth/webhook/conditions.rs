@@ -8,7 +8,7 @@ use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
 use crate::policy::auth::configuration::ok_or_collect;
-use crate::policy::auth::expression::Expression;
+use crate::policy::auth::expression::AuthConfigExpression;
 
 const MAX_CONDITIONS: usize = 64;
 
@@ -41,7 +41,7 @@ static ENVIRONMENT: LazyLock<Environment> = LazyLock::new(|| {
 
 /// Compiled match conditions, all of which must be true.
 #[derive(Debug, Default)]
-pub(super) struct AuthzMatchConditions(Vec<Expression>);
+pub(super) struct AuthzMatchConditions(Vec<AuthConfigExpression>);
 
 impl AuthzMatchConditions {
     pub(super) fn new(expressions: &[String], path: &str, errors: &mut Vec<FieldError>) -> Self {
@@ -57,7 +57,10 @@ impl AuthzMatchConditions {
             } else if !seen.insert(text) {
                 errors.push(FieldError::duplicate(path, text.as_str()));
             } else {
-                conditions.extend(ok_or_collect(Expression::condition(&ENVIRONMENT, &path, text), errors));
+                conditions.extend(ok_or_collect(
+                    AuthConfigExpression::condition(&ENVIRONMENT, &path, text),
+                    errors,
+                ));
             }
         }
         Self(conditions)

@@ -26,23 +26,23 @@ pub struct AuthorizationConfiguration {
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct ConfigFile {
+struct AuthorizationConfigFile {
     #[serde(default)]
-    authorizers: Vec<AuthorizerEntry>,
+    authorizers: Vec<AuthorizerConfigEntry>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct AuthorizerEntry {
+struct AuthorizerConfigEntry {
     #[serde(rename = "type")]
     kind: String,
     name: String,
-    webhook: Option<WebhookEntry>,
+    webhook: Option<WebhookAuthorizerConfig>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
-struct WebhookEntry {
+struct WebhookAuthorizerConfig {
     #[serde(rename = "authorizedTTL")]
     authorized_ttl: String,
     cache_authorized_requests: Option<bool>,
@@ -53,13 +53,13 @@ struct WebhookEntry {
     subject_access_review_version: String,
     match_condition_subject_access_review_version: String,
     failure_policy: String,
-    connection_info: ConnectionInfo,
+    connection_info: WebhookConnectionInfo,
     match_conditions: Vec<MatchCondition>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
-struct ConnectionInfo {
+struct WebhookConnectionInfo {
     #[serde(rename = "type")]
     kind: String,
     kube_config_file: Option<PathBuf>,
@@ -77,7 +77,8 @@ impl AuthorizationConfiguration {
     /// # Errors
     /// Fails if the file is invalid, listing all field errors.
     pub fn from_yaml(yaml: &str) -> Result<Self, ConfigurationError> {
-        let ConfigFile { authorizers: entries } = parse_config(yaml, "AuthorizationConfiguration")?;
+        let AuthorizationConfigFile { authorizers: entries } =
+            parse_config(yaml, "AuthorizationConfiguration")?;
         let mut errors = Vec::new();
         if entries.is_empty() {
             let detail = "at least one authorization mode must be defined";
@@ -97,9 +98,9 @@ impl AuthorizationConfiguration {
     }
 }
 
-fn check_names(entries: &[AuthorizerEntry], errors: &mut Vec<FieldError>) {
+fn check_names(entries: &[AuthorizerConfigEntry], errors: &mut Vec<FieldError>) {
     let (mut kinds, mut names) = (BTreeSet::new(), BTreeSet::new());
-    for (at, AuthorizerEntry { kind, name, .. }) in entries.iter().enumerate() {
+    for (at, AuthorizerConfigEntry { kind, name, .. }) in entries.iter().enumerate() {
         let (path, name_path) = (format!("authorizers[{at}].type"), format!("authorizers[{at}].name"));
         let expected = kind.to_lowercase();
         if kind.is_empty() {
@@ -122,7 +123,7 @@ fn check_names(entries: &[AuthorizerEntry], errors: &mut Vec<FieldError>) {
     }
 }
 
-impl AuthorizerEntry {
+impl AuthorizerConfigEntry {
     /// Builds the authorizer for this entry. Returns `None` and appends to `errors` if its fields are invalid.
     fn into_step(
         self,
@@ -151,7 +152,7 @@ impl AuthorizerEntry {
     }
 }
 
-impl WebhookEntry {
+impl WebhookAuthorizerConfig {
     fn into_settings(
         self,
         name: String,

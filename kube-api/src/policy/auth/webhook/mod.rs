@@ -1,7 +1,7 @@
 //! Token authentication webhooks and authorization webhooks.
 //!
-//! Both are configured by a kubeconfig, receive a review and return it with a status ([`send`]). Responses
-//! are cached with a TTL ([`cache`]).
+//! Both kinds of webhook are configured by a kubeconfig, receive a TokenReview or SubjectAccessReview and
+//! return it with a status ([`send`]). Responses are cached with a TTL ([`cache`]).
 
 mod authorizer;
 mod cache;

@@ -33,7 +33,7 @@ pub(super) fn review_spec(request: &Question) -> Value {
 pub(super) fn build_review(spec: &Value, version: ReviewVersion) -> Value {
     let mut spec = without_empty_fields(spec);
     if let (ReviewVersion::V1beta1, Some(fields)) = (version, spec.as_object_mut()) {
-        // `v1beta1` calls this field `group`. It is the only difference.
+        // `v1beta1` calls the `groups` field `group`, which is its only difference from `v1`.
         let groups = fields.remove("groups");
         fields.extend(groups.map(|groups| ("group".to_owned(), groups)));
     }

@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 
 use tokio::time::Instant;
 
-use super::demand::DemandIntegrator;
+use super::demand::SeatDemandIntegrator;
 use deal::deal;
 
 /// The estimated service time of a request, in seconds, used until the actual time is known.
@@ -33,7 +33,7 @@ pub(super) struct QueueSetLimits {
 #[derive(Debug)]
 pub(super) struct QueueSet<T> {
     limits: QueueSetLimits,
-    queues: Vec<Queue<T>>,
+    queues: Vec<FairQueue<T>>,
     /// The number of executing requests, and the seats that they occupy.
     pub(super) running: u32,
     pub(super) seats: u32,
@@ -47,19 +47,19 @@ pub(super) struct QueueSet<T> {
     now: Instant,
     last_served: usize,
     arrivals: u64,
-    pub(super) demand: DemandIntegrator,
+    pub(super) demand: SeatDemandIntegrator,
 }
 
 #[derive(Debug)]
-struct Queue<T> {
-    waiting: VecDeque<Waiter<T>>,
+struct FairQueue<T> {
+    waiting: VecDeque<WaitingRequest<T>>,
     running: u32,
     /// The virtual start time of the queue's next request.
     virtual_start: f64,
 }
 
 #[derive(Debug)]
-struct Waiter<T> {
+struct WaitingRequest<T> {
     id: u64,
     seats: u32,
     arrival: f64,
@@ -68,7 +68,7 @@ struct Waiter<T> {
 
 /// The record of an executing request, needed to release its seats.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) struct ExecutionTicket {
+pub(super) struct ExecutingRequest {
     queue: Option<usize>,
     pub(super) seats: u32,
     started_at: Instant,
@@ -77,19 +77,19 @@ pub(super) struct ExecutionTicket {
 /// The decision for an arriving request.
 #[derive(Debug, PartialEq)]
 pub(super) enum QueueDecision {
-    Serve(ExecutionTicket),
+    Serve(ExecutingRequest),
     /// The request must wait in the queue with this index.
     Wait(usize),
     /// The request is rejected, with the `reason` label for the metrics.
     Refuse(&'static str),
 }
 
-impl<T> Queue<T> {
+impl<T> FairQueue<T> {
     fn is_active(&self) -> bool {
         self.running > 0 || !self.waiting.is_empty()
     }
 
-    /// Ensures that the virtual start time is not before the first request's arrival.
+    /// Ensures that the queue's virtual start time is not before the arrival of its oldest waiting request.
     fn clamp_virtual_start(&mut self) {
         if let Some(first) = self.waiting.front() {
             self.virtual_start = self.virtual_start.max(first.arrival);
@@ -111,14 +111,14 @@ impl<T> QueueSet<T> {
             now,
             last_served: 0,
             arrivals: 0,
-            demand: DemandIntegrator::new(now),
+            demand: SeatDemandIntegrator::new(now),
         };
         queues.grow();
         queues
     }
 
     fn grow(&mut self) {
-        let queue = || Queue { waiting: VecDeque::new(), running: 0, virtual_start: 0.0 };
+        let queue = || FairQueue { waiting: VecDeque::new(), running: 0, virtual_start: 0.0 };
         if self.queues.len() < self.limits.queues {
             self.queues.resize_with(self.limits.queues, queue);
         }
@@ -147,7 +147,8 @@ impl<T> QueueSet<T> {
         }
     }
 
-    /// Whether this many seats are free. A request wider than the limit may only run alone.
+    /// Whether `seats` seats are free. A request that needs more seats than the concurrency limit may only
+    /// run alone.
     fn fits(&self, seats: u32) -> bool {
         match self.limits.seats {
             None => true,
@@ -192,7 +193,7 @@ impl<T> QueueSet<T> {
         dealt.min_by_key(work).unwrap_or_default()
     }
 
-    fn serve(&mut self, at: Option<usize>, seats: u32) -> ExecutionTicket {
+    fn serve(&mut self, at: Option<usize>, seats: u32) -> ExecutingRequest {
         (self.running, self.seats) = (self.running + 1, self.seats + seats);
         if let Some(queue) = at.and_then(|at| self.queues.get_mut(at)) {
             if !queue.is_active() {
@@ -203,7 +204,7 @@ impl<T> QueueSet<T> {
             queue.virtual_start += f64::from(seats) * ESTIMATED_SERVICE_SECS;
         }
         self.demand.set(self.seats + self.waiting_seats, self.now);
-        ExecutionTicket { queue: at, seats, started_at: self.now }
+        ExecutingRequest { queue: at, seats, started_at: self.now }
     }
 
     /// Adds a request to the queue that [`QueueSet::arrive`] chose, and returns an ID for cancelling it.
@@ -214,7 +215,7 @@ impl<T> QueueSet<T> {
             queue.virtual_start = self.virtual_time;
             self.active_queues += 1;
         }
-        queue.waiting.push_back(Waiter { id, seats, arrival: self.virtual_time, wake });
+        queue.waiting.push_back(WaitingRequest { id, seats, arrival: self.virtual_time, wake });
         queue.clamp_virtual_start();
         (self.waiting, self.waiting_seats) = (self.waiting + 1, self.waiting_seats + seats);
         self.demand.set(self.seats + self.waiting_seats, self.now);
@@ -239,7 +240,7 @@ impl<T> QueueSet<T> {
     }
 
     /// Releases the seats of a finished request. Call [`QueueSet::dispatch_next`] afterwards.
-    pub(super) fn finish(&mut self, ticket: ExecutionTicket, now: Instant) {
+    pub(super) fn finish(&mut self, ticket: ExecutingRequest, now: Instant) {
         self.advance(now);
         (self.running, self.seats) = (self.running - 1, self.seats - ticket.seats);
         if let Some(queue) = ticket.queue.and_then(|at| self.queues.get_mut(at)) {
@@ -253,7 +254,7 @@ impl<T> QueueSet<T> {
     }
 
     /// Dispatches the next queued request, if enough seats are free.
-    pub(super) fn dispatch_next(&mut self) -> Option<(T, ExecutionTicket)> {
+    pub(super) fn dispatch_next(&mut self) -> Option<(T, ExecutingRequest)> {
         if self.waiting == 0 || self.limits.seats.is_some_and(|limit| self.seats >= limit) {
             return None;
         }
@@ -282,6 +283,6 @@ impl<T> QueueSet<T> {
         queue.clamp_virtual_start();
         (self.running, self.seats) = (self.running + 1, self.seats + seats);
         self.demand.set(self.seats + self.waiting_seats, self.now);
-        Some((waiter.wake, ExecutionTicket { queue: Some(at), seats, started_at: self.now }))
+        Some((waiter.wake, ExecutingRequest { queue: Some(at), seats, started_at: self.now }))
     }
 }

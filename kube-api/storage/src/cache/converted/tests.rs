@@ -30,9 +30,9 @@ impl Converter for LabelingConverter {
 }
 
 #[derive(Debug)]
-struct ConvertingStrategy(Arc<LabelingConverter>);
+struct StrategyWithConverter(Arc<LabelingConverter>);
 
-impl Strategy for ConvertingStrategy {
+impl Strategy for StrategyWithConverter {
     fn reading(&self) -> u64 {
         1
     }
@@ -43,11 +43,11 @@ impl Strategy for ConvertingStrategy {
 }
 
 #[tokio::test]
-async fn conversion_failure_spares_source_cache_and_resumes() {
+async fn converted_cache_recovers_from_failure_without_blocking_source() {
     let store: Arc<dyn Store> = Arc::new(MemoryStore::new());
     let maps = Kinds::builtin().find("", "v1", "configmaps").expect("it is built in");
     let labels = Arc::new(LabelingConverter::default());
-    let strategy: Arc<dyn Strategy> = Arc::new(ConvertingStrategy(Arc::clone(&labels)));
+    let strategy: Arc<dyn Strategy> = Arc::new(StrategyWithConverter(Arc::clone(&labels)));
     let kind = Kind { strategy, version: "v2".into(), ..Kind::clone(maps) };
     let (config, stop) = (Config::default(), CancellationToken::new());
     let stored = Arc::new(Kind { version: "v1".into(), ..kind.clone() });
@@ -73,7 +73,7 @@ async fn conversion_failure_spares_source_cache_and_resumes() {
     let mut watcher = cache.watch(filter.clone(), WatchStart::Now, false).expect("it begins");
     cache.wait_for(put("b").await).await.expect("it is converted");
     assert!(
-        matches!(watcher.next().await, Some(WatchMessage::Change(event)) if event.kind == ChangeKind::Added)
+        matches!(watcher.next().await, Some(WatchMessage::Change(event)) if event.kind == WatchEventType::Added)
     );
     labels.fails.store(true, Ordering::Relaxed);
     let revision = put("c").await;

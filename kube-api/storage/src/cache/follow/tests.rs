@@ -10,7 +10,7 @@ use kube_store::{
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::cache::{ObjectFilter, WatchCache, WatchStart, Watcher};
+use crate::cache::{CacheWatcher, ObjectFilter, WatchCache, WatchStart};
 use crate::config::Config;
 
 /// A store wrapper whose connection can be dropped or redirected to another store.
@@ -65,7 +65,7 @@ async fn put(store: &MemoryStore, names: &str) -> Revision {
 }
 
 /// Sets up a cache that holds `a` and `b` and is disconnected from its store, with one watcher.
-async fn disconnected_cache() -> (Arc<MemoryStore>, Arc<DisconnectableStore>, WatchCache, Watcher) {
+async fn disconnected_cache() -> (Arc<MemoryStore>, Arc<DisconnectableStore>, WatchCache, CacheWatcher) {
     let (store, kind) =
         (Arc::new(MemoryStore::new()), Kinds::builtin().find("", "v1", "configmaps").unwrap());
     let connection = Arc::new(DisconnectableStore(watch::Sender::new(Some(store.clone()))));
@@ -137,7 +137,7 @@ async fn pending_writes_survive_reconnect_unless_store_lost_them() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn cache_may_contain_any_key_after_pending_writes_overflow() {
+async fn cache_assumes_key_exists_after_pending_writes_overflow() {
     let (store, _connection, cache, _) = disconnected_cache().await;
     assert!(!cache.may_contain_prefix(b"/x/c"));
     cache.record_write("/x/c".into(), put(&store, "c").await, Some(vec![0; 9 << 20].into()));

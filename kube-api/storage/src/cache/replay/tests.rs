@@ -8,10 +8,11 @@ use kube_store::{KeyValue, MemoryStore, Revision, Store, StoreExt};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
-use crate::cache::{ChangeKind, ObjectFilter, WatchCache, WatchMessage, WatchStart, Watcher};
+use crate::cache::{CacheWatcher, ObjectFilter, WatchCache, WatchEventType, WatchMessage, WatchStart};
 use crate::config::Config;
 
-/// The two kinds of cache that replay from the store: history-only (Events) and compressed.
+/// The two cache configurations that replay old changes from the store: one that holds no objects (Events),
+/// and one that compresses its objects.
 const REPLAYING_CACHES: [(&str, bool); 2] = [("events", false), ("secrets", true)];
 
 /// Starts a cache on `store`, and returns it with a filter for objects that have the label `a`.
@@ -42,7 +43,7 @@ async fn churn(store: &MemoryStore, rng: &mut fastrand::Rng, changes: usize) -> 
     store.revision().await.unwrap()
 }
 
-fn drain_events(watcher: &mut Watcher) -> Vec<(ChangeKind, Bytes)> {
+fn drain_events(watcher: &mut CacheWatcher) -> Vec<(WatchEventType, Bytes)> {
     let all = std::iter::from_fn(|| watcher.next_initial().or_else(|| watcher.try_next().ok()));
     let change =
         |one| if let WatchMessage::Change(told) = one { Some((told.kind, told.entry.bytes())) } else { None };
@@ -77,7 +78,7 @@ async fn replayed_watch_matches_full_cache_from_any_revision() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn replay_expires_when_compacted_or_over_budget() {
+async fn watch_replay_expires_when_compacted_or_over_byte_limit() {
     for (ring, is_compacted) in [(64 << 10, true), (2 << 10, false)] {
         let store = Arc::new(MemoryStore::new());
         let (history_only, filter) = cache(&store, REPLAYING_CACHES[0], ring).await;
@@ -91,7 +92,7 @@ async fn replay_expires_when_compacted_or_over_budget() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn field_watch_replays_are_limited_and_expire_with_410() {
+async fn field_selector_watch_over_replay_limit_gets_410() {
     let store = Arc::new(MemoryStore::new());
     let (packed, wide) = cache(&store, REPLAYING_CACHES[1], 64 << 10).await;
     let narrow = ObjectFilter { fields: FieldSelector::parse("metadata.name=a").unwrap(), ..wide.clone() };
@@ -128,7 +129,7 @@ async fn watch_of_unchanged_object_resumes_after_restart() {
     store.compact(changed).await.unwrap();
     assert!(matches!(watch("same").await, Err(Error::Expired(_))), "as after a restore");
     restarted.wait_for(put("same").await).await.unwrap();
-    assert!(matches!(drain_events(&mut same)[..], [(ChangeKind::Modified, _)]));
+    assert!(matches!(drain_events(&mut same)[..], [(WatchEventType::Modified, _)]));
 }
 
 #[tokio::test(start_paused = true)]
@@ -145,7 +146,7 @@ async fn history_limit_grows_with_cached_object_bytes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn history_only_cache_is_empty_and_compressed_cache_shares_no_bytes() {
+async fn event_cache_holds_no_objects_and_compressed_cache_matches_plain() {
     let store = Arc::new(MemoryStore::new());
     let mut all = Vec::new();
     for kind in [REPLAYING_CACHES[0], REPLAYING_CACHES[1], ("secrets", false)] {
@@ -162,7 +163,7 @@ async fn history_only_cache_is_empty_and_compressed_cache_shares_no_bytes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn store_reads_share_identical_entries() {
+async fn identical_store_reads_share_one_cache_entry() {
     let store = Arc::new(MemoryStore::new());
     let (history_only, _) = cache(&store, REPLAYING_CACHES[0], 1).await;
     let read = |key: &'static str, value: &str| {
@@ -178,7 +179,7 @@ async fn store_reads_share_identical_entries() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn event_prefilter_skips_only_non_matching_events() {
+async fn event_substring_prefilter_never_skips_matching_events() {
     let store = Arc::new(MemoryStore::new());
     for (kind, selector, stored, passes) in [
         (0, "reason=Pulled", r#"{"reason":"Pulled"}"#, true),
@@ -195,7 +196,7 @@ async fn event_prefilter_skips_only_non_matching_events() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn replay_expires_after_corrupt_event_is_deleted() {
+async fn watch_replay_over_deleted_corrupt_object_returns_expired() {
     let store = Arc::new(MemoryStore::new());
     let (history_only, filter) = cache(&store, REPLAYING_CACHES[0], 64 << 10).await;
     let known = store.put("/x/a", r#"{"metadata":{"labels":{"a":""}}}"#).await.unwrap();

@@ -108,7 +108,7 @@ impl KmsClient {
         })
     }
 
-    /// Asks the KMS plugin to decrypt the DEK seed of a stored value.
+    /// Asks the KMS plugin to decrypt the data encryption key (DEK) seed of a stored value.
     pub(super) async fn decrypt(&self, object: &EncryptedObject) -> Result<Vec<u8>, String> {
         let request = DecryptRequest {
             ciphertext: object.seed.clone(),

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 
-use super::chain::Decrypted;
+use super::chain::DecryptedValue;
 use super::config::KmsConfiguration;
 use super::validation::kms_timeout;
 use client::{KmsClient, StatusResponse};
@@ -30,9 +30,9 @@ use seed::DekSource;
 /// The intervals between KMS status probes, while the plugin is healthy and while it is not.
 const HEALTHY_PROBE_INTERVAL: Duration = Duration::from_secs(60);
 const UNHEALTHY_PROBE_INTERVAL: Duration = Duration::from_secs(10);
-/// How long a seed may be used for writes after the last successful status probe.
+/// How long a DEK seed may be used for writes after the last successful KMS status probe.
 const SEED_WRITE_TTL: Duration = Duration::from_secs(180);
-/// The maximum number of cached seeds. A full cache is cleared, and refills on demand.
+/// The maximum number of cached DEK seeds. A full cache is cleared, and refills on demand.
 const MAX_SEEDS: usize = 1000;
 
 /// A KMS v2 provider, with its plugin connection and its cache of decrypted seeds.
@@ -41,15 +41,15 @@ pub(in crate::encrypt) struct KmsProvider {
     name: String,
     prefix: String,
     client: KmsClient,
-    write_state: RwLock<Option<WriteState>>,
-    /// Decrypted seeds, keyed by their encrypted form.
+    write_state: RwLock<Option<ActiveDekSeed>>,
+    /// Decrypted DEK seeds, keyed by their encrypted form.
     seeds: Mutex<HashMap<Vec<u8>, Arc<DekSource>>>,
     is_healthy: AtomicBool,
 }
 
-/// The seed that currently encrypts new values, and its expiry.
+/// The DEK seed from which the keys for new values are derived, and its expiry.
 #[derive(Debug, Clone)]
-struct WriteState {
+struct ActiveDekSeed {
     seed: Arc<DekSource>,
     /// The encrypted seed and key ID, which are stored with each value.
     object: EncryptedObject,
@@ -127,7 +127,7 @@ impl KmsProvider {
         }
         let seed = Arc::new(seed);
         self.cache_seed(object.seed_cache_key(), Arc::clone(&seed));
-        *self.write_state.write() = Some(WriteState { seed, object, expires_at });
+        *self.write_state.write() = Some(ActiveDekSeed { seed, object, expires_at });
         Ok(())
     }
 
@@ -141,7 +141,7 @@ impl KmsProvider {
 
     pub(in crate::encrypt) fn encrypt(&self, data: &[u8], storage_key: &[u8]) -> Result<Vec<u8>, String> {
         let write_state = self.write_state.read().clone();
-        let WriteState { seed, object, expires_at } = write_state.ok_or_else(|| {
+        let ActiveDekSeed { seed, object, expires_at } = write_state.ok_or_else(|| {
             format!("kmsv2 Provider {} is not healthy, and no key is known to write with", self.name)
         })?;
         if Instant::now() > expires_at {
@@ -157,7 +157,7 @@ impl KmsProvider {
         &self,
         data: &[u8],
         storage_key: &[u8],
-    ) -> Result<Decrypted, String> {
+    ) -> Result<DecryptedValue, String> {
         let object = EncryptedObject::decode_and_validate(data)?;
         let source = object.seed_cache_key();
         let cached = self.seeds.lock().get(&source).cloned();
@@ -173,7 +173,7 @@ impl KmsProvider {
         };
         let plain = Bytes::from(seed.open(&object.data, storage_key)?);
         let write_state = self.write_state.read();
-        let is_current = |write_state: &WriteState| {
+        let is_current = |write_state: &ActiveDekSeed| {
             write_state.object.key_id == object.key_id && write_state.object.source_type == object.source_type
         };
         Ok((plain, !write_state.as_ref().is_some_and(is_current)))

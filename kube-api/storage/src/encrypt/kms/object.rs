@@ -70,7 +70,7 @@ impl EncryptedObject {
         }
     }
 
-    /// Returns the key under which this object's seed is cached.
+    /// Returns the cache key of this object's DEK seed.
     pub(super) fn seed_cache_key(&self) -> Vec<u8> {
         Self { data: Vec::new(), ..self.clone() }.encode_to_vec()
     }

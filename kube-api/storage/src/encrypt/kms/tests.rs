@@ -74,7 +74,7 @@ async fn start(socket: &Path) -> Arc<KmsProvider> {
 }
 
 #[tokio::test]
-async fn kms_plugin_is_called_only_for_new_seeds() {
+async fn kms_plugin_is_called_only_for_new_dek_seeds() {
     let dir = tempfile::tempdir().unwrap();
     let socket = dir.path().join("kms");
     let service = Arc::new(FakeKmsPlugin { key_id: Mutex::new("1"), calls: Mutex::default() });
@@ -88,7 +88,7 @@ async fn kms_plugin_is_called_only_for_new_seeds() {
         kms.decrypt(&stored, b"/registry/b").await.unwrap_err().ends_with("message authentication failed")
     );
     assert_eq!(*service.calls.lock(), ["Status", "Encrypt"]);
-    // A newly started provider decrypts the seed only once.
+    // A newly started KMS provider asks the plugin to decrypt the DEK seed only once.
     let other = start(&socket).await;
     service.calls.lock().clear();
     for _ in 0..2 {

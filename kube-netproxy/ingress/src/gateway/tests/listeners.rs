@@ -18,7 +18,7 @@ fn gateway_with_parameters_ref_is_not_accepted() {
 }
 
 #[test]
-fn listener_attached_routes_ignores_duplicates_and_unsupported_protocols() {
+fn attached_routes_count_ignores_duplicates_and_unsupported_protocols() {
     let mut twice = route("r", &[], json!([{"backendRefs": backend_refs("s")}]));
     twice["spec"]["parentRefs"] = json!([{"name": "g"}, {"name": "g", "namespace": "shop"}]);
     let mut fixture = GatewayFixture::new([

@@ -5,7 +5,7 @@ use kube_node_host::oci::{DeviceKind, DeviceRule, Hooks, Spec, User};
 use kube_node_seam::Device;
 
 use super::devices;
-use crate::cdi::{ContainerEdits, DeviceNode, Hook, Mount};
+use crate::cdi::{CdiHook, CdiMount, ContainerEdits, DeviceNode};
 
 /// Applies CDI container edits to the spec, as other runtimes do, and returns the hooks separately. The edits
 /// override the container's own settings.
@@ -81,7 +81,7 @@ fn cgroup_rule(requested: &DeviceNode, node: &oci::Device) -> Option<DeviceRule>
     Some(DeviceRule { allow: true, kind, major, minor, access: access.to_owned() })
 }
 
-fn mount(requested: Mount) -> oci::Mount {
+fn mount(requested: CdiMount) -> oci::Mount {
     let binds = |option: &String| matches!(option.as_str(), "bind" | "rbind");
     let is_bind = matches!(requested.kind.as_str(), "" | "none") || requested.options.iter().any(binds);
     oci::Mount {
@@ -92,9 +92,9 @@ fn mount(requested: Mount) -> oci::Mount {
     }
 }
 
-fn hooks(requested: Vec<Hook>) -> Result<Hooks, String> {
+fn hooks(requested: Vec<CdiHook>) -> Result<Hooks, String> {
     let mut hooks = Hooks::default();
-    for Hook { hook_name, path, args, env, timeout } in requested {
+    for CdiHook { hook_name, path, args, env, timeout } in requested {
         let list = match hook_name.as_str() {
             "createContainer" => &mut hooks.create_container,
             "startContainer" => &mut hooks.start_container,

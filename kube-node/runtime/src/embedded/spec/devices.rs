@@ -6,10 +6,10 @@ use kube_node_host::oci;
 use kube_node_host::oci::{DeviceKind, DeviceRule};
 use kube_node_seam::Device;
 
-use super::SpecInputs;
+use super::OciSpecInputs;
 
 /// Returns the device nodes that a container gets in addition to the default ones.
-pub(super) fn nodes(inputs: &SpecInputs<'_>) -> Result<Vec<oci::Device>, String> {
+pub(super) fn nodes(inputs: &OciSpecInputs<'_>) -> Result<Vec<oci::Device>, String> {
     let mut devices = inputs.config.devices.iter().map(node).collect::<Result<Vec<_>, _>>()?;
     if inputs.config.linux.security.privileged {
         devices.extend(host_devices());
@@ -55,7 +55,7 @@ fn host_devices() -> Vec<oci::Device> {
 
 /// Returns the device cgroup rules. A privileged container may access every device; any other may `mknod` any
 /// device, but use only the default devices and those assigned to it.
-pub(super) fn rules(inputs: &SpecInputs<'_>, devices: &[oci::Device]) -> Vec<DeviceRule> {
+pub(super) fn rules(inputs: &OciSpecInputs<'_>, devices: &[oci::Device]) -> Vec<DeviceRule> {
     /// The major and minor numbers of null, zero, full, random, urandom, tty, console, ptmx, tun and all
     /// pseudo-terminals.
     const DEFAULT_ALLOWED: [(u32, Option<u32>); 10] = [

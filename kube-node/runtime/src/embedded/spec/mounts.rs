@@ -6,11 +6,11 @@ use std::path::{Component, Path, PathBuf};
 use kube_node_host::oci;
 use kube_node_seam::{IdRange, Mount, MountPropagation};
 
-use super::SpecInputs;
+use super::OciSpecInputs;
 
 /// The inputs for a container's mounts that are not part of its config.
 #[derive(Clone, Debug, Default)]
-pub(in crate::embedded) struct MountInputs {
+pub(in crate::embedded) struct OciMountInputs {
     /// The directory that backs the image's `VOLUME`s, or `None` if the sandbox does not create them.
     pub(in crate::embedded) volumes: Option<PathBuf>,
     /// The layers of each image volume, topmost first.
@@ -28,7 +28,7 @@ pub(super) fn oci_mount(destination: &str, kind: &str, source: &str, options: &[
     }
 }
 
-pub(super) fn mounts(inputs: &SpecInputs<'_>) -> Vec<oci::Mount> {
+pub(super) fn mounts(inputs: &OciSpecInputs<'_>) -> Vec<oci::Mount> {
     let mut mounts = default_mounts(inputs);
     let own: Vec<&Path> = inputs.config.mounts.iter().map(|mount| mount.container_path.as_path()).collect();
     mounts.retain(|mount| !own.contains(&mount.destination.as_path()));
@@ -41,7 +41,7 @@ pub(super) fn mounts(inputs: &SpecInputs<'_>) -> Vec<oci::Mount> {
 
 /// Returns the mounts for the image's `VOLUME`s. Unlike containerd, skips those inside a pod mount, which
 /// would hide the pod's data behind a directory that is deleted with the container.
-fn declared_volumes(inputs: &SpecInputs<'_>, standard: &[oci::Mount]) -> Vec<oci::Mount> {
+fn declared_volumes(inputs: &OciSpecInputs<'_>, standard: &[oci::Mount]) -> Vec<oci::Mount> {
     let Some(dir) = &inputs.storage.volumes else { return Vec::new() };
     let taken = || {
         inputs
@@ -78,7 +78,7 @@ fn clean_absolute_path(path: &str) -> PathBuf {
 }
 
 /// Returns the default mounts that every container gets.
-fn default_mounts(inputs: &SpecInputs<'_>) -> Vec<oci::Mount> {
+fn default_mounts(inputs: &OciSpecInputs<'_>) -> Vec<oci::Mount> {
     let security = &inputs.config.linux.security;
     let access = if security.privileged { "rw" } else { "ro" };
     let tty_gid_option =
@@ -113,7 +113,7 @@ fn default_mounts(inputs: &SpecInputs<'_>) -> Vec<oci::Mount> {
     mounts
 }
 
-fn pod_mount(mount: &Mount, storage: &MountInputs) -> oci::Mount {
+fn pod_mount(mount: &Mount, storage: &OciMountInputs) -> oci::Mount {
     let Some(image) = &mount.image else {
         let mut bind_mount = bind(mount);
         bind_mount

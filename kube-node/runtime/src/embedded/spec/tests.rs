@@ -7,9 +7,9 @@ use super::*;
 fn inputs<'a>(
     config: &'a ContainerConfig,
     image: &'a ImageConfig,
-    identity: &'a ProcessIdentity,
-) -> SpecInputs<'a> {
-    SpecInputs {
+    identity: &'a ResolvedContainerUser,
+) -> OciSpecInputs<'a> {
+    OciSpecInputs {
         config,
         image,
         identity,
@@ -20,7 +20,7 @@ fn inputs<'a>(
         own_capabilities: u64::MAX,
         cgroup_v2: false,
         shm: Some("/data/sandboxes/s/shm".into()),
-        storage: MountInputs { volumes: Some("/data/c/volumes".into()), ..MountInputs::default() },
+        storage: OciMountInputs { volumes: Some("/data/c/volumes".into()), ..OciMountInputs::default() },
     }
 }
 
@@ -44,7 +44,7 @@ fn container_command_overrides_image_entrypoint() {
 fn container_env_overrides_image_env() {
     let image = ImageConfig { env: vec!["A=1".into(), "B=2".into()], ..ImageConfig::default() };
     let config = ContainerConfig { envs: vec![("B".into(), "3=4".into())], ..ContainerConfig::default() };
-    let identity = ProcessIdentity { home: "/srv".into(), ..ProcessIdentity::default() };
+    let identity = ResolvedContainerUser { home: "/srv".into(), ..ResolvedContainerUser::default() };
     let env = environment(&inputs(&config, &image, &identity));
     assert_eq!(env, [&format!("PATH={DEFAULT_PATH}"), "HOSTNAME=web-1", "A=1", "B=3=4", "HOME=/srv"]);
 }
@@ -58,7 +58,7 @@ fn pod_mount_replaces_default_mount() {
         ..Mount::default()
     };
     let config = ContainerConfig { mounts: vec![mount], ..ContainerConfig::default() };
-    let (image, identity) = (ImageConfig::default(), ProcessIdentity::default());
+    let (image, identity) = (ImageConfig::default(), ResolvedContainerUser::default());
     let mounts = mounts(&inputs(&config, &image, &identity));
     let shm: Vec<&oci::Mount> =
         mounts.iter().filter(|mount| mount.destination == Path::new("/dev/shm")).collect();
@@ -72,7 +72,7 @@ fn parent_directory_is_mounted_before_nested_mounts() {
         mounts: vec![mount("/data/x"), mount("/data"), mount("/dev")],
         ..ContainerConfig::default()
     };
-    let (image, identity) = (ImageConfig::default(), ProcessIdentity::default());
+    let (image, identity) = (ImageConfig::default(), ResolvedContainerUser::default());
     let mounts = mounts(&inputs(&config, &image, &identity));
     let at = |path: &str| mounts.iter().position(|mount| mount.destination == Path::new(path)).unwrap();
     assert!(at("/data") < at("/data/x") && at("/dev") < at("/dev/pts"));
@@ -81,7 +81,7 @@ fn parent_directory_is_mounted_before_nested_mounts() {
 #[test]
 fn spec_serializes_in_oci_format() {
     let config = ContainerConfig { command: vec!["x".into()], ..ContainerConfig::default() };
-    let (image, identity) = (ImageConfig::default(), ProcessIdentity::default());
+    let (image, identity) = (ImageConfig::default(), ResolvedContainerUser::default());
     let spec = build(&inputs(&config, &image, &identity)).unwrap();
     let json = serde_json::to_value(&spec).unwrap();
     for (pointer, expected) in [
@@ -102,7 +102,7 @@ fn spec_serializes_in_oci_format() {
 #[test]
 fn seccomp_profile_applies_unless_container_is_privileged() {
     let mut config = ContainerConfig { command: vec!["x".into()], ..ContainerConfig::default() };
-    let (image, identity) = (ImageConfig::default(), ProcessIdentity::default());
+    let (image, identity) = (ImageConfig::default(), ResolvedContainerUser::default());
     let spec = build(&inputs(&config, &image, &identity)).unwrap();
     let security = &mut config.linux.security;
     assert_eq!(seccomp_filter(&spec, security), Ok(None));
@@ -135,7 +135,7 @@ fn image_volumes_are_created_only_outside_other_mounts() {
         mounts: vec![Mount { container_path: "/pod".into(), ..Mount::default() }],
         ..ContainerConfig::default()
     };
-    let all = mounts(&inputs(&config, &image, &ProcessIdentity::default()));
+    let all = mounts(&inputs(&config, &image, &ResolvedContainerUser::default()));
     let made = all.iter().filter(|mount| mount.source.starts_with("/data/c/volumes"));
     assert_eq!(made.map(|mount| &mount.destination).collect::<Vec<_>>(), ["/b", "/data"].map(Path::new));
 }

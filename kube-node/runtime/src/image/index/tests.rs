@@ -51,7 +51,7 @@ fn image_with_missing_layer_is_dropped_from_index() {
 }
 
 #[test]
-fn index_rebuilt_from_records_reflects_tag_changes() {
+fn rebuilt_image_index_reflects_tag_changes() {
     let dir = tempfile::tempdir().unwrap();
     let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<BTreeSet<_>>();
     let image = |id: &str, tags: &[&str]| Image { id: id.to_owned(), tags: names(tags), ..Image::default() };

@@ -15,7 +15,7 @@ use rustix::fs::{
 use tar::{Entry, EntryType};
 
 use super::CHUNK_BYTES;
-use super::fields::{EntryMetadata, device, times};
+use super::fields::{TarEntryMetadata, device, times};
 use super::sparse;
 use super::tree::{LayerTree, clean};
 use super::xattrs::XattrWriter;
@@ -26,13 +26,13 @@ const OPAQUE_WHITEOUT: &[u8] = b".wh..wh..opq";
 /// layer's final sync is short.
 const EARLY_WRITEBACK_BYTES: u64 = 1 << 20;
 
-pub(super) struct EntryWriter {
+pub(super) struct TarEntryWriter {
     tree: LayerTree,
     xattrs: XattrWriter,
     buffer: Vec<u8>,
 }
 
-impl EntryWriter {
+impl TarEntryWriter {
     pub(super) fn new(tree: LayerTree) -> Self {
         Self { tree, xattrs: XattrWriter::default(), buffer: vec![0; CHUNK_BYTES] }
     }
@@ -45,7 +45,7 @@ impl EntryWriter {
         pax_header: &[u8],
     ) -> io::Result<()> {
         let Some(kind) = entry_file_type(entry) else { return Ok(()) };
-        let fields = EntryMetadata::from_header(entry.header())?;
+        let fields = TarEntryMetadata::from_header(entry.header())?;
         let Some(name) = path.file_name() else { return self.apply_dir_metadata(path, &fields, pax_header) };
         self.tree.enter(path.parent().unwrap_or(Path::new("")))?;
         if let Some(hidden) = name.as_bytes().strip_prefix(WHITEOUT_PREFIX) {
@@ -77,7 +77,7 @@ impl EntryWriter {
     fn apply_dir_metadata(
         &mut self,
         path: &Path,
-        fields: &EntryMetadata,
+        fields: &TarEntryMetadata,
         pax_header: &[u8],
     ) -> io::Result<()> {
         let dir = self.tree.open_dir(path)?;
@@ -89,7 +89,7 @@ impl EntryWriter {
         &mut self,
         entry: &mut Entry<'_, impl Read>,
         name: &OsStr,
-        fields: &EntryMetadata,
+        fields: &TarEntryMetadata,
         pax_header: &[u8],
     ) -> io::Result<()> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
@@ -127,7 +127,7 @@ impl EntryWriter {
     fn apply_metadata(
         &mut self,
         file: &impl AsFd,
-        fields: &EntryMetadata,
+        fields: &TarEntryMetadata,
         pax_header: &[u8],
     ) -> io::Result<()> {
         fchown(file, fields.uid, fields.gid)?;
@@ -138,7 +138,7 @@ impl EntryWriter {
 
     fn write_hard_link(&self, entry: &Entry<'_, impl Read>, path: &Path, name: &OsStr) -> io::Result<()> {
         let target = clean(&link_target(entry)?);
-        // GNU tar writes a hard link to itself for a file that was listed twice.
+        // Skip a hard link to itself, which GNU tar writes for a file that was listed twice.
         if target == path {
             return Ok(());
         }
@@ -153,7 +153,7 @@ impl EntryWriter {
         entry: &Entry<'_, impl Read>,
         kind: FileType,
         name: &OsStr,
-        fields: &EntryMetadata,
+        fields: &TarEntryMetadata,
     ) -> io::Result<()> {
         if kind == FileType::Symlink {
             let target = link_target(entry)?;

@@ -7,14 +7,14 @@ use rustix::fs::{Gid, Mode, Timespec, Timestamps, Uid, makedev};
 use tar::{EntryType, Header};
 
 /// The file metadata in a tar header.
-pub(super) struct EntryMetadata {
+pub(super) struct TarEntryMetadata {
     pub(super) mode: Mode,
     pub(super) uid: Option<Uid>,
     pub(super) gid: Option<Gid>,
     pub(super) mtime: u64,
 }
 
-impl EntryMetadata {
+impl TarEntryMetadata {
     pub(super) fn from_header(header: &Header) -> io::Result<Self> {
         let raw = header.as_old();
         let id = |raw: &[u8], read| match u32::try_from(default_if_blank(raw, read)?) {

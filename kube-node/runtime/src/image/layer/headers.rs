@@ -15,7 +15,7 @@ const BLOCK: usize = 512;
 
 /// Records the raw header bytes as the `tar` crate reads them.
 #[derive(Debug, Default)]
-pub(super) struct HeaderRecorder {
+pub(super) struct TarHeaderRecorder {
     /// The current byte offset in the archive.
     position: usize,
     /// The bytes read since the previous entry's content, or `None` while content is being read.
@@ -26,7 +26,7 @@ pub(super) struct HeaderRecorder {
     next_header: Option<usize>,
 }
 
-impl HeaderRecorder {
+impl TarHeaderRecorder {
     /// Starts recording the next entry's headers.
     pub(super) fn begin(&mut self) {
         self.recorded = Some(Vec::new());
@@ -72,12 +72,12 @@ pub(super) fn pax_records(mut header: &[u8]) -> impl Iterator<Item = (&str, &[u8
 }
 
 /// A reader for the `tar` crate that normalizes and records the headers passing through it.
-pub(super) struct RecordingReader<R> {
+pub(super) struct TarHeaderRecordingReader<R> {
     pub(super) inner: R,
-    pub(super) headers: Rc<RefCell<HeaderRecorder>>,
+    pub(super) headers: Rc<RefCell<TarHeaderRecorder>>,
 }
 
-impl<R: Read> Read for RecordingReader<R> {
+impl<R: Read> Read for TarHeaderRecordingReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let mut n = self.inner.read(buffer)?;
         let mut headers = self.headers.borrow_mut();

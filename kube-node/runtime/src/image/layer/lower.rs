@@ -10,8 +10,9 @@ use rustix::io::Errno;
 
 use super::xattrs;
 
-/// Copies mode, owner, xattrs and timestamps to `dir`, which is at `path` in the layer `top`, from the lower
-/// directory that it covers, if any. `lower_dirs` lists the other layers, lowest first.
+/// Gives the directory `dir` the mode, owner, xattrs and timestamps of the directory at the same `path` in
+/// the lower layers, if there is one. `top` is the layer that contains `dir`, and `lower_dirs` lists the
+/// other layers, lowest first.
 pub(super) fn inherit(dir: &OwnedFd, path: &Path, top: &Path, lower_dirs: &[PathBuf]) -> io::Result<()> {
     let Some(covered) = find_lower_dir(path, top, lower_dirs)? else { return Ok(()) };
     let stat = fstat(&covered)?;
@@ -41,26 +42,26 @@ fn find_lower_dir(path: &Path, top: &Path, lower_dirs: &[PathBuf]) -> io::Result
 }
 
 /// The result of looking up a path in one layer.
-struct LayerLookup {
+struct LayerPathLookup {
     dir: Option<OwnedFd>,
     /// Whether this layer hides the lower layers at the path.
     hides_lower: bool,
 }
 
-fn lookup(layer: &Path, path: &Path) -> io::Result<LayerLookup> {
+fn lookup(layer: &Path, path: &Path) -> io::Result<LayerPathLookup> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let (mut dir, mut hides_lower) = (open(layer, flags, Mode::empty())?, false);
     for part in path {
         hides_lower |= is_opaque(&dir);
         dir = match openat(&dir, part, flags, Mode::empty()) {
             Ok(next) => next,
-            Err(Errno::NOENT) => return Ok(LayerLookup { dir: None, hides_lower }),
-            // The path component is a whiteout, a file or a symlink.
-            Err(Errno::NOTDIR | Errno::LOOP) => return Ok(LayerLookup { dir: None, hides_lower: true }),
+            Err(Errno::NOENT) => return Ok(LayerPathLookup { dir: None, hides_lower }),
+            // The path component is a whiteout, a file or a symlink, which hides the layers below.
+            Err(Errno::NOTDIR | Errno::LOOP) => return Ok(LayerPathLookup { dir: None, hides_lower: true }),
             Err(error) => return Err(error.into()),
         };
     }
-    Ok(LayerLookup { dir: Some(dir), hides_lower })
+    Ok(LayerPathLookup { dir: Some(dir), hides_lower })
 }
 
 fn is_opaque(dir: &OwnedFd) -> bool {

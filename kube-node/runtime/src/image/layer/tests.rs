@@ -269,7 +269,7 @@ fn implicit_directories_inherit_metadata_from_lower_layers() {
 }
 
 #[test]
-fn root_hidden_lower_directories_are_not_inherited() {
+fn root_metadata_is_not_inherited_from_hidden_lower_layer_directory() {
     if !test_support::require_root() {
         return;
     }

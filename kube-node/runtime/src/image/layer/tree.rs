@@ -22,7 +22,7 @@ const DIR_READ_FLAGS: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFl
 
 /// The type of an existing directory entry.
 #[derive(PartialEq)]
-enum ExistingEntry {
+enum ExistingEntryKind {
     Directory,
     Whiteout,
     Other,
@@ -67,7 +67,7 @@ impl LayerTree {
         }
     }
 
-    /// Makes `dir` the current parent, creating any missing components.
+    /// Makes `dir` the parent directory in which the next tar entries are created, creating any missing components.
     pub(super) fn enter(&mut self, dir: &Path) -> io::Result<()> {
         if self.parent.0.as_os_str() == dir.as_os_str() {
             return Ok(());
@@ -85,7 +85,7 @@ impl LayerTree {
 
     fn descend(&mut self, name: &OsStr) -> io::Result<()> {
         let path = self.parent.0.join(name);
-        if let found @ (None | Some(ExistingEntry::Whiteout)) = self.existing_entry(name)? {
+        if let found @ (None | Some(ExistingEntryKind::Whiteout)) = self.existing_entry(name)? {
             self.create_dir(name)?;
             // Set the mode explicitly, because `mkdir` applies the umask.
             chmodat(self.parent(), name, Mode::from_raw_mode(0o755), AtFlags::empty())?;
@@ -97,12 +97,12 @@ impl LayerTree {
         Ok(())
     }
 
-    /// Creates a directory in the current parent unless it exists. A directory that replaces a non-directory
-    /// is made opaque, so that the lower layers stay hidden.
+    /// Creates a directory in the current parent directory unless it exists. A directory that replaces a
+    /// non-directory is made opaque, so that the lower layers stay hidden.
     pub(super) fn create_dir(&self, name: &OsStr) -> io::Result<()> {
         let make = || mkdirat(self.parent(), name, Mode::from_raw_mode(0o755));
         match make() {
-            Err(Errno::EXIST) if self.existing_entry(name)? == Some(ExistingEntry::Directory) => Ok(()),
+            Err(Errno::EXIST) if self.existing_entry(name)? == Some(ExistingEntryKind::Directory) => Ok(()),
             Err(Errno::EXIST) => {
                 unlinkat(self.parent(), name, AtFlags::empty()).and_then(|()| make())?;
                 self.make_opaque(Some(name))
@@ -111,7 +111,8 @@ impl LayerTree {
         }
     }
 
-    /// Creates a non-directory in the current parent, replacing any existing entry with that name.
+    /// Creates a file, link or device node in the current parent directory, replacing any existing entry with
+    /// that name.
     pub(super) fn replace<T>(
         &self,
         name: &OsStr,
@@ -130,7 +131,7 @@ impl LayerTree {
         Ok(make(self.parent())?)
     }
 
-    /// Hides `name` in the current parent from the lower layers.
+    /// Creates an overlayfs whiteout in the current parent directory, which hides `name` in the lower layers.
     pub(super) fn whiteout(&self, name: &OsStr) -> io::Result<()> {
         if Path::new(name).file_name() != Some(name) {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "invalid whiteout"));
@@ -139,8 +140,8 @@ impl LayerTree {
             None => {
                 Ok(mknodat(self.parent(), name, FileType::CharacterDevice, Mode::empty(), makedev(0, 0))?)
             }
-            Some(ExistingEntry::Directory) => self.make_opaque(Some(name)),
-            Some(ExistingEntry::Whiteout | ExistingEntry::Other) => Ok(()),
+            Some(ExistingEntryKind::Directory) => self.make_opaque(Some(name)),
+            Some(ExistingEntryKind::Whiteout | ExistingEntryKind::Other) => Ok(()),
         }
     }
 
@@ -160,7 +161,7 @@ impl LayerTree {
         Ok(())
     }
 
-    /// Applies the directories' mtimes and returns the implicit directories, children first.
+    /// Applies the directories' mtimes and returns the directories that had no archive entry, children first.
     pub(super) fn finish(mut self) -> io::Result<Vec<PathBuf>> {
         let mut implicit_dirs = Vec::new();
         for (path, mtime) in std::mem::take(&mut self.dir_mtimes).into_iter().rev() {
@@ -174,15 +175,15 @@ impl LayerTree {
         Ok(implicit_dirs)
     }
 
-    fn existing_entry(&self, name: &OsStr) -> Result<Option<ExistingEntry>, Errno> {
+    fn existing_entry(&self, name: &OsStr) -> Result<Option<ExistingEntryKind>, Errno> {
         let stat = match statat(self.parent(), name, AtFlags::SYMLINK_NOFOLLOW) {
             Err(Errno::NOENT) => return Ok(None),
             stat => stat?,
         };
         Ok(Some(match FileType::from_raw_mode(stat.st_mode) {
-            FileType::Directory => ExistingEntry::Directory,
-            FileType::CharacterDevice if stat.st_rdev == 0 => ExistingEntry::Whiteout,
-            _ => ExistingEntry::Other,
+            FileType::Directory => ExistingEntryKind::Directory,
+            FileType::CharacterDevice if stat.st_rdev == 0 => ExistingEntryKind::Whiteout,
+            _ => ExistingEntryKind::Other,
         }))
     }
 

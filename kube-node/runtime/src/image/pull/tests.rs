@@ -2,7 +2,7 @@ use std::fs;
 
 use futures::future::try_join_all;
 use kube_node_seam::ImageService;
-use kube_node_seam::progress::Observer;
+use kube_node_seam::progress::PullProgressObserver;
 use serde_json::json;
 
 use super::*;
@@ -73,7 +73,7 @@ async fn shared_layer_is_pulled_once_and_kept_while_referenced() {
     let names =
         [0, 1, 2].map(|number| setup.publish(&number.to_string(), &[&base, &tops[number], &tops[number]]));
     try_join_all((0..10).map(|number| setup.store.pull(&names[number % 2], None))).await.unwrap();
-    let observer = Observer::default();
+    let observer = PullProgressObserver::default();
     observer.observe(setup.store.pull(&names[2], None)).await.unwrap();
     assert_eq!(observer.bytes(), (2 * tops[2].len() as u64, 2 * tops[2].len() as u64));
     assert_eq!([&base, &tops[0], &tops[1], &tops[2]].map(|blob| setup.blob_requests(blob).len()), [1; 4]);
@@ -120,7 +120,7 @@ async fn concurrent_pull_succeeds_after_other_pull_fails() {
 }
 
 #[tokio::test]
-async fn garbage_collection_keeps_leased_layers() {
+async fn garbage_collection_keeps_layers_of_pull_in_progress() {
     let (setup, only) = (PullFixture::new().await, layer("only", 1));
     let name = setup.publish("v1", &[&only]);
     setup.store.pull(&name, None).await.unwrap();

@@ -9,7 +9,7 @@ use kube_node_seam::{Error, Result};
 
 use super::config::RegistriesConfig;
 use super::connect::TlsSettings;
-use super::endpoint::Endpoint;
+use super::endpoint::RegistryEndpoint;
 use super::reference::ImageReference;
 
 /// The maximum size of `registries.yaml`, in bytes.
@@ -29,8 +29,8 @@ pub struct RegistryAccess {
 }
 
 /// A registry endpoint with its credentials and TLS settings from `registries.yaml`.
-pub(super) struct RegistryRoute {
-    pub(super) endpoint: Endpoint,
+pub(super) struct ConfiguredEndpoint {
+    pub(super) endpoint: RegistryEndpoint,
     pub(super) auth: Option<RegistryAuth>,
     pub(super) trust: TlsSettings,
 }
@@ -48,11 +48,11 @@ impl RegistryAccess {
     }
 
     /// Returns the endpoints to try for an image, in order. Blocks the thread.
-    pub(super) fn routes(&self, reference: &ImageReference) -> Result<Vec<RegistryRoute>> {
+    pub(super) fn routes(&self, reference: &ImageReference) -> Result<Vec<ConfiguredEndpoint>> {
         let registries = self.read_config()?;
-        let route = |endpoint: Endpoint| {
+        let route = |endpoint: RegistryEndpoint| {
             let host = registries.host(&endpoint);
-            Ok(RegistryRoute {
+            Ok(ConfiguredEndpoint {
                 trust: self.load_tls(&endpoint.authority, host.tls.as_ref())?,
                 auth: host.auth,
                 endpoint,
@@ -73,7 +73,7 @@ impl RegistryAccess {
         }
     }
 
-    fn load_tls(&self, host: &str, tls: Option<&super::config::Tls>) -> Result<TlsSettings> {
+    fn load_tls(&self, host: &str, tls: Option<&super::config::RegistryTlsConfig>) -> Result<TlsSettings> {
         let dir = self.registries_file.as_deref().and_then(Path::parent).unwrap_or(Path::new(""));
         let trust = tls.map_or_else(|| Ok(TlsSettings::default()), |tls| TlsSettings::read(tls, dir));
         trust.map_err(|cause| self.invalid(&format!("tls of {host:?}: {cause}")))

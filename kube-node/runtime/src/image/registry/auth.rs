@@ -11,10 +11,10 @@ use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
 use super::{
-    Endpoint, RegistryError,
-    challenge::Challenge,
+    RegistryEndpoint, RegistryError,
+    challenge::AuthChallenge,
     redirect::is_redirect_allowed,
-    transport::{RegistryRequest, Transport},
+    transport::{RegistryHttpClient, RegistryRequest},
 };
 
 /// The maximum size of a token service response, in bytes.
@@ -38,7 +38,7 @@ pub(super) enum Credentials {
     /// An identity token, which a token service accepts as an OAuth refresh token.
     Identity(String),
     /// A bearer token sent directly to the registry.
-    Token(String),
+    RegistryToken(String),
 }
 
 impl std::fmt::Debug for Credentials {
@@ -47,7 +47,7 @@ impl std::fmt::Debug for Credentials {
             Self::Anonymous => "Anonymous",
             Self::Basic(_) => "Basic",
             Self::Identity(_) => "Identity",
-            Self::Token(_) => "Token",
+            Self::RegistryToken(_) => "Token",
         })
     }
 }
@@ -57,7 +57,7 @@ pub(super) type TokenCacheKey = (String, [u8; 32]);
 
 /// An `Authorization` header for a repository, with its expiry time.
 #[derive(Debug, Clone)]
-pub(super) struct AuthToken {
+pub(super) struct CachedAuthHeader {
     pub(super) header: HeaderValue,
     expires_at: Option<Instant>,
 }
@@ -65,7 +65,7 @@ pub(super) struct AuthToken {
 /// A cache of `Authorization` headers by repository and credentials.
 #[derive(Debug, Default)]
 pub(super) struct TokenCache {
-    entries: Mutex<HashMap<TokenCacheKey, AuthToken>>,
+    entries: Mutex<HashMap<TokenCacheKey, CachedAuthHeader>>,
 }
 
 impl TokenCache {
@@ -78,7 +78,7 @@ impl TokenCache {
         self.entries.lock().remove(key);
     }
 
-    pub(super) fn insert(&self, key: TokenCacheKey, grant: AuthToken) {
+    pub(super) fn insert(&self, key: TokenCacheKey, grant: CachedAuthHeader) {
         let (mut entries, now) = (self.entries.lock(), Instant::now());
         if entries.len() >= MAX_CACHED_TOKENS {
             entries.retain(|_, grant| grant.is_valid(now));
@@ -89,7 +89,7 @@ impl TokenCache {
     }
 }
 
-impl AuthToken {
+impl CachedAuthHeader {
     fn is_valid(&self, now: Instant) -> bool {
         self.expires_at.is_none_or(|until| now < until)
     }
@@ -108,7 +108,7 @@ fn header(scheme: &str, secret: &str) -> Result<HeaderValue, RegistryError> {
 
 /// The JSON response of a token service.
 #[derive(Deserialize)]
-struct Token {
+struct TokenResponse {
     #[serde(default)]
     token: String,
     #[serde(default)]
@@ -120,7 +120,7 @@ impl Credentials {
     /// Picks the first credential that is set: registry token, identity token, then username and password.
     pub(super) fn new(auth: Option<&RegistryAuth>) -> Self {
         match auth {
-            Some(auth) if !auth.registry_token.is_empty() => Self::Token(auth.registry_token.clone()),
+            Some(auth) if !auth.registry_token.is_empty() => Self::RegistryToken(auth.registry_token.clone()),
             Some(auth) if !auth.identity_token.is_empty() => Self::Identity(auth.identity_token.clone()),
             Some(auth) if !auth.username.is_empty() => {
                 Self::Basic(STANDARD.encode(format!("{}:{}", auth.username, auth.password)))
@@ -130,12 +130,12 @@ impl Credentials {
     }
 
     /// Returns the token cache key for these credentials and this endpoint. The key contains no secret.
-    pub(super) fn cache_key(&self, request_uri: &Uri, endpoint: &Endpoint) -> TokenCacheKey {
+    pub(super) fn cache_key(&self, request_uri: &Uri, endpoint: &RegistryEndpoint) -> TokenCacheKey {
         let (kind, secret) = match self {
             Self::Anonymous => ("anonymous", ""),
             Self::Basic(secret) => ("basic", secret.as_str()),
             Self::Identity(secret) => ("identity", secret.as_str()),
-            Self::Token(secret) => ("token", secret.as_str()),
+            Self::RegistryToken(secret) => ("token", secret.as_str()),
         };
         let digest = Sha256::digest(format!("{kind} {secret}"));
         (endpoint.url(request_uri.scheme_str() == Some("https"), "", ""), digest.into())
@@ -144,7 +144,7 @@ impl Credentials {
     /// Returns the `Authorization` header to send without waiting for a challenge, if any.
     pub(super) fn preemptive_header(&self) -> Option<HeaderValue> {
         match self {
-            Self::Token(token) => header("Bearer", token).ok(),
+            Self::RegistryToken(token) => header("Bearer", token).ok(),
             _ => None,
         }
     }
@@ -153,16 +153,16 @@ impl Credentials {
     /// fit its scheme.
     pub(super) async fn authorize(
         &self,
-        transport: &Transport,
-        challenge: &Challenge,
+        transport: &RegistryHttpClient,
+        challenge: &AuthChallenge,
         request_uri: &Uri,
         repository: &str,
-    ) -> Result<Option<AuthToken>, RegistryError> {
-        let Challenge::Bearer { realm, service, scope, .. } = challenge else {
+    ) -> Result<Option<CachedAuthHeader>, RegistryError> {
+        let AuthChallenge::Bearer { realm, service, scope, .. } = challenge else {
             let Self::Basic(secret) = self else { return Ok(None) };
-            return AuthToken::new("Basic", secret, None).map(Some);
+            return CachedAuthHeader::new("Basic", secret, None).map(Some);
         };
-        if matches!(self, Self::Token(_)) {
+        if matches!(self, Self::RegistryToken(_)) {
             return Ok(None);
         }
         let scope = scope.clone().unwrap_or_else(|| format!("repository:{repository}:pull"));
@@ -179,15 +179,15 @@ impl Credentials {
             return Err(RegistryError::Content(format!("the token service {realm} returned no token")));
         }
         let ttl = token.expires_in.map_or(DEFAULT_TOKEN_TTL, Duration::from_secs).min(MAX_TOKEN_TTL);
-        AuthToken::new("Bearer", secret, Some(ttl)).map(Some)
+        CachedAuthHeader::new("Bearer", secret, Some(ttl)).map(Some)
     }
 
     async fn fetch_token(
         &self,
-        transport: &Transport,
+        transport: &RegistryHttpClient,
         realm: &Uri,
         query: &[(&str, &str)],
-    ) -> Result<Token, RegistryError> {
+    ) -> Result<TokenResponse, RegistryError> {
         let response = if let Self::Identity(secret) = self {
             let (kind, client_id) = (("grant_type", "refresh_token"), ("client_id", CLIENT_ID));
             let grant = [kind, client_id, ("refresh_token", secret.as_str())];

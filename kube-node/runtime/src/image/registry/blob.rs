@@ -3,7 +3,7 @@
 use http::{StatusCode, Uri, header::CONTENT_RANGE};
 
 use super::{
-    Download, RegistryError, RepositoryClient,
+    BlobDownload, RegistryError, RepositoryClient,
     manifest::verify_digest,
     response::RegistryResponse,
     retry::{Backoff, with_retries},
@@ -35,9 +35,10 @@ impl RepositoryClient<'_> {
 
     /// Fetches the remainder of a download. On failure the received bytes are kept, so that another endpoint
     /// can resume.
-    pub(super) async fn fetch_blob(&self, download: &mut Download) -> Result<(), RegistryError> {
+    pub(super) async fn fetch_blob(&self, download: &mut BlobDownload) -> Result<(), RegistryError> {
         let limits = &self.transport.limits;
-        // The high-water mark only rises, so a download that keeps restarting eventually gives up.
+        // The furthest offset downloaded only rises, so a download that keeps restarting from the beginning
+        // eventually runs out of retries.
         let (mut backoff, mut high_water, mut supports_ranges) =
             (Backoff::new(limits), download.received, true);
         while download.received < download.size {
@@ -55,7 +56,7 @@ impl RepositoryClient<'_> {
 
     async fn resume_blob(
         &self,
-        download: &mut Download,
+        download: &mut BlobDownload,
         supports_ranges: &mut bool,
     ) -> Result<(), RegistryError> {
         let (uri, from) =

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 /// A supported HTTP authentication challenge.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Challenge {
+pub(super) enum AuthChallenge {
     /// The registry requires a bearer token from a token service.
     Bearer {
         /// The URL of the token service.
@@ -22,15 +22,15 @@ pub(super) enum Challenge {
 
 /// Picks the best challenge from the header values. Bearer is preferred to Basic, so that the password is
 /// sent less often.
-pub(super) fn parse<'a>(lines: impl Iterator<Item = &'a str>) -> Option<Challenge> {
+pub(super) fn parse<'a>(lines: impl Iterator<Item = &'a str>) -> Option<AuthChallenge> {
     let mut basic = None;
     for (scheme, mut params) in lines.flat_map(challenges) {
         if scheme == "basic" {
-            basic = Some(Challenge::Basic);
+            basic = Some(AuthChallenge::Basic);
         } else if scheme == "bearer" && params.contains_key("realm") {
             let mut take = |key| params.remove(key).filter(|word: &String| !word.is_empty());
             let (service, scope, error) = (take("service"), take("scope"), take("error"));
-            return Some(Challenge::Bearer {
+            return Some(AuthChallenge::Bearer {
                 realm: take("realm").unwrap_or_default(),
                 service,
                 scope,
@@ -88,35 +88,40 @@ fn unquote(value: &str) -> String {
 mod tests {
     use super::*;
 
-    fn bearer(realm: &str, service: &str, scope: &str) -> Challenge {
+    fn bearer(realm: &str, service: &str, scope: &str) -> AuthChallenge {
         let word = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-        Challenge::Bearer { realm: realm.to_owned(), service: word(service), scope: word(scope), error: None }
+        AuthChallenge::Bearer {
+            realm: realm.to_owned(),
+            service: word(service),
+            scope: word(scope),
+            error: None,
+        }
     }
 
     #[test]
     fn www_authenticate_header_is_parsed() {
-        let check = |lines: &[&str], expected: Option<Challenge>| {
+        let check = |lines: &[&str], expected: Option<AuthChallenge>| {
             assert_eq!(parse(lines.iter().copied()), expected, "{lines:?}");
         };
         let hub = r#"Bearer realm="https://auth.docker.io/token",service="registry.docker.io",scope="repository:a/b:pull,push""#;
         let hub_challenge =
             bearer("https://auth.docker.io/token", "registry.docker.io", "repository:a/b:pull,push");
         check(&[hub], Some(hub_challenge.clone()));
-        check(&[r#"Basic realm="x""#], Some(Challenge::Basic));
-        check(&["Basic"], Some(Challenge::Basic));
+        check(&[r#"Basic realm="x""#], Some(AuthChallenge::Basic));
+        check(&["Basic"], Some(AuthChallenge::Basic));
         check(&[r#"basic REALM="x""#, hub], Some(hub_challenge));
         check(
             &[r#"Basic realm="a, b", Bearer realm=https://t , scope="s""#],
             Some(bearer("https://t", "", "s")),
         );
         check(&[r#"bearer realm="say \"hi\"",service="""#], Some(bearer("say \"hi\"", "", "")));
-        check(&[r#"Negotiate, Basic realm="x""#], Some(Challenge::Basic));
+        check(&[r#"Negotiate, Basic realm="x""#], Some(AuthChallenge::Basic));
         check(&["Negotiate abc=="], None);
         check(&["Bearer service=\"x\""], None);
         check(&["", ",", "=", "\""], None);
         let refused = r#"Bearer realm="r",error="insufficient_scope""#;
         assert!(
-            matches!(parse([refused].into_iter()), Some(Challenge::Bearer { error: Some(e), .. }) if e == "insufficient_scope")
+            matches!(parse([refused].into_iter()), Some(AuthChallenge::Bearer { error: Some(e), .. }) if e == "insufficient_scope")
         );
     }
 }

@@ -9,7 +9,7 @@ use kube_api_compat::yaml;
 use kube_node_seam::RegistryAuth;
 use serde::Deserialize;
 
-use super::endpoint::Endpoint;
+use super::endpoint::RegistryEndpoint;
 use super::reference::ImageReference;
 
 /// The key that matches any registry without its own entry.
@@ -19,9 +19,9 @@ const DOCKER_HUB_HOSTS: [&str; 3] = ["docker.io", "registry-1.docker.io", "index
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Document {
+struct RegistriesYaml {
     mirrors: Option<BTreeMap<String, Option<MirrorEntry>>>,
-    configs: Option<BTreeMap<String, Option<HostEntry>>>,
+    configs: Option<BTreeMap<String, Option<RegistryHostEntry>>>,
 }
 
 #[derive(Default, Deserialize)]
@@ -33,14 +33,14 @@ struct MirrorEntry {
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct HostEntry {
-    auth: Option<AuthEntry>,
-    tls: Option<Tls>,
+struct RegistryHostEntry {
+    auth: Option<RegistryAuthEntry>,
+    tls: Option<RegistryTlsConfig>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct AuthEntry {
+struct RegistryAuthEntry {
     username: Option<String>,
     password: Option<String>,
     auth: Option<String>,
@@ -52,7 +52,7 @@ struct AuthEntry {
 /// A registry host's TLS settings: server verification and the client certificate.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub(super) struct Tls {
+pub(super) struct RegistryTlsConfig {
     pub(super) ca_file: Option<PathBuf>,
     pub(super) cert_file: Option<PathBuf>,
     pub(super) key_file: Option<PathBuf>,
@@ -61,49 +61,50 @@ pub(super) struct Tls {
 
 /// The credentials and TLS settings for one registry host.
 #[derive(Debug, Clone, Default)]
-pub(super) struct HostConfig {
+pub(super) struct RegistryHostConfig {
     pub(super) auth: Option<RegistryAuth>,
-    pub(super) tls: Option<Tls>,
+    pub(super) tls: Option<RegistryTlsConfig>,
 }
 
 #[derive(Debug)]
-struct Mirror {
-    endpoints: Vec<Endpoint>,
+struct RegistryMirror {
+    endpoints: Vec<RegistryEndpoint>,
     rewrites: Vec<(Regex, String)>,
 }
 
 /// A parsed `registries.yaml`: mirrors, credentials and TLS settings.
 #[derive(Debug, Default)]
 pub(super) struct RegistriesConfig {
-    mirrors: BTreeMap<String, Mirror>,
-    pub(super) hosts: BTreeMap<String, HostConfig>,
+    mirrors: BTreeMap<String, RegistryMirror>,
+    pub(super) hosts: BTreeMap<String, RegistryHostConfig>,
 }
 
 impl RegistriesConfig {
     /// Parses `registries.yaml`. Errors never quote the file, because they appear in pod events and the file
     /// contains passwords.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let document: Option<Document> =
+        let document: Option<RegistriesYaml> =
             yaml::from_str(text).map_err(|error| redact_values(&error.to_string()))?;
-        let (Document { mirrors, configs }, mut registries) = (document.unwrap_or_default(), Self::default());
+        let (RegistriesYaml { mirrors, configs }, mut registries) =
+            (document.unwrap_or_default(), Self::default());
         for (name, entry) in mirrors.into_iter().flatten() {
             let mirror =
                 mirror(entry.unwrap_or_default()).map_err(|cause| format!("mirrors.{name:?}: {cause}"))?;
             registries.mirrors.insert(parse_key(&name)?, mirror);
         }
         for (name, entry) in configs.into_iter().flatten() {
-            let HostEntry { auth, tls } = entry.unwrap_or_default();
+            let RegistryHostEntry { auth, tls } = entry.unwrap_or_default();
             let auth =
                 auth.map(credentials).transpose().map_err(|cause| format!("configs.{name:?}: {cause}"))?;
-            registries.hosts.insert(parse_key(&name)?, HostConfig { auth, tls });
+            registries.hosts.insert(parse_key(&name)?, RegistryHostConfig { auth, tls });
         }
         Ok(registries)
     }
 
     /// Returns the endpoints to try for an image, in order. The origin registry comes last, without rewrites,
     /// unless it is listed as a mirror.
-    pub(super) fn endpoints(&self, reference: &ImageReference) -> Vec<Endpoint> {
-        let origin = Endpoint::from_reference(reference);
+    pub(super) fn endpoints(&self, reference: &ImageReference) -> Vec<RegistryEndpoint> {
+        let origin = RegistryEndpoint::from_reference(reference);
         let Some(mirror) = find(&self.mirrors, reference.registry()) else { return vec![origin] };
         let rewrite = mirror.rewrites.iter().find(|(pattern, _)| pattern.is_match(reference.repository()));
         let repository = rewrite.map_or(reference.repository().to_owned(), |(pattern, to)| {
@@ -120,7 +121,7 @@ impl RegistriesConfig {
         endpoints
     }
 
-    pub(super) fn host(&self, endpoint: &Endpoint) -> HostConfig {
+    pub(super) fn host(&self, endpoint: &RegistryEndpoint) -> RegistryHostConfig {
         find(&self.hosts, &endpoint.authority).cloned().unwrap_or_default()
     }
 }
@@ -145,22 +146,22 @@ fn parse_key(name: &str) -> Result<String, String> {
     }
 }
 
-fn mirror(entry: MirrorEntry) -> Result<Mirror, String> {
+fn mirror(entry: MirrorEntry) -> Result<RegistryMirror, String> {
     let rewrite = |(pattern, to): (String, String)| {
         Ok((Regex::new(&pattern).map_err(|error| format!("rewrite: {error}"))?, to))
     };
-    Ok(Mirror {
+    Ok(RegistryMirror {
         endpoints: entry
             .endpoint
             .iter()
             .flatten()
-            .map(|url| Endpoint::parse(url))
+            .map(|url| RegistryEndpoint::parse(url))
             .collect::<Result<_, String>>()?,
         rewrites: entry.rewrite.into_iter().flatten().map(rewrite).collect::<Result<_, String>>()?,
     })
 }
 
-fn credentials(entry: AuthEntry) -> Result<RegistryAuth, &'static str> {
+fn credentials(entry: RegistryAuthEntry) -> Result<RegistryAuth, &'static str> {
     let (mut username, mut password) =
         (entry.username.unwrap_or_default(), entry.password.unwrap_or_default());
     if let Some(packed) = entry.auth.filter(|packed| username.is_empty() && !packed.is_empty()) {

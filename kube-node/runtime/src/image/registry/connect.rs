@@ -19,7 +19,7 @@ use rustls::{
 };
 use tokio::sync::OnceCell;
 
-use super::config::Tls;
+use super::config::RegistryTlsConfig;
 
 /// The timeout for probing whether a localhost registry speaks TLS.
 const TLS_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -34,7 +34,7 @@ pub(super) struct TlsSettings {
 
 impl TlsSettings {
     /// Loads the certificate and key files, resolving their paths relative to `dir`. Blocks the thread.
-    pub(super) fn read(tls: &Tls, dir: &Path) -> Result<Self, String> {
+    pub(super) fn read(tls: &RegistryTlsConfig, dir: &Path) -> Result<Self, String> {
         let path = |file: &Option<PathBuf>| {
             file.as_ref().filter(|file| **file != Path::new("")).map(|file| dir.join(file))
         };
@@ -89,7 +89,7 @@ fn read_identity(certificate: &Path, key: &Path) -> Result<CertifiedKey, String>
 
 /// An HTTP connector that uses TLS for `https` URIs.
 #[derive(Debug, Clone)]
-pub(super) struct Connector {
+pub(super) struct RegistryConnector {
     trust: TlsSettings,
     proxies: Proxies,
     /// The TLS client config, built lazily because it loads the system CAs.
@@ -97,7 +97,7 @@ pub(super) struct Connector {
     timeout: Duration,
 }
 
-impl Connector {
+impl RegistryConnector {
     pub(super) fn new(trust: TlsSettings, proxies: Proxies, timeout: Duration) -> Self {
         Self { trust, proxies, tls: Arc::default(), timeout }
     }
@@ -148,7 +148,7 @@ fn host_and_port(uri: &Uri) -> (&str, u16) {
     (uri.host().unwrap_or_default(), uri.port_u16().unwrap_or(default))
 }
 
-impl tower::Service<Uri> for Connector {
+impl tower::Service<Uri> for RegistryConnector {
     type Response = TokioIo<Stream>;
     type Error = io::Error;
     type Future = BoxFuture<'static, io::Result<Self::Response>>;

@@ -8,7 +8,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 
 use bytes::Bytes;
 use kube_node_seam::Error;
-use kube_node_seam::progress::Meter;
+use kube_node_seam::progress::LayerByteCounter;
 
 use super::{RegistryError, digest::DigestVerifier};
 use crate::image::document::OciDocument;
@@ -18,14 +18,14 @@ use crate::image::store::blocking;
 const WRITE_BATCH_BYTES: u64 = 512 << 10;
 
 /// The write side of a blob download.
-pub(crate) struct Download {
+pub(crate) struct BlobDownload {
     pub(super) digest: String,
     pub(super) size: u64,
     /// The number of bytes received, whether written to the file or still in `pending`.
     pub(super) received: u64,
     pending: Vec<Bytes>,
     path: PathBuf,
-    meter: Meter,
+    meter: LayerByteCounter,
     /// The file and hash state. `None` while a blocking write owns it, and after a write has failed.
     stored: Option<DownloadFile>,
 }
@@ -47,7 +47,7 @@ pub(crate) struct DownloadReader {
     lengths: Receiver<u64>,
 }
 
-impl Download {
+impl BlobDownload {
     /// Returns the name of a blob's download file.
     pub(crate) fn file_name(blob: &OciDocument) -> Result<String, RegistryError> {
         verifier_and_size(blob).map(|(_, size)| format!("{}-{size}", blob.digest.replace(':', "-")))
@@ -57,7 +57,7 @@ impl Download {
     pub(crate) async fn open(
         blob: &OciDocument,
         path: &Path,
-        meter: Meter,
+        meter: LayerByteCounter,
     ) -> Result<(Self, DownloadReader), RegistryError> {
         let ((hasher, size), (sender, lengths)) = (verifier_and_size(blob)?, channel());
         let (owned, context) = (path.to_owned(), format!("open {}", path.display()));

@@ -7,7 +7,7 @@ use super::reference::{ImageReference, host_of, is_localhost};
 const DEFAULT_PATH_PREFIX: &str = "/v2";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Endpoint {
+pub(super) struct RegistryEndpoint {
     /// Whether the endpoint uses TLS. `None` for a localhost endpoint, where this must be detected.
     pub(super) is_secure: Option<bool>,
     /// The endpoint's host and port.
@@ -19,7 +19,7 @@ pub(super) struct Endpoint {
     pub(super) mirrored: Option<String>,
 }
 
-impl Endpoint {
+impl RegistryEndpoint {
     /// Returns the endpoint of the registry named in an image reference.
     pub(super) fn from_reference(reference: &ImageReference) -> Self {
         let authority =

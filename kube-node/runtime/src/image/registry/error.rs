@@ -13,7 +13,7 @@ pub(crate) enum RegistryError {
     Broken(String),
     /// The registry is temporarily unavailable (HTTP 429 or 5xx).
     Busy {
-        /// A message describing the response.
+        /// The description of the registry's response, for the error message.
         answer: String,
         /// The delay from the `Retry-After` header.
         after: Option<Duration>,

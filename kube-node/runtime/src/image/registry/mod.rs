@@ -48,25 +48,26 @@ use kube_node_seam::RegistryAuth;
 use parking_lot::RwLock;
 
 use self::{
-    access::RegistryRoute,
+    access::ConfiguredEndpoint,
     auth::{Credentials, TokenCache},
-    endpoint::Endpoint,
+    endpoint::RegistryEndpoint,
     response::RegistryResponse,
-    transport::{RegistryRequest, Transport},
+    transport::{RegistryHttpClient, RegistryRequest},
 };
 use super::store::blocking;
 
 pub use self::access::RegistryAccess;
 pub(super) use self::{
-    download::Download,
+    download::BlobDownload,
     error::RegistryError,
     manifest::ResolvedReference,
     reference::{ImageReference, is_digest},
     retry::RetryPolicy,
-    sources::PullSources,
+    sources::PullEndpoints,
 };
 
-/// The number of attempts at each endpoint except the last.
+/// The number of attempts at each registry mirror before the pull falls back to the next endpoint. Does not
+/// apply to the last endpoint.
 const MIRROR_ATTEMPTS: u32 = 2;
 
 /// A registry client shared by all pulls on a node, so that tokens are cached. Each pull opens its own
@@ -84,7 +85,7 @@ impl RegistryClient {
         &'a self,
         reference: &'a ImageReference,
         auth: Option<&RegistryAuth>,
-    ) -> Result<PullSources<'a>, RegistryError> {
+    ) -> Result<PullEndpoints<'a>, RegistryError> {
         let (access, owned_reference) = (self.access.read().clone(), reference.clone());
         let routes = blocking(move || access.routes(&owned_reference)).await.map_err(RegistryError::Local)?;
         let last = routes.len().saturating_sub(1);
@@ -97,7 +98,7 @@ impl RegistryClient {
                 RetryPolicy { max_attempts: attempts, ..self.limits.clone() },
             )
         };
-        Ok(PullSources::new(routes.into_iter().enumerate().map(repository).collect()))
+        Ok(PullEndpoints::new(routes.into_iter().enumerate().map(repository).collect()))
     }
 
     /// Creates the client for one endpoint. An image pull secret is sent only to the registry it names, never
@@ -105,14 +106,14 @@ impl RegistryClient {
     fn repository<'a>(
         &'a self,
         reference: &'a ImageReference,
-        route: RegistryRoute,
+        route: ConfiguredEndpoint,
         auth: Option<&RegistryAuth>,
         limits: RetryPolicy,
     ) -> RepositoryClient<'a> {
         let auth = auth.filter(|_| route.endpoint.mirrored.is_none()).or(route.auth.as_ref());
         RepositoryClient {
             tokens: &self.tokens,
-            transport: Transport::new(route.trust, self.access.read().proxies.clone(), limits),
+            transport: RegistryHttpClient::new(route.trust, self.access.read().proxies.clone(), limits),
             reference,
             credentials: Credentials::new(auth),
             is_secure: route.endpoint.is_secure.unwrap_or_default().into(),
@@ -125,9 +126,9 @@ impl RegistryClient {
 #[derive(Debug)]
 struct RepositoryClient<'a> {
     tokens: &'a TokenCache,
-    transport: Transport,
+    transport: RegistryHttpClient,
     reference: &'a ImageReference,
-    endpoint: Endpoint,
+    endpoint: RegistryEndpoint,
     credentials: Credentials,
     is_secure: AtomicBool,
 }

@@ -119,7 +119,7 @@ mod tests {
             (&format!("ghcr.io/a@{digest}"), "https://ghcr.io", "a", &digest),
         ] {
             let found = ImageReference::parse(name).expect(name);
-            let at = super::super::Endpoint::from_reference(&found);
+            let at = super::super::RegistryEndpoint::from_reference(&found);
             let url = at.url(at.is_secure.unwrap_or_default(), "manifests", found.target());
             assert_eq!(url, format!("{origin}/v2/{repository}/manifests/{target}"));
             assert_eq!(found.has_digest(), name.contains('@'));

@@ -12,7 +12,7 @@ use hyper::body::Incoming;
 
 use super::{
     RegistryError,
-    challenge::{Challenge, parse},
+    challenge::{AuthChallenge, parse},
     redirect::{authority, is_redirect_allowed, resolve},
     transport::root_cause,
 };
@@ -42,7 +42,7 @@ impl RegistryResponse {
     }
 
     /// Returns the `WWW-Authenticate` challenge, or `None` if no supported scheme is offered.
-    pub(super) fn challenge(&self) -> Option<Challenge> {
+    pub(super) fn challenge(&self) -> Option<AuthChallenge> {
         let lines = self.headers().get_all(WWW_AUTHENTICATE).iter().filter_map(|line| line.to_str().ok());
         parse(lines)
     }
@@ -111,7 +111,7 @@ impl RegistryResponse {
         let body = self.read_body(MAX_ERROR_BODY_BYTES).await.unwrap_or_default();
         let (code, message) = first_error(&body);
         let answer = match (challenge, code.is_empty()) {
-            (Some(Challenge::Bearer { error: Some(error), .. }), _) => {
+            (Some(AuthChallenge::Bearer { error: Some(error), .. }), _) => {
                 format!("{error}: authorization failed")
             }
             (_, false) => format!("{}: {message}", code.to_lowercase()),

@@ -2,13 +2,13 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::{Download, RegistryError, RepositoryClient, ResolvedReference};
+use super::{BlobDownload, RegistryError, RepositoryClient, ResolvedReference};
 use crate::image::document::OciDocument;
 
 /// The endpoints for one pull. Each fetch tries them in order, starting with the endpoint that resolved the
 /// image reference.
 #[derive(Debug)]
-pub(crate) struct PullSources<'a> {
+pub(crate) struct PullEndpoints<'a> {
     repositories: Vec<RepositoryClient<'a>>,
     first: AtomicUsize,
 }
@@ -17,7 +17,7 @@ pub(crate) struct PullSources<'a> {
 #[derive(Default)]
 struct EndpointErrors(Vec<(String, RegistryError)>);
 
-impl<'a> PullSources<'a> {
+impl<'a> PullEndpoints<'a> {
     pub(super) fn new(repositories: Vec<RepositoryClient<'a>>) -> Self {
         Self { repositories, first: AtomicUsize::new(0) }
     }
@@ -54,7 +54,7 @@ impl<'a> PullSources<'a> {
     }
 
     /// Downloads the remainder of a blob.
-    pub(crate) async fn fetch_blob(&self, download: &mut Download) -> Result<(), RegistryError> {
+    pub(crate) async fn fetch_blob(&self, download: &mut BlobDownload) -> Result<(), RegistryError> {
         let mut errors = EndpointErrors::default();
         for repository in self.remaining() {
             if errors.record(repository, repository.fetch_blob(download).await)?.is_some() {

@@ -16,7 +16,7 @@ use kube_api_dial::Proxies;
 
 use super::{
     RegistryError, RetryPolicy,
-    connect::{Connector, TlsSettings},
+    connect::{RegistryConnector, TlsSettings},
     redirect::{authority, is_same_origin},
     response::RegistryResponse,
 };
@@ -40,15 +40,15 @@ pub(super) struct RegistryRequest {
 
 /// The HTTP client for one registry endpoint.
 #[derive(Debug)]
-pub(super) struct Transport {
-    client: Client<Connector, Full<Bytes>>,
-    connector: Connector,
+pub(super) struct RegistryHttpClient {
+    client: Client<RegistryConnector, Full<Bytes>>,
+    connector: RegistryConnector,
     pub(super) limits: RetryPolicy,
 }
 
-impl Transport {
+impl RegistryHttpClient {
     pub(super) fn new(trust: TlsSettings, proxies: Proxies, limits: RetryPolicy) -> Self {
-        let connector = Connector::new(trust, proxies, limits.connect_timeout);
+        let connector = RegistryConnector::new(trust, proxies, limits.connect_timeout);
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_max_idle_per_host(MAX_IDLE_PER_HOST)
@@ -68,7 +68,7 @@ impl Transport {
             let response = self.send(build_request(params, &uri, authorization)?, is_cross_origin).await?;
             let Some(next) = response.redirect(&uri)? else { return Ok(response) };
             if !is_same_origin(&next, &uri) {
-                // Drop the credentials for good after a cross-origin redirect. Otherwise the other server
+                // Drop the credentials permanently after a cross-origin redirect. Otherwise the other server
                 // could redirect back and choose the authenticated request.
                 (authorization, is_cross_origin) = (None, true);
             }

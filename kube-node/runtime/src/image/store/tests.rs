@@ -268,7 +268,7 @@ async fn same_archive_on_different_base_is_separate_layer() {
 }
 
 #[tokio::test]
-async fn index_drops_deleted_import_sources() {
+async fn image_index_forgets_imported_oci_layouts_after_deletion() {
     let data = tempfile::tempdir().unwrap();
     let store = ImageStore::open(data.path()).await.unwrap();
     for name in ["one", "two"] {

@@ -46,11 +46,12 @@ pub(super) async fn reconcile(
     };
     let listing = match command::run(variant, &["-w", "-S"], "").await {
         Ok(listing) => listing,
-        // If the binary cannot run, the pod network's rules cannot have been added.
+        // If the iptables binary cannot run, the pod network's rules cannot have been added, so there is
+        // nothing to remove.
         Err(_) if action == FirewallAction::Close => return None,
         Err(cause) => return Some(blocked(plain, cause, &rules(prefix, |_| true))),
     };
-    let table = FilterTable::parse(&listing);
+    let table = IptablesFilterTable::parse(&listing);
     let (name, needed) = (
         if plain == "iptables" { table.owner() } else { plain },
         rules(prefix, |chain| table.can_drop(chain)),
@@ -82,9 +83,9 @@ fn rules(prefix: &str, is_selected: impl Fn(&str) -> bool) -> Vec<String> {
 }
 
 /// The lines of `iptables -S` output.
-struct FilterTable<'a>(Vec<&'a str>);
+struct IptablesFilterTable<'a>(Vec<&'a str>);
 
-impl<'a> FilterTable<'a> {
+impl<'a> IptablesFilterTable<'a> {
     fn parse(listing: &'a str) -> Self {
         Self(listing.lines().map(str::trim).collect())
     }

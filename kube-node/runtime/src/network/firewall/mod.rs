@@ -89,7 +89,8 @@ impl Firewall {
         Self { prefix: prefix.into(), ipv6: false, pods: Vec::new(), cached_findings: Mutex::default() }
     }
 
-    /// Also opens and inspects the IPv6 firewalls. [`cleanup`](Self::cleanup) always covers them.
+    /// Makes the manager also allow and inspect pod traffic in the IPv6 firewalls. [`cleanup`](Self::cleanup)
+    /// always covers them.
     #[must_use]
     pub fn with_ipv6(self) -> Self {
         Self { ipv6: true, ..self }
@@ -106,14 +107,15 @@ impl Firewall {
         IpFamily::BOTH.into_iter().take(if self.ipv6 || action == FirewallAction::Close { 2 } else { 1 })
     }
 
-    /// Adds any missing rules and returns one finding per firewall on the host, if it has any.
+    /// Adds any missing rules that allow pod traffic, and returns the resulting state of each firewall that
+    /// the host has.
     ///
     /// # Errors
     /// Fails if nftables cannot be read. A firewall that rejects the change is reported as [`Finding::Blocked`].
     pub async fn open(&self) -> Result<Vec<Finding>> {
         let mut cached = self.cached_findings.lock().await;
         let generation = tables::generation()?;
-        // Legacy iptables has no generation counter, so the cache cannot be used with it.
+        // Legacy iptables has no ruleset generation counter, so the cached firewall state cannot be used with it.
         if let Some((_, findings)) =
             cached.as_ref().filter(|(cached_generation, _)| *cached_generation == generation)
             && !self.families(FirewallAction::Open).any(iptables::has_legacy)

@@ -5,7 +5,7 @@ use kube_node_seam::{Error, Result};
 use super::Finding;
 use crate::network::family::IpFamily;
 use crate::network::netlink::{NetlinkSocket, NetlinkSubsystem};
-use crate::network::nft::{self, BaseChain, Hook};
+use crate::network::nft::{self, BaseChain, NetfilterHook};
 
 /// The host firewalls detected in nftables.
 #[derive(Debug, Default)]
@@ -74,8 +74,8 @@ impl DropPolicyChain {
         };
         let chain = format!("{family} {table} {name}");
         let keys: &[&str] = match hook {
-            Hook::Input => &["iifname"],
-            Hook::Forward => &["iifname", "oifname"],
+            NetfilterHook::Input => &["iifname"],
+            NetfilterHook::Forward => &["iifname", "oifname"],
             _ => &["oifname"],
         };
         let commands = keys.iter().map(|key| format!("nft 'insert rule {chain} {key} \"{prefix}*\" accept'"));

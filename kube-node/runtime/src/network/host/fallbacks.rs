@@ -35,8 +35,8 @@ impl Fallbacks {
     /// The route protocol number that identifies the fallback routes.
     pub(super) const ROUTE_PROTOCOL: u8 = 108;
 
-    /// Reconciles the calling thread's network namespace to exactly these fallbacks; the default value
-    /// removes them all. Idempotent.
+    /// Reconciles the calling thread's network namespace to exactly this fallback address and these routes;
+    /// the default value removes them all. Idempotent.
     ///
     /// # Errors
     /// Fails if the kernel rejects a change.

@@ -44,8 +44,8 @@ impl HostVeth {
             route.attributes.extend([RouteAttribute::Oif(index), RouteAttribute::PrefSource(gateway.into())]);
             messages.extend([
                 (CREATE, Message::NewAddress(address(index, gateway))),
-                // Never replace the route: an IP that is routed to another pod stays with that pod, whatever
-                // the leases say.
+                // Never replace an existing route to a pod IP: an IP that is routed to another pod stays with
+                // that pod, whatever the IP lease files say.
                 (CREATE, Message::NewRoute(route)),
                 (REPLACE, neighbour(index, pod, self.pod_mac())),
             ]);
@@ -110,8 +110,8 @@ impl HostNetns {
         // Hairpin traffic (a pod reaching itself through a Service) leaves by the interface it came in on, so
         // an ICMP redirect would be wrong.
         self.ensure_sysctl(&parameter("send_redirects"), "0")?;
-        // A connection to a host port on 127.0.0.1 keeps that source address until it is masqueraded. The
-        // nftables rules keep the pod away from the host's loopback.
+        // Enable `route_localnet`, because a connection to a host port on 127.0.0.1 keeps that source address
+        // until it is masqueraded. The nftables rules keep the pod away from the host's loopback.
         if veth.has_host_ports && veth.has_family(IpFamily::V4) {
             self.ensure_sysctl(&parameter("route_localnet"), "1")
         } else {

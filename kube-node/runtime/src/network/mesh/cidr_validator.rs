@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use super::MeshConfig;
-use super::machine::{Peer, Peers};
+use super::machine::{MeshPeer, MeshPeers};
 
 /// Validates pod CIDR claims. Nodes write their own Node objects, so none may be allowed to hijack or
 /// blackhole another node's traffic.
@@ -19,7 +19,7 @@ pub(super) struct PodCidrValidator<'a> {
 }
 
 impl<'a> PodCidrValidator<'a> {
-    pub(super) fn new(config: &'a MeshConfig, own: &'a Peer, machines: &Peers) -> Self {
+    pub(super) fn new(config: &'a MeshConfig, own: &'a MeshPeer, machines: &MeshPeers) -> Self {
         let (cluster, own) = (config.cluster_cidrs.as_slice(), own.ranges.as_slice());
         let machines = machines.values().map(|machine| machine.address);
         let machines = machines.filter(|address| !is_in_cluster_cidr(cluster, *address)).collect();
@@ -28,7 +28,12 @@ impl<'a> PodCidrValidator<'a> {
 
     /// Returns a node's valid pod CIDRs, and appends a message to `refused` for each invalid one. Nodes
     /// validated earlier win conflicts.
-    pub(super) fn accept_cidrs(&mut self, name: &str, peer: &Peer, refused: &mut Vec<String>) -> Vec<IpNet> {
+    pub(super) fn accept_cidrs(
+        &mut self,
+        name: &str,
+        peer: &MeshPeer,
+        refused: &mut Vec<String>,
+    ) -> Vec<IpNet> {
         let mut ranges = Vec::new();
         for range in peer.ranges.iter().copied() {
             match self.rejection_reason(peer.address, range) {

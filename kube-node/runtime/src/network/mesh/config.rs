@@ -104,7 +104,8 @@ impl MeshConfig {
     pub(super) fn tunnel_name(&self, family: IpFamily) -> String {
         match family {
             IpFamily::V4 => self.interface.clone(),
-            // A 15-character name is truncated to fit the suffix, and must still differ from the IPv4 name.
+            // A 15-character interface name is truncated to fit the IPv6 suffix `6`, and must still differ
+            // from the IPv4 interface's name.
             IpFamily::V6 if self.interface.get(14..) == Some("6") => format!("{:.14}v", self.interface),
             IpFamily::V6 => format!("{:.14}6", self.interface),
         }

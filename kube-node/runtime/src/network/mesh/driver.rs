@@ -13,12 +13,12 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::machine::Peer;
+use super::machine::MeshPeer;
 use super::{Applied, MeshConfig, Mode, Router};
 use crate::network::family::IpFamily;
 
 /// Each node's routing information per IP family, by node name.
-type PeersByNode = BTreeMap<String, [Option<Peer>; 2]>;
+type MeshPeersByNode = BTreeMap<String, [Option<MeshPeer>; 2]>;
 
 /// Maintains the routes from this node to the pods on all other nodes.
 pub struct Mesh {
@@ -80,11 +80,11 @@ impl Mesh {
         // Do not watch Nodes when routing is disabled.
         if self.config.mode == Mode::None {
             loop {
-                sleep(self.sync_routes(&PeersByNode::new(), &mut last).await).await;
+                sleep(self.sync_routes(&MeshPeersByNode::new(), &mut last).await).await;
             }
         }
         let source = Source::all::<Node>(self.client.clone(), seed_for(&self.config.node_name) ^ 6);
-        let peers = |node: &Node| Some(IpFamily::BOTH.map(|family| Peer::from_node(node, family)));
+        let peers = |node: &Node| Some(IpFamily::BOTH.map(|family| MeshPeer::from_node(node, family)));
         let (mut nodes, mut resync_after) = (WatchedMap::of(source, peers), None);
         loop {
             let nodes_by_name = nodes.changed(resync_after).await;
@@ -93,7 +93,7 @@ impl Mesh {
         }
     }
 
-    fn publish_node_ips(&self, nodes_by_name: &PeersByNode) {
+    fn publish_node_ips(&self, nodes_by_name: &MeshPeersByNode) {
         let others = nodes_by_name.iter().filter(|(name, _)| **name != self.config.node_name);
         let others: Vec<_> = others.flat_map(|(_, peers)| peers).flatten().map(|peer| peer.address).collect();
         self.others.send_if_modified(|current| {
@@ -104,7 +104,11 @@ impl Mesh {
     }
 
     /// Syncs the routes for the given nodes, and returns the delay until the next sync.
-    async fn sync_routes(&self, nodes_by_name: &PeersByNode, last: &mut [Applied; 2]) -> std::time::Duration {
+    async fn sync_routes(
+        &self,
+        nodes_by_name: &MeshPeersByNode,
+        last: &mut [Applied; 2],
+    ) -> std::time::Duration {
         let mut resync_after = self.config.audit;
         for (family, last) in self.config.families().zip(last) {
             let peers = nodes_by_name

@@ -51,9 +51,10 @@ pub(super) enum RouteDevice {
     VxlanDevice,
 }
 
-/// A kernel networking entry. Variants are in creation order, since each depends on those before it.
+/// A kernel neighbour entry, FDB entry or route. Variants are in creation order, since each depends on those
+/// before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum KernelEntry {
+pub(super) enum ForwardingEntry {
     /// A neighbour entry that maps a remote VXLAN endpoint's IP to its MAC address.
     Neighbour { end: IpAddr, mac: MacAddress },
     /// An FDB entry that maps a remote VXLAN endpoint's MAC address to its node IP.
@@ -62,30 +63,30 @@ pub(super) enum KernelEntry {
     Route { to: IpNet, via: IpAddr, link: RouteDevice },
 }
 
-/// The key that uniquely identifies an entry in the kernel.
+/// The key that uniquely identifies a route, neighbour entry or FDB entry in the kernel.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum EntryKey {
+enum ForwardingEntryKey {
     Neighbour(IpAddr),
     Fdb(MacAddress),
     Route(IpNet),
 }
 
-impl KernelEntry {
+impl ForwardingEntry {
     /// Returns the destination pod CIDR, if this entry is a route.
     pub(super) fn pod_cidr(&self) -> Option<IpNet> {
         if let Self::Route { to, .. } = self { Some(*to) } else { None }
     }
 
-    fn key(&self) -> EntryKey {
+    fn key(&self) -> ForwardingEntryKey {
         match *self {
-            Self::Neighbour { end, .. } => EntryKey::Neighbour(end),
-            Self::Fdb { mac, .. } => EntryKey::Fdb(mac),
-            Self::Route { to, .. } => EntryKey::Route(to),
+            Self::Neighbour { end, .. } => ForwardingEntryKey::Neighbour(end),
+            Self::Fdb { mac, .. } => ForwardingEntryKey::Fdb(mac),
+            Self::Route { to, .. } => ForwardingEntryKey::Route(to),
         }
     }
 }
 
-impl fmt::Display for KernelEntry {
+impl fmt::Display for ForwardingEntry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Neighbour { end, mac } => write!(f, "{end} is {mac}"),
@@ -100,37 +101,38 @@ impl fmt::Display for KernelEntry {
     }
 }
 
-/// One change that moves the kernel's entries towards the desired state.
+/// One change that moves the kernel's routes, neighbour entries and FDB entries towards the desired state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum EntryChange {
-    Remove(KernelEntry),
-    /// Adds an entry for a key that has no mesh-managed entry yet.
-    Add(KernelEntry),
-    /// Replaces the mesh-managed entry with the same key.
-    Replace(KernelEntry),
+pub(super) enum ForwardingEntryChange {
+    Remove(ForwardingEntry),
+    /// Adds a route, neighbour entry or FDB entry that does not exist yet.
+    Add(ForwardingEntry),
+    /// Replaces the mesh's existing route, neighbour entry or FDB entry with the same key.
+    Replace(ForwardingEntry),
 }
 
 /// Returns the changes that turn `present` into `desired`, in the order they must be applied.
 pub(super) fn diff_entries(
-    desired: &BTreeSet<KernelEntry>,
-    present: &BTreeSet<KernelEntry>,
-) -> Vec<EntryChange> {
-    let keys =
-        |entries: &BTreeSet<KernelEntry>| entries.iter().map(KernelEntry::key).collect::<BTreeSet<_>>();
+    desired: &BTreeSet<ForwardingEntry>,
+    present: &BTreeSet<ForwardingEntry>,
+) -> Vec<ForwardingEntryChange> {
+    let keys = |entries: &BTreeSet<ForwardingEntry>| {
+        entries.iter().map(ForwardingEntry::key).collect::<BTreeSet<_>>()
+    };
     let (desired_keys, present_keys) = (keys(desired), keys(present));
     let removals = present
         .iter()
         .rev()
         .filter(|entry| !desired_keys.contains(&entry.key()))
-        .map(|entry| EntryChange::Remove(*entry));
+        .map(|entry| ForwardingEntryChange::Remove(*entry));
     let upserts = desired.difference(present).map(|entry| match present_keys.contains(&entry.key()) {
-        true => EntryChange::Replace(*entry),
-        false => EntryChange::Add(*entry),
+        true => ForwardingEntryChange::Replace(*entry),
+        false => ForwardingEntryChange::Add(*entry),
     });
     removals.chain(upserts).collect()
 }
 
-impl fmt::Display for EntryChange {
+impl fmt::Display for ForwardingEntryChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Remove(entry) => write!(f, "remove {entry}"),
@@ -140,7 +142,7 @@ impl fmt::Display for EntryChange {
     }
 }
 
-impl EntryChange {
+impl ForwardingEntryChange {
     /// Returns the destination pod CIDR, if this change concerns a route.
     pub(super) fn pod_cidr(self) -> Option<IpNet> {
         let (Self::Remove(entry) | Self::Add(entry) | Self::Replace(entry)) = self;

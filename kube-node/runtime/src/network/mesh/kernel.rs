@@ -15,15 +15,15 @@ use netlink_packet_route::link::{LinkFlags, LinkMessage};
 use netlink_packet_route::route::RouteMessage;
 use rustix::io::Errno;
 
-use super::entry::{EntryChange, KernelEntry, VxlanDevice};
+use super::entry::{ForwardingEntry, ForwardingEntryChange, VxlanDevice};
 use super::message;
-use super::plan::Reachability;
+use super::plan::NodeIpReachability;
 use crate::network::family::IpFamily;
 use crate::network::netlink::{NetlinkSocket, NetlinkSubsystem};
 
 /// The result of looking up the VXLAN interface by name.
 #[derive(Debug)]
-pub(super) enum TunnelLookup {
+pub(super) enum VxlanLookupResult {
     Missing,
     Tunnel(u32, VxlanDevice),
     /// An interface with that name exists but is not a VXLAN interface.
@@ -32,12 +32,12 @@ pub(super) enum TunnelLookup {
 
 /// A blocking rtnetlink client for one IP family.
 #[derive(Debug)]
-pub(super) struct RouteClient {
+pub(super) struct RtnetlinkClient {
     socket: NetlinkSocket,
     family: IpFamily,
 }
 
-impl RouteClient {
+impl RtnetlinkClient {
     pub(super) fn open(netns: Option<&Path>, family: IpFamily) -> Result<Self> {
         NetlinkSocket::open(netns, NetlinkSubsystem::Routing)
             .map(|socket| Self { socket, family })
@@ -45,14 +45,14 @@ impl RouteClient {
     }
 
     /// Looks up how the kernel routes to a node IP.
-    pub(super) fn reachability(&self, to: IpAddr) -> Reachability {
-        let mut reachability = Reachability::Unreachable;
+    pub(super) fn reachability(&self, to: IpAddr) -> NodeIpReachability {
+        let mut reachability = NodeIpReachability::Unreachable;
         let result = self.socket.query(0, message::route_lookup(to), |reply| {
             if let Message::NewRoute(route) = reply {
                 reachability = message::parse_reachability(&route);
             }
         });
-        result.map_or(Reachability::Unreachable, |()| reachability)
+        result.map_or(NodeIpReachability::Unreachable, |()| reachability)
     }
 
     /// Returns whether an interface has the `NOARP` flag, as point-to-point links do.
@@ -97,13 +97,13 @@ impl RouteClient {
     }
 
     /// Looks up the interface called `name`.
-    pub(super) fn find_tunnel(&self, name: &str) -> Result<TunnelLookup> {
+    pub(super) fn find_tunnel(&self, name: &str) -> Result<VxlanLookupResult> {
         let index = self.socket.interface_index(name).map_err(Error::io(format!("find {name}")))?;
-        let Some(index) = index else { return Ok(TunnelLookup::Missing) };
+        let Some(index) = index else { return Ok(VxlanLookupResult::Missing) };
         let inner =
             self.addresses()?.into_iter().find(|(_, link)| *link == index).map(|(address, _)| address);
         let tunnel = self.link(index)?.and_then(|link| message::parse_vxlan(&link, inner));
-        Ok(tunnel.map_or(TunnelLookup::Foreign, |tunnel| TunnelLookup::Tunnel(index, tunnel)))
+        Ok(tunnel.map_or(VxlanLookupResult::Foreign, |tunnel| VxlanLookupResult::Tunnel(index, tunnel)))
     }
 
     /// Creates the VXLAN interface and returns its index, rolling back on failure.
@@ -137,12 +137,13 @@ impl RouteClient {
         removed.map_err(Error::io(format!("remove interface {index}")))
     }
 
-    /// Returns the mesh-managed entries, and the `desired` CIDRs that have a foreign route of any metric.
+    /// Returns the mesh's own routes, neighbour entries and FDB entries, and the `desired` CIDRs that already
+    /// have a route of any metric that the mesh did not create.
     pub(super) fn list_entries(
         &self,
         tunnel: Option<u32>,
         desired: &BTreeSet<IpNet>,
-    ) -> Result<(BTreeSet<KernelEntry>, BTreeSet<IpNet>)> {
+    ) -> Result<(BTreeSet<ForwardingEntry>, BTreeSet<IpNet>)> {
         let (mut found, mut foreign) = (BTreeSet::new(), BTreeSet::new());
         let mut routes = RouteMessage::default();
         routes.header.address_family = self.family.netlink();
@@ -170,15 +171,17 @@ impl RouteClient {
         Ok((found, foreign))
     }
 
-    /// Applies one change. Returns `true` if it was skipped because a foreign route to the same CIDR exists.
+    /// Adds, replaces or removes one route, neighbour entry or FDB entry. Returns `true` if it was skipped
+    /// because a route to the same CIDR exists that the mesh did not create.
     pub(super) fn apply_change(
         &self,
-        step: EntryChange,
+        step: ForwardingEntryChange,
         tunnel: Option<u32>,
         foreign: &BTreeSet<IpNet>,
     ) -> Result<bool> {
-        // The kernel would accept the route alongside a foreign route with another metric, and prefer it.
-        if matches!(step, EntryChange::Add(_))
+        // Skip a CIDR that another component already routes: if the metrics differ, the kernel would accept
+        // the mesh's route as well, and prefer it.
+        if matches!(step, ForwardingEntryChange::Add(_))
             && step.pod_cidr().is_some_and(|range| foreign.contains(&range))
         {
             return Ok(true);
@@ -186,9 +189,10 @@ impl RouteClient {
         let failure = self.socket.execute(vec![message::for_change(step, tunnel.unwrap_or_default())]).err();
         let errno = failure.as_ref().and_then(Errno::from_io_error);
         match (step, errno) {
-            (EntryChange::Add(KernelEntry::Route { .. }), Some(Errno::EXIST)) => Ok(true),
-            // The entry is already gone, for example because its interface was removed.
-            (EntryChange::Remove(_), Some(Errno::SRCH | Errno::NOENT | Errno::NODEV)) => Ok(false),
+            (ForwardingEntryChange::Add(ForwardingEntry::Route { .. }), Some(Errno::EXIST)) => Ok(true),
+            // The route, neighbour entry or FDB entry is already gone, for example because its interface was
+            // removed.
+            (ForwardingEntryChange::Remove(_), Some(Errno::SRCH | Errno::NOENT | Errno::NODEV)) => Ok(false),
             _ => failure.map_or(Ok(false), |error| Err(Error::io(step.to_string())(error))),
         }
     }

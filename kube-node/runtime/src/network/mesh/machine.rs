@@ -25,7 +25,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// Creates an entry with the given node IP and pod CIDRs.
+    /// Creates a node's routing information from its node IP and pod CIDRs.
     #[must_use]
     pub fn new(address: Ipv4Addr, ranges: Vec<Ipv4Net>) -> Self {
         Self { address, ranges, created: None }
@@ -35,7 +35,8 @@ impl Machine {
     /// for a node that only simulates pods.
     #[must_use]
     pub fn of(node: &Node) -> Option<Self> {
-        let Peer { address: IpAddr::V4(address), ranges, created } = Peer::from_node(node, IpFamily::V4)?
+        let MeshPeer { address: IpAddr::V4(address), ranges, created } =
+            MeshPeer::from_node(node, IpFamily::V4)?
         else {
             return None;
         };
@@ -48,23 +49,23 @@ impl Machine {
 
 /// A node's IP and pod CIDRs in one IP family.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Peer {
+pub(super) struct MeshPeer {
     pub(super) address: IpAddr,
     pub(super) ranges: Vec<IpNet>,
     pub(super) created: Option<Timestamp>,
 }
 
 /// The nodes of one IP family, by name.
-pub(super) type Peers = BTreeMap<String, Peer>;
+pub(super) type MeshPeers = BTreeMap<String, MeshPeer>;
 
-impl From<&Machine> for Peer {
+impl From<&Machine> for MeshPeer {
     fn from(machine: &Machine) -> Self {
         let ranges = machine.ranges.iter().copied().map(IpNet::V4).collect();
         Self { address: machine.address.into(), ranges, created: machine.created }
     }
 }
 
-impl Peer {
+impl MeshPeer {
     /// Returns `None` until the Node has both an `InternalIP` and a pod CIDR in this IP family.
     pub(super) fn from_node(node: &Node, family: IpFamily) -> Option<Self> {
         let (spec, status) = (node.spec.as_ref()?, node.status.as_ref()?);

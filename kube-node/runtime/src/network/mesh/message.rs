@@ -17,35 +17,42 @@ use netlink_packet_route::route::{
     RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
 };
 
-use super::entry::{EntryChange, KernelEntry, MacAddress, RouteDevice, VxlanDevice};
-use super::plan::Reachability;
+use super::entry::{ForwardingEntry, ForwardingEntryChange, MacAddress, RouteDevice, VxlanDevice};
+use super::plan::NodeIpReachability;
 
 /// The route protocol that identifies mesh routes, a number that no routing daemon uses.
 const MESH_PROTOCOL: RouteProtocol = RouteProtocol::Other(crate::network::MESH_ROUTES);
 
 const UNSPECIFIED_IP: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
-/// Returns the netlink flags and message for a change. `tunnel` is the VXLAN interface's index.
-pub(super) fn for_change(step: EntryChange, tunnel: u32) -> (u16, Message) {
+/// Returns the netlink flags and message that add, replace or remove a route, neighbour entry or FDB entry.
+/// `tunnel` is the VXLAN interface's index.
+pub(super) fn for_change(step: ForwardingEntryChange, tunnel: u32) -> (u16, Message) {
     let (entry, flags) = match step {
-        EntryChange::Remove(entry) => (entry, None),
-        // Never overwrite a foreign route.
-        EntryChange::Add(entry @ KernelEntry::Route { .. }) => (entry, Some(NLM_F_CREATE | NLM_F_EXCL)),
-        EntryChange::Add(entry) | EntryChange::Replace(entry) => (entry, Some(NLM_F_CREATE | NLM_F_REPLACE)),
+        ForwardingEntryChange::Remove(entry) => (entry, None),
+        // Never overwrite a route that the mesh did not create.
+        ForwardingEntryChange::Add(entry @ ForwardingEntry::Route { .. }) => {
+            (entry, Some(NLM_F_CREATE | NLM_F_EXCL))
+        }
+        ForwardingEntryChange::Add(entry) | ForwardingEntryChange::Replace(entry) => {
+            (entry, Some(NLM_F_CREATE | NLM_F_REPLACE))
+        }
     };
     let message = match (entry, flags) {
-        (KernelEntry::Neighbour { end, mac }, Some(_)) => {
+        (ForwardingEntry::Neighbour { end, mac }, Some(_)) => {
             Message::NewNeighbour(neighbour(end.into(), tunnel, mac, end))
         }
-        (KernelEntry::Neighbour { end, mac }, None) => {
+        (ForwardingEntry::Neighbour { end, mac }, None) => {
             Message::DelNeighbour(neighbour(end.into(), tunnel, mac, end))
         }
-        (KernelEntry::Fdb { mac, to }, Some(_)) => Message::NewNeighbour(neighbour(Bridge, tunnel, mac, to)),
-        (KernelEntry::Fdb { mac, to }, None) => Message::DelNeighbour(neighbour(Bridge, tunnel, mac, to)),
-        (KernelEntry::Route { to, via, link }, Some(_)) => {
+        (ForwardingEntry::Fdb { mac, to }, Some(_)) => {
+            Message::NewNeighbour(neighbour(Bridge, tunnel, mac, to))
+        }
+        (ForwardingEntry::Fdb { mac, to }, None) => Message::DelNeighbour(neighbour(Bridge, tunnel, mac, to)),
+        (ForwardingEntry::Route { to, via, link }, Some(_)) => {
             Message::NewRoute(route(to, via, interface_index(link, tunnel)))
         }
-        (KernelEntry::Route { to, via, link }, None) => {
+        (ForwardingEntry::Route { to, via, link }, None) => {
             Message::DelRoute(route(to, via, interface_index(link, tunnel)))
         }
     };
@@ -105,14 +112,14 @@ pub(super) fn route_lookup(address: IpAddr) -> Message {
     Message::GetRoute(message)
 }
 
-/// Classifies the reply to a route lookup.
-pub(super) fn parse_reachability(route: &RouteMessage) -> Reachability {
+/// Derives from the reply to a route lookup whether an address is local, on-link, behind a gateway or unreachable.
+pub(super) fn parse_reachability(route: &RouteMessage) -> NodeIpReachability {
     let (link, via) = (link_of(route), gateway_of(route));
     match (route.header.kind, link, via) {
-        (RouteType::Local, ..) => Reachability::Local,
-        (RouteType::Unicast, Some(link), None) => Reachability::OnLink(link),
-        (RouteType::Unicast, ..) => Reachability::ViaGateway,
-        _ => Reachability::Unreachable,
+        (RouteType::Local, ..) => NodeIpReachability::Local,
+        (RouteType::Unicast, Some(link), None) => NodeIpReachability::OnLink(link),
+        (RouteType::Unicast, ..) => NodeIpReachability::ViaGateway,
+        _ => NodeIpReachability::Unreachable,
     }
 }
 
@@ -137,12 +144,13 @@ pub(super) fn route_destination(route: &RouteMessage) -> Option<(IpNet, bool)> {
     (header.table == RouteHeader::RT_TABLE_MAIN).then_some((to, header.protocol == MESH_PROTOCOL))
 }
 
-/// Converts a route to an entry, if it is a mesh route.
-pub(super) fn route_entry(route: &RouteMessage, tunnel: Option<u32>) -> Option<KernelEntry> {
+/// Parses a netlink route message into its pod CIDR, gateway and interface, or returns `None` if the mesh did
+/// not create the route.
+pub(super) fn route_entry(route: &RouteMessage, tunnel: Option<u32>) -> Option<ForwardingEntry> {
     let (to, _) = route_destination(route).filter(|(_, ours)| *ours)?;
     let (via, link) = (gateway_of(route)?, link_of(route)?);
     let link = if Some(link) == tunnel { RouteDevice::VxlanDevice } else { RouteDevice::Index(link) };
-    Some(KernelEntry::Route { to, via, link })
+    Some(ForwardingEntry::Route { to, via, link })
 }
 
 /// Builds a request to dump the neighbour table or, with the `Bridge` family, the FDB.
@@ -152,8 +160,9 @@ pub(super) fn dump_neighbours(family: AddressFamily) -> Message {
     Message::GetNeighbour(message)
 }
 
-/// Converts a neighbour or FDB message to an entry, if it belongs to the VXLAN interface.
-pub(super) fn neighbour_entry(neighbour: &NeighbourMessage, tunnel: u32) -> Option<KernelEntry> {
+/// Parses a netlink neighbour message into a neighbour or FDB entry, or returns `None` if it does not belong
+/// to the VXLAN interface.
+pub(super) fn neighbour_entry(neighbour: &NeighbourMessage, tunnel: u32) -> Option<ForwardingEntry> {
     let header = &neighbour.header;
     let mac = neighbour.attributes.iter().find_map(|attribute| match attribute {
         NeighbourAttribute::LinkLayerAddress(bytes) => Some(MacAddress(bytes.as_slice().try_into().ok()?)),
@@ -170,9 +179,9 @@ pub(super) fn neighbour_entry(neighbour: &NeighbourMessage, tunnel: u32) -> Opti
     })?;
     match header.family {
         _ if header.ifindex != tunnel => None,
-        Bridge => Some(KernelEntry::Fdb { mac, to: address }),
+        Bridge => Some(ForwardingEntry::Fdb { mac, to: address }),
         Inet | Inet6 if header.state == NeighbourState::Permanent => {
-            Some(KernelEntry::Neighbour { end: address, mac })
+            Some(ForwardingEntry::Neighbour { end: address, mac })
         }
         _ => None,
     }

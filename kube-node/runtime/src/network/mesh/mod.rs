@@ -51,7 +51,7 @@
 //! | `config` | [`MeshConfig`], [`Mode`] |
 //! | `machine` | [`Machine`]: the Node fields that routing needs |
 //! | `plan`, `cidr_validator` | the desired state and pod CIDR validation (no I/O) |
-//! | `entry` | kernel entries and their diff (no I/O) |
+//! | `entry` | routes, neighbour entries and FDB entries, and their diff (no I/O) |
 //! | `message`, `kernel` | netlink messages and the netlink client |
 //! | `rules` | nftables rules that restrict the VXLAN port to nodes, and masquerade pod traffic when another plugin provides the pod network |
 //! | `router`, `driver` | [`Router`], [`Mesh`] |

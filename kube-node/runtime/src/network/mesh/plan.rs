@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use super::cidr_validator::PodCidrValidator;
-use super::entry::{KernelEntry, MacAddress, RouteDevice, VxlanDevice};
-use super::machine::Peers;
+use super::entry::{ForwardingEntry, MacAddress, RouteDevice, VxlanDevice};
+use super::machine::MeshPeers;
 use super::{MeshConfig, Mode};
 use crate::network::family::IpFamily;
 
@@ -18,7 +18,7 @@ fn vxlan_overhead(family: IpFamily) -> u32 {
 
 /// The way the kernel's existing routes reach a node IP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Reachability {
+pub(super) enum NodeIpReachability {
     /// The address is directly reachable on the interface with this index.
     OnLink(u32),
     /// The address is on a `NOARP` interface such as WireGuard, which may carry only packets for node IPs.
@@ -31,11 +31,11 @@ pub(super) enum Reachability {
     Unreachable,
 }
 
-/// The desired VXLAN interface and kernel entries.
+/// The desired VXLAN interface, routes, neighbour entries and FDB entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct RoutePlan {
+pub(super) struct DesiredRoutes {
     pub(super) tunnel: Option<VxlanDevice>,
-    pub(super) entries: BTreeSet<KernelEntry>,
+    pub(super) entries: BTreeSet<ForwardingEntry>,
     /// A message for each rejected pod CIDR, with the reason.
     pub(super) refused: Vec<String>,
 }
@@ -44,11 +44,11 @@ pub(super) struct RoutePlan {
 /// not among `peers`.
 pub(super) fn plan(
     config: &MeshConfig,
-    peers: &Peers,
+    peers: &MeshPeers,
     mtu: u32,
-    mut reachability: impl FnMut(IpAddr) -> Reachability,
-) -> RoutePlan {
-    let mut plan = RoutePlan::default();
+    mut reachability: impl FnMut(IpAddr) -> NodeIpReachability,
+) -> DesiredRoutes {
+    let mut plan = DesiredRoutes::default();
     let Some((own, first_cidr)) =
         peers.get(&config.node_name).and_then(|own| Some((own, own.ranges.first()?)))
     else {
@@ -61,23 +61,26 @@ pub(super) fn plan(
         let ranges = validator.accept_cidrs(name, peer, &mut plan.refused);
         match (config.mode, reachability(peer.address)) {
             (Mode::None, _)
-            | (_, Reachability::Local)
-            | (Mode::Direct, Reachability::ViaGateway | Reachability::Unreachable) => {}
-            (Mode::Auto | Mode::Direct, Reachability::OnLink(link))
-            | (Mode::Direct, Reachability::PointToPoint(link)) => {
-                let route = |to| KernelEntry::Route { to, via: peer.address, link: RouteDevice::Index(link) };
+            | (_, NodeIpReachability::Local)
+            | (Mode::Direct, NodeIpReachability::ViaGateway | NodeIpReachability::Unreachable) => {}
+            (Mode::Auto | Mode::Direct, NodeIpReachability::OnLink(link))
+            | (Mode::Direct, NodeIpReachability::PointToPoint(link)) => {
+                let route =
+                    |to| ForwardingEntry::Route { to, via: peer.address, link: RouteDevice::Index(link) };
                 plan.entries.extend(ranges.into_iter().map(route));
             }
             (Mode::Vxlan, _)
             | (
                 Mode::Auto,
-                Reachability::PointToPoint(_) | Reachability::ViaGateway | Reachability::Unreachable,
+                NodeIpReachability::PointToPoint(_)
+                | NodeIpReachability::ViaGateway
+                | NodeIpReachability::Unreachable,
             ) => {
                 plan.entries.extend(vxlan_entries(peer.address, &ranges));
             }
         }
     }
-    let tunnels = plan.entries.iter().any(|entry| matches!(entry, KernelEntry::Fdb { .. }));
+    let tunnels = plan.entries.iter().any(|entry| matches!(entry, ForwardingEntry::Fdb { .. }));
     plan.tunnel = tunnels.then(|| VxlanDevice {
         vni: config.vni,
         port: config.port,
@@ -88,13 +91,14 @@ pub(super) fn plan(
     plan
 }
 
-/// Returns the entries that reach a node over VXLAN. Its endpoint IP is the first address of its first pod CIDR.
-fn vxlan_entries(node_ip: IpAddr, ranges: &[IpNet]) -> Vec<KernelEntry> {
+/// Returns the routes, neighbour entry and FDB entry that reach a node over VXLAN. Its endpoint IP is the
+/// first address of its first pod CIDR.
+fn vxlan_entries(node_ip: IpAddr, ranges: &[IpNet]) -> Vec<ForwardingEntry> {
     let Some(end) = ranges.first().map(IpNet::network) else { return Vec::new() };
     let mac = MacAddress::from_ip(end);
     let routes =
-        ranges.iter().map(|to| KernelEntry::Route { to: *to, via: end, link: RouteDevice::VxlanDevice });
-    [KernelEntry::Neighbour { end, mac }, KernelEntry::Fdb { mac, to: node_ip }]
+        ranges.iter().map(|to| ForwardingEntry::Route { to: *to, via: end, link: RouteDevice::VxlanDevice });
+    [ForwardingEntry::Neighbour { end, mac }, ForwardingEntry::Fdb { mac, to: node_ip }]
         .into_iter()
         .chain(routes)
         .collect()

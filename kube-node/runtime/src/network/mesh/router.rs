@@ -7,11 +7,11 @@ use std::sync::Arc;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use kube_node_seam::{Error, Result};
 
-use super::entry::{EntryChange, KernelEntry, VxlanDevice, diff_entries};
-use super::kernel::{RouteClient, TunnelLookup};
-use super::machine::Peers;
-use super::plan::{Reachability, plan, pod_mtu};
-use super::rules::{MeshTable, rules};
+use super::entry::{ForwardingEntry, ForwardingEntryChange, VxlanDevice, diff_entries};
+use super::kernel::{RtnetlinkClient, VxlanLookupResult};
+use super::machine::MeshPeers;
+use super::plan::{NodeIpReachability, plan, pod_mtu};
+use super::rules::{MeshNftTable, rules};
 use super::{Machine, MeshConfig, Mode};
 use crate::network::family::IpFamily;
 
@@ -26,9 +26,9 @@ pub struct Applied {
     pub added: usize,
     /// The number of routes, neighbour entries and FDB entries that were removed.
     pub removed: usize,
-    /// The IPv4 pod CIDRs that already have a foreign route, which was left unchanged.
+    /// The IPv4 pod CIDRs that already have a route from another component, which was left unchanged.
     pub foreign: Vec<Ipv4Net>,
-    /// The IPv6 pod CIDRs that already have a foreign route.
+    /// The IPv6 pod CIDRs that already have a route from another component.
     pub foreign_ipv6: Vec<Ipv6Net>,
     /// The pod CIDRs that failed validation, each with the reason.
     pub refused: Vec<String>,
@@ -39,7 +39,7 @@ pub struct Applied {
 pub struct Router {
     config: Arc<MeshConfig>,
     /// The nftables table state for each IP family.
-    tables: Arc<[MeshTable; 2]>,
+    tables: Arc<[MeshNftTable; 2]>,
 }
 
 impl Router {
@@ -62,7 +62,7 @@ impl Router {
         self.apply_family(IpFamily::V4, peers.collect()).await
     }
 
-    pub(super) async fn apply_family(&self, family: IpFamily, peers: Peers) -> Result<Applied> {
+    pub(super) async fn apply_family(&self, family: IpFamily, peers: MeshPeers) -> Result<Applied> {
         self.run_blocking(family, move |config, table| reconcile(config, family, table, &peers)).await
     }
 
@@ -72,8 +72,8 @@ impl Router {
     /// Fails if the kernel rejects a change.
     pub async fn cleanup(&self) -> Result<()> {
         for family in IpFamily::BOTH {
-            let remove = move |config: &MeshConfig, table: &MeshTable| {
-                reconcile(config, family, table, &Peers::new())?;
+            let remove = move |config: &MeshConfig, table: &MeshNftTable| {
+                reconcile(config, family, table, &MeshPeers::new())?;
                 table.remove(config, family)
             };
             self.run_blocking(family, remove).await?;
@@ -85,7 +85,7 @@ impl Router {
     async fn run_blocking<T: Send + 'static>(
         &self,
         family: IpFamily,
-        task: impl FnOnce(&MeshConfig, &MeshTable) -> Result<T> + Send + 'static,
+        task: impl FnOnce(&MeshConfig, &MeshNftTable) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let Self { config, tables } = self.clone();
         let done = tokio::task::spawn_blocking(move || task(&config, &tables[family as usize])).await;
@@ -101,18 +101,25 @@ impl Router {
             return Ok(ETHERNET_MTU);
         }
         let family = IpFamily::from_address(address);
-        let link = RouteClient::open(self.config.host_netns.as_deref(), family)?.mtu_at(address)?;
+        let link = RtnetlinkClient::open(self.config.host_netns.as_deref(), family)?.mtu_at(address)?;
         Ok(pod_mtu(self.config.mode, family, link.unwrap_or(ETHERNET_MTU)))
     }
 }
 
-fn reconcile(config: &MeshConfig, family: IpFamily, table: &MeshTable, peers: &Peers) -> Result<Applied> {
-    let kernel = RouteClient::open(config.host_netns.as_deref(), family)?;
+fn reconcile(
+    config: &MeshConfig,
+    family: IpFamily,
+    table: &MeshNftTable,
+    peers: &MeshPeers,
+) -> Result<Applied> {
+    let kernel = RtnetlinkClient::open(config.host_netns.as_deref(), family)?;
     let own = peers.get(&config.node_name).map(|own| kernel.mtu_at(own.address)).transpose()?;
     let mut noarp_links = BTreeMap::new();
     let reachability = |address| match kernel.reachability(address) {
-        Reachability::OnLink(link) if *noarp_links.entry(link).or_insert_with(|| kernel.is_noarp(link)) => {
-            Reachability::PointToPoint(link)
+        NodeIpReachability::OnLink(link)
+            if *noarp_links.entry(link).or_insert_with(|| kernel.is_noarp(link)) =>
+        {
+            NodeIpReachability::PointToPoint(link)
         }
         reachability => reachability,
     };
@@ -127,11 +134,11 @@ fn reconcile(config: &MeshConfig, family: IpFamily, table: &MeshTable, peers: &P
         Err(error) => (None, Some(error)),
     };
     let mut applied = Applied { refused: plan.refused, ..Applied::default() };
-    let desired = plan.entries.iter().filter_map(KernelEntry::pod_cidr).collect();
+    let desired = plan.entries.iter().filter_map(ForwardingEntry::pod_cidr).collect();
     let (present, foreign) = kernel.list_entries(tunnel, &desired)?;
     for step in diff_entries(&plan.entries, &present) {
         match (kernel.apply_change(step, tunnel, &foreign), step) {
-            (Ok(false), EntryChange::Remove(_)) => applied.removed += 1,
+            (Ok(false), ForwardingEntryChange::Remove(_)) => applied.removed += 1,
             (Ok(false), _) => applied.added += 1,
             (Ok(true), _) => match step.pod_cidr() {
                 Some(IpNet::V4(range)) => applied.foreign.push(range),
@@ -145,16 +152,22 @@ fn reconcile(config: &MeshConfig, family: IpFamily, table: &MeshTable, peers: &P
 }
 
 /// Creates, keeps, replaces or removes the VXLAN interface, and returns its index if one is desired.
-fn reconcile_tunnel(kernel: &RouteClient, name: &str, desired: Option<&VxlanDevice>) -> Result<Option<u32>> {
+fn reconcile_tunnel(
+    kernel: &RtnetlinkClient,
+    name: &str,
+    desired: Option<&VxlanDevice>,
+) -> Result<Option<u32>> {
     match (kernel.find_tunnel(name)?, desired) {
-        (TunnelLookup::Tunnel(index, found), Some(desired)) if found == *desired => return Ok(Some(index)),
-        (TunnelLookup::Tunnel(index, _), _) => kernel.delete_link(index)?,
-        (TunnelLookup::Foreign, Some(_)) => {
+        (VxlanLookupResult::Tunnel(index, found), Some(desired)) if found == *desired => {
+            return Ok(Some(index));
+        }
+        (VxlanLookupResult::Tunnel(index, _), _) => kernel.delete_link(index)?,
+        (VxlanLookupResult::Foreign, Some(_)) => {
             return Err(Error::Conflict(format!(
                 "interface {name} already exists and is not a VXLAN interface"
             )));
         }
-        (TunnelLookup::Foreign, None) | (TunnelLookup::Missing, _) => {}
+        (VxlanLookupResult::Foreign, None) | (VxlanLookupResult::Missing, _) => {}
     }
     desired.map(|tunnel| kernel.create_tunnel(name, tunnel)).transpose()
 }

@@ -6,16 +6,16 @@ use ipnet::IpNet;
 use kube_node_seam::Result;
 use parking_lot::Mutex;
 
-use super::machine::Peers;
+use super::machine::MeshPeers;
 use super::{MeshConfig, Mode};
 use crate::network::family::IpFamily;
-use crate::network::filter::{self, DesiredTable, Rules};
+use crate::network::filter::{self, DesiredNftTable, NftRules};
 use crate::network::link::HostNetns;
-use crate::network::nft::{self, AddressSet, Hook};
+use crate::network::nft::{self, AddressSet, NetfilterHook};
 
-/// The name of the nftables table, and the hooks it may have chains for.
+/// The name of the mesh's nftables table.
 const TABLE: &str = "kube-mesh";
-const HOOKS: [Hook; 3] = [Hook::Input, Hook::Forward, Hook::Postrouting];
+const HOOKS: [NetfilterHook; 3] = [NetfilterHook::Input, NetfilterHook::Forward, NetfilterHook::Postrouting];
 /// The name of the nftables set of node IPs.
 const NODE_IP_SET: &str = "machines";
 
@@ -23,14 +23,14 @@ const NODE_IP_SET: &str = "machines";
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct DesiredRuleset {
     sets: Vec<AddressSet>,
-    rules: Rules,
+    rules: NftRules,
 }
 
 /// The last state applied to the nftables table, or `None` if it is unknown.
 #[derive(Debug, Default)]
-pub(super) struct MeshTable(Mutex<Option<DesiredRuleset>>);
+pub(super) struct MeshNftTable(Mutex<Option<DesiredRuleset>>);
 
-impl MeshTable {
+impl MeshNftTable {
     /// Ensures that the kernel has these rules, restoring them if they were removed externally. With no
     /// rules, the table is deleted.
     pub(super) fn apply(&self, config: &MeshConfig, family: IpFamily, desired: DesiredRuleset) -> Result<()> {
@@ -43,7 +43,7 @@ impl MeshTable {
         }
         *applied = None;
         if !desired.rules.is_empty() {
-            let is_used = |hook: &Hook| desired.rules.iter().any(|(used, _)| used == hook);
+            let is_used = |hook: &NetfilterHook| desired.rules.iter().any(|(used, _)| used == hook);
             let hooks: Vec<_> = HOOKS.into_iter().filter(is_used).collect();
             filter::replace(&host, family, TABLE, &hooks, &desired.sets, &desired.rules)?;
         } else if let Err(error) = filter::remove(&host, family, TABLE) {
@@ -67,7 +67,7 @@ fn host_netns(config: &MeshConfig) -> HostNetns {
 
 /// Builds the desired rules: masquerading of local pod traffic that leaves the cluster (if enabled), and
 /// restricting the VXLAN port to the cluster's nodes.
-pub(super) fn rules(config: &MeshConfig, peers: &Peers, has_tunnel: bool) -> DesiredRuleset {
+pub(super) fn rules(config: &MeshConfig, peers: &MeshPeers, has_tunnel: bool) -> DesiredRuleset {
     let own = peers.get(&config.node_name).filter(|_| config.mode != Mode::None);
     let Some(own) = own else { return DesiredRuleset::default() };
     let family = IpFamily::from_address(own.address);
@@ -82,11 +82,11 @@ pub(super) fn rules(config: &MeshConfig, peers: &Peers, has_tunnel: bool) -> Des
         desired.rules = vxlan_port_guard(family, config.port, &own.ranges, &cluster);
     }
     if config.masquerade {
-        let content = DesiredTable {
+        let content = DesiredNftTable {
             family,
             pod_cidrs: own.ranges.clone(),
             cluster_cidrs: cluster,
-            ..DesiredTable::default()
+            ..DesiredNftTable::default()
         };
         desired.rules.extend(filter::rules(&content));
     }
@@ -95,22 +95,28 @@ pub(super) fn rules(config: &MeshConfig, peers: &Peers, has_tunnel: bool) -> Des
 
 /// Blocks pods from the VXLAN port on every node, and all non-nodes from the local one. Access to the port
 /// allows sending to any pod from any address, bypassing NetworkPolicies.
-fn vxlan_port_guard(family: IpFamily, port: u16, own: &[IpNet], cluster: &[IpNet]) -> Rules {
+fn vxlan_port_guard(family: IpFamily, port: u16, own: &[IpNet], cluster: &[IpNet]) -> NftRules {
     const UDP: u8 = 17;
-    let mut rules = Rules::new();
+    let mut rules = NftRules::new();
     // Accept early the vast majority of packets, which are not for the VXLAN port.
-    for hook in [Hook::Input, Hook::Forward] {
+    for hook in [NetfilterHook::Input, NetfilterHook::Forward] {
         rules.extend(nft::to_other_port(UDP, port).map(|other| (hook, [other, nft::accept()].concat())));
     }
     let from = |hook, pods: &IpNet| (hook, [nft::source_in(*pods), nft::drop_packet()].concat());
-    // Drop pod sources before checking the node set, so that a node claiming a pod's IP cannot let that pod in.
-    rules.extend(cluster.iter().chain(own).map(|pods| from(Hook::Input, pods)));
-    rules.push((Hook::Input, [nft::source_not_in_set(family, NODE_IP_SET), nft::drop_packet()].concat()));
+    // Drop packets from pod IPs before checking the set of node IPs, so that a node that claims a pod's IP
+    // cannot give that pod access to the VXLAN port.
+    rules.extend(cluster.iter().chain(own).map(|pods| from(NetfilterHook::Input, pods)));
+    rules.push((
+        NetfilterHook::Input,
+        [nft::source_not_in_set(family, NODE_IP_SET), nft::drop_packet()].concat(),
+    ));
     // Pods may run their own VXLAN tunnels to each other. A node that has an address inside its pod CIDR is
     // protected by its own input rules.
     rules.extend(
-        cluster.iter().map(|pods| (Hook::Forward, [nft::destination_in(*pods), nft::accept()].concat())),
+        cluster
+            .iter()
+            .map(|pods| (NetfilterHook::Forward, [nft::destination_in(*pods), nft::accept()].concat())),
     );
-    rules.extend(own.iter().map(|pods| from(Hook::Forward, pods)));
+    rules.extend(own.iter().map(|pods| from(NetfilterHook::Forward, pods)));
     rules
 }

@@ -5,21 +5,21 @@ use std::net::IpAddr;
 
 use jiff::Timestamp;
 
-use super::entry::{EntryChange, KernelEntry, MacAddress, RouteDevice, diff_entries};
-use super::machine::{Peer, Peers};
-use super::plan::{Reachability, RoutePlan, plan, pod_mtu};
+use super::entry::{ForwardingEntry, ForwardingEntryChange, MacAddress, RouteDevice, diff_entries};
+use super::machine::{MeshPeer, MeshPeers};
+use super::plan::{DesiredRoutes, NodeIpReachability, plan, pod_mtu};
 use super::{MeshConfig, Mode};
 use crate::network::family::{IpFamily, octets};
 
 /// Parses one `name address cidr...` node per line. The local node is named `here`.
-fn parse_peers(text: &str) -> Peers {
+fn parse_peers(text: &str) -> MeshPeers {
     let machine = |line: &str| {
         let mut words = line.split_whitespace();
         let name = words.next()?.to_owned();
         let address = words.next()?.parse().unwrap();
         Some((
             name,
-            Peer { address, ranges: words.map(|range| range.parse().unwrap()).collect(), created: None },
+            MeshPeer { address, ranges: words.map(|range| range.parse().unwrap()).collect(), created: None },
         ))
     };
     text.lines().filter_map(machine).collect()
@@ -27,22 +27,22 @@ fn parse_peers(text: &str) -> Peers {
 
 /// A fake route lookup: 192.0.2.0/24 is on link 2, 100.64.0.0/16 is on a `NOARP` link, and most other
 /// addresses are behind a gateway.
-fn fake_reachability(address: IpAddr) -> Reachability {
+fn fake_reachability(address: IpAddr) -> NodeIpReachability {
     match octets(address)[..] {
-        [0x20, 1, 0x0d, 0xb8, 0, 0, ..] => Reachability::OnLink(2),
-        [192, 0, 2, 10] => Reachability::Local,
-        [192, 0, 2, _] => Reachability::OnLink(2),
-        [100, 64, ..] => Reachability::PointToPoint(3),
-        [203, ..] => Reachability::Unreachable,
-        _ => Reachability::ViaGateway,
+        [0x20, 1, 0x0d, 0xb8, 0, 0, ..] => NodeIpReachability::OnLink(2),
+        [192, 0, 2, 10] => NodeIpReachability::Local,
+        [192, 0, 2, _] => NodeIpReachability::OnLink(2),
+        [100, 64, ..] => NodeIpReachability::PointToPoint(3),
+        [203, ..] => NodeIpReachability::Unreachable,
+        _ => NodeIpReachability::ViaGateway,
     }
 }
 
-fn plan_from_text(mode: Mode, text: &str) -> RoutePlan {
+fn plan_from_text(mode: Mode, text: &str) -> DesiredRoutes {
     plan_for_peers(mode, &parse_peers(text))
 }
 
-fn plan_for_peers(mode: Mode, machines: &Peers) -> RoutePlan {
+fn plan_for_peers(mode: Mode, machines: &MeshPeers) -> DesiredRoutes {
     let mut config = MeshConfig::new("here");
     (config.mode, config.cluster_cidrs) =
         (mode, ["10.1.0.0/16", "fd00:1::/56"].map(|range| range.parse().unwrap()).into());
@@ -131,7 +131,7 @@ fn vxlan_device_uses_local_addresses_and_reduced_mtu() {
 }
 
 #[test]
-fn plan_is_empty_without_remote_nodes_or_local_node() {
+fn no_routes_are_planned_without_remote_nodes_or_local_node() {
     check(Mode::Auto, LOCAL_NODE, &[]);
     check(Mode::Auto, "near 192.0.2.11 10.1.1.0/24", &[]);
     // A second kubelet on the same host has local pods, which need no routes.
@@ -173,7 +173,7 @@ fn overlapping_or_out_of_range_pod_cidrs_are_rejected() {
 
 #[test]
 fn node_cannot_blackhole_another_nodes_pod_cidr() {
-    let entries = |plan: &RoutePlan| plan.entries.iter().map(ToString::to_string).collect::<Vec<_>>();
+    let entries = |plan: &DesiredRoutes| plan.entries.iter().map(ToString::to_string).collect::<Vec<_>>();
     let expected = ["10.1.7.0/24 via 192.0.2.12 on link 2"];
     let plan =
         plan_from_text(Mode::Auto, &format!("{LOCAL_NODE}b 192.0.2.12 10.1.7.0/24\nc 10.1.7.7 10.1.8.0/24"));
@@ -198,14 +198,14 @@ fn pod_cidr_containing_node_ip_is_rejected_without_cluster_cidr() {
     assert!(plan.refused[0].contains("192.0.2.8/29 of node b: it contains a node's IP"));
 }
 
-fn route(to: &str, via: &str) -> KernelEntry {
-    KernelEntry::Route { to: to.parse().unwrap(), via: via.parse().unwrap(), link: RouteDevice::Index(2) }
+fn route(to: &str, via: &str) -> ForwardingEntry {
+    ForwardingEntry::Route { to: to.parse().unwrap(), via: via.parse().unwrap(), link: RouteDevice::Index(2) }
 }
 
 #[test]
-fn entry_diff_removes_first_then_replaces_and_adds() {
+fn route_diff_orders_removals_before_replacements_and_additions() {
     let end = IpAddr::from([10, 1, 2, 0]);
-    let neighbour = KernelEntry::Neighbour { end, mac: MacAddress::from_ip(end) };
+    let neighbour = ForwardingEntry::Neighbour { end, mac: MacAddress::from_ip(end) };
     let (moved, gone, new) = (
         route("10.1.1.0/24", "192.0.2.11"),
         route("10.1.3.0/24", "192.0.2.13"),
@@ -216,10 +216,10 @@ fn entry_diff_removes_first_then_replaces_and_adds() {
     assert_eq!(
         steps,
         [
-            EntryChange::Remove(gone),
-            EntryChange::Remove(neighbour),
-            EntryChange::Replace(moved),
-            EntryChange::Add(new)
+            ForwardingEntryChange::Remove(gone),
+            ForwardingEntryChange::Remove(neighbour),
+            ForwardingEntryChange::Replace(moved),
+            ForwardingEntryChange::Add(new)
         ]
     );
     assert_eq!(diff_entries(&BTreeSet::from([moved, new]), &BTreeSet::from([moved, new])), []);

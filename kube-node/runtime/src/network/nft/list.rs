@@ -4,7 +4,7 @@ use std::io;
 
 use netlink_packet_core::NLM_F_DUMP;
 
-use super::{Hook, IPV4, IPV6, NftMessage, protocol_family, text};
+use super::{IPV4, IPV6, NetfilterHook, NftMessage, protocol_family, text};
 use crate::network::family::IpFamily;
 use crate::network::netlink::NetlinkSocket;
 
@@ -23,7 +23,7 @@ pub(in crate::network) struct BaseChain {
     pub(in crate::network) family: u8,
     pub(in crate::network) table: String,
     pub(in crate::network) name: String,
-    pub(in crate::network) hook: Hook,
+    pub(in crate::network) hook: NetfilterHook,
     /// Whether the chain's policy is `drop`.
     pub(in crate::network) has_drop_policy: bool,
 }
@@ -42,7 +42,9 @@ fn parse_chain(message: &[u8]) -> Option<BaseChain> {
     let name =
         |kind| Some(String::from_utf8_lossy(attribute(attributes, kind)?.strip_suffix(&[0])?).into_owned());
     let at = number(attribute(attributes, 4)?, 1)?;
-    let hook = [Hook::Input, Hook::Forward, Hook::Output].into_iter().find(|hook| hook.number() == at)?;
+    let hook = [NetfilterHook::Input, NetfilterHook::Forward, NetfilterHook::Output]
+        .into_iter()
+        .find(|hook| hook.number() == at)?;
     Some(BaseChain {
         family,
         table: name(1)?,

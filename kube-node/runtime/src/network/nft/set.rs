@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use super::{
-    DATA_REGISTER, DefaultNla, Expressions, NftMessage, expression, nested, number, source, text, value,
+    DATA_REGISTER, DefaultNla, NftExpressions, NftMessage, expression, nested, number, source, text, value,
 };
 use crate::network::family::{IpFamily, octets};
 
@@ -38,7 +38,7 @@ impl AddressSet {
 }
 
 /// Matches packets whose source address is not in the set.
-pub(in crate::network) fn source_not_in_set(family: IpFamily, set: &str) -> Expressions {
+pub(in crate::network) fn source_not_in_set(family: IpFamily, set: &str) -> NftExpressions {
     const INVERTED: u32 = 1;
     vec![source(family), expression("lookup", &[text(1, set), number(2, DATA_REGISTER), number(5, INVERTED)])]
 }

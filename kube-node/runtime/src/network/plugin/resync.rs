@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kube_node_seam::Result;
 
-use super::{Inner, NetworkState};
+use super::{RoutedNetworkInner, RoutedNetworkState};
 use crate::network::filter;
 use crate::network::lease::LeasedAddress;
 use crate::network::link::HostVeth;
@@ -16,7 +16,7 @@ use crate::network::link::HostVeth;
 const RESYNC_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Resyncs periodically until the network is dropped.
-pub(super) async fn run(network: Weak<Inner>) {
+pub(super) async fn run(network: Weak<RoutedNetworkInner>) {
     let mut last_error = String::new();
     loop {
         tokio::time::sleep(RESYNC_INTERVAL).await;
@@ -30,8 +30,8 @@ pub(super) async fn run(network: Weak<Inner>) {
     }
 }
 
-impl Inner {
-    async fn resync(&self, state: &mut NetworkState) -> Result<()> {
+impl RoutedNetworkInner {
+    async fn resync(&self, state: &mut RoutedNetworkState) -> Result<()> {
         if state.pod_cidrs.is_empty() {
             return Ok(());
         }
@@ -52,7 +52,7 @@ impl Inner {
     }
 
     /// Restores IP forwarding and the routes of the pod CIDRs and of every pod.
-    pub(super) async fn restore_host(&self, state: &NetworkState) -> Result<()> {
+    pub(super) async fn restore_host(&self, state: &RoutedNetworkState) -> Result<()> {
         let attached = state.leases.iter().filter(|(_, lease)| !state.adding.contains(&lease.sandbox));
         let mut veths = BTreeMap::new();
         for (address, lease) in attached {

@@ -4,13 +4,13 @@ use ipnet::IpNet;
 use kube_node_seam::{Error, PodNetwork, Protocol, Result};
 use sha2::{Digest, Sha256};
 
-use super::{Inner, NetworkState};
+use super::{RoutedNetworkInner, RoutedNetworkState};
 use crate::network::family::IpFamily;
-use crate::network::filter::{self, DesiredTable};
+use crate::network::filter::{self, DesiredNftTable};
 use crate::network::lease::LeasedAddress;
 use crate::network::link::HostNetns;
 
-impl Inner {
+impl RoutedNetworkInner {
     /// Runs a blocking operation on the host's network namespace in tokio's blocking thread pool.
     pub(super) async fn on_host<T: Send + 'static>(
         &self,
@@ -33,12 +33,12 @@ impl Inner {
     }
 
     /// Updates the nftables tables to match the pod CIDRs and leases.
-    pub(super) async fn sync_nftables(&self, state: &mut NetworkState) -> Result<()> {
+    pub(super) async fn sync_nftables(&self, state: &mut RoutedNetworkState) -> Result<()> {
         for family in IpFamily::BOTH {
             let leases = state.leases.iter().filter(|(address, _)| family.matches(*address));
             let ports = leases
                 .flat_map(|(address, lease)| lease.ports.iter().map(move |port| (address, port.clone())));
-            let content = DesiredTable {
+            let content = DesiredNftTable {
                 family,
                 pod_cidrs: family.filter_cidrs(&state.pod_cidrs),
                 cluster_cidrs: family.filter_cidrs(&self.config.cluster_cidrs),
@@ -58,7 +58,7 @@ impl Inner {
 
     /// Releases the IPs of sandboxes that vanished without being removed, for example in a reboot. A veth
     /// pair exists exactly as long as its sandbox's network namespace.
-    pub(super) async fn release_stale_leases(&self, state: &mut NetworkState) -> Result<()> {
+    pub(super) async fn release_stale_leases(&self, state: &mut RoutedNetworkState) -> Result<()> {
         let leases = state.leases.iter().map(|(_, lease)| lease.sandbox.clone());
         let attached = leases.filter(|sandbox| !state.adding.contains(sandbox));
         let veths: Vec<_> = attached.map(|sandbox| (self.host_interface(&sandbox), sandbox)).collect();

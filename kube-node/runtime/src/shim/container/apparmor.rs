@@ -3,17 +3,17 @@
 use std::fs::File;
 use std::io::Write;
 
-use kube_node_host::oci::AppArmor;
+use kube_node_host::oci::AppArmorProfileName;
 
 use super::{ErrorContext, Result};
 
 /// A pending AppArmor profile change. It is prepared while the host's `/proc` is visible, because the
 /// container's `/proc` is untrusted.
 #[derive(Debug)]
-pub(super) struct ProfileChange<'a>(Option<(File, &'a str)>);
+pub(super) struct PendingAppArmorTransition<'a>(Option<(File, &'a str)>);
 
-impl<'a> ProfileChange<'a> {
-    pub(super) fn prepare(profile: &'a AppArmor) -> Result<Self> {
+impl<'a> PendingAppArmorTransition<'a> {
+    pub(super) fn prepare(profile: &'a AppArmorProfileName) -> Result<Self> {
         let Some(name) = &profile.0 else { return Ok(Self(None)) };
         let file = File::options().write(true).open("/proc/thread-self/attr/apparmor/exec");
         Ok(Self(Some((file.during(|| "open the AppArmor attribute".into())?, name))))

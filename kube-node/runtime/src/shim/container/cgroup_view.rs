@@ -38,7 +38,8 @@ pub(super) fn mount(
         bind_hierarchy(&dir, hierarchy, &path, access)?;
     }
     for (name, target) in hierarchies.v1_controller_dir_names() {
-        // An existing entry with this name is the hierarchy itself.
+        // Ignore a failure to create the controller's symlink: an existing entry with that name is the
+        // controller's hierarchy itself.
         let _exists = symlinkat(target, &dir, name);
     }
     mounts::add_attributes(dir.as_fd(), MountDepth::Single, access).during(context)

@@ -16,7 +16,7 @@ const MAX_ERROR_BYTES: usize = 4096;
 
 /// A startup message from a forked child to the shim.
 #[derive(Debug)]
-pub(super) enum SyncMessage {
+pub(super) enum StartupMessage {
     /// The container process was forked with this PID.
     Forked(Pid),
     /// The master side of the container's pty.
@@ -27,7 +27,7 @@ pub(super) enum SyncMessage {
     Failed(String),
 }
 
-impl SyncMessage {
+impl StartupMessage {
     const FORKED: u8 = 1;
     const TERMINAL: u8 = 2;
     const READY: u8 = 3;
@@ -61,9 +61,9 @@ impl SyncMessage {
 
 /// One end of the startup socket pair. It is closed automatically on `exec`.
 #[derive(Debug)]
-pub(super) struct SyncChannel(OwnedFd);
+pub(super) struct StartupChannel(OwnedFd);
 
-impl SyncChannel {
+impl StartupChannel {
     pub(super) fn pair() -> io::Result<(Self, Self)> {
         let (one, other) =
             socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
@@ -74,11 +74,11 @@ impl SyncChannel {
         self.0.as_fd()
     }
 
-    pub(super) fn send(&self, message: &SyncMessage) -> io::Result<()> {
+    pub(super) fn send(&self, message: &StartupMessage) -> io::Result<()> {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut control = SendAncillaryBuffer::new(&mut space);
         let descriptors;
-        if let SyncMessage::Terminal(master) = message {
+        if let StartupMessage::Terminal(master) = message {
             descriptors = [master.as_fd()];
             control.push(SendAncillaryMessage::ScmRights(&descriptors));
         }
@@ -88,7 +88,7 @@ impl SyncChannel {
     }
 
     /// Receives the next message, or `None` once all copies of the other end are closed.
-    pub(super) fn receive(&self) -> io::Result<Option<SyncMessage>> {
+    pub(super) fn receive(&self) -> io::Result<Option<StartupMessage>> {
         let mut data = [0; MAX_ERROR_BYTES + 1];
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut control = RecvAncillaryBuffer::new(&mut space);
@@ -102,7 +102,7 @@ impl SyncChannel {
             RecvAncillaryMessage::ScmRights(mut descriptors) => descriptors.next(),
             _ => None,
         });
-        let message = SyncMessage::decode(data.get(..received.bytes).unwrap_or_default(), descriptor);
+        let message = StartupMessage::decode(data.get(..received.bytes).unwrap_or_default(), descriptor);
         message.map(Some).ok_or_else(|| io::ErrorKind::InvalidData.into())
     }
 }
@@ -112,25 +112,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sync_channel_delivers_messages_then_eof() {
-        let (ours, theirs) = SyncChannel::pair().unwrap();
+    fn startup_channel_delivers_messages_then_eof() {
+        let (ours, theirs) = StartupChannel::pair().unwrap();
         let file = std::fs::File::open("/dev/null").unwrap();
         let long = "x".repeat(MAX_ERROR_BYTES + 100);
         let pid = rustix::process::getpid();
         for message in [
-            SyncMessage::Forked(pid),
-            SyncMessage::Terminal(file.into()),
-            SyncMessage::Ready,
-            SyncMessage::Failed(long.clone()),
+            StartupMessage::Forked(pid),
+            StartupMessage::Terminal(file.into()),
+            StartupMessage::Ready,
+            StartupMessage::Failed(long.clone()),
         ] {
             theirs.send(&message).unwrap();
         }
         drop(theirs);
-        assert!(matches!(ours.receive().unwrap(), Some(SyncMessage::Forked(forked)) if forked == pid));
-        assert!(matches!(ours.receive().unwrap(), Some(SyncMessage::Terminal(_))));
-        assert!(matches!(ours.receive().unwrap(), Some(SyncMessage::Ready)));
+        assert!(matches!(ours.receive().unwrap(), Some(StartupMessage::Forked(forked)) if forked == pid));
+        assert!(matches!(ours.receive().unwrap(), Some(StartupMessage::Terminal(_))));
+        assert!(matches!(ours.receive().unwrap(), Some(StartupMessage::Ready)));
         assert!(
-            matches!(ours.receive().unwrap(), Some(SyncMessage::Failed(text)) if text == long[..MAX_ERROR_BYTES])
+            matches!(ours.receive().unwrap(), Some(StartupMessage::Failed(text)) if text == long[..MAX_ERROR_BYTES])
         );
         assert!(ours.receive().unwrap().is_none());
     }

@@ -32,7 +32,7 @@ pub(super) fn apply(process: &Process, kept: CapabilitySet) -> Result<()> {
     Ok(())
 }
 
-/// Drops the extra capabilities that [`apply`] kept.
+/// Drops the capabilities that [`apply`] kept beyond those granted to the container process.
 pub(super) fn drop_kept_capabilities(process: &Process) -> Result<()> {
     let desired = ProcessCapabilities::parse(&process.capabilities)?;
     set_capabilities(None, desired.sets).during(|| "set capabilities".into())
@@ -40,7 +40,8 @@ pub(super) fn drop_kept_capabilities(process: &Process) -> Result<()> {
 
 fn limit_bounding_set(desired: CapabilitySet) -> rustix::io::Result<()> {
     for (_, capability) in CapabilitySet::all().iter_names() {
-        // The query fails for a capability that this kernel does not know, which no process can hold.
+        // Querying the bounding set fails for a capability that this kernel does not know, which no process
+        // can hold anyway.
         if !desired.contains(capability) && capability_is_in_bounding_set(capability) == Ok(true) {
             remove_capability_from_bounding_set(capability)?;
         }

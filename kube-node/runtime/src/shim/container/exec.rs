@@ -43,7 +43,7 @@ pub(in crate::shim) fn exec(
     let spawned = spawn(
         |channel| {
             join_cgroup(hierarchies, target.cgroup, process)?;
-            apparmor::ProfileChange::prepare(&program.apparmor)?.apply()?;
+            apparmor::PendingAppArmorTransition::prepare(&program.apparmor)?.apply()?;
             join_namespaces(target.init)?;
             let terminal = process.terminal.then(open_terminal).transpose()?;
             child_stdio.install(channel, process, target.users, terminal)?;
@@ -78,7 +78,7 @@ fn join_namespaces(init: BorrowedFd<'_>) -> Result<()> {
     move_into_thread_name_spaces(init, namespaces).during(|| "join the container's namespaces".into())
 }
 
-fn open_terminal() -> Result<terminal::Terminal> {
+fn open_terminal() -> Result<terminal::PtyPair> {
     let root = RootDir::open(Path::new("/")).during(|| "open the root".into())?;
     terminal::open(root.fd()).during(|| "open a terminal".into())
 }

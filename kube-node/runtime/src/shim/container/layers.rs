@@ -13,7 +13,7 @@ use rustix::process::chdir;
 
 use super::mounts::{self, MountOptions};
 use super::resolve::RootDir;
-use super::rootfs::RootfsPlan;
+use super::rootfs::RootfsConfig;
 use crate::shim::protocol::Overlay;
 use crate::shim::sys::MountDepth;
 
@@ -24,7 +24,7 @@ pub(super) struct LayersDir(PathBuf);
 impl LayersDir {
     /// Opens the layers directory. For a pod with a user namespace this is an idmapped mount, so that no
     /// files are copied or chowned.
-    pub(super) fn open(plan: &RootfsPlan<'_>) -> io::Result<Self> {
+    pub(super) fn open(plan: &RootfsConfig<'_>) -> io::Result<Self> {
         let Some(users) = plan.users else { return Ok(Self(plan.layers.to_owned())) };
         let (mapped, mount_point) =
             (mounts::clone_tree(plan.layers, MountDepth::Single)?, plan.bundle.join("layers"));

@@ -48,7 +48,8 @@ pub(super) use exec::{ExecTarget, exec};
 pub(super) use rootfs::drop_privileges_and_rootfs;
 pub(super) use start::start;
 
-/// Errors are plain strings, because they come from another process and are only shown to users.
+/// The result of a container setup step. Errors are plain strings, because they come from another process and
+/// are only shown to users.
 type Result<T> = std::result::Result<T, String>;
 
 /// Formats an I/O error as other runtimes do: starting in lowercase and without the errno.

@@ -14,7 +14,7 @@ use rustix::mount::{
 
 use super::resolve::{PathKind, RootDir};
 use super::{ErrorContext, Result};
-use crate::shim::sys::{MountChange, MountDepth, change_mount};
+use crate::shim::sys::{MountAttrChange, MountDepth, change_mount};
 
 /// The parsed options of a mount.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -148,7 +148,7 @@ pub(super) fn add_attributes(
     depth: MountDepth,
     attributes: MountAttrFlags,
 ) -> io::Result<()> {
-    change_mount(mount, depth, MountChange { attributes: attributes.bits(), propagation: 0 })
+    change_mount(mount, depth, MountAttrChange { attributes: attributes.bits(), propagation: 0 })
 }
 
 /// Applies the options to the detached bind mount `tree` and attaches it at its destination.
@@ -169,7 +169,7 @@ pub(super) fn bind(
 
 fn change_tree(tree: &OwnedFd, options: &MountOptions) -> io::Result<()> {
     let propagation = propagation_flag(options.propagation.unwrap_or(Propagation::Private));
-    let all = MountChange { attributes: options.recursive, propagation };
+    let all = MountAttrChange { attributes: options.recursive, propagation };
     change_mount(tree.as_fd(), MountDepth::Recursive, all)?;
     if options.attributes == 0 {
         return Ok(());
@@ -177,7 +177,7 @@ fn change_tree(tree: &OwnedFd, options: &MountOptions) -> io::Result<()> {
     change_mount(
         tree.as_fd(),
         MountDepth::Single,
-        MountChange { attributes: options.attributes, propagation: 0 },
+        MountAttrChange { attributes: options.attributes, propagation: 0 },
     )
 }
 
@@ -195,7 +195,8 @@ pub(super) fn resolve_mount_point(root: &RootDir, mount: &Mount, kind: PathKind)
     let context = || format!("mount point {}", destination.display());
     let found = root.create(destination, kind).during(context)?;
     let refuse = |reason: &str| Err(format!("{}: {reason}", context()));
-    // A symlink here would let the image control what the container's processes see as procfs or sysfs.
+    // Reject a symlink at the mount point of procfs or sysfs, which would let the image control what the
+    // container's processes see there.
     let is_kernel_fs = matches!(mount.kind.as_str(), "proc" | "sysfs") || destination == Path::new("/proc");
     if is_kernel_fs && found.followed_symlink {
         return refuse("is a symbolic link, and must be an ordinary directory");

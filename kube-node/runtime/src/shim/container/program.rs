@@ -7,12 +7,12 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use kube_node_host::oci::{AppArmor, Process};
+use kube_node_host::oci::{AppArmorProfileName, Process};
 use rustix::io::Errno;
 use rustix::process::{chdir, getcwd};
 use rustix::thread::CapabilitySet;
 
-use super::channel::{SyncChannel, SyncMessage};
+use super::channel::{StartupChannel, StartupMessage};
 use super::{ErrorContext, Result, credentials, error_message};
 use crate::shim::seccomp::SeccompFilter;
 use crate::shim::sys;
@@ -22,7 +22,7 @@ use crate::shim::sys;
 pub(super) struct ContainerProcess {
     pub(super) process: Process,
     pub(super) filter: Option<SeccompFilter>,
-    pub(super) apparmor: AppArmor,
+    pub(super) apparmor: AppArmorProfileName,
 }
 
 impl ContainerProcess {
@@ -37,8 +37,8 @@ impl ContainerProcess {
     pub(super) fn enter_cwd_and_switch_user(&self) -> Result<()> {
         let cwd = self.process.cwd.as_path();
         let context = || format!("chdir to cwd ({cwd:?}) set in config.json failed");
-        // Try as root first, since root can enter directories that the user cannot. On network filesystems
-        // the reverse can be true.
+        // Try to enter the working directory as root first, since root can enter directories that the
+        // container's user cannot. On network filesystems the reverse can be true.
         let entered = match chdir(cwd) {
             Err(Errno::ACCESS | Errno::PERM) => false,
             other => other.map(|()| true).during(context)?,
@@ -79,7 +79,7 @@ fn install(filter: &SeccompFilter) -> Result<()> {
 
 /// Executes the process. Returns only on failure, with the same error messages as other runtimes.
 pub(super) fn execute(
-    channel: &SyncChannel,
+    channel: &StartupChannel,
     process: &Process,
     filter: Option<&SeccompFilter>,
 ) -> Result<Infallible> {
@@ -94,7 +94,7 @@ pub(super) fn execute(
     let args = process.args.iter().map(|arg| text(arg.as_bytes())).collect::<Result<Vec<_>>>()?;
     let env = process.env.iter().map(|entry| text(entry.as_bytes())).collect::<Result<Vec<_>>>()?;
     let path = text(program.as_os_str().as_bytes())?;
-    channel.send(&SyncMessage::Ready).during(|| "report readiness".into())?;
+    channel.send(&StartupMessage::Ready).during(|| "report readiness".into())?;
     // Install the filter right before `exec`, so that a seccomp profile need not allow the runtime's setup
     // syscalls.
     if let Some(filter) = filter {

@@ -14,7 +14,7 @@ const MAX_SYMLINKS: u32 = 40;
 
 /// The action to take when a path component does not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum OnMissing {
+enum MissingPathAction {
     Fail,
     /// Creates missing parent directories, and a final component of this type.
     Create(PathKind),
@@ -56,7 +56,7 @@ impl RootDir {
 
     /// Opens `path`, or returns `None` if it does not exist.
     pub(super) fn find(&self, path: &Path) -> io::Result<Option<OwnedFd>> {
-        match self.walk(path, OnMissing::Fail) {
+        match self.walk(path, MissingPathAction::Fail) {
             Ok(found) => Ok(Some(found.fd)),
             Err(Errno::NOENT | Errno::NOTDIR) => Ok(None),
             Err(error) => Err(error.into()),
@@ -65,7 +65,7 @@ impl RootDir {
 
     /// Opens `path`, creating it and its parent directories if they are missing.
     pub(super) fn create(&self, path: &Path, kind: PathKind) -> io::Result<ResolvedPath> {
-        Ok(self.walk(path, OnMissing::Create(kind))?)
+        Ok(self.walk(path, MissingPathAction::Create(kind))?)
     }
 
     /// Opens or creates the parent directory of `path`, and returns it with the file name.
@@ -76,7 +76,7 @@ impl RootDir {
         Ok((self.create(parent, PathKind::Directory)?.fd, name))
     }
 
-    fn walk(&self, path: &Path, missing: OnMissing) -> rustix::io::Result<ResolvedPath> {
+    fn walk(&self, path: &Path, missing: MissingPathAction) -> rustix::io::Result<ResolvedPath> {
         let mut rest = reversed_components(path);
         let mut ancestors: Vec<OwnedFd> = Vec::new();
         let mut links = 0;
@@ -119,12 +119,12 @@ fn reversed_components(path: &Path) -> Vec<OsString> {
 fn open_or_create(
     dir: BorrowedFd<'_>,
     name: &OsStr,
-    missing: OnMissing,
+    missing: MissingPathAction,
     last: bool,
 ) -> rustix::io::Result<OwnedFd> {
     let open = || openat(dir, name, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty());
     let kind = match (open(), missing) {
-        (Err(Errno::NOENT), OnMissing::Create(kind)) => kind,
+        (Err(Errno::NOENT), MissingPathAction::Create(kind)) => kind,
         (result, _) => return result,
     };
     let created = if last && kind == PathKind::File {

@@ -16,12 +16,12 @@ use super::mounts::{self, MountOptions};
 use super::resolve::{PathKind, RootDir};
 use super::{ErrorContext, Result, cgroup_view, copy, credentials, devices, hooks, masks, terminal};
 use crate::shim::protocol::Overlay;
-use crate::shim::sys::{self, MountChange, MountDepth, Namespaces, change_mount};
+use crate::shim::sys::{self, MountAttrChange, MountDepth, Namespaces, change_mount};
 use crate::shim::users::{self, UserNamespace};
 
 /// The inputs for building a container's rootfs.
 #[derive(Debug)]
-pub(super) struct RootfsPlan<'a> {
+pub(super) struct RootfsConfig<'a> {
     pub(super) spec: &'a Spec,
     /// The directory whose subdirectories are the image layers.
     pub(super) layers: &'a Path,
@@ -36,7 +36,7 @@ pub(super) struct RootfsPlan<'a> {
     pub(super) bundle: &'a Path,
 }
 
-impl RootfsPlan<'_> {
+impl RootfsConfig<'_> {
     /// Returns the OCI state that is passed to hooks.
     pub(super) fn oci_state(&self, status: &'static str) -> hooks::OciState<'_> {
         hooks::OciState { oci_version: &self.spec.oci_version, id: self.id, status, bundle: self.bundle }
@@ -44,7 +44,7 @@ impl RootfsPlan<'_> {
 }
 
 /// Builds the rootfs and pivots into it. Returns the container's pty, if it has one.
-pub(super) fn enter(plan: &RootfsPlan<'_>) -> Result<Option<terminal::Terminal>> {
+pub(super) fn enter(plan: &RootfsConfig<'_>) -> Result<Option<terminal::PtyPair>> {
     let spec = plan.spec;
     let shared = clone_shared_mounts(&spec.mounts)?;
     make_root_rslave()?;
@@ -87,7 +87,7 @@ fn clone_shared_mounts(mounts: &[Mount]) -> Result<Vec<Option<OwnedFd>>> {
 
 /// Applies one mount of the spec. `shared` is the bind source, if it had to be cloned before propagation was cut.
 fn apply_mount(
-    plan: &RootfsPlan<'_>,
+    plan: &RootfsConfig<'_>,
     layers: &LayersDir,
     root: &RootDir,
     mount: &Mount,
@@ -115,7 +115,7 @@ fn apply_mount(
 }
 
 /// Creates the device nodes and the pty. A `/dev` that is bind-mounted from the host is left unmodified.
-fn set_up_dev(root: &RootDir, spec: &Spec) -> Result<Option<terminal::Terminal>> {
+fn set_up_dev(root: &RootDir, spec: &Spec) -> Result<Option<terminal::PtyPair>> {
     let is_dev_bind = |mount: &Mount| mount.destination == Path::new("/dev") && mount.kind == "bind";
     let has_host_dev = spec.mounts.iter().any(is_dev_bind);
     if !has_host_dev {
@@ -165,5 +165,5 @@ fn switch_root(root: &RootDir, spec: &Spec) -> io::Result<()> {
     }
     pivot(root.fd())?;
     let propagation = mounts::propagation_flag(spec.linux.rootfs_propagation.unwrap_or(Propagation::Private));
-    change_mount(root.fd(), MountDepth::Single, MountChange { attributes: 0, propagation })
+    change_mount(root.fd(), MountDepth::Single, MountAttrChange { attributes: 0, propagation })
 }

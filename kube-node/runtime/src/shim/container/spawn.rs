@@ -7,7 +7,7 @@ use rustix::process::{
     DumpableBehavior, Pid, Signal, WaitOptions, kill_process, set_dumpable_behavior, waitpid,
 };
 
-use super::channel::{SyncChannel, SyncMessage};
+use super::channel::{StartupChannel, StartupMessage};
 use super::{ErrorContext, Result};
 use crate::shim::sys;
 
@@ -22,57 +22,57 @@ pub(super) struct SpawnedProcess {
 /// Spawns a process and waits for its `exec`. `outside` runs in the intermediate process and may select the
 /// PID namespace for its children; `inside` runs in that process's child and calls `exec`.
 pub(super) fn spawn<T>(
-    outside: impl FnOnce(&SyncChannel) -> Result<T>,
-    inside: impl FnOnce(&SyncChannel, T) -> Result<Infallible>,
+    outside: impl FnOnce(&StartupChannel) -> Result<T>,
+    inside: impl FnOnce(&StartupChannel, T) -> Result<Infallible>,
 ) -> Result<SpawnedProcess> {
-    let (shim_end, child_end) = SyncChannel::pair().during(|| "create a socket pair".into())?;
+    let (shim_end, child_end) = StartupChannel::pair().during(|| "create a socket pair".into())?;
     let intermediate = sys::fork(move || {
         if let Err(text) = run_intermediate(&child_end, outside, inside) {
-            // Sending does not fail, because the shim reads the channel until EOF.
-            let _sent = child_end.send(&SyncMessage::Failed(text));
+            // Sending the error message does not fail, because the shim reads the startup channel until EOF.
+            let _sent = child_end.send(&StartupMessage::Failed(text));
         }
     })
     .during(|| "fork".into())?;
-    let messages = StartupMessages::receive_all(&shim_end);
+    let messages = StartupProgress::receive_all(&shim_end);
     let _reaped = waitpid(Some(intermediate), WaitOptions::empty());
-    messages.and_then(StartupMessages::into_result)
+    messages.and_then(StartupProgress::into_result)
 }
 
 fn run_intermediate<T>(
-    channel: &SyncChannel,
-    outside: impl FnOnce(&SyncChannel) -> Result<T>,
-    inside: impl FnOnce(&SyncChannel, T) -> Result<Infallible>,
+    channel: &StartupChannel,
+    outside: impl FnOnce(&StartupChannel) -> Result<T>,
+    inside: impl FnOnce(&StartupChannel, T) -> Result<Infallible>,
 ) -> Result<()> {
-    // Both children will run alongside the container's processes or become one, so prevent them from being
-    // inspected.
+    // Both forked children will run alongside the container's processes or become one, so make them
+    // non-dumpable to keep those processes from inspecting them.
     set_dumpable_behavior(DumpableBehavior::NotDumpable).during(|| "make the process non-dumpable".into())?;
     let prepared = outside(channel)?;
     let pid = sys::fork(|| {
         let Err(text) = inside(channel, prepared);
-        let _sent = channel.send(&SyncMessage::Failed(text));
+        let _sent = channel.send(&StartupMessage::Failed(text));
     })
     .during(|| "fork the container's process".into())?;
-    channel.send(&SyncMessage::Forked(pid)).during(|| "report the PID".into())
+    channel.send(&StartupMessage::Forked(pid)).during(|| "report the PID".into())
 }
 
 /// The startup messages received from the forked children.
 #[derive(Debug, Default)]
-struct StartupMessages {
+struct StartupProgress {
     pid: Option<Pid>,
     terminal: Option<OwnedFd>,
     ready: bool,
     failure: Option<String>,
 }
 
-impl StartupMessages {
-    fn receive_all(channel: &SyncChannel) -> Result<Self> {
+impl StartupProgress {
+    fn receive_all(channel: &StartupChannel) -> Result<Self> {
         let mut messages = Self::default();
         while let Some(message) = channel.receive().during(|| "listen to the container's process".into())? {
             match message {
-                SyncMessage::Forked(pid) => messages.pid = Some(pid),
-                SyncMessage::Terminal(master) => messages.terminal = Some(master),
-                SyncMessage::Ready => messages.ready = true,
-                SyncMessage::Failed(text) => messages.failure = Some(text),
+                StartupMessage::Forked(pid) => messages.pid = Some(pid),
+                StartupMessage::Terminal(master) => messages.terminal = Some(master),
+                StartupMessage::Ready => messages.ready = true,
+                StartupMessage::Failed(text) => messages.failure = Some(text),
             }
         }
         Ok(messages)

@@ -6,14 +6,14 @@ use std::os::fd::AsFd;
 use std::path::Path;
 
 use kube_node_host::cgroup::CgroupHierarchies;
-use kube_node_host::oci::{AppArmor, Hooks, NamespaceKind, Process, Seccomp, Spec};
+use kube_node_host::oci::{AppArmorProfileName, Hooks, NamespaceKind, Process, Seccomp, Spec};
 use rustix::fs::Mode;
 use rustix::process::{getpid, umask};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-use super::channel::SyncChannel;
+use super::channel::StartupChannel;
 use super::program::{self, ContainerProcess};
-use super::rootfs::{self, RootfsPlan};
+use super::rootfs::{self, RootfsConfig};
 use super::spawn::spawn;
 use super::stdio::{self, ChildStdio};
 use super::{ErrorContext, Result, apparmor, hooks};
@@ -32,7 +32,7 @@ pub(in crate::shim) fn start(
 ) -> Result<LaunchedProcess> {
     let (spec, program) = read_bundle(&request.bundle)?;
     let (rootfs, hooks) = (request.bundle.join(&spec.root.path), read_hooks(&request.bundle)?);
-    let plan = RootfsPlan {
+    let plan = RootfsConfig {
         spec: &spec,
         layers: &config.layers,
         overlay: &request.overlay,
@@ -62,7 +62,14 @@ pub(super) fn read_bundle(bundle: &Path) -> Result<(Spec, ContainerProcess)> {
     let filter =
         Seccomp::from_config(&text).during(context)?.as_ref().map(SeccompFilter::compile).transpose()?;
     let process = spec.process.clone();
-    Ok((spec, ContainerProcess { process, filter, apparmor: AppArmor::from_config(&text).during(context)? }))
+    Ok((
+        spec,
+        ContainerProcess {
+            process,
+            filter,
+            apparmor: AppArmorProfileName::from_config(&text).during(context)?,
+        },
+    ))
 }
 
 /// Reads the OCI hooks from a bundle.
@@ -80,7 +87,7 @@ fn create_cgroup(hierarchies: &CgroupHierarchies, group: &str, spec: &Spec) -> R
 }
 
 fn run(
-    plan: &RootfsPlan<'_>,
+    plan: &RootfsConfig<'_>,
     program: &ContainerProcess,
     request: &StartContainer,
 ) -> Result<LaunchedProcess> {
@@ -103,7 +110,8 @@ pub(super) fn join_cgroup(hierarchies: &CgroupHierarchies, group: &str, process:
     umask(Mode::from_raw_mode(0o022));
     hierarchies.add_process(group, getpid()).during(|| format!("join cgroup {group}"))?;
     if fs::write(OOM_SCORE_ADJ, process.oom_score_adj.to_string()).is_err() {
-        // Lowering `oom_score_adj` needs a privilege that not every host grants, whereas 0 needs none.
+        // Fall back to an `oom_score_adj` of at least 0, because a negative value needs a privilege that not
+        // every host grants.
         let _ignored = fs::write(OOM_SCORE_ADJ, process.oom_score_adj.max(0).to_string());
     }
     Ok(())
@@ -124,8 +132,8 @@ fn choose_pid_namespace(spec: &Spec) -> Result<()> {
 }
 
 fn init_container(
-    channel: &SyncChannel,
-    plan: &RootfsPlan<'_>,
+    channel: &StartupChannel,
+    plan: &RootfsConfig<'_>,
     program: &ContainerProcess,
     child_stdio: ChildStdio,
 ) -> Result<Infallible> {
@@ -135,14 +143,14 @@ fn init_container(
         plan.spec.linux.namespaces.iter().any(|namespace| namespace.kind == NamespaceKind::Cgroup);
     namespaces.set(Namespaces::NEWCGROUP, has_cgroup_namespace);
     sys::unshare(namespaces).during(|| "make namespaces".into())?;
-    let profile = apparmor::ProfileChange::prepare(&program.apparmor)?;
+    let profile = apparmor::PendingAppArmorTransition::prepare(&program.apparmor)?;
     let terminal = rootfs::enter(plan)?;
     // Apply the AppArmor profile after the `createContainer` hooks, which are host binaries.
     profile.apply()?;
     child_stdio.install(channel, process, plan.users, terminal)?;
     if let Some(users) = plan.users {
-        // In a mount namespace owned by the pod's user namespace, the container may mount, while the kernel
-        // locks the mounts made for it.
+        // Create a mount namespace that the pod's user namespace owns. There the container may add mounts,
+        // while the kernel locks those that the runtime made.
         let entered = users.enter().and_then(|()| sys::unshare(Namespaces::NEWNS));
         entered.during(|| "enter the user namespace".into())?;
     }

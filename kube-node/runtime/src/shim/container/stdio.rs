@@ -9,9 +9,9 @@ use rustix::fs::{FileType, Uid, fchown, fstat};
 use rustix::process::{ioctl_tiocsctty, setsid};
 use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout, stdin};
 
-use super::channel::{SyncChannel, SyncMessage};
+use super::channel::{StartupChannel, StartupMessage};
 use super::spawn::SpawnedProcess;
-use super::terminal::Terminal;
+use super::terminal::PtyPair;
 use super::{ErrorContext, Result};
 use crate::shim::protocol::Streams;
 use crate::shim::task::LaunchedProcess;
@@ -83,10 +83,10 @@ impl ChildStdio {
     /// master is sent to the shim.
     pub(super) fn install(
         self,
-        channel: &SyncChannel,
+        channel: &StartupChannel,
         process: &Process,
         users: Option<&UserNamespace>,
-        terminal: Option<Terminal>,
+        terminal: Option<PtyPair>,
     ) -> Result<()> {
         let uid = users.map_or(Some(process.user.uid), |users| users.ids.map_to_host(process.user.uid));
         let uid = uid.ok_or("the user is not in the pod's user namespace")?;
@@ -95,9 +95,9 @@ impl ChildStdio {
             (Self::Pipes([stdin, stdout, stderr]), _) => {
                 dup_to_stdio([stdin.as_fd(), stdout.as_fd(), stderr.as_fd()], uid).during(context)
             }
-            (Self::Terminal, Some(Terminal { master, slave })) => {
+            (Self::Terminal, Some(PtyPair { master, slave })) => {
                 dup_to_stdio([slave.as_fd(); 3], uid).during(context)?;
-                channel.send(&SyncMessage::Terminal(master)).during(context)
+                channel.send(&StartupMessage::Terminal(master)).during(context)
             }
             (Self::Terminal, None) => Err("the process has no terminal".to_owned()),
         }

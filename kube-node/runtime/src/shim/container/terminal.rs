@@ -13,13 +13,13 @@ use crate::shim::sys::MountDepth;
 
 /// The master and slave ends of a pty.
 #[derive(Debug)]
-pub(super) struct Terminal {
+pub(super) struct PtyPair {
     pub(super) master: OwnedFd,
     pub(super) slave: OwnedFd,
 }
 
 /// Opens a new pty in the container whose rootfs is `root`.
-pub(super) fn open(root: BorrowedFd<'_>) -> io::Result<Terminal> {
+pub(super) fn open(root: BorrowedFd<'_>) -> io::Result<PtyPair> {
     let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC;
     let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_MAGICLINKS;
     let master = openat2(root, "dev/pts/ptmx", flags, Mode::empty(), resolve)?;
@@ -32,11 +32,11 @@ pub(super) fn open(root: BorrowedFd<'_>) -> io::Result<Terminal> {
     unlockpt(&master)?;
     // Open the slave through the master rather than by name, which could refer to another terminal.
     let slave = ioctl_tiocgptpeer(&master, OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC)?;
-    Ok(Terminal { master, slave })
+    Ok(PtyPair { master, slave })
 }
 
 /// Bind-mounts the pty at `/dev/console`.
-pub(super) fn mount_console(root: &RootDir, terminal: &Terminal) -> io::Result<()> {
+pub(super) fn mount_console(root: &RootDir, terminal: &PtyPair) -> io::Result<()> {
     let target = root.create(Path::new("/dev/console"), PathKind::File)?;
     let tree = mounts::clone_at(terminal.slave.as_fd(), MountDepth::Single)?;
     mounts::attach(&tree, &target.fd)

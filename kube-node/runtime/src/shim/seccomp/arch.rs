@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use kube_node_host::oci::Seccomp;
 
-use super::instruction::{GREATER_OR_EQUAL, Instruction, compare, load, ret, skip};
+use super::instruction::{ClassicBpfInstruction, GREATER_OR_EQUAL, compare, load, ret, skip};
 use super::verdict::{self, RET_ENOSYS, SyscallRules};
 
 /// A syscall architecture (ABI), such as `SCMP_ARCH_X86_64`.
@@ -57,7 +57,7 @@ const ARM_PRIVATE_BASE: u32 = 0xf_0000;
 const X32_SYSCALL_BIT: u32 = 0x4000_0000;
 
 /// A range of syscall numbers, from this number up to the next range, with the instructions that handle it.
-type SyscallRange = (u32, Vec<Instruction>);
+type SyscallRange = (u32, Vec<ClassicBpfInstruction>);
 
 impl SyscallArch {
     /// Compiles the section of the filter that handles this architecture's syscalls.
@@ -65,7 +65,7 @@ impl SyscallArch {
         &self,
         profile: &Seccomp,
         rules: &BTreeMap<&str, SyscallRules<'_>>,
-    ) -> Result<Vec<Instruction>, String> {
+    ) -> Result<Vec<ClassicBpfInstruction>, String> {
         let mut part = vec![load(0)];
         part.extend(emit_binary_search(&self.ranges(profile, rules)?)?);
         Ok(part)
@@ -104,7 +104,7 @@ impl SyscallArch {
 }
 
 /// Emits a binary search for the range that contains the loaded syscall number.
-fn emit_binary_search(ranges: &[SyscallRange]) -> Result<Vec<Instruction>, String> {
+fn emit_binary_search(ranges: &[SyscallRange]) -> Result<Vec<ClassicBpfInstruction>, String> {
     let (left, right) = ranges.split_at(ranges.len() / 2);
     let Some((first, _)) = right.first().filter(|_| !left.is_empty()) else {
         return Ok(right.first().map(|(_, then)| then.clone()).unwrap_or_default());

@@ -3,7 +3,7 @@
 /// A classic BPF instruction (`struct sock_filter`).
 #[repr(C)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::shim) struct Instruction {
+pub(in crate::shim) struct ClassicBpfInstruction {
     pub(super) code: u16,
     /// The number of instructions to skip if the comparison is true.
     pub(super) jump_true: u8,
@@ -22,37 +22,37 @@ pub(super) const RETURN: u16 = 0x06;
 
 pub(super) const KILL_PROCESS: u32 = 0x8000_0000;
 
-const fn statement(code: u16, operand: u32) -> Instruction {
-    Instruction { code, jump_true: 0, jump_false: 0, operand }
+const fn statement(code: u16, operand: u32) -> ClassicBpfInstruction {
+    ClassicBpfInstruction { code, jump_true: 0, jump_false: 0, operand }
 }
 
 /// Loads a word of `struct seccomp_data`: the syscall number at offset 0, the architecture at 4, and the
 /// arguments from 16.
-pub(super) const fn load(offset: u32) -> Instruction {
+pub(super) const fn load(offset: u32) -> ClassicBpfInstruction {
     statement(LOAD, offset)
 }
 
 /// ANDs the accumulator with `mask`.
-pub(super) const fn and(mask: u32) -> Instruction {
+pub(super) const fn and(mask: u32) -> ClassicBpfInstruction {
     statement(AND, mask)
 }
 
 /// Returns `value` as the filter's action.
-pub(super) const fn ret(value: u32) -> Instruction {
+pub(super) const fn ret(value: u32) -> ClassicBpfInstruction {
     statement(RETURN, value)
 }
 
 /// Jumps forward unconditionally by `count` instructions.
-pub(super) fn skip(count: usize) -> Result<Instruction, String> {
+pub(super) fn skip(count: usize) -> Result<ClassicBpfInstruction, String> {
     let count = u32::try_from(count).map_err(|_| "the seccomp profile is too large".to_owned())?;
     Ok(statement(JUMP, count))
 }
 
 /// Compares the accumulator with `operand` and jumps on the result.
-pub(super) const fn compare(code: u16, operand: u32, jump_true: u8, jump_false: u8) -> Instruction {
-    Instruction { code, jump_true, jump_false, operand }
+pub(super) const fn compare(code: u16, operand: u32, jump_true: u8, jump_false: u8) -> ClassicBpfInstruction {
+    ClassicBpfInstruction { code, jump_true, jump_false, operand }
 }
 
-pub(super) const fn jump_if_equal(operand: u32, jump_true: u8, jump_false: u8) -> Instruction {
+pub(super) const fn jump_if_equal(operand: u32, jump_true: u8, jump_false: u8) -> ClassicBpfInstruction {
     compare(EQUAL, operand, jump_true, jump_false)
 }

@@ -22,7 +22,8 @@ fn run(filter: &SeccompFilter, arch: u32, number: u32, args: &[u64]) -> u32 {
     }));
     let (mut at, mut word) = (0, 0);
     loop {
-        let Instruction { code, jump_true: then, jump_false: otherwise, operand } = filter.program[at];
+        let ClassicBpfInstruction { code, jump_true: then, jump_false: otherwise, operand } =
+            filter.program[at];
         let holds = match code {
             LOAD => {
                 word = data[operand as usize / 4];

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use kube_node_host::oci::{Action, Arg, Operator, Seccomp, Syscall};
+use kube_node_host::oci::{Seccomp, SeccompAction, SeccompArg, SeccompOperator, Syscall};
 
 use super::instruction::{
-    EQUAL, GREATER, GREATER_OR_EQUAL, Instruction, KILL_PROCESS, and, compare, jump_if_equal, load, ret,
+    ClassicBpfInstruction, EQUAL, GREATER, GREATER_OR_EQUAL, KILL_PROCESS, and, compare, jump_if_equal, load,
+    ret,
 };
 
 /// The action that fails a syscall with `ENOSYS`, as if the kernel lacked it.
@@ -14,16 +15,16 @@ const ERRNO: u32 = 0x0005_0000;
 /// The largest errno that a seccomp filter can return.
 const MAX_ERRNO: u32 = 4095;
 
-fn action_value(action: Action, errno: Option<u32>) -> u32 {
+fn action_value(action: SeccompAction, errno: Option<u32>) -> u32 {
     let errno = errno.unwrap_or(libc::EPERM.unsigned_abs()).min(MAX_ERRNO);
     match action {
-        Action::KillThread => 0,
-        Action::KillProcess => KILL_PROCESS,
-        Action::Trap => 0x0003_0000,
-        Action::Errno => ERRNO | errno,
-        Action::Trace => 0x7ff0_0000 | errno,
-        Action::Log => 0x7ffc_0000,
-        Action::Allow => 0x7fff_0000,
+        SeccompAction::KillThread => 0,
+        SeccompAction::KillProcess => KILL_PROCESS,
+        SeccompAction::Trap => 0x0003_0000,
+        SeccompAction::Errno => ERRNO | errno,
+        SeccompAction::Trace => 0x7ff0_0000 | errno,
+        SeccompAction::Log => 0x7ffc_0000,
+        SeccompAction::Allow => 0x7fff_0000,
     }
 }
 
@@ -33,8 +34,8 @@ pub(super) fn default_action(profile: &Seccomp) -> u32 {
 }
 
 /// Returns whether an action can let the syscall proceed.
-pub(super) fn is_permissive(action: Action) -> bool {
-    matches!(action, Action::Trace | Action::Log | Action::Allow)
+pub(super) fn is_permissive(action: SeccompAction) -> bool {
+    matches!(action, SeccompAction::Trace | SeccompAction::Log | SeccompAction::Allow)
 }
 
 /// The rules for one syscall.
@@ -66,7 +67,7 @@ impl<'a> SyscallRules<'a> {
     }
 
     /// Compiles the conditional rules first, with an unconditional rule or the default action as the fallback.
-    pub(super) fn instructions(&self, profile: &Seccomp) -> Result<Vec<Instruction>, String> {
+    pub(super) fn instructions(&self, profile: &Seccomp) -> Result<Vec<ClassicBpfInstruction>, String> {
         let mut all = Vec::new();
         for rule in self.conditional() {
             let then = action_value(rule.action, rule.errno_ret);
@@ -82,20 +83,20 @@ impl<'a> SyscallRules<'a> {
 
 /// Groups a rule's conditions: they are ANDed, unless an argument has several, in which case each is a
 /// separate alternative.
-fn alternatives(args: &[Arg]) -> Vec<Vec<Arg>> {
-    let repeated = |arg: &Arg| args.iter().filter(|other| other.index == arg.index).count() > 1;
+fn alternatives(args: &[SeccompArg]) -> Vec<Vec<SeccompArg>> {
+    let repeated = |arg: &SeccompArg| args.iter().filter(|other| other.index == arg.index).count() > 1;
     if args.iter().any(repeated) { args.iter().map(|arg| vec![*arg]).collect() } else { vec![args.to_vec()] }
 }
 
 /// Emits code that returns the action if all conditions match, and otherwise falls through.
-fn conditional(conditions: &[Arg], then: u32) -> Result<Vec<Instruction>, String> {
-    // Build from the end, because a failed condition must jump over everything after it.
+fn conditional(conditions: &[SeccompArg], then: u32) -> Result<Vec<ClassicBpfInstruction>, String> {
+    // Build the BPF instructions from the end, because a failed condition must jump over everything after it.
     let mut all = vec![ret(then)];
     for arg in conditions.iter().rev() {
         if arg.index > 5 {
             return Err(format!("a system call has no argument {}", arg.index));
         }
-        // There are at most 6 conditions of 6 instructions each, so the offset fits in a `u8`.
+        // A seccomp rule has at most 6 conditions of 6 instructions each, so the jump offset fits in a `u8`.
         let rest =
             u8::try_from(all.len()).map_err(|_| "too many conditions about a system call".to_owned())?;
         all.splice(0..0, condition(arg, rest));
@@ -106,7 +107,7 @@ fn conditional(conditions: &[Arg], then: u32) -> Result<Vec<Instruction>, String
 /// Emits code that falls through if the condition matches, and otherwise skips `rest` further instructions.
 /// Arguments are 64-bit but BPF compares 32 bits, so the high half is compared first and the low half breaks
 /// ties.
-fn condition(arg: &Arg, rest: u8) -> Vec<Instruction> {
+fn condition(arg: &SeccompArg, rest: u8) -> Vec<ClassicBpfInstruction> {
     let low = 16 + 8 * arg.index;
     let half = |value: u64| {
         (u32::try_from(value >> 32).unwrap_or(0), u32::try_from(value & 0xffff_ffff).unwrap_or(0))
@@ -126,11 +127,11 @@ fn condition(arg: &Arg, rest: u8) -> Vec<Instruction> {
         ]
     };
     match arg.op {
-        Operator::Greater => order(GREATER, true),
-        Operator::GreaterOrEqual => order(GREATER_OR_EQUAL, true),
-        Operator::Less => order(GREATER_OR_EQUAL, false),
-        Operator::LessOrEqual => order(GREATER, false),
-        Operator::Equal => {
+        SeccompOperator::Greater => order(GREATER, true),
+        SeccompOperator::GreaterOrEqual => order(GREATER_OR_EQUAL, true),
+        SeccompOperator::Less => order(GREATER_OR_EQUAL, false),
+        SeccompOperator::LessOrEqual => order(GREATER, false),
+        SeccompOperator::Equal => {
             vec![
                 load_high,
                 jump_if_equal(high_value, 0, 2 + rest),
@@ -138,10 +139,10 @@ fn condition(arg: &Arg, rest: u8) -> Vec<Instruction> {
                 jump_if_equal(low_value, 0, rest),
             ]
         }
-        Operator::NotEqual => {
+        SeccompOperator::NotEqual => {
             vec![load_high, jump_if_equal(high_value, 0, 2), load_low, compare(EQUAL, low_value, rest, 0)]
         }
-        Operator::MaskedEqual => {
+        SeccompOperator::MaskedEqual => {
             let (high, low) = half(arg.value_two);
             vec![
                 load_high,

@@ -4,9 +4,9 @@ use jiff::{SignedDuration, Timestamp};
 use rustix::process::{Signal, WaitOptions, wait};
 
 use super::ShimServer;
-use crate::shim::conn::{Conn, ConnectionRole};
+use crate::shim::conn::{ShimConnection, ShimConnectionKind};
 use crate::shim::protocol::{Event, Exit, Frame};
-use crate::shim::task::Task;
+use crate::shim::task::ShimProcess;
 
 /// The time to keep reading an exited process's output, whose pipes its children may still hold open.
 const DRAIN_TIMEOUT: SignedDuration = SignedDuration::from_secs(2);
@@ -33,7 +33,7 @@ impl ShimServer {
     /// Reports the exit of each process whose output has been drained.
     pub(super) fn finish_tasks(&mut self) {
         let now = Timestamp::now();
-        let finished = |task: &Task| {
+        let finished = |task: &ShimProcess| {
             task.exit.filter(|exit| task.is_drained() || now.duration_since(exit.at) > DRAIN_TIMEOUT)
         };
         let exited: Vec<(u64, Exit)> =
@@ -56,7 +56,8 @@ impl ShimServer {
         if let Some(container) = self.report.containers.iter_mut().find(|container| container.id == id) {
             container.exit = Some(exit);
         }
-        // If the disk is full, the exit status is still in memory and is reported to any kubelet that asks.
+        // Ignore a failure to save the shim's state: if the disk is full, the exit status is still reported
+        // to the kubelet from memory.
         let _unsaved = self.save_state();
         self.publish(&Event::Exited { id: id.to_owned(), exit });
     }
@@ -66,7 +67,8 @@ impl ShimServer {
         let closed: Vec<u64> =
             self.conns.iter().filter(|(_, conn)| conn.is_finished()).map(|(id, _)| *id).collect();
         for id in closed {
-            let Some(Conn { role: ConnectionRole::Streams(task), .. }) = self.conns.remove(&id) else {
+            let Some(ShimConnection { role: ShimConnectionKind::Streams(task), .. }) = self.conns.remove(&id)
+            else {
                 continue;
             };
             let Some(task) = self.tasks.get_mut(&task) else { continue };

@@ -5,9 +5,9 @@ use std::os::fd::AsFd;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::{PollToken, ShimServer};
-use crate::shim::conn::{Conn, ConnectionRole};
+use crate::shim::conn::{ShimConnection, ShimConnectionKind};
 use crate::shim::log::LogStream;
-use crate::shim::task::Task;
+use crate::shim::task::ShimProcess;
 
 impl ShimServer {
     /// Polls all file descriptors and returns those that are ready.
@@ -37,19 +37,19 @@ impl ShimServer {
     fn watch_conn<'a>(
         &'a self,
         id: u64,
-        conn: &'a Conn,
+        conn: &'a ShimConnection,
         add: &mut impl FnMut(PollToken, rustix::fd::BorrowedFd<'a>, PollFlags),
     ) {
         let mut flags = PollFlags::empty();
         let congested = match &conn.role {
-            ConnectionRole::Streams(task) => self.tasks.get(task).is_some_and(Task::is_full),
-            ConnectionRole::Forward(forward) => forward.is_full(),
-            ConnectionRole::Control | ConnectionRole::Subscriber => false,
+            ShimConnectionKind::Streams(task) => self.tasks.get(task).is_some_and(ShimProcess::is_full),
+            ShimConnectionKind::Forward(forward) => forward.is_full(),
+            ShimConnectionKind::Control | ShimConnectionKind::Subscriber => false,
         };
         flags.set(PollFlags::IN, !congested);
         flags.set(PollFlags::OUT, conn.wants_write());
         add(PollToken::Conn(id), conn.fd(), flags);
-        if let ConnectionRole::Forward(forward) = &conn.role {
+        if let ShimConnectionKind::Forward(forward) = &conn.role {
             let mut flags = PollFlags::empty();
             flags.set(PollFlags::IN, !forward.pod_eof && !conn.is_full());
             flags.set(PollFlags::OUT, forward.wants_write());
@@ -62,7 +62,7 @@ impl ShimServer {
     fn watch_task<'a>(
         &'a self,
         id: u64,
-        task: &'a Task,
+        task: &'a ShimProcess,
         add: &mut impl FnMut(PollToken, rustix::fd::BorrowedFd<'a>, PollFlags),
     ) {
         if task.exit.is_none() {
@@ -73,7 +73,7 @@ impl ShimServer {
         }
         // A slow client applies backpressure to an exec process, but an attach client never blocks a container.
         let congested = !task.is_init
-            && task.conns.iter().any(|(conn, _)| self.conns.get(conn).is_some_and(Conn::is_full));
+            && task.conns.iter().any(|(conn, _)| self.conns.get(conn).is_some_and(ShimConnection::is_full));
         for (stream, file) in [(LogStream::Stdout, &task.stdout), (LogStream::Stderr, &task.stderr)] {
             if let Some(file) = file.as_ref().filter(|_| !congested) {
                 add(PollToken::Output(id, stream), file.as_fd(), PollFlags::IN);

@@ -7,12 +7,12 @@ use kube_node_host::oci::Resources;
 use rustix::process::Signal;
 
 use super::{ShimServer, encode_reply};
-use crate::shim::conn::ConnectionRole;
+use crate::shim::conn::ShimConnectionKind;
 use crate::shim::container::{self, ExecTarget};
 use crate::shim::forward::PortForward;
-use crate::shim::log::LogFile;
+use crate::shim::log::CriLogWriter;
 use crate::shim::protocol::{ContainerReport, Event, Reply, Request, StartContainer, StartExec, Streams};
-use crate::shim::task::Task;
+use crate::shim::task::ShimProcess;
 
 impl ShimServer {
     pub(super) fn send_reply(&mut self, id: u64, response: &Reply) {
@@ -40,7 +40,7 @@ impl ShimServer {
             Request::Update { id, resources } => self.update(&id, &resources),
             Request::Subscribe => {
                 if let Some(conn) = self.conns.get_mut(&conn) {
-                    conn.role = ConnectionRole::Subscriber;
+                    conn.role = ShimConnectionKind::Subscriber;
                 }
                 Reply::Done
             }
@@ -49,7 +49,7 @@ impl ShimServer {
         self.send_reply(conn, &response);
     }
 
-    fn with_init(&mut self, id: &str, action: impl FnOnce(&mut Task) -> Result<(), String>) -> Reply {
+    fn with_init(&mut self, id: &str, action: impl FnOnce(&mut ShimProcess) -> Result<(), String>) -> Reply {
         match self.tasks.values_mut().find(|task| task.is_init && task.container == id) {
             Some(task) => to_reply(action(task)),
             None => Reply::NotFound(id.to_owned()),
@@ -62,12 +62,12 @@ impl ShimServer {
         }
         // Open the log file first, so that a container never runs without its log.
         let log =
-            request.log.as_ref().map(|path| LogFile::open(path, self.config.log_line_bytes)).transpose();
+            request.log.as_ref().map(|path| CriLogWriter::open(path, self.config.log_line_bytes)).transpose();
         let log = log.map_err(|error| format!("log file: {error}"))?;
         let launched = container::start(&self.config, &self.hierarchies, self.users.as_ref(), request)?;
         let pid = launched.pid.as_raw_pid();
         let mut task =
-            Task::new(&request.id, true, request.tty, launched).map_err(|error| error.to_string())?;
+            ShimProcess::new(&request.id, true, request.tty, launched).map_err(|error| error.to_string())?;
         task.log = log;
         task.stdin_once = request.stdin_once;
         task.cgroup.clone_from(&request.cgroup);
@@ -79,8 +79,8 @@ impl ShimServer {
         self.bundles.insert(request.id.clone(), (request.bundle.clone(), request.cgroup.clone()));
         let started_at = Timestamp::now();
         self.report.containers.push(ContainerReport { id: request.id.clone(), pid, started_at, exit: None });
-        // Report success even if a full disk prevents saving: the container is running, and an error would
-        // make the kubelet start another.
+        // Report success even if a full disk prevents saving the shim's state: the container is running, and
+        // an error would make the kubelet start a duplicate.
         let _unsaved = self.save_state();
         self.publish(&Event::Started { id: request.id.clone() });
         Ok(())
@@ -91,12 +91,12 @@ impl ShimServer {
             return Err("the container is running".to_owned());
         }
         if let Some((_, cgroup)) = self.bundles.remove(id) {
-            // A process that is still dying keeps the cgroup busy. The kubelet removes the pod's whole cgroup
-            // later.
+            // Removing the container's cgroup fails while a process in it is still exiting. The kubelet
+            // removes the pod's whole cgroup later.
             let _busy = self.hierarchies.remove(&cgroup);
         }
         self.report.containers.retain(|container| container.id != id);
-        // Ignore the error: a full disk must not block the deletion that frees space.
+        // Ignore a failure to save the shim's state: a full disk must not block the deletion that frees space.
         let _unsaved = self.save_state();
         Ok(())
     }
@@ -112,17 +112,18 @@ impl ShimServer {
     }
 
     fn start_exec(&mut self, conn: u64, request: &StartExec, task_id: u64) -> Result<(), Option<String>> {
-        let is_running = |task: &&Task| task.is_init && task.container == request.id && task.exit.is_none();
+        let is_running =
+            |task: &&ShimProcess| task.is_init && task.container == request.id && task.exit.is_none();
         let init = self.tasks.values().find(is_running).ok_or(None)?;
         let (bundle, cgroup) = self.bundles.get(&request.id).ok_or(None)?;
         let target = ExecTarget { bundle, cgroup, init: init.pidfd.as_fd(), users: self.users.as_ref() };
         let launched = container::exec(&self.hierarchies, target, request).map_err(Some)?;
-        let mut task =
-            Task::new(&request.id, false, request.tty, launched).map_err(|error| Some(error.to_string()))?;
+        let mut task = ShimProcess::new(&request.id, false, request.tty, launched)
+            .map_err(|error| Some(error.to_string()))?;
         task.conns.push((conn, request.streams));
         self.tasks.insert(task_id, task);
         if let Some(conn) = self.conns.get_mut(&conn) {
-            conn.role = ConnectionRole::Streams(task_id);
+            conn.role = ShimConnectionKind::Streams(task_id);
         }
         Ok(())
     }
@@ -133,7 +134,7 @@ impl ShimServer {
             return Reply::NotFound(id.to_owned());
         };
         task.conns.push((conn, streams));
-        connection.role = ConnectionRole::Streams(*task_id);
+        connection.role = ShimConnectionKind::Streams(*task_id);
         Reply::Done
     }
 
@@ -141,7 +142,7 @@ impl ShimServer {
         match PortForward::connect(port) {
             Ok(forward) => {
                 if let Some(conn) = self.conns.get_mut(&conn) {
-                    conn.role = ConnectionRole::Forward(Box::new(forward));
+                    conn.role = ShimConnectionKind::Forward(Box::new(forward));
                 }
                 self.send_reply(conn, &Reply::Done);
             }
@@ -161,7 +162,7 @@ impl ShimServer {
     fn begin_shutdown(&mut self, conn: u64) {
         self.shutdown.get_or_insert_default().push(conn);
         for task in self.tasks.values() {
-            // Ignore the error: the process may already have exited.
+            // Ignore a failure to send SIGKILL: the process may already have exited.
             let _ended = task.signal(Signal::KILL);
         }
     }

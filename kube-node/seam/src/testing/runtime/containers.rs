@@ -144,7 +144,8 @@ pub(super) async fn get_other_resources(harness: &RuntimeHarness) {
         assert_eq!((found.memory_limit, found.cpu_quota), (resources.memory_limit, resources.cpu_quota));
     }
     let before_start = runtime.update_container(&created, &resources).await;
-    // Some runtimes, including containerd, accept the update and apply it when the container starts.
+    // Some runtimes, including containerd, accept a resource update for a container that has not started, and
+    // apply it at the start.
     assert!(
         matches!(before_start, Ok(()) | Err(Error::Conflict(_))),
         "a container that does not run: {before_start:?}"

@@ -66,7 +66,7 @@ pub(super) async fn a_shorter_grace_shortens(harness: &RuntimeHarness) {
         let (runtime, id) = (harness.runtime.clone(), id.clone());
         tokio::spawn(async move { runtime.stop_container(&id, LONG_GRACE_PERIOD, None).await })
     };
-    // The first stop call need not have started yet: the process exits either way.
+    // It does not matter whether the first `stop_container` call has started yet: the container exits either way.
     tokio::task::yield_now().await;
     let started = Instant::now();
     harness.runtime.stop_container(&id, Duration::from_secs(1), None).await.unwrap();

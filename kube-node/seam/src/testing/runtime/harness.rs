@@ -154,7 +154,7 @@ impl TestPod<'_> {
         id
     }
 
-    /// Like [`run`](Self::run), but also waits until the workload logs `up`.
+    /// Runs a container like [`run`](Self::run), and waits until its workload logs the line `up`.
     pub(super) async fn run_until_up(&self, name: &str, workload: &Workload) -> ContainerId {
         let id = self.run(name, workload).await;
         let log = self.container(&id).await.log_path;

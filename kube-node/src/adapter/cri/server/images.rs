@@ -29,7 +29,8 @@ impl CriService {
     pub(super) async fn pull_image(&self, request: v1::PullImageRequest) -> Result<v1::PullImageResponse> {
         let (name, auth) = (parse::image(request.image)?.0, request.auth.map(auth).transpose()?.flatten());
         match self.runtime.images().pull(&name, auth.as_ref()).await {
-            // The gRPC status `Unavailable` would tell the client that the runtime itself is down.
+            // Report an unavailable registry as a failed pull, since the gRPC status `Unavailable` would tell
+            // the client that the runtime itself is down.
             Err(error @ Error::Unavailable { .. }) => Err(Error::Failed(error.to_string())),
             pulled => Ok(v1::PullImageResponse { image_ref: pulled? }),
         }

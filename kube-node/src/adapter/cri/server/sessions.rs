@@ -7,7 +7,7 @@ use tokio::io::AsyncReadExt;
 
 use super::CriService;
 use crate::seam::{ContainerId, ContainerState, ExecOutput, ExecRequest, OutputStream, SandboxState};
-use crate::server::PreparedSession;
+use crate::server::PendingStreamingSession;
 use crate::{Error, Result};
 
 /// The maximum bytes kept of each of stdout and stderr in `ExecSync`, so that both fit in the 16 MiB message
@@ -69,7 +69,11 @@ impl CriService {
         }
         let ports = request.port.into_iter().map(super::parse::port).collect::<Result<_>>()?;
         Ok(v1::PortForwardResponse {
-            url: self.streaming.prepare(PreparedSession::PortForward(sandbox.id, sandbox.pod, ports))?,
+            url: self.streaming.prepare(PendingStreamingSession::PortForward(
+                sandbox.id,
+                sandbox.pod,
+                ports,
+            ))?,
         })
     }
 
@@ -80,7 +84,8 @@ impl CriService {
         if !(request.stdin || request.stdout || request.stderr) {
             return Err(Error::Invalid("one of stdin, stdout and stderr must be set".into()));
         }
-        self.streaming.prepare(PreparedSession::Exec(self.running_container_id(container).await?, request))
+        self.streaming
+            .prepare(PendingStreamingSession::Exec(self.running_container_id(container).await?, request))
     }
 
     async fn running_container_id(&self, id: &str) -> Result<ContainerId> {

@@ -13,7 +13,8 @@ use super::requests::{ParsedClaim, RequestAlternative};
 use crate::selector::single_node_selector;
 use crate::snapshot::{Device, PoolId, Reachable, Slice};
 
-/// A device selected for a request, as indices of the candidate, the request and the alternative.
+/// A device selected for a request, as the indices of the device among the node's candidates, of the request,
+/// and of its subrequest.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct DeviceChoice {
     pub(super) candidate: usize,
@@ -57,8 +58,8 @@ pub(super) fn build_result(
     })
 }
 
-/// Collects the allocation's device configuration: each DeviceClass's once, with the requests that use it,
-/// and then the claim's.
+/// Collects the device configuration for a claim's allocation: first that of each DeviceClass, listed once
+/// with the requests that use the class, and then the claim's own.
 fn configuration(claim: &ParsedClaim<'_>, selected: &[usize]) -> Vec<DeviceAllocationConfiguration> {
     let alternatives = claim.requests.iter().zip(selected);
     let alternatives: Vec<_> =
@@ -128,7 +129,7 @@ fn node_selector(chosen: &[ChosenDevice<'_>]) -> Result<Option<NodeSelector>, St
     Ok(any.then(|| NodeSelector { node_selector_terms: vec![all] }))
 }
 
-/// Appends the requirements that are not present yet, ignoring the order of their values.
+/// Appends the node selector requirements that are not in `all` yet, ignoring the order of their values.
 fn add_requirements(
     all: &mut Option<Vec<NodeSelectorRequirement>>,
     more: Option<&[NodeSelectorRequirement]>,

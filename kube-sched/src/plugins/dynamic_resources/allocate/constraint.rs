@@ -16,7 +16,7 @@ pub(super) struct AttributeConstraint<'a> {
 }
 
 impl<'a> AttributeConstraint<'a> {
-    /// Returns `None` for an unknown constraint type.
+    /// Parses a `matchAttribute` or `distinctAttribute` constraint; returns `None` for an unknown constraint type.
     pub(super) fn new(constraint: &'a DeviceConstraint) -> Option<Self> {
         let name = constraint.match_attribute.as_deref().or(constraint.distinct_attribute.as_deref())?;
         // An attribute name without a domain matches no device.
@@ -36,9 +36,9 @@ impl<'a> AttributeConstraint<'a> {
 
 /// The attribute values of the devices allocated so far under one constraint.
 #[derive(Debug, Clone, Default)]
-pub(super) struct ConstraintState<'d>(Vec<&'d Fact>);
+pub(super) struct AllocatedAttributeValues<'d>(Vec<&'d Fact>);
 
-impl<'d> ConstraintState<'d> {
+impl<'d> AllocatedAttributeValues<'d> {
     /// Adds a device if the constraint still holds with it, and returns whether it does.
     pub(super) fn try_push(&mut self, constraint: &AttributeConstraint<'_>, device: &'d DeviceFacts) -> bool {
         let Some(value) = constraint.value(device).filter(|value| **value != Fact::Unknown) else {

@@ -26,8 +26,8 @@ impl AvailableCounters {
         Self(available)
     }
 
-    /// Consumes a device's counters if all of them suffice, and returns whether they did. A missing counter
-    /// never suffices.
+    /// Subtracts a device's consumption from the pool's shared counters if enough of each remains, and
+    /// returns whether it did. A counter that the pool does not define counts as insufficient.
     pub(super) fn try_consume(&mut self, device: &Device) -> bool {
         let enough = device
             .consumes

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use serde_json::{from_value, json};
 
 use super::reference::{
-    AllocationProblem, ClaimModel, DeviceModel, SelectorModel, Solution, SubRequestModel,
+    AllocationProblem, AllocationSolution, ClaimModel, DeviceModel, SelectorModel, SubRequestModel,
 };
 use super::tests::{DRIVER, allocate, claim, devices, results, slice};
 use super::{AllocationError, DeviceFeatures};
@@ -86,7 +86,7 @@ impl AllocationProblem {
     }
 
     /// Converts the allocator's results into a reference `Solution`.
-    fn solution(&self, allocations: &[AllocationResult]) -> Solution {
+    fn solution(&self, allocations: &[AllocationResult]) -> AllocationSolution {
         let number = |text: &str| text[1..].parse::<usize>().unwrap();
         let per_claim = |(shape, allocation): (&ClaimModel, &AllocationResult)| {
             let mut requests = vec![(0, Vec::new()); shape.requests.len()];
@@ -157,8 +157,8 @@ proptest! {
     fn dra_allocator_agrees_with_brute_force(problem in problem()) {
         let features = DeviceFeatures { device_taints: problem.taints_enabled, partitionable_devices: true };
         let found = match allocate(&problem.devices(), &problem.claims(), features) {
-            // As in upstream, this error aborts the search, although backtracking over an earlier device
-            // might succeed.
+            // As in upstream, a violated claim constraint can abort the search with an error, although
+            // backtracking over an earlier device might succeed.
             Err(AllocationError::Fatal(reason)) => {
                 prop_assert!(reason.ends_with("because a claim constraint would not be satisfied"), "{}", reason);
                 return Ok(());

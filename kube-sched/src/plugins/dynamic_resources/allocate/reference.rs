@@ -24,7 +24,7 @@ pub(super) struct DeviceModel {
 
 #[derive(Debug, Clone)]
 pub(super) struct ClaimModel {
-    /// The alternatives of each request.
+    /// The `firstAvailable` subrequests of each device request.
     pub(super) requests: Vec<Vec<SubRequestModel>>,
     /// The requests whose devices must share a NUMA node; `None` for no constraint, empty for all requests.
     pub(super) aligned: Option<Vec<usize>>,
@@ -56,8 +56,8 @@ impl SelectorModel {
     }
 }
 
-/// The selected alternative and devices, by claim and request.
-pub(super) type Solution = Vec<Vec<(usize, Vec<usize>)>>;
+/// The selected subrequest and devices, by claim and request.
+pub(super) type AllocationSolution = Vec<Vec<(usize, Vec<usize>)>>;
 
 impl AllocationProblem {
     /// Whether any valid allocation exists.
@@ -68,7 +68,7 @@ impl AllocationProblem {
         self.extend(&positions, &mut self.claims.iter().map(|_| Vec::new()).collect())
     }
 
-    fn extend(&self, positions: &[(usize, usize)], solution: &mut Solution) -> bool {
+    fn extend(&self, positions: &[(usize, usize)], solution: &mut AllocationSolution) -> bool {
         let Some(((claim, request), rest)) = positions.split_first() else { return self.accepts(solution) };
         for alternative in 0..self.claims[*claim].requests[*request].len() {
             for set in 0_u32..1 << self.devices.len() {
@@ -85,7 +85,7 @@ impl AllocationProblem {
     }
 
     /// Whether a solution satisfies all selectors, counts, taints, counters and constraints.
-    pub(super) fn accepts(&self, solution: &Solution) -> bool {
+    pub(super) fn accepts(&self, solution: &AllocationSolution) -> bool {
         let mut before: Vec<(usize, usize)> = Vec::new();
         let mut used =
             self.devices.iter().filter(|device| device.allocated).map(|device| device.consumes).sum::<i64>();

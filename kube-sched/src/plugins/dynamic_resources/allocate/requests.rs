@@ -17,20 +17,20 @@ pub(super) struct ParsedClaim<'a> {
     /// The claim's `namespace/name` key.
     pub(super) key: String,
     pub(super) claim: &'a ResourceClaim,
-    pub(super) requests: Vec<ParsedRequest<'a>>,
+    pub(super) requests: Vec<ParsedDeviceRequest<'a>>,
     pub(super) constraints: Vec<AttributeConstraint<'a>>,
 }
 
 /// A device request: its alternatives in order of preference, of which one must be satisfied.
 #[derive(Debug)]
-pub(super) struct ParsedRequest<'a> {
+pub(super) struct ParsedDeviceRequest<'a> {
     pub(super) alternatives: Vec<RequestAlternative<'a>>,
 }
 
 /// One way to satisfy a request: its `exactly` field, or one `firstAvailable` subrequest.
 #[derive(Debug)]
 pub(super) struct RequestAlternative<'a> {
-    /// The index among the alternatives of all requests of all claims.
+    /// The position in the flattened list of the `exactly` requests and subrequests of all the pod's claims.
     pub(super) index: usize,
     pub(super) request: &'a str,
     /// The subrequest name, for a `firstAvailable` request.
@@ -57,7 +57,7 @@ struct NamedSelector {
 }
 
 /// The fields common to `ExactDeviceRequest` and `DeviceSubRequest`.
-struct RequestFields<'a> {
+struct DeviceRequestFields<'a> {
     class: &'a str,
     selectors: &'a [Selector],
     mode: Option<&'a str>,
@@ -83,7 +83,7 @@ impl<'a> ParsedClaim<'a> {
                 *alternatives += 1;
                 RequestAlternative::new((&key, number), (&request.name, sub), &fields, devices, selectors)
             });
-            requests.push(ParsedRequest { alternatives: alternatives.collect::<Result<_, _>>()? });
+            requests.push(ParsedDeviceRequest { alternatives: alternatives.collect::<Result<_, _>>()? });
         }
         let constraints = spec.and_then(|devices| devices.constraints.as_deref()).unwrap_or_default();
         let unsupported = |number: usize| {
@@ -97,9 +97,9 @@ impl<'a> ParsedClaim<'a> {
     }
 }
 
-fn request_fields(request: &DeviceRequest) -> Vec<(Option<&str>, RequestFields<'_>)> {
+fn request_fields(request: &DeviceRequest) -> Vec<(Option<&str>, DeviceRequestFields<'_>)> {
     if let Some(exactly) = &request.exactly {
-        let fields = RequestFields {
+        let fields = DeviceRequestFields {
             class: &exactly.device_class_name,
             selectors: exactly.selectors.as_deref().unwrap_or_default(),
             mode: exactly.allocation_mode.as_deref(),
@@ -112,7 +112,7 @@ fn request_fields(request: &DeviceRequest) -> Vec<(Option<&str>, RequestFields<'
     }
     let subrequests = request.first_available.iter().flatten();
     let subrequest = subrequests.map(|sub| {
-        let fields = RequestFields {
+        let fields = DeviceRequestFields {
             class: &sub.device_class_name,
             selectors: sub.selectors.as_deref().unwrap_or_default(),
             mode: sub.allocation_mode.as_deref(),
@@ -130,7 +130,7 @@ impl<'a> RequestAlternative<'a> {
     fn new(
         (claim, number): (&str, usize),
         (request, sub): (&'a str, Option<&'a str>),
-        fields: &RequestFields<'a>,
+        fields: &DeviceRequestFields<'a>,
         devices: &'a Devices,
         selectors: &SelectorCache,
     ) -> Result<Self, String> {
@@ -191,7 +191,7 @@ impl<'a> RequestAlternative<'a> {
         self.subrequest.unwrap_or(self.request)
     }
 
-    /// Whether `names` refers to this alternative, by its full name or by its request's name.
+    /// Whether `names` contains this request's name or, for a subrequest, its full `request/subrequest` name.
     pub(super) fn is_named_in(&self, names: &[String]) -> bool {
         names.iter().any(|name| name == self.request || self.subrequest.is_some() && *name == self.name())
     }

@@ -4,7 +4,7 @@ use k8s_openapi::api::resource::v1::{AllocationResult, DeviceTaint, DeviceTolera
 
 use super::super::DeviceFeatures;
 use super::allocation_result::{DeviceChoice, build_result};
-use super::constraint::ConstraintState;
+use super::constraint::AllocatedAttributeValues;
 use super::counters::AvailableCounters;
 use super::requests::{AllocationMode, ParsedClaim, RequestAlternative};
 use super::{AllocationError, MAX_RESULTS};
@@ -26,7 +26,7 @@ struct CandidateDevice<'a> {
     holders: u64,
 }
 
-struct PoolState<'a> {
+struct PoolWithCounters<'a> {
     id: &'a PoolId,
     pool: &'a Pool,
     counters: Option<AvailableCounters>,
@@ -34,7 +34,7 @@ struct PoolState<'a> {
 
 /// The cached result of matching a device against a request.
 #[derive(Clone, Copy)]
-enum MatchResult {
+enum DeviceMatchResult {
     Unknown,
     Match,
     Mismatch,
@@ -44,23 +44,24 @@ pub(super) struct DeviceSearch<'s, 'a> {
     claims: &'s [ParsedClaim<'a>],
     features: DeviceFeatures,
     budget: &'s mut u64,
-    pools: Vec<PoolState<'a>>,
+    pools: Vec<PoolWithCounters<'a>>,
     candidates: Vec<CandidateDevice<'a>>,
-    /// Cached match results, indexed by alternative and candidate.
-    match_cache: Vec<MatchResult>,
-    /// The matching candidates of each alternative with allocation mode `All`.
+    /// The cached results of matching devices against selectors, indexed by request or subrequest and by
+    /// candidate device.
+    match_cache: Vec<DeviceMatchResult>,
+    /// The matching devices of each request or subrequest with allocation mode `All`.
     all_matches: Vec<Vec<usize>>,
     /// The devices chosen so far for each claim.
     chosen: Vec<Vec<DeviceChoice>>,
-    /// The index of the selected alternative, by claim and request.
+    /// The index of the selected subrequest, by claim and request.
     selected: Vec<Vec<usize>>,
-    /// The constraint states, by claim and constraint.
-    constraint_states: Vec<Vec<ConstraintState<'a>>>,
+    /// The attribute values of the devices chosen so far, by claim and constraint.
+    constraint_states: Vec<Vec<AllocatedAttributeValues<'a>>>,
 }
 
-/// The position in the search: the indices of a claim, a request and the alternative being tried.
+/// The position in the search: the indices of the claim, request and subrequest being tried.
 #[derive(Clone, Copy)]
-struct RequestIndices {
+struct DeviceSearchPosition {
     claim: usize,
     request: usize,
     alternative: usize,
@@ -82,7 +83,7 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
                 let accessible = accessible_devices(slice, features, node);
                 if accessible.is_some() && pools.len() == before {
                     let counts = features.partitionable_devices && !pool.counters().is_empty();
-                    pools.push(PoolState {
+                    pools.push(PoolWithCounters {
                         id,
                         pool,
                         counters: counts.then(|| AvailableCounters::new(pool, allocated)),
@@ -103,13 +104,13 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
         let alternatives =
             claims.iter().flat_map(|claim| &claim.requests).map(|r| r.alternatives.len()).sum::<usize>();
         Self {
-            match_cache: vec![MatchResult::Unknown; alternatives * candidates.len()],
+            match_cache: vec![DeviceMatchResult::Unknown; alternatives * candidates.len()],
             all_matches: vec![Vec::new(); alternatives],
             chosen: vec![Vec::new(); claims.len()],
             selected: claims.iter().map(|claim| vec![0; claim.requests.len()]).collect(),
             constraint_states: claims
                 .iter()
-                .map(|claim| vec![ConstraintState::default(); claim.constraints.len()])
+                .map(|claim| vec![AllocatedAttributeValues::default(); claim.constraints.len()])
                 .collect(),
             claims,
             features,
@@ -131,7 +132,7 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
         faulty.then(|| "invalid resource pools were encountered".to_owned())
     }
 
-    /// Returns the selected alternative of each request, with its index in the request.
+    /// Returns the selected subrequest of each request, with its index in the request.
     pub(super) fn selected(&self) -> impl Iterator<Item = (&RequestAlternative<'a>, usize)> {
         let requests =
             self.claims.iter().flat_map(|claim| &claim.requests).zip(self.selected.iter().flatten());
@@ -183,7 +184,7 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
         parsed: &ParsedClaim<'a>,
         alternative: &RequestAlternative<'a>,
     ) -> Result<usize, AllocationError> {
-        for PoolState { id, pool, .. } in &self.pools {
+        for PoolWithCounters { id, pool, .. } in &self.pools {
             let state = match (pool.is_complete(), pool.fault()) {
                 (true, None) => continue,
                 (false, _) => "currently being updated",
@@ -214,9 +215,9 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
         let index = alternative.index * self.candidates.len() + candidate;
         let verdict = &mut self.match_cache[index];
         match verdict {
-            MatchResult::Match => return Ok(true),
-            MatchResult::Mismatch => return Ok(false),
-            MatchResult::Unknown => {}
+            DeviceMatchResult::Match => return Ok(true),
+            DeviceMatchResult::Mismatch => return Ok(false),
+            DeviceMatchResult::Unknown => {}
         }
         let device = self.candidates[candidate].device;
         let usable = (self.features.partitionable_devices || device.consumes.is_empty())
@@ -226,7 +227,7 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
                 0 => AllocationError::BudgetExceeded,
                 _ => AllocationError::Fatal(reason),
             })?;
-        *verdict = if is_match { MatchResult::Match } else { MatchResult::Mismatch };
+        *verdict = if is_match { DeviceMatchResult::Match } else { DeviceMatchResult::Mismatch };
         Ok(is_match)
     }
 
@@ -241,7 +242,7 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
         let Some(parsed) = claims.get(claim) else { return Ok(true) };
         let Some(current) = parsed.requests.get(request) else { return self.allocate_request(claim + 1, 0) };
         for (index, alternative) in current.alternatives.iter().enumerate() {
-            let indices = RequestIndices { claim, request, alternative: index };
+            let indices = DeviceSearchPosition { claim, request, alternative: index };
             let amount = match alternative.mode {
                 AllocationMode::ExactCount(count) => count,
                 AllocationMode::All => self.all_matches[alternative.index].len(),
@@ -265,7 +266,7 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
     /// Allocates `missing` more devices, starting at candidate index `from`.
     fn allocate_count(
         &mut self,
-        indices: RequestIndices,
+        indices: DeviceSearchPosition,
         alternative: &RequestAlternative<'a>,
         from: usize,
         missing: usize,
@@ -273,7 +274,7 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
         if missing == 0 {
             return self.allocate_request(indices.claim, indices.request + 1);
         }
-        // Leave enough candidates for the remaining devices of this request.
+        // Stop early enough to leave candidate devices for the rest of this request's count.
         for candidate in from..(self.candidates.len() + 1).saturating_sub(missing) {
             self.charge(1)?;
             let free = self.is_free(indices, alternative, candidate);
@@ -294,7 +295,7 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
     /// Allocates every matching device, starting at index `from` of the matches.
     fn allocate_all(
         &mut self,
-        indices: RequestIndices,
+        indices: DeviceSearchPosition,
         alternative: &RequestAlternative<'a>,
         from: usize,
     ) -> Result<bool, AllocationError> {
@@ -317,7 +318,7 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
     /// in one claim.
     fn is_free(
         &self,
-        indices: RequestIndices,
+        indices: DeviceSearchPosition,
         alternative: &RequestAlternative<'a>,
         candidate: usize,
     ) -> bool {
@@ -332,7 +333,7 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
     /// Allocates a free, matching device, unless its taints, its pool's counters or a constraint prevent that.
     fn allocate_device(
         &mut self,
-        indices: RequestIndices,
+        indices: DeviceSearchPosition,
         alternative: &RequestAlternative<'a>,
         candidate: usize,
     ) -> Result<bool, AllocationError> {
@@ -374,7 +375,7 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
     /// The error message for a mode `All` request whose devices violate a constraint.
     fn constraint_error(
         &self,
-        indices: RequestIndices,
+        indices: DeviceSearchPosition,
         alternative: &RequestAlternative<'a>,
         candidate: usize,
     ) -> String {
@@ -388,7 +389,7 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
 
     fn deallocate_device(
         &mut self,
-        indices: RequestIndices,
+        indices: DeviceSearchPosition,
         alternative: &RequestAlternative<'a>,
         candidate: usize,
     ) {
@@ -399,10 +400,10 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
         self.release_counters(pool, device);
     }
 
-    /// Removes the most recently added device from the claim's first `count` constraints.
+    /// Backtracks by removing the most recently added device from the claim's first `count` constraints.
     fn undo_constraints(
         &mut self,
-        indices: RequestIndices,
+        indices: DeviceSearchPosition,
         alternative: &RequestAlternative<'a>,
         count: usize,
     ) {
@@ -422,8 +423,8 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
     }
 }
 
-/// Returns a claim's bit in the holder mask. A pod has fewer than 64 claims; any beyond would share the last
-/// bit, which is merely stricter than necessary.
+/// Returns a claim's bit in the bitmask of the claims that hold a device. A pod has fewer than 64 claims; any
+/// beyond would share the last bit, which is merely stricter than necessary.
 fn claim_bit(claim: usize) -> u64 {
     1 << claim.min(63)
 }

@@ -42,7 +42,7 @@ fn node(name: &str) -> NodeInfo {
     NodeInfo::parse(&from_value(node).unwrap()).unwrap()
 }
 
-/// Builds a device state from these slices and a `gpu` DeviceClass that matches all devices.
+/// Builds the snapshot's DRA state from these ResourceSlices and a `gpu` DeviceClass that matches all devices.
 pub(super) fn devices(slices: &[Value]) -> Devices {
     let mut devices = Devices::default();
     let config = json!([{"opaque": {"driver": DRIVER, "parameters": {"from": "class"}}}]);
@@ -439,8 +439,8 @@ fn allocation_config_combines_class_and_claim() {
 }
 
 #[test]
-fn allocator_stops_when_budget_is_exhausted() {
-    // Sixteen devices in pairs of one kind, and nine requests that must all get the same kind.
+fn allocator_stops_when_search_cost_budget_is_exhausted() {
+    // Sixteen devices, two for each value of an attribute, and nine requests that must all get the same value.
     let kinds = (0..16)
         .map(|number| device(&format!("d{number}"), json!({"kind": {"int": number / 2}})))
         .collect::<Vec<_>>();

@@ -7,7 +7,7 @@ use kube_api_cel::{Environment, Foreign, ForeignPosition, Program, Scope, Type, 
 use super::DeviceSelector;
 use crate::snapshot::{DeviceFacts, Fact, Facts};
 
-/// The tags for the `attributes` and `capacity` fields of the CEL `device` value.
+/// The numeric tags that identify the `attributes` and `capacity` fields of the CEL `device` variable.
 const ATTRIBUTES: u8 = 1;
 const CAPACITY: u8 = 2;
 
@@ -48,7 +48,8 @@ impl DeviceFacts {
     }
 }
 
-/// Exposes the device, its `attributes` or `capacity` map by domain, or the possibly empty map of one domain.
+/// Exposes a device to CEL expressions: the `device` variable itself, its `attributes` or `capacity` map by
+/// domain, or the possibly empty map of one domain.
 impl Foreign for DeviceFacts {
     fn type_name(&self, place: &ForeignPosition) -> &'static str {
         if self.part(place).is_some() { "map" } else { "kubernetes.DRADevice" }

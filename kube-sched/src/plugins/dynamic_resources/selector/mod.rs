@@ -79,7 +79,8 @@ impl SelectorCache {
         }
         let compiled = self.compiler.compile(expression).map_err(Arc::from);
         if cache.len() >= MAX_CACHED_SELECTORS {
-            // Bound memory: a stream of new expressions only costs recompilation.
+            // Clear the full selector cache to bound its memory: a stream of new expressions then only costs
+            // recompilation.
             cache.clear();
         }
         cache.insert(expression.to_owned(), compiled.clone());

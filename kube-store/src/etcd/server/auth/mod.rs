@@ -2,10 +2,10 @@
 
 pub(super) mod auth_errors;
 mod jwt;
+mod key_interval;
 mod model;
 mod required_access;
 mod rpc;
-mod span;
 mod token;
 
 use std::sync::Arc;
@@ -20,14 +20,14 @@ use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
 
 use self::model::AuthState;
-use self::token::{AuthTime, TokenCache};
+use self::token::{TokenCache, TokenTimestamp};
 use super::client_identity::ClientIdentity;
 use super::convert;
 use super::etcd_server::EtcdServer;
 use crate::{LeaseRequest, LeaseResponse, Store};
 
 pub use self::jwt::{JsonWebTokens, TokenKeyError};
-pub(super) use self::model::Access;
+pub(super) use self::model::KeyAccess;
 pub(super) use self::required_access::RequiredAccess;
 
 /// The maximum number of concurrent bcrypt operations. Each occupies a thread for about 100 ms.
@@ -36,9 +36,9 @@ const MAX_CONCURRENT_HASHES: usize = 2;
 /// A server's users, roles and tokens. All but the tokens are persisted as metadata records, and reloaded
 /// when those change.
 #[derive(Debug)]
-pub(super) struct Auth {
+pub(super) struct AuthStore {
     store: Arc<dyn Store>,
-    /// The cached users and roles, with the records version that they were loaded at.
+    /// The cached users and roles, with the version of the store's metadata records from which they were loaded.
     model: RwLock<Option<(u64, Arc<AuthState>)>>,
     tokens: Mutex<TokenCache>,
     /// Serializes changes to users and roles.
@@ -69,14 +69,14 @@ fn generate_token_key() -> Result<Bytes, Status> {
 
 /// An authenticated caller, with a snapshot of the current users and roles.
 #[derive(Debug)]
-pub(super) struct Caller {
+pub(super) struct AuthenticatedCaller {
     model: Arc<AuthState>,
     user: Option<String>,
     /// The auth revision in the caller's JWT; `None` for other credentials.
     token_revision: Option<u64>,
 }
 
-impl Caller {
+impl AuthenticatedCaller {
     /// Whether authentication is disabled.
     pub(super) fn is_auth_disabled(&self) -> bool {
         !self.model.enabled
@@ -112,7 +112,7 @@ impl Caller {
     }
 
     /// Requires `access` to all keys from `key` to `range_end`.
-    pub(super) fn require(&self, access: Access, key: &Bytes, range_end: &Bytes) -> Result<(), Status> {
+    pub(super) fn require(&self, access: KeyAccess, key: &Bytes, range_end: &Bytes) -> Result<(), Status> {
         if self.is_auth_disabled() {
             return Ok(());
         }
@@ -122,7 +122,7 @@ impl Caller {
     }
 }
 
-impl Auth {
+impl AuthStore {
     pub(super) fn new(store: Arc<dyn Store>, config: AuthConfig) -> Self {
         Self {
             store,
@@ -139,7 +139,7 @@ impl Auth {
         &self,
         metadata: &MetadataMap,
         certified: &ClientIdentity,
-    ) -> Result<Caller, Status> {
+    ) -> Result<AuthenticatedCaller, Status> {
         let model = self.model().await?;
         let (mut user, mut token_revision) = (None, None);
         if model.enabled
@@ -151,7 +151,7 @@ impl Auth {
         } else if model.enabled && self.config.trusts_certificates {
             user = certified.name().map(str::to_owned);
         }
-        Ok(Caller { model, user, token_revision })
+        Ok(AuthenticatedCaller { model, user, token_revision })
     }
 
     /// Verifies a token and returns its user and, for a JWT, its auth revision.
@@ -166,7 +166,11 @@ impl Auth {
 
     /// Authorizes a request. Attaching a key to a lease, or revoking one, requires write access to all keys
     /// of that lease.
-    pub(super) async fn require(&self, caller: &Caller, required: RequiredAccess) -> Result<(), Status> {
+    pub(super) async fn require(
+        &self,
+        caller: &AuthenticatedCaller,
+        required: RequiredAccess,
+    ) -> Result<(), Status> {
         if caller.is_auth_disabled() {
             return Ok(());
         }
@@ -174,13 +178,18 @@ impl Auth {
         caller.require_current_revision()?;
         required.keys.iter().try_for_each(|(access, key, end)| caller.require(*access, key, end))?;
         for lease in required.leases {
-            self.require_lease(caller, Access::Write, lease).await?;
+            self.require_lease(caller, KeyAccess::Write, lease).await?;
         }
         Ok(())
     }
 
     /// Requires `access` to all keys attached to a lease.
-    pub(super) async fn require_lease(&self, caller: &Caller, access: Access, id: i64) -> Result<(), Status> {
+    pub(super) async fn require_lease(
+        &self,
+        caller: &AuthenticatedCaller,
+        access: KeyAccess,
+        id: i64,
+    ) -> Result<(), Status> {
         caller.require_user()?;
         if caller.is_auth_disabled() {
             return Ok(());
@@ -241,7 +250,7 @@ impl Auth {
         let hash = model.password_hash(user)?.ok_or_else(auth_errors::auth_failed)?;
         let hash = String::from_utf8(hash.to_vec()).map_err(|_| auth_errors::auth_failed())?;
         let is_match = self.run_bcrypt(move || bcrypt::verify(password, &hash)).await?;
-        // The password may have changed during the bcrypt comparison.
+        // Reload the auth state, because the password may have changed during the bcrypt comparison.
         let latest = self.model().await?;
         if !is_match || latest.password_hash(user)? != model.password_hash(user)? {
             return Err(auth_errors::auth_failed());
@@ -257,8 +266,8 @@ impl Auth {
         }
     }
 
-    fn now(&self) -> AuthTime {
-        AuthTime { monotonic: Instant::now(), wall: (self.config.clock)() }
+    fn now(&self) -> TokenTimestamp {
+        TokenTimestamp { monotonic: Instant::now(), wall: (self.config.clock)() }
     }
 
     /// Hashes a password with bcrypt for storage.
@@ -289,7 +298,7 @@ pub(super) fn verify_token(text: &str) -> bool {
 /// Issues a token for the test user `a`.
 #[cfg(any(test, feature = "testing"))]
 pub(super) fn sign_token() -> Option<String> {
-    let now = AuthTime { wall: SystemTime::UNIX_EPOCH, monotonic: Instant::now() };
+    let now = TokenTimestamp { wall: SystemTime::UNIX_EPOCH, monotonic: Instant::now() };
     token::sign(&single_user_state(), "a", now, Duration::from_secs(300))
 }
 
@@ -304,29 +313,36 @@ fn single_user_state() -> AuthState {
 
 /// Keeps a stream's credentials, so that it can be reauthorized when permissions change.
 #[derive(Debug, Clone)]
-pub(super) struct StreamAuth {
-    auth: Arc<Auth>,
+pub(super) struct StreamCredentials {
+    auth: Arc<AuthStore>,
     metadata: MetadataMap,
     certified: ClientIdentity,
 }
 
-impl StreamAuth {
+impl StreamCredentials {
     pub(super) fn new<T>(server: &EtcdServer, request: &Request<T>) -> Self {
         let certified = server.client_identity(request).clone();
         Self { auth: server.auth.clone(), metadata: request.metadata().clone(), certified }
     }
 
-    pub(super) async fn caller(&self) -> Result<Caller, Status> {
+    pub(super) async fn caller(&self) -> Result<AuthenticatedCaller, Status> {
         self.auth.caller(&self.metadata, &self.certified).await
     }
 
     /// Returns the stream's original caller with current permissions. A JWT is not verified again, as in
     /// etcd, because it cannot be extended and may have expired since.
-    pub(super) async fn refresh_caller(&self, original: &Caller) -> Result<Caller, Status> {
-        let Caller { user, token_revision: token_revision @ Some(_), .. } = original else {
+    pub(super) async fn refresh_caller(
+        &self,
+        original: &AuthenticatedCaller,
+    ) -> Result<AuthenticatedCaller, Status> {
+        let AuthenticatedCaller { user, token_revision: token_revision @ Some(_), .. } = original else {
             return self.caller().await;
         };
-        Ok(Caller { model: self.auth.model().await?, user: user.clone(), token_revision: *token_revision })
+        Ok(AuthenticatedCaller {
+            model: self.auth.model().await?,
+            user: user.clone(),
+            token_revision: *token_revision,
+        })
     }
 
     /// Whether the client set `hasleader`, which ends the stream when the cluster has no leader instead of

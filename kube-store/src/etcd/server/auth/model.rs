@@ -8,7 +8,7 @@ use prost::Message;
 use tonic::Status;
 
 use super::auth_errors;
-use super::span::KeyInterval;
+use super::key_interval::KeyInterval;
 use crate::etcd::r#gen::etcdserverpb as pb;
 use pb::permission::Type;
 
@@ -23,7 +23,7 @@ const USERS_PREFIX: &str = "authUsers/";
 const ROLES_PREFIX: &str = "authRoles/";
 
 /// Metadata records to write, or to delete where the value is `None`.
-pub(super) type RecordChanges = Vec<(Bytes, Option<Bytes>)>;
+pub(super) type MetadataRecordChanges = Vec<(Bytes, Option<Bytes>)>;
 
 /// A snapshot of all etcd users and roles.
 #[derive(Debug, Clone, Default)]
@@ -41,12 +41,12 @@ pub(super) struct AuthState {
 
 /// The kind of access that an operation needs to keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::etcd::server) enum Access {
+pub(in crate::etcd::server) enum KeyAccess {
     Read,
     Write,
 }
 
-impl Access {
+impl KeyAccess {
     fn is_granted_by(self, permission: &pb::Permission) -> bool {
         match permission.perm_type() {
             Type::Readwrite => true,
@@ -86,8 +86,8 @@ impl AuthState {
 
     /// Returns the record changes that turn `self` into `new`, and bumps the revision of `new`. Empty if
     /// nothing differs.
-    pub(super) fn changes_to(&self, new: &mut Self) -> RecordChanges {
-        let mut changes = RecordChanges::new();
+    pub(super) fn changes_to(&self, new: &mut Self) -> MetadataRecordChanges {
+        let mut changes = MetadataRecordChanges::new();
         diff_bucket(USERS_PREFIX, &self.users, &new.users, &mut changes);
         diff_bucket(ROLES_PREFIX, &self.roles, &new.roles, &mut changes);
         if self.enabled != new.enabled {
@@ -243,7 +243,7 @@ impl AuthState {
     }
 
     /// Whether the user has `access` to every key from `key` to `range_end`.
-    pub(super) fn allows(&self, user: &str, access: Access, key: &Bytes, range_end: &Bytes) -> bool {
+    pub(super) fn allows(&self, user: &str, access: KeyAccess, key: &Bytes, range_end: &Bytes) -> bool {
         let Some(user) = self.users.get(user) else { return false };
         if is_root(user) {
             return true;
@@ -271,7 +271,7 @@ fn diff_bucket<T: Message + PartialEq>(
     bucket: &str,
     old: &BTreeMap<String, T>,
     new: &BTreeMap<String, T>,
-    changes: &mut RecordChanges,
+    changes: &mut MetadataRecordChanges,
 ) {
     let name = |key: &String| Bytes::from([bucket, key].concat());
     let deleted = old.keys().filter(|key| !new.contains_key(*key));

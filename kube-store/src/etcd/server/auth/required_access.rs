@@ -3,14 +3,14 @@
 
 use bytes::Bytes;
 
-use super::model::Access;
+use super::model::KeyAccess;
 use crate::etcd::r#gen::etcdserverpb as pb;
 
 /// The key ranges and leases for which a request must be authorized.
 #[derive(Debug, Default)]
 pub(in crate::etcd::server) struct RequiredAccess {
     /// The access type, key and range end of each key range.
-    pub(super) keys: Vec<(Access, Bytes, Bytes)>,
+    pub(super) keys: Vec<(KeyAccess, Bytes, Bytes)>,
     /// Leases that the request attaches a key to, which requires write access to their other keys.
     pub(super) leases: Vec<i64>,
 }
@@ -40,18 +40,18 @@ impl RequiredAccess {
         required
     }
 
-    fn add_keys(&mut self, access: Access, key: &Bytes, end: &Bytes) {
+    fn add_keys(&mut self, access: KeyAccess, key: &Bytes, end: &Bytes) {
         self.keys.push((access, key.clone(), end.clone()));
     }
 
     fn add_range(&mut self, request: &pb::RangeRequest) {
-        self.add_keys(Access::Read, &request.key, &request.range_end);
+        self.add_keys(KeyAccess::Read, &request.key, &request.range_end);
     }
 
     fn add_put(&mut self, request: &pb::PutRequest) {
-        self.add_keys(Access::Write, &request.key, &Bytes::new());
+        self.add_keys(KeyAccess::Write, &request.key, &Bytes::new());
         if request.prev_kv {
-            self.add_keys(Access::Read, &request.key, &Bytes::new());
+            self.add_keys(KeyAccess::Read, &request.key, &Bytes::new());
         }
         if request.lease != 0 {
             self.leases.push(request.lease);
@@ -59,15 +59,15 @@ impl RequiredAccess {
     }
 
     fn add_delete(&mut self, request: &pb::DeleteRangeRequest) {
-        self.add_keys(Access::Write, &request.key, &request.range_end);
+        self.add_keys(KeyAccess::Write, &request.key, &request.range_end);
         if request.prev_kv {
-            self.add_keys(Access::Read, &request.key, &request.range_end);
+            self.add_keys(KeyAccess::Read, &request.key, &request.range_end);
         }
     }
 
     fn add_txn(&mut self, request: &pb::TxnRequest) {
         use pb::request_op::Request;
-        request.compare.iter().for_each(|c| self.add_keys(Access::Read, &c.key, &c.range_end));
+        request.compare.iter().for_each(|c| self.add_keys(KeyAccess::Read, &c.key, &c.range_end));
         for op in request.success.iter().chain(&request.failure) {
             match &op.request {
                 Some(Request::RequestRange(range)) => self.add_range(range),

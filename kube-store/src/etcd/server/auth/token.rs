@@ -27,12 +27,12 @@ pub(super) struct TokenCache {
 
 /// The current time on both the local monotonic clock and the wall clock that members share.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct AuthTime {
+pub(super) struct TokenTimestamp {
     pub(super) monotonic: Instant,
     pub(super) wall: SystemTime,
 }
 
-impl AuthTime {
+impl TokenTimestamp {
     pub(super) fn unix_seconds(self) -> u64 {
         self.wall.duration_since(UNIX_EPOCH).map_or(0, |time| time.as_secs())
     }
@@ -53,7 +53,7 @@ fn from_hex(text: &str) -> Option<Vec<u8>> {
 }
 
 /// Issues a token. Returns `None` if there is no signing key yet, or the user is unknown or has no password.
-pub(super) fn sign(model: &AuthState, user: &str, now: AuthTime, ttl: Duration) -> Option<String> {
+pub(super) fn sign(model: &AuthState, user: &str, now: TokenTimestamp, ttl: Duration) -> Option<String> {
     let password = model.password_hash(user).ok()??;
     let expiry = now.unix_seconds().saturating_add(ttl.as_secs());
     let tag = hmac::sign(&signing_key(model)?, &signing_payload(expiry, user, &password));
@@ -82,7 +82,12 @@ impl TokenCache {
     }
 
     /// Returns the user of a valid, unexpired token and extends the token's lifetime.
-    pub(super) fn authenticate(&mut self, model: &AuthState, text: &str, now: AuthTime) -> Option<String> {
+    pub(super) fn authenticate(
+        &mut self,
+        model: &AuthState,
+        text: &str,
+        now: TokenTimestamp,
+    ) -> Option<String> {
         let (user, expiry) = verify(model, text)?;
         let is_cached = self.expiries.get(text).is_some_and(|expiry| *expiry > now.monotonic);
         if !is_cached && expiry <= now.unix_seconds() {
@@ -118,14 +123,14 @@ mod tests {
         model
     }
 
-    fn later(now: AuthTime, seconds: u64) -> AuthTime {
+    fn later(now: TokenTimestamp, seconds: u64) -> TokenTimestamp {
         let time = Duration::from_secs(seconds);
-        AuthTime { monotonic: now.monotonic + time, wall: now.wall + time }
+        TokenTimestamp { monotonic: now.monotonic + time, wall: now.wall + time }
     }
 
     const TTL: u64 = 300;
 
-    fn sign(model: &AuthState, user: &str, now: AuthTime) -> Option<String> {
+    fn sign(model: &AuthState, user: &str, now: TokenTimestamp) -> Option<String> {
         super::sign(model, user, now, Duration::from_secs(TTL))
     }
 
@@ -135,7 +140,8 @@ mod tests {
 
     #[test]
     fn token_is_valid_on_all_members_and_expires_when_idle() {
-        let start = AuthTime { monotonic: Instant::now(), wall: UNIX_EPOCH + Duration::from_secs(1 << 30) };
+        let start =
+            TokenTimestamp { monotonic: Instant::now(), wall: UNIX_EPOCH + Duration::from_secs(1 << 30) };
         let model = model("p", "k");
         let text = sign(&model, "a", start).unwrap();
         let (mut one, mut other) = (tokens(), tokens());
@@ -149,7 +155,7 @@ mod tests {
 
     #[test]
     fn token_is_rejected_after_tampering_or_password_or_key_change() {
-        let start = AuthTime { monotonic: Instant::now(), wall: UNIX_EPOCH };
+        let start = TokenTimestamp { monotonic: Instant::now(), wall: UNIX_EPOCH };
         let text = sign(&model("p", "k"), "a", start).unwrap();
         let mut tokens = tokens();
         assert_eq!(tokens.authenticate(&model("p", "k"), &text, start).as_deref(), Some("a"));
@@ -163,13 +169,15 @@ mod tests {
 
     #[test]
     fn token_cache_size_is_bounded() {
-        let start = AuthTime { monotonic: Instant::now(), wall: UNIX_EPOCH };
+        let start = TokenTimestamp { monotonic: Instant::now(), wall: UNIX_EPOCH };
         let (model, mut tokens) = (model("p", "k"), tokens());
         for n in 0..MAX_CACHED_TOKENS as u64 + 10 {
             let now = later(start, n);
             let text = sign(&model, "a", now).unwrap();
             assert!(
-                tokens.authenticate(&model, &text, AuthTime { monotonic: start.monotonic, ..now }).is_some()
+                tokens
+                    .authenticate(&model, &text, TokenTimestamp { monotonic: start.monotonic, ..now })
+                    .is_some()
             );
         }
         assert_eq!(tokens.expiries.len(), MAX_CACHED_TOKENS);

@@ -20,10 +20,10 @@ pub(in crate::etcd::server) struct BoltReader<R> {
 }
 
 /// A callback for each key and value of a bucket.
-pub(in crate::etcd::server) type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<()> + 'a;
+pub(in crate::etcd::server) type BucketEntryVisitor<'a> = dyn FnMut(&[u8], &[u8]) -> Result<()> + 'a;
 
 /// A callback for each leaf element: whether it is a bucket, its key and its value.
-type VisitElement<'a> = dyn FnMut(bool, &[u8], &[u8]) -> Result<()> + 'a;
+type LeafElementVisitor<'a> = dyn FnMut(bool, &[u8], &[u8]) -> Result<()> + 'a;
 
 /// A branch or leaf element of a page.
 enum PageElement<'a> {
@@ -37,7 +37,8 @@ impl<R: Read + Seek> BoltReader<R> {
         let mut start = Vec::new();
         source.seek(SeekFrom::Start(0)).map_err(Error::storage)?;
         source.by_ref().take((1 << 16) + 4096).read_to_end(&mut start).map_err(Error::storage)?;
-        // The second meta page is one page in, and the page size is not known yet, so try every size.
+        // The offset of the second meta page depends on the page size, which is not known yet, so try every
+        // page size.
         let sizes = (9..=16).map(|bits| 1usize << bits);
         let metas = std::iter::once(0).chain(sizes).filter_map(|at| parse_meta(start.get(at..)?));
         let newest =
@@ -59,7 +60,11 @@ impl<R: Read + Seek> BoltReader<R> {
     }
 
     /// Calls `visit` with each entry of `bucket` in key order. Returns whether the bucket exists.
-    pub(in crate::etcd::server) fn visit(&mut self, bucket: &[u8], visit: &mut Visit<'_>) -> Result<bool> {
+    pub(in crate::etcd::server) fn visit(
+        &mut self,
+        bucket: &[u8],
+        visit: &mut BucketEntryVisitor<'_>,
+    ) -> Result<bool> {
         let mut found: Option<Vec<u8>> = None;
         self.page_budget = self.pages;
         self.visit_tree(self.root, 0, &mut |is_bucket, key, value| {
@@ -81,12 +86,12 @@ impl<R: Read + Seek> BoltReader<R> {
         Ok(true)
     }
 
-    fn visit_tree(&mut self, id: u64, depth: usize, visit: &mut VisitElement<'_>) -> Result<()> {
+    fn visit_tree(&mut self, id: u64, depth: usize, visit: &mut LeafElementVisitor<'_>) -> Result<()> {
         let page = self.read_page(id)?;
         self.visit_page(&page, depth, visit)
     }
 
-    fn visit_page(&mut self, page: &[u8], depth: usize, visit: &mut VisitElement<'_>) -> Result<()> {
+    fn visit_page(&mut self, page: &[u8], depth: usize, visit: &mut LeafElementVisitor<'_>) -> Result<()> {
         if depth > MAX_DEPTH {
             return Err(corrupt_file("a tree that is too deep"));
         }

@@ -7,9 +7,9 @@ use proptest::prelude::*;
 use super::read::BoltReader;
 use super::write::{BoltWriter, BucketBuilder};
 
-type Entries = Vec<(Vec<u8>, Vec<u8>)>;
+type KeyValuePairs = Vec<(Vec<u8>, Vec<u8>)>;
 
-fn write(buckets: &[(&str, Entries)]) -> Vec<u8> {
+fn write(buckets: &[(&str, KeyValuePairs)]) -> Vec<u8> {
     let mut writer = BoltWriter::new(Cursor::new(Vec::new())).unwrap();
     for (name, entries) in buckets {
         let mut bucket = BucketBuilder::default();
@@ -21,8 +21,8 @@ fn write(buckets: &[(&str, Entries)]) -> Vec<u8> {
     writer.finish().unwrap().into_inner()
 }
 
-fn read(file: &[u8], bucket: &str) -> crate::Result<Option<Entries>> {
-    let mut entries = Entries::new();
+fn read(file: &[u8], bucket: &str) -> crate::Result<Option<KeyValuePairs>> {
+    let mut entries = KeyValuePairs::new();
     let mut reader = BoltReader::open(Cursor::new(file), file.len() as u64)?;
     let found = reader.visit(bucket.as_bytes(), &mut |key, value| {
         entries.push((key.to_vec(), value.to_vec()));
@@ -34,19 +34,19 @@ fn read(file: &[u8], bucket: &str) -> crate::Result<Option<Entries>> {
 #[test]
 fn bolt_buckets_of_all_sizes_round_trip() {
     let numbered = |n: u32, size: usize| (n.to_be_bytes().to_vec(), vec![n as u8; size]);
-    let many: Entries = (0..100_000).map(|n| numbered(n, 20)).collect();
-    let large: Entries = (0..5).map(|n| numbered(n, 10_000 * n as usize)).collect();
-    let file = write(&[("many", many.clone()), ("large", large.clone()), ("empty", Entries::new())]);
+    let many: KeyValuePairs = (0..100_000).map(|n| numbered(n, 20)).collect();
+    let large: KeyValuePairs = (0..5).map(|n| numbered(n, 10_000 * n as usize)).collect();
+    let file = write(&[("many", many.clone()), ("large", large.clone()), ("empty", KeyValuePairs::new())]);
     assert_eq!(file.len() % 4096, 0);
     assert_eq!(read(&file, "many").unwrap().unwrap(), many);
     assert_eq!(read(&file, "large").unwrap().unwrap(), large);
-    assert_eq!(read(&file, "empty").unwrap().unwrap(), Entries::new());
+    assert_eq!(read(&file, "empty").unwrap().unwrap(), KeyValuePairs::new());
     assert_eq!(read(&file, "none").unwrap(), None);
 }
 
 #[test]
 fn bolt_reader_rejects_cyclic_tree() {
-    let many: Entries = (0..1000u32).map(|n| (n.to_be_bytes().to_vec(), vec![0; 40])).collect();
+    let many: KeyValuePairs = (0..1000u32).map(|n| (n.to_be_bytes().to_vec(), vec![0; 40])).collect();
     let mut file = write(&[("many", many)]);
     // Make the first child of a branch page point to the branch itself.
     let branch = (3..file.len() / 4096).find(|page| file[page * 4096 + 8] == 1).unwrap();
@@ -59,13 +59,13 @@ proptest! {
 
     #[test]
     fn bolt_reader_never_panics_on_corruption_or_truncation(at in 0usize..30_000, flip in 1u8.., cut in 0usize..30_000) {
-        let entries: Entries = (0..300u32).map(|n| (n.to_be_bytes().to_vec(), vec![1; 40])).collect();
+        let entries: KeyValuePairs = (0..300u32).map(|n| (n.to_be_bytes().to_vec(), vec![1; 40])).collect();
         let mut file = write(&[("key", entries)]);
         if let Some(byte) = file.get_mut(at) {
             *byte ^= flip;
         }
-        // Detection depends on the position: only meta pages have a checksum, and the snapshot's checksum is
-        // verified elsewhere.
+        // The reader need not detect every corrupted byte: only meta pages have a checksum, and the
+        // snapshot's checksum is verified elsewhere.
         let _ = read(&file, "key");
         file.truncate(cut);
         let _ = read(&file, "key");

@@ -27,12 +27,12 @@ pub(in crate::etcd::server) struct BucketBuilder {
 /// The elements of a page that is being filled.
 #[derive(Debug, Default)]
 struct PageBuilder {
-    elements: Vec<PendingElement>,
+    elements: Vec<UnwrittenPageElement>,
     bytes: usize,
 }
 
 #[derive(Debug)]
-struct PendingElement {
+struct UnwrittenPageElement {
     /// The flags of a leaf element, or the child page ID of a branch element.
     flags_or_child: u64,
     key: Vec<u8>,
@@ -47,13 +47,18 @@ impl PageBuilder {
 
     fn push(&mut self, link: u64, key: &[u8], value: &[u8]) {
         self.bytes += HEADER_LEN + key.len() + value.len();
-        self.elements.push(PendingElement { flags_or_child: link, key: key.to_vec(), value: value.to_vec() });
+        self.elements.push(UnwrittenPageElement {
+            flags_or_child: link,
+            key: key.to_vec(),
+            value: value.to_vec(),
+        });
     }
 
     fn encode(&self, id: u64, kind: u16) -> Vec<u8> {
         let length = (HEADER_LEN + self.bytes).next_multiple_of(PAGE_SIZE);
         let mut page = Vec::with_capacity(length);
-        // At most one element exceeds the page size, so neither cast overflows.
+        // At most one element exceeds the page size, so the element count fits in a `u16` and the overflow
+        // page count in a `u32`.
         write_page_header(&mut page, id, kind, self.elements.len() as u16, (length / PAGE_SIZE - 1) as u32);
         let mut data = HEADER_LEN * self.elements.len();
         for (n, element) in self.elements.iter().enumerate() {
@@ -175,8 +180,8 @@ fn encode_meta(id: u64, root: u64, pages: u64) -> Vec<u8> {
     let mut page = Vec::with_capacity(PAGE_SIZE);
     write_page_header(&mut page, id, META, 0, 0);
     [MAGIC, VERSION, PAGE_SIZE as u32, 0].iter().for_each(|field| page.extend(field.to_le_bytes()));
-    // The root page and its sequence, the freelist page, the page count and the transaction ID. The higher
-    // transaction ID wins.
+    // Write the meta page's fields: root page, root bucket sequence, freelist page, page count and
+    // transaction ID. Readers use the meta page with the higher transaction ID.
     [root, 0, 2, pages, id + 2].iter().for_each(|field| page.extend(field.to_le_bytes()));
     let sum = checksum(page.get(HEADER_LEN..HEADER_LEN + META_CHECKSUMMED_LEN).unwrap_or_default());
     page.extend(sum.to_le_bytes());

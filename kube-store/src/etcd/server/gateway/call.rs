@@ -16,7 +16,7 @@ use tonic::{Code, Status};
 
 use super::super::client_identity::ClientIdentity;
 use super::super::etcd_server::EtcdServer;
-use super::super::http_endpoints::Response;
+use super::super::http_endpoints::HttpResponse;
 use super::super::metrics::{MessageCounters, code_of};
 use super::super::router::admit;
 use super::super::rpc::{GRPC_PREFIX_LEN, deadline_exceeded, grpc_timeout, wait_for_deadline};
@@ -26,7 +26,7 @@ use super::schema::{Method, Streams};
 use super::to_json::write;
 
 /// A response message as JSON text, or the status that ended the call.
-pub(super) type JsonResult = Result<String, Status>;
+pub(super) type JsonResponseResult = Result<String, Status>;
 
 /// The prefix of HTTP headers that are forwarded as gRPC metadata.
 const METADATA_PREFIX: &str = "grpc-metadata-";
@@ -50,7 +50,7 @@ impl GatewayCall {
         Self { server, services, method, headers: parts.headers, body }
     }
 
-    pub(super) async fn respond(self) -> Response {
+    pub(super) async fn respond(self) -> HttpResponse {
         let metrics = self.server.metrics.clone();
         let flow = metrics.calls.message_counters(self.method.path);
         let max_message_bytes = self.server.config.max_message_bytes();
@@ -74,7 +74,7 @@ impl GatewayCall {
             };
             running.end(code_of(&outcome));
             if let Err(status) = outcome {
-                // The client may have disconnected.
+                // Ignore a failed send of the error status: the client may have disconnected.
                 let _ = sender.send(Err(status)).await;
             }
         };
@@ -87,8 +87,8 @@ impl GatewayCall {
 
 async fn respond(
     streams: Streams,
-    mut responses: Pin<Box<dyn Stream<Item = JsonResult> + Send>>,
-) -> Response {
+    mut responses: Pin<Box<dyn Stream<Item = JsonResponseResult> + Send>>,
+) -> HttpResponse {
     let first = responses.next().await;
     match (streams, first) {
         (Streams::None, first) => {
@@ -128,7 +128,7 @@ async fn forward(
     mut services: Routes,
     method: &Method,
     request: Request<Body>,
-    responses: &mpsc::Sender<JsonResult>,
+    responses: &mpsc::Sender<JsonResponseResult>,
     flow: Option<&MessageCounters>,
 ) -> Result<(), Status> {
     admit(server, &request)?;
@@ -144,7 +144,8 @@ async fn forward(
             write(method.response, message, &mut text)
                 .map_err(|error| Status::internal(error.to_string()))?;
             flow.into_iter().for_each(|flow| flow.sent.add(1));
-            // If the client has disconnected, this future is dropped anyway.
+            // Ignore a failed send of the response: if the client has disconnected, the whole call is about
+            // to be dropped.
             let _ = responses.send(Ok(text)).await;
         }
         match body.frame().await.transpose()?.map(http_body::Frame::into_data) {

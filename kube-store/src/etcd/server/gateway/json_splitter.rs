@@ -9,7 +9,7 @@ pub(super) struct JsonSplitter {
     buffer: BytesMut,
     /// The number of bytes of the current value that have been scanned.
     scanned: usize,
-    state: LexState,
+    state: JsonLexerState,
     /// The nesting depth of open objects and arrays.
     depth: usize,
     /// The maximum size of one value, in bytes.
@@ -18,7 +18,7 @@ pub(super) struct JsonSplitter {
 
 /// The splitter's lexical state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum LexState {
+enum JsonLexerState {
     /// In whitespace between values.
     Whitespace,
     /// In a top-level value other than an object or array, which ends at the next whitespace.
@@ -31,7 +31,7 @@ enum LexState {
 
 impl JsonSplitter {
     pub(super) fn new(max_bytes: usize) -> Self {
-        Self { buffer: BytesMut::new(), scanned: 0, state: LexState::Whitespace, depth: 0, max_bytes }
+        Self { buffer: BytesMut::new(), scanned: 0, state: JsonLexerState::Whitespace, depth: 0, max_bytes }
     }
 
     /// Appends the next chunk of the body.
@@ -44,7 +44,7 @@ impl JsonSplitter {
         while let Some(byte) = self.buffer.get(self.scanned) {
             self.scanned += 1;
             let ended = self.step(*byte);
-            if self.state == LexState::Whitespace {
+            if self.state == JsonLexerState::Whitespace {
                 // Whitespace is discarded, except that a scalar keeps the byte that ends it.
                 let value = self.take();
                 if ended {
@@ -64,14 +64,14 @@ impl JsonSplitter {
     /// Returns the final scalar at the end of the body, or an error if a value is incomplete.
     pub(super) fn finish(&mut self) -> Result<Option<Bytes>, Status> {
         match self.state {
-            LexState::Whitespace => Ok(None),
-            LexState::Scalar => Ok(Some(self.take())),
+            JsonLexerState::Whitespace => Ok(None),
+            JsonLexerState::Scalar => Ok(Some(self.take())),
             _ => Err(Status::invalid_argument("unexpected EOF")),
         }
     }
 
     fn take(&mut self) -> Bytes {
-        (self.state, self.depth) = (LexState::Whitespace, 0);
+        (self.state, self.depth) = (JsonLexerState::Whitespace, 0);
         self.buffer.split_to(std::mem::take(&mut self.scanned)).freeze()
     }
 
@@ -79,24 +79,28 @@ impl JsonSplitter {
     fn step(&mut self, byte: u8) -> bool {
         let before = self.state;
         self.state = match (before, byte) {
-            (LexState::Whitespace | LexState::Scalar, b' ' | b'\t' | b'\n' | b'\r') => LexState::Whitespace,
-            (LexState::Whitespace, b'{' | b'[') | (LexState::Quoted, b'"') => LexState::Object,
-            (LexState::Whitespace, _) => LexState::Scalar,
-            (LexState::Object, b'"') | (LexState::Escape, _) => LexState::Quoted,
-            (LexState::Quoted, b'\\') => LexState::Escape,
+            (JsonLexerState::Whitespace | JsonLexerState::Scalar, b' ' | b'\t' | b'\n' | b'\r') => {
+                JsonLexerState::Whitespace
+            }
+            (JsonLexerState::Whitespace, b'{' | b'[') | (JsonLexerState::Quoted, b'"') => {
+                JsonLexerState::Object
+            }
+            (JsonLexerState::Whitespace, _) => JsonLexerState::Scalar,
+            (JsonLexerState::Object, b'"') | (JsonLexerState::Escape, _) => JsonLexerState::Quoted,
+            (JsonLexerState::Quoted, b'\\') => JsonLexerState::Escape,
             (same, _) => same,
         };
-        if before == LexState::Whitespace || before == LexState::Object {
+        if before == JsonLexerState::Whitespace || before == JsonLexerState::Object {
             match byte {
                 b'{' | b'[' => self.depth += 1,
                 b'}' | b']' => self.depth = self.depth.saturating_sub(1),
                 _ => {}
             }
         }
-        if self.state == LexState::Object && self.depth == 0 {
-            self.state = LexState::Whitespace;
+        if self.state == JsonLexerState::Object && self.depth == 0 {
+            self.state = JsonLexerState::Whitespace;
         }
-        before != LexState::Whitespace && self.state == LexState::Whitespace
+        before != JsonLexerState::Whitespace && self.state == JsonLexerState::Whitespace
     }
 }
 

@@ -22,7 +22,7 @@ mod schema;
 #[cfg(test)]
 mod tests;
 mod to_json;
-mod to_wire;
+mod to_protobuf;
 
 use tonic::Status;
 use tonic::body::Body;
@@ -34,7 +34,7 @@ use self::call::GatewayCall;
 pub(super) use self::routes::is_gateway_path;
 use super::client_identity::ClientIdentity;
 use super::etcd_server::EtcdServer;
-use super::http_endpoints::{self, Response};
+use super::http_endpoints::{self, HttpResponse};
 
 /// Serves a gateway request through the gRPC `services`, for a client with the given certificate identity.
 pub(super) async fn respond(
@@ -42,7 +42,7 @@ pub(super) async fn respond(
     services: Routes,
     client_identity: ClientIdentity,
     request: http::Request<Body>,
-) -> Response {
+) -> HttpResponse {
     let Some(method) = routes::find(request.uri().path()) else {
         return http_endpoints::plain(404, "Not Found\n");
     };

@@ -13,7 +13,7 @@ use super::super::metrics::MessageCounters;
 use super::super::rpc::{GRPC_PREFIX_LEN, too_large};
 use super::json_splitter::JsonSplitter;
 use super::schema::{Message, Method};
-use super::to_wire::encode;
+use super::to_protobuf::encode;
 
 /// Decodes the JSON requests in one HTTP body.
 pub(super) struct JsonRequestDecoder {
@@ -60,7 +60,7 @@ impl JsonRequestDecoder {
     /// Returns the gRPC body of a client-streaming call. Waits for the first request so that a parse error
     /// can be reported; a later parse error only ends the stream, as in etcd.
     pub(super) async fn into_streaming_body(mut self) -> Result<Body, Status> {
-        // etcd reports this error with the code `Unknown`.
+        // etcd reports an unparsable first request of a stream with the gRPC code `Unknown`.
         let first = self.next_request().await.map_err(|status| Status::unknown(status.message()))?;
         let more = first.is_some();
         let requests = stream::iter(first).chain(self.into_stream().take_while(move |_| async move { more }));

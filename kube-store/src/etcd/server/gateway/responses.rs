@@ -10,8 +10,8 @@ use tonic::body::Body;
 use tonic::codegen::http::{HeaderName, HeaderValue, StatusCode};
 use tonic::{Code, Status};
 
-use super::super::http_endpoints::{self, Response};
-use super::call::JsonResult;
+use super::super::http_endpoints::{self, HttpResponse};
+use super::call::JsonResponseResult;
 use super::to_json::quote;
 
 /// Maps a gRPC status code to an HTTP status.
@@ -33,7 +33,7 @@ pub(super) fn http_status(code: Code) -> StatusCode {
 }
 
 /// Builds the JSON error response for a failed call.
-pub(super) fn error_response(status: &Status) -> Response {
+pub(super) fn error_response(status: &Status) -> HttpResponse {
     let mut message = String::new();
     quote(status.message(), &mut message);
     let code = status.code() as i32;
@@ -42,15 +42,15 @@ pub(super) fn error_response(status: &Status) -> Response {
 }
 
 /// Builds the response of a unary call.
-pub(super) fn unary_response(text: String) -> Response {
+pub(super) fn unary_response(text: String) -> HttpResponse {
     with_grpc_content_type(http_endpoints::json(200, text))
 }
 
 /// Builds the response of a streaming call. The first item determines the HTTP status.
 pub(super) fn streaming_response(
-    first: Option<JsonResult>,
-    rest: Pin<Box<dyn Stream<Item = JsonResult> + Send>>,
-) -> Response {
+    first: Option<JsonResponseResult>,
+    rest: Pin<Box<dyn Stream<Item = JsonResponseResult> + Send>>,
+) -> HttpResponse {
     let status = match &first {
         Some(Err(status)) => http_status(status.code()),
         _ => StatusCode::OK,
@@ -63,13 +63,13 @@ pub(super) fn streaming_response(
 }
 
 /// Adds the `grpc-metadata-content-type` header, as etcd's gateway does.
-fn with_grpc_content_type(mut response: Response) -> Response {
+fn with_grpc_content_type(mut response: HttpResponse) -> HttpResponse {
     const KIND: HeaderName = HeaderName::from_static("grpc-metadata-content-type");
     response.headers_mut().insert(KIND, HeaderValue::from_static("application/grpc"));
     response
 }
 
-fn encode_stream_item(item: JsonResult) -> Bytes {
+fn encode_stream_item(item: JsonResponseResult) -> Bytes {
     let text = match item {
         Ok(text) => format!("{{\"result\":{text}}}\n"),
         Err(status) => {

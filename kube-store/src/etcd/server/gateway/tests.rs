@@ -2,14 +2,14 @@ use prost::Message;
 
 use super::messages as m;
 use super::schema::Method;
-use super::{responses, routes, to_json, to_wire};
+use super::{responses, routes, to_json, to_protobuf};
 use crate::etcd::r#gen::etcdserverpb as pb;
 use pb::request_op::Request as Op;
 
 /// Transcodes JSON to the method's request message.
 fn parse_request<M: Message + Default>(method: &Method, json: &str) -> Result<M, String> {
     let mut wire = Vec::new();
-    to_wire::encode(method.request, json.as_bytes(), &mut wire).map_err(|error| error.to_string())?;
+    to_protobuf::encode(method.request, json.as_bytes(), &mut wire).map_err(|error| error.to_string())?;
     Ok(M::decode(&wire[..]).unwrap())
 }
 
@@ -118,7 +118,8 @@ fn gateway_rejects_malformed_json() {
         (&m::KV_TXN, &deep, "recursion limit"),
     ] {
         let mut wire = Vec::new();
-        let rejection = to_wire::encode(method.request, json.as_bytes(), &mut wire).unwrap_err().to_string();
+        let rejection =
+            to_protobuf::encode(method.request, json.as_bytes(), &mut wire).unwrap_err().to_string();
         assert!(rejection.contains(message), "{json}: {rejection}");
     }
 }
@@ -209,7 +210,7 @@ fn gateway_transcodes_mutated_input_to_valid_output() {
             changed[at] = json[rng.usize(..json.len())];
         }
         let mut wire = Vec::new();
-        if to_wire::encode(m::KV_TXN.request, &changed, &mut wire).is_ok() {
+        if to_protobuf::encode(m::KV_TXN.request, &changed, &mut wire).is_ok() {
             pb::TxnRequest::decode(&wire[..]).unwrap();
             parsed += 1;
         }

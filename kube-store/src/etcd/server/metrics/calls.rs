@@ -86,8 +86,8 @@ pub(in super::super) struct MessageCounters {
 #[derive(Debug, Default)]
 struct MethodMetrics {
     started: Counter,
-    /// Set for streaming methods only. A unary method's message counts follow from its started and successful
-    /// calls.
+    /// The message counters, for streaming methods only. A unary method's message counts follow from its
+    /// started and successful calls.
     messages: Option<Arc<MessageCounters>>,
     handled: [Counter; STATUS_CODE_COUNT],
     latency: Option<Histogram>,

@@ -3,7 +3,7 @@
 use std::fmt::{Display, Write};
 
 use super::super::etcd_server::{EtcdServer, VERSION};
-use super::Metrics;
+use super::EtcdServerMetrics;
 use super::process;
 use crate::metric_types::Histogram;
 
@@ -109,7 +109,8 @@ impl EtcdServer {
 
     fn encode_disk_metrics(&self, encoder: &mut MetricsEncoder) {
         let Some(disk) = &self.config.disk else { return };
-        // One commit here corresponds to both etcd's WAL sync and its backend commit.
+        // One storage engine commit corresponds to both etcd's WAL fsync and its backend commit, so both
+        // metrics use the same histogram.
         encoder.histogram_family("etcd_disk_wal_fsync_duration_seconds", &disk.commits);
         encoder.histogram_family("etcd_disk_backend_commit_duration_seconds", &disk.commits);
         encoder.single("etcd_disk_wal_write_bytes_total", "gauge", disk.written.get());
@@ -131,7 +132,7 @@ fn encode_peer_metrics(encoder: &mut MetricsEncoder, peers: &crate::raft::PeerMe
     links.iter().for_each(|(id, link)| encoder.histogram(&format!("To=\"{id:x}\""), &link.round_trips));
 }
 
-impl Metrics {
+impl EtcdServerMetrics {
     fn encode(&self, encoder: &mut MetricsEncoder) {
         for (name, count) in [
             ("etcd_server_leader_changes_seen_total", &self.leader_changes),

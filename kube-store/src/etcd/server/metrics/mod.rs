@@ -13,7 +13,7 @@ use crate::{Error, OpResult, RangeResponse, TxnResponse};
 
 /// The counters, gauges and histograms of the etcd server.
 #[derive(Debug)]
-pub(super) struct Metrics {
+pub(super) struct EtcdServerMetrics {
     pub(super) calls: GrpcMetrics,
     /// The bytes sent and received on client connections.
     pub(super) traffic: Arc<TrafficCounters>,
@@ -21,8 +21,8 @@ pub(super) struct Metrics {
     pub(super) deletes: Counter,
     pub(super) ranges: Counter,
     pub(super) txns: Counter,
-    /// The number of in-flight writes. The next two fields count writes that failed as unavailable, and slow
-    /// writes.
+    /// The number of in-flight writes. `failed` counts writes that failed as unavailable, and `slow` counts
+    /// slow writes.
     pub(super) pending: Gauge,
     pub(super) failed: Counter,
     pub(super) slow: Counter,
@@ -58,7 +58,7 @@ pub(crate) struct TrafficCounters {
     pub(crate) sent: Counter,
 }
 
-impl Metrics {
+impl EtcdServerMetrics {
     /// Creates zeroed metrics. `extensive` adds request latency histograms.
     pub(super) fn new(extensive: bool) -> Self {
         Self {
@@ -127,10 +127,10 @@ impl Metrics {
         self.compacted_at.set(i64::try_from(at).unwrap_or(i64::MAX));
     }
 
-    /// Counts a transaction's operations, including nested ones. As in etcd, it counts as a transaction only
-    /// if it has several.
+    /// Counts a transaction's operations, including nested ones. As in etcd, the transaction counter
+    /// increases only for a transaction with several operations.
     fn count_ops(&self, response: &TxnResponse) {
-        let mut counts = OpCounts::default();
+        let mut counts = TxnOpCounts::default();
         counts.add(&response.results);
         for (counter, amount) in
             [(&self.puts, counts.puts), (&self.deletes, counts.deletes), (&self.ranges, counts.ranges)]
@@ -147,13 +147,13 @@ impl Metrics {
 
 /// The numbers of operations that a transaction executed.
 #[derive(Default)]
-struct OpCounts {
+struct TxnOpCounts {
     puts: u64,
     deletes: u64,
     ranges: u64,
 }
 
-impl OpCounts {
+impl TxnOpCounts {
     fn add(&mut self, results: &[OpResult]) {
         for result in results {
             match result {

@@ -14,20 +14,21 @@ use tonic::{Code, Status};
 use super::super::gateway;
 use super::super::metrics::MessageCounters;
 use super::super::router::RequestRouter;
-use super::connection::{Request, Responder};
+use super::connection::{H2Request, H2Responder};
 use super::deadline::{deadline_exceeded, grpc_timeout, wait_for_deadline};
-use super::messages::FramingScanner;
-use super::output::{Disconnected, send_error, trailers};
+use super::messages::GrpcFramingScanner;
+use super::output::{ClientDisconnectedError, send_error, trailers};
 
 /// Serves one request through the router and sends its response.
-pub(super) async fn call(mut router: RequestRouter, request: Request, mut respond: Responder) {
+pub(super) async fn call(mut router: RequestRouter, request: H2Request, mut respond: H2Responder) {
     let (metrics, path) = (router.metrics().clone(), request.uri().path().to_owned());
     let in_flight = metrics.calls.begin(&path);
     let flow = metrics.calls.message_counters(&path);
     // JSON gateway requests have no gRPC framing, and the gateway enforces their deadline itself.
     let is_json = gateway::is_gateway_path(&path);
-    let framing = (!is_json).then(|| FramingScanner::new(router.max_message_bytes()));
-    let received = |body| Body::new(RequestBody { body, framing, flow: flow.clone(), rejected: false });
+    let framing = (!is_json).then(|| GrpcFramingScanner::new(router.max_message_bytes()));
+    let received =
+        |body| Body::new(SizeLimitedRequestBody { body, framing, flow: flow.clone(), rejected: false });
     let mut expired = pin!(wait_for_deadline(grpc_timeout(request.headers()).filter(|_| !is_json)));
     let handled = async {
         let response = match router.call(request.map(received)).await {
@@ -37,8 +38,8 @@ pub(super) async fn call(mut router: RequestRouter, request: Request, mut respon
         let (parts, body) = response.into_parts();
         (http::Response::from_parts(parts, ()), body)
     };
-    let reset = async |respond: &mut Responder| {
-        // The reason for the reset is irrelevant.
+    let reset = async |respond: &mut H2Responder| {
+        // Wait for the client to reset the HTTP/2 stream, for any reason.
         let _ = poll_fn(|cx| respond.poll_reset(cx)).await;
     };
     let (head, body) = tokio::select! {
@@ -57,23 +58,23 @@ pub(super) async fn call(mut router: RequestRouter, request: Request, mut respon
 
 /// Sends a response until it ends or the deadline expires. Returns the call's gRPC status code.
 async fn send(
-    respond: &mut Responder,
+    respond: &mut H2Responder,
     head: http::Response<()>,
     body: Body,
     flow: Option<&MessageCounters>,
     mut expired: Pin<&mut impl Future<Output = ()>>,
-) -> Result<Code, Disconnected> {
+) -> Result<Code, ClientDisconnectedError> {
     let mut body = pin!(body);
     let code = grpc_code(head.headers());
     let mut stream = respond.send_response(head, body.is_end_stream())?;
-    let mut framing = FramingScanner::new(usize::MAX);
+    let mut framing = GrpcFramingScanner::new(usize::MAX);
     if body.is_end_stream() {
         return Ok(code);
     }
     loop {
         let frame = tokio::select! {
             frame = poll_fn(|cx| body.as_mut().poll_frame(cx)) => frame,
-            _ = poll_fn(|cx| stream.poll_reset(cx)) => return Err(Disconnected),
+            _ = poll_fn(|cx| stream.poll_reset(cx)) => return Err(ClientDisconnectedError),
             () = &mut expired => {
                 stream.send_trailers(trailers(&deadline_exceeded()))?;
                 return Ok(Code::DeadlineExceeded);
@@ -84,7 +85,7 @@ async fn send(
             return Ok(code);
         };
         // A body error aborts the response.
-        let frame = frame.map_err(|_: Status| Disconnected)?;
+        let frame = frame.map_err(|_: Status| ClientDisconnectedError)?;
         match frame.into_data() {
             Ok(data) => {
                 if let (Some(flow), Ok(messages)) = (flow, framing.count_messages(&data)) {
@@ -108,25 +109,25 @@ fn grpc_code(fields: &http::HeaderMap) -> Code {
     fields.get("grpc-status").map_or(Code::Ok, |code| Code::from_bytes(code.as_bytes()))
 }
 
-async fn send_data(stream: &mut SendStream<Bytes>, mut data: Bytes) -> Result<(), Disconnected> {
+async fn send_data(stream: &mut SendStream<Bytes>, mut data: Bytes) -> Result<(), ClientDisconnectedError> {
     while !data.is_empty() {
         stream.reserve_capacity(data.len());
-        let fits = poll_fn(|cx| stream.poll_capacity(cx)).await.ok_or(Disconnected)??;
+        let fits = poll_fn(|cx| stream.poll_capacity(cx)).await.ok_or(ClientDisconnectedError)??;
         stream.send_data(data.split_to(fits.min(data.len())), false)?;
     }
     Ok(())
 }
 
 /// A request body that handles flow control and enforces the message size limit.
-struct RequestBody {
+struct SizeLimitedRequestBody {
     body: h2::RecvStream,
-    framing: Option<FramingScanner>,
+    framing: Option<GrpcFramingScanner>,
     flow: Option<Arc<MessageCounters>>,
     /// Whether a message exceeded the size limit, which ends the body.
     rejected: bool,
 }
 
-impl RequestBody {
+impl SizeLimitedRequestBody {
     fn accept_data(&mut self, data: Bytes) -> Result<http_body::Frame<Bytes>, Status> {
         let to_status = |error: h2::Error| Status::cancelled(error.to_string());
         self.body.flow_control().release_capacity(data.len()).map_err(to_status)?;
@@ -138,7 +139,7 @@ impl RequestBody {
     }
 }
 
-impl HttpBody for RequestBody {
+impl HttpBody for SizeLimitedRequestBody {
     type Data = Bytes;
     type Error = Box<dyn std::error::Error + Send + Sync>;
 

@@ -34,9 +34,9 @@ const MAX_HEADER_LIST_SIZE: u32 = 16 << 10;
 const MAX_SEND_BUFFER_SIZE: usize = 256 << 10;
 
 /// An incoming HTTP/2 request.
-pub(in super::super) type Request = http::Request<h2::RecvStream>;
+pub(in super::super) type H2Request = http::Request<h2::RecvStream>;
 /// The handle for sending the response to an HTTP/2 request.
-pub(in super::super) type Responder = SendResponse<Bytes>;
+pub(in super::super) type H2Responder = SendResponse<Bytes>;
 
 type H2Connection<I> = h2::server::Connection<BufferedConnection<I>, Bytes>;
 
@@ -113,7 +113,8 @@ where
                     tracing::debug!(%error, "failed to flush HTTP/2 connection");
                     Poll::Ready(())
                 }
-                // Either everything was written, or the socket wakes this task when it is writable.
+                // Keep the connection open: either all output was flushed, or the socket wakes this task when
+                // it is writable again.
                 Poll::Ready(Ok(())) | Poll::Pending => Poll::Pending,
             };
         }
@@ -123,8 +124,8 @@ where
 fn dispatch<'a>(
     server: &'a EtcdServer,
     router: &'a RequestRouter,
-    request: Request,
-    mut respond: Responder,
+    request: H2Request,
+    mut respond: H2Responder,
 ) -> BoxFuture<'a, ()> {
     let method = request.uri().path();
     if request.method() != http::Method::POST || gateway::is_gateway_path(method) {
@@ -147,7 +148,7 @@ fn dispatch<'a>(
             Box::pin(async move { unary::put(server, &mut unary_call, &mut respond).await })
         }
         "/etcdserverpb.Watch/Watch" => Box::pin(watch::call(server, request, respond)),
-        // All other methods go through the tonic services, and must not block this connection's task.
+        // Methods without a fast path go through the tonic services, and must not block this connection's task.
         _ => Box::pin(bridge::call(router.clone(), request, respond)),
     }
 }
@@ -157,7 +158,9 @@ mod tests {
     use super::*;
 
     /// Returns the size of the future that a handler returns.
-    fn future_size<F: Future>(_: impl Fn(&'static EtcdServer, UnaryCall<'static>, Responder) -> F) -> usize {
+    fn future_size<F: Future>(
+        _: impl Fn(&'static EtcdServer, UnaryCall<'static>, H2Responder) -> F,
+    ) -> usize {
         size_of::<F>()
     }
 

@@ -95,7 +95,7 @@ pub(in super::super) fn too_large(length: usize, max_bytes: usize) -> Status {
 
 /// Tracks gRPC message boundaries in a byte stream, regardless of chunking.
 #[derive(Debug)]
-pub(super) struct FramingScanner {
+pub(super) struct GrpcFramingScanner {
     prefix: BytesMut,
     /// The remaining bytes of the current message.
     remaining: usize,
@@ -103,7 +103,7 @@ pub(super) struct FramingScanner {
     max_bytes: usize,
 }
 
-impl FramingScanner {
+impl GrpcFramingScanner {
     pub(super) fn new(max_bytes: usize) -> Self {
         Self { prefix: BytesMut::new(), remaining: 0, max_bytes }
     }
@@ -142,10 +142,10 @@ mod tests {
     fn grpc_framing_is_independent_of_chunk_boundaries() {
         let stream = [&[0, 0, 0, 0, 2, 7, 7][..], &[0, 0, 0, 0, 0], &[1, 0, 0, 1, 0], &[7; 256]].concat();
         for cut in 1..stream.len() {
-            let mut framing = FramingScanner::new(256);
+            let mut framing = GrpcFramingScanner::new(256);
             let found = stream.chunks(cut).map(|piece| framing.count_messages(piece).unwrap()).sum::<u64>();
             assert_eq!((found, framing.remaining), (3, 0), "{cut}");
-            let mut framing = FramingScanner::new(255);
+            let mut framing = GrpcFramingScanner::new(255);
             let error = stream.chunks(cut).find_map(|piece| framing.count_messages(piece).err()).unwrap();
             assert_eq!(error.code(), tonic::Code::ResourceExhausted);
             assert_eq!(error.message(), "grpc: received message larger than max (256 vs. 255)");

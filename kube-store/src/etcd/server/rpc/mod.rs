@@ -14,7 +14,7 @@ mod output;
 mod range_encoder;
 mod unary;
 
-pub(super) use self::connection::{Responder, serve};
+pub(super) use self::connection::{H2Responder, serve};
 pub(super) use self::deadline::{deadline_exceeded, grpc_timeout, wait_for_deadline};
 pub(super) use self::messages::{GRPC_PREFIX_LEN, MessageDecoder, too_large};
-pub(super) use self::output::{Disconnected, ResponseSender, send_error};
+pub(super) use self::output::{ClientDisconnectedError, ResponseSender, send_error};

@@ -10,14 +10,14 @@ use crate::etcd::r#gen::etcdserverpb as pb;
 const CHUNK_BYTES: usize = 64 << 10;
 
 /// Encodes a Range response in chunks, so that keys and values are shared with the store until they are sent.
-pub(super) struct RangeEncoder {
+pub(super) struct RangeResponseEncoder {
     length: usize,
     /// The response without its key-values. It is encoded first, and is `None` afterwards.
     head: Option<pb::RangeResponse>,
     kvs: std::vec::IntoIter<pb::KeyValue>,
 }
 
-impl RangeEncoder {
+impl RangeResponseEncoder {
     pub(super) fn new(mut response: pb::RangeResponse) -> Self {
         let kvs = std::mem::take(&mut response.kvs);
         let encoded: usize = kvs.iter().map(|kv| message::encoded_len(KVS_FIELD, kv)).sum();
@@ -67,7 +67,7 @@ mod tests {
             let header = Some(pb::ResponseHeader { revision: 7, ..Default::default() });
             let response =
                 pb::RangeResponse { header, kvs: (0..keys).map(kv).collect(), more: true, count: 70 };
-            let mut encoder = RangeEncoder::new(response.clone());
+            let mut encoder = RangeResponseEncoder::new(response.clone());
             assert_eq!(encoder.is_single_chunk(), keys < 60);
             let (mut all, mut chunk) = (Vec::new(), BytesMut::new());
             while encoder.encode_chunk(&mut chunk) {

@@ -10,11 +10,11 @@ use tonic::{Extensions, Response, Status};
 
 use super::super::etcd_server::EtcdServer;
 use super::super::metrics::{InFlightCall, code_of};
-use super::connection::{Request, Responder};
+use super::connection::{H2Request, H2Responder};
 use super::deadline::{grpc_timeout, with_timeout};
 use super::messages::{GRPC_PREFIX_LEN, MessageDecoder};
-use super::output::{Disconnected, ResponseSender, send_error};
-use super::range_encoder::RangeEncoder;
+use super::output::{ClientDisconnectedError, ResponseSender, send_error};
+use super::range_encoder::RangeResponseEncoder;
 use crate::etcd::r#gen::etcdserverpb as pb;
 use pb::kv_server::Kv;
 
@@ -28,7 +28,7 @@ pub(super) struct UnaryCall<'a> {
 }
 
 impl<'a> UnaryCall<'a> {
-    pub(super) fn new(server: &'a EtcdServer, request: Request) -> Self {
+    pub(super) fn new(server: &'a EtcdServer, request: H2Request) -> Self {
         let in_flight = Some(server.metrics.calls.begin(request.uri().path()));
         let (parts, body) = request.into_parts();
         let timeout = grpc_timeout(&parts.headers);
@@ -54,7 +54,7 @@ impl<'a> UnaryCall<'a> {
     }
 }
 
-pub(super) async fn txn(server: &EtcdServer, call: &mut UnaryCall<'_>, respond: &mut Responder) {
+pub(super) async fn txn(server: &EtcdServer, call: &mut UnaryCall<'_>, respond: &mut H2Responder) {
     let result = match call.read_request().await {
         Ok(request) => with_timeout(call.timeout, server.txn(request)).await,
         Err(status) => Err(status),
@@ -63,7 +63,7 @@ pub(super) async fn txn(server: &EtcdServer, call: &mut UnaryCall<'_>, respond: 
     send_response(respond, result.map(Response::into_inner));
 }
 
-pub(super) async fn put(server: &EtcdServer, call: &mut UnaryCall<'_>, respond: &mut Responder) {
+pub(super) async fn put(server: &EtcdServer, call: &mut UnaryCall<'_>, respond: &mut H2Responder) {
     let result = match call.read_request().await {
         Ok(request) => with_timeout(call.timeout, server.put(request)).await,
         Err(status) => Err(status),
@@ -72,7 +72,7 @@ pub(super) async fn put(server: &EtcdServer, call: &mut UnaryCall<'_>, respond: 
     send_response(respond, result.map(Response::into_inner));
 }
 
-pub(super) async fn range(server: &EtcdServer, call: &mut UnaryCall<'_>, respond: &mut Responder) {
+pub(super) async fn range(server: &EtcdServer, call: &mut UnaryCall<'_>, respond: &mut H2Responder) {
     let result = match call.read_request().await {
         Ok(request) => with_timeout(call.timeout, server.range(request)).await,
         Err(status) => Err(status),
@@ -81,20 +81,20 @@ pub(super) async fn range(server: &EtcdServer, call: &mut UnaryCall<'_>, respond
     match result {
         Ok(response) => {
             // Sending fails if the client has disconnected.
-            let _ = send_range(respond, RangeEncoder::new(response.into_inner())).await;
+            let _ = send_range(respond, RangeResponseEncoder::new(response.into_inner())).await;
         }
         Err(status) => send_error(respond, &status),
     }
 }
 
-fn send_response<M: Message>(respond: &mut Responder, result: Result<M, Status>) {
+fn send_response<M: Message>(respond: &mut H2Responder, result: Result<M, Status>) {
     match result {
         Ok(message) => {
-            // The client may have disconnected.
+            // Ignore a failure to send the response: the client may have disconnected.
             let _ = ResponseSender::begin(respond).and_then(|mut output| {
                 output.send_now(encode_grpc_message(&message))?;
                 output.end(Ok(()));
-                Ok::<_, Disconnected>(())
+                Ok::<_, ClientDisconnectedError>(())
             });
         }
         Err(status) => send_error(respond, &status),
@@ -106,7 +106,7 @@ fn encode_grpc_message(message: &impl Message) -> Bytes {
     let length = message.encoded_len();
     let mut bytes = BytesMut::with_capacity(GRPC_PREFIX_LEN + length);
     put_prefix(&mut bytes, length);
-    // The buffer was allocated with enough capacity.
+    // Encoding needs no capacity check, because the buffer was allocated for the whole message.
     message.encode_raw(&mut bytes);
     bytes.freeze()
 }
@@ -117,7 +117,10 @@ pub(super) fn put_prefix(bytes: &mut BytesMut, length: usize) {
 }
 
 /// Sends a Range response in chunks, respecting flow control.
-async fn send_range(respond: &mut Responder, mut encoder: RangeEncoder) -> Result<(), Disconnected> {
+async fn send_range(
+    respond: &mut H2Responder,
+    mut encoder: RangeResponseEncoder,
+) -> Result<(), ClientDisconnectedError> {
     let mut output = ResponseSender::begin(respond)?;
     let mut buffer = BytesMut::new();
     if encoder.is_single_chunk() {

@@ -7,7 +7,7 @@ use prost::Message;
 use prost::encoding::{encode_varint, encoded_len_varint, message};
 
 use super::super::convert;
-use super::super::group::HeaderFields;
+use super::super::group::ResponseHeaderFields;
 use super::subscription::SubscribedWatch;
 use crate::etcd::r#gen::etcdserverpb as pb;
 use crate::{Revision, WatchResponse};
@@ -20,47 +20,47 @@ const EVENTS: u32 = 11;
 
 /// Events that are sent together: one revision's, or several revisions' for a watch that is catching up.
 #[derive(Debug)]
-pub(super) struct FeedEntry {
+pub(super) struct WatchEventBatch {
     /// The revision of the newest event.
     pub(super) revision: Revision,
-    events: EntryEvents,
+    events: MaybeEncodedEvents,
     /// The end offset of each event in the encoded form.
     ends: Box<[usize]>,
 }
 
 #[derive(Debug)]
-enum EntryEvents {
-    /// One revision's events, encoded once for all readers of a shared feed.
+enum MaybeEncodedEvents {
+    /// One revision's events, encoded once for all clients that share a store watch.
     Encoded(Bytes),
     /// Events for a single reader, whose keys and values are shared with the store until they are sent.
     Unencoded(Box<[pb::Event]>),
 }
 
-impl FeedEntry {
-    /// Encodes one watch response for a shared feed.
+impl WatchEventBatch {
+    /// Encodes one watch response, once for all clients that share a store watch.
     pub(super) fn encoded(response: WatchResponse) -> Self {
         let WatchResponse { revision, events } = response;
         let events: Vec<_> = events.into_iter().map(convert::event).collect();
         let ends = event_end_offsets(&events);
         let mut encoded = BytesMut::with_capacity(ends.last().copied().unwrap_or(0));
         events.iter().for_each(|event| message::encode(EVENTS, event, &mut encoded));
-        Self { revision, events: EntryEvents::Encoded(encoded.freeze()), ends }
+        Self { revision, events: MaybeEncodedEvents::Encoded(encoded.freeze()), ends }
     }
 
-    /// Merges consecutive watch responses for a private feed, without encoding them yet.
+    /// Merges consecutive watch responses for a single client, without encoding them yet.
     pub(super) fn merged(responses: Vec<WatchResponse>) -> Self {
         let revision = responses.last().map_or(0, |response| response.revision);
         let events: Box<[_]> =
             responses.into_iter().flat_map(|response| response.events).map(convert::event).collect();
         let ends = event_end_offsets(&events);
-        Self { revision, events: EntryEvents::Unencoded(events), ends }
+        Self { revision, events: MaybeEncodedEvents::Unencoded(events), ends }
     }
 
     /// Returns the approximate memory use, in bytes.
     pub(super) fn size_bytes(&self) -> usize {
         let in_place = match &self.events {
-            EntryEvents::Encoded(_) => 0,
-            EntryEvents::Unencoded(events) => size_of_val(&**events),
+            MaybeEncodedEvents::Encoded(_) => 0,
+            MaybeEncodedEvents::Unencoded(events) => size_of_val(&**events),
         };
         size_of::<Self>() + in_place + self.encoded_len(self.ends.len()) + size_of_val(&*self.ends)
     }
@@ -68,9 +68,9 @@ impl FeedEntry {
     /// Returns the index of the first event at or after revision `from`.
     fn first_from(&self, from: Revision) -> usize {
         match &self.events {
-            EntryEvents::Encoded(_) if self.revision >= from => 0,
-            EntryEvents::Encoded(_) => self.ends.len(),
-            EntryEvents::Unencoded(events) => {
+            MaybeEncodedEvents::Encoded(_) if self.revision >= from => 0,
+            MaybeEncodedEvents::Encoded(_) => self.ends.len(),
+            MaybeEncodedEvents::Unencoded(events) => {
                 events.partition_point(|event| event.kv.as_ref().is_some_and(|kv| kv.mod_revision < from))
             }
         }
@@ -92,12 +92,12 @@ impl FeedEntry {
     /// Encodes events into `buffer` until it reaches the size limit. Returns the index of the next event.
     fn encode_events(&self, events: Range<usize>, buffer: &mut BytesMut, buffer_limit: usize) -> usize {
         match &self.events {
-            EntryEvents::Encoded(encoded) => {
+            MaybeEncodedEvents::Encoded(encoded) => {
                 let bytes = encoded.get(self.encoded_len(events.start)..self.encoded_len(events.end));
                 buffer.put_slice(bytes.unwrap_or_default());
                 events.end
             }
-            EntryEvents::Unencoded(all) => {
+            MaybeEncodedEvents::Unencoded(all) => {
                 let mut next = events.start;
                 for event in all.get(events).unwrap_or_default() {
                     if buffer.len() >= buffer_limit {
@@ -121,23 +121,23 @@ fn event_end_offsets(events: &[pb::Event]) -> Box<[usize]> {
     events.iter().scan(0, end).collect()
 }
 
-/// The progress of sending one feed entry to one watch.
+/// The progress of sending one batch of events to one watch.
 #[derive(Debug)]
-pub(super) struct SendCursor {
-    /// The index of the next event, and the end index of the response being written.
+pub(super) struct EventSendCursor {
+    /// The index of the next event to send. `end` is the end index of the response being written.
     next: usize,
     end: usize,
 }
 
-impl SendCursor {
+impl EventSendCursor {
     /// Starts at the first event at or after revision `from`.
-    pub(super) fn new(entry: &FeedEntry, from: Revision) -> Self {
+    pub(super) fn new(entry: &WatchEventBatch, from: Revision) -> Self {
         let next = entry.first_from(from);
         Self { next, end: next }
     }
 
     /// Returns the number of events still to be sent.
-    pub(super) fn remaining(&self, entry: &FeedEntry) -> u64 {
+    pub(super) fn remaining(&self, entry: &WatchEventBatch) -> u64 {
         (entry.ends.len() - self.next) as u64
     }
 
@@ -147,10 +147,10 @@ impl SendCursor {
     }
 
     /// Encodes responses into `buffer` until it reaches the size limit, fragmenting those too large for the
-    /// watch. Calls `on_response` for each, and returns whether the entry is finished.
+    /// watch. Calls `on_response` for each, and returns whether all events of `entry` are encoded.
     pub(super) fn encode(
         &mut self,
-        entry: &FeedEntry,
+        entry: &WatchEventBatch,
         header: &[u8],
         to: &SubscribedWatch,
         (buffer, buffer_limit): (&mut BytesMut, usize),
@@ -173,7 +173,7 @@ impl SendCursor {
 }
 
 /// Encodes a response header as the `header` field of a `WatchResponse`.
-pub(super) fn header(header_fields: HeaderFields, revision: Revision) -> Bytes {
+pub(super) fn header(header_fields: ResponseHeaderFields, revision: Revision) -> Bytes {
     let header = header_fields.header(revision).unwrap_or_default();
     let mut field = BytesMut::new();
     message::encode(HEADER, &header, &mut field);
@@ -197,12 +197,13 @@ fn put_response_head(buffer: &mut BytesMut, header: &[u8], id: i64, more: bool, 
 /// Encodes a complete response with its gRPC prefix.
 pub(super) fn put(buffer: &mut BytesMut, response: &pb::WatchResponse) {
     put_prefix(buffer, response.encoded_len());
-    // The buffer grows as needed.
+    // Encoding the response cannot run out of space, because the buffer grows as needed.
     response.encode_raw(buffer);
 }
 
 fn put_prefix(buffer: &mut BytesMut, length: usize) {
-    /// The most that is reserved up front, because a large response is written in chunks.
+    /// The maximum buffer capacity reserved before encoding a response, in bytes. A larger response is
+    /// written in chunks.
     const MAX_RESERVE: usize = 128 << 10;
     buffer.reserve(5 + length.min(MAX_RESERVE));
     buffer.put_u8(0);
@@ -230,14 +231,14 @@ mod tests {
 
     /// Encodes `entry` for a watch with the given buffer limit, and decodes the resulting responses.
     fn encode_and_decode(
-        entry: &FeedEntry,
+        entry: &WatchEventBatch,
         to: &SubscribedWatch,
         buffer_limit: usize,
     ) -> Vec<pb::WatchResponse> {
         let header = pb::ResponseHeader { revision: 9, ..Default::default() };
         let mut field = BytesMut::new();
         message::encode(HEADER, &header, &mut field);
-        let (mut cursor, mut stream, mut begun) = (SendCursor::new(entry, to.from), BytesMut::new(), 0);
+        let (mut cursor, mut stream, mut begun) = (EventSendCursor::new(entry, to.from), BytesMut::new(), 0);
         loop {
             let mut buffer = BytesMut::new();
             let done = cursor.encode(entry, &field, to, (&mut buffer, buffer_limit), || begun += 1);
@@ -256,12 +257,13 @@ mod tests {
         all
     }
 
-    /// Returns the responses after asserting that they are the same for both entry kinds and several buffer limits.
+    /// Returns the decoded responses, after asserting that they are the same for pre-encoded and unencoded
+    /// events and for several buffer limits.
     fn responses_for(values: &[usize], to: &SubscribedWatch) -> Vec<pb::WatchResponse> {
-        let first = encode_and_decode(&FeedEntry::encoded(response(values)), to, usize::MAX);
+        let first = encode_and_decode(&WatchEventBatch::encoded(response(values)), to, usize::MAX);
         for buffer_limit in [1, 1000, usize::MAX] {
             assert_eq!(
-                encode_and_decode(&FeedEntry::merged(vec![response(values)]), to, buffer_limit),
+                encode_and_decode(&WatchEventBatch::merged(vec![response(values)]), to, buffer_limit),
                 first
             );
         }
@@ -301,17 +303,17 @@ mod tests {
                 response
             })
             .collect();
-        let entry = FeedEntry::merged(several);
+        let entry = WatchEventBatch::merged(several);
         assert_eq!(entry.revision, 11);
         for (from, events) in [(1, 10), (7, 10), (8, 8), (11, 2), (12, 0)] {
             let to = SubscribedWatch { id: 1, from, max_bytes: usize::MAX };
             let found = encode_and_decode(&entry, &to, usize::MAX);
             assert_eq!(found.iter().map(|part| part.events.len()).sum::<usize>(), events, "{from}");
-            assert_eq!(SendCursor::new(&entry, from).remaining(&entry), events as u64);
+            assert_eq!(EventSendCursor::new(&entry, from).remaining(&entry), events as u64);
         }
         assert!(
             encode_and_decode(
-                &FeedEntry::encoded(response(&[1])),
+                &WatchEventBatch::encoded(response(&[1])),
                 &SubscribedWatch { id: 1, from: 10, max_bytes: 1 },
                 1
             )

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use tonic::Status;
 
-use super::super::auth::{Access, StreamAuth};
+use super::super::auth::{KeyAccess, StreamCredentials};
 use super::super::convert;
 use super::super::etcd_server::EtcdServer;
-use super::super::group::HeaderFields;
+use super::super::group::ResponseHeaderFields;
 use super::super::metrics::MessageCounters;
 use super::encode;
-use super::feed::{SessionWaker, WatchFeed, WatchParams};
-use super::subscription::{SendOutcome, SubscribedWatch, Subscription};
+use super::event_buffer::{WatchEventBuffer, WatchParams, WatchSessionWaker};
+use super::subscription::{SendStopReason, SubscribedWatch, WatchSubscription};
 use crate::etcd::r#gen::etcdserverpb as pb;
 use crate::metric_types::Gauge;
 use crate::{Error, RangeRequest, Revision, WatchRequest};
@@ -30,27 +30,27 @@ const BUFFER_LIMIT: usize = 64 << 10;
 /// The watches of one stream and its buffer of encoded responses.
 pub(super) struct WatchSession<'a> {
     server: &'a EtcdServer,
-    guard: StreamAuth,
+    guard: StreamCredentials,
     pub(super) buffer: BytesMut,
-    pub(super) wake: Arc<SessionWaker>,
+    pub(super) wake: Arc<WatchSessionWaker>,
     /// The subscription of each watch ID, or `None` for a watch that has ended. Its ID stays taken until the
     /// client cancels it.
     watches: HashMap<i64, Option<u64>>,
     watcher_gauge: WatcherGauge<'a>,
     /// The gRPC message counters of the Watch method.
     messages: Arc<MessageCounters>,
-    subscriptions: HashMap<u64, Subscription>,
+    subscriptions: HashMap<u64, WatchSubscription>,
     /// The subscriptions that may have new events.
     dirty: VecDeque<u64>,
     next_id: i64,
     next_subscription: u64,
-    pending_progress: Option<PendingProgress>,
+    pending_progress: Option<PendingProgressRequest>,
 }
 
 /// A progress request that is waiting for the stream's subscriptions. Its single response states that all
 /// watches of the stream have delivered everything up to its revision.
 #[derive(Debug)]
-struct PendingProgress {
+struct PendingProgressRequest {
     /// The progress notification count that each subscription has to reach.
     waiting: HashMap<u64, u64>,
     /// The store's revision at the time of the request. A notification that was already in flight may be older.
@@ -78,10 +78,10 @@ impl Drop for WatcherGauge<'_> {
     }
 }
 
-/// The feed and position at which a new watch starts.
-struct WatchStart {
-    feed: Arc<WatchFeed>,
-    /// The feed position after which the watch reads.
+/// The event buffer and the revision from which a new watch starts reading.
+struct WatchStartPosition {
+    feed: Arc<WatchEventBuffer>,
+    /// The revision after which the watch reads from its event buffer.
     position: Revision,
     /// The watch's start revision.
     from: Revision,
@@ -90,7 +90,7 @@ struct WatchStart {
 }
 
 impl<'a> WatchSession<'a> {
-    pub(super) fn new(server: &'a EtcdServer, guard: StreamAuth) -> Self {
+    pub(super) fn new(server: &'a EtcdServer, guard: StreamCredentials) -> Self {
         Self {
             server,
             guard,
@@ -118,28 +118,30 @@ impl<'a> WatchSession<'a> {
             self.server.metrics.events.add(std::mem::take(&mut subscription.events));
             self.messages.sent.add(std::mem::take(&mut subscription.responses));
             match sent {
-                SendOutcome::BufferFull => {
-                    // Requeue at the back, for fairness among subscriptions.
+                SendStopReason::BufferFull => {
+                    // Requeue the subscription at the back, so that the stream's other subscriptions get
+                    // their turn.
                     self.dirty.push_back(key);
                     return false;
                 }
-                SendOutcome::MidResponse => {
+                SendStopReason::MidResponse => {
                     self.dirty.push_front(key);
                     return false;
                 }
-                SendOutcome::CaughtUp(reports) => {
+                SendStopReason::CaughtUp(reports) => {
                     let revision = subscription.position;
                     self.record_progress(key, revision, Some(reports));
                     self.rejoin_shared_feed(key);
                 }
-                SendOutcome::Evicted => self.move_to_private_feed(key).await,
-                SendOutcome::Ended(error) => self.end_subscription(key, &error),
+                SendStopReason::Evicted => self.move_to_private_feed(key).await,
+                SendStopReason::Ended(error) => self.end_subscription(key, &error),
             }
         }
         true
     }
 
-    /// Moves a subscription back to a shared feed if possible, unless a progress request is pending.
+    /// Moves a subscription back to the event buffer shared with other clients, if possible and no progress
+    /// request is pending.
     fn rejoin_shared_feed(&mut self, key: u64) {
         if self.pending_progress.is_none()
             && let Some(subscription) = self.subscriptions.get_mut(&key)
@@ -148,7 +150,8 @@ impl<'a> WatchSession<'a> {
         }
     }
 
-    /// Moves a subscription to a private feed after its shared feed has evicted events that it needs.
+    /// Gives a subscription its own store watch, after the shared event buffer has evicted events that the
+    /// subscription needs.
     async fn move_to_private_feed(&mut self, key: u64) {
         let Some(subscription) = self.subscriptions.get_mut(&key) else { return };
         if let Err(error) = subscription.move_to_private_feed(&*self.server.store).await {
@@ -212,47 +215,51 @@ impl<'a> WatchSession<'a> {
     /// Authorizes a watch. Each one is checked separately, because permissions may change during a long-lived
     /// stream.
     async fn authorize(&self, create: &pb::WatchCreateRequest) -> Result<(), Status> {
-        self.guard.caller().await?.require(Access::Read, &create.key, &create.range_end)
+        self.guard.caller().await?.require(KeyAccess::Read, &create.key, &create.range_end)
     }
 
-    /// Selects the feed for a new watch. A watch from a past revision gets a private feed until it catches
-    /// up. So does one from a future revision, which must not see a shared feed's earlier progress
-    /// notifications.
-    async fn select_feed(&self, request: &WatchRequest) -> crate::Result<WatchStart> {
+    /// Selects the event buffer for a new watch. A watch from a past revision gets its own buffer until it
+    /// catches up. So does a watch from a future revision, which must not see a shared buffer's earlier
+    /// progress notifications.
+    async fn select_feed(&self, request: &WatchRequest) -> crate::Result<WatchStartPosition> {
         let store = &*self.server.store;
         let start_revision = request.start_revision.filter(|revision| *revision > 0);
         let params = WatchParams::from_request(request);
         let found = self.server.feeds.find(&params);
         let now = match (&found, start_revision) {
-            // The new store watch supplies the current revision.
+            // Skip reading the current revision: a shared store watch is opened below, and reports that revision.
             (None, None) => 0,
             // A watch with a start revision uses this member's local revision, so it works without a leader.
             (_, Some(_)) => store.status().await?.revision,
             (Some(_), None) => store.range(RangeRequest::key(&b"\0"[..]).count_only()).await?.revision,
         };
         if let Some(from) = start_revision.filter(|from| *from != now + 1) {
-            let (feed, now) = WatchFeed::private(store, &params, from).await?;
-            return Ok(WatchStart { feed, position: from - 1, from, now });
+            let (feed, now) = WatchEventBuffer::private(store, &params, from).await?;
+            return Ok(WatchStartPosition { feed, position: from - 1, from, now });
         }
         let feed = match found {
             Some(feed) => feed,
-            None => WatchFeed::shared(&self.server.feeds, store, params.clone()).await?,
+            None => WatchEventBuffer::shared(&self.server.feeds, store, params.clone()).await?,
         };
-        // The feed's position is already visible to all clients, so it is a valid revision for this request.
+        // The revision that the shared event buffer has reached is already visible to all clients, so the new
+        // watch may report it as current.
         let position = feed.position();
         let now = now.max(position);
         match start_revision {
             Some(from) if from <= position => {
-                let (feed, now) = WatchFeed::private(store, &params, from).await?;
-                Ok(WatchStart { feed, position: from - 1, from, now })
+                let (feed, now) = WatchEventBuffer::private(store, &params, from).await?;
+                Ok(WatchStartPosition { feed, position: from - 1, from, now })
             }
-            start_revision => Ok(WatchStart { feed, position, from: start_revision.unwrap_or(now + 1), now }),
+            start_revision => {
+                Ok(WatchStartPosition { feed, position, from: start_revision.unwrap_or(now + 1), now })
+            }
         }
     }
 
-    /// Adds a watch to a compatible subscription on the same feed, or creates one. Returns the subscription's key.
-    fn subscribe(&mut self, params: WatchParams, start: WatchStart, watch: SubscribedWatch) -> u64 {
-        let WatchStart { feed, position, .. } = start;
+    /// Adds a watch to a compatible subscription on the same event buffer, or creates a subscription. Returns
+    /// the subscription's key.
+    fn subscribe(&mut self, params: WatchParams, start: WatchStartPosition, watch: SubscribedWatch) -> u64 {
+        let WatchStartPosition { feed, position, .. } = start;
         let same = self.subscriptions.iter_mut().find(|(_, subscription)| {
             Arc::ptr_eq(subscription.feed(), &feed) && subscription.position < watch.from
         });
@@ -263,7 +270,8 @@ impl<'a> WatchSession<'a> {
         let key = self.next_subscription;
         self.next_subscription += 1;
         let metrics = self.server.metrics.clone();
-        let mut subscription = Subscription::new(params, feed, position, self.wake.clone(), key, metrics);
+        let mut subscription =
+            WatchSubscription::new(params, feed, position, self.wake.clone(), key, metrics);
         subscription.add(watch);
         self.subscriptions.insert(key, subscription);
         self.dirty.push_back(key);
@@ -296,7 +304,7 @@ impl<'a> WatchSession<'a> {
 
     async fn handle_progress_request(&mut self) {
         let requested_at = self.revision().await;
-        // Subscriptions on the same feed share one progress request.
+        // Subscriptions that read the same store watch share one progress request.
         let mut feeds = HashMap::new();
         let mut waiting = HashMap::new();
         for (key, subscription) in &self.subscriptions {
@@ -306,7 +314,8 @@ impl<'a> WatchSession<'a> {
         if waiting.is_empty() {
             return self.push_response(&stream_progress_response(self.header_fields(), requested_at));
         }
-        self.pending_progress = Some(PendingProgress { waiting, requested_at, revision: Revision::MAX });
+        self.pending_progress =
+            Some(PendingProgressRequest { waiting, requested_at, revision: Revision::MAX });
     }
 
     /// Records that a subscription has sent everything up to `revision`, or has ended if `reports` is `None`.
@@ -341,7 +350,7 @@ impl<'a> WatchSession<'a> {
         self.server.store.status().await.map_or(0, |status| status.revision)
     }
 
-    fn header_fields(&self) -> HeaderFields {
+    fn header_fields(&self) -> ResponseHeaderFields {
         self.server.group.header_fields()
     }
 
@@ -375,12 +384,16 @@ fn rejection_reason(
 }
 
 /// Builds a progress notification for all watches of a stream.
-fn stream_progress_response(header_fields: HeaderFields, revision: Revision) -> pb::WatchResponse {
+fn stream_progress_response(header_fields: ResponseHeaderFields, revision: Revision) -> pb::WatchResponse {
     pb::WatchResponse { header: header_fields.header(revision), watch_id: NO_WATCH, ..Default::default() }
 }
 
 /// Builds the final response of a cancelled watch.
-fn canceled_response(header_fields: HeaderFields, watch_id: i64, cause: Option<&Error>) -> pb::WatchResponse {
+fn canceled_response(
+    header_fields: ResponseHeaderFields,
+    watch_id: i64,
+    cause: Option<&Error>,
+) -> pb::WatchResponse {
     let mut response = pb::WatchResponse { watch_id, canceled: true, ..Default::default() };
     match cause {
         // For a compacted watch, etcd sends only `compact_revision`, without a header revision or a reason.

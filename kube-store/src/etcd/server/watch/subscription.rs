@@ -1,14 +1,16 @@
-//! Groups the watches of one stream that read the same feed at the same position.
+//! Groups the watches of one gRPC stream that read the same event buffer at the same revision.
 
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use super::encode::{self, FeedEntry, SendCursor};
-use super::feed::{FeedRead, SessionWaker, SharedFeeds, WatchFeed, WatchParams};
+use super::encode::{self, EventSendCursor, WatchEventBatch};
+use super::event_buffer::{
+    EventBufferReadResult, SharedEventBuffers, WatchEventBuffer, WatchParams, WatchSessionWaker,
+};
 use crate::etcd::r#gen::etcdserverpb as pb;
 use crate::etcd::server::group::ClusterMembership;
-use crate::etcd::server::metrics::Metrics;
+use crate::etcd::server::metrics::EtcdServerMetrics;
 use crate::{Error, Revision, Store};
 
 /// One watch within a subscription.
@@ -21,63 +23,64 @@ pub(super) struct SubscribedWatch {
     pub(super) max_bytes: usize,
 }
 
-/// A cursor in a feed, shared by one or more watches of a stream.
+/// A read cursor in a watch event buffer, shared by one or more watches of a gRPC stream.
 #[derive(Debug)]
-pub(super) struct Subscription {
+pub(super) struct WatchSubscription {
     params: WatchParams,
-    feed: Arc<WatchFeed>,
+    feed: Arc<WatchEventBuffer>,
     reader: u64,
-    wake: Arc<SessionWaker>,
+    wake: Arc<WatchSessionWaker>,
     key: u64,
     pub(super) watches: Vec<SubscribedWatch>,
     /// All events up to this revision have been sent.
     pub(super) position: Revision,
-    /// The feed entry that is being sent.
-    current: Option<EntryInProgress>,
+    /// The batch of events that is being sent.
+    current: Option<PartiallySentEventBatch>,
     /// The numbers of events and responses encoded but not yet added to the metrics.
     pub(super) events: u64,
     pub(super) responses: u64,
-    metrics: Arc<Metrics>,
+    metrics: Arc<EtcdServerMetrics>,
     /// The number of this subscription's watches in the slow watcher gauge.
     slow: i64,
-    /// The feed's progress notification count when last read; `None` before the first read.
+    /// The number of progress notifications that the store watch had received at the last read; `None` before
+    /// the first read.
     progress_count: Option<u64>,
 }
 
-/// A feed entry that is being sent to each watch in turn.
+/// A batch of events that is being sent to each watch of a subscription in turn.
 #[derive(Debug)]
-struct EntryInProgress {
-    entry: Arc<FeedEntry>,
+struct PartiallySentEventBatch {
+    entry: Arc<WatchEventBatch>,
     header: Bytes,
-    /// The number of watches that have received the whole entry.
+    /// The number of watches that have received the whole batch of events.
     done: usize,
-    /// The progress for the next watch, once sending to it has started.
-    cursor: Option<SendCursor>,
+    /// The position within the batch of events for the watch being served, once sending to that watch has started.
+    cursor: Option<EventSendCursor>,
 }
 
 /// The reason why a subscription stopped encoding responses.
 #[derive(Debug)]
-pub(super) enum SendOutcome {
+pub(super) enum SendStopReason {
     /// The buffer is full at a response boundary.
     BufferFull,
     /// The buffer is full in the middle of a response, so only that response's remainder may follow.
     MidResponse,
-    /// All events were sent. The field is the feed's progress notification count.
+    /// All events were sent. The field is the number of progress notifications that the store watch has received.
     CaughtUp(u64),
-    /// The feed has already evicted the next events.
+    /// The next events have already been evicted from the shared event buffer.
     Evicted,
     /// The store watch has ended with this error.
     Ended(Error),
 }
 
-impl Subscription {
+impl WatchSubscription {
     pub(super) fn new(
         params: WatchParams,
-        feed: Arc<WatchFeed>,
+        feed: Arc<WatchEventBuffer>,
         position: Revision,
-        wake: Arc<SessionWaker>,
+        wake: Arc<WatchSessionWaker>,
         key: u64,
-        metrics: Arc<Metrics>,
+        metrics: Arc<EtcdServerMetrics>,
     ) -> Self {
         let reader = feed.add_reader(wake.clone(), key);
         Self {
@@ -102,7 +105,7 @@ impl Subscription {
         self.update_slow_gauge();
     }
 
-    /// Updates the slow watcher gauge: the watches count as slow while their feed is behind.
+    /// Updates the slow watcher gauge: the watches count as slow while they are catching up with the store.
     fn update_slow_gauge(&mut self) {
         let members = i64::try_from(self.watches.len()).unwrap_or(i64::MAX);
         let slow = if self.feed.is_behind() { members } else { 0 };
@@ -123,7 +126,7 @@ impl Subscription {
         self.watches.is_empty()
     }
 
-    pub(super) fn feed(&self) -> &Arc<WatchFeed> {
+    pub(super) fn feed(&self) -> &Arc<WatchEventBuffer> {
         &self.feed
     }
 
@@ -135,7 +138,7 @@ impl Subscription {
         progress_pending: bool,
         buffer: &mut BytesMut,
         buffer_limit: usize,
-    ) -> SendOutcome {
+    ) -> SendStopReason {
         loop {
             if let Some(full) = self.send_entry(buffer, buffer_limit) {
                 return full;
@@ -145,42 +148,43 @@ impl Subscription {
                 self.update_slow_gauge();
             }
             match found {
-                FeedRead::Entry(entry) => {
+                EventBufferReadResult::Entry(entry) => {
                     let header = encode::header(group.header_fields(), entry.revision);
-                    self.current = Some(EntryInProgress { entry, header, done: 0, cursor: None });
+                    self.current = Some(PartiallySentEventBatch { entry, header, done: 0, cursor: None });
                 }
-                FeedRead::CaughtUp(position, reports) => {
+                EventBufferReadResult::CaughtUp(position, reports) => {
                     self.position = position;
                     let has_new_progress =
                         self.progress_count.replace(reports).is_some_and(|seen| seen != reports);
                     if has_new_progress && !progress_pending && self.params.progress_notify {
                         self.notify_progress(group, buffer);
                     }
-                    return SendOutcome::CaughtUp(reports);
+                    return SendStopReason::CaughtUp(reports);
                 }
-                FeedRead::Evicted => return SendOutcome::Evicted,
-                FeedRead::Ended(error) => return SendOutcome::Ended(error),
+                EventBufferReadResult::Evicted => return SendStopReason::Evicted,
+                EventBufferReadResult::Ended(error) => return SendStopReason::Ended(error),
             }
         }
     }
 
-    /// Continues sending the current entry. Returns the reason if the buffer fills up first.
-    fn send_entry(&mut self, buffer: &mut BytesMut, buffer_limit: usize) -> Option<SendOutcome> {
-        let EntryInProgress { entry, header, done, cursor } = self.current.as_mut()?;
+    /// Continues sending the current batch of events. Returns the reason for stopping if the output buffer
+    /// fills up first.
+    fn send_entry(&mut self, buffer: &mut BytesMut, buffer_limit: usize) -> Option<SendStopReason> {
+        let PartiallySentEventBatch { entry, header, done, cursor } = self.current.as_mut()?;
         while let Some(watch) = self.watches.get(*done) {
             if buffer.len() >= buffer_limit && cursor.is_none() {
-                return Some(SendOutcome::BufferFull);
+                return Some(SendStopReason::BufferFull);
             }
-            let watch_cursor = cursor.get_or_insert_with(|| SendCursor::new(entry, watch.from));
+            let watch_cursor = cursor.get_or_insert_with(|| EventSendCursor::new(entry, watch.from));
             let left = watch_cursor.remaining(entry);
             let finished =
                 watch_cursor.encode(entry, header, watch, (buffer, buffer_limit), || self.responses += 1);
             self.events += left - watch_cursor.remaining(entry);
             if !finished {
                 return Some(if watch_cursor.is_mid_response() {
-                    SendOutcome::MidResponse
+                    SendStopReason::MidResponse
                 } else {
-                    SendOutcome::BufferFull
+                    SendStopReason::BufferFull
                 });
             }
             *done += 1;
@@ -200,15 +204,15 @@ impl Subscription {
         }
     }
 
-    /// Switches to a private feed after the current feed has evicted the next events.
+    /// Opens a store watch for this subscription alone, after the shared event buffer has evicted its next events.
     pub(super) async fn move_to_private_feed(&mut self, store: &dyn Store) -> crate::Result<()> {
-        let (feed, _) = WatchFeed::private(store, &self.params, self.position + 1).await?;
+        let (feed, _) = WatchEventBuffer::private(store, &self.params, self.position + 1).await?;
         self.move_to(feed);
         Ok(())
     }
 
-    /// Switches back to the shared feed once it covers this subscription's position.
-    pub(super) fn rejoin_shared_feed(&mut self, feeds: &SharedFeeds) {
+    /// Switches back to the shared event buffer once that buffer covers this subscription's revision.
+    pub(super) fn rejoin_shared_feed(&mut self, feeds: &SharedEventBuffers) {
         if !self.feed.is_shared()
             && let Some(feed) = feeds.find(&self.params)
             && feed.can_resume_at(self.position)
@@ -217,18 +221,18 @@ impl Subscription {
         }
     }
 
-    fn move_to(&mut self, feed: Arc<WatchFeed>) {
+    fn move_to(&mut self, feed: Arc<WatchEventBuffer>) {
         self.feed.remove_reader(self.reader);
         self.reader = feed.add_reader(self.wake.clone(), self.key);
         self.feed = feed;
         self.progress_count = None;
         self.update_slow_gauge();
-        // Wake the session, because the new feed does not signal entries that it already holds.
+        // Wake the watch session, because the new event buffer does not signal events that it already holds.
         self.wake.wake(self.key);
     }
 }
 
-impl Drop for Subscription {
+impl Drop for WatchSubscription {
     fn drop(&mut self) {
         self.feed.remove_reader(self.reader);
         self.metrics.slow_watchers.add(-self.slow);

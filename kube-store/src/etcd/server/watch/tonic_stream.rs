@@ -9,10 +9,10 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::super::auth::StreamAuth;
+use super::super::auth::StreamCredentials;
 use super::super::etcd_server::EtcdServer;
-use super::super::rpc::{Disconnected, GRPC_PREFIX_LEN};
-use super::{StreamEnd, WatchTransport, serve};
+use super::super::rpc::{ClientDisconnectedError, GRPC_PREFIX_LEN};
+use super::{WatchStreamEndReason, WatchTransport, serve};
 use crate::etcd::r#gen::etcdserverpb as pb;
 
 /// The response stream of tonic's Watch handler.
@@ -31,14 +31,14 @@ struct TonicTransport {
 /// Spawns a task that serves the watches in `requests` until the client disconnects.
 pub(in super::super) fn serve_tonic_stream(
     server: EtcdServer,
-    guard: StreamAuth,
+    guard: StreamCredentials,
     requests: Streaming<pb::WatchRequest>,
 ) -> WatchResponseStream {
     let (responses, receiver) = mpsc::channel(RESPONSE_QUEUE_LEN);
     tokio::spawn(async move {
         let mut client = TonicTransport { requests, responses, partial: BytesMut::new() };
-        if let StreamEnd::ClosedByServer(Err(status)) = serve(&server, guard, &mut client).await {
-            // The client may have disconnected.
+        if let WatchStreamEndReason::ClosedByServer(Err(status)) = serve(&server, guard, &mut client).await {
+            // Ignore a failed send of the final status: the client may have disconnected.
             let _ = client.responses.send(Err(status)).await;
         }
     });
@@ -50,7 +50,7 @@ impl WatchTransport for TonicTransport {
         std::pin::Pin::new(&mut self.requests).poll_next(cx).map(Option::transpose)
     }
 
-    async fn send(&mut self, buffer: &mut BytesMut) -> Result<(), Disconnected> {
+    async fn send(&mut self, buffer: &mut BytesMut) -> Result<(), ClientDisconnectedError> {
         self.partial.unsplit(buffer.split());
         while let Some(mut prefix) = self.partial.get(1..GRPC_PREFIX_LEN) {
             let length = GRPC_PREFIX_LEN + prefix.get_u32() as usize;
@@ -58,8 +58,8 @@ impl WatchTransport for TonicTransport {
                 break;
             }
             let message = self.partial.split_to(length).freeze().slice(GRPC_PREFIX_LEN..);
-            let response = pb::WatchResponse::decode(message).map_err(|_| Disconnected)?;
-            self.responses.send(Ok(response)).await.map_err(|_| Disconnected)?;
+            let response = pb::WatchResponse::decode(message).map_err(|_| ClientDisconnectedError)?;
+            self.responses.send(Ok(response)).await.map_err(|_| ClientDisconnectedError)?;
         }
         Ok(())
     }

@@ -6,7 +6,7 @@ use kube_cluster_compose::Failure;
 use serde_json::json;
 
 use super::values::flag_values;
-use super::{Origin, Setting, cluster_exists};
+use super::{EffectiveSetting, Origin, cluster_exists};
 use crate::join::{self, JoinRecord};
 use crate::settings::{self, PublishedSettings};
 use crate::{MachineConfig, Store, ha, node_name, ranges};
@@ -16,13 +16,13 @@ const CIDR_FLAGS: [&str; 3] = ["service-cidr", "cluster-cidr", "load-balancer-ci
 /// A machine's configuration while stored settings are merged into it, in the same order as at startup.
 pub(super) struct ResolvedConfig {
     pub(super) machine: MachineConfig,
-    pub(super) settings: BTreeMap<String, Setting>,
+    pub(super) settings: BTreeMap<String, EffectiveSetting>,
 }
 
 impl ResolvedConfig {
     pub(super) async fn resolve(configured: MachineConfig) -> Result<Self, Failure> {
         let configured_values = flag_values(&configured);
-        let setting = |value: &String| Setting {
+        let setting = |value: &String| EffectiveSetting {
             value: value.clone(),
             origin: Origin::Configuration,
             overrides: false,
@@ -48,7 +48,8 @@ impl ResolvedConfig {
     fn apply_layer(&mut self, machine: MachineConfig, origin: &Origin) {
         for (key, value) in flag_values(&machine) {
             if self.settings.get(&key).is_none_or(|setting| setting.value != value) {
-                self.settings.insert(key, Setting { value, origin: origin.clone(), overrides: true });
+                self.settings
+                    .insert(key, EffectiveSetting { value, origin: origin.clone(), overrides: true });
             }
         }
         self.machine = machine;
@@ -115,7 +116,8 @@ impl ResolvedConfig {
                 .owners
                 .iter()
                 .filter(|(owner, configured)| **owner != local_node && configured.get(key) == Some(value));
-            // Settings from an earlier release have the owner `@` followed by the first machine's endpoint.
+            // Owners are the nodes that set a setting. For settings stored by an earlier release, the owner
+            // is `@` followed by the API endpoint of the machine that created the cluster.
             let owners = Vec::from_iter(owners.map(|(owner, _)| owner.trim_start_matches('@').to_owned()));
             if !owners.is_empty() {
                 self.set_origin(&[key], &Origin::Cluster { owners });

@@ -6,7 +6,7 @@ use std::time::Duration;
 /// How long to wait for the old address once a different one is up, as when two interfaces come up at boot.
 const SETTLE_TIME: Duration = Duration::from_secs(10);
 
-pub(super) struct AddressFacts {
+pub(super) struct ObservedNodeAddresses {
     /// The address that the other etcd members have for this node.
     pub(super) recorded: IpAddr,
     pub(super) is_on_interface: bool,
@@ -23,23 +23,23 @@ pub(super) struct AddressFacts {
 }
 
 #[derive(Debug, PartialEq)]
-pub(super) enum AddressDecision {
+pub(super) enum AddressChangeDecision {
     Stay { is_node_ip: bool },
     Wait,
     Follow(IpAddr),
 }
 
-pub(super) fn decide(facts: &AddressFacts) -> Result<AddressDecision, String> {
+pub(super) fn decide(facts: &ObservedNodeAddresses) -> Result<AddressChangeDecision, String> {
     let recorded = facts.recorded;
     let new = match (facts.advertised, facts.configured_node_ip, facts.detected) {
         (Some(advertised), ..) if advertised == recorded => {
-            return Ok(AddressDecision::Stay { is_node_ip: false });
+            return Ok(AddressChangeDecision::Stay { is_node_ip: false });
         }
         (Some(advertised), ..) => advertised,
         (None, configured, detected)
             if facts.is_on_interface || configured == Some(recorded) || !facts.was_node_ip =>
         {
-            return Ok(AddressDecision::Stay {
+            return Ok(AddressChangeDecision::Stay {
                 is_node_ip: facts.was_node_ip || configured.or(detected) == Some(recorded),
             });
         }
@@ -49,14 +49,14 @@ pub(super) fn decide(facts: &AddressFacts) -> Result<AddressDecision, String> {
         {
             detected
         }
-        (None, None, _) => return Ok(AddressDecision::Wait),
+        (None, None, _) => return Ok(AddressChangeDecision::Wait),
     };
     if new.is_ipv4() != recorded.is_ipv4() {
         return Err(format!(
             "the other control plane nodes know this one as {recorded}, and {new} is of another IP family: state the old address again"
         ));
     }
-    Ok(AddressDecision::Follow(new))
+    Ok(AddressChangeDecision::Follow(new))
 }
 
 #[cfg(test)]
@@ -66,9 +66,9 @@ mod tests {
     const OLD: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 1));
     const NEW: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 2));
 
-    /// Returns the facts of a machine that got a new DHCP address some time ago.
-    fn moved() -> AddressFacts {
-        AddressFacts {
+    /// Returns the observed addresses of a machine that got a new DHCP address some time ago.
+    fn moved() -> ObservedNodeAddresses {
+        ObservedNodeAddresses {
             recorded: OLD,
             is_on_interface: false,
             was_node_ip: true,
@@ -80,47 +80,59 @@ mod tests {
     }
 
     #[test]
-    fn address_change_requires_evidence_of_new_address() {
+    fn member_address_changes_only_when_new_ip_is_detected_or_configured() {
         let (stay, follow) =
-            (|is_node_ip| AddressDecision::Stay { is_node_ip }, || AddressDecision::Follow(NEW));
-        let unchanged = || AddressFacts { is_on_interface: true, detected: Some(OLD), ..moved() };
+            (|is_node_ip| AddressChangeDecision::Stay { is_node_ip }, || AddressChangeDecision::Follow(NEW));
+        let unchanged = || ObservedNodeAddresses { is_on_interface: true, detected: Some(OLD), ..moved() };
         for (case, facts, expected) in [
             ("moved", moved(), follow()),
             ("unchanged", unchanged(), stay(true)),
             (
                 "unchanged, from an earlier release",
-                AddressFacts { was_node_ip: false, ..unchanged() },
+                ObservedNodeAddresses { was_node_ip: false, ..unchanged() },
                 stay(true),
             ),
-            ("gained a VPN", AddressFacts { is_on_interface: true, ..moved() }, stay(true)),
-            ("no lease yet", AddressFacts { detected: None, ..moved() }, AddressDecision::Wait),
+            ("gained a VPN", ObservedNodeAddresses { is_on_interface: true, ..moved() }, stay(true)),
+            (
+                "no lease yet",
+                ObservedNodeAddresses { detected: None, ..moved() },
+                AddressChangeDecision::Wait,
+            ),
             (
                 "only the other family yet",
-                AddressFacts { detected: "2001:db8::1".parse().ok(), ..moved() },
-                AddressDecision::Wait,
+                ObservedNodeAddresses { detected: "2001:db8::1".parse().ok(), ..moved() },
+                AddressChangeDecision::Wait,
             ),
             (
                 "another interface came first",
-                AddressFacts { waited: Duration::ZERO, ..moved() },
-                AddressDecision::Wait,
+                ObservedNodeAddresses { waited: Duration::ZERO, ..moved() },
+                AddressChangeDecision::Wait,
             ),
-            ("behind NAT", AddressFacts { advertised: Some(OLD), ..moved() }, stay(false)),
+            ("behind NAT", ObservedNodeAddresses { advertised: Some(OLD), ..moved() }, stay(false)),
             (
                 "behind NAT, flag dropped",
-                AddressFacts { was_node_ip: false, configured_node_ip: Some(NEW), ..moved() },
+                ObservedNodeAddresses { was_node_ip: false, configured_node_ip: Some(NEW), ..moved() },
                 stay(false),
             ),
-            ("new --advertise-address", AddressFacts { advertised: Some(NEW), ..unchanged() }, follow()),
-            ("same --node-ip", AddressFacts { configured_node_ip: Some(OLD), ..moved() }, stay(true)),
+            (
+                "new --advertise-address",
+                ObservedNodeAddresses { advertised: Some(NEW), ..unchanged() },
+                follow(),
+            ),
+            (
+                "same --node-ip",
+                ObservedNodeAddresses { configured_node_ip: Some(OLD), ..moved() },
+                stay(true),
+            ),
             (
                 "new --node-ip",
-                AddressFacts { configured_node_ip: Some(NEW), waited: Duration::ZERO, ..moved() },
+                ObservedNodeAddresses { configured_node_ip: Some(NEW), waited: Duration::ZERO, ..moved() },
                 follow(),
             ),
         ] {
             assert_eq!(decide(&facts), Ok(expected), "{case}");
         }
-        let other_family = AddressFacts { advertised: "2001:db8::1".parse().ok(), ..moved() };
+        let other_family = ObservedNodeAddresses { advertised: "2001:db8::1".parse().ok(), ..moved() };
         assert!(decide(&other_family).unwrap_err().contains("another IP family"));
     }
 }

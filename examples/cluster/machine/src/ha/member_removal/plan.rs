@@ -8,13 +8,13 @@ use tokio::time::Instant;
 /// The delay before a member is removed. Longer than a restart of the etcd pod.
 const GRACE_PERIOD: Duration = Duration::from_secs(15);
 
-pub(super) struct RemovalFacts {
+pub(super) struct MemberRemovalInput {
     /// The last recorded Node UID of each member, by member ID.
     pub(super) records: BTreeMap<String, String>,
-    pub(super) members: Vec<MemberFacts>,
+    pub(super) members: Vec<ObservedEtcdMember>,
 }
 
-pub(super) struct MemberFacts {
+pub(super) struct ObservedEtcdMember {
     pub(super) id: String,
     pub(super) name: String,
     pub(super) is_learner: bool,
@@ -23,27 +23,30 @@ pub(super) struct MemberFacts {
     pub(super) is_listening: bool,
 }
 
-impl RemovalFacts {
-    fn others<'f>(&'f self, member: &'f MemberFacts) -> impl Iterator<Item = &'f MemberFacts> {
+impl MemberRemovalInput {
+    fn others<'f>(&'f self, member: &'f ObservedEtcdMember) -> impl Iterator<Item = &'f ObservedEtcdMember> {
         self.members.iter().filter(move |other| other.id != member.id)
     }
 
-    fn others_with_same_name<'f>(&'f self, member: &'f MemberFacts) -> impl Iterator<Item = &'f MemberFacts> {
+    fn others_with_same_name<'f>(
+        &'f self,
+        member: &'f ObservedEtcdMember,
+    ) -> impl Iterator<Item = &'f ObservedEtcdMember> {
         self.others(member).filter(move |other| !other.name.is_empty() && other.name == member.name)
     }
 }
 
 /// Whether any decision depends on which members are listening. Always `false` in a steady state.
-pub(super) fn needs_probe(facts: &RemovalFacts) -> bool {
+pub(super) fn needs_probe(facts: &MemberRemovalInput) -> bool {
     facts.members.iter().any(|member| {
         facts.records.get(&member.id) != member.node_uid.as_ref()
             || facts.others_with_same_name(member).next().is_some()
     })
 }
 
-/// Returns a JSON merge patch that brings the member records up to date.
-pub(super) fn record_changes(facts: &RemovalFacts) -> BTreeMap<&str, Option<&str>> {
-    let owns_node = |member: &&MemberFacts| {
+/// Returns a JSON merge patch that updates the ConfigMap of Node UIDs by etcd member ID.
+pub(super) fn record_changes(facts: &MemberRemovalInput) -> BTreeMap<&str, Option<&str>> {
+    let owns_node = |member: &&ObservedEtcdMember| {
         let is_only_candidate =
             !facts.records.contains_key(&member.id) && facts.others_with_same_name(member).next().is_none();
         member.node_uid.is_some() && (member.is_listening || is_only_candidate)
@@ -59,7 +62,7 @@ pub(super) fn record_changes(facts: &RemovalFacts) -> BTreeMap<&str, Option<&str
 
 /// Returns an unreachable member whose Node was deleted or belongs to another member, provided that the
 /// remaining voters keep quorum.
-pub(super) fn member_to_remove(facts: &RemovalFacts) -> Option<&MemberFacts> {
+pub(super) fn member_to_remove(facts: &MemberRemovalInput) -> Option<&ObservedEtcdMember> {
     facts.members.iter().filter(|member| !member.is_listening).find(|member| {
         let is_deleted = member.node_uid.is_none() && facts.records.contains_key(&member.id);
         let is_replaced =
@@ -73,14 +76,14 @@ pub(super) fn member_to_remove(facts: &RemovalFacts) -> Option<&MemberFacts> {
 
 /// Delays a removal until the same member has been the candidate for the whole grace period.
 #[derive(Default)]
-pub(super) struct GracePeriod(Option<(String, Instant)>);
+pub(super) struct RemovalGraceTimer(Option<(String, Instant)>);
 
-impl GracePeriod {
+impl RemovalGraceTimer {
     pub(super) fn expired<'m>(
         &mut self,
-        candidate: Option<&'m MemberFacts>,
+        candidate: Option<&'m ObservedEtcdMember>,
         now: Instant,
-    ) -> Option<&'m MemberFacts> {
+    ) -> Option<&'m ObservedEtcdMember> {
         self.0.take_if(|(id, _)| candidate.is_none_or(|member| member.id != *id));
         let member = candidate?;
         let (_, since) = self.0.get_or_insert_with(|| (member.id.clone(), now));
@@ -94,13 +97,13 @@ mod tests {
 
     /// Parses one member per `NAME RECORD NODE STATE` line, with `-` for an absent value. A member's ID is
     /// its index.
-    fn facts(members: &[&str]) -> RemovalFacts {
-        let mut facts = RemovalFacts { records: BTreeMap::new(), members: Vec::new() };
+    fn facts(members: &[&str]) -> MemberRemovalInput {
+        let mut facts = MemberRemovalInput { records: BTreeMap::new(), members: Vec::new() };
         for (id, line) in members.iter().enumerate() {
             let words = Vec::from_iter(line.splitn(4, ' '));
             let word = |at: usize| (words[at] != "-").then(|| words[at].to_owned());
             facts.records.extend(word(1).map(|uid| (id.to_string(), uid)));
-            facts.members.push(MemberFacts {
+            facts.members.push(ObservedEtcdMember {
                 id: id.to_string(),
                 name: word(0).unwrap_or_default(),
                 is_learner: words[3].contains("learner"),
@@ -112,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn etcd_member_removal_requires_positive_evidence() {
+    fn etcd_member_is_removed_only_if_down_and_node_deleted_or_replaced() {
         for (case, members, expected) in [
             ("lost, and its Node deleted", &["c u - down"][..], Some("0")),
             ("lost, with its Node", &["c u u down"], None),
@@ -155,7 +158,8 @@ mod tests {
 
     #[test]
     fn removal_grace_period_resets_when_member_responds() {
-        let (facts, start, mut grace) = (facts(&["c u - down"]), Instant::now(), GracePeriod::default());
+        let (facts, start, mut grace) =
+            (facts(&["c u - down"]), Instant::now(), RemovalGraceTimer::default());
         let mut expired = |is_candidate: bool, seconds| {
             grace
                 .expired(facts.members.first().filter(|_| is_candidate), start + Duration::from_secs(seconds))

@@ -8,8 +8,8 @@ use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::make_private;
 
 use super::plan::JoinStep;
-use crate::fence::{self, Epoch};
-use crate::ha::{EtcdMembers, Membership, SharedKeys};
+use crate::fence::{self, RecoveryEpoch};
+use crate::ha::{ControlPlaneMembership, EtcdMembershipClient, SharedKeys};
 use crate::join::{FORMER_JOIN_FILE, JoinRecord, discover};
 use crate::maintenance::{state, store};
 use crate::{JoinRequest, MachineConfig, settings};
@@ -19,29 +19,29 @@ const CREDENTIAL_FILES: [&str; 2] = ["kubelet/pki", "kubelet.kubeconfig"];
 const OWN_CLUSTER_FILES: [&str; 5] =
     [state::FILE, crate::version::FILE, settings::CACHE_FILE, FORMER_JOIN_FILE, "ranges.json"];
 
-/// The results of discovery, before any of them is saved.
-pub(super) struct Enrollment {
+/// The cluster details and keys obtained through token discovery, before they are saved to the data directory.
+pub(super) struct DiscoveredJoinData {
     pub(super) joined: JoinRecord,
-    pub(super) control_plane: Option<ControlPlaneEnrollment>,
+    pub(super) control_plane: Option<ControlPlaneJoinData>,
 }
 
-pub(super) struct ControlPlaneEnrollment {
+pub(super) struct ControlPlaneJoinData {
     pub(super) keys: SharedKeys,
-    pub(super) membership: Membership,
-    pub(super) epochs: Vec<Epoch>,
+    pub(super) membership: ControlPlaneMembership,
+    pub(super) epochs: Vec<RecoveryEpoch>,
 }
 
 pub(super) struct JoinExecutor<'a> {
     pub(super) machine: &'a MachineConfig,
     pub(super) request: &'a JoinRequest,
-    pub(super) enrollment: Enrollment,
+    pub(super) enrollment: DiscoveredJoinData,
 }
 
 impl JoinExecutor<'_> {
     pub(super) async fn apply(&self, step: JoinStep) -> Result<(), Failure> {
         let dir = self.machine.data_dir.as_path();
         match step {
-            JoinStep::DiscardKeys => remove(dir, &["pki"]).and_then(|()| Membership::forget(dir)),
+            JoinStep::DiscardKeys => remove(dir, &["pki"]).and_then(|()| ControlPlaneMembership::forget(dir)),
             JoinStep::RemoveLeftovers if store::exists(dir) => remove(dir, &CREDENTIAL_FILES),
             JoinStep::RemoveLeftovers => remove(dir, &[&CREDENTIAL_FILES[..], &OWN_CLUSTER_FILES].concat()),
             JoinStep::RequestCertificate => {
@@ -60,22 +60,22 @@ impl JoinExecutor<'_> {
         }
     }
 
-    fn control_plane(&self) -> Result<&ControlPlaneEnrollment, Failure> {
+    fn control_plane(&self) -> Result<&ControlPlaneJoinData, Failure> {
         Ok(self.enrollment.control_plane.as_ref().ok_or("the cluster's keys were not downloaded")?)
     }
 
     async fn remove_member(&self, id: &str, name: &str) -> Result<(), Failure> {
-        let ControlPlaneEnrollment { keys, membership, .. } = self.control_plane()?;
+        let ControlPlaneJoinData { keys, membership, .. } = self.control_plane()?;
         let sponsor = membership.sponsor.unwrap_or(membership.address);
-        EtcdMembers::with_ca(&keys.etcd_ca(), membership)?.remove(id, sponsor).await?;
+        EtcdMembershipClient::with_ca(&keys.etcd_ca(), membership)?.remove(id, sponsor).await?;
         Progress::new().say(&format!("  removed the etcd member {name}, which this machine replaces"));
         Ok(())
     }
 
-    /// Writes the epochs and then the keys. The keys come last, because a complete set marks the enrollment
-    /// as complete.
+    /// Writes the recovery epochs (fencing timestamps), and then the shared CA and service account keys. The
+    /// keys come last, because their presence marks a control plane join as complete.
     fn write_keys(&self, dir: &Path) -> Result<(), Failure> {
-        let ControlPlaneEnrollment { keys, epochs, .. } = self.control_plane()?;
+        let ControlPlaneJoinData { keys, epochs, .. } = self.control_plane()?;
         make_private(&dir.join("pki"))?;
         fence::add_epochs(dir, epochs.clone())?;
         keys.write(dir)

@@ -1,4 +1,4 @@
-//! Gathers the facts that the join plan needs, without changing anything.
+//! Reads the machine and cluster state that is needed to plan a join, without changing anything.
 
 use std::net::IpAddr;
 
@@ -9,32 +9,36 @@ use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::{reach, state_dir};
 use kube_node::identity::KeyHash;
 
-use super::executor::{ControlPlaneEnrollment, Enrollment};
-use super::plan::{ControlPlaneJoin, DiscoveryOutcome, ExistingNode, JoinFacts, MemberConflict};
-use crate::ha::{EtcdMembers, Member, Membership, SharedKeys};
+use super::executor::{ControlPlaneJoinData, DiscoveredJoinData};
+use super::plan::{
+    ConflictingEtcdMember, ControlPlaneJoinOutcome, DiscoveryOutcome, ExistingNodeOwnership, JoinPlanInput,
+};
+use crate::ha::{ControlPlaneMembership, EtcdMember, EtcdMembershipClient, SharedKeys};
 use crate::join::discover::{self, DiscoveredCluster};
-use crate::join::{JoinRecord, MachineRecords, Role};
+use crate::join::{JoinRecord, MachineRole, PersistedJoinState};
 use crate::maintenance::keys::{TRUSTED_CAS, short_hash, split_certificates};
 use crate::maintenance::{s3, store};
 use crate::{CertificateKey, JoinRequest, MachineConfig, fence, node_name, settings};
 
-/// Returns the facts and the enrollment. The enrollment is `None` only if the plan will refuse the join or
-/// start the machine's own cluster.
+/// Returns the input for planning the join, and the cluster details to save. The details are `None` only if
+/// the plan will refuse the join or start the cluster that this machine created.
 pub(super) async fn observe(
     machine: &MachineConfig,
     request: &JoinRequest,
-) -> Result<(JoinFacts, Option<Enrollment>), Failure> {
-    let (records, mut machine) = (MachineRecords::read(&machine.data_dir)?, machine.clone());
+) -> Result<(JoinPlanInput, Option<DiscoveredJoinData>), Failure> {
+    let (records, mut machine) = (PersistedJoinState::read(&machine.data_dir)?, machine.clone());
     if records.joined.is_none() {
-        // A first machine that has left its cluster keeps its node name, because its volumes are bound to
-        // that name.
+        // A machine that created a cluster and later left it keeps its node name, because its volumes are
+        // bound to that name.
         node_name::load_into(&mut machine);
     }
     let mut facts = local_facts(&machine, &records, request);
-    if facts.is_running || matches!(facts.role, Role::First | Role::FirstMember | Role::Leaving) {
+    if facts.is_running
+        || matches!(facts.role, MachineRole::First | MachineRole::FirstMember | MachineRole::Leaving)
+    {
         return Ok((facts, None));
     }
-    let is_control_plane = matches!(facts.role, Role::Learner | Role::ControlPlane);
+    let is_control_plane = matches!(facts.role, MachineRole::Learner | MachineRole::ControlPlane);
     s3::check(&machine.maintenance)?;
     if !is_control_plane && request.certificate_key.is_none() {
         machine.roles.check_worker()?;
@@ -46,14 +50,14 @@ pub(super) async fn observe(
         None => observe_new_cluster(&mut facts, &machine, request).await?,
     };
     let Some(joined) = joined else { return Ok((facts, None)) };
-    let mut enrollment = Enrollment { joined, control_plane: None };
+    let mut enrollment = DiscoveredJoinData { joined, control_plane: None };
     if let Some(key) = request.certificate_key.as_ref().filter(|_| !is_control_plane) {
         match observe_control_plane(&machine, &enrollment.joined, request, key).await {
             Ok((found, conflicts)) => {
                 (enrollment.control_plane, facts.control_plane) =
-                    (Some(found), ControlPlaneJoin::Available(conflicts));
+                    (Some(found), ControlPlaneJoinOutcome::Available(conflicts));
             }
-            Err(error) => facts.control_plane = ControlPlaneJoin::Failed(reach::explained(&*error)),
+            Err(error) => facts.control_plane = ControlPlaneJoinOutcome::Failed(reach::explained(&*error)),
         }
     }
     Ok((facts, Some(enrollment)))
@@ -61,11 +65,11 @@ pub(super) async fn observe(
 
 pub(super) fn local_facts(
     machine: &MachineConfig,
-    records: &MachineRecords,
+    records: &PersistedJoinState,
     request: &JoinRequest,
-) -> JoinFacts {
+) -> JoinPlanInput {
     let dir = &machine.data_dir;
-    JoinFacts {
+    JoinPlanInput {
         dir: dir.clone(),
         role: records.role,
         was_restored: records.was_restored,
@@ -75,13 +79,13 @@ pub(super) fn local_facts(
         joined_server: records.joined.as_ref().map(|joined| joined.server.clone()),
         is_hash_known: true,
         discovery: DiscoveryOutcome::Skipped,
-        control_plane: ControlPlaneJoin::NotRequested,
+        control_plane: ControlPlaneJoinOutcome::NotRequested,
         force: request.force,
     }
 }
 
 async fn observe_new_cluster(
-    facts: &mut JoinFacts,
+    facts: &mut JoinPlanInput,
     machine: &MachineConfig,
     request: &JoinRequest,
 ) -> Result<Option<JoinRecord>, Failure> {
@@ -102,7 +106,7 @@ async fn observe_new_cluster(
 /// Returns the record of the cluster that the machine has already joined, updated with a newer address or CA
 /// from the request.
 async fn observe_joined_cluster(
-    facts: &mut JoinFacts,
+    facts: &mut JoinPlanInput,
     mut joined: JoinRecord,
     request: &JoinRequest,
 ) -> Result<JoinRecord, Failure> {
@@ -117,7 +121,7 @@ async fn observe_joined_cluster(
     let certificate = std::fs::read_to_string(discover::config(&joined, &facts.dir).client_file());
     let is_current = request.ca_hash.as_ref() == hashes.first()
         && certificate.ok().is_none_or(|certificate| is_signed_by(&certificate, &joined.ca));
-    if facts.role == Role::Worker
+    if facts.role == MachineRole::Worker
         && !is_current
         && let Some(DiscoveredCluster { info, .. }) = run_discovery(facts, Some(&joined), request).await
     {
@@ -141,7 +145,7 @@ async fn observe_joined_cluster(
 }
 
 async fn run_discovery(
-    facts: &mut JoinFacts,
+    facts: &mut JoinPlanInput,
     joined: Option<&JoinRecord>,
     request: &JoinRequest,
 ) -> Option<DiscoveredCluster> {
@@ -149,7 +153,7 @@ async fn run_discovery(
     facts.discovery = match &discovered {
         Ok(DiscoveredCluster { info, settings, node }) => DiscoveryOutcome::Verified {
             server: info.server.clone(),
-            node: node.as_ref().map_or(ExistingNode::Absent, |node| {
+            node: node.as_ref().map_or(ExistingNodeOwnership::Absent, |node| {
                 classify_node(
                     node.annotations().get(TRUSTED_CAS).map(String::as_str),
                     joined.map_or("", |joined| &joined.ca),
@@ -166,15 +170,15 @@ async fn run_discovery(
 }
 
 /// Uses a Node's trusted CAs annotation to decide whether the Node belongs to the machine that trusts `ca_pem`.
-pub(super) fn classify_node(trusted_cas: Option<&str>, ca_pem: &str) -> ExistingNode {
-    let Some(listed) = trusted_cas else { return ExistingNode::Unattributed };
+pub(super) fn classify_node(trusted_cas: Option<&str>, ca_pem: &str) -> ExistingNodeOwnership {
+    let Some(listed) = trusted_cas else { return ExistingNodeOwnership::Unattributed };
     let own = split_certificates(ca_pem).filter_map(|ca| KeyHash::of_certificate(ca).ok());
     match own
         .map(|hash| short_hash(hash.to_string().as_bytes()))
         .any(|own| listed.split(',').any(|ca| ca == own))
     {
-        true => ExistingNode::Own,
-        false => ExistingNode::Foreign,
+        true => ExistingNodeOwnership::Own,
+        false => ExistingNodeOwnership::Foreign,
     }
 }
 
@@ -183,7 +187,7 @@ async fn observe_control_plane(
     joined: &JoinRecord,
     request: &JoinRequest,
     key: &CertificateKey,
-) -> Result<(ControlPlaneEnrollment, Vec<MemberConflict>), Failure> {
+) -> Result<(ControlPlaneJoinData, Vec<ConflictingEtcdMember>), Failure> {
     let token = request.token.as_ref().ok_or("a certificate key needs a token")?;
     let client = discover::bootstrap_client(&joined.server, &joined.ca, token).await?;
     let (keys, membership) =
@@ -192,26 +196,27 @@ async fn observe_control_plane(
     let server = membership.server(sponsor);
     let epochs = fence::fetch_epochs(server.trim_start_matches("https://"), &joined.ca).await;
     let epochs = epochs.map_err(|error| format!("the API server at {server}: {error}"))?;
-    let members = EtcdMembers::with_ca(&keys.etcd_ca(), &membership)?.quorum_view(&[sponsor]).await?.members;
+    let members =
+        EtcdMembershipClient::with_ca(&keys.etcd_ca(), &membership)?.quorum_view(&[sponsor]).await?.members;
     let mut conflicts = Vec::new();
     for member in &members {
         conflicts.extend(find_conflict(&client, member, &membership).await?);
     }
-    Ok((ControlPlaneEnrollment { keys, membership, epochs }, conflicts))
+    Ok((ControlPlaneJoinData { keys, membership, epochs }, conflicts))
 }
 
 /// Returns the conflict if an etcd member has this machine's name or address. An unnamed member has never run
 /// and is no conflict: if it has this machine's address, the machine takes it over.
 async fn find_conflict(
     client: &Client,
-    member: &Member,
-    own: &Membership,
-) -> Result<Option<MemberConflict>, Failure> {
+    member: &EtcdMember,
+    own: &ControlPlaneMembership,
+) -> Result<Option<ConflictingEtcdMember>, Failure> {
     let collides = |address: &IpAddr| *address == own.address || member.name == own.node;
     let Some(address) = member.address().filter(collides).filter(|_| !member.name.is_empty()) else {
         return Ok(None);
     };
     let (id, name) = (member.id.clone(), member.name.clone());
     let has_node = name != own.node && objects::all::<Node>(client).get_metadata_opt(&name).await?.is_some();
-    Ok(Some(MemberConflict { id, name, address, is_listening: member.is_listening().await, has_node }))
+    Ok(Some(ConflictingEtcdMember { id, name, address, is_listening: member.is_listening().await, has_node }))
 }

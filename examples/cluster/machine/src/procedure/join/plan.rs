@@ -4,11 +4,11 @@ use std::fmt;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use crate::join::{ADVICE, Role};
+use crate::join::{ADVICE, MachineRole};
 
-pub(super) struct JoinFacts {
+pub(super) struct JoinPlanInput {
     pub(super) dir: PathBuf,
-    pub(super) role: Role,
+    pub(super) role: MachineRole,
     pub(super) was_restored: bool,
     pub(super) has_store: bool,
     pub(super) is_running: bool,
@@ -18,7 +18,7 @@ pub(super) struct JoinFacts {
     /// `false` if the given CA hash cannot be linked to the cluster that the machine has already joined.
     pub(super) is_hash_known: bool,
     pub(super) discovery: DiscoveryOutcome,
-    pub(super) control_plane: ControlPlaneJoin,
+    pub(super) control_plane: ControlPlaneJoinOutcome,
     pub(super) force: bool,
 }
 
@@ -29,31 +29,32 @@ pub(super) enum DiscoveryOutcome {
     Failed(String),
     Verified {
         server: String,
-        node: ExistingNode,
+        node: ExistingNodeOwnership,
         has_other_ranges: bool,
     },
 }
 
 /// The state of the Node with this machine's name in the discovered cluster.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum ExistingNode {
+pub(super) enum ExistingNodeOwnership {
     Absent,
     /// The Node has no trusted CAs annotation.
     Unattributed,
-    /// The Node lists a CA that this machine trusts, which proves that it is the same cluster.
+    /// The Node's annotation lists a CA that this machine trusts, which proves that this is the cluster that
+    /// the machine joined earlier.
     Own,
     Foreign,
 }
 
 /// The outcome of a request to join as a control plane node.
-pub(super) enum ControlPlaneJoin {
+pub(super) enum ControlPlaneJoinOutcome {
     NotRequested,
     Failed(String),
     /// The shared keys were decrypted. Holds the etcd members that have this machine's name or address.
-    Available(Vec<MemberConflict>),
+    Available(Vec<ConflictingEtcdMember>),
 }
 
-pub(super) struct MemberConflict {
+pub(super) struct ConflictingEtcdMember {
     pub(super) id: String,
     pub(super) name: String,
     pub(super) address: IpAddr,
@@ -101,16 +102,18 @@ impl fmt::Display for JoinStep {
     }
 }
 
-pub(super) fn plan(facts: &JoinFacts) -> Result<Vec<JoinStep>, String> {
+pub(super) fn plan(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, String> {
     let dir = facts.dir.display();
     match facts.role {
-        Role::First | Role::FirstMember if facts.was_restored => return Ok(vec![JoinStep::StartOwnCluster]),
-        Role::First | Role::FirstMember => {
+        MachineRole::First | MachineRole::FirstMember if facts.was_restored => {
+            return Ok(vec![JoinStep::StartOwnCluster]);
+        }
+        MachineRole::First | MachineRole::FirstMember => {
             return Err(format!(
                 "{dir} belongs to this machine's own cluster: start `cluster` without `join`, or set --data-dir to another directory"
             ));
         }
-        Role::Leaving => return Err(interrupted(facts)),
+        MachineRole::Leaving => return Err(interrupted(facts)),
         _ if facts.is_running => return Err(format!("another process uses {dir}: stop it first")),
         _ => {}
     }
@@ -120,8 +123,8 @@ pub(super) fn plan(facts: &JoinFacts) -> Result<Vec<JoinStep>, String> {
     };
     let promotion = become_control_plane(facts)?;
     let start = match facts.role {
-        Role::ControlPlane => JoinStep::StartControlPlane,
-        Role::Learner => JoinStep::StartLearner,
+        MachineRole::ControlPlane => JoinStep::StartControlPlane,
+        MachineRole::Learner => JoinStep::StartLearner,
         _ if promotion.is_empty() => JoinStep::StartWorker,
         _ => JoinStep::StartLearner,
     };
@@ -130,20 +133,20 @@ pub(super) fn plan(facts: &JoinFacts) -> Result<Vec<JoinStep>, String> {
     Ok([steps, promotion, vec![JoinStep::Save, start]].concat())
 }
 
-fn interrupted(facts: &JoinFacts) -> String {
+fn interrupted(facts: &JoinPlanInput) -> String {
     facts.role.interruption_message(&facts.dir).unwrap_or_default()
 }
 
-fn first_join(facts: &JoinFacts) -> Result<Vec<JoinStep>, String> {
+fn first_join(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, String> {
     let (dir, name) = (facts.dir.display(), &facts.node);
     match &facts.discovery {
-        DiscoveryOutcome::Skipped if facts.role == Role::Enrolling => Err(interrupted(facts)),
+        DiscoveryOutcome::Skipped if facts.role == MachineRole::Enrolling => Err(interrupted(facts)),
         DiscoveryOutcome::Skipped => Err(format!(
             "{dir} has not joined a cluster yet; joining needs an address, a token and a CA hash: {ADVICE}"
         )),
         DiscoveryOutcome::Failed(reason) => Err(reason.clone()),
-        DiscoveryOutcome::Verified { node: ExistingNode::Absent, .. } => {
-            let discard = (facts.role == Role::Enrolling).then_some(JoinStep::DiscardKeys);
+        DiscoveryOutcome::Verified { node: ExistingNodeOwnership::Absent, .. } => {
+            let discard = (facts.role == MachineRole::Enrolling).then_some(JoinStep::DiscardKeys);
             Ok(discard.into_iter().chain([JoinStep::RemoveLeftovers, JoinStep::RequestCertificate]).collect())
         }
         // A second machine with the same node name would take over the first one's pods.
@@ -153,9 +156,9 @@ fn first_join(facts: &JoinFacts) -> Result<Vec<JoinStep>, String> {
     }
 }
 
-/// Plans the start of an already joined machine. A worker that missed a CA rotation enrolls again, but only
-/// in the same cluster, because it keeps its pods and volumes.
-fn rejoin(facts: &JoinFacts, joined_server: &str) -> Result<Vec<JoinStep>, String> {
+/// Plans the start of an already joined machine. A worker that missed a CA rotation requests new credentials,
+/// but only from the cluster that it originally joined, because it keeps its pods and volumes.
+fn rejoin(facts: &JoinPlanInput, joined_server: &str) -> Result<Vec<JoinStep>, String> {
     let detail = match &facts.discovery {
         DiscoveryOutcome::Skipped | DiscoveryOutcome::Failed(_) if facts.is_hash_known => {
             return Ok(Vec::new());
@@ -164,11 +167,13 @@ fn rejoin(facts: &JoinFacts, joined_server: &str) -> Result<Vec<JoinStep>, Strin
         DiscoveryOutcome::Failed(reason) => {
             format!(". The CA hash is not that of its CA, and could not be verified: {reason}")
         }
-        DiscoveryOutcome::Verified { node, .. } if facts.is_hash_known || *node == ExistingNode::Own => {
+        DiscoveryOutcome::Verified { node, .. }
+            if facts.is_hash_known || *node == ExistingNodeOwnership::Own =>
+        {
             return Ok(vec![JoinStep::RequestCertificate]);
         }
         DiscoveryOutcome::Verified { server, node, has_other_ranges }
-            if *has_other_ranges || *node == ExistingNode::Foreign =>
+            if *has_other_ranges || *node == ExistingNodeOwnership::Foreign =>
         {
             format!(". {server} is another cluster")
         }
@@ -181,28 +186,31 @@ fn rejoin(facts: &JoinFacts, joined_server: &str) -> Result<Vec<JoinStep>, Strin
     Err(format!("{dir} belongs to the node {name} of {joined_server}: `cluster leave` ends that{detail}"))
 }
 
-/// Plans the steps to become a control plane node. The membership is written before the keys, because keys
-/// alone would look like the machine's own cluster, or be left behind on a worker.
-fn become_control_plane(facts: &JoinFacts) -> Result<Vec<JoinStep>, String> {
+/// Plans the steps to become a control plane node. The HA membership record is written before the CA keys.
+/// After an interruption, CA keys without that record would suggest that this machine created the cluster, or
+/// would be left behind on a worker.
+fn become_control_plane(facts: &JoinPlanInput) -> Result<Vec<JoinStep>, String> {
     let conflicts = match &facts.control_plane {
-        _ if matches!(facts.role, Role::Learner | Role::ControlPlane) => return Ok(Vec::new()),
-        ControlPlaneJoin::NotRequested if facts.role == Role::Enrolling && facts.joined_server.is_some() => {
+        _ if matches!(facts.role, MachineRole::Learner | MachineRole::ControlPlane) => return Ok(Vec::new()),
+        ControlPlaneJoinOutcome::NotRequested
+            if facts.role == MachineRole::Enrolling && facts.joined_server.is_some() =>
+        {
             return Err(interrupted(facts));
         }
-        ControlPlaneJoin::NotRequested => return Ok(Vec::new()),
-        ControlPlaneJoin::Failed(reason) => return Err(reason.clone()),
-        ControlPlaneJoin::Available(_) if facts.has_store => {
+        ControlPlaneJoinOutcome::NotRequested => return Ok(Vec::new()),
+        ControlPlaneJoinOutcome::Failed(reason) => return Err(reason.clone()),
+        ControlPlaneJoinOutcome::Available(_) if facts.has_store => {
             let store = facts.dir.join("store");
             return Err(format!("{} holds the data of an earlier cluster: move it away", store.display()));
         }
-        ControlPlaneJoin::Available(conflicts) => conflicts,
+        ControlPlaneJoinOutcome::Available(conflicts) => conflicts,
     };
     let removals = conflicts.iter().map(replace_member);
     removals.chain([JoinStep::WriteMembership, JoinStep::WriteKeys].map(Ok)).collect()
 }
 
 fn replace_member(
-    MemberConflict { id, name, address, is_listening, has_node }: &MemberConflict,
+    ConflictingEtcdMember { id, name, address, is_listening, has_node }: &ConflictingEtcdMember,
 ) -> Result<JoinStep, String> {
     let remedy = match (is_listening, has_node) {
         (false, false) => return Ok(JoinStep::RemoveMember { id: id.clone(), name: name.clone() }),

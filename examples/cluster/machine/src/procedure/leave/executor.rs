@@ -14,10 +14,10 @@ use kube_cluster_programs::state_dir::{StateDir, holder};
 use rustix::process::{Signal, kill_process};
 use tokio::time::{Instant, sleep};
 
-use super::plan::{LeaveFacts, LeaveStep, refusal_message};
-use super::{Leave, files};
-use crate::ha::EtcdMembers;
-use crate::join::{Departure, MachineRecords, Role};
+use super::plan::{LeavePlanInput, LeaveStep, refusal_message};
+use super::{LeaveProcedure, files};
+use crate::ha::EtcdMembershipClient;
+use crate::join::{LeaveMarker, MachineRole, PersistedJoinState};
 use crate::procedure::drain::drain;
 use crate::static_pods::ROLES;
 use crate::{MachineConfig, clean, pki, static_pods};
@@ -26,9 +26,9 @@ use crate::{MachineConfig, clean, pki, static_pods};
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct LeaveExecutor<'a, F> {
-    leave: &'a Leave,
-    records: &'a MachineRecords,
-    facts: &'a LeaveFacts,
+    leave: &'a LeaveProcedure,
+    records: &'a PersistedJoinState,
+    facts: &'a LeavePlanInput,
     remove_service: F,
     lock: Option<StateDir>,
     server: String,
@@ -39,9 +39,9 @@ pub(super) struct LeaveExecutor<'a, F> {
 
 impl<'a, F: AsyncFn() -> Result<(), Failure>> LeaveExecutor<'a, F> {
     pub(super) fn new(
-        leave: &'a Leave,
-        records: &'a MachineRecords,
-        facts: &'a LeaveFacts,
+        leave: &'a LeaveProcedure,
+        records: &'a PersistedJoinState,
+        facts: &'a LeavePlanInput,
         remove_service: F,
     ) -> Result<Self, Failure> {
         let lock =
@@ -75,11 +75,11 @@ impl<'a, F: AsyncFn() -> Result<(), Failure>> LeaveExecutor<'a, F> {
                 self.is_still_member = removed.is_err();
                 self.ignore_if_forced(removed)?;
             }
-            LeaveStep::RecordDeparture(Departure { server, keeps_data }) => {
+            LeaveStep::RecordDeparture(LeaveMarker { server, keeps_data }) => {
                 self.server.clone_from(&server);
                 files::record_departure(
                     dir,
-                    Departure { server, keeps_data: keeps_data || self.is_still_member },
+                    LeaveMarker { server, keeps_data: keeps_data || self.is_still_member },
                 )?;
             }
             LeaveStep::CleanHost => clean::clean_locked(&self.machine()?).await?,
@@ -103,7 +103,9 @@ impl<'a, F: AsyncFn() -> Result<(), Failure>> LeaveExecutor<'a, F> {
 
     async fn client(&self, server: &str) -> Result<Client, Failure> {
         match (self.records.role, &self.records.joined) {
-            (Role::Worker | Role::Enrolling, Some(joined)) => joined.node_client(&self.leave.data_dir).await,
+            (MachineRole::Worker | MachineRole::Enrolling, Some(joined)) => {
+                joined.node_client(&self.leave.data_dir).await
+            }
             _ => pki::admin_client(&self.machine()?, server).await,
         }
     }
@@ -126,7 +128,7 @@ impl<'a, F: AsyncFn() -> Result<(), Failure>> LeaveExecutor<'a, F> {
 
     async fn remove_member(&self, id: &str, through: IpAddr) -> Result<(), Failure> {
         let membership = self.records.membership.as_ref().ok_or("this machine has no etcd member")?;
-        EtcdMembers::new(&self.leave.data_dir, membership)?.remove(id, through).await
+        EtcdMembershipClient::new(&self.leave.data_dir, membership)?.remove(id, through).await
     }
 
     fn ignore_if_forced(&self, outcome: Result<(), Failure>) -> Result<(), Failure> {

@@ -7,15 +7,15 @@ use kube_cluster_programs::json_file;
 use kube_cluster_programs::progress::Progress;
 
 use crate::MachineConfig;
-use crate::ha::Membership;
-use crate::join::{Departure, JoinRecord, MachineRecords};
+use crate::ha::ControlPlaneMembership;
+use crate::join::{JoinRecord, LeaveMarker, PersistedJoinState};
 use crate::maintenance::state;
 use crate::static_pods::ROLES;
 
 const DATA_DIRS: [&str; 2] = ["store", "pki"];
 const NODE_FILES: [&str; 2] = ["kubelet.kubeconfig", "kubelet/pki"];
-/// The files to remove from a control plane node. `node.json` is kept, so that a first machine that rejoins
-/// keeps the name to which its volumes are bound.
+/// The files to remove from a control plane node. `node.json` is kept, so that the machine that created the
+/// cluster can rejoin under the node name to which its volumes are bound.
 const CONTROL_PLANE_FILES: [&str; 9] = [
     crate::version::FILE,
     crate::settings::CACHE_FILE,
@@ -28,8 +28,8 @@ const CONTROL_PLANE_FILES: [&str; 9] = [
     "kube-proxy.kubeconfig",
 ];
 
-pub(super) fn record_departure(dir: &Path, departure: Departure) -> Result<(), Failure> {
-    let MachineRecords { joined, membership, .. } = MachineRecords::read(dir)?;
+pub(super) fn record_departure(dir: &Path, departure: LeaveMarker) -> Result<(), Failure> {
+    let PersistedJoinState { joined, membership, .. } = PersistedJoinState::read(dir)?;
     match (membership, joined) {
         (Some(mut membership), _) => {
             (membership.departure, membership.votes) = (Some(departure), false);
@@ -59,7 +59,7 @@ pub(super) fn set_data_aside(dir: &Path) -> Result<(), Failure> {
 
 pub(super) fn remove(dir: &Path) -> Result<(), Failure> {
     let mut paths = Vec::from(NODE_FILES.map(|file| dir.join(file)));
-    if Membership::read(dir)?.is_some() {
+    if ControlPlaneMembership::read(dir)?.is_some() {
         let manifests = MachineConfig::new(dir).manifests();
         let names =
             ROLES.iter().flat_map(|role| ["yaml", "yaml.old"].map(|extension| format!("{role}.{extension}")));
@@ -69,9 +69,10 @@ pub(super) fn remove(dir: &Path) -> Result<(), Failure> {
     paths.iter().try_for_each(|path| json_file::remove(path))
 }
 
-/// Removes the state file and the join records. The record that holds the departure marker is removed last.
+/// Removes the state file and the files that record the join. The file that holds the marker of an unfinished
+/// `cluster leave` is removed last.
 pub(super) fn remove_records(dir: &Path) -> Result<(), Failure> {
     json_file::remove(&dir.join(state::FILE))?;
     JoinRecord::forget(dir)?;
-    Membership::forget(dir)
+    ControlPlaneMembership::forget(dir)
 }

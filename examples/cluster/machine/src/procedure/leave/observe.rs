@@ -1,4 +1,4 @@
-//! Gathers the facts that the leave plan needs, without changing anything.
+//! Reads the machine and cluster state that is needed to plan `cluster leave`, without changing anything.
 
 use std::path::Path;
 use std::time::Duration;
@@ -9,23 +9,23 @@ use kube::api::DeleteParams;
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::{reach, state_dir};
 
-use super::Leave;
-use super::plan::{LeaveFacts, MemberFacts, MembershipStatus, NodeDeletionCheck};
-use crate::ha::{EtcdMembers, LocalMemberList, Member, Membership};
-use crate::join::{JoinRecord, MachineRecords, Role};
+use super::LeaveProcedure;
+use super::plan::{LeavePlanInput, MembershipStatus, NodeDeletionCheck, ObservedEtcdMember};
+use crate::ha::{ControlPlaneMembership, EtcdMember, EtcdMembershipClient, LocalMemberList};
+use crate::join::{JoinRecord, MachineRole, PersistedJoinState};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) async fn observe(leave: &Leave, records: &MachineRecords) -> LeaveFacts {
+pub(super) async fn observe(leave: &LeaveProcedure, records: &PersistedJoinState) -> LeavePlanInput {
     let dir = leave.data_dir.as_path();
     let own_server = records.membership.as_ref().map(|own| own.server(own.address));
     let joined_server = records.joined.as_ref().map(|joined| joined.server.clone());
     let sponsor = records.membership.as_ref().and_then(|own| Some(own.server(own.sponsor?)));
     let server = match records.role {
-        Role::Worker | Role::Enrolling => joined_server.or(sponsor),
+        MachineRole::Worker | MachineRole::Enrolling => joined_server.or(sponsor),
         _ => own_server.or(joined_server),
     };
-    LeaveFacts {
+    LeavePlanInput {
         dir: dir.to_owned(),
         node: records.node().unwrap_or_default().to_owned(),
         server: server.unwrap_or_default(),
@@ -35,16 +35,18 @@ pub(super) async fn observe(leave: &Leave, records: &MachineRecords) -> LeaveFac
     }
 }
 
-async fn observe_standing(dir: &Path, records: &MachineRecords) -> MembershipStatus {
+async fn observe_standing(dir: &Path, records: &PersistedJoinState) -> MembershipStatus {
     if let Some(departure) = records.departure() {
         return MembershipStatus::Departed(departure.clone());
     }
     match (records.role, &records.joined, &records.membership) {
-        (Role::Worker | Role::Enrolling, Some(joined), membership) => MembershipStatus::Worker {
-            api: dry_run_node_deletion(dir, joined).await,
-            has_stray_keys: membership.is_none() && dir.join("pki/ca.key").exists(),
-        },
-        (Role::Enrolling, None, _) => MembershipStatus::Unregistered,
+        (MachineRole::Worker | MachineRole::Enrolling, Some(joined), membership) => {
+            MembershipStatus::Worker {
+                api: dry_run_node_deletion(dir, joined).await,
+                has_stray_keys: membership.is_none() && dir.join("pki/ca.key").exists(),
+            }
+        }
+        (MachineRole::Enrolling, None, _) => MembershipStatus::Unregistered,
         (_, _, Some(membership)) => MembershipStatus::Member(
             observe_members(dir, membership).await.map_err(|error| reach::explained(&*error)),
         ),
@@ -68,17 +70,21 @@ async fn dry_run_node_deletion(dir: &Path, joined: &JoinRecord) -> NodeDeletionC
     result.unwrap_or_else(|error| NodeDeletionCheck::Unreachable(reach::explained(&*error)))
 }
 
-async fn observe_members(dir: &Path, own: &Membership) -> Result<Vec<MemberFacts>, Failure> {
+async fn observe_members(
+    dir: &Path,
+    own: &ControlPlaneMembership,
+) -> Result<Vec<ObservedEtcdMember>, Failure> {
     // Ignore a read error, because a corrupt store is a valid reason to leave.
-    let (etcd, local) = (EtcdMembers::new(dir, own)?, LocalMemberList::read(dir).await.unwrap_or_default());
-    let voters = local.iter().flat_map(LocalMemberList::other_voters).filter_map(Member::address);
+    let (etcd, local) =
+        (EtcdMembershipClient::new(dir, own)?, LocalMemberList::read(dir).await.unwrap_or_default());
+    let voters = local.iter().flat_map(LocalMemberList::other_voters).filter_map(EtcdMember::address);
     let candidates = Vec::from_iter(voters.chain(own.sponsor).chain([own.address]));
     let (members, has_quorum) = match (etcd.quorum_view(&candidates).await, &local) {
         (Ok(view), _) => (view.members, true),
         (Err(_), Some(local)) => (local.members.clone(), false),
         (Err(error), None) => return Err(error),
     };
-    let describe = async |member: Member| -> Result<MemberFacts, Failure> {
+    let describe = async |member: EtcdMember| -> Result<ObservedEtcdMember, Failure> {
         let address =
             member.address().ok_or_else(|| format!("the etcd member {} has no IP address", member.name))?;
         let is_own = match &local {
@@ -87,9 +93,17 @@ async fn observe_members(dir: &Path, own: &Membership) -> Result<Vec<MemberFacts
             // that address.
             None => address == own.address && (member.name.is_empty() || member.name == own.node),
         };
-        let Member { id, name, is_learner, .. } = member;
+        let EtcdMember { id, name, is_learner, .. } = member;
         let has_quorum = has_quorum && !is_own && !is_learner && etcd.has_quorum(address).await;
-        Ok(MemberFacts { id, name, address, server: own.server(address), is_own, is_learner, has_quorum })
+        Ok(ObservedEtcdMember {
+            id,
+            name,
+            address,
+            server: own.server(address),
+            is_own,
+            is_learner,
+            has_quorum,
+        })
     };
     join_all(members.into_iter().map(describe)).await.into_iter().collect()
 }

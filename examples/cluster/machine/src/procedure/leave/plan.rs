@@ -4,9 +4,9 @@ use std::fmt;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use crate::join::Departure;
+use crate::join::LeaveMarker;
 
-pub(super) struct LeaveFacts {
+pub(super) struct LeavePlanInput {
     pub(super) dir: PathBuf,
     pub(super) node: String,
     /// The URL of the API server that the machine uses.
@@ -29,8 +29,8 @@ pub(super) enum MembershipStatus {
         has_stray_keys: bool,
     },
     /// A control plane node, with the etcd member list or the error from reading it.
-    Member(Result<Vec<MemberFacts>, String>),
-    Departed(Departure),
+    Member(Result<Vec<ObservedEtcdMember>, String>),
+    Departed(LeaveMarker),
 }
 
 /// The API server's response to a dry-run deletion of the Node.
@@ -40,7 +40,7 @@ pub(super) enum NodeDeletionCheck {
     Unreachable(String),
 }
 
-pub(super) struct MemberFacts {
+pub(super) struct ObservedEtcdMember {
     pub(super) id: String,
     pub(super) name: String,
     pub(super) address: IpAddr,
@@ -68,7 +68,7 @@ pub(super) enum LeaveStep {
         id: String,
         through: IpAddr,
     },
-    RecordDeparture(Departure),
+    RecordDeparture(LeaveMarker),
     CleanHost,
     SetDataAside,
     RemoveFiles,
@@ -95,7 +95,7 @@ impl fmt::Display for LeaveStep {
     }
 }
 
-pub(super) fn plan(facts: &LeaveFacts) -> Result<Vec<LeaveStep>, String> {
+pub(super) fn plan(facts: &LeavePlanInput) -> Result<Vec<LeaveStep>, String> {
     let (mut steps, departure) = match &facts.standing {
         MembershipStatus::NotJoined => {
             let dir = facts.dir.display();
@@ -115,14 +115,14 @@ pub(super) fn plan(facts: &LeaveFacts) -> Result<Vec<LeaveStep>, String> {
     Ok(steps)
 }
 
-fn departure(server: &str, keeps_data: bool) -> Departure {
-    Departure { server: server.to_owned(), keeps_data }
+fn departure(server: &str, keeps_data: bool) -> LeaveMarker {
+    LeaveMarker { server: server.to_owned(), keeps_data }
 }
 
 /// Plans the drain, the process stop and the Node deletion. A stopped node is not drained: its pods could not
 /// terminate, and are replaced once the Node is deleted.
 fn leave_node(
-    facts: &LeaveFacts,
+    facts: &LeavePlanInput,
     drain_through: Option<&str>,
     delete_through: Option<&str>,
 ) -> Vec<LeaveStep> {
@@ -132,7 +132,7 @@ fn leave_node(
     [drain, facts.is_running.then_some(LeaveStep::StopProcess), delete].into_iter().flatten().collect()
 }
 
-fn leave_worker(facts: &LeaveFacts, api: &NodeDeletionCheck) -> Result<Vec<LeaveStep>, String> {
+fn leave_worker(facts: &LeavePlanInput, api: &NodeDeletionCheck) -> Result<Vec<LeaveStep>, String> {
     let server = Some(facts.server.as_str());
     Ok(match api {
         NodeDeletionCheck::Allows => leave_node(facts, server, server),
@@ -146,9 +146,9 @@ fn leave_worker(facts: &LeaveFacts, api: &NodeDeletionCheck) -> Result<Vec<Leave
 }
 
 fn leave_control_plane(
-    facts: &LeaveFacts,
-    members: &Result<Vec<MemberFacts>, String>,
-) -> Result<(Vec<LeaveStep>, Departure), String> {
+    facts: &LeavePlanInput,
+    members: &Result<Vec<ObservedEtcdMember>, String>,
+) -> Result<(Vec<LeaveStep>, LeaveMarker), String> {
     let found =
         members.as_ref().map_err(String::clone).and_then(|members| Ok((members, successor(members)?)));
     let (members, successor) = match found {
@@ -176,7 +176,7 @@ fn leave_control_plane(
 }
 
 /// Returns another reachable voter, provided that enough voters are reachable to keep quorum without this machine.
-fn successor(members: &[MemberFacts]) -> Result<&MemberFacts, String> {
+fn successor(members: &[ObservedEtcdMember]) -> Result<&ObservedEtcdMember, String> {
     let others = Vec::from_iter(members.iter().filter(|member| !member.is_own && !member.is_learner));
     let reachable = Vec::from_iter(others.iter().filter(|member| member.has_quorum));
     match (reachable.first(), reachable.len(), others.len()) {
@@ -188,7 +188,7 @@ fn successor(members: &[MemberFacts]) -> Result<&MemberFacts, String> {
     }
 }
 
-fn override_or_refuse(facts: &LeaveFacts, obstacle: &str) -> Result<LeaveStep, String> {
+fn override_or_refuse(facts: &LeavePlanInput, obstacle: &str) -> Result<LeaveStep, String> {
     if facts.force {
         Ok(LeaveStep::Override(obstacle.to_owned()))
     } else {

@@ -1,9 +1,9 @@
 use std::path::Path;
 
 use super::executor::LeaveExecutor;
-use super::plan::{LeaveFacts, LeaveStep, MemberFacts, MembershipStatus, NodeDeletionCheck, plan};
-use super::{Leave, observe};
-use crate::join::{MachineRecords, Role, refuse_joined};
+use super::plan::{LeavePlanInput, LeaveStep, MembershipStatus, NodeDeletionCheck, ObservedEtcdMember, plan};
+use super::{LeaveProcedure, observe};
+use crate::join::{MachineRole, PersistedJoinState, refuse_joined};
 
 const LOCAL_STEPS: &str = "RecordDeparture CleanHost RemoveFiles RemoveService Forget";
 const LOCAL_STEPS_KEEPING: &str = "RecordDeparture CleanHost SetDataAside RemoveFiles RemoveService Forget";
@@ -11,7 +11,7 @@ const LOCAL_STEPS_KEEPING: &str = "RecordDeparture CleanHost SetDataAside Remove
 /// Builds one etcd member per letter: this machine as a voter (`o`) or learner (`l`), another voter with
 /// quorum (`q`) or without (`-`), another learner (`L`), or a voter that has taken this machine's name (`r`).
 fn members(letters: &str) -> MembershipStatus {
-    let member = |(letter, host): (char, u8)| MemberFacts {
+    let member = |(letter, host): (char, u8)| ObservedEtcdMember {
         id: host.to_string(),
         name: if "olr".contains(letter) { "two".into() } else { format!("other-{host}") },
         address: [192, 0, 2, host].into(),
@@ -27,8 +27,8 @@ fn worker(api: NodeDeletionCheck) -> MembershipStatus {
     MembershipStatus::Worker { api, has_stray_keys: false }
 }
 
-fn facts(standing: MembershipStatus, is_running: bool, force: bool) -> LeaveFacts {
-    LeaveFacts {
+fn facts(standing: MembershipStatus, is_running: bool, force: bool) -> LeavePlanInput {
+    LeavePlanInput {
         dir: "/data".into(),
         node: "two".into(),
         server: "https://own".into(),
@@ -39,7 +39,7 @@ fn facts(standing: MembershipStatus, is_running: bool, force: bool) -> LeaveFact
 }
 
 /// Returns the planned step names, or the error message.
-fn outcome(facts: &LeaveFacts) -> String {
+fn outcome(facts: &LeavePlanInput) -> String {
     let name = |step: &LeaveStep| {
         String::from_iter(format!("{step:?}").chars().take_while(char::is_ascii_alphabetic))
     };
@@ -67,7 +67,7 @@ fn leave_plan_for_healthy_machine_is_unaffected_by_force() {
 }
 
 #[test]
-fn blocked_leave_requires_force_and_keeps_member_data() {
+fn leave_failing_checks_requires_force_and_keeps_etcd_data() {
     let as_member = format!("Override StopProcess StopRoles {LOCAL_STEPS_KEEPING}");
     let cases: [(fn() -> MembershipStatus, _, _); 8] = [
         (
@@ -113,14 +113,16 @@ struct FakeCluster {
 }
 
 impl FakeCluster {
-    /// Gathers facts, plans, and applies at most `limit` steps. Returns whether the leave completed.
+    /// Plans `cluster leave` from the current state, and applies at most `limit` steps. Returns whether the
+    /// leave completed.
     async fn leave(&mut self, dir: &Path, limit: usize) -> bool {
-        let leave = Leave { data_dir: dir.into(), force: !self.is_reachable, ..Leave::default() };
-        let records = MachineRecords::read(dir).unwrap();
+        let leave =
+            LeaveProcedure { data_dir: dir.into(), force: !self.is_reachable, ..LeaveProcedure::default() };
+        let records = PersistedJoinState::read(dir).unwrap();
         let facts = match (records.role, self.is_reachable) {
-            (Role::Leaving, _) => observe::observe(&leave, &records).await,
-            (Role::Worker, true) => facts(worker(NodeDeletionCheck::Allows), false, false),
-            (Role::Worker, false) => {
+            (MachineRole::Leaving, _) => observe::observe(&leave, &records).await,
+            (MachineRole::Worker, true) => facts(worker(NodeDeletionCheck::Allows), false, false),
+            (MachineRole::Worker, false) => {
                 facts(worker(NodeDeletionCheck::Unreachable("down".into())), false, true)
             }
             (_, true) => facts(members(if self.has_member { "oqq" } else { "qq" }), false, false),
@@ -148,8 +150,9 @@ fn entries(dir: &Path) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn interrupted_leave_never_starts_in_wrong_role_and_resumes() {
-    let roles = [Role::Worker, Role::FirstMember, Role::Learner, Role::ControlPlane];
+async fn interrupted_leave_resumes_and_never_starts_as_wrong_node_type() {
+    let roles =
+        [MachineRole::Worker, MachineRole::FirstMember, MachineRole::Learner, MachineRole::ControlPlane];
     for (role, is_reachable) in roles.into_iter().flat_map(|role| [(role, true), (role, false)]) {
         for limit in 0.. {
             let (temp_dir, case) = (role.example_dir(), format!("{role:?} after {limit} steps"));
@@ -158,20 +161,26 @@ async fn interrupted_leave_never_starts_in_wrong_role_and_resumes() {
             let is_done = model.leave(dir, limit).await;
             let mut keeps_data = !is_reachable;
             if !is_done {
-                match MachineRecords::read(dir).unwrap().role {
-                    Role::Leaving => {
+                match PersistedJoinState::read(dir).unwrap().role {
+                    MachineRole::Leaving => {
                         assert!(refuse_joined(dir).unwrap_err().to_string().contains("interrupted"))
                     }
                     now => {
-                        // The rerun cannot tell what removed the member, so its data may be newer than the
-                        // cluster's.
+                        // A repeated `cluster leave` cannot tell why the etcd member is gone, so it keeps the
+                        // member's data, which may be newer than the cluster's.
                         keeps_data |= !model.has_member;
-                        assert!(now == role && dir.join("store").exists() == (role != Role::Worker), "{case}")
+                        assert!(
+                            now == role && dir.join("store").exists() == (role != MachineRole::Worker),
+                            "{case}"
+                        )
                     }
                 }
                 assert!(model.leave(dir, usize::MAX).await);
             }
-            assert!(MachineRecords::read(dir).unwrap().role == Role::New && !model.has_service, "{case}");
+            assert!(
+                PersistedJoinState::read(dir).unwrap().role == MachineRole::New && !model.has_service,
+                "{case}"
+            );
             let (aside, rest): (Vec<_>, Vec<_>) =
                 entries(dir).into_iter().partition(|name| name.starts_with("left-"));
             assert!(
@@ -181,7 +190,7 @@ async fn interrupted_leave_never_starts_in_wrong_role_and_resumes() {
             let kept = Vec::from_iter(aside.iter().flat_map(|name| entries(&dir.join(name))));
             assert_eq!(
                 kept.join(" "),
-                if keeps_data && role != Role::Worker { "pki store" } else { "" },
+                if keeps_data && role != MachineRole::Worker { "pki store" } else { "" },
                 "{case}"
             );
             if is_done {
@@ -193,12 +202,19 @@ async fn interrupted_leave_never_starts_in_wrong_role_and_resumes() {
 
 #[tokio::test]
 async fn leave_dry_run_changes_nothing() {
-    // The example keys are empty, so no request is sent.
-    for (role, is_allowed) in [(Role::New, false), (Role::First, false), (Role::ControlPlane, true)] {
+    // The key files in the test data directory are empty, so no request is sent to a cluster.
+    for (role, is_allowed) in
+        [(MachineRole::New, false), (MachineRole::First, false), (MachineRole::ControlPlane, true)]
+    {
         let dir = role.example_dir();
         let before = entries(dir.path());
-        let leave = Leave { data_dir: dir.path().into(), force: true, dry_run: true, ..Leave::default() };
+        let leave = LeaveProcedure {
+            data_dir: dir.path().into(),
+            force: true,
+            dry_run: true,
+            ..LeaveProcedure::default()
+        };
         assert_eq!(leave.run_with(async || Err("the service was removed".into())).await.is_ok(), is_allowed);
-        assert_eq!((entries(dir.path()), MachineRecords::read(dir.path()).unwrap().role), (before, role));
+        assert_eq!((entries(dir.path()), PersistedJoinState::read(dir.path()).unwrap().role), (before, role));
     }
 }

@@ -4,22 +4,23 @@ fn level(minor: u8) -> Level {
     format!("1.{minor}").parse().unwrap()
 }
 
-/// Returns the facts of a 1.35 cluster with this machine and peers that are `up`, `down` or on an `other` build.
-fn running(peers: &[&str]) -> RaiseVersionFacts {
+/// Returns the plan input for a 1.35 cluster of this machine and peers that are `up`, `down` or on an `other`
+/// build.
+fn running(peers: &[&str]) -> VersionUpgradePlanInput {
     let server = |(n, state): (usize, &&str)| ApiServerInfo {
         node: format!("node-{n}"),
         url: String::new(),
         served_version: (*state != "down").then(|| level(35)),
         build: Some(if *state == "other" { "b" } else { "a" }.to_owned()),
     };
-    RaiseVersionFacts::Running {
+    VersionUpgradePlanInput::Running {
         stored: level(35),
         obstacle: None,
         servers: ["up"].iter().chain(peers).enumerate().map(server).collect(),
     }
 }
 
-fn outcome(facts: &RaiseVersionFacts, minor: u8, force: bool) -> String {
+fn outcome(facts: &VersionUpgradePlanInput, minor: u8, force: bool) -> String {
     let steps = plan(facts, level(minor), force);
     steps.map_or_else(
         |refusal| refusal,
@@ -29,16 +30,16 @@ fn outcome(facts: &RaiseVersionFacts, minor: u8, force: bool) -> String {
 
 #[test]
 fn raise_version_plan_covers_every_role_and_peer_state() {
-    let blocked = RaiseVersionFacts::Running {
+    let blocked = VersionUpgradePlanInput::Running {
         stored: level(35),
         obstacle: Some("has workloads".into()),
         servers: Vec::new(),
     };
-    let newer = RaiseVersionFacts::Running { stored: level(37), obstacle: None, servers: Vec::new() };
+    let newer = VersionUpgradePlanInput::Running { stored: level(37), obstacle: None, servers: Vec::new() };
     for (facts, force, expected) in [
-        (RaiseVersionFacts::Worker, true, "run this on a control plane node"),
-        (RaiseVersionFacts::Stopped, true, "not running"),
-        (RaiseVersionFacts::OtherStore, true, "--emulated-version"),
+        (VersionUpgradePlanInput::Worker, true, "run this on a control plane node"),
+        (VersionUpgradePlanInput::Stopped, true, "not running"),
+        (VersionUpgradePlanInput::OtherStore, true, "--emulated-version"),
         (blocked, true, "has workloads"),
         (newer, true, "restore a backup from before"),
         (running(&[]), false, "take a backup; store the version 1.36; wait until node-0 serves 1.36"),
@@ -59,12 +60,12 @@ fn interrupted_raise_version_resumes_with_remaining_steps() {
     let mut facts = running(&["up", "up"]);
     let steps = plan(&facts, level(37), false).unwrap();
     for (n, step) in steps.iter().enumerate() {
-        let RaiseVersionFacts::Running { stored, servers, .. } = &mut facts else { unreachable!() };
+        let VersionUpgradePlanInput::Running { stored, servers, .. } = &mut facts else { unreachable!() };
         match step {
             // A rerun takes another backup, because the cluster may have changed in the meantime.
-            RaiseVersionStep::Backup => continue,
-            RaiseVersionStep::Store(version) => *stored = *version,
-            RaiseVersionStep::Await { node, version, .. } => {
+            VersionUpgradeStep::Backup => continue,
+            VersionUpgradeStep::Store(version) => *stored = *version,
+            VersionUpgradeStep::Await { node, version, .. } => {
                 servers.iter_mut().find(|server| server.node == *node).unwrap().served_version =
                     Some(*version)
             }

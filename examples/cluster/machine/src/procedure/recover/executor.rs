@@ -11,7 +11,7 @@ use kube_store::raft::force_new_cluster;
 
 use super::plan::RecoverStep;
 use crate::admin::status;
-use crate::ha::{Membership, retry};
+use crate::ha::{ControlPlaneMembership, retry};
 use crate::maintenance::{backups, store};
 use crate::{MachineConfig, fence, pki, static_pods};
 
@@ -58,8 +58,8 @@ impl RecoverExecutor {
         Ok(())
     }
 
-    /// Restores etcd's manifest so that a running kubelet restarts it, unless that would serve a recovered
-    /// store whose epoch is not yet in the certificate.
+    /// Restores etcd's manifest so that a running kubelet restarts etcd. Does nothing if the store was
+    /// recovered but the API server's certificate still lacks the SAN that fences off the old nodes.
     pub(super) fn restart_etcd_after_failure(&self) {
         let dir = &self.machine.data_dir;
         if fence::epoch_in_certificate(dir) == fence::read_epochs(dir).unwrap_or_default().pop()
@@ -71,7 +71,8 @@ impl RecoverExecutor {
 
     async fn force_new_cluster(&self) -> Result<(), Failure> {
         let dir = &self.machine.data_dir;
-        let mut membership = Membership::read(dir)?.ok_or("the machine has left the control plane")?;
+        let mut membership =
+            ControlPlaneMembership::read(dir)?.ok_or("the machine has left the control plane")?;
         let removed = force_new_cluster(&mut retry(|| store::open(dir)).await?)?;
         membership.sponsor = None;
         membership.write(dir)?;
@@ -80,8 +81,9 @@ impl RecoverExecutor {
         Ok(())
     }
 
-    /// Reissues the API server's certificate and waits for a running API server to reload it, so that no
-    /// worker sees the recovered cluster without its epoch.
+    /// Reissues the API server's certificate with the SAN that fences off the old control plane nodes, and
+    /// waits for a running API server to reload it, so that no worker sees the recovered cluster without that
+    /// SAN.
     async fn reissue_certificate(&self) -> Result<(), Failure> {
         let dir = &self.machine.data_dir;
         fence::reissue(dir)?;

@@ -2,12 +2,13 @@
 
 use std::fmt;
 
-use crate::ha::peers::{self, Peer};
+use crate::ha::peers::{self, ControlPlanePeer};
 
 #[derive(Debug)]
-pub(super) struct RecoverFacts {
+pub(super) struct RecoveryPlanInput {
     pub(super) member: LocalMemberState,
-    /// Whether an earlier recovery or restore has already started an epoch.
+    /// Whether an earlier recovery or restore has recorded a recovery epoch, the timestamp that fences off
+    /// old control plane nodes.
     pub(super) has_epoch: bool,
     /// Whether this machine's `cluster` process, and therefore its kubelet, is running.
     pub(super) is_running: bool,
@@ -22,7 +23,7 @@ pub(super) enum LocalMemberState {
     Removed,
     HasQuorum,
     /// The member has no quorum. Holds the other voters in its member list.
-    NoQuorum(Vec<Peer>),
+    NoQuorum(Vec<ControlPlanePeer>),
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -40,14 +41,15 @@ pub(super) enum RecoverStep {
     WaitForApiServer,
 }
 
-pub(super) fn plan(facts: &RecoverFacts) -> Result<Vec<RecoverStep>, String> {
+pub(super) fn plan(facts: &RecoveryPlanInput) -> Result<Vec<RecoverStep>, String> {
     let peers = lost_peers(facts)?;
     let mut steps =
         vec![if facts.is_running { RecoverStep::RemoveEtcdManifest } else { RecoverStep::StopEtcd }];
-    // If no peers are left, an interrupted recovery has already completed the backup and the new epoch.
+    // If the etcd member list has no peers, an interrupted recovery has already taken the backup and recorded
+    // the recovery epoch (the fencing timestamp).
     steps.extend((!peers.is_empty()).then_some(RecoverStep::BackUp));
-    // Advance the epoch before removing members, so that any start of the recovered store finds the epoch and
-    // fences off the old nodes.
+    // Record a new recovery epoch (the fencing timestamp) before removing etcd members, so that any start of
+    // the recovered store fences off the old nodes.
     steps.extend((!peers.is_empty() || !facts.has_epoch).then_some(RecoverStep::AdvanceEpoch));
     steps.push(RecoverStep::ForceNewCluster(peers.iter().map(|peer| peer.name.clone()).collect()));
     steps.extend([
@@ -59,7 +61,7 @@ pub(super) fn plan(facts: &RecoverFacts) -> Result<Vec<RecoverStep>, String> {
     Ok(steps)
 }
 
-fn lost_peers(facts: &RecoverFacts) -> Result<&[Peer], String> {
+fn lost_peers(facts: &RecoveryPlanInput) -> Result<&[ControlPlanePeer], String> {
     let refusal = match &facts.member {
         LocalMemberState::NoQuorum(peers) => {
             return peers::check_recovery(peers, facts.force).map(|()| &peers[..]);

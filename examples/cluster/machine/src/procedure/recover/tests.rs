@@ -8,14 +8,14 @@ use super::*;
 use crate::ha::peers::example;
 use crate::pki;
 
-fn facts(member: LocalMemberState) -> RecoverFacts {
-    RecoverFacts { member, has_epoch: false, is_running: false, force: false }
+fn facts(member: LocalMemberState) -> RecoveryPlanInput {
+    RecoveryPlanInput { member, has_epoch: false, is_running: false, force: false }
 }
 
 #[test]
 fn recover_is_refused_unless_quorum_is_lost() {
-    type Row = (fn() -> LocalMemberState, &'static str, &'static str);
-    let rows: [Row; 7] = [
+    type RecoverTestCase = (fn() -> LocalMemberState, &'static str, &'static str);
+    let rows: [RecoverTestCase; 7] = [
         // Covers a new machine, a worker, and a single control plane node.
         (|| LocalMemberState::None, "holds no member", "holds no member"),
         (|| LocalMemberState::Removed, "was removed", "was removed"),
@@ -27,7 +27,7 @@ fn recover_is_refused_unless_quorum_is_lost() {
     ];
     for (member, plain, forced) in rows {
         for (force, expected) in [(false, plain), (true, forced)] {
-            let refusal = plan(&RecoverFacts { force, ..facts(member()) }).err().unwrap_or_default();
+            let refusal = plan(&RecoveryPlanInput { force, ..facts(member()) }).err().unwrap_or_default();
             assert!(
                 refusal.contains(expected) && refusal.is_empty() == expected.is_empty(),
                 "{:?}: {refusal}",
@@ -38,12 +38,13 @@ fn recover_is_refused_unless_quorum_is_lost() {
 }
 
 #[test]
-fn recover_advances_epoch_once_per_peer_loss() {
+fn recover_advances_fencing_epoch_unless_resuming_interrupted_run() {
     for (peers, has_epoch, fences) in
         [("ss", false, true), ("ss", true, true), ("", false, true), ("", true, false)]
     {
         let steps =
-            plan(&RecoverFacts { has_epoch, ..facts(LocalMemberState::NoQuorum(example(peers))) }).unwrap();
+            plan(&RecoveryPlanInput { has_epoch, ..facts(LocalMemberState::NoQuorum(example(peers))) })
+                .unwrap();
         assert_eq!(steps.contains(&RecoverStep::AdvanceEpoch), fences, "{peers:?} {has_epoch}");
     }
 }
@@ -54,7 +55,7 @@ async fn survivor(dir: &Path, has_joined: bool, port: u16) -> MachineConfig {
     (machine.node.name, machine.node.ip) = (Some("one".into()), Some([192, 0, 2, 1].into()));
     machine.control_plane.secure_port = port;
     pki::write_all(&machine).unwrap();
-    let mut membership = Membership::first("one".into(), &machine);
+    let mut membership = ControlPlaneMembership::first("one".into(), &machine);
     (membership.votes, membership.sponsor) = (true, has_joined.then_some([192, 0, 2, 2].into()));
     membership.write(dir).unwrap();
     let (engine, network) = (store::open(dir).await.unwrap(), LocalNetwork::default());
@@ -72,13 +73,13 @@ async fn peer_count(dir: &Path) -> usize {
 async fn steps(dir: &Path, is_running: bool) -> Vec<RecoverStep> {
     let member = LocalMemberState::NoQuorum(example(&"s".repeat(peer_count(dir).await)));
     let has_epoch = !fence::read_epochs(dir).unwrap().is_empty();
-    let mut steps = plan(&RecoverFacts { member, has_epoch, is_running, force: false }).unwrap();
+    let mut steps = plan(&RecoveryPlanInput { member, has_epoch, is_running, force: false }).unwrap();
     steps.retain(|step| *step != RecoverStep::WaitForApiServer);
     steps
 }
 
 #[tokio::test]
-async fn interrupted_recovery_stays_fenced_and_resumes() {
+async fn interrupted_recovery_resumes_and_keeps_old_nodes_fenced() {
     // The socket is bound but not listening, so it refuses connections like a stopped API server.
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
@@ -112,6 +113,6 @@ async fn assert_recovered(dir: &Path) {
     let epoch = fence::read_epochs(dir).unwrap().pop().unwrap();
     assert_eq!((peer_count(dir).await, fence::epoch_in_certificate(dir)), (0, Some(epoch)));
     assert!(std::fs::read_to_string(dir.join("admin.kubeconfig")).unwrap().contains(&epoch.server_name()));
-    assert_eq!(Membership::read(dir).unwrap().unwrap().sponsor, None);
+    assert_eq!(ControlPlaneMembership::read(dir).unwrap().unwrap().sponsor, None);
     assert!(dir.join("backups").exists() || dir.join("earlier").exists());
 }

@@ -19,14 +19,14 @@ pub(super) const JOIN_KEYS: [&str; 5] = ["address", "token", "ca-hash", "control
 
 /// The keys of a config file, and those of its values that tie it to a particular machine.
 #[derive(Clone, Debug, Default)]
-pub(super) struct ConfigKeys {
+pub(super) struct ConfigFileSummary {
     keys: BTreeSet<String>,
     pub(super) node_name: Option<String>,
     has_foreign_ip: bool,
     has_foreign_data_dir: bool,
 }
 
-impl ConfigKeys {
+impl ConfigFileSummary {
     /// Reads the keys of the config file in `dir`, for the machine with `data_dir`. An unparsable file has no keys.
     pub(super) fn read(dir: &Path, data_dir: &Path) -> Option<Self> {
         let file = Some(dir.join(FILE)).filter(|file| file.exists())?;

@@ -13,8 +13,8 @@ use crate::procedure::recover::stop_static_pods;
 use crate::static_pods::ROLES;
 use crate::{MachineConfig, fence, join, node_name, settings, version};
 
-/// The files that tie the machine to its former cluster. `joined.json` is moved first, because without a
-/// membership it would mark the machine as a worker.
+/// The files that tie the machine to its former cluster. `joined.json` is moved first, because without the HA
+/// membership record it would mark the machine as a worker.
 const MEMBERSHIP_FILES: [&str; 5] =
     ["joined.json", "control-plane.json", "kubelet/pki", settings::CACHE_FILE, version::FILE];
 
@@ -86,7 +86,8 @@ fn keep_node_name(machine: &MachineConfig, staged: &Staged, name: String) -> Res
 }
 
 fn advance_epoch(machine: &MachineConfig, staged: &Staged) -> Result<(), Failure> {
-    // An etcd snapshot contains no PKI, so the epochs stay in the data directory.
+    // An etcd snapshot contains no PKI, so the recovery epochs (fencing timestamps) are written to the data
+    // directory instead of the staging directory.
     let target = if staged.manifest().is_some() { staged.dir() } else { &machine.data_dir };
     fence::add_epochs(target, fence::read_epochs(&machine.data_dir)?)?;
     fence::advance(target, Timestamp::now()).map(drop)

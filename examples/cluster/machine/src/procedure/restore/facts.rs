@@ -1,5 +1,5 @@
-//! Gathers the facts that the restore plan needs. Corrupt files are a reason to restore, so they are never an
-//! error here.
+//! Reads the machine state that is needed to plan a restore. Corrupt files are a reason to restore, so they
+//! are never an error here.
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::Path;
@@ -10,10 +10,10 @@ use kube_cluster_programs::host;
 use kube_store::Store;
 use serde_json::Value;
 
-use super::config_file::ConfigKeys;
-use super::plan::{BackupFacts, Preflight, RestoreFacts, RestoreRole, StoreKind};
-use crate::ha::peers::{Peer, PeerState};
-use crate::ha::{EtcdMembers, Membership};
+use super::config_file::ConfigFileSummary;
+use super::plan::{BackupMetadata, PreflightResults, RestorePlanInput, RestoreTargetKind, StoreKind};
+use crate::ha::peers::{ControlPlanePeer, PeerState};
+use crate::ha::{ControlPlaneMembership, EtcdMembershipClient};
 use crate::join::{FORMER_JOIN_FILE, JoinRecord, has_joined};
 use crate::maintenance::keys::TrustedKeys;
 use crate::maintenance::state::DataDirState;
@@ -34,42 +34,42 @@ pub(super) fn read_config_best_effort(dir: &Path) -> MachineConfig {
     }
     machine.node.name = machine.node.name.take().or_else(|| node_name::recorded(dir).ok().flatten());
     node_name::load_into(&mut machine);
-    let membership = Membership::read(dir).ok().flatten();
+    let membership = ControlPlaneMembership::read(dir).ok().flatten();
     membership.and_then(|membership| membership.apply(machine.clone()).ok()).unwrap_or(machine)
 }
 
-/// Gathers all facts from local files, which is everything except the [`preflight`] checks.
-pub(super) fn gather_from_files(machine: &MachineConfig, staged: &Staged, force: bool) -> RestoreFacts {
+/// Reads the restore plan's input from local files, which covers everything except the [`preflight`] checks.
+pub(super) fn gather_from_files(machine: &MachineConfig, staged: &Staged, force: bool) -> RestorePlanInput {
     let (dir, role) = (&machine.data_dir, role(&machine.data_dir));
-    let is_node =
-        role != RestoreRole::Founder || ["kubelet", NODE_FILE].iter().any(|name| dir.join(name).exists());
+    let is_node = role != RestoreTargetKind::Founder
+        || ["kubelet", NODE_FILE].iter().any(|name| dir.join(name).exists());
     let [own_ca, restored_ca] = [dir, staged.dir()].map(|dir| read_ca(dir).map(|pem| TrustedKeys::cas(&pem)));
-    let backup = staged.manifest().map(|manifest| BackupFacts {
+    let backup = staged.manifest().map(|manifest| BackupMetadata {
         node: manifest.node.clone(),
-        config: ConfigKeys::read(staged.dir(), dir),
+        config: ConfigFileSummary::read(staged.dir(), dir),
         has_addons: staged.dir().join("addons").exists(),
     });
-    RestoreFacts {
+    RestorePlanInput {
         role,
         node_name: machine.node.name.clone().filter(|_| is_node),
         host_name: host::host_name(),
         store: store_kind(machine),
         has_ca: own_ca.is_some(),
         ca_differs: own_ca.zip(restored_ca).is_some_and(|(own, restored)| own != restored),
-        config: ConfigKeys::read(dir, dir),
+        config: ConfigFileSummary::read(dir, dir),
         damaged: damaged_files(machine),
         backup,
-        preflight: Preflight::default(),
+        preflight: PreflightResults::default(),
         force,
     }
 }
 
-fn role(dir: &Path) -> RestoreRole {
-    match (has_joined(dir), Membership::read(dir)) {
-        (true, Ok(None)) => RestoreRole::Worker,
-        (true, _) => RestoreRole::JoinedControlPlane,
-        (false, _) if dir.join(FORMER_JOIN_FILE).exists() => RestoreRole::JoinedControlPlane,
-        (false, _) => RestoreRole::Founder,
+fn role(dir: &Path) -> RestoreTargetKind {
+    match (has_joined(dir), ControlPlaneMembership::read(dir)) {
+        (true, Ok(None)) => RestoreTargetKind::Worker,
+        (true, _) => RestoreTargetKind::JoinedControlPlane,
+        (false, _) if dir.join(FORMER_JOIN_FILE).exists() => RestoreTargetKind::JoinedControlPlane,
+        (false, _) => RestoreTargetKind::Founder,
     }
 }
 
@@ -86,7 +86,8 @@ fn damaged_files(machine: &MachineConfig) -> Vec<&'static str> {
     let dir = &machine.data_dir;
     let files = [
         ("maintenance.json", MaintenanceConfig::stored(dir).is_ok()),
-        // If another file supplies the node name, this record is rewritten anyway.
+        // A corrupt `node.json` does not matter if another file supplies the node name, because the restore
+        // rewrites it.
         (NODE_FILE, machine.node.name.is_some() || node_name::recorded(dir).is_ok()),
         (fence::FILE, fence::read_epochs(dir).is_ok()),
     ];
@@ -103,7 +104,7 @@ pub(super) async fn preflight(
     current: &MachineConfig,
     restored: &MachineConfig,
     staged: &dyn Store,
-) -> Preflight {
+) -> PreflightResults {
     let (members, servers) =
         tokio::join!(probe_members(&current.data_dir), running_servers(current, &restored.data_dir, staged));
     let unknown = members.as_ref().and(servers.as_ref()).err().map(ToString::to_string);
@@ -116,13 +117,18 @@ pub(super) async fn preflight(
         }
         Err(error) => Some(format!("cannot tell which networks this machine has ({error})")),
     });
-    Preflight { members: members.unwrap_or_default(), servers: servers.unwrap_or_default(), unknown, overlap }
+    PreflightResults {
+        members: members.unwrap_or_default(),
+        servers: servers.unwrap_or_default(),
+        unknown,
+        overlap,
+    }
 }
 
-async fn probe_members(dir: &Path) -> Result<Vec<Peer>, Failure> {
-    match Membership::read(dir)? {
+async fn probe_members(dir: &Path) -> Result<Vec<ControlPlanePeer>, Failure> {
+    match ControlPlaneMembership::read(dir)? {
         Some(membership) if store::exists(dir) && dir.join("pki/etcd/ca.crt").exists() => {
-            EtcdMembers::new(dir, &membership)?.probe_peers(dir).await
+            EtcdMembershipClient::new(dir, &membership)?.probe_peers(dir).await
         }
         _ => Ok(Vec::new()),
     }
@@ -139,7 +145,7 @@ async fn running_servers(
     current: &MachineConfig,
     staged_dir: &Path,
     staged: &dyn Store,
-) -> Result<Vec<Peer>, Failure> {
+) -> Result<Vec<ControlPlanePeer>, Failure> {
     let Some(ca) = read_ca(staged_dir).or_else(|| read_ca(&current.data_dir)) else { return Ok(Vec::new()) };
     // Exclude this machine's own API server: its static pods may still be running behind an address that is
     // on no interface.
@@ -148,7 +154,7 @@ async fn running_servers(
     addresses.retain(|address| !is_local(address.ip()) && own_server != format!("https://{address}"));
     let probe = async |address: &SocketAddr| {
         let handshake = fence::fetch_epochs(&address.to_string(), &ca).await;
-        handshake.ok().map(|_| Peer { name: address.ip().to_string(), state: PeerState::Running })
+        handshake.ok().map(|_| ControlPlanePeer { name: address.ip().to_string(), state: PeerState::Running })
     };
     Ok(futures::future::join_all(addresses.iter().map(probe)).await.into_iter().flatten().collect())
 }

@@ -2,12 +2,12 @@
 
 use std::fmt;
 
-use super::config_file::{ConfigKeys, JOIN_KEYS};
-use crate::ha::peers::{self, Peer};
+use super::config_file::{ConfigFileSummary, JOIN_KEYS};
+use crate::ha::peers::{self, ControlPlanePeer};
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct RestoreFacts {
-    pub(super) role: RestoreRole,
+pub(super) struct RestorePlanInput {
+    pub(super) role: RestoreTargetKind,
     /// This machine's node name, if it has ever been a node.
     pub(super) node_name: Option<String>,
     pub(super) host_name: String,
@@ -16,17 +16,17 @@ pub(super) struct RestoreFacts {
     pub(super) has_ca: bool,
     pub(super) ca_differs: bool,
     /// The keys of the machine's own `config.yaml`.
-    pub(super) config: Option<ConfigKeys>,
+    pub(super) config: Option<ConfigFileSummary>,
     /// The corrupt files that would prevent the restored cluster from starting.
     pub(super) damaged: Vec<&'static str>,
     /// The backup's metadata, or `None` for a plain etcd snapshot.
-    pub(super) backup: Option<BackupFacts>,
-    pub(super) preflight: Preflight,
+    pub(super) backup: Option<BackupMetadata>,
+    pub(super) preflight: PreflightResults,
     pub(super) force: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(super) enum RestoreRole {
+pub(super) enum RestoreTargetKind {
     /// The machine has not joined a cluster: it is new, or it created its cluster.
     #[default]
     Founder,
@@ -47,20 +47,20 @@ pub(super) enum StoreKind {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct BackupFacts {
+pub(super) struct BackupMetadata {
     /// The node on which the backup was taken.
     pub(super) node: String,
-    pub(super) config: Option<ConfigKeys>,
+    pub(super) config: Option<ConfigFileSummary>,
     pub(super) has_addons: bool,
 }
 
 /// The results of the preflight checks, which `--force` skips.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Preflight {
+pub(super) struct PreflightResults {
     /// The other voters in the local etcd member's list.
-    pub(super) members: Vec<Peer>,
+    pub(super) members: Vec<ControlPlanePeer>,
     /// The API servers that the backup lists and that respond.
-    pub(super) servers: Vec<Peer>,
+    pub(super) servers: Vec<ControlPlanePeer>,
     /// The error that left `members` or `servers` incomplete.
     pub(super) unknown: Option<String>,
     /// A description of an overlap between the cluster's CIDRs and the host's networks.
@@ -87,7 +87,7 @@ pub(super) enum RestoreStep {
 
 /// Plans a restore that is safe to interrupt. Until the store is moved aside, the machine starts unchanged.
 /// From then until the backup is installed, it refuses to start.
-pub(super) fn plan(facts: &RestoreFacts) -> Result<Vec<RestoreStep>, String> {
+pub(super) fn plan(facts: &RestorePlanInput) -> Result<Vec<RestoreStep>, String> {
     if facts.store == StoreKind::Custom {
         return Err("this program keeps the cluster's objects in its own store, which a restore cannot write; nothing was changed: \
             restore that store with its own tools, and take pki/ from the backup with `tar -xf`"
@@ -98,7 +98,7 @@ pub(super) fn plan(facts: &RestoreFacts) -> Result<Vec<RestoreStep>, String> {
     }
     let mut steps = vec![RestoreStep::ExpectStore];
     steps.extend(facts.node_name.clone().map(RestoreStep::KeepNodeName));
-    steps.extend((facts.role != RestoreRole::Founder).then_some(RestoreStep::KeepJoinSettings));
+    steps.extend((facts.role != RestoreTargetKind::Founder).then_some(RestoreStep::KeepJoinSettings));
     steps.extend(config_steps(facts));
     steps.extend([RestoreStep::StopStaticPods, RestoreStep::SetStoreAside, RestoreStep::SetMembershipAside]);
     steps.extend((!facts.damaged.is_empty()).then(|| RestoreStep::SetDamagedAside(facts.damaged.clone())));
@@ -108,9 +108,9 @@ pub(super) fn plan(facts: &RestoreFacts) -> Result<Vec<RestoreStep>, String> {
     Ok(steps)
 }
 
-fn check(facts: &RestoreFacts) -> Result<(), String> {
-    let Preflight { members, servers, unknown, overlap } = &facts.preflight;
-    if facts.role == RestoreRole::Worker {
+fn check(facts: &RestorePlanInput) -> Result<(), String> {
+    let PreflightResults { members, servers, unknown, overlap } = &facts.preflight;
+    if facts.role == RestoreTargetKind::Worker {
         return Err("this machine is a worker, and a restore would found a second cluster with the same CA; nothing was changed: \
             restore on a control plane node, or run `cluster leave --force` first, or use --force"
             .into());
@@ -133,7 +133,7 @@ fn check(facts: &RestoreFacts) -> Result<(), String> {
     }
 }
 
-fn config_steps(facts: &RestoreFacts) -> Vec<RestoreStep> {
+fn config_steps(facts: &RestorePlanInput) -> Vec<RestoreStep> {
     if let Some(config) = facts.restored_config() {
         let keys = config.incompatible_keys(facts.node_name.as_deref());
         return Vec::from_iter((!keys.is_empty()).then_some(RestoreStep::CommentOutBackupKeys(keys)));
@@ -149,15 +149,15 @@ fn config_steps(facts: &RestoreFacts) -> Vec<RestoreStep> {
     steps.into_iter().flatten().collect()
 }
 
-impl RestoreFacts {
+impl RestorePlanInput {
     pub(super) fn will_have_ca(&self) -> bool {
         self.has_ca || self.backup.is_some()
     }
 
     /// Returns the backup's `config.yaml` if it will be installed. It is not installed on a joined machine,
-    /// because `cluster join` cannot read a first machine's config.
-    fn restored_config(&self) -> Option<&ConfigKeys> {
-        let backup = self.backup.as_ref().filter(|_| self.role == RestoreRole::Founder)?;
+    /// because `cluster join` cannot read the config of the machine that created the cluster.
+    fn restored_config(&self) -> Option<&ConfigFileSummary> {
+        let backup = self.backup.as_ref().filter(|_| self.role == RestoreTargetKind::Founder)?;
         backup
             .config
             .as_ref()

@@ -7,7 +7,7 @@ use kube_cluster_compose::Failure;
 use kube_store::{RangeRequest, Store};
 use serde_json::Value;
 
-use super::plan::{RestoreFacts, RestoreRole, StoreKind};
+use super::plan::{RestorePlanInput, RestoreTargetKind, StoreKind};
 use crate::ha;
 use crate::maintenance::store::peek;
 
@@ -15,7 +15,7 @@ const HOSTNAME: &str = "kubernetes.io/hostname";
 
 /// The restored cluster's Nodes and PersistentVolumes, and the volumes on this machine's disk.
 #[derive(Debug, Default)]
-pub(super) struct Inventory {
+pub(super) struct NodeAndVolumeInventory {
     pub(super) data_dir: PathBuf,
     pub(super) nodes: BTreeMap<String, Value>,
     pub(super) persistent_volumes: BTreeMap<String, Value>,
@@ -23,7 +23,7 @@ pub(super) struct Inventory {
     pub(super) on_disk: BTreeSet<String>,
 }
 
-impl Inventory {
+impl NodeAndVolumeInventory {
     pub(super) async fn read(data_dir: &Path, store: &dyn Store) -> Result<Self, Failure> {
         let entries = data_dir.join("volumes").read_dir().into_iter().flatten().flatten();
         let names = entries.map(|entry| entry.file_name().to_string_lossy().into_owned());
@@ -68,12 +68,12 @@ async fn list(
     Ok(objects)
 }
 
-pub(super) fn how_to_start(facts: &RestoreFacts) -> String {
+pub(super) fn how_to_start(facts: &RestorePlanInput) -> String {
     let start = match facts.store {
         StoreKind::External => {
             "start `cluster` without --store, since no external etcd or other program's store was changed"
         }
-        _ if facts.role != RestoreRole::Founder && facts.will_have_ca() => {
+        _ if facts.role != RestoreTargetKind::Founder && facts.will_have_ca() => {
             "start this machine as before, with its systemd unit or `cluster join` without a token"
         }
         _ => "start `cluster`",
@@ -82,7 +82,7 @@ pub(super) fn how_to_start(facts: &RestoreFacts) -> String {
 }
 
 /// Returns the notes to print before the final line of a restore.
-pub(super) fn notes(facts: &RestoreFacts, inventory: &Inventory) -> Vec<String> {
+pub(super) fn notes(facts: &RestorePlanInput, inventory: &NodeAndVolumeInventory) -> Vec<String> {
     let addons = facts.backup.as_ref().filter(|backup| backup.has_addons).map(|_| {
         let dir = inventory.data_dir.join("addons");
         format!(
@@ -97,7 +97,10 @@ pub(super) fn notes(facts: &RestoreFacts, inventory: &Inventory) -> Vec<String> 
     addons.into_iter().chain(others).chain(volumes(facts, inventory)).collect()
 }
 
-fn former_control_plane<'a>(facts: &'a RestoreFacts, inventory: &'a Inventory) -> BTreeSet<&'a str> {
+fn former_control_plane<'a>(
+    facts: &'a RestorePlanInput,
+    inventory: &'a NodeAndVolumeInventory,
+) -> BTreeSet<&'a str> {
     let labelled =
         inventory.nodes.iter().filter(|(_, node)| node["metadata"]["labels"].get(ha::LABEL).is_some());
     let names = labelled.map(|(name, _)| name).chain(facts.backup.as_ref().map(|backup| &backup.node));
@@ -105,7 +108,7 @@ fn former_control_plane<'a>(facts: &'a RestoreFacts, inventory: &'a Inventory) -
 }
 
 /// Reports PersistentVolumes whose node or data is missing, and data that no PersistentVolume refers to.
-pub(super) fn volumes(facts: &RestoreFacts, inventory: &Inventory) -> Vec<String> {
+pub(super) fn volumes(facts: &RestorePlanInput, inventory: &NodeAndVolumeInventory) -> Vec<String> {
     let (node_name, dir) = (facts.future_node_name(), inventory.volumes_dir());
     let (former, mut lost, mut empty) =
         (former_control_plane(facts, inventory), BTreeMap::<_, Vec<_>>::new(), Vec::new());
@@ -132,7 +135,7 @@ pub(super) fn volumes(facts: &RestoreFacts, inventory: &Inventory) -> Vec<String
     lines
 }
 
-fn lost_node(facts: &RestoreFacts, node: &str, volumes: &[String]) -> String {
+fn lost_node(facts: &RestorePlanInput, node: &str, volumes: &[String]) -> String {
     let action =
         if facts.node_name.is_none() { "start this machine, or join another," } else { "join a machine" };
     let heading = format!(
@@ -142,7 +145,7 @@ fn lost_node(facts: &RestoreFacts, node: &str, volumes: &[String]) -> String {
     format_list(&heading, volumes).unwrap_or_default()
 }
 
-fn unreferenced(inventory: &Inventory) -> Vec<String> {
+fn unreferenced(inventory: &NodeAndVolumeInventory) -> Vec<String> {
     let volumes = &inventory.persistent_volumes;
     let used = BTreeSet::from_iter(volumes.values().filter_map(|volume| inventory.entry_of(volume)));
     let unused = inventory
@@ -153,7 +156,7 @@ fn unreferenced(inventory: &Inventory) -> Vec<String> {
 }
 
 /// Returns the node to which a PersistentVolume's node affinity pins it, if there is exactly one.
-fn pinned_node<'v>(volume: &'v Value, inventory: &'v Inventory) -> Option<&'v str> {
+fn pinned_node<'v>(volume: &'v Value, inventory: &'v NodeAndVolumeInventory) -> Option<&'v str> {
     let [term] = &volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"].as_array()?[..] else {
         return None;
     };

@@ -2,51 +2,51 @@ mod interruption;
 
 use serde_json::{Value, json};
 
-use super::config_file::ConfigKeys;
-use super::plan::{BackupFacts, Preflight, RestoreRole, RestoreStep, StoreKind};
+use super::config_file::ConfigFileSummary;
+use super::plan::{BackupMetadata, PreflightResults, RestoreStep, RestoreTargetKind, StoreKind};
 use super::*;
 use crate::ha::peers::example;
 
-/// Returns the facts for restoring a backup of node `one` on a machine with this role, which is named `two`
-/// unless it is new.
-fn facts(role: Option<RestoreRole>) -> RestoreFacts {
-    RestoreFacts {
+/// Returns the plan input for restoring a backup of node `one` on a machine of the given kind, which is named
+/// `two` unless it is new.
+fn facts(role: Option<RestoreTargetKind>) -> RestorePlanInput {
+    RestorePlanInput {
         role: role.unwrap_or_default(),
         node_name: role.map(|_| "two".into()),
         host_name: "host".into(),
-        backup: Some(BackupFacts { node: "one".into(), ..BackupFacts::default() }),
-        ..RestoreFacts::default()
+        backup: Some(BackupMetadata { node: "one".into(), ..BackupMetadata::default() }),
+        ..RestorePlanInput::default()
     }
 }
 
 #[track_caller]
-fn check(facts: &RestoreFacts, expected: &str) {
+fn check(facts: &RestorePlanInput, expected: &str) {
     let refusal = plan(facts).err().unwrap_or_default();
     assert!(refusal.contains(expected) && refusal.is_empty() == expected.is_empty(), "{facts:?}: {refusal}");
 }
 
 #[test]
-fn restore_requires_evidence_that_other_control_planes_are_stopped() {
-    let members = |states| Preflight { members: example(states), ..Preflight::default() };
+fn restore_requires_force_unless_other_control_planes_are_stopped() {
+    let members = |states| PreflightResults { members: example(states), ..PreflightResults::default() };
     for (preflight, expected) in [
-        (Preflight::default(), ""),
+        (PreflightResults::default(), ""),
         (members("ss"), ""),
         (members("qq"), "is running"),
         (members("sr"), "is running"),
         (members("??"), "cannot tell"),
-        (Preflight { servers: example("r"), ..members("") }, "is running"),
-        (Preflight { unknown: Some("damaged".into()), ..members("") }, "cannot tell"),
-        (Preflight { overlap: Some("it overlaps".into()), ..members("") }, "it overlaps"),
+        (PreflightResults { servers: example("r"), ..members("") }, "is running"),
+        (PreflightResults { unknown: Some("damaged".into()), ..members("") }, "cannot tell"),
+        (PreflightResults { overlap: Some("it overlaps".into()), ..members("") }, "it overlaps"),
     ] {
         for role in [
             None,
-            Some(RestoreRole::Founder),
-            Some(RestoreRole::JoinedControlPlane),
-            Some(RestoreRole::Worker),
+            Some(RestoreTargetKind::Founder),
+            Some(RestoreTargetKind::JoinedControlPlane),
+            Some(RestoreTargetKind::Worker),
         ] {
-            let facts = RestoreFacts { preflight: preflight.clone(), ..facts(role) };
-            check(&facts, if role == Some(RestoreRole::Worker) { "is a worker" } else { expected });
-            check(&RestoreFacts { force: true, ..facts }, "");
+            let facts = RestorePlanInput { preflight: preflight.clone(), ..facts(role) };
+            check(&facts, if role == Some(RestoreTargetKind::Worker) { "is a worker" } else { expected });
+            check(&RestorePlanInput { force: true, ..facts }, "");
         }
     }
 }
@@ -58,31 +58,37 @@ fn restore_refuses_custom_store_and_external_ca_change() {
         (StoreKind::External, true, "would replace its CA", ""),
         (StoreKind::External, false, "", ""),
     ] {
-        let facts = RestoreFacts { store, ca_differs, ..facts(Some(RestoreRole::Founder)) };
+        let facts = RestorePlanInput { store, ca_differs, ..facts(Some(RestoreTargetKind::Founder)) };
         check(&facts, plain);
-        check(&RestoreFacts { force: true, ..facts }, forced);
+        check(&RestorePlanInput { force: true, ..facts }, forced);
     }
     assert!(
-        report::how_to_start(&RestoreFacts { store: StoreKind::External, ..facts(None) })
+        report::how_to_start(&RestorePlanInput { store: StoreKind::External, ..facts(None) })
             .contains("without --store")
     );
-    assert!(report::how_to_start(&facts(Some(RestoreRole::JoinedControlPlane))).contains("as before"));
+    assert!(report::how_to_start(&facts(Some(RestoreTargetKind::JoinedControlPlane))).contains("as before"));
 }
 
 #[test]
 fn restore_does_not_apply_another_machines_config() {
-    let config = |text| Some(ConfigKeys::parse(text, Path::new("/data")));
+    let config = |text| Some(ConfigFileSummary::parse(text, Path::new("/data")));
     let (theirs, joined) = (
         "node-name: one\nnode-ip: 203.0.113.77\ntoken: a.b\ndata-dir: /data",
-        Some(RestoreRole::JoinedControlPlane),
+        Some(RestoreTargetKind::JoinedControlPlane),
     );
     let filtered = |keys: &[&'static str]| vec![RestoreStep::CommentOutBackupKeys(keys.to_vec())];
     for (role, own, taken_on, expected, name) in [
         (None, None, "one", filtered(&["token", "node-ip"]), "one"),
         (None, config("node-name: mine"), "one", vec![RestoreStep::KeepOwnConfig], "mine"),
-        (Some(RestoreRole::Founder), None, "one", filtered(&["token", "node-name", "node-ip"]), "two"),
-        (Some(RestoreRole::Founder), config(""), "one", vec![RestoreStep::KeepOwnConfig], "two"),
-        (Some(RestoreRole::Founder), config(""), "two", filtered(&["token", "node-name", "node-ip"]), "two"),
+        (Some(RestoreTargetKind::Founder), None, "one", filtered(&["token", "node-name", "node-ip"]), "two"),
+        (Some(RestoreTargetKind::Founder), config(""), "one", vec![RestoreStep::KeepOwnConfig], "two"),
+        (
+            Some(RestoreTargetKind::Founder),
+            config(""),
+            "two",
+            filtered(&["token", "node-name", "node-ip"]),
+            "two",
+        ),
         (joined, None, "one", vec![RestoreStep::KeepOwnConfig], "two"),
         (
             joined,
@@ -92,8 +98,9 @@ fn restore_does_not_apply_another_machines_config() {
             "two",
         ),
     ] {
-        let backup = Some(BackupFacts { node: taken_on.into(), config: config(theirs), has_addons: false });
-        let facts = RestoreFacts { config: own, backup, ..facts(role) };
+        let backup =
+            Some(BackupMetadata { node: taken_on.into(), config: config(theirs), has_addons: false });
+        let facts = RestorePlanInput { config: own, backup, ..facts(role) };
         let mut steps = plan(&facts).unwrap();
         steps.retain(|step| step.to_string().contains("config.yaml"));
         assert_eq!((steps, facts.future_node_name()), (expected, name), "{facts:?}");
@@ -117,13 +124,13 @@ fn restore_reports_volumes_missing_node_data_or_pv() {
         ("kept", "two"),
         ("emptied", "two"),
     ];
-    let inventory = Inventory {
+    let inventory = NodeAndVolumeInventory {
         data_dir: "/data".into(),
         nodes: ["one", "two", "worker"].map(|name| (name.to_owned(), json!({}))).into(),
         persistent_volumes: volumes.map(|(name, node)| volume(name, node)).into(),
         on_disk: ["kept", "later"].map(String::from).into(),
     };
-    let lines = report::volumes(&facts(Some(RestoreRole::Founder)), &inventory);
+    let lines = report::volumes(&facts(Some(RestoreTargetKind::Founder)), &inventory);
     let expected = [
         (
             "join a machine with --node-name deleted",

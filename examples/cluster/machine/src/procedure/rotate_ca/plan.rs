@@ -13,7 +13,7 @@ pub(super) enum RotationPhase {
 }
 
 #[derive(Debug)]
-pub(super) struct RotationFacts {
+pub(super) struct RotationPlanInput {
     /// The rotation step that this machine's PKI files have reached.
     pub(super) reached_step: Option<RotationStep>,
     pub(super) interrupted: Option<RotationStep>,
@@ -35,7 +35,7 @@ pub(super) enum RotateCaStep {
     WaitForRestart,
 }
 
-pub(super) fn plan(phase: &RotationPhase, facts: &RotationFacts) -> Result<Vec<RotateCaStep>, String> {
+pub(super) fn plan(phase: &RotationPhase, facts: &RotationPlanInput) -> Result<Vec<RotateCaStep>, String> {
     check_files(phase, facts)?;
     if needs_node_check(phase, facts) {
         check_nodes(phase, facts)?;
@@ -45,8 +45,8 @@ pub(super) fn plan(phase: &RotationPhase, facts: &RotationFacts) -> Result<Vec<R
     Ok(edit.into_iter().chain(facts.is_running.then_some(RotateCaStep::WaitForRestart)).collect())
 }
 
-/// Whether the plan depends on [`RotationFacts::blocking_nodes`].
-pub(super) fn needs_node_check(phase: &RotationPhase, facts: &RotationFacts) -> bool {
+/// Whether the plan depends on [`RotationPlanInput::blocking_nodes`].
+pub(super) fn needs_node_check(phase: &RotationPhase, facts: &RotationPlanInput) -> bool {
     let is_trusted = facts.reached_step == Some(RotationStep::Trusted);
     let matters = match phase {
         RotationPhase::Trust(_) => false,
@@ -58,7 +58,7 @@ pub(super) fn needs_node_check(phase: &RotationPhase, facts: &RotationFacts) -> 
     matters && !facts.force && check_files(phase, facts).is_ok()
 }
 
-fn check_files(phase: &RotationPhase, facts: &RotationFacts) -> Result<(), &'static str> {
+fn check_files(phase: &RotationPhase, facts: &RotationPlanInput) -> Result<(), &'static str> {
     use RotationStep::{Switched, Trusted};
     match (phase, facts.reached_step, facts.interrupted) {
         (RotationPhase::Switch | RotationPhase::Finish, None, _) => {
@@ -80,7 +80,7 @@ fn check_files(phase: &RotationPhase, facts: &RotationFacts) -> Result<(), &'sta
     }
 }
 
-fn check_nodes(phase: &RotationPhase, facts: &RotationFacts) -> Result<(), String> {
+fn check_nodes(phase: &RotationPhase, facts: &RotationPlanInput) -> Result<(), String> {
     match facts.blocking_nodes.as_ref().map(|nodes| nodes.join(", ")) {
         Ok(none) if none.is_empty() => Ok(()),
         Ok(nodes) if *phase == RotationPhase::Abort => Err(format!(

@@ -3,8 +3,8 @@ use RotationStep::{Switched, Trusted};
 use super::*;
 use crate::{MachineConfig, pki};
 
-fn facts(taken: Option<RotationStep>, obstacles: Result<Vec<String>, String>) -> RotationFacts {
-    RotationFacts {
+fn facts(taken: Option<RotationStep>, obstacles: Result<Vec<String>, String>) -> RotationPlanInput {
+    RotationPlanInput {
         reached_step: taken,
         interrupted: None,
         is_redundant: false,
@@ -16,7 +16,7 @@ fn facts(taken: Option<RotationStep>, obstacles: Result<Vec<String>, String>) ->
 }
 
 #[track_caller]
-fn check(phase: &RotationPhase, facts: &RotationFacts, expected: &str) {
+fn check(phase: &RotationPhase, facts: &RotationPlanInput, expected: &str) {
     let refusal = plan(phase, facts).err().unwrap_or_default();
     assert!(
         refusal.contains(expected) && refusal.is_empty() == expected.is_empty(),
@@ -25,7 +25,7 @@ fn check(phase: &RotationPhase, facts: &RotationFacts, expected: &str) {
 }
 
 #[test]
-fn rotation_phase_requires_previous_phase_locally() {
+fn ca_rotation_phase_requires_previous_phase_on_local_node() {
     for (taken, interrupted, expected) in [
         (None, None, ["no rotation", "no rotation", ""]),
         (Some(Trusted), Some(Trusted), ["was interrupted", "was interrupted", ""]),
@@ -37,14 +37,18 @@ fn rotation_phase_requires_previous_phase_locally() {
             [RotationPhase::Switch, RotationPhase::Finish, RotationPhase::Abort].iter().zip(expected)
         {
             for force in [false, true] {
-                check(phase, &RotationFacts { interrupted, force, ..facts(taken, Ok(Vec::new())) }, expected);
+                check(
+                    phase,
+                    &RotationPlanInput { interrupted, force, ..facts(taken, Ok(Vec::new())) },
+                    expected,
+                );
             }
         }
     }
 }
 
 #[test]
-fn rotation_phase_requires_evidence_from_other_nodes() {
+fn ca_rotation_phase_requires_force_if_other_nodes_are_in_wrong_phase() {
     let (two, down) = (|| Ok(vec!["two".to_owned()]), || Err("refused".to_owned()));
     for (phase, taken, expected) in [
         (RotationPhase::Switch, Trusted, "have not taken the step before: two"),
@@ -53,30 +57,30 @@ fn rotation_phase_requires_evidence_from_other_nodes() {
     ] {
         for (obstacles, expected) in [(two(), expected), (down(), "cannot tell")] {
             check(&phase, &facts(Some(taken), obstacles.clone()), expected);
-            check(&phase, &RotationFacts { force: true, ..facts(Some(taken), obstacles) }, "");
+            check(&phase, &RotationPlanInput { force: true, ..facts(Some(taken), obstacles) }, "");
         }
     }
-    check(&RotationPhase::Abort, &RotationFacts { has_peers: false, ..facts(Some(Trusted), down()) }, "");
+    check(&RotationPhase::Abort, &RotationPlanInput { has_peers: false, ..facts(Some(Trusted), down()) }, "");
     check(&RotationPhase::Trust(Rotation::default()), &facts(None, down()), "");
 }
 
-/// Creates a stopped first machine, and two files with new keys, `right` and `wrong`.
-fn machine(dir: &Path) -> RotateCa {
+/// Creates a stopped control plane node, and two files with new CA keys, named `right` and `wrong`.
+fn machine(dir: &Path) -> CaRotationProcedure {
     let machine = MachineConfig::new(dir);
     pki::write_all(&machine).unwrap();
     kube_api::pki::Pki::open(dir.join("pki/etcd"), Timestamp::now()).unwrap();
     for file in ["right", "wrong"] {
-        RotateCa::create(&dir.join(file), false).unwrap();
+        CaRotationProcedure::create(&dir.join(file), false).unwrap();
     }
-    RotateCa { data_dir: dir.to_owned(), force: true, dry_run: false }
+    CaRotationProcedure { data_dir: dir.to_owned(), force: true, dry_run: false }
 }
 
 #[tokio::test]
 async fn rotation_abort_undoes_trust_of_wrong_key_file() {
     let temp_dir = tempfile::tempdir().unwrap();
     let dir = temp_dir.path();
-    let (rotate, before) = (RotateCa { force: false, ..machine(dir) }, keys::digest(dir));
-    let dry_run = RotateCa { data_dir: dir.to_owned(), force: false, dry_run: true };
+    let (rotate, before) = (CaRotationProcedure { force: false, ..machine(dir) }, keys::digest(dir));
+    let dry_run = CaRotationProcedure { data_dir: dir.to_owned(), force: false, dry_run: true };
     dry_run.trust(&dir.join("wrong")).await.unwrap();
     assert_eq!(keys::digest(dir), before);
     rotate.trust(&dir.join("wrong")).await.unwrap();
@@ -92,7 +96,8 @@ async fn rotation_abort_undoes_trust_of_wrong_key_file() {
 #[tokio::test]
 async fn rotation_is_refused_without_ca() {
     let temp_dir = tempfile::tempdir().unwrap();
-    let rotate = RotateCa { data_dir: temp_dir.path().to_owned(), ..RotateCa::default() };
+    let rotate =
+        CaRotationProcedure { data_dir: temp_dir.path().to_owned(), ..CaRotationProcedure::default() };
     assert!(rotate.abort().await.unwrap_err().to_string().contains("is this a control plane node?"));
 }
 

@@ -8,18 +8,18 @@ use kube_store::engine::{Engine, Measured};
 use kube_store::raft::RaftConfig;
 use tokio_util::sync::CancellationToken;
 
-use super::flags::Settings;
-use super::listen::Listener;
+use super::flags::EtcdSettings;
+use super::listen::ListenerWithTls;
 use super::server::Listeners;
 use super::{listen, server, tls};
-use crate::etcd_member::{BoundListener, GroupMember, Removed};
+use crate::etcd_member::{BoundListener, GroupMember, MemberRemovedError};
 
 /// The peer listen URL used when `--listen-peer-urls` is not set.
 const DEFAULT_PEER_URL: &str = "http://127.0.0.1:2380";
 
 /// Runs the cluster member stored in `engine`, initializing it if needed, until `shutdown`.
 pub(crate) async fn serve<E: Engine>(
-    settings: Settings,
+    settings: EtcdSettings,
     engine: Measured<E>,
     clients: Listeners,
     shutdown: CancellationToken,
@@ -31,19 +31,19 @@ pub(crate) async fn serve<E: Engine>(
     let peers = listen(&settings, &stop)?;
     let disk = Some(engine.metrics());
     let member = GroupMember::open(engine, &settings.origin(), raft_config(&settings)?, tls).await;
-    if member.as_ref().is_err_and(|error| error.is::<Removed>()) {
-        Removed::mark(&settings.data_dir())?;
+    if member.as_ref().is_err_and(|error| error.is::<MemberRemovedError>()) {
+        MemberRemovedError::mark(&settings.data_dir())?;
     }
     let member = member?;
     let was_removed = member.removal_check();
-    let split_listener = |Listener { listener, tls, file }| (BoundListener { listener, tls }, file);
+    let split_listener = |ListenerWithTls { listener, tls, file }| (BoundListener { listener, tls }, file);
     let (peers, _files): (Vec<_>, Vec<_>) = peers.into_iter().map(split_listener).unzip();
     let config = ServerConfig { disk, ..server::server_config(&settings)? };
     member.run(config, peers, |server| server::serve_clients(server, clients, shutdown)).await?;
-    if was_removed() { Removed::mark(&settings.data_dir()) } else { Ok(()) }
+    if was_removed() { MemberRemovedError::mark(&settings.data_dir()) } else { Ok(()) }
 }
 
-fn listen(settings: &Settings, stop: &CancellationToken) -> Result<Vec<Listener>, Failure> {
+fn listen(settings: &EtcdSettings, stop: &CancellationToken) -> Result<Vec<ListenerWithTls>, Failure> {
     let urls = match settings.listen_peer_urls.as_slice() {
         [] => vec![DEFAULT_PEER_URL.to_owned()],
         urls => urls.to_vec(),
@@ -58,7 +58,7 @@ fn listen(settings: &Settings, stop: &CancellationToken) -> Result<Vec<Listener>
     listen::listen(settings, &urls, tls, stop)
 }
 
-fn raft_config(settings: &Settings) -> Result<RaftConfig, Failure> {
+fn raft_config(settings: &EtcdSettings) -> Result<RaftConfig, Failure> {
     Ok(RaftConfig {
         tick: Duration::from_millis(settings.heartbeat_interval),
         election_ticks: usize::try_from(settings.election_timeout / settings.heartbeat_interval)?,

@@ -9,17 +9,17 @@ use kube_cluster_compose::Failure;
 use tokio::net::{TcpListener, TcpSocket, UnixListener};
 use tokio_util::sync::CancellationToken;
 
-use super::flags::{BindAddress, Settings};
+use super::flags::{BindAddress, EtcdSettings};
 use super::{flags, tls};
 
 /// The listen backlog: the maximum number of connections waiting to be accepted.
 const BACKLOG: u32 = 1024;
 
 /// A bound listener with its TLS configuration and socket file.
-pub(crate) struct Listener {
+pub(crate) struct ListenerWithTls {
     pub(crate) listener: kube_store::Listener,
     /// The TLS configuration, or `None` for plaintext.
-    pub(crate) tls: Option<tls::TlsReceiver>,
+    pub(crate) tls: Option<tls::TlsConfigReceiver>,
     /// The Unix socket file's guard, which must be kept as long as the listener is in use.
     pub(crate) file: Option<SocketFile>,
 }
@@ -36,11 +36,11 @@ impl Drop for SocketFile {
 
 /// Binds all URLs up front, so that an address in use is reported immediately.
 pub(crate) fn listen(
-    settings: &Settings,
+    settings: &EtcdSettings,
     urls: &[String],
-    tls: impl Fn(CancellationToken) -> Result<tls::TlsReceiver, Failure>,
+    tls: impl Fn(CancellationToken) -> Result<tls::TlsConfigReceiver, Failure>,
     shutdown: &CancellationToken,
-) -> Result<Vec<Listener>, Failure> {
+) -> Result<Vec<ListenerWithTls>, Failure> {
     let mut listeners = Vec::new();
     let mut current = None;
     for url in urls {
@@ -54,7 +54,7 @@ pub(crate) fn listen(
             current = Some(tls(shutdown.clone())?);
         }
         let tls = current.clone().filter(|_| address.is_secure);
-        listeners.push(Listener { listener, tls, file });
+        listeners.push(ListenerWithTls { listener, tls, file });
     }
     Ok(listeners)
 }

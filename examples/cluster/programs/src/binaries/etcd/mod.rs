@@ -13,7 +13,7 @@ use clap::Parser;
 use kube_store::EtcdServer;
 
 use crate::roles;
-use flags::{Command, FlagError, ParsedSettings, Settings};
+use flags::{EtcdCliAction, EtcdSettings, FlagError, ParsedSettings};
 
 /// The exit code of Go's `flag` package for an invalid command line.
 const USAGE_EXIT_CODE: u8 = 2;
@@ -21,26 +21,31 @@ const USAGE_EXIT_CODE: u8 = 2;
 /// Runs `etcd` with default limits sized for a control plane, and with Unix sockets accessible only to their owner.
 pub fn main() -> ExitCode {
     let (max_request_bytes, quota_backend_bytes) = (crate::etcd_member::MAX_REQUEST_BYTES, 8 << 30);
-    run(Settings { max_request_bytes, quota_backend_bytes, private_sockets: true, ..Settings::default() })
+    run(EtcdSettings {
+        max_request_bytes,
+        quota_backend_bytes,
+        private_sockets: true,
+        ..EtcdSettings::default()
+    })
 }
 
 /// Runs `kube-store`, with etcd's own defaults.
 pub fn kube_store() -> ExitCode {
-    run(Settings::default())
+    run(EtcdSettings::default())
 }
 
-fn run(defaults: Settings) -> ExitCode {
+fn run(defaults: EtcdSettings) -> ExitCode {
     let args = || std::env::args_os().skip(1).map(|arg| arg.to_string_lossy().into_owned());
     if args().next().is_some_and(|first| first == "snapshot") {
-        let command = snapshot::Arguments::parse();
+        let command = snapshot::SnapshotArgs::parse();
         return roles::main(|_| snapshot::run(command));
     }
     let env = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     match flags::read(defaults, args(), env) {
-        Ok(Command::Serve(parsed)) => serve(*parsed),
-        Ok(Command::Help) => print_output(&flags::usage()),
-        Ok(Command::Version) => print_output(&format!(
+        Ok(EtcdCliAction::Serve(parsed)) => serve(*parsed),
+        Ok(EtcdCliAction::Help) => print_output(&flags::usage()),
+        Ok(EtcdCliAction::Version) => print_output(&format!(
             "kube-store Version: {}\netcd Version: {}\n",
             env!("CARGO_PKG_VERSION"),
             EtcdServer::RELEASE

@@ -13,10 +13,10 @@ use kube_store::{
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::flags::{Engine as EngineKind, JwtFlags, Settings};
-use super::listen::{Listener, listen};
+use super::flags::{EtcdSettings, JwtFlags, StorageEngineKind as EngineKind};
+use super::listen::{ListenerWithTls, listen};
 use super::{group, tls};
-use crate::etcd_member::Removed;
+use crate::etcd_member::MemberRemovedError;
 use crate::state_dir::make_private;
 
 /// Paths whose presence identifies a data directory written by upstream etcd.
@@ -24,15 +24,15 @@ const ETCD_DATA_PATHS: [&str; 2] = ["member/wal", "member/snap/db"];
 
 /// The server's client listeners and its metrics-only listeners.
 pub(crate) struct Listeners {
-    clients: Vec<Listener>,
-    metrics: Vec<Listener>,
+    clients: Vec<ListenerWithTls>,
+    metrics: Vec<ListenerWithTls>,
 }
 
 /// Runs the etcd server until `shutdown`.
 ///
 /// # Errors
 /// Fails if the store or a listener fails.
-pub(crate) async fn serve(settings: Settings, shutdown: CancellationToken) -> Result<(), Failure> {
+pub(crate) async fn serve(settings: EtcdSettings, shutdown: CancellationToken) -> Result<(), Failure> {
     settings.generate_certificates((ServerConfig::default().clock)())?;
     let tls = |stop| {
         let files = settings.client_tls()?.ok_or(
@@ -63,7 +63,7 @@ pub(crate) async fn serve(settings: Settings, shutdown: CancellationToken) -> Re
 
 /// Opens the storage engine in the data directory and serves it as a cluster member or a standalone store.
 async fn serve_on<E: Engine>(
-    settings: Settings,
+    settings: EtcdSettings,
     open: fn(&Path) -> std::io::Result<E>,
     listeners: Listeners,
     shutdown: CancellationToken,
@@ -80,7 +80,7 @@ async fn serve_on<E: Engine>(
     make_private(&dir)?;
     let opened = tokio::task::spawn_blocking(move || open(&dir));
     let mut engine = Measured::new(opened.await?.map_err(|error| format!("{dir_name}: {error}"))?);
-    Removed::check(&settings.data_dir())?;
+    MemberRemovedError::check(&settings.data_dir())?;
     let is_member = RaftStore::identity(&engine)?.is_some();
     if is_member && settings.force_new_cluster {
         let removed = force_new_cluster(&mut engine)?.len();
@@ -101,7 +101,7 @@ async fn serve_on<E: Engine>(
 /// The interval between checkpoints of leases' remaining TTL, if enabled. Matches etcd.
 const LEASE_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(300);
 
-pub(crate) fn config(settings: &Settings) -> Result<Config, Failure> {
+pub(crate) fn config(settings: &EtcdSettings) -> Result<Config, Failure> {
     Ok(Config {
         max_request_bytes: settings.max_request_bytes,
         max_txn_ops: settings.max_txn_ops,
@@ -131,7 +131,7 @@ fn json_web_tokens(flags: &JwtFlags) -> Result<Arc<JsonWebTokens>, Failure> {
     Ok(Arc::new(JsonWebTokens::new(method, private.as_deref(), public.as_deref(), *ttl)?))
 }
 
-pub(crate) fn server_config(settings: &Settings) -> Result<ServerConfig, Failure> {
+pub(crate) fn server_config(settings: &EtcdSettings) -> Result<ServerConfig, Failure> {
     let (idle, timeout) = (settings.grpc_keepalive_interval, settings.grpc_keepalive_timeout);
     Ok(ServerConfig {
         member: Member {
@@ -162,7 +162,7 @@ pub(crate) async fn serve_clients(
 ) -> Result<(), Failure> {
     let mut serving = JoinSet::new();
     let mut files = Vec::new();
-    for Listener { listener, tls, file } in listeners.clients {
+    for ListenerWithTls { listener, tls, file } in listeners.clients {
         files.extend(file);
         let (server, shutdown) = (server.clone(), shutdown.clone());
         serving.spawn(async move {
@@ -172,7 +172,7 @@ pub(crate) async fn serve_clients(
             }
         });
     }
-    for Listener { listener, tls, file } in listeners.metrics {
+    for ListenerWithTls { listener, tls, file } in listeners.metrics {
         files.extend(file);
         serving.spawn(server.clone().serve_pages(listener, tls, shutdown.clone()));
     }

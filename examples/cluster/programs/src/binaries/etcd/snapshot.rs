@@ -10,26 +10,26 @@ use kube_store::{EmbeddedStore, SnapshotCheck, snapshot};
 /// Manages snapshots.
 #[derive(Debug, Parser)]
 #[command(version)]
-pub(crate) struct Arguments {
+pub(crate) struct SnapshotArgs {
     #[command(subcommand)]
-    command: Subcommands,
+    command: EtcdSubcommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Subcommands {
+enum EtcdSubcommand {
     /// Manages snapshots.
     Snapshot {
-        /// Which way.
+        /// The snapshot subcommand to run.
         #[command(subcommand)]
-        command: Snapshot,
+        command: SnapshotSubcommand,
     },
 }
 
 #[derive(Debug, Subcommand)]
-enum Snapshot {
+enum SnapshotSubcommand {
     /// Restores a snapshot from etcd or kube-store (`etcdctl snapshot save`) into a new data directory.
     Restore {
-        /// The snapshot.
+        /// Path of the snapshot file.
         file: PathBuf,
         /// The data directory to create.
         #[arg(long, default_value = "default.etcd", value_name = "DIR")]
@@ -37,20 +37,20 @@ enum Snapshot {
         /// Accept a database file with a missing or wrong checksum.
         #[arg(long)]
         skip_hash_check: bool,
-        /// Raise the revision by this much, so that it is newer than any that a client has seen.
+        /// Increase the revision by this amount, so that it exceeds any revision that a client has seen.
         #[arg(long, requires = "mark_compacted", value_name = "NUMBER")]
         bump_revision: Option<u64>,
         /// Mark the bumped revision as compacted, so that watchers list again.
         #[arg(long, requires = "bump_revision")]
         mark_compacted: bool,
         /// The storage engine.
-        #[arg(long, value_enum, default_value_t = Engine::Embedded)]
-        engine: Engine,
+        #[arg(long, value_enum, default_value_t = RestoreStorageEngine::Embedded)]
+        engine: RestoreStorageEngine,
     },
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
-enum Engine {
+enum RestoreStorageEngine {
     Embedded,
     #[cfg(feature = "rocksdb")]
     Rocksdb,
@@ -60,20 +60,22 @@ enum Engine {
 ///
 /// # Errors
 /// Fails if the snapshot cannot be read or the data directory cannot be written.
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let Subcommands::Snapshot { command } = arguments.command;
-    let Snapshot::Restore { file, data_dir, skip_hash_check, engine, bump_revision, .. } = command;
+pub(crate) async fn run(arguments: SnapshotArgs) -> Result<(), Failure> {
+    let EtcdSubcommand::Snapshot { command } = arguments.command;
+    let SnapshotSubcommand::Restore { file, data_dir, skip_hash_check, engine, bump_revision, .. } = command;
     let check = if skip_hash_check { SnapshotCheck::Skipped } else { SnapshotCheck::Required };
     let revision = match engine {
-        Engine::Embedded => EmbeddedStore::restore(&data_dir, &file, check).await?,
+        RestoreStorageEngine::Embedded => EmbeddedStore::restore(&data_dir, &file, check).await?,
         #[cfg(feature = "rocksdb")]
-        Engine::Rocksdb => EmbeddedStore::restore_rocksdb(&data_dir, &file, check).await?,
+        RestoreStorageEngine::Rocksdb => EmbeddedStore::restore_rocksdb(&data_dir, &file, check).await?,
     };
     let revision = match (bump_revision, engine) {
         (None, _) => revision,
-        (Some(by), Engine::Embedded) => snapshot::bump_revision(&mut LogEngine::open(&data_dir)?, by)?,
+        (Some(by), RestoreStorageEngine::Embedded) => {
+            snapshot::bump_revision(&mut LogEngine::open(&data_dir)?, by)?
+        }
         #[cfg(feature = "rocksdb")]
-        (Some(by), Engine::Rocksdb) => {
+        (Some(by), RestoreStorageEngine::Rocksdb) => {
             snapshot::bump_revision(&mut kube_store::engine::RocksDbEngine::open(&data_dir)?, by)?
         }
     };

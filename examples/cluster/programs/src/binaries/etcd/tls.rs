@@ -30,7 +30,7 @@ pub(super) use self::policy::TlsPolicy;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A watch receiver that holds the latest TLS configuration.
-pub(super) type TlsReceiver<T = ServerConfig> = watch::Receiver<Arc<T>>;
+pub(super) type TlsConfigReceiver<T = ServerConfig> = watch::Receiver<Arc<T>>;
 
 /// The certificate, key and CA paths, and the restrictions on client certificates.
 #[derive(Debug, Clone)]
@@ -160,7 +160,10 @@ fn certificates(file: &std::path::Path) -> Result<Vec<CertificateDer<'static>>, 
 }
 
 /// Loads the TLS server configuration and reloads it whenever a file changes.
-pub(super) fn watch_server(files: TlsFiles, shutdown: CancellationToken) -> Result<TlsReceiver, Failure> {
+pub(super) fn watch_server(
+    files: TlsFiles,
+    shutdown: CancellationToken,
+) -> Result<TlsConfigReceiver, Failure> {
     watch(files, TlsFiles::server, shutdown)
 }
 
@@ -168,7 +171,7 @@ pub(super) fn watch_server(files: TlsFiles, shutdown: CancellationToken) -> Resu
 pub(super) fn watch_client(
     files: TlsFiles,
     shutdown: CancellationToken,
-) -> Result<TlsReceiver<ClientConfig>, Failure> {
+) -> Result<TlsConfigReceiver<ClientConfig>, Failure> {
     watch(files, TlsFiles::client, shutdown)
 }
 
@@ -178,7 +181,7 @@ fn watch<T: Send + Sync + 'static>(
     files: TlsFiles,
     build: fn(&TlsFiles) -> Result<Arc<T>, Failure>,
     shutdown: CancellationToken,
-) -> Result<TlsReceiver<T>, Failure> {
+) -> Result<TlsConfigReceiver<T>, Failure> {
     let mut last_mtimes = files.modification_times();
     let (sender, current) = watch::channel(build(&files)?);
     tokio::spawn(async move {

@@ -9,7 +9,7 @@ use kube_cluster_compose::Failure;
 use serde::Deserialize;
 use serde_json::Value;
 
-/// Which rules writes keep to beyond those of the cluster's objects.
+/// Flags that enable, disable and configure admission plugins.
 #[derive(Args)]
 pub(crate) struct AdmissionFlags {
     /// Whether pods may have privileged containers.
@@ -21,14 +21,14 @@ pub(crate) struct AdmissionFlags {
     /// Default tolerationSeconds of pods for an unreachable node.
     #[arg(long, default_value_t = 300, value_name = "SECONDS")]
     default_unreachable_toleration_seconds: i64,
-    /// Admission plugins beside upstream's defaults and NodeRestriction: AlwaysPullImages, DenyServiceExternalIPs, ExtendedResourceToleration,
-    /// LimitPodHardAntiAffinityTopology.
+    /// Admission plugins to enable in addition to upstream's defaults and NodeRestriction: AlwaysPullImages,
+    /// DenyServiceExternalIPs, ExtendedResourceToleration, LimitPodHardAntiAffinityTopology.
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     enable_admission_plugins: Vec<String>,
     /// Admission plugins to turn off.
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     disable_admission_plugins: Vec<String>,
-    /// An AdmissionConfiguration; PodSecurity is the plugin that can be configured.
+    /// Path to an AdmissionConfiguration file. Only the PodSecurity plugin can be configured.
     #[arg(long, value_name = "FILE")]
     admission_control_config_file: Option<PathBuf>,
 }
@@ -53,12 +53,12 @@ struct PluginConfiguration {
 #[serde(rename_all = "camelCase", default)]
 struct PodSecurityConfiguration {
     defaults: std::collections::BTreeMap<String, String>,
-    exemptions: Exemptions,
+    exemptions: PodSecurityExemptions,
 }
 
 #[derive(Deserialize, Default)]
 #[serde(rename_all = "camelCase", default)]
-struct Exemptions {
+struct PodSecurityExemptions {
     usernames: Vec<String>,
     runtime_classes: Vec<String>,
     namespaces: Vec<String>,

@@ -8,7 +8,8 @@ use kube_cluster_compose::Failure;
 
 #[derive(clap::Args, Debug)]
 pub(super) struct ServingCertFlags {
-    /// The serving certificate, PEM. It, its key and the CAs of clients and front proxies are reloaded when they change.
+    /// Path to the PEM serving certificate. The certificate, its key, and the client and front proxy CAs are
+    /// reloaded when they change.
     #[arg(
         long,
         value_name = "FILE",
@@ -19,7 +20,8 @@ pub(super) struct ServingCertFlags {
     /// The private key for --tls-cert-file, PEM.
     #[arg(long, value_name = "FILE", requires = "tls_cert_file")]
     tls_private_key_file: Option<PathBuf>,
-    /// Without --tls-cert-file: where apiserver.crt and apiserver.key are. If they are missing, they are made with a CA of their own, ca.crt.
+    /// Directory with apiserver.crt and apiserver.key, used if --tls-cert-file is not set. If the files are
+    /// missing, they are generated along with a self-signed CA, ca.crt.
     #[arg(long, value_name = "DIR")]
     cert_dir: Option<PathBuf>,
 }

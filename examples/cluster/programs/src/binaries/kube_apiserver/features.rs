@@ -11,23 +11,23 @@ use crate::stock_flags;
 
 const CBOR: &str = "CBORServingAndStorage";
 
-/// Which kinds and features there are.
+/// Flags for the emulated version, the enabled APIs and feature gates.
 #[derive(Args)]
-pub(crate) struct FeatureFlags {
-    /// The Kubernetes version to serve: 1.35, 1.36 or 1.37. It raises that of an existing cluster, for good [default: the
-    /// cluster's, or 1.37 for a new one].
+pub(crate) struct ApiEnablementFlags {
+    /// The Kubernetes version to serve: 1.35, 1.36 or 1.37. A newer version upgrades an existing cluster
+    /// irreversibly [default: the cluster's, or 1.37 for a new one].
     #[arg(long, value_parser = emulated_version, value_name = "VERSION")]
     emulated_version: Option<Level>,
     /// Turns APIs on or off: storagemigration.k8s.io/v1beta1=true, batch/v1/cronjobs=false, api/alpha=false.
     #[arg(long, value_delimiter = ',', value_name = "SETTINGS")]
     runtime_config: Vec<String>,
-    /// Feature gates for alpha and beta fields, such as ContainerStopSignals=true; CBORServingAndStorage=true serves CBOR. Kinds
-    /// need only --runtime-config.
+    /// Feature gates for alpha and beta fields, such as ContainerStopSignals=true; CBORServingAndStorage=true
+    /// serves CBOR. Alpha and beta resources need only --runtime-config.
     #[arg(long, value_delimiter = ',', value_name = "GATES")]
     feature_gates: Vec<String>,
 }
 
-impl FeatureFlags {
+impl ApiEnablementFlags {
     /// Sets the emulated version and the enabled APIs on the builder.
     pub(crate) fn apply(&self, builder: Builder) -> Builder {
         let settings = self.runtime_config.clone();

@@ -23,13 +23,13 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use crate::{authorizers, roles};
-use flags::Flags;
+use flags::ApiServerFlags;
 
 #[doc(hidden)]
 pub use features::emulated_version;
 pub(crate) use ignored::FLAGS as IGNORED;
 #[doc(hidden)]
-pub use options::Options;
+pub use options::ApiServerOptions;
 
 /// Drains the server once `shutdown` is cancelled. Returns a token that is cancelled when draining has finished.
 fn drain_on_shutdown(
@@ -58,21 +58,21 @@ async fn grant_controllers(api: &ApiServer) {
 
 /// Runs `kube-apiserver`.
 pub fn main() -> ExitCode {
-    let flags = match Flags::read() {
+    let flags = match ApiServerFlags::read() {
         Ok(flags) => flags,
         Err(error) => return crate::stock_flags::ended(&error),
     };
     roles::main_logging(flags.log_level(), |shutdown| run(flags, shutdown))
 }
 
-async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failure> {
+async fn run(flags: ApiServerFlags, shutdown: CancellationToken) -> Result<(), Failure> {
     let builder = flags.builder().await?.config(flags.config()?);
     let (builder, authorization_steps, audit) = flags.options.apply(builder).await?;
     let (config, tls) = flags.serving()?;
     let builder = flags.aggregation(builder, &config)?.endpoint_reconciler(flags.endpoints.reconciler());
     let (api, _cluster) = flags.simulation.start(builder, flags.kubelet_connector()?).await?;
     if authorizers::has(&authorization_steps, AuthorizationMode::Rbac) {
-        // Runs in the background so that it does not delay startup.
+        // Grant the controller manager's RBAC permissions in the background, so that startup is not delayed.
         let api = api.clone();
         tokio::spawn(async move { grant_controllers(&api).await });
     }

@@ -12,7 +12,7 @@ use kube_api::{Builder, Config};
 use kube_cluster_compose::Failure;
 
 use super::admission::AdmissionFlags;
-use super::features::FeatureFlags;
+use super::features::ApiEnablementFlags;
 use crate::audit_flags::AuditFlags;
 use crate::authorizers::AuthorizationFlags;
 use crate::encryption::EncryptionFlags;
@@ -21,9 +21,9 @@ use crate::users::UserFlags;
 #[derive(Parser)]
 #[doc(hidden)]
 #[expect(missing_debug_implementations, reason = "no public API")]
-pub struct Options {
+pub struct ApiServerOptions {
     #[command(flatten)]
-    features: FeatureFlags,
+    features: ApiEnablementFlags,
     /// Whether webhooks and aggregated API servers are dialed at their endpoint IPs, as is needed on a host without kube-proxy.
     #[arg(long, value_name = "BOOL", default_value_t = false, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     enable_aggregator_routing: bool,
@@ -45,7 +45,8 @@ pub struct Options {
     /// The maximum number of mutating requests in flight; 0 for no limit.
     #[arg(long, default_value_t = 200, value_name = "NUMBER")]
     max_mutating_requests_inflight: usize,
-    /// Whether API Priority and Fairness divides the sum of both in-flight limits, instead of applying each.
+    /// Enable API Priority and Fairness, which shares the sum of both in-flight limits among priority levels
+    /// instead of enforcing each limit separately.
     #[arg(long, value_name = "BOOL", default_value_t = true, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     enable_priority_and_fairness: bool,
     /// The timeout of requests other than watches and streams. Shutdown waits as long for requests in flight.
@@ -71,7 +72,7 @@ pub struct Options {
     pub(super) builtin_metrics: bool,
 }
 
-impl Options {
+impl ApiServerOptions {
     /// Returns the default config with these flags applied.
     pub fn config(&self) -> Result<Config, Failure> {
         Ok(Config {

@@ -8,8 +8,8 @@ use kube_api::node::TlsConnector;
 use kube_cluster_compose::{Cluster, Failure};
 
 #[derive(clap::Args, Clone, Debug)]
-pub struct Simulation {
-    /// Also run the built-in controllers, the garbage collector among them. For tests.
+pub struct SimulatedClusterFlags {
+    /// Also run the built-in controllers, including the garbage collector. For tests.
     #[arg(long)]
     with_controllers: bool,
     /// Also run the controllers, the scheduler and this many simulated nodes. For tests.
@@ -17,7 +17,7 @@ pub struct Simulation {
     simulated_nodes: usize,
 }
 
-impl Simulation {
+impl SimulatedClusterFlags {
     /// Converts these settings back to command-line arguments.
     pub fn args(&self) -> Vec<String> {
         let nodes = (self.simulated_nodes > 0).then(|| format!("--simulated-nodes={}", self.simulated_nodes));

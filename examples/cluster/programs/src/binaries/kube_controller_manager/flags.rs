@@ -9,7 +9,7 @@ use kube_ctrl::{Config, ControllerManager};
 use tokio::runtime::Handle;
 
 use super::election::LeaderElectionFlags;
-use super::settings::Settings;
+use super::settings::ControllerTuningFlags;
 use super::signers::SignerFlags;
 use super::{ignored, multiplex};
 use crate::accounts::Accounts;
@@ -19,8 +19,8 @@ use crate::{client, stock_flags};
 /// Runs the controllers that reconcile the cluster's actual state with its desired state.
 #[derive(Parser)]
 #[command(name = "kube-controller-manager", version)]
-pub(crate) struct Flags {
-    /// The kubeconfig to reach the API server with [default: the in-cluster service account].
+pub(crate) struct ControllerManagerFlags {
+    /// Path to the kubeconfig file for the API server [default: the in-cluster service account].
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
     /// The address of the API server, instead of the kubeconfig's.
@@ -33,7 +33,7 @@ pub(crate) struct Flags {
     #[arg(long, default_value_t = true, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     use_service_account_credentials: bool,
     #[command(flatten)]
-    settings: Settings,
+    settings: ControllerTuningFlags,
     /// The root CA published to pods in the ConfigMap kube-root-ca.crt.
     #[arg(long, value_name = "FILE")]
     root_ca_file: Option<PathBuf>,
@@ -46,7 +46,7 @@ pub(crate) struct Flags {
     v: Option<u8>,
 }
 
-impl Flags {
+impl ControllerManagerFlags {
     /// Parses the command line and warns on stderr about flags that have no effect.
     ///
     /// # Errors
@@ -102,8 +102,9 @@ mod tests {
 
     fn config(line: &str) -> Result<Config, Failure> {
         let args = ["kube-controller-manager"].into_iter().chain(line.split_whitespace());
-        let matches = stock_flags::command::<Flags>(&ignored::flags()).try_get_matches_from(args)?;
-        <Flags as clap::FromArgMatches>::from_arg_matches(&matches)?.settings.config()
+        let matches =
+            stock_flags::command::<ControllerManagerFlags>(&ignored::flags()).try_get_matches_from(args)?;
+        <ControllerManagerFlags as clap::FromArgMatches>::from_arg_matches(&matches)?.settings.config()
     }
 
     #[test]
@@ -113,7 +114,7 @@ mod tests {
 
     #[test]
     fn every_upstream_flag_is_supported_or_ignored() {
-        let command = stock_flags::command::<Flags>(&ignored::flags());
+        let command = stock_flags::command::<ControllerManagerFlags>(&ignored::flags());
         command.clone().debug_assert();
         let is_known = |name: &&str| command.get_arguments().any(|arg| arg.get_long() == Some(name));
         let missing = include_str!("upstream.txt").split_whitespace().filter(|name| !is_known(name));

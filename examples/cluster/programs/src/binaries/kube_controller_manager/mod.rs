@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::health::{Check, Health, master};
 use crate::{reach, roles};
-use flags::Flags;
+use flags::ControllerManagerFlags;
 
 pub(crate) use ignored::flags as ignored_flags;
 
@@ -29,26 +29,26 @@ const NAME: &str = "kube-controller-manager";
 /// Upstream's default secure port.
 const PORT: u16 = 10257;
 
-/// The flags that `cluster` passes on.
+/// The kube-controller-manager flags that the `cluster` binary accepts through --kube-controller-manager-arg.
 #[derive(clap::Parser)]
 #[doc(hidden)]
 #[expect(missing_debug_implementations, reason = "no public API")]
-pub struct Options {
+pub struct ControllerManagerOptions {
     #[command(flatten)]
     #[doc(hidden)]
-    pub settings: settings::Settings,
+    pub settings: settings::ControllerTuningFlags,
 }
 
 /// Runs `kube-controller-manager`.
 pub fn main() -> ExitCode {
-    let flags = match Flags::read() {
+    let flags = match ControllerManagerFlags::read() {
         Ok(flags) => flags,
         Err(error) => return crate::stock_flags::ended(&error),
     };
     roles::main_logging(flags.log_level(), |shutdown| run(flags, shutdown))
 }
 
-async fn run(flags: Flags, shutdown: CancellationToken) -> Result<(), Failure> {
+async fn run(flags: ControllerManagerFlags, shutdown: CancellationToken) -> Result<(), Failure> {
     let config = flags.client_config().await?;
     let (client, metrics, mut registry) =
         (reach::client(config.clone())?, Metrics::default(), Registry::default());

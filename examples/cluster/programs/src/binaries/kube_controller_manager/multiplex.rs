@@ -1,8 +1,8 @@
 //! A client that multiplexes its requests over one HTTP/2 connection.
 //!
 //! The `kube` client uses HTTP/1.1, which costs a connection and system calls for each request in flight.
-//! Watches still use it, because servers limit the streams per connection. All requests fall back to it while
-//! there is no HTTP/2 connection.
+//! Watches still use HTTP/1.1, because servers limit the streams per HTTP/2 connection. All requests fall
+//! back to HTTP/1.1 while there is no HTTP/2 connection.
 
 use std::sync::Arc;
 use std::time::Duration;

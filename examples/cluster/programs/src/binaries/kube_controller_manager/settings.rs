@@ -13,7 +13,7 @@ use super::volumes::VolumeFlags;
 #[derive(clap::Args)]
 #[doc(hidden)]
 #[expect(missing_debug_implementations, reason = "no public API")]
-pub struct Settings {
+pub struct ControllerTuningFlags {
     /// The controllers to run; `*` enables all, `-NAME` disables one.
     #[arg(long, default_value = "*", value_delimiter = ',', value_name = "NAMES")]
     controllers: Vec<String>,
@@ -44,7 +44,7 @@ pub struct Settings {
     /// The number of terminated pods kept before garbage collection; 0 keeps all.
     #[arg(long, default_value_t = Config::default().terminated_pod_threshold, value_name = "N")]
     terminated_pod_gc_threshold: usize,
-    /// How long a node may go without a heartbeat.
+    /// How long a node may go without a heartbeat before it is marked unhealthy.
     #[arg(long, default_value = "40s", value_parser = duration, value_name = "DURATION")]
     node_monitor_grace_period: Duration,
     /// The grace period of a node that has never reported its status.
@@ -53,7 +53,7 @@ pub struct Settings {
     /// How often node health is checked.
     #[arg(long, default_value = "5s", value_parser = duration, value_name = "DURATION")]
     node_monitor_period: Duration,
-    /// Unhealthy nodes per second and zone whose pods are evicted.
+    /// The number of unhealthy nodes per second, in each zone, whose pods are evicted.
     #[arg(long, default_value_t = EvictionRates::default().usual, value_name = "NODES")]
     node_eviction_rate: f64,
     /// The node eviction rate in a large unhealthy zone.
@@ -68,7 +68,8 @@ pub struct Settings {
     /// Enable the garbage collector, which deletes objects whose owners are gone.
     #[arg(long, default_value_t = true, action = ArgAction::Set, num_args = 0..=1, default_missing_value = "true")]
     enable_garbage_collector: bool,
-    /// An auto-generated service account token Secret is invalidated when unused for this long, and deleted after as long again.
+    /// The period of disuse after which an auto-generated service account token Secret is invalidated. It is
+    /// deleted after a second such period.
     #[arg(long, default_value = "8760h", value_parser = duration, value_name = "DURATION")]
     legacy_service_account_token_clean_up_period: Duration,
     #[command(flatten)]
@@ -108,7 +109,7 @@ impl AutoscalingFlags {
     }
 }
 
-impl Settings {
+impl ControllerTuningFlags {
     pub fn config(&self) -> Result<Config, Failure> {
         if self.node_cidr_mask_size.is_some() && self.cluster_cidr.contains(',') {
             return Err("usage of --node-cidr-mask-size is not allowed with dual-stack clusters".into());

@@ -8,7 +8,8 @@ use kube_ctrl::certificates::Authority;
 
 use super::settings::duration;
 
-/// kubeadm names empty files where the CA is elsewhere, and so they are texts.
+/// The CA files for signing CertificateSigningRequests. The paths are strings because kubeadm passes empty
+/// values when the CA is external.
 #[derive(clap::Args)]
 pub(crate) struct SignerFlags {
     /// The CA that signs CertificateSigningRequests.
@@ -17,7 +18,8 @@ pub(crate) struct SignerFlags {
     /// The private key for --cluster-signing-cert-file.
     #[arg(long, value_name = "FILE")]
     cluster_signing_key_file: Option<String>,
-    /// The CA of the signer kubernetes.io/kube-apiserver-client, instead of one CA for all signers.
+    /// The CA of the signer kubernetes.io/kube-apiserver-client. Use it instead of
+    /// --cluster-signing-cert-file, which sets one CA for all signers.
     #[arg(long, value_name = "FILE")]
     cluster_signing_kube_apiserver_client_cert_file: Option<String>,
     /// The private key of the signer kubernetes.io/kube-apiserver-client.
@@ -66,7 +68,7 @@ impl SignerFlags {
         Ok(shared_ca.into_iter().fold(manager, ControllerManager::signing))
     }
 
-    /// Returns the flag name infix, signer name and CA files of each signer.
+    /// Returns each signer's part of its flag names, its signer name and its CA files.
     #[rustfmt::skip]
     fn per_signer_flags(&self) -> [(&'static str, &'static str, CertKeyFlags<'_>); 4] {
         [

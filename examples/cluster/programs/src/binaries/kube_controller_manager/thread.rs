@@ -9,8 +9,8 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// How long the idle thread sleeps so that messages are batched. A message that arrives later is handled
-/// immediately.
+/// How long the idle controller thread sleeps so that incoming messages are handled in batches. A message
+/// that arrives after this delay is handled immediately.
 const BATCH_DELAY: Duration = Duration::from_millis(2);
 
 /// A thread with its own single-threaded runtime, which stops on drop.

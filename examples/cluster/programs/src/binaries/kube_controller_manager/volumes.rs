@@ -9,7 +9,7 @@ use kube_ctrl::Config;
 
 #[derive(clap::Args)]
 pub(crate) struct VolumeFlags {
-    /// The image whose `find` empties volumes with the reclaim policy Recycle.
+    /// The image of the recycler pod, which runs `find` to empty volumes with the reclaim policy Recycle.
     #[arg(long, default_value_t = Config::default().recycler_image, value_name = "IMAGE")]
     pv_recycler_image: String,
     /// The recycler pod template for hostPath volumes. Its first volume is replaced by the one to recycle.

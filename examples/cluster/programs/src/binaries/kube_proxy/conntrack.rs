@@ -6,7 +6,7 @@ use clap::Args;
 use kube_netproxy::Tracking;
 use serde_json::{Value, json};
 
-/// What is left out, or zero, stays as the machine has it.
+/// The conntrack settings. A flag that is unset or zero leaves the host's setting unchanged.
 #[derive(Args)]
 pub(crate) struct ConntrackFlags {
     /// The maximum number of conntrack entries per CPU core [default: the host's setting, as for all --conntrack flags].

@@ -14,8 +14,9 @@ use crate::stock_flags;
 /// Forwards Service traffic to endpoints.
 #[derive(Parser)]
 #[command(name = "kube-proxy", version)]
-pub(crate) struct Flags {
-    /// A KubeProxyConfiguration, YAML or JSON; of the other flags only --hostname-override, --master and -v count beside it.
+pub(crate) struct KubeProxyFlags {
+    /// Path to a KubeProxyConfiguration, YAML or JSON. If set, only --hostname-override, --master and -v
+    /// still apply among the other flags.
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
     /// Write the configuration with its defaults to this file and exit.
@@ -40,7 +41,7 @@ pub(crate) struct Flags {
     document: ConfigFileFlags,
 }
 
-/// What a configuration file says too.
+/// The kube-proxy flags that have an equivalent in the config file.
 #[derive(Args)]
 struct ConfigFileFlags {
     /// The kubeconfig to reach the API server with [default: the in-cluster service account].
@@ -56,10 +57,10 @@ struct ConfigFileFlags {
     /// How local traffic is detected: ClusterCIDR, NodeCIDR, BridgeInterface or InterfaceNamePrefix [default: ClusterCIDR].
     #[arg(long, value_name = "MODE")]
     detect_local_mode: Option<String>,
-    /// The pods' bridge interface, for BridgeInterface.
+    /// The pods' bridge interface, for --detect-local-mode=BridgeInterface.
     #[arg(long, value_name = "NAME")]
     pod_bridge_interface: Option<String>,
-    /// The name prefix of pod interfaces, for InterfaceNamePrefix.
+    /// The name prefix of pod interfaces, for --detect-local-mode=InterfaceNamePrefix.
     #[arg(long, value_name = "NAME")]
     pod_interface_name_prefix: Option<String>,
     /// CIDRs of the node addresses that serve NodePorts, or `primary` [default: all].
@@ -93,7 +94,7 @@ struct ConfigFileFlags {
     tracking: ConntrackFlags,
 }
 
-impl Flags {
+impl KubeProxyFlags {
     /// Parses the command line and warns on stderr about flags that have no effect.
     ///
     /// # Errors
@@ -147,7 +148,7 @@ mod tests {
 
     fn settings(args: &str) -> Result<Settings, String> {
         let args = std::iter::once("kube-proxy").chain(args.split_whitespace());
-        let flags = Flags::try_parse_from(args).map_err(|error| error.to_string())?;
+        let flags = KubeProxyFlags::try_parse_from(args).map_err(|error| error.to_string())?;
         flags.settings().map_err(|error| error.to_string())
     }
 
@@ -192,6 +193,6 @@ mod tests {
                 .contains("must not be empty")
         );
         assert!(settings("--detect-local-mode BridgeInterface --pod-bridge-interface cbr0").is_ok());
-        stock_flags::command::<Flags>(ignored::FLAGS).debug_assert();
+        stock_flags::command::<KubeProxyFlags>(ignored::FLAGS).debug_assert();
     }
 }

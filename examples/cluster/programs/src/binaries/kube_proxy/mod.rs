@@ -18,14 +18,14 @@ use prometheus_client::registry::Registry;
 use tokio_util::sync::CancellationToken;
 
 use crate::{client, roles};
-use flags::Flags;
+use flags::KubeProxyFlags;
 
 #[doc(hidden)]
-pub use serving::Serving;
+pub use serving::HealthAndMetricsServers;
 
 /// Runs `kube-proxy`.
 pub fn main() -> ExitCode {
-    let flags = match Flags::read() {
+    let flags = match KubeProxyFlags::read() {
         Ok(flags) => flags,
         Err(error) => return crate::stock_flags::ended(&error),
     };
@@ -49,7 +49,7 @@ fn dataplane(mode: Mode, config: &Config) -> Result<Arc<dyn Dataplane>, Failure>
     })
 }
 
-async fn run(flags: &Flags, settings: Settings, shutdown: CancellationToken) -> Result<(), Failure> {
+async fn run(flags: &KubeProxyFlags, settings: Settings, shutdown: CancellationToken) -> Result<(), Failure> {
     let client = client::connect(settings.kubeconfig.as_deref(), flags.master.as_deref()).await?;
     let config = node::complete_config(&settings, &client, &shutdown).await?;
     let dataplane = dataplane(settings.mode, &config)?;
@@ -62,7 +62,7 @@ async fn run(flags: &Flags, settings: Settings, shutdown: CancellationToken) -> 
         .with_health_checks(HealthPorts::new(health_addresses, health_timeout));
     let mut metrics = Registry::default();
     proxy.metrics().register(&mut metrics);
-    let serving = Serving::new(&settings, proxy.status(), metrics);
+    let serving = HealthAndMetricsServers::new(&settings, proxy.status(), metrics);
     let (mut status, limits) = (proxy.status(), settings.tracking.clone());
     tokio::spawn(async move {
         // The conntrack sysctls may not exist until the first rules are installed.

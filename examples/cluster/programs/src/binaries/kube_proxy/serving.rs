@@ -33,14 +33,14 @@ const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// The health and metrics servers of kube-proxy.
 #[doc(hidden)]
 #[expect(missing_debug_implementations, reason = "no public API")]
-pub struct Serving {
+pub struct HealthAndMetricsServers {
     health: SocketAddr,
     metrics: SocketAddr,
     hard_fail: bool,
-    state: Arc<HandlerState>,
+    state: Arc<HealthHandlerState>,
 }
 
-struct HandlerState {
+struct HealthHandlerState {
     status: watch::Receiver<Status>,
     health_timeout: Duration,
     mode: &'static str,
@@ -52,14 +52,14 @@ struct HandlerState {
 
 type TextResponse = (StatusCode, &'static str, String);
 
-impl Serving {
+impl HealthAndMetricsServers {
     /// Creates the servers for the addresses in `settings`.
     pub fn new(settings: &Settings, status: watch::Receiver<Status>, mut registry: Registry) -> Self {
         let (healthz, livez) = (StatusCodeCounters::default(), StatusCodeCounters::default());
         let sub_registry = registry.sub_registry_with_prefix("kubeproxy");
         sub_registry.register("proxy_healthz", "Cumulative proxy healthz HTTP status", healthz.clone());
         sub_registry.register("proxy_livez", "Cumulative proxy livez HTTP status", livez.clone());
-        let state = HandlerState {
+        let state = HealthHandlerState {
             status,
             health_timeout: settings.sync_period * 2,
             mode: if settings.mode == Mode::Userspace { "userspace" } else { "nftables" },
@@ -87,8 +87,8 @@ impl Serving {
         };
         let both = async {
             tokio::try_join!(
-                serve(self.health, HandlerState::handle_health),
-                serve(self.metrics, HandlerState::handle_metrics)
+                serve(self.health, HealthHandlerState::handle_health),
+                serve(self.metrics, HealthHandlerState::handle_metrics)
             )
         };
         match shutdown.run_until_cancelled(both).await {
@@ -100,8 +100,8 @@ impl Serving {
 
 async fn listen(
     address: SocketAddr,
-    state: Arc<HandlerState>,
-    handler: fn(&HandlerState, &str) -> TextResponse,
+    state: Arc<HealthHandlerState>,
+    handler: fn(&HealthHandlerState, &str) -> TextResponse,
 ) -> Result<(), Failure> {
     if address.port() == 0 {
         return Ok(());
@@ -146,7 +146,7 @@ fn not_found() -> TextResponse {
     (StatusCode::NOT_FOUND, TEXT, "404 page not found\n".into())
 }
 
-impl HandlerState {
+impl HealthHandlerState {
     fn handle_health(&self, path: &str) -> TextResponse {
         let status = self.status.borrow().clone();
         let eligible = status.node_eligible.unwrap_or(true);

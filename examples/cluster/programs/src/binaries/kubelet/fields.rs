@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 
 /// The type of a flag, which determines how its text is converted to a field value.
 #[derive(Clone, Copy, PartialEq)]
-enum FlagType {
+enum FlagValueType {
     Text,
     Bool,
     Number,
@@ -17,12 +17,12 @@ enum FlagType {
     Taints,
 }
 
-use FlagType::{Bool, List, Number, Pairs, Taints, Text};
+use FlagValueType::{Bool, List, Number, Pairs, Taints, Text};
 
 /// A flag name, its config field path, its type and its help text. Flags with empty help text are hidden.
-type ConfigFlag = (&'static str, &'static str, FlagType, &'static str);
+type KubeletConfigFlag = (&'static str, &'static str, FlagValueType, &'static str);
 
-const CONFIG_FLAGS: &[ConfigFlag] = &[
+const CONFIG_FLAGS: &[KubeletConfigFlag] = &[
     ("address", "address", Text, "The address of the kubelet API (logs, exec) [default: 0.0.0.0]."),
     (
         "allowed-unsafe-sysctls",
@@ -227,9 +227,9 @@ const CONFIG_FLAGS: &[ConfigFlag] = &[
 
 /// The values given by flags, keyed by config field path.
 #[derive(Clone, Debug)]
-pub(crate) struct ConfigOverrides(Vec<(&'static str, Value)>);
+pub(crate) struct KubeletConfigOverrides(Vec<(&'static str, Value)>);
 
-impl ConfigOverrides {
+impl KubeletConfigOverrides {
     /// Overwrites the corresponding fields in a `KubeletConfiguration` document.
     pub(crate) fn write(&self, document: &mut Value) {
         for (path, value) in &self.0 {
@@ -245,9 +245,9 @@ impl ConfigOverrides {
     }
 }
 
-impl FromArgMatches for ConfigOverrides {
+impl FromArgMatches for KubeletConfigOverrides {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let given = |(flag, path, kind, _): &ConfigFlag| {
+        let given = |(flag, path, kind, _): &KubeletConfigFlag| {
             let texts: Vec<&str> = matches.get_many::<String>(flag)?.map(String::as_str).collect();
             Some((*path, value(*kind, &texts)))
         };
@@ -260,7 +260,7 @@ impl FromArgMatches for ConfigOverrides {
     }
 }
 
-impl Args for ConfigOverrides {
+impl Args for KubeletConfigOverrides {
     fn augment_args(command: Command) -> Command {
         command.args(CONFIG_FLAGS.iter().map(arg))
     }
@@ -270,7 +270,7 @@ impl Args for ConfigOverrides {
     }
 }
 
-fn arg((flag, _, kind, help): &ConfigFlag) -> Arg {
+fn arg((flag, _, kind, help): &KubeletConfigFlag) -> Arg {
     let arg = Arg::new(*flag).long(*flag).help(*help).hide(help.is_empty());
     match kind {
         Text => arg.value_name("TEXT"),
@@ -295,7 +295,7 @@ fn number(text: &str) -> Result<String, std::num::ParseIntError> {
     text.parse::<i64>().map(|number| number.to_string())
 }
 
-fn value(kind: FlagType, texts: &[&str]) -> Value {
+fn value(kind: FlagValueType, texts: &[&str]) -> Value {
     let last = texts.last().copied().unwrap_or_default();
     let non_empty = texts.iter().copied().filter(|text| !text.is_empty());
     match kind {

@@ -12,7 +12,7 @@ use kube_node::network::mesh::Mode;
 use kube_node::{Files, Settings};
 use serde_json::{Value, json};
 
-use super::fields::ConfigOverrides;
+use super::fields::KubeletConfigOverrides;
 use super::ignored;
 use crate::node_role::{CniFlags, ImageFlags};
 use crate::{host, stock_flags};
@@ -20,11 +20,12 @@ use crate::{host, stock_flags};
 /// Runs the pods of one node.
 #[derive(Parser)]
 #[command(name = "kubelet", version)]
-pub(crate) struct Flags {
+pub(crate) struct KubeletFlags {
     /// A KubeletConfiguration, YAML or JSON. Flags take precedence.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// The kubeconfig to reach the API server with; made at the first start with --bootstrap-kubeconfig.
+    /// The kubeconfig for connecting to the API server. With --bootstrap-kubeconfig, it is created on the
+    /// first start.
     #[arg(long, value_name = "FILE")]
     pub(crate) kubeconfig: PathBuf,
     /// A kubeconfig with a bootstrap token, used to request the kubelet's client certificate if it has none.
@@ -51,7 +52,8 @@ pub(crate) struct Flags {
     /// Simulate containers instead of running them.
     #[arg(long)]
     pub(crate) fake_runtime: bool,
-    /// Directory for the volumes of `cluster`'s StorageClasses local-path and local-sized [default: this node gets none].
+    /// Directory for the volumes of `cluster`'s StorageClasses local-path and local-sized [default: no such
+    /// volumes are provisioned on this node].
     #[arg(long, value_parser = host::absolute, conflicts_with = "fake_runtime", value_name = "DIR")]
     pub(crate) local_volumes: Option<PathBuf>,
     /// The cluster's pod CIDRs; traffic between them is not masqueraded.
@@ -73,10 +75,10 @@ pub(crate) struct Flags {
     #[command(flatten)]
     pub(crate) images: ImageFlags,
     #[command(flatten)]
-    fields: ConfigOverrides,
+    fields: KubeletConfigOverrides,
 }
 
-impl Flags {
+impl KubeletFlags {
     /// Parses the command line and warns on stderr about flags that have no effect.
     ///
     /// # Errors
@@ -118,8 +120,9 @@ impl Flags {
         Ok(settings)
     }
 
-    /// Fixes the line number in a config error. The file and flags are parsed merged as one line, so the real
-    /// line is reported only if the file alone gives the same error.
+    /// Corrects the line number in a config error. The config file and the flags are merged into a single
+    /// line for parsing, so the file's own line number is reported only if the file alone gives the same
+    /// error.
     fn with_source_line(&self, error: &str) -> String {
         let Some((before, cause)) = error.split_once("line 1: ") else { return error.to_owned() };
         let text = self.config.as_ref().and_then(|path| kube_api_compat::text::read(path).ok());
@@ -161,7 +164,7 @@ mod tests {
 
     fn settings(given: &str) -> Result<Settings, String> {
         let given = ["kubelet", "--kubeconfig", "/k"].into_iter().chain(given.split_whitespace());
-        let flags = Flags::try_parse_from(given).map_err(|error| error.to_string())?;
+        let flags = KubeletFlags::try_parse_from(given).map_err(|error| error.to_string())?;
         flags.settings().map_err(|error| error.to_string())
     }
 
@@ -213,6 +216,6 @@ mod tests {
             let error = settings(given).expect_err(given);
             assert!(error.contains(expected), "{error}");
         }
-        stock_flags::command::<Flags>(ignored::FLAGS).debug_assert();
+        stock_flags::command::<KubeletFlags>(ignored::FLAGS).debug_assert();
     }
 }

@@ -4,16 +4,16 @@ use std::path::Path;
 
 use kube::Client;
 use kube_api::pki::Identity;
-use kube_cluster_compose::{Failure, Node, Supervisor};
+use kube_cluster_compose::{Failure, Node, TaskSupervisor};
 use kube_node::Settings;
 use kube_node::identity::{IdentityConfig, ServingIdentity};
 
-use super::flags::Flags;
+use super::flags::KubeletFlags;
 use crate::node_role::{ServingCertSource, kubelet_listener};
 use crate::{client, node_identity};
 
 /// Returns the node name, node IPs and directory for the kubelet's certificates.
-fn identity_config(flags: &Flags, settings: &Settings) -> IdentityConfig {
+fn identity_config(flags: &KubeletFlags, settings: &Settings) -> IdentityConfig {
     let dir = flags.cert_dir.clone().unwrap_or_else(|| flags.root_dir.join("pki"));
     let mut identity = IdentityConfig::new(settings.agent.node_name.clone(), dir);
     identity.ips.clone_from(&settings.agent.node_ips);
@@ -22,9 +22,9 @@ fn identity_config(flags: &Flags, settings: &Settings) -> IdentityConfig {
 
 /// Creates the API client, bootstrapping and rotating its certificate if configured.
 pub(crate) async fn client(
-    flags: &Flags,
+    flags: &KubeletFlags,
     settings: &Settings,
-    supervisor: &Supervisor,
+    supervisor: &TaskSupervisor,
 ) -> Result<Client, Failure> {
     if flags.bootstrap_kubeconfig.is_none() && !settings.rotate_certificates {
         return client::from_kubeconfig(&flags.kubeconfig).await;
@@ -42,11 +42,11 @@ pub(crate) async fn client(
 
 /// Starts the kubelet API listener, unless the settings disable it.
 pub(crate) async fn listen(
-    flags: &Flags,
+    flags: &KubeletFlags,
     settings: &Settings,
     node: Node,
     client: Client,
-    supervisor: &Supervisor,
+    supervisor: &TaskSupervisor,
 ) -> Result<Node, Failure> {
     let Some(address) = settings.address else { return Ok(node) };
     let ca = read_required(settings.client_ca_file.as_deref(), "--client-ca-file")?;

@@ -1,5 +1,5 @@
 //! Upstream kubelet flags that are accepted but ignored, so that existing command lines work unchanged. Flags
-//! with a config file equivalent are in [fields](crate::binaries::kubelet::fields) instead, and the library
+//! with a config file equivalent are in [fields](crate::binaries::kubelet::fields) instead, and `kube-node`
 //! decides whether they have an effect.
 
 use crate::stock_flags::Ignored;

@@ -11,25 +11,25 @@ mod runtime;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use kube_cluster_compose::{Assembly, Failure, Node, Supervisor};
+use kube_cluster_compose::{ComponentAssembler, Failure, Node, TaskSupervisor};
 use kube_node::adapter::logind::Logind;
 use kube_node::{Agent, LocalVolumes, Settings, VolumeFolders};
 use tokio_util::sync::CancellationToken;
 
 use crate::state_dir::StateDir;
 use crate::{demo, pod_validation, roles};
-use flags::Flags;
+use flags::KubeletFlags;
 
 pub(crate) use ignored::FLAGS as IGNORED;
 #[doc(hidden)]
-pub use options::Options;
+pub use options::KubeletOptions;
 
 /// Runs `kubelet`.
 pub fn main() -> ExitCode {
     // This executable also serves as each pod's shim.
     kube_node::shim::maybe_run();
     demo::maybe_run();
-    let flags = match Flags::read() {
+    let flags = match KubeletFlags::read() {
         Ok(flags) => flags,
         Err(error) => return crate::stock_flags::ended(&error),
     };
@@ -44,10 +44,10 @@ pub fn main() -> ExitCode {
     })
 }
 
-async fn run(flags: &Flags, settings: Settings, shutdown: CancellationToken) -> Result<(), Failure> {
+async fn run(flags: &KubeletFlags, settings: Settings, shutdown: CancellationToken) -> Result<(), Failure> {
     // Simulated nodes store nothing and take no lock, so many can share one root directory.
     let _root_dir_lock = (!flags.fake_runtime).then(|| StateDir::open(&flags.root_dir)).transpose()?;
-    let supervisor = Supervisor::new(&shutdown);
+    let supervisor = TaskSupervisor::new(&shutdown);
     let client = identity::client(flags, &settings, &supervisor).await?;
     let node = Node::with_config(runtime::open(flags, &settings, &supervisor).await?, settings.agent.clone());
     let node = network::mesh(flags, &settings).await?.into_iter().fold(node, Node::routes);
@@ -58,6 +58,6 @@ async fn run(flags: &Flags, settings: Settings, shutdown: CancellationToken) -> 
         Ok(volumes.into_iter().fold(agent, Agent::with_local_volumes))
     });
     let node = identity::listen(flags, &settings, node, client.clone(), &supervisor).await?;
-    Assembly::as_node(client, supervisor.clone()).start_node(node)?;
+    ComponentAssembler::as_node(client, supervisor.clone()).start_node(node)?;
     Ok(supervisor.wait().await?)
 }

@@ -9,12 +9,12 @@ use kube_node::network::NetworkConfig;
 use kube_node::network::mesh::{Mesh, MeshConfig, Router};
 use kube_node::seam::NetworkPlugin;
 
-use super::flags::Flags;
+use super::flags::KubeletFlags;
 use crate::client;
 use crate::node_role::pod_network_with;
 
 /// Returns the config for routes to pods on other nodes, if this kubelet manages them.
-fn mesh_config(flags: &Flags, settings: &Settings) -> Option<MeshConfig> {
+fn mesh_config(flags: &KubeletFlags, settings: &Settings) -> Option<MeshConfig> {
     let mode = flags.pod_network.filter(|_| !flags.fake_runtime)?;
     let mut config = MeshConfig::new(settings.agent.node_name.clone());
     (config.mode, config.cluster_cidrs) = (mode, flags.cluster_cidr.clone());
@@ -22,7 +22,7 @@ fn mesh_config(flags: &Flags, settings: &Settings) -> Option<MeshConfig> {
     Some(config)
 }
 
-pub(crate) async fn mesh(flags: &Flags, settings: &Settings) -> Result<Option<Mesh>, Failure> {
+pub(crate) async fn mesh(flags: &KubeletFlags, settings: &Settings) -> Result<Option<Mesh>, Failure> {
     let Some(config) = mesh_config(flags, settings) else { return Ok(None) };
     let kubeconfig = flags.pod_network_kubeconfig.as_ref().unwrap_or(&flags.kubeconfig);
     Ok(Some(Mesh::new(client::from_kubeconfig(kubeconfig).await?, config)?))
@@ -30,7 +30,7 @@ pub(crate) async fn mesh(flags: &Flags, settings: &Settings) -> Result<Option<Me
 
 /// Returns the network plugin for the embedded runtime's pods.
 pub(crate) async fn pod_network_plugin(
-    flags: &Flags,
+    flags: &KubeletFlags,
     settings: &Settings,
 ) -> Result<Arc<dyn NetworkPlugin>, Failure> {
     let mut mtus = Vec::new();

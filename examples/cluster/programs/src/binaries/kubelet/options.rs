@@ -6,20 +6,20 @@ use clap::Parser;
 use kube_cluster_compose::Failure;
 use serde_json::{Value, json};
 
-use super::fields::ConfigOverrides;
+use super::fields::KubeletConfigOverrides;
 
 #[derive(Parser)]
 #[doc(hidden)]
 #[expect(missing_debug_implementations, reason = "no public API")]
-pub struct Options {
+pub struct KubeletOptions {
     /// A KubeletConfiguration, YAML or JSON. Flags take precedence.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     #[command(flatten)]
-    fields: ConfigOverrides,
+    fields: KubeletConfigOverrides,
 }
 
-impl Options {
+impl KubeletOptions {
     /// Returns the `KubeletConfiguration` fields set by the config file and the flags.
     pub fn document(&self) -> Result<Value, Failure> {
         let mut document = self.config.as_deref().map_or(Ok(json!({})), super::flags::read_config_file)?;

@@ -3,20 +3,20 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use kube_cluster_compose::{Failure, Supervisor};
+use kube_cluster_compose::{Failure, TaskSupervisor};
 use kube_node::runtime::fake::FakeRuntime;
 use kube_node::seam::Runtime;
 use kube_node::{Clock, Settings};
 
-use super::flags::Flags;
+use super::flags::KubeletFlags;
 use super::network;
 use crate::node_role::open_cri;
 
 /// Opens the configured container runtime: fake, CRI or embedded.
 pub(crate) async fn open(
-    flags: &Flags,
+    flags: &KubeletFlags,
     settings: &Settings,
-    supervisor: &Supervisor,
+    supervisor: &TaskSupervisor,
 ) -> Result<Arc<dyn Runtime>, Failure> {
     Ok(match &settings.runtime_endpoint {
         _ if flags.fake_runtime => Arc::new(FakeRuntime::new(Clock::system(), Vec::new())),

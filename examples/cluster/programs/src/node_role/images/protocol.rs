@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Request {
+pub enum ImageRequest {
     List,
     Remove(String),
     /// Loads the archive that follows the request. The path is its original file name.
@@ -23,7 +23,7 @@ pub enum Request {
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Reply {
+pub enum ImageReply {
     /// Progress in bytes: archive data received, layer data extracted, and total layer data to extract.
     Progress { received: u64, extracted: u64, layers: u64 },
     /// The final reply on success: the images that were listed, loaded or removed.

@@ -18,7 +18,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::protocol::{Reply, Request, with_socket_path};
+use super::protocol::{ImageReply, ImageRequest, with_socket_path};
 
 /// The maximum size of a request line, in bytes.
 const MAX_REQUEST: u64 = 64 << 10;
@@ -29,7 +29,7 @@ const MAX_QUEUED_CHUNKS: usize = 8;
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The state of one `cluster image` request.
-struct ImageSession {
+struct ImageRequestHandler {
     images: Arc<dyn ImageService>,
     /// The embedded image store, or `None` with a CRI runtime.
     store: Option<ImageStore>,
@@ -52,7 +52,7 @@ pub(super) fn listen(
     Ok(Box::pin(async move {
         let mut sessions = JoinSet::new();
         loop {
-            let session = ImageSession {
+            let session = ImageRequestHandler {
                 images: images.clone(),
                 store: store.clone(),
                 received: 0.into(),
@@ -67,7 +67,7 @@ pub(super) fn listen(
     }))
 }
 
-impl ImageSession {
+impl ImageRequestHandler {
     /// Serves one request. A client disconnect cancels it, because the next progress report fails.
     async fn serve(self, stream: UnixStream) -> io::Result<()> {
         let (input, mut output) = stream.into_split();
@@ -76,13 +76,13 @@ impl ImageSession {
             if let Ok(result) = tokio::time::timeout(PROGRESS_INTERVAL, &mut result).await {
                 return send(
                     &mut output,
-                    &result.map_or_else(|error| Reply::Error(error.to_string()), Reply::Images),
+                    &result.map_or_else(|error| ImageReply::Error(error.to_string()), ImageReply::Images),
                 )
                 .await;
             }
             let ((extracted, layers), received) =
                 (self.progress.bytes(), self.received.load(Ordering::Relaxed));
-            send(&mut output, &Reply::Progress { received, extracted, layers }).await?;
+            send(&mut output, &ImageReply::Progress { received, extracted, layers }).await?;
         }
     }
 
@@ -95,10 +95,10 @@ impl ImageSession {
             .as_ref()
             .ok_or("a CRI runtime imports images itself: ctr -n k8s.io images import FILE");
         let loaded = match serde_json::from_str(&line)? {
-            Request::List => return Ok(before),
-            Request::Remove(name) => return self.remove(&name).await,
-            Request::LoadFolder(dir) => store?.load_folder(&dir, &dir, &self.progress).await?,
-            Request::Load(origin) => self.load(store?, input, &origin).await?,
+            ImageRequest::List => return Ok(before),
+            ImageRequest::Remove(name) => return self.remove(&name).await,
+            ImageRequest::LoadFolder(dir) => store?.load_folder(&dir, &dir, &self.progress).await?,
+            ImageRequest::Load(origin) => self.load(store?, input, &origin).await?,
         };
         self.remove_replaced(&before).await?;
         let status = |image: Image| ImageStatus {
@@ -151,12 +151,12 @@ impl ImageSession {
     }
 }
 
-async fn send(output: &mut OwnedWriteHalf, reply: &Reply) -> io::Result<()> {
+async fn send(output: &mut OwnedWriteHalf, reply: &ImageReply) -> io::Result<()> {
     output.write_all(format!("{}\n", serde_json::to_string(reply)?).as_bytes()).await
 }
 
-/// A blocking reader of the archive that the client streams. It ends with the session, so a client cannot
-/// delay process exit.
+/// A blocking reader of the image archive that the client streams. It reaches EOF when the request handler is
+/// dropped, so a client cannot delay process exit.
 struct ArchiveReader(mpsc::Receiver<Bytes>, Bytes);
 
 impl Read for ArchiveReader {

@@ -18,10 +18,11 @@ const SUBCOMMAND_LIKE_WORDS: [&str; 22] = [
 
 #[derive(Args, Debug)]
 pub(super) struct BackupCommand {
-    /// The file to create [default: a new one in --backup-dir]. `list` is short for --list.
+    /// Path of the backup file to create [default: a new one in --backup-dir]. The value "list" is short for
+    /// --list.
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Only list the backups in --backup-dir and in S3, the oldest first.
+    /// List the backups in --backup-dir and in S3, oldest first, instead of taking a backup.
     #[arg(long, conflicts_with = "file")]
     list: bool,
     #[command(flatten)]

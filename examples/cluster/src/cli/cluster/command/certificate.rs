@@ -12,11 +12,12 @@ use super::DataDirFlag;
 pub(super) enum CertificateCommand {
     /// List this machine's certificates. Fails if one expires within 30 days.
     Check(DataDirFlag),
-    /// Issue this machine's certificates again, with new keys. A running cluster reloads them. The old ones stay valid.
+    /// Reissue this machine's certificates with new keys. A running cluster reloads them. The old
+    /// certificates stay valid.
     Rotate(DataDirFlag),
-    /// Replace the CAs and the service account key, in steps with an overlap.
+    /// Rotate the CAs and the service account key in steps, during which both old and new keys are trusted.
     #[command(subcommand)]
-    RotateCa(RotateCa),
+    RotateCa(RotateCaCommand),
 }
 
 impl CertificateCommand {
@@ -30,31 +31,34 @@ impl CertificateCommand {
 }
 
 #[derive(Subcommand, Debug)]
-pub(super) enum RotateCa {
-    /// Write new keys to a file. Copy it to every control plane node.
+pub(super) enum RotateCaCommand {
+    /// Generate new CAs and a service account key into a file. Copy the file to every control plane node.
     Create {
-        /// The file to create.
+        /// Path of the key file to create.
         #[arg(value_name = "FILE")]
         file: PathBuf,
-        /// Leave the CAs as they are.
+        /// Rotate only the service account key, and keep the CAs.
         #[arg(long)]
         only_service_account_key: bool,
     },
-    /// Step 1, on every control plane node: trust the new keys beside the old ones.
+    /// Step 1, on every control plane node: trust the new keys in addition to the old keys.
     Trust {
-        /// The file of `create`.
+        /// Path of the key file written by "rotate-ca create".
         #[arg(value_name = "FILE")]
         file: PathBuf,
         #[command(flatten)]
         options: RotateCaOptions,
     },
-    /// Step 2, on every control plane node: sign with the new keys, and issue all certificates again.
+    /// Step 2, on every control plane node: sign with the new keys, and reissue all certificates.
     Switch(RotateCaStepArgs),
-    /// Step 3, on every control plane node: delete the old keys. What they signed is no longer accepted.
+    /// Step 3, on every control plane node: delete the old keys. Certificates and tokens that they signed are
+    /// no longer accepted.
     Finish(RotateCaStepArgs),
-    /// Instead of step 2, on every control plane node: delete the new keys, as after trusting the wrong file.
+    /// Instead of step 2, on every control plane node: delete the new keys, for example after trusting the
+    /// wrong key file.
     Abort {
-        /// Do not ask whether other nodes have switched. Those have to join again.
+        /// Abort without checking whether other nodes have switched to the new keys. Nodes that have switched
+        /// must rejoin the cluster.
         #[arg(long)]
         force: bool,
         #[command(flatten)]
@@ -64,7 +68,8 @@ pub(super) enum RotateCa {
 
 #[derive(Args, Debug)]
 pub(super) struct RotateCaStepArgs {
-    /// Do not wait for nodes that have not taken the step before. They have to join again.
+    /// Do not wait for nodes that have not completed the previous rotation step. Those nodes must rejoin the
+    /// cluster.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -73,19 +78,19 @@ pub(super) struct RotateCaStepArgs {
 
 #[derive(Args, Debug)]
 pub(super) struct RotateCaOptions {
-    /// Print the steps, and change nothing.
+    /// Print the steps without applying them.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
     of: DataDirFlag,
 }
 
-impl RotateCa {
+impl RotateCaCommand {
     async fn run(self) -> Result<(), Failure> {
-        let procedure = |RotateCaOptions { dry_run, of: DataDirFlag { data_dir } }, force| assign!(procedure::RotateCa::default(); data_dir, force, dry_run);
+        let procedure = |RotateCaOptions { dry_run, of: DataDirFlag { data_dir } }, force| assign!(procedure::CaRotationProcedure::default(); data_dir, force, dry_run);
         match self {
             Self::Create { file, only_service_account_key } => {
-                procedure::RotateCa::create(&file, only_service_account_key)
+                procedure::CaRotationProcedure::create(&file, only_service_account_key)
             }
             Self::Trust { file, options } => procedure(options, false).trust(&file).await,
             Self::Switch(RotateCaStepArgs { force, options }) => procedure(options, force).switch().await,

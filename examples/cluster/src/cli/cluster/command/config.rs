@@ -8,8 +8,8 @@ use std::path::Path;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, CommandFactory, FromArgMatches, Subcommand};
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::admin::{Origin, Setting};
-use kube_cluster_machine::{Backends, JoinRequest, MachineConfig, admin, has_joined};
+use kube_cluster_machine::admin::{EffectiveSetting, Origin};
+use kube_cluster_machine::{CustomBackends, JoinRequest, MachineConfig, admin, has_joined};
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir;
 use kube_cluster_programs::stock_flags::cause;
@@ -26,7 +26,8 @@ const MAX_VALUE_WIDTH: usize = 44;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum ConfigCommand {
-    /// Fail if a start would refuse the configuration, or a file that it names. Starts and changes nothing.
+    /// Validate the configuration and the files that it references, as startup would. Does not start or
+    /// change anything.
     Validate(StartArguments),
     /// Print the value that each setting has at the next start, and where it comes from. Secrets are redacted.
     Show(StartArguments),
@@ -34,13 +35,14 @@ pub(super) enum ConfigCommand {
 
 #[derive(Args, Debug)]
 pub(super) struct StartArguments {
-    /// The flags of `cluster`, or `join` and its flags. With none but --data-dir, those of the machine's process or of its systemd unit are taken.
+    /// The flags of `cluster`, or `join` and its flags. If only --data-dir is given, the flags of the running
+    /// process or of its systemd unit are used.
     #[arg(allow_hyphen_values = true, trailing_var_arg = true, value_name = "FLAGS")]
     flags: Vec<OsString>,
 }
 
 impl ConfigCommand {
-    pub(super) async fn run(self, backends: Backends) -> Result<(), Failure> {
+    pub(super) async fn run(self, backends: CustomBackends) -> Result<(), Failure> {
         let (Self::Validate(arguments) | Self::Show(arguments)) = &self;
         let (root, terminal) = (config_file::with_config(super::Command::command()), Progress::new());
         let start = StartCommandLine::parse(&root, arguments.command_line(&root)?)?;
@@ -150,13 +152,13 @@ impl<'c> StartCommandLine<'c> {
 
     /// Returns a table row for each flag, and for each setting that a joined machine inherits from the
     /// cluster and that has no flag.
-    fn rows(&self, mut settings: BTreeMap<String, Setting>) -> Vec<SettingRow> {
+    fn rows(&self, mut settings: BTreeMap<String, EffectiveSetting>) -> Vec<SettingRow> {
         let is_shown =
             |arg: &&Arg| !arg.is_hide_set() && !COMMAND_LINE_ONLY_FLAGS.contains(&config_file::key(arg));
         let flags = self.command.get_arguments().filter(is_shown);
         let mut rows = Vec::from_iter(flags.map(|arg| self.row(arg, settings.remove(config_file::key(arg)))));
         let inherited = settings.into_iter().filter(|(_, setting)| setting.origin != Origin::Configuration);
-        rows.extend(inherited.map(|(key, Setting { value, origin, .. })| SettingRow {
+        rows.extend(inherited.map(|(key, EffectiveSetting { value, origin, .. })| SettingRow {
             key,
             value,
             source: origin.to_string(),
@@ -165,7 +167,7 @@ impl<'c> StartCommandLine<'c> {
         rows
     }
 
-    fn row(&self, arg: &Arg, setting: Option<Setting>) -> SettingRow {
+    fn row(&self, arg: &Arg, setting: Option<EffectiveSetting>) -> SettingRow {
         let (key, id) = (config_file::key(arg).to_owned(), arg.get_id().as_str());
         let is_on_command_line = self.matches.value_source(id) == Some(ValueSource::CommandLine);
         let explicit_source =

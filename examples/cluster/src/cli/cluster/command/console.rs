@@ -20,13 +20,13 @@ const MAX_CONNECTIONS: usize = 256;
 
 #[derive(clap::Args, Debug)]
 pub(super) struct ConsoleCommand {
-    /// The kubeconfig [default: as kubectl finds it, or else that of this machine's cluster].
+    /// Path to the kubeconfig file [default: as kubectl finds it, or else that of this machine's cluster].
     #[arg(long, value_name = "FILE")]
     kubeconfig: Option<PathBuf>,
-    /// The kubeconfig's context [default: the current one].
+    /// Name of the kubeconfig context to use [default: the current one].
     #[arg(long, value_name = "NAME")]
     context: Option<String>,
-    /// The port on 127.0.0.1 [default: a free one].
+    /// Port to listen on at 127.0.0.1 [default: a free one].
     #[arg(long, value_name = "PORT")]
     port: Option<u16>,
 }

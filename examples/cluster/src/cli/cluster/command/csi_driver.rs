@@ -11,16 +11,16 @@ use tokio_util::sync::CancellationToken;
 
 #[derive(clap::Args, Debug)]
 pub(super) struct CsiDriverCommand {
-    /// The socket to serve; one in a kubelet's plugins_registry/ registers itself.
+    /// Unix socket to listen on. A socket in a kubelet's plugins_registry/ directory is registered automatically.
     #[arg(long, value_name = "SOCKET")]
     endpoint: String,
-    /// The directory of the volumes.
+    /// Directory in which volumes are stored.
     #[arg(long, value_parser = host::absolute, value_name = "DIR")]
     dir: PathBuf,
-    /// The driver's name. The kubelets of `cluster` have the default one built in.
+    /// Name of the CSI driver. The kubelets of `cluster` already include a driver with the default name.
     #[arg(long, default_value = LocalVolumes::DRIVER, value_name = "NAME")]
     name: String,
-    /// This node's ID, which is also its topology.
+    /// CSI node ID, which is also used as the node's topology value.
     #[arg(long, default_value_t = host::host_name(), value_name = "NAME")]
     node_id: String,
 }

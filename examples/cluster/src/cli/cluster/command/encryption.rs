@@ -8,11 +8,11 @@ use super::token::AdminFlags;
 
 #[derive(Subcommand, Debug)]
 pub(super) enum EncryptionCommand {
-    /// Encrypt all Secrets, and those written from now on.
+    /// Encrypt all existing and future Secrets.
     Enable(AdminFlags),
-    /// Encrypt all Secrets with a new key.
+    /// Re-encrypt all Secrets with a new key.
     Rotate(AdminFlags),
-    /// Store all Secrets unencrypted again.
+    /// Decrypt all Secrets and store them unencrypted.
     Disable(AdminFlags),
     /// Show the active key, and the control plane nodes that lack it.
     Status(AdminFlags),

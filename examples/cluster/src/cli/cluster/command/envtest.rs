@@ -6,7 +6,7 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::binaries::kube_apiserver::simulation::Simulation;
+use kube_cluster_programs::binaries::kube_apiserver::simulation::SimulatedClusterFlags;
 use kube_cluster_programs::host;
 
 /// The subdirectory for the copy of this binary, which selects its behaviour by the name it is invoked under.
@@ -14,11 +14,11 @@ const LIBEXEC_DIR: &str = "libexec";
 
 #[derive(clap::Args, Debug)]
 pub(super) struct EnvtestCommand {
-    /// The folder for KUBEBUILDER_ASSETS; its path is printed.
+    /// Directory to install the binaries in. Its path is printed, for use as KUBEBUILDER_ASSETS.
     #[arg(value_parser = host::absolute)]
     dir: PathBuf,
     #[command(flatten)]
-    simulation: Simulation,
+    simulation: SimulatedClusterFlags,
 }
 
 impl EnvtestCommand {

@@ -13,13 +13,13 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::host;
-use kube_cluster_programs::node_role::images::protocol::{Reply, Request, with_socket_path};
+use kube_cluster_programs::node_role::images::protocol::{ImageReply, ImageRequest, with_socket_path};
 use kube_node::seam::ImageStatus;
 use tokio_util::sync::CancellationToken;
 
 use self::output::ProgressBar;
 
-/// What to do, and on which node.
+/// Manage the container images of the node on this machine.
 #[derive(Args, Clone, Debug)]
 pub(super) struct ImageCommand {
     #[command(subcommand)]
@@ -34,17 +34,18 @@ enum ImageAction {
     /// Import images: `docker save IMAGE | cluster image load`.
     #[command(visible_alias = "import")]
     Load {
-        /// Archives of `docker save` or of OCI layouts (plain, gzip or zstd), or OCI layout folders; `-` is standard input.
+        /// Archives of `docker save` or of OCI layouts (plain, gzip or zstd), or OCI layout directories; `-`
+        /// reads standard input.
         #[arg(default_value = "-", value_name = "FILE")]
         files: Vec<PathBuf>,
     },
     /// List images.
     #[command(visible_alias = "ls")]
     List,
-    /// Remove images with all their names. Containers made from them keep running.
+    /// Remove images with all their names. Containers created from them keep running.
     #[command(visible_alias = "rm")]
     Remove {
-        /// Names or ids.
+        /// Names or IDs of the images to remove.
         #[arg(required = true, value_name = "IMAGE")]
         images: Vec<String>,
     },
@@ -66,7 +67,7 @@ impl ImageCommand {
             ImageAction::List => {
                 _ = io::stdout().write_all(
                     output::format_table(&self.send_request(
-                        &Request::List,
+                        &ImageRequest::List,
                         None,
                         &ProgressBar::default(),
                     )?)
@@ -80,7 +81,11 @@ impl ImageCommand {
                 for image in images {
                     print_images(
                         "Removed",
-                        &self.send_request(&Request::Remove(image.clone()), None, &ProgressBar::default())?,
+                        &self.send_request(
+                            &ImageRequest::Remove(image.clone()),
+                            None,
+                            &ProgressBar::default(),
+                        )?,
                     );
                 }
             }
@@ -92,7 +97,7 @@ impl ImageCommand {
         let with_path = |error: io::Error| format!("{}: {error}", path.display());
         if path.is_dir() {
             return self.send_request(
-                &Request::LoadFolder(path.canonicalize().map_err(with_path)?),
+                &ImageRequest::LoadFolder(path.canonicalize().map_err(with_path)?),
                 None,
                 &ProgressBar::on_terminal(None),
             );
@@ -101,7 +106,7 @@ impl ImageCommand {
             let file = File::open(path).map_err(with_path)?;
             let size = file.metadata().ok().filter(|meta| meta.is_file()).map(|meta| meta.len());
             return self.send_request(
-                &Request::Load(path.to_owned()),
+                &ImageRequest::Load(path.to_owned()),
                 Some(Box::new(file)),
                 &ProgressBar::on_terminal(size),
             );
@@ -110,7 +115,7 @@ impl ImageCommand {
             return Err("name a file, or pipe an archive in: docker save IMAGE | cluster image load".into());
         }
         self.send_request(
-            &Request::Load("stdin".into()),
+            &ImageRequest::Load("stdin".into()),
             Some(Box::new(io::stdin())),
             &ProgressBar::on_terminal(None),
         )
@@ -118,7 +123,7 @@ impl ImageCommand {
 
     fn send_request(
         &self,
-        request: &Request,
+        request: &ImageRequest,
         archive: Option<ArchiveReader>,
         bar: &ProgressBar,
     ) -> Result<Vec<ImageStatus>, Failure> {
@@ -134,9 +139,9 @@ impl ImageCommand {
         }
         for line in BufReader::new(stream).lines().map_while(Result::ok) {
             match serde_json::from_str(&line)? {
-                Reply::Progress { received, extracted, layers } => bar.draw(received, extracted, layers),
-                Reply::Images(images) => return Ok(images),
-                Reply::Error(text) => return Err(text.into()),
+                ImageReply::Progress { received, extracted, layers } => bar.draw(received, extracted, layers),
+                ImageReply::Images(images) => return Ok(images),
+                ImageReply::Error(text) => return Err(text.into()),
             }
         }
         Err("the node has stopped".into())

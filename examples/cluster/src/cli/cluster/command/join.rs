@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, CommandFactory};
 use kube_cluster_compose::Failure;
 use kube_cluster_machine::{
-    self as machine, Backends, CertificateKey, JoinRequest, MachineConfig, NodeConfig, Runtime,
+    self as machine, CertificateKey, CustomBackends, JoinRequest, MachineConfig, NodeConfig, Runtime,
 };
 use kube_cluster_programs::host;
 use kube_cluster_programs::node_role::{CniFlags, ImageFlags};
@@ -19,10 +19,11 @@ use crate::cli::cluster::flags::{CLUSTER_WIDE_FLAGS, ClusterFlags, families};
 use crate::cli::cluster::service::merge;
 use crate::cli::cluster::{Flags, MaintenanceFlags, RoleOptions, SecondFamily, TypedRanges};
 
-/// Flags of `cluster join`. What this machine has been told once it needs not be told again.
+/// Flags of `cluster join`. The machine persists their values, so later starts can omit them.
 #[derive(Args, Clone, Debug)]
 pub(super) struct JoinFlags {
-    /// First, since reading a flag takes it out of the matches.
+    /// Records which flags were set explicitly. Must be the first field, because parsing a flag removes it
+    /// from clap's matches.
     #[command(flatten)]
     typed: TypedRanges,
     /// The API server, as HOST[:PORT].
@@ -37,13 +38,13 @@ pub(super) struct JoinFlags {
     /// Run etcd, kube-apiserver, kube-controller-manager and kube-scheduler here too, as static pods.
     #[arg(long, requires_all = ["certificate_key", "address"])]
     control_plane: bool,
-    /// The key that decrypts the cluster's keys, for --control-plane.
+    /// Key that decrypts the shared control plane certificates and keys, for --control-plane.
     #[arg(long, requires = "control_plane", value_name = "KEY")]
     certificate_key: Option<CertificateKey>,
-    /// Check what can be checked, print the steps, and change nothing.
+    /// Run the preflight checks and print the steps without applying them.
     #[arg(long)]
     dry_run: bool,
-    /// On a worker that missed a rotation of the CA: enroll again, although the cluster has no record of this node.
+    /// Rejoin a worker that missed a CA rotation, even if the cluster has no record of this node.
     #[arg(long)]
     force: bool,
     /// Directory for all state: certificates, images, containers.
@@ -54,7 +55,8 @@ pub(super) struct JoinFlags {
     node_name: Option<String>,
     #[command(flatten)]
     second_family: SecondFamily,
-    /// The node's IP address, reachable from other machines, or for dual stack two [default: the source address of the default route].
+    /// The node's IP address, reachable from other machines; two addresses for dual-stack [default: the
+    /// source address of the default route].
     #[arg(long, value_parser = families::parse_primary::<IpAddr>, value_name = "IP[,IP]")]
     node_ip: Option<IpAddr>,
     #[command(flatten)]
@@ -72,7 +74,8 @@ pub(super) struct JoinFlags {
     kubelet_port: Option<u16>,
     #[command(flatten)]
     images: ImageFlags,
-    /// Do not add rules for pod interfaces to Docker's, ufw's or firewalld's; print the commands instead. `=false` reverts this.
+    /// Do not add firewall rules for pod interfaces to Docker, ufw or firewalld; print the commands instead.
+    /// `=false` reverts this.
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     no_firewall_rules: Option<bool>,
     #[command(flatten)]
@@ -82,7 +85,11 @@ pub(super) struct JoinFlags {
 }
 
 impl JoinFlags {
-    pub(super) async fn run(self, backends: Backends, shutdown: CancellationToken) -> Result<(), Failure> {
+    pub(super) async fn run(
+        self,
+        backends: CustomBackends,
+        shutdown: CancellationToken,
+    ) -> Result<(), Failure> {
         let (config, mut request) = self.into_config();
         let args =
             Vec::from_iter(std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()));
@@ -91,7 +98,8 @@ impl JoinFlags {
         machine::join(assign!(config; backends), request, shutdown).await
     }
 
-    /// Returns whether `--dry-run` or `--force` is set. Neither must be repeated on every start.
+    /// Returns whether `--dry-run` or `--force` is set. Both apply to one invocation only, and must not be
+    /// repeated on every start.
     pub(super) fn is_one_time(&self) -> bool {
         self.dry_run || self.force
     }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::procedure::Leave;
+use kube_cluster_machine::procedure::LeaveProcedure;
 use kube_cluster_programs::host;
 
 use crate::cli::cluster::service;
@@ -21,7 +21,7 @@ pub(super) struct LeaveFlags {
     /// Leave even if the drain fails or the cluster is unreachable; then remove the Node with `kubectl delete node`.
     #[arg(long)]
     force: bool,
-    /// Check what can be checked, print the steps, and change nothing.
+    /// Run the preflight checks and print the steps without applying them.
     #[arg(long)]
     dry_run: bool,
 }
@@ -29,7 +29,7 @@ pub(super) struct LeaveFlags {
 impl LeaveFlags {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let (dir, Self { data_dir, timeout, force, dry_run }) = (self.data_dir.clone(), self);
-        assign!(Leave::default(); data_dir, timeout, force, dry_run)
+        assign!(LeaveProcedure::default(); data_dir, timeout, force, dry_run)
             .run_with(async || service::uninstall_for(&dir).await)
             .await
     }

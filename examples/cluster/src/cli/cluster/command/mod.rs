@@ -20,28 +20,29 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::{self as machine, Backends, MachineConfig, admin};
+use kube_cluster_machine::{self as machine, CustomBackends, MachineConfig, admin};
 use kube_cluster_programs::host;
 use tokio_util::sync::CancellationToken;
 
 use super::Flags;
 use super::service::ServiceCommand;
 
-/// A whole Kubernetes cluster in one process, which further machines can join.
+/// Run a complete Kubernetes cluster in one process. Other machines can join it as nodes.
 ///
-/// As root it runs containers and programs the kernel's packet filter; otherwise it simulates containers and serves Services from user
-/// space. Ctrl-C stops it and leaves the containers running; started again with the same --data-dir it adopts them.
+/// As root, it runs real containers and programs the kernel's packet filter. Otherwise it simulates
+/// containers and proxies Services in user space. Ctrl-C stops the process and leaves the containers running;
+/// a restart with the same --data-dir adopts them.
 #[derive(Parser, Debug)]
 #[command(name = "cluster", version, args_conflicts_with_subcommands = true)]
 pub struct Command {
     #[command(subcommand)]
-    subcommand: Option<Subcommands>,
+    subcommand: Option<ClusterSubcommand>,
     #[command(flatten)]
     flags: Flags,
 }
 
 #[derive(Subcommand, Debug)]
-enum Subcommands {
+enum ClusterSubcommand {
     /// Join this machine to a cluster as a node. To get the arguments, run `cluster token create --print-join-command` on a
     /// control plane node. Ctrl-C stops the kubelet and leaves the containers running; `cluster join` resumes.
     Join(Box<join::JoinFlags>),
@@ -50,15 +51,19 @@ enum Subcommands {
     /// Manage bootstrap tokens. Run it on a control plane node while the cluster is running.
     #[command(subcommand)]
     Token(token::TokenCommand),
-    /// Show this machine's certificates and last backup, the etcd members, and the nodes with their versions. Fails if one is unwell.
+    /// Show this machine's certificates and last backup, the etcd members, and the nodes with their versions.
+    /// Fails if any of them is unhealthy.
     Status(DataDirFlag),
-    /// Write the store, the PKI and the settings to one verified file. Flags that are not given are those of the cluster.
+    /// Back up the store, the PKI and the settings to one verified file. Omitted flags default to the
+    /// cluster's settings.
     Backup(Box<backup::BackupCommand>),
     /// Replace this machine's data with a backup, and keep the old data beside it. The machine becomes the only control plane node.
     Restore(Box<restore::RestoreCommand>),
-    /// Make this machine the only control plane node, after most of them are lost for good (etcd's --force-new-cluster).
+    /// Make this machine the only control plane node after a permanent loss of etcd quorum (etcd's
+    /// --force-new-cluster).
     Recover(recover::RecoverCommand),
-    /// Raise the Kubernetes version of the running cluster, for good. Every control plane node follows.
+    /// Upgrade the emulated Kubernetes version of the running cluster on all control plane nodes. This cannot
+    /// be undone.
     RaiseVersion(raise_version::RaiseVersionCommand),
     /// Check the configuration, or show each setting with its source.
     #[command(subcommand)]
@@ -76,17 +81,20 @@ enum Subcommands {
     /// Run the cluster, or this machine's node, as a systemd service.
     #[command(subcommand)]
     Service(ServiceCommand),
-    /// Check kernel, cgroups, firewall, ports, ranges, clock, disk and certificates for a cluster with these flags, and print each remedy.
+    /// Run preflight checks for a cluster with these flags (kernel, cgroups, firewall, ports, CIDRs, clock,
+    /// disk, certificates), and print how to fix each problem.
     Doctor(Box<Flags>),
-    /// Fill a KUBEBUILDER_ASSETS folder with etcd, kube-apiserver and the kubectl on PATH, for controller-runtime's envtest.
+    /// Install etcd, kube-apiserver and the kubectl on PATH into a KUBEBUILDER_ASSETS directory, for
+    /// controller-runtime's envtest.
     Envtest(envtest::EnvtestCommand),
-    /// Print a link to a live web view of the cluster that the kubeconfig names, whichever Kubernetes it runs.
+    /// Serve a live web UI for the cluster in the kubeconfig, and print its URL. Works with any Kubernetes
+    /// distribution.
     Console(console::ConsoleCommand),
-    /// Serve directories and sized images on this machine as a CSI driver, for any kubelet.
+    /// Run a CSI driver, for any kubelet, whose volumes are directories or fixed-size disk images on this machine.
     CsiDriver(csi_driver::CsiDriverCommand),
 }
 
-/// Which machine's data a command is about.
+/// The --data-dir flag, which selects the data directory that a command operates on.
 #[derive(Args, Clone, Debug)]
 struct DataDirFlag {
     /// The cluster's data directory.
@@ -100,7 +108,7 @@ impl Command {
     /// # Errors
     /// Returns a human-readable error if the command fails.
     pub async fn run(self, shutdown: CancellationToken) -> Result<(), Failure> {
-        self.run_with(Backends::default(), shutdown).await
+        self.run_with(CustomBackends::default(), shutdown).await
     }
 
     /// Returns the configuration of the machine that this command starts, or `None` if the command starts no
@@ -109,15 +117,15 @@ impl Command {
         match self.subcommand {
             None if self.flags.clean || self.flags.certificates_only => Ok(None),
             None => self.flags.try_into().map(Some),
-            Some(Subcommands::Join(flags)) if flags.is_one_time() => Ok(None),
-            Some(Subcommands::Join(flags)) => Ok(Some(flags.into_config().0)),
+            Some(ClusterSubcommand::Join(flags)) if flags.is_one_time() => Ok(None),
+            Some(ClusterSubcommand::Join(flags)) => Ok(Some(flags.into_config().0)),
             Some(_) => Ok(None),
         }
     }
 
     pub(super) async fn run_with(
         self,
-        backends: Backends,
+        backends: CustomBackends,
         shutdown: CancellationToken,
     ) -> Result<(), Failure> {
         const RETRY_HINT: &str = "run it again to complete it";
@@ -125,30 +133,38 @@ impl Command {
             return super::run_with(self.flags, backends, shutdown).await;
         };
         match subcommand {
-            Subcommands::Join(flags) => flags.run(backends, shutdown).await,
-            Subcommands::Leave(flags) => interruptible(&shutdown, RETRY_HINT, flags.run()).await,
-            Subcommands::Token(command) => command.run().await,
-            Subcommands::Status(dir) => {
+            ClusterSubcommand::Join(flags) => flags.run(backends, shutdown).await,
+            ClusterSubcommand::Leave(flags) => interruptible(&shutdown, RETRY_HINT, flags.run()).await,
+            ClusterSubcommand::Token(command) => command.run().await,
+            ClusterSubcommand::Status(dir) => {
                 interruptible(&shutdown, RETRY_HINT, admin::status(&dir.data_dir)).await
             }
-            Subcommands::Backup(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
-            Subcommands::Restore(command) => {
+            ClusterSubcommand::Backup(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
+            ClusterSubcommand::Restore(command) => {
                 interruptible(&shutdown, RETRY_HINT, command.run(backends)).await
             }
-            Subcommands::Recover(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
-            Subcommands::RaiseVersion(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
-            Subcommands::Config(command) => interruptible(&shutdown, RETRY_HINT, command.run(backends)).await,
-            Subcommands::Certificate(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
-            Subcommands::Image(command) => command.run(shutdown).await,
-            Subcommands::Encryption(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
-            Subcommands::Runtime(command) => command.run(shutdown).await,
-            Subcommands::Service(command) => {
+            ClusterSubcommand::Recover(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
+            ClusterSubcommand::RaiseVersion(command) => {
+                interruptible(&shutdown, RETRY_HINT, command.run()).await
+            }
+            ClusterSubcommand::Config(command) => {
+                interruptible(&shutdown, RETRY_HINT, command.run(backends)).await
+            }
+            ClusterSubcommand::Certificate(command) => {
+                interruptible(&shutdown, RETRY_HINT, command.run()).await
+            }
+            ClusterSubcommand::Image(command) => command.run(shutdown).await,
+            ClusterSubcommand::Encryption(command) => {
+                interruptible(&shutdown, RETRY_HINT, command.run()).await
+            }
+            ClusterSubcommand::Runtime(command) => command.run(shutdown).await,
+            ClusterSubcommand::Service(command) => {
                 interruptible(&shutdown, "see `systemctl status cluster` for its state", command.run()).await
             }
-            Subcommands::Doctor(flags) => machine::doctor((*flags).try_into()?).await,
-            Subcommands::Envtest(command) => command.run(),
-            Subcommands::Console(command) => command.run(shutdown).await,
-            Subcommands::CsiDriver(driver) => driver.run(shutdown).await,
+            ClusterSubcommand::Doctor(flags) => machine::doctor((*flags).try_into()?).await,
+            ClusterSubcommand::Envtest(command) => command.run(),
+            ClusterSubcommand::Console(command) => command.run(shutdown).await,
+            ClusterSubcommand::CsiDriver(driver) => driver.run(shutdown).await,
         }
     }
 }
@@ -182,7 +198,7 @@ mod tests {
     fn join_address_requires_token_and_ca_hash() {
         let hash = format!("sha256:{}", "0".repeat(64));
         let line = format!("cluster join 192.0.2.1:6443 --token abcdef.0123456789abcdef --ca-hash {hash}");
-        let Some(Subcommands::Join(flags)) = parse_command(&line).unwrap().subcommand else {
+        let Some(ClusterSubcommand::Join(flags)) = parse_command(&line).unwrap().subcommand else {
             panic!("it is join")
         };
         assert_eq!(flags.into_config().1.address.as_deref(), Some("192.0.2.1:6443"));

@@ -1,22 +1,22 @@
-//! The `cluster raise-version` subcommand, which raises the cluster's Kubernetes version.
+//! The `cluster raise-version` subcommand, which upgrades the cluster's emulated Kubernetes version.
 
 use clap::Args;
 use kube_api::Level;
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::procedure::RaiseVersion;
+use kube_cluster_machine::procedure::VersionUpgradeProcedure;
 use kube_cluster_programs::binaries::kube_apiserver::emulated_version;
 
 use super::DataDirFlag;
 
 #[derive(Args, Debug)]
 pub(super) struct RaiseVersionCommand {
-    /// The Kubernetes version: 1.36 or 1.37.
+    /// Kubernetes version to upgrade to: 1.36 or 1.37.
     #[arg(value_parser = emulated_version, value_name = "VERSION")]
     version: Level,
-    /// Only check that it can be raised, and print the steps.
+    /// Check that the upgrade is possible and print the steps without applying them.
     #[arg(long)]
     dry_run: bool,
-    /// Go on although a control plane node is down, or runs another build.
+    /// Proceed even if a control plane node is down or runs a different build of this binary.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -26,6 +26,6 @@ pub(super) struct RaiseVersionCommand {
 impl RaiseVersionCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let Self { version, dry_run, force, of } = self;
-        assign!(RaiseVersion::new(of.data_dir, version); dry_run, force).run().await
+        assign!(VersionUpgradeProcedure::new(of.data_dir, version); dry_run, force).run().await
     }
 }

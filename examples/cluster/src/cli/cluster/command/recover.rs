@@ -2,16 +2,17 @@
 
 use clap::Args;
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::procedure::Recover;
+use kube_cluster_machine::procedure::QuorumRecoveryProcedure;
 
 use super::DataDirFlag;
 
 #[derive(Args, Debug)]
 pub(super) struct RecoverCommand {
-    /// Go on although the other control plane nodes cannot be asked, as when they have no power. Only if they are lost for good.
+    /// Proceed even if the other control plane nodes are unreachable, for example powered off. Use only if
+    /// they are permanently lost.
     #[arg(long)]
     force: bool,
-    /// Print the steps, and change nothing.
+    /// Print the steps without applying them.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -21,6 +22,6 @@ pub(super) struct RecoverCommand {
 impl RecoverCommand {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let Self { force, dry_run, of: DataDirFlag { data_dir } } = self;
-        assign!(Recover::default(); data_dir, force, dry_run).run().await
+        assign!(QuorumRecoveryProcedure::default(); data_dir, force, dry_run).run().await
     }
 }

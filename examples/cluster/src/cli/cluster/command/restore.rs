@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use ipnet::IpNet;
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::Backends;
+use kube_cluster_machine::CustomBackends;
 use kube_cluster_machine::procedure::Restore;
 
 use super::DataDirFlag;
@@ -13,16 +13,19 @@ use crate::cli::cluster::flags::BackupFlags;
 
 #[derive(Args, Debug)]
 pub(super) struct RestoreCommand {
-    /// A file of `cluster backup` or of `etcdctl snapshot save`, or s3:NAME as `cluster backup --list` prints it.
+    /// A file written by `cluster backup` or `etcdctl snapshot save`, or s3:NAME as printed by
+    /// `cluster backup --list`.
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// The age identity file that decrypts it.
+    /// The age identity file that decrypts the backup.
     #[arg(long, value_name = "FILE")]
     identity: Option<PathBuf>,
-    /// Only check the file, and print the steps or what would refuse them. The cluster may be running.
+    /// Validate the backup and print the steps, or the reason why the restore would be refused. The cluster
+    /// may be running.
     #[arg(long)]
     dry_run: bool,
-    /// Restore although this is a worker, other control plane nodes run or cannot be asked, or a range overlaps a host network.
+    /// Restore even if this machine is a worker, other control plane nodes are running or unreachable, or a
+    /// CIDR overlaps a host network.
     #[arg(long)]
     force: bool,
     /// The Service CIDR of a snapshot that does not record it.
@@ -38,7 +41,7 @@ pub(super) struct RestoreCommand {
 }
 
 impl RestoreCommand {
-    pub(super) async fn run(self, backends: Backends) -> Result<(), Failure> {
+    pub(super) async fn run(self, backends: CustomBackends) -> Result<(), Failure> {
         let Self {
             file,
             identity,

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use jiff::SignedDuration;
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::admin::{self, TokenOutput};
+use kube_cluster_machine::admin::{self, TokenOutputFormat};
 use kube_cluster_programs::host;
 
-/// What can be done about tokens.
+/// Manage bootstrap tokens.
 #[derive(Subcommand, Clone, Debug)]
 pub(super) enum TokenCommand {
     /// Create a bootstrap token and print it.
@@ -44,7 +44,7 @@ pub(super) enum TokenCommand {
     },
 }
 
-/// Whose tokens.
+/// Flags that locate the cluster's data directory and admin kubeconfig.
 #[derive(Args, Clone, Debug)]
 pub(super) struct AdminFlags {
     /// The cluster's data directory.
@@ -63,7 +63,7 @@ fn parse_ttl(text: &str) -> Result<SignedDuration, String> {
         .ok_or_else(|| "expected a duration such as 30m or 24h, or 0".to_owned())
 }
 
-impl From<AdminFlags> for admin::Administrator {
+impl From<AdminFlags> for admin::ClusterAdminAccess {
     fn from(AdminFlags { data_dir, kubeconfig }: AdminFlags) -> Self {
         Self::new(data_dir, kubeconfig)
     }
@@ -74,14 +74,14 @@ impl TokenCommand {
         match self {
             Self::Create { ttl, description, print_join_command, control_plane, of } => {
                 let output = match (control_plane, print_join_command) {
-                    (true, _) => TokenOutput::ControlPlaneJoinCommand,
-                    (false, true) => TokenOutput::JoinCommand,
-                    (false, false) => TokenOutput::Token,
+                    (true, _) => TokenOutputFormat::ControlPlaneJoinCommand,
+                    (false, true) => TokenOutputFormat::JoinCommand,
+                    (false, false) => TokenOutputFormat::Token,
                 };
-                admin::Administrator::from(of).create_token(ttl, description, output).await
+                admin::ClusterAdminAccess::from(of).create_token(ttl, description, output).await
             }
-            Self::List { of } => admin::Administrator::from(of).list_tokens().await,
-            Self::Delete { token, of } => admin::Administrator::from(of).delete_token(&token).await,
+            Self::List { of } => admin::ClusterAdminAccess::from(of).list_tokens().await,
+            Self::Delete { token, of } => admin::ClusterAdminAccess::from(of).delete_token(&token).await,
         }
     }
 }

@@ -41,17 +41,17 @@ impl YamlValue {
 }
 
 #[derive(Debug)]
-pub(super) struct SyntaxError {
+pub(super) struct YamlSyntaxError {
     pub(super) line: usize,
     pub(super) cause: String,
 }
 
-fn error<T>(line: usize, cause: impl Into<String>) -> Result<T, SyntaxError> {
-    Err(SyntaxError { line, cause: cause.into() })
+fn error<T>(line: usize, cause: impl Into<String>) -> Result<T, YamlSyntaxError> {
+    Err(YamlSyntaxError { line, cause: cause.into() })
 }
 
 /// Parses the entries of the file's single non-empty YAML document.
-pub(super) fn parse_entries(text: &str) -> Result<Vec<ConfigEntry>, SyntaxError> {
+pub(super) fn parse_entries(text: &str) -> Result<Vec<ConfigEntry>, YamlSyntaxError> {
     // Text copied from a web page often contains no-break spaces, which look like normal spaces.
     let has_no_break_space = |line: &str| line.split('#').next().is_some_and(|line| line.contains('\u{a0}'));
     parse(text).or_else(|failure| match text.lines().position(has_no_break_space) {
@@ -60,7 +60,7 @@ pub(super) fn parse_entries(text: &str) -> Result<Vec<ConfigEntry>, SyntaxError>
     })
 }
 
-fn parse(text: &str) -> Result<Vec<ConfigEntry>, SyntaxError> {
+fn parse(text: &str) -> Result<Vec<ConfigEntry>, YamlSyntaxError> {
     let events = Parser::new_from_str_with_options(text, granit_parser::options! { emit_comments: false });
     let (mut reader, mut found) = (YamlReader { text, events, anchors: HashMap::new(), size: 0 }, None);
     while let Some((line, value)) = reader.read_value(0)? {
@@ -83,7 +83,7 @@ struct YamlReader<'t> {
 }
 
 impl<'t> YamlReader<'t> {
-    fn next_event(&mut self) -> Result<(Event<'t>, Span), SyntaxError> {
+    fn next_event(&mut self) -> Result<(Event<'t>, Span), YamlSyntaxError> {
         loop {
             return match self.events.next() {
                 None => Ok((Event::StreamEnd, Span::default())),
@@ -95,7 +95,7 @@ impl<'t> YamlReader<'t> {
     }
 
     /// Reads the next value and its line number. Returns `None` at the end of a collection or of the input.
-    fn read_value(&mut self, depth: usize) -> Result<Option<(usize, YamlValue)>, SyntaxError> {
+    fn read_value(&mut self, depth: usize) -> Result<Option<(usize, YamlValue)>, YamlSyntaxError> {
         let ((event, span), size_before) = (self.next_event()?, self.size);
         let line = span.start.line();
         self.size += 1;
@@ -120,7 +120,7 @@ impl<'t> YamlReader<'t> {
         Ok(Some((line, value)))
     }
 
-    fn resolve_alias(&mut self, anchor: usize, line: usize) -> Result<YamlValue, SyntaxError> {
+    fn resolve_alias(&mut self, anchor: usize, line: usize) -> Result<YamlValue, YamlSyntaxError> {
         let Some((value, size)) = self.anchors.get(&anchor) else {
             return error(line, "an anchor contains itself");
         };
@@ -128,7 +128,7 @@ impl<'t> YamlReader<'t> {
         Ok(value.clone())
     }
 
-    fn read_list(&mut self, depth: usize) -> Result<YamlValue, SyntaxError> {
+    fn read_list(&mut self, depth: usize) -> Result<YamlValue, YamlSyntaxError> {
         let mut items = Vec::new();
         while let Some((_, item)) = self.read_value(depth)? {
             items.push(item);
@@ -136,7 +136,7 @@ impl<'t> YamlReader<'t> {
         Ok(YamlValue::List(items))
     }
 
-    fn read_map(&mut self, depth: usize) -> Result<YamlValue, SyntaxError> {
+    fn read_map(&mut self, depth: usize) -> Result<YamlValue, YamlSyntaxError> {
         let mut entries = Vec::<ConfigEntry>::new();
         while let Some((line, key)) = self.read_value(depth)? {
             let (Some(key), Some((_, value))) = (key.text(), self.read_value(depth)?) else {
@@ -152,7 +152,7 @@ impl<'t> YamlReader<'t> {
 }
 
 /// Resolves the YAML merge key `<<`, adding the entries of its maps whose keys are not set yet.
-fn resolve_merge_key(mut entries: Vec<ConfigEntry>) -> Result<Vec<ConfigEntry>, SyntaxError> {
+fn resolve_merge_key(mut entries: Vec<ConfigEntry>) -> Result<Vec<ConfigEntry>, YamlSyntaxError> {
     let Some(position) = entries.iter().position(|entry| entry.key == "<<") else { return Ok(entries) };
     let ConfigEntry { line, value, .. } = entries.remove(position);
     for source in if let YamlValue::List(sources) = value { sources } else { vec![value] } {

@@ -44,14 +44,14 @@ enum ConfigScope {
 }
 
 /// The invoked subcommand and its parsed arguments.
-struct Invocation<'a> {
+struct SubcommandInvocation<'a> {
     root: &'a Command,
     command: &'a Command,
     matches: &'a ArgMatches,
 }
 
 pub(super) fn config_file_args(root: &Command, matches: &ArgMatches) -> Result<ConfigFileArgs, String> {
-    let (invocation, mut additions) = (Invocation::new(root, matches), ConfigFileArgs::default());
+    let (invocation, mut additions) = (SubcommandInvocation::new(root, matches), ConfigFileArgs::default());
     if find_arg(invocation.command, DATA_DIR).is_none() {
         return Ok(additions);
     }
@@ -63,9 +63,9 @@ pub(super) fn config_file_args(root: &Command, matches: &ArgMatches) -> Result<C
         let location = format!("{}:{}", file.path.display(), entry.line);
         let with_location = |text| format!("{location}: {text}");
         match file.entry_effect(entry, &invocation).map_err(with_location)? {
-            EntryEffect::Ignored => {}
-            EntryEffect::Warning(warning) => additions.warnings.push(with_location(warning)),
-            EntryEffect::Args(args) => {
+            ConfigEntryOutcome::Ignored => {}
+            ConfigEntryOutcome::Warning(warning) => additions.warnings.push(with_location(warning)),
+            ConfigEntryOutcome::Args(args) => {
                 additions.args.extend(args);
                 additions.locations.insert(entry.key.clone(), location);
             }
@@ -74,13 +74,13 @@ pub(super) fn config_file_args(root: &Command, matches: &ArgMatches) -> Result<C
     Ok(additions)
 }
 
-enum EntryEffect {
+enum ConfigEntryOutcome {
     Ignored,
     Warning(String),
     Args(Vec<String>),
 }
 
-impl<'a> Invocation<'a> {
+impl<'a> SubcommandInvocation<'a> {
     fn new(root: &'a Command, mut matches: &'a ArgMatches) -> Self {
         let mut command = root;
         while let Some((name, inner)) = matches.subcommand() {
@@ -141,7 +141,7 @@ impl ConfigFile {
 
     /// Returns warnings about files that look like config files but are ignored. Fails if such a file is the
     /// only configuration before the first start, which stores some settings permanently.
-    fn check_misnamed_files(&self, invocation: &Invocation<'_>) -> Result<Vec<String>, String> {
+    fn check_misnamed_files(&self, invocation: &SubcommandInvocation<'_>) -> Result<Vec<String>, String> {
         let mut warnings = Vec::new();
         if let (None, Some(dir)) = (explicit_path(invocation.matches, CONFIG), self.path.parent()) {
             warnings = misnamed::find(dir, "config");
@@ -156,7 +156,11 @@ impl ConfigFile {
         Ok([warnings, misnamed::find(&self.data_dir, "registries")].concat())
     }
 
-    fn entry_effect(&self, entry: &ConfigEntry, invocation: &Invocation<'_>) -> Result<EntryEffect, String> {
+    fn entry_effect(
+        &self,
+        entry: &ConfigEntry,
+        invocation: &SubcommandInvocation<'_>,
+    ) -> Result<ConfigEntryOutcome, String> {
         let (key, scope) = (entry.key.as_str(), invocation.scope());
         let arg = find_arg(invocation.command, key);
         if COMMAND_LINE_ONLY_FLAGS.contains(&key) && (arg.is_some() || scope == ConfigScope::All) {
@@ -164,9 +168,9 @@ impl ConfigFile {
         }
         let Some(arg) = arg else {
             return if scope == ConfigScope::All {
-                self.check_unknown_key(key, invocation).map(EntryEffect::Warning)
+                self.check_unknown_key(key, invocation).map(ConfigEntryOutcome::Warning)
             } else {
-                Ok(EntryEffect::Ignored)
+                Ok(ConfigEntryOutcome::Ignored)
             };
         };
         let earlier_name = || admin::earlier_node_name(&self.data_dir, entry.value.text()?);
@@ -174,26 +178,29 @@ impl ConfigFile {
             _ if invocation.is_on_command_line(arg)
                 || (scope == ConfigScope::DataDirOnly && key != DATA_DIR) =>
             {
-                EntryEffect::Ignored
+                ConfigEntryOutcome::Ignored
             }
-            YamlValue::Plain(text) if text == "~" && has_value_type::<PathBuf>(arg) => EntryEffect::Warning(
-                format!("{key} is not set, since ~ alone is YAML's null: the home directory is ~/"),
-            ),
-            value if value.is_null() => EntryEffect::Ignored,
+            YamlValue::Plain(text) if text == "~" && has_value_type::<PathBuf>(arg) => {
+                ConfigEntryOutcome::Warning(format!(
+                    "{key} is not set, since ~ alone is YAML's null: the home directory is ~/"
+                ))
+            }
+            value if value.is_null() => ConfigEntryOutcome::Ignored,
             YamlValue::Plain(_)
                 if key == "node-name"
                     && let Some(name) = earlier_name() =>
             {
-                EntryEffect::Args(vec![format!("--{key}={name}")])
+                ConfigEntryOutcome::Args(vec![format!("--{key}={name}")])
             }
-            _ => EntryEffect::Args(arguments::validated_arguments(invocation.command, arg, entry)?),
+            _ => ConfigEntryOutcome::Args(arguments::validated_arguments(invocation.command, arg, entry)?),
         })
     }
 
-    /// Returns a warning for a key that belongs to the other start command (`cluster` or `cluster join`), or
-    /// an error. The file outlives the machine's role: the first machine may rejoin, and a joined machine may
-    /// restore a backup.
-    fn check_unknown_key(&self, key: &str, invocation: &Invocation<'_>) -> Result<String, String> {
+    /// Returns a warning for a key that belongs to the other start command (`cluster` or `cluster join`).
+    /// Fails for any other unknown key, and for a `cluster join` key before the first start. A machine may
+    /// switch commands and keep its file: the machine that created the cluster may rejoin it, and a joined
+    /// machine may restore a backup.
+    fn check_unknown_key(&self, key: &str, invocation: &SubcommandInvocation<'_>) -> Result<String, String> {
         let is_join_flag =
             invocation.root.find_subcommand("join").is_some_and(|join| find_arg(join, key).is_some());
         if find_arg(invocation.root, key).is_some() {

@@ -177,7 +177,7 @@ fn misnamed_config_yml_fails_only_first_start() {
 }
 
 #[test]
-fn config_keys_of_former_node_role_do_not_fail_start() {
+fn join_only_and_first_node_config_keys_do_not_fail_startup() {
     let first = "no-demo: true\nservice-cidr: 10.43.0.0/16\nstore: embedded\nkubelet-port: 1";
     let config = parse_with_config::<Typed>(first, "join").unwrap().into_config().unwrap().unwrap();
     assert_eq!(config.node.kubelet_port, Some(1));

@@ -4,14 +4,14 @@
 use clap::Args;
 use jiff::SignedDuration;
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::{AddressRanges, ClusterSettings, ControlPlaneConfig, MachineConfig, NodeConfig};
+use kube_cluster_machine::{ClusterCidrs, ClusterSettings, ControlPlaneConfig, MachineConfig, NodeConfig};
 use kube_cluster_programs::role_arguments::API_SERVER;
 use kube_node::adapter::cri::CgroupDriver;
 use kube_node::network::mesh::Mode;
 
 use super::{Features, Flags, KubeletFlags, SecondFamily};
 
-/// The cluster-wide flags, as `cluster join` has them.
+/// The flags of `cluster join` that change cluster-wide settings.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Cluster-wide settings, for control plane nodes (not remembered)")]
 pub(crate) struct ClusterFlags {
@@ -23,7 +23,7 @@ pub(crate) struct ClusterFlags {
     /// TCP port for Ingress HTTPS traffic; 0 disables it.
     #[arg(long, default_value_t = 443, value_name = "PORT")]
     ingress_https_port: u16,
-    /// Install the Gateway API CRDs, if the cluster has none, and a GatewayClass `cluster`.
+    /// Install the Gateway API CRDs, if they are missing, and a GatewayClass named `cluster`.
     #[arg(long)]
     gateway_api: bool,
     /// How to reach pods on other nodes: auto, direct, vxlan or none.
@@ -94,7 +94,7 @@ pub(super) fn config_without_encryption(flags: Flags) -> MachineConfig {
     let control_plane = assign!(ControlPlaneConfig::default();
         store, etcd, secure_port, advertise_address, authorization_modes, static_pods, kubeconfig, addons_dir,
         simulated_nodes, demo);
-    let ranges = assign!(AddressRanges::default(); services, pods, load_balancers, second_services, second_pods);
+    let ranges = assign!(ClusterCidrs::default(); services, pods, load_balancers, second_services, second_pods);
     let cluster = ClusterFlags { features, ingress_http_port, ingress_https_port, gateway_api, pod_network, kubelet }.into();
     let (roles, maintenance, explicit) = (options.into(), maintenance.into(), typed_ranges.names());
     assign!(MachineConfig::new(data_dir); node, control_plane, roles, ranges, cluster, explicit, maintenance)

@@ -6,47 +6,49 @@ use clap::{Args, ValueEnum};
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-/// Which built-in parts run, and the cluster's addresses on the LAN.
+/// Flags that disable built-in components and set the cluster's virtual IPs on the LAN.
 #[derive(Args, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Features {
-    /// Built-in parts that no machine runs, so that others can be installed.
+    /// Built-in components to disable on all machines, so that replacements can be installed.
     #[arg(long, value_delimiter = ',', value_name = "PARTS")]
     pub disable: Vec<Part>,
-    /// More IngressClasses for the built-in ingress to serve, such as nginx.
+    /// Additional IngressClasses for the built-in ingress controller to serve, such as nginx.
     #[arg(long, value_delimiter = ',', value_parser = kube_cluster_machine::parse::node_name, value_name = "NAMES")]
     pub ingress_class: Vec<String>,
-    /// A free address of the machines' LAN for the API server. One ready control plane node holds it, and announces it by ARP or NDP.
+    /// Virtual IP for the API server: an unused address on the machines' LAN. One ready control plane node
+    /// holds it and announces it by ARP or NDP.
     #[arg(long, value_name = "IP")]
     pub virtual_ip: Option<IpAddr>,
-    /// Free addresses of the machines' LAN for Services of type LoadBalancer, instead of --load-balancer-cidr. Each is held by one
-    /// node, and announced by ARP or NDP.
+    /// Range of unused LAN addresses for Services of type LoadBalancer, instead of --load-balancer-cidr. One
+    /// node holds each address and announces it by ARP or NDP.
     #[arg(long, value_parser = parse_ip_range, value_name = "FIRST-LAST|CIDR")]
     pub load_balancer_range: Option<(IpAddr, IpAddr)>,
 }
 
-/// A built-in part. The aliases are the names that k3s has for its own.
+/// A built-in component that can be disabled. The aliases are the names of the equivalent k3s components.
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Part {
-    /// Cluster DNS; pods still ask the tenth address of the Service CIDR.
+    /// Cluster DNS; pods still use the tenth address of the Service CIDR as their nameserver.
     #[value(alias = "coredns")]
     Dns,
-    /// Ingresses and Gateways.
+    /// The controller for Ingresses and Gateways.
     #[value(alias = "traefik")]
     Ingress,
-    /// Ingresses and Gateways on worker nodes, which then may read none of their Secrets.
+    /// The ingress controller on worker nodes; if disabled, workers cannot read the Secrets of Ingresses and
+    /// Gateways.
     IngressOnWorkers,
-    /// The rules for Services.
+    /// kube-proxy, which programs the packet forwarding rules for Services.
     KubeProxy,
-    /// Addresses for Services of type LoadBalancer.
+    /// IP allocation for Services of type LoadBalancer.
     #[value(alias = "servicelb")]
     LoadBalancer,
     /// The StorageClasses local-path and local-sized, with their provisioner.
     LocalStorage,
-    /// The API metrics.k8s.io.
+    /// The metrics.k8s.io API.
     MetricsServer,
     /// Enforcement of NetworkPolicies.
     NetworkPolicy,

@@ -5,11 +5,11 @@ use std::time::Duration;
 use clap::Args;
 use kube_node::EvictionHard;
 
-/// Settings of the kubelets of all machines.
+/// Kubelet settings that apply to all nodes.
 #[derive(Args, Clone, Debug)]
 #[non_exhaustive]
 pub struct KubeletFlags {
-    /// Hard eviction thresholds; signals that are omitted have none.
+    /// Hard eviction thresholds. Omitted signals have no threshold.
     #[arg(
         long,
         default_value = "memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%",

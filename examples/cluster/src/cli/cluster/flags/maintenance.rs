@@ -10,29 +10,30 @@ use kube_cluster_machine::{BackupTarget, MaintenanceConfig, parse};
 use kube_cluster_programs::host;
 use serde::{Deserialize, Serialize};
 
-/// Certificates and backups.
+/// Flags for certificates and backups.
 #[derive(Args, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct MaintenanceFlags {
-    /// Further DNS names and IP addresses for the API server's certificate, such as a load balancer's.
+    /// Additional DNS names and IP addresses (SANs) for the API server's certificate, such as those of a load
+    /// balancer.
     #[arg(long, value_delimiter = ',', value_parser = parse_san, value_name = "NAMES")]
     tls_san: Vec<String>,
     #[command(flatten)]
     #[serde(flatten)]
     target: BackupFlags,
-    /// The time between scheduled backups; 0s takes none [default: 12h].
+    /// Interval between scheduled backups; 0s disables them [default: 12h].
     #[arg(long, value_parser = parse_interval, value_name = "DURATION")]
     backup_interval: Option<SignedDuration>,
-    /// How many scheduled backups to keep, and how many from before upgrades; 0 takes neither [default: 5].
+    /// Number of scheduled backups to keep, and separately of pre-upgrade backups; 0 disables both [default: 5].
     #[arg(long, value_name = "N")]
     backup_retention: Option<usize>,
-    /// Where to serve the metrics of certificate expiry and backups, over HTTPS to anybody; port 0 serves none [default:
-    /// 127.0.0.1:10263].
+    /// Address that serves certificate expiry and backup metrics, over HTTPS without authentication; port 0
+    /// disables it [default: 127.0.0.1:10263].
     #[arg(long, value_name = "IP:PORT")]
     maintenance_metrics_address: Option<SocketAddr>,
 }
 
-/// Where backups go, and who can read them.
+/// Flags for the destination and encryption of backups.
 #[derive(Args, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct BackupFlags {
@@ -42,7 +43,8 @@ pub(crate) struct BackupFlags {
     /// Encrypt backups to these age public keys.
     #[arg(long, value_delimiter = ',', value_name = "KEYS")]
     backup_recipient: Vec<Recipient>,
-    /// Copy backups to https://HOST/BUCKET[/PREFIX], as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Needs the cargo feature s3.
+    /// Copy backups to the S3 bucket at https://HOST/BUCKET[/PREFIX], with the credentials in
+    /// AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Requires the cargo feature s3.
     #[arg(long, value_parser = parse::s3_url, value_name = "URL")]
     backup_s3_url: Option<String>,
     /// The region of --backup-s3-url [default: us-east-1].

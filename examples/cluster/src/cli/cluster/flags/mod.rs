@@ -33,17 +33,20 @@ pub(super) use maintenance::BackupFlags;
 pub use maintenance::MaintenanceFlags;
 pub use roles::RoleOptions;
 
-/// A whole Kubernetes cluster in one process.
+/// Run a complete Kubernetes cluster in one process.
 ///
-/// As root it runs containers and programs the kernel's packet filter; otherwise it simulates containers and serves Services from user
-/// space. Ctrl-C stops it and leaves the containers running; started again with the same --data-dir it adopts them.
+/// As root, it runs real containers and programs the kernel's packet filter. Otherwise it simulates
+/// containers and proxies Services in user space. Ctrl-C stops the process and leaves the containers running;
+/// a restart with the same --data-dir adopts them.
 #[derive(Parser, Clone, Debug)]
 #[command(name = "cluster", version)]
 pub struct Flags {
-    /// Which ranges and cluster-wide settings were typed. First, since reading a flag takes it out of the matches.
+    /// Records which CIDR flags and cluster-wide flags were set explicitly. Must be the first field, because
+    /// parsing a flag removes it from clap's matches.
     #[command(flatten)]
     pub typed_ranges: TypedRanges,
-    /// The second values of flags that take one for each IP family. Also before those flags.
+    /// The secondary IP family's values of the dual-stack flags. Must be declared before those flags, because
+    /// parsing a flag removes it from clap's matches.
     #[command(flatten)]
     pub second_family: SecondFamily,
     /// Directory for all state: certificates, store, images, containers.
@@ -52,16 +55,16 @@ pub struct Flags {
     /// The kubeconfig to merge the admin credentials into, as the current context [default: DATA_DIR/admin.kubeconfig].
     #[arg(long, value_name = "FILE")]
     pub kubeconfig: Option<PathBuf>,
-    /// This node's name, which is kept from the first start on [default: the host name].
+    /// This node's name, which cannot change after the first start [default: the host name].
     #[arg(long, value_parser = parse::node_name, value_name = "NAME")]
     pub node_name: Option<String>,
-    /// A directory of manifests that are kept applied [default: DATA_DIR/addons].
+    /// Directory of manifests to apply to the cluster and keep in sync [default: DATA_DIR/addons].
     #[arg(long, value_parser = host::absolute, value_name = "DIR")]
     pub addons_dir: Option<PathBuf>,
-    /// Built-in parts, and addresses on the LAN.
+    /// Flags that disable built-in components and set virtual IPs on the LAN.
     #[command(flatten)]
     pub features: Features,
-    /// Labels, taints and the arguments of roles.
+    /// Node labels, taints and extra arguments for each component.
     #[command(flatten)]
     pub options: RoleOptions,
     /// TCP port of the API server, on all addresses.
@@ -76,16 +79,17 @@ pub struct Flags {
     /// TCP port for Ingress HTTPS traffic, on all addresses; 0 disables it.
     #[arg(long, default_value_t = 443, value_name = "PORT")]
     pub ingress_https_port: u16,
-    /// Install the Gateway API CRDs, if the cluster has none, and a GatewayClass `cluster`; Gateways answer where Ingresses do.
+    /// Install the Gateway API CRDs, if they are missing, and a GatewayClass named `cluster`. Gateways are
+    /// served on the same addresses and ports as Ingresses.
     #[arg(long)]
     pub gateway_api: bool,
-    /// Do not deploy the demo at the first start.
+    /// Do not deploy the demo application at the first start.
     #[arg(long)]
     pub no_demo: bool,
     /// The storage backend: memory, embedded, rocksdb, or etcd=URL[,URL...].
     #[arg(long, default_value = "embedded", value_name = "STORE")]
     pub store: Store,
-    /// How an etcd is used.
+    /// Client options for an external etcd.
     #[command(flatten)]
     pub etcd: EtcdFlags,
     /// The container runtime: embedded, cri=SOCKET, or fake [default: embedded as root, otherwise fake].
@@ -94,17 +98,17 @@ pub struct Flags {
     /// The cgroup driver, for a CRI runtime that does not report it, such as containerd before 2.0: cgroupfs or systemd.
     #[arg(long, default_value = "cgroupfs", value_name = "DRIVER")]
     pub cgroup_driver: CgroupDriver,
-    /// How registries are reached.
+    /// Image registry options and credentials.
     #[command(flatten)]
     pub images: ImageFlags,
     /// Number of simulated nodes in addition to the real one.
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub nodes: usize,
-    /// The pod CIDR, or for dual stack two, the primary IP family's first; each node gets a /24 or /64. The first start replaces a
-    /// default CIDR that overlaps a host network; later starts remember all CIDRs.
+    /// The pod CIDR; for dual-stack, one per IP family, the primary first. Each node gets a /24 or /64. The
+    /// first start replaces a default CIDR that overlaps a host network; later starts reuse the saved CIDRs.
     #[arg(long, default_value = "10.244.0.0/16", value_parser = families::parse_primary::<IpNet>, value_name = "CIDR[,CIDR]")]
     pub cluster_cidr: IpNet,
-    /// The Service CIDR, or two, in the IP families of --cluster-cidr.
+    /// The Service CIDR; for dual-stack, one per IP family, matching --cluster-cidr.
     #[arg(long, default_value = "10.96.0.0/12", value_parser = families::parse_primary::<IpNet>, value_name = "CIDR[,CIDR]")]
     pub service_cidr: IpNet,
     /// The CIDR for Services of type LoadBalancer. Its addresses are reachable on the cluster's machines, and from hosts with a
@@ -115,34 +119,34 @@ pub struct Flags {
     /// routing is managed externally.
     #[arg(long, default_value_t, value_name = "WAY")]
     pub pod_network: Mode,
-    /// CNI plugins instead of the built-in pod network.
+    /// Options for using CNI plugins instead of the built-in pod network.
     #[command(flatten)]
     pub network: CniFlags,
-    /// Do not add rules for pod interfaces to Docker's, ufw's or firewalld's; print the commands instead.
+    /// Do not add firewall rules for pod interfaces to Docker, ufw or firewalld; print the commands instead.
     #[arg(long)]
     pub no_firewall_rules: bool,
-    /// Settings of every node.
+    /// Kubelet settings that apply to all nodes.
     #[command(flatten)]
     pub kubelet: KubeletFlags,
     /// Authorizers, in order: Node, RBAC, AlwaysAllow, AlwaysDeny.
     #[arg(long, default_value = "Node,RBAC", value_delimiter = ',', value_name = "MODES")]
     pub authorization_mode: Vec<AuthorizationMode>,
-    /// Which objects are encrypted in the store.
+    /// Flags for encryption at rest.
     #[command(flatten)]
     pub encryption: EncryptionFlags,
-    /// The node's IP address, reachable from other machines, or for dual stack two [default: the source address of the default
-    /// route, updated when it changes].
+    /// The node's IP address, reachable from other machines; two addresses for dual-stack [default: the
+    /// source address of the default route, updated when it changes].
     #[arg(long, value_parser = families::parse_primary::<IpAddr>, value_name = "IP[,IP]")]
     pub node_ip: Option<IpAddr>,
     /// Run etcd, kube-apiserver, kube-controller-manager and kube-scheduler as static pods from DATA_DIR/manifests, instead of in
     /// this process.
     #[arg(long, conflicts_with_all = ["store", "nodes"])]
     pub static_pods: bool,
-    /// The address at which other machines reach the API server: machines that join get it, and the server's certificate is for it [default:
-    /// --node-ip]. Kubeconfigs name it if it is given, else loopback.
+    /// IP address that the API server advertises to joining machines and includes in its certificate
+    /// [default: --node-ip]. Generated kubeconfigs use it if it is set, and loopback otherwise.
     #[arg(long, value_name = "IP")]
     pub advertise_address: Option<IpAddr>,
-    /// Certificates and backups.
+    /// Flags for certificates and backups.
     #[command(flatten)]
     pub maintenance: MaintenanceFlags,
     /// Only write the certificates and kubeconfigs needed to run the components as separate processes, then exit.
@@ -250,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cluster_wide_setting_has_explicitly_tracked_flag() {
+    fn every_cluster_wide_flag_records_whether_it_was_set() {
         let config = MachineConfig::try_from(Flags::parse_from(["cluster", "--pod-network=auto"])).unwrap();
         assert_eq!(Vec::from_iter(&config.explicit), ["pod-network"]);
         let settings = serde_json::json!(config.cluster);

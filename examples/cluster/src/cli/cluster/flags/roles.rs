@@ -1,22 +1,23 @@
 //! Flags for node labels, taints and per-component arguments such as `--kubelet-arg`.
 
 use clap::Args;
-use kube_cluster_machine::{RoleConfig, parse};
+use kube_cluster_machine::{ComponentOptions, parse};
 use kube_cluster_programs::binaries::kube_apiserver;
 use kube_cluster_programs::role_arguments::{API_SERVER, CONTROLLER_MANAGER, KUBELET, PROXY, SCHEDULER};
 use serde::{Deserialize, Serialize};
 
-/// Labels, taints and the arguments of roles. They are this machine's alone.
+/// Node labels, taints and extra arguments for each component. They apply only to this machine.
 #[derive(Args, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct RoleOptions {
-    /// The Kubernetes version to serve: 1.35, 1.36 or 1.37. It raises that of an existing cluster, for good [default: the
-    /// cluster's, or 1.37 for a new one].
+    /// The Kubernetes version to serve: 1.35, 1.36 or 1.37. A newer version upgrades an existing cluster
+    /// irreversibly [default: the cluster's, or 1.37 for a new one].
     #[arg(long, value_parser = |text: &str| kube_apiserver::emulated_version(text).map(|level| level.to_string()), value_name = "VERSION")]
     #[serde(skip_serializing_if = "Option::is_none")]
     emulated_version: Option<String>,
-    /// The most that this machine's store holds, history included, such as 16Gi. Give all control plane nodes the same [default: 8Gi].
+    /// Maximum size of this machine's store, including history, such as 16Gi. Use the same value on all
+    /// control plane nodes [default: 8Gi].
     #[arg(long, alias = "quota-backend-bytes", value_parser = parse::store_quota, value_name = "SIZE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     store_quota: Option<u64>,
@@ -26,24 +27,25 @@ pub struct RoleOptions {
     /// Taints that this node is registered with.
     #[arg(long, value_delimiter = ',', value_parser = parse::taint, value_name = "KEY[=VALUE]:EFFECT")]
     node_taint: Vec<String>,
-    /// A flag of kube-apiserver, such as oidc-issuer-url, audit-policy-file, feature-gates or enable-admission-plugins. Repeatable.
+    /// Extra flag for kube-apiserver, such as oidc-issuer-url, audit-policy-file, feature-gates or
+    /// enable-admission-plugins. Repeatable.
     #[arg(long, value_parser = |text: &str| API_SERVER.argument(text), value_name = "NAME=VALUE")]
     kube_apiserver_arg: Vec<String>,
-    /// A flag of kube-controller-manager, such as controllers or node-monitor-grace-period. Repeatable.
+    /// Extra flag for kube-controller-manager, such as controllers or node-monitor-grace-period. Repeatable.
     #[arg(long, value_parser = |text: &str| CONTROLLER_MANAGER.argument(text), value_name = "NAME=VALUE")]
     kube_controller_manager_arg: Vec<String>,
-    /// A flag of kube-scheduler, such as config or feature-gates. Repeatable.
+    /// Extra flag for kube-scheduler, such as config or feature-gates. Repeatable.
     #[arg(long, value_parser = |text: &str| SCHEDULER.argument(text), value_name = "NAME=VALUE")]
     kube_scheduler_arg: Vec<String>,
-    /// A flag of the kubelet, such as max-pods, or config for a KubeletConfiguration. Repeatable.
+    /// Extra flag for the kubelet, such as max-pods, or config for a KubeletConfiguration file. Repeatable.
     #[arg(long, value_parser = |text: &str| KUBELET.argument(text), value_name = "NAME=VALUE")]
     kubelet_arg: Vec<String>,
-    /// A flag of kube-proxy, such as nodeport-addresses or metrics-bind-address. Repeatable.
+    /// Extra flag for kube-proxy, such as nodeport-addresses or metrics-bind-address. Repeatable.
     #[arg(long, value_parser = |text: &str| PROXY.argument(text), value_name = "NAME=VALUE")]
     kube_proxy_arg: Vec<String>,
 }
 
-impl From<RoleOptions> for RoleConfig {
+impl From<RoleOptions> for ComponentOptions {
     fn from(flags: RoleOptions) -> Self {
         let RoleOptions {
             emulated_version,

@@ -26,13 +26,14 @@ const BINARY_PATH: &str = "/usr/local/bin/cluster";
 
 #[derive(Subcommand, Debug)]
 pub(super) enum ServiceCommand {
-    /// Copy this program to /usr/local/bin and run it as a systemd service, now and at every boot. On a machine that has joined a
-    /// cluster the unit runs `cluster join`. Run it again to upgrade or to change flags; those that are not given again stay.
+    /// Copy this binary to /usr/local/bin, and enable and start it as a systemd service. On a machine that
+    /// has joined a cluster, the unit runs `cluster join`. Run it again to upgrade or to change flags;
+    /// omitted flags keep their values.
     Install {
         /// Drop the flags and environment variables of the installed unit.
         #[arg(long)]
         reset_flags: bool,
-        /// The flags that `cluster` is to be started with.
+        /// Flags to start `cluster` with.
         #[arg(allow_hyphen_values = true, trailing_var_arg = true, value_name = "FLAGS")]
         flags: Vec<String>,
     },

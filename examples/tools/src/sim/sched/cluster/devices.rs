@@ -139,8 +139,8 @@ pub(super) fn add_resource_claims(rng: &mut SeededRng, spec: &mut Value) {
     let first = rng.below(CLAIMS_PER_NAMESPACE);
     let mut claims = vec![json!({"name": "d0", "resourceClaimName": format!("claim-{first}")})];
     if rng.chance(20) {
-        // The claims must differ: upstream allocates a claim that is referenced under two names twice, and
-        // rejects the second allocation forever.
+        // A pod's two ResourceClaims must differ: if a pod references one claim under two names, upstream's
+        // scheduler allocates it twice and the second allocation fails forever.
         let second = (first + 1 + rng.below(CLAIMS_PER_NAMESPACE - 1)) % CLAIMS_PER_NAMESPACE;
         claims.push(json!({"name": "d1", "resourceClaimName": format!("claim-{second}")}));
     }

@@ -42,18 +42,18 @@ impl InitialObject {
     }
 }
 
-/// What of all there can be in a cluster.
+/// The scheduling features that a generated cluster uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub(super) enum Theme {
-    /// Resources, labels, taints, affinity and spreading.
+pub(super) enum SchedulingFeatureSet {
+    /// Resources, labels, taints, affinity and topology spread constraints.
     Pods,
-    /// With volumes.
+    /// Adds PVs and PVCs.
     Volumes,
-    /// With devices.
+    /// Adds DRA devices and ResourceClaims.
     Devices,
-    /// With priorities.
+    /// Adds more bound pods and pod priorities, to trigger preemption.
     Preemption,
-    /// Each seed another one.
+    /// Picks one of the other feature sets at random for each seed.
     All,
 }
 
@@ -69,23 +69,29 @@ pub(super) struct RandomCluster {
 }
 
 impl RandomCluster {
-    pub(super) fn new(seed: u64, theme: Theme, pods: usize) -> Self {
+    pub(super) fn new(seed: u64, theme: SchedulingFeatureSet, pods: usize) -> Self {
         let mut rng = SeededRng::new(seed);
         let theme = match theme {
-            Theme::All => [Theme::Pods, Theme::Volumes, Theme::Devices, Theme::Preemption][rng.below(4)],
+            SchedulingFeatureSet::All => [
+                SchedulingFeatureSet::Pods,
+                SchedulingFeatureSet::Volumes,
+                SchedulingFeatureSet::Devices,
+                SchedulingFeatureSet::Preemption,
+            ][rng.below(4)],
             theme => theme,
         };
         let max_nodes = if rng.chance(30) { 28 } else { 8 };
         let node_count = 3 + rng.below(max_nodes);
         let mut items = common_objects::items(&mut rng);
         items.extend((0..node_count).map(|index| nodes::node(&mut rng, index)));
-        if theme == Theme::Volumes {
+        if theme == SchedulingFeatureSet::Volumes {
             items.extend(storage::items(&mut rng, node_count));
         }
-        if theme == Theme::Devices {
+        if theme == SchedulingFeatureSet::Devices {
             items.extend(devices::items(&mut rng, node_count));
         }
-        let bound_pods = rng.below(node_count * if theme == Theme::Preemption { 6 } else { 3 });
+        let bound_pods =
+            rng.below(node_count * if theme == SchedulingFeatureSet::Preemption { 6 } else { 3 });
         items.extend((0..bound_pods).map(|index| pods::bound(&mut rng, theme, index, node_count)));
         let pods = (0..pods).map(|index| pods::pending(&mut rng, theme, index)).collect();
         Self { items, pods, profiles: json!([profile::profile(&mut rng)]) }
@@ -98,7 +104,12 @@ mod tests {
 
     #[test]
     fn cluster_generation_is_deterministic_per_seed() {
-        for theme in [Theme::Pods, Theme::Volumes, Theme::Devices, Theme::Preemption] {
+        for theme in [
+            SchedulingFeatureSet::Pods,
+            SchedulingFeatureSet::Volumes,
+            SchedulingFeatureSet::Devices,
+            SchedulingFeatureSet::Preemption,
+        ] {
             let text = |seed| format!("{:?}", RandomCluster::new(seed, theme, 20));
             assert_eq!(text(1), text(1));
             assert_ne!(text(1), text(2));

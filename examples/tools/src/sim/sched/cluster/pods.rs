@@ -4,11 +4,16 @@ use serde_json::{Value, json};
 
 use super::random::SeededRng;
 use super::selectors::{node_selector_term, pod_affinity_term, pod_labels, spread_constraint};
-use super::{APPS, IMAGES, InitialObject, NAMESPACES, Theme, ZONE, ZONES, devices, storage};
+use super::{APPS, IMAGES, InitialObject, NAMESPACES, SchedulingFeatureSet, ZONE, ZONES, devices, storage};
 
 /// Generates a pod that is bound to a node. Its requests may exceed the node's capacity, because no kubelet
 /// admits it.
-pub(super) fn bound(rng: &mut SeededRng, theme: Theme, index: usize, nodes: usize) -> InitialObject {
+pub(super) fn bound(
+    rng: &mut SeededRng,
+    theme: SchedulingFeatureSet,
+    index: usize,
+    nodes: usize,
+) -> InitialObject {
     let mut pod = pod(rng, theme, &format!("old-{index}"));
     let spec = &mut pod["spec"];
     spec["nodeName"] = format!("node-{}", rng.below(nodes)).into();
@@ -24,7 +29,7 @@ pub(super) fn bound(rng: &mut SeededRng, theme: Theme, index: usize, nodes: usiz
 }
 
 /// Generates a pending pod, occasionally with a scheduling gate.
-pub(super) fn pending(rng: &mut SeededRng, theme: Theme, index: usize) -> Value {
+pub(super) fn pending(rng: &mut SeededRng, theme: SchedulingFeatureSet, index: usize) -> Value {
     let mut pod = pod(rng, theme, &format!("new-{index}"));
     if rng.chance(2) {
         pod["spec"]["schedulingGates"] = json!([{"name": "example.com/wait"}]);
@@ -32,23 +37,23 @@ pub(super) fn pending(rng: &mut SeededRng, theme: Theme, index: usize) -> Value 
     pod
 }
 
-fn pod(rng: &mut SeededRng, theme: Theme, name: &str) -> Value {
+fn pod(rng: &mut SeededRng, theme: SchedulingFeatureSet, name: &str) -> Value {
     let namespace = rng.choose(NAMESPACES);
     let mut metadata = json!({"name": name, "namespace": namespace, "labels": pod_labels(rng)});
     if rng.chance(25) {
         metadata["ownerReferences"] = owner_references(rng);
     }
     let mut spec = json!({"terminationGracePeriodSeconds": 0, "automountServiceAccountToken": false});
-    if rng.chance(if theme == Theme::Preemption { 85 } else { 15 }) {
+    if rng.chance(if theme == SchedulingFeatureSet::Preemption { 85 } else { 15 }) {
         let class = if rng.chance(5) { "p-none" } else { rng.choose(&["p-low", "p-1", "p-1", "p-2", "p-3"]) };
         spec["priorityClassName"] = class.into();
     }
     add_containers(rng, &mut spec);
     add_placement_constraints(rng, &mut spec);
-    if theme == Theme::Volumes {
+    if theme == SchedulingFeatureSet::Volumes {
         storage::add_volumes(rng, &mut spec);
     }
-    if theme == Theme::Devices {
+    if theme == SchedulingFeatureSet::Devices {
         devices::add_resource_claims(rng, &mut spec);
     }
     json!({"metadata": metadata, "spec": spec})

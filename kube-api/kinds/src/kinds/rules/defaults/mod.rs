@@ -23,7 +23,7 @@ use serde_json::{Map, Value};
 use parse::{expand_braces, parse_rule};
 
 #[derive(Debug, Clone, PartialEq)]
-enum DefaultPathStep {
+enum DefaultingPathStep {
     Descend(String),
     DescendOrCreate(String),
     EachItem(String),
@@ -40,16 +40,16 @@ struct FieldDefault {
 /// A node in the tree of defaulting rules. The tree traverses a shared path prefix only once: a pod has over
 /// a hundred rules, mostly for absent fields.
 #[derive(Debug, Clone)]
-enum DefaultRule {
+enum DefaultingRule {
     Set(FieldDefault),
-    Nested(DefaultPathStep, Defaults),
+    Nested(DefaultingPathStep, DefaultingRules),
 }
 
 /// An ordered list of defaulting rules.
 #[derive(Debug, Clone)]
-pub(super) struct Defaults(Vec<DefaultRule>);
+pub(super) struct DefaultingRules(Vec<DefaultingRule>);
 
-impl Defaults {
+impl DefaultingRules {
     pub(super) const NONE: Self = Self(Vec::new());
 
     /// Loads the rules for `name`, which is `GROUP/KIND` or `PodSpec`, from the table.
@@ -67,21 +67,21 @@ impl Defaults {
         all
     }
 
-    /// Appends a rule. It is merged into an earlier rule with the same prefix only if all rules in between
-    /// affect other fields.
-    fn add(&mut self, steps: &[DefaultPathStep], fill: FieldDefault) {
-        let Some((step, rest)) = steps.split_first() else { return self.0.push(DefaultRule::Set(fill)) };
+    /// Appends a defaulting rule. It is merged into an earlier rule with the same path prefix only if all
+    /// rules in between affect other fields.
+    fn add(&mut self, steps: &[DefaultingPathStep], fill: FieldDefault) {
+        let Some((step, rest)) = steps.split_first() else { return self.0.push(DefaultingRule::Set(fill)) };
         let is_independent =
-            |rule: &DefaultRule| rule.field().zip(step.field()).is_some_and(|(one, other)| one != other);
+            |rule: &DefaultingRule| rule.field().zip(step.field()).is_some_and(|(one, other)| one != other);
         match self.0.iter_mut().rfind(|rule| !is_independent(rule)) {
-            // Conditions are not merged, because each rule must evaluate its condition anew.
-            Some(DefaultRule::Nested(existing, nested)) if existing == step && step.field().is_some() => {
+            // `(field=value)` steps are not merged, because each defaulting rule must evaluate its condition anew.
+            Some(DefaultingRule::Nested(existing, nested)) if existing == step && step.field().is_some() => {
                 nested.add(rest, fill)
             }
             _ => {
                 let mut nested = Self::NONE;
                 nested.add(rest, fill);
-                self.0.push(DefaultRule::Nested(step.clone(), nested));
+                self.0.push(DefaultingRule::Nested(step.clone(), nested));
             }
         }
     }
@@ -94,7 +94,7 @@ impl Defaults {
     }
 }
 
-impl DefaultPathStep {
+impl DefaultingPathStep {
     /// Returns the only field that this step accesses; `None` for a condition.
     fn field(&self) -> Option<&str> {
         match self {
@@ -104,7 +104,7 @@ impl DefaultPathStep {
     }
 }
 
-impl DefaultRule {
+impl DefaultingRule {
     fn field(&self) -> Option<&str> {
         match self {
             Self::Set(fill) => Some(&fill.field),
@@ -115,10 +115,10 @@ impl DefaultRule {
     fn apply(&self, map: &mut Map<String, Value>) {
         match self {
             Self::Set(rule) => set_if_unset(rule, map),
-            Self::Nested(DefaultPathStep::Descend(name), nested) => {
+            Self::Nested(DefaultingPathStep::Descend(name), nested) => {
                 map.get_mut(map_key(name)).into_iter().for_each(|next| nested.apply(next))
             }
-            Self::Nested(DefaultPathStep::DescendOrCreate(name), nested) => {
+            Self::Nested(DefaultingPathStep::DescendOrCreate(name), nested) => {
                 if !map.contains_key(name) && !spend(MemoryCost::key(map.len(), name.len())) {
                     return;
                 }
@@ -128,14 +128,14 @@ impl DefaultRule {
                 }
                 nested.apply(next);
             }
-            Self::Nested(DefaultPathStep::EachItem(name), nested) => {
+            Self::Nested(DefaultingPathStep::EachItem(name), nested) => {
                 map.get_mut(map_key(name))
                     .and_then(Value::as_array_mut)
                     .into_iter()
                     .flatten()
                     .for_each(|item| nested.apply(item));
             }
-            Self::Nested(DefaultPathStep::IfEquals(field, value), nested) => {
+            Self::Nested(DefaultingPathStep::IfEquals(field, value), nested) => {
                 if map.get(map_key(field)).and_then(Value::as_str).unwrap_or_default() == value.as_str() {
                     nested.0.iter().for_each(|rule| rule.apply(map));
                 }

@@ -1,6 +1,6 @@
 //! Parses the lines of `defaults.txt`.
 
-use super::{DefaultPathStep, FieldDefault};
+use super::{DefaultingPathStep, FieldDefault};
 
 /// Expands each `{a,b}` in a rule's path into one line per alternative.
 pub(super) fn expand_braces(line: &str) -> Vec<String> {
@@ -14,7 +14,7 @@ pub(super) fn expand_braces(line: &str) -> Vec<String> {
     }
 }
 
-pub(super) fn parse_rule(line: &str) -> Option<(Vec<DefaultPathStep>, FieldDefault)> {
+pub(super) fn parse_rule(line: &str) -> Option<(Vec<DefaultingPathStep>, FieldDefault)> {
     let (path, value) = line.split_once("= ")?;
     let (path, zero_is_unset) = path.strip_suffix('~').map_or((path, false), |path| (path, true));
     let path = path.trim();
@@ -24,20 +24,20 @@ pub(super) fn parse_rule(line: &str) -> Option<(Vec<DefaultPathStep>, FieldDefau
     Some((steps, FieldDefault { field: field.to_owned(), value, zero_is_unset }))
 }
 
-fn parse_steps(text: &str) -> Vec<DefaultPathStep> {
+fn parse_steps(text: &str) -> Vec<DefaultingPathStep> {
     let (name, condition) = match text.split_once('(') {
         Some((name, condition)) => (name, condition.strip_suffix(')').and_then(|c| c.split_once('='))),
         None => (text, None),
     };
     let mut steps = Vec::new();
     match (name.strip_suffix("[]"), name.strip_suffix('!')) {
-        (Some(list), _) => steps.push(DefaultPathStep::EachItem(list.to_owned())),
-        (_, Some(object)) => steps.push(DefaultPathStep::DescendOrCreate(object.to_owned())),
+        (Some(list), _) => steps.push(DefaultingPathStep::EachItem(list.to_owned())),
+        (_, Some(object)) => steps.push(DefaultingPathStep::DescendOrCreate(object.to_owned())),
         _ if name.is_empty() => {}
-        _ => steps.push(DefaultPathStep::Descend(name.to_owned())),
+        _ => steps.push(DefaultingPathStep::Descend(name.to_owned())),
     }
     steps.extend(
-        condition.map(|(field, value)| DefaultPathStep::IfEquals(field.to_owned(), value.to_owned())),
+        condition.map(|(field, value)| DefaultingPathStep::IfEquals(field.to_owned(), value.to_owned())),
     );
     steps
 }

@@ -4,12 +4,12 @@ use super::*;
 use crate::kinds::Kinds;
 
 fn with_defaults(rules: &str, mut value: Value) -> Value {
-    Defaults::parse(rules.lines()).apply(&mut value);
+    DefaultingRules::parse(rules.lines()).apply(&mut value);
     value
 }
 
 #[test]
-fn default_rules_follow_path_syntax() {
+fn defaulting_rules_follow_path_syntax() {
     let rules =
         "a = 1\n{b,c}!.d = \"x\"\nlist[].e ~= 3\nlist[].f.g = {}\ns(type=R).r!.m = \"25%\"\nnever.x = 1";
     assert_eq!(
@@ -25,7 +25,7 @@ fn default_rules_follow_path_syntax() {
 }
 
 #[test]
-fn default_rules_see_results_of_earlier_rules() {
+fn defaulting_rules_see_results_of_earlier_rules() {
     assert_eq!(with_defaults("a.x = 1\nb = 1\na = {}\na.y = 2", json!({})), json!({"a": {"y": 2}, "b": 1}));
     assert_eq!(with_defaults("(t=).t = \"T\"\n(t=).never = 1", json!({})), json!({"t": "T"}));
 }

@@ -1,6 +1,6 @@
 //! Warns about overlapping file paths within one volume.
 
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Map, Value};
 
 use crate::kinds::validate::{items, text};

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
 use super::{list, text};

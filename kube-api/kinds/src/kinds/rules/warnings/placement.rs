@@ -1,6 +1,6 @@
 //! Warnings about a pod's node selector, affinity and topology spread constraints.
 
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
 use super::{list, text};

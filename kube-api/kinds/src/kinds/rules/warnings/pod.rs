@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kube_api_schema::names;
-use kube_api_schema::pointer::ValueExt;
+use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
 use super::placement::scheduling_warnings;
@@ -104,18 +104,18 @@ pub(super) fn template_warnings(pod: &Value, path: &str) -> Vec<String> {
 }
 
 /// Iterates over a pod's containers with their field paths, in start order.
-fn containers(spec: &Value) -> impl Iterator<Item = (&Value, ContainerPath)> {
+fn containers(spec: &Value) -> impl Iterator<Item = (&Value, ContainerFieldPath)> {
     ["initContainers", "containers", "ephemeralContainers"].into_iter().flat_map(move |key| {
         let list = spec.field(key).and_then(Value::as_array).into_iter().flatten();
-        list.enumerate().map(move |(at, container)| (container, ContainerPath(key, at)))
+        list.enumerate().map(move |(at, container)| (container, ContainerFieldPath(key, at)))
     })
 }
 
 /// A container's list name and index, formatted as a field path only if there is a warning.
 #[derive(Clone, Copy)]
-struct ContainerPath(&'static str, usize);
+struct ContainerFieldPath(&'static str, usize);
 
-impl std::fmt::Display for ContainerPath {
+impl std::fmt::Display for ContainerFieldPath {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}[{}]", self.0, self.1)
     }
@@ -168,8 +168,8 @@ fn security_profile_warnings(pod: &Value, spec: &Value, prefix: &str) -> Vec<Str
                 field(container, "appArmorProfile"),
             );
             let of_pod = named.is_some() && named == field(spec, "appArmorProfile");
-            // On a pod, the server has just copied the annotation into the field, so an equal field does not
-            // count as set by the user.
+            // On a pod, the server has just copied the AppArmor annotation into `appArmorProfile`, so an
+            // equal profile does not count as set by the user.
             let given = if prefix.is_empty() { own.is_some() && own != named } else { own.is_some() };
             (!given && !of_pod).then_some(APP_ARMOR_WARNING)
         } else {
@@ -219,7 +219,7 @@ fn is_integer_quantity(amount: &str) -> bool {
     !amount.contains(['m', 'u', 'n', '.', 'e'])
 }
 
-/// The maximum number of warnings, and of equal ports compared with each other.
+/// The maximum number of duplicate port warnings, and of equal ports compared with each other.
 const MAX_PORT_WARNINGS: usize = 100;
 
 /// Warns about ports or port names that are duplicated within or across containers.
@@ -232,7 +232,7 @@ fn warn_duplicate_ports(warnings: &mut Vec<String>, spec: &Value, path: &str) {
     if ports.len() < 2 {
         return;
     }
-    let at = |(_, container_path, at): &(&Value, ContainerPath, usize)| {
+    let at = |(_, container_path, at): &(&Value, ContainerFieldPath, usize)| {
         format!("{path}.{container_path}.ports[{at}]")
     };
     let (mut by_number_and_protocol, mut names) = (BTreeMap::new(), BTreeMap::new());

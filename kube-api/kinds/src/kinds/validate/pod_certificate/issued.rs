@@ -9,7 +9,7 @@ use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::pem::Pem;
 use x509_parser::prelude::FromDer;
 
-use super::super::check::Check::{Include, MaxBytes, MaxItems, Supported, Update};
+use super::super::check::FieldConstraint::{Include, MaxBytes, MaxItems, Supported, Update};
 use super::super::{ErrorList, FieldPath, FieldRule, items, number, status, text};
 use super::{HOUR, decode_stub_csr};
 

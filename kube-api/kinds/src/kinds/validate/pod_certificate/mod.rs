@@ -14,7 +14,7 @@ use x509_parser::prelude::FromDer;
 use x509_parser::public_key::PublicKey;
 
 use super::certificate::signer_name_errors;
-use super::check::Check::{Format, Immutable, MaxBytes, Required, RequiredFormat, Supported, With};
+use super::check::FieldConstraint::{Format, Immutable, MaxBytes, Required, RequiredFormat, Supported, With};
 use super::ingress::validate_domain_prefixed_path;
 use super::{ErrorList, FieldPath, FieldRule, formats, names, number, text};
 use crate::kinds::metadata;

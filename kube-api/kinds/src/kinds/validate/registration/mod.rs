@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use crate::kinds::validate::check::Check::{Format, OneOfIfSet, Required, Unique, When, With};
+use crate::kinds::validate::check::FieldConstraint::{Format, OneOfIfSet, Required, Unique, When, With};
 use crate::kinds::validate::{ErrorList, FieldPath, FieldRule, label_selector, names, text};
 
 pub(super) use policy::{BINDING, MUTATING_BINDING, MUTATING_POLICY, POLICY};

@@ -7,9 +7,9 @@ use serde_json::Value;
 
 use super::rule::validate_named_rule;
 use super::{FAILURE_POLICIES, MATCH_POLICIES, REINVOCATION_POLICIES, validate_match_conditions};
-use crate::kinds::validate::check::Check::{Format, OneOfIfSet, Required, With};
+use crate::kinds::validate::check::FieldConstraint::{Format, OneOfIfSet, Required, With};
 use crate::kinds::validate::{
-    ErrorList, FieldPath, FieldRule, SPEC, ValueExt, each, items, label_selector, names, text,
+    ErrorList, FieldPath, FieldRule, JsonLookupExt, SPEC, each, items, label_selector, names, text,
 };
 
 const MAX_ANNOTATIONS: usize = 20;

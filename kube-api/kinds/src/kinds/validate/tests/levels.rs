@@ -4,7 +4,7 @@ use kube_api_schema::Level::{self, V1_35, V1_36, V1_37};
 use kube_api_schema::patch::merge_patch;
 use serde_json::{Value, json};
 
-use crate::kinds::{Kind, Kinds, UpdateTarget};
+use crate::kinds::{Kind, Kinds, ResourceOrSubresource};
 
 fn kind(level: Level, plural: &str) -> &'static Kind {
     Kinds::at(level).iter().find(|kind| kind.plural == plural).unwrap()
@@ -41,7 +41,7 @@ fn check(plural: &str, name: &str, spec: &Value, since: Level, [before, after]: 
 /// `after` in 1.36.
 #[track_caller]
 fn check_update(
-    (plural, part): (&str, UpdateTarget),
+    (plural, part): (&str, ResourceOrSubresource),
     stored: &Value,
     patch: &Value,
     [before, after]: [&str; 2],
@@ -89,7 +89,12 @@ fn ambiguous_ips_and_cidrs_are_rejected_from_1_36() {
             ["", expected_error],
         );
         let labels = json!({"metadata": {"labels": {"a": "b"}}});
-        check_update(("pods", UpdateTarget::MainResource), &json!({"spec": spec}), &labels, ["", ""]);
+        check_update(
+            ("pods", ResourceOrSubresource::MainResource),
+            &json!({"spec": spec}),
+            &labels,
+            ["", ""],
+        );
     }
 }
 
@@ -132,7 +137,7 @@ fn suspended_job_resources_are_mutable_from_1_36() {
     let patch = json!({"spec": {"template": {"spec": {"containers": containers}}}});
     for (status, after) in [(json!({}), ""), (json!({"active": 1}), "immutable")] {
         check_update(
-            ("jobs", UpdateTarget::MainResource),
+            ("jobs", ResourceOrSubresource::MainResource),
             &json!({"spec": spec, "status": status}),
             &patch,
             ["immutable", after],
@@ -141,15 +146,20 @@ fn suspended_job_resources_are_mutable_from_1_36() {
 }
 
 #[test]
-fn resize_allows_init_containers_and_pod_level_from_1_36() {
+fn init_container_and_pod_level_resize_are_allowed_from_1_36() {
     let size = |cpu: &str| json!({"requests": {"cpu": cpu}});
     let init = |cpu| json!({"spec": pod(json!({"initContainers": [{"name": "i", "image": "i", "resources": size(cpu)}]}))});
-    check_update(("pods", UpdateTarget::Resize), &init("1"), &init("2"), ["immutable", ""]);
+    check_update(("pods", ResourceOrSubresource::Resize), &init("1"), &init("2"), ["immutable", ""]);
     let whole = |cpu| json!({"spec": pod(json!({"resources": size(cpu)}))});
-    check_update(("pods", UpdateTarget::Resize), &whole("1"), &whole("2"), ["cannot be resized", ""]);
+    check_update(
+        ("pods", ResourceOrSubresource::Resize),
+        &whole("1"),
+        &whole("2"),
+        ["cannot be resized", ""],
+    );
     let removed = json!({"spec": {"resources": {"requests": {"cpu": null, "memory": "1Mi"}}}});
     check_update(
-        ("pods", UpdateTarget::Resize),
+        ("pods", ResourceOrSubresource::Resize),
         &whole("1"),
         &removed,
         ["cannot be resized", "cannot be removed"],

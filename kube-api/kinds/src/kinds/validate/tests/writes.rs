@@ -10,7 +10,7 @@
 use kube_api_schema::schema::FieldValidation;
 use serde_json::{Value, json};
 
-use crate::kinds::{Kind, Kinds, UpdateTarget};
+use crate::kinds::{Kind, Kinds, ResourceOrSubresource};
 use crate::table::{IncludeObject, row};
 
 fn patch_and_default(kind: &Kind, mut object: Value, patch: &str) -> Value {
@@ -34,7 +34,7 @@ fn simulate_write(kind: &Kind, base: &str, verb: &str, patch: &str) -> (Value, V
     let old = patch_and_default(kind, old, "{metadata: {resourceVersion: '1'}}");
     let (mut new, part) = (
         patch_and_default(kind, old.clone(), patch),
-        UpdateTarget::from_subresource(verb).unwrap_or(UpdateTarget::MainResource),
+        ResourceOrSubresource::from_subresource(verb).unwrap_or(ResourceOrSubresource::MainResource),
     );
     part.prepare(kind, &mut new, &old);
     (new.clone(), part.validate(kind, &new, &old).iter().map(ToString::to_string).collect())
@@ -62,7 +62,7 @@ fn check_outcome(
 }
 
 #[test]
-fn create_and_update_cases_match_expected_results() {
+fn builtin_kinds_default_validate_and_warn_on_create_and_update() {
     let mut failures = Vec::new();
     for block in include_str!("writes.txt").split("\n\n") {
         let mut lines = block.lines();

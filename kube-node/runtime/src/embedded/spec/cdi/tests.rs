@@ -51,7 +51,7 @@ fn cdi_edits_apply_env_groups_devices_and_mounts() {
 }
 
 #[test]
-fn cdi_hooks_round_trip_alongside_spec_fields() {
+fn cdi_hooks_round_trip_through_oci_config_json() {
     let hook =
         |name: &str| json!({"hookName": name, "path": "/bin/hook", "args": ["hook", name], "timeout": 5});
     let (spec, hooks) =

@@ -24,7 +24,7 @@ configs:
     tls: {ca_file: /all.pem}
 "#;
 
-fn endpoints(registries: &RegistriesConfig, image: &str) -> Vec<Endpoint> {
+fn endpoints(registries: &RegistriesConfig, image: &str) -> Vec<RegistryEndpoint> {
     registries.endpoints(&ImageReference::parse(&normalize(image)).unwrap())
 }
 
@@ -57,7 +57,7 @@ fn mirrors_are_listed_before_origin_registry() {
 fn endpoint_uses_auth_and_tls_of_its_own_host() {
     let registries = RegistriesConfig::parse(FILE).unwrap();
     let found = endpoints(&registries, "nginx").into_iter().map(|endpoint| {
-        let HostConfig { auth, tls } = registries.host(&endpoint);
+        let RegistryHostConfig { auth, tls } = registries.host(&endpoint);
         let (auth, tls) = (auth.unwrap_or_default(), tls.unwrap_or_default());
         format!("{} {} {}", auth.username, auth.password, tls.ca_file.unwrap_or_default().display())
     });

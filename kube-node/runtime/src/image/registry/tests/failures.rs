@@ -49,7 +49,8 @@ async fn interrupted_blob_download_resumes_at_offset() {
     let requests = server.requests_to(&path);
     let starts: Vec<u64> = requests.iter().map(|request| range_start(request.range.as_deref())).collect();
     assert_eq!(starts.len(), 3, "{starts:?}");
-    // The number of bytes that arrive before the reset depends on the kernel, but none are fetched twice.
+    // The number of bytes that arrive before the connection reset depends on the kernel, but none are fetched
+    // twice.
     assert!(starts[0] == 0 && starts[1] > 0 && starts[2] > starts[1] && starts[2] <= 400_000, "{starts:?}");
 }
 
@@ -73,7 +74,7 @@ async fn blob_download_restarts_without_range_support() {
 }
 
 #[tokio::test]
-async fn short_blob_fails_after_retries() {
+async fn truncated_blob_download_fails_after_retries() {
     let server = registry().await;
     let bytes = vec![1; 3 << 20];
     let name = server.add_blob(&bytes);

@@ -12,7 +12,7 @@ use kube_node_seam::{Error, RegistryAuth};
 use serde_json::{Value, json};
 
 use self::server::{FakeRegistry, digest};
-use super::{Download, ImageReference, PullSources, RegistryClient, RegistryError, RetryPolicy};
+use super::{BlobDownload, ImageReference, PullEndpoints, RegistryClient, RegistryError, RetryPolicy};
 use crate::image::document::OciDocument;
 
 /// Returns a retry policy with a short backoff for speed, and the default timeouts for slow machines.
@@ -60,10 +60,10 @@ async fn pull(
     Ok((digest, blobs))
 }
 
-async fn download(sources: &PullSources<'_>, blob: &OciDocument) -> Result<Vec<u8>, RegistryError> {
+async fn download(sources: &PullEndpoints<'_>, blob: &OciDocument) -> Result<Vec<u8>, RegistryError> {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("blob");
-    let (mut download, _) = Download::open(blob, &path, Default::default()).await?;
+    let (mut download, _) = BlobDownload::open(blob, &path, Default::default()).await?;
     sources.fetch_blob(&mut download).await?;
     download.verify().map(|()| std::fs::read(&path).unwrap())
 }

@@ -20,7 +20,7 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 
-type Body = UnsyncBoxBody<Bytes, std::io::Error>;
+type FakeResponseBody = UnsyncBoxBody<Bytes, std::io::Error>;
 
 /// An HTTP request recorded by the fake registry.
 #[derive(Debug, Clone, Default)]
@@ -45,7 +45,7 @@ pub(in crate::image) enum InjectedFault {
 }
 
 #[derive(Default)]
-struct RegistryState {
+struct FakeRegistryState {
     files: BTreeMap<String, Vec<u8>>,
     faults: BTreeMap<String, VecDeque<InjectedFault>>,
     requests: Vec<RecordedRequest>,
@@ -59,7 +59,7 @@ struct RegistryState {
 #[derive(Clone)]
 pub(in crate::image) struct FakeRegistry {
     pub(in crate::image) port: u16,
-    state: Arc<Mutex<RegistryState>>,
+    state: Arc<Mutex<FakeRegistryState>>,
 }
 
 pub(in crate::image) fn digest(bytes: &[u8]) -> String {
@@ -152,7 +152,7 @@ impl FakeRegistry {
         self.requests().into_iter().filter(|recorded| recorded.path.starts_with(path)).collect()
     }
 
-    async fn handle(&self, request: Request<Incoming>) -> Response<Body> {
+    async fn handle(&self, request: Request<Incoming>) -> Response<FakeResponseBody> {
         let (parts, body) = request.into_parts();
         let body = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
         let header = |name: &str| parts.headers.get(name).map(|value| value.to_str().unwrap().to_owned());
@@ -208,12 +208,16 @@ fn content_range(file: &[u8], offset: usize) -> (&'static str, String) {
     ("content-range", format!("bytes {offset}-{}/{}", file.len() - 1, file.len()))
 }
 
-fn full_response(status: u16, headers: &[(&'static str, String)], body: &[u8]) -> Response<Body> {
+fn full_response(status: u16, headers: &[(&'static str, String)], body: &[u8]) -> Response<FakeResponseBody> {
     let body = Full::new(Bytes::copy_from_slice(body)).map_err(|never| match never {}).boxed_unsync();
     respond(status, headers, body)
 }
 
-fn respond(status: u16, headers: &[(&'static str, String)], body: Body) -> Response<Body> {
+fn respond(
+    status: u16,
+    headers: &[(&'static str, String)],
+    body: FakeResponseBody,
+) -> Response<FakeResponseBody> {
     let mut response = Response::new(body);
     *response.status_mut() = StatusCode::from_u16(status).unwrap();
     for (name, value) in headers {
@@ -223,7 +227,7 @@ fn respond(status: u16, headers: &[(&'static str, String)], body: Body) -> Respo
 }
 
 /// Builds a response that announces all bytes from `offset` but is cut off early.
-fn truncated_response(file: &[u8], offset: usize, after: usize) -> Response<Body> {
+fn truncated_response(file: &[u8], offset: usize, after: usize) -> Response<FakeResponseBody> {
     let sent = Bytes::copy_from_slice(&file[offset..offset + after]);
     let reset = std::io::Error::from(std::io::ErrorKind::ConnectionReset);
     // Yield between the frames, so that the data is sent before the connection is reset.

@@ -8,7 +8,7 @@ fn check(listing: &[&str], action: FirewallAction, expected: &[&str]) {
     let expand = |line: &&str| line.replace("<in>", IN).replace("<out>", OUT);
     let listing = listing.iter().map(expand).collect::<Vec<_>>().join("\n");
     assert_eq!(
-        FilterTable::parse(&listing).changes("kube", &[], action),
+        IptablesFilterTable::parse(&listing).changes("kube", &[], action),
         expected.iter().map(expand).collect::<Vec<_>>()
     );
 }
@@ -35,7 +35,7 @@ fn pod_rules_are_inserted_after_admin_rules() {
 }
 
 #[test]
-fn misplaced_rules_are_moved_once() {
+fn pod_accept_rule_is_moved_after_admin_rules_idempotently() {
     let (before, after) = ("-A INPUT -j ufw-before-input", "-A INPUT -j ufw-after-input");
     check(
         &["-P INPUT DROP", "-A INPUT <in>", before, after],
@@ -52,8 +52,8 @@ fn cleanup_removes_only_pod_network_rules() {
 }
 
 #[test]
-fn ufw_user_rules_count_as_accepting() {
-    let table = FilterTable::parse("-A ufw-user-input -i kube+ -j ACCEPT");
+fn accept_rule_in_ufw_user_chain_is_recognized() {
+    let table = IptablesFilterTable::parse("-A ufw-user-input -i kube+ -j ACCEPT");
     assert!(table.accepts("INPUT -i kube+") && !table.accepts("FORWARD -i kube+"));
 }
 
@@ -63,13 +63,13 @@ fn node_port_traffic_to_remote_pods_is_forwarded() {
     let rule =
         "-m conntrack --ctstate DNAT --ctreplsrc 10.244.0.0/16 -m comment --comment kube-pods -j ACCEPT";
     assert_eq!(
-        FilterTable::parse("-P FORWARD DROP").changes("kube", &pods, FirewallAction::Open)[2],
+        IptablesFilterTable::parse("-P FORWARD DROP").changes("kube", &pods, FirewallAction::Open)[2],
         format!("-I FORWARD 3 {rule}")
     );
     let listing = format!("-P FORWARD DROP\n-A FORWARD {IN}\n-A FORWARD {OUT}\n-A FORWARD {rule}");
-    assert!(FilterTable::parse(&listing).changes("kube", &pods, FirewallAction::Open).is_empty());
+    assert!(IptablesFilterTable::parse(&listing).changes("kube", &pods, FirewallAction::Open).is_empty());
     assert_eq!(
-        FilterTable::parse(&listing).changes("kube", &[], FirewallAction::Close)[2],
+        IptablesFilterTable::parse(&listing).changes("kube", &[], FirewallAction::Close)[2],
         format!("-D FORWARD {rule}")
     );
 }

@@ -17,7 +17,7 @@ pub(in super::super) fn sandbox(
     require(!name.is_empty() && !uid.is_empty(), "the sandbox's metadata needs a name and a UID")?;
     require(!uid.contains('/'), "the sandbox's UID must not contain a slash")?;
     let v1::DnsConfig { servers, searches, options } = from.dns_config.unwrap_or_default();
-    // The kubelet also sends container ports that have no host port.
+    // Skip port mappings without a host port, which the kubelet also sends.
     let ports = from.port_mappings.into_iter().filter(|mapping| mapping.host_port != 0);
     let mut linux = sandbox_linux(from.linux.unwrap_or_default())?;
     linux.cgroup_parent = pod_cgroup(&linux.cgroup_parent, &uid, driver);

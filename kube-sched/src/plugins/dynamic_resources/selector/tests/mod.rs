@@ -209,13 +209,14 @@ fn cel_selector_enforces_cost_and_recursion_limits() {
     assert_eq!(evaluate(&nested), cost_exceeded);
     let doubled = (0..60).fold("['a']".to_owned(), |inner, _| format!("{inner}.map(x, x + x)"));
     assert_eq!(evaluate(&format!("{doubled}.size() == 1")), cost_exceeded);
-    // Structural sharing makes this list far larger than its memory footprint.
+    // This expression builds a nested list whose elements are shared, so comparing it costs far more than its
+    // memory footprint suggests.
     let shared = (0..35).fold("v35 == v35".to_owned(), |inner, level| {
         let level = 34 - level;
         format!("cel.bind(v{}, [v{level}, v{level}], {inner})", level + 1)
     });
     assert_eq!(evaluate(&format!("cel.bind(v0, [1], {shared})")), cost_exceeded);
-    // Each map lookup scans all entries.
+    // Each lookup in a CEL map scans all its entries, which counts towards the cost limit.
     let map = "lists.range(20000).transformMap(i, v, v)";
     assert_eq!(evaluate(&format!("cel.bind(m, {map}, m.all(k, m[k] == k))")), cost_exceeded);
     let brackets = format!("{}true{}", "(".repeat(5000), ")".repeat(5000));

@@ -16,17 +16,17 @@ use super::TokenKeyError;
 
 /// The keys that sign and verify JWTs.
 pub(super) struct JwtKeys {
-    verifier: Verifier,
-    /// `None` in verify-only mode, and for HMAC, where the verifier's secret also signs.
-    signer: Option<Signer>,
+    verifier: JwtVerifier,
+    /// The JWT signing key. `None` in verify-only mode, and for HMAC, where the verifier's secret also signs.
+    signer: Option<JwtSigner>,
 }
 
-enum Verifier {
+enum JwtVerifier {
     Hmac(hmac::Key),
     Public(&'static dyn VerificationAlgorithm, Vec<u8>),
 }
 
-enum Signer {
+enum JwtSigner {
     Rsa(RsaKeyPair, &'static dyn RsaEncoding),
     Ecdsa(EcdsaKeyPair),
     Ed25519(Ed25519KeyPair),
@@ -37,20 +37,21 @@ enum Signer {
 enum SigningMethod {
     Hmac(hmac::Algorithm),
     Rsa(&'static dyn RsaEncoding, &'static dyn VerificationAlgorithm),
-    Ecdsa(&'static Curve, &'static EcdsaSigningAlgorithm, &'static dyn VerificationAlgorithm),
+    Ecdsa(&'static EllipticCurve, &'static EcdsaSigningAlgorithm, &'static dyn VerificationAlgorithm),
     Ed25519,
 }
 
 /// The parameters that identify an elliptic curve.
-struct Curve {
+struct EllipticCurve {
     /// The curve's DER-encoded OID.
     oid: &'static [u8],
     /// The length of an uncompressed point, in bytes.
     point_len: usize,
 }
 
-const P256: &Curve = &Curve { oid: &[6, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 3, 1, 7], point_len: 65 };
-const P384: &Curve = &Curve { oid: &[6, 5, 0x2b, 0x81, 4, 0, 0x22], point_len: 97 };
+const P256: &EllipticCurve =
+    &EllipticCurve { oid: &[6, 8, 0x2a, 0x86, 0x48, 0xce, 0x3d, 3, 1, 7], point_len: 65 };
+const P384: &EllipticCurve = &EllipticCurve { oid: &[6, 5, 0x2b, 0x81, 4, 0, 0x22], point_len: 97 };
 /// The DER-encoded OID `id-ecPublicKey`.
 const EC_PUBLIC_KEY_OID: &[u8] = &[6, 7, 0x2a, 0x86, 0x48, 0xce, 0x3d, 2, 1];
 
@@ -85,13 +86,13 @@ impl JwtKeys {
         let [private, public] = [private, public].map(|key| key.filter(|key| !key.is_empty()));
         if let SigningMethod::Hmac(algorithm) = method {
             let secret = private.ok_or(TokenKeyError::Missing)?;
-            return Ok(Self { verifier: Verifier::Hmac(hmac::Key::new(algorithm, secret)), signer: None });
+            return Ok(Self { verifier: JwtVerifier::Hmac(hmac::Key::new(algorithm, secret)), signer: None });
         }
         let invalid_key = || TokenKeyError::Private(name.to_owned());
-        let signer = private.map(|pem| Signer::new(method, pem).ok_or_else(invalid_key)).transpose()?;
+        let signer = private.map(|pem| JwtSigner::new(method, pem).ok_or_else(invalid_key)).transpose()?;
         let invalid_key = || TokenKeyError::Public(name.to_owned());
         let given = public.map(|pem| public_key(method, pem).ok_or_else(invalid_key)).transpose()?;
-        let derived = signer.as_ref().map(Signer::public_key);
+        let derived = signer.as_ref().map(JwtSigner::public_key);
         if derived.as_ref().zip(given.as_ref()).is_some_and(|(derived, given)| derived != given) {
             return Err(TokenKeyError::Mismatch);
         }
@@ -100,29 +101,29 @@ impl JwtKeys {
             SigningMethod::Ed25519 | SigningMethod::Hmac(_) => &signature::ED25519,
         };
         let key = derived.or(given).ok_or(TokenKeyError::Missing)?;
-        Ok(Self { verifier: Verifier::Public(algorithm, key), signer })
+        Ok(Self { verifier: JwtVerifier::Public(algorithm, key), signer })
     }
 
     /// Signs `text`. Returns `None` without a private key.
     pub(super) fn sign(&self, text: &[u8]) -> Option<Vec<u8>> {
         match (&self.verifier, &self.signer) {
-            (Verifier::Hmac(key), _) => Some(hmac::sign(key, text).as_ref().to_vec()),
-            (Verifier::Public(..), signer) => signer.as_ref()?.sign(text),
+            (JwtVerifier::Hmac(key), _) => Some(hmac::sign(key, text).as_ref().to_vec()),
+            (JwtVerifier::Public(..), signer) => signer.as_ref()?.sign(text),
         }
     }
 
     /// Whether `tag` is a valid signature of `text`.
     pub(super) fn verify(&self, text: &[u8], tag: &[u8]) -> bool {
         match &self.verifier {
-            Verifier::Hmac(key) => hmac::verify(key, text, tag).is_ok(),
-            Verifier::Public(algorithm, key) => {
+            JwtVerifier::Hmac(key) => hmac::verify(key, text, tag).is_ok(),
+            JwtVerifier::Public(algorithm, key) => {
                 UnparsedPublicKey::new(*algorithm, key).verify(text, tag).is_ok()
             }
         }
     }
 }
 
-impl Signer {
+impl JwtSigner {
     fn new(method: SigningMethod, pem: &[u8]) -> Option<Self> {
         let key = PrivateKeyDer::from_pem_slice(pem).ok()?;
         let curve_key =
@@ -170,7 +171,7 @@ impl Signer {
 }
 
 /// Wraps a SEC 1 private key in PKCS#8, the only format that ring reads.
-fn to_pkcs8(curve: &Curve, key: &[u8]) -> Option<Vec<u8>> {
+fn to_pkcs8(curve: &EllipticCurve, key: &[u8]) -> Option<Vec<u8>> {
     let algorithm = encode_der(0x30, &[EC_PUBLIC_KEY_OID, curve.oid])?;
     let version: &[u8] = &[2, 1, 0];
     encode_der(0x30, &[version, &algorithm, &encode_der(4, &[key])?])

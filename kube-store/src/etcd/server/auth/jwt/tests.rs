@@ -15,30 +15,30 @@ fn alice() -> Option<JwtClaims> {
 }
 
 /// A signing method, its private key, and its public key in several formats.
-struct AlgorithmCase(&'static str, String, Vec<String>);
+struct SigningMethodTestCase(&'static str, String, Vec<String>);
 
-fn cases() -> Vec<AlgorithmCase> {
-    let secret = |method| AlgorithmCase(method, "secret".to_owned(), Vec::new());
+fn cases() -> Vec<SigningMethodTestCase> {
+    let secret = |method| SigningMethodTestCase(method, "secret".to_owned(), Vec::new());
     let mut all = vec![secret("HS256"), secret("HS384"), secret("HS512")];
     for (method, algorithm) in
         [("ES256", &PKCS_ECDSA_P256_SHA256), ("ES384", &PKCS_ECDSA_P384_SHA384), ("EdDSA", &PKCS_ED25519)]
     {
         let key = rcgen::KeyPair::generate_for(algorithm).unwrap();
         let certificate = CertificateParams::default().self_signed(&key).unwrap().pem();
-        all.push(AlgorithmCase(method, key.serialize_pem(), vec![key.public_key_pem(), certificate]));
+        all.push(SigningMethodTestCase(method, key.serialize_pem(), vec![key.public_key_pem(), certificate]));
     }
     for method in ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"] {
-        all.push(AlgorithmCase(method, RSA_PRIVATE.to_owned(), vec![RSA_PUBLIC.to_owned()]));
+        all.push(SigningMethodTestCase(method, RSA_PRIVATE.to_owned(), vec![RSA_PUBLIC.to_owned()]));
     }
-    all.push(AlgorithmCase("RS256", RSA_PKCS1.to_owned(), vec![RSA_PUBLIC.to_owned()]));
-    all.push(AlgorithmCase("ES256", P256_SEC1.to_owned(), vec![P256_PUBLIC.to_owned()]));
-    all.push(AlgorithmCase("ES384", P384_SEC1.to_owned(), vec![P384_PUBLIC.to_owned()]));
+    all.push(SigningMethodTestCase("RS256", RSA_PKCS1.to_owned(), vec![RSA_PUBLIC.to_owned()]));
+    all.push(SigningMethodTestCase("ES256", P256_SEC1.to_owned(), vec![P256_PUBLIC.to_owned()]));
+    all.push(SigningMethodTestCase("ES384", P384_SEC1.to_owned(), vec![P384_PUBLIC.to_owned()]));
     all
 }
 
 #[test]
 fn jwt_verifies_until_expiry_for_every_algorithm() {
-    for AlgorithmCase(method, private, publics) in cases() {
+    for SigningMethodTestCase(method, private, publics) in cases() {
         let signer = tokens(method, Some(&private), publics.first().map(String::as_str)).unwrap();
         let token = signer.sign("alice", 7, NOW).unwrap();
         assert_eq!(signer.verify(&token, NOW + 299), alice(), "{method}");

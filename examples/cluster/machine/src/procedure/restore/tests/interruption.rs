@@ -6,7 +6,7 @@ use kube_store::StoreExt;
 use tempfile::TempDir;
 
 use super::*;
-use crate::ha::Membership;
+use crate::ha::ControlPlaneMembership;
 use crate::maintenance::state::DataDirState;
 use crate::maintenance::store;
 use crate::{Runtime, fence, join, maintenance, node_name, pki};
@@ -44,7 +44,7 @@ async fn create(dir: &Path, kind: MachineKind, name: &str) {
         (true, true, kind == MachineKind::ExternalStore);
     state.write(dir).unwrap();
     match kind {
-        MachineKind::Joined => Membership::first(name.into(), &machine).write(dir).unwrap(),
+        MachineKind::Joined => ControlPlaneMembership::first(name.into(), &machine).write(dir).unwrap(),
         _ => node_name::resolve_and_save(&mut machine).unwrap(),
     }
 }
@@ -75,10 +75,10 @@ async fn interrupt(restore: &Restore, count: usize) -> bool {
     count < steps.len()
 }
 
-/// Returns what the machine would start as: the value in its store, `worker` or `new`. Returns `None` if the
-/// startup checks refuse it.
+/// Returns the identity that the machine would start with: the node name in its store, `worker` or `new`.
+/// Returns `None` if the startup checks fail.
 async fn starts_as(dir: &Path) -> Option<String> {
-    if join::has_joined(dir) && Membership::read(dir).ok()?.is_none() {
+    if join::has_joined(dir) && ControlPlaneMembership::read(dir).ok()?.is_none() {
         return Some("worker".into());
     }
     let (mut machine, file) = (MachineConfig::new(dir), dir.join(state::FILE));
@@ -104,7 +104,9 @@ async fn assert_restored(root: &TempDir, dir: &Path, kind: MachineKind) {
         (Some("one"), ca(&root.path().join("one"))),
         "{kind:?}"
     );
-    assert!(!fence::read_epochs(dir).unwrap().is_empty() && Membership::read(dir).unwrap().is_none());
+    assert!(
+        !fence::read_epochs(dir).unwrap().is_empty() && ControlPlaneMembership::read(dir).unwrap().is_none()
+    );
     assert!(kind == MachineKind::New || node_name::stored(dir).unwrap() == "two", "{kind:?}");
     let has_joined = matches!(kind, MachineKind::Joined | MachineKind::Worker);
     let expected = if has_joined {
@@ -165,7 +167,7 @@ async fn restore_tolerates_corrupt_state_files() {
 }
 
 #[tokio::test]
-async fn restore_dry_run_changes_nothing_and_succeeds_despite_refusal() {
+async fn restore_dry_run_succeeds_on_running_node_and_changes_nothing() {
     let root = with_backup().await;
     let dir = root.path().join("worker");
     create(&dir, MachineKind::Worker, "two").await;

@@ -3,17 +3,17 @@
 use serde_json::Value;
 
 use super::table;
-use super::table::{Flag, TlsSide};
-use super::value::ValueKind;
+use super::table::{FlagDefinition, TlsSide};
+use super::value::FlagValueKind;
 
 /// The sections of the file that hold TLS settings.
 const SECTIONS: [(&str, TlsSide); 2] =
     [("client-transport-security", TlsSide::Clients), ("peer-transport-security", TlsSide::Peers)];
 
-type FileValues = Vec<(Flag, String, String)>;
+type ConfigFileFlagValues = Vec<(FlagDefinition, String, String)>;
 
 /// Reads the file's values, each with its flag. Unlike etcd, reports unrecognized keys in `notes`.
-pub(super) fn read_values(path: &str, notes: &mut Vec<String>) -> Result<FileValues, String> {
+pub(super) fn read_values(path: &str, notes: &mut Vec<String>) -> Result<ConfigFileFlagValues, String> {
     let text = kube_api_compat::text::read(path).map_err(|error| match error.kind() {
         std::io::ErrorKind::NotFound => format!("open {path}: no such file or directory"),
         _ => format!("open {path}: {error}"),
@@ -21,10 +21,10 @@ pub(super) fn read_values(path: &str, notes: &mut Vec<String>) -> Result<FileVal
     parse(&text, notes).map_err(|error| format!("{path}: {error}"))
 }
 
-pub(super) fn parse(text: &str, notes: &mut Vec<String>) -> Result<FileValues, String> {
+pub(super) fn parse(text: &str, notes: &mut Vec<String>) -> Result<ConfigFileFlagValues, String> {
     let document: Option<serde_json::Map<String, Value>> =
         kube_api_compat::yaml::from_str(text).map_err(|error| error.to_string())?;
-    let mut values = FileValues::new();
+    let mut values = ConfigFileFlagValues::new();
     for (key, value) in document.unwrap_or_default() {
         match SECTIONS.iter().find(|(section, _)| *section == key) {
             Some((_, side)) => section(&key, *side, value, &mut values, notes)?,
@@ -38,7 +38,7 @@ fn section(
     name: &str,
     side: TlsSide,
     value: Value,
-    values: &mut FileValues,
+    values: &mut ConfigFileFlagValues,
     notes: &mut Vec<String>,
 ) -> Result<(), String> {
     let Value::Object(section) = value else { return Err(format!("{name}: expected a section")) };
@@ -49,10 +49,10 @@ fn section(
 }
 
 fn add(
-    flag: Option<Flag>,
+    flag: Option<FlagDefinition>,
     key: &str,
     value: &Value,
-    values: &mut FileValues,
+    values: &mut ConfigFileFlagValues,
     notes: &mut Vec<String>,
 ) -> Result<(), String> {
     match flag {
@@ -68,9 +68,9 @@ fn add(
 }
 
 /// Converts a YAML value to flag syntax. A bare number for a duration is in nanoseconds, as in Go's YAML parser.
-fn to_flag_value(value: &Value, kind: ValueKind) -> Option<String> {
+fn to_flag_value(value: &Value, kind: FlagValueKind) -> Option<String> {
     match value {
-        Value::Number(number) if kind == ValueKind::Duration => Some(format!("{number}ns")),
+        Value::Number(number) if kind == FlagValueKind::Duration => Some(format!("{number}ns")),
         Value::Number(number) => Some(number.to_string()),
         Value::Bool(on) => Some(on.to_string()),
         Value::String(text) => Some(text.clone()),

@@ -10,13 +10,13 @@ mod tokens;
 mod value;
 
 pub(crate) use self::read::{FlagError, ParsedSettings, read, usage};
-pub(crate) use self::settings::{Engine, Settings};
+pub(crate) use self::settings::{EtcdSettings, StorageEngineKind};
 pub(crate) use self::tokens::JwtFlags;
 pub(crate) use self::value::{BindAddress, address};
 
 /// The action that the etcd command line requests.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Command {
+pub(crate) enum EtcdCliAction {
     /// Runs the server with these settings.
     Serve(Box<ParsedSettings>),
     /// Prints the usage.

@@ -4,9 +4,9 @@
 
 use std::fmt::Write;
 
-use super::settings::Settings;
-use super::table::{Flag, FlagAction, TlsSide};
-use super::{Command, file, table};
+use super::settings::EtcdSettings;
+use super::table::{FlagAction, FlagDefinition, TlsSide};
+use super::{EtcdCliAction, file, table};
 
 /// The prefix of etcd's environment variables.
 const ENV_PREFIX: &str = "ETCD_";
@@ -21,12 +21,12 @@ pub(crate) enum FlagError {
 }
 
 /// Raw values, each with its flag and the name to use for it in error messages.
-type RawValues = Vec<(Flag, String, String)>;
+type RawFlagValues = Vec<(FlagDefinition, String, String)>;
 
 /// The parsed etcd settings, with the warnings that parsing produced.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct ParsedSettings {
-    pub(crate) settings: Settings,
+    pub(crate) settings: EtcdSettings,
     /// The messages to log once logging is initialized.
     pub(crate) notes: Vec<String>,
 }
@@ -34,17 +34,17 @@ pub(crate) struct ParsedSettings {
 /// The parsed command line.
 #[derive(Default)]
 struct CommandLine {
-    values: RawValues,
+    values: RawFlagValues,
     file: Option<String>,
-    command: Option<Command>,
+    command: Option<EtcdCliAction>,
 }
 
 /// Parses the arguments, the environment and the config file. `env` is the whole environment.
 pub(crate) fn read(
-    defaults: Settings,
+    defaults: EtcdSettings,
     args: impl Iterator<Item = String>,
     env: impl Iterator<Item = (String, String)>,
-) -> Result<Command, FlagError> {
+) -> Result<EtcdCliAction, FlagError> {
     let line = parse_command_line(args)?;
     if let Some(command) = line.command {
         return Ok(command);
@@ -70,7 +70,7 @@ pub(crate) fn read(
         }
     }
     read.settings.validate().map_err(FlagError::Value)?;
-    Ok(Command::Serve(Box::new(read)))
+    Ok(EtcdCliAction::Serve(Box::new(read)))
 }
 
 /// Parses the command line as Go's `flag` package does: one or two dashes, `--name=value` or `--name value`,
@@ -89,8 +89,8 @@ fn parse_command_line(args: impl Iterator<Item = String>) -> Result<CommandLine,
             None => (word, None),
         };
         match name {
-            "h" | "help" => line.command = Some(Command::Help),
-            "version" => line.command = Some(Command::Version),
+            "h" | "help" => line.command = Some(EtcdCliAction::Help),
+            "version" => line.command = Some(EtcdCliAction::Version),
             "config-file" => line.file = Some(require_value(name, value, &mut args)?),
             _ => line.values.push(parse_flag(name, value, &mut args)?),
         }
@@ -105,11 +105,11 @@ fn parse_flag(
     name: &str,
     value: Option<String>,
     args: &mut impl Iterator<Item = String>,
-) -> Result<(Flag, String, String), FlagError> {
+) -> Result<(FlagDefinition, String, String), FlagError> {
     let unknown = || FlagError::Usage(format!("flag provided but not defined: -{name}"));
     let flag = table::find(name).ok_or_else(unknown)?;
     let value = match (flag.kind, value) {
-        (super::value::ValueKind::Bool, None) => "true".into(),
+        (super::value::FlagValueKind::Bool, None) => "true".into(),
         (_, value) => require_value(name, value, args)?,
     };
     Ok((flag, format!("flag -{name}"), value))
@@ -131,11 +131,11 @@ pub(super) fn env_var_name(name: &str) -> String {
 /// Returns the environment variables that correspond to flags. Reports unrecognized `ETCD_` variables in
 /// `notes`, and rejects a variable whose flag is also set.
 fn flags_from_env(
-    from_args: &RawValues,
+    from_args: &RawFlagValues,
     env: Vec<(String, String)>,
     notes: &mut Vec<String>,
-) -> Result<RawValues, FlagError> {
-    let mut values = RawValues::new();
+) -> Result<RawFlagValues, FlagError> {
+    let mut values = RawFlagValues::new();
     for (name, value) in env {
         let flag = name.strip_prefix(ENV_PREFIX).map(|rest| rest.to_lowercase().replace('_', "-"));
         match flag.and_then(|flag| table::find(&flag)) {
@@ -157,9 +157,9 @@ fn flags_from_env(
 
 impl ParsedSettings {
     /// Applies a flag's value to the settings. `name` is the form in which it was given, for error messages.
-    fn set(&mut self, flag: Flag, name: &str, value: &str) -> Result<(), String> {
+    fn set(&mut self, flag: FlagDefinition, name: &str, value: &str) -> Result<(), String> {
         let invalid = |reason: String| match (flag.kind, reason.as_str(), name.strip_prefix("flag ")) {
-            (super::value::ValueKind::Bool, "parse error", Some(name)) => {
+            (super::value::FlagValueKind::Bool, "parse error", Some(name)) => {
                 format!("invalid boolean value {value:?} for {name}: {reason}")
             }
             _ => format!("invalid value {value:?} for {name}: {reason}"),

@@ -17,7 +17,7 @@ const PEER_CERT_SUBDIR: &str = "peer";
 
 /// The etcd server's settings. Fields are named after etcd's flags.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Settings {
+pub(crate) struct EtcdSettings {
     pub(crate) name: String,
     /// The data directory. Empty means `<name>.etcd`.
     pub(crate) data_dir: PathBuf,
@@ -28,14 +28,14 @@ pub(crate) struct Settings {
     pub(crate) listen_metrics_urls: Vec<String>,
     pub(crate) initial_advertise_peer_urls: Vec<String>,
     pub(crate) initial_cluster: Vec<String>,
-    pub(crate) initial_cluster_state: ClusterState,
+    pub(crate) initial_cluster_state: InitialClusterState,
     pub(crate) initial_cluster_token: String,
     pub(crate) client_tls: TlsFlags,
     pub(crate) peer_tls: TlsFlags,
     pub(crate) tls: TlsPolicy,
     /// The validity of self-signed certificates, in years.
     pub(crate) self_signed_cert_years: u32,
-    pub(crate) engine: Engine,
+    pub(crate) engine: StorageEngineKind,
     pub(crate) max_request_bytes: usize,
     pub(crate) max_txn_ops: usize,
     /// The storage quota: 0 means 2 GiB, and a negative value means no limit.
@@ -68,7 +68,7 @@ pub(crate) struct Settings {
     pub(crate) log_outputs: Vec<String>,
 }
 
-impl Default for Settings {
+impl Default for EtcdSettings {
     fn default() -> Self {
         Self {
             name: "default".into(),
@@ -79,13 +79,13 @@ impl Default for Settings {
             listen_metrics_urls: Vec::new(),
             initial_advertise_peer_urls: vec!["http://localhost:2380".into()],
             initial_cluster: Vec::new(),
-            initial_cluster_state: ClusterState::New,
+            initial_cluster_state: InitialClusterState::New,
             initial_cluster_token: "etcd-cluster".into(),
             client_tls: TlsFlags::default(),
             peer_tls: TlsFlags::default(),
             tls: TlsPolicy::default(),
             self_signed_cert_years: 1,
-            engine: Engine::Embedded,
+            engine: StorageEngineKind::Embedded,
             max_request_bytes: 3 << 19,
             max_txn_ops: 128,
             quota_backend_bytes: 0,
@@ -197,7 +197,7 @@ impl TlsFlags {
 
 /// The value of `--initial-cluster-state`: how a member without data starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ClusterState {
+pub(crate) enum InitialClusterState {
     /// Bootstraps a new cluster with the other initial members.
     New,
     /// Joins a cluster that has already added this member.
@@ -206,7 +206,7 @@ pub(crate) enum ClusterState {
 
 /// The storage engine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Engine {
+pub(crate) enum StorageEngineKind {
     /// Stores data on disk and syncs every write.
     Embedded,
     /// Stores data on disk in RocksDB.
@@ -225,7 +225,7 @@ pub(crate) enum CompactionMode {
     Revision,
 }
 
-impl Settings {
+impl EtcdSettings {
     /// Rejects conflicting settings and values that the server cannot use.
     pub(crate) fn validate(&self) -> Result<(), String> {
         let (heartbeat, election) = (self.heartbeat_interval, self.election_timeout);
@@ -283,7 +283,7 @@ impl Settings {
     /// Whether this server has peers configured, or could have peers added later.
     pub(crate) fn is_clustered(&self) -> bool {
         !self.listen_peer_urls.is_empty()
-            || self.initial_cluster_state == ClusterState::Existing
+            || self.initial_cluster_state == InitialClusterState::Existing
             || self.initial_cluster.iter().any(|member| !member.starts_with(&format!("{}=", self.name)))
     }
 
@@ -294,7 +294,7 @@ impl Settings {
         origin.peer_urls.clone_from(&self.initial_advertise_peer_urls);
         origin.members.clone_from(&self.initial_cluster);
         origin.token.clone_from(&self.initial_cluster_token);
-        origin.exists = self.initial_cluster_state == ClusterState::Existing;
+        origin.exists = self.initial_cluster_state == InitialClusterState::Existing;
         origin
     }
 

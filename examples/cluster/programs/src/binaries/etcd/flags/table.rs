@@ -5,17 +5,17 @@
 
 use std::path::PathBuf;
 
-use super::settings::{ClusterState, CompactionMode, Engine, Settings, TlsFlags};
+use super::settings::{CompactionMode, EtcdSettings, InitialClusterState, StorageEngineKind, TlsFlags};
 use super::tokens::parse_auth_token;
-use super::value::{ValueKind, duration_flag, list, number, parse_bool, urls, word};
+use super::value::{FlagValueKind, duration_flag, list, number, parse_bool, urls, word};
 
-type Setter<S> = fn(&mut S, &str) -> Result<(), String>;
+type FlagSetter<S> = fn(&mut S, &str) -> Result<(), String>;
 
 /// The definition of a command-line flag.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Flag {
+pub(super) struct FlagDefinition {
     pub(super) name: &'static str,
-    pub(super) kind: ValueKind,
+    pub(super) kind: FlagValueKind,
     pub(super) help: &'static str,
     pub(super) action: FlagAction,
 }
@@ -24,12 +24,13 @@ pub(super) struct Flag {
 #[derive(Debug, Clone, Copy)]
 pub(super) enum FlagAction {
     /// Changes a setting.
-    Set(Setter<Settings>),
+    Set(FlagSetter<EtcdSettings>),
     /// Changes a client or peer TLS setting.
-    SetTls(TlsSide, Setter<TlsFlags>),
-    /// Has no effect. Logs a warning unless set to this value, which matches the actual behaviour.
+    SetTls(TlsSide, FlagSetter<TlsFlags>),
+    /// The flag has no effect. A warning is logged unless the flag is set to this value, which matches the
+    /// server's actual behaviour.
     Ignore(&'static str),
-    /// Rejects every value except this one.
+    /// The flag is unsupported, and every value except this one is rejected.
     Reject(&'static str),
 }
 
@@ -46,21 +47,36 @@ struct TlsFlag {
     key: &'static str,
     /// The client and peer flag names. A name is empty if that variant does not exist.
     names: [&'static str; 2],
-    kind: ValueKind,
+    kind: FlagValueKind,
     help: &'static str,
-    set: Setter<TlsFlags>,
+    set: FlagSetter<TlsFlags>,
 }
 
-const fn sets(name: &'static str, kind: ValueKind, help: &'static str, set: Setter<Settings>) -> Flag {
-    Flag { name, kind, help, action: FlagAction::Set(set) }
+const fn sets(
+    name: &'static str,
+    kind: FlagValueKind,
+    help: &'static str,
+    set: FlagSetter<EtcdSettings>,
+) -> FlagDefinition {
+    FlagDefinition { name, kind, help, action: FlagAction::Set(set) }
 }
 
-const fn ignored(name: &'static str, kind: ValueKind, default: &'static str, reason: &'static str) -> Flag {
-    Flag { name, kind, help: reason, action: FlagAction::Ignore(default) }
+const fn ignored(
+    name: &'static str,
+    kind: FlagValueKind,
+    default: &'static str,
+    reason: &'static str,
+) -> FlagDefinition {
+    FlagDefinition { name, kind, help: reason, action: FlagAction::Ignore(default) }
 }
 
-const fn rejected(name: &'static str, kind: ValueKind, allowed: &'static str, reason: &'static str) -> Flag {
-    Flag { name, kind, help: reason, action: FlagAction::Reject(allowed) }
+const fn rejected(
+    name: &'static str,
+    kind: FlagValueKind,
+    allowed: &'static str,
+    reason: &'static str,
+) -> FlagDefinition {
+    FlagDefinition { name, kind, help: reason, action: FlagAction::Reject(allowed) }
 }
 
 /// Builds a setter that parses a flag value with the given function and assigns it to a field.
@@ -89,8 +105,8 @@ fn file(text: &str) -> Result<Option<PathBuf>, String> {
     Ok(if text.is_empty() { None } else { Some(text.into()) })
 }
 
-fn cluster_state(text: &str) -> Result<ClusterState, String> {
-    word(text, &[("new", ClusterState::New), ("existing", ClusterState::Existing)])
+fn cluster_state(text: &str) -> Result<InitialClusterState, String> {
+    word(text, &[("new", InitialClusterState::New), ("existing", InitialClusterState::Existing)])
 }
 
 fn compaction_mode(text: &str) -> Result<CompactionMode, String> {
@@ -99,19 +115,19 @@ fn compaction_mode(text: &str) -> Result<CompactionMode, String> {
     word(text, &modes).map_err(|_| format!("unknown auto-compaction-mode {text:?}"))
 }
 
-fn engine(text: &str) -> Result<Engine, String> {
+fn engine(text: &str) -> Result<StorageEngineKind, String> {
     let engines = [
-        ("embedded", Engine::Embedded),
+        ("embedded", StorageEngineKind::Embedded),
         #[cfg(feature = "rocksdb")]
-        ("rocksdb", Engine::Rocksdb),
-        ("memory", Engine::Memory),
+        ("rocksdb", StorageEngineKind::Rocksdb),
+        ("memory", StorageEngineKind::Memory),
     ];
     word(text, &engines)
 }
 
 fn bcrypt_cost(text: &str) -> Result<u32, String> {
     let cost: u32 = number(text)?;
-    // etcd falls back to the default for an out-of-range cost.
+    // etcd falls back to the default of 10 for an out-of-range bcrypt cost.
     Ok(if (4..=31).contains(&cost) { cost } else { 10 })
 }
 
@@ -129,7 +145,7 @@ fn level(text: &str) -> Result<Option<&'static str>, String> {
 }
 
 fn is_extensive(text: &str) -> Result<bool, String> {
-    // etcd treats any other value as the default, `basic`.
+    // etcd treats any `--metrics` value other than `extensive` as the default, `basic`.
     Ok(text == "extensive")
 }
 
@@ -148,355 +164,380 @@ const COMPACTION_YIELDS: &str = "Compaction always yields to other work.";
 const NO_ROTATION: &str = "Log rotation is not supported.";
 
 /// All flags except the TLS flags that have client and peer variants.
-const FLAGS: &[Flag] = &[
-    sets("name", ValueKind::Text, "This member's name [default].", set!(name = text)),
-    sets("data-dir", ValueKind::Text, "Path to the data directory [NAME.etcd].", set!(data_dir = path)),
+const FLAGS: &[FlagDefinition] = &[
+    sets("name", FlagValueKind::Text, "This member's name [default].", set!(name = text)),
+    sets("data-dir", FlagValueKind::Text, "Path to the data directory [NAME.etcd].", set!(data_dir = path)),
     sets(
         "engine",
-        ValueKind::Text,
+        FlagValueKind::Text,
         "The storage engine: embedded, rocksdb or memory [embedded].",
         set!(engine = engine),
     ),
-    ignored("wal-dir", ValueKind::Text, "", NO_WAL),
+    ignored("wal-dir", FlagValueKind::Text, "", NO_WAL),
     sets(
         "snapshot-count",
-        ValueKind::Number,
+        FlagValueKind::Number,
         "Raft log entries kept for slow followers; a follower further behind gets a snapshot [5000].",
         set!(snapshot_count = number),
     ),
     sets(
         "heartbeat-interval",
-        ValueKind::Number,
+        FlagValueKind::Number,
         "The heartbeat interval in milliseconds [100].",
         set!(heartbeat_interval = number),
     ),
     sets(
         "election-timeout",
-        ValueKind::Number,
+        FlagValueKind::Number,
         "The election timeout in milliseconds [1000].",
         set!(election_timeout = number),
     ),
     ignored(
         "initial-election-tick-advance",
-        ValueKind::Bool,
+        FlagValueKind::Bool,
         "true",
         "The initial election timing is not configurable.",
     ),
     sets(
         "listen-client-urls",
-        ValueKind::Text,
+        FlagValueKind::Text,
         "URLs to listen on for client traffic, with IP addresses [http://localhost:2379].",
         set!(listen_client_urls = urls),
     ),
     sets(
         "advertise-client-urls",
-        ValueKind::Text,
+        FlagValueKind::Text,
         "Client URLs to advertise [--listen-client-urls].",
         set!(advertise_client_urls = urls),
     ),
     sets(
         "listen-peer-urls",
-        ValueKind::Text,
+        FlagValueKind::Text,
         "URLs to listen on for peer traffic; enables clustering [http://localhost:2380 in a cluster].",
         set!(listen_peer_urls = urls),
     ),
     sets(
         "listen-metrics-urls",
-        ValueKind::Text,
+        FlagValueKind::Text,
         "URLs that serve only /metrics, /health, /livez, /readyz and /version; all other URLs serve them too.",
         |settings, text| {
             settings.listen_metrics_urls.extend(urls(text)?);
             Ok(())
         },
     ),
-    sets("listen-client-http-urls", ValueKind::Text, "Same as --listen-metrics-urls.", |settings, text| {
-        settings.listen_metrics_urls.extend(urls(text)?);
-        Ok(())
-    }),
+    sets(
+        "listen-client-http-urls",
+        FlagValueKind::Text,
+        "Same as --listen-metrics-urls.",
+        |settings, text| {
+            settings.listen_metrics_urls.extend(urls(text)?);
+            Ok(())
+        },
+    ),
     sets(
         "initial-advertise-peer-urls",
-        ValueKind::Text,
+        FlagValueKind::Text,
         "Peer URLs to advertise [http://localhost:2380].",
         set!(initial_advertise_peer_urls = urls),
     ),
     sets(
         "initial-cluster",
-        ValueKind::Text,
+        FlagValueKind::Text,
         "The initial members of a new cluster, or the members of the one to join, as NAME=URL,… [this member].",
         set!(initial_cluster = string_list),
     ),
     sets(
         "initial-cluster-state",
-        ValueKind::Text,
+        FlagValueKind::Text,
         "Whether a member without data bootstraps a cluster (new) or joins one that has added it (existing) [new].",
         set!(initial_cluster_state = cluster_state),
     ),
     sets(
         "initial-cluster-token",
-        ValueKind::Text,
+        FlagValueKind::Text,
         "Distinguishes clusters with the same initial members [etcd-cluster].",
         set!(initial_cluster_token = text),
     ),
     sets(
         "force-new-cluster",
-        ValueKind::Bool,
+        FlagValueKind::Bool,
         "Remove all other members before starting, after a quorum is lost for good.",
         set!(force_new_cluster = parse_bool),
     ),
     sets(
         "max-request-bytes",
-        ValueKind::Number,
+        FlagValueKind::Number,
         "The maximum request size in bytes [1572864].",
         set!(max_request_bytes = number),
     ),
     sets(
         "max-txn-ops",
-        ValueKind::Number,
+        FlagValueKind::Number,
         "The maximum number of operations in a transaction [128].",
         set!(max_txn_ops = number),
     ),
     sets(
         "quota-backend-bytes",
-        ValueKind::Number,
+        FlagValueKind::Number,
         "The storage quota, above which writes are rejected; 0 for 2 GiB, negative for no limit [0].",
         set!(quota_backend_bytes = number),
     ),
     sets(
         "quota-reserve-bytes",
-        ValueKind::Number,
+        FlagValueKind::Number,
         "Room beyond the quota for overwrites that grow little; with it a NOSPACE alarm blocks no writes [0].",
         set!(quota_reserve_bytes = number),
     ),
     sets(
         "quota-reserve-prefixes",
-        ValueKind::Text,
+        FlagValueKind::Text,
         "Key prefixes below which any put may use that reserve.",
         set!(quota_reserve_prefixes = string_list),
     ),
     sets(
         "auto-compaction-mode",
-        ValueKind::Text,
+        FlagValueKind::Text,
         "The auto compaction mode: periodic or revision [periodic].",
         set!(auto_compaction_mode = compaction_mode),
     ),
     sets(
         "auto-compaction-retention",
-        ValueKind::Text,
+        FlagValueKind::Text,
         "The history to retain: hours, a duration such as 5m, or a number of revisions; 0 keeps all [0].",
         set!(auto_compaction_retention = text),
     ),
     sets(
         "bcrypt-cost",
-        ValueKind::Number,
+        FlagValueKind::Number,
         "The bcrypt cost for hashing passwords [10].",
         set!(bcrypt_cost = bcrypt_cost),
     ),
     sets(
         "auth-token-ttl",
-        ValueKind::Number,
+        FlagValueKind::Number,
         "The lifetime of an auth token after its last use, in seconds [300].",
         set!(auth_token_ttl = number),
     ),
     sets(
         "auth-token",
-        ValueKind::Text,
+        FlagValueKind::Text,
         "The auth token type: simple, or jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m [simple].",
         set!(json_web_tokens = parse_auth_token),
     ),
     sets(
         "experimental-watch-progress-notify-interval",
-        ValueKind::Duration,
+        FlagValueKind::Duration,
         "The interval between watch progress notifications [10m].",
         set!(watch_progress_notify_interval = duration_flag),
     ),
     sets(
         "experimental-warning-apply-duration",
-        ValueKind::Duration,
+        FlagValueKind::Duration,
         "Writes that take longer are counted as slow [100ms].",
         set!(warning_apply_duration = duration_flag),
     ),
     sets(
         "grpc-keepalive-interval",
-        ValueKind::Duration,
+        FlagValueKind::Duration,
         "Idle time before a keepalive ping; 0 disables pings [2h].",
         set!(grpc_keepalive_interval = duration_flag),
     ),
     sets(
         "grpc-keepalive-timeout",
-        ValueKind::Duration,
+        FlagValueKind::Duration,
         "The timeout of a keepalive ping [20s].",
         set!(grpc_keepalive_timeout = duration_flag),
     ),
     ignored(
         "grpc-keepalive-min-time",
-        ValueKind::Duration,
+        FlagValueKind::Duration,
         "5s",
         "Keepalive pings from clients are not limited.",
     ),
     sets(
         "socket-reuse-port",
-        ValueKind::Bool,
+        FlagValueKind::Bool,
         "Set SO_REUSEPORT, so that other processes can listen on the same ports.",
         set!(socket_reuse_port = parse_bool),
     ),
-    ignored("socket-reuse-address", ValueKind::Bool, "true", "SO_REUSEADDR is always set."),
-    sets("tls-min-version", ValueKind::Text, "TLS1.2 or TLS1.3 [TLS1.2].", |settings, text| {
+    ignored("socket-reuse-address", FlagValueKind::Bool, "true", "SO_REUSEADDR is always set."),
+    sets("tls-min-version", FlagValueKind::Text, "TLS1.2 or TLS1.3 [TLS1.2].", |settings, text| {
         settings.tls.set_min_version(text)
     }),
     sets(
         "tls-max-version",
-        ValueKind::Text,
+        FlagValueKind::Text,
         "The maximum TLS version: TLS1.2 or TLS1.3 [TLS1.3].",
         |settings, text| settings.tls.set_max_version(text),
     ),
     sets(
         "cipher-suites",
-        ValueKind::Text,
+        FlagValueKind::Text,
         "Cipher suites of TLS 1.2, by Go's names [all].",
         |settings, text| settings.tls.set_suites(&list(text)),
     ),
     sets(
         "metrics",
-        ValueKind::Text,
+        FlagValueKind::Text,
         "The level of detail of /metrics: basic, or extensive to add request latencies [basic].",
         set!(extensive_metrics = is_extensive),
     ),
     sets(
         "log-level",
-        ValueKind::Text,
+        FlagValueKind::Text,
         "debug, info, warn, error, panic or fatal [RUST_LOG, or warn].",
         set!(log_level = level),
     ),
-    sets("debug", ValueKind::Bool, "Same as --log-level debug.", |settings, text| {
+    sets("debug", FlagValueKind::Bool, "Same as --log-level debug.", |settings, text| {
         settings.log_level = if parse_bool(text)? { Some("debug") } else { settings.log_level };
         Ok(())
     }),
     sets(
         "log-outputs",
-        ValueKind::Text,
+        FlagValueKind::Text,
         "The log output: stderr, stdout or a file [stderr].",
         set!(log_outputs = outputs),
     ),
-    sets("logger", ValueKind::Text, "zap or capnslog; both use the same log format.", |_, text| match text {
-        "zap" | "capnslog" => Ok(()),
-        _ => Err(format!("unknown logger option {text:?}")),
-    }),
-    ignored("log-package-levels", ValueKind::Text, "", "Use RUST_LOG for per-module levels."),
-    rejected("enable-log-rotation", ValueKind::Bool, "false", NO_ROTATION),
-    ignored("log-rotation-config-json", ValueKind::Text, "", NO_ROTATION),
-    ignored("log-format", ValueKind::Text, "json", "The log format is fixed."),
-    ignored("max-snapshots", ValueKind::Number, "5", "Old snapshots are not kept."),
-    ignored("max-wals", ValueKind::Number, "5", NO_WAL),
-    ignored("snapshot-catchup-entries", ValueKind::Number, "5000", "Use --snapshot-count."),
-    ignored("experimental-snapshot-catchup-entries", ValueKind::Number, "5000", "Use --snapshot-count."),
-    ignored("backend-bbolt-freelist-type", ValueKind::Text, "map", NO_BOLT),
-    ignored("experimental-backend-bbolt-freelist-type", ValueKind::Text, "array", NO_BOLT),
-    ignored("backend-batch-interval", ValueKind::Duration, "", "Pending writes are always batched."),
-    ignored("backend-batch-limit", ValueKind::Number, "0", "Pending writes are always batched."),
+    sets(
+        "logger",
+        FlagValueKind::Text,
+        "zap or capnslog; both use the same log format.",
+        |_, text| match text {
+            "zap" | "capnslog" => Ok(()),
+            _ => Err(format!("unknown logger option {text:?}")),
+        },
+    ),
+    ignored("log-package-levels", FlagValueKind::Text, "", "Use RUST_LOG for per-module levels."),
+    rejected("enable-log-rotation", FlagValueKind::Bool, "false", NO_ROTATION),
+    ignored("log-rotation-config-json", FlagValueKind::Text, "", NO_ROTATION),
+    ignored("log-format", FlagValueKind::Text, "json", "The log format is fixed."),
+    ignored("max-snapshots", FlagValueKind::Number, "5", "Old snapshots are not kept."),
+    ignored("max-wals", FlagValueKind::Number, "5", NO_WAL),
+    ignored("snapshot-catchup-entries", FlagValueKind::Number, "5000", "Use --snapshot-count."),
+    ignored("experimental-snapshot-catchup-entries", FlagValueKind::Number, "5000", "Use --snapshot-count."),
+    ignored("backend-bbolt-freelist-type", FlagValueKind::Text, "map", NO_BOLT),
+    ignored("experimental-backend-bbolt-freelist-type", FlagValueKind::Text, "array", NO_BOLT),
+    ignored("backend-batch-interval", FlagValueKind::Duration, "", "Pending writes are always batched."),
+    ignored("backend-batch-limit", FlagValueKind::Number, "0", "Pending writes are always batched."),
     ignored(
         "max-concurrent-streams",
-        ValueKind::Number,
+        FlagValueKind::Number,
         "4294967295",
         "The limit is 65536 concurrent streams per connection.",
     ),
     sets(
         "enable-grpc-gateway",
-        ValueKind::Bool,
+        FlagValueKind::Bool,
         "Enable the gRPC gateway, which serves the API as JSON under /v3/.",
         set!(json_gateway = parse_bool),
     ),
-    ignored("raft-read-timeout", ValueKind::Duration, "5s", "Unresponsive peers are detected by heartbeats."),
     ignored(
-        "raft-write-timeout",
-        ValueKind::Duration,
+        "raft-read-timeout",
+        FlagValueKind::Duration,
         "5s",
         "Unresponsive peers are detected by heartbeats.",
     ),
-    rejected("discovery", ValueKind::Text, "", NO_DISCOVERY),
-    rejected("discovery-srv", ValueKind::Text, "", NO_DISCOVERY),
-    rejected("discovery-endpoints", ValueKind::Text, "", NO_DISCOVERY),
-    rejected("discovery-token", ValueKind::Text, "", NO_DISCOVERY),
-    ignored("discovery-fallback", ValueKind::Text, "proxy", NO_DISCOVERY),
-    ignored("discovery-proxy", ValueKind::Text, "", NO_DISCOVERY),
-    ignored("discovery-srv-name", ValueKind::Text, "", NO_DISCOVERY),
+    ignored(
+        "raft-write-timeout",
+        FlagValueKind::Duration,
+        "5s",
+        "Unresponsive peers are detected by heartbeats.",
+    ),
+    rejected("discovery", FlagValueKind::Text, "", NO_DISCOVERY),
+    rejected("discovery-srv", FlagValueKind::Text, "", NO_DISCOVERY),
+    rejected("discovery-endpoints", FlagValueKind::Text, "", NO_DISCOVERY),
+    rejected("discovery-token", FlagValueKind::Text, "", NO_DISCOVERY),
+    ignored("discovery-fallback", FlagValueKind::Text, "proxy", NO_DISCOVERY),
+    ignored("discovery-proxy", FlagValueKind::Text, "", NO_DISCOVERY),
+    ignored("discovery-srv-name", FlagValueKind::Text, "", NO_DISCOVERY),
     ignored(
         "strict-reconfig-check",
-        ValueKind::Bool,
+        FlagValueKind::Bool,
         "true",
         "Reconfigurations that would lose quorum are always rejected.",
     ),
-    ignored("pre-vote", ValueKind::Bool, "true", "Pre-vote is always enabled."),
-    rejected("enable-v2", ValueKind::Bool, "false", NO_V2),
-    rejected("experimental-enable-v2v3", ValueKind::Text, "", NO_V2),
-    ignored("v2-deprecation", ValueKind::Text, "not-yet", NO_V2),
-    rejected("proxy", ValueKind::Text, "off", "Proxy mode is not supported."),
-    ignored("proxy-failure-wait", ValueKind::Number, "5000", "Proxy mode is not supported."),
-    ignored("proxy-refresh-interval", ValueKind::Number, "30000", "Proxy mode is not supported."),
-    ignored("proxy-dial-timeout", ValueKind::Number, "1000", "Proxy mode is not supported."),
-    ignored("proxy-write-timeout", ValueKind::Number, "5000", "Proxy mode is not supported."),
-    ignored("proxy-read-timeout", ValueKind::Number, "0", "Proxy mode is not supported."),
-    ignored("cors", ValueKind::Text, "*", "CORS is not supported."),
-    rejected("host-whitelist", ValueKind::Text, "*", "The Host header is not checked."),
+    ignored("pre-vote", FlagValueKind::Bool, "true", "Pre-vote is always enabled."),
+    rejected("enable-v2", FlagValueKind::Bool, "false", NO_V2),
+    rejected("experimental-enable-v2v3", FlagValueKind::Text, "", NO_V2),
+    ignored("v2-deprecation", FlagValueKind::Text, "not-yet", NO_V2),
+    rejected("proxy", FlagValueKind::Text, "off", "Proxy mode is not supported."),
+    ignored("proxy-failure-wait", FlagValueKind::Number, "5000", "Proxy mode is not supported."),
+    ignored("proxy-refresh-interval", FlagValueKind::Number, "30000", "Proxy mode is not supported."),
+    ignored("proxy-dial-timeout", FlagValueKind::Number, "1000", "Proxy mode is not supported."),
+    ignored("proxy-write-timeout", FlagValueKind::Number, "5000", "Proxy mode is not supported."),
+    ignored("proxy-read-timeout", FlagValueKind::Number, "0", "Proxy mode is not supported."),
+    ignored("cors", FlagValueKind::Text, "*", "CORS is not supported."),
+    rejected("host-whitelist", FlagValueKind::Text, "*", "The Host header is not checked."),
     sets(
         "self-signed-cert-validity",
-        ValueKind::Number,
+        FlagValueKind::Number,
         "The validity of self-signed certificates, in years [1].",
         set!(self_signed_cert_years = number),
     ),
-    ignored("enable-pprof", ValueKind::Bool, "false", "There is no /debug/pprof."),
-    ignored("feature-gates", ValueKind::Text, "", NO_CORRUPTION_CHECK),
-    ignored("experimental-initial-corrupt-check", ValueKind::Bool, "false", NO_CORRUPTION_CHECK),
-    ignored("experimental-corrupt-check-time", ValueKind::Duration, "0s", NO_CORRUPTION_CHECK),
-    ignored("experimental-compact-hash-check-enabled", ValueKind::Bool, "false", NO_CORRUPTION_CHECK),
-    ignored("experimental-compact-hash-check-time", ValueKind::Duration, "1m", NO_CORRUPTION_CHECK),
+    ignored("enable-pprof", FlagValueKind::Bool, "false", "There is no /debug/pprof."),
+    ignored("feature-gates", FlagValueKind::Text, "", NO_CORRUPTION_CHECK),
+    ignored("experimental-initial-corrupt-check", FlagValueKind::Bool, "false", NO_CORRUPTION_CHECK),
+    ignored("experimental-corrupt-check-time", FlagValueKind::Duration, "0s", NO_CORRUPTION_CHECK),
+    ignored("experimental-compact-hash-check-enabled", FlagValueKind::Bool, "false", NO_CORRUPTION_CHECK),
+    ignored("experimental-compact-hash-check-time", FlagValueKind::Duration, "1m", NO_CORRUPTION_CHECK),
     sets(
         "experimental-enable-lease-checkpoint",
-        ValueKind::Bool,
+        FlagValueKind::Bool,
         "Checkpoint the remaining TTL of long leases every 5 minutes, for members that restart or join. Set it on all members.",
         set!(lease_checkpoints = parse_bool),
     ),
-    ignored("experimental-enable-lease-checkpoint-persist", ValueKind::Bool, "false", CHECKPOINTS_PERSISTED),
-    ignored("experimental-compaction-batch-limit", ValueKind::Number, "1000", COMPACTION_YIELDS),
-    ignored("experimental-compaction-sleep-interval", ValueKind::Duration, "10ms", COMPACTION_YIELDS),
+    ignored(
+        "experimental-enable-lease-checkpoint-persist",
+        FlagValueKind::Bool,
+        "false",
+        CHECKPOINTS_PERSISTED,
+    ),
+    ignored("experimental-compaction-batch-limit", FlagValueKind::Number, "1000", COMPACTION_YIELDS),
+    ignored("experimental-compaction-sleep-interval", FlagValueKind::Duration, "10ms", COMPACTION_YIELDS),
     ignored(
         "experimental-peer-skip-client-san-verification",
-        ValueKind::Bool,
+        FlagValueKind::Bool,
         "false",
         "Names in peer certificates are checked only by --peer-cert-allowed-*.",
     ),
-    ignored("experimental-downgrade-check-time", ValueKind::Duration, "5s", "Downgrades are not supported."),
-    ignored("experimental-memory-mlock", ValueKind::Bool, "false", "Memory is not locked."),
+    ignored(
+        "experimental-downgrade-check-time",
+        FlagValueKind::Duration,
+        "5s",
+        "Downgrades are not supported.",
+    ),
+    ignored("experimental-memory-mlock", FlagValueKind::Bool, "false", "Memory is not locked."),
     ignored(
         "experimental-warning-unary-request-duration",
-        ValueKind::Duration,
+        FlagValueKind::Duration,
         "300ms",
         "Request latencies are reported as metrics.",
     ),
-    ignored("experimental-max-learners", ValueKind::Number, "1", "The limit is one learner at a time."),
+    ignored("experimental-max-learners", FlagValueKind::Number, "1", "The limit is one learner at a time."),
     ignored(
         "experimental-txn-mode-write-with-shared-buffer",
-        ValueKind::Bool,
+        FlagValueKind::Bool,
         "true",
         "Transactions have no buffer.",
     ),
     ignored(
         "experimental-bootstrap-defrag-threshold-megabytes",
-        ValueKind::Number,
+        FlagValueKind::Number,
         "0",
         "Defragmentation is automatic.",
     ),
     ignored(
         "experimental-stop-grpc-service-on-defrag",
-        ValueKind::Bool,
+        FlagValueKind::Bool,
         "false",
         "Defragmentation does not block requests.",
     ),
-    ignored("experimental-enable-distributed-tracing", ValueKind::Bool, "false", NO_TRACING),
-    ignored("experimental-distributed-tracing-address", ValueKind::Text, "localhost:4317", NO_TRACING),
-    ignored("experimental-distributed-tracing-service-name", ValueKind::Text, "etcd", NO_TRACING),
-    ignored("experimental-distributed-tracing-instance-id", ValueKind::Text, "", NO_TRACING),
-    ignored("experimental-distributed-tracing-sampling-rate", ValueKind::Number, "0", NO_TRACING),
-    ignored("unsafe-no-fsync", ValueKind::Bool, "false", "Writes are always synced."),
+    ignored("experimental-enable-distributed-tracing", FlagValueKind::Bool, "false", NO_TRACING),
+    ignored("experimental-distributed-tracing-address", FlagValueKind::Text, "localhost:4317", NO_TRACING),
+    ignored("experimental-distributed-tracing-service-name", FlagValueKind::Text, "etcd", NO_TRACING),
+    ignored("experimental-distributed-tracing-instance-id", FlagValueKind::Text, "", NO_TRACING),
+    ignored("experimental-distributed-tracing-sampling-rate", FlagValueKind::Number, "0", NO_TRACING),
+    ignored("unsafe-no-fsync", FlagValueKind::Bool, "false", "Writes are always synced."),
 ];
 
 /// The TLS flags that have client and peer variants.
@@ -504,86 +545,91 @@ const TLS: &[TlsFlag] = &[
     TlsFlag {
         key: "cert-file",
         names: ["cert-file", "peer-cert-file"],
-        kind: ValueKind::Text,
+        kind: FlagValueKind::Text,
         help: "The TLS certificate, PEM; reloaded when it changes.",
         set: set!(certificate = file),
     },
     TlsFlag {
         key: "key-file",
         names: ["key-file", "peer-key-file"],
-        kind: ValueKind::Text,
+        kind: FlagValueKind::Text,
         help: "The certificate's private key, PEM.",
         set: set!(key = file),
     },
     TlsFlag {
         key: "client-cert-file",
         names: ["client-cert-file", "peer-client-cert-file"],
-        kind: ValueKind::Text,
+        kind: FlagValueKind::Text,
         help: "The client certificate for connections to peers, if it differs from the serving certificate.",
         set: set!(client_certificate = file),
     },
     TlsFlag {
         key: "client-key-file",
         names: ["client-key-file", "peer-client-key-file"],
-        kind: ValueKind::Text,
+        kind: FlagValueKind::Text,
         help: "The certificate's private key, PEM.",
         set: set!(client_key = file),
     },
     TlsFlag {
         key: "trusted-ca-file",
         names: ["trusted-ca-file", "peer-trusted-ca-file"],
-        kind: ValueKind::Text,
+        kind: FlagValueKind::Text,
         help: "The trusted CA, PEM; as in etcd, setting it requires a client certificate signed by it.",
         set: set!(trusted_ca = file),
     },
     TlsFlag {
         key: "client-cert-auth",
         names: ["client-cert-auth", "peer-client-cert-auth"],
-        kind: ValueKind::Bool,
+        kind: FlagValueKind::Bool,
         help: "Require a client certificate, and use its common name as the username.",
         set: set!(client_cert_auth = parse_bool),
     },
     TlsFlag {
         key: "crl-file",
         names: ["client-crl-file", "peer-crl-file"],
-        kind: ValueKind::Text,
+        kind: FlagValueKind::Text,
         help: "The certificate revocation list, PEM.",
         set: set!(crl = file),
     },
     TlsFlag {
         key: "allowed-cn",
         names: ["", "peer-cert-allowed-cn"],
-        kind: ValueKind::Text,
+        kind: FlagValueKind::Text,
         help: "Accept only certificates with one of these common names.",
         set: set!(allowed_names = string_list),
     },
     TlsFlag {
         key: "allowed-hostname",
         names: ["client-cert-allowed-hostname", "peer-cert-allowed-hostname"],
-        kind: ValueKind::Text,
+        kind: FlagValueKind::Text,
         help: "Accept only certificates that are valid for one of these hosts.",
         set: set!(allowed_hosts = string_list),
     },
     TlsFlag {
         key: "auto-tls",
         names: ["auto-tls", "peer-auto-tls"],
-        kind: ValueKind::Bool,
+        kind: FlagValueKind::Bool,
         help: "Generate a self-signed certificate if none is given; it encrypts traffic but authenticates nobody.",
         set: set!(auto_tls = parse_bool),
     },
 ];
 
 impl TlsFlag {
-    fn for_side(&self, side: TlsSide) -> Option<Flag> {
+    fn for_side(&self, side: TlsSide) -> Option<FlagDefinition> {
         let [clients, peers] = self.names;
         let name = if side == TlsSide::Clients { clients } else { peers };
         let Self { kind, help, set, .. } = *self;
-        (!name.is_empty()).then_some(Flag { name, kind, help, action: FlagAction::SetTls(side, set) })
+        (!name.is_empty()).then_some(FlagDefinition {
+            name,
+            kind,
+            help,
+            action: FlagAction::SetTls(side, set),
+        })
     }
 }
 
 /// Returns all flags, with the TLS flags last.
-pub(super) fn all() -> impl Iterator<Item = Flag> {
+pub(super) fn all() -> impl Iterator<Item = FlagDefinition> {
     let tls = [TlsSide::Clients, TlsSide::Peers]
         .into_iter()
         .flat_map(|side| TLS.iter().filter_map(move |f| f.for_side(side)));
@@ -591,12 +637,12 @@ pub(super) fn all() -> impl Iterator<Item = Flag> {
 }
 
 /// Looks up a flag by name. Also accepts names without the `experimental-` prefix, which etcd 3.6 dropped.
-pub(super) fn find(name: &str) -> Option<Flag> {
-    let experimental = |flag: &Flag| flag.name.strip_prefix("experimental-") == Some(name);
+pub(super) fn find(name: &str) -> Option<FlagDefinition> {
+    let experimental = |flag: &FlagDefinition| flag.name.strip_prefix("experimental-") == Some(name);
     all().find(|flag| flag.name == name).or_else(|| all().find(experimental))
 }
 
 /// Looks up a client or peer TLS flag by its config file key.
-pub(super) fn find_tls(side: TlsSide, key: &str) -> Option<Flag> {
+pub(super) fn find_tls(side: TlsSide, key: &str) -> Option<FlagDefinition> {
     TLS.iter().find(|flag| flag.key == key)?.for_side(side)
 }

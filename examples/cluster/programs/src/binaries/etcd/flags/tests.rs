@@ -4,24 +4,24 @@ use std::time::Duration;
 use kube_store::AutoCompaction;
 
 use super::read::env_var_name;
-use super::settings::{ClusterState, CompactionMode, Settings};
+use super::settings::{CompactionMode, EtcdSettings, InitialClusterState};
 use super::tokens::JwtFlags;
 use super::*;
 
-fn run(args: &[&str], env: &[(&str, &str)]) -> Result<Command, FlagError> {
+fn run(args: &[&str], env: &[(&str, &str)]) -> Result<EtcdCliAction, FlagError> {
     let args = args.iter().map(|arg| (*arg).to_owned());
     let env = env.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-    read(Settings::default(), args, env)
+    read(EtcdSettings::default(), args, env)
 }
 
 fn parse_ok(args: &[&str], env: &[(&str, &str)]) -> ParsedSettings {
     match run(args, env) {
-        Ok(Command::Serve(read)) => *read,
+        Ok(EtcdCliAction::Serve(read)) => *read,
         other => panic!("{args:?} {env:?}: {other:?}"),
     }
 }
 
-fn settings(args: &[&str]) -> Settings {
+fn settings(args: &[&str]) -> EtcdSettings {
     parse_ok(args, &[]).settings
 }
 
@@ -39,10 +39,10 @@ fn from_file(text: &str) -> ParsedSettings {
     parse_ok(&["--config-file", file.path().to_str().unwrap()], &[])
 }
 
-type Change = fn(&mut Settings);
+type SettingsMutator = fn(&mut EtcdSettings);
 
 /// Every flag that changes a setting, with a sample value and the expected change.
-const SETTING_CASES: &[(&str, &str, Change)] = &[
+const SETTING_CASES: &[(&str, &str, SettingsMutator)] = &[
     ("name", "a", |s| s.name = "a".into()),
     ("data-dir", "/d", |s| s.data_dir = "/d".into()),
     ("listen-client-urls", "http://127.0.0.1:1,http://[::1]:2", |s| {
@@ -62,7 +62,7 @@ const SETTING_CASES: &[(&str, &str, Change)] = &[
     ("initial-cluster", "default=http://localhost:2380,b=http://b:1", |s| {
         s.initial_cluster = vec!["default=http://localhost:2380".into(), "b=http://b:1".into()];
     }),
-    ("initial-cluster-state", "existing", |s| s.initial_cluster_state = ClusterState::Existing),
+    ("initial-cluster-state", "existing", |s| s.initial_cluster_state = InitialClusterState::Existing),
     ("initial-cluster-token", "t", |s| s.initial_cluster_token = "t".into()),
     ("snapshot-count", "10000", |s| s.snapshot_count = 10_000),
     ("heartbeat-interval", "150", |s| s.heartbeat_interval = 150),
@@ -74,7 +74,7 @@ const SETTING_CASES: &[(&str, &str, Change)] = &[
     ("quota-reserve-prefixes", "/a/", |s| s.quota_reserve_prefixes = vec!["/a/".into()]),
     ("max-request-bytes", "10", |s| s.max_request_bytes = 10),
     ("max-txn-ops", "5", |s| s.max_txn_ops = 5),
-    ("engine", "memory", |s| s.engine = Engine::Memory),
+    ("engine", "memory", |s| s.engine = StorageEngineKind::Memory),
     ("self-signed-cert-validity", "3", |s| s.self_signed_cert_years = 3),
     ("auto-tls", "true", |s| s.client_tls.auto_tls = true),
     ("peer-auto-tls", "true", |s| s.peer_tls.auto_tls = true),
@@ -111,11 +111,11 @@ const SETTING_CASES: &[(&str, &str, Change)] = &[
     }),
 ];
 
-type TlsChange = fn(&mut super::settings::TlsFlags);
+type TlsFlagsMutator = fn(&mut super::settings::TlsFlags);
 
 /// The TLS flags, each with its config file key, a sample value and the expected change. They depend on each
 /// other, so they are set together.
-const TLS_CASES: &[(&str, &str, &str, TlsChange)] = &[
+const TLS_CASES: &[(&str, &str, &str, TlsFlagsMutator)] = &[
     ("cert-file", "cert-file", "c", |t| t.certificate = Some("c".into())),
     ("key-file", "key-file", "k", |t| t.key = Some("k".into())),
     ("client-cert-file", "client-cert-file", "cc", |t| t.client_certificate = Some("cc".into())),
@@ -129,7 +129,7 @@ const TLS_CASES: &[(&str, &str, &str, TlsChange)] = &[
 #[test]
 fn flag_env_var_and_config_key_are_equivalent() {
     for (name, value, change) in SETTING_CASES {
-        let mut expected = Settings::default();
+        let mut expected = EtcdSettings::default();
         change(&mut expected);
         let (one, two) = (format!("--{name}={value}"), format!("-{name}"));
         assert_eq!(settings(&[&one]), expected, "{one}");
@@ -152,7 +152,7 @@ fn flag_env_var_and_config_key_are_equivalent() {
 
 #[test]
 fn every_setting_flag_has_test_case() {
-    let sets = |flag: &super::table::Flag| matches!(flag.action, super::table::FlagAction::Set(_));
+    let sets = |flag: &super::table::FlagDefinition| matches!(flag.action, super::table::FlagAction::Set(_));
     for flag in super::table::all().filter(sets) {
         assert!(SETTING_CASES.iter().any(|(name, _, _)| *name == flag.name), "{} is not tested", flag.name);
     }
@@ -167,7 +167,7 @@ fn tls_flags_apply_to_both_client_and_peer() {
             (_, "client-cert-allowed-hostname") => "peer-cert-allowed-hostname".into(),
             _ => format!("peer-{name}"),
         };
-        let mut expected = Settings::default();
+        let mut expected = EtcdSettings::default();
         let side = if prefix.is_empty() { &mut expected.client_tls } else { &mut expected.peer_tls };
         TLS_CASES.iter().for_each(|(_, _, _, change)| change(side));
         let args: Vec<_> =
@@ -342,7 +342,7 @@ fn invalid_flag_values_fail_with_etcd_messages() {
 fn unknown_env_var_warns_and_conflict_with_flag_fails() {
     let read = parse_ok(&[], &[("ETCD_FOO", "1"), ("HOME", "/"), ("ETCD_NAME", ""), ("ETCD_MAX_WALS", "5")]);
     assert_eq!(read.notes, ["unrecognized environment variable ETCD_FOO=1"]);
-    assert_eq!(read.settings, Settings::default());
+    assert_eq!(read.settings, EtcdSettings::default());
     let expected = "invalid value \"abc\" for ETCD_SNAPSHOT_COUNT: parse error";
     assert_eq!(parse_err(&[], &[("ETCD_SNAPSHOT_COUNT", "abc")]), FlagError::Value(expected.into()));
     let expected = "conflicting environment variable \"ETCD_NAME\" is shadowed by corresponding command-line flag \
@@ -384,7 +384,7 @@ fn auto_compaction_retention_parses_like_etcd() {
     ] {
         let read = run(&["--auto-compaction-mode", mode, "--auto-compaction-retention", text], &[]);
         let found = match read {
-            Ok(Command::Serve(read)) => read.settings.auto_compaction().ok(),
+            Ok(EtcdCliAction::Serve(read)) => read.settings.auto_compaction().ok(),
             _ => None,
         };
         assert_eq!(found, expected, "{mode} {text}");
@@ -407,8 +407,8 @@ fn peer_flags_enable_clustered_mode() {
 
 #[test]
 fn help_and_version_flags_take_precedence() {
-    assert_eq!(run(&["--name=a", "--help", "--foo"], &[]), Ok(Command::Help));
-    assert_eq!(run(&["-version"], &[]), Ok(Command::Version));
+    assert_eq!(run(&["--name=a", "--help", "--foo"], &[]), Ok(EtcdCliAction::Help));
+    assert_eq!(run(&["-version"], &[]), Ok(EtcdCliAction::Version));
     let usage = usage();
     assert!(super::table::all().all(|flag| usage.contains(&format!("  --{}", flag.name))));
 }
@@ -423,9 +423,9 @@ fn kubeadm_and_envtest_command_lines_parse() {
         "--listen-peer-urls=http://127.0.0.1:41380 --data-dir=/d --unsafe-no-fsync=true \
          --advertise-client-urls=http://127.0.0.1:41379 --listen-client-urls=http://127.0.0.1:41379",
     ] {
-        let defaults = Settings { quota_backend_bytes: 8 << 30, ..Settings::default() };
+        let defaults = EtcdSettings { quota_backend_bytes: 8 << 30, ..EtcdSettings::default() };
         let read = read(defaults, line.split_whitespace().map(str::to_owned), std::iter::empty());
-        let Ok(Command::Serve(read)) = read else { panic!("{line}: {read:?}") };
+        let Ok(EtcdCliAction::Serve(read)) = read else { panic!("{line}: {read:?}") };
         assert_eq!(read.settings.quota(), 8 << 30, "the program's own default");
     }
 }

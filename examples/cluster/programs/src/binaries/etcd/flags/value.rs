@@ -6,7 +6,7 @@ use std::time::Duration;
 
 /// The type of a flag's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ValueKind {
+pub(super) enum FlagValueKind {
     /// A boolean. The flag without a value means `true`.
     Bool,
     /// An integer.
@@ -17,7 +17,7 @@ pub(super) enum ValueKind {
     Text,
 }
 
-impl ValueKind {
+impl FlagValueKind {
     /// Returns the value placeholder for the help text.
     pub(super) fn placeholder(self) -> &'static str {
         match self {

@@ -8,8 +8,8 @@ use super::Frontend;
 
 /// A frontend restricted to certain source CIDRs (`loadBalancerSourceRanges`).
 ///
-/// This fails closed: a dataplane without support for source ranges sees an ordinary frontend at the same
-/// address that drops all traffic.
+/// Source ranges fail closed: the ruleset also has a frontend at the same address that drops all traffic,
+/// which a dataplane without support for source ranges programs instead.
 #[doc(alias = "loadBalancerSourceRanges")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]

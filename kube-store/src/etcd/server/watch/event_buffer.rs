@@ -1,8 +1,9 @@
 //! Fans out one store watch to all clients with the same watch parameters.
 //!
-//! A feed encodes each event once and keeps the newest events in a ring buffer. Clients pull from their own
-//! position, so a slow client blocks no others. A client that the ring overtakes moves to a private feed with
-//! backpressure, which batches many revisions per response, as etcd does.
+//! A shared event buffer (`feed` in the code) encodes each event once and keeps the newest events in a ring.
+//! Each client reads from its own revision, so a slow client blocks no others. A client whose next events
+//! were evicted moves to a private event buffer with backpressure, which batches many revisions per response,
+//! as etcd does.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,21 +14,22 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::encode::FeedEntry;
+use super::encode::WatchEventBatch;
 use crate::{
     Error, Event, EventFilter, KeyRange, Revision, Store, WatchProgress, WatchRequest, WatchResponse,
     WatchStream,
 };
 
-/// The ring buffer limits of a shared feed: bytes of encoded events, and number of entries.
-const SHARED_LIMITS: FeedLimits = FeedLimits { bytes: 4 << 20, entries: 4096 };
-/// The ring buffer limits of a private feed, which pauses until its client has read the entries.
-const PRIVATE_LIMITS: FeedLimits = FeedLimits { bytes: 1 << 20, entries: 256 };
+/// The limits of an event buffer that several clients share: bytes of encoded events, and number of entries.
+const SHARED_LIMITS: EventBufferLimits = EventBufferLimits { bytes: 4 << 20, entries: 4096 };
+/// The limits of a single client's event buffer. When it is full, reading from the store pauses until the
+/// client has read the entries.
+const PRIVATE_LIMITS: EventBufferLimits = EventBufferLimits { bytes: 1 << 20, entries: 256 };
 /// The limits of one catch-up response, in bytes of keys and values and in revisions. The revision limit is
 /// etcd's, which has no byte limit. A single revision may exceed the byte limit.
-const CATCH_UP_BATCH_LIMITS: FeedLimits = FeedLimits { bytes: 16 << 20, entries: 1000 };
+const CATCH_UP_BATCH_LIMITS: EventBufferLimits = EventBufferLimits { bytes: 16 << 20, entries: 1000 };
 
-/// The watch parameters that must match for a feed to be shared: all but the start revision.
+/// The watch parameters that must match for clients to share one store watch: all but the start revision.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct WatchParams {
     range: KeyRange,
@@ -49,28 +51,28 @@ impl WatchParams {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct FeedLimits {
+struct EventBufferLimits {
     bytes: usize,
     entries: usize,
 }
 
-/// A shared feed makes one entry per revision.
-const SINGLE_REVISION: FeedLimits = FeedLimits { bytes: 0, entries: 1 };
+/// The batch limits that yield one entry per revision, as a shared event buffer uses.
+const SINGLE_REVISION: EventBufferLimits = EventBufferLimits { bytes: 0, entries: 1 };
 
-/// The registry of shared feeds, by watch parameters.
+/// The registry of the event buffers that clients share, by watch parameters.
 #[derive(Debug, Default)]
-pub(in super::super) struct SharedFeeds(Mutex<HashMap<WatchParams, Weak<WatchFeed>>>);
+pub(in super::super) struct SharedEventBuffers(Mutex<HashMap<WatchParams, Weak<WatchEventBuffer>>>);
 
-impl SharedFeeds {
-    /// Returns the shared feed for these watch parameters, unless it has ended.
-    pub(super) fn find(&self, params: &WatchParams) -> Option<Arc<WatchFeed>> {
+impl SharedEventBuffers {
+    /// Returns the shared event buffer for these watch parameters, unless its store watch has ended.
+    pub(super) fn find(&self, params: &WatchParams) -> Option<Arc<WatchEventBuffer>> {
         let feed = self.0.lock().get(params)?.upgrade()?;
         let ended = feed.state.lock().ended.is_some();
         (!ended).then_some(feed)
     }
 
-    /// Registers a shared feed, and prunes dropped feeds when the map is full.
-    fn insert(&self, params: WatchParams, feed: &Arc<WatchFeed>) {
+    /// Registers a shared event buffer, and prunes dropped buffers when the map is full.
+    fn insert(&self, params: WatchParams, feed: &Arc<WatchEventBuffer>) {
         let mut all = self.0.lock();
         if all.len() == all.capacity() {
             all.retain(|_, feed| feed.strong_count() > 0);
@@ -81,36 +83,36 @@ impl SharedFeeds {
 
 /// Buffers the events of one store watch for one or more readers.
 #[derive(Debug)]
-pub(super) struct WatchFeed {
-    state: Mutex<FeedState>,
-    /// Notified when a private feed has room again.
+pub(super) struct WatchEventBuffer {
+    state: Mutex<EventBufferState>,
+    /// Notified when a single client's event buffer has room again.
     room: Arc<Notify>,
-    limits: FeedLimits,
+    limits: EventBufferLimits,
     is_shared: bool,
-    /// Whether the store has events that the feed has not read yet.
+    /// Whether the store has events that have not been read into this buffer yet.
     is_behind: AtomicBool,
     progress: WatchProgress,
     read_task: Mutex<Option<AbortOnDropHandle<()>>>,
 }
 
 #[derive(Debug)]
-struct FeedState {
-    ring: VecDeque<Arc<FeedEntry>>,
+struct EventBufferState {
+    ring: VecDeque<Arc<WatchEventBatch>>,
     bytes: usize,
-    /// The ring holds all entries after this revision.
+    /// The ring buffer holds all events after this revision.
     floor: Revision,
-    /// The revision up to which events have been added to the ring.
+    /// The revision up to which events have been added to the ring buffer.
     position: Revision,
     /// The number of progress notifications received.
     progress_count: u64,
     ended: Option<Error>,
-    readers: HashMap<u64, FeedReader>,
+    readers: HashMap<u64, EventBufferReader>,
     next_reader: u64,
 }
 
 #[derive(Debug)]
-struct FeedReader {
-    wake: Arc<SessionWaker>,
+struct EventBufferReader {
+    wake: Arc<WatchSessionWaker>,
     /// The ID of the reader's subscription within its session.
     key: u64,
     /// Whether the reader has been woken and has not caught up since.
@@ -119,12 +121,12 @@ struct FeedReader {
 
 /// Wakes a watch session and records which of its subscriptions have new data.
 #[derive(Debug, Default)]
-pub(super) struct SessionWaker {
+pub(super) struct WatchSessionWaker {
     notify: Notify,
     keys: Mutex<Vec<u64>>,
 }
 
-impl SessionWaker {
+impl WatchSessionWaker {
     pub(super) fn wake(&self, key: u64) {
         self.keys.lock().push(key);
         self.notify.notify_one();
@@ -139,24 +141,24 @@ impl SessionWaker {
     }
 }
 
-/// The result of reading from a feed.
+/// The result of reading from a watch event buffer.
 #[derive(Debug)]
-pub(super) enum FeedRead {
-    /// The next entry after the reader's position.
-    Entry(Arc<FeedEntry>),
+pub(super) enum EventBufferReadResult {
+    /// The next batch of events after the reader's revision.
+    Entry(Arc<WatchEventBatch>),
     /// The reader has caught up to this revision. The second field is the number of progress notifications
     /// received.
     CaughtUp(Revision, u64),
-    /// The next entry has already been evicted from the ring.
+    /// The reader's next events have already been evicted from the ring buffer.
     Evicted,
     /// The store watch has ended with this error.
     Ended(Error),
 }
 
-impl WatchFeed {
-    /// Opens and registers a shared feed that starts at the current revision.
+impl WatchEventBuffer {
+    /// Opens a store watch at the current revision, and registers its event buffer for clients to share.
     pub(super) async fn shared(
-        feeds: &SharedFeeds,
+        feeds: &SharedEventBuffers,
         store: &dyn Store,
         params: WatchParams,
     ) -> crate::Result<Arc<Self>> {
@@ -167,7 +169,8 @@ impl WatchFeed {
         Ok(feed)
     }
 
-    /// Opens a private feed that starts at revision `from`. Also returns the store's current revision.
+    /// Opens a store watch from revision `from`, with an event buffer for a single client. Also returns the
+    /// store's current revision.
     pub(super) async fn private(
         store: &dyn Store,
         params: &WatchParams,
@@ -178,13 +181,19 @@ impl WatchFeed {
         Ok((Self::start(stream, from - 1, PRIVATE_LIMITS, false), now))
     }
 
-    fn start(stream: WatchStream, position: Revision, limits: FeedLimits, is_shared: bool) -> Arc<Self> {
+    fn start(
+        stream: WatchStream,
+        position: Revision,
+        limits: EventBufferLimits,
+        is_shared: bool,
+    ) -> Arc<Self> {
         let feed = Arc::new(Self {
-            state: Mutex::new(FeedState::new(position)),
+            state: Mutex::new(EventBufferState::new(position)),
             room: Arc::default(),
             limits,
             is_shared,
-            // A private feed that starts at a future revision clears this flag on its first poll.
+            // A single client's event buffer starts as lagging behind the store. If its watch starts at a
+            // future revision, the first poll clears the flag.
             is_behind: AtomicBool::new(!is_shared),
             progress: stream.progress(),
             read_task: Mutex::default(),
@@ -194,7 +203,8 @@ impl WatchFeed {
         feed
     }
 
-    /// Whether a private feed must pause for its client. If so, marks the feed as behind.
+    /// Whether a single client's event buffer is full, so that reading from the store must pause. If so,
+    /// marks the buffer as lagging behind the store.
     fn is_full(&self) -> bool {
         let is_full = !self.is_shared && self.state.lock().exceeds(self.limits);
         if is_full {
@@ -210,37 +220,39 @@ impl WatchFeed {
         }
     }
 
-    /// Adds a batch to the ring and wakes the readers. Returns whether the watch has ended.
-    fn push_batch(&self, batch: WatchBatch) -> bool {
-        let WatchBatch { responses, end } = batch;
+    /// Adds a batch of watch responses to the ring buffer and wakes the readers. Returns whether the watch
+    /// has ended.
+    fn push_batch(&self, batch: WatchResponseBatch) -> bool {
+        let WatchResponseBatch { responses, end } = batch;
         let entry = match (self.is_shared, responses.len()) {
             (_, 0) => None,
-            (true, _) => responses.into_iter().next().map(FeedEntry::encoded),
-            (false, _) => Some(FeedEntry::merged(responses)),
+            (true, _) => responses.into_iter().next().map(WatchEventBatch::encoded),
+            (false, _) => Some(WatchEventBatch::merged(responses)),
         };
         let mut state = self.state.lock();
         entry.into_iter().for_each(|entry| state.push(entry));
         match &end {
-            BatchEnd::Drained | BatchEnd::LimitReached => {}
-            // Count every progress notification, even if it does not advance the position.
-            BatchEnd::Progress(revision) => {
+            WatchBatchEndReason::Drained | WatchBatchEndReason::LimitReached => {}
+            // Count every progress notification, even if it does not advance the revision.
+            WatchBatchEndReason::Progress(revision) => {
                 state.progress_count += 1;
                 state.position = state.position.max(*revision);
             }
-            BatchEnd::Closed(error) => state.ended = Some(error.clone()),
+            WatchBatchEndReason::Closed(error) => state.ended = Some(error.clone()),
         }
         while self.is_shared && state.exceeds(self.limits) {
             state.drop_first();
         }
         state.wake_readers();
-        matches!(end, BatchEnd::Closed(_))
+        matches!(end, WatchBatchEndReason::Closed(_))
     }
 
     pub(super) fn is_shared(&self) -> bool {
         self.is_shared
     }
 
-    /// Whether the feed's client is still catching up. Always false for a shared feed.
+    /// Whether the client of this event buffer is still catching up with the store. Always false for a shared
+    /// buffer.
     pub(super) fn is_behind(&self) -> bool {
         self.is_behind.load(Ordering::Relaxed)
     }
@@ -250,13 +262,14 @@ impl WatchFeed {
         self.state.lock().position
     }
 
-    /// Whether a reader at `revision` can continue on this feed without missing or repeating events.
+    /// Whether a reader at `revision` can continue on this event buffer without missing or repeating events.
     pub(super) fn can_resume_at(&self, revision: Revision) -> bool {
         let state = self.state.lock();
         (state.floor..=state.position).contains(&revision)
     }
 
-    /// Requests a progress notification. Returns the notification count that will include it.
+    /// Requests a progress notification. Returns the value that the notification counter reaches when the
+    /// next notification arrives.
     pub(super) fn request_progress(&self) -> u64 {
         let awaited = self.state.lock().progress_count + 1;
         self.progress.request();
@@ -264,11 +277,11 @@ impl WatchFeed {
     }
 
     /// Registers a reader that is woken with `key` when there is new data, and returns its ID.
-    pub(super) fn add_reader(&self, wake: Arc<SessionWaker>, key: u64) -> u64 {
+    pub(super) fn add_reader(&self, wake: Arc<WatchSessionWaker>, key: u64) -> u64 {
         let mut state = self.state.lock();
         let id = state.next_reader;
         state.next_reader += 1;
-        state.readers.insert(id, FeedReader { wake, key, woken: false });
+        state.readers.insert(id, EventBufferReader { wake, key, woken: false });
         id
     }
 
@@ -276,11 +289,11 @@ impl WatchFeed {
         self.state.lock().readers.remove(&id);
     }
 
-    /// Returns what follows revision `position` for a reader.
-    pub(super) fn read_after(&self, reader: u64, position: Revision) -> FeedRead {
+    /// Returns a reader's next events after revision `position`, or the reason why there are none.
+    pub(super) fn read_after(&self, reader: u64, position: Revision) -> EventBufferReadResult {
         let mut state = self.state.lock();
         if position < state.floor {
-            return FeedRead::Evicted;
+            return EventBufferReadResult::Evicted;
         }
         if !self.is_shared {
             state.drop_to(position);
@@ -289,19 +302,19 @@ impl WatchFeed {
         // Revisions in the ring are strictly increasing, because progress notifications are not stored.
         let at = state.ring.partition_point(|entry| entry.revision <= position);
         if let Some(entry) = state.ring.get(at) {
-            return FeedRead::Entry(entry.clone());
+            return EventBufferReadResult::Entry(entry.clone());
         }
         if let Some(error) = &state.ended {
-            return FeedRead::Ended(error.clone());
+            return EventBufferReadResult::Ended(error.clone());
         }
         if let Some(reader) = state.readers.get_mut(&reader) {
             reader.woken = false;
         }
-        FeedRead::CaughtUp(state.position, state.progress_count)
+        EventBufferReadResult::CaughtUp(state.position, state.progress_count)
     }
 }
 
-impl FeedState {
+impl EventBufferState {
     fn new(position: Revision) -> Self {
         Self {
             ring: VecDeque::new(),
@@ -315,13 +328,13 @@ impl FeedState {
         }
     }
 
-    fn push(&mut self, entry: FeedEntry) {
+    fn push(&mut self, entry: WatchEventBatch) {
         self.position = entry.revision;
         self.bytes += entry.size_bytes();
         self.ring.push_back(Arc::new(entry));
     }
 
-    fn exceeds(&self, limits: FeedLimits) -> bool {
+    fn exceeds(&self, limits: EventBufferLimits) -> bool {
         self.bytes > limits.bytes || self.ring.len() > limits.entries
     }
 
@@ -348,14 +361,14 @@ impl FeedState {
 
 /// The responses read from the store watch without waiting.
 #[derive(Debug)]
-struct WatchBatch {
+struct WatchResponseBatch {
     responses: Vec<WatchResponse>,
-    end: BatchEnd,
+    end: WatchBatchEndReason,
 }
 
 /// The reason why a batch ended.
 #[derive(Debug)]
-enum BatchEnd {
+enum WatchBatchEndReason {
     /// The store has no more events for the moment.
     Drained,
     /// A batch limit was reached, so more events may be ready.
@@ -366,29 +379,29 @@ enum BatchEnd {
     Closed(Error),
 }
 
-impl WatchBatch {
+impl WatchResponseBatch {
     /// Collects `first` and the responses that are immediately ready after it, up to `limits`.
     fn take(
         stream: &mut WatchStream,
         first: Option<crate::Result<WatchResponse>>,
-        limits: FeedLimits,
+        limits: EventBufferLimits,
     ) -> Self {
         let (mut responses, mut bytes, mut next) = (Vec::new(), 0, Some(first));
         let end = loop {
             match next {
-                None => break BatchEnd::Drained,
+                None => break WatchBatchEndReason::Drained,
                 Some(Some(Ok(report))) if report.events.is_empty() => {
-                    break BatchEnd::Progress(report.revision);
+                    break WatchBatchEndReason::Progress(report.revision);
                 }
                 Some(Some(Ok(response))) => {
                     bytes += response.events.iter().map(event_size).sum::<usize>();
                     responses.push(response);
                 }
-                Some(Some(Err(error))) => break BatchEnd::Closed(error),
-                Some(None) => break BatchEnd::Closed(Error::closed()),
+                Some(Some(Err(error))) => break WatchBatchEndReason::Closed(error),
+                Some(None) => break WatchBatchEndReason::Closed(Error::closed()),
             }
             if bytes >= limits.bytes || responses.len() >= limits.entries {
-                break BatchEnd::LimitReached;
+                break WatchBatchEndReason::LimitReached;
             }
             next = stream.next().now_or_never();
         };
@@ -400,8 +413,8 @@ fn event_size(event: &Event) -> usize {
     event.kv.bytes() + event.prev.as_ref().map_or(0, |kv| kv.bytes())
 }
 
-/// Reads a store watch into a feed until the feed is dropped or the watch ends.
-async fn run_feed(feed: Weak<WatchFeed>, mut stream: WatchStream) {
+/// Reads a store watch into an event buffer until the buffer is dropped or the watch ends.
+async fn run_feed(feed: Weak<WatchEventBuffer>, mut stream: WatchStream) {
     loop {
         let first = match stream.next().now_or_never() {
             Some(first) => first,
@@ -413,7 +426,7 @@ async fn run_feed(feed: Weak<WatchFeed>, mut stream: WatchStream) {
             }
         };
         let Some(feed) = feed.upgrade() else { return };
-        let batch = WatchBatch::take(
+        let batch = WatchResponseBatch::take(
             &mut stream,
             first,
             if feed.is_shared { SINGLE_REVISION } else { CATCH_UP_BATCH_LIMITS },
@@ -421,7 +434,8 @@ async fn run_feed(feed: Weak<WatchFeed>, mut stream: WatchStream) {
         if feed.push_batch(batch) {
             return;
         }
-        // Hold only a weak reference while waiting for room, so that the feed can be dropped meanwhile.
+        // Hold only a weak reference while waiting for room in the event buffer, so that the buffer can be
+        // dropped meanwhile.
         let (room, weak) = (feed.room.clone(), Arc::downgrade(&feed));
         drop(feed);
         while weak.upgrade().is_some_and(|feed| feed.is_full()) {

@@ -9,7 +9,7 @@ use super::element;
 
 /// The merge strategy of a value: how its children are identified, and whether they are owned separately.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum MergeShape<'s> {
+pub(super) enum MergeStrategy<'s> {
     /// A value that is owned and replaced as a whole.
     Atomic,
     /// A granular object with declared fields.
@@ -24,7 +24,7 @@ pub(super) enum MergeShape<'s> {
     Deduced,
 }
 
-impl<'s> MergeShape<'s> {
+impl<'s> MergeStrategy<'s> {
     pub(super) fn from_schema(schema: &'s Schema) -> Self {
         match &schema.ty {
             _ if schema.atomic => Self::Atomic,
@@ -45,7 +45,7 @@ impl<'s> MergeShape<'s> {
         }
     }
 
-    /// Returns the shape of a list. Without a list type, its strategic merge patch strategy decides.
+    /// Returns the merge strategy of a list. Without a list type, its strategic merge patch strategy decides.
     fn from_list_schema(schema: &'s Schema, items: &'s Schema) -> Self {
         match (&schema.list_type, &schema.merge_key) {
             (Some(ListType::Map(keys)), _) => Self::Keyed(keys, items),
@@ -56,7 +56,7 @@ impl<'s> MergeShape<'s> {
         }
     }
 
-    /// Returns the shape of a field's value; `None` if the object has no such field.
+    /// Returns the merge strategy of a field's value; `None` if the object has no such field.
     pub(super) fn try_field(self, name: &str) -> Option<Self> {
         match self {
             Self::Struct(definition) => match definition.property(name) {
@@ -78,7 +78,7 @@ impl<'s> MergeShape<'s> {
         matches!(self, Self::Struct(definition) if definition.property(name).is_some())
     }
 
-    /// Returns the shape of a list's items.
+    /// Returns the merge strategy of a list's items.
     pub(super) fn items(self) -> Self {
         match self {
             Self::Keyed(_, items) => Self::from_schema(items),
@@ -95,7 +95,7 @@ impl<'s> MergeShape<'s> {
         }
     }
 
-    /// Returns the shape of the child at a path element.
+    /// Returns the merge strategy of the child at a path element.
     pub(super) fn child(self, element: &str) -> Self {
         match element.strip_prefix("f:") {
             Some(name) => self.field(name),

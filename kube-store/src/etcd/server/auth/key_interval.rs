@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn key_range_is_covered_only_without_gaps() {
+    fn permissions_cover_key_range_only_without_gaps() {
         let allowed = [span("a", "c"), span("c", "e"), span("k", ""), span("x", "\0")];
         for (key, end, covered) in [
             ("a", "", true),

@@ -1,7 +1,7 @@
 //! Updates the cache from lists, watch events and the responses to the client's own writes.
 
-use super::cache::{SharedCache, SyncStatus};
-use super::object::{CachedObject, Change};
+use super::cache::{CacheSyncStatus, SharedInformerCache};
+use super::object::{CachedObject, ErasedChange};
 use super::state::{CacheState, is_at_least, revision, store_key, store_key_of};
 use crate::{Head, Key, Unreadable};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-impl SharedCache {
+impl SharedInformerCache {
     pub(super) fn apply_list(
         &self,
         items: Vec<Arc<dyn CachedObject>>,
@@ -29,7 +29,7 @@ impl SharedCache {
         self.publish(&changes);
         self.publish_unreadable(unreadable, false);
         self.publish_unreadable(&Vec::from_iter(removed.into_values()), true);
-        self.progress.send_replace(SyncStatus::Synced);
+        self.progress.send_replace(CacheSyncStatus::Synced);
     }
 
     pub(super) fn apply(&self, object: Arc<dyn CachedObject>) {
@@ -46,7 +46,7 @@ impl SharedCache {
         self.update_and_publish(|state| {
             state.revision = state.revision.max(revision(metadata.resource_version.as_deref()));
             state.unreadable.insert(object.key(), object.clone());
-            // A cached object with the same name but another UID has been deleted.
+            // If the cache holds this name under another UID, that older object has been deleted, so remove it.
             state.remove(&store_key_of(metadata), |uid| uid != metadata.uid.as_deref().unwrap_or_default())
         });
         self.publish_unreadable(&[object], false);
@@ -97,15 +97,15 @@ impl SharedCache {
     }
 
     /// Applies a change and notifies the handlers after releasing the lock, since they may read the cache.
-    fn update_and_publish(&self, update: impl FnOnce(&mut CacheState) -> Option<Change>) {
+    fn update_and_publish(&self, update: impl FnOnce(&mut CacheState) -> Option<ErasedChange>) {
         let change = update(&mut self.state.write());
         self.publish(change.as_slice());
     }
 }
 
-/// Removes the cached objects that a list lacks. Own writes newer than the list are kept, since the watch
-/// will confirm them.
-fn remove_unlisted(state: &mut CacheState, items: &[Arc<dyn CachedObject>]) -> Vec<Change> {
+/// Removes the cached objects that are missing from a list response. Objects that this client wrote after the
+/// list's resourceVersion are kept, since the watch will confirm them.
+fn remove_unlisted(state: &mut CacheState, items: &[Arc<dyn CachedObject>]) -> Vec<ErasedChange> {
     let is_unreadable = |cached: &dyn CachedObject| {
         state
             .unreadable

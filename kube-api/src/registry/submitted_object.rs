@@ -13,11 +13,11 @@ use kube_api_storage::request::WriteOptions;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use super::{BodyType, Registry, RequestSubject};
+use super::{ExpectedBodyKind, Registry, ResourceRequestContext};
 
-/// The proposed new state of an object, before validation and admission.
+/// The new state of an object that a client submits, before validation and admission.
 #[derive(Debug, Clone)]
-pub(crate) struct ProposedObject {
+pub(crate) struct SubmittedObject {
     pub(crate) object: Value,
     pub(crate) duplicates: Vec<String>,
     /// The patch that produced the object, if any.
@@ -28,7 +28,7 @@ pub(crate) struct ProposedObject {
     pub(crate) managed_fields: Option<String>,
 }
 
-impl From<Value> for ProposedObject {
+impl From<Value> for SubmittedObject {
     fn from(object: Value) -> Self {
         Self {
             object,
@@ -40,17 +40,17 @@ impl From<Value> for ProposedObject {
     }
 }
 
-impl From<Decoded> for ProposedObject {
+impl From<Decoded> for SubmittedObject {
     fn from(body: Decoded) -> Self {
         Self { duplicates: body.duplicates, ..body.value.into() }
     }
 }
 
-/// A proposed object that conforms to its kind's schema.
+/// The submitted object of an update, once it conforms to its kind's schema.
 #[derive(Debug)]
 pub(super) struct NormalizedUpdate {
     pub(super) object: Value,
-    /// The current object that it replaces.
+    /// The current object that the update replaces.
     pub(super) current: Value,
     pub(super) warnings: Vec<String>,
 }
@@ -64,19 +64,19 @@ impl Registry {
         duplicates: &[String],
         options: &WriteOptions,
     ) -> Result<Vec<String>> {
-        let proposal = ProposedObject { duplicates: duplicates.to_vec(), ..object.take().into() };
-        let (normalized, warnings) = BodyType::for_kind(kind).normalize(proposal, options)?;
+        let proposal = SubmittedObject { duplicates: duplicates.to_vec(), ..object.take().into() };
+        let (normalized, warnings) = ExpectedBodyKind::for_kind(kind).normalize(proposal, options)?;
         *object = normalized;
         budget::with_default_budget(|| kind.default(object))?;
         Ok(warnings)
     }
 }
 
-impl ProposedObject {
-    /// Removes the client's `managedFields` from the proposal, and returns them unless they equal `stored`.
+impl SubmittedObject {
+    /// Removes the client's `managedFields` from the submitted object, and returns them unless they equal `stored`.
     pub(super) fn take_client_managed_fields(&mut self, stored: &str) -> Result<Option<FieldManagers>> {
-        // An earlier release stored entries that are too deep to decode, and a client may send them back in a
-        // different order.
+        // An earlier release stored `managedFields` that are too deeply nested to decode. Treat those as
+        // unchanged, even if a client sends them back in a different order.
         let is_too_deep = |text: &str| depth(text.as_bytes()) > PARSER_LIMIT;
         let is_unchanged = |given: &str| given == stored || (is_too_deep(given) && is_too_deep(stored));
         if let Some(given) = self.client_managed_fields.take().filter(|given| !is_unchanged(given.get())) {
@@ -89,15 +89,15 @@ impl ProposedObject {
         Ok(take_client_managed_fields(&mut self.object, stored))
     }
 
-    /// Checks a proposed update against the schema. Malformed values that are already stored and are sent
-    /// again are dropped, so that a client can remove a finalizer without repairing the object.
+    /// Checks the submitted object of an update against the schema. Malformed values that are already stored
+    /// and are sent again are dropped, so that a client can remove a finalizer without repairing the object.
     pub(super) fn normalize_update(
         self,
         kind: &Kind,
         current: Value,
         options: &WriteOptions,
     ) -> Result<NormalizedUpdate> {
-        let body_type = BodyType::for_kind(kind);
+        let body_type = ExpectedBodyKind::for_kind(kind);
         let Self { mut object, duplicates, patch, .. } = self;
         body_type.check_type_meta(&object)?;
         let checked = body_type.check(&mut object, &duplicates, options.validation);
@@ -114,7 +114,7 @@ impl ProposedObject {
 }
 
 fn drop_stored_faults(
-    body_type: &BodyType<'_>,
+    body_type: &ExpectedBodyKind<'_>,
     mut object: Value,
     mut current: Value,
 ) -> Option<NormalizedUpdate> {
@@ -130,7 +130,7 @@ fn drop_stored_faults(
 }
 
 /// Fills in the object's name and namespace from the URL, and rejects a mismatch.
-pub(crate) fn ensure_name_matches_url(subject: &RequestSubject, object: &mut Value) -> Result<()> {
+pub(crate) fn ensure_name_matches_url(subject: &ResourceRequestContext, object: &mut Value) -> Result<()> {
     let namespace = meta(object, "namespace");
     if subject.kind.is_namespaced() {
         if !namespace.is_empty() && namespace != subject.namespace {

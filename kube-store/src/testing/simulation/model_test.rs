@@ -11,7 +11,7 @@ use fastrand::Rng;
 use futures::{FutureExt, StreamExt};
 
 use super::rule::{Checked, Rule};
-use super::watch_check::{History, RecordedWatch, WatchOutput};
+use super::watch_check::{History, RecordedWatch, RecordedWatchResponse};
 use crate::{
     Compare, DeleteRequest, Error, Event, EventFilter, EventKind, KeyRange, KeyValue, LeaseRequest,
     PutRequest, RangeRequest, Revision, Store, StoreExt, TxnRequest, WatchRequest, WatchStream,
@@ -26,9 +26,10 @@ const MAX_FUTURE_REVISIONS: i64 = 10;
 /// The ID of a lease that some keys are attached to and that does not expire during the test.
 const LEASE_ID: i64 = 7;
 
-/// The environment in which `exercise` runs: it supplies the store's endpoints and may inject faults.
+/// The environment of the randomized model-based test (`exercise`). It supplies the handles to the store and
+/// may inject faults.
 #[async_trait]
-pub trait ExerciseEnv: Send {
+pub trait ModelTestEnvironment: Send {
     /// Runs before each step and may inject a fault. Returns the available handles, which all refer to the
     /// same logical store.
     async fn step(&mut self) -> Vec<Arc<dyn Store>>;
@@ -42,7 +43,7 @@ pub trait ExerciseEnv: Send {
 pub struct Immediate(pub Arc<dyn Store>);
 
 #[async_trait]
-impl ExerciseEnv for Immediate {
+impl ModelTestEnvironment for Immediate {
     async fn step(&mut self) -> Vec<Arc<dyn Store>> {
         vec![self.0.clone()]
     }
@@ -52,9 +53,9 @@ impl ExerciseEnv for Immediate {
     }
 }
 
-/// Statistics of an `exercise` run that upheld all invariants.
+/// Statistics of a run of the randomized model-based test (`exercise`) that upheld all invariants.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ExerciseReport {
+pub struct ModelTestReport {
     /// The final revision.
     pub revisions: Revision,
     /// The number of reads checked.
@@ -71,7 +72,11 @@ pub struct ExerciseReport {
 ///
 /// # Errors
 /// Returns the first invariant violation.
-pub async fn exercise(seed: u64, steps: usize, env: &mut impl ExerciseEnv) -> Checked<ExerciseReport> {
+pub async fn exercise(
+    seed: u64,
+    steps: usize,
+    env: &mut impl ModelTestEnvironment,
+) -> Checked<ModelTestReport> {
     let mut run = ModelTest {
         rng: Rng::with_seed(seed),
         stores: env.step().await,
@@ -81,7 +86,7 @@ pub async fn exercise(seed: u64, steps: usize, env: &mut impl ExerciseEnv) -> Ch
         compacted: 0,
         values: 0,
         watches: Vec::new(),
-        report: ExerciseReport::default(),
+        report: ModelTestReport::default(),
     };
     run.grant().await?;
     for _ in 0..steps {
@@ -100,7 +105,7 @@ struct ModelTest {
     compacted: Revision,
     values: u64,
     watches: Vec<OpenWatch>,
-    report: ExerciseReport,
+    report: ModelTestReport,
 }
 
 /// An open watch and the responses received so far.
@@ -112,7 +117,7 @@ struct OpenWatch {
 }
 
 /// Turns a store error into a violation, since no request should fail in this test.
-fn unexpected_error(error: Error) -> super::RuleViolation {
+fn unexpected_error(error: Error) -> super::InvariantViolation {
     Rule::Runs.violation(error.to_string())
 }
 
@@ -311,7 +316,8 @@ impl ModelTest {
     fn check_watch(&mut self, recorded: &RecordedWatch) -> Checked {
         self.report.watches += 1;
         self.report.told += recorded.told.len();
-        self.report.cut += usize::from(matches!(recorded.told.last(), Some(WatchOutput::Compacted(_))));
+        self.report.cut +=
+            usize::from(matches!(recorded.told.last(), Some(RecordedWatchResponse::Compacted(_))));
         recorded.check(&self.history)
     }
 
@@ -334,7 +340,7 @@ impl ModelTest {
     }
 
     /// Drains all open watches up to the final revision and checks them.
-    async fn finish(mut self, env: &mut impl ExerciseEnv) -> Checked<ExerciseReport> {
+    async fn finish(mut self, env: &mut impl ModelTestEnvironment) -> Checked<ModelTestReport> {
         self.stores = env.step().await;
         let last = self.watches.iter().map(|watch| watch.recorded.start()).max().unwrap_or(0);
         while self.revision <= last {
@@ -358,7 +364,7 @@ impl ModelTest {
             }
             self.check_watch(&watch.recorded)?;
         }
-        Ok(ExerciseReport { revisions: self.revision, ..self.report })
+        Ok(ModelTestReport { revisions: self.revision, ..self.report })
     }
 }
 
@@ -369,11 +375,11 @@ impl OpenWatch {
             let actual = match self.stream.next().now_or_never() {
                 None => return Ok(true),
                 Some(Some(Ok(response))) if response.events.is_empty() => {
-                    WatchOutput::Progress(response.revision)
+                    RecordedWatchResponse::Progress(response.revision)
                 }
-                Some(Some(Ok(response))) => WatchOutput::Events(response.events),
+                Some(Some(Ok(response))) => RecordedWatchResponse::Events(response.events),
                 Some(Some(Err(Error::Compacted { compacted }))) => {
-                    self.recorded.told.push(WatchOutput::Compacted(compacted));
+                    self.recorded.told.push(RecordedWatchResponse::Compacted(compacted));
                     return Ok(false);
                 }
                 // From the client's point of view, the member is down.

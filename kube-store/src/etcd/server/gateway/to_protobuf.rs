@@ -16,14 +16,14 @@ use super::schema::{FieldDescriptor, Kind, Message};
 /// Appends the protobuf encoding of a JSON message to `out`. `null` encodes as an empty message.
 pub(super) fn encode(message: &'static Message, text: &[u8], out: &mut Vec<u8>) -> serde_json::Result<()> {
     let mut json = serde_json::Deserializer::from_slice(text);
-    AnySeed(MessageVisitor { message, out }).deserialize(&mut json)?;
+    DeserializeAnySeed(MessageVisitor { message, out }).deserialize(&mut json)?;
     json.end()
 }
 
 /// A `DeserializeSeed` that passes its visitor to `deserialize_any`.
-struct AnySeed<V>(V);
+struct DeserializeAnySeed<V>(V);
 
-impl<'de, V: Visitor<'de>> DeserializeSeed<'de> for AnySeed<V> {
+impl<'de, V: Visitor<'de>> DeserializeSeed<'de> for DeserializeAnySeed<V> {
     type Value = V::Value;
 
     fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<V::Value, D::Error> {
@@ -51,10 +51,11 @@ impl<'de> Visitor<'de> for MessageVisitor<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<(), A::Error> {
         while let Some(name) = object.next_key::<String>()? {
             match self.message.field(&name) {
-                Some(field) if field.repeated => {
-                    object.next_value_seed(AnySeed(RepeatedVisitor { field, out: self.out }))?
+                Some(field) if field.repeated => object
+                    .next_value_seed(DeserializeAnySeed(RepeatedFieldVisitor { field, out: self.out }))?,
+                Some(field) => {
+                    object.next_value_seed(DeserializeAnySeed(FieldVisitor { field, out: self.out }))?
                 }
-                Some(field) => object.next_value_seed(AnySeed(FieldVisitor { field, out: self.out }))?,
                 None => _ = object.next_value::<IgnoredAny>()?,
             }
         }
@@ -63,12 +64,12 @@ impl<'de> Visitor<'de> for MessageVisitor<'_> {
 }
 
 /// Encodes a JSON array as a repeated field.
-struct RepeatedVisitor<'a> {
+struct RepeatedFieldVisitor<'a> {
     field: &'static FieldDescriptor,
     out: &'a mut Vec<u8>,
 }
 
-impl<'de> Visitor<'de> for RepeatedVisitor<'_> {
+impl<'de> Visitor<'de> for RepeatedFieldVisitor<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -80,8 +81,10 @@ impl<'de> Visitor<'de> for RepeatedVisitor<'_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut array: A) -> Result<(), A::Error> {
-        while array.next_element_seed(AnySeed(FieldVisitor { field: self.field, out: self.out }))?.is_some() {
-        }
+        while array
+            .next_element_seed(DeserializeAnySeed(FieldVisitor { field: self.field, out: self.out }))?
+            .is_some()
+        {}
         Ok(())
     }
 }
@@ -133,16 +136,16 @@ impl FieldVisitor<'_> {
 }
 
 /// Describes the JSON type that a field expects, for error messages.
-struct ExpectedType(&'static FieldDescriptor);
+struct ExpectedJsonType(&'static FieldDescriptor);
 
-impl ExpectedType {
+impl ExpectedJsonType {
     /// Returns the error for an invalid value. It omits the value, which may be long.
     fn error<E: Error>(&self) -> E {
         E::custom(format_args!("expected {self}"))
     }
 }
 
-impl fmt::Display for ExpectedType {
+impl fmt::Display for ExpectedJsonType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let expected = match self.0.kind {
             Kind::Bool => "a boolean",
@@ -162,7 +165,7 @@ impl<'de> Visitor<'de> for FieldVisitor<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        ExpectedType(self.field).fmt(f)
+        ExpectedJsonType(self.field).fmt(f)
     }
 
     fn visit_unit<E>(self) -> Result<(), E> {
@@ -175,28 +178,28 @@ impl<'de> Visitor<'de> for FieldVisitor<'_> {
                 self.put_number(value.into());
                 Ok(())
             }
-            _ => Err(ExpectedType(self.field).error()),
+            _ => Err(ExpectedJsonType(self.field).error()),
         }
     }
 
     fn visit_u64<E: Error>(self, value: u64) -> Result<(), E> {
-        let expected = ExpectedType(self.field);
+        let expected = ExpectedJsonType(self.field);
         self.put_integer(value.into()).ok_or_else(|| expected.error())
     }
 
     fn visit_i64<E: Error>(self, value: i64) -> Result<(), E> {
-        let expected = ExpectedType(self.field);
+        let expected = ExpectedJsonType(self.field);
         self.put_integer(value.into()).ok_or_else(|| expected.error())
     }
 
     fn visit_str<E: Error>(self, value: &str) -> Result<(), E> {
-        let expected = ExpectedType(self.field);
+        let expected = ExpectedJsonType(self.field);
         self.put_text(value).ok_or_else(|| expected.error())
     }
 
     fn visit_map<A: MapAccess<'de>>(self, object: A) -> Result<(), A::Error> {
         let Kind::Message(message) = self.field.kind else {
-            return Err(ExpectedType(self.field).error());
+            return Err(ExpectedJsonType(self.field).error());
         };
         let mut inner = Vec::new();
         MessageVisitor { message, out: &mut inner }.visit_map(object)?;

@@ -1,6 +1,6 @@
 //! Keeps a cache in sync with a source's list and watch events.
 
-use super::cache::{SharedCache, SyncStatus};
+use super::cache::{CacheSyncStatus, SharedInformerCache};
 use super::listing::{DecodeFn, PendingList};
 use super::state::revision;
 use crate::Source;
@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use std::ops::Range;
 use std::sync::Arc;
 
-impl SharedCache {
+impl SharedInformerCache {
     pub(super) fn run(self: &Arc<Self>, source: Source, read: DecodeFn) -> BoxFuture<'_, ()> {
         // An async function is compiled in every crate that polls it. Boxing compiles it once, here.
         Box::pin(self.follow(source, read))
@@ -52,9 +52,9 @@ impl SharedCache {
     /// Records that the API server does not serve the kind, unless the cache has already synced.
     fn mark_absent(&self) {
         self.progress.send_if_modified(|progress| {
-            let is_waiting = *progress == SyncStatus::Waiting;
+            let is_waiting = *progress == CacheSyncStatus::Waiting;
             if is_waiting {
-                *progress = SyncStatus::Absent;
+                *progress = CacheSyncStatus::Absent;
             }
             is_waiting
         });

@@ -1,4 +1,4 @@
-//! Runs the randomized `exercise` test of reads and watches on partitioned Raft groups, on disk and over gRPC.
+//! Runs the randomized model-based test of reads and watches on partitioned Raft groups, on disk and over gRPC.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use fastrand::Rng;
 use kube_store::engine::MemoryEngine;
 use kube_store::raft::{LocalNetwork, RaftConfig, RaftStore};
 use kube_store::testing::simulation::{
-    ExerciseEnv, ExerciseReport, FaultyStore, Immediate, Rule, StoreFault, exercise,
+    FaultyStore, Immediate, ModelTestEnvironment, ModelTestReport, Rule, StoreFault, exercise,
 };
 use kube_store::{Config, EmbeddedStore, EtcdServer, EtcdStore, Member, MemoryStore, Store, StoreExt};
 use tokio::net::TcpListener;
@@ -17,16 +17,16 @@ use tokio_util::sync::CancellationToken;
 const STEPS: usize = 400;
 
 /// A Raft group in which one member is occasionally partitioned for long enough to need a snapshot.
-struct PartitionedGroup {
+struct PartitionedRaftGroup {
     network: LocalNetwork,
     members: Vec<Arc<dyn Store>>,
     partitioned: Option<usize>,
     rng: Rng,
-    /// The number of idle waits left before a watch counts as timed out.
+    /// The number of times that the test may still wait for watch responses before it times out.
     waits_left: usize,
 }
 
-impl PartitionedGroup {
+impl PartitionedRaftGroup {
     async fn new(seed: u64, fault: Option<StoreFault>) -> Self {
         let (network, mut members) = (LocalNetwork::default(), Vec::new());
         for id in 1..=3 {
@@ -49,7 +49,7 @@ impl PartitionedGroup {
 }
 
 #[async_trait]
-impl ExerciseEnv for PartitionedGroup {
+impl ModelTestEnvironment for PartitionedRaftGroup {
     async fn step(&mut self) -> Vec<Arc<dyn Store>> {
         if self.rng.u8(..20) == 0 {
             self.partitioned = if self.partitioned.is_none() { Some(self.rng.usize(..3)) } else { None };
@@ -75,11 +75,12 @@ impl ExerciseEnv for PartitionedGroup {
     }
 }
 
-/// A store that delivers watch responses asynchronously, and the number of idle waits left.
-struct AsyncStoreEnv(Arc<dyn Store>, usize);
+/// A store that delivers watch responses asynchronously, and the number of times that the test may still wait
+/// for them.
+struct DelayedWatchStoreFixture(Arc<dyn Store>, usize);
 
 #[async_trait]
-impl ExerciseEnv for AsyncStoreEnv {
+impl ModelTestEnvironment for DelayedWatchStoreFixture {
     async fn step(&mut self) -> Vec<Arc<dyn Store>> {
         vec![self.0.clone()]
     }
@@ -92,7 +93,7 @@ impl ExerciseEnv for AsyncStoreEnv {
 }
 
 /// Adds one run's statistics to `sum`, so that tests can assert their coverage.
-fn accumulate(sum: &mut ExerciseReport, outcome: &ExerciseReport) {
+fn accumulate(sum: &mut ModelTestReport, outcome: &ModelTestReport) {
     sum.revisions += outcome.revisions;
     sum.reads += outcome.reads;
     sum.watches += outcome.watches;
@@ -101,8 +102,8 @@ fn accumulate(sum: &mut ExerciseReport, outcome: &ExerciseReport) {
 }
 
 #[tokio::test]
-async fn memory_store_passes_randomized_exercise() {
-    let mut sum = ExerciseReport::default();
+async fn memory_store_passes_randomized_model_test() {
+    let mut sum = ModelTestReport::default();
     for seed in 0..60 {
         let outcome = exercise(seed, STEPS, &mut Immediate(Arc::new(MemoryStore::new()))).await;
         accumulate(&mut sum, &outcome.unwrap_or_else(|violation| panic!("seed {seed}: {violation}")));
@@ -112,26 +113,26 @@ async fn memory_store_passes_randomized_exercise() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn embedded_store_passes_randomized_exercise() {
+async fn embedded_store_passes_randomized_model_test() {
     for seed in 100..104 {
         let dir = crate::real_etcd::scratch();
         let store = Arc::new(EmbeddedStore::open(dir.path(), Config::default()).await.unwrap());
-        let outcome = exercise(seed, STEPS, &mut AsyncStoreEnv(store, 2_000)).await;
+        let outcome = exercise(seed, STEPS, &mut DelayedWatchStoreFixture(store, 2_000)).await;
         outcome.unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn partitioned_raft_group_passes_randomized_exercise() {
+async fn partitioned_raft_group_passes_randomized_model_test() {
     for seed in 200..212 {
-        let outcome = exercise(seed, STEPS, &mut PartitionedGroup::new(seed, None).await).await;
+        let outcome = exercise(seed, STEPS, &mut PartitionedRaftGroup::new(seed, None).await).await;
         outcome.unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
     }
 }
 
-/// The test must be as sensitive on a Raft group as on an in-memory store.
+/// The model-based test must detect injected bugs on a Raft group as it does on an in-memory store.
 #[tokio::test(start_paused = true)]
-async fn exercise_detects_faults_in_partitioned_raft_group() {
+async fn model_test_detects_injected_bugs_in_partitioned_raft_group() {
     for (fault, rules) in [
         (StoreFault::BackInTime, &[Rule::WatchOrder][..]),
         (StoreFault::PastForFuture, &[Rule::WatchStart]),
@@ -139,21 +140,21 @@ async fn exercise_detects_faults_in_partitioned_raft_group() {
         (StoreFault::SkipEvent, &[Rule::WatchGap, Rule::WatchProgress]),
     ] {
         let violation =
-            exercise(200, STEPS, &mut PartitionedGroup::new(200, Some(fault)).await).await.unwrap_err();
+            exercise(200, STEPS, &mut PartitionedRaftGroup::new(200, Some(fault)).await).await.unwrap_err();
         assert!(rules.contains(&violation.rule), "{fault:?}: {violation}");
     }
 }
 
 /// Serves a store over gRPC, and returns a test environment with a client for it.
-async fn serve_over_grpc(store: Arc<dyn Store>) -> AsyncStoreEnv {
+async fn serve_over_grpc(store: Arc<dyn Store>) -> DelayedWatchStoreFixture {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(EtcdServer::new(store, Member::default()).serve(listener, CancellationToken::new()));
-    AsyncStoreEnv(Arc::new(EtcdStore::connect(endpoint).await.unwrap()), 2_000)
+    DelayedWatchStoreFixture(Arc::new(EtcdStore::connect(endpoint).await.unwrap()), 2_000)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn etcd_server_passes_randomized_exercise() {
+async fn etcd_server_passes_randomized_model_test() {
     for seed in 300..306 {
         let outcome = exercise(seed, STEPS, &mut serve_over_grpc(Arc::new(MemoryStore::new())).await).await;
         outcome.unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
@@ -161,7 +162,7 @@ async fn etcd_server_passes_randomized_exercise() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn exercise_detects_faults_behind_etcd_server() {
+async fn model_test_detects_injected_bugs_behind_etcd_server() {
     for (fault, rules) in [
         (StoreFault::SkipEvent, &[Rule::WatchGap, Rule::WatchProgress][..]),
         (StoreFault::Twice, &[Rule::WatchTwice]),
@@ -185,15 +186,15 @@ async fn exercise_detects_faults_behind_etcd_server() {
 /// etcd 3.4 and 3.5 send wrong progress notifications and drop delete events, which later releases fix
 /// (issues 15220, 18089, 19179 and 20221). Detecting those shows that the injected bugs are realistic.
 #[tokio::test(flavor = "multi_thread")]
-async fn exercise_detects_known_watch_bugs_of_old_etcd() {
+async fn model_test_detects_known_watch_bugs_of_old_etcd() {
     let Some(version) = crate::real_etcd::version() else { return };
     if !version.starts_with("3.4.") && !version.starts_with("3.5.") {
         return test_support::skip("needs etcd 3.4 or 3.5");
     }
     for seed in 300..330 {
-        let Some(etcd) = crate::real_etcd::Etcd::start().await else { return };
+        let Some(etcd) = crate::real_etcd::RealEtcdProcess::start().await else { return };
         if let Err(violation) =
-            exercise(seed, STEPS, &mut AsyncStoreEnv(Arc::new(etcd.store.clone()), 2_000)).await
+            exercise(seed, STEPS, &mut DelayedWatchStoreFixture(Arc::new(etcd.store.clone()), 2_000)).await
         {
             let known = [Rule::WatchProgress, Rule::WatchGap, Rule::WatchStart];
             assert!(known.contains(&violation.rule), "{violation}");

@@ -25,14 +25,14 @@ pub struct Shape {
     /// The number of namespaces with the label `team: devops`, numbered from `ns-0`.
     pub namespaces: usize,
     /// The pods that are scheduled before the measurement starts.
-    initial: PodSet,
+    initial: BenchPodGroup,
     /// The pods whose scheduling is measured.
-    measured: PodSet,
+    measured: BenchPodGroup,
 }
 
 /// A set of pods generated from one template.
 #[derive(Debug, Clone, Copy)]
-struct PodSet {
+struct BenchPodGroup {
     prefix: &'static str,
     count: usize,
     namespace: PodNamespaces,
@@ -44,7 +44,7 @@ struct PodSet {
 #[derive(Debug, Clone, Copy)]
 enum PodNamespaces {
     Single(&'static str),
-    /// Round-robin over this many of the numbered namespaces.
+    /// The pods are distributed round-robin over this many namespaces, starting at `ns-0`.
     RoundRobin(usize),
 }
 
@@ -132,7 +132,7 @@ pub const SHAPES: &[Shape] = &[
     },
 ];
 
-const fn plain_pods(prefix: &'static str, number: usize) -> PodSet {
+const fn plain_pods(prefix: &'static str, number: usize) -> BenchPodGroup {
     pod_set(prefix, number, PodNamespaces::Single("default"), || json!({}), || json!({}))
 }
 
@@ -142,8 +142,8 @@ const fn pod_set(
     namespace: PodNamespaces,
     labels: fn() -> Value,
     spec: fn() -> Value,
-) -> PodSet {
-    PodSet { prefix, count: number, namespace, labels, spec }
+) -> BenchPodGroup {
+    BenchPodGroup { prefix, count: number, namespace, labels, spec }
 }
 
 fn blue() -> Value {
@@ -237,7 +237,7 @@ impl Shape {
     }
 }
 
-impl PodSet {
+impl BenchPodGroup {
     fn pods(&self) -> Result<Vec<Pod>, Error> {
         let (labels, more) = ((self.labels)(), (self.spec)());
         let pod = |number: usize| {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{Stream, stream};
 use kube_api_storage::cache::{
-    CacheEntry, ChangeKind, ObjectFilter, WatchCache, WatchMessage, WatchStart, Watcher,
+    CacheEntry, CacheWatcher, ObjectFilter, WatchCache, WatchEventType, WatchMessage, WatchStart,
 };
 
 /// A change to the set of watched objects.
@@ -29,10 +29,10 @@ pub(crate) fn follow(
     cache: WatchCache,
     filter: ObjectFilter,
 ) -> impl Stream<Item = ReflectorEvent> + Send + 'static {
-    stream::unfold((cache, filter, None::<Watcher>), |(cache, filter, mut watcher)| async move {
+    stream::unfold((cache, filter, None::<CacheWatcher>), |(cache, filter, mut watcher)| async move {
         while let Some(current) = &mut watcher {
             let event = match current.next().await {
-                Some(WatchMessage::Change(change)) if change.kind == ChangeKind::Deleted => {
+                Some(WatchMessage::Change(change)) if change.kind == WatchEventType::Deleted => {
                     ReflectorEvent::Delete(change.entry.key.clone())
                 }
                 Some(WatchMessage::Change(change)) => ReflectorEvent::Upsert(Arc::clone(&change.entry)),
@@ -46,7 +46,7 @@ pub(crate) fn follow(
     })
 }
 
-async fn list_and_watch(cache: &WatchCache, filter: &ObjectFilter) -> (Vec<Arc<CacheEntry>>, Watcher) {
+async fn list_and_watch(cache: &WatchCache, filter: &ObjectFilter) -> (Vec<Arc<CacheEntry>>, CacheWatcher) {
     loop {
         if cache.wait_ready().await.is_ok()
             && let Ok(mut watcher) = cache.watch(filter.clone(), WatchStart::Current, false)

@@ -1,4 +1,4 @@
-//! Read-only views of devices, for the PodResources API and pod statuses.
+//! Read-only queries of the device manager, for the PodResources API and pod statuses.
 
 use k8s_openapi::api::core::v1::{ResourceHealth, ResourceStatus};
 
@@ -6,7 +6,7 @@ use super::manager::{DeviceAllocation, DeviceManager};
 
 /// A device with its resource name and NUMA nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct DeviceView {
+pub(crate) struct DeviceWithTopology {
     pub(crate) resource: String,
     pub(crate) id: String,
     pub(crate) numa_nodes: Vec<i64>,
@@ -14,17 +14,18 @@ pub(crate) struct DeviceView {
 
 impl DeviceManager {
     /// Returns all healthy devices, whether allocated or not.
-    pub(crate) fn allocatable_devices(&self) -> Vec<DeviceView> {
+    pub(crate) fn allocatable_devices(&self) -> Vec<DeviceWithTopology> {
         let state = self.state.lock();
         let healthy = state.resources.iter().flat_map(|(resource, entry)| {
             let healthy = entry.devices.iter().filter(|(_, device)| device.is_healthy);
             healthy.map(move |(id, device)| (resource, id, device))
         });
-        let view = |(resource, id, device): (&String, &String, &super::selection::DeviceInfo)| DeviceView {
-            resource: resource.clone(),
-            id: id.clone(),
-            numa_nodes: device.numa_nodes.clone(),
-        };
+        let view =
+            |(resource, id, device): (&String, &String, &super::selection::DeviceInfo)| DeviceWithTopology {
+                resource: resource.clone(),
+                id: id.clone(),
+                numa_nodes: device.numa_nodes.clone(),
+            };
         healthy.map(view).collect()
     }
 
@@ -50,14 +51,14 @@ impl DeviceManager {
     }
 
     /// Returns the devices allocated to a container.
-    pub(crate) fn container_devices(&self, pod_uid: &str, container: &str) -> Vec<DeviceView> {
+    pub(crate) fn container_devices(&self, pod_uid: &str, container: &str) -> Vec<DeviceWithTopology> {
         let state = self.state.lock();
         let grants = state.allocations.get(pod_uid).and_then(|pod| pod.get(container)).into_iter().flatten();
         let ids = grants.flat_map(|grant| grant.ids.iter().map(move |id| (&grant.resource, id)));
         let view = |(resource, id): (&String, &String)| {
             let device = state.resources.get(resource).and_then(|entry| entry.devices.get(id));
             let nodes = device.map(|device| device.numa_nodes.clone()).unwrap_or_default();
-            DeviceView { resource: resource.clone(), id: id.clone(), numa_nodes: nodes }
+            DeviceWithTopology { resource: resource.clone(), id: id.clone(), numa_nodes: nodes }
         };
         ids.map(view).collect()
     }

@@ -11,14 +11,14 @@ use tokio::time::Instant;
 
 use super::clients::{ClientRequest, SimClients};
 use super::disk::SimDisk;
-use super::invariants::{Invariants, ObservedProgress, hash};
+use super::invariants::{ObservedMemberProgress, RaftInvariantChecker, hash};
 use super::network::SimNetwork;
 use super::rule::{Checked, Rule};
 use super::watcher::SimWatcher;
 use super::{Mutation, Report, Settings};
 use crate::mvcc::{MvccState, RangeScan};
-use crate::raft::core::{OutgoingFrame, RaftCore, RaftWork};
-use crate::raft::{Command, MemberInfo, RaftConfig, ReadMode, Start};
+use crate::raft::core::{OutgoingFrame, RaftCore, RaftDriverActions};
+use crate::raft::{MemberInfo, RaftCommand, RaftConfig, ReadMode, Start};
 use crate::{Config, RangeRequest};
 
 /// The number of trace lines kept.
@@ -44,7 +44,7 @@ pub(super) enum SimInput {
     Tick,
     Frame(Bytes),
     Read(u64),
-    Propose(u64, Command),
+    Propose(u64, RaftCommand),
     Transfer(u64),
 }
 
@@ -63,7 +63,7 @@ pub(super) struct SimNode {
     pub(super) wiped: bool,
     /// Whether the member has learned of its removal.
     removed: bool,
-    observed: ObservedProgress,
+    observed: ObservedMemberProgress,
 }
 
 /// The running process of a member.
@@ -72,7 +72,7 @@ struct MemberProcess {
     core: RaftCore,
     state: MvccState,
     inbox: VecDeque<SimInput>,
-    syncing: Option<RaftWork>,
+    syncing: Option<RaftDriverActions>,
     last_request_number: u64,
     tick: u64,
 }
@@ -90,7 +90,7 @@ pub(super) struct Simulation {
     pub(super) network: SimNetwork,
     clients: SimClients,
     watchers: Vec<SimWatcher>,
-    invariants: Invariants,
+    invariants: RaftInvariantChecker,
     trace: VecDeque<String>,
     pub(super) report: Report,
 }
@@ -110,7 +110,7 @@ impl Simulation {
             network: SimNetwork::default(),
             clients: SimClients::new(settings),
             watchers: (1..=2).map(SimWatcher::new).collect(),
-            invariants: Invariants::default(),
+            invariants: RaftInvariantChecker::default(),
             trace: VecDeque::new(),
             report: Report::default(),
         };
@@ -386,7 +386,7 @@ impl Simulation {
         Some(live.last_request_number)
     }
 
-    pub(super) fn propose(&mut self, id: u64, command: Command) {
+    pub(super) fn propose(&mut self, id: u64, command: RaftCommand) {
         if let Some(number) = self.next_request_number(id) {
             self.input(id, SimInput::Propose(number, command));
         }
@@ -466,7 +466,7 @@ impl Simulation {
             .try_for_each(|(id, term)| self.invariants.check_read_lease_holder(id, term))
     }
 
-    fn execute(&mut self, id: u64, mut work: RaftWork) -> Checked {
+    fn execute(&mut self, id: u64, mut work: RaftDriverActions) -> Checked {
         let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
         let incarnation = node.incarnation;
         self.report.snapshots += usize::from(work.replaced);
@@ -496,8 +496,8 @@ impl Simulation {
         Ok(())
     }
 
-    /// Sends the frames that waited for the batch, and tells the member that the batch is durable.
-    fn finish_work(&mut self, id: u64, work: RaftWork) {
+    /// Tells the member that a batch of disk writes is durable, and sends the frames that waited for that sync.
+    fn finish_work(&mut self, id: u64, work: RaftDriverActions) {
         self.send(id, work.send_after_sync);
         if let Some(live) = self.nodes.get_mut(&id).and_then(|node| node.process.as_mut())
             && let Some(ready) = work.ready
@@ -528,7 +528,7 @@ impl Simulation {
             node.disk.discard_pending();
         }
         node.disk.sync();
-        // Snapshot install batches do not persist the term.
+        // The disk writes of a snapshot install do not persist the Raft term.
         let persists_term = work.batch.iter().any(|(key, value)| key == b"rh" && value.is_some());
         if let Some(live) = node.process.as_ref().filter(|_| persists_term) {
             node.observed.durable_term = live.core.hard_state().term;

@@ -12,55 +12,56 @@ use crate::framework::{Memo, Observer, ObserverHandle, Plugin, Profile};
 use crate::pod::PodInfo;
 use crate::snapshot::{NodeId, NodeView, Snapshot};
 
-/// A cache of the previous pod's filter verdicts and scores, for pods that differ only in name.
+/// A cache of the previous pod's filter results and scores, for pods that differ only in name.
 ///
-/// A verdict or score that depends only on a node and the pod's template is valid until the node changes; only changed
-/// nodes are re-evaluated. Anything that depends on the rest of the cluster, such as pod affinity and topology spread,
-/// is evaluated every time. Decisions are identical to uncached ones, explanations included. Memory: about 100 bytes
-/// per node.
+/// A filter result or score that depends only on a node and on the pod's spec and shared metadata is valid
+/// until the node changes; only changed nodes are re-evaluated. Anything that depends on the rest of the
+/// cluster, such as pod affinity and topology spread, is evaluated every time. Decisions are identical to
+/// uncached ones, explanations included. Memory: about 100 bytes per node.
 #[derive(Debug, Default)]
 pub struct Reuse {
-    key: Option<CacheKey>,
-    verdicts: Vec<CachedVerdict>,
+    key: Option<ResultCacheKey>,
+    verdicts: Vec<CachedFilterResult>,
     /// The filter results with nominated pods added, for the nodes that have nominated pods.
-    nominated_verdicts: HashMap<NodeId, CachedVerdict>,
-    /// The cached raw scores, by plugin index and node. Each entry is the node's change stamp and the score.
+    nominated_verdicts: HashMap<NodeId, CachedFilterResult>,
+    /// The cached raw scores, by plugin index and node. Each entry is the node's generation and the score.
     scores: Vec<Vec<(u64, i64)>>,
     /// Each plugin's own cache, by plugin index.
     memos: Vec<Memo>,
-    scratch: RescoreBuffers,
-    recycled: RecycledBuffers,
+    scratch: StaleNodeScoreBuffers,
+    recycled: ResultBufferPool,
     /// The number of nodes rejected for the previous pod, used to preallocate the next pod's list.
     pub(super) last_rejected_count: usize,
 }
 
 /// The pod, plugins and node properties that the cached results are valid for.
 #[derive(Debug)]
-struct CacheKey {
+struct ResultCacheKey {
     pod: PodInfo,
     plugins: Vec<Arc<dyn Plugin>>,
-    /// The snapshot's change stamp for node properties.
+    /// The snapshot's generation of all Node objects, excluding their pods.
     node_properties_stamp: u64,
 }
 
-/// A cached filter result, valid while the node's change stamp equals `stamp`.
+/// A cached filter result, valid while the node's generation equals `stamp`.
 #[derive(Debug, Clone)]
-struct CachedVerdict {
+struct CachedFilterResult {
     stamp: u64,
     verdict: Result<(), PluginRejection>,
 }
 
-/// Scratch buffers for rescoring: the changed nodes, their indices and their new scores.
+/// Scratch buffers for scoring the nodes whose cached score is stale: the nodes, their indices and their new
+/// scores.
 #[derive(Debug, Default)]
-struct RescoreBuffers {
+struct StaleNodeScoreBuffers {
     indices: Vec<usize>,
     nodes: Vec<NodeId>,
     scores: Vec<i64>,
 }
 
-/// The buffers of recycled decisions.
+/// Vector allocations from earlier scheduling cycles, kept for reuse.
 #[derive(Debug, Default)]
-struct RecycledBuffers {
+struct ResultBufferPool {
     decision: Option<Decision>,
     scores: Vec<PluginScores>,
 }
@@ -128,18 +129,19 @@ impl Reuse {
             self.scores.clear();
             self.memos.clear();
             let plugins = profile.plugins.iter().map(|enabled| Arc::clone(&enabled.plugin)).collect();
-            self.key = Some(CacheKey {
+            self.key = Some(ResultCacheKey {
                 pod: pod.clone(),
                 plugins,
                 node_properties_stamp: snapshot.node_properties_stamp(),
             });
         }
-        self.verdicts.resize(snapshot.slot_bound(), CachedVerdict { stamp: 0, verdict: Ok(()) });
+        self.verdicts.resize(snapshot.slot_bound(), CachedFilterResult { stamp: 0, verdict: Ok(()) });
         self.scores.resize(profile.plugins.len(), Vec::new());
         self.memos.resize_with(profile.plugins.len(), Memo::default);
     }
 
-    /// Returns the cached result of the node-local filters, evaluating them if the node has changed.
+    /// Returns the cached result of the filters that depend on this node alone, evaluating them again if the
+    /// node has changed.
     pub(super) fn verdict(
         &mut self,
         node: NodeView<'_>,
@@ -147,16 +149,17 @@ impl Reuse {
     ) -> &Result<(), PluginRejection> {
         let index = node.id().index();
         if index >= self.verdicts.len() {
-            self.verdicts.resize(index + 1, CachedVerdict { stamp: 0, verdict: Ok(()) });
+            self.verdicts.resize(index + 1, CachedFilterResult { stamp: 0, verdict: Ok(()) });
         }
         let cached = &mut self.verdicts[index];
         if cached.stamp != node.stamp() {
-            *cached = CachedVerdict { stamp: node.stamp(), verdict: evaluate() };
+            *cached = CachedFilterResult { stamp: node.stamp(), verdict: evaluate() };
         }
         &cached.verdict
     }
 
-    /// Returns the cached filter result for a node with its nominated pods added, if it is still valid at `stamp`.
+    /// Returns the cached filter result for a node with its nominated pods added, if it was computed at the
+    /// node generation `stamp`.
     pub(super) fn nominated_verdict(&self, node: NodeId, stamp: u64) -> Option<&Result<(), PluginRejection>> {
         self.nominated_verdicts
             .get(&node)
@@ -171,7 +174,7 @@ impl Reuse {
         stamp: u64,
         verdict: Result<(), PluginRejection>,
     ) {
-        self.nominated_verdicts.insert(node, CachedVerdict { stamp, verdict });
+        self.nominated_verdicts.insert(node, CachedFilterResult { stamp, verdict });
     }
 
     /// Fills in the raw scores of the plugin at this index, calling `score` only for changed nodes.
@@ -185,7 +188,7 @@ impl Reuse {
     ) {
         let Some(cached) = self.scores.get_mut(plugin) else { return score(nodes, raw) };
         cached.resize(snapshot.slot_bound(), (0, 0));
-        let RescoreBuffers { indices, nodes: changed, scores } = &mut self.scratch;
+        let StaleNodeScoreBuffers { indices, nodes: changed, scores } = &mut self.scratch;
         indices.clear();
         changed.clear();
         for (index, (node, raw)) in nodes.iter().zip(raw.iter_mut()).enumerate() {
@@ -208,7 +211,7 @@ impl Reuse {
     }
 }
 
-impl CacheKey {
+impl ResultCacheKey {
     fn is_valid_for(&self, snapshot: &Snapshot, pod: &PodInfo, profile: &Profile) -> bool {
         let plugins = || self.plugins.iter().zip(&profile.plugins);
         self.node_properties_stamp == snapshot.node_properties_stamp()

@@ -12,7 +12,7 @@ use crate::gateway::matching_host_keys;
 
 /// The access rules from an Ingress's annotations.
 #[derive(Debug, Default)]
-pub(crate) struct AccessGuard {
+pub(crate) struct IngressAccessRules {
     /// Whether all requests are denied, because an access annotation is unsupported or invalid (fail closed).
     pub(crate) deny_all: bool,
     /// Hosts for which HTTP is redirected to HTTPS, in the routing table's key format.
@@ -49,16 +49,17 @@ pub(crate) enum AccessDenied {
     Misconfigured,
     HttpsRequired,
     Forbidden,
-    /// Credentials are missing or wrong. Holds the `WWW-Authenticate` challenge.
+    /// Whether a client that passed [`admit`](Self::admit) may skip external authentication, because of
+    /// `satisfy: any` and an allowed source address.
     Unauthorized(HeaderValue),
 }
 
-impl AccessGuard {
+impl IngressAccessRules {
     pub(crate) fn is_open(&self) -> bool {
         !self.is_restricted() && self.https_only.is_empty()
     }
 
-    /// Whether the guard restricts access, apart from redirecting to HTTPS.
+    /// Whether these rules restrict access, apart from redirecting to HTTPS.
     pub(crate) fn is_restricted(&self) -> bool {
         self.deny_all || self.allow.is_some() || !self.deny.is_empty() || self.requires_auth()
     }
