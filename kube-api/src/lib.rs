@@ -44,8 +44,8 @@
 //!   ([`admission::AdmissionConfig`]), and custom plugins ([`Builder::admission`], [`Builder::admission_before`]).
 //!
 //! # Limits
-//! - The server refuses to write to a store that holds an upstream Kubernetes cluster's objects, because its
-//!   keys and encoding differ from upstream's.
+//! - A store that holds a stock Kubernetes cluster is served with upstream's keys and encodings; see
+//!   [`Builder::stock_prefix`]. A store that mixes both layouts is rejected.
 //! - A request body may take 168 MiB once decoded, and defaulting may add as much again, or 6 MiB of text; anything
 //!   larger gets a 413. A 422 lists at most 1,000 errors.
 //! - In-flight requests, bodies, patches and data buffered for slow clients are bounded: see [`Config`] for the server
@@ -139,18 +139,19 @@ pub mod testing;
 pub use bootstrap::advertise::EndpointReconciler;
 pub use catalog::{discovery, openapi};
 pub use kube_api_clock::Clock;
+pub use kube_api_http::body::Body;
+pub use kube_api_http::config::{Config, Webhooks};
+pub use kube_api_http::request;
+pub use kube_api_http::user::User;
 pub use kube_api_kinds::{convert, kinds, table};
 pub use kube_api_pki::{pki, token};
 pub use kube_api_schema::Level;
 pub use kube_api_schema::error::{Error, FieldConflict, Result, Target};
 pub use kube_api_schema::gates::FeatureGates;
 pub use kube_api_schema::{decode, field, patch, schema, selector};
-pub use kube_api_storage::body::Body;
-pub use kube_api_storage::config::{Config, Webhooks};
+pub use kube_api_storage::encrypt;
 #[doc(hidden)]
 pub use kube_api_storage::stock::peek;
-pub use kube_api_storage::user::User;
-pub use kube_api_storage::{encrypt, request};
 pub use kube_api_values::quantity;
 pub use net::{node, serve};
 pub use policy::{admission, audit, auth};

@@ -1,8 +1,7 @@
 //! Field errors for configuration validation. The messages match upstream's, because users search for them.
 
-use std::fmt::{self, Display};
-
-use jiff::SignedDuration;
+use std::fmt;
+use std::fmt::Display;
 
 /// A validation error for one field.
 #[doc(alias = "Complaint")]
@@ -106,37 +105,6 @@ impl FieldErrors {
     }
 }
 
-/// Formats a duration like Go: `1m30s`, `500ms`, `0s`.
-pub(crate) fn go_duration(duration: SignedDuration) -> String {
-    let sign = if duration.is_negative() { "-" } else { "" };
-    let nanos = duration.as_nanos().unsigned_abs();
-    if nanos != 0 && nanos < 1_000_000_000 {
-        let (unit, size) = match nanos {
-            0..1_000 => ("ns", 1),
-            1_000..1_000_000 => ("µs", 1_000),
-            _ => ("ms", 1_000_000),
-        };
-        return format!("{sign}{}{unit}", format_decimal(nanos, size));
-    }
-    let (minutes, rest) = (nanos / 60_000_000_000, nanos % 60_000_000_000);
-    let seconds = format_decimal(rest, 1_000_000_000);
-    match (minutes / 60, minutes % 60) {
-        (0, 0) => format!("{sign}{seconds}s"),
-        (0, minutes) => format!("{sign}{minutes}m{seconds}s"),
-        (hours, minutes) => format!("{sign}{hours}h{minutes}m{seconds}s"),
-    }
-}
-
-/// Formats `amount / size` as a decimal without trailing zeros; `size` must be a power of ten.
-fn format_decimal(amount: u128, size: u128) -> String {
-    let (whole, rest) = (amount / size, amount % size);
-    if rest == 0 {
-        return whole.to_string();
-    }
-    let digits = size.ilog10() as usize;
-    format!("{whole}.{}", format!("{rest:0digits$}").trim_end_matches('0'))
-}
-
 const QUALIFIED_NAME_MESSAGE: &str = "must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character \
     (e.g. 'MyName',  or 'my.name',  or '123-abc', regex used for validation is '([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]')";
 const DNS_SUBDOMAIN_MESSAGE: &str = "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with \
@@ -214,23 +182,6 @@ mod tests {
                 "{bad}: {:?}",
                 validate_qualified_name(bad)
             );
-        }
-    }
-
-    #[test]
-    fn go_duration_matches_go_formatting() {
-        for (nanos, text) in [
-            (0, "0s"),
-            (7, "7ns"),
-            (1_500, "1.5µs"),
-            (500_000_000, "500ms"),
-            (15_000_000_000, "15s"),
-            (1_500_000_000, "1.5s"),
-            (90_000_000_000, "1m30s"),
-            (3_600_000_000_000, "1h0m0s"),
-            (-1_000_000_000, "-1s"),
-        ] {
-            assert_eq!(go_duration(SignedDuration::from_nanos(nanos)), text);
         }
     }
 

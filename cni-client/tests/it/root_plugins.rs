@@ -62,7 +62,7 @@ fn network(dir: &Path) -> NetworkList {
 }
 
 #[tokio::test]
-async fn root_reference_plugins_add_check_and_del() {
+async fn as_root_reference_plugins_add_check_and_del() {
     if !can_run() {
         return;
     }

@@ -64,7 +64,7 @@ async fn wait_for_exit(client: &Client, container_id: &str) -> v1::ContainerStat
 
 /// Covers the whole pod lifecycle in one test, because starting containerd takes longer than all the checks.
 #[tokio::test]
-async fn root_containerd_runs_full_pod_lifecycle() {
+async fn as_root_containerd_runs_full_pod_lifecycle() {
     let Some(containerd) = Containerd::start().await else { return };
     let client = &containerd.client;
     let logs = containerd.dir.path().join("logs");

@@ -2,11 +2,12 @@
 
 use std::process::ExitCode;
 
-use kube_cluster::cli::{Allocator, cluster};
+use kube_cluster::cli::Allocator;
+use kube_cluster::cli::cluster::CliRunner;
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
 
 fn main() -> ExitCode {
-    cluster::main()
+    CliRunner::default().version(env!("BUILD_VERSION")).main()
 }

@@ -4,6 +4,7 @@
 mod devices;
 mod gateways;
 mod identities;
+mod manual;
 mod metrics;
 mod operations;
 mod released;

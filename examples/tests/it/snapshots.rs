@@ -1,10 +1,13 @@
 //! Snapshot tests for output that users and later releases depend on. `UPDATE_SNAPSHOTS=1` rewrites the files
-//! in `snapshots/`.
+//! in `snapshots/`, and the manual's flag reference.
+
+mod flag_reference;
 
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
+use clap::CommandFactory;
 use kube_cluster::cli::machine::{default_data_dir, host_name};
 
 const CLUSTER: &str = env!("CARGO_BIN_EXE_cluster");
@@ -20,10 +23,14 @@ const BINARIES: [(&str, &str); 9] = [
     ("kubelet", env!("CARGO_BIN_EXE_kubelet")),
 ];
 
+/// Compares `actual`, without the defaults that depend on the host, with a file of this package.
 fn assert_snapshot(name: &str, actual: &str) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/snapshots").join(name);
+    let actual = actual
+        .replace(&format!("[default: {}]", default_data_dir().display()), "[default: /var/lib/kube]")
+        .replace(&format!("[default: {}]", host_name()), "[default: HOST]");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(name);
     if std::env::var_os("UPDATE_SNAPSHOTS").is_some() {
-        std::fs::write(&path, actual).unwrap();
+        std::fs::write(&path, &actual).unwrap();
     }
     let expected = std::fs::read_to_string(&path).unwrap();
     let difference = expected.lines().zip(actual.lines()).find(|(expected, actual)| expected != actual);
@@ -45,9 +52,38 @@ fn help(executable: &str, args: &[&str]) -> String {
 #[test]
 fn help_output_matches_snapshots() {
     for (name, executable) in BINARIES {
-        let text = help(executable, &[name])
-            .replace(&format!("[default: {}]", default_data_dir().display()), "[default: /var/lib/kube]")
-            .replace(&format!("[default: {}]", host_name()), "[default: HOST]");
-        assert_snapshot(&format!("help/{name}.txt"), &text);
+        assert_snapshot(&format!("tests/it/snapshots/help/{name}.txt"), &help(executable, &[name]));
     }
+}
+
+#[test]
+fn flag_reference_matches_command_line() {
+    assert_snapshot(
+        "docs/flags.md",
+        &flag_reference::render(&kube_cluster::cli::cluster::Command::command()),
+    );
+}
+
+#[test]
+fn duration_flags_accept_zero() {
+    let flag = regex::Regex::new("(--[a-z-]+) <DURATION>").unwrap();
+    let mut checked = 0;
+    for (name, executable) in BINARIES {
+        let output = |args: &[&str]| Command::new(executable).arg0(name).args(args).output().unwrap();
+        for found in flag.captures_iter(&String::from_utf8_lossy(&output(&["--help"]).stdout)) {
+            assert!(
+                output(&[&format!("{}=0", &found[1]), "--help"]).status.success(),
+                "{name} {}",
+                &found[1]
+            );
+            checked += 1;
+        }
+    }
+    assert!(checked >= 30, "{checked}");
+}
+
+#[test]
+fn version_flag_prints_version_and_commit() {
+    let output = Command::new(CLUSTER).arg("--version").output().unwrap();
+    assert_eq!(String::from_utf8_lossy(&output.stdout), format!("cluster {}\n", env!("BUILD_VERSION")));
 }

@@ -1,5 +1,7 @@
 //! The CEL string functions `format` and `strings.quote`.
 
+use kube_api_values::quote::go_quote;
+
 use crate::error::Failure;
 use crate::functions::text_of;
 use crate::value::Value;
@@ -182,18 +184,6 @@ pub(crate) fn format_as_string(value: &Value<'_>) -> Result<String, Failure> {
             return Err(wrong_type_error(rule, other));
         }
     })
-}
-
-/// Quotes a string with Go's escape sequences.
-fn go_quote(text: &str) -> String {
-    let escaped = |char: char| match ("\x07\x08\t\n\x0b\x0c\r\"\\".find(char), u32::from(char)) {
-        (Some(at), _) => format!("\\{}", &"abtnvfr\"\\"[at..=at]),
-        _ if char == '\'' || char.escape_debug().len() == 1 => char.to_string(),
-        (_, code @ ..0x80) => format!("\\x{code:02x}"),
-        (_, code @ ..0x1_0000) => format!("\\u{code:04x}"),
-        (_, code) => format!("\\U{code:08x}"),
-    };
-    format!("\"{}\"", text.chars().map(escaped).collect::<String>())
 }
 
 /// Formats an element of a list or map as a CEL literal.

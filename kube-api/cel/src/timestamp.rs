@@ -189,50 +189,7 @@ impl std::fmt::Display for CelTimestamp {
 
 /// Parses a Go duration such as `1h30m` or `-1.5s` into nanoseconds.
 pub(crate) fn parse_duration(text: &str) -> Option<i64> {
-    let (negative, mut rest) = match text.strip_prefix('-') {
-        Some(rest) => (true, rest),
-        None => (false, text.strip_prefix('+').unwrap_or(text)),
-    };
-    if rest == "0" {
-        return Some(0);
-    }
-    if rest.is_empty() {
-        return None;
-    }
-    let mut total = 0_i128;
-    while !rest.is_empty() {
-        let end = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-        let (number, unit_and_more) = rest.split_at(end);
-        let end = unit_and_more.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(unit_and_more.len());
-        let (unit, more) = unit_and_more.split_at(end);
-        total = total.checked_add(decimal_to_nanos(number, unit_nanos(unit)?)?)?;
-        rest = more;
-    }
-    i64::try_from(if negative { -total } else { total }).ok()
-}
-
-fn unit_nanos(unit: &str) -> Option<i128> {
-    Some(match unit {
-        "ns" => 1,
-        "us" | "µs" | "μs" => 1_000,
-        "ms" => 1_000_000,
-        "s" => NANOS_PER_SECOND,
-        "m" => 60 * NANOS_PER_SECOND,
-        "h" => 3_600 * NANOS_PER_SECOND,
-        _ => return None,
-    })
-}
-
-/// Converts a decimal number of `unit`s to nanoseconds, truncating any fraction of a nanosecond.
-fn decimal_to_nanos(number: &str, unit: i128) -> Option<i128> {
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    if (whole.is_empty() && fraction.is_empty()) || fraction.contains('.') {
-        return None;
-    }
-    let read = |digits: &str| if digits.is_empty() { Some(0) } else { digits.parse::<i128>().ok() };
-    let fraction = fraction.get(..18).unwrap_or(fraction);
-    let parts = 10_i128.pow(u32::try_from(fraction.len()).ok()?);
-    read(whole)?.checked_mul(unit)?.checked_add(read(fraction)? * unit / parts)
+    kube_api_compat::duration::parse(text).ok()?.as_nanos().try_into().ok()
 }
 
 /// Formats a duration in seconds, such as `61.5s`.

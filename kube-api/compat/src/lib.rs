@@ -1,7 +1,7 @@
-//! Parses regular expressions, YAML, JSON and base64 the way Kubernetes' Go libraries do.
+//! Parses regular expressions, YAML, JSON, base64, durations and URL escapes the way Kubernetes' Go libraries do.
 //!
 //! Manifests, CRDs and configuration files are written against Go's behaviour, and Rust's usual crates differ from it in
-//! details that change their meaning. The crate writes no files and no YAML. Go's rules for certificates are in
+//! details that change their meaning. The crate writes no YAML. Go's rules for certificates are in
 //! `kube-api-dial`.
 //!
 //! ```
@@ -19,12 +19,20 @@
 //! | [`text`] | `BOMOverride` of `golang.org/x/text`, with which kubectl reads files |
 //! | [`json`] | `null` in `encoding/json` |
 //! | [`base64`] | `StdEncoding` of `encoding/base64` |
+//! | [`duration`] | `time.Duration` |
+//! | [`url`] | the escaping functions of `net/url` |
 
 pub mod base64;
+pub mod duration;
 pub mod json;
 pub mod regexp;
 pub mod text;
+pub mod url;
 pub mod yaml;
+
+// Shared by the crates of this workspace, which are released together. Not a public API.
+#[doc(hidden)]
+pub mod file;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

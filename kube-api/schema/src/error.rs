@@ -219,7 +219,7 @@ fn format_invalid(kind: &str, group: &str, name: &str, errors: &[FieldError]) ->
 }
 
 impl Error {
-    #[doc(hidden)]
+    /// Creates a 400 error for a malformed request.
     pub fn bad_request(message: impl fmt::Display) -> Self {
         Self::BadRequest(message.to_string())
     }
@@ -233,12 +233,18 @@ impl Error {
         }
     }
 
-    #[doc(hidden)]
+    /// Creates a 500 error.
     pub fn internal(message: impl fmt::Display) -> Self {
         Self::Internal(message.to_string())
     }
 
-    #[doc(hidden)]
+    /// Creates the 403 error with which an admission plugin rejects a request.
+    ///
+    /// ```
+    /// # use kube_api_schema::error::{Error, Target};
+    /// let error = Error::forbidden(Target::new("", "pods", "web"), "the image has no tag");
+    /// assert_eq!(error.to_string(), r#"pods "web" is forbidden: the image has no tag"#);
+    /// ```
     pub fn forbidden(target: Target, detail: impl fmt::Display) -> Self {
         Self::Forbidden { target, detail: detail.to_string(), terminating: None }
     }

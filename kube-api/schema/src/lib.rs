@@ -16,11 +16,10 @@ pub mod error;
 pub mod field;
 pub mod gates;
 mod level;
-pub mod names;
 pub mod patch;
 pub mod schema;
-pub mod selector;
 
+pub use kube_api_values::{names, selector};
 pub use level::Level;
 
 // Not a public API: only for the higher `kube-api` crates, which are released together with this one.

@@ -3,10 +3,10 @@
 use std::sync::Weak;
 use std::time::Duration;
 
+use kube_api_http::user::User;
 use kube_api_kinds::apply::LiveObject;
 use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_schema::error::Result;
-use kube_api_storage::user::User;
 use serde_json::json;
 
 use crate::catalog::view::MaterializedView;

@@ -4,12 +4,12 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
+use kube_api_http::request::{QueryParams, WriteOptions};
+use kube_api_http::user::User;
 use kube_api_kinds::apply::LiveObject;
 use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_schema::decode::Decoded;
 use kube_api_schema::error::{Error, Result};
-use kube_api_storage::request::{QueryParams, WriteOptions};
-use kube_api_storage::user::User;
 
 use crate::catalog::view::MaterializedView;
 use crate::policy::flow::reconcile::{FlowObjectChange, PendingFlowWrite, with_dangling_condition};

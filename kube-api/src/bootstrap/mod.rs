@@ -8,12 +8,12 @@ mod roles;
 use std::sync::Arc;
 
 use futures::future::try_join_all;
+use kube_api_http::user::User;
 use kube_api_kinds::apply::LiveObject;
 use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_schema::decode::Decoded;
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::keys;
-use kube_api_storage::user::User;
 use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 use tokio::time::Instant;

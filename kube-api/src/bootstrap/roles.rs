@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 
 use futures::{StreamExt, stream};
+use kube_api_http::request::DeleteOptions;
+use kube_api_http::user::User;
 use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_schema::decode::Decoded;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::meta;
-use kube_api_storage::request::DeleteOptions;
-use kube_api_storage::user::User;
 use serde_json::Value;
 
 use crate::bootstrap::SystemNamespaceInitializer;

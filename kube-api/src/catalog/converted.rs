@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use kube_api_http::config::Config;
 use kube_api_kinds::convert::Converter;
 use kube_api_kinds::kinds::Kind;
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::cache::WatchCache;
-use kube_api_storage::config::Config;
 use kube_api_storage::store_lookup::StoreLookup;
 use kube_store::Store;
 use parking_lot::Mutex;

@@ -2,8 +2,8 @@
 
 use std::sync::OnceLock;
 
+use kube_api_http::format::ResponseFormat;
 use kube_api_kinds::kinds::Kinds;
-use kube_api_storage::encode::ResponseFormat;
 use sha2::{Digest, Sha512};
 
 use crate::catalog::aggregated::AggregatedApis;
@@ -29,7 +29,7 @@ impl DiscoveryCache {
         slots[at].get_or_init(|| {
             let value = discovery::aggregated_with_apis(kinds, apis, core);
             let bytes = format.encode(&value).unwrap_or_else(|| value.to_string().into());
-            let hash = Sha512::digest(&bytes).iter().map(|byte| format!("{byte:02X}")).collect();
+            let hash = hex::encode_upper(Sha512::digest(&bytes));
             Document { bytes, hash }
         })
     }

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use kube_api_http::config::Config;
+use kube_api_http::request::ListOptions;
 use kube_api_kinds::kinds::{Kind, Kinds};
 use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::cache;
 use kube_api_storage::cache::{ObjectFilter, WatchCache};
-use kube_api_storage::config::Config;
 use kube_api_storage::keys;
-use kube_api_storage::request::ListOptions;
 use kube_store::Store;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;

@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use kube_api_http::config::Config;
 use kube_api_kinds::kinds::{Kind, Kinds};
 use kube_api_storage::cache::{WatchCache, kind_for_cache};
-use kube_api_storage::config::Config;
 use kube_api_storage::keys;
 use kube_store::Store;
 use parking_lot::{Mutex, RwLock};

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
+use kube_api_http::request::WriteOptions;
 use kube_api_kinds::apply::LiveObject;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{field_mut, is_deleting, map_mut, meta, text};
 use kube_api_schema::pointer::JsonLookupExt;
-use kube_api_storage::request::WriteOptions;
 use serde_json::{Value, json};
 
 use super::commit::AdmittedWrite;

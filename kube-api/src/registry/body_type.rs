@@ -1,11 +1,11 @@
 //! Checks that a request body has the kind that its URL implies and conforms to the schema.
 
+use kube_api_http::request::WriteOptions;
 use kube_api_kinds::kinds::{Kind, Strategy, Subresource};
 use kube_api_schema::budget;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::schema::{CheckError, FieldValidation, SchemaRef};
-use kube_api_storage::request::WriteOptions;
 use serde_json::Value;
 
 use super::SubmittedObject;

@@ -1,11 +1,11 @@
 //! The `create` verb.
 
+use kube_api_http::request::WriteOptions;
 use kube_api_kinds::admission_context;
 use kube_api_schema::budget;
 use kube_api_schema::decode::Decoded;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{clear_meta, meta, resource_version_precondition, set_meta};
-use kube_api_storage::request::WriteOptions;
 use serde_json::Value;
 
 use super::commit::AdmittedWrite;

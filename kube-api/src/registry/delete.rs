@@ -1,13 +1,13 @@
 //! The `delete` and `deletecollection` verbs.
 
 use futures::{StreamExt, stream};
+use kube_api_http::request::{DeleteOptions, ListOptions};
 use kube_api_kinds::admission_context;
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::object;
 use kube_api_schema::object::meta;
 use kube_api_schema::status;
 use kube_api_storage::keys;
-use kube_api_storage::request::{DeleteOptions, ListOptions};
 use kube_api_storage::stored::StoredObject;
 use serde_json::{Value, json};
 

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kube_api_http::body::Body;
+use kube_api_http::request::{ListOptions, ResourceVersionMatch};
 use kube_api_kinds::admission_context;
 use kube_api_kinds::kinds::Kind;
 use kube_api_schema::chunked::ChunkedList;
 use kube_api_schema::error::{Error, Result};
-use kube_api_storage::body::Body;
-use kube_api_storage::cache::{CacheEntry, ObjectFilter};
+use kube_api_storage::cache::{CacheEntry, CachedList, ObjectFilter};
 use kube_api_storage::keys;
-use kube_api_storage::request::{ListOptions, ResourceVersionMatch};
 use kube_store::{Revision, StoreExt};
 use serde_json::json;
 
@@ -56,7 +56,7 @@ impl Registry {
             let mut token = ContinueToken::decode(&options.continue_token, &filter.prefix)?;
             if token.revision == 0 {
                 cache.wait_fresh().await?;
-                token.revision = cache.list(&filter, 1).0;
+                token.revision = cache.list(&filter, 1).revision;
             }
             let page = self.list_at(&filter, token.revision, Some(token.after), options.limit).await?;
             return Ok(page.into_served_version(&subject.kind));
@@ -75,7 +75,7 @@ impl Registry {
             let page = self.list_at(&filter, self.store.revision().await?, None, options.limit).await?;
             return Ok(page.into_served_version(&subject.kind));
         }
-        let (revision, entries, rest) = cache.list(&filter, options.limit);
+        let CachedList { revision, entries, remaining: rest, .. } = cache.list(&filter, options.limit);
         cache.ensure_running()?;
         Ok(build_page(&filter, revision, entries, rest).into_served_version(&subject.kind))
     }

@@ -1,11 +1,11 @@
 //! Maintains `managedFields` on writes.
 
+use kube_api_http::request::WriteOptions;
 use kube_api_kinds::apply::{
     CrossVersionChanges, FieldChanges, FieldManager, FieldManagers, ManagedFieldsOperation,
     ManagedFieldsScope, managed_fields_after_create, managed_fields_after_update,
 };
 use kube_api_kinds::kinds::{Kind, ResourceOrSubresource};
-use kube_api_storage::request::WriteOptions;
 use serde_json::Value;
 
 use super::{Registry, ResourceRequestContext};

@@ -33,15 +33,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kube_api_http::config::Config;
+use kube_api_http::user::User;
 use kube_api_kinds::crd;
 use kube_api_kinds::kinds::{Kind, Kinds};
 use kube_api_schema::error::{Result, Target};
 use kube_api_schema::gates::DisabledFieldDropper;
 use kube_api_schema::object;
-use kube_api_storage::config::Config;
 use kube_api_storage::encode::WatchFrameCache;
 use kube_api_storage::encrypt::EncryptedStore;
-use kube_api_storage::user::User;
 use kube_store::{Revision, Store};
 use parking_lot::Mutex;
 use serde_json::Value;

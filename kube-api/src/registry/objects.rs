@@ -1,10 +1,10 @@
 //! Lets authenticators patch Secrets through the registry.
 
 use async_trait::async_trait;
+use kube_api_http::request::{QueryParams, WriteOptions};
+use kube_api_http::user::User;
 use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_schema::error::Result;
-use kube_api_storage::request::{QueryParams, WriteOptions};
-use kube_api_storage::user::User;
 use serde_json::Value;
 
 use super::{PatchType, Registry, ResourceRequestContext};

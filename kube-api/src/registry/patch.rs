@@ -1,6 +1,7 @@
 //! The `patch` verb.
 
 use bytes::Bytes;
+use kube_api_http::request::WriteOptions;
 use kube_api_kinds::apply::LiveObject;
 use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_schema::budget;
@@ -8,7 +9,6 @@ use kube_api_schema::decode;
 use kube_api_schema::decode::MediaType;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::patch::{PatchError, json_patch, merge_patch, strategic_merge};
-use kube_api_storage::request::WriteOptions;
 use serde_json::Value;
 
 use super::{ExpectedBodyKind, Registry, ResourceRequestContext, SubmittedObject, WriteResult};

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::Stream;
+use kube_api_http::request::{ListOptions, ResourceVersionMatch};
 use kube_api_kinds::kinds::Kind;
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::cache::{
     CacheWatcher, ObjectFilter, SharedWatchEvent, WatchCache, WatchMessage, WatchStart,
 };
 use kube_api_storage::encode::WatchFrameCache;
-use kube_api_storage::request::{ListOptions, ResourceVersionMatch};
 use tokio::time::Sleep;
 
 use super::{Registry, ResourceRequestContext};

@@ -1,6 +1,7 @@
 //! The first steps of every write: checks the body against the URL and the schema, and applies defaults.
 
 use bytes::Bytes;
+use kube_api_http::request::WriteOptions;
 use kube_api_kinds::apply::{FieldManagers, take_client_managed_fields};
 use kube_api_kinds::kinds::Kind;
 use kube_api_schema::budget;
@@ -9,7 +10,6 @@ use kube_api_schema::error::{Error, Result};
 use kube_api_schema::nesting::{PARSER_LIMIT, depth};
 use kube_api_schema::object::{meta, meta_mut, set_meta};
 use kube_api_schema::schema::{CheckError, MismatchedValue};
-use kube_api_storage::request::WriteOptions;
 use serde_json::Value;
 use serde_json::value::RawValue;
 

@@ -1,11 +1,11 @@
 //! The read, modify, validate and compare-and-swap loop behind updates, patches and subresource writes.
 
+use kube_api_http::request::WriteOptions;
 use kube_api_kinds::apply::{LiveObject, ignore_timestamp_only_change};
 use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_schema::budget;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{clear_meta, meta, resource_version_precondition};
-use kube_api_storage::request::WriteOptions;
 use kube_api_storage::stored::StoredObject;
 
 use super::commit::AdmittedWrite;

@@ -9,10 +9,10 @@ use futures::StreamExt;
 use http::header::{CONNECTION, HeaderValue, LOCATION};
 use http::{Request, Response, StatusCode};
 use http_body_util::BodyStream;
+use kube_api_http::body::Body;
+use kube_api_http::request::Verb;
+use kube_api_http::user::InProcessUser;
 use kube_api_schema::error::{Error, Result};
-use kube_api_storage::body::Body;
-use kube_api_storage::request::Verb;
-use kube_api_storage::user::InProcessUser;
 use tokio::sync::OwnedSemaphorePermit;
 use tower::util::BoxCloneSyncService;
 use tower::{Service, ServiceExt};
@@ -185,8 +185,8 @@ fn in_process_request(call: ApiRequest, body: Bytes) -> Request<Body> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kube_api_storage::request::{NegotiatedEncoding, RequestInfo, SupportedEncodings};
-    use kube_api_storage::user::User;
+    use kube_api_http::request::{NegotiatedEncoding, RequestInfo, SupportedEncodings};
+    use kube_api_http::user::User;
 
     #[test]
     fn security_in_process_aggregated_api_gets_no_bearer_token() {

@@ -5,12 +5,12 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use http::{Request, Response};
+use kube_api_http::body::Body;
+use kube_api_http::config::Config;
 use kube_api_kinds::kinds::Kinds;
 use kube_api_pki::pki::Identity;
 use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
-use kube_api_storage::body::Body;
-use kube_api_storage::config::Config;
 use kube_api_storage::encrypt::{EncryptedStore, Encryption};
 use kube_api_storage::level::ClusterVersionRecord;
 use kube_api_storage::reload;
@@ -420,11 +420,8 @@ impl Builder {
         let encrypted =
             self.encryption.map(|encryption| Arc::new(EncryptedStore::new(Arc::clone(&plain), encryption)));
         let store = encrypted.clone().map_or(plain, |store| store as Arc<dyn Store>);
-        let store = if is_stock {
-            UpstreamValueTranslation::new(self.config.feature_gates.level()).over(store)
-        } else {
-            store
-        };
+        let level = self.config.feature_gates.level();
+        let store = if is_stock { UpstreamValueTranslation::new(level).over(store) } else { store };
         let admission_plugins = self.admission.static_plugins(&self.config);
         let mut registry = Registry::start(store, kinds, self.config, admission_plugins);
         (registry.encrypted, registry.pool.has_bitmap) = (encrypted, is_stock);

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use http::{Response, StatusCode};
 use jiff::Timestamp;
+use kube_api_http::body::Body;
+use kube_api_http::request::{ListOptions, Verb};
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::JsonLookupExt;
-use kube_api_storage::body::Body;
-use kube_api_storage::request::{ListOptions, Verb};
 use serde_json::{Value, json};
 
 use super::call::ApiRequest;

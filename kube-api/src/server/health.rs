@@ -1,7 +1,8 @@
 //! The `/healthz`, `/livez` and `/readyz` endpoints.
 
 use http::{HeaderValue, Response, StatusCode};
-use kube_api_storage::body::Body;
+use kube_api_http::body::Body;
+use kube_store_prometheus::{MetricType, TextEncoder};
 
 use super::call::ApiRequest;
 use super::{ApiServerState, respond};
@@ -64,18 +65,14 @@ impl ApiServerState {
 
     /// Serves `/metrics/slis`, which reports the health checks as Prometheus metrics.
     pub(super) async fn health_metrics(&self) -> Response<Body> {
-        let mut text =
-            "# HELP kubernetes_healthcheck Whether a check passes.\n# TYPE kubernetes_healthcheck gauge\n"
-                .to_owned();
+        let mut encoder = TextEncoder::default();
+        encoder.family("kubernetes_healthcheck", MetricType::Gauge, "Whether a check passes.");
         for endpoint in ["healthz", "livez", "readyz"] {
             for (name, failure) in self.run_health_checks(endpoint).await {
-                let passes = u8::from(failure.is_none());
-                text.push_str(&format!(
-                    "kubernetes_healthcheck{{name={name:?},type={endpoint:?}}} {passes}\n"
-                ));
+                encoder.sample(&[("name", name.as_str()), ("type", endpoint)], u8::from(failure.is_none()));
             }
         }
-        plain(StatusCode::OK, text)
+        plain(StatusCode::OK, encoder.finish())
     }
 
     async fn run_health_checks(&self, endpoint: &str) -> Vec<HealthCheckResult> {

@@ -4,9 +4,9 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kube_api_http::request::Verb;
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::keys;
-use kube_api_storage::request::Verb;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
@@ -15,7 +15,7 @@ use crate::registry::Registry;
 
 /// The object size in bytes from which a request counts as CPU-heavy. Decoding, updating, validating and
 /// encoding such an object takes milliseconds, and much longer for some patches.
-pub(crate) const HEAVY_MIN_BYTES: usize = kube_api_storage::body::LARGE_BODY_BYTES;
+pub(crate) const HEAVY_MIN_BYTES: usize = kube_api_http::body::LARGE_BODY_BYTES;
 
 /// Whether a request may block a thread for long: it has a large body, patches a large object, or fetches an
 /// OpenAPI document, which is built from every kind's schema.

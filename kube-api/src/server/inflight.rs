@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use kube_api_http::config::Config;
+use kube_api_http::request::{RequestInfo, Verb};
+use kube_api_http::user::User;
 use kube_api_schema::error::{Error, Result};
-use kube_api_storage::config::Config;
-use kube_api_storage::request::{RequestInfo, Verb};
-use kube_api_storage::user::User;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;

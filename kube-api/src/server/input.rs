@@ -1,6 +1,7 @@
 //! Decodes request bodies.
 
 use bytes::Bytes;
+use kube_api_http::request::{DeleteOptions, SupportedEncodings};
 use kube_api_kinds::admission_context;
 use kube_api_kinds::kinds::Kind;
 use kube_api_schema::decode;
@@ -8,7 +9,6 @@ use kube_api_schema::decode::{Decoded, MediaType};
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::schema;
 use kube_api_schema::schema::FieldValidation;
-use kube_api_storage::request::{DeleteOptions, SupportedEncodings};
 
 use super::call::ApiRequest;
 use crate::registry::{PatchType, SubmittedObject};

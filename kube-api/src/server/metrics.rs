@@ -3,7 +3,7 @@
 //!
 //! Upstream's `workqueue_*` metrics are absent, because the API server has no work queues.
 
-mod process;
+mod build_info;
 mod requests;
 mod storage;
 mod store;
@@ -13,9 +13,10 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use http::{HeaderValue, Method, Response};
+use kube_api_http::body::Body;
+use kube_api_http::request::{RequestInfo, Verb};
 use kube_api_kinds::kinds::Kinds;
-use kube_api_storage::body::Body;
-use kube_api_storage::request::{RequestInfo, Verb};
+use kube_store_prometheus::{TextEncoder, encode_process_metrics};
 use prometheus_client::registry::Registry;
 
 use crate::net::outbound;
@@ -106,7 +107,7 @@ impl ApiServerMetrics {
         metrics.registry.register_collector(Box::new(storage::StorageMetricsCollector(Arc::clone(objects))));
         metrics.registry.register_collector(Box::new(calls.clone()));
         metrics.stored = Some((Arc::clone(objects), calls));
-        metrics.registry.register_collector(Box::new(process::ProcessCollector(objects.level())));
+        metrics.registry.register_collector(Box::new(build_info::BuildInfoCollector(objects.level())));
         metrics.registry.register_collector(Box::new(objects.admission.timings.metrics.clone()));
         metrics.registry.register_collector(Box::new(outbound::ClientMetricsCollector));
         metrics
@@ -154,7 +155,10 @@ impl ApiServerMetrics {
 
     pub(crate) fn response(&self) -> Response<Body> {
         self.prune_deleted_crd_series();
-        let mut response = Response::new(Body::from(metrics_text(&self.registry)));
+        let mut process = TextEncoder::default();
+        encode_process_metrics(&mut process);
+        let mut response =
+            Response::new(Body::from(process.finish() + metrics_text(&self.registry).as_str()));
         response
             .headers_mut()
             .insert(http::header::CONTENT_TYPE, HeaderValue::from_static(METRICS_CONTENT_TYPE));
@@ -194,7 +198,7 @@ mod tests {
 
     use http::StatusCode;
 
-    use kube_api_storage::body::BodyObserver;
+    use kube_api_http::body::BodyObserver;
 
     use super::*;
 

@@ -36,8 +36,8 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::BodyExt;
-use kube_api_storage::body::Body;
-use kube_api_storage::user::{InProcessUser, User};
+use kube_api_http::body::Body;
+use kube_api_http::user::{InProcessUser, User};
 use tower::Service;
 
 pub use builder::Builder;

@@ -10,11 +10,11 @@ use http::header::{ACCEPT, CONNECTION, HeaderValue};
 use http::request::Parts;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, BodyStream, Limited};
+use kube_api_http::body::Body;
+use kube_api_http::request::{QueryParams, RequestInfo, Verb};
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::JsonLookupExt;
-use kube_api_storage::body::Body;
-use kube_api_storage::request::{QueryParams, RequestInfo, Verb};
 use serde_json::Value;
 
 use super::call::{ApiRequest, RequestBody};
@@ -185,9 +185,9 @@ mod tests {
     use super::*;
     use crate::policy::admission::{Admission, Review};
     use crate::server::ApiServer;
+    use kube_api_http::user::User;
     use kube_api_kinds::admission_context;
     use kube_api_kinds::lookup::Lookup;
-    use kube_api_storage::user::User;
 
     #[derive(Debug)]
     struct Careful;

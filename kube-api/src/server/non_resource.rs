@@ -1,13 +1,13 @@
 //! Non-resource endpoints: discovery, OpenAPI, version, health, metrics and JWKS.
 
 use http::{HeaderValue, Response, StatusCode};
+use kube_api_http::body::Body;
+use kube_api_http::format::ResponseFormat;
+use kube_api_http::request::{NegotiatedEncoding, SupportedEncodings, accepts_gzip, preferred_media_type};
 use kube_api_kinds::kinds::GroupVersion;
 use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
-use kube_api_storage::body::Body;
 use kube_api_storage::encode;
-use kube_api_storage::encode::ResponseFormat;
-use kube_api_storage::request::{NegotiatedEncoding, SupportedEncodings, accepts_gzip, preferred_media_type};
 use serde_json::{Value, json};
 
 use super::call::ApiRequest;

@@ -8,8 +8,8 @@ use hyper::upgrade::OnUpgrade;
 use hyper::{client, server};
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
+use kube_api_http::body::Body;
 use kube_api_schema::error::Error;
-use kube_api_storage::body::Body;
 
 use super::call::RequestBody;
 use super::{AsUser, ResponseFuture, box_body, respond};

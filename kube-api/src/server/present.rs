@@ -4,14 +4,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kube_api_clock::Clock;
+use kube_api_http::body::Body;
+use kube_api_http::format::ResponseFormat;
+use kube_api_http::request::{NegotiatedEncoding, ObjectRepresentation};
 use kube_api_kinds::kinds::Kind;
 use kube_api_kinds::table::{IncludeObject, partial_list, partial_object, row, table};
 use kube_api_schema::nesting;
-use kube_api_storage::body::Body;
 use kube_api_storage::cache::SharedWatchEvent;
 use kube_api_storage::encode;
-use kube_api_storage::encode::{ListEnvelope, ResponseFormat, WatchFrameCache};
-use kube_api_storage::request::{NegotiatedEncoding, ObjectRepresentation};
+use kube_api_storage::encode::{ListEnvelope, WatchFrameCache};
 use kube_store::Revision;
 use serde_json::{Value, json};
 

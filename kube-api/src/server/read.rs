@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode};
+use kube_api_http::body::Body;
+use kube_api_http::format::ResponseFormat;
+use kube_api_http::request::{ListOptions, ObjectRepresentation};
 use kube_api_kinds::table::IncludeObject;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::nesting;
-use kube_api_storage::body::Body;
-use kube_api_storage::encode::ResponseFormat;
-use kube_api_storage::request::{ListOptions, ObjectRepresentation};
 
 use super::call::ApiRequest;
 use super::{ApiServerState, respond};

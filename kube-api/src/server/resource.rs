@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use http::{Response, StatusCode};
+use kube_api_http::body::Body;
+use kube_api_http::request::{ListOptions, RequestInfo, Verb};
 use kube_api_kinds::kinds::{Kind, ResourceOrSubresource};
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::meta;
-use kube_api_storage::body::Body;
-use kube_api_storage::request::{ListOptions, RequestInfo, Verb};
 
 use super::call::ApiRequest;
 use super::input::{delete_options, parse};

@@ -7,9 +7,9 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER, VARY};
 use http::{HeaderValue, Response, StatusCode};
+use kube_api_http::body::{Body, BodyChunkIter};
 use kube_api_schema::chunked::CHUNK_SIZE;
 use kube_api_schema::error::Error;
-use kube_api_storage::body::{Body, BodyChunkIter};
 use serde_json::Value;
 
 /// The maximum number of `Warning` headers per response.

@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{Response, StatusCode};
+use kube_api_http::body::Body;
+use kube_api_http::request::{Verb, WriteOptions};
+use kube_api_http::user::User;
 use kube_api_kinds::kinds::Kind;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_schema::selector::{FieldRequirement, FieldSelector};
-use kube_api_storage::body::Body;
-use kube_api_storage::request::{Verb, WriteOptions};
-use kube_api_storage::user::User;
 use serde_json::{Map, Value, json};
 
 use super::call::ApiRequest;

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use http::Response;
-use kube_api_storage::body::Body;
+use kube_api_http::body::Body;
 use tokio_util::sync::CancellationToken;
 
 use super::ApiServer;

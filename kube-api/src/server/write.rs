@@ -2,6 +2,7 @@
 //! apply creates the object.
 
 use bytes::Bytes;
+use kube_api_http::request::{Verb, WriteOptions};
 use kube_api_kinds::admission_context;
 use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_schema::decode::Decoded;
@@ -10,7 +11,6 @@ use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{is_deleting, resource_version_precondition};
 use kube_api_schema::schema::FieldValidation;
-use kube_api_storage::request::{Verb, WriteOptions};
 
 use super::ApiServerState;
 use super::call::ApiRequest;

@@ -3,18 +3,15 @@
 //! This crate is a layer of `kube-api`, which re-exports it. It does no authorization, admission or validation.
 //!
 //! - [`encrypt`] wraps a store according to an `EncryptionConfiguration`.
-//! - [`request`] parses URLs and options, [`user`] describes the authenticated user, and [`body`] has the
-//!   response body.
-//! - [`config`] has the API server's settings.
 //! - `keys` builds storage keys, `cache` is the watch cache, and `encode` encodes responses. `survey` checks
 //!   a store before the first write, `level` records its Kubernetes version, `stock` translates to upstream's
 //!   keys and encodings, and `reload` watches configuration files.
 
-pub mod body;
-pub mod config;
 pub mod encrypt;
-pub mod request;
-pub mod user;
+
+// These modules were released under this crate's name.
+#[doc(hidden)]
+pub use kube_api_http::{body, config, request, user};
 
 // Not a public API: only for the higher `kube-api` crates, which are released together with this one.
 #[doc(hidden)]

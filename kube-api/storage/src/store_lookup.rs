@@ -18,11 +18,11 @@ use crate::stored::StoredObject;
 pub struct StoreLookup {
     store: Arc<dyn Store>,
     dials_endpoints: bool,
-    webhooks: crate::config::Webhooks,
+    webhooks: kube_api_http::config::Webhooks,
 }
 
 impl StoreLookup {
-    pub fn new(store: Arc<dyn Store>, config: &crate::config::Config) -> Self {
+    pub fn new(store: Arc<dyn Store>, config: &kube_api_http::config::Config) -> Self {
         Self { store, dials_endpoints: config.dial_endpoints, webhooks: config.webhooks.clone() }
     }
 }

@@ -1,4 +1,4 @@
-//! Logic shared by all Kubernetes components: quantities, selectors, taints, pod resource requests and quota usage.
+//! Logic shared by all Kubernetes components: quantities, names, selectors, taints, pod requests and quota usage.
 //!
 //! Pure functions over JSON objects, with no clock, client or Kubernetes API types. Objects are not validated here: a
 //! malformed field is treated as absent.
@@ -16,15 +16,24 @@
 //! | module | purpose |
 //! |---|---|
 //! | [`quantity`] | quantities such as `500m` and `1Gi`: parsing, comparison and canonical form |
-//! | [`selector`], [`taint`] | matching of selector requirements and tolerations |
+//! | [`names`] | validation of object names, label keys and label values |
+//! | [`selector`] | label and field selectors: parsing and matching |
+//! | [`taint`] | matching of tolerations |
 //! | [`totals`] | a pod's resources, totalled over its containers |
 //! | [`quota`] | an object's `ResourceQuota` usage, and whether the quota applies to it |
 
+pub mod names;
 pub mod quantity;
 pub mod quota;
 pub mod selector;
 pub mod taint;
 pub mod totals;
+
+// Not a public API: only for the crates that are released together with this one.
+#[doc(hidden)]
+pub mod cron;
+#[doc(hidden)]
+pub mod quote;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -44,6 +44,19 @@ pub enum QuantityError {
 }
 
 impl Quantity {
+    /// Creates a quantity from milli-units, in decimal format.
+    #[doc(hidden)]
+    pub fn from_millis(millis: i64) -> Self {
+        Self { nanos: i128::from(millis) * (NANO / 1000), format: QuantityFormat::Decimal }
+    }
+
+    /// Returns the same value, serialized with binary suffixes such as `Mi`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_binary_format(self) -> Self {
+        Self { format: QuantityFormat::Binary, ..self }
+    }
+
     /// The value in units of 10⁻⁹.
     pub fn nanos(self) -> i128 {
         self.nanos
@@ -128,18 +141,29 @@ impl FromStr for Quantity {
     type Err = QuantityError;
 
     fn from_str(text: &str) -> Result<Self, QuantityError> {
-        let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
-        let split = unsigned.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(unsigned.len());
-        let (number, suffix) = unsigned.split_at(split);
-        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-        if whole.is_empty() && fraction.is_empty() || fraction.contains('.') || !is_well_formed_suffix(suffix)
-        {
-            return Err(QuantityError::Format);
-        }
-        let (base, exponent, format) = parse_suffix(suffix).ok_or(QuantityError::Suffix)?;
-        let magnitude = nanos(whole, fraction, base, exponent);
-        Ok(Self { nanos: if text.starts_with('-') { -magnitude } else { magnitude }, format })
+        let (nanos, format) = parse(text)?;
+        Ok(Self { nanos: nanos.clamp(-MAX_NANOS, MAX_NANOS), format })
     }
+}
+
+/// Parses a quantity into units of 10⁻⁹. Saturates at `±i128::MAX`, whereas [`Quantity`] is capped at
+/// `i64::MAX` whole units.
+#[doc(hidden)]
+pub fn parse_nanos(text: &str) -> Option<i128> {
+    parse(text).ok().map(|(nanos, _)| nanos)
+}
+
+fn parse(text: &str) -> Result<(i128, QuantityFormat), QuantityError> {
+    let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
+    let split = unsigned.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(unsigned.len());
+    let (number, suffix) = unsigned.split_at(split);
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    if whole.is_empty() && fraction.is_empty() || fraction.contains('.') || !is_well_formed_suffix(suffix) {
+        return Err(QuantityError::Format);
+    }
+    let (base, exponent, format) = parse_suffix(suffix).ok_or(QuantityError::Suffix)?;
+    let magnitude = nanos(whole, fraction, base, exponent);
+    Ok((if text.starts_with('-') { -magnitude } else { magnitude }, format))
 }
 
 fn is_well_formed_suffix(suffix: &str) -> bool {
@@ -173,7 +197,7 @@ fn parse_suffix(suffix: &str) -> Option<(i128, i32, QuantityFormat)> {
     digits.parse().ok().map(|exponent| (10, exponent, QuantityFormat::Exponent))
 }
 
-/// Computes the magnitude in units of 10⁻⁹, rounded up and capped at `MAX_NANOS`.
+/// Computes the magnitude in units of 10⁻⁹, rounded up and saturating.
 fn nanos(whole: &str, fraction: &str, base: i128, exponent: i32) -> i128 {
     let fraction = fraction.trim_end_matches('0');
     let mut digits = whole.bytes().chain(fraction.bytes()).skip_while(|digit| *digit == b'0');
@@ -187,20 +211,21 @@ fn nanos(whole: &str, fraction: &str, base: i128, exponent: i32) -> i128 {
     let mut power_of_ten = 9_i32.saturating_add(dropped).saturating_sub(fraction_digits);
     let mut value = mantissa;
     if base == 2 {
-        match 2_i128.checked_pow(exponent.unsigned_abs()).and_then(|f| value.checked_mul(f)) {
-            Some(scaled) => value = scaled,
-            None => return MAX_NANOS,
+        // Round off trailing digits until the product fits.
+        while value > i128::MAX >> exponent {
+            (value, power_of_ten) = (div_up(value, 10), power_of_ten.saturating_add(1));
         }
+        value <<= exponent;
     } else {
         power_of_ten = power_of_ten.saturating_add(exponent);
     }
-    scale_by_power_of_ten(value, power_of_ten, dropped > 0).min(MAX_NANOS)
+    scale_by_power_of_ten(value, power_of_ten, dropped > 0)
 }
 
 fn scale_by_power_of_ten(value: i128, power_of_ten: i32, inexact: bool) -> i128 {
     if power_of_ten >= 0 {
         let factor = 10_i128.checked_pow(power_of_ten.unsigned_abs());
-        return factor.and_then(|f| value.checked_mul(f)).unwrap_or(MAX_NANOS);
+        return factor.and_then(|f| value.checked_mul(f)).unwrap_or(i128::MAX);
     }
     match 10_i128.checked_pow(power_of_ten.unsigned_abs()) {
         Some(divisor) => div_up(value, divisor) + i128::from(inexact && value % divisor == 0),
@@ -269,6 +294,7 @@ mod tests {
             ("1000e3", "1e6"),
             ("-1.0m", "-1m"),
             ("0.1n", "1n"),
+            ("0.99999999999999999999999999999Ti", "1Ti"),
             ("512", "512"),
             ("1Ki", "1Ki"),
             ("0.5Ki", "512"),
@@ -282,10 +308,10 @@ mod tests {
 
     #[test]
     fn malformed_quantities_are_rejected() {
-        for text in ["", "a", "1.2.3", "1 Gi", "--1", "+", "1Gi5x"] {
+        for text in ["", "a", "1.2.3", "1 Gi", "--1", "+", "1Gi5x", "m", "1Xi", "."] {
             assert_eq!(text.parse::<Quantity>(), Err(QuantityError::Format), "{text}");
         }
-        for text in ["1ki", "1Ke", "1mm", "1Gi5"] {
+        for text in ["1ki", "1Ke", "1mm", "1Gi5", "1e"] {
             assert_eq!(text.parse::<Quantity>(), Err(QuantityError::Suffix), "{text}");
         }
     }
@@ -295,7 +321,52 @@ mod tests {
         let q = |t: &str| t.parse::<Quantity>().unwrap();
         assert!(q("1Gi") > q("1G"));
         assert_eq!(q("1000m"), q("1"));
-        assert_eq!(q("1500u").millis(), 2);
-        assert_eq!(q("100m").value(), 1);
+        let table = [
+            ("0", 0, 0),
+            ("1", 1, 1000),
+            ("100m", 1, 100),
+            ("1.5", 2, 1500),
+            ("0.1", 1, 100),
+            (".5", 1, 500),
+            ("1Ki", 1024, 1_024_000),
+            ("1.5Gi", 1_610_612_736, 1_610_612_736_000),
+            ("2k", 2000, 2_000_000),
+            ("1e3", 1000, 1_000_000),
+            ("1E2", 100, 100_000),
+            ("5E", 5_000_000_000_000_000_000, i64::MAX),
+            ("-1", -1, -1000),
+            ("+2", 2, 2000),
+            ("1n", 1, 1),
+            ("1500u", 1, 2),
+            ("100Ei", i64::MAX, i64::MAX),
+        ];
+        for (text, units, millis) in table {
+            assert_eq!((q(text).value(), q(text).millis()), (units, millis), "{text}");
+        }
+    }
+
+    #[test]
+    fn parse_nanos_handles_tiny_and_huge_values() {
+        for (text, nanos) in [
+            ("40Gi", 42_949_672_960_000_000_000),
+            ("2.5", 2_500_000_000),
+            ("-1n", -1),
+            ("0.1n", 1),
+            ("16Ei", 18_446_744_073_709_551_616_000_000_000),
+            ("1e99", i128::MAX),
+            ("1e2147483647", i128::MAX),
+        ] {
+            assert_eq!(parse_nanos(text), Some(nanos), "{text}");
+        }
+    }
+
+    #[test]
+    fn computed_quantities_serialize_in_canonical_form() {
+        for (millis, decimal, binary) in
+            [(1500, "1500m", "1500m"), (1_000_000, "1k", "1k"), (2_048_000, "2048", "2Ki")]
+        {
+            assert_eq!(Quantity::from_millis(millis).to_string(), decimal);
+            assert_eq!(Quantity::from_millis(millis).with_binary_format().to_string(), binary);
+        }
     }
 }

@@ -42,19 +42,7 @@ fn format_time(at: i64) -> String {
 
 /// Formats milliseconds as a Go duration, such as `15.02s` or `1m0s`.
 fn format_duration(millis: i64) -> String {
-    if millis < 1000 {
-        return if millis > 0 { format!("{millis}ms") } else { "0s".to_owned() };
-    }
-    let (hours, minutes) = (millis / 3_600_000, millis / 60_000 % 60);
-    let seconds = match (millis / 1000 % 60, millis % 1000) {
-        (whole, 0) => whole.to_string(),
-        (whole, rest) => format!("{whole}.{rest:03}").trim_end_matches('0').to_owned(),
-    };
-    match (hours, minutes) {
-        (0, 0) => format!("{seconds}s"),
-        (0, _) => format!("{minutes}m{seconds}s"),
-        _ => format!("{hours}h{minutes}m{seconds}s"),
-    }
+    kube_api_compat::duration::format(jiff::SignedDuration::from_millis(millis.max(0)))
 }
 
 impl MetricsKind {
@@ -165,21 +153,6 @@ pub(crate) fn table(measured: &[ObjectUsage], include: &str) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn durations_are_formatted_like_go() {
-        for (millis, expected) in [
-            (0, "0s"),
-            (250, "250ms"),
-            (10_000, "10s"),
-            (15_020, "15.02s"),
-            (60_000, "1m0s"),
-            (75_500, "1m15.5s"),
-            (3_600_000, "1h0m0s"),
-        ] {
-            assert_eq!(format_duration(millis), expected);
-        }
-    }
 
     #[test]
     fn usage_is_formatted_as_quantities() {

@@ -6,6 +6,7 @@ use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use kube::Client;
 use kube::core::Status;
+use kube_api_compat::url;
 use serde::Deserialize;
 
 use crate::route::{MetricsKind, MetricsTarget};
@@ -106,13 +107,6 @@ fn path(target: &MetricsTarget<'_>) -> String {
     format!("/api/v1{of}/{plural}{name}")
 }
 
-fn percent_encode(text: &str) -> String {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte);
-    text.bytes()
-        .map(|byte| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
-        .collect()
-}
-
 fn get<B: From<Vec<u8>>>(uri: String) -> kube::Result<Request<B>> {
     Request::get(uri).body(Vec::new().into()).map_err(kube::Error::HttpError)
 }
@@ -129,7 +123,7 @@ pub(crate) async fn find(
     }
     let (selectors, mut found, mut next) = (selectors(target.kind, query), Vec::new(), String::new());
     loop {
-        let uri = format!("{path}?limit={PAGE_SIZE}&{selectors}&continue={}", percent_encode(&next));
+        let uri = format!("{path}?limit={PAGE_SIZE}&{selectors}&continue={}", url::escape(&next));
         let page: ListPage = client.request(get(uri)?).await?;
         found.extend(page.items.unwrap_or_default());
         next = page.metadata.next.unwrap_or_default();
@@ -141,7 +135,7 @@ pub(crate) async fn find(
 
 /// Fetches a kubelet's `/metrics/resource` through the `nodes/proxy` subresource.
 pub(crate) async fn scrape_kubelet(client: &Client, node: &str) -> kube::Result<String> {
-    let uri = format!("/api/v1/nodes/{}/proxy/metrics/resource", percent_encode(node));
+    let uri = format!("/api/v1/nodes/{}/proxy/metrics/resource", url::escape(node));
     let response = client.send(get(uri)?).await?;
     let status = response.status();
     let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES)

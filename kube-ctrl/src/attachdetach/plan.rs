@@ -28,7 +28,7 @@ pub(super) struct AttachFailure {
 pub(super) fn attachment_name(volume: &PersistentVolume, node: &str) -> Option<String> {
     let source = volume.spec.as_ref()?.csi.as_ref()?;
     let digest = digest(&SHA256, format!("{}{}{node}", source.volume_handle, source.driver).as_bytes());
-    Some(digest.as_ref().iter().fold("csi-".to_owned(), |name, byte| format!("{name}{byte:02x}")))
+    Some(format!("csi-{}", hex::encode(digest)))
 }
 
 /// Returns the unique volume name used in `volumesAttached` and `volumesInUse` of a node's status.

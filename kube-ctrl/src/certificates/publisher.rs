@@ -29,8 +29,7 @@ impl TrustBundlePublisher {
 /// Builds the ClusterTrustBundle for a CA. Its name has the same content hash as upstream's, so that each
 /// implementation recognizes the other's bundle.
 fn build_bundle(pem: &str) -> ClusterTrustBundle {
-    let hash: String =
-        digest(&SHA256, pem.as_bytes()).as_ref().iter().take(12).map(|byte| format!("{byte:02x}")).collect();
+    let hash = hex::encode(&digest(&SHA256, pem.as_bytes()).as_ref()[..12]);
     ClusterTrustBundle {
         types: Some(TypeMeta::resource::<ClusterTrustBundle>()),
         metadata: ObjectMeta {

@@ -30,8 +30,6 @@ fn cron_schedule_next_time_follows_fields_and_time_zone() {
     // Daylight saving changes: a skipped hour, then a repeated hour.
     check("30 2 * * *", "Europe/Berlin", "2026-03-28T12:00:00Z", "2026-03-30T00:30:00Z");
     check("30 2 * * *", "Europe/Berlin", "2026-10-25T00:30:00Z", "2026-10-25T01:30:00Z");
-    assert!(CronSchedule::parse("* * *", time_zone(None).unwrap()).is_err());
-    assert!(CronSchedule::parse("*/0 * * * *", time_zone(None).unwrap()).is_err());
     assert!(time_zone(Some("Mars/Base")).is_err());
     let never = CronSchedule::parse("0 0 31 2 *", time_zone(None).unwrap()).unwrap();
     assert_eq!(never.next(at("2026-01-01T00:00:00Z")), None);

@@ -1,17 +1,20 @@
 //! A client for the resource, custom and external metrics APIs.
 
-use super::ScaleTarget;
-use super::fetch_error::MetricsFetchError;
-use super::quantity::parse_milli;
+use std::collections::BTreeMap;
+
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::autoscaling::v2::{CrossVersionObjectReference, MetricIdentifier, MetricSpec};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::Client;
 use kube::api::{ListParams, Request};
 use kube::core::Selector;
+use kube_api_compat::url;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use std::collections::BTreeMap;
+
+use super::ScaleTarget;
+use super::fetch_error::MetricsFetchError;
+use super::quantity::parse_milli;
 
 /// The sampling window assumed for a metric value that reports none.
 const DEFAULT_WINDOW: SignedDuration = SignedDuration::from_mins(1);
@@ -90,21 +93,13 @@ impl PodMetrics {
     }
 }
 
-/// Percent-encodes a value for a URL query.
-fn percent_encode(text: &str) -> String {
-    let is_unreserved = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte);
-    text.bytes()
-        .map(|byte| if is_unreserved(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
-        .collect()
-}
-
 /// Builds the query string with `labelSelector` for the objects and `metricLabelSelector` for the metric.
 fn selector_query(objects: Option<&str>, metric: &MetricIdentifier) -> String {
     let labels = metric.selector.clone().and_then(|selector| Selector::try_from(selector).ok());
     let labels = labels.map(|labels| labels.to_string()).filter(|labels| !labels.is_empty());
     let pairs = [("labelSelector", objects.map(str::to_owned)), ("metricLabelSelector", labels)];
     let pairs =
-        pairs.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", percent_encode(&value?))));
+        pairs.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", url::escape(&value?))));
     pairs.collect::<Vec<_>>().join("&")
 }
 

@@ -15,7 +15,6 @@ mod plan;
 mod proposal;
 mod quantity;
 mod replicas;
-mod selector;
 mod telemetry;
 #[cfg(test)]
 mod tests;
@@ -30,12 +29,12 @@ use crate::{Clock, Config, Error, Result};
 use jiff::Timestamp;
 use k8s_openapi::api::autoscaling::v2::{HorizontalPodAutoscaler, HorizontalPodAutoscalerSpec};
 use kube::api::ApiResource;
-use kube::core::{Selector, SelectorExt};
+use kube_api_values::selector::LabelSelector;
 use kube_ctrl_informer::Field;
 use limits::ScalingHistory;
 use parking_lot::Mutex;
 use proposal::{MetricFailure, ReplicaProposalResult};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -57,7 +56,7 @@ pub struct HorizontalPodAutoscalerController {
 #[derive(Debug, Default)]
 struct HpaState {
     history: ScalingHistory,
-    selector: Option<Selector>,
+    selector: Option<LabelSelector>,
 }
 
 /// The observed state of one HorizontalPodAutoscaler.
@@ -151,13 +150,14 @@ impl HorizontalPodAutoscalerController {
                 MetricFailure::new("InvalidSelector", message.into(), "selector is required".into());
             return Err(MetricFailure { event_reason: "SelectorRequired", ..failure });
         }
-        let selector = selector::parse(&target.selector).map_err(|why| {
+        let selector = LabelSelector::parse(&target.selector).map_err(|why| {
             let why =
                 format!("couldn't convert selector into a corresponding internal selector object: {why}");
             MetricFailure::new("InvalidSelector", why.clone(), why)
         })?;
-        let none = BTreeMap::new();
-        let selects = |by: &Selector, pod: &Pod| by.matches(pod.metadata.labels.as_ref().unwrap_or(&none));
+        let selects = |by: &LabelSelector, pod: &Pod| {
+            by.matches(|key| pod.metadata.labels.as_ref()?.get(key).map(String::as_str))
+        };
         let mut pods = self.pods.in_namespace(&key.namespace);
         pods.retain(|pod| selects(&selector, pod));
         let mut states = self.states.lock();

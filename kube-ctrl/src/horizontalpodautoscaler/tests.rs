@@ -3,14 +3,13 @@ use super::limits::{ScalingHistory, ScalingLimits};
 use super::metrics::{MetricReading, PodMetricSample};
 use super::proposal::{ReplicaProposalResult, highest_proposal, propose};
 use super::quantity::{format_milli, parse_milli};
-use super::{AutoscalerReconcileInput, ScaleTarget, plan, selector, telemetry};
+use super::{AutoscalerReconcileInput, ScaleTarget, plan, telemetry};
 use crate::pods::Pod;
 use crate::runner::{Action, ActionCounts, Plan, ReconcileSummary};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::autoscaling::v2::{HorizontalPodAutoscaler, HorizontalPodAutoscalerSpec};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::api::ApiResource;
-use kube::core::SelectorExt;
 use kube_ctrl_informer::Field;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -30,10 +29,12 @@ fn hpa_quantities_parse_and_format_as_milli_units() {
         ("2Ki", 2_048_000),
         ("1e3", 1_000_000),
         ("1n", 1),
+        ("-1500u", -1),
     ] {
         assert_eq!(parse_milli(&Quantity(text.into())), Some(value), "{text}");
     }
     assert_eq!(parse_milli(&Quantity("much".into())), None);
+    assert_eq!(parse_milli(&Quantity("5E".into())), None);
     for (value, binary, text) in [
         (250, false, "250m"),
         (2_000_000, false, "2k"),
@@ -43,22 +44,6 @@ fn hpa_quantities_parse_and_format_as_milli_units() {
     ] {
         assert_eq!(format_milli(value, binary).0, text);
     }
-}
-
-#[test]
-fn hpa_parses_scale_selector_strings() {
-    let labels = [("app".to_owned(), "web".to_owned()), ("tier".to_owned(), "b".to_owned())].into();
-    for (text, matches) in [
-        ("app=web", true),
-        ("app==web,tier in (a,b)", true),
-        ("tier notin (a,b)", false),
-        ("app,!old", true),
-        ("!app", false),
-        ("app!=web", false),
-    ] {
-        assert_eq!(selector::parse(text).unwrap().matches(&labels), matches, "{text}");
-    }
-    assert!(selector::parse("app ~ web").is_err());
 }
 
 fn pod(name: &str, ready: bool) -> Arc<Pod> {

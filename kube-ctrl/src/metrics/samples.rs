@@ -156,7 +156,7 @@ const METRIC_DEFINITIONS: &[(&str, MetricKind, &str)] = &[
     (
         "node_ipam_controller_cidrset_allocation_tries_per_request",
         MetricKind::ExponentialHistogram(1.0, 5.0, 5),
-        "Number of endpoints added on each Service sync",
+        "Number of already allocated CIDRs that were skipped to find a free one",
     ),
     (
         "attach_detach_controller_attachdetach_controller_forced_detaches",

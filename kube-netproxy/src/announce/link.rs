@@ -6,9 +6,11 @@ use std::num::NonZeroU32;
 use std::os::fd::{AsRawFd, OwnedFd};
 
 use ipnet::IpNet;
+use kube_netproxy_netlink::message::{Ack, NetlinkBatch, flags};
+use kube_netproxy_netlink::socket::{NetlinkSocket, NetlinkSubsystem};
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use nix::sys::socket::{LinkAddr, MsgFlags, SockaddrStorage, sendto};
-use rustix::net::{self, AddressFamily, Protocol, RecvFlags, SendFlags, SocketFlags, SocketType};
+use rustix::net::{self, AddressFamily, Protocol, RecvFlags, SocketFlags, SocketType};
 
 use super::frame::{CLAIM_ETHER_TYPE, MacAddress};
 
@@ -49,7 +51,7 @@ fn ip(address: SockaddrStorage) -> Option<IpAddr> {
 #[derive(Debug)]
 pub(super) struct VirtualIpSockets {
     packets: OwnedFd,
-    netlink: OwnedFd,
+    netlink: NetlinkSocket,
 }
 
 impl VirtualIpSockets {
@@ -58,7 +60,7 @@ impl VirtualIpSockets {
         let claims = NonZeroU32::new(CLAIM_ETHER_TYPE.to_be().into()).map(Protocol::from_raw);
         Ok(Self {
             packets: net::socket_with(AddressFamily::PACKET, SocketType::RAW, flags, claims)?,
-            netlink: net::socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, None)?,
+            netlink: NetlinkSocket::open(NetlinkSubsystem::Routing)?,
         })
     }
 
@@ -75,42 +77,33 @@ impl VirtualIpSockets {
     /// Adds an address or renews its lifetime. Its preferred lifetime is zero, so that IPv6 does not select
     /// it as a source address.
     pub(super) fn add(&self, link: &EthernetSubnet, address: IpAddr) -> io::Result<()> {
-        const CREATE_OR_REPLACE: u16 = 0x500;
-        self.request(&address_message(NEW_ADDRESS, CREATE_OR_REPLACE, link, address))
+        self.request(address_message(NEW_ADDRESS, flags::CREATE | flags::REPLACE, link, address))
     }
 
     pub(super) fn remove(&self, link: &EthernetSubnet, address: IpAddr) -> io::Result<()> {
-        self.request(&address_message(DELETE_ADDRESS, 0, link, address))
+        self.request(address_message(DELETE_ADDRESS, 0, link, address))
     }
 
-    /// Sends an rtnetlink request and reads its acknowledgement, which the kernel has queued by the time
-    /// `send` returns.
-    fn request(&self, message: &[u8]) -> io::Result<()> {
-        let mut ack = [0; 256];
-        net::send(&self.netlink, message, SendFlags::empty())?;
-        net::recv(&self.netlink, &mut ack, RecvFlags::empty())?;
-        match i32::from_ne_bytes([ack[16], ack[17], ack[18], ack[19]]) {
-            0 => Ok(()),
-            code => Err(io::Error::from_raw_os_error(-code)),
-        }
+    fn request(&self, batch: NetlinkBatch) -> io::Result<()> {
+        Ok(self.netlink.request(batch, |_| {})?)
     }
 }
 
 /// Encodes an rtnetlink `ifaddrmsg` with its attributes.
-fn address_message(kind: u16, flags: u16, link: &EthernetSubnet, address: IpAddr) -> Vec<u8> {
-    const REQUEST_AND_ACK: u16 = 5;
+fn address_message(kind: u16, flags: u16, link: &EthernetSubnet, address: IpAddr) -> NetlinkBatch {
     const NO_DAD: u8 = 2;
     let (family, prefix, octets) = match address {
         IpAddr::V4(address) => (2, 32, address.octets().to_vec()),
         IpAddr::V6(address) => (10, 128, address.octets().to_vec()),
     };
-    let attribute = |kind: u16, value: &[u8]| {
-        [&(value.len() as u16 + 4).to_ne_bytes()[..], &kind.to_ne_bytes(), value].concat()
-    };
-    let lifetimes = [0, ADDRESS_LIFETIME_SECONDS, 0, 0].map(u32::to_ne_bytes).concat();
-    let (index, flags) = (link.address.ifindex() as u32, flags | REQUEST_AND_ACK);
-    let (local, peer, cache_info) = (attribute(2, &octets), attribute(1, &octets), attribute(6, &lifetimes));
-    let body = [&[family, prefix, NO_DAD, 0][..], &index.to_ne_bytes(), &local, &peer, &cache_info].concat();
-    [&(body.len() as u32 + 16).to_ne_bytes()[..], &kind.to_ne_bytes(), &flags.to_ne_bytes(), &[0; 8], &body]
-        .concat()
+    let mut batch = NetlinkBatch::non_atomic(Ack::Last);
+    batch.raw_message(kind, flags, |out| {
+        out.raw(&[family, prefix, NO_DAD, 0]);
+        out.raw(&(link.address.ifindex() as u32).to_ne_bytes());
+        // `IFA_LOCAL`, `IFA_ADDRESS` and `IFA_CACHEINFO`.
+        out.bytes(2, &octets);
+        out.bytes(1, &octets);
+        out.bytes(6, &[0, ADDRESS_LIFETIME_SECONDS, 0, 0].map(u32::to_ne_bytes).concat());
+    });
+    batch
 }

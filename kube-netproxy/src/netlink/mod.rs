@@ -1,12 +1,7 @@
-//! A minimal netlink client that covers what netfilter needs.
-//!
-//! A general netlink crate is not used because it allocates several times per set element and cannot stream a
-//! transaction of 100,000 elements. The encoding itself is small.
+//! The netfilter sockets of the nftables dataplane, built on `kube-netproxy-netlink`.
 
-mod message;
 mod monitor;
 mod socket;
 
-pub(crate) use message::{AttributeWriter, MessageHeader, NetlinkBatch, flags};
 pub(crate) use monitor::NftablesMonitor;
-pub(crate) use socket::NetlinkSocket;
+pub(crate) use socket::NetfilterSocket;

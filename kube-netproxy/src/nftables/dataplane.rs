@@ -6,13 +6,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use ipnet::IpNet;
+use kube_netproxy_netlink::message::{Ack, NetlinkBatch};
+use kube_netproxy_netlink::table::SUBSYSTEM;
 use parking_lot::Mutex;
 
 use super::conntrack::{ConntrackSweeper, StaleConntrackEntries, delete_with_filters};
 use super::diff::{DesiredFrontend, ElementChangeCount, ServiceTable, ServiceTableChange};
-use super::object::{POLICY_TABLE, SUBSYSTEM, TABLE};
+use super::object::{POLICY_TABLE, TABLE};
 use super::policy::PolicyTable;
-use crate::netlink::{NetlinkBatch, NetlinkSocket, NftablesMonitor};
+use crate::netlink::{NetfilterSocket, NftablesMonitor};
 use crate::policy::PolicyRules;
 use crate::{
     Applied, Change, Changes, Config, Dataplane, Error, Family, FrontendKey, Result, Ruleset, Version,
@@ -58,7 +60,7 @@ impl TableOwnership {
 
 #[derive(Debug)]
 struct NftablesState {
-    socket: NetlinkSocket,
+    socket: NetfilterSocket,
     monitor: Arc<NftablesMonitor>,
     config: Config,
     state: CachedServiceTables,
@@ -99,7 +101,7 @@ impl Nftables {
     /// [`Error::Unsupported`] without kernel support.
     pub fn new(config: Config) -> Result<Self> {
         config.validate()?;
-        let (socket, monitor) = (NetlinkSocket::open()?, Arc::new(NftablesMonitor::open()?));
+        let (socket, monitor) = (NetfilterSocket::open()?, Arc::new(NftablesMonitor::open()?));
         let port_id = socket.port_id()?;
         let inner = NftablesState {
             socket,
@@ -271,7 +273,7 @@ impl NftablesState {
     /// entries that remain to be deleted in the background.
     fn apply_changes(&mut self, mut job: RulesetSyncJob) -> Result<(Applied, StaleConntrackEntries)> {
         let rebuilt = self.state.version.is_none();
-        let mut batch = NetlinkBatch::transaction(SUBSYSTEM);
+        let mut batch = NetlinkBatch::transaction(SUBSYSTEM, Ack::Last);
         let empty = batch.count();
         // An IP family's table is touched only when needed, because the kernel may lack IPv6.
         let (mut cost, mut stale) = (ElementChangeCount::default(), StaleConntrackEntries::default());
@@ -306,7 +308,7 @@ impl NftablesState {
     }
 
     fn apply_policies(&mut self, rules: &PolicyRules) -> Result<Applied> {
-        let mut batch = NetlinkBatch::transaction(SUBSYSTEM);
+        let mut batch = NetlinkBatch::transaction(SUBSYSTEM, Ack::Last);
         let (empty, mut applied) = (batch.count(), Applied::default());
         // The policy tables' contents are unknown until the kernel commits the transaction, so after a panic
         // or an error in between they are recreated.
@@ -335,7 +337,7 @@ impl NftablesState {
         }
         for (family, cached) in FAMILIES.into_iter().zip(&mut self.state.tables) {
             let (mut table, mut batch) =
-                (ServiceTable::new(family, &self.config), NetlinkBatch::transaction(SUBSYSTEM));
+                (ServiceTable::new(family, &self.config), NetlinkBatch::transaction(SUBSYSTEM, Ack::Last));
             if !table.create_empty(&mut batch) {
                 continue;
             }
@@ -370,7 +372,7 @@ impl NftablesState {
     }
 
     fn destroy(&mut self, family: Family, write: fn(Family, &mut NetlinkBatch)) -> Result<()> {
-        let mut batch = NetlinkBatch::transaction(SUBSYSTEM);
+        let mut batch = NetlinkBatch::transaction(SUBSYSTEM, Ack::Last);
         write(family, &mut batch);
         match self.socket.execute(batch) {
             // A kernel without IPv6 has no IPv6 table to delete.

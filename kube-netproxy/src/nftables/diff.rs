@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use ipnet::IpNet;
+use kube_netproxy_netlink::message::NetlinkBatch;
 
 use super::capacity::MapCapacity;
 use super::chain::{BalancingChainSpec, LOCAL_SLOTS, ServiceChain, SnatScope};
@@ -14,7 +15,6 @@ use super::element::{
 use super::expr::Verdict;
 use super::layout::{TableLayout, map};
 use super::object::{NftMessageType, TABLE, TableWriter};
-use crate::netlink::NetlinkBatch;
 use crate::{Backend, Config, Destination, Family, Frontend, FrontendKey, Masquerade, Target};
 
 /// A frontend (a Service address and port) as installed in the kernel, with its endpoints in the order of

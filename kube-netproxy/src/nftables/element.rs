@@ -1,12 +1,12 @@
 //! Comparable representations of nftables map elements, and their netlink encoding.
 
 use ipnet::IpNet;
+use kube_netproxy_netlink::attribute::AttributeWriter;
+use kube_netproxy_netlink::expr::{Verdict, encode_data, encode_verdict};
 
 use super::chain::ServiceChain;
-use super::expr::{Verdict, encode_data, encode_verdict};
 use super::layout::{address_bytes, map};
 use super::object::{NftMessageType, TableWriter};
-use crate::netlink::AttributeWriter;
 use crate::{Backend, FrontendKey};
 
 /// The name of a verdict map and a verdict stored in it.

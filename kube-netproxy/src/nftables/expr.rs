@@ -2,27 +2,15 @@
 //!
 //! Expressions operate on sixteen 4-byte registers. A wider value occupies consecutive registers.
 
+use kube_netproxy_netlink::attribute::AttributeWriter;
+use kube_netproxy_netlink::expr::{self, Comparison, LookupMode, encode_u32s};
+pub(super) use kube_netproxy_netlink::expr::{AddressField, Verdict};
+use kube_netproxy_netlink::message::ProtocolFamily;
+
 use crate::Family;
-use crate::netlink::AttributeWriter;
 
 /// An nftables register index, 0 to 15.
 pub(super) type Register = u32;
-
-/// Selects a packet's source or destination address.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum AddressField {
-    Source,
-    Destination,
-}
-
-/// An nftables verdict, which ends the evaluation of a rule.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Verdict<C> {
-    Accept,
-    Drop,
-    Goto(C),
-    Jump(C),
-}
 
 /// An operation on a dynamic set, which is updated from the packet path.
 #[derive(Debug, Clone, Copy)]
@@ -93,8 +81,6 @@ pub(super) enum Expr {
     Unreachable(Family),
 }
 
-const VERDICT_REGISTER: u32 = 0;
-
 /// Loads a map's numeric value for the key into `to`, or skips to the next rule. Also overwrites register `to + 1`.
 ///
 /// The value is copied through the packet mark, which is restored afterwards: `nft` 1.0.6 does not know the
@@ -108,127 +94,55 @@ fn wire_register(register: Register) -> u32 {
     register + 8
 }
 
-/// Encodes a data value nested in an attribute of type `kind`.
-pub(super) fn encode_data(out: &mut AttributeWriter<'_>, kind: u16, value: &[u8]) {
-    out.nested(kind, |data| data.bytes(1, value));
-}
-
-/// Encodes a verdict nested in an attribute of type `kind`.
-pub(super) fn encode_verdict(out: &mut AttributeWriter<'_>, kind: u16, verdict: &Verdict<impl AsRef<str>>) {
-    let (code, chain) = match verdict {
-        Verdict::Accept => (1, None),
-        Verdict::Drop => (0, None),
-        Verdict::Jump(chain) => (-3_i32, Some(chain)),
-        Verdict::Goto(chain) => (-4, Some(chain)),
-    };
-    out.nested(kind, |data| {
-        data.nested(2, |verdict| {
-            verdict.put_u32(1, code.cast_unsigned());
-            if let Some(chain) = chain {
-                verdict.string(2, chain.as_ref());
-            }
-        });
-    });
-}
-
 impl Expr {
     pub(super) fn encode(&self, out: &mut AttributeWriter<'_>) {
-        out.nested(1, |element| {
-            element.string(1, self.name());
-            element.nested(2, |body| self.encode_attributes(body));
-        });
-    }
-
-    fn name(&self) -> &'static str {
+        let wire = |register: &Register| wire_register(*register);
         match self {
-            Self::Immediate(..) | Self::Verdict(_) => "immediate",
-            Self::Address(..) | Self::Port(_) => "payload",
-            Self::Protocol(_) | Self::Interface(_) | Self::Mark(_) | Self::SetMark(_) => "meta",
-            Self::CtState(_) | Self::CtStatus(_) => "ct",
-            Self::AddressType(..) => "fib",
-            Self::Bitwise(..) => "bitwise",
-            Self::Equal(..) | Self::NotEqual(..) | Self::AtLeast(..) | Self::AtMost(..) => "cmp",
-            Self::InNamedSet(..)
-            | Self::InSet(..)
-            | Self::NotInSet(..)
-            | Self::Lookup(..)
-            | Self::VerdictMap(..) => "lookup",
-            Self::Random { .. } => "numgen",
-            Self::Dynamic(..) => "dynset",
-            Self::Dnat(..) => "nat",
-            Self::Masquerade => "masq",
-            Self::Reset | Self::Unreachable(_) => "reject",
-        }
-    }
-
-    /// Encodes the expression's attributes, numbered as in `linux/netfilter/nf_tables.h`.
-    fn encode_attributes(&self, out: &mut AttributeWriter<'_>) {
-        match self {
-            Self::Immediate(to, value) => {
-                out.put_u32(1, wire_register(*to));
-                encode_data(out, 2, value);
+            Self::Immediate(to, value) => expr::immediate(out, wire(to), value),
+            Self::Verdict(verdict) => expr::verdict(out, verdict),
+            Self::Address(to, family, side) => expr::address(out, wire(to), nfproto(*family), *side),
+            Self::Port(to) => expr::destination_port(out, wire(to)),
+            Self::Protocol(to) => expr::numeric(out, "meta", &[(2, expr::META_L4PROTO), (1, wire(to))]),
+            Self::Interface(to) => expr::numeric(out, "meta", &[(2, expr::META_IIFNAME), (1, wire(to))]),
+            Self::Mark(to) => expr::numeric(out, "meta", &[(2, expr::META_MARK), (1, wire(to))]),
+            Self::SetMark(from) => expr::numeric(out, "meta", &[(2, expr::META_MARK), (3, wire(from))]),
+            Self::CtState(to) => expr::numeric(out, "ct", &[(2, expr::CT_STATE), (1, wire(to))]),
+            Self::CtStatus(to) => expr::numeric(out, "ct", &[(2, expr::CT_STATUS), (1, wire(to))]),
+            Self::AddressType(to, side) => expr::address_type(out, wire(to), *side),
+            Self::Bitwise(register, mask, xor) => expr::bitwise(out, wire(register), mask, xor),
+            Self::Equal(from, value) => expr::compare(out, wire(from), Comparison::Equal, value),
+            Self::NotEqual(from, value) => expr::compare(out, wire(from), Comparison::NotEqual, value),
+            Self::AtLeast(from, value) => expr::compare(out, wire(from), Comparison::AtLeast, value),
+            Self::AtMost(from, value) => expr::compare(out, wire(from), Comparison::AtMost, value),
+            Self::InNamedSet(key, set) => expr::lookup(out, wire(key), set, LookupMode::Present),
+            Self::InSet(key, set) => expr::lookup(out, wire(key), set, LookupMode::Present),
+            Self::NotInSet(key, set) => expr::lookup(out, wire(key), set, LookupMode::Absent),
+            Self::Lookup(key, set, to) => expr::lookup(out, wire(key), set, LookupMode::Load(wire(to))),
+            Self::VerdictMap(key, set) => {
+                expr::lookup(out, wire(key), set, LookupMode::Load(expr::VERDICT_REGISTER))
             }
-            Self::Verdict(end) => {
-                out.put_u32(1, VERDICT_REGISTER);
-                encode_verdict(out, 2, end);
-            }
-            Self::Address(to, family, side) => {
-                let (offset, length) = address_position(*family, *side);
-                encode_u32s(out, &[(1, wire_register(*to)), (2, 1), (3, offset), (4, length)]);
-            }
-            Self::Port(to) => encode_u32s(out, &[(1, wire_register(*to)), (2, 2), (3, 2), (4, 2)]),
-            Self::Protocol(to) => encode_u32s(out, &[(2, 16), (1, wire_register(*to))]),
-            Self::Interface(to) => encode_u32s(out, &[(2, 6), (1, wire_register(*to))]),
-            Self::Mark(to) => encode_u32s(out, &[(2, 3), (1, wire_register(*to))]),
-            Self::SetMark(from) => encode_u32s(out, &[(2, 3), (3, wire_register(*from))]),
-            Self::CtState(to) => encode_u32s(out, &[(2, 0), (1, wire_register(*to))]),
-            Self::CtStatus(to) => encode_u32s(out, &[(2, 2), (1, wire_register(*to))]),
-            Self::AddressType(to, side) => {
-                let flags = match side {
-                    AddressField::Source => 1,
-                    AddressField::Destination => 2,
-                };
-                encode_u32s(out, &[(1, wire_register(*to)), (2, 3), (3, flags)]);
-            }
-            Self::Bitwise(register, mask, xor) => encode_bitwise(out, *register, mask, xor),
-            Self::Equal(from, value) => encode_cmp(out, *from, 0, value),
-            Self::NotEqual(from, value) => encode_cmp(out, *from, 1, value),
-            Self::AtLeast(from, value) => encode_cmp(out, *from, 5, value),
-            Self::AtMost(from, value) => encode_cmp(out, *from, 3, value),
-            Self::InNamedSet(key, set) => encode_lookup(out, *key, set, None),
-            Self::InSet(key, set) => encode_lookup(out, *key, set, None),
-            Self::NotInSet(key, set) => {
-                encode_lookup(out, *key, set, None);
-                out.put_u32(5, 1);
-            }
-            Self::Lookup(key, set, to) => encode_lookup(out, *key, set, Some(wire_register(*to))),
-            Self::VerdictMap(key, set) => encode_lookup(out, *key, set, Some(VERDICT_REGISTER)),
             Self::Random { to, modulus, offset } => {
-                encode_u32s(out, &[(1, wire_register(*to)), (2, *modulus), (3, 1), (4, *offset)])
+                expr::numeric(out, "numgen", &[(1, wire(to)), (2, *modulus), (3, 1), (4, *offset)])
             }
-            Self::Dynamic(key, set, change) => encode_dynset(out, *key, set, *change),
-            Self::Dnat(family, address, port) => {
-                encode_u32s(
-                    out,
-                    &[(1, 1), (2, nfproto(*family)), (3, wire_register(*address)), (5, wire_register(*port))],
-                );
+            Self::Dynamic(key, set, change) => {
+                expr::expression(out, "dynset", |out| encode_dynset(out, *key, set, *change))
             }
+            Self::Dnat(family, address, port) => expr::dnat(out, nfproto(*family), wire(address), wire(port)),
             // Fully random source ports avoid conntrack insertion failures when many connections start at once.
-            Self::Masquerade => out.put_u32(1, 1 << 4),
-            Self::Reset => out.put_u32(1, 1),
-            Self::Unreachable(family) => {
+            Self::Masquerade => expr::numeric(out, "masq", &[(1, 1 << 4)]),
+            Self::Reset => expr::numeric(out, "reject", &[(1, 1)]),
+            Self::Unreachable(family) => expr::expression(out, "reject", |out| {
                 out.put_u32(1, 0);
                 out.bytes(2, &[port_unreachable(*family)]);
-            }
+            }),
         }
     }
 }
 
-/// Returns the `NFPROTO_*` value of an IP family.
-pub(super) fn nfproto(family: Family) -> u32 {
+pub(super) fn nfproto(family: Family) -> ProtocolFamily {
     match family {
-        Family::V4 => 2,
-        Family::V6 => 10,
+        Family::V4 => ProtocolFamily::Ipv4,
+        Family::V6 => ProtocolFamily::Ipv6,
     }
 }
 
@@ -237,42 +151,6 @@ fn port_unreachable(family: Family) -> u8 {
     match family {
         Family::V4 => 3,
         Family::V6 => 4,
-    }
-}
-
-/// Returns the offset and length of an address in the network header.
-fn address_position(family: Family, side: AddressField) -> (u32, u32) {
-    match (family, side) {
-        (Family::V4, AddressField::Source) => (12, 4),
-        (Family::V4, AddressField::Destination) => (16, 4),
-        (Family::V6, AddressField::Source) => (8, 16),
-        (Family::V6, AddressField::Destination) => (24, 16),
-    }
-}
-
-fn encode_u32s(out: &mut AttributeWriter<'_>, attributes: &[(u16, u32)]) {
-    for (kind, value) in attributes {
-        out.put_u32(*kind, *value);
-    }
-}
-
-fn encode_bitwise(out: &mut AttributeWriter<'_>, register: Register, mask: &[u8], xor: &[u8]) {
-    let length = u32::try_from(mask.len()).unwrap_or_default();
-    encode_u32s(out, &[(1, wire_register(register)), (2, wire_register(register)), (3, length)]);
-    encode_data(out, 4, mask);
-    encode_data(out, 5, xor);
-}
-
-fn encode_cmp(out: &mut AttributeWriter<'_>, from: Register, operator: u32, value: &[u8]) {
-    encode_u32s(out, &[(1, wire_register(from)), (2, operator)]);
-    encode_data(out, 3, value);
-}
-
-fn encode_lookup(out: &mut AttributeWriter<'_>, key: Register, set: &str, to: Option<u32>) {
-    out.string(1, set);
-    out.put_u32(2, wire_register(key));
-    if let Some(to) = to {
-        out.put_u32(3, to);
     }
 }
 

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use ipnet::IpNet;
 
 use super::expr::{AddressField, Expr, Register, Verdict, lookup_number};
-use super::object::{BaseChainHook, MapSpec};
+use super::object::{BaseChainHook, MapSpec, hooks};
 use crate::{Config, Family};
 
 /// Names of the maps and sets. Like chain names, they avoid `nft` keywords, since `nft` could not list them
@@ -117,11 +117,11 @@ impl TableLayout {
             plain("origin-node", self.origin_rules(true)),
             plain("dispatch", self.dispatch_rules()),
             plain("stray", self.unmatched_rules()),
-            hooked("prerouting", BaseChainHook::PREROUTING, jump("dispatch")),
-            hooked("output", BaseChainHook::OUTPUT, jump("dispatch")),
-            hooked("postrouting", BaseChainHook::POSTROUTING, self.postrouting_rules()),
-            hooked("forward", BaseChainHook::FORWARD, jump("stray")),
-            hooked("sent", BaseChainHook::OUTPUT_FILTER, jump("stray")),
+            hooked("prerouting", hooks::PREROUTING, jump("dispatch")),
+            hooked("output", hooks::OUTPUT, jump("dispatch")),
+            hooked("postrouting", hooks::POSTROUTING, self.postrouting_rules()),
+            hooked("forward", hooks::FORWARD, jump("stray")),
+            hooked("sent", hooks::OUTPUT_FILTER, jump("stray")),
         ]
     }
 

@@ -1,51 +1,43 @@
 //! Netlink messages that create and delete nftables tables, chains, rules and maps.
 
+use kube_netproxy_netlink::attribute::AttributeWriter;
+use kube_netproxy_netlink::message::{NetlinkBatch, flags};
+use kube_netproxy_netlink::table::TableMessages;
+pub(super) use kube_netproxy_netlink::table::{BaseChainHook, NftMessageType};
+
 use super::capacity::MapCapacity;
 use super::expr::{Expr, nfproto};
 use super::layout::map;
 use crate::Family;
-use crate::netlink::{AttributeWriter, MessageHeader, NetlinkBatch, flags};
 
 /// Name of the Service table.
 pub(super) const TABLE: &str = "kube-netproxy";
 /// Name of the network policy table.
 pub(super) const POLICY_TABLE: &str = "kube-netpolicy";
-/// The nftables netlink subsystem (`NFNL_SUBSYS_NFTABLES`).
-pub(super) const SUBSYSTEM: u16 = 10;
 
-/// nftables message types (`NFT_MSG_*`).
-#[derive(Debug, Clone, Copy)]
-pub(super) enum NftMessageType {
-    NewTable = 0,
-    DeleteTable = 2,
-    NewChain = 3,
-    DeleteChain = 5,
-    NewRule = 6,
-    NewSet = 9,
-    NewElements = 12,
-    DeleteElements = 14,
-}
+/// The hooks of the base chains.
+pub(super) mod hooks {
+    use super::BaseChainHook;
 
-/// The netfilter hook of a base chain, with its chain type and priority.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct BaseChainHook {
-    kind: &'static str,
-    number: u32,
-    priority: i32,
-}
-
-impl BaseChainHook {
-    pub(super) const PREROUTING: Self = Self { kind: "nat", number: 0, priority: -100 };
-    pub(super) const OUTPUT: Self = Self { kind: "nat", number: 3, priority: -100 };
-    pub(super) const POSTROUTING: Self = Self { kind: "nat", number: 4, priority: 100 };
+    pub(in crate::nftables) const PREROUTING: BaseChainHook =
+        BaseChainHook { kind: "nat", number: 0, priority: -100 };
+    pub(in crate::nftables) const OUTPUT: BaseChainHook =
+        BaseChainHook { kind: "nat", number: 3, priority: -100 };
+    pub(in crate::nftables) const POSTROUTING: BaseChainHook =
+        BaseChainHook { kind: "nat", number: 4, priority: 100 };
     /// The forward and output filter hooks run after DNAT, and see every packet, not only a connection's first.
-    pub(super) const FORWARD: Self = Self { kind: "filter", number: 2, priority: 0 };
-    pub(super) const OUTPUT_FILTER: Self = Self { kind: "filter", number: 3, priority: 0 };
+    pub(in crate::nftables) const FORWARD: BaseChainHook =
+        BaseChainHook { kind: "filter", number: 2, priority: 0 };
+    pub(in crate::nftables) const OUTPUT_FILTER: BaseChainHook =
+        BaseChainHook { kind: "filter", number: 3, priority: 0 };
     /// Hooks for pods' egress policy and then ingress policy. Both run after the Service table's reject rules.
-    pub(super) const EGRESS: Self = Self { kind: "filter", number: 2, priority: 10 };
-    pub(super) const INGRESS: Self = Self { kind: "filter", number: 2, priority: 11 };
+    pub(in crate::nftables) const EGRESS: BaseChainHook =
+        BaseChainHook { kind: "filter", number: 2, priority: 10 };
+    pub(in crate::nftables) const INGRESS: BaseChainHook =
+        BaseChainHook { kind: "filter", number: 2, priority: 11 };
     /// Hook for the egress policy on traffic from pods to their own node.
-    pub(super) const INPUT: Self = Self { kind: "filter", number: 1, priority: 10 };
+    pub(in crate::nftables) const INPUT: BaseChainHook =
+        BaseChainHook { kind: "filter", number: 1, priority: 10 };
 }
 
 /// The value type of a map; `None` for a set.
@@ -173,7 +165,7 @@ impl<'a> MapSpec<'a> {
         Self { size: capacity.and_then(|capacity| capacity.size_of_map(self.name)), ..self }
     }
 
-    fn encode(&self, table: &str, id: u32, out: &mut AttributeWriter<'_>) {
+    fn encode(&self, id: u32, out: &mut AttributeWriter<'_>) {
         const RANGES: u32 = 0x4;
         const MAP: u32 = 0x8;
         const TIMEOUT: u32 = 0x10;
@@ -190,7 +182,6 @@ impl<'a> MapSpec<'a> {
         if self.is_interval {
             set_flags |= RANGES | CONCATENATED;
         }
-        out.string(1, table);
         out.string(2, self.name);
         out.put_u32(3, set_flags);
         out.put_u32(4, kind);
@@ -221,14 +212,6 @@ impl MapSpec<'_> {
     }
 }
 
-fn header(operation: NftMessageType, family: Family, extra_flags: u16) -> MessageHeader {
-    MessageHeader {
-        kind: SUBSYSTEM << 8 | operation as u16,
-        flags: extra_flags,
-        family: nfproto(family) as u8,
-    }
-}
-
 /// Writes the netlink messages for one nftables table into a batch.
 pub(super) struct TableWriter<'a> {
     pub(super) batch: &'a mut NetlinkBatch,
@@ -237,100 +220,50 @@ pub(super) struct TableWriter<'a> {
 }
 
 impl TableWriter<'_> {
-    fn message(
-        &mut self,
-        operation: NftMessageType,
-        extra_flags: u16,
-        fill: impl FnOnce(&mut AttributeWriter<'_>),
-    ) {
-        self.batch.message(header(operation, self.family, extra_flags), fill);
+    fn messages(&mut self) -> TableMessages<'_> {
+        TableMessages { batch: self.batch, family: nfproto(self.family), table: self.table }
     }
 
     /// Creates the table if it does not exist.
     pub(super) fn new_table(&mut self) {
-        let table = self.table;
-        self.message(NftMessageType::NewTable, flags::CREATE, |out| {
-            out.string(1, table);
-            out.put_u32(2, 0);
-        });
+        self.messages().message(NftMessageType::NewTable, flags::CREATE, |out| out.put_u32(2, 0));
     }
 
     /// Creates the table, failing if it already exists.
     pub(super) fn new_table_exclusive(&mut self) {
-        let table = self.table;
-        self.message(NftMessageType::NewTable, flags::CREATE | flags::EXCLUSIVE, |out| {
-            out.string(1, table);
-            out.put_u32(2, 0);
-        });
+        let exclusive = flags::CREATE | flags::EXCLUSIVE;
+        self.messages().message(NftMessageType::NewTable, exclusive, |out| out.put_u32(2, 0));
     }
 
     /// Deletes the table and its contents. The table must exist.
     pub(super) fn delete_table(&mut self) {
-        let table = self.table;
-        self.message(NftMessageType::DeleteTable, 0, |out| out.string(1, table));
+        self.messages().delete_table();
     }
 
     pub(super) fn map(&mut self, map: &MapSpec<'_>, id: u32) {
-        let table = self.table;
-        self.message(NftMessageType::NewSet, flags::CREATE, |out| map.encode(table, id, out));
+        self.messages().message(NftMessageType::NewSet, flags::CREATE, |out| map.encode(id, out));
     }
 
     pub(super) fn chain(&mut self, name: &str, hook: Option<BaseChainHook>) {
-        let table = self.table;
-        self.message(NftMessageType::NewChain, flags::CREATE, |out| {
-            out.string(1, table);
-            out.string(3, name);
-            if let Some(hook) = hook {
-                out.nested(4, |out| {
-                    out.put_u32(1, hook.number);
-                    out.put_u32(2, hook.priority.cast_unsigned());
-                });
-                out.string(7, hook.kind);
-            }
-        });
+        self.messages().chain(name, hook);
     }
 
     /// Deletes a chain and its rules. The chain must be unreferenced.
     pub(super) fn delete_chain(&mut self, name: &str) {
-        let table = self.table;
-        self.message(NftMessageType::DeleteChain, 0, |out| {
-            out.string(1, table);
-            out.string(3, name);
-        });
+        self.messages().message(NftMessageType::DeleteChain, 0, |out| out.string(3, name));
     }
 
     pub(super) fn rule(&mut self, chain: &str, expressions: &[Expr]) {
         self.rule_with_comment(chain, expressions, "");
     }
 
-    /// Appends a rule with a comment that `nft` displays. The comment is truncated to 126 bytes, and omitted
-    /// if it has characters that `nft` could parse as syntax.
+    /// Appends a rule with a comment that `nft` displays.
     pub(super) fn rule_with_comment(&mut self, chain: &str, expressions: &[Expr], comment: &str) {
-        let table = self.table;
-        self.message(NftMessageType::NewRule, flags::CREATE | flags::APPEND, |out| {
-            out.string(1, table);
-            out.string(2, chain);
-            out.nested(4, |out| expressions.iter().for_each(|expr| expr.encode(out)));
-            let is_safe = |byte: u8| byte.is_ascii_alphanumeric() || b"-./".contains(&byte);
-            if !comment.is_empty() && comment.bytes().all(is_safe) {
-                let comment = comment.get(..comment.len().min(126)).unwrap_or_default();
-                let length = u8::try_from(comment.len() + 1).unwrap_or_default();
-                out.bytes(7, &[&[0, length], comment.as_bytes(), &[0]].concat());
-            }
-        });
+        self.messages().rule(chain, comment, |out| expressions.iter().for_each(|expr| expr.encode(out)));
     }
 
     /// Adds or deletes elements of one map. `encoded` must be under 64 KiB.
     pub(super) fn elements(&mut self, operation: NftMessageType, map: &str, encoded: &[u8]) {
-        let extra_flags = match operation {
-            NftMessageType::NewElements => flags::CREATE,
-            _ => 0,
-        };
-        let table = self.table;
-        self.message(operation, extra_flags, |out| {
-            out.string(1, table);
-            out.string(2, map);
-            out.nested(3, |out| out.raw(encoded));
-        });
+        self.messages().elements(operation, map, encoded);
     }
 }

@@ -15,13 +15,14 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use kube_netproxy_netlink::message::NetlinkBatch;
+
 use super::diff::ElementChangeCount;
 use super::element::{EncodedElements, encode_address, encode_address_verdict, encode_hairpin};
 use super::expr::{AddressField, Expr, Verdict};
 use super::layout::{host_order_bytes, match_cidr};
-use super::object::{BaseChainHook, MapSpec, NftMessageType, POLICY_TABLE, TableWriter};
+use super::object::{MapSpec, NftMessageType, POLICY_TABLE, TableWriter, hooks};
 use crate::Family;
-use crate::netlink::NetlinkBatch;
 use crate::policy::{Allowance, Peers, PolicyRules, PortRange};
 
 const RECEIVERS: &str = "receivers";
@@ -160,11 +161,10 @@ fn create_table(new: &PolicyTableContents, writer: &mut TableWriter<'_>) -> Elem
         writer.map(&shape, id);
     }
     let forwarded = [
-        ("egress-check", BaseChainHook::EGRESS, AddressField::Source, SENDERS),
-        ("ingress-check", BaseChainHook::INGRESS, AddressField::Destination, RECEIVERS),
+        ("egress-check", hooks::EGRESS, AddressField::Source, SENDERS),
+        ("ingress-check", hooks::INGRESS, AddressField::Destination, RECEIVERS),
     ];
-    let local =
-        new.egress_to_node.then_some((NODE_CHECK, BaseChainHook::INPUT, AddressField::Source, SENDERS));
+    let local = new.egress_to_node.then_some((NODE_CHECK, hooks::INPUT, AddressField::Source, SENDERS));
     for (chain, hook, side, pod_map) in forwarded.into_iter().chain(local) {
         let family = writer.family;
         let width = if family == Family::V4 { 1 } else { 4 };

@@ -11,7 +11,6 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use ipnet::IpNet;
-use jiff::SignedDuration;
 use kube_api_compat::yaml;
 use serde_json::Value;
 
@@ -176,7 +175,9 @@ impl ValidationErrors {
     }
 
     fn parse_duration(&mut self, field: &str, value: &str) -> Duration {
-        let parsed = self.parse(field, value, "invalid duration").unwrap_or(SignedDuration::ZERO);
+        let parsed = kube_api_compat::duration::parse_setting(value);
+        let parsed =
+            parsed.inspect_err(|_| self.invalid(field, value, "invalid duration")).unwrap_or_default();
         if parsed.is_negative() {
             self.invalid(field, value, "must be greater than or equal to 0");
         }

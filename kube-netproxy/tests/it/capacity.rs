@@ -7,7 +7,7 @@ use crate::network::{TestNetwork, probe_tcp};
 use crate::objects::{config, service, slice};
 
 #[tokio::test]
-async fn root_fixed_size_table_is_rebuilt_only_when_full() {
+async fn as_root_fixed_size_table_is_rebuilt_only_when_full() {
     let Some(network) = TestNetwork::new(5) else { return };
     network.serve(8080);
     let config = Config { service_cidrs: vec!["10.96.0.0/12".parse().unwrap()], ..config() };

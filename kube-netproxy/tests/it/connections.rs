@@ -37,7 +37,7 @@ fn is_alive(mut stream: &TcpStream) -> bool {
 }
 
 #[tokio::test]
-async fn root_connections_survive_proxy_restart_and_rule_changes() {
+async fn as_root_connections_survive_proxy_restart_and_rule_changes() {
     let Some(network) = TestNetwork::new(2) else { return };
     network.pods.iter().for_each(|pod| pod.run(|| start_echo_server(8080)));
     let mut compiler = Compiler::new(config());
@@ -67,7 +67,7 @@ async fn root_connections_survive_proxy_restart_and_rule_changes() {
 }
 
 #[tokio::test]
-async fn root_new_connections_succeed_during_endpoint_removal() {
+async fn as_root_new_connections_succeed_during_endpoint_removal() {
     let Some(network) = TestNetwork::new(3) else { return };
     network.serve(8080);
     let mut compiler = Compiler::new(config());

@@ -115,7 +115,7 @@ const EXTERNAL_EDITS: [&str; 4] = [
 ];
 
 #[tokio::test]
-async fn root_incremental_syncs_match_full_rebuild() {
+async fn as_root_incremental_syncs_match_full_rebuild() {
     let Some(network) = TestNetwork::new(0) else { return };
     if !has_nft() {
         return;
@@ -147,7 +147,7 @@ async fn root_incremental_syncs_match_full_rebuild() {
 
 /// Each session affinity timeout needs its own chains, and users can choose any timeout.
 #[tokio::test]
-async fn root_unused_chains_are_garbage_collected() {
+async fn as_root_unused_chains_are_garbage_collected() {
     let Some(network) = TestNetwork::new(0) else { return };
     if !has_nft() {
         return;
@@ -180,7 +180,7 @@ fn apiserver_with_service_cidr(range: Value) -> FakeApiServer {
 }
 
 #[tokio::test]
-async fn root_proxy_restores_flushed_rules_and_follows_service_cidrs() {
+async fn as_root_proxy_restores_flushed_rules_and_follows_service_cidrs() {
     let Some(network) = TestNetwork::new(1) else { return };
     if !has_nft() {
         return;

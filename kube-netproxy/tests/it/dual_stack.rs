@@ -34,7 +34,7 @@ async fn apply_dual_stack_service(
 }
 
 #[tokio::test]
-async fn root_network_policy_applies_to_both_dual_stack_cluster_ips() {
+async fn as_root_network_policy_applies_to_both_dual_stack_cluster_ips() {
     let Some(network) = TestNetwork::new(3) else { return };
     network.serve(8080);
     let ((_, dataplane), mut policies) =
@@ -62,7 +62,7 @@ async fn root_network_policy_applies_to_both_dual_stack_cluster_ips() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn root_dns_serves_a_and_aaaa_over_both_families() {
+async fn as_root_dns_serves_a_and_aaaa_over_both_families() {
     let Some(network) = TestNetwork::new(2) else { return };
     let (web, _dataplane) = apply_dual_stack_service(&network, "UDP", config()).await;
     let runtime = tokio::runtime::Handle::current();
@@ -89,7 +89,7 @@ async fn root_dns_serves_a_and_aaaa_over_both_families() {
 }
 
 #[tokio::test]
-async fn root_node_ports_listen_on_configured_cidrs_except_loopback() {
+async fn as_root_node_ports_listen_on_configured_cidrs_except_loopback() {
     let Some(network) = TestNetwork::new(1) else { return };
     network.serve(8080);
     let node_port_addresses = ["0.0.0.0/0", "fd00:9::/64"].map(|range| range.parse().unwrap()).into();

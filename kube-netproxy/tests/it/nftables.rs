@@ -42,7 +42,7 @@ fn count_by_endpoint(from: &NetNs, target: &str, times: usize) -> BTreeMap<usize
 }
 
 #[tokio::test]
-async fn root_cluster_ip_balances_across_endpoints() {
+async fn as_root_cluster_ip_balances_across_endpoints() {
     let Some(network) = TestNetwork::new(3) else { return };
     network.serve(8080);
     let dataplane = dataplane(&network.node);
@@ -56,7 +56,7 @@ async fn root_cluster_ip_balances_across_endpoints() {
 }
 
 #[tokio::test]
-async fn root_hairpin_traffic_is_masqueraded() {
+async fn as_root_hairpin_traffic_is_masqueraded() {
     let Some(network) = TestNetwork::new(1) else { return };
     network.serve(8080);
     let web = service(json!({"clusterIP": "10.96.0.10", "ports": [{"port": 80}]}));
@@ -70,7 +70,7 @@ async fn root_hairpin_traffic_is_masqueraded() {
 }
 
 #[tokio::test]
-async fn root_cluster_ip_masquerades_external_clients_but_not_pods() {
+async fn as_root_cluster_ip_masquerades_external_clients_but_not_pods() {
     let Some(network) = TestNetwork::new(2) else { return };
     network.serve(8080);
     let web = service(json!({"clusterIP": "10.96.0.10", "ports": [{"port": 80}]}));
@@ -82,7 +82,7 @@ async fn root_cluster_ip_masquerades_external_clients_but_not_pods() {
 }
 
 #[tokio::test]
-async fn root_node_port_is_reachable_except_on_loopback() {
+async fn as_root_node_port_is_reachable_except_on_loopback() {
     let Some(network) = TestNetwork::new(2) else { return };
     network.serve(8080);
     let web = service(json!({"type": "NodePort", "clusterIP": "10.96.0.10", "externalIPs": ["192.168.77.7"],
@@ -100,7 +100,7 @@ async fn root_node_port_is_reachable_except_on_loopback() {
 }
 
 #[tokio::test]
-async fn root_external_traffic_policy_local_preserves_source_ip() {
+async fn as_root_external_traffic_policy_local_preserves_source_ip() {
     let Some(network) = TestNetwork::new(3) else { return };
     network.serve(8080);
     let web =
@@ -134,7 +134,7 @@ async fn root_external_traffic_policy_local_preserves_source_ip() {
 }
 
 #[tokio::test]
-async fn root_load_balancer_source_ranges_block_other_clients() {
+async fn as_root_load_balancer_source_ranges_block_other_clients() {
     let Some(network) = TestNetwork::new(2) else { return };
     network.serve(8080);
     let mut web = service(json!({"type": "LoadBalancer", "clusterIP": "10.96.0.10", "ports": [{"port": 80}],
@@ -170,7 +170,7 @@ async fn root_load_balancer_source_ranges_block_other_clients() {
 }
 
 #[tokio::test]
-async fn root_service_without_endpoints_rejects_connections() {
+async fn as_root_service_without_endpoints_rejects_connections() {
     let Some(network) = TestNetwork::new(1) else { return };
     let web = service(json!({"type": "NodePort", "clusterIP": "10.96.0.10",
         "ports": [{"name": "", "port": 80, "nodePort": 30080}, {"name": "u", "port": 80, "protocol": "UDP"}]}));
@@ -187,7 +187,7 @@ async fn root_service_without_endpoints_rejects_connections() {
 }
 
 #[tokio::test]
-async fn root_unmatched_service_cidr_traffic_never_leaves_node() {
+async fn as_root_unmatched_service_cidr_traffic_never_leaves_node() {
     let Some(network) = TestNetwork::new(1) else { return };
     // The default gateway accepts connections to every address in the Service CIDR.
     network.client.sh("ip route add local 10.96.0.0/12 dev lo");
@@ -221,7 +221,7 @@ async fn root_unmatched_service_cidr_traffic_never_leaves_node() {
 
 /// A node-local DNS cache binds the cluster DNS IP on each node.
 #[tokio::test]
-async fn root_cluster_ip_bound_on_node_is_reachable() {
+async fn as_root_cluster_ip_bound_on_node_is_reachable() {
     let Some(network) = TestNetwork::new(1) else { return };
     network.node.sh("ip address add 10.96.0.53/32 dev lo");
     network.node.run(|| crate::network::serve(9, 80));
@@ -233,7 +233,7 @@ async fn root_cluster_ip_bound_on_node_is_reachable() {
 
 /// Administrators rely on `nft list ruleset` for debugging.
 #[tokio::test]
-async fn root_nft_cli_can_list_rules() {
+async fn as_root_nft_cli_can_list_rules() {
     let Some(network) = TestNetwork::new(1) else { return };
     if !has_nft() {
         return;
@@ -255,7 +255,7 @@ async fn root_nft_cli_can_list_rules() {
 }
 
 #[tokio::test]
-async fn root_session_affinity_holds_until_endpoint_is_removed() {
+async fn as_root_session_affinity_holds_until_endpoint_is_removed() {
     let Some(network) = TestNetwork::new(3) else { return };
     network.serve(8080);
     let web =
@@ -280,7 +280,7 @@ async fn root_session_affinity_holds_until_endpoint_is_removed() {
 }
 
 #[tokio::test]
-async fn root_session_affinity_expires_after_timeout() {
+async fn as_root_session_affinity_expires_after_timeout() {
     let Some(network) = TestNetwork::new(3) else { return };
     network.serve(8080);
     let web =
@@ -300,7 +300,7 @@ async fn root_session_affinity_expires_after_timeout() {
 }
 
 #[tokio::test]
-async fn root_udp_conntrack_is_cleared_for_removed_endpoint() {
+async fn as_root_udp_conntrack_is_cleared_for_removed_endpoint() {
     let Some(network) = TestNetwork::new(2) else { return };
     network.serve(5353);
     let dns = service(json!({"type": "NodePort", "clusterIP": "10.96.0.10",
@@ -332,7 +332,7 @@ async fn root_udp_conntrack_is_cleared_for_removed_endpoint() {
 /// Without conntrack cleanup, a UDP client that reuses its source port would never reach a Service created
 /// after its first packet.
 #[tokio::test]
-async fn root_udp_conntrack_is_cleared_for_new_service() {
+async fn as_root_udp_conntrack_is_cleared_for_new_service() {
     let Some(network) = TestNetwork::new(1) else { return };
     network.serve(5353);
     let sockets =
@@ -357,7 +357,7 @@ async fn root_udp_conntrack_is_cleared_for_new_service() {
 }
 
 #[tokio::test]
-async fn root_ipv6_service_supports_affinity_node_port_and_hairpin() {
+async fn as_root_ipv6_service_supports_affinity_node_port_and_hairpin() {
     let Some(network) = TestNetwork::new(2) else { return };
     network.serve(8080);
     let web = service(json!({"type": "NodePort", "clusterIP": "fd00:96::10", "sessionAffinity": "ClientIP",
@@ -382,7 +382,7 @@ async fn root_ipv6_service_supports_affinity_node_port_and_hairpin() {
 }
 
 #[tokio::test]
-async fn root_incremental_sync_touches_only_changed_elements() {
+async fn as_root_incremental_sync_touches_only_changed_elements() {
     let Some(network) = TestNetwork::new(3) else { return };
     network.serve(8080);
     let web = service(json!({"clusterIP": "10.96.0.10", "ports": [{"port": 80}]}));
@@ -409,7 +409,7 @@ async fn root_incremental_sync_touches_only_changed_elements() {
 }
 
 #[tokio::test]
-async fn root_tables_outlive_dataplane_and_rebuild_after_deletion() {
+async fn as_root_tables_outlive_dataplane_and_rebuild_after_deletion() {
     let Some(network) = TestNetwork::new(3) else { return };
     network.serve(8080);
     let first = dataplane(&network.node);
@@ -440,7 +440,7 @@ async fn root_tables_outlive_dataplane_and_rebuild_after_deletion() {
 }
 
 #[tokio::test]
-async fn root_external_table_changes_are_detected_and_restored() {
+async fn as_root_external_table_changes_are_detected_and_restored() {
     let Some(network) = TestNetwork::new(1) else { return };
     if !has_nft() {
         return;
@@ -471,7 +471,7 @@ async fn root_external_table_changes_are_detected_and_restored() {
 }
 
 #[tokio::test]
-async fn root_nftables_passes_conformance_suite() {
+async fn as_root_nftables_passes_conformance_suite() {
     let Some(network) = TestNetwork::new(0) else { return };
     dataplane_suite(&dataplane(&network.node)).await;
 }

@@ -206,12 +206,12 @@ async fn check_random_policies(is_ipv6: bool) {
 }
 
 #[tokio::test]
-async fn root_network_policy_packet_delivery_matches_computed_verdicts() {
+async fn as_root_network_policy_packet_delivery_matches_computed_verdicts() {
     check_random_policies(false).await;
 }
 
 #[tokio::test]
-async fn root_network_policy_ipv6_packet_delivery_matches_computed_verdicts() {
+async fn as_root_network_policy_ipv6_packet_delivery_matches_computed_verdicts() {
     check_random_policies(true).await;
 }
 
@@ -228,7 +228,7 @@ fn deny_all(types: Value) -> Policies {
 }
 
 #[tokio::test]
-async fn root_network_policy_allows_node_and_established_connections() {
+async fn as_root_network_policy_allows_node_and_established_connections() {
     let Some(network) = TestNetwork::new(2) else { return };
     network.serve(8080);
     network.node.run(|| serve(9, 8081));
@@ -256,7 +256,7 @@ async fn root_network_policy_allows_node_and_established_connections() {
 }
 
 #[tokio::test]
-async fn root_egress_policy_restricts_pod_to_node_traffic() {
+async fn as_root_egress_policy_restricts_pod_to_node_traffic() {
     let Some(network) = TestNetwork::new(2) else { return };
     network.serve(8080);
     network.node.run(|| [8081, 8082].map(|port| serve(9, port)));

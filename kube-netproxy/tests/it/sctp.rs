@@ -18,19 +18,13 @@ const INIT_ACK: u8 = 2;
 /// The SCTP verification tag that both sides use.
 const VERIFICATION_TAG: u32 = 7;
 
-/// Computes the CRC-32C checksum, without which the kernel treats a packet as corrupt.
-fn checksum(bytes: &[u8]) -> u32 {
-    let step = |crc: u32, _| (crc >> 1) ^ (0x82f6_3b78 & (crc & 1).wrapping_neg());
-    !bytes.iter().fold(!0, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), step))
-}
-
 /// Builds an SCTP packet with a single chunk.
 fn packet(source: u16, destination: u16, tag: u32, chunk: u8) -> Vec<u8> {
     let ports = [source.to_be_bytes(), destination.to_be_bytes()].concat();
     // The SCTP chunk body: initiate tag, receiver window, outbound and inbound stream counts, and initial TSN.
     let body = [VERIFICATION_TAG, 1 << 16, 1 << 16 | 1, 1].map(u32::to_be_bytes).concat();
     let mut bytes = [&ports, &tag.to_be_bytes()[..], &[0; 4], &[chunk, 0, 0, 20], &body].concat();
-    let sum = checksum(&bytes);
+    let sum = crc32c::crc32c(&bytes);
     bytes[8..12].copy_from_slice(&sum.to_le_bytes());
     bytes
 }
@@ -63,7 +57,7 @@ impl SctpPeer {
 }
 
 #[tokio::test]
-async fn root_sctp_service_is_translated_in_both_directions() {
+async fn as_root_sctp_service_is_translated_in_both_directions() {
     let Some(network) = TestNetwork::new(1) else { return };
     if !network.node.sh("ls /proc/sys/net/netfilter 2>/dev/null || true").contains("sctp") {
         return test_support::skip("needs SCTP connection tracking");

@@ -25,7 +25,7 @@ fn route_loopback_via_node(neighbour: &NetNs, node: &str) {
 
 /// Only the node itself can reach listeners on its loopback interface, even with node ports in use.
 #[tokio::test]
-async fn root_security_38_node_loopback_is_unreachable_from_neighbors() {
+async fn as_root_security_node_loopback_is_unreachable_from_neighbors() {
     let Some(network) = TestNetwork::new(1) else { return };
     network.node.run(|| {
         let listener = TcpListener::bind("127.0.0.1:7000").expect("a port");
@@ -54,7 +54,7 @@ async fn root_security_38_node_loopback_is_unreachable_from_neighbors() {
 
 /// Object names are never embedded in rules, so special characters in them cannot change the ruleset.
 #[tokio::test]
-async fn root_security_38_object_names_cannot_inject_rules() {
+async fn as_root_security_object_names_cannot_inject_rules() {
     const PARTS: [&str; 8] = ["\"", "'", "}", "; flush ruleset; ", "#", "\n", "\\", "$(id)"];
     let Some(network) = TestNetwork::new(0) else { return };
     if !has_nft() {
@@ -92,7 +92,7 @@ async fn root_security_38_object_names_cannot_inject_rules() {
 
 /// A new pod reuses a deleted pod's IP. Clients of the old pod's Service must not reach the new pod.
 #[tokio::test]
-async fn root_security_38_reused_pod_ip_gets_no_stale_traffic() {
+async fn as_root_security_reused_pod_ip_gets_no_stale_traffic() {
     let Some(network) = TestNetwork::new(1) else { return };
     network.serve(5353);
     let ports = json!([{"port": 53, "protocol": "UDP"}]);
@@ -116,7 +116,7 @@ async fn root_security_38_reused_pod_ip_gets_no_stale_traffic() {
 /// When pods are detected by interface, traffic from other interfaces is masqueraded regardless of its source
 /// address.
 #[tokio::test]
-async fn root_local_traffic_is_detected_by_interface() {
+async fn as_root_local_traffic_is_detected_by_interface() {
     let Some(network) = TestNetwork::new(2) else { return };
     network.serve(8080);
     for inside in ["pod*", "pod1"] {

@@ -82,7 +82,7 @@ mod tests {
         let path = dir.path().join("a.b");
         assert_eq!(read_json::<u32>(&path).unwrap(), None);
         // Simulate a temporary file that an interrupted earlier write left behind.
-        fs::write(dir.path().join("a.b.new"), "a longer text than the next one").unwrap();
+        fs::write(dir.path().join(".a.b.tmp"), "a longer text than the next one").unwrap();
         for number in [1, 2] {
             write_json(&path, &number).unwrap();
             assert_eq!(read_json(&path).unwrap(), Some(number));

@@ -22,19 +22,7 @@ pub fn create_private_file(path: &Path) -> io::Result<File> {
 /// Replaces a file atomically: after a crash it has either the old or the new content. Callers must serialize
 /// writes to the same file.
 pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
-    let mut temp_path = path.as_os_str().to_owned();
-    temp_path.push(".new");
-    let write_and_rename = || {
-        let mut file = create_private_file(Path::new(&temp_path))?;
-        file.write_all(content)?;
-        // Sync the temporary file first, or the rename could reach the disk before the data.
-        file.sync_data()?;
-        fs::rename(&temp_path, path)
-    };
-    write_and_rename().inspect_err(|_| {
-        // Remove the temporary file: on a full disk it would take up space needed for recovery.
-        let _none = fs::remove_file(&temp_path);
-    })
+    kube_api_compat::file::replace(path, 0o600, content)
 }
 
 #[cfg(test)]
@@ -47,7 +35,7 @@ mod tests {
         let (subdir, file) = (dir.path().join("a/b"), dir.path().join("a/b/c.json"));
         fs::create_dir_all(&subdir).unwrap();
         fs::write(&file, "old").unwrap();
-        fs::write(subdir.join("c.json.new"), "left over").unwrap();
+        fs::write(subdir.join(".c.json.tmp"), "left over").unwrap();
         create_private_dir(&subdir).unwrap();
         replace(&file, b"new").unwrap();
         assert_eq!(fs::read(&file).unwrap(), b"new");

@@ -174,12 +174,8 @@ impl Agent {
 
     async fn run_components(self, shutdown: CancellationToken) {
         shutdown.run_until_cancelled(crate::volumes::keep_private(&self.config)).await;
-        let (events, write_events) = KubeletEventRecorder::new(
-            self.client.clone(),
-            self.clock,
-            self.config.node_name.clone(),
-            shutdown.clone(),
-        );
+        let (client, node) = (self.client.clone(), self.config.node_name.clone());
+        let (events, write_events) = KubeletEventRecorder::new(client, self.clock, node, shutdown.clone());
         let root = self.config.root_dir.clone();
         let machine = tokio::task::spawn_blocking(move || MachineInfo::read(&root)).await.unwrap_or_default();
         let (pressures, pressures_rx) = watch::channel([false; 3]);

@@ -3,23 +3,10 @@
 /// Returns whether `resource` is a valid extended resource name: a domain outside `kubernetes.io`, a slash
 /// and a name. The API server rejects the whole Node status if it contains an invalid resource name.
 pub(super) fn is_extended_resource_name(resource: &str) -> bool {
-    let Some((domain, name)) = resource.split_once('/') else { return false };
+    let Some((domain, _)) = resource.split_once('/') else { return false };
     let is_third_party = !domain.ends_with("kubernetes.io") && !domain.starts_with("requests.");
-    // ResourceQuota prefixes the name with `requests.`, and the result must be a valid domain too.
-    let is_domain = domain.len() <= 253 - "requests.".len()
-        && domain
-            .split('.')
-            .all(|label| is_name_segment(label, "-") && !label.contains(|c: char| c.is_ascii_uppercase()));
-    is_third_party && is_domain && name.len() <= 63 && is_name_segment(name, "-_.")
-}
-
-/// Returns whether `text` starts and ends with a letter or digit, and otherwise contains only letters, digits
-/// and `others`.
-fn is_name_segment(text: &str, others: &str) -> bool {
-    let is_alphanumeric = |c: char| c.is_ascii_alphanumeric();
-    text.starts_with(is_alphanumeric)
-        && text.ends_with(is_alphanumeric)
-        && text.chars().all(|c| is_alphanumeric(c) || others.contains(c))
+    // ResourceQuota prefixes the name with `requests.`, and the result must be a valid name too.
+    is_third_party && kube_api_values::names::label_key(&format!("requests.{resource}")).is_empty()
 }
 
 #[cfg(test)]

@@ -31,23 +31,16 @@ impl FromStr for KeyHash {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
-        let read = || {
-            let digits = text.strip_prefix("sha256:")?.as_bytes();
-            let (pairs, rest) = digits.as_chunks::<2>();
-            let byte = |pair: &[u8; 2]| {
-                let is_hex = pair.iter().all(u8::is_ascii_hexdigit);
-                u8::from_str_radix(std::str::from_utf8(pair).ok().filter(|_| is_hex)?, 16).ok()
-            };
-            let bytes = pairs.iter().map(byte).collect::<Option<Vec<u8>>>()?;
-            bytes.try_into().ok().filter(|_| rest.is_empty()).map(Self)
-        };
-        read().ok_or_else(|| Error::Invalid(format!("{text:?} is not sha256: and 64 hexadecimal digits")))
+        let bytes = text.strip_prefix("sha256:").and_then(|digits| hex::FromHex::from_hex(digits).ok());
+        bytes
+            .map(Self)
+            .ok_or_else(|| Error::Invalid(format!("{text:?} is not sha256: and 64 hexadecimal digits")))
     }
 }
 
 impl fmt::Display for KeyHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("sha256:")?;
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }

@@ -1,17 +1,15 @@
 //! The kubelet's own metrics for `/metrics` and `/metrics/probes`, with upstream's names.
 
-mod histogram;
 mod probes;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kube_store_prometheus::{DEFAULT_BUCKETS, Histogram, MetricType, TextEncoder};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::stats::text::{MetricType, PrometheusTextWriter};
-use histogram::{DEFAULT_BUCKETS, Histogram};
 pub(crate) use probes::ProbeLabels;
 
 /// A kubelet metric. Each has at most one label.
@@ -65,7 +63,7 @@ struct MetricsState {
 pub(crate) struct KubeletMetrics(Arc<Mutex<MetricsState>>);
 
 impl MetricsState {
-    fn series(&mut self, metric: KubeletMetric, label: &'static str) -> &mut Histogram {
+    fn series(&mut self, metric: KubeletMetric, label: &'static str) -> &Histogram {
         let buckets = || METRIC_DESCS.iter().find(|row| row.0 == metric).map_or(&[][..], |row| row.4);
         self.series.entry((metric, label)).or_insert_with(|| Histogram::new(buckets()))
     }
@@ -74,7 +72,7 @@ impl MetricsState {
 impl KubeletMetrics {
     /// Records one observation of this duration. `label` is empty for a metric without a label.
     pub(crate) fn observe(&self, metric: KubeletMetric, label: &'static str, duration: Duration) {
-        self.0.lock().series(metric, label).observe(duration);
+        self.0.lock().series(metric, label).observe_duration(duration);
     }
 
     /// Initializes a series to 0, so that its first observation shows up as an increase.
@@ -91,11 +89,11 @@ impl KubeletMetrics {
         let started_at = Instant::now();
         let result = call.await;
         let (duration, mut state) = (started_at.elapsed(), self.0.lock());
-        state.series(KubeletMetric::Operations, name).observe(duration);
-        state.series(KubeletMetric::OperationDuration, name).observe(duration);
+        state.series(KubeletMetric::Operations, name).observe_duration(duration);
+        state.series(KubeletMetric::OperationDuration, name).observe_duration(duration);
         let errors = state.series(KubeletMetric::OperationErrors, name);
         if result.is_err() {
-            errors.observe(duration);
+            errors.observe_duration(duration);
         }
         result
     }
@@ -103,10 +101,10 @@ impl KubeletMetrics {
     /// Records a relist that started at `started_at`, and drops the probe metrics of pods that no longer exist.
     pub(crate) fn record_relist(&self, started_at: Instant, exists: impl Fn(&str) -> bool) {
         let mut state = self.0.lock();
-        state.series(KubeletMetric::Relist, "").observe(started_at.elapsed());
+        state.series(KubeletMetric::Relist, "").observe_duration(started_at.elapsed());
         let before = state.last_relist.replace(started_at);
         let intervals = state.series(KubeletMetric::RelistInterval, "");
-        before.into_iter().for_each(|before| intervals.observe(started_at - before));
+        before.into_iter().for_each(|before| intervals.observe_duration(started_at - before));
         state.probes.retain(exists);
     }
 
@@ -122,23 +120,22 @@ impl KubeletMetrics {
 
     /// Renders these metrics for `/metrics`.
     pub(crate) fn render(&self) -> String {
-        let (state, mut text) = (self.0.lock(), PrometheusTextWriter::default());
+        let (state, mut text) = (self.0.lock(), TextEncoder::default());
         for (metric, name, label, help, buckets) in METRIC_DESCS {
             let kind = if buckets.is_empty() { MetricType::Counter } else { MetricType::Histogram };
-            text.metric(name, kind, &format!("[ALPHA] {help}"));
+            text.family(name, kind, &format!("[ALPHA] {help}"));
             for ((_, value), series) in state.series.iter().filter(|((of, _), _)| *of == metric) {
                 let labels: &[_] = if label.is_empty() { &[] } else { &[(label, *value)] };
-                series.write(&mut text, name, labels);
+                match kind {
+                    MetricType::Histogram => text.histogram(labels, series),
+                    _ => text.sample(labels, series.count()),
+                }
             }
         }
         // The configuration error metric is always 0, because a kubelet with an invalid configuration does
         // not start.
-        text.metric(
-            "kubelet_node_config_error",
-            MetricType::Gauge,
-            "[ALPHA] 1 if the configuration is invalid",
-        );
-        text.value("kubelet_node_config_error", &[], 0, None);
+        let help = "[ALPHA] 1 if the configuration is invalid";
+        text.single("kubelet_node_config_error", MetricType::Gauge, help, 0);
         text.finish()
     }
 }

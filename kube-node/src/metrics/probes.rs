@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::histogram::{DEFAULT_BUCKETS, Histogram};
-use crate::stats::text::{MetricType, PrometheusTextWriter};
+use kube_store_prometheus::{DEFAULT_BUCKETS, Histogram, MetricType, TextEncoder};
 
 /// Identifies one probe of one container.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,7 +31,7 @@ impl ProbeMetrics {
         let new = || ProbeCounters { successful: 0, failed: 0, durations: Histogram::new(DEFAULT_BUCKETS) };
         let results = self.0.entry(probe.clone()).or_insert_with(new);
         *if success { &mut results.successful } else { &mut results.failed } += 1;
-        results.durations.observe(duration);
+        results.durations.observe_duration(duration);
     }
 
     pub(super) fn retain(&mut self, exists: impl Fn(&str) -> bool) {
@@ -40,21 +39,21 @@ impl ProbeMetrics {
     }
 
     pub(super) fn render(&self) -> String {
-        let mut text = PrometheusTextWriter::default();
-        text.metric("prober_probe_total", MetricType::Counter, "[BETA] Probes of a container by result");
+        let mut text = TextEncoder::default();
+        text.family("prober_probe_total", MetricType::Counter, "[BETA] Probes of a container by result");
         for (probe, results) in &self.0 {
             for (result, count) in [("successful", results.successful), ("failed", results.failed)] {
                 let labels = [&probe.labels()[..], &[("pod_uid", &probe.uid), ("result", result)]].concat();
-                text.value("prober_probe_total", &labels, count, None);
+                text.sample(&labels, count);
             }
         }
-        text.metric(
+        text.family(
             "prober_probe_duration_seconds",
             MetricType::Histogram,
             "[ALPHA] Time until a probe is answered",
         );
         for (probe, results) in &self.0 {
-            results.durations.write(&mut text, "prober_probe_duration_seconds", &probe.labels());
+            text.histogram(&probe.labels(), &results.durations);
         }
         text.finish()
     }

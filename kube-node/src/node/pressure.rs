@@ -2,7 +2,6 @@
 
 use std::{str::FromStr, time::Duration};
 
-use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use super::machine::Availability;
@@ -190,7 +189,7 @@ impl EvictionSoft {
         for part in grace_periods.split(',').filter(|part| !part.is_empty()) {
             let read = part.split_once('=').and_then(|(signal, time)| {
                 let signal = SIGNALS.iter().position(|known| *known == signal)?;
-                Some((signal, Duration::try_from(time.parse::<SignedDuration>().ok()?).ok()?))
+                Some((signal, kube_api_compat::duration::parse_unsigned(time).ok()?))
             });
             let invalid =
                 || Error::Invalid(format!("eviction grace period {part:?}: needs the form SIGNAL=TIME"));

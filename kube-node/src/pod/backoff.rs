@@ -36,9 +36,5 @@ impl Backoff {
 
 /// Formats a delay like a Go duration: `10s`, `1m20s`, `5m0s`.
 pub(crate) fn format_delay(delay: SignedDuration) -> String {
-    let seconds = delay.as_secs();
-    match seconds / 60 {
-        0 => format!("{seconds}s"),
-        minutes => format!("{minutes}m{}s", seconds % 60),
-    }
+    kube_api_compat::duration::format(SignedDuration::from_secs(delay.as_secs()))
 }

@@ -6,6 +6,7 @@ use k8s_openapi::{
     api::core::v1::{Container, ObjectFieldSelector, Pod, ResourceFieldSelector},
     apimachinery::pkg::api::resource::Quantity,
 };
+use kube_api_values::quote::go_quote;
 
 use super::{quantity, spec};
 use crate::{Error, Result};
@@ -66,30 +67,6 @@ pub(crate) fn resolve_field_ref(
 fn format_map(map: Option<&BTreeMap<String, String>>) -> String {
     let lines = map.into_iter().flatten().map(|(k, v)| format!("{k}={}", go_quote(v)));
     lines.collect::<Vec<_>>().join("\n")
-}
-
-/// Quotes text with Go's escape sequences, which readers of downward API files expect.
-fn go_quote(text: &str) -> String {
-    let escaped = text.chars().map(|c| match c {
-        '"' | '\\' => format!("\\{c}"),
-        '\n' => "\\n".to_owned(),
-        '\r' => "\\r".to_owned(),
-        '\t' => "\\t".to_owned(),
-        '\u{7}' => "\\a".to_owned(),
-        '\u{8}' => "\\b".to_owned(),
-        '\u{b}' => "\\v".to_owned(),
-        '\u{c}' => "\\f".to_owned(),
-        ' ' => " ".to_owned(),
-        c if c.is_ascii_control() => format!("\\x{:02x}", u32::from(c)),
-        c if c.is_control() || c.is_whitespace() || is_invisible(c) => format!("\\u{:04x}", u32::from(c)),
-        c => c.to_string(),
-    });
-    format!("\"{}\"", escaped.collect::<String>())
-}
-
-/// Returns whether `c` is an invisible Unicode formatting character.
-fn is_invisible(c: char) -> bool {
-    matches!(c, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
 }
 
 /// Resolves a `resourceFieldRef`. `default_container` is used if the selector names no container.
@@ -161,6 +138,7 @@ mod tests {
         check("\0\u{7}\u{b}\u{7f}", r#""\x00\a\v\x7f""#);
         check("\u{e9}e\u{301}\u{1f600}", "\"\u{e9}e\u{301}\u{1f600}\"");
         check("\u{a0}\u{85}\u{200b}", r#""\u00a0\u0085\u200b""#);
+        check("\u{e000}\u{e0001}", r#""\ue000\U000e0001""#);
     }
 
     #[test]

@@ -142,16 +142,23 @@ pub(crate) struct ContainerStartFailure {
     pub(crate) message: String,
     /// The time of the next start attempt.
     pub(crate) retry_at: Timestamp,
-    /// The backoff reason (such as `ImagePullBackOff`) and message, and the time from which they replace the
-    /// failure's own in the container status.
-    pub(crate) backoff_reason: Option<(Timestamp, &'static str, String)>,
+    pub(crate) backoff_reason: Option<BackoffReason>,
+}
+
+/// A waiting reason, such as `ImagePullBackOff`, that replaces a start failure's own in the container status.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct BackoffReason {
+    /// The time from which this reason is reported.
+    pub(crate) from: Timestamp,
+    pub(crate) reason: &'static str,
+    pub(crate) message: String,
 }
 
 impl ContainerStartFailure {
     /// Returns the waiting reason and message to report at `now`.
     pub(crate) fn reason_at(&self, now: Timestamp) -> (&'static str, &str) {
         match &self.backoff_reason {
-            Some((from, reason, message)) if now >= *from => (reason, message),
+            Some(backoff) if now >= backoff.from => (backoff.reason, &backoff.message),
             _ => (self.reason, &self.message),
         }
     }

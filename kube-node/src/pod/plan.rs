@@ -395,8 +395,8 @@ fn start_container(
         }
     }
     if let Some(problem) = state.start_failures.get(name).filter(|p| p.retry_at > input.now) {
-        if let Some((at, ..)) = problem.backoff_reason.as_ref().filter(|(at, ..)| *at > input.now) {
-            plan.wake_at(*at);
+        if let Some(backoff) = problem.backoff_reason.as_ref().filter(|backoff| backoff.from > input.now) {
+            plan.wake_at(backoff.from);
         }
         return plan.wake_at(problem.retry_at);
     }

@@ -4,8 +4,13 @@ use k8s_openapi::api::core::v1::Pod;
 
 const WILDCARD_IP: &str = "0.0.0.0";
 
-/// A host port as its protocol, port number and host IP.
-pub(crate) type HostPort = (String, i32, String);
+/// A container's `hostPort`, with its protocol and host IP.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct HostPort {
+    protocol: String,
+    port: i32,
+    ip: String,
+}
 
 pub(super) fn host_ports(pod: &Pod) -> Vec<HostPort> {
     let spec = pod.spec.iter();
@@ -15,7 +20,8 @@ pub(super) fn host_ports(pod: &Pod) -> Vec<HostPort> {
     let ports = ports.filter_map(|port| {
         let number = port.host_port.filter(|port| *port > 0)?;
         let address = port.host_ip.as_deref().filter(|address| !address.is_empty()).unwrap_or(WILDCARD_IP);
-        Some((port.protocol.as_deref().unwrap_or("TCP").to_owned(), number, address.to_owned()))
+        let protocol = port.protocol.as_deref().unwrap_or("TCP").to_owned();
+        Some(HostPort { protocol, port: number, ip: address.to_owned() })
     });
     ports.collect()
 }
@@ -23,8 +29,8 @@ pub(super) fn host_ports(pod: &Pod) -> Vec<HostPort> {
 /// Returns whether any requested host port conflicts with one that is in use.
 pub(crate) fn has_conflict(requested: &[HostPort], in_use: &[HostPort]) -> bool {
     let is_same = |one: &HostPort, other: &HostPort| {
-        let is_wildcard = one.2 == WILDCARD_IP || other.2 == WILDCARD_IP;
-        (&one.0, one.1) == (&other.0, other.1) && (is_wildcard || one.2 == other.2)
+        let is_wildcard = one.ip == WILDCARD_IP || other.ip == WILDCARD_IP;
+        one.protocol == other.protocol && one.port == other.port && (is_wildcard || one.ip == other.ip)
     };
     requested.iter().any(|requested| in_use.iter().any(|in_use| is_same(requested, in_use)))
 }

@@ -81,7 +81,7 @@ impl PodContainer {
     /// Hashes the spec fields whose change restarts a running container: the name and the image.
     pub(crate) fn hash(&self) -> String {
         let text = format!("{}\0{}", self.spec.name, self.spec.image.as_deref().unwrap_or_default());
-        Sha256::digest(text.as_bytes()).iter().take(4).map(|b| format!("{b:02x}")).collect()
+        hex::encode(&Sha256::digest(text.as_bytes())[..4])
     }
 }
 

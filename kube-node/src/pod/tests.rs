@@ -33,6 +33,7 @@ fn quantities_parse_exactly_and_round_up() {
     check("100m", 1, 100);
     check("1.5", 2, 1500);
     check("0.0001", 1, 1);
+    check("0.1n", 1, 1);
     check("2Ki", 2048, 2_048_000);
     check("1.5Gi", 1_610_612_736, 1_610_612_736_000);
     check("1e3", 1000, 1_000_000);

@@ -1,4 +1,5 @@
 use http::{Method, StatusCode, Uri};
+use kube_api_compat::url;
 
 use super::stats::StatsEndpoint;
 use crate::seam::ExecRequest;
@@ -69,9 +70,9 @@ impl KubeletRoute {
             (["pods"] | ["pods", ""], &Method::GET) => Ok(Self::Pods),
             (["runningpods"] | ["runningpods", ""], &Method::GET) => Ok(Self::RunningPods),
             (["configz"], &Method::GET) => Ok(Self::Configz),
-            (["logs", path @ ..], &Method::GET) => percent_decode(&path.join("/").replace('+', "%2B"))
-                .map(Self::SystemLogs)
-                .ok_or(StatusCode::NOT_FOUND),
+            (["logs", path @ ..], &Method::GET) => {
+                url::path_unescape(&path.join("/")).map(Self::SystemLogs).ok_or(StatusCode::NOT_FOUND)
+            }
             (["volumes", name @ ..], &Method::PUT | &Method::DELETE) => parse_names(name)
                 .map(|[name]| Self::Volume(name, (method == Method::PUT).then_some(parameters))),
             (["containerLogs", target @ ..], &Method::GET) => {
@@ -155,25 +156,7 @@ fn parse_query(query: &str) -> Vec<(String, String)> {
 
 fn parse_query_pair(pair: &str) -> Option<(String, String)> {
     let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-    Some((percent_decode(name)?, percent_decode(value)?))
-}
-
-/// Percent-decodes `text`. Returns `None` if the encoding is malformed or the result is not UTF-8.
-fn percent_decode(text: &str) -> Option<String> {
-    let (mut bytes, mut rest) = (Vec::with_capacity(text.len()), text.as_bytes());
-    while let Some((&first, after)) = rest.split_first() {
-        rest = after;
-        match first {
-            b'+' => bytes.push(b' '),
-            b'%' => {
-                let (digits, after) = rest.split_at_checked(2)?;
-                bytes.push(u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?);
-                rest = after;
-            }
-            byte => bytes.push(byte),
-        }
-    }
-    String::from_utf8(bytes).ok()
+    Some((url::query_unescape(name)?, url::query_unescape(value)?))
 }
 
 #[cfg(test)]

@@ -4,15 +4,14 @@
 //! dashboards filter out, are omitted.
 
 use kube_node_host::cgroup::{BlockIoCounters, CgroupCounters};
+use kube_store_prometheus::MetricType::{Counter, Gauge};
+use kube_store_prometheus::TextEncoder;
 
 use super::prometheus::{
-    CONTAINER, MetricDef, MetricLabels, MetricSample, labeled_containers, untimed_sample, write_metrics,
+    CONTAINER, MetricDef, MetricLabels, MetricSample, labeled_containers, seconds, untimed_sample,
+    write_metrics,
 };
 use super::summary::{ContainerSummary, InterfaceStats, PodSummary, Summary};
-use super::text::{
-    MetricType::{Counter, Gauge},
-    PrometheusTextWriter, seconds,
-};
 
 const DETAILS: [MetricDef<ContainerSummary>; 12] = [
     ("container_memory_usage_bytes", Gauge, "Memory with all page cache", |c| {
@@ -77,8 +76,7 @@ const NETWORK: [MetricDef<InterfaceStats>; 8] = [
 
 /// Renders the `/metrics/cadvisor` response.
 pub(crate) fn cadvisor_metrics(summary: &Summary) -> String {
-    let (mut text, containers) =
-        (PrometheusTextWriter::default(), labeled_containers(summary, identity_labels));
+    let (mut text, containers) = (TextEncoder::default(), labeled_containers(summary, identity_labels));
     write_metrics(&mut text, &CONTAINER, &containers);
     write_metrics(&mut text, &DETAILS, &containers);
     let devices = containers.iter().flat_map(|(labels, container)| {

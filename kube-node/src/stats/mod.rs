@@ -23,9 +23,8 @@ mod rates;
 pub(crate) mod summary;
 #[cfg(test)]
 mod tests;
-pub(crate) mod text;
 
 pub(crate) use cadvisor::cadvisor_metrics;
 pub(crate) use collect::{StatsCollector, StatsScope};
+pub(crate) use kube_store_prometheus::CONTENT_TYPE;
 pub(crate) use prometheus::{kubelet_metrics, resource_metrics};
-pub(crate) use text::CONTENT_TYPE;

@@ -1,12 +1,10 @@
 //! The metrics that the kubelet serves, under upstream's names.
 
 use jiff::Timestamp;
+use kube_store_prometheus::MetricType::{self, Counter, Gauge};
+use kube_store_prometheus::TextEncoder;
 
 use super::summary::{ContainerSummary, CpuMemoryStats, FsStats, Summary};
-use super::text::{
-    MetricType::{self, Counter, Gauge},
-    PrometheusTextWriter, seconds,
-};
 use crate::seam::{ContainerState, ContainerStatus};
 
 /// The labels of a time series.
@@ -59,6 +57,11 @@ pub(super) fn untimed_sample(value: u64) -> Option<MetricSample> {
     Some((value.to_string(), None))
 }
 
+/// Formats nanoseconds as seconds without losing precision.
+pub(super) fn seconds(nanos: u64) -> String {
+    format!("{}.{:09}", nanos / 1_000_000_000, nanos % 1_000_000_000)
+}
+
 fn cpu(used: &CpuMemoryStats) -> Option<MetricSample> {
     used.cpu.map(|cpu| (seconds(cpu.usage_core_nano_seconds), Some(cpu.time)))
 }
@@ -74,16 +77,19 @@ fn start_time_sample(container: &ContainerSummary) -> Option<MetricSample> {
 
 /// Writes each metric with one sample for every item that has a value for it.
 pub(super) fn write_metrics<T>(
-    text: &mut PrometheusTextWriter,
+    text: &mut TextEncoder,
     metrics: &[MetricDef<T>],
     items: &[(MetricLabels<'_>, &T)],
 ) {
     for (name, kind, help, measure) in metrics {
         let mut values = items.iter().filter_map(|(labels, item)| Some((labels, measure(item)?))).peekable();
         if values.peek().is_some() {
-            text.metric(name, *kind, help);
+            text.family(name, *kind, help);
         }
-        values.for_each(|(labels, (value, at))| text.value(name, labels, value, at));
+        values.for_each(|(labels, (value, at))| match at {
+            Some(at) => text.sample_at(labels, value, at.as_millisecond()),
+            None => text.sample(labels, value),
+        });
     }
 }
 
@@ -109,7 +115,7 @@ pub(super) fn labeled_containers<'a>(
 /// Renders `/metrics/resource`, which autoscaling relies on. Without a summary, only the scrape error metrics
 /// are written.
 pub(crate) fn resource_metrics(summary: Option<&Summary>) -> String {
-    let mut text = PrometheusTextWriter::default();
+    let mut text = TextEncoder::default();
     if let Some(summary) = summary {
         write_metrics(&mut text, &NODE, &[(Vec::new(), &summary.node.used)]);
         write_metrics(&mut text, &CONTAINER, &labeled_containers(summary, |_| Vec::new()));
@@ -123,18 +129,17 @@ pub(crate) fn resource_metrics(summary: Option<&Summary>) -> String {
         ("resource_scrape_error", "[STABLE] 1 if the node could not be measured, else 0"),
         ("scrape_error", "[ALPHA] (Deprecated since 1.29.0) 1 if the node could not be measured, else 0"),
     ] {
-        text.metric(name, Gauge, help);
-        text.value(name, &[], failed, None);
+        text.single(name, Gauge, help, failed);
     }
     text.finish()
 }
 
 /// Renders `/metrics`: the kubelet's own metrics, and the volume stats of its pods' PVCs.
 pub(crate) fn kubelet_metrics(summary: &Summary, statuses: &[ContainerStatus]) -> String {
-    let mut text = PrometheusTextWriter::default();
-    text.metric("kubelet_node_name", Gauge, "[ALPHA] The node's name; always 1");
-    text.value("kubelet_node_name", &[("node", &summary.node.node_name)], 1, None);
-    text.metric("kubelet_running_containers", Gauge, "[ALPHA] Containers by state");
+    let mut text = TextEncoder::default();
+    text.family("kubelet_node_name", Gauge, "[ALPHA] The node's name; always 1");
+    text.sample(&[("node", &summary.node.node_name)], 1);
+    text.family("kubelet_running_containers", Gauge, "[ALPHA] Containers by state");
     for (name, state) in [
         ("created", ContainerState::Created),
         ("exited", ContainerState::Exited),
@@ -142,10 +147,9 @@ pub(crate) fn kubelet_metrics(summary: &Summary, statuses: &[ContainerStatus]) -
         ("unknown", ContainerState::Unknown),
     ] {
         let count = statuses.iter().filter(|container| container.state == state).count();
-        text.value("kubelet_running_containers", &[("container_state", name)], count, None);
+        text.sample(&[("container_state", name)], count);
     }
-    text.metric("kubelet_running_pods", Gauge, "[ALPHA] Pods with a container that runs");
-    text.value("kubelet_running_pods", &[], summary.pods.len(), None);
+    text.single("kubelet_running_pods", Gauge, "[ALPHA] Pods with a container that runs", summary.pods.len());
     let claims = summary.pods.iter().flat_map(|pod| &pod.volume).filter_map(|volume| {
         let claim = volume.claim.as_ref()?;
         Some((

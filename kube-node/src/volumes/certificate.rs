@@ -24,8 +24,14 @@ const RENEWAL_POLL_INTERVAL: SignedDuration = SignedDuration::from_secs(10);
 /// The delay before a denied or failed request is retried.
 const RETRY_DELAY: SignedDuration = SignedDuration::from_mins(10);
 
-/// Identifies a projection by pod UID, volume name and index in the volume's sources.
-pub(super) type PodCertificateKey = (String, String, usize);
+/// Identifies a `podCertificate` projection.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) struct PodCertificateKey {
+    pub(super) pod_uid: String,
+    pub(super) volume: String,
+    /// The index in the volume's sources.
+    pub(super) index: usize,
+}
 
 /// A private key and its certificate chain, both in PEM.
 #[derive(Clone)]
@@ -138,7 +144,7 @@ impl PodCertificateManager {
 
     /// Drops the cached credentials of a pod.
     pub(super) fn forget(&self, uid: &str) {
-        self.states.lock().retain(|(pod, ..), _| pod != uid);
+        self.states.lock().retain(|key, _| key.pod_uid != uid);
     }
 }
 

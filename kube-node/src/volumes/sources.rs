@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{Pod, Volume};
 use kube::Client;
 
 use super::{
-    certificate::PodCertificateManager,
+    certificate::{PodCertificateKey, PodCertificateManager},
     payload::{VolumePayloadInputs, payload, volume_references},
     token::{ServiceAccountToken, TokenManager},
 };
@@ -71,7 +71,7 @@ impl VolumeContentFetcher {
             for (index, part) in volume.projected.iter().flat_map(|p| p.sources.iter().flatten()).enumerate()
             {
                 let Some(source) = &part.pod_certificate else { continue };
-                let key = (pod_ref(pod).uid, volume.name.clone(), index);
+                let key = PodCertificateKey { pod_uid: pod_ref(pod).uid, volume: volume.name.clone(), index };
                 let credential = Box::pin(self.certificates.credential(pod, key, source)).await;
                 let credential = credential.map_err(|error| setup_failed(volume, &error))?;
                 inputs.credentials.insert((volume.name.clone(), index), credential);

@@ -2,8 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    fs::File,
-    io::{ErrorKind, Write},
+    io::ErrorKind,
     path::{Path, PathBuf},
 };
 
@@ -54,7 +53,7 @@ pub(super) fn staging_path(root: &Path, vol_data: &CsiVolumeData) -> PathBuf {
 
 /// Returns the SHA-256 hash of `text` in hexadecimal.
 pub(super) fn sha256_hex(text: &str) -> String {
-    Sha256::digest(text).iter().fold(String::new(), |text, byte| text + &format!("{byte:02x}"))
+    hex::encode(Sha256::digest(text))
 }
 
 fn staging_root(root: &Path) -> PathBuf {
@@ -75,14 +74,9 @@ impl CsiVolumeData {
     /// Atomically writes `vol_data.json` into `dir`, and creates the directory if it is missing.
     pub(super) fn write(&self, dir: &Path) -> Result<()> {
         dirs::make(dir).map_err(io("create", dir))?;
-        let (temp_path, path) = (dir.join(".vol_data.json"), dir.join(FILE_NAME));
+        let path = dir.join(FILE_NAME);
         let text = serde_json::to_vec(self).map_err(|error| Error::Invalid(error.to_string()))?;
-        let written = File::create(&temp_path).and_then(|mut file| {
-            file.write_all(&text)?;
-            file.sync_all()
-        });
-        written.map_err(io("write", &temp_path))?;
-        std::fs::rename(&temp_path, &path).map_err(io("write", &path))
+        kube_api_compat::file::replace(&path, 0o666, &text).map_err(io("write", &path))
     }
 
     pub(super) fn remove(dir: &Path) -> Result<()> {

@@ -1,10 +1,9 @@
 //! The `KubeSchedulerConfiguration` types of `kubescheduler.config.k8s.io/v1`.
 
 use jiff::SignedDuration;
-use serde::{Deserialize, Serialize, Serializer};
+use kube_api_compat::duration;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-use crate::field_error::go_duration;
 
 /// The API group of the scheduler configuration.
 pub(super) const GROUP: &str = "kubescheduler.config.k8s.io";
@@ -83,19 +82,15 @@ fn set_if_zero<T: Default + PartialEq>(value: &mut T, default: T) {
     }
 }
 
-fn serialize_go_duration<S: Serializer>(duration: &SignedDuration, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(&go_duration(*duration))
-}
-
 #[derive(Debug, Clone, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub(super) struct LeaderElectionConfiguration {
     pub(super) leader_elect: bool,
-    #[serde(serialize_with = "serialize_go_duration")]
+    #[serde(with = "duration")]
     pub(super) lease_duration: SignedDuration,
-    #[serde(serialize_with = "serialize_go_duration")]
+    #[serde(with = "duration")]
     pub(super) renew_deadline: SignedDuration,
-    #[serde(serialize_with = "serialize_go_duration")]
+    #[serde(with = "duration")]
     pub(super) retry_period: SignedDuration,
     pub(super) resource_lock: String,
     pub(super) resource_name: String,
@@ -239,7 +234,7 @@ pub(super) struct ExtenderSection {
     pub(super) enable_https: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) tls_config: Option<ExtenderTlsSection>,
-    #[serde(rename = "httpTimeout", serialize_with = "serialize_go_duration")]
+    #[serde(rename = "httpTimeout", with = "duration")]
     pub(super) http_timeout: SignedDuration,
     #[serde(skip_serializing_if = "is_default")]
     pub(super) node_cache_capable: bool,

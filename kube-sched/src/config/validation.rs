@@ -1,5 +1,6 @@
 //! Validates a `KubeSchedulerConfiguration`. The messages match upstream's, because users search for them.
 
+use kube_api_compat::duration;
 use serde_json::Value;
 
 use super::document::{
@@ -8,7 +9,7 @@ use super::document::{
 };
 use super::extension_point::ExtensionPoint;
 use crate::Error;
-use crate::field_error::{FieldErrors, go_duration, validate_qualified_name};
+use crate::field_error::{FieldErrors, validate_qualified_name};
 use crate::framework::Registry;
 
 /// Plugins from earlier API versions that this version rejects.
@@ -52,7 +53,7 @@ pub(super) fn validate_leader_election(section: &LeaderElectionConfiguration, er
     if !section.leader_elect {
         return;
     }
-    let quoted = |duration| format!("{:?}", go_duration(duration));
+    let quoted = |duration| format!("{:?}", duration::format(duration));
     let (lease, renew, retry) = (section.lease_duration, section.renew_deadline, section.retry_period);
     for (field, value) in [("leaseDuration", lease), ("renewDeadline", renew), ("retryPeriod", retry)] {
         let is_invalid = value.is_zero() || value.is_negative();

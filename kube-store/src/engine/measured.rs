@@ -3,10 +3,11 @@
 use std::io;
 use std::sync::Arc;
 
+use kube_store_prometheus::Histogram;
 use tokio::time::Instant;
 
 use super::{Batch, Engine, Keep, Visit};
-use crate::metric_types::{Counter, Histogram};
+use crate::metric_types::Counter;
 
 /// The disk metrics of an engine, for `/metrics`.
 #[derive(Debug)]

@@ -130,7 +130,7 @@ impl<R> HashingReader<R> {
     }
 
     fn into_hex_digest(self) -> String {
-        self.1.finish().as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(self.1.finish())
     }
 }
 

@@ -113,7 +113,8 @@ fn with_api_server(
     };
     let (ca, trusted, supervisor) = (pki.ca_pem().to_owned(), proxies.clone(), supervisor.clone());
     let builder = builder.api_config(|api| *api = config).try_api_server(|api| async move {
-        let (api, _, audit) = options.apply(api).await?;
+        let applied = options.apply(api).await?;
+        let (api, audit) = (applied.builder, applied.audit);
         if let Some((sink, shutdown)) = audit.zip(Some(supervisor.shutdown())) {
             supervisor.spawn_infallible("audit", async move {
                 shutdown.cancelled().await;

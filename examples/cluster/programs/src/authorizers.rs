@@ -10,6 +10,7 @@ use kube_api::auth::{
     AbacAuthorizer, AuthorizationFile, AuthorizationMode, AuthorizationStep, Authorizer, ReviewVersion,
     WebhookAuthorizer, WebhookSettings,
 };
+use kube_api_compat::duration;
 use kube_cluster_compose::Failure;
 
 /// Flags that configure the API server's authorizers.
@@ -31,10 +32,10 @@ pub struct AuthorizationFlags {
     #[arg(long, default_value = "v1beta1", value_name = "VERSION")]
     authorization_webhook_version: ReviewVersion,
     /// How long the webhook's authorized responses are cached.
-    #[arg(long, default_value = "5m", value_name = "TIME")]
+    #[arg(long, default_value = "5m", value_parser = duration::parse_setting, value_name = "DURATION")]
     authorization_webhook_cache_authorized_ttl: SignedDuration,
     /// How long the webhook's unauthorized responses are cached.
-    #[arg(long, default_value = "30s", value_name = "TIME")]
+    #[arg(long, default_value = "30s", value_parser = duration::parse_setting, value_name = "DURATION")]
     authorization_webhook_cache_unauthorized_ttl: SignedDuration,
 }
 

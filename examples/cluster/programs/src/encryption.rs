@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use kube_api::Builder;
 use kube_api::encrypt::Encryption;
+use kube_api_compat::duration;
 use kube_cluster_compose::Failure;
 
 /// The flags that configure encryption at rest.
@@ -17,7 +18,7 @@ pub struct EncryptionFlags {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     encryption_provider_config_automatic_reload: Option<bool>,
     /// Reload the EncryptionConfiguration at this interval instead of every minute.
-    #[arg(long, hide = true, value_name = "DURATION")]
+    #[arg(long, hide = true, value_parser = duration::parse_setting, value_name = "DURATION")]
     encryption_provider_config_reload_interval: Option<jiff::SignedDuration>,
     /// Start even if some objects cannot be decrypted, so that they can be deleted after their key is lost.
     #[arg(long)]

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use jiff::SignedDuration;
+use kube_api_compat::duration;
 use kube_cluster_compose::Failure;
 use kube_store::{EtcdConfig, EtcdStore, RangeRequest, RootedStore, Store};
 use tokio::time::Instant;
@@ -36,7 +37,7 @@ pub struct EtcdFlags {
     #[arg(long, default_value = DEFAULT_PREFIX, value_name = "PREFIX")]
     etcd_prefix: String,
     /// The interval between etcd compactions; 0s disables compaction by this server.
-    #[arg(long, default_value = "5m", value_name = "DURATION")]
+    #[arg(long, default_value = "5m", value_parser = duration::parse_setting, value_name = "DURATION")]
     etcd_compaction_interval: SignedDuration,
 }
 

@@ -99,23 +99,13 @@ pub fn replace(path: &Path, text: &str) -> std::io::Result<()> {
 /// Atomically replaces a file. `owner` applies only to a new file: an existing file keeps its owner, so that
 /// sudo does not lock the user out.
 fn replace_as(path: &Path, text: &str, owner: Option<FileOwner>) -> std::io::Result<()> {
-    let temp_path = with_suffix(path, ".new");
-    let _ = fs::remove_file(&temp_path);
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&temp_path)?;
-    if let Some(FileOwner { uid, gid }) =
-        fs::metadata(path).ok().as_ref().map(FileOwner::from_metadata).or(owner)
-    {
-        fchown(&file, Some(uid), Some(gid))?;
-    }
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(temp_path, path)
-}
-
-fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(suffix);
-    name.into()
+    let owner = fs::metadata(path).ok().as_ref().map(FileOwner::from_metadata).or(owner);
+    kube_api_compat::file::replace_with(path, 0o600, |file| {
+        if let Some(FileOwner { uid, gid }) = owner {
+            fchown(&*file, Some(uid), Some(gid))?;
+        }
+        file.write_all(text.as_bytes())
+    })
 }
 
 /// The `FILE.lock` lock file that client-go uses for kubeconfig writes.
@@ -123,7 +113,7 @@ struct KubeconfigLock(PathBuf);
 
 impl KubeconfigLock {
     fn acquire(path: &Path) -> Result<Self, Failure> {
-        let lock = with_suffix(path, ".lock");
+        let lock = path.with_added_extension("lock");
         if fs::metadata(&lock).and_then(|lock| lock.modified()).is_ok_and(is_stale) {
             tracing::warn!(lock = %lock.display(), "removing a stale kubeconfig lock");
             let _ = fs::remove_file(&lock);

@@ -1,5 +1,5 @@
 use std::fs;
-use std::io::{ErrorKind, Write};
+use std::io::ErrorKind;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 
@@ -53,14 +53,5 @@ pub(super) fn write_secret(path: &Path, text: &str) -> Result<(), PkiError> {
 }
 
 fn write_atomically(path: &Path, text: &str, mode: u32) -> Result<(), PkiError> {
-    let temp_path = path.with_extension("new");
-    let try_write = || {
-        let _ = fs::remove_file(&temp_path);
-        let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(&temp_path)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&temp_path, path)?;
-        path.parent().map_or(Ok(()), |dir| fs::File::open(dir)?.sync_all())
-    };
-    try_write().map_err(file_error(path))
+    kube_api_compat::file::replace_durably(path, mode, text.as_bytes()).map_err(file_error(path))
 }

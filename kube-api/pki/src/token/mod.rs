@@ -11,14 +11,10 @@ mod pem;
 mod signed;
 
 use std::fmt;
-use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use rustls::crypto::ring::sign::any_supported_type;
-use rustls::pki_types::PrivateKeyDer;
-use rustls::pki_types::pem::PemObject;
-use rustls::sign::SigningKey;
+use kube_store_jwt::SigningKey;
 use serde::Serialize;
 use serde_json::json;
 
@@ -69,7 +65,7 @@ pub enum TokenError {
 
 /// Signs service account tokens and verifies its own tokens.
 pub struct Signer {
-    key: Arc<dyn SigningKey>,
+    key: SigningKey,
     public: PublicKey,
     issuer: String,
 }
@@ -91,9 +87,8 @@ impl Signer {
     /// # Errors
     /// Returns [`TokenError::Key`] if `pem` contains no supported private key.
     pub fn from_pem(pem: &str, issuer: impl Into<String>) -> Result<Self, TokenError> {
-        let der = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| TokenError::Key)?;
-        let key = any_supported_type(&der).map_err(|_| TokenError::Key)?;
-        let public = PublicKey::from_der(&key.public_key().ok_or(TokenError::Key)?)?;
+        let key = SigningKey::from_pem(pem.as_bytes()).ok_or(TokenError::Key)?;
+        let public = PublicKey::from_private_key(&key)?;
         Ok(Self { key, public, issuer: issuer.into() })
     }
 
@@ -120,15 +115,10 @@ impl Signer {
         let header = json!({"alg": self.public.algorithm(), "kid": self.public.id()});
         let mut token =
             format!("{}.{}", encode_segment(&header)?, encode_segment(&claims.issued_by(&self.issuer))?);
-        let signature = self.signature(token.as_bytes()).ok_or(TokenError::Sign)?;
+        let signature = self.key.sign(self.public.algorithm(), token.as_bytes()).ok_or(TokenError::Sign)?;
         token.push('.');
         URL_SAFE_NO_PAD.encode_string(signature, &mut token);
         Ok(token)
-    }
-
-    fn signature(&self, message: &[u8]) -> Option<Vec<u8>> {
-        let signer = self.key.choose_scheme(&[self.public.scheme()])?;
-        self.public.encode_jws_signature(signer.sign(message).ok()?)
     }
 
     /// Verifies that this signer issued the token and that it is valid at `now` (Unix seconds), and returns

@@ -1,6 +1,6 @@
 //! Loads token verification keys from PEM.
 
-use rustls::crypto::ring::sign::any_supported_type;
+use kube_store_jwt::SigningKey;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::{PemObject, SectionKind};
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -20,15 +20,13 @@ impl PublicKey {
                     let (_, certificate) = X509Certificate::from_der(&der).map_err(|_| TokenError::Key)?;
                     Self::from_der(certificate.public_key().raw)
                 }
-                kind => Self::from_private_key(&PrivateKeyDer::from_pem(kind, der).ok_or(TokenError::Key)?),
+                kind => {
+                    let key = PrivateKeyDer::from_pem(kind, der).and_then(|der| SigningKey::from_der(&der));
+                    Self::from_private_key(&key.ok_or(TokenError::Key)?)
+                }
             }
         });
         let keys: Vec<Self> = keys.collect::<Result<_, _>>()?;
         if keys.is_empty() { Err(TokenError::Key) } else { Ok(keys) }
-    }
-
-    fn from_private_key(key: &PrivateKeyDer<'_>) -> Result<Self, TokenError> {
-        let key = any_supported_type(key).map_err(|_| TokenError::Key)?;
-        Self::from_der(&key.public_key().ok_or(TokenError::Key)?)
     }
 }

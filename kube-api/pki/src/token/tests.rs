@@ -78,6 +78,15 @@ fn signer_rejects_invalid_key_pem() {
 }
 
 #[test]
+fn ed25519_token_key_is_rejected() {
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
+    assert_eq!(Signer::from_pem(&key.serialize_pem(), "i").err(), Some(TokenError::Key));
+    for pem in [key.serialize_pem(), key.public_key_pem()] {
+        assert_eq!(PublicKey::all_from_pem(&pem), Err(TokenError::Key));
+    }
+}
+
+#[test]
 fn jwks_contains_public_key() {
     let jwks = signer("i").jwks();
     assert_eq!(jwks["keys"][0]["x"].as_str().map(str::len), Some(43));

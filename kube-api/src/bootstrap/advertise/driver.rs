@@ -4,11 +4,11 @@ use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use kube_api_http::config::Config;
+use kube_api_http::request::DeleteOptions;
+use kube_api_http::user::User;
 use kube_api_schema::error::Result;
 use kube_api_schema::object::text;
-use kube_api_storage::config::Config;
-use kube_api_storage::request::DeleteOptions;
-use kube_api_storage::user::User;
 use kube_store::Store;
 use serde_json::Value;
 use tokio::sync::Mutex;

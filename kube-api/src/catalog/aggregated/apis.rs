@@ -1,9 +1,9 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use kube_api_http::request::RequestInfo;
 use kube_api_kinds::crd::version_priority;
 use kube_api_kinds::kinds::{GroupVersion, Kinds};
-use kube_api_storage::request::RequestInfo;
 use serde_json::Value;
 
 use super::backend::{ApiBackend, InProcessService};

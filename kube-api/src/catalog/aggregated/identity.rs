@@ -4,8 +4,8 @@
 use std::fmt::Write;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
+use kube_api_http::user::User;
 use kube_api_schema::error::{Error, Result};
-use kube_api_storage::user::User;
 
 /// Builds the `X-Remote-*` headers for a user.
 ///

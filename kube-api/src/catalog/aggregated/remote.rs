@@ -15,23 +15,20 @@ use hyper_util::rt::TokioIo;
 use kube_api_pki::pki::Identity;
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::JsonLookupExt;
-use parking_lot::Mutex;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use serde_json::Value;
-use tokio::time::Instant;
 
 use super::tls;
 use crate::catalog::ApiStateReader;
 use crate::net::node::{
     NodeAddress, NodeBody, NodeConnector, NodeError, proxy_request_with, resolve_proxy_target,
 };
-use crate::net::outbound::resolve_service;
+use crate::net::outbound::{ConnectionPool, resolve_service};
 use crate::net::serve::IdentityFiles;
 
-/// The maximum number of pooled idle connections, and their idle timeout.
+/// The maximum number of pooled idle connections.
 const MAX_IDLE_CONNECTIONS: usize = 32;
-const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A type-erased request body.
@@ -78,7 +75,7 @@ pub(crate) struct RemoteBackend {
     pub(crate) reference: ServiceReference,
     tls: Result<Arc<ClientConfig>, String>,
     dial_context: Arc<ExtensionServerDialer>,
-    idle: Arc<Mutex<Vec<(Instant, BackendConnection)>>>,
+    pool: Arc<ConnectionPool<OutgoingBody>>,
 }
 
 impl RemoteBackend {
@@ -89,7 +86,8 @@ impl RemoteBackend {
             Some(files) => tls.map(|tls| files.apply_to_client_config(Arc::unwrap_or_clone(tls))),
             None => tls,
         };
-        Self { reference: ServiceReference::new(spec), tls, dial_context, idle: Arc::default() }
+        let pool = Arc::new(ConnectionPool::new(MAX_IDLE_CONNECTIONS));
+        Self { reference: ServiceReference::new(spec), tls, dial_context, pool }
     }
 
     /// Proxies a request and returns the response. `identity` holds the user's `X-Remote-*` headers, and
@@ -117,51 +115,26 @@ impl RemoteBackend {
     async fn send(
         &self,
         target: &NodeAddress,
-        mut request: Request<OutgoingBody>,
+        request: Request<OutgoingBody>,
     ) -> Result<Response<Incoming>, NodeError> {
         let broken = |source| NodeError::Broken { node: target.clone(), source };
-        // A pooled connection may have closed while idle. The request is then unsent and safe to retry.
-        while let Some(mut connection) = self.take_idle_connection() {
-            match connection.try_send_request(request).await {
-                Ok(response) => return Ok(self.release_to_pool(connection, response)),
-                Err(mut error) => match error.take_message() {
-                    Some(unsent) => request = unsent,
-                    None => return Err(broken(error.into_error())),
-                },
-            }
-        }
-        let unreachable =
-            |why| NodeError::Unreachable { node: target.clone(), source: io::Error::other(why) };
-        let dialled = tokio::time::timeout(CONNECT_TIMEOUT, self.dial(target)).await;
-        let dialled = dialled.unwrap_or_else(|_| Err("i/o timeout".to_owned()));
-        let mut connection = dialled.map_err(unreachable)?;
-        let response = connection.send_request(request).await.map_err(broken)?;
-        Ok(self.release_to_pool(connection, response))
-    }
-
-    fn take_idle_connection(&self) -> Option<BackendConnection> {
-        let mut idle = self.idle.lock();
-        idle.retain(|(since, connection)| since.elapsed() < IDLE_TIMEOUT && connection.is_ready());
-        idle.pop().map(|(_, connection)| connection)
-    }
-
-    /// Returns the connection to the pool once the response has been read. An aborted or upgraded connection
-    /// never becomes ready, so it is not pooled.
-    fn release_to_pool(
-        &self,
-        mut connection: BackendConnection,
-        response: Response<Incoming>,
-    ) -> Response<Incoming> {
-        let idle = Arc::clone(&self.idle);
+        let dial = || self.dial_with_timeout(target);
+        let (response, mut connection) = self.pool.send(request, dial, broken).await?;
+        // The connection becomes ready once the response has been read. An aborted or upgraded connection
+        // never does, so it is not pooled.
+        let pool = Arc::clone(&self.pool);
         tokio::spawn(async move {
             if connection.ready().await.is_ok() {
-                let mut idle = idle.lock();
-                if idle.len() < MAX_IDLE_CONNECTIONS {
-                    idle.push((Instant::now(), connection));
-                }
+                pool.release(connection);
             }
         });
-        response
+        Ok(response)
+    }
+
+    async fn dial_with_timeout(&self, target: &NodeAddress) -> Result<BackendConnection, NodeError> {
+        let dialled = tokio::time::timeout(CONNECT_TIMEOUT, self.dial(target)).await;
+        let dialled = dialled.unwrap_or_else(|_| Err("i/o timeout".to_owned()));
+        dialled.map_err(|why| NodeError::Unreachable { node: target.clone(), source: io::Error::other(why) })
     }
 
     async fn dial(&self, target: &NodeAddress) -> Result<BackendConnection, String> {

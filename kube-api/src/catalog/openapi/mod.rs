@@ -182,7 +182,7 @@ impl GroupVersionSpec {
 }
 
 fn hex(hasher: Sha256) -> String {
-    hasher.finalize().iter().map(|byte| format!("{byte:02X}")).collect()
+    hex::encode_upper(hasher.finalize())
 }
 
 /// Returns the group version path of a kind, such as `api/v1` or `apis/apps/v1`.

@@ -18,10 +18,10 @@ use std::time::Duration;
 
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
+use kube_api_http::request::{ListOptions, QueryParams};
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
 use kube_api_storage::cache::{ObjectFilter, WatchCache};
-use kube_api_storage::request::{ListOptions, QueryParams};
 use serde_json::Value;
 use tokio::sync::watch;
 

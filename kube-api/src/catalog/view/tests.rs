@@ -1,9 +1,9 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use kube_api_http::config::Config;
 use kube_api_kinds::kinds::Kinds;
 use kube_api_schema::object::meta;
 use kube_api_storage::cache::CacheEntry;
-use kube_api_storage::config::Config;
 use kube_store::{MemoryStore, Store, StoreExt};
 
 use super::*;

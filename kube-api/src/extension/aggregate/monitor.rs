@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use futures::stream::{self, BoxStream, SelectAll};
 use futures::{FutureExt, StreamExt};
+use kube_api_http::request::{ListOptions, QueryParams};
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Error;
 use kube_api_schema::object::text;
-use kube_api_storage::request::{ListOptions, QueryParams};
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::Notify;

@@ -1,10 +1,10 @@
 //! Updates the `Available` condition of an `APIService`.
 
+use kube_api_http::user::User;
 use kube_api_kinds::apply::LiveObject;
 use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_schema::error::Result;
 use kube_api_schema::object::{field_mut, text};
-use kube_api_storage::user::User;
 use serde_json::{Value, json};
 
 use super::{GROUP, PLURAL};

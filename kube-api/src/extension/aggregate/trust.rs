@@ -5,9 +5,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use jiff::Timestamp;
+use kube_api_http::user::User;
 use kube_api_schema::error::Result;
 use kube_api_storage::reload::POLL_INTERVAL;
-use kube_api_storage::user::User;
 use serde_json::{Map, Value, json};
 use tokio::sync::watch;
 use x509_parser::pem::Pem;

@@ -3,13 +3,13 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use kube_api_http::request::{DeleteOptions, ListOptions, QueryParams, WriteOptions};
 use kube_api_kinds::apply::LiveObject;
 use kube_api_kinds::crd::crd_kinds::CrdKinds;
 use kube_api_kinds::crd::{CLEANUP_FINALIZER, conditions};
 use kube_api_kinds::kinds::{DefaultStrategy, Kind, ResourceOrSubresource};
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{is_deleting, meta, meta_list, set_meta};
-use kube_api_storage::request::{DeleteOptions, ListOptions, QueryParams, WriteOptions};
 use serde_json::Value;
 
 use crate::registry::{Registry, ResourceRequestContext, SubmittedObject};
@@ -166,10 +166,10 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use kube_api_http::config::Config;
+    use kube_api_http::user::User;
     use kube_api_kinds::kinds::Kinds;
-    use kube_api_storage::config::Config;
     use kube_api_storage::keys;
-    use kube_api_storage::user::User;
 
     #[tokio::test]
     async fn crd_cleanup_spares_objects_of_recreated_crd() {

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
+use kube_api_http::request::{ListOptions, QueryParams};
+use kube_api_http::user::User;
 use kube_api_kinds::apply::LiveObject;
 use kube_api_kinds::crd::crd_kinds::{CrdKinds, build_kinds, kinds_fingerprint};
 use kube_api_kinds::crd::definition::{is_condition_true, version_priority};
@@ -17,9 +19,7 @@ use kube_api_schema::error::{Error, Result};
 use kube_api_schema::nesting;
 use kube_api_schema::object::{is_deleting, meta};
 use kube_api_schema::pointer::JsonLookupExt;
-use kube_api_storage::cache::{CacheEntry, CacheWatcher, ObjectFilter, WatchCache, WatchStart};
-use kube_api_storage::request::{ListOptions, QueryParams};
-use kube_api_storage::user::User;
+use kube_api_storage::cache::{CacheEntry, CacheWatcher, CachedList, ObjectFilter, WatchCache, WatchStart};
 use serde_json::Value;
 
 use super::cleanup;
@@ -40,7 +40,7 @@ pub(crate) async fn start(registry: &Arc<Registry>) -> Result<()> {
     let mut controller = CrdController { kind, crds: BTreeMap::new() };
     let (cache, filter) = controller.watch_source(registry)?;
     cache.wait_for_own_writes().await?;
-    let entries = cache.list(&filter, 0).1;
+    let entries = cache.list(&filter, 0).entries;
     if !entries.is_empty() {
         controller.update_cache(&entries).await;
         // Startup serves the CRDs' kinds but defers their status updates, because an admission webhook for
@@ -125,7 +125,7 @@ impl CrdController {
     /// Reconciles all CRDs: accepts names, serves the established CRDs, and starts cleanup for terminating ones.
     async fn reconcile(&mut self, registry: &Arc<Registry>) -> Result<()> {
         let (cache, filter) = self.watch_source(registry)?;
-        let (revision, entries, _) = cache.list(&filter, 0);
+        let CachedList { revision, entries, .. } = cache.list(&filter, 0);
         self.update_cache(&entries).await;
         self.publish_kinds(registry);
         let (mut has_written, mut outcome) = (false, Ok(()));

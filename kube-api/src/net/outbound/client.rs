@@ -1,4 +1,4 @@
-//! A minimal HTTPS client for webhooks and other outbound calls.
+//! A minimal HTTP client for webhooks and other outbound calls.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, LOCATION, USER_AGENT};
-use http::{Request, StatusCode};
+use http::{Request, Response, StatusCode, request};
 use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use kube_api_kinds::lookup::Lookup;
-use parking_lot::Mutex;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
@@ -19,22 +19,23 @@ use tokio::time::Instant;
 use super::address::blocked_address_reason;
 use super::egress::{self, EgressStream};
 use super::metrics;
+use super::pool::ConnectionPool;
+use super::static_url::EmptyObjectLookup;
 use super::target::OutboundTarget;
 
 /// The maximum size of a response body, in bytes.
 const MAX_RESPONSE_BYTES: usize = 3 * 1024 * 1024;
-/// The maximum number of pooled idle connections per target, and their idle timeout.
+/// The maximum number of pooled idle connections per target.
 const MAX_IDLE_CONNECTIONS: usize = 8;
-const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_REDIRECTS: usize = 10;
 
 type OutboundConnection = SendRequest<Full<Bytes>>;
 
-/// An HTTPS client with a connection pool for one target.
+/// An HTTP client with a connection pool for one target.
 #[derive(Debug)]
 pub(crate) struct OutboundClient {
     pub(crate) target: OutboundTarget,
-    idle: Mutex<Vec<(Instant, OutboundConnection)>>,
+    pool: ConnectionPool<Full<Bytes>>,
 }
 
 /// A fully buffered HTTP response.
@@ -47,7 +48,7 @@ pub(crate) struct BufferedResponse {
 
 impl OutboundClient {
     pub(crate) fn new(target: OutboundTarget) -> Self {
-        Self { target, idle: Mutex::default() }
+        Self { target, pool: ConnectionPool::new(MAX_IDLE_CONNECTIONS) }
     }
 
     /// POSTs a JSON body. Error messages follow the format of Go's HTTP client.
@@ -62,6 +63,19 @@ impl OutboundClient {
         let size = body.len();
         let call = self.send_with_redirects(lookup, Some(body), timeout);
         self.with_timeout_and_metrics(("POST", size), timeout, call).await.map_err(failed)
+    }
+
+    /// POSTs a JSON body to a URL, and succeeds if the status is 2xx, whatever the response body. Follows no
+    /// redirect and sets no timeout.
+    pub(crate) async fn deliver(&self, body: Bytes) -> Result<(), String> {
+        let request = Request::post(self.target.path_or_root())
+            .header(CONTENT_TYPE, "application/json")
+            .header(USER_AGENT, "kube-apiserver");
+        let (response, connection) = self.send(&EmptyObjectLookup, request, body).await?;
+        let status = response.status();
+        // The body is read only so that the connection can be reused.
+        drop(self.read_response(response, connection).await);
+        if status.is_success() { Ok(()) } else { Err(format!("the server answered {status}")) }
     }
 
     /// Sends a POST with `body`, or a GET without one, and follows redirects. A redirect that would turn a
@@ -117,32 +131,15 @@ impl OutboundClient {
                 location: None,
             });
         }
-        // A pooled connection may have closed while idle. The request is then unsent and safe to retry.
-        while let Some(mut connection) = self.take_idle_connection() {
-            match connection.try_send_request(self.build_request(body, timeout)?).await {
-                Ok(response) => return self.read_response(response, connection).await,
-                Err(mut error) => {
-                    if error.take_message().is_none() {
-                        return Err(error.into_error().to_string());
-                    }
-                }
-            }
-        }
-        let mut connection = self.dial(lookup).await?;
-        let sent = connection.send_request(self.build_request(body, timeout)?).await;
-        self.read_response(sent.map_err(|error| error.to_string())?, connection).await
+        let request = self.request_head(body, timeout);
+        let (response, connection) = self.send(lookup, request, body.cloned().unwrap_or_default()).await?;
+        self.read_response(response, connection).await
     }
 
-    fn take_idle_connection(&self) -> Option<OutboundConnection> {
-        let mut idle = self.idle.lock();
-        idle.retain(|(since, connection)| since.elapsed() < IDLE_TIMEOUT && connection.is_ready());
-        idle.pop().map(|(_, connection)| connection)
-    }
-
-    fn build_request(&self, body: Option<&Bytes>, timeout: Duration) -> Result<Request<Full<Bytes>>, String> {
+    fn request_head(&self, body: Option<&Bytes>, timeout: Duration) -> request::Builder {
         let path = self.target.path_or_root();
         let separator = if path.contains('?') { '&' } else { '?' };
-        let request = match body {
+        match body {
             Some(_) => Request::post(format!("{path}{separator}timeout={}s", timeout.as_secs().max(1)))
                 .header(CONTENT_TYPE, "application/json")
                 .header(ACCEPT, "application/json")
@@ -150,21 +147,32 @@ impl OutboundClient {
             None => Request::get(path)
                 .header(ACCEPT, "application/json, */*")
                 .header(USER_AGENT, "kube-apiserver"),
-        };
+        }
+    }
+
+    /// Adds the target's host and credentials to a request, and sends it.
+    async fn send(
+        &self,
+        lookup: &dyn Lookup,
+        request: request::Builder,
+        body: Bytes,
+    ) -> Result<(Response<Incoming>, OutboundConnection), String> {
         let mut request = request.header(HOST, self.target.authority());
         if let Some(authorization) = &self.target.authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
-        request.body(Full::new(body.cloned().unwrap_or_default())).map_err(|error| error.to_string())
+        let request = request.body(Full::new(body)).map_err(|error| error.to_string())?;
+        self.pool.send(request, || self.dial(lookup), |error| error.to_string()).await
     }
 
     async fn dial(&self, lookup: &dyn Lookup) -> Result<OutboundConnection, String> {
-        let stream = self.open_stream(lookup).await?;
-        let name = ServerName::try_from(self.target.host.clone()).map_err(|error| error.to_string())?;
-        let tls = tokio_rustls::TlsConnector::from(Arc::clone(&self.target.tls));
-        let stream = tls.connect(name, stream).await;
-        let stream =
-            stream.inspect_err(metrics::record_tls_error).map_err(|error| format!("tls: {error}"))?;
+        let mut stream = self.open_stream(lookup).await?;
+        if let Some(tls) = &self.target.tls {
+            let name = ServerName::try_from(self.target.host.clone()).map_err(|error| error.to_string())?;
+            let connected = tokio_rustls::TlsConnector::from(Arc::clone(tls)).connect(name, stream).await;
+            let connected = connected.inspect_err(metrics::record_tls_error);
+            stream = Box::new(connected.map_err(|error| format!("tls: {error}"))?);
+        }
         let (sender, connection) =
             handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
         // The connection task ends when the sender is dropped.
@@ -176,6 +184,7 @@ impl OutboundClient {
         let (host, port) = self.target.dial_address(lookup).await?;
         let text = |error: std::io::Error| error.to_string();
         if !self.target.is_service()
+            && self.target.tls.is_some()
             && let Some(tunnel) = egress::tunnel(&host, port)
         {
             return tunnel.await.map_err(text);
@@ -204,17 +213,14 @@ impl OutboundClient {
 
     async fn read_response(
         &self,
-        response: http::Response<hyper::body::Incoming>,
+        response: Response<Incoming>,
         connection: OutboundConnection,
     ) -> Result<BufferedResponse, String> {
         let status = response.status();
         let location = response.headers().get(LOCATION).and_then(|to| to.to_str().ok()).map(str::to_owned);
         let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
         let body = body.map_err(|error| error.to_string())?.to_bytes();
-        let mut idle = self.idle.lock();
-        if idle.len() < MAX_IDLE_CONNECTIONS {
-            idle.push((Instant::now(), connection));
-        }
+        self.pool.release(connection);
         Ok(BufferedResponse { status, body, location })
     }
 }

@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::blocked_address_reason;
+use super::address::blocked_address_reason;
 
 /// A byte stream, either direct or tunneled through the egress proxy.
 pub(crate) trait EgressStream: AsyncRead + AsyncWrite + Send + Unpin {}

@@ -1,63 +1,83 @@
 //! Loads the target of outbound calls from a kubeconfig file.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::{fs, io};
 
-use kube_api_compat::base64;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use kube_api_compat::yaml::Document;
 use kube_api_pki::pki::Identity;
 use kube_api_schema::object::text;
+use rustls::ClientConfig;
 use serde_json::Value;
 
 use super::OutboundTarget;
 use super::tls::client_config;
 
-/// Unsupported kubeconfig fields. They are rejected, because ignoring them would change a call's destination,
-/// trust or credentials.
-const UNSUPPORTED_FIELDS: [(&str, &[&str]); 2] = [
-    ("cluster", &["insecure-skip-tls-verify", "proxy-url", "tls-server-name"]),
-    ("user", &["exec", "auth-provider", "username", "as"]),
-];
+/// Unsupported kubeconfig fields. Ignoring them changes a call's destination or credentials.
+const UNSUPPORTED_CLUSTER_FIELDS: [&str; 2] = ["proxy-url", "tls-server-name"];
+const UNSUPPORTED_USER_FIELDS: [&str; 3] = ["exec", "auth-provider", "as"];
+
+/// How strictly a kubeconfig is checked. An HTTPS server's certificate is verified in both modes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum KubeconfigMode {
+    /// Requires HTTPS, and rejects unsupported fields. For webhooks whose response grants access.
+    Strict,
+    /// Allows plain HTTP, and ignores unsupported fields and a missing user. For the audit webhook.
+    Lenient,
+}
 
 /// The cluster or user entry of the current context, and the directory that its file paths are relative to.
 struct KubeconfigEntry<'k> {
+    kind: &'static str,
     fields: &'k Value,
-    dir: PathBuf,
+    dir: &'k Path,
 }
 
 impl OutboundTarget {
     /// Loads the server and the user credentials of a kubeconfig's current context.
-    pub(crate) fn from_kubeconfig(path: &Path) -> Result<Self, String> {
+    pub(crate) fn from_kubeconfig(path: &Path, mode: KubeconfigMode) -> Result<Self, String> {
         let failed = |error: String| format!("{}: {error}", path.display());
         let text = kube_api_compat::text::read(path).map_err(|error| failed(error.to_string()))?;
-        let dir = path.parent().map(Path::to_owned).unwrap_or_default();
-        Self::from_kubeconfig_text(&text, dir).map_err(failed)
+        let config = Document::parse(&text).and_then(|document| document.decode::<Value>());
+        let config = config.map_err(|error| failed(error.to_string()))?;
+        Self::from_current_context(&config, path.parent().unwrap_or(Path::new("")), mode).map_err(failed)
     }
 
-    fn from_kubeconfig_text(text: &str, dir: PathBuf) -> Result<Self, String> {
-        let config: Value = kube_api_compat::yaml::from_str(text).map_err(|error| error.to_string())?;
-        let context = find_entry(&config, "context", self::text(&config, "/current-context"))?;
-        let cluster = find_entry(&config, "cluster", self::text(context, "/cluster"))?;
-        let user = match self::text(context, "/user") {
-            "" => &Value::Null,
-            name => find_entry(&config, "user", name)?,
+    fn from_current_context(config: &Value, dir: &Path, mode: KubeconfigMode) -> Result<Self, String> {
+        let is_strict = mode == KubeconfigMode::Strict;
+        let context = find_entry(config, "context", text(config, "/current-context"))?;
+        let cluster = find_entry(config, "cluster", text(context, "/cluster"))?;
+        let user = match text(context, "/user") {
+            "" if is_strict => &Value::Null,
+            name if is_strict => find_entry(config, "user", name)?,
+            name => find_entry(config, "user", name).unwrap_or(&Value::Null),
         };
-        for ((kind, names), fields) in UNSUPPORTED_FIELDS.into_iter().zip([cluster, user]) {
-            let is_set = |value: &Value| !matches!(value, Value::Null | Value::Bool(false)) && value != "";
-            if let Some(name) = names.iter().find(|name| fields.get(**name).is_some_and(is_set)) {
-                return Err(format!("{name} of a {kind} is not supported"));
-            }
+        let cluster = KubeconfigEntry { kind: "cluster", fields: cluster, dir };
+        let user = KubeconfigEntry { kind: "user", fields: user, dir };
+        if is_strict {
+            cluster.reject(&UNSUPPORTED_CLUSTER_FIELDS)?;
+            user.reject(&UNSUPPORTED_USER_FIELDS)?;
         }
-        let (cluster, user) =
-            (KubeconfigEntry { fields: cluster, dir: dir.clone() }, KubeconfigEntry { fields: user, dir });
-        let ca_pem = cluster.pem("certificate-authority")?;
-        let identity = user.pem("client-certificate")?.zip(user.pem("client-key")?);
-        let identity = identity.map(|(cert_pem, key_pem)| Identity { cert_pem, key_pem });
-        let tls = client_config(ca_pem.as_deref(), identity.as_ref())?;
-        let target = Self::from_url(self::text(cluster.fields, "/server"), tls)?;
-        match user.token()? {
-            Some(token) => target.with_token(&token),
+        let server = cluster.text("server");
+        let uses_tls = is_strict || !server.to_ascii_lowercase().starts_with("http:");
+        let target = Self::parse_url(server, uses_tls.then(|| tls_config(&cluster, &user)).transpose()?)?;
+        match user.authorization()? {
+            Some(credentials) => target.with_authorization(&credentials),
             None => Ok(target),
         }
     }
+}
+
+fn tls_config(
+    cluster: &KubeconfigEntry<'_>,
+    user: &KubeconfigEntry<'_>,
+) -> Result<Arc<ClientConfig>, String> {
+    cluster.reject(&["insecure-skip-tls-verify"])?;
+    let identity = user.pem("client-certificate")?.zip(user.pem("client-key")?);
+    let identity = identity.map(|(cert_pem, key_pem)| Identity { cert_pem, key_pem });
+    client_config(cluster.pem("certificate-authority")?.as_deref(), identity.as_ref())
 }
 
 /// Finds the cluster, context or user called `name` in a kubeconfig.
@@ -73,30 +93,48 @@ impl KubeconfigEntry<'_> {
         self.fields.get(name).and_then(Value::as_str).unwrap_or_default()
     }
 
-    fn read_file(&self, name: &str) -> Result<Option<String>, String> {
+    /// Fails if one of the named fields is set.
+    fn reject(&self, names: &[&str]) -> Result<(), String> {
+        let is_set = |value: &Value| !matches!(value, Value::Null | Value::Bool(false)) && value != "";
+        match names.iter().find(|name| self.fields.get(**name).is_some_and(is_set)) {
+            Some(name) => Err(format!("{name} of a {} is not supported", self.kind)),
+            None => Ok(()),
+        }
+    }
+
+    fn read_file<T>(&self, name: &str, read: fn(PathBuf) -> io::Result<T>) -> Result<Option<T>, String> {
         let path = self.text(name);
         if path.is_empty() {
             return Ok(None);
         }
         let path = self.dir.join(path);
-        kube_api_compat::text::read(&path).map(Some).map_err(|error| format!("{}: {error}", path.display()))
+        read(path.clone()).map(Some).map_err(|error| format!("{}: {error}", path.display()))
     }
 
-    /// Reads PEM data from the inline `<name>-data` field, or else from the file in the field `name`.
+    /// Reads PEM data from the inline `<name>-data` field, or else from the file in the field `name`. Text
+    /// outside the PEM blocks need not be UTF-8.
     fn pem(&self, name: &str) -> Result<Option<String>, String> {
-        match self.text(&format!("{name}-data")) {
-            "" => self.read_file(name),
+        let bytes = match self.text(&format!("{name}-data")) {
+            "" => self.read_file(name, fs::read)?.map(kube_api_compat::text::to_utf8),
             data => {
-                let pem = base64::decode(data).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-                pem.map(Some).ok_or_else(|| format!("{name}-data is no text in base64"))
+                let decoded = kube_api_compat::base64::decode(data);
+                Some(decoded.map_err(|_| format!("{name}-data is no text in base64"))?)
             }
-        }
+        };
+        Ok(bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
     }
 
-    fn token(&self) -> Result<Option<String>, String> {
-        Ok(match self.text("token") {
-            "" => self.read_file("tokenFile")?.map(|token| token.trim().to_owned()),
-            token => Some(token.to_owned()),
+    /// Returns a user's `Authorization` header, from the first of `username`, `token` and `tokenFile` that is set.
+    fn authorization(&self) -> Result<Option<String>, String> {
+        Ok(match (self.text("username"), self.text("token")) {
+            ("", "") => {
+                let token = self.read_file("tokenFile", kube_api_compat::text::read)?;
+                token.map(|token| format!("Bearer {}", token.trim()))
+            }
+            ("", token) => Some(format!("Bearer {token}")),
+            (name, _) => {
+                Some(format!("Basic {}", STANDARD.encode(format!("{name}:{}", self.text("password")))))
+            }
         })
     }
 }
@@ -105,47 +143,91 @@ impl KubeconfigEntry<'_> {
 mod tests {
     use serde_json::json;
 
+    use super::KubeconfigMode::{Lenient, Strict};
     use super::*;
 
-    fn read(cluster: Value, user: Value) -> Result<OutboundTarget, String> {
+    /// Loads a kubeconfig, and returns the target's host, port, path and credentials, or else the error.
+    fn load(cluster: &Value, user: &Value, mode: KubeconfigMode) -> String {
+        let users = if user == "missing" { json!([]) } else { json!([{"name": "u", "user": user}]) };
         let config = json!({
             "clusters": [{"name": "a", "cluster": {}}, {"name": "c", "cluster": cluster}],
-            "users": [{"name": "u", "user": user}],
-            "contexts": [{"name": "x", "context": {"cluster": "c", "user": "u"}}],
+            "users": users,
+            "contexts": [{"name": "a"}, {"name": "x", "context": {"cluster": "c", "user": "u"}}],
             "current-context": "x",
         });
-        OutboundTarget::from_kubeconfig_text(&config.to_string(), PathBuf::new())
+        let target = match OutboundTarget::from_current_context(&config, Path::new("/nowhere"), mode) {
+            Ok(target) => target,
+            Err(error) => return error,
+        };
+        assert_eq!(target.tls.is_some(), target.url.starts_with("https:"));
+        assert!(!format!("{:?}", target.authorization).contains("Bearer"));
+        let credentials = target.authorization.as_ref().map_or("-", |header| header.to_str().unwrap());
+        format!("{} {} {} {credentials}", target.host, target.port, target.path_or_root())
     }
 
     #[test]
     fn kubeconfig_current_context_selects_server_and_credentials() {
-        let server = json!({"server": "https://127.0.0.1:8443/authorize"});
-        let target = read(server.clone(), json!({"token": "t"})).unwrap();
-        assert_eq!(
-            (target.url.as_str(), target.authorization.unwrap()),
-            ("https://127.0.0.1:8443/authorize", "Bearer t".parse().unwrap())
-        );
-        assert!(read(server.clone(), Value::Null).unwrap().authorization.is_none());
-        for (cluster, user, reason) in [
-            (json!({"server": "http://a"}), json!({}), "\"http://a\" is no https URL with a host"),
+        let cluster = |field: &str, value: Value| json!({"server": "https://a", field: value});
+        let (server, none) = (json!({"server": "https://a"}), Value::Null);
+        for (cluster, user, expected) in [
             (
-                json!({"server": "https://a", "insecure-skip-tls-verify": true}),
-                json!({}),
+                &json!({"server": "https://127.0.0.1:8443/x"}),
+                &json!({"token": "t"}),
+                "127.0.0.1 8443 /x Bearer t",
+            ),
+            (&server, &none, "a 443 / -"),
+            (&server, &json!({"username": "u", "password": "p"}), "a 443 / Basic dTpw"),
+            (&json!({}), &none, "empty string"),
+            (&json!({"server": "ftp://a/"}), &none, "\"ftp://a/\" is no https URL with a host"),
+            (
+                &cluster("insecure-skip-tls-verify", json!(true)),
+                &none,
                 "insecure-skip-tls-verify of a cluster is not supported",
             ),
-            (server.clone(), json!({"exec": {"command": "x"}}), "exec of a user is not supported"),
             (
-                server.clone(),
-                json!({"client-certificate-data": "%"}),
+                &cluster("certificate-authority", json!("missing.crt")),
+                &none,
+                "/nowhere/missing.crt: No such file or directory (os error 2)",
+            ),
+            (
+                &cluster("certificate-authority-data", json!("%")),
+                &none,
+                "certificate-authority-data is no text in base64",
+            ),
+            (
+                &server,
+                &json!({"client-certificate-data": "%"}),
                 "client-certificate-data is no text in base64",
             ),
             (
-                server.clone(),
-                json!({"tokenFile": "/no/such/file"}),
+                &server,
+                &json!({"tokenFile": "/no/such/file"}),
                 "/no/such/file: No such file or directory (os error 2)",
             ),
         ] {
-            assert_eq!(read(cluster, user).err().as_deref(), Some(reason));
+            assert_eq!([Strict, Lenient].map(|mode| load(cluster, user, mode)), [expected; 2]);
+        }
+    }
+
+    #[test]
+    fn only_lenient_kubeconfig_allows_plain_http_and_unsupported_fields() {
+        let (server, none) = (json!({"server": "https://a"}), Value::Null);
+        for (cluster, user, expected) in [
+            (&json!({"server": "http://a"}), &none, ["\"http://a\" is no https URL with a host", "a 80 / -"]),
+            (
+                &json!({"server": "http://[::1]:8080/x?y=z", "insecure-skip-tls-verify": true}),
+                &json!({"token": "t"}),
+                ["insecure-skip-tls-verify of a cluster is not supported", "::1 8080 /x?y=z Bearer t"],
+            ),
+            (
+                &json!({"server": "https://a", "tls-server-name": "b"}),
+                &none,
+                ["tls-server-name of a cluster is not supported", "a 443 / -"],
+            ),
+            (&server, &json!({"exec": {"command": "x"}}), ["exec of a user is not supported", "a 443 / -"]),
+            (&server, &json!("missing"), ["there is no user \"u\"", "a 443 / -"]),
+        ] {
+            assert_eq!([Strict, Lenient].map(|mode| load(cluster, user, mode)), expected);
         }
     }
 }

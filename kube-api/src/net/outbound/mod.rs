@@ -1,5 +1,5 @@
 //! Outbound calls from the API server to webhooks and identity providers. Extension API servers use the same
-//! Service resolution and TLS trust.
+//! Service resolution, TLS trust and connection pool.
 //!
 //! Every call has a deadline and a response size limit. Redirects are followed only to HTTPS URLs, and
 //! response bodies are never logged. Destinations are checked by the IP address that is dialed, not by a host
@@ -10,14 +10,16 @@ mod client;
 pub(crate) mod egress;
 mod kubeconfig;
 mod metrics;
+mod pool;
 mod service;
 mod static_url;
 mod target;
 mod tls;
 
-pub(crate) use address::blocked_address_reason;
 pub(crate) use client::OutboundClient;
+pub(crate) use kubeconfig::KubeconfigMode;
 pub(crate) use metrics::ClientMetricsCollector;
+pub(crate) use pool::ConnectionPool;
 pub(crate) use service::resolve_service;
 pub(crate) use target::OutboundTarget;
 pub(crate) use tls::{bundle_verifier, client_config, client_config_with_verifier};

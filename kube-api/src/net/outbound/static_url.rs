@@ -12,7 +12,7 @@ use serde_json::Value;
 use super::client::{BufferedResponse, OutboundClient};
 
 /// A `Lookup` that finds no objects.
-struct EmptyObjectLookup;
+pub(super) struct EmptyObjectLookup;
 
 #[async_trait]
 impl Lookup for EmptyObjectLookup {

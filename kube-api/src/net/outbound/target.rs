@@ -22,7 +22,8 @@ pub(crate) struct OutboundTarget {
     pub(super) path: String,
     /// The name and namespace of the Service, if the target is one.
     service: Option<(String, String)>,
-    pub(super) tls: Arc<ClientConfig>,
+    /// The TLS configuration, or `None` for plain HTTP.
+    pub(super) tls: Option<Arc<ClientConfig>>,
     /// The `Authorization` header to send, if any.
     pub(super) authorization: Option<HeaderValue>,
     /// Whether the host came from a remote server's response rather than from an administrator.
@@ -47,7 +48,7 @@ impl OutboundTarget {
                 port,
                 path,
                 service,
-                tls,
+                tls: Some(tls),
                 authorization: None,
                 is_untrusted_host: false,
             });
@@ -61,20 +62,26 @@ impl OutboundTarget {
 
     /// Creates a target for an HTTPS URL that an administrator configured.
     pub(crate) fn from_url(url: &str, tls: Arc<ClientConfig>) -> Result<Self, String> {
+        Self::parse_url(url, Some(tls))
+    }
+
+    /// Parses a URL whose scheme must be `https` with `tls`, and `http` without.
+    pub(super) fn parse_url(url: &str, tls: Option<Arc<ClientConfig>>) -> Result<Self, String> {
+        let (scheme, default_port) = if tls.is_some() { ("https", 443) } else { ("http", 80) };
         let parsed: Uri = url.parse().map_err(|error: http::uri::InvalidUri| error.to_string())?;
         let host = parsed.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-        if parsed.scheme_str() != Some("https") || host.is_empty() {
-            return Err(format!("{url:?} is no https URL with a host"));
+        if parsed.scheme_str() != Some(scheme) || host.is_empty() {
+            return Err(format!("{url:?} is no {scheme} URL with a host"));
         }
         let path = parsed.path_and_query().map(ToString::to_string).unwrap_or_default();
-        let (url, port) = (url.to_owned(), parsed.port_u16().unwrap_or(443));
+        let (url, port) = (url.to_owned(), parsed.port_u16().unwrap_or(default_port));
         Ok(Self { url, host, port, path, service: None, tls, authorization: None, is_untrusted_host: false })
     }
 
     /// Creates a target for an HTTPS URL that this target's server returned. The new target counts as
     /// administrator-configured only if this one does and the host is the same.
     pub(crate) fn for_referenced_url(&self, url: &str) -> Result<Self, String> {
-        let target = Self::from_url(url, Arc::clone(&self.tls))?;
+        let target = Self::parse_url(url, self.tls.clone())?;
         Ok(Self { is_untrusted_host: self.is_untrusted_host || target.host != self.host, ..target })
     }
 
@@ -101,8 +108,12 @@ impl OutboundTarget {
 
     /// Adds a bearer token to the target's credentials.
     pub(crate) fn with_token(self, token: &str) -> Result<Self, String> {
-        let mut header =
-            HeaderValue::from_str(&format!("Bearer {token}")).map_err(|_| "the token cannot be sent")?;
+        self.with_authorization(&format!("Bearer {token}"))
+    }
+
+    /// Sets the `Authorization` header, marked as sensitive so that it is never logged.
+    pub(super) fn with_authorization(self, credentials: &str) -> Result<Self, String> {
+        let mut header = HeaderValue::from_str(credentials).map_err(|_| "the token cannot be sent")?;
         header.set_sensitive(true);
         Ok(Self { authorization: Some(header), ..self })
     }
@@ -110,7 +121,8 @@ impl OutboundTarget {
     /// Returns the host and port for the `Host` header.
     pub(super) fn authority(&self) -> String {
         let host = if self.host.contains(':') { format!("[{}]", self.host) } else { self.host.clone() };
-        if self.port == 443 { host } else { format!("{host}:{}", self.port) }
+        let default_port = if self.tls.is_some() { 443 } else { 80 };
+        if self.port == default_port { host } else { format!("{host}:{}", self.port) }
     }
 
     pub(super) fn path_or_root(&self) -> &str {

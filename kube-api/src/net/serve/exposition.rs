@@ -4,7 +4,7 @@ use prometheus_client::encoding::text::encode;
 use prometheus_client::registry::Registry;
 
 /// The content type of [`metrics_text`].
-pub const METRICS_CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+pub const METRICS_CONTENT_TYPE: &str = kube_store_prometheus::CONTENT_TYPE;
 
 /// Renders a `/metrics` page in the format that Kubernetes components serve. The registry's own encoder
 /// writes OpenMetrics, which Go's text parser either rejects or reads without the counter types.

@@ -212,8 +212,8 @@ mod tests {
 
     use super::*;
     use crate::policy::auth::SystemAuthorizer;
+    use kube_api_http::config::Config;
     use kube_api_kinds::kinds::Kinds;
-    use kube_api_storage::config::Config;
 
     /// A store that fails every call as unavailable.
     #[derive(Debug)]

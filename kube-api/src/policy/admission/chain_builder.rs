@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use kube_api_http::config::Config;
 use kube_api_schema::error::{Error, Result};
-use kube_api_storage::config::Config;
 
 use super::admin_access::DeviceAdminAccess;
 use super::certificate::{CertificateSubjectRestriction, ConditionTimes};

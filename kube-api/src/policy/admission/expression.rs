@@ -7,9 +7,9 @@ use kube_api_cel::{
     AuthorizerCheck, AuthorizerDecision, AuthorizerDecisions, Environment, Failure, Program, Scope, Type,
     Value as Cel,
 };
+use kube_api_http::user::User;
 use kube_api_schema::error::Result;
 use kube_api_schema::pointer::JsonLookupExt;
-use kube_api_storage::user::User;
 use serde_json::{Value, json};
 
 use super::matching::{self, AdmissionAttributes, MatchedApiVersion};

@@ -46,10 +46,10 @@ mod webhook;
 use std::fmt::Debug;
 
 use async_trait::async_trait;
+use kube_api_http::user::User;
 use kube_api_kinds::kinds::Kind;
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::field::FieldError;
-use kube_api_storage::user::User;
 use serde_json::Value;
 
 pub(crate) use chain::AdmissionChain;

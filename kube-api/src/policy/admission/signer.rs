@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use kube_api_http::user::User;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::JsonLookupExt;
-use kube_api_storage::user::User;
 use serde_json::Value;
 
 use super::{Admission, Operation, Review};

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use jiff::Timestamp;
+use kube_api_http::user::User;
 use kube_api_schema::object::text;
-use kube_api_storage::user::User;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 

@@ -1,10 +1,10 @@
 //! The audit policy, which selects the requests to record and their audit level.
 
+use kube_api_http::request::RequestInfo;
+use kube_api_http::user::User;
 use kube_api_schema::decode::{MediaType, decode};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
-use kube_api_storage::request::RequestInfo;
-use kube_api_storage::user::User;
 use serde_json::Value;
 
 use super::rule::{self, AuditRule, parse_omit_stages};

@@ -1,10 +1,10 @@
 //! Parses, validates and matches one rule of an audit policy.
 
+use kube_api_http::request::RequestInfo;
+use kube_api_http::user::User;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::names;
 use kube_api_schema::object::text;
-use kube_api_storage::request::RequestInfo;
-use kube_api_storage::user::User;
 use serde_json::Value;
 
 use super::policy::{RequestAuditConfig, stage_bit};

@@ -7,10 +7,10 @@ use bytes::Bytes;
 use http::Response;
 use http::request::Parts;
 use kube_api_clock::Clock;
+use kube_api_http::body::Body;
+use kube_api_http::request::{RequestInfo, Verb};
+use kube_api_http::user::User;
 use kube_api_schema::error::{Error, Result};
-use kube_api_storage::body::Body;
-use kube_api_storage::request::{RequestInfo, Verb};
-use kube_api_storage::user::User;
 use prometheus_client::registry::Registry;
 use tokio::runtime::Handle;
 

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use kube_api_http::request::RequestInfo;
+use kube_api_http::user::AUTHENTICATED;
+use kube_api_http::user::User;
 use kube_api_schema::object::text;
-use kube_api_storage::request::RequestInfo;
-use kube_api_storage::user::AUTHENTICATED;
-use kube_api_storage::user::User;
 use serde::Deserialize;
 use serde_json::Value;
 

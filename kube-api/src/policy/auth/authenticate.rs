@@ -6,10 +6,10 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
+use kube_api_http::user::AUTHENTICATED;
+use kube_api_http::user::InProcessUser;
+use kube_api_http::user::User;
 use kube_api_schema::error::{Error, Result};
-use kube_api_storage::user::AUTHENTICATED;
-use kube_api_storage::user::InProcessUser;
-use kube_api_storage::user::User;
 use serde_json::Value;
 
 use super::account::{AuthenticatedToken, ServiceAccountAuthenticator};

@@ -3,9 +3,9 @@
 use std::fmt::Debug;
 
 use async_trait::async_trait;
+use kube_api_http::request::{RequestInfo, Verb};
+use kube_api_http::user::User;
 use kube_api_schema::error::{Error, Target};
-use kube_api_storage::request::{RequestInfo, Verb};
-use kube_api_storage::user::User;
 
 use super::{Question, RuleList, Verdict, rules};
 
@@ -71,7 +71,7 @@ impl Authorizer for SystemAuthorizer {
         let is_system_request = user.is_in("system:masters") || rules::allow(&user.name, &user.groups, info);
         if is_system_request
             || is_public(info)
-            || (user.is_in(kube_api_storage::user::AUTHENTICATED) && is_discovery_or_self_review(info))
+            || (user.is_in(kube_api_http::user::AUTHENTICATED) && is_discovery_or_self_review(info))
         {
             return Decision::Allow;
         }

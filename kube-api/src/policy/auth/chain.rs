@@ -5,7 +5,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use kube_api_storage::user::User;
+use kube_api_http::user::User;
 
 use super::{Attributes, Authorizer, Decision, Question, RuleList, Verdict};
 

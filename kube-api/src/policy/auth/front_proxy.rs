@@ -1,9 +1,8 @@
 use std::collections::BTreeMap;
 
 use http::{HeaderMap, HeaderName};
-use kube_api_storage::request::unescape;
-use kube_api_storage::user::AUTHENTICATED;
-use kube_api_storage::user::User;
+use kube_api_compat::url;
+use kube_api_http::user::{AUTHENTICATED, User};
 
 /// The headers in which front proxies pass the user's identity, and the proxies that are trusted to set them.
 #[derive(Debug, Clone)]
@@ -58,7 +57,7 @@ impl RequestHeaders {
         let uid = header_values(&self.uid)?.into_iter().next().unwrap_or_default();
         let mut extra: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for (header, key) in headers.keys().filter_map(|header| Some((header, self.extra_key(header)?))) {
-            let key = unescape(key, false).unwrap_or_else(|| key.to_owned()).to_lowercase();
+            let key = url::path_unescape(key).unwrap_or_else(|| key.to_owned()).to_lowercase();
             extra.entry(key).or_default().extend(header_values(&[header.as_str().to_owned()])?);
         }
         Some(User { name, uid, groups, extra })

@@ -5,13 +5,13 @@ mod constrained;
 use std::collections::BTreeMap;
 
 use http::HeaderMap;
+use kube_api_compat::url;
+use kube_api_http::user::{AUTHENTICATED, User};
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::names;
-use kube_api_storage::request::unescape;
-use kube_api_storage::user::AUTHENTICATED;
-use kube_api_storage::user::User;
 
 use super::{Authorizer, Question};
+
 pub(crate) use constrained::associated_node;
 
 const HEADER_PREFIX: &str = "impersonate-";
@@ -103,7 +103,7 @@ impl ImpersonationRequest {
             ("impersonate-uid", _) => self.uid = values.swap_remove(0),
             ("impersonate-group", _) => self.groups = values,
             (_, Some(key)) => {
-                _ = self.extra.insert(unescape(key, false).unwrap_or_else(|| key.to_owned()), values);
+                _ = self.extra.insert(url::path_unescape(key).unwrap_or_else(|| key.to_owned()), values);
             }
             // Reject unknown `Impersonate-*` headers, because ignoring such a header could grant more than
             // the client asked for.

@@ -70,7 +70,7 @@ pub use chain::{AuthorizationMode, UnknownMode};
 pub use configuration::ConfigurationError;
 pub use files::{AuthenticationFile, AuthorizationFile};
 pub use front_proxy::RequestHeaders;
-pub use kube_api_storage::user::User;
+pub use kube_api_http::user::User;
 pub use oidc::{AuthenticationConfiguration, ClassicProvider, OidcUsers};
 pub use question::{Question, RuleList, Verdict};
 pub use rbac::PolicyRule;

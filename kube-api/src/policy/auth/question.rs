@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use kube_api_http::request::{RequestInfo, Verb};
+use kube_api_http::user::User;
 use kube_api_schema::selector::FieldSelector;
-use kube_api_storage::request::{RequestInfo, Verb};
-use kube_api_storage::user::User;
 
 use super::{Attributes, Decision, PolicyRule};
 

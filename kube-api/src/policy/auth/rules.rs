@@ -1,6 +1,6 @@
 //! Static permission tables for the system components.
 
-use kube_api_storage::request::RequestInfo;
+use kube_api_http::request::RequestInfo;
 
 /// The components that are allowed every request.
 const UNRESTRICTED_USERS: [&str; 2] = ["system:kube-controller-manager", "system:kube-scheduler"];
@@ -104,7 +104,7 @@ mod tests {
 
     use super::super::{Attributes, Authorizer, Decision, SystemAuthorizer};
     use super::*;
-    use kube_api_storage::user::User;
+    use kube_api_http::user::User;
 
     async fn check(name: &str, groups: &[&str], cases: &[(&str, &str, bool)]) {
         for (method, target, allowed) in cases {

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kube_api_http::config::Config;
+use kube_api_http::request::{QueryParams, RequestInfo, Verb};
+use kube_api_http::user::User;
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::cache::WatchCacheStats;
-use kube_api_storage::config::Config;
-use kube_api_storage::request::{QueryParams, RequestInfo, Verb};
-use kube_api_storage::user::User;
 
 use super::level::PriorityLevels;
 use super::metrics::FlowMetricsCollector;

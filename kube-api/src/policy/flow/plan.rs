@@ -4,9 +4,9 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use http::HeaderValue;
+use kube_api_http::request::RequestInfo;
+use kube_api_http::user::User;
 use kube_api_schema::object::{meta, text};
-use kube_api_storage::request::RequestInfo;
-use kube_api_storage::user::User;
 use serde::Deserialize;
 use serde_json::Value;
 

@@ -1,7 +1,7 @@
 //! Matches requests against the rules of a FlowSchema.
 
-use kube_api_storage::request::RequestInfo;
-use kube_api_storage::user::User;
+use kube_api_http::request::RequestInfo;
+use kube_api_http::user::User;
 use serde::{Deserialize, Deserializer};
 
 /// Deserializes a list, treating `null` as empty.

@@ -3,8 +3,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::Method;
-use kube_api_storage::request::RequestInfo;
-use kube_api_storage::user::User;
+use kube_api_http::request::RequestInfo;
+use kube_api_http::user::User;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 

@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ipnet::IpNet;
-use kube_api_storage::config::Config;
+use kube_api_http::config::Config;
 
 use super::allocation::{ServiceIpOrPort, family};
 use crate::catalog::view::MaterializedView;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use kube_api_http::user::User;
 use kube_api_schema::error::Result;
-use kube_api_storage::user::User;
 use serde_json::Value;
 
 use super::allocation::ServiceIpOrPort;

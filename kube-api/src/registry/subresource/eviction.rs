@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use kube_api_http::request::{DeleteOptions, QueryParams, WriteOptions};
+use kube_api_http::user::User;
 use kube_api_kinds::admission_context;
 use kube_api_kinds::apply::LiveObject;
 use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{is_deleting, meta, text};
-use kube_api_storage::request::{DeleteOptions, QueryParams, WriteOptions};
-use kube_api_storage::user::User;
 use serde_json::{Value, json};
 
 use super::{SubresourceResponse, created_status, disruption};

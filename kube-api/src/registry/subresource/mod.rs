@@ -12,10 +12,10 @@ pub(crate) mod scale;
 mod token_request;
 
 use bytes::Bytes;
+use kube_api_http::request::{Verb, WriteOptions};
 use kube_api_schema::decode::Decoded;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::map_mut;
-use kube_api_storage::request::{Verb, WriteOptions};
 use serde_json::Value;
 
 use crate::policy::auth::Authenticator;

@@ -1,5 +1,6 @@
 //! The `scale` subresource: exposes a resource's replica count as an `autoscaling/v1` Scale.
 
+use kube_api_http::request::WriteOptions;
 use kube_api_kinds::apply::LiveObject;
 use kube_api_kinds::kinds::ResourceOrSubresource;
 use kube_api_kinds::kinds::scale::{set_replicas, to_scale, with_scale};
@@ -7,7 +8,6 @@ use kube_api_schema::error::Result;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{field_mut, meta};
 use kube_api_schema::pointer::JsonLookupExt;
-use kube_api_storage::request::WriteOptions;
 use serde_json::{Value, json};
 
 use super::{SubresourceBody, SubresourceResponse, check_body};

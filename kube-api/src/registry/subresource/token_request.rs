@@ -1,13 +1,13 @@
 //! The `serviceaccounts/token` subresource: issues service account tokens, optionally bound to an object.
 
 use jiff::Timestamp;
+use kube_api_http::request::WriteOptions;
 use kube_api_kinds::admission_context;
 use kube_api_pki::token::{Audiences, Bound, Claims, Kubernetes};
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{field_mut, meta, set_meta, text};
 use kube_api_schema::pointer::JsonLookupExt;
-use kube_api_storage::request::WriteOptions;
 use serde_json::{Map, Value, json};
 
 use super::SubresourceResponse;

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use http::request::Parts;
 use http::{HeaderValue, Method};
+use kube_api_http::request::{QueryParams, RequestInfo, Verb};
+use kube_api_http::user::User;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::selector::FieldSelector;
-use kube_api_storage::request::{QueryParams, RequestInfo, Verb};
-use kube_api_storage::user::User;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 

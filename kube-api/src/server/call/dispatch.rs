@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 use http::{HeaderValue, Response};
+use kube_api_http::body::Body;
+use kube_api_http::request::{NegotiatedEncoding, RequestInfo, SupportedEncodings};
 use kube_api_kinds::admission_context;
 use kube_api_schema::error::Result;
 use kube_api_schema::protobuf;
-use kube_api_storage::body::Body;
 use kube_api_storage::encode;
-use kube_api_storage::request::{NegotiatedEncoding, RequestInfo, SupportedEncodings};
 
 use super::{ApiRequest, ApiServerState};
 use crate::policy::admission::AuditAnnotations;

@@ -1,10 +1,10 @@
 //! Finalizes every response: adds the common headers, and records audit events and metrics.
 
 use http::{HeaderMap, HeaderName, HeaderValue, Response};
+use kube_api_http::body::Body;
+use kube_api_http::request::error_format;
 use kube_api_schema::error::{Error, Result};
-use kube_api_storage::body::Body;
 use kube_api_storage::encode;
-use kube_api_storage::request::error_format;
 
 use super::{ApiServerState, RequestAuditMetricsInfo};
 use crate::server::metrics;

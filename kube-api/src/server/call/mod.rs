@@ -18,10 +18,10 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{Request, Response};
 use http_body_util::combinators::UnsyncBoxBody;
+use kube_api_http::body::Body;
+use kube_api_http::request::{NegotiatedEncoding, QueryParams, RequestInfo, SupportedEncodings};
+use kube_api_http::user::User;
 use kube_api_schema::error::{Error, Result};
-use kube_api_storage::body::Body;
-use kube_api_storage::request::{NegotiatedEncoding, QueryParams, RequestInfo, SupportedEncodings};
-use kube_api_storage::user::User;
 
 use super::{ApiServerState, ResponseFuture};
 use context::{IncomingRequest, RequestAuditMetricsInfo};

@@ -1,9 +1,9 @@
 //! The flow control filter: max-in-flight limits or APF. In-process callers never wait, and neither do
 //! long-running requests, except for the start of a watch.
 
+use kube_api_http::request::Verb;
+use kube_api_http::user::InProcessUser;
 use kube_api_schema::error::Result;
-use kube_api_storage::request::Verb;
-use kube_api_storage::user::InProcessUser;
 use tokio::time::Instant;
 
 use super::{ApiServerState, IncomingRequest};

@@ -7,9 +7,9 @@ use futures::StreamExt;
 use http::header::UPGRADE;
 use http::{HeaderValue, Response};
 use http_body_util::{BodyExt, Limited};
+use kube_api_http::body::Body;
+use kube_api_http::request::{NegotiatedEncoding, SupportedEncodings, Verb};
 use kube_api_schema::error::{Error, Result};
-use kube_api_storage::body::Body;
-use kube_api_storage::request::{NegotiatedEncoding, SupportedEncodings, Verb};
 
 use super::{ApiRequest, ApiServerState, IncomingRequest, RequestBody, timed_out};
 use crate::server::websocket::{WATCHES, WebSocketUpgrade};

@@ -130,7 +130,7 @@ pub(crate) struct ResponseMetricsRecorder {
     is_long_running: bool,
 }
 
-impl kube_api_storage::body::BodyObserver for ResponseMetricsRecorder {
+impl kube_api_http::body::BodyObserver for ResponseMetricsRecorder {
     #[expect(clippy::cast_precision_loss, reason = "sizes are sorted into classes")]
     fn on_chunk(&self, size: usize) {
         match self.is_long_running {

@@ -133,7 +133,7 @@ impl StorageMetricsCollector {
         let Some((cache, filter)) = self.0.watch_source(("apiregistration.k8s.io", "apiservices")) else {
             return Ok(());
         };
-        for entry in cache.list(&filter, 0).1 {
+        for entry in cache.list(&filter, 0).entries {
             let Ok(service) = nesting::parse(&entry.bytes()) else { continue };
             let conditions = service.at("/status/conditions").and_then(Value::as_array);
             let is_unavailable =

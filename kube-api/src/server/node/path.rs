@@ -1,12 +1,11 @@
 //! Maps pod subresource requests to kubelet API paths.
 
-use std::fmt::Write;
-
+use kube_api_compat::url;
+use kube_api_http::request::{QueryParams, RequestInfo};
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::JsonLookupExt;
-use kube_api_storage::request::{QueryParams, RequestInfo};
 use serde_json::Value;
 
 /// Returns the kubelet path and query for a request.
@@ -17,7 +16,7 @@ pub(super) fn kubelet_path(info: &RequestInfo, pod: &Value, query: &QueryParams<
         let mut path = format!("/portForward/{namespace}/{name}");
         if !ports.is_empty() {
             path.push_str("?port=");
-            percent_encode(&ports, &mut path);
+            path.extend(url::escape(&ports));
         }
         return Ok(path);
     }
@@ -53,7 +52,7 @@ pub(super) fn kubelet_path(info: &RequestInfo, pod: &Value, query: &QueryParams<
             }
             for command in query.all("command") {
                 path.push_str("command=");
-                percent_encode(command, &mut path);
+                path.extend(url::escape(command));
                 path.push('&');
             }
             Ok(path.trim_end_matches(['&', '?']).to_owned())
@@ -89,22 +88,11 @@ fn with_query(mut path: String, query: &QueryParams<'_>, names: &[&str]) -> Stri
             path.push(separator);
             path.push_str(name);
             path.push('=');
-            percent_encode(value, &mut path);
+            path.extend(url::escape(value));
             separator = '&';
         }
     }
     path
-}
-
-fn percent_encode(text: &str, out: &mut String) {
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            // Writing to a `String` cannot fail.
-            let _ = write!(out, "%{byte:02X}");
-        }
-    }
 }
 
 /// Resolves the target container: the requested one, the annotated default, or the pod's only container.

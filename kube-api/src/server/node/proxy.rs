@@ -8,16 +8,16 @@ use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderValue, LOCATION};
 use http::request::Parts;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::BodyStream;
+use kube_api_http::body::Body;
+use kube_api_http::request::RequestInfo;
 use kube_api_schema::error;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::JsonLookupExt;
-use kube_api_storage::body::Body;
-use kube_api_storage::request::RequestInfo;
 use serde_json::Value;
 
 use super::rewrite::UrlRewriter;
-use super::target::{ProxyTarget, first_port, pod_endpoints, port_name};
+use super::target::{PodEndpoint, ProxyTarget, first_port, pod_endpoints, port_name};
 use super::{kubelet_address, map_node_error};
 use crate::net::node::{
     NodeAddress, NodeBody, NodeConnector, NodeError, forward, is_allowed_proxy_target, proxy_request,
@@ -117,7 +117,8 @@ impl ApiServerState {
         let mut candidates = pod_endpoints(&endpoints_object, &port);
         while !candidates.is_empty() {
             let at = self.registry.random_below(candidates.len() as u64);
-            let (name, ip, number) = candidates.swap_remove(usize::try_from(at).unwrap_or_default());
+            let PodEndpoint { pod_name: name, ip, port: number } =
+                candidates.swap_remove(usize::try_from(at).unwrap_or_default());
             let pod = self.registry.lookup("", "pods", namespace, &name).await?;
             let pod_ips = pod.as_ref().and_then(|pod| pod.at("/status/podIPs")).and_then(Value::as_array);
             let is_pod_ip = pod_ips.into_iter().flatten().any(|pod_ips| pod_ips["ip"] == ip.as_str());

@@ -59,8 +59,16 @@ pub(super) fn port_name(service: &Value, port: &str) -> Result<String> {
     })
 }
 
-/// Returns the pod name, IP and port number of each endpoint behind a named port.
-pub(super) fn pod_endpoints(endpoints: &Value, port: &str) -> Vec<(String, String, u16)> {
+/// A Service endpoint that refers to a pod.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct PodEndpoint {
+    pub(super) pod_name: String,
+    pub(super) ip: String,
+    pub(super) port: u16,
+}
+
+/// Returns the pod endpoints behind a named port.
+pub(super) fn pod_endpoints(endpoints: &Value, port: &str) -> Vec<PodEndpoint> {
     let list = |of: &Value, key: &str| of.get(key).and_then(Value::as_array).cloned().unwrap_or_default();
     let mut found = Vec::new();
     for subset in list(endpoints, "subsets") {
@@ -70,7 +78,7 @@ pub(super) fn pod_endpoints(endpoints: &Value, port: &str) -> Vec<(String, Strin
         let Some(number) = number else { continue };
         for address in list(&subset, "addresses").iter().filter(|a| text(a, "/targetRef/kind") == "Pod") {
             let (pod, ip) = (text(address, "/targetRef/name"), text(address, "/ip"));
-            found.push((pod.to_owned(), ip.to_owned(), number));
+            found.push(PodEndpoint { pod_name: pod.to_owned(), ip: ip.to_owned(), port: number });
         }
     }
     found
@@ -113,7 +121,10 @@ mod tests {
         let pod = |name: &str, ip: &str| json!({"ip": ip, "targetRef": {"kind": "Pod", "name": name}});
         let subset = json!({"addresses": [pod("p", "10.0.0.1"), {"ip": "10.0.0.2"}], "ports": [{"port": 8080, "name": "web"}]});
         let known = json!({"subsets": [subset]});
-        assert_eq!(pod_endpoints(&known, "web"), [("p".to_owned(), "10.0.0.1".to_owned(), 8080)]);
+        assert_eq!(
+            pod_endpoints(&known, "web"),
+            [PodEndpoint { pod_name: "p".to_owned(), ip: "10.0.0.1".to_owned(), port: 8080 }]
+        );
         assert!(pod_endpoints(&known, "").is_empty());
     }
 }

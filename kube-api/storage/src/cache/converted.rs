@@ -32,8 +32,8 @@ use super::filter::ObjectFilter;
 use super::handle::{WatchCache, WatchCacheInner};
 use super::state::WatchStart;
 use super::watcher::{CacheWatcher, WatchMessage};
-use crate::config::Config;
 use crate::store_lookup::StoreLookup;
+use kube_api_http::config::Config;
 
 /// How long a read request waits for objects to be converted to its API version. Slightly longer than a
 /// converter's own timeout.

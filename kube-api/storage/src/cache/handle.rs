@@ -21,8 +21,8 @@ use super::filter::ObjectFilter;
 use super::replay::{IN_MEMORY_HISTORY_DIVISOR, MAX_FIELD_WATCH_REPLAYS};
 use super::state::{WatchCacheState, WatchCacheStats, WatchStart};
 use super::watcher::CacheWatcher;
-use crate::config::Config;
 use crate::metrics::histogram::{AtomicHistogram, MICROSECOND_SCALE};
+use kube_api_http::config::Config;
 
 /// How long a reader waits for the cache to catch up with a revision of the store.
 const FRESHNESS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -61,6 +61,18 @@ pub(super) struct WatchCacheInner {
     queue_limits: WatchQueueLimits,
     pub(super) bookmark_interval: Duration,
     read_wait_seconds: AtomicHistogram,
+}
+
+/// The result of [`WatchCache::list`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct CachedList {
+    /// The cache's revision.
+    pub revision: Revision,
+    /// The matching objects, up to the limit.
+    pub entries: Vec<Arc<CacheEntry>>,
+    /// The number of matches beyond the limit. With a selector, it is capped at 1.
+    pub remaining: usize,
 }
 
 impl WatchCache {
@@ -134,12 +146,11 @@ impl WatchCache {
         ready.map_err(|_| Error::Unavailable("the watch cache is not ready".to_owned()))?
     }
 
-    /// Returns the cache's revision, up to `limit` matching objects, and the number of remaining matches.
-    /// With a selector, the remaining count is capped at 1.
-    pub fn list(&self, filter: &ObjectFilter, limit: usize) -> (Revision, Vec<Arc<CacheEntry>>, usize) {
+    /// Returns up to `limit` matching objects.
+    pub fn list(&self, filter: &ObjectFilter, limit: usize) -> CachedList {
         let mut state = self.0.state.lock();
-        let (entries, rest) = state.list(filter, limit);
-        (state.revision, entries, rest)
+        let (entries, remaining) = state.list(filter, limit);
+        CachedList { revision: state.revision, entries, remaining }
     }
 
     /// Returns the number of stored objects under `prefix` that cannot be decoded, and that lists therefore omit.

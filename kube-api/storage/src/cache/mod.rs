@@ -44,6 +44,6 @@ pub use cache_kind::{cache_field_name, kind_for_cache};
 pub use change::{SharedWatchEvent, WatchEventType};
 pub use entry::CacheEntry;
 pub use filter::ObjectFilter;
-pub use handle::WatchCache;
+pub use handle::{CachedList, WatchCache};
 pub use state::{WatchCacheStats, WatchStart};
 pub use watcher::{CacheWatcher, WatchMessage};

@@ -12,7 +12,7 @@ use super::broadcast_queue::WatchQueueLimits;
 use super::change::ObjectChange;
 use super::state::WatchCacheState;
 use super::{CacheEntry, CacheWatcher, ObjectFilter, WatchCache, WatchEventType, WatchMessage, WatchStart};
-use crate::config::Config;
+use kube_api_http::config::Config;
 
 /// Runs concurrent writers that each wait for every write to appear in the cache.
 async fn write_and_wait() {

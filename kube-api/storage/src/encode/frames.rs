@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use super::ResponseFormat;
 use crate::cache::{CacheEntry, WatchEventType};
-use crate::request::ObjectRepresentation;
+use kube_api_http::request::ObjectRepresentation;
 
 /// The size limit of the cache of encoded watch events, measured as the JSON size of their objects.
 const MAX_CACHED_BYTES: usize = 4 * 1024 * 1024;

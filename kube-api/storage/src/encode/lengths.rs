@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use crate::request::ObjectRepresentation;
+use kube_api_http::request::ObjectRepresentation;
 
 /// The lazily computed protobuf lengths of one object: in full, and as metadata only.
 #[derive(Debug, Default)]

@@ -10,9 +10,9 @@ use serde_json::{Map, Value};
 
 use super::ResponseFormat;
 use super::format::CBOR_MAGIC;
-use crate::body::Body;
 use crate::cache::CacheEntry;
-use crate::request::ObjectRepresentation;
+use kube_api_http::body::Body;
+use kube_api_http::request::ObjectRepresentation;
 
 /// The number of objects whose encoded size is computed before yielding to other tasks.
 const YIELD_INTERVAL: usize = 64;

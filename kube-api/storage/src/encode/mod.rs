@@ -4,7 +4,6 @@
 //! item by item as the client reads (`list`), and watch events once for all watchers of the same format
 //! ([`WatchFrameCache`]).
 
-mod format;
 mod frames;
 mod lengths;
 mod list;
@@ -13,8 +12,8 @@ mod response;
 #[cfg(test)]
 mod tests;
 
-pub use format::ResponseFormat;
 pub use frames::WatchFrameCache;
+use kube_api_http::format::{self, ResponseFormat};
 pub(crate) use lengths::ProtobufLengths;
 pub use list::{ListEnvelope, encode_list};
 pub use response::encode_response;

@@ -5,7 +5,7 @@ use http::{HeaderValue, Response};
 use kube_api_schema::nesting;
 
 use super::ResponseFormat;
-use crate::body::Body;
+use kube_api_http::body::Body;
 
 /// Re-encodes a JSON response in `format`. Non-JSON responses, and objects that `format` cannot represent,
 /// keep their body and `Content-Type`.

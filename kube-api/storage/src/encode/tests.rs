@@ -5,7 +5,7 @@ use kube_api_schema::decode::{MediaType, decode};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::body::Body;
+use kube_api_http::body::Body;
 
 async fn bytes(body: Body) -> Vec<u8> {
     body.collect().await.unwrap().to_bytes().to_vec()

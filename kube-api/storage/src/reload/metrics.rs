@@ -26,7 +26,7 @@ pub struct ConfigReloadMetrics {
 }
 
 fn hash(text: &[u8]) -> String {
-    Sha256::digest(text).iter().fold("sha256:".to_owned(), |text, byte| format!("{text}{byte:02x}"))
+    format!("sha256:{}", hex::encode(Sha256::digest(text)))
 }
 
 impl ConfigReloadMetrics {

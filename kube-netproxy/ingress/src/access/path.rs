@@ -57,6 +57,5 @@ fn remove_dot_segments<'s>(segments: impl Iterator<Item = &'s str>) -> Vec<&'s s
 }
 
 fn percent_decode(text: &str) -> String {
-    // `+` means a space only in query strings, so keep it literal.
-    crate::gateway::form_decoded(&text.replace('+', "%2B"))
+    percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned()
 }

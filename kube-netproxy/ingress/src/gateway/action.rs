@@ -169,22 +169,6 @@ impl MirrorBackend {
 
 /// Parses a Gateway API duration, such as `1h30m` or `500ms`.
 fn parse_duration(text: &str) -> Result<Duration, RuleError> {
-    let invalid = || format!("invalid duration {text:?}");
-    let (mut rest, mut total) = (text, Duration::ZERO);
-    while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit()).ok_or_else(invalid)?;
-        let (number, unit) = rest.split_at(digits);
-        let letters = unit.find(|c: char| c.is_ascii_digit()).unwrap_or(unit.len());
-        let milliseconds = match unit.get(..letters) {
-            Some("h") => 3_600_000,
-            Some("m") => 60_000,
-            Some("s") => 1_000,
-            Some("ms") => 1,
-            _ => return Err(invalid()),
-        };
-        let number: u32 = number.parse().map_err(|_| invalid())?;
-        total += Duration::from_millis(u64::from(number) * milliseconds);
-        rest = unit.get(letters..).unwrap_or_default();
-    }
-    Ok(total)
+    let parsed = kube_api_compat::duration::parse(text).ok().and_then(|duration| duration.try_into().ok());
+    parsed.ok_or_else(|| format!("invalid duration {text:?}"))
 }

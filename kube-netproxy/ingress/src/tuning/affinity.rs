@@ -24,7 +24,7 @@ fn parse_cookie_token(text: &str) -> Result<String, &'static str> {
 
 fn endpoint_token(backend: &Backend, endpoint: SocketAddr) -> String {
     let hash = digest(&SHA256, format!("{} {endpoint}", backend.name).as_bytes());
-    hash.as_ref().iter().take(12).fold(String::new(), |text, byte| format!("{text}{byte:02x}"))
+    hex::encode(&hash.as_ref()[..12])
 }
 
 impl CookieAffinity {

@@ -1,8 +1,7 @@
 //! String templates with nginx variables, such as `$host` and `$request_uri`.
 
-use std::fmt::Write;
-
 use http::{HeaderValue, Uri};
+use kube_api_compat::url;
 
 use crate::client_info::ClientConnectionState;
 use crate::routes::normalize_host;
@@ -80,21 +79,12 @@ impl NginxTemplate {
                 "host" => text.push_str(&normalize_host(variables.http_host)),
                 "http_host" | "best_http_host" => text.push_str(variables.http_host),
                 "request_uri" => text.push_str(variables.request_uri),
-                "escaped_request_uri" => percent_encode(variables.request_uri, &mut text),
+                "escaped_request_uri" => text.extend(url::escape(variables.request_uri)),
                 number => {
                     text.extend(number.parse().ok().and_then(|n: usize| variables.captures.get(n).cloned()))
                 }
             }
         }
         text
-    }
-}
-
-fn percent_encode(text: &str, into: &mut String) {
-    for byte in text.bytes() {
-        match byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            true => into.push(byte.into()),
-            false => _ = write!(into, "%{byte:02X}"),
-        }
     }
 }

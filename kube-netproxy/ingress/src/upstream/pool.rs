@@ -21,8 +21,14 @@ const MAX_IDLE_PER_ENDPOINT: usize = 256;
 /// Number of periodic pool cleanups that an idle connection survives before it is closed.
 const MAX_IDLE_SWEEPS: u8 = 6;
 
-/// The pool key: the endpoint's address, whether it uses HTTP/2, and its TLS server name if it uses TLS.
-pub(super) type ConnectionPoolKey = (SocketAddr, bool, Option<Arc<str>>);
+/// Identifies the connections that are interchangeable.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ConnectionPoolKey {
+    pub(super) endpoint: SocketAddr,
+    pub(super) is_http2: bool,
+    /// The TLS server name, or `None` for plaintext.
+    pub(super) server_name: Option<Arc<str>>,
+}
 
 /// An HTTP/1.1 or HTTP/2 connection to an endpoint.
 pub(super) enum PooledConnection {
@@ -75,11 +81,11 @@ impl ConnectionPool {
         key: &ConnectionPoolKey,
         connect_timeout: Option<Duration>,
     ) -> Result<PooledConnection, BoxError> {
-        let ((endpoint, is_http2, name), connect_timeout) =
-            (key, connect_timeout.unwrap_or(self.connect_timeout));
+        let ConnectionPoolKey { endpoint, is_http2, server_name } = key;
+        let connect_timeout = connect_timeout.unwrap_or(self.connect_timeout);
         let stream = timeout(connect_timeout, TcpStream::connect(endpoint)).await??;
         stream.set_nodelay(true)?;
-        match name {
+        match server_name {
             Some(name) => {
                 Self::handshake(
                     timeout(connect_timeout, tls::connect(stream, name, *is_http2)).await??,
@@ -156,7 +162,8 @@ mod tests {
     #[tokio::test]
     async fn pool_evicts_idle_connections() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (pool, key) = (ConnectionPool::new(Duration::MAX), (listener.local_addr().unwrap(), false, None));
+        let (pool, endpoint) = (ConnectionPool::new(Duration::MAX), listener.local_addr().unwrap());
+        let key = ConnectionPoolKey { endpoint, is_http2: false, server_name: None };
         for (sweeps, stays) in [(MAX_IDLE_SWEEPS, true), (MAX_IDLE_SWEEPS + 1, false)] {
             pool.put(key.clone(), pool.connect(&key, None).await.unwrap());
             (0..sweeps).for_each(|_| pool.sweep());

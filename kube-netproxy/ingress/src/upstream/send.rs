@@ -32,22 +32,26 @@ impl ConnectionPool {
         first: Option<usize>,
         mut request: Request<UpstreamBody>,
     ) -> Option<(Response<Incoming>, SocketAddr)> {
-        let peer = |endpoint| (endpoint, backend.http2, backend.tls.clone());
+        let peer = |endpoint| ConnectionPoolKey {
+            endpoint,
+            is_http2: backend.http2,
+            server_name: backend.tls.clone(),
+        };
         let mut peers = backend.endpoints_from(first).map(peer).peekable();
         let first = peers.peek()?;
         if let Some(pooled) = self.take(first) {
             let retry = clone_for_retry(&request);
             match self.send_on(first.clone(), pooled, request).await {
-                Ok(response) => return Some((response, first.0)),
+                Ok(response) => return Some((response, first.endpoint)),
                 Err(mut error) => {
-                    tracing::debug!(endpoint = %first.0, error = %error.error(), "request on pooled connection failed");
+                    tracing::debug!(endpoint = %first.endpoint, error = %error.error(), "request on pooled connection failed");
                     request = error.take_message().or(retry)?;
                 }
             }
         }
         // Boxed so that the large connect future does not inflate the future of every request.
         let (peer, connection) = Box::pin(self.connect_any(peers.collect(), backend.connect_timeout)).await?;
-        let (endpoint, response) = (peer.0, self.send_on(peer, connection, request).await);
+        let (endpoint, response) = (peer.endpoint, self.send_on(peer, connection, request).await);
         let response = response.inspect_err(
             |error| tracing::debug!(%endpoint, error = %error.error(), "upstream request failed"),
         );
@@ -62,7 +66,9 @@ impl ConnectionPool {
         for peer in peers {
             match self.connect(&peer, connect_timeout).await {
                 Ok(connection) => return Some((peer, connection)),
-                Err(error) => tracing::debug!(endpoint = %peer.0, %error, "failed to connect to endpoint"),
+                Err(error) => {
+                    tracing::debug!(endpoint = %peer.endpoint, %error, "failed to connect to endpoint")
+                }
             }
         }
         None

@@ -2,13 +2,16 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use kube_netproxy_netlink::attribute::find_attribute;
+use kube_netproxy_netlink::message::{Ack, NetlinkBatch, flags};
+
 use super::stale::{ChangedFrontends, is_stale};
 use super::{DELETE, GET, UDP, header};
-use crate::netlink::{NetlinkBatch, NetlinkSocket, flags};
+use crate::netlink::NetfilterSocket;
 use crate::{Backend, Family};
 
 /// Deletes the stale conntrack entries of `frontends`. Failures are only logged, since the entries also time out.
-pub(super) fn delete_stale(socket: &mut NetlinkSocket, frontends: &ChangedFrontends) {
+pub(super) fn delete_stale(socket: &mut NetfilterSocket, frontends: &ChangedFrontends) {
     for family in [Family::V4, Family::V6] {
         let affected = frontends.keys().any(|key| key.destination.family() == family);
         if affected && let Err(error) = delete_stale_in_family(socket, frontends, family) {
@@ -18,12 +21,12 @@ pub(super) fn delete_stale(socket: &mut NetlinkSocket, frontends: &ChangedFronte
 }
 
 fn delete_stale_in_family(
-    socket: &mut NetlinkSocket,
+    socket: &mut NetfilterSocket,
     frontends: &ChangedFrontends,
     family: Family,
 ) -> crate::Result<()> {
     let mut stale_tuples: Vec<Vec<u8>> = Vec::new();
-    let mut request = NetlinkBatch::non_atomic();
+    let mut request = NetlinkBatch::non_atomic(Ack::Last);
     request.message(header(GET, family, flags::DUMP), |_| {});
     socket.dump(request, |entry| {
         if let Some(tuple) = stale_tuple(entry, frontends) {
@@ -31,7 +34,7 @@ fn delete_stale_in_family(
         }
     })?;
     for tuple in stale_tuples {
-        let mut delete = NetlinkBatch::non_atomic();
+        let mut delete = NetlinkBatch::non_atomic(Ack::Last);
         delete.message(header(DELETE, family, 0), |out| out.raw(&tuple));
         // Deleting a conntrack entry may fail because it has timed out since the dump.
         if let Err(error) = socket.execute(delete) {
@@ -76,20 +79,5 @@ fn parse_address(bytes: &[u8]) -> Option<IpAddr> {
     match bytes.len() {
         4 => Some(Ipv4Addr::from(*bytes.first_chunk::<4>()?).into()),
         _ => Some(Ipv6Addr::from(*bytes.first_chunk::<16>()?).into()),
-    }
-}
-
-/// Finds the first attribute of a type. Returns the whole attribute, with header and padding, and its value.
-fn find_attribute(mut attributes: &[u8], attribute_type: u16) -> Option<(&[u8], &[u8])> {
-    loop {
-        let header = attributes.first_chunk::<4>()?;
-        let length = usize::from(u16::from_ne_bytes([header[0], header[1]]));
-        let kind = u16::from_ne_bytes([header[2], header[3]]) & 0x3fff;
-        let value = attributes.get(4..length)?;
-        let padded = length.next_multiple_of(4).min(attributes.len());
-        if kind == attribute_type {
-            return Some((attributes.get(..padded)?, value));
-        }
-        attributes = attributes.get(padded..)?;
     }
 }

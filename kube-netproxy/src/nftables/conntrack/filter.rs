@@ -2,9 +2,12 @@
 
 use std::net::IpAddr;
 
+use kube_netproxy_netlink::attribute::AttributeWriter;
+use kube_netproxy_netlink::message::{Ack, NetlinkBatch};
+
 use super::stale::{RemovedEndpoint, StaleConntrackEntries};
 use super::{DELETE, UDP, header};
-use crate::netlink::{AttributeWriter, NetlinkBatch, NetlinkSocket};
+use crate::netlink::NetfilterSocket;
 use crate::nftables::layout::address_bytes;
 use crate::{Destination, Family};
 
@@ -18,13 +21,13 @@ const MAX_FILTERED_DELETES: usize = 8;
 /// Kernels before 6.11 reject a filtered delete, and cannot misread it because they require a complete tuple.
 /// Many kernels invert the comparison of IPv6 addresses, so filters are used for IPv4 only.
 pub(in crate::nftables) fn delete_with_filters(
-    socket: &mut NetlinkSocket,
+    socket: &mut NetfilterSocket,
     stale: &mut StaleConntrackEntries,
 ) {
     let is_ipv4 = |gone: &RemovedEndpoint| gone.service.destination.family() == Family::V4;
     let can_filter = stale.removed.len() <= MAX_FILTERED_DELETES && stale.removed.iter().all(is_ipv4);
     let mut delete = |gone: &RemovedEndpoint| {
-        let mut request = NetlinkBatch::non_atomic();
+        let mut request = NetlinkBatch::non_atomic(Ack::Last);
         request.message(header(DELETE, Family::V4, 0), |out| encode_filter(gone, out));
         socket
             .execute(request)

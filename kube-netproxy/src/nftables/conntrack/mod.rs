@@ -13,12 +13,12 @@ mod stale;
 mod sweeper;
 
 pub(super) use filter::delete_with_filters;
+use kube_netproxy_netlink::message::MessageHeader;
 pub(super) use stale::StaleConntrackEntries;
 pub(super) use sweeper::ConntrackSweeper;
 
 use super::expr::nfproto;
 use crate::Family;
-use crate::netlink::MessageHeader;
 
 /// The conntrack netlink subsystem (`NFNL_SUBSYS_CTNETLINK`).
 const SUBSYSTEM: u16 = 1;

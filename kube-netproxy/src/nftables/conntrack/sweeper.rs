@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use super::dump::delete_stale;
 use super::stale::{ChangedFrontends, StaleConntrackEntries};
 use crate::Result;
-use crate::netlink::NetlinkSocket;
+use crate::netlink::NetfilterSocket;
 
 /// Delay between two dumps, so that frequent changes do not keep a CPU busy.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
@@ -20,7 +20,7 @@ pub(in crate::nftables) struct ConntrackSweeper(Arc<SweeperState>);
 
 #[derive(Debug)]
 struct SweeperState {
-    socket: Mutex<NetlinkSocket>,
+    socket: Mutex<NetfilterSocket>,
     /// The changed Service addresses whose conntrack entries the next sweep checks; `None` while no sweep
     /// task is running.
     pending: Mutex<Option<ChangedFrontends>>,
@@ -30,7 +30,7 @@ impl ConntrackSweeper {
     /// Opens a sweeper for the calling thread's network namespace.
     pub(in crate::nftables) fn open() -> Result<Self> {
         Ok(Self(Arc::new(SweeperState {
-            socket: Mutex::new(NetlinkSocket::open()?),
+            socket: Mutex::new(NetfilterSocket::open()?),
             pending: Mutex::new(None),
         })))
     }

@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn root_cgroup_v2_enforces_device_rules() {
+    fn as_root_cgroup_v2_enforces_device_rules() {
         if !test_support::require_root() {
             return;
         }

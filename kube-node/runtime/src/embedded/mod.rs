@@ -7,7 +7,7 @@
 //! so killing the process loses nothing: the shims keep running, and the next [`open`](EmbeddedRuntime::open)
 //! reconnects to their sockets.
 //!
-//! Requires root, Linux 5.12, overlayfs and cgroups (v1, v2 or hybrid). Binaries that use the runtime must
+//! Requires root, Linux 5.13, overlayfs and cgroups (v1, v2 or hybrid). Binaries that use the runtime must
 //! call [`shim::maybe_run`](crate::shim::maybe_run) first.
 //!
 //! | module | responsibility |

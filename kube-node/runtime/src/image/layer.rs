@@ -38,7 +38,7 @@ const OPAQUE_ATTRIBUTE: &CStr = c"trusted.overlay.opaque";
 const CHUNK_BYTES: usize = 256 << 10;
 
 pub(super) fn format_digest(hash: &[u8]) -> String {
-    hash.iter().fold("sha256:".to_owned(), |text, byte| text + &format!("{byte:02x}"))
+    format!("sha256:{}", hex::encode(hash))
 }
 
 /// The result of extracting a layer.

@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::IpNet;
+use kube_netproxy_netlink::message::{Ack, NetlinkBatch, flags};
+use kube_netproxy_netlink::table::{NftMessageType, SUBSYSTEM, TableMessages};
 use kube_node_seam::{Error, Result};
 use kube_node_seam::{PortMapping, Protocol};
-use netlink_packet_core::{NLM_F_APPEND, NLM_F_CREATE};
 
 use super::family::IpFamily;
 use super::link::HostNetns;
-use super::nft::{self, AddressSet, NetfilterHook, NftExpressions, NftMessage};
+use super::nft::{self, AddressSet, NetfilterHook, NftExpressions};
 
 /// The desired contents of the nftables table for one IP family.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -55,32 +56,33 @@ pub(super) fn replace(
     sets: &[AddressSet],
     rules: &[(NetfilterHook, NftExpressions)],
 ) -> Result<()> {
-    // Create the table first, so that deleting it cannot fail.
-    let start = [
-        (NLM_F_CREATE, NftMessage::new_table(table)),
-        (0, NftMessage::delete_table(table)),
-        (NLM_F_CREATE, NftMessage::new_table(table)),
-    ];
-    let chains = hooks.iter().map(|hook| (NLM_F_CREATE, NftMessage::new_chain(table, *hook)));
-    let sets = (1..).zip(sets).flat_map(|(id, set)| set.messages(family, table, id));
-    let sets = sets.map(|message| (NLM_F_CREATE, message));
-    let rules = rules
-        .iter()
-        .map(|(hook, rule)| (NLM_F_CREATE | NLM_F_APPEND, NftMessage::new_rule(table, *hook, rule)));
-    let changes = transaction(family, start.into_iter().chain(chains).chain(sets).chain(rules));
-    host.netfilter_socket()?.execute(changes).map_err(Error::io("set the pod network's nftables rules"))
+    let changes = delete_table_then(family, table, |messages| {
+        new_table(messages);
+        hooks.iter().for_each(|hook| messages.chain(hook.name(), Some(hook.base_chain())));
+        (1..).zip(sets).for_each(|(id, set)| set.write(family, id, messages));
+        rules.iter().for_each(|(hook, rule)| messages.rule(hook.name(), "", |out| out.raw(rule)));
+    });
+    let replaced = host.netfilter_socket()?.0.request(changes, |_| {}).map_err(std::io::Error::from);
+    replaced.map_err(Error::io("set the pod network's nftables rules"))
 }
 
-fn transaction(
+/// Builds a transaction that deletes the table if it exists, followed by the messages that `fill` writes.
+fn delete_table_then(
     family: IpFamily,
-    changes: impl IntoIterator<Item = (u16, NftMessage)>,
-) -> Vec<(u16, NftMessage)> {
-    let changes = changes.into_iter().map(|(flags, change)| (flags, change.with_family(family)));
-    [(0, NftMessage::batch_begin())]
-        .into_iter()
-        .chain(changes)
-        .chain([(0, NftMessage::batch_end())])
-        .collect()
+    table: &str,
+    fill: impl FnOnce(&mut TableMessages<'_>),
+) -> NetlinkBatch {
+    let mut batch = NetlinkBatch::transaction(SUBSYSTEM, Ack::Each);
+    let mut messages = TableMessages { batch: &mut batch, family: nft::protocol_family(family), table };
+    // Create the table first, so that deleting it cannot fail.
+    new_table(&mut messages);
+    messages.delete_table();
+    fill(&mut messages);
+    batch
+}
+
+fn new_table(messages: &mut TableMessages<'_>) {
+    messages.message(NftMessageType::NewTable, flags::CREATE, |_| {});
 }
 
 /// Counts the table's rules, to detect an external flush of the table or the whole ruleset.
@@ -91,11 +93,8 @@ pub(super) fn count_rules(host: &HostNetns, family: IpFamily, table: &str) -> Re
 
 /// Removes the table if it exists.
 pub(super) fn remove(host: &HostNetns, family: IpFamily, table: &str) -> Result<()> {
-    let changes = transaction(
-        family,
-        [(NLM_F_CREATE, NftMessage::new_table(table)), (0, NftMessage::delete_table(table))],
-    );
-    match host.netfilter_socket()?.execute(changes) {
+    let changes = delete_table_then(family, table, |_| {});
+    match host.netfilter_socket()?.0.request(changes, |_| {}).map_err(std::io::Error::from) {
         // A kernel without IPv6 support has no such table.
         Err(error) if family == IpFamily::V6 && error.kind() == std::io::ErrorKind::Unsupported => Ok(()),
         removed => removed.map_err(Error::io("remove the pod network's nftables rules")),

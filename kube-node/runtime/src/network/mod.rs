@@ -23,7 +23,7 @@
 //! | `link` | veth pairs, addresses and routes via rtnetlink |
 //! | `filter` | the nftables table for masquerading and host ports |
 //! | `undo` | the host's original settings, saved for cleanup |
-//! | `netlink`, `nft` | the netlink socket and nftables message encoding |
+//! | `netlink`, `nft` | netlink sockets and nftables rules, built on `kube-netproxy-netlink` |
 //! | [`host`] | the host's own networks, which cluster CIDRs must not overlap |
 //! | [`firewall`] | rules that let pod traffic through a default-drop host firewall, such as Docker's or ufw |
 //! | [`mesh`] | routes to pods on other nodes |

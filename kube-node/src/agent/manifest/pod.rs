@@ -78,7 +78,7 @@ fn apply_defaults(mut pod: Pod, source: &str, path: &str, node: &str) -> Result<
     pod.status = None;
     let content = serde_json::to_string(&pod).map_err(|error| error.to_string())?;
     let hash = Sha256::digest(format!("{node}\0{path}\0{content}"));
-    let hash = hash.iter().take(16).fold(String::new(), |text, byte| text + &format!("{byte:02x}"));
+    let hash = hex::encode(&hash[..16]);
     let annotations = pod.metadata.annotations.get_or_insert_default();
     annotations.insert(mirror::SOURCE_ANNOTATION.to_owned(), source.to_owned());
     annotations.insert(mirror::HASH_ANNOTATION.to_owned(), hash.clone());

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 
+use kube_api_values::names;
 use kube_api_values::quantity::Quantity;
 use serde_json::Value;
 
@@ -180,12 +181,6 @@ fn name_of(item: &Value) -> &str {
     item["name"].as_str().unwrap_or_default()
 }
 
-/// Returns whether `text` is a valid object name: at most 253 lowercase letters, digits, `-` and `.`,
-/// starting and ending with a letter or digit.
 fn is_valid_name(text: &str) -> bool {
-    let is_alphanumeric = |c: u8| c.is_ascii_lowercase() || c.is_ascii_digit();
-    let ends = text.bytes().next().zip(text.bytes().last());
-    text.len() <= 253
-        && ends.is_some_and(|(first, last)| is_alphanumeric(first) && is_alphanumeric(last))
-        && text.bytes().all(|c| is_alphanumeric(c) || c == b'-' || c == b'.')
+    names::dns1123_subdomain(text).is_empty()
 }

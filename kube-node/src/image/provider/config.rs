@@ -67,9 +67,8 @@ pub(super) struct GoDuration(pub(super) Duration);
 impl<'de> Deserialize<'de> for GoDuration {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let text = String::deserialize(from)?;
-        let parsed = if text == "0" { Ok(jiff::SignedDuration::ZERO) } else { text.parse() };
-        let duration = parsed.ok().and_then(|duration| Duration::try_from(duration).ok());
-        duration.map(Self).ok_or_else(|| serde::de::Error::custom(format!("invalid duration {text:?}")))
+        let duration = kube_api_compat::duration::parse_unsigned(&text);
+        duration.map(Self).map_err(|_| serde::de::Error::custom(format!("invalid duration {text:?}")))
     }
 }
 

@@ -17,7 +17,7 @@ pub(super) struct FakeImageService {
 
 fn digest_of(image: &str) -> String {
     let hash = Sha256::digest(image.as_bytes());
-    let hex: String = hash.iter().map(|b| format!("{b:02x}")).collect();
+    let hex = hex::encode(hash);
     format!("sha256:{hex}")
 }
 

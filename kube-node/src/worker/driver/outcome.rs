@@ -11,7 +11,7 @@ use crate::{
     events::Level,
     pod::{
         backoff::Backoff,
-        observed::{ContainerStartFailure, PodOperationKey, VolumeMountState},
+        observed::{BackoffReason, ContainerStartFailure, PodOperationKey, VolumeMountState},
         resize::PodLevelResources,
         spec::{full_name, pod_ref},
     },
@@ -167,7 +167,8 @@ impl PodWorker {
         let next = Backoff::next(self.memory.pull_backoffs.get(name), now);
         self.memory.pull_backoffs.insert(name.to_owned(), next);
         let text = format!("Back-off pulling image {image:?}: {}: {}", error.reason, error.message);
-        let later = Some((now + next.delay / 5, "ImagePullBackOff", text));
+        let later =
+            Some(BackoffReason { from: now + next.delay / 5, reason: "ImagePullBackOff", message: text });
         let problem = ContainerStartFailure {
             reason: error.reason,
             message: error.message,

@@ -25,7 +25,7 @@ impl PullCredential {
     pub(super) fn from_secret(auth: RegistryAuth, secret: &Secret) -> Self {
         let RegistryAuth { username, password, identity_token, registry_token } = &auth;
         let content = serde_json::json!([username, password, identity_token, registry_token]).to_string();
-        let digest: String = Sha256::digest(content).iter().map(|byte| format!("{byte:02x}")).collect();
+        let digest = hex::encode(Sha256::digest(content));
         let object = secret.metadata.uid.as_ref().map(|uid| format!("secret:{uid}"));
         Self { fingerprints: object.into_iter().chain([format!("sha256:{digest}")]).collect(), auth }
     }

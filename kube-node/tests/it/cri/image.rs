@@ -6,7 +6,7 @@ use sha2::{Digest, Sha256};
 /// Writes a `docker save` archive of an image that contains only busybox.
 pub(crate) fn busybox_archive(to: &Path, name: &str, busybox: &Path) -> std::io::Result<()> {
     let layer = layer(busybox)?;
-    let digest: String = Sha256::digest(&layer).iter().map(|b| format!("{b:02x}")).collect();
+    let digest = hex::encode(Sha256::digest(&layer));
     let config = json!({
         "architecture": "amd64", "os": "linux",
         "config": {"Cmd": ["/bin/busybox", "sleep", "1000"], "Env": ["PATH=/bin"]},

@@ -67,7 +67,7 @@ async fn wait_for_exit(runtime: &dyn Runtime, id: &ContainerId) -> ContainerStat
 
 /// All checks share one containerd, because starting it takes longer than the checks themselves.
 #[tokio::test]
-async fn root_cri_runs_full_pod_lifecycle_in_containerd() {
+async fn as_root_cri_runs_full_pod_lifecycle_in_containerd() {
     let Some(containerd) = Containerd::start().await else { return };
     let runtime = &containerd.runtime;
     let config = sandbox_config(&containerd);

@@ -8,7 +8,7 @@ use super::containerd::{Containerd, import};
 const BUSYBOX_IMAGE: &str = "docker.io/library/busybox:latest";
 
 #[tokio::test]
-async fn root_containerd_passes_runtime_conformance_suite() {
+async fn as_root_containerd_passes_runtime_conformance_suite() {
     let Some(containerd) = Containerd::start().await else { return };
     import(containerd.dir.path(), &containerd.busybox, BUSYBOX_IMAGE);
     let (runtime, logs) = (Arc::new(containerd.runtime.clone()), containerd.dir.path().join("logs"));

@@ -12,7 +12,7 @@ use super::node::{TestNetns, skip};
 const PLUGINS: &str = "/usr/lib/cni";
 
 #[tokio::test]
-async fn root_cni_reference_plugins_pass_conformance_suite() {
+async fn as_root_cni_reference_plugins_pass_conformance_suite() {
     if skip()
         || !test_support::require(Path::new(PLUGINS).join("ptp").exists(), "needs the reference CNI plugins")
     {

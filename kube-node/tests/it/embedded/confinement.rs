@@ -29,7 +29,7 @@ const DENY_MKDIR: &str = r#"{"defaultAction": "SCMP_ACT_ALLOW",
     "syscalls": [{"names": ["mkdir", "mkdirat"], "action": "SCMP_ACT_ERRNO", "errnoRet": 28}]}"#;
 
 #[tokio::test]
-async fn root_seccomp_profile_applies_to_main_and_exec_processes() {
+async fn as_root_seccomp_profile_applies_to_main_and_exec_processes() {
     if skip() {
         return;
     }
@@ -63,7 +63,7 @@ async fn root_seccomp_profile_applies_to_main_and_exec_processes() {
 }
 
 #[tokio::test]
-async fn root_seccomp_default_profile_depends_on_capabilities() {
+async fn as_root_seccomp_default_profile_depends_on_capabilities() {
     if skip() {
         return;
     }
@@ -84,7 +84,7 @@ async fn root_seccomp_default_profile_depends_on_capabilities() {
 }
 
 #[tokio::test]
-async fn root_security_48_unusable_seccomp_profile_prevents_container_start() {
+async fn as_root_security_unusable_seccomp_profile_prevents_container_start() {
     if skip() {
         return;
     }
@@ -106,7 +106,7 @@ async fn root_security_48_unusable_seccomp_profile_prevents_container_start() {
 }
 
 #[tokio::test]
-async fn root_security_48_sandbox_of_older_shim_rejects_container_with_seccomp() {
+async fn as_root_security_sandbox_of_older_shim_rejects_container_with_seccomp() {
     if skip() {
         return;
     }
@@ -130,7 +130,7 @@ async fn root_security_48_sandbox_of_older_shim_rejects_container_with_seccomp()
 }
 
 #[tokio::test]
-async fn root_security_42_pod_sysctls_do_not_affect_host() {
+async fn as_root_security_pod_sysctls_do_not_affect_host() {
     if skip() {
         return;
     }
@@ -155,7 +155,7 @@ async fn root_security_42_pod_sysctls_do_not_affect_host() {
 }
 
 #[tokio::test]
-async fn root_dev_shm_is_shared_within_pod_only() {
+async fn as_root_dev_shm_is_shared_within_pod_only() {
     if skip() {
         return;
     }

@@ -11,7 +11,7 @@ use kube_node::seam::{ContainerReason, ContainerState, Mount, NamespaceMode, Run
 use super::node::{NodeFixture, shell_container, skip};
 
 #[tokio::test]
-async fn root_container_output_and_exit_code_are_recorded() {
+async fn as_root_container_output_and_exit_code_are_recorded() {
     if skip() {
         return;
     }
@@ -31,7 +31,7 @@ async fn root_container_output_and_exit_code_are_recorded() {
 }
 
 #[tokio::test]
-async fn root_missing_command_is_start_error() {
+async fn as_root_missing_command_is_start_error() {
     if skip() {
         return;
     }
@@ -51,7 +51,7 @@ async fn root_missing_command_is_start_error() {
 }
 
 #[tokio::test]
-async fn root_container_over_memory_limit_is_oom_killed() {
+async fn as_root_container_over_memory_limit_is_oom_killed() {
     if skip() {
         return;
     }
@@ -68,7 +68,7 @@ async fn root_container_over_memory_limit_is_oom_killed() {
 }
 
 #[tokio::test]
-async fn root_stop_sends_sigterm_then_kills_after_grace_period() {
+async fn as_root_stop_sends_sigterm_then_kills_after_grace_period() {
     if skip() {
         return;
     }
@@ -91,7 +91,7 @@ async fn root_stop_sends_sigterm_then_kills_after_grace_period() {
 }
 
 #[tokio::test]
-async fn root_security_context_applies_to_container_process() {
+async fn as_root_security_context_applies_to_container_process() {
     if skip() {
         return;
     }
@@ -129,7 +129,7 @@ async fn root_security_context_applies_to_container_process() {
 }
 
 #[tokio::test]
-async fn root_shared_pid_namespace_shows_sibling_processes() {
+async fn as_root_shared_pid_namespace_shows_sibling_processes() {
     if skip() {
         return;
     }
@@ -157,7 +157,7 @@ async fn root_shared_pid_namespace_shows_sibling_processes() {
 }
 
 #[tokio::test]
-async fn root_container_stats_report_cpu_pids_and_disk() {
+async fn as_root_container_stats_report_cpu_pids_and_disk() {
     if skip() {
         return;
     }
@@ -187,7 +187,7 @@ async fn embedded_runtime_reports_missing_root() {
 }
 
 #[tokio::test]
-async fn root_removed_image_keeps_layers_while_in_use() {
+async fn as_root_removed_image_keeps_layers_while_in_use() {
     if skip() {
         return;
     }
@@ -202,7 +202,7 @@ async fn root_removed_image_keeps_layers_while_in_use() {
 }
 
 #[tokio::test]
-async fn root_twenty_pods_start_and_stop_concurrently() {
+async fn as_root_twenty_pods_start_and_stop_concurrently() {
     if skip() {
         return;
     }

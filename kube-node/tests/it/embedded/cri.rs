@@ -13,7 +13,7 @@ use crate::cri::server::serve;
 const TOOLS_IMAGE: &str = "docker.io/library/tools:latest";
 
 #[tokio::test]
-async fn root_embedded_runtime_passes_conformance_suite_over_cri() {
+async fn as_root_embedded_runtime_passes_conformance_suite_over_cri() {
     if skip() {
         return;
     }
@@ -39,7 +39,7 @@ async fn root_embedded_runtime_passes_conformance_suite_over_cri() {
 }
 
 #[tokio::test]
-async fn root_cri_server_resolves_container_id_prefix() {
+async fn as_root_cri_server_resolves_container_id_prefix() {
     if skip() {
         return;
     }

@@ -22,7 +22,7 @@ fn hook(name: &str, text: &str) -> Value {
 }
 
 #[tokio::test]
-async fn root_cdi_device_edits_are_applied_to_container() {
+async fn as_root_cdi_device_edits_are_applied_to_container() {
     if skip() {
         return;
     }
@@ -49,7 +49,7 @@ async fn root_cdi_device_edits_are_applied_to_container() {
 }
 
 #[tokio::test]
-async fn root_cdi_hook_failure_prevents_container_start() {
+async fn as_root_cdi_hook_failure_prevents_container_start() {
     if skip() {
         return;
     }

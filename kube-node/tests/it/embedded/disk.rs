@@ -8,7 +8,7 @@ use rustix::fs::{Mode, OFlags, mkdirat, openat};
 use super::node::{IMAGE, NodeFixture, shell_container, skip};
 
 #[tokio::test]
-async fn root_deeply_nested_writable_layer_is_measured_and_removed() {
+async fn as_root_deeply_nested_writable_layer_is_measured_and_removed() {
     if skip() {
         return;
     }
@@ -30,7 +30,7 @@ async fn root_deeply_nested_writable_layer_is_measured_and_removed() {
 }
 
 #[tokio::test]
-async fn root_image_prune_frees_layers_after_last_container() {
+async fn as_root_image_prune_frees_layers_after_last_container() {
     if skip() {
         return;
     }

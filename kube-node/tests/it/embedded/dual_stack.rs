@@ -26,7 +26,7 @@ fn run(host: &TestNetns, script: &'static str) -> String {
 }
 
 #[tokio::test]
-async fn root_ipv6_only_network_passes_conformance_suite() {
+async fn as_root_ipv6_only_network_passes_conformance_suite() {
     if skip() {
         return;
     }
@@ -38,7 +38,7 @@ async fn root_ipv6_only_network_passes_conformance_suite() {
 }
 
 #[tokio::test]
-async fn root_dual_stack_host_ports_work_and_gc_frees_addresses() {
+async fn as_root_dual_stack_host_ports_work_and_gc_frees_addresses() {
     if skip() {
         return;
     }
@@ -61,7 +61,7 @@ async fn root_dual_stack_host_ports_work_and_gc_frees_addresses() {
 }
 
 #[tokio::test]
-async fn root_ipv6_forwarding_keeps_accept_ra_and_is_reverted() {
+async fn as_root_ipv6_forwarding_keeps_accept_ra_and_is_reverted() {
     if skip() {
         return;
     }

@@ -15,7 +15,7 @@ async fn exec(node: &NodeFixture, id: &ContainerId, text: &str) -> (Vec<String>,
 }
 
 #[tokio::test]
-async fn root_exec_joins_container_namespaces_and_cgroup() {
+async fn as_root_exec_joins_container_namespaces_and_cgroup() {
     if skip() {
         return;
     }
@@ -38,7 +38,7 @@ async fn root_exec_joins_container_namespaces_and_cgroup() {
 }
 
 #[tokio::test]
-async fn root_exec_uses_container_user_and_environment() {
+async fn as_root_exec_uses_container_user_and_environment() {
     if skip() {
         return;
     }
@@ -61,7 +61,7 @@ async fn root_exec_uses_container_user_and_environment() {
 }
 
 #[tokio::test]
-async fn root_exec_failure_messages_match_runc() {
+async fn as_root_exec_failure_messages_match_runc() {
     if skip() {
         return;
     }

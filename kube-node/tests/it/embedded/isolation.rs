@@ -26,7 +26,7 @@ fn mount(host: &Path, container: &str) -> Mount {
 }
 
 #[tokio::test]
-async fn root_symlinks_in_image_or_volume_cannot_redirect_mounts_to_host() {
+async fn as_root_symlinks_in_image_or_volume_cannot_redirect_mounts_to_host() {
     if skip() {
         return;
     }
@@ -52,7 +52,7 @@ async fn root_symlinks_in_image_or_volume_cannot_redirect_mounts_to_host() {
 }
 
 #[tokio::test]
-async fn root_procfs_cannot_be_redirected_or_mounted_over() {
+async fn as_root_procfs_cannot_be_redirected_or_mounted_over() {
     if skip() {
         return;
     }
@@ -73,7 +73,7 @@ async fn root_procfs_cannot_be_redirected_or_mounted_over() {
 }
 
 #[tokio::test]
-async fn root_masked_paths_are_empty_and_readonly_paths_reject_writes() {
+async fn as_root_masked_paths_are_empty_and_readonly_paths_reject_writes() {
     if skip() {
         return;
     }
@@ -104,7 +104,7 @@ async fn root_masked_paths_are_empty_and_readonly_paths_reject_writes() {
 }
 
 #[tokio::test]
-async fn root_process_has_only_default_capabilities_and_its_groups() {
+async fn as_root_process_has_only_default_capabilities_and_its_groups() {
     if skip() {
         return;
     }
@@ -134,7 +134,7 @@ async fn root_process_has_only_default_capabilities_and_its_groups() {
 }
 
 #[tokio::test]
-async fn root_process_inherits_only_standard_streams() {
+async fn as_root_process_inherits_only_standard_streams() {
     if skip() {
         return;
     }
@@ -150,7 +150,7 @@ async fn root_process_inherits_only_standard_streams() {
 }
 
 #[tokio::test]
-async fn root_standard_devices_exist_and_others_are_denied() {
+async fn as_root_standard_devices_exist_and_others_are_denied() {
     if skip() {
         return;
     }
@@ -181,7 +181,7 @@ async fn root_standard_devices_exist_and_others_are_denied() {
 }
 
 #[tokio::test]
-async fn root_working_directory_is_created_and_cannot_escape() {
+async fn as_root_working_directory_is_created_and_cannot_escape() {
     if skip() {
         return;
     }
@@ -201,7 +201,7 @@ async fn root_working_directory_is_created_and_cannot_escape() {
 }
 
 #[tokio::test]
-async fn root_container_sees_its_own_cgroup_limits() {
+async fn as_root_container_sees_its_own_cgroup_limits() {
     if skip() {
         return;
     }
@@ -228,7 +228,7 @@ async fn root_container_sees_its_own_cgroup_limits() {
 }
 
 #[tokio::test]
-async fn root_shim_binary_is_read_only_through_proc_exe() {
+async fn as_root_shim_binary_is_read_only_through_proc_exe() {
     if skip() {
         return;
     }

@@ -122,7 +122,7 @@ fn check_pods(one: &MeshNode, other: &MeshNode) {
 }
 
 #[tokio::test]
-async fn root_mesh_routes_directly_between_nodes_on_one_link() {
+async fn as_root_mesh_routes_directly_between_nodes_on_one_link() {
     if skip() {
         return;
     }
@@ -171,7 +171,7 @@ async fn nodes_behind_router(mode: Mode) -> (TestNetns, MeshNode, MeshNode, BTre
 }
 
 #[tokio::test]
-async fn root_mesh_uses_vxlan_between_nodes_behind_router() {
+async fn as_root_mesh_uses_vxlan_between_nodes_behind_router() {
     if skip() {
         return;
     }
@@ -268,7 +268,7 @@ fn send(from: &TestNetns, to: SocketAddr, packet: Vec<u8>) {
 }
 
 #[tokio::test]
-async fn root_mesh_vxlan_accepts_packets_only_from_cluster_nodes() {
+async fn as_root_mesh_vxlan_accepts_packets_only_from_cluster_nodes() {
     if skip() {
         return;
     }
@@ -292,7 +292,7 @@ async fn root_mesh_vxlan_accepts_packets_only_from_cluster_nodes() {
 }
 
 #[tokio::test]
-async fn root_mesh_vxlan_rejects_packets_sent_by_pods() {
+async fn as_root_mesh_vxlan_rejects_packets_sent_by_pods() {
     if skip() {
         return;
     }
@@ -345,7 +345,7 @@ async fn wait_for_route(netns: &TestNetns, route: &str, there: bool) {
 }
 
 #[tokio::test]
-async fn root_mesh_routes_follow_node_objects() {
+async fn as_root_mesh_routes_follow_node_objects() {
     if skip() {
         return;
     }
@@ -387,7 +387,7 @@ async fn root_mesh_routes_follow_node_objects() {
 }
 
 #[tokio::test]
-async fn root_mesh_masquerades_egress_of_third_party_pod_network() {
+async fn as_root_mesh_masquerades_egress_of_third_party_pod_network() {
     if skip() {
         return;
     }

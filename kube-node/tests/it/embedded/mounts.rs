@@ -39,7 +39,7 @@ fn tmpfs(path: &Path) {
 }
 
 #[tokio::test]
-async fn root_read_only_mount_is_recursive_only_on_request() {
+async fn as_root_read_only_mount_is_recursive_only_on_request() {
     if skip() {
         return;
     }
@@ -62,7 +62,7 @@ async fn root_read_only_mount_is_recursive_only_on_request() {
 }
 
 #[tokio::test]
-async fn root_mount_propagation_follows_configured_mode() {
+async fn as_root_mount_propagation_follows_configured_mode() {
     if skip() {
         return;
     }

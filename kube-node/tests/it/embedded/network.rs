@@ -37,7 +37,7 @@ pub(super) fn fetch_response(netns: &Path, address: IpAddr, port: u16) -> String
 }
 
 #[tokio::test]
-async fn root_network_connects_pods_and_host() {
+async fn as_root_network_connects_pods_and_host() {
     if skip() {
         return;
     }
@@ -67,7 +67,7 @@ async fn root_network_connects_pods_and_host() {
 }
 
 #[tokio::test]
-async fn root_host_port_forwards_to_pod() {
+async fn as_root_host_port_forwards_to_pod() {
     if skip() {
         return;
     }
@@ -103,7 +103,7 @@ pub(super) async fn open(dir: &Path, host: &TestNetns) -> RoutedNetwork {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn root_concurrent_pods_get_distinct_addresses() {
+async fn as_root_concurrent_pods_get_distinct_addresses() {
     if skip() {
         return;
     }
@@ -139,7 +139,7 @@ async fn root_concurrent_pods_get_distinct_addresses() {
 }
 
 #[tokio::test]
-async fn root_network_remove_succeeds_after_namespace_is_gone() {
+async fn as_root_network_remove_succeeds_after_namespace_is_gone() {
     if skip() {
         return;
     }
@@ -161,7 +161,7 @@ fn veth_count(host: &TestNetns) -> usize {
 }
 
 #[tokio::test]
-async fn root_addresses_of_vanished_sandboxes_are_reclaimed() {
+async fn as_root_addresses_of_vanished_sandboxes_are_reclaimed() {
     if skip() {
         return;
     }
@@ -196,7 +196,7 @@ async fn root_addresses_of_vanished_sandboxes_are_reclaimed() {
 }
 
 #[tokio::test]
-async fn root_corrupt_ip_lease_does_not_reassign_running_pod_address() {
+async fn as_root_corrupt_ip_lease_does_not_reassign_running_pod_address() {
     if skip() {
         return;
     }
@@ -221,7 +221,7 @@ async fn network_without_pod_cidr_is_not_ready() {
 }
 
 #[tokio::test]
-async fn root_network_cleanup_restores_host_state() {
+async fn as_root_network_cleanup_restores_host_state() {
     if skip() {
         return;
     }

@@ -21,7 +21,7 @@ fn processes(sandbox: &Path) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn root_corrupt_state_file_stops_its_sandbox_or_container() {
+async fn as_root_corrupt_state_file_stops_its_sandbox_or_container() {
     if skip() {
         return;
     }
@@ -59,14 +59,14 @@ async fn root_corrupt_state_file_stops_its_sandbox_or_container() {
 }
 
 #[tokio::test]
-async fn root_unwritable_state_files_do_not_block_pod_lifecycle() {
+async fn as_root_unwritable_state_files_do_not_block_pod_lifecycle() {
     if skip() {
         return;
     }
     let node = NodeFixture::start().await;
     let pod = node.sandbox("full").await;
     let dir = node.dir.path().join("sandboxes").join(&pod.0.0);
-    for name in ["sandbox.json.new", "state.json.new"] {
+    for name in [".sandbox.json.tmp", ".state.json.tmp"] {
         // A directory in place of the temporary file makes every write fail.
         fs::create_dir(dir.join(name)).unwrap();
     }
@@ -99,7 +99,7 @@ fn collect_accessible_paths(dir: &Path, found: &mut Vec<PathBuf>) {
 }
 
 #[tokio::test]
-async fn root_security_43_other_users_cannot_read_state_or_run_image_binaries() {
+async fn as_root_security_other_users_cannot_read_state_or_run_image_binaries() {
     if skip() {
         return;
     }

@@ -11,7 +11,7 @@ use test_support::Deadline;
 use super::node::{NodeFixture, kill_supervisors, shell_container, skip};
 
 #[tokio::test]
-async fn root_restarted_kubelet_adopts_running_pods() {
+async fn as_root_restarted_kubelet_adopts_running_pods() {
     if skip() {
         return;
     }
@@ -51,7 +51,7 @@ async fn root_restarted_kubelet_adopts_running_pods() {
 }
 
 #[tokio::test]
-async fn root_killed_shim_stops_pod_and_emits_event() {
+async fn as_root_killed_shim_stops_pod_and_emits_event() {
     if skip() {
         return;
     }
@@ -73,7 +73,7 @@ async fn root_killed_shim_stops_pod_and_emits_event() {
 }
 
 #[tokio::test]
-async fn root_container_lifecycle_emits_runtime_events() {
+async fn as_root_container_lifecycle_emits_runtime_events() {
     if skip() {
         return;
     }
@@ -100,7 +100,7 @@ async fn root_container_lifecycle_emits_runtime_events() {
 }
 
 #[tokio::test]
-async fn root_reopen_log_continues_in_new_file_after_rotation() {
+async fn as_root_reopen_log_continues_in_new_file_after_rotation() {
     if skip() {
         return;
     }

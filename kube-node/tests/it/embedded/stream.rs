@@ -23,7 +23,7 @@ async fn finish(session: ExecSession) -> (String, i32) {
 }
 
 #[tokio::test]
-async fn root_exec_streams_stdin_stdout_and_exit_code() {
+async fn as_root_exec_streams_stdin_stdout_and_exit_code() {
     if skip() {
         return;
     }
@@ -53,7 +53,7 @@ async fn root_exec_streams_stdin_stdout_and_exit_code() {
 }
 
 #[tokio::test]
-async fn root_exec_fails_on_missing_command_or_timeout() {
+async fn as_root_exec_fails_on_missing_command_or_timeout() {
     if skip() {
         return;
     }
@@ -80,7 +80,7 @@ async fn root_exec_fails_on_missing_command_or_timeout() {
 }
 
 #[tokio::test]
-async fn root_exec_tty_applies_terminal_resize() {
+async fn as_root_exec_tty_applies_terminal_resize() {
     if skip() {
         return;
     }
@@ -102,7 +102,7 @@ async fn root_exec_tty_applies_terminal_resize() {
 }
 
 #[tokio::test]
-async fn root_attach_connects_to_container_tty() {
+async fn as_root_attach_connects_to_container_tty() {
     if skip() {
         return;
     }
@@ -123,7 +123,7 @@ async fn root_attach_connects_to_container_tty() {
 }
 
 #[tokio::test]
-async fn root_port_forward_reaches_pod_loopback() {
+async fn as_root_port_forward_reaches_pod_loopback() {
     if skip() {
         return;
     }

@@ -11,7 +11,7 @@ use super::node::{NodeFixture, TestNetns, build_image, skip};
 const TOOLS_IMAGE: &str = "docker.io/library/tools:latest";
 
 #[tokio::test]
-async fn root_embedded_runtime_passes_conformance_suite() {
+async fn as_root_embedded_runtime_passes_conformance_suite() {
     if skip() {
         return;
     }
@@ -27,7 +27,7 @@ async fn root_embedded_runtime_passes_conformance_suite() {
 }
 
 #[tokio::test]
-async fn root_routed_network_passes_conformance_suite() {
+async fn as_root_routed_network_passes_conformance_suite() {
     if skip() {
         return;
     }

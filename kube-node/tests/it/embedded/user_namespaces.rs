@@ -33,7 +33,7 @@ async fn exec_output(node: &NodeFixture, id: &ContainerId, text: &str) -> String
 }
 
 #[tokio::test]
-async fn root_user_namespace_owns_container_files_but_not_host_files() {
+async fn as_root_user_namespace_owns_container_files_but_not_host_files() {
     if skip() {
         return;
     }
@@ -76,7 +76,7 @@ async fn root_user_namespace_owns_container_files_but_not_host_files() {
 }
 
 #[tokio::test]
-async fn root_user_namespace_supports_other_users_and_ttys() {
+async fn as_root_user_namespace_supports_other_users_and_ttys() {
     if skip() {
         return;
     }

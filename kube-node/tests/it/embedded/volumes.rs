@@ -16,7 +16,7 @@ fn image_mount(container_path: &str, sub_path: &str) -> Mount {
 }
 
 #[tokio::test]
-async fn root_anonymous_volumes_are_writable_and_seeded_from_image() {
+async fn as_root_anonymous_volumes_are_writable_and_seeded_from_image() {
     if skip() {
         return;
     }
@@ -39,7 +39,7 @@ async fn root_anonymous_volumes_are_writable_and_seeded_from_image() {
 }
 
 #[tokio::test]
-async fn root_image_volume_mounts_whole_image_or_subpath() {
+async fn as_root_image_volume_mounts_whole_image_or_subpath() {
     if skip() {
         return;
     }

@@ -3,8 +3,9 @@
 use std::fmt::Display;
 
 use k8s_openapi::api::core::v1::{NodeAffinity, NodeSelectorRequirement, NodeSelectorTerm};
+use kube_api_values::names;
 
-use crate::field_error::{FieldErrors, validate_qualified_name};
+use crate::field_error::FieldErrors;
 
 /// Reports node selector terms that are invalid.
 pub(in crate::plugins) fn check_affinity(
@@ -49,7 +50,7 @@ fn check_match_expression(path: &str, requirement: &NodeSelectorRequirement, err
             return errors.unsupported(format_args!("{path}.operator"), operator, &OPERATORS);
         }
     };
-    let key_errors = validate_qualified_name(&requirement.key).join("; ");
+    let key_errors = names::label_key(&requirement.key).join("; ");
     let key = format!("{:?}", requirement.key);
     errors.invalid_if(!key_errors.is_empty(), format_args!("{path}.key"), key, key_errors);
     errors.invalid_if(!reason.is_empty(), format_args!("{path}.values"), json_array(values), reason);

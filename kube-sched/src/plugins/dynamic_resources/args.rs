@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::SignedDuration;
+use kube_api_compat::duration;
 use serde::Deserialize;
 
 use super::DynamicResources;
 use super::selector::{BuiltinSelectors, SelectorCache};
 use crate::Error;
-use crate::field_error::{FieldErrors, go_duration};
+use crate::field_error::FieldErrors;
 use crate::framework::PluginArgs;
 use crate::plugins::args::{decode, errors_to_result};
 
@@ -34,11 +35,14 @@ pub struct DeviceFeatures {
     pub partitionable_devices: bool,
 }
 
+#[derive(Debug, Deserialize)]
+struct Timeout(#[serde(with = "duration")] SignedDuration);
+
 #[derive(Debug, Deserialize, Default)]
 #[serde(rename_all = "camelCase", default)]
 struct DynamicResourcesArgs {
-    filter_timeout: Option<SignedDuration>,
-    binding_timeout: Option<SignedDuration>,
+    filter_timeout: Option<Timeout>,
+    binding_timeout: Option<Timeout>,
     feature_gates: BTreeMap<String, bool>,
 }
 
@@ -52,15 +56,15 @@ impl DynamicResources {
         let args: DynamicResourcesArgs =
             decode(Self::NAME, args, &["filterTimeout", "bindingTimeout", "featureGates"])?;
         let (mut plugin, mut errors) = (Self::default(), FieldErrors::default());
-        if let Some(timeout) = args.filter_timeout {
-            let text = format!("{:?}", go_duration(timeout));
+        if let Some(Timeout(timeout)) = args.filter_timeout {
+            let text = format!("{:?}", duration::format(timeout));
             errors.invalid_if(timeout.is_negative(), "filterTimeout", text, "must be zero or positive");
             let millis = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
             plugin.budget =
                 if millis == 0 { u64::MAX } else { millis.saturating_mul(COST_PER_SECOND / 1000) };
         }
-        if let Some(timeout) = args.binding_timeout {
-            let text = format!("{:?}", go_duration(timeout));
+        if let Some(Timeout(timeout)) = args.binding_timeout {
+            let text = format!("{:?}", duration::format(timeout));
             errors.invalid_if(timeout.as_secs() < 1, "bindingTimeout", text, "must be at least 1 second");
             plugin.binding_timeout = timeout.unsigned_abs().min(Duration::from_secs(u32::MAX.into()));
         }

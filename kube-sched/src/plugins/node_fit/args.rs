@@ -1,11 +1,12 @@
 //! Parsing and validation of `NodeResourcesFitArgs`.
 
+use kube_api_values::names;
 use serde::Deserialize;
 
 use super::NodeResourcesFit;
 use super::strategy::{ResourceWeight, ScoringStrategy, cpu_and_memory};
 use crate::Error;
-use crate::field_error::{FieldErrors, validate_qualified_name};
+use crate::field_error::FieldErrors;
 use crate::framework::PluginArgs;
 use crate::plugins::args::{UtilizationShapePoint, check_shape, decode, errors_to_result};
 
@@ -60,13 +61,13 @@ impl NodeResourcesFit {
 
 fn check_names(resources: &[String], groups: &[String], errors: &mut FieldErrors) {
     for (index, name) in resources.iter().enumerate() {
-        for message in validate_qualified_name(name) {
+        for message in names::label_key(name) {
             errors.invalid(format_args!("ignoredResources[{index}]"), format_args!("{name:?}"), message);
         }
     }
     for (index, name) in groups.iter().enumerate() {
         let slash = name.contains('/').then(|| "resource group name can't contain '/'".to_owned());
-        for message in slash.into_iter().chain(validate_qualified_name(name)) {
+        for message in slash.into_iter().chain(names::label_key(name)) {
             errors.invalid(format_args!("ignoredResourceGroups[{index}]"), format_args!("{name:?}"), message);
         }
     }

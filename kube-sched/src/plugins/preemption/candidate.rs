@@ -21,9 +21,16 @@ pub(super) struct PreemptionCandidate {
     pub(super) cost: PreemptionCost,
 }
 
-/// The ranking key of a candidate: PDB violations, highest victim priority, sum of priorities, number of
-/// victims, and earliest start time of the highest-priority victims (later is better).
-pub(super) type PreemptionCost = (usize, i32, i64, usize, Reverse<Timestamp>);
+/// The ranking key of a candidate. Fields are compared in order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct PreemptionCost {
+    violations: usize,
+    highest_priority: i32,
+    priority_sum: i64,
+    victim_count: usize,
+    /// The earliest start time of the highest-priority victims; later is better.
+    earliest_start: Reverse<Timestamp>,
+}
 
 impl PreemptionCandidate {
     /// Creates a candidate. `victims` must be sorted with the most important first.
@@ -49,8 +56,13 @@ fn cost(victims: &[Arc<PodInfo>], violations: usize) -> PreemptionCost {
     let shifted = |victim: &Arc<PodInfo>| i64::from(victim.priority) + i64::from(i32::MAX) + 1;
     let important = victims.iter().filter(|victim| victim.priority == highest);
     let earliest = important.map(|victim| start_time(victim)).min().unwrap_or(Timestamp::MAX);
-    let sum = victims.iter().map(shifted).sum();
-    (violations, highest, sum, victims.len(), Reverse(earliest))
+    PreemptionCost {
+        violations,
+        highest_priority: highest,
+        priority_sum: victims.iter().map(shifted).sum(),
+        victim_count: victims.len(),
+        earliest_start: Reverse(earliest),
+    }
 }
 
 /// Returns a pod's start time; a pod that has not started counts as the newest.

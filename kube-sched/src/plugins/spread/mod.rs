@@ -11,10 +11,11 @@ mod tests;
 use std::borrow::Cow;
 
 use k8s_openapi::api::core::v1::TopologySpreadConstraint;
+use kube_api_values::names;
 use serde::Deserialize;
 
 use crate::Error;
-use crate::field_error::{FieldErrors, validate_qualified_name};
+use crate::field_error::FieldErrors;
 use crate::framework::{Cycle, Plugin, PluginArgs};
 use crate::plugins::args::{decode, errors_to_result};
 use crate::terms::SpreadConstraint;
@@ -121,7 +122,7 @@ fn check_constraints(constraints: &[TopologySpreadConstraint], errors: &mut Fiel
         errors.invalid_if(skew <= 0, format_args!("{path}.maxSkew"), skew, "not in valid range (0, inf)");
         match key.as_str() {
             "" => errors.required(format_args!("{path}.topologyKey"), "can not be empty"),
-            key => validate_qualified_name(key).iter().for_each(|message| {
+            key => names::label_key(key).iter().for_each(|message| {
                 errors.invalid(format_args!("{path}.topologyKey"), format_args!("{key:?}"), message);
             }),
         }

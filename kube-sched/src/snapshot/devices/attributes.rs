@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use k8s_openapi::api::resource::v1::{Device, DeviceAttribute};
-
-use crate::resources::nano_value;
+use kube_api_values::quantity::parse_nanos;
 
 /// A device's driver, attributes and capacities, as visible to CEL selectors.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,7 +46,7 @@ impl DeviceFacts {
         let attributes =
             device.attributes.iter().flatten().map(|(name, value)| (name.as_str(), parse_attribute(value)));
         let capacity = device.capacity.iter().flatten().map(|(name, capacity)| {
-            (name.as_str(), nano_value(&capacity.value.0).map_or(Fact::Unknown, Fact::Quantity))
+            (name.as_str(), parse_nanos(&capacity.value.0).map_or(Fact::Unknown, Fact::Quantity))
         });
         Self {
             driver: Arc::clone(driver),

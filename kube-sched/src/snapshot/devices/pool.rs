@@ -8,10 +8,10 @@ use k8s_openapi::api::core::v1::NodeSelector;
 use k8s_openapi::api::resource::v1::{
     CounterSet, Device as DeviceObject, DeviceCounterConsumption, DeviceTaint, ResourceSlice,
 };
+use kube_api_values::quantity::parse_nanos;
 
 use super::attributes::DeviceFacts;
 use crate::node::NodeInfo;
-use crate::resources::nano_value;
 use crate::selector::term_matches;
 
 /// Identifies a resource pool: pool names are scoped to their driver.
@@ -117,7 +117,7 @@ impl Device {
 
 /// Parses a counter value. A malformed quantity, which the API server would reject, counts as zero.
 fn parse_counter(text: &str) -> i128 {
-    nano_value(text).unwrap_or_default()
+    parse_nanos(text).unwrap_or_default()
 }
 
 /// A parsed ResourceSlice.

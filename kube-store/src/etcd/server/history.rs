@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 use std::io::{self, Seek, Write};
 
 use bytes::Bytes;
+use crc32c::{crc32c, crc32c_append};
 use futures::StreamExt;
 use prost::Message;
 
 use super::bolt::write::{BoltWriter, BucketBuilder};
-use super::{checksum, convert};
+use super::convert;
 use crate::etcd::r#gen::etcdserverpb as pb;
 use crate::mvcc::StoredKeyVersion;
 use crate::{
@@ -105,15 +106,13 @@ impl MvccHistorySnapshot {
         if unchanged == 0 && changed.values().all(|is_live| !is_live) {
             changed.clear();
         }
-        let mut hash = checksum::Crc32c::default();
-        hash.update(KEY_BUCKET.as_bytes());
+        let mut hash = crc32c(KEY_BUCKET.as_bytes());
         for (n, (name, key, value)) in self.entries().enumerate() {
             if n >= self.base.len() || !changed.contains_key(name) {
-                hash.update(&key);
-                hash.update(&value);
+                hash = crc32c_append(crc32c_append(hash, &key), &value);
             }
         }
-        hash.finish()
+        hash
     }
 
     /// Writes a bbolt snapshot in etcd's layout. The names in `records` have the form `bucket/key`.

@@ -4,17 +4,18 @@ use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 
 use bytes::Bytes;
+use crc32c::{crc32c, crc32c_append};
 use sha2::{Digest, Sha256};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, async_trait};
 
+use super::convert;
 use super::etcd_server::{EtcdServer, RpcResult, VERSION};
 use super::group::ResponseHeaderFields;
 use super::history::{self, MvccHistorySnapshot};
 use super::metrics::GaugeGuard;
-use super::{checksum, convert};
 use crate::etcd::r#gen::etcdserverpb as pb;
 use crate::{Error, Revision};
 use pb::downgrade_request::DowngradeAction;
@@ -140,10 +141,8 @@ impl pb::maintenance_server::Maintenance for EtcdServer {
         self.authorize_admin(request).await?;
         let start = Instant::now();
         let history = self.history(None).await?;
-        let mut hash = checksum::Crc32c::default();
-        hash.update(&history.compacted.to_be_bytes());
-        hash.update(&history.hash().to_be_bytes());
-        let (header, hash) = (self.group.header_fields().header(history.revision), hash.finish());
+        let hash = crc32c_append(crc32c(&history.compacted.to_be_bytes()), &history.hash().to_be_bytes());
+        let header = self.group.header_fields().header(history.revision);
         self.metrics.hashes.observe_duration(start.elapsed());
         Ok(Response::new(pb::HashResponse { header, hash }))
     }

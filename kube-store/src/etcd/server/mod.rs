@@ -5,7 +5,6 @@ mod auth;
 mod authority;
 mod bolt;
 mod check;
-mod checksum;
 mod client_identity;
 mod cluster;
 mod convert;

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use kube_store_prometheus::Histogram;
 use parking_lot::Mutex;
 
-use crate::metric_types::{Counter, Histogram};
+use crate::metric_types::Counter;
 
 /// Peer traffic metrics, for `/metrics`.
 #[derive(Debug, Default)]

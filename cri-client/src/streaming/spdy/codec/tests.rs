@@ -2,9 +2,7 @@ use super::*;
 use crate::streaming::spdy::frame::CANCEL;
 
 fn from_hex(hex: &str) -> BytesMut {
-    let digits: Vec<u8> = hex.bytes().filter(|b| !b.is_ascii_whitespace()).collect();
-    let byte = |pair: &[u8]| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap();
-    digits.chunks(2).map(byte).collect::<Vec<_>>().as_slice().into()
+    hex::decode(String::from_iter(hex.split_whitespace())).unwrap().as_slice().into()
 }
 
 fn decode_all(decoder: &mut FrameDecoder, input: &mut BytesMut) -> Result<Vec<Frame>, ProtocolError> {

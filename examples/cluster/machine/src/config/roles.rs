@@ -184,7 +184,7 @@ impl MachineConfig {
         let options = self.api_server_options()?;
         let builder = async || {
             let builder = kube_api::ApiServer::builder(std::sync::Arc::new(kube_store::MemoryStore::new()));
-            options.apply(builder.config(options.config()?)).await.map(|(builder, ..)| builder)
+            options.apply(builder.config(options.config()?)).await.map(|applied| applied.builder)
         };
         let latest = builder().await?;
         if !self.roles.kube_apiserver_arg.is_empty() && latest.build().await.is_err() {

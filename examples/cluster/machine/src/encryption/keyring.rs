@@ -76,7 +76,7 @@ impl Keyring {
     /// Returns the configuration hash that an API server's metrics report once it has loaded these keys.
     pub(crate) fn digest(&self) -> String {
         let hash = digest(&SHA256, self.configuration().as_bytes());
-        hash.as_ref().iter().fold("sha256:".to_owned(), |text, byte| format!("{text}{byte:02x}"))
+        format!("sha256:{}", hex::encode(hash))
     }
 }
 

@@ -162,15 +162,7 @@ pub(crate) fn url(address: &str) -> Result<String, Failure> {
 
 /// Validates a node name up front, so that no certificate is issued for a name that the API server would reject.
 pub(crate) fn check_name(name: &str) -> Result<(), Failure> {
-    let is_alphanumeric =
-        |byte: Option<&u8>| byte.is_some_and(|b| b.is_ascii_lowercase() || b.is_ascii_digit());
-    let is_label = |part: &str| {
-        let bytes = part.as_bytes();
-        is_alphanumeric(bytes.first())
-            && is_alphanumeric(bytes.last())
-            && bytes.iter().all(|b| *b == b'-' || is_alphanumeric(Some(b)))
-    };
-    if name.len() <= 253 && name.split('.').all(is_label) {
+    if kube_api_schema::names::dns1123_subdomain(name).is_empty() {
         return Ok(());
     }
     Err(format!("{name:?} is not a valid node name (lowercase letters, digits, - and dots): set --node-name")

@@ -27,7 +27,7 @@ const SERVICE_ACCOUNT_KEYS: &str = "cluster.local/service-account-keys";
 
 /// Returns the first eight hex digits of the SHA-256 hash of `bytes`.
 pub(crate) fn short_hash(bytes: &[u8]) -> String {
-    hash(&SHA256, bytes).as_ref().iter().take(4).map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&hash(&SHA256, bytes).as_ref()[..4])
 }
 
 fn read_ca_and_sa_key(dir: &Path) -> Option<[String; 2]> {

@@ -192,7 +192,7 @@ async fn check_features(arguments: Vec<String>, version: Level) -> Result<(), Fa
     (machine.control_plane.store, machine.roles.kube_apiserver_arg) = (crate::Store::Memory, arguments);
     let options = machine.api_server_options()?;
     let builder = ApiServer::builder(Arc::new(MemoryStore::new())).config(options.config()?);
-    Ok(options.apply(builder).await?.0.level(version).build().await.map(drop)?)
+    Ok(options.apply(builder).await?.builder.level(version).build().await.map(drop)?)
 }
 
 async fn list_api_servers(dir: &Path, own_url: String) -> Result<Vec<ApiServerInfo>, Failure> {

@@ -95,10 +95,7 @@ pub(super) fn put(dir: &Path, role: &str, text: &str) -> Result<(), Failure> {
 
 /// Replaces a manifest atomically, so that the kubelet never reads a partial file.
 fn replace_atomically(dir: &Path, name: &str, text: &str) -> Result<(), Failure> {
-    let temp_path = dir.join(format!(".{name}"));
-    fs::write(&temp_path, text)?;
-    fs::File::open(&temp_path)?.sync_all()?;
-    Ok(fs::rename(&temp_path, dir.join(name))?)
+    Ok(kube_api_compat::file::replace(&dir.join(name), 0o666, text.as_bytes())?)
 }
 
 /// Stops these components' static pods from an earlier start, and moves their manifests aside. Returns

@@ -36,20 +36,22 @@ pub async fn listen(url: &str, tls: Option<&Arc<rustls::ServerConfig>>) -> Resul
         _ => return Err(format!("{url}: expected http, https or unix").into()),
     };
     let listener = match scheme {
-        "unix" => bind_unix(Path::new(address)).map_err(failed)?.into(),
+        "unix" => {
+            let listener = bind_unix(Path::new(address)).map_err(failed)?;
+            fs::set_permissions(address, fs::Permissions::from_mode(0o600)).map_err(failed)?;
+            listener.into()
+        }
         _ => TcpListener::bind(address.trim_end_matches('/')).await.map_err(failed)?.into(),
     };
     Ok(BoundListener { listener, tls })
 }
 
 /// Binds a Unix socket. A stale socket left by a killed process is replaced, but any other kind of file is not.
-fn bind_unix(path: &Path) -> io::Result<UnixListener> {
+pub(crate) fn bind_unix(path: &Path) -> io::Result<UnixListener> {
     if fs::symlink_metadata(path).is_ok_and(|data| data.file_type().is_socket()) {
         fs::remove_file(path)?;
     }
-    let listener = UnixListener::bind(path)?;
-    fs::set_permissions(path, fs::Permissions::from_mode(0o600))?;
-    Ok(listener)
+    UnixListener::bind(path)
 }
 
 #[cfg(test)]
@@ -67,6 +69,7 @@ mod tests {
         assert_eq!(mode & 0o077, 0, "nobody else opens it");
         fs::write(dir.path().join("other"), "precious").expect("written");
         assert!(listen(&url("other"), None).await.is_err());
+        assert_eq!(fs::read(dir.path().join("other")).expect("a file"), b"precious");
         for invalid in ["127.0.0.1:0", "ftp://127.0.0.1:0", "https://127.0.0.1:0"] {
             assert!(listen(invalid, None).await.is_err(), "{invalid}");
         }

@@ -21,6 +21,7 @@ pub use self::InitialClusterConfig as Origin;
 pub use crate::binaries::etcd::main;
 pub use group::GroupMember;
 pub use initial_cluster::InitialClusterConfig;
+pub(crate) use listen::bind_unix;
 pub use listen::{BoundListener, listen};
 #[doc(hidden)]
 pub use removed::MemberRemovedError;

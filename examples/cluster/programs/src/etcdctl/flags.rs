@@ -6,6 +6,7 @@ use std::sync::Arc;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use jiff::SignedDuration;
 use kube_api::pki::Identity;
+use kube_api_compat::duration;
 use kube_cluster_compose::Failure;
 use rustls::ClientConfig;
 
@@ -39,7 +40,7 @@ pub(super) struct EtcdctlFlags {
     #[arg(long, short, global = true, value_enum, default_value = "simple", value_name = "FORMAT")]
     pub(super) write_out: OutputFormat,
     /// The timeout of each request.
-    #[arg(long, global = true, default_value = "5s", value_name = "TIME")]
+    #[arg(long, global = true, default_value = "5s", value_parser = duration::parse_setting, value_name = "DURATION")]
     pub(super) command_timeout: SignedDuration,
     #[command(subcommand)]
     pub(super) command: EtcdctlCommand,

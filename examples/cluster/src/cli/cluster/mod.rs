@@ -17,6 +17,7 @@ mod service;
 
 use std::process::ExitCode;
 
+use clap::CommandFactory;
 use kube_cluster_compose::Failure;
 use kube_cluster_machine::{self as machine, CustomBackends};
 use tokio_util::sync::CancellationToken;
@@ -47,19 +48,28 @@ pub fn main() -> ExitCode {
 #[derive(Debug, Default)]
 pub struct CliRunner {
     backends: CustomBackends,
+    version: Option<&'static str>,
 }
 
 impl CliRunner {
     /// Creates a runner that uses `backends` for `cluster`, `cluster join` and `--clean`.
     pub fn new(backends: CustomBackends) -> Self {
-        Self { backends }
+        Self { backends, version: None }
+    }
+
+    /// Sets the text that `--version` prints after the program's name. Default: this crate's version.
+    #[must_use]
+    pub fn version(mut self, version: &'static str) -> Self {
+        self.version = Some(version);
+        self
     }
 
     /// Runs the CLI like [`main`], but with this runner's backends.
     pub fn main(self) -> ExitCode {
         machine::main(|shutdown| {
-            let command =
-                config_file::parse::<Command>(std::env::args_os()).unwrap_or_else(|error| error.exit());
+            let definition = Command::command().version(self.version.unwrap_or(env!("CARGO_PKG_VERSION")));
+            let command = config_file::parse_with::<Command>(definition, std::env::args_os())
+                .unwrap_or_else(|error| error.exit());
             command.run_with(self.backends, shutdown)
         })
     }

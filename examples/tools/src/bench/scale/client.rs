@@ -23,6 +23,13 @@ use crate::Failure;
 
 pub(super) const JSON: &str = "application/json";
 
+pub(super) struct TimedResponse {
+    status: StatusCode,
+    pub(super) body: Bytes,
+    /// The duration of the successful attempt.
+    latency: Duration,
+}
+
 pub(super) struct SimulatedClient {
     source_ip: Ipv4Addr,
     tls: TlsConnector,
@@ -80,20 +87,19 @@ impl SimulatedClient {
         Ok(response)
     }
 
-    /// Retries until there is a response. Also returns the duration of the successful attempt.
-    pub(super) async fn send_with_retry(
-        &self,
-        method: &Method,
-        path: &str,
-        body: Bytes,
-    ) -> (StatusCode, Bytes, Duration) {
+    /// Retries until there is a response.
+    pub(super) async fn send_with_retry(&self, method: &Method, path: &str, body: Bytes) -> TimedResponse {
         loop {
             let started = Instant::now();
             if let Ok(response) = self.send(method, path, JSON, body.clone()).await
                 && let (head, body) = response.into_parts()
                 && let Ok(body) = body.collect().await
             {
-                return (head.status, body.to_bytes(), started.elapsed());
+                return TimedResponse {
+                    status: head.status,
+                    body: body.to_bytes(),
+                    latency: started.elapsed(),
+                };
             }
             self.back_off().await;
         }
@@ -101,8 +107,9 @@ impl SimulatedClient {
 
     /// Writes one object. Returns `None` if it is gone, conflicts, or is no longer accessible to this client.
     pub(super) async fn write(&self, method: Method, path: &str, body: &Value) -> Option<Bytes> {
-        let (status, response, took) = self.send_with_retry(&method, path, body.to_string().into()).await;
-        self.stats.request_latencies.borrow_mut().push(took);
+        let TimedResponse { status, body: response, latency } =
+            self.send_with_retry(&method, path, body.to_string().into()).await;
+        self.stats.request_latencies.borrow_mut().push(latency);
         if !status.is_success() && ![403, 404, 409].contains(&status.as_u16()) {
             let message = format!("{method} {path}: {}", String::from_utf8_lossy(&response));
             self.stats.fatal_error.borrow_mut().get_or_insert(message);

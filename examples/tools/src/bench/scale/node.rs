@@ -74,11 +74,11 @@ impl HollowKubelet {
     }
 
     async fn renew_lease(&self) {
-        let (_, node, _) = self
+        let node = self
             .client
             .send_with_retry(&Method::GET, &format!("/api/v1/nodes/{}", self.name), Default::default())
             .await;
-        let uid = decode(&node).metadata.uid;
+        let uid = decode(&node.body).metadata.uid;
         // Spreads renewals over the period, as with nodes that started at different times.
         let mut next =
             Instant::now() + LEASE_RENEW_INTERVAL.mul_f64((self.number * 37 % 1000) as f64 / 1000.0);
@@ -102,8 +102,8 @@ impl HollowKubelet {
     async fn renew_once(&self, uid: &str, revision: &mut Option<u64>) -> bool {
         let path = format!("{LEASES}/{}", self.name);
         if revision.is_none() {
-            let (_, lease, _) = self.client.send_with_retry(&Method::GET, &path, Default::default()).await;
-            *revision = Some(decode(&lease).metadata.revision());
+            let lease = self.client.send_with_retry(&Method::GET, &path, Default::default()).await;
+            *revision = Some(decode(&lease.body).metadata.revision());
         }
         let renewed =
             self.client.write(Method::PUT, &path, &objects::lease(&self.name, uid, *revision)).await;

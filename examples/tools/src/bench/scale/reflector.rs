@@ -44,10 +44,10 @@ pub(super) struct Reflector {
 pub(super) async fn list(client: &SimulatedClient, path: &str) -> (Vec<PartialObject>, u64) {
     let (mut all, mut token) = (Vec::new(), String::new());
     loop {
-        let (_, page, _) = client
+        let page = client
             .send_with_retry(&Method::GET, &format!("{path}limit=500&continue={token}"), Bytes::new())
             .await;
-        let Ok(ListPage { metadata, items }) = serde_json::from_slice(&page) else {
+        let Ok(ListPage { metadata, items }) = serde_json::from_slice(&page.body) else {
             // The continue token has expired, or the Node authorizer does not know the pod yet.
             (all, token) = Default::default();
             client.back_off().await;

@@ -71,7 +71,7 @@ pub(super) fn search_domain(text: &str) -> Vec<String> {
             && label.bytes().all(inner)
     };
     if is_root || text.split('.').all(label) {
-        return error_unless(text.len() <= 253, "must be no more than 253 bytes");
+        return error_unless(text.len() <= 253, "must be no more than 253 characters");
     }
     let message = "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '_', '-' or '.', \
         and must start and end with an alphanumeric character";

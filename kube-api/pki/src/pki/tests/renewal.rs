@@ -126,13 +126,13 @@ fn interrupted_rotation_is_detected_and_signs_with_matching_key() {
     ];
     for (take, step) in steps {
         // A directory at the temporary file's path makes the write of `sa.key` fail.
-        std::fs::create_dir(dir.join("sa.new")).unwrap();
+        std::fs::create_dir(dir.join(".sa.key.tmp")).unwrap();
         let key = std::fs::read(dir.join("ca.key")).unwrap();
         take().unwrap_err();
         std::fs::write(dir.join("ca.key"), key).unwrap();
         assert_eq!(Rotation::interrupted(dir).unwrap(), Some(step));
         assert!(is_signed_by(&admin(dir, 0).cert_pem, open_pki(dir, now()).ca_pem()));
-        std::fs::remove_dir(dir.join("sa.new")).unwrap();
+        std::fs::remove_dir(dir.join(".sa.key.tmp")).unwrap();
         take().unwrap();
         assert_eq!(Rotation::interrupted(dir).unwrap(), None);
     }

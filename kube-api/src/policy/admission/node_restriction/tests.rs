@@ -1,5 +1,5 @@
+use kube_api_http::user::User;
 use kube_api_kinds::kinds::Kinds;
-use kube_api_storage::user::User;
 use serde_json::json;
 
 use super::*;

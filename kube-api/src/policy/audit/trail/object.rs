@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use http::HeaderMap;
 use http::header::CONTENT_TYPE;
+use kube_api_http::body::LARGE_BODY_BYTES;
 use kube_api_schema::decode::{MediaType, decode};
 use kube_api_schema::nesting;
 use kube_api_schema::object::meta_mut;
-use kube_api_storage::body::LARGE_BODY_BYTES;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -144,7 +144,7 @@ mod tests {
 
     use super::super::request_head;
     use super::*;
-    use kube_api_storage::request::RequestInfo;
+    use kube_api_http::request::RequestInfo;
 
     #[tokio::test]
     async fn audit_records_large_and_small_request_bodies_alike() {

@@ -6,8 +6,8 @@ use http::header::{AUTHORIZATION, USER_AGENT};
 use http::request::Parts;
 use http::{HeaderMap, Uri};
 use jiff::Timestamp;
-use kube_api_storage::request::RequestInfo;
-use kube_api_storage::user::User;
+use kube_api_http::request::RequestInfo;
+use kube_api_http::user::User;
 
 use crate::net::serve::ClientCertificate;
 use crate::policy::audit::{Event, Level, ObjectReference, Stage};

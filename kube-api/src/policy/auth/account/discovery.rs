@@ -1,6 +1,6 @@
 //! OpenID Connect discovery of the keys that verify service account tokens.
 
-use kube_api_storage::config::Config;
+use kube_api_http::config::Config;
 use serde_json::{Value, json};
 
 use super::ServiceAccountAuthenticator;

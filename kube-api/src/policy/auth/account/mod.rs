@@ -7,10 +7,10 @@ mod signature_cache;
 
 use std::collections::BTreeMap;
 
+use kube_api_http::config::Config;
+use kube_api_http::user::User;
 use kube_api_pki::token::{Bound, Claims, PublicKey, Signer, TokenError, UnverifiedToken};
 use kube_api_schema::error::{Error, Result};
-use kube_api_storage::config::Config;
-use kube_api_storage::user::User;
 
 use super::{ServiceAccountTokens, TokenOwner};
 use crate::policy::auth::AuthnStorage;

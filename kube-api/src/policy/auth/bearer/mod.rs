@@ -9,9 +9,9 @@ use std::fmt::Debug;
 use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use kube_api_http::user::User;
 use kube_api_pki::token::TokenError;
 use kube_api_schema::object::text;
-use kube_api_storage::user::User;
 use serde_json::Value;
 
 pub(super) use bootstrap::BootstrapTokens;

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::fmt;
 
 use async_trait::async_trait;
+use kube_api_http::user::User;
 use kube_api_pki::token::TokenError;
-use kube_api_storage::user::User;
 
 use super::secret_hasher::SecretHasher;
 use super::{TokenAuthenticator, TokenOwner};

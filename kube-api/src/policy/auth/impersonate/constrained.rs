@@ -1,9 +1,9 @@
 //! Constrained impersonation: one permission names the identity that a caller may impersonate, and another
 //! the actions allowed under that identity.
 
+use kube_api_http::request::Verb;
+use kube_api_http::user::User;
 use kube_api_schema::names;
-use kube_api_storage::request::Verb;
-use kube_api_storage::user::User;
 
 use super::{AUTHENTICATION_GROUP, ImpersonationRequest, authorize_all, parse_service_account};
 use crate::policy::auth::{Authorizer, Question};

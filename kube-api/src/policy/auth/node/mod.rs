@@ -13,8 +13,8 @@ mod tests;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use kube_api_storage::request::RequestInfo;
-use kube_api_storage::user::User;
+use kube_api_http::request::RequestInfo;
+use kube_api_http::user::User;
 
 use super::{Attributes, Authorizer, Decision, PolicyRule, Question, RuleList, Verdict, rbac};
 use crate::catalog::ApiStateReader;

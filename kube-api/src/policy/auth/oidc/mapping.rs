@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use kube_api_cel::{Environment, Scope, Type, Value as Cel, escape};
-use kube_api_storage::user::User;
+use kube_api_http::user::User;
 use serde_json::{Map, Value, json};
 
 use super::super::expression::AuthConfigExpression;

@@ -17,8 +17,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use kube_api_clock::Clock;
+use kube_api_http::user::User;
 use kube_api_pki::token::{Audiences, TokenError, UnverifiedToken};
-use kube_api_storage::user::User;
 use serde_json::{Map, Value};
 
 pub use classic::ClassicProvider;

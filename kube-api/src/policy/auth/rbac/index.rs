@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use kube_api_storage::user::User;
+use kube_api_http::user::User;
 use serde::Deserialize;
 
 use super::rule::list;

@@ -16,7 +16,7 @@ mod rule;
 mod tests;
 
 use async_trait::async_trait;
-use kube_api_storage::user::User;
+use kube_api_http::user::User;
 
 pub(crate) use defaults::role_rules;
 pub(crate) use escalation::NoEscalation;

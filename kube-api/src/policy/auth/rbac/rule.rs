@@ -1,6 +1,6 @@
 //! An RBAC `PolicyRule` and how it matches requests.
 
-use kube_api_storage::request::RequestInfo;
+use kube_api_http::request::RequestInfo;
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// An RBAC rule: allows verbs on resources or on non-resource URLs.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use kube_api_storage::user::User;
+use kube_api_http::user::User;
 use serde::Deserialize;
 
 use super::ReviewVersion;
@@ -14,7 +14,7 @@ use super::cache::WebhookResponseCache;
 use super::conditions::AuthzMatchConditions;
 use super::review::{build_review, review_spec};
 use super::send::send_review;
-use crate::net::outbound::{OutboundClient, OutboundTarget};
+use crate::net::outbound::{KubeconfigMode, OutboundClient, OutboundTarget};
 use crate::policy::auth::configuration::ConfigurationError;
 use crate::policy::auth::{Attributes, Authorizer, Decision, Question, RuleList, Verdict};
 
@@ -104,7 +104,8 @@ impl WebhookAuthorizer {
         if !errors.is_empty() {
             return Err(ConfigurationError::Fields(errors));
         }
-        let target = OutboundTarget::from_kubeconfig(kubeconfig).map_err(ConfigurationError::Connection)?;
+        let target = OutboundTarget::from_kubeconfig(kubeconfig, KubeconfigMode::Strict)
+            .map_err(ConfigurationError::Connection)?;
         Ok(Self {
             client: OutboundClient::new(target),
             settings,

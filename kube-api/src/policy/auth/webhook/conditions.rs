@@ -86,7 +86,7 @@ mod tests {
     use super::*;
     use crate::policy::auth::Question;
     use crate::policy::auth::webhook::review::review_spec;
-    use kube_api_storage::user::User;
+    use kube_api_http::user::User;
 
     #[test]
     fn match_conditions_evaluate_subject_access_review_spec() {

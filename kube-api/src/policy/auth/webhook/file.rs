@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jiff::SignedDuration;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::names::dns1123_subdomain;
 use serde::Deserialize;
@@ -161,7 +160,11 @@ impl WebhookAuthorizerConfig {
     ) -> (Option<PathBuf>, WebhookSettings) {
         let default = WebhookSettings::default();
         let mut time = |field: &str, text: &str, default: Duration, max: Duration| {
-            let found = if text.is_empty() { Some(default) } else { parse_duration(text) };
+            let found = if text.is_empty() {
+                Some(default)
+            } else {
+                kube_api_compat::duration::parse_unsigned(text).ok()
+            };
             let is_valid = found.is_some_and(|found| !found.is_zero() && found <= max);
             if !is_valid {
                 let detail = if max == Duration::MAX { "must be > 0s" } else { "must be > 0s and <= 30s" };
@@ -209,11 +212,6 @@ impl WebhookAuthorizerConfig {
         };
         (kubeconfig, settings)
     }
-}
-
-/// Parses a Go duration such as `1m30s`.
-fn parse_duration(text: &str) -> Option<Duration> {
-    text.parse::<SignedDuration>().ok()?.try_into().ok()
 }
 
 #[cfg(test)]

@@ -58,8 +58,8 @@ fn without_empty_fields(value: &Value) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kube_api_http::user::User;
     use kube_api_schema::selector::FieldSelector;
-    use kube_api_storage::user::User;
 
     #[test]
     fn authorization_request_encodes_as_subject_access_review() {

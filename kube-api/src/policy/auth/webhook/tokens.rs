@@ -5,15 +5,15 @@ use std::path::Path;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use kube_api_http::user::User;
 use kube_api_pki::token::TokenError;
-use kube_api_storage::user::User;
 use serde::Deserialize;
 use serde_json::json;
 
 use super::ReviewVersion;
 use super::cache::WebhookResponseCache;
 use super::send::send_review;
-use crate::net::outbound::{OutboundClient, OutboundTarget};
+use crate::net::outbound::{KubeconfigMode, OutboundClient, OutboundTarget};
 use crate::policy::auth::configuration::ConfigurationError;
 use crate::policy::auth::{TokenAuthenticator, TokenOwner};
 
@@ -56,7 +56,8 @@ impl TokenWebhook {
         version: ReviewVersion,
         cache_ttl: Duration,
     ) -> Result<Self, ConfigurationError> {
-        let target = OutboundTarget::from_kubeconfig(kubeconfig).map_err(ConfigurationError::Connection)?;
+        let target = OutboundTarget::from_kubeconfig(kubeconfig, KubeconfigMode::Strict)
+            .map_err(ConfigurationError::Connection)?;
         Ok(Self {
             client: OutboundClient::new(target),
             version,

@@ -69,7 +69,7 @@ async fn converted_cache_recovers_from_failure_without_blocking_source() {
         labels: selector,
         fields: Default::default(),
     };
-    assert_eq!(cache.list(&filter, 0).1.len(), 1);
+    assert_eq!(cache.list(&filter, 0).entries.len(), 1);
     let mut watcher = cache.watch(filter.clone(), WatchStart::Now, false).expect("it begins");
     cache.wait_for(put("b").await).await.expect("it is converted");
     assert!(
@@ -82,7 +82,7 @@ async fn converted_cache_recovers_from_failure_without_blocking_source() {
     assert!(matches!(&failed, Err(Error::Conversion(reason)) if reason == "not now"), "{failed:?}");
     labels.fails.store(false, Ordering::Relaxed);
     cache.wait_for(revision).await.expect("it goes on");
-    assert_eq!(cache.list(&filter, 0).1.len(), 3);
+    assert_eq!(cache.list(&filter, 0).entries.len(), 3);
     assert_eq!(labels.converted.load(Ordering::Relaxed), 3, "each is converted once");
     stop.cancel();
 }

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::cache::{CacheWatcher, ObjectFilter, WatchCache, WatchStart};
-use crate::config::Config;
+use kube_api_http::config::Config;
 
 /// A store wrapper whose connection can be dropped or redirected to another store.
 #[derive(Debug)]

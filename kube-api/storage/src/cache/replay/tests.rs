@@ -9,7 +9,7 @@ use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
 use crate::cache::{CacheWatcher, ObjectFilter, WatchCache, WatchEventType, WatchMessage, WatchStart};
-use crate::config::Config;
+use kube_api_http::config::Config;
 
 /// The two cache configurations that replay old changes from the store: one that holds no objects (Events),
 /// and one that compresses its objects.
@@ -155,7 +155,7 @@ async fn event_cache_holds_no_objects_and_compressed_cache_matches_plain() {
     let (last, mut lists) = (churn(&store, &mut fastrand::Rng::with_seed(3), 60).await, Vec::new());
     for (cache, filter) in &all {
         cache.wait_for(last).await.unwrap();
-        lists.push(cache.list(filter, 0).1.iter().map(|entry| entry.object()).collect::<Vec<_>>());
+        lists.push(cache.list(filter, 0).entries.iter().map(|entry| entry.object()).collect::<Vec<_>>());
     }
     assert_eq!((lists[0].len(), &lists[1]), (0, &lists[2]));
     let shared = lists[1].iter().zip(&lists[2]).filter(|(a, b)| a.stored.as_ptr() == b.stored.as_ptr());

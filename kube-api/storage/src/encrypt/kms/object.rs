@@ -94,5 +94,5 @@ pub(super) fn check_key_id(key_id: &str) -> Result<(), String> {
 /// Returns the SHA-256 hash of a key ID, which error messages show instead of the ID.
 pub(super) fn key_id_hash(key_id: &str) -> String {
     let hash = Sha256::digest(key_id);
-    hash.iter().fold("sha256:".to_owned(), |text, byte| text + &format!("{byte:02x}"))
+    format!("sha256:{}", hex::encode(hash))
 }

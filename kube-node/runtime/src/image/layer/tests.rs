@@ -192,7 +192,7 @@ fn truncated_archive_is_rejected() {
 }
 
 #[test]
-fn root_whiteouts_are_converted_to_overlayfs_format() {
+fn as_root_whiteouts_are_converted_to_overlayfs_format() {
     if !test_support::require_root() {
         return;
     }
@@ -212,7 +212,7 @@ fn get_xattr(path: &Path, name: &str) -> Option<Vec<u8>> {
 }
 
 #[test]
-fn root_forbidden_xattrs_are_skipped() {
+fn as_root_forbidden_xattrs_are_skipped() {
     if !test_support::require_root() {
         return;
     }
@@ -269,7 +269,7 @@ fn implicit_directories_inherit_metadata_from_lower_layers() {
 }
 
 #[test]
-fn root_metadata_is_not_inherited_from_hidden_lower_layer_directory() {
+fn as_root_metadata_is_not_inherited_from_hidden_lower_layer_directory() {
     if !test_support::require_root() {
         return;
     }

@@ -1,21 +1,22 @@
 //! Registry credentials and Docker's bearer token protocol, which all public registries use.
 
-use std::{collections::HashMap, time::Duration};
+use std::collections::HashMap;
+use std::time::Duration;
 
-use base64::{Engine, engine::general_purpose::STANDARD};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use http::{HeaderValue, StatusCode, Uri};
+use kube_api_compat::url;
 use kube_node_seam::RegistryAuth;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
-use super::{
-    RegistryEndpoint, RegistryError,
-    challenge::AuthChallenge,
-    redirect::is_redirect_allowed,
-    transport::{RegistryHttpClient, RegistryRequest},
-};
+use super::challenge::AuthChallenge;
+use super::redirect::is_redirect_allowed;
+use super::transport::{RegistryHttpClient, RegistryRequest};
+use super::{RegistryEndpoint, RegistryError};
 
 /// The maximum size of a token service response, in bytes.
 const MAX_TOKEN_RESPONSE_BYTES: u64 = 1 << 20;
@@ -222,12 +223,6 @@ impl Credentials {
 
 /// Encodes key-value pairs as `application/x-www-form-urlencoded`.
 fn form_encode<'a>(pairs: impl IntoIterator<Item = &'a (&'a str, &'a str)>) -> String {
-    let pairs = pairs.into_iter().map(|(key, value)| format!("{key}={}", percent_encode(value)));
+    let pairs = pairs.into_iter().map(|(key, value)| format!("{key}={}", url::escape(value)));
     pairs.collect::<Vec<_>>().join("&")
-}
-
-fn percent_encode(text: &str) -> String {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-    let one = |byte: u8| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") };
-    text.bytes().map(one).collect()
 }

@@ -45,7 +45,7 @@ impl DigestVerifier {
 }
 
 fn format_digest(algorithm: &str, hash: &[u8]) -> String {
-    hash.iter().fold(algorithm.to_owned(), |text, byte| text + &format!("{byte:02x}"))
+    algorithm.to_owned() + &hex::encode(hash)
 }
 
 #[cfg(test)]

@@ -2,20 +2,17 @@
 
 use std::io;
 
-use netlink_packet_core::NLM_F_DUMP;
+use kube_netproxy_netlink::attribute::{AttributeWriter, find_attribute};
+use kube_netproxy_netlink::message::{Ack, MessageHeader, NetlinkBatch, NetlinkMessage, flags};
+use kube_netproxy_netlink::table::NftMessageType;
 
-use super::{IPV4, IPV6, NetfilterHook, NftMessage, protocol_family, text};
+use super::{IPV4, IPV6, NetfilterHook, protocol_family};
 use crate::network::family::IpFamily;
 use crate::network::netlink::NetlinkSocket;
 
 /// The netfilter protocol families `NFPROTO_UNSPEC` and `NFPROTO_INET`.
 const ANY: u8 = 0;
 const INET: u8 = 1;
-const GET_CHAIN: u16 = 4;
-const GET_RULE: u16 = 7;
-const GET_GENERATION: u16 = 16;
-/// The combined length of the netlink and nfnetlink headers.
-const HEADERS_LEN: usize = 20;
 
 /// An nftables base chain that filters IP packets.
 #[derive(Debug)]
@@ -31,20 +28,21 @@ pub(in crate::network) struct BaseChain {
 /// Lists the IP base chains on the input, forward and output hooks, across all tables.
 pub(in crate::network) fn chains(socket: &NetlinkSocket) -> io::Result<Vec<BaseChain>> {
     let mut found = Vec::new();
-    let request = NftMessage { family: ANY, ..NftMessage::new(GET_CHAIN, Vec::new()) };
-    socket.query_raw(NLM_F_DUMP, request, |message| found.extend(parse_chain(message)))?;
+    let batch = request(NftMessageType::GetChain.header(ANY, flags::DUMP), |_| {});
+    socket.0.request(batch, |message| found.extend(parse_chain(message)))?;
     Ok(found)
 }
 
-fn parse_chain(message: &[u8]) -> Option<BaseChain> {
-    let family = *message.get(HEADERS_LEN - 4).filter(|family| [IPV4, IPV6, INET].contains(family))?;
-    let attributes = message.get(HEADERS_LEN..)?;
-    let name =
-        |kind| Some(String::from_utf8_lossy(attribute(attributes, kind)?.strip_suffix(&[0])?).into_owned());
-    let at = number(attribute(attributes, 4)?, 1)?;
+fn parse_chain(message: NetlinkMessage<'_>) -> Option<BaseChain> {
+    let family = *message.payload().first().filter(|family| [IPV4, IPV6, INET].contains(family))?;
+    let attributes = message.attributes();
+    let name = |kind| {
+        Some(String::from_utf8_lossy(find_attribute(attributes, kind)?.1.strip_suffix(&[0])?).into_owned())
+    };
+    let at = number(find_attribute(attributes, 4)?.1, 1)?;
     let hook = [NetfilterHook::Input, NetfilterHook::Forward, NetfilterHook::Output]
         .into_iter()
-        .find(|hook| hook.number() == at)?;
+        .find(|hook| hook.base_chain().number == at)?;
     Some(BaseChain {
         family,
         table: name(1)?,
@@ -61,7 +59,7 @@ pub(in crate::network) fn count_rules(
     table: &str,
 ) -> io::Result<usize> {
     let mut count = 0;
-    for_each_rule(socket, protocol_family(family), table, |_| count += 1)?;
+    for_each_rule(socket, protocol_family(family) as u8, table, |_| count += 1)?;
     Ok(count)
 }
 
@@ -86,32 +84,23 @@ fn for_each_rule(
     table: &str,
     mut on_rule: impl FnMut(&[u8]),
 ) -> io::Result<()> {
-    let request = NftMessage { family, ..NftMessage::new(GET_RULE, vec![text(1, table)]) };
-    socket.query_raw(NLM_F_DUMP, request, |message| on_rule(message.get(HEADERS_LEN..).unwrap_or_default()))
+    let batch = request(NftMessageType::GetRule.header(family, flags::DUMP), |out| out.string(1, table));
+    Ok(socket.0.request(batch, |message| on_rule(message.attributes()))?)
 }
 
 /// Returns the ruleset's generation ID, which every transaction changes.
 pub(in crate::network) fn generation(socket: &NetlinkSocket) -> io::Result<u32> {
-    let (request, mut found) =
-        (NftMessage { family: ANY, ..NftMessage::new(GET_GENERATION, Vec::new()) }, None);
-    socket
-        .query_raw(0, request, |message| found = message.get(HEADERS_LEN..).and_then(|all| number(all, 1)))?;
+    let (batch, mut found) = (request(NftMessageType::GetGeneration.header(ANY, 0), |_| {}), None);
+    socket.0.request(batch, |message| found = number(message.attributes(), 1))?;
     found.ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
-fn number(attributes: &[u8], kind: u16) -> Option<u32> {
-    attribute(attributes, kind)?.first_chunk().copied().map(u32::from_be_bytes)
+fn request(header: MessageHeader, fill: impl FnOnce(&mut AttributeWriter<'_>)) -> NetlinkBatch {
+    let mut batch = NetlinkBatch::non_atomic(Ack::Last);
+    batch.message(header, fill);
+    batch
 }
 
-fn attribute(mut attributes: &[u8], attribute_type: u16) -> Option<&[u8]> {
-    const FLAGS: u16 = 0xc000;
-    loop {
-        let [a, b, c, d] = *attributes.first_chunk()?;
-        let (length, kind) = (usize::from(u16::from_ne_bytes([a, b])), u16::from_ne_bytes([c, d]) & !FLAGS);
-        let value = attributes.get(4..length)?;
-        if kind == attribute_type {
-            return Some(value);
-        }
-        attributes = attributes.get(length.next_multiple_of(4)..)?;
-    }
+fn number(attributes: &[u8], kind: u16) -> Option<u32> {
+    find_attribute(attributes, kind)?.1.first_chunk().copied().map(u32::from_be_bytes)
 }

@@ -2,9 +2,11 @@
 
 use std::net::IpAddr;
 
-use super::{
-    DATA_REGISTER, DefaultNla, NftExpressions, NftMessage, expression, nested, number, source, text, value,
-};
+use kube_netproxy_netlink::expr::{self, AddressField, LookupMode};
+use kube_netproxy_netlink::message::flags;
+use kube_netproxy_netlink::table::{NftMessageType, TableMessages};
+
+use super::{DATA_REGISTER, NftExpressions, encode, protocol_family};
 use crate::network::family::{IpFamily, octets};
 
 /// A named set of IP addresses, scoped to one nftables table.
@@ -19,26 +21,29 @@ pub(in crate::network) struct AddressSet {
 const MAX_ELEMENTS_PER_MESSAGE: usize = 2048;
 
 impl AddressSet {
-    /// Builds the messages that create and fill the set. `id` identifies the set within the transaction.
-    pub(in crate::network) fn messages(&self, family: IpFamily, table: &str, id: u32) -> Vec<NftMessage> {
+    /// Writes the messages that create and fill the set. `id` identifies the set within the transaction.
+    pub(in crate::network) fn write(&self, family: IpFamily, id: u32, table: &mut TableMessages<'_>) {
         // The `nft` type IDs of `ipv4_addr` and `ipv6_addr`, with their lengths.
         let (kind, length) = if family == IpFamily::V4 { (7, 4) } else { (8, 16) };
-        let set_attributes = || vec![text(1, table), text(2, self.name)];
-        let type_attributes = [number(4, kind), number(5, length), number(10, id)];
-        let element = |address: &IpAddr| nested(1, &[value(1, octets(*address))]);
-        let elements = self.addresses.chunks(MAX_ELEMENTS_PER_MESSAGE).map(|chunk| {
-            let chunk: Vec<DefaultNla> = chunk.iter().map(element).collect();
-            NftMessage::new(12, [set_attributes(), vec![nested(3, &chunk)]].concat())
+        table.message(NftMessageType::NewSet, flags::CREATE, |out| {
+            out.string(2, self.name);
+            expr::encode_u32s(out, &[(4, kind), (5, length), (10, id)]);
         });
-        [NftMessage::new(9, [set_attributes(), type_attributes.into()].concat())]
-            .into_iter()
-            .chain(elements)
-            .collect()
+        for chunk in self.addresses.chunks(MAX_ELEMENTS_PER_MESSAGE) {
+            let elements = encode(|out| {
+                for address in chunk {
+                    out.nested(1, |element| expr::encode_data(element, 1, &octets(*address)));
+                }
+            });
+            table.elements(NftMessageType::NewElements, self.name, &elements);
+        }
     }
 }
 
 /// Matches packets whose source address is not in the set.
 pub(in crate::network) fn source_not_in_set(family: IpFamily, set: &str) -> NftExpressions {
-    const INVERTED: u32 = 1;
-    vec![source(family), expression("lookup", &[text(1, set), number(2, DATA_REGISTER), number(5, INVERTED)])]
+    encode(|out| {
+        expr::address(out, DATA_REGISTER, protocol_family(family), AddressField::Source);
+        expr::lookup(out, DATA_REGISTER, set, LookupMode::Absent);
+    })
 }

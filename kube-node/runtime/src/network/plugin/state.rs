@@ -29,7 +29,7 @@ impl RoutedNetworkInner {
     /// Returns a sandbox's host-side veth name. It is a hash of the sandbox ID, so it need not be stored.
     pub(super) fn host_interface(&self, sandbox: &str) -> String {
         let hash = Sha256::digest(sandbox.as_bytes());
-        hash.iter().take(5).fold(self.interface_prefix(), |name, byte| name + &format!("{byte:02x}"))
+        self.interface_prefix() + &hex::encode(&hash[..5])
     }
 
     /// Updates the nftables tables to match the pod CIDRs and leases.

@@ -4,11 +4,11 @@ use k8s_openapi::api::resource::v1::{
     CapacityRequirements, DeviceClass, DeviceRequest, DeviceSelector as Selector, DeviceToleration,
     ResourceClaim,
 };
+use kube_api_values::quantity::parse_nanos;
 use kube_ctrl_informer::Field;
 
 use super::super::selector::{CompiledSelector, SelectorCache};
 use super::constraint::AttributeConstraint;
-use crate::resources::nano_value;
 use crate::snapshot::{DeviceFacts, Devices, Fact, claim_key};
 
 /// A ResourceClaim with its parsed requests and constraints.
@@ -216,7 +216,7 @@ impl<'a> RequestAlternative<'a> {
             |(name, requested)| {
                 let (domain, id) = name.split_once('/').unwrap_or((&device.driver, name));
                 let Some(Fact::Quantity(available)) = device.capacity.find(domain, id) else { return false };
-                nano_value(&requested.0).is_some_and(|requested| requested <= *available)
+                parse_nanos(&requested.0).is_some_and(|requested| requested <= *available)
             },
         )
     }

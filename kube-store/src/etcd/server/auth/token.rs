@@ -43,21 +43,12 @@ fn signing_payload(expiry: u64, user: &str, password: &[u8]) -> Vec<u8> {
     [&expiry.to_be_bytes()[..], &(user.len() as u64).to_be_bytes(), user.as_bytes(), password].concat()
 }
 
-fn to_hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let pairs = text.as_bytes().chunks(2).map(|pair| std::str::from_utf8(pair).ok());
-    pairs.map(|pair| u8::from_str_radix(pair.filter(|pair| pair.len() == 2)?, 16).ok()).collect()
-}
-
 /// Issues a token. Returns `None` if there is no signing key yet, or the user is unknown or has no password.
 pub(super) fn sign(model: &AuthState, user: &str, now: TokenTimestamp, ttl: Duration) -> Option<String> {
     let password = model.password_hash(user).ok()??;
     let expiry = now.unix_seconds().saturating_add(ttl.as_secs());
     let tag = hmac::sign(&signing_key(model)?, &signing_payload(expiry, user, &password));
-    Some(format!("{expiry:x}.{}.{}", to_hex(user.as_bytes()), to_hex(tag.as_ref())))
+    Some(format!("{expiry:x}.{}.{}", hex::encode(user), hex::encode(tag)))
 }
 
 fn signing_key(model: &AuthState) -> Option<hmac::Key> {
@@ -70,9 +61,10 @@ pub(super) fn verify(model: &AuthState, text: &str) -> Option<(String, u64)> {
     let mut parts = text.split('.');
     let (expiry, user, tag) = (parts.next()?, parts.next()?, parts.next()?);
     let expiry = u64::from_str_radix(expiry, 16).ok()?;
-    let user = String::from_utf8(from_hex(user)?).ok()?;
+    let user = String::from_utf8(hex::decode(user).ok()?).ok()?;
     let password = model.password_hash(&user).ok()??;
-    hmac::verify(&signing_key(model)?, &signing_payload(expiry, &user, &password), &from_hex(tag)?).ok()?;
+    hmac::verify(&signing_key(model)?, &signing_payload(expiry, &user, &password), &hex::decode(tag).ok()?)
+        .ok()?;
     parts.next().is_none().then_some((user, expiry))
 }
 

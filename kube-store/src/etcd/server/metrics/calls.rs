@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use kube_store_prometheus::{DEFAULT_BUCKETS, Histogram, MetricType, TextEncoder};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
-use super::exposition::MetricsEncoder;
-use crate::metric_types::{Counter, Histogram};
+use crate::metric_types::Counter;
 
 /// The service, name and streaming type of each gRPC method, sorted for binary search.
 const METHODS: [(&str, &str, RpcType); 41] = {
@@ -69,9 +69,6 @@ enum RpcType {
 /// The number of gRPC status codes.
 const STATUS_CODE_COUNT: usize = 17;
 
-/// The bucket bounds of the request latency histogram, in seconds.
-const LATENCY_BUCKETS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
-
 /// The `grpc_server_*` metrics of all methods.
 #[derive(Debug)]
 pub(in super::super) struct GrpcMetrics(Box<[MethodMetrics]>);
@@ -95,7 +92,7 @@ struct MethodMetrics {
 
 impl GrpcMetrics {
     pub(super) fn new(extensive: bool) -> Self {
-        let times = || extensive.then(|| Histogram::new(LATENCY_BUCKETS));
+        let times = || extensive.then(|| Histogram::new(DEFAULT_BUCKETS));
         let flow = |kind: &RpcType| (*kind != RpcType::Unary).then(Arc::default);
         let method =
             |kind| MethodMetrics { latency: times(), messages: flow(kind), ..MethodMetrics::default() };
@@ -119,48 +116,43 @@ impl GrpcMetrics {
     }
 
     /// Encodes the `grpc_server_*` metric families.
-    pub(super) fn encode(&self, encoder: &mut MetricsEncoder) {
-        let all = || self.0.iter().zip(&METHODS);
+    pub(super) fn encode(&self, encoder: &mut TextEncoder) {
+        let all = || self.0.iter().zip(METHODS.map(method_labels));
         let ok = |method: &MethodMetrics| method.handled.first().map_or(0, Counter::get);
         let received = |method: &MethodMetrics| {
             method.messages.as_ref().map_or(method.started.get(), |flow| flow.received.get())
         };
         let sent =
             |method: &MethodMetrics| method.messages.as_ref().map_or(ok(method), |flow| flow.sent.get());
-        encoder.family("grpc_server_started_total", "counter");
-        all().for_each(|(method, labels)| {
-            encoder.sample("", &format_labels(labels, None), method.started.get())
-        });
-        encoder.family("grpc_server_msg_received_total", "counter");
-        all().for_each(|(method, labels)| encoder.sample("", &format_labels(labels, None), received(method)));
-        encoder.family("grpc_server_msg_sent_total", "counter");
-        all().for_each(|(method, labels)| encoder.sample("", &format_labels(labels, None), sent(method)));
-        encoder.family("grpc_server_handled_total", "counter");
-        for (method, labels) in all() {
+        encoder.family("grpc_server_started_total", MetricType::Counter, "");
+        all().for_each(|(method, labels)| encoder.sample(&labels, method.started.get()));
+        encoder.family("grpc_server_msg_received_total", MetricType::Counter, "");
+        all().for_each(|(method, labels)| encoder.sample(&labels, received(method)));
+        encoder.family("grpc_server_msg_sent_total", MetricType::Counter, "");
+        all().for_each(|(method, labels)| encoder.sample(&labels, sent(method)));
+        encoder.family("grpc_server_handled_total", MetricType::Counter, "");
+        for (method, [name, service, kind]) in all() {
             for (count, code) in method.handled.iter().zip(0..).filter(|(count, _)| count.get() > 0) {
-                encoder.sample("", &format_labels(labels, Some(Code::from_i32(code))), count.get());
+                let code = go_code_name(Code::from_i32(code));
+                encoder.sample(&[("grpc_code", code.as_str()), name, service, kind], count.get());
             }
         }
         if self.0.iter().any(|method| method.latency.is_some()) {
-            encoder.family("grpc_server_handling_seconds", "histogram");
+            encoder.family("grpc_server_handling_seconds", MetricType::Histogram, "");
             for (method, labels) in all() {
-                method
-                    .latency
-                    .iter()
-                    .for_each(|times| encoder.histogram(&format_labels(labels, None), times));
+                method.latency.iter().for_each(|times| encoder.histogram(&labels, times));
             }
         }
     }
 }
 
-fn format_labels((service, name, kind): &(&str, &str, RpcType), code: Option<Code>) -> String {
+fn method_labels<'a>((service, name, kind): (&'a str, &'a str, RpcType)) -> [(&'a str, &'a str); 3] {
     let kind = match kind {
         RpcType::Unary => "unary",
         RpcType::ServerStream => "server_stream",
         RpcType::BidiStream => "bidi_stream",
     };
-    let code = code.map(|code| format!("grpc_code=\"{}\",", go_code_name(code))).unwrap_or_default();
-    format!("{code}grpc_method=\"{name}\",grpc_service=\"{service}\",grpc_type=\"{kind}\"")
+    [("grpc_method", name), ("grpc_service", service), ("grpc_type", kind)]
 }
 
 /// Returns the name of a status code as grpc-go spells it.
@@ -232,7 +224,7 @@ mod tests {
         calls.begin("/etcdserverpb.KV/Put").end(Code::Ok);
         drop(calls.begin("/etcdserverpb.KV/Put"));
         calls.begin("/etcdserverpb.KV/None").end(Code::Ok);
-        let mut encoder = MetricsEncoder::default();
+        let mut encoder = TextEncoder::default();
         calls.encode(&mut encoder);
         let text = encoder.finish();
         let labels = "grpc_method=\"Put\",grpc_service=\"etcdserverpb.KV\",grpc_type=\"unary\"";

@@ -2,13 +2,14 @@
 
 mod calls;
 mod exposition;
-mod process;
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use kube_store_prometheus::Histogram;
+
 pub(super) use self::calls::{GrpcMetrics, InFlightCall, MessageCounters, code_of};
-use crate::metric_types::{Counter, Gauge, Histogram};
+use crate::metric_types::{Counter, Gauge};
 use crate::{Error, OpResult, RangeResponse, TxnResponse};
 
 /// The counters, gauges and histograms of the etcd server.

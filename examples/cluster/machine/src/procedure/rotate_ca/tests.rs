@@ -103,7 +103,7 @@ async fn rotation_is_refused_without_ca() {
 
 #[tokio::test]
 async fn rotation_resumes_after_interruption_at_any_file() {
-    for file in ["ca", "etcd/ca", "front-proxy/ca", "sa"] {
+    for file in [".ca.crt", "etcd/.ca.crt", "front-proxy/.ca.crt", ".sa.key"] {
         let temp_dir = tempfile::tempdir().unwrap();
         let (dir, rotate) = (temp_dir.path(), machine(temp_dir.path()));
         let [right, wrong] = ["right", "wrong"]
@@ -119,7 +119,7 @@ async fn rotation_resumes_after_interruption_at_any_file() {
             RotationPhase::Abort,
         ] {
             // A directory at the temporary file's path makes the write fail.
-            let obstacle = dir.join(format!("pki/{file}.new"));
+            let obstacle = dir.join(format!("pki/{file}.tmp"));
             std::fs::create_dir(&obstacle).unwrap();
             rotate.run(phase.clone()).await.unwrap_err();
             std::fs::remove_dir(obstacle).unwrap();

@@ -1,16 +1,17 @@
 //! Binds listeners to the URLs given in flags.
 
 use std::net::SocketAddr;
-use std::os::unix::fs::{FileTypeExt, PermissionsExt};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
 use std::{fs, io};
 
 use kube_cluster_compose::Failure;
-use tokio::net::{TcpListener, TcpSocket, UnixListener};
+use tokio::net::{TcpListener, TcpSocket};
 use tokio_util::sync::CancellationToken;
 
 use super::flags::{BindAddress, EtcdSettings};
 use super::{flags, tls};
+use crate::etcd_member::bind_unix;
 
 /// The listen backlog: the maximum number of connections waiting to be accepted.
 const BACKLOG: u32 = 1024;
@@ -78,29 +79,17 @@ fn bind_tcp(address: SocketAddr, reuse_port: bool) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-/// Binds a Unix socket. As in etcd, a stale socket left by a killed process is replaced, but any other kind
-/// of file is not.
-fn bind_unix(path: &Path) -> io::Result<UnixListener> {
-    if fs::symlink_metadata(path).is_ok_and(|data| data.file_type().is_socket()) {
-        fs::remove_file(path)?;
-    }
-    UnixListener::bind(path)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn bind_replaces_stale_socket_but_not_regular_file() {
+    async fn socket_file_is_removed_on_drop() {
         let dir = tempfile::tempdir().unwrap();
-        let (left, other) = (dir.path().join("left"), dir.path().join("other"));
-        drop(std::os::unix::net::UnixListener::bind(&left).unwrap());
-        fs::write(&other, "precious").unwrap();
-        let (_, file) = bind(BindAddress::Unix(left.clone()), false).unwrap();
-        assert!(bind(BindAddress::Unix(other.clone()), false).is_err());
-        assert_eq!(fs::read(&other).unwrap(), b"precious");
+        let path = dir.path().join("socket");
+        let (_, file) = bind(BindAddress::Unix(path.clone()), false).unwrap();
+        assert!(path.exists());
         drop(file);
-        assert!(!left.exists(), "it went with its listener");
+        assert!(!path.exists());
     }
 }

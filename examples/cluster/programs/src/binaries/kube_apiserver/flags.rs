@@ -12,6 +12,7 @@ use kube_api::node::TlsConnector;
 use kube_api::pki::{Identity, Pki};
 use kube_api::serve::{IdentityFiles, ServeConfig, TlsFiles};
 use kube_api::{Builder, Config};
+use kube_api_compat::duration;
 use kube_cluster_compose::Failure;
 use kube_store::{MemoryStore, Store};
 
@@ -63,7 +64,7 @@ pub(crate) struct ApiServerFlags {
     #[arg(long, default_value_t = 0, value_name = "NUMBER")]
     http2_max_streams_per_connection: u32,
     /// How long requests are still served after the termination signal, while /readyz already fails.
-    #[arg(long, default_value = "0s", value_name = "DURATION")]
+    #[arg(long, default_value = "0s", value_parser = duration::parse_setting, value_name = "DURATION")]
     pub(crate) shutdown_delay_duration: SignedDuration,
     /// The client certificate for connections to kubelets, PEM.
     #[arg(long, requires = "kubelet_client_key", value_name = "FILE")]

@@ -29,7 +29,7 @@ use flags::ApiServerFlags;
 pub use features::emulated_version;
 pub(crate) use ignored::FLAGS as IGNORED;
 #[doc(hidden)]
-pub use options::ApiServerOptions;
+pub use options::{ApiServerOptions, AppliedOptions};
 
 /// Drains the server once `shutdown` is cancelled. Returns a token that is cancelled when draining has finished.
 fn drain_on_shutdown(
@@ -67,7 +67,7 @@ pub fn main() -> ExitCode {
 
 async fn run(flags: ApiServerFlags, shutdown: CancellationToken) -> Result<(), Failure> {
     let builder = flags.builder().await?.config(flags.config()?);
-    let (builder, authorization_steps, audit) = flags.options.apply(builder).await?;
+    let AppliedOptions { builder, authorization_steps, audit } = flags.options.apply(builder).await?;
     let (config, tls) = flags.serving()?;
     let builder = flags.aggregation(builder, &config)?.endpoint_reconciler(flags.endpoints.reconciler());
     let (api, _cluster) = flags.simulation.start(builder, flags.kubelet_connector()?).await?;

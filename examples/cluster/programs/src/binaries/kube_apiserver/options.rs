@@ -9,6 +9,7 @@ use jiff::SignedDuration;
 use kube_api::audit::AuditSink;
 use kube_api::auth::AuthorizationStep;
 use kube_api::{Builder, Config};
+use kube_api_compat::duration;
 use kube_cluster_compose::Failure;
 
 use super::admission::AdmissionFlags;
@@ -31,7 +32,7 @@ pub struct ApiServerOptions {
     #[arg(long, default_value = "30000-32767", value_parser = parse_port_range, value_name = "FIRST-LAST")]
     service_node_port_range: RangeInclusive<u16>,
     /// How long events are kept.
-    #[arg(long, default_value = "1h", value_name = "DURATION")]
+    #[arg(long, default_value = "1h", value_parser = duration::parse_setting, value_name = "DURATION")]
     event_ttl: SignedDuration,
     #[command(flatten)]
     users: UserFlags,
@@ -50,7 +51,7 @@ pub struct ApiServerOptions {
     #[arg(long, value_name = "BOOL", default_value_t = true, action = ArgAction::Set, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     enable_priority_and_fairness: bool,
     /// The timeout of requests other than watches and streams. Shutdown waits as long for requests in flight.
-    #[arg(long, default_value = "1m", value_name = "DURATION")]
+    #[arg(long, default_value = "1m", value_parser = duration::parse_setting, value_name = "DURATION")]
     pub(super) request_timeout: SignedDuration,
     /// The minimum timeout in seconds of a watch whose client sets none.
     #[arg(long, default_value_t = 1800, value_name = "SECONDS")]
@@ -72,6 +73,17 @@ pub struct ApiServerOptions {
     pub(super) builtin_metrics: bool,
 }
 
+/// The result of [`ApiServerOptions::apply`].
+#[doc(hidden)]
+#[non_exhaustive]
+#[expect(missing_debug_implementations, reason = "no public API")]
+pub struct AppliedOptions {
+    pub builder: Builder,
+    pub authorization_steps: Vec<AuthorizationStep>,
+    /// The audit sink, which the caller flushes at shutdown.
+    pub audit: Option<Arc<dyn AuditSink>>,
+}
+
 impl ApiServerOptions {
     /// Returns the default config with these flags applied.
     pub fn config(&self) -> Result<Config, Failure> {
@@ -90,12 +102,8 @@ impl ApiServerOptions {
         })
     }
 
-    /// Applies the remaining flags to the builder. Also returns the authorizer chain and the audit sink to
-    /// flush at shutdown.
-    pub async fn apply(
-        &self,
-        builder: Builder,
-    ) -> Result<(Builder, Vec<AuthorizationStep>, Option<Arc<dyn AuditSink>>), Failure> {
+    /// Applies the remaining flags to the builder.
+    pub async fn apply(&self, builder: Builder) -> Result<AppliedOptions, Failure> {
         let mut builder = self.encryption.apply(self.features.apply(builder)).await?;
         if self.enable_priority_and_fairness {
             builder = builder.priority_and_fairness();
@@ -107,7 +115,8 @@ impl ApiServerOptions {
         builder =
             builder.pod_security(self.admission.pod_security()?).admission_config(self.admission.config());
         let (builder, steps) = self.deciders.apply(builder)?;
-        Ok((builder.authentication(self.users.authentication(&steps)?), steps, audit.map(|(_, sink)| sink)))
+        let builder = builder.authentication(self.users.authentication(&steps)?);
+        Ok(AppliedOptions { builder, authorization_steps: steps, audit: audit.map(|(_, sink)| sink) })
     }
 }
 

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use clap::ArgAction;
+use kube_api_compat::duration;
 use kube_ctrl::leader::LeaderConfig;
-
-use super::settings::duration;
 
 #[derive(clap::Args)]
 pub(crate) struct LeaderElectionFlags {
@@ -19,13 +18,13 @@ pub(crate) struct LeaderElectionFlags {
     #[arg(long, default_value = "kube-system", value_name = "NAME")]
     leader_elect_resource_namespace: String,
     /// How long candidates wait after the last renewal before they take over the lease.
-    #[arg(long, default_value = "15s", value_parser = duration, value_name = "DURATION")]
+    #[arg(long, default_value = "15s", value_parser = duration::parse_unsigned, value_name = "DURATION")]
     leader_elect_lease_duration: Duration,
     /// How long the leader tries to renew before it gives up.
-    #[arg(long, default_value = "10s", value_parser = duration, value_name = "DURATION")]
+    #[arg(long, default_value = "10s", value_parser = duration::parse_unsigned, value_name = "DURATION")]
     leader_elect_renew_deadline: Duration,
     /// The interval between attempts to acquire or renew the lease.
-    #[arg(long, default_value = "2s", value_parser = duration, value_name = "DURATION")]
+    #[arg(long, default_value = "2s", value_parser = duration::parse_unsigned, value_name = "DURATION")]
     leader_elect_retry_period: Duration,
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::ArgAction;
+use kube_api_compat::duration;
 use kube_cluster_compose::Failure;
 use kube_ctrl::Config;
 use kube_ctrl::horizontalpodautoscaler::AutoscalingConfig;
@@ -45,13 +46,13 @@ pub struct ControllerTuningFlags {
     #[arg(long, default_value_t = Config::default().terminated_pod_threshold, value_name = "N")]
     terminated_pod_gc_threshold: usize,
     /// How long a node may go without a heartbeat before it is marked unhealthy.
-    #[arg(long, default_value = "40s", value_parser = duration, value_name = "DURATION")]
+    #[arg(long, default_value = "40s", value_parser = duration::parse_unsigned, value_name = "DURATION")]
     node_monitor_grace_period: Duration,
     /// The grace period of a node that has never reported its status.
-    #[arg(long, default_value = "1m", value_parser = duration, value_name = "DURATION")]
+    #[arg(long, default_value = "1m", value_parser = duration::parse_unsigned, value_name = "DURATION")]
     node_startup_grace_period: Duration,
     /// How often node health is checked.
-    #[arg(long, default_value = "5s", value_parser = duration, value_name = "DURATION")]
+    #[arg(long, default_value = "5s", value_parser = duration::parse_unsigned, value_name = "DURATION")]
     node_monitor_period: Duration,
     /// The number of unhealthy nodes per second, in each zone, whose pods are evicted.
     #[arg(long, default_value_t = EvictionRates::default().usual, value_name = "NODES")]
@@ -70,7 +71,7 @@ pub struct ControllerTuningFlags {
     enable_garbage_collector: bool,
     /// The period of disuse after which an auto-generated service account token Secret is invalidated. It is
     /// deleted after a second such period.
-    #[arg(long, default_value = "8760h", value_parser = duration, value_name = "DURATION")]
+    #[arg(long, default_value = "8760h", value_parser = duration::parse_unsigned, value_name = "DURATION")]
     legacy_service_account_token_clean_up_period: Duration,
     #[command(flatten)]
     volumes: VolumeFlags,
@@ -81,19 +82,19 @@ pub struct ControllerTuningFlags {
 #[derive(clap::Args)]
 struct AutoscalingFlags {
     /// How often each HorizontalPodAutoscaler is synced.
-    #[arg(long, default_value = "15s", value_parser = duration, value_name = "DURATION")]
+    #[arg(long, default_value = "15s", value_parser = duration::parse_unsigned, value_name = "DURATION")]
     horizontal_pod_autoscaler_sync_period: Duration,
     /// The relative deviation from the target that a HorizontalPodAutoscaler tolerates without scaling.
     #[arg(long, default_value_t = AutoscalingConfig::default().tolerance, value_name = "SHARE")]
     horizontal_pod_autoscaler_tolerance: f64,
     /// The stabilization window: a HorizontalPodAutoscaler does not scale below any recommendation made within it.
-    #[arg(long, default_value = "5m", value_parser = duration, value_name = "DURATION")]
+    #[arg(long, default_value = "5m", value_parser = duration::parse_unsigned, value_name = "DURATION")]
     horizontal_pod_autoscaler_downscale_stabilization: Duration,
     /// The period after a pod's start in which its CPU samples count only while it is ready.
-    #[arg(long, default_value = "5m", value_parser = duration, value_name = "DURATION")]
+    #[arg(long, default_value = "5m", value_parser = duration::parse_unsigned, value_name = "DURATION")]
     horizontal_pod_autoscaler_cpu_initialization_period: Duration,
     /// A pod that became unready within this time after its start counts as never having been ready.
-    #[arg(long, default_value = "30s", value_parser = duration, value_name = "DURATION")]
+    #[arg(long, default_value = "30s", value_parser = duration::parse_unsigned, value_name = "DURATION")]
     horizontal_pod_autoscaler_initial_readiness_delay: Duration,
 }
 
@@ -145,9 +146,4 @@ impl ControllerTuningFlags {
         rates.small = self.large_cluster_size_threshold;
         rates
     }
-}
-
-/// Parses a duration such as `1m30s`.
-pub(crate) fn duration(text: &str) -> Result<Duration, jiff::Error> {
-    text.parse::<jiff::SignedDuration>()?.try_into()
 }

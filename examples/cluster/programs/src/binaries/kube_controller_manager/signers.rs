@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use kube_api_compat::duration;
 use kube_cluster_compose::Failure;
 use kube_ctrl::ControllerManager;
 use kube_ctrl::certificates::Authority;
-
-use super::settings::duration;
 
 /// The CA files for signing CertificateSigningRequests. The paths are strings because kubeadm passes empty
 /// values when the CA is external.
@@ -44,7 +43,7 @@ pub(crate) struct SignerFlags {
     #[arg(long, value_name = "FILE")]
     cluster_signing_legacy_unknown_key_file: Option<String>,
     /// The maximum lifetime of a signed certificate.
-    #[arg(long, default_value = "8760h", value_parser = duration, value_name = "DURATION")]
+    #[arg(long, default_value = "8760h", value_parser = duration::parse_unsigned, value_name = "DURATION")]
     cluster_signing_duration: Duration,
 }
 

@@ -14,7 +14,7 @@ pub(super) enum TokenCommand {
     /// Create a bootstrap token and print it.
     Create {
         /// The token's lifetime, such as 30m or 24h; 0 never expires.
-        #[arg(long, default_value = "24h", value_parser = parse_ttl, value_name = "TIME")]
+        #[arg(long, default_value = "24h", value_parser = parse_ttl, value_name = "DURATION")]
         ttl: SignedDuration,
         /// A description of the token's purpose.
         #[arg(long, value_name = "TEXT")]
@@ -56,8 +56,7 @@ pub(super) struct AdminFlags {
 }
 
 fn parse_ttl(text: &str) -> Result<SignedDuration, String> {
-    let parsed = if text == "0" { Ok(SignedDuration::ZERO) } else { text.parse::<SignedDuration>() };
-    parsed
+    kube_api_compat::duration::parse_setting(text)
         .ok()
         .filter(|time| !time.is_negative())
         .ok_or_else(|| "expected a duration such as 30m or 24h, or 0".to_owned())

@@ -42,8 +42,16 @@ pub(super) struct ResolvedArgs {
 pub(super) fn parse<C: CommandFactory + FromArgMatches>(
     command_line: impl IntoIterator<Item = impl Into<OsString>>,
 ) -> Result<C, clap::Error> {
+    parse_with(C::command(), command_line)
+}
+
+/// Parses like [`parse`], with a modified definition of `C`.
+pub(super) fn parse_with<C: FromArgMatches>(
+    definition: Command,
+    command_line: impl IntoIterator<Item = impl Into<OsString>>,
+) -> Result<C, clap::Error> {
     let args = command_line.into_iter().map(Into::into).collect();
-    C::from_arg_matches_mut(&mut resolve(with_config(C::command()), args)?.matches)
+    C::from_arg_matches_mut(&mut resolve(with_config(definition), args)?.matches)
 }
 
 #[expect(clippy::print_stderr, reason = "a user should see these whatever the log level")]

@@ -81,8 +81,7 @@ fn parse_san(text: &str) -> Result<String, &'static str> {
 }
 
 fn parse_interval(text: &str) -> Result<SignedDuration, &'static str> {
-    let parsed = if text == "0" { Ok(SignedDuration::ZERO) } else { text.parse::<SignedDuration>() };
-    parsed
+    kube_api_compat::duration::parse_setting(text)
         .ok()
         .filter(|time| time.is_zero() || time.as_secs() > 0)
         .ok_or("expected a duration such as 30m or 12h, or 0s")

@@ -197,12 +197,9 @@ async fn check_data_dir_not_in_use(dir: &Path) -> Result<(), Failure> {
 
 /// Installs the current binary atomically, by renaming a copy, so that a running instance is not affected.
 fn install_binary() -> Result<(), Failure> {
-    let temp_path = format!("{BINARY_PATH}.new");
-    let copied = fs::copy("/proc/self/exe", &temp_path).and_then(|_| fs::File::open(&temp_path)?.sync_all());
-    let renamed = copied
-        .and_then(|()| fs::rename(&temp_path, BINARY_PATH))
-        .inspect_err(|_| _ = fs::remove_file(&temp_path));
-    Ok(renamed.map_err(|error| format!("{BINARY_PATH}: {error}"))?)
+    let copy = |file: &mut fs::File| std::io::copy(&mut fs::File::open("/proc/self/exe")?, file).map(drop);
+    let replaced = kube_api_compat::file::replace_with(Path::new(BINARY_PATH), 0o755, copy);
+    Ok(replaced.map_err(|error| format!("{BINARY_PATH}: {error}"))?)
 }
 
 fn write_with_mode(path: &str, text: &str, mode: u32) -> Result<(), Failure> {

@@ -95,7 +95,7 @@ fn later_tar_entry_replaces_directory() {
 }
 
 #[test]
-fn root_whiteout_affects_only_lower_layers() {
+fn as_root_whiteout_affects_only_lower_layers() {
     if !test_support::require_root() {
         return;
     }

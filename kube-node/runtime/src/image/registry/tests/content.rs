@@ -92,7 +92,7 @@ async fn large_blob_is_verified_with_sha512() {
     let server = registry().await;
     let bytes = vec![7; 3 << 20];
     let hash = sha2::Sha512::digest(&bytes);
-    let name = hash.iter().fold("sha512:".to_owned(), |name, byte| name + &format!("{byte:02x}"));
+    let name = format!("sha512:{}", hex::encode(hash));
     server.add_file(&format!("/v2/demo/blobs/{name}"), &bytes);
     assert_eq!(blob(&server, &name, bytes.len() as u64).await.unwrap(), bytes);
 }

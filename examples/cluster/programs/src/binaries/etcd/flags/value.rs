@@ -69,44 +69,7 @@ pub(super) fn duration_flag(text: &str) -> Result<Duration, String> {
 
 /// Parses a non-negative Go duration, such as `1h30m`, `1.5s` or `0`.
 pub(super) fn duration(text: &str) -> Option<Duration> {
-    if text == "0" {
-        return Some(Duration::ZERO);
-    }
-    let (mut total, mut rest) = (Duration::ZERO, text);
-    while !rest.is_empty() || text.is_empty() {
-        let end = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-        let (amount, unit) = rest.split_at(end);
-        let end = unit.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(unit.len());
-        let (unit, next) = unit.split_at(end);
-        total = total.checked_add(duration_component(amount, unit)?)?;
-        rest = next;
-    }
-    Some(total)
-}
-
-/// Converts one amount and unit of a duration with integer arithmetic, exact to the nanosecond.
-fn duration_component(amount: &str, unit: &str) -> Option<Duration> {
-    let nanoseconds: u64 = match unit {
-        "ns" => 1,
-        "us" | "µs" | "μs" => 1_000,
-        "ms" => 1_000_000,
-        "s" => 1_000_000_000,
-        "m" => 60_000_000_000,
-        "h" => 3_600_000_000_000,
-        _ => return None,
-    };
-    let (whole, fraction) = amount.split_once('.').unwrap_or((amount, ""));
-    if whole.is_empty() && fraction.is_empty() {
-        return None;
-    }
-    let whole: u64 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
-    let mut total = whole.checked_mul(nanoseconds)?;
-    let mut place = nanoseconds;
-    for digit in fraction.chars() {
-        place /= 10;
-        total = total.checked_add(u64::from(digit.to_digit(10)?).checked_mul(place)?)?;
-    }
-    Some(Duration::from_nanos(total))
+    kube_api_compat::duration::parse(text).ok()?.try_into().ok()
 }
 
 /// Splits a comma-separated list. An empty string gives an empty list.
@@ -194,30 +157,6 @@ pub(crate) fn address(url: &str) -> Result<ListenUrl, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn duration_parsing_matches_go() {
-        for (text, expected) in [
-            ("0", Some(0)),
-            ("0s", Some(0)),
-            ("1h30m", Some(5_400_000_000_000)),
-            ("90s", Some(90_000_000_000)),
-            ("1.5s", Some(1_500_000_000)),
-            (".5ms", Some(500_000)),
-            ("5000000000ns", Some(5_000_000_000)),
-            ("2us3µs", Some(5_000)),
-            ("5", None),
-            ("5x", None),
-            ("m", None),
-            (".s", None),
-            ("1.2.3s", None),
-            ("-1s", None),
-            ("", None),
-            ("99999999999h", None),
-        ] {
-            assert_eq!(duration(text), expected.map(Duration::from_nanos), "{text}");
-        }
-    }
 
     #[test]
     fn listen_url_requires_scheme_and_port() {

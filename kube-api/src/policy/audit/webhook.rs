@@ -1,0 +1,98 @@
+//! The audit webhook backend, which POSTs lists of events to an HTTP server.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+
+use super::backend::{AuditBackend, BackendSink};
+use super::{AuditError, AuditSink, Delivery};
+use crate::net::outbound::{KubeconfigMode, OutboundClient, OutboundTarget};
+
+/// The maximum attempts per batch, and the backoff factor between them. Both match upstream's.
+const MAX_ATTEMPTS: u32 = 5;
+const BACKOFF_FACTOR: f64 = 1.5;
+/// The timeout for one delivery attempt.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// The maximum number of batches in flight.
+const MAX_IN_FLIGHT: usize = 8;
+
+/// The settings of the audit webhook backend.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct WebhookConfig {
+    /// The path of a kubeconfig with the webhook's URL, CA and client credentials.
+    pub kubeconfig: PathBuf,
+    /// The backoff after the first failed attempt, which grows with each retry. Default: 10 s.
+    pub initial_backoff: Duration,
+    /// The delivery mode and batching. Default: [`Delivery::to_webhook`].
+    pub delivery: Delivery,
+}
+
+impl WebhookConfig {
+    /// Creates the default settings for the webhook described by a kubeconfig.
+    pub fn new(kubeconfig: impl Into<PathBuf>) -> Self {
+        let (initial_backoff, delivery) = (Duration::from_secs(10), Delivery::to_webhook());
+        Self { kubeconfig: kubeconfig.into(), initial_backoff, delivery }
+    }
+}
+
+/// Creates a sink that sends events as `audit.k8s.io/v1` `EventList`s. Must be called within a tokio runtime.
+///
+/// # Errors
+/// Fails if the kubeconfig cannot be read, or the settings are invalid.
+pub fn webhook(config: &WebhookConfig) -> Result<Arc<dyn AuditSink>, AuditError> {
+    config.delivery.validate().map_err(AuditError)?;
+    let target = OutboundTarget::from_kubeconfig(&config.kubeconfig, KubeconfigMode::Lenient);
+    let client = OutboundClient::new(target.map_err(AuditError)?);
+    let backend = WebhookBackend { client, initial_backoff: config.initial_backoff };
+    Ok(Arc::new(BackendSink::new(Arc::new(backend), &config.delivery)))
+}
+
+#[derive(Debug)]
+struct WebhookBackend {
+    client: OutboundClient,
+    initial_backoff: Duration,
+}
+
+#[async_trait]
+impl AuditBackend for WebhookBackend {
+    fn name(&self) -> &'static str {
+        "webhook"
+    }
+
+    fn max_in_flight(&self) -> usize {
+        MAX_IN_FLIGHT
+    }
+
+    async fn deliver(&self, events: &[Bytes]) -> Result<(), String> {
+        let (list, mut backoff) = (encode_event_list(events), self.initial_backoff);
+        let mut attempt = 1;
+        loop {
+            let sent = tokio::time::timeout(REQUEST_TIMEOUT, self.client.deliver(list.clone())).await;
+            let Err(reason) = sent.unwrap_or_else(|_| Err("context deadline exceeded".to_owned())) else {
+                return Ok(());
+            };
+            if attempt == MAX_ATTEMPTS {
+                return Err(reason);
+            }
+            tokio::time::sleep(backoff).await;
+            (attempt, backoff) = (attempt + 1, backoff.mul_f64(BACKOFF_FACTOR));
+        }
+    }
+}
+
+fn encode_event_list(events: &[Bytes]) -> Bytes {
+    const HEAD: &[u8] = br#"{"kind":"EventList","apiVersion":"audit.k8s.io/v1","metadata":{},"items":["#;
+    let mut out =
+        Vec::with_capacity(HEAD.len() + events.iter().map(|event| event.len() + 1).sum::<usize>() + 2);
+    out.extend_from_slice(HEAD);
+    for (at, event) in events.iter().enumerate() {
+        out.extend_from_slice(if at == 0 { b"" } else { b"," });
+        out.extend_from_slice(event);
+    }
+    out.extend_from_slice(b"]}");
+    out.into()
+}

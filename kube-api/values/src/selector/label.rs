@@ -1,0 +1,333 @@
+//! Label selectors.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::iter::Peekable;
+use std::vec::IntoIter;
+
+use serde_json::Value;
+
+use super::SelectorError;
+use super::lexer::{SelectorToken, tokenize};
+use crate::names;
+
+/// The length in bytes after which a requirement's further errors are dropped. Each error repeats the key, so
+/// the message could otherwise grow quadratically with the input.
+const MAX_ERROR_BYTES: usize = 64 * 1024;
+
+/// The operator of a label selector requirement.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Operator {
+    /// The label has one of the values: `key in (a,b)`, `key=a` or `key==a`.
+    In,
+    /// The label is absent or has none of the values: `key notin (a,b)` or `key!=a`.
+    NotIn,
+    /// The label is present: `key`.
+    Exists,
+    /// The label is absent: `!key`.
+    DoesNotExist,
+    /// The label is an integer greater than the value: `key>1`.
+    GreaterThan,
+    /// The label is an integer less than the value: `key<1`.
+    LessThan,
+}
+
+/// A single requirement of a label selector.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LabelRequirement {
+    /// The label key.
+    pub key: String,
+    /// The operator that compares the label with `values`.
+    pub operator: Operator,
+    /// The values to compare with, sorted.
+    pub values: BTreeSet<String>,
+}
+
+/// A label selector: requirements that must all match. The empty selector matches everything.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct LabelSelector {
+    /// The requirements, sorted by key.
+    pub requirements: Vec<LabelRequirement>,
+}
+
+impl LabelRequirement {
+    fn matches(&self, value: Option<&str>) -> bool {
+        let number = |text: &str| text.parse::<i64>().ok();
+        let bound = || self.values.first().and_then(|v| number(v));
+        match self.operator {
+            Operator::In => value.is_some_and(|v| self.values.contains(v)),
+            Operator::NotIn => value.is_none_or(|v| !self.values.contains(v)),
+            Operator::Exists => value.is_some(),
+            Operator::DoesNotExist => value.is_none(),
+            Operator::GreaterThan => value.and_then(number).zip(bound()).is_some_and(|(v, b)| v > b),
+            Operator::LessThan => value.and_then(number).zip(bound()).is_some_and(|(v, b)| v < b),
+        }
+    }
+
+    fn validated(self) -> Result<Self, SelectorError> {
+        let value_errors = self.values.iter().enumerate().flat_map(|(i, value)| self.value_errors(i, value));
+        let (mut errors, mut length) = (Vec::new(), 0);
+        for error in key_error(&self.key, "key").into_iter().chain(value_errors) {
+            length += error.len();
+            errors.push(error);
+            if length > MAX_ERROR_BYTES {
+                break;
+            }
+        }
+        match errors.as_slice() {
+            [] => Ok(self),
+            [one] => Err(SelectorError(one.clone())),
+            many => Err(SelectorError(format!("[{}]", many.join(", ")))),
+        }
+    }
+
+    fn value_errors(&self, index: usize, value: &str) -> Vec<String> {
+        let mut errors = Vec::new();
+        if matches!(self.operator, Operator::GreaterThan | Operator::LessThan)
+            && value.parse::<i64>().is_err()
+        {
+            let detail = "for 'Gt', 'Lt' operators, the value must be an integer";
+            errors.push(invalid_value(&format!("values[{index}]"), value, detail));
+        }
+        let messages = names::label_value(value);
+        if !messages.is_empty() {
+            errors.push(invalid_value(
+                &format!("values[{index}][{}]", self.key),
+                value,
+                &messages.join("; "),
+            ));
+        }
+        errors
+    }
+}
+
+fn key_error(key: &str, path: &str) -> Option<String> {
+    let messages = names::label_key(key);
+    (!messages.is_empty()).then(|| invalid_value(path, key, &messages.join("; ")))
+}
+
+fn invalid_value(path: &str, value: &str, detail: &str) -> String {
+    format!("{path}: Invalid value: {}: {detail}", Value::from(value))
+}
+
+impl LabelSelector {
+    /// Parses a selector such as `a=b,c!=d,e in (f,g),h,!i`.
+    ///
+    /// # Errors
+    /// Returns [`SelectorError`] with the same message as upstream's parser.
+    pub fn parse(text: &str) -> Result<Self, SelectorError> {
+        let mut parser = LabelSelectorParser { tokens: tokenize(text).into_iter().peekable() };
+        let mut requirements = parser.requirements()?;
+        requirements.sort_by(|a, b| a.key.cmp(&b.key));
+        Ok(Self { requirements })
+    }
+
+    /// Converts a `LabelSelector` object (`matchLabels`, `matchExpressions`). The caller must handle an
+    /// absent selector, which matches nothing.
+    ///
+    /// # Errors
+    /// Returns [`SelectorError`] if a key, value or operator is invalid.
+    pub fn from_object(object: &Value) -> Result<Self, SelectorError> {
+        let mut requirements = Vec::new();
+        for (key, value) in object.get("matchLabels").and_then(Value::as_object).into_iter().flatten() {
+            let values = BTreeSet::from([value.as_str().unwrap_or_default().to_owned()]);
+            requirements
+                .push(LabelRequirement { key: key.clone(), operator: Operator::In, values }.validated()?);
+        }
+        for expression in object.get("matchExpressions").and_then(Value::as_array).into_iter().flatten() {
+            requirements.push(expression_requirement(expression)?.validated()?);
+        }
+        requirements.sort_by(|a, b| a.key.cmp(&b.key));
+        Ok(Self { requirements })
+    }
+
+    /// Builds a selector from a plain label map, as in a Service's `spec.selector`.
+    pub fn from_map<'a>(labels: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
+        let requirement = |(key, value): (&str, &str)| LabelRequirement {
+            key: key.to_owned(),
+            operator: Operator::In,
+            values: BTreeSet::from([value.to_owned()]),
+        };
+        let mut requirements: Vec<_> = labels.into_iter().map(requirement).collect();
+        requirements.sort_by(|a, b| a.key.cmp(&b.key));
+        Self { requirements }
+    }
+
+    /// Returns whether the selector has no requirements, and so matches everything.
+    pub fn is_empty(&self) -> bool {
+        self.requirements.is_empty()
+    }
+
+    /// Returns whether an object's labels match. `lookup` returns the value of a label.
+    pub fn matches<'l>(&self, lookup: impl Fn(&str) -> Option<&'l str>) -> bool {
+        self.requirements.iter().all(|r| r.matches(lookup(&r.key)))
+    }
+
+    /// Like [`LabelSelector::matches`], for a JSON map of labels (`/metadata/labels`, which is null if there
+    /// are none).
+    pub fn matches_object(&self, labels: &Value) -> bool {
+        self.matches(|key| labels.get(key).and_then(Value::as_str))
+    }
+}
+
+fn expression_requirement(expression: &Value) -> Result<LabelRequirement, SelectorError> {
+    let text = |key: &str| expression.get(key).and_then(Value::as_str).unwrap_or_default();
+    let operator = match text("operator") {
+        "In" => Operator::In,
+        "NotIn" => Operator::NotIn,
+        "Exists" => Operator::Exists,
+        "DoesNotExist" => Operator::DoesNotExist,
+        other => return Err(SelectorError(format!("{other:?} is not a valid label selector operator"))),
+    };
+    let values = expression.get("values").and_then(Value::as_array).into_iter().flatten();
+    let values = values.filter_map(Value::as_str).map(str::to_owned).collect();
+    Ok(LabelRequirement { key: text("key").to_owned(), operator, values })
+}
+
+impl fmt::Display for LabelSelector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (i, requirement) in self.requirements.iter().enumerate() {
+            if i > 0 {
+                f.write_str(",")?;
+            }
+            requirement.fmt(f)?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for LabelRequirement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let key = &self.key;
+        let values = self.values.iter().map(String::as_str).collect::<Vec<_>>().join(",");
+        match (self.operator, self.values.len()) {
+            (Operator::Exists, _) => f.write_str(key),
+            (Operator::DoesNotExist, _) => write!(f, "!{key}"),
+            (Operator::GreaterThan, _) => write!(f, "{key}>{values}"),
+            (Operator::LessThan, _) => write!(f, "{key}<{values}"),
+            (Operator::In, 1) => write!(f, "{key}={values}"),
+            (Operator::NotIn, 1) => write!(f, "{key}!={values}"),
+            (Operator::In, _) => write!(f, "{key} in ({values})"),
+            (Operator::NotIn, _) => write!(f, "{key} notin ({values})"),
+        }
+    }
+}
+
+struct LabelSelectorParser {
+    tokens: Peekable<IntoIter<SelectorToken>>,
+}
+
+fn unexpected_token(token: &SelectorToken, expected: &str) -> SelectorError {
+    SelectorError(format!("found '{}', expected: {expected}", token.literal()))
+}
+
+impl LabelSelectorParser {
+    fn peek(&mut self) -> SelectorToken {
+        self.tokens.peek().cloned().unwrap_or(SelectorToken::End)
+    }
+
+    fn next(&mut self) -> SelectorToken {
+        self.tokens.next().unwrap_or(SelectorToken::End)
+    }
+
+    fn requirements(&mut self) -> Result<Vec<LabelRequirement>, SelectorError> {
+        let mut requirements = Vec::new();
+        loop {
+            match self.peek() {
+                SelectorToken::End => return Ok(requirements),
+                SelectorToken::Identifier(_) | SelectorToken::Symbol("!") => {}
+                other => return Err(unexpected_token(&other, "!, identifier, or 'end of string'")),
+            }
+            let requirement = self.requirement();
+            requirements
+                .push(requirement.map_err(|e| SelectorError(format!("unable to parse requirement: {e}")))?);
+            match self.next() {
+                SelectorToken::End => return Ok(requirements),
+                SelectorToken::Symbol(",") => match self.peek() {
+                    SelectorToken::Identifier(_) | SelectorToken::Symbol("!") => {}
+                    other => return Err(unexpected_token(&other, "identifier after ','")),
+                },
+                other => return Err(unexpected_token(&other, "',' or 'end of string'")),
+            }
+        }
+    }
+
+    fn requirement(&mut self) -> Result<LabelRequirement, SelectorError> {
+        let absent = self.peek() == SelectorToken::Symbol("!");
+        if absent {
+            self.next();
+        }
+        let key = match self.next() {
+            SelectorToken::Identifier(key) => key,
+            other => return Err(unexpected_token(&other, "identifier")),
+        };
+        if let Some(error) = key_error(&key, "<nil>") {
+            return Err(SelectorError(error));
+        }
+        if absent || matches!(self.peek(), SelectorToken::End | SelectorToken::Symbol(",")) {
+            let operator = if absent { Operator::DoesNotExist } else { Operator::Exists };
+            return LabelRequirement { key, operator, values: BTreeSet::new() }.validated();
+        }
+        let (operator, many) = self.operator()?;
+        let values = if many { self.values()? } else { self.exact_value()? };
+        LabelRequirement { key, operator, values }.validated()
+    }
+
+    fn operator(&mut self) -> Result<(Operator, bool), SelectorError> {
+        Ok(match self.next() {
+            SelectorToken::Identifier(word) if word == "in" => (Operator::In, true),
+            SelectorToken::Identifier(word) if word == "notin" => (Operator::NotIn, true),
+            SelectorToken::Symbol("=" | "==") => (Operator::In, false),
+            SelectorToken::Symbol("!=") => (Operator::NotIn, false),
+            SelectorToken::Symbol(">") => (Operator::GreaterThan, false),
+            SelectorToken::Symbol("<") => (Operator::LessThan, false),
+            other => return Err(unexpected_token(&other, "in, notin, =, ==, !=, gt, lt")),
+        })
+    }
+
+    fn exact_value(&mut self) -> Result<BTreeSet<String>, SelectorError> {
+        match self.peek() {
+            SelectorToken::End | SelectorToken::Symbol(",") => Ok(BTreeSet::from([String::new()])),
+            SelectorToken::Identifier(value) => {
+                self.next();
+                Ok(BTreeSet::from([value]))
+            }
+            other => Err(unexpected_token(&other, "identifier")),
+        }
+    }
+
+    /// Parses a value list such as `(a,b)`. An empty item is the empty string.
+    fn values(&mut self) -> Result<BTreeSet<String>, SelectorError> {
+        match self.next() {
+            SelectorToken::Symbol("(") => {}
+            other => return Err(SelectorError(format!("found '{}' expected: '('", other.literal()))),
+        }
+        let mut values = BTreeSet::new();
+        loop {
+            match self.next() {
+                SelectorToken::Identifier(value) => {
+                    values.insert(value);
+                    match self.next() {
+                        SelectorToken::Symbol(",") if self.peek() == SelectorToken::Symbol(")") => {
+                            values.insert(String::new());
+                        }
+                        SelectorToken::Symbol(",") => {}
+                        SelectorToken::Symbol(")") => return Ok(values),
+                        other => return Err(unexpected_token(&other, "',' or ')'")),
+                    }
+                }
+                SelectorToken::Symbol(",") => {
+                    values.insert(String::new());
+                }
+                SelectorToken::Symbol(")") => {
+                    if values.is_empty() {
+                        values.insert(String::new());
+                    }
+                    return Ok(values);
+                }
+                other => return Err(unexpected_token(&other, "',', ')' or identifier")),
+            }
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Netlink attributes: type-length-value records, which may nest.
+
+const NESTED: u16 = 1 << 15;
+
+/// Appends netlink attributes to a message.
+#[derive(Debug)]
+pub struct AttributeWriter<'a>(&'a mut Vec<u8>);
+
+// The methods run several times per set element, and release builds have no link-time optimization.
+impl<'a> AttributeWriter<'a> {
+    #[inline]
+    pub fn new(buffer: &'a mut Vec<u8>) -> Self {
+        Self(buffer)
+    }
+
+    #[inline]
+    pub fn bytes(&mut self, kind: u16, value: &[u8]) {
+        let start = self.open(kind);
+        self.0.extend_from_slice(value);
+        self.close(start);
+    }
+
+    /// Appends a NUL-terminated string attribute.
+    #[inline]
+    pub fn string(&mut self, kind: u16, value: &str) {
+        let start = self.open(kind);
+        self.0.extend_from_slice(value.as_bytes());
+        self.0.push(0);
+        self.close(start);
+    }
+
+    /// Appends a `u32` attribute in network byte order, as netfilter expects.
+    #[inline]
+    pub fn put_u32(&mut self, kind: u16, value: u32) {
+        self.bytes(kind, &value.to_be_bytes());
+    }
+
+    #[inline]
+    pub fn put_u64(&mut self, kind: u16, value: u64) {
+        self.bytes(kind, &value.to_be_bytes());
+    }
+
+    #[inline]
+    pub fn nested(&mut self, kind: u16, fill: impl FnOnce(&mut AttributeWriter<'_>)) {
+        let start = self.open(kind | NESTED);
+        fill(&mut AttributeWriter(self.0));
+        self.close(start);
+    }
+
+    /// Appends attributes that are already encoded.
+    #[inline]
+    pub fn raw(&mut self, encoded: &[u8]) {
+        self.0.extend_from_slice(encoded);
+    }
+
+    #[inline]
+    fn open(&mut self, kind: u16) -> usize {
+        let start = self.0.len();
+        self.0.extend_from_slice(&[0, 0]);
+        self.0.extend_from_slice(&kind.to_ne_bytes());
+        start
+    }
+
+    /// Writes the attribute's length, which excludes the padding to four bytes. Callers keep an attribute
+    /// under 64 KiB.
+    #[inline]
+    fn close(&mut self, start: usize) {
+        let length = u16::try_from(self.0.len() - start).unwrap_or(u16::MAX);
+        self.0[start..start + 2].copy_from_slice(&length.to_ne_bytes());
+        self.0.resize(self.0.len().next_multiple_of(4), 0);
+    }
+}
+
+/// Finds the first attribute of a type. Returns the whole attribute, with header and padding, and its value.
+#[inline]
+pub fn find_attribute(mut attributes: &[u8], attribute_type: u16) -> Option<(&[u8], &[u8])> {
+    loop {
+        let header = attributes.first_chunk::<4>()?;
+        let length = usize::from(u16::from_ne_bytes([header[0], header[1]]));
+        let kind = u16::from_ne_bytes([header[2], header[3]]) & 0x3fff;
+        let value = attributes.get(4..length)?;
+        let padded = length.next_multiple_of(4).min(attributes.len());
+        if kind == attribute_type {
+            return Some((attributes.get(..padded)?, value));
+        }
+        attributes = attributes.get(padded..)?;
+    }
+}

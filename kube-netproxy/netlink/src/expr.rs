@@ -1,0 +1,170 @@
+//! Encoders of nftables expressions. Registers and attributes are numbered as in `linux/netfilter/nf_tables.h`.
+
+use crate::attribute::AttributeWriter;
+use crate::message::ProtocolFamily;
+
+pub const VERDICT_REGISTER: u32 = 0;
+/// Keys of the `meta` expression (`NFT_META_*`).
+pub const META_MARK: u32 = 3;
+pub const META_IIFNAME: u32 = 6;
+pub const META_L4PROTO: u32 = 16;
+/// Keys of the `ct` expression (`NFT_CT_*`).
+pub const CT_STATE: u32 = 0;
+pub const CT_STATUS: u32 = 2;
+
+/// Selects a packet's source or destination address.
+#[derive(Debug, Clone, Copy)]
+pub enum AddressField {
+    Source,
+    Destination,
+}
+
+/// An nftables verdict, which ends the evaluation of a rule.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Verdict<C> {
+    Accept,
+    Drop,
+    Goto(C),
+    Jump(C),
+}
+
+/// A comparison operator (`NFT_CMP_*`).
+#[derive(Debug, Clone, Copy)]
+pub enum Comparison {
+    Equal = 0,
+    NotEqual = 1,
+    AtMost = 3,
+    AtLeast = 5,
+}
+
+/// The use of a set lookup's result.
+#[derive(Debug, Clone, Copy)]
+pub enum LookupMode {
+    /// Matches if the key is in the set.
+    Present,
+    /// Matches if the key is not in the set.
+    Absent,
+    /// Loads the map's value into a register.
+    Load(u32),
+}
+
+/// Encodes an expression whose attributes `fill` writes.
+pub fn expression(out: &mut AttributeWriter<'_>, name: &str, fill: impl FnOnce(&mut AttributeWriter<'_>)) {
+    out.nested(1, |element| {
+        element.string(1, name);
+        element.nested(2, fill);
+    });
+}
+
+/// Encodes an expression whose attributes are all 32-bit numbers.
+pub fn numeric(out: &mut AttributeWriter<'_>, name: &str, attributes: &[(u16, u32)]) {
+    expression(out, name, |out| encode_u32s(out, attributes));
+}
+
+/// Loads a constant.
+pub fn immediate(out: &mut AttributeWriter<'_>, to: u32, value: &[u8]) {
+    expression(out, "immediate", |out| {
+        out.put_u32(1, to);
+        encode_data(out, 2, value);
+    });
+}
+
+/// Ends the rule with a verdict.
+pub fn verdict(out: &mut AttributeWriter<'_>, verdict: &Verdict<impl AsRef<str>>) {
+    expression(out, "immediate", |out| {
+        out.put_u32(1, VERDICT_REGISTER);
+        encode_verdict(out, 2, verdict);
+    });
+}
+
+/// Loads an address from the network header.
+pub fn address(out: &mut AttributeWriter<'_>, to: u32, family: ProtocolFamily, field: AddressField) {
+    let (offset, length) = match (family, field) {
+        (ProtocolFamily::Ipv4, AddressField::Source) => (12, 4),
+        (ProtocolFamily::Ipv4, AddressField::Destination) => (16, 4),
+        (ProtocolFamily::Ipv6, AddressField::Source) => (8, 16),
+        (ProtocolFamily::Ipv6, AddressField::Destination) => (24, 16),
+    };
+    numeric(out, "payload", &[(1, to), (2, 1), (3, offset), (4, length)]);
+}
+
+/// Loads the destination port.
+pub fn destination_port(out: &mut AttributeWriter<'_>, to: u32) {
+    numeric(out, "payload", &[(1, to), (2, 2), (3, 2), (4, 2)]);
+}
+
+/// Loads the FIB type of an address; 2 is `RTN_LOCAL`.
+pub fn address_type(out: &mut AttributeWriter<'_>, to: u32, field: AddressField) {
+    let flags = match field {
+        AddressField::Source => 1,
+        AddressField::Destination => 2,
+    };
+    numeric(out, "fib", &[(1, to), (2, 3), (3, flags)]);
+}
+
+/// Computes `register = register & mask ^ xor`.
+pub fn bitwise(out: &mut AttributeWriter<'_>, register: u32, mask: &[u8], xor: &[u8]) {
+    let length = u32::try_from(mask.len()).unwrap_or_default();
+    expression(out, "bitwise", |out| {
+        encode_u32s(out, &[(1, register), (2, register), (3, length)]);
+        encode_data(out, 4, mask);
+        encode_data(out, 5, xor);
+    });
+}
+
+/// Compares a register with a constant.
+pub fn compare(out: &mut AttributeWriter<'_>, from: u32, operator: Comparison, value: &[u8]) {
+    expression(out, "cmp", |out| {
+        encode_u32s(out, &[(1, from), (2, operator as u32)]);
+        encode_data(out, 3, value);
+    });
+}
+
+/// Looks up the value of register `key` in a set or map.
+pub fn lookup(out: &mut AttributeWriter<'_>, key: u32, set: &str, mode: LookupMode) {
+    expression(out, "lookup", |out| {
+        out.string(1, set);
+        out.put_u32(2, key);
+        match mode {
+            LookupMode::Present => {}
+            LookupMode::Absent => out.put_u32(5, 1),
+            LookupMode::Load(to) => out.put_u32(3, to),
+        }
+    });
+}
+
+/// DNATs to the address and port in the given registers.
+pub fn dnat(out: &mut AttributeWriter<'_>, family: ProtocolFamily, address: u32, port: u32) {
+    numeric(out, "nat", &[(1, 1), (2, family as u32), (3, address), (5, port)]);
+}
+
+/// Encodes attributes that are 32-bit numbers.
+pub fn encode_u32s(out: &mut AttributeWriter<'_>, attributes: &[(u16, u32)]) {
+    for (kind, value) in attributes {
+        out.put_u32(*kind, *value);
+    }
+}
+
+/// Encodes a data value nested in an attribute of type `kind`.
+#[inline]
+pub fn encode_data(out: &mut AttributeWriter<'_>, kind: u16, value: &[u8]) {
+    out.nested(kind, |data| data.bytes(1, value));
+}
+
+/// Encodes a verdict nested in an attribute of type `kind`.
+pub fn encode_verdict(out: &mut AttributeWriter<'_>, kind: u16, verdict: &Verdict<impl AsRef<str>>) {
+    let (code, chain) = match verdict {
+        Verdict::Accept => (1, None),
+        Verdict::Drop => (0, None),
+        Verdict::Jump(chain) => (-3_i32, Some(chain)),
+        Verdict::Goto(chain) => (-4, Some(chain)),
+    };
+    out.nested(kind, |data| {
+        data.nested(2, |verdict| {
+            verdict.put_u32(1, code.cast_unsigned());
+            if let Some(chain) = chain {
+                verdict.string(2, chain.as_ref());
+            }
+        });
+    });
+}
