@@ -18,7 +18,7 @@ const KIND: &str = "cniCacheV1";
 /// An attachment in the client's cache: added, or being added, and not yet deleted.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
-pub struct Cached {
+pub struct CachedAttachment {
     /// The network configuration that `ADD` used.
     pub network: NetworkList,
     /// The runtime parameters that `ADD` used.
@@ -66,9 +66,9 @@ impl CacheRecord {
         NetworkList::parse(&json).ok()
     }
 
-    pub(crate) fn to_cached(&self) -> Option<Cached> {
+    pub(crate) fn to_cached(&self) -> Option<CachedAttachment> {
         let result = serde_json::from_value(self.result.clone()).ok();
-        Some(Cached { network: self.network()?, attachment: self.attachment(), result })
+        Some(CachedAttachment { network: self.network()?, attachment: self.attachment(), result })
     }
 
     /// Returns the attachment as it was passed to `ADD`.

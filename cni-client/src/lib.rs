@@ -25,7 +25,7 @@
 //! - [`Client`]: the operations of the specification's section 2 over a whole list (`client.rs`).
 //! - [`NetworkList`]: a network configuration list, section 1 (`network.rs`); [`Attachment`]: a container
 //!   interface on that network.
-//! - [`Cached`]: an attachment that awaits its `DEL` (`client/inventory.rs`).
+//! - [`CachedAttachment`]: an attachment that awaits its `DEL` (`client/inventory.rs`).
 //! - [`AddResult`]: addresses, routes and interfaces, section 5 (`result.rs`).
 //! - `cache.rs` caches the configuration and result of an `ADD`, so that `CHECK`, `DEL` and `GC` invoke the same
 //!   plugins even if the network configuration has changed; `convert.rs` converts results to the version that a plugin
@@ -44,8 +44,11 @@ mod exec;
 mod network;
 mod result;
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `CachedAttachment`")]
+pub use self::CachedAttachment as Cached;
 pub use attachment::Attachment;
-pub use cache::Cached;
+pub use cache::CachedAttachment;
 pub use client::Client;
 pub use config::Config;
 pub use error::{Error, Result};

@@ -10,5 +10,8 @@ mod frame;
 mod session;
 pub mod spdy;
 
-pub use forward::{Forwarded, forward, forward_over};
+#[doc(hidden)]
+#[deprecated(note = "renamed to `PortForwardStream`")]
+pub use self::PortForwardStream as Forwarded;
+pub use forward::{PortForwardStream, forward, forward_over};
 pub use session::{Exit, Session, TerminalSize, open, open_over};

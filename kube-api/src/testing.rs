@@ -31,7 +31,7 @@ use kube_store_contract::suite;
 use serde_json::Value;
 
 use crate::admission::Lookup;
-use crate::auth::{Authorizer, Decision, Question, TokenAuthenticator};
+use crate::auth::{AuthorizationRequest, Authorizer, Decision, TokenAuthenticator};
 use crate::{Result, User};
 
 /// An in-memory [`Lookup`] over a fixed set of objects.
@@ -77,8 +77,8 @@ pub fn authorizer_checks() -> Suite<dyn Authorizer> {
 
 async fn judge_agrees_with_authorize(authorizer: &dyn Authorizer) {
     for user in [User::admin(), User::anonymous(), User::new("conformance", ["system:authenticated"])] {
-        let pods = Question::of_resource(&user, "create", ["", "pods", ""], "default", "");
-        for request in [pods, Question::of_path(&user, "get", "/healthz")] {
+        let pods = AuthorizationRequest::of_resource(&user, "create", ["", "pods", ""], "default", "");
+        for request in [pods, AuthorizationRequest::of_path(&user, "get", "/healthz")] {
             let is_allowed = authorizer.authorize(&request.attributes).await == Decision::Allow;
             assert_eq!(authorizer.judge(&request).await.is_allowed(), is_allowed, "{request:?}");
         }
@@ -87,7 +87,13 @@ async fn judge_agrees_with_authorize(authorizer: &dyn Authorizer) {
 
 async fn anonymous_cannot_read_secrets(authorizer: &dyn Authorizer) {
     for verb in ["get", "list", "watch"] {
-        let request = Question::of_resource(&User::anonymous(), verb, ["", "secrets", ""], "kube-system", "");
+        let request = AuthorizationRequest::of_resource(
+            &User::anonymous(),
+            verb,
+            ["", "secrets", ""],
+            "kube-system",
+            "",
+        );
         assert!(!authorizer.judge(&request).await.is_allowed(), "{request:?}");
     }
 }

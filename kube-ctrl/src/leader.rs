@@ -6,12 +6,15 @@
 
 use crate::{Clock, Error, Result};
 use kube::Client;
-use kube_ctrl_informer::leader::{Candidate, Invalid};
+use kube_ctrl_informer::leader::{ElectionConfig, InvalidElectionConfig};
 use std::future::Future;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-pub use kube_ctrl_informer::leader::Ended;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `LeadershipEnd`")]
+pub use self::LeadershipEnd as Ended;
+pub use kube_ctrl_informer::leader::LeadershipEnd;
 
 /// Leader election settings: the Lease, the candidate's identity and the timing.
 #[doc(alias = "LeaderElectionConfig")]
@@ -35,14 +38,21 @@ pub struct LeaderConfig {
 
 impl Default for LeaderConfig {
     fn default() -> Self {
-        let Candidate {
-            namespace, name, identity, lease_duration, renew_deadline, retry_period, clock, ..
-        } = Candidate::new("kube-controller-manager", "");
+        let ElectionConfig {
+            namespace,
+            name,
+            identity,
+            lease_duration,
+            renew_deadline,
+            retry_period,
+            clock,
+            ..
+        } = ElectionConfig::new("kube-controller-manager", "");
         Self { namespace, name, identity, lease_duration, renew_deadline, retry_period, clock }
     }
 }
 
-impl From<LeaderConfig> for Candidate {
+impl From<LeaderConfig> for ElectionConfig {
     fn from(config: LeaderConfig) -> Self {
         let mut candidate = Self::new(config.name, config.identity);
         candidate.namespace = config.namespace;
@@ -54,8 +64,8 @@ impl From<LeaderConfig> for Candidate {
     }
 }
 
-impl From<Invalid> for Error {
-    fn from(invalid: Invalid) -> Self {
+impl From<InvalidElectionConfig> for Error {
+    fn from(invalid: InvalidElectionConfig) -> Self {
         Self::Config(invalid.0)
     }
 }
@@ -66,7 +76,7 @@ impl LeaderConfig {
     /// # Errors
     /// [`Error::Config`] if a setting is invalid.
     pub fn validate(&self) -> Result<()> {
-        Ok(Candidate::from(self.clone()).validate()?)
+        Ok(ElectionConfig::from(self.clone()).validate()?)
     }
 }
 
@@ -84,7 +94,7 @@ pub async fn run<F, W>(
     config: LeaderConfig,
     shutdown: CancellationToken,
     lead: F,
-) -> Result<Ended>
+) -> Result<LeadershipEnd>
 where
     F: FnOnce(CancellationToken) -> W,
     W: Future<Output = ()>,

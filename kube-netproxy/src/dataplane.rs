@@ -10,7 +10,7 @@ use crate::{Error, Result, Ruleset};
 
 /// Statistics of one dataplane sync.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Applied {
+pub struct SyncStats {
     /// Whether this was a full rebuild rather than an incremental update.
     pub rebuilt: bool,
     /// The number of dataplane entries, such as nftables map elements, that the sync added.
@@ -61,7 +61,7 @@ pub trait Dataplane: Debug + Send + Sync {
     /// # Errors
     /// [`Error::Denied`] and [`Error::Unsupported`] are permanent; all others may be retried.
     #[doc(alias = "syncProxyRules")]
-    async fn apply(&self, ruleset: &Ruleset) -> Result<Applied>;
+    async fn apply(&self, ruleset: &Ruleset) -> Result<SyncStats>;
 
     /// Whether the dataplane enforces `loadBalancerSourceRanges` (see [`Ruleset::guarded`]). If not, all
     /// traffic to a load balancer IP with source ranges is dropped. Default: false.
@@ -80,9 +80,9 @@ pub trait Dataplane: Debug + Send + Sync {
     /// # Errors
     /// [`Error::Unsupported`] if `rules` restrict traffic and the dataplane cannot enforce that, which is the default;
     /// otherwise as for [`apply`](Dataplane::apply).
-    async fn apply_policies(&self, rules: &PolicyRules) -> Result<Applied> {
+    async fn apply_policies(&self, rules: &PolicyRules) -> Result<SyncStats> {
         match rules.is_empty() {
-            true => Ok(Applied::default()),
+            true => Ok(SyncStats::default()),
             false => Err(Error::Unsupported { what: "network policies" }),
         }
     }

@@ -20,7 +20,7 @@ use crate::{Config, Dataplane, Error, HealthPorts, Metrics, Result};
 
 /// The proxy's sync status.
 #[derive(Debug, Clone, Default)]
-pub struct Status {
+pub struct ProxySyncStatus {
     /// Whether the initial sync has completed.
     pub ready: bool,
     /// Number of successful syncs.
@@ -39,7 +39,7 @@ pub struct Status {
     pub node_eligible: Option<bool>,
 }
 
-impl Status {
+impl ProxySyncStatus {
     /// Whether the proxy is healthy: no change has been waiting for a sync for as long as `timeout`.
     #[doc(alias("is_well", "healthz"))]
     #[must_use]
@@ -72,7 +72,7 @@ pub struct Proxy {
     client: Client,
     dataplane: Arc<dyn Dataplane>,
     config: Config,
-    status: watch::Sender<Status>,
+    status: watch::Sender<ProxySyncStatus>,
     metrics: Metrics,
     health: Option<HealthPorts>,
     with_node: bool,
@@ -155,7 +155,7 @@ impl Proxy {
 
     /// Subscribes to the proxy's status; wait for `ready` with [`watch::Receiver::wait_for`].
     #[must_use]
-    pub fn status(&self) -> watch::Receiver<Status> {
+    pub fn status(&self) -> watch::Receiver<ProxySyncStatus> {
         self.status.subscribe()
     }
 

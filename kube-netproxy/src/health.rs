@@ -15,7 +15,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::{HealthCheck, Status};
+use crate::{HealthCheck, ProxySyncStatus};
 
 /// Maximum number of concurrent connections, per Service and address.
 const MAX_CONNECTIONS: usize = 64;
@@ -49,7 +49,7 @@ impl HealthPorts {
     pub(crate) async fn update(
         &mut self,
         checks: &BTreeMap<String, HealthCheck>,
-        status: &watch::Receiver<Status>,
+        status: &watch::Receiver<ProxySyncStatus>,
     ) {
         self.listeners
             .retain(|name, listener| checks.get(name).is_some_and(|check| check.port == listener.port));
@@ -71,7 +71,7 @@ impl HealthPorts {
         &self,
         name: &str,
         check: HealthCheck,
-        status: &watch::Receiver<Status>,
+        status: &watch::Receiver<ProxySyncStatus>,
     ) -> std::io::Result<HealthListener> {
         let (local_endpoints, shutdown) =
             (Arc::new(AtomicUsize::new(check.local_endpoints)), CancellationToken::new());
@@ -95,7 +95,7 @@ struct HealthHandler {
     name: String,
     local_endpoints: Arc<AtomicUsize>,
     sync_timeout: Duration,
-    status: watch::Receiver<Status>,
+    status: watch::Receiver<ProxySyncStatus>,
 }
 
 async fn serve(listener: TcpListener, handler: Arc<HealthHandler>) {

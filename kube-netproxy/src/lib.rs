@@ -59,20 +59,35 @@ pub mod testing;
 mod trackers;
 mod userspace;
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ConntrackSettings`")]
+pub use self::ConntrackSettings as Tracking;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `FrontendAction`")]
+pub use self::FrontendAction as Target;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ProxySyncStatus`")]
+pub use self::ProxySyncStatus as Status;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `SourceRangeFilter`")]
+pub use self::SourceRangeFilter as Guarded;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `SyncStats`")]
+pub use self::SyncStats as Applied;
 pub use compile::{Compiler, HealthCheck, compile, compile_service};
 pub use config::Config;
-pub use dataplane::{Applied, Dataplane};
-pub use driver::{Proxy, Status};
+pub use dataplane::{Dataplane, SyncStats};
+pub use driver::{Proxy, ProxySyncStatus};
 pub use error::{Error, Result};
 pub use health::HealthPorts;
 pub use metrics::Metrics;
 #[cfg(target_os = "linux")]
 pub use nftables::Nftables;
 pub use ruleset::{
-    Backend, Change, Changes, Destination, Family, Frontend, FrontendKey, Guarded, Masquerade, Protocol,
-    Ruleset, ServiceRules, Target, Version,
+    Backend, Change, Changes, Destination, Family, Frontend, FrontendAction, FrontendKey, Masquerade,
+    Protocol, Ruleset, ServiceRules, SourceRangeFilter, Version,
 };
-pub use settings::{LocalTraffic, Mode, NodePorts, Settings, Tracking};
+pub use settings::{ConntrackSettings, LocalTraffic, Mode, NodePorts, Settings};
 pub use userspace::{Userspace, UserspaceConfig};
 
 #[cfg(doctest)]

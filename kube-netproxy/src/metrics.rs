@@ -12,7 +12,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 
-use crate::Applied;
+use crate::SyncStats;
 use crate::compile::{NoLocalEndpointsCounts, PortCountsByIpFamily};
 
 type IpFamilyLabels = [(&'static str, &'static str); 1];
@@ -151,7 +151,7 @@ impl Metrics {
 
     pub(crate) fn record_sync(
         &self,
-        applied: Applied,
+        applied: SyncStats,
         duration: Duration,
         triggers: &[Timestamp],
         unserved: NoLocalEndpointsCounts,

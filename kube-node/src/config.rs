@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{Pod, Taint};
 
 use crate::{Error, EvictionHard, EvictionSoft, Result, ShutdownGrace, pod::sysctl::check_pattern};
 
-/// The configuration of the kubelet, an [`Agent`](crate::Agent).
+/// The configuration of the kubelet, an [`Kubelet`](crate::Kubelet).
 #[derive(Debug, Clone)]
 pub struct Config {
     /// The name of the Node object. Default: `localhost`.
@@ -31,7 +31,7 @@ pub struct Config {
     /// all except those pulled with a pod's credentials.
     pub image_verification: crate::image::VerificationPolicy,
     /// The directory for container logs. The kubelet removes the logs of its own pods once they are deleted.
-    /// With [`Files::Skip`] it may be empty, and logs then come from
+    /// With [`PodFilesMode::Skip`] it may be empty, and logs then come from
     /// [`Runtime::logs`](crate::seam::Runtime::logs). Default: `/var/log/pods`.
     pub log_dir: PathBuf,
     /// The directory for symlinks to each container's log, which log collectors read; usually
@@ -55,8 +55,8 @@ pub struct Config {
     pub image_gc_min_age: Duration,
     /// The interval between image garbage collection checks. Default: 5 min.
     pub image_gc_check: Duration,
-    /// Whether volumes and pod files are written to disk. Default: [`Files::Write`].
-    pub files: Files,
+    /// Whether volumes and pod files are written to disk. Default: [`PodFilesMode::Write`].
+    pub files: PodFilesMode,
     /// The node's IP addresses, primary first. Default: `127.0.0.1`.
     pub node_ips: Vec<IpAddr>,
     /// Additional labels for the Node. Default: none.
@@ -115,7 +115,7 @@ pub struct Config {
     /// How long the node keeps reporting a pressure condition after it was last observed. Default: 5 min.
     pub eviction_pressure_transition: Duration,
     /// The grace periods for pods during a node shutdown. Requires a shutdown source, set with
-    /// [`Agent::with_shutdown_source`](crate::Agent::with_shutdown_source). Default: none, so pods are not
+    /// [`Kubelet::with_shutdown_source`](crate::Kubelet::with_shutdown_source). Default: none, so pods are not
     /// terminated gracefully.
     pub shutdown_grace: ShutdownGrace,
     /// The port of the [`KubeletServer`](crate::KubeletServer) that is reported in the Node status, or 0 for
@@ -148,7 +148,7 @@ pub type PodValidator = fn(&Pod) -> std::result::Result<(), String>;
 
 /// Whether the kubelet writes files for pods.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Files {
+pub enum PodFilesMode {
     /// Write all pod files: volumes, `/etc/hosts` and termination messages.
     Write,
     /// Write no files. For simulated runtimes that run no real containers.
@@ -198,7 +198,7 @@ impl Default for Config {
             image_gc_low_percent: 80,
             image_gc_min_age: Duration::from_secs(120),
             image_gc_check: Duration::from_secs(300),
-            files: Files::Write,
+            files: PodFilesMode::Write,
             node_ips: vec![IpAddr::from([127, 0, 0, 1])],
             labels: BTreeMap::new(),
             taints: Vec::new(),
@@ -268,7 +268,7 @@ impl Config {
             check_pattern(pattern)
                 .map_err(|text| Error::Invalid(format!("allowed_unsafe_sysctls: {text}")))?;
         }
-        let has_no_logs = self.files == Files::Skip && self.log_dir.as_os_str().is_empty();
+        let has_no_logs = self.files == PodFilesMode::Skip && self.log_dir.as_os_str().is_empty();
         if !self.root_dir.is_absolute() || !(self.log_dir.is_absolute() || has_no_logs) {
             return invalid("root_dir, log_dir: must be absolute");
         }

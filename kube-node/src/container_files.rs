@@ -8,7 +8,7 @@ use std::{
 
 use crate::{
     Error,
-    config::{Config, Files},
+    config::{Config, PodFilesMode},
     pod::config::log_dir,
     seam::PodRef,
     volumes::{PodDirs, blocking},
@@ -42,7 +42,7 @@ async fn run_removal(
     pod: &PodRef,
     remove: impl FnOnce() -> io::Result<()> + Send + 'static,
 ) {
-    if config.files == Files::Write
+    if config.files == PodFilesMode::Write
         && let Err(error) = blocking(move || remove().map_err(Error::io("remove container files"))).await
     {
         tracing::warn!(%pod, %error, "failed to clean up after a container");

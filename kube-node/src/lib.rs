@@ -14,7 +14,7 @@
 //! use k8s_openapi::api::core::v1::{Pod, ServiceAccount};
 //! use kube::{Api, api::PostParams};
 //! use kube_api::{ApiServer, User};
-//! use kube_node::{Agent, Clock, Config, Files, runtime::fake::FakeRuntime};
+//! use kube_node::{Kubelet, Clock, Config, PodFilesMode, runtime::fake::FakeRuntime};
 //! use tokio_util::sync::CancellationToken;
 //!
 //! let server = ApiServer::builder(Arc::new(kube_store::MemoryStore::new())).build().await?;
@@ -22,8 +22,8 @@
 //!
 //! let clock = Clock::system();
 //! let runtime = FakeRuntime::new(clock, vec!["10.1.0.0/24".parse()?]);
-//! let config = Config { node_name: "n1".into(), files: Files::Skip, ..Config::default() };
-//! let agent = Agent::new(client.clone(), Arc::new(runtime), Vec::new(), clock, config)?;
+//! let config = Config { node_name: "n1".into(), files: PodFilesMode::Skip, ..Config::default() };
+//! let agent = Kubelet::new(client.clone(), Arc::new(runtime), Vec::new(), clock, config)?;
 //! let (mut ready, shutdown) = (agent.ready(), CancellationToken::new());
 //! let running = tokio::spawn(agent.run(shutdown.clone()));
 //! ready.wait_for(|ready| *ready).await?;
@@ -59,7 +59,7 @@
 //! [shared](seam::Isolation::shared) runtime.
 //!
 //! # Static pods
-//! Manifests in [`Config::static_pod_path`] and pods from [`Agent::with_static_pods`] run with or without an
+//! Manifests in [`Config::static_pod_path`] and pods from [`Kubelet::with_static_pods`] run with or without an
 //! API server, where each appears as a mirror pod. Changing a manifest replaces its pods, and removing it
 //! terminates them. An invalid manifest leaves its pods unchanged and is reported as a node event. Deleting a
 //! mirror pod does not stop the static pod. A restarted kubelet keeps a mirror pod's readiness until a probe
@@ -77,7 +77,7 @@
 //!
 //! # Graceful node shutdown
 //! A node shutdown kills the pods, unless [`Config::shutdown_grace`] gives them a grace period and the
-//! kubelet has a shutdown source ([`Agent::with_shutdown_source`]): either the application's own trigger
+//! kubelet has a shutdown source ([`Kubelet::with_shutdown_source`]): either the application's own trigger
 //! ([`ShutdownSwitch`]) or systemd-logind (feature `logind`). The node then reports NotReady, rejects new
 //! pods and terminates its pods in priority order, and the shutdown is delayed until the API server has their
 //! final status. Static pods run again after the reboot.
@@ -100,7 +100,7 @@
 //!   unprepared the claims.
 //!
 //! # Map
-//! - [`Agent`] is the kubelet. [`Config`] holds its settings, such as [`EvictionHard`], and [`Settings`]
+//! - [`Kubelet`] is the kubelet. [`Config`] holds its settings, such as [`EvictionHard`], and [`Settings`]
 //!   reads them from a `KubeletConfiguration` file. [`Clock`] is its time source and [`Error`] its error
 //!   type. [`KubeletServer`] ([`server`]) serves logs, exec, port forwarding and metrics to the API server.
 //! - [`identity`] bootstraps and rotates the node's certificates.
@@ -158,8 +158,14 @@ mod stats;
 mod volumes;
 mod worker;
 
-pub use agent::{Agent, ShutdownGrace, ShutdownSwitch};
-pub use config::{Capacity, Config, Files, PodValidator};
+#[doc(hidden)]
+#[deprecated(note = "renamed to `Kubelet`")]
+pub use self::Kubelet as Agent;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `PodFilesMode`")]
+pub use self::PodFilesMode as Files;
+pub use agent::{Kubelet, ShutdownGrace, ShutdownSwitch};
+pub use config::{Capacity, Config, PodFilesMode, PodValidator};
 pub use kube_api_clock::Clock;
 #[cfg(feature = "embedded")]
 pub use kube_node_runtime::{network, shim};

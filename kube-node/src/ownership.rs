@@ -18,7 +18,7 @@ use std::{
 
 use crate::{
     Error, Result,
-    config::{Config, Files},
+    config::{Config, PodFilesMode},
     volumes::{blocking, make_private},
 };
 
@@ -55,7 +55,7 @@ impl PodOwnershipRecords {
     /// Opens the ownership records for this configuration and runtime. On the very first start, also returns
     /// the pods for [`PodDirInventory::unclaimed`].
     pub(crate) async fn open(config: &Config, runtime: &str) -> (Self, PodUidSet) {
-        if config.files == Files::Skip {
+        if config.files == PodFilesMode::Skip {
             return Default::default();
         }
         let owners = config.root_dir.join("owners");

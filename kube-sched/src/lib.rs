@@ -102,6 +102,9 @@ pub mod testing;
 mod workload;
 
 #[doc(hidden)]
+#[deprecated(note = "renamed to `EquivalenceCache`")]
+pub use self::EquivalenceCache as Reuse;
+#[doc(hidden)]
 #[deprecated(note = "renamed to `FieldError`")]
 pub use self::FieldError as Complaint;
 pub use config::{ClientConnection, Config, LeaderElection, Settings};
@@ -114,7 +117,7 @@ pub use metrics::Metrics;
 pub use node::NodeInfo;
 pub use phase::Phase;
 pub use pod::{HostPort, PodInfo};
-pub use schedule::{Decision, Outcome, Reuse, schedule};
+pub use schedule::{Decision, EquivalenceCache, Outcome, schedule};
 pub use shared::PodTemplate;
 pub use snapshot::{NodeId, Snapshot};
 

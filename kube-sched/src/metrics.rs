@@ -14,7 +14,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Metric, Registry};
 
 use crate::framework::{Code, Verdict};
-use crate::queue::{Arrival, QueueSizes};
+use crate::queue::{QueueArrival, QueueSizes};
 
 use alpha::AlphaMetrics;
 pub(crate) use alpha::{ApiCallType, CacheSizes};
@@ -210,7 +210,7 @@ impl Metrics {
         }
     }
 
-    pub(crate) fn add_incoming_pods(&self, arrival: Arrival, number: u64) {
+    pub(crate) fn add_incoming_pods(&self, arrival: QueueArrival, number: u64) {
         let labels = labels([("event", arrival.cause), ("queue", arrival.queue)]);
         self.0.incoming.get_or_create(&labels).inc_by(number);
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use kube_store::engine::{Batch, Engine, LogEngine, Visit};
+use kube_store::engine::{Batch, Engine, LogEngine, ScanCallback};
 use kube_store::{Config, EmbeddedStore, StoreExt};
 use tokio::runtime::Runtime;
 
@@ -22,7 +22,7 @@ impl AppendOnlyEngine {
 }
 
 impl Engine for AppendOnlyEngine {
-    fn scan(&self, _: &[u8], _: &mut Visit<'_>) -> std::io::Result<()> {
+    fn scan(&self, _: &[u8], _: &mut ScanCallback<'_>) -> std::io::Result<()> {
         Ok(())
     }
 

@@ -34,7 +34,7 @@ pub struct Config {
     /// restarting a store or member does not extend them. etcd's is 5 minutes when enabled. All members of a group must
     /// support it. Default never.
     pub lease_checkpoints: Option<Duration>,
-    /// Whether values are compressed in memory by a [`Packer`](crate::Packer), 256 revisions after they were written.
+    /// Whether values are compressed in memory by a [`ValueCompressor`](crate::ValueCompressor), 256 revisions after they were written.
     /// This costs a few microseconds per write, the same per value when a store is opened, and about one per read. The
     /// quota, the data on disk and all responses are unaffected, except that a watcher overtaken by a compaction at
     /// exactly its next revision gets no previous values for that revision, as in etcd. Default `false`.

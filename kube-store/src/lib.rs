@@ -76,6 +76,12 @@ pub mod testing;
 mod txn;
 mod watch;
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `CompressedValue`")]
+pub use self::CompressedValue as Packed;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ValueCompressor`")]
+pub use self::ValueCompressor as Packer;
 pub use config::{AutoCompaction, Config};
 pub use embedded::EmbeddedStore;
 pub use error::{Error, InvalidRequest, Precondition, Result};
@@ -90,7 +96,7 @@ pub use ext::{StoreExt, Swap};
 pub use key_value::{KeyRange, KeyValue, Revision};
 pub use lease::{LeaseRequest, LeaseResponse};
 pub use memory::MemoryStore;
-pub use packer::{Packed, Packer};
+pub use packer::{CompressedValue, ValueCompressor};
 pub use range::{RangeContent, RangeRequest, RangeResponse, Sort, SortOrder, SortTarget};
 pub use rooted::RootedStore;
 pub use store::{Store, StoreStatus};

@@ -23,21 +23,21 @@ const RENEWAL_FACTOR: usize = 16;
 /// to 32 KiB.
 ///
 /// ```
-/// let (mut packer, text) = (kube_store::Packer::default(), "and so on ".repeat(100));
+/// let (mut packer, text) = (kube_store::ValueCompressor::default(), "and so on ".repeat(100));
 /// let [first, second] = [1, 2].map(|number| format!("{number} {text}").into());
 /// assert!(packer.pack(&"/notes/1".into(), &first).is_none());
 /// assert_eq!(packer.pack(&"/notes/2".into(), &second).unwrap().unpack(), second);
 /// ```
 #[doc(alias = "Compressor")]
 #[derive(Debug, Default)]
-pub struct Packer {
+pub struct ValueCompressor {
     /// The candidate dictionaries, each with the compressed bytes it has produced since a newer one was tried.
     dictionaries: VecDeque<(Arc<CompressionDictionary>, usize)>,
 }
 
 /// A value compressed to a third of its size or less.
 #[derive(Debug, Clone)]
-pub struct Packed {
+pub struct CompressedValue {
     pub(crate) bytes: Bytes,
     pub(crate) dictionary: Arc<CompressionDictionary>,
     pub(crate) length: u32,
@@ -50,11 +50,11 @@ pub(crate) struct CompressionDictionary {
     value: Bytes,
 }
 
-impl Packer {
+impl ValueCompressor {
     /// Compresses a value. Returns `None` for a value under 256 bytes or over 32 KiB, and for one that becomes a
     /// dictionary for later values, which happens if no earlier value is similar, and occasionally otherwise.
     #[doc(alias = "compress")]
-    pub fn pack(&mut self, key: &Bytes, value: &Bytes) -> Option<Packed> {
+    pub fn pack(&mut self, key: &Bytes, value: &Bytes) -> Option<CompressedValue> {
         if !PACKED_SIZES.contains(&value.len()) {
             return None;
         }
@@ -82,7 +82,7 @@ impl Packer {
     }
 }
 
-impl Packed {
+impl CompressedValue {
     /// Decompresses the value.
     #[doc(alias = "decompress")]
     pub fn unpack(&self) -> Bytes {
@@ -96,10 +96,10 @@ impl CompressionDictionary {
         decompress_with_dict(packed, length as usize, &self.value).unwrap_or_default().into()
     }
 
-    fn pack(self: &Arc<Self>, value: &[u8]) -> Option<Packed> {
+    fn pack(self: &Arc<Self>, value: &[u8]) -> Option<CompressedValue> {
         let (packed, length) = (compress_with_dict(value, &self.value), value.len().try_into().ok()?);
         let is_good = packed.len() <= value.len() / 3 && self.unpack(&packed, length) == value;
-        is_good.then(|| Packed {
+        is_good.then(|| CompressedValue {
             bytes: Bytes::copy_from_slice(&packed),
             dictionary: Arc::clone(self),
             length,

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::Client;
 use crate::cache::{self, CacheFile, CacheRecord};
-use crate::{Attachment, Cached, NetworkList, Result};
+use crate::{Attachment, CachedAttachment, NetworkList, Result};
 
 impl Client {
     /// Lists the cached attachments of all networks. Corrupt entries are skipped.
@@ -12,7 +12,7 @@ impl Client {
     /// # Errors
     /// [`Error::Io`](crate::Error::Io) if the cache cannot be read.
     #[doc(alias = "GetCachedAttachments")]
-    pub async fn cached(&self) -> Result<Vec<Cached>> {
+    pub async fn cached(&self) -> Result<Vec<CachedAttachment>> {
         Ok(cache::list_records(&self.config, None).await?.iter().filter_map(CacheRecord::to_cached).collect())
     }
 
@@ -20,7 +20,7 @@ impl Client {
     ///
     /// # Errors
     /// [`Error::Io`](crate::Error::Io) if the cache cannot be read.
-    pub async fn cached_for(&self, attachment: &Attachment) -> Result<Vec<Cached>> {
+    pub async fn cached_for(&self, attachment: &Attachment) -> Result<Vec<CachedAttachment>> {
         Ok(cache::list_records(&self.config, Some(attachment))
             .await?
             .iter()
@@ -32,7 +32,7 @@ impl Client {
     ///
     /// # Errors
     /// [`Error::Io`](crate::Error::Io) if the cache file cannot be removed.
-    pub async fn forget(&self, cached: &Cached) -> Result<()> {
+    pub async fn forget(&self, cached: &CachedAttachment) -> Result<()> {
         cached.attachment.validate()?;
         CacheFile::new(&self.config, &cached.network.name, &cached.attachment).remove().await
     }

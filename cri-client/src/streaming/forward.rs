@@ -28,7 +28,7 @@ const ERROR_STREAM_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A port-forward connection to a sandbox; shutting it down closes only the write direction. If nothing listens on the
 /// port, the runtime reports that only after the connection is open: reading then fails with the runtime's message.
-pub struct Forwarded {
+pub struct PortForwardStream {
     data: DuplexStream,
     /// Resolves to the error that the runtime reports on the error stream, if any. `None` once it has been
     /// polled to completion.
@@ -36,9 +36,9 @@ pub struct Forwarded {
     _drop_guard: oneshot::Sender<()>,
 }
 
-impl fmt::Debug for Forwarded {
+impl fmt::Debug for PortForwardStream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Forwarded").field("data", &self.data).finish_non_exhaustive()
+        f.debug_struct("PortForwardStream").field("data", &self.data).finish_non_exhaustive()
     }
 }
 
@@ -47,7 +47,7 @@ impl fmt::Debug for Forwarded {
 /// # Errors
 /// [`Error::Stream`] if the URL is not of that form, the runtime is unreachable, or it does not support SPDY.
 #[doc(alias = "port_forward")]
-pub async fn forward(url: &str, port: u16) -> Result<Forwarded> {
+pub async fn forward(url: &str, port: u16) -> Result<PortForwardStream> {
     let host = authority(url)?;
     let tcp =
         TcpStream::connect(host).await.map_err(|e| Error::stream(format!("connecting to {host}"), e))?;
@@ -58,7 +58,7 @@ pub async fn forward(url: &str, port: u16) -> Result<Forwarded> {
 ///
 /// # Errors
 /// Fails in the same cases as [`forward`].
-pub async fn forward_over<S>(connection: S, url: &str, port: u16) -> Result<Forwarded>
+pub async fn forward_over<S>(connection: S, url: &str, port: u16) -> Result<PortForwardStream>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
@@ -72,7 +72,11 @@ where
     let (data, peer_end) = duplex(BUFFER_BYTES);
     let (drop_guard, dropped) = oneshot::channel();
     tokio::spawn(copy_data_stream(session, stream, peer_end, dropped));
-    Ok(Forwarded { data, remote_error: Some(Box::pin(read_error_stream(errors))), _drop_guard: drop_guard })
+    Ok(PortForwardStream {
+        data,
+        remote_error: Some(Box::pin(read_error_stream(errors))),
+        _drop_guard: drop_guard,
+    })
 }
 
 /// Copies the data stream, and keeps the session open until the copy has ended and the `Forwarded` has been
@@ -132,7 +136,7 @@ where
     Ok(Session::client(TokioIo::new(upgraded)))
 }
 
-impl AsyncRead for Forwarded {
+impl AsyncRead for PortForwardStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -150,7 +154,7 @@ impl AsyncRead for Forwarded {
     }
 }
 
-impl AsyncWrite for Forwarded {
+impl AsyncWrite for PortForwardStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.data).poll_write(cx, data)
     }

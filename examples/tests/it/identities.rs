@@ -15,7 +15,7 @@ use kube_api::{ApiServer, User, pki::Pki};
 use kube_ctrl::ControllerManager;
 use kube_netproxy::{Proxy, Userspace, UserspaceConfig};
 use kube_node::runtime::fake::FakeRuntime;
-use kube_node::{Agent, Clock, Files};
+use kube_node::{Clock, Kubelet, PodFilesMode};
 use kube_sched::Scheduler;
 use kube_store::MemoryStore;
 use serde_json::json;
@@ -53,7 +53,7 @@ fn kubelet_config(dir: &std::path::Path) -> kube_node::Config {
         node_ips: vec![IpAddr::from([192, 0, 2, 1])],
         eviction_hard: "memory.available<1Mi,nodefs.available<1Mi,imagefs.available<1Mi".parse().unwrap(),
         image_gc_high_percent: 100,
-        files: if machine::is_root() { Files::Write } else { Files::Skip },
+        files: if machine::is_root() { PodFilesMode::Write } else { PodFilesMode::Skip },
         ..kube_node::Config::default()
     }
 }
@@ -81,7 +81,7 @@ fn start_components(
     tokio::spawn(Proxy::new(client("system:kube-proxy", &[]), dataplane, config).run(stop.clone()));
     let runtime = Arc::new(FakeRuntime::new(Clock::system(), Vec::new()));
     let node = client("system:node:n", &["system:nodes"]);
-    let kubelet = Agent::new(node, runtime, Vec::new(), Clock::system(), kubelet_config(dir)).unwrap();
+    let kubelet = Kubelet::new(node, runtime, Vec::new(), Clock::system(), kubelet_config(dir)).unwrap();
     tokio::spawn(kubelet.run(stop.clone()));
 }
 

@@ -14,8 +14,8 @@ use kube_api::{ApiServer, User};
 use kube_ctrl::ControllerManager;
 use kube_ctrl_metrics::MetricsServer;
 use kube_node::runtime::fake::FakeRuntime;
-use kube_node::server::Allowed;
-use kube_node::{Agent, Clock, Files};
+use kube_node::server::AllowedClients;
+use kube_node::{Clock, Kubelet, PodFilesMode};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
@@ -46,12 +46,12 @@ async fn start_cluster(shutdown: &CancellationToken) -> Client {
     let runtime = Arc::new(FakeRuntime::new(clock, vec!["10.1.0.0/24".parse().unwrap()]));
     let config = kube_node::Config {
         node_name: "n1".into(),
-        files: Files::Skip,
+        files: PodFilesMode::Skip,
         node_ips: vec![[192, 0, 2, 1].into()],
         ..kube_node::Config::default()
     };
-    let kubelet = Agent::new(admin.clone(), runtime, Vec::new(), clock, config).unwrap();
-    kubelets.add("n1", kubelet.server(Allowed::default())).await;
+    let kubelet = Kubelet::new(admin.clone(), runtime, Vec::new(), clock, config).unwrap();
+    kubelets.add("n1", kubelet.server(AllowedClients::default())).await;
     tokio::spawn(kubelet.run(shutdown.clone()));
     tokio::spawn(metrics.run(admin.clone(), shutdown.clone()));
     admin

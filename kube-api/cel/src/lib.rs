@@ -85,6 +85,9 @@ pub use self::AuthorizerDecision as Ruling;
 #[deprecated(note = "renamed to `AuthorizerDecisions`")]
 pub use self::AuthorizerDecisions as Rulings;
 #[doc(hidden)]
+#[deprecated(note = "renamed to `ForeignObject`")]
+pub use self::ForeignObject as Foreign;
+#[doc(hidden)]
 #[deprecated(note = "renamed to `ForeignPosition`")]
 pub use self::ForeignPosition as Place;
 pub use authorizer::{AuthorizerCheck, AuthorizerDecision, AuthorizerDecisions};
@@ -94,7 +97,7 @@ pub use schema::escape;
 pub use scope::Scope;
 pub use text::Text;
 pub use types::Type;
-pub use value::{Foreign, ForeignPosition, Value};
+pub use value::{ForeignObject, ForeignPosition, Value};
 
 /// The cost limit for evaluating one expression (upstream's `PerCallLimit`).
 pub const MAX_COST: u64 = 1_000_000;

@@ -71,7 +71,7 @@ pub enum Value<'d> {
     /// An optional value.
     Optional(Option<Arc<Value<'d>>>),
     /// A position in a caller-provided object.
-    Foreign(&'d dyn Foreign, ForeignPosition),
+    Foreign(&'d dyn ForeignObject, ForeignPosition),
     /// A partly built authorization check.
     Authorizer(Arc<AuthorizerCheck>, AuthorizerBuilderStage),
     /// An authorization decision.
@@ -81,7 +81,7 @@ pub enum Value<'d> {
 }
 
 /// A caller-provided object that is not JSON and is accessed in place.
-pub trait Foreign: Debug + Send + Sync {
+pub trait ForeignObject: Debug + Send + Sync {
     /// The type name of the value at `place`.
     fn type_name(&self, place: &ForeignPosition) -> &'static str;
 
@@ -95,10 +95,10 @@ pub trait Foreign: Debug + Send + Sync {
     fn keys(&self, place: &ForeignPosition) -> Option<Vec<Arc<str>>>;
 }
 
-/// A position in a [`Foreign`] object, which defines the meaning of the fields.
+/// A position in a [`ForeignObject`] object, which defines the meaning of the fields.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ForeignPosition {
-    /// Identifies a part of the [`Foreign`] object.
+    /// Identifies a part of the [`ForeignObject`] object.
     pub part: u8,
     /// An optional key within the part of the object that `part` identifies.
     pub name: Option<Arc<str>>,

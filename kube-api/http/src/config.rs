@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use ipnet::{IpNet, Ipv4Net};
 use kube_api_clock::Clock;
-use kube_api_kinds::lookup::Webhook;
+use kube_api_kinds::lookup::InProcessWebhook;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::gates::FeatureGates;
 
 /// In-process webhooks, by host name.
 #[derive(Debug, Clone, Default)]
-pub struct Webhooks(BTreeMap<String, Arc<dyn Webhook>>);
+pub struct Webhooks(BTreeMap<String, Arc<dyn InProcessWebhook>>);
 
 // `Config` is publicly unwind safe, and a panic in the caller cannot leave a shared webhook handler in an
 // inconsistent state.
@@ -23,12 +23,12 @@ impl std::panic::RefUnwindSafe for Webhooks {}
 
 impl Webhooks {
     /// Registers `webhook` for `host`.
-    pub fn insert(&mut self, host: impl Into<String>, webhook: Arc<dyn Webhook>) {
+    pub fn insert(&mut self, host: impl Into<String>, webhook: Arc<dyn InProcessWebhook>) {
         self.0.insert(host.into(), webhook);
     }
 
     /// Returns the webhook that is registered for `host`.
-    pub fn get(&self, host: &str) -> Option<Arc<dyn Webhook>> {
+    pub fn get(&self, host: &str) -> Option<Arc<dyn InProcessWebhook>> {
         self.0.get(host).cloned()
     }
 }

@@ -39,7 +39,7 @@ pub trait Lookup: Send + Sync {
     }
 
     /// Returns the in-process webhook that is registered for `host`, if any.
-    fn webhook(&self, _host: &str) -> Option<Arc<dyn Webhook>> {
+    fn webhook(&self, _host: &str) -> Option<Arc<dyn InProcessWebhook>> {
         None
     }
 
@@ -61,7 +61,7 @@ pub trait Lookup: Send + Sync {
 /// connection. Its configuration object still determines which requests it receives, its timeout and its
 /// failure policy. Implemented for closures from the path and the review to the response.
 #[async_trait]
-pub trait Webhook: Send + Sync + 'static {
+pub trait InProcessWebhook: Send + Sync + 'static {
     /// Handles an `AdmissionReview` or a `ConversionReview` that was posted to `path`.
     ///
     /// # Errors
@@ -69,8 +69,12 @@ pub trait Webhook: Send + Sync + 'static {
     async fn review(&self, path: &str, review: Value) -> Result<Value, String>;
 }
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `InProcessWebhook`")]
+pub use self::InProcessWebhook as Webhook;
+
 #[async_trait]
-impl<F, A> Webhook for F
+impl<F, A> InProcessWebhook for F
 where
     F: Fn(String, Value) -> A + Send + Sync + 'static,
     A: Future<Output = Result<Value, String>> + Send,
@@ -80,7 +84,7 @@ where
     }
 }
 
-impl std::fmt::Debug for dyn Webhook {
+impl std::fmt::Debug for dyn InProcessWebhook {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Webhook")
     }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kube_api_kinds::apply::LiveObject;
 use kube_api_kinds::convert;
 use kube_api_kinds::kinds::{Kind, Kinds};
-use kube_api_kinds::lookup::{Lookup, Webhook};
+use kube_api_kinds::lookup::{InProcessWebhook, Lookup};
 use kube_api_schema::error::Result;
 use kube_api_schema::object;
 use kube_api_schema::object::{is_deleting, labels};
@@ -147,7 +147,7 @@ impl Lookup for ApiStateReader {
         self.config.dial_endpoints
     }
 
-    fn webhook(&self, host: &str) -> Option<Arc<dyn Webhook>> {
+    fn webhook(&self, host: &str) -> Option<Arc<dyn InProcessWebhook>> {
         self.config.webhooks.get(host)
     }
 

@@ -43,8 +43,8 @@ impl ResponseRenderer {
         }
     }
 
-    /// Returns the encoding of lists and watch events. Single objects stay JSON until the whole response is
-    /// re-encoded.
+    /// Returns the wire format of lists and watch events. A single object is converted from JSON later, with
+    /// the whole response.
     pub(crate) fn format(&self) -> ResponseFormat {
         self.format
     }

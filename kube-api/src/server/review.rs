@@ -18,7 +18,7 @@ use serde_json::{Map, Value, json};
 use super::call::ApiRequest;
 use super::input::parse;
 use super::{ApiServerState, respond};
-use crate::policy::auth::{Question, Verdict};
+use crate::policy::auth::{AuthorizationRequest, AuthorizationResult};
 use crate::registry::ExpectedBodyKind;
 
 impl ApiServerState {
@@ -70,10 +70,10 @@ impl ApiServerState {
         })
     }
 
-    async fn access_review_status(&self, request: &Question) -> Value {
+    async fn access_review_status(&self, request: &AuthorizationRequest) -> Value {
         let verdict = self.authorizer.judge(request).await;
         let mut status = json!({"allowed": verdict.is_allowed()});
-        if matches!(verdict, Verdict::Deny(_)) {
+        if matches!(verdict, AuthorizationResult::Deny(_)) {
             status["denied"] = true.into();
         }
         if !verdict.reason().is_empty() {
@@ -109,17 +109,17 @@ struct AccessReview<'r> {
 
 impl AccessReview<'_> {
     /// Validates the review and builds its authorization request. A SelfSubjectAccessReview is about the caller.
-    fn to_authorization_request(&self, caller: &User) -> Result<Question> {
+    fn to_authorization_request(&self, caller: &User) -> Result<AuthorizationRequest> {
         let is_self_review = self.kind.kind == "SelfSubjectAccessReview";
         ExpectedBodyKind::for_kind(self.kind).fail_if_invalid("", self.validate(is_self_review))?;
         let user = if is_self_review { caller.clone() } else { self.reviewed_user() };
         let attribute = |field: &str| text(self.object, &format!("/spec/resourceAttributes/{field}"));
         if self.spec_attributes("resourceAttributes").is_none() {
             let attribute = |field: &str| text(self.object, &format!("/spec/nonResourceAttributes/{field}"));
-            return Ok(Question::of_path(&user, attribute("verb"), attribute("path")));
+            return Ok(AuthorizationRequest::of_path(&user, attribute("verb"), attribute("path")));
         }
         let resource = ["group", "resource", "subresource"].map(attribute);
-        let mut request = Question::of_resource(
+        let mut request = AuthorizationRequest::of_resource(
             &user,
             attribute("verb"),
             resource,

@@ -15,7 +15,7 @@ use kube_api_schema::schema::FieldValidation;
 use super::ApiServerState;
 use super::call::ApiRequest;
 use super::input::{parse, parse_update, patch_type};
-use crate::policy::auth::{Attributes, Question};
+use crate::policy::auth::{Attributes, AuthorizationRequest};
 use crate::registry::{PatchType, ResourceRequestContext, WriteResult};
 
 /// The maximum number of attempts when the object is created or deleted concurrently.
@@ -174,7 +174,7 @@ impl ApiServerState {
             }
             let mut info = call.info.clone();
             info.verb = Verb::Create;
-            self.authorize(&Question::new(Attributes { user: call.user.clone(), info })).await?;
+            self.authorize(&AuthorizationRequest::new(Attributes { user: call.user.clone(), info })).await?;
             result = match edit {
                 UpsertBody::Apply(body) => registry.apply_new(subject, body, options).await,
                 UpsertBody::Replace(body) => registry.create(subject, body.clone(), options).await,

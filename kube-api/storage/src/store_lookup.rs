@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use kube_api_kinds::kinds::{Kind, Kinds};
-use kube_api_kinds::lookup::{Lookup, Webhook};
+use kube_api_kinds::lookup::{InProcessWebhook, Lookup};
 use kube_api_schema::error::Result;
 use kube_store::{KeyValue, Store, StoreExt};
 use serde_json::Value;
@@ -59,7 +59,7 @@ impl Lookup for StoreLookup {
         self.dials_endpoints
     }
 
-    fn webhook(&self, host: &str) -> Option<Arc<dyn Webhook>> {
+    fn webhook(&self, host: &str) -> Option<Arc<dyn InProcessWebhook>> {
         self.webhooks.get(host)
     }
 

@@ -9,8 +9,8 @@ use http::Request;
 use http_body::Frame;
 use http_body_util::{Full, StreamBody};
 use kube_api::audit::{
-    AuditError, AuditSink, Delivery, DeliveryMode, Event, Level, LogConfig, MemorySink, Policy, Stage,
-    WebhookConfig, log, webhook,
+    AuditDeliveryConfig, AuditError, AuditSink, DeliveryMode, Event, Level, LogConfig, MemorySink, Policy,
+    Stage, WebhookConfig, log, webhook,
 };
 use kube_api::{ApiServer, User};
 use kube_store::MemoryStore;
@@ -239,7 +239,7 @@ async fn audit_webhook_receives_event_lists() {
     let list = hooks.bodies.lock().unwrap().remove(0);
     assert_eq!((&list["kind"], list["items"].as_array().unwrap().len()), (&json!("EventList"), 2));
     assert_eq!(list["items"][0]["verb"], "create");
-    config.delivery = Delivery::to_log();
+    config.delivery = AuditDeliveryConfig::to_log();
     config.delivery.mode = DeliveryMode::BlockingStrict;
     let admin = server_with_audit(Policy::everything(Level::Metadata), webhook(&config).unwrap()).await;
     admin.get(CONFIG_MAPS).await.ok();

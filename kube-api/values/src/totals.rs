@@ -8,7 +8,13 @@ use serde_json::Value;
 
 use crate::quantity::Quantity;
 
-pub use sum::{Need, Sum};
+#[doc(hidden)]
+#[deprecated(note = "renamed to `PodResourceTotal`")]
+pub use self::PodResourceTotal as Sum;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ResourceRequirement`")]
+pub use self::ResourceRequirement as Need;
+pub use sum::{PodResourceTotal, ResourceRequirement};
 
 /// Quantities by resource name.
 #[doc(alias = "ResourceList")]
@@ -32,7 +38,7 @@ pub fn of_containers(spec: &Value, field: &str) -> Amounts {
 }
 
 fn sum_containers(spec: &Value, resources_of: impl Fn(&Value) -> Amounts) -> Amounts {
-    let mut sum = Sum::default();
+    let mut sum = PodResourceTotal::default();
     for container in items(&spec["initContainers"]) {
         if container["restartPolicy"] == "Always" {
             sum.stays(&resources_of(container))
@@ -88,7 +94,7 @@ pub fn add(sum: &mut Amounts, more: &Amounts) {
     }
 }
 
-impl Need for Amounts {
+impl ResourceRequirement for Amounts {
     fn add(&mut self, other: &Self) {
         add(self, other);
     }

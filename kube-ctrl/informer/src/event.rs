@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 
 use crate::Source;
 use crate::reflector::{RawEvent, Reflector};
-use crate::unreadable::{Unreadable, lenient_metadata};
+use crate::unreadable::{UndecodableObject, lenient_metadata};
 
 /// An error from decoding an object.
 pub type ReadError = Box<dyn std::error::Error + Send + Sync>;
@@ -28,7 +28,7 @@ pub enum Event<T> {
     /// An object was listed, added or modified.
     Applied(T),
     /// An object was listed, added or modified, but cannot be decoded. It still exists, so keep its last known version.
-    Unreadable(Box<Unreadable>),
+    Unreadable(Box<UndecodableObject>),
     /// An object was deleted; this is its final metadata.
     Deleted(Box<ObjectMeta>),
     /// The list is complete, as of this resource version.

@@ -8,7 +8,7 @@ mod listing;
 mod object;
 mod state;
 
-use crate::{Head, Key, ReadError, Source, Unreadable};
+use crate::{Key, ObjectIdentity, ReadError, Source, UndecodableObject};
 use cache::{CacheSyncStatus, SharedInformerCache};
 use kube::Resource;
 use object::{CachedObject, downcast, downcast_ref};
@@ -128,7 +128,7 @@ impl<K: Cached> Informer<K> {
     }
 
     /// Lists the existing objects whose latest version could not be decoded, ordered by key.
-    pub fn unreadable(&self) -> Vec<Arc<Unreadable>> {
+    pub fn unreadable(&self) -> Vec<Arc<UndecodableObject>> {
         self.cache.state.read().unreadable.values().cloned().collect()
     }
 
@@ -151,7 +151,7 @@ impl<K: Cached> Informer<K> {
     /// Calls `handler` for every object whose latest version cannot be decoded, and again, with `true`, when
     /// the object is deleted. The handler may be called for an unchanged object. It must be fast, since it
     /// runs on the watch task.
-    pub fn on_unreadable(&self, handler: impl Fn(&Unreadable, bool) + Send + Sync + 'static) {
+    pub fn on_unreadable(&self, handler: impl Fn(&UndecodableObject, bool) + Send + Sync + 'static) {
         self.cache.unreadable_handlers.write().push(Box::new(handler));
     }
 
@@ -228,7 +228,8 @@ impl<K: Cached> Informer<K> {
     /// Caches the JSON response to the caller's own write, decoding it only if the watch has not delivered it
     /// yet. An undecodable response is left to the watch.
     pub fn absorb_text(&self, text: &str, read: fn(&str) -> Result<K, ReadError>) {
-        let is_newer = state::revision(Some(&Head::of(text).version)) > self.cache.state.read().revision;
+        let is_newer =
+            state::revision(Some(&ObjectIdentity::of(text).version)) > self.cache.state.read().revision;
         if is_newer && let Ok(object) = read(text) {
             self.absorb(object);
         }

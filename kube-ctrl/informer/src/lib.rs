@@ -26,12 +26,12 @@
 //! loop {
 //!     match events.next().await.expect("it never ends") {
 //!         Event::Applied(pod) => names.push(Key::of(&pod).to_string()),
-//!         Event::Unreadable(pod) => names.push(format!("{}, whatever it is", pod.key())),
+//!         Event::Unreadable(pod) => names.push(format!("{} (undecodable)", pod.key())),
 //!         Event::Listed(_) => break,
 //!         _ => {}
 //!     }
 //! }
-//! assert_eq!(names, ["shop/broken, whatever it is", "shop/web"]);
+//! assert_eq!(names, ["shop/broken (undecodable)", "shop/web"]);
 //! # }
 //! ```
 //!
@@ -58,7 +58,7 @@
 //! |---|---|
 //! | `source`, `wire` | requests and responses |
 //! | `reflector`, `backoff` | the list-and-watch loop and its backoff |
-//! | `text` | an object's identity from raw JSON ([`Head`]), and a projection of the fields to decode ([`JsonProjection`]) |
+//! | `text` | an object's identity from raw JSON ([`ObjectIdentity`]), and a projection of the fields to decode ([`JsonProjection`]) |
 //! | `event`, `unreadable`, `warnings` | watch events, undecodable objects and warnings |
 //! | `informer`, `key` | the informer cache and object keys |
 //! | `field` | [`Field`], for fields that are optional in only some API versions |
@@ -88,6 +88,15 @@ mod wire;
 #[deprecated(note = "renamed to `JsonProjection`")]
 pub use self::JsonProjection as Sieve;
 #[doc(hidden)]
+#[deprecated(note = "renamed to `ObjectIdentity`")]
+pub use self::ObjectIdentity as Head;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `RawObject`")]
+pub use self::RawObject as Text;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `UndecodableObject`")]
+pub use self::UndecodableObject as Unreadable;
+#[doc(hidden)]
 #[deprecated(note = "renamed to `WatchedMap`")]
 pub use self::WatchedMap as Known;
 pub use event::{Event, ReadError, Versioned, decode, decode_metadata};
@@ -96,10 +105,10 @@ pub use informer::{Cached, Change, IndexFn, Informer, revision_of};
 pub use key::Key;
 pub use kube_api_clock::Clock;
 pub use source::{Source, seed_for};
-pub use text::{Head, JsonProjection};
-pub use unreadable::Unreadable;
+pub use text::{JsonProjection, ObjectIdentity};
+pub use unreadable::UndecodableObject;
 pub use watched_map::WatchedMap;
-pub use wire::Text;
+pub use wire::RawObject;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -13,7 +13,7 @@ use crate::backoff::WatchBackoff;
 use crate::source::{IDLE_TIMEOUT, WatchLines};
 use crate::warnings::WarningLog;
 use crate::wire::{self, ListPage, ListWatchStopReason, WatchEventType};
-use crate::{Head, Source, Unreadable};
+use crate::{ObjectIdentity, Source, UndecodableObject};
 
 /// An undecoded list or watch event. Objects are byte ranges into [`Reflector::text`], valid until the next
 /// event is requested.
@@ -216,23 +216,27 @@ impl Reflector {
 
     /// Records the resourceVersion of the most recently yielded object as the watch's resume point, and
     /// returns the object's identity.
-    pub(crate) fn advance_past(&mut self, at: &Range<usize>) -> Head<'_> {
-        let head = Head::of(self.text.get(at.clone()).unwrap_or_default());
+    pub(crate) fn advance_past(&mut self, at: &Range<usize>) -> ObjectIdentity<'_> {
+        let head = ObjectIdentity::of(self.text.get(at.clone()).unwrap_or_default());
         self.state.advance_version(&head.version, &mut self.backoff);
         head
     }
 
     /// Records a deleted object's resourceVersion as the watch's resume point, and clears its decode warning.
-    pub(crate) fn advance_past_deleted(&mut self, at: &Range<usize>) -> Head<'_> {
+    pub(crate) fn advance_past_deleted(&mut self, at: &Range<usize>) -> ObjectIdentity<'_> {
         if self.warnings.has_logged_objects() {
-            self.warnings.forget(&Head::of(self.text(at)).key());
+            self.warnings.forget(&ObjectIdentity::of(self.text(at)).key());
         }
         self.advance_past(at)
     }
 
     /// Wraps an object that failed to decode, and logs a warning once per resourceVersion.
-    pub(crate) fn unreadable(&mut self, at: &Range<usize>, error: &dyn std::error::Error) -> Unreadable {
-        let object = Unreadable::new(self.text(at));
+    pub(crate) fn unreadable(
+        &mut self,
+        at: &Range<usize>,
+        error: &dyn std::error::Error,
+    ) -> UndecodableObject {
+        let object = UndecodableObject::new(self.text(at));
         self.warnings.warn_undecodable(&object, error);
         object
     }

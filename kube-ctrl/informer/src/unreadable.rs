@@ -14,13 +14,13 @@ use crate::Key;
 /// Callers can still decode individual fields that they know are safe to use in isolation.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Unreadable {
+pub struct UndecodableObject {
     /// The object's metadata, without invalid fields.
     pub metadata: ObjectMeta,
     text: Box<str>,
 }
 
-impl Unreadable {
+impl UndecodableObject {
     pub(crate) fn new(text: &str) -> Self {
         Self { metadata: lenient_metadata(text), text: text.into() }
     }
@@ -69,7 +69,7 @@ mod tests {
     fn partial_decoding_drops_only_invalid_fields() {
         let text = r#"{"metadata": {"namespace": "ns", "name": "n", "uid": "u", "labels": {"a": 1}, "generation": "x"},
             "spec": {"podCIDR": "10.0.0.0/24", "taints": 7}, "status": []}"#;
-        let object = Unreadable::new(text);
+        let object = UndecodableObject::new(text);
         assert_eq!((object.key(), object.metadata.uid.as_deref()), (Key::new("ns", "n"), Some("u")));
         assert_eq!((&object.metadata.labels, object.metadata.generation), (&None, None));
         let spec: NodeSpec = object.part("spec");

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::error::Error;
 
-use crate::{Key, unreadable::Unreadable};
+use crate::{Key, unreadable::UndecodableObject};
 
 /// Tracks the warnings already logged, so that each is logged only once.
 #[derive(Debug)]
@@ -54,7 +54,7 @@ impl WarningLog {
     }
 
     /// Logs a decode failure, once per resourceVersion of the object.
-    pub(crate) fn warn_undecodable(&mut self, object: &Unreadable, error: &dyn Error) {
+    pub(crate) fn warn_undecodable(&mut self, object: &UndecodableObject, error: &dyn Error) {
         let (key, version) = (object.key(), object.metadata.resource_version.clone());
         if self.record_if_new(key.clone(), version.clone()) {
             let version = version.unwrap_or_default();

@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use crate::text::JsonScanner;
 
 /// An object's raw JSON, as the API server sent it.
-pub type Text = Box<RawValue>;
+pub type RawObject = Box<RawValue>;
 
 /// One page of a list response.
 #[derive(Default)]

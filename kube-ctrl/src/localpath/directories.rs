@@ -10,7 +10,7 @@ use std::fmt::Debug;
 /// Creating and removing a directory must both be idempotent: they may be called again after success or
 /// failure. An error is a message for the user.
 #[async_trait]
-pub trait Folders: Debug + Send + Sync + 'static {
+pub trait VolumeDirectories: Debug + Send + Sync + 'static {
     /// Creates an empty, world-writable directory unless it exists, and returns its path on the node.
     async fn make(&self, volume: &str) -> Result<String, String>;
 
@@ -18,15 +18,15 @@ pub trait Folders: Debug + Send + Sync + 'static {
     async fn remove(&self, volume: &str) -> Result<(), String>;
 
     /// Creates a volume on a node unless it exists, and returns its path there. This is the method that the provisioner calls; by default
-    /// it refuses a volume with a size, and delegates to [`Folders::make`].
-    async fn provision(&self, request: &Provision) -> Result<String, String> {
+    /// it refuses a volume with a size, and delegates to [`VolumeDirectories::make`].
+    async fn provision(&self, request: &ProvisionRequest) -> Result<String, String> {
         match request.bytes {
             Some(_) => Err("this node does not support sized volumes".to_owned()),
             None => self.make(&request.volume).await,
         }
     }
 
-    /// Removes a volume from a node. This is the method that the provisioner calls; by default it delegates to [`Folders::remove`].
+    /// Removes a volume from a node. This is the method that the provisioner calls; by default it delegates to [`VolumeDirectories::remove`].
     async fn remove_from(&self, _node: &str, volume: &str) -> Result<(), String> {
         self.remove(volume).await
     }
@@ -35,7 +35,7 @@ pub trait Folders: Debug + Send + Sync + 'static {
 /// A volume to create.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Provision {
+pub struct ProvisionRequest {
     /// The PV's name.
     pub volume: String,
     /// The node that the scheduler has selected.
@@ -48,7 +48,7 @@ pub struct Provision {
     pub fs_type: String,
 }
 
-/// In-memory [`Folders`], for simulated nodes and tests.
+/// In-memory [`VolumeDirectories`], for simulated nodes and tests.
 #[derive(Debug, Default)]
 pub struct MemoryFolders {
     volume_names: Mutex<BTreeSet<String>>,
@@ -62,13 +62,13 @@ impl MemoryFolders {
 }
 
 #[async_trait]
-impl Folders for MemoryFolders {
+impl VolumeDirectories for MemoryFolders {
     async fn make(&self, volume: &str) -> Result<String, String> {
         self.volume_names.lock().insert(volume.to_owned());
         Ok(format!("/simulated/{volume}"))
     }
 
-    async fn provision(&self, request: &Provision) -> Result<String, String> {
+    async fn provision(&self, request: &ProvisionRequest) -> Result<String, String> {
         self.make(&request.volume).await
     }
 

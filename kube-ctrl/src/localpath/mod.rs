@@ -5,10 +5,10 @@
 //!
 //! ```
 //! use std::sync::Arc;
-//! use kube_ctrl::localpath::{Folders, LocalPathProvisioner};
+//! use kube_ctrl::localpath::{VolumeDirectories, LocalPathProvisioner};
 //! use kube_ctrl::{Config, ControllerManager};
 //!
-//! fn provisioner(client: kube::Client, node: String, folders: Arc<dyn Folders>) -> ControllerManager {
+//! fn provisioner(client: kube::Client, node: String, folders: Arc<dyn VolumeDirectories>) -> ControllerManager {
 //!     let config = Config { controllers: Vec::new(), ..Config::default() };
 //!     ControllerManager::new(client, config)
 //!         .with(move |informers| LocalPathProvisioner::new(informers, [node], folders))
@@ -25,7 +25,13 @@ mod plan;
 #[cfg(test)]
 mod tests;
 
-pub use directories::{Folders, MemoryFolders, Provision};
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ProvisionRequest`")]
+pub use self::ProvisionRequest as Provision;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `VolumeDirectories`")]
+pub use self::VolumeDirectories as Folders;
+pub use directories::{MemoryFolders, ProvisionRequest, VolumeDirectories};
 
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, Wiring};
 use crate::storage::{self, PROVISIONED_BY, PROVISIONER as ASKED, SELECTED_NODE, annotation, claim_of};
@@ -55,14 +61,14 @@ pub struct LocalPathProvisioner {
     /// A node label. Volumes are also provisioned on nodes that have this label, in addition to the nodes
     /// named in `served`.
     label: Option<String>,
-    directories: Arc<dyn Folders>,
+    directories: Arc<dyn VolumeDirectories>,
 }
 
 /// The observed state of a PVC or PV that the local-path provisioner must act on.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum LocalPathReconcileInput {
-    /// A PVC needs a volume; its directory has been created, or creating it failed.
+    /// A PVC that needs a PV, with the result of creating the PV's directory.
     Wanted {
         /// The PVC to provision a volume for.
         claim: Arc<PersistentVolumeClaim>,
@@ -90,7 +96,7 @@ impl LocalPathProvisioner {
     pub fn new(
         informers: &Arc<Informers>,
         nodes: impl IntoIterator<Item = String>,
-        directories: Arc<dyn Folders>,
+        directories: Arc<dyn VolumeDirectories>,
     ) -> Self {
         Self {
             informers: informers.clone(),

@@ -1,6 +1,6 @@
 //! Plans the PV and PVC writes of the local-path provisioner.
 
-use super::{DRIVER, LocalPathReconcileInput, PROVISIONER, Provision};
+use super::{DRIVER, LocalPathReconcileInput, PROVISIONER, ProvisionRequest};
 use crate::runner::{Action, Delete, EventToRecord, Kind, Patch, Plan, Severity, Target, reference};
 use crate::storage::{
     PROVISIONED_BY, SELECTED_NODE, annotation, claim_of, requested_class, requested_size, size,
@@ -35,7 +35,7 @@ pub(super) fn provision_request(
     claim: &PersistentVolumeClaim,
     class: &StorageClass,
     node: &str,
-) -> Result<Provision, String> {
+) -> Result<ProvisionRequest, String> {
     let spec = claim.spec.clone().unwrap_or_default();
     let block = spec.volume_mode.as_deref() == Some("Block");
     let is_known = |(key, value): &(&String, &String)| match key.as_str() {
@@ -55,7 +55,7 @@ pub(super) fn provision_request(
     }
     let bytes = is_sized(class).then(|| u64::try_from(requested_size(claim).value()).unwrap_or(u64::MAX));
     let fs_type = parameter(class, "fsType").filter(|_| !block).cloned().unwrap_or_default();
-    Ok(Provision { volume: volume_name(claim), node: node.to_owned(), bytes, block, fs_type })
+    Ok(ProvisionRequest { volume: volume_name(claim), node: node.to_owned(), bytes, block, fs_type })
 }
 
 fn phase(volume: &PersistentVolume) -> Option<&str> {

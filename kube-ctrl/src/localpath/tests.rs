@@ -128,7 +128,7 @@ async fn local_path_size_limit_requires_backend_support() {
     #[derive(Debug)]
     struct BackendWithoutSizeLimits;
     #[async_trait::async_trait]
-    impl Folders for BackendWithoutSizeLimits {
+    impl VolumeDirectories for BackendWithoutSizeLimits {
         async fn make(&self, volume: &str) -> std::result::Result<String, String> {
             Ok(volume.to_owned())
         }

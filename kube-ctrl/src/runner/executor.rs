@@ -14,7 +14,7 @@ use kube::api::{
     PostParams, Preconditions, Request,
 };
 use kube::core::Status;
-use kube_ctrl_informer::Head;
+use kube_ctrl_informer::ObjectIdentity;
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -112,7 +112,7 @@ impl Executor {
             // Creation always fails in a terminating namespace, so an event would only be noise.
             Err(Error::Terminating(_)) => {}
             Err(error) => self.record_outcome(announce, Err(error)),
-            Ok(created) => self.record_outcome(announce, Ok(Head::of(created).name.into())),
+            Ok(created) => self.record_outcome(announce, Ok(ObjectIdentity::of(created).name.into())),
         }
         outcome.map(|_| ())
     }

@@ -50,7 +50,7 @@ struct InformerFactoryState {
     full_kinds: Option<HashSet<TypeId>>,
 }
 
-/// Returns the decoder for full objects or for stripped objects.
+/// Returns the decoder that keeps all fields, or the one that drops the fields that no controller reads.
 fn decoder<K: Kind>(full_objects: bool) -> fn(&str) -> Result<K, ReadError> {
     if full_objects { lean::read_full } else { lean::read }
 }

@@ -6,7 +6,7 @@ use super::{Cached, Informer};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::DynamicObject;
 use kube::core::PartialObjectMetaExt;
-use kube_ctrl_informer::Unreadable;
+use kube_ctrl_informer::UndecodableObject;
 use std::sync::Arc;
 
 const BY_UID: &str = "any uid";
@@ -59,7 +59,7 @@ fn with_undecodable<K: Cached>(
         |object: &Arc<K>| undecodable.iter().any(|undecodable| undecodable.metadata.uid == object.meta().uid);
     let decoded = decoded.into_iter().filter(|object| !is_stale(object));
     let decoded = decoded.map(|object| object as Arc<dyn DynObjectMetadata>);
-    let metadata_only = |object: &Arc<Unreadable>| -> Arc<dyn DynObjectMetadata> {
+    let metadata_only = |object: &Arc<UndecodableObject>| -> Arc<dyn DynObjectMetadata> {
         Arc::new(object.metadata.clone().into_response_partial::<DynamicObject>())
     };
     decoded

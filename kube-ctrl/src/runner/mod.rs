@@ -43,6 +43,9 @@ pub use self::ActionCounts as Steps;
 #[deprecated(note = "renamed to `EventToRecord`")]
 pub use self::EventToRecord as Note;
 #[doc(hidden)]
+#[deprecated(note = "renamed to `OtherKindObject`")]
+pub use self::OtherKindObject as Other;
+#[doc(hidden)]
 #[deprecated(note = "renamed to `ReconcileSummary`")]
 pub use self::ReconcileSummary as Look;
 #[doc(hidden)]
@@ -53,7 +56,7 @@ pub use executor::Executor;
 pub use informers::Informers;
 pub use kube_ctrl_informer::events::{EventWriter, Severity};
 pub use kube_ctrl_informer::{Cached, Change, IndexFn, Informer, Key, revision_of};
-pub use object::{Kind, Object, Other, Target, controller_of, controller_reference, reference};
+pub use object::{Kind, Object, OtherKindObject, Target, controller_of, controller_reference, reference};
 pub use queue::Queue;
 pub use reconcile::{Reconcile, Wiring};
 pub use recorder::Recorder;

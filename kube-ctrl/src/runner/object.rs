@@ -58,7 +58,7 @@ pub trait Kind:
 
     /// Wraps the object for use in an action.
     fn into_object(self) -> Object {
-        Object::Other(Other(Arc::new(self)))
+        Object::Other(OtherKindObject(Arc::new(self)))
     }
 }
 
@@ -96,19 +96,19 @@ impl<K: Kind> DynObject for K {
 
 /// An object of a kind without its own variant in [`Object`]. [`Object::get`] downcasts it.
 #[derive(Clone)]
-pub struct Other(Arc<dyn DynObject>);
+pub struct OtherKindObject(Arc<dyn DynObject>);
 
 // The wrapped object is immutable, so a panic cannot leave it inconsistent.
-impl std::panic::UnwindSafe for Other {}
-impl std::panic::RefUnwindSafe for Other {}
+impl std::panic::UnwindSafe for OtherKindObject {}
+impl std::panic::RefUnwindSafe for OtherKindObject {}
 
-impl Debug for Other {
+impl Debug for OtherKindObject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }
 }
 
-impl PartialEq for Other {
+impl PartialEq for OtherKindObject {
     fn eq(&self, other: &Self) -> bool {
         self.0.equals(other.0.as_any())
     }
@@ -160,7 +160,7 @@ macro_rules! kinds {
         pub enum Object {
             $(#[doc = concat!("A `", stringify!($kind), "`.")] $kind(Box<$module::$kind>),)*
             /// An object of any other kind.
-            Other(Other),
+            Other(OtherKindObject),
         }
 
         impl Object {

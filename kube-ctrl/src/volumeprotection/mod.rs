@@ -18,7 +18,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::api::storage::v1::VolumeAttributesClass;
 use kube::Resource;
-use kube_ctrl_informer::{Event, Source, Unreadable, decode, seed_for};
+use kube_ctrl_informer::{Event, Source, UndecodableObject, decode, seed_for};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -54,10 +54,14 @@ pub struct ClassProtectionController {
 
 /// An object whose protection finalizer must be added, or removed once the object is unused.
 #[derive(Debug)]
-pub struct Protected<K> {
+pub struct ProtectedObject<K> {
     object: Arc<K>,
     used: bool,
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ProtectedObject`")]
+pub use self::ProtectedObject as Protected;
 
 impl ClaimProtectionController {
     /// Creates the controller from shared informers.
@@ -128,7 +132,7 @@ fn classes_of_claim(claim: &PersistentVolumeClaim) -> Vec<String> {
 }
 
 /// Rebuilds a pod from the parts of an undecodable object that still decode.
-fn partial_pod(pod: &Unreadable) -> Pod {
+fn partial_pod(pod: &UndecodableObject) -> Pod {
     Pod { metadata: pod.metadata.clone(), spec: Some(pod.part("spec")), status: None }
 }
 
@@ -160,7 +164,7 @@ fn filter_needing_finalizer_change<K: Kind>(object: Option<Arc<K>>, finalizer: &
     })
 }
 
-fn plan<K: Kind>(view: &Protected<K>, finalizer: &str) -> Plan
+fn plan<K: Kind>(view: &ProtectedObject<K>, finalizer: &str) -> Plan
 where
     Object: From<K>,
 {
@@ -179,7 +183,7 @@ where
 }
 
 impl Reconcile for ClaimProtectionController {
-    type View = Protected<PersistentVolumeClaim>;
+    type View = ProtectedObject<PersistentVolumeClaim>;
 
     fn name(&self) -> &'static str {
         "persistentvolumeclaim-protection"
@@ -201,7 +205,7 @@ impl Reconcile for ClaimProtectionController {
             return Ok(None);
         };
         let used = is_terminating(object.as_ref()) && self.is_used(key).await?;
-        Ok(Some(Protected { object, used }))
+        Ok(Some(ProtectedObject { object, used }))
     }
 
     fn plan(&self, view: &Self::View, _: Timestamp) -> Plan {
@@ -210,7 +214,7 @@ impl Reconcile for ClaimProtectionController {
 }
 
 impl Reconcile for VolumeProtectionController {
-    type View = Protected<PersistentVolume>;
+    type View = ProtectedObject<PersistentVolume>;
 
     fn name(&self) -> &'static str {
         "persistentvolume-protection"
@@ -226,7 +230,7 @@ impl Reconcile for VolumeProtectionController {
         };
         let phase = object.status.as_ref().and_then(|status| status.phase.as_deref());
         let used = is_terminating(object.as_ref()) && phase == Some("Bound");
-        Ok(Some(Protected { object, used }))
+        Ok(Some(ProtectedObject { object, used }))
     }
 
     fn plan(&self, view: &Self::View, _: Timestamp) -> Plan {
@@ -235,7 +239,7 @@ impl Reconcile for VolumeProtectionController {
 }
 
 impl Reconcile for ClassProtectionController {
-    type View = Protected<VolumeAttributesClass>;
+    type View = ProtectedObject<VolumeAttributesClass>;
 
     fn name(&self) -> &'static str {
         "volumeattributesclass-protection-controller"
@@ -261,7 +265,7 @@ impl Reconcile for ClassProtectionController {
                 || !self.claims.by_index(BY_CLASS, &key.name).is_empty()
         };
         let used = is_terminating(object.as_ref()) && is_used();
-        Ok(Some(Protected { object, used }))
+        Ok(Some(ProtectedObject { object, used }))
     }
 
     fn plan(&self, view: &Self::View, _: Timestamp) -> Plan {

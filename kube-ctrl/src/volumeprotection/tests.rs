@@ -26,11 +26,11 @@ fn pvc_finalizer_is_removed_only_when_unused() {
     let metadata = json!({"name": "c", "deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers": ["x/y", PVC_FINALIZER]});
     let claim: PersistentVolumeClaim = serde_json::from_value(json!({"metadata": metadata})).unwrap();
     let object = filter_needing_finalizer_change(Some(Arc::new(claim.clone())), PVC_FINALIZER).unwrap();
-    assert_eq!(plan(&Protected { object: object.clone(), used: true }, PVC_FINALIZER), Plan::nothing());
+    assert_eq!(plan(&ProtectedObject { object: object.clone(), used: true }, PVC_FINALIZER), Plan::nothing());
     let mut free = claim.clone();
     free.metadata.finalizers = Some(vec!["x/y".to_owned()]);
     let expected = Plan::of(vec![Action::Update(free.clone().into())]);
-    assert_eq!(plan(&Protected { object, used: false }, PVC_FINALIZER), expected);
+    assert_eq!(plan(&ProtectedObject { object, used: false }, PVC_FINALIZER), expected);
     assert!(
         filter_needing_finalizer_change(Some(Arc::new(free)), PVC_FINALIZER).is_none(),
         "nothing to take away"
@@ -45,7 +45,7 @@ fn pvc_finalizer_is_added_when_missing() {
     let mut claim = PersistentVolumeClaim::default();
     claim.metadata.finalizers = Some(vec![PVC_FINALIZER.to_owned()]);
     assert_eq!(
-        plan(&Protected { object, used: false }, PVC_FINALIZER),
+        plan(&ProtectedObject { object, used: false }, PVC_FINALIZER),
         Plan::of(vec![Action::Update(claim.clone().into())])
     );
     assert!(

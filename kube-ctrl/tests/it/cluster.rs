@@ -97,12 +97,12 @@ macro_rules! on_both {
             use crate::cluster::ApiServerVariant;
 
             #[tokio::test(start_paused = true)]
-            async fn fake() {
+            async fn on_fake_api_server() {
                 super::$scenario(ApiServerVariant::Fake).await;
             }
 
             #[tokio::test(start_paused = true)]
-            async fn real() {
+            async fn on_real_api_server() {
                 super::$scenario(ApiServerVariant::Real).await;
             }
         }

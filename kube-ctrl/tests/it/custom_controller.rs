@@ -140,7 +140,7 @@ fn custom_kind_objects_compare_and_downcast() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn standalone_endpoints_controller_exposes_all_pod_fields() {
+async fn standalone_endpoints_controller_observes_untrimmed_pods() {
     let client = FakeApiServer::new(Clock::anchored("2026-01-01T00:00:00Z".parse().unwrap())).client();
     let service =
         json!({"metadata": {"name": "web"}, "spec": {"selector": {"app": "web"}, "ports": [{"port": 80}]}});

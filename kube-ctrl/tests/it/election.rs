@@ -4,7 +4,7 @@ use super::fake::FakeApiServer;
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::Api;
 use kube_ctrl::Clock;
-use kube_ctrl::leader::{self, Ended, LeaderConfig};
+use kube_ctrl::leader::{self, LeaderConfig, LeadershipEnd};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ impl LeaderElectionFixture {
         Self { client: FakeApiServer::new(clock).client(), clock, leaders: Arc::default() }
     }
 
-    fn add(&self, identity: &'static str) -> (CancellationToken, tokio::task::JoinHandle<Ended>) {
+    fn add(&self, identity: &'static str) -> (CancellationToken, tokio::task::JoinHandle<LeadershipEnd>) {
         let (shutdown, leading) = (CancellationToken::new(), self.leaders.clone());
         let config = LeaderConfig { identity: identity.into(), clock: self.clock, ..LeaderConfig::default() };
         let (client, token) = (self.client.clone(), shutdown.clone());
@@ -59,7 +59,7 @@ async fn leader_election_hands_over_immediately_on_shutdown() {
     assert_eq!(candidates.lease().await, ("first".into(), 0));
 
     stop.cancel();
-    assert_eq!(first.await.unwrap(), Ended::Shutdown);
+    assert_eq!(first.await.unwrap(), LeadershipEnd::Shutdown);
     assert_eq!(candidates.lease().await.0, "");
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!(candidates.leaders(), ["second"]);

@@ -5,7 +5,7 @@ use super::faults::{assert_converges_under_faults, settle};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
-use kube_ctrl::localpath::{Folders, LocalPathProvisioner, MemoryFolders, PROVISIONER};
+use kube_ctrl::localpath::{LocalPathProvisioner, MemoryFolders, PROVISIONER, VolumeDirectories};
 use kube_ctrl::{Config, ControllerManager};
 use serde_json::{Value, json};
 use std::sync::Arc;

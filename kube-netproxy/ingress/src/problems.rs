@@ -48,7 +48,7 @@ impl WarningEventReporter {
         Self { recorder, reported: HashSet::new(), since: Instant::now() }
     }
 
-    /// Takes the complete list of current problems, and records those not yet reported.
+    /// Records a Warning Event for each of the current configuration problems that has not been reported yet.
     pub(crate) fn report(&mut self, problems: Vec<(ObjectReference, WarningEvent)>) {
         let mut previous = std::mem::take(&mut self.reported);
         if self.since.elapsed() >= REPORT_INTERVAL {

@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn claim_frame_round_trips_and_other_frames_are_ignored() {
+    fn virtual_ip_claim_frame_round_trips_and_other_frames_are_ignored() {
         let (from, addresses) = ([2; 6], ["192.0.2.7", "2001:db8::7"].map(|text| text.parse().unwrap()));
         let frame = claim(from, &addresses);
         let (sender, read) = parse_claim(&frame).unwrap();

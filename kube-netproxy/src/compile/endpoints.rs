@@ -12,7 +12,7 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::ServicePort;
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 
-use crate::{Backend, Config, Family, Protocol, Target};
+use crate::{Backend, Config, Family, FrontendAction, Protocol};
 
 /// The conditions, locality and topology hints of one endpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -86,11 +86,11 @@ impl PortEndpoints {
 
     /// Returns the endpoints to use under the `Cluster` traffic policy, honoring topology hints, or the
     /// action to take if there are none.
-    pub(super) fn cluster_target(&self) -> Target {
+    pub(super) fn cluster_target(&self) -> FrontendAction {
         let near = self
             .applicable_hint()
             .and_then(|hint| self.pick(|state| state.ready && hint(state) == TopologyHint::Here));
-        near.or_else(|| self.usable(|_| true)).map_or(Target::Reject, Target::Balance)
+        near.or_else(|| self.usable(|_| true)).map_or(FrontendAction::Reject, FrontendAction::Balance)
     }
 
     /// Selects the hint to apply, node before zone: every ready endpoint must have it, and at least one must
@@ -105,11 +105,11 @@ impl PortEndpoints {
     }
 
     /// Returns the endpoints to use under the `Local` traffic policy, or the action to take if there are none.
-    pub(super) fn local_target(&self) -> Target {
+    pub(super) fn local_target(&self) -> FrontendAction {
         match self.usable(|state| state.local) {
-            Some(backends) => Target::Balance(backends),
-            None if self.usable(|_| true).is_some() => Target::Drop,
-            None => Target::Reject,
+            Some(backends) => FrontendAction::Balance(backends),
+            None if self.usable(|_| true).is_some() => FrontendAction::Drop,
+            None => FrontendAction::Reject,
         }
     }
 

@@ -10,7 +10,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::compile;
-use crate::{Config, Destination, Family, Frontend, FrontendKey, Protocol, Ruleset, Target};
+use crate::{Config, Destination, Family, Frontend, FrontendAction, FrontendKey, Protocol, Ruleset};
 
 #[derive(Debug, Clone)]
 struct ModelEndpoint {
@@ -170,9 +170,9 @@ fn actual_outcome(
     };
     let inside = matches!(client, ConnectionOrigin::Pod | ConnectionOrigin::Node);
     match frontend.local.as_ref().filter(|_| !inside).unwrap_or(&frontend.target) {
-        Target::Reject => ConnectionOutcome::Refused,
-        Target::Drop => ConnectionOutcome::Dropped,
-        Target::Balance(backends) => {
+        FrontendAction::Reject => ConnectionOutcome::Refused,
+        FrontendAction::Drop => ConnectionOutcome::Dropped,
+        FrontendAction::Balance(backends) => {
             assert!(backends.iter().all(|backend| backend.port == 8080));
             let host = |address: IpAddr| match address {
                 IpAddr::V4(address) => address.octets()[3],

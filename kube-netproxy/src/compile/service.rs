@@ -11,7 +11,8 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use super::endpoints::PortEndpoints;
 use super::health::{HealthCheck, NoLocalEndpointsCounts};
 use crate::{
-    Config, Destination, Family, Frontend, FrontendKey, Guarded, Masquerade, Protocol, ServiceRules, Target,
+    Config, Destination, Family, Frontend, FrontendAction, FrontendKey, Masquerade, Protocol, ServiceRules,
+    SourceRangeFilter,
 };
 
 /// The session affinity timeout, in seconds, if the Service sets none: three hours, the API's default.
@@ -21,7 +22,7 @@ const DEFAULT_AFFINITY_SECONDS: u32 = 10_800;
 #[derive(Debug, Default)]
 pub(super) struct CompiledService {
     pub(super) rules: ServiceRules,
-    pub(super) guarded: BTreeMap<FrontendKey, Guarded>,
+    pub(super) guarded: BTreeMap<FrontendKey, SourceRangeFilter>,
     pub(super) health: Option<HealthCheck>,
     pub(super) unserved: NoLocalEndpointsCounts,
 }
@@ -128,7 +129,7 @@ impl<'a> PortCompiler<'a> {
     fn compile(&self, cluster_ip: IpAddr, endpoints: &PortEndpoints, out: &mut CompiledService) {
         let internal_local = self.spec.internal_traffic_policy.as_deref() == Some("Local");
         let internal = if internal_local { endpoints.local_target() } else { endpoints.cluster_target() };
-        out.unserved.internal.increment_if(self.family, internal == Target::Drop);
+        out.unserved.internal.increment_if(self.family, internal == FrontendAction::Drop);
         let inside = self.frontend(internal, None, self.masquerade);
         self.add(Destination::Address(cluster_ip), self.port.port, inside, out);
 
@@ -143,7 +144,9 @@ impl<'a> PortCompiler<'a> {
         }
         let node_port = self.port.node_port.filter(|port| *port > 0);
         let accessible = node_port.is_some() || !self.ingress.is_empty() || !external.is_empty();
-        out.unserved.external.increment_if(self.family, accessible && outside.local == Some(Target::Drop));
+        out.unserved
+            .external
+            .increment_if(self.family, accessible && outside.local == Some(FrontendAction::Drop));
         if let Some(node_port) = node_port {
             self.add(Destination::NodePort(self.family), node_port, outside, out);
         }
@@ -157,7 +160,12 @@ impl<'a> PortCompiler<'a> {
         }
     }
 
-    fn frontend(&self, target: Target, local: Option<Target>, masquerade: Masquerade) -> Arc<Frontend> {
+    fn frontend(
+        &self,
+        target: FrontendAction,
+        local: Option<FrontendAction>,
+        masquerade: Masquerade,
+    ) -> Arc<Frontend> {
         Arc::new(Frontend { service: self.name.clone(), target, local, affinity: self.affinity, masquerade })
     }
 
@@ -167,10 +175,12 @@ impl<'a> PortCompiler<'a> {
         if self.source_ranges.is_empty() {
             return self.add(destination, self.port.port, frontend.clone(), out);
         }
-        let closed = self.frontend(Target::Drop, None, self.masquerade);
+        let closed = self.frontend(FrontendAction::Drop, None, self.masquerade);
         self.add(destination, self.port.port, closed, out);
         if let Some(key) = self.key(destination, self.port.port) {
-            out.guarded.entry(key).or_insert_with(|| Guarded::new(frontend.clone(), &self.source_ranges));
+            out.guarded
+                .entry(key)
+                .or_insert_with(|| SourceRangeFilter::new(frontend.clone(), &self.source_ranges));
         }
     }
 

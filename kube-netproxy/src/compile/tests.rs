@@ -6,7 +6,9 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::{Compiler, compile};
-use crate::{Config, Destination, Family, Frontend, FrontendKey, Masquerade, Protocol, Ruleset, Target};
+use crate::{
+    Config, Destination, Family, Frontend, FrontendAction, FrontendKey, Masquerade, Protocol, Ruleset,
+};
 
 fn service(name: &str, spec: Value) -> Service {
     serde_json::from_value(json!({"metadata": {"name": name, "namespace": "default"}, "spec": spec})).unwrap()
@@ -26,11 +28,13 @@ fn config() -> Config {
     Config { node_name: "here".into(), ..Config::default() }
 }
 
-fn show(target: &Target) -> String {
+fn show(target: &FrontendAction) -> String {
     match target {
-        Target::Balance(backends) => backends.iter().map(ToString::to_string).collect::<Vec<_>>().join(","),
-        Target::Reject => "reject".into(),
-        Target::Drop => "drop".into(),
+        FrontendAction::Balance(backends) => {
+            backends.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+        }
+        FrontendAction::Reject => "reject".into(),
+        FrontendAction::Drop => "drop".into(),
     }
 }
 
@@ -190,7 +194,7 @@ fn source_ranges_restrict_load_balancer_ip() {
     let sources = |config: &Config| {
         let ruleset = compile([&balanced], [&slice("web-1", "web", two_endpoints())], config);
         let (key, closed) = ruleset.frontends().nth(1).unwrap();
-        assert_eq!(closed.target, Target::Drop, "for those who do not know of sources");
+        assert_eq!(closed.target, FrontendAction::Drop, "for those who do not know of sources");
         let guarded = ruleset.guarded(key).unwrap();
         assert_eq!(guarded.frontend.target.backends().len(), 2);
         guarded.sources.iter().map(ToString::to_string).collect::<Vec<_>>()

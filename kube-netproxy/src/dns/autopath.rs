@@ -17,7 +17,7 @@ use super::{Answer, Records};
 #[doc(alias = "autopath")]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Shortcuts {
+pub enum AutopathMode {
     /// Disables server-side search path resolution.
     None,
     /// Resolves the search path server-side only if it ends at a name in the cluster domain.

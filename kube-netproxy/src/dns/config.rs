@@ -7,7 +7,7 @@ use std::time::Duration;
 use hickory_proto::rr::Name;
 use ipnet::IpNet;
 
-use super::Shortcuts;
+use super::AutopathMode;
 use crate::{Error, Result};
 
 /// The configuration of the cluster DNS server.
@@ -22,7 +22,7 @@ pub struct Config {
     pub stub_domains: BTreeMap<String, Vec<SocketAddr>>,
     /// The extent of server-side search path resolution (autopath) for [watched
     /// pods](super::Dns::with_pods_of). Default: cluster names only.
-    pub shortcuts: Shortcuts,
+    pub shortcuts: AutopathMode,
     /// The node's search domains, which follow the cluster's in its pods' search path. Default: none.
     pub search_domains: Vec<String>,
     /// CIDRs of the allowed clients; queries from others are refused. Default: empty, all clients are allowed.
@@ -49,7 +49,7 @@ impl Default for Config {
             cluster_domain: "cluster.local".into(),
             upstreams: Vec::new(),
             stub_domains: BTreeMap::new(),
-            shortcuts: Shortcuts::default(),
+            shortcuts: AutopathMode::default(),
             search_domains: Vec::new(),
             clients: Vec::new(),
             ttl: 30,
@@ -106,7 +106,7 @@ impl Config {
             .iter()
             .map(String::as_str)
             .chain(["."])
-            .filter(|_| self.shortcuts == Shortcuts::All);
+            .filter(|_| self.shortcuts == AutopathMode::All);
         let names: std::result::Result<_, _> = domains.map(Name::from_ascii).collect();
         names.map_err(|error| Error::Invalid { field: "search_domains", reason: error.to_string() })
     }

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use serde::de::DeserializeOwned;
 
-use super::{Config, Shortcuts};
+use super::{AutopathMode, Config};
 use crate::{Error, Result};
 
 pub(super) type ConfigMapData = BTreeMap<String, String>;
@@ -25,9 +25,9 @@ impl Config {
         }
         self.shortcuts = match data.get("shortcuts").map(|text| text.trim()) {
             None => self.shortcuts,
-            Some("None") => Shortcuts::None,
-            Some("Cluster") => Shortcuts::Cluster,
-            Some("All") => Shortcuts::All,
+            Some("None") => AutopathMode::None,
+            Some("Cluster") => AutopathMode::Cluster,
+            Some("All") => AutopathMode::All,
             Some(_) => {
                 return Err(Error::Invalid {
                     field: "shortcuts",

@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 
 use super::cache::ResponseCache;
 use super::message::UDP_LIMIT;
-use super::{Config, Shortcuts};
+use super::{AutopathMode, Config};
 use crate::Result as Settled;
 
 /// Number of passes over the list of upstream servers before a query fails.
@@ -29,7 +29,7 @@ const MAX_DATAGRAM: usize = 4096;
 /// Forwards queries to upstream servers, with a response cache, a timeout and a concurrency limit.
 #[derive(Debug)]
 pub(super) struct DnsForwarder {
-    pub(super) shortcuts: Shortcuts,
+    pub(super) shortcuts: AutopathMode,
     /// Search domains that pods try after the cluster's domains, ending with the root.
     pub(super) search_domains: Vec<Name>,
     upstreams: Vec<SocketAddr>,

@@ -6,7 +6,7 @@
 //!
 //! Upstream responses are cached for their TTL, including `NXDOMAIN`. An upstream that does not respond is tried last
 //! for a while. Stub domains have their own nameservers. A [ConfigMap](Dns::with_config_map) can configure all these
-//! servers, and [watched pods](Dns::with_pods_of) get their search path resolved server-side ([`Shortcuts`]).
+//! servers, and [watched pods](Dns::with_pods_of) get their search path resolved server-side ([`AutopathMode`]).
 //!
 //! DNSSEC and zone transfers are not supported.
 //!
@@ -38,7 +38,10 @@ mod resolver;
 mod upstreams;
 mod watches;
 
-pub use autopath::Shortcuts;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `AutopathMode`")]
+pub use self::AutopathMode as Shortcuts;
+pub use autopath::AutopathMode;
 pub use config::Config;
 pub use driver::Dns;
 pub use records::{Answer, Records};

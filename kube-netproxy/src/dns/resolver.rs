@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use super::autopath::{self, SearchPathResult};
 use super::forward::DnsForwarder;
 use super::message::{authoritative_response, empty_response};
-use super::{Answer, Records, Shortcuts};
+use super::{Answer, AutopathMode, Records};
 
 /// The query resolver, shared by the UDP and TCP listeners.
 #[derive(Debug)]
@@ -86,7 +86,7 @@ impl DnsResolver {
             (self.forwarder.read().clone(), self.pod_namespaces.read(), query.query_type);
         let namespace = pod_namespaces
             .get(&client.to_canonical())
-            .filter(|_| kind.is_ip_addr() && forwarder.shortcuts != Shortcuts::None);
+            .filter(|_| kind.is_ip_addr() && forwarder.shortcuts != AutopathMode::None);
         match namespace.and_then(|namespace| autopath::search_cluster(records, namespace, &query.name)) {
             Some(SearchPathResult::Cluster(name)) => {
                 let Answer::Records { answers, .. } = records.lookup(&name, kind) else {
@@ -100,7 +100,7 @@ impl DnsResolver {
                     || records.soa(),
                 ))
             }
-            Some(SearchPathResult::External(relative_name)) if forwarder.shortcuts == Shortcuts::All => {
+            Some(SearchPathResult::External(relative_name)) if forwarder.shortcuts == AutopathMode::All => {
                 QueryResolution::Pending(Box::pin(async move {
                     let found = autopath::search_upstream(&forwarder, &relative_name, kind).await;
                     found.map_or(nxdomain, |(name, found)| {

@@ -141,8 +141,8 @@ impl BalancingChainSpec {
         rule
     }
 
-    /// Builds the DNAT to the endpoint that the `slot` register selects, by its index within the Service or
-    /// by its session affinity ID.
+    /// Builds the DNAT rule that looks up the endpoint by the number in a register: its index within the
+    /// Service, or the ID remembered for session affinity.
     fn dnat_to_endpoint(&self, layout: &TableLayout, remember: Option<u32>) -> Vec<Expr> {
         let registers = layout.registers();
         let (address, port) = (registers.slot + 1, registers.slot + 1 + registers.width);

@@ -17,7 +17,7 @@ use super::policy::PolicyTable;
 use crate::netlink::{NetfilterSocket, NftablesMonitor};
 use crate::policy::PolicyRules;
 use crate::{
-    Applied, Change, Changes, Config, Dataplane, Error, Family, FrontendKey, Result, Ruleset, Version,
+    Change, Changes, Config, Dataplane, Error, Family, FrontendKey, Result, Ruleset, SyncStats, Version,
 };
 
 /// The nftables dataplane, in the network namespace of the thread that created it.
@@ -148,7 +148,7 @@ impl Dataplane for Nftables {
         Ok(())
     }
 
-    async fn apply(&self, ruleset: &Ruleset) -> Result<Applied> {
+    async fn apply(&self, ruleset: &Ruleset) -> Result<SyncStats> {
         let _sync_guard = self.sync_lock.lock().await;
         if self.services.claim() {
             self.inner.lock().invalidate();
@@ -178,7 +178,7 @@ impl Dataplane for Nftables {
         true
     }
 
-    async fn apply_policies(&self, rules: &PolicyRules) -> Result<Applied> {
+    async fn apply_policies(&self, rules: &PolicyRules) -> Result<SyncStats> {
         let _sync_guard = self.sync_lock.lock().await;
         let disturbed = self.policies.claim();
         let rules = rules.clone();
@@ -262,7 +262,7 @@ impl NftablesState {
         self.state = CachedServiceTables::new(&self.config);
     }
 
-    fn run(&mut self, job: RulesetSyncJob) -> Result<(Applied, StaleConntrackEntries)> {
+    fn run(&mut self, job: RulesetSyncJob) -> Result<(SyncStats, StaleConntrackEntries)> {
         self.monitor.set_subscribed(!job.is_full && job.changes.len() < MONITOR_PAUSE_THRESHOLD);
         let result = self.apply_changes(job);
         self.monitor.set_subscribed(true);
@@ -271,7 +271,7 @@ impl NftablesState {
 
     /// Applies ruleset changes in one transaction. Returns the sync statistics and the stale conntrack
     /// entries that remain to be deleted in the background.
-    fn apply_changes(&mut self, mut job: RulesetSyncJob) -> Result<(Applied, StaleConntrackEntries)> {
+    fn apply_changes(&mut self, mut job: RulesetSyncJob) -> Result<(SyncStats, StaleConntrackEntries)> {
         let rebuilt = self.state.version.is_none();
         let mut batch = NetlinkBatch::transaction(SUBSYSTEM, Ack::Last);
         let empty = batch.count();
@@ -304,12 +304,12 @@ impl NftablesState {
         }
         self.state.version = Some(version);
         delete_with_filters(&mut self.socket, &mut stale);
-        Ok((Applied { rebuilt, added: cost.added, removed: cost.removed }, stale))
+        Ok((SyncStats { rebuilt, added: cost.added, removed: cost.removed }, stale))
     }
 
-    fn apply_policies(&mut self, rules: &PolicyRules) -> Result<Applied> {
+    fn apply_policies(&mut self, rules: &PolicyRules) -> Result<SyncStats> {
         let mut batch = NetlinkBatch::transaction(SUBSYSTEM, Ack::Last);
-        let (empty, mut applied) = (batch.count(), Applied::default());
+        let (empty, mut applied) = (batch.count(), SyncStats::default());
         // The policy tables' contents are unknown until the kernel commits the transaction, so after a panic
         // or an error in between they are recreated.
         let mut tables = std::mem::take(&mut self.policies);

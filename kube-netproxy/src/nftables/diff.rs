@@ -15,7 +15,7 @@ use super::element::{
 use super::expr::Verdict;
 use super::layout::{TableLayout, map};
 use super::object::{NftMessageType, TABLE, TableWriter};
-use crate::{Backend, Config, Destination, Family, Frontend, FrontendKey, Masquerade, Target};
+use crate::{Backend, Config, Destination, Family, Frontend, FrontendAction, FrontendKey, Masquerade};
 
 /// A frontend (a Service address and port) as installed in the kernel, with its endpoints in the order of
 /// their map indexes.
@@ -339,7 +339,7 @@ impl ServiceTable {
 impl InstalledFrontend {
     fn new(spec: DesiredFrontend, old: Option<&Self>) -> Self {
         let DesiredFrontend { frontend, sources } = spec;
-        let local = frontend.local.as_ref().map(Target::backends).unwrap_or_default();
+        let local = frontend.local.as_ref().map(FrontendAction::backends).unwrap_or_default();
         let cluster = assign_slots(old.map_or(&[], |old| &old.cluster), frontend.target.backends());
         let local = assign_slots(old.map_or(&[], |old| &old.local), local);
         let before = old.map(|old| &old.endpoint_ids).cloned().unwrap_or_default();
@@ -382,22 +382,22 @@ impl InstalledFrontend {
         self.target_verdict(&self.frontend.target, self.cluster.len(), false, node_port, snat)
     }
 
-    fn external_verdict(&self, target: &Target, node_port: bool) -> Verdict<ServiceChain> {
+    fn external_verdict(&self, target: &FrontendAction, node_port: bool) -> Verdict<ServiceChain> {
         self.target_verdict(target, self.local.len(), true, node_port, SnatScope::Never)
     }
 
     fn target_verdict(
         &self,
-        target: &Target,
+        target: &FrontendAction,
         endpoints: usize,
         local: bool,
         node_port: bool,
         snat: SnatScope,
     ) -> Verdict<ServiceChain> {
         match target {
-            Target::Reject => Verdict::Goto(ServiceChain::Reject),
-            Target::Drop => Verdict::Drop,
-            Target::Balance(_) => Verdict::Goto(ServiceChain::Balance(BalancingChainSpec {
+            FrontendAction::Reject => Verdict::Goto(ServiceChain::Reject),
+            FrontendAction::Drop => Verdict::Drop,
+            FrontendAction::Balance(_) => Verdict::Goto(ServiceChain::Balance(BalancingChainSpec {
                 endpoints: u32::try_from(endpoints).unwrap_or(LOCAL_SLOTS),
                 local,
                 node_port,

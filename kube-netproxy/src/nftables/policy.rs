@@ -23,7 +23,7 @@ use super::expr::{AddressField, Expr, Verdict};
 use super::layout::{host_order_bytes, match_cidr};
 use super::object::{MapSpec, NftMessageType, POLICY_TABLE, TableWriter, hooks};
 use crate::Family;
-use crate::policy::{Allowance, Peers, PolicyRules, PortRange};
+use crate::policy::{AllowRule, Peers, PolicyRules, PortRange};
 
 const RECEIVERS: &str = "receivers";
 const SENDERS: &str = "senders";
@@ -43,7 +43,7 @@ pub(super) struct PolicyTable {
 
 #[derive(Debug, Default)]
 struct PolicyTableContents {
-    chains: BTreeMap<String, (AddressField, Arc<[Allowance]>)>,
+    chains: BTreeMap<String, (AddressField, Arc<[AllowRule]>)>,
     sets: BTreeMap<String, BTreeSet<IpAddr>>,
     senders: BTreeMap<IpAddr, String>,
     receivers: BTreeMap<IpAddr, String>,
@@ -75,7 +75,7 @@ impl PolicyTableContents {
         image
     }
 
-    fn add_peer_sets(&mut self, allowances: &[Allowance], rules: &PolicyRules, family: Family) {
+    fn add_peer_sets(&mut self, allowances: &[AllowRule], rules: &PolicyRules, family: Family) {
         for allowance in allowances {
             if let Peers::Group(group) = &allowance.peers {
                 let members = rules.groups.get(group).into_iter().flatten();
@@ -249,7 +249,7 @@ fn change(
 }
 
 /// Builds the nftables rule for an allow rule. Returns `None` for an `ipBlock` of the other IP family.
-fn allow_rule(allowance: &Allowance, side: AddressField, family: Family) -> Option<Vec<Expr>> {
+fn allow_rule(allowance: &AllowRule, side: AddressField, family: Family) -> Option<Vec<Expr>> {
     let mut rule = match &allowance.peers {
         Peers::Anybody => vec![],
         Peers::Group(group) => {

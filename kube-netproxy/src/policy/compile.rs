@@ -8,7 +8,7 @@ use super::builtin::{BuiltinComponent, NAMESPACE};
 use super::pod_info::PodInfo;
 use super::policies::{Policies, PolicyDirection};
 use super::rule::{ParsedRule, PodPeer, RulePeer, RulePort};
-use super::rules::{Allowance, Peers, PolicyRules, PortRange};
+use super::rules::{AllowRule, Peers, PolicyRules, PortRange};
 use crate::Protocol;
 
 type NamedPeerIpSet = (Arc<str>, BTreeSet<IpAddr>);
@@ -41,13 +41,13 @@ impl Policies {
         pod: &PodInfo,
         direction: PolicyDirection,
         groups: &mut BTreeMap<Arc<str>, BTreeSet<IpAddr>>,
-    ) -> Option<Arc<[Allowance]>> {
+    ) -> Option<Arc<[AllowRule]>> {
         let selecting = self.selecting_policies(pod, direction);
         let mut allowances = BTreeSet::new();
         for (policy, rules) in &selecting {
             for rule in *rules {
                 for (peers, ports) in self.expand_rule(rule, pod, direction, groups) {
-                    allowances.insert(Allowance { policy: policy.name.clone(), peers, ports });
+                    allowances.insert(AllowRule { policy: policy.name.clone(), peers, ports });
                 }
             }
         }

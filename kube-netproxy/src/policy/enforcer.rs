@@ -19,7 +19,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::builtin::{MANAGED_BY, NAMESPACE};
-use super::gate::{Gate, PolicyEnforcementRequest};
+use super::gate::{PodStartGate, PolicyEnforcementRequest};
 use super::policies::Policies;
 use crate::compile::key;
 use crate::{Dataplane, Error, Result};
@@ -33,7 +33,7 @@ pub struct EnforcerConfig {
     pub min_sync_period: Duration,
     /// Delay before a failed sync is retried. Default: 1 s.
     pub retry_period: Duration,
-    /// Maximum time for which the [`Gate`] delays a new pod's startup while its policies are applied.
+    /// Maximum time for which the [`PodStartGate`] delays a new pod's startup while its policies are applied.
     /// Default: 20 s.
     #[doc(alias = "timeout")]
     pub patience: Duration,
@@ -61,7 +61,7 @@ pub struct Enforcer {
     client: Client,
     dataplane: Arc<dyn Dataplane>,
     config: EnforcerConfig,
-    gate: Gate,
+    gate: PodStartGate,
     admissions: mpsc::Receiver<PolicyEnforcementRequest>,
     ready: watch::Sender<bool>,
 }
@@ -111,13 +111,13 @@ impl Enforcer {
     #[must_use]
     pub fn new(client: Client, dataplane: Arc<dyn Dataplane>, config: EnforcerConfig) -> Self {
         let (sender, admissions) = mpsc::channel(ADMISSION_QUEUE_SIZE);
-        let gate = Gate { admissions: sender, admission_timeout: config.patience };
+        let gate = PodStartGate { admissions: sender, admission_timeout: config.patience };
         Self { client, dataplane, config, gate, admissions, ready: watch::Sender::default() }
     }
 
     /// Returns the gate that blocks the node's new pods until their policies are enforced.
     #[must_use]
-    pub fn gate(&self) -> Gate {
+    pub fn gate(&self) -> PodStartGate {
         self.gate.clone()
     }
 

@@ -28,12 +28,12 @@ pub(super) type PolicyEnforcementRequest = (NewPod, oneshot::Sender<()>);
 /// Blocks a new pod's startup until its network policies are enforced. Clones refer to the same
 /// [`Enforcer`](super::Enforcer).
 #[derive(Debug, Clone)]
-pub struct Gate {
+pub struct PodStartGate {
     pub(super) admissions: mpsc::Sender<PolicyEnforcementRequest>,
     pub(super) admission_timeout: Duration,
 }
 
-impl Gate {
+impl PodStartGate {
     /// Waits until the policies that apply to the pod are enforced. Call this after setting up the pod's
     /// network and before starting its first process.
     ///

@@ -3,7 +3,7 @@
 //! [`Policies`] holds pods, namespaces and policies, and [`Policies::decide`], a pure function, evaluates a
 //! connection against them. [`Policies::rules_for`] compiles them into the [`PolicyRules`] of one node, which
 //! a [`Dataplane`](crate::Dataplane) enforces. [`Enforcer`] watches a cluster and does this continuously, and
-//! its [`Gate`] blocks a new pod until its policies are enforced.
+//! its [`PodStartGate`] blocks a new pod until its policies are enforced.
 //!
 //! ```
 //! use kube_netproxy::policy::{Flow, Policies};
@@ -54,8 +54,14 @@ mod rules;
 #[cfg(test)]
 mod tests;
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `AllowRule`")]
+pub use self::AllowRule as Allowance;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `PodStartGate`")]
+pub use self::PodStartGate as Gate;
 pub use enforcer::{Enforcer, EnforcerConfig};
 pub use flow::{Decision, Flow, Verdict};
-pub use gate::{Gate, NewPod};
+pub use gate::{NewPod, PodStartGate};
 pub use policies::Policies;
-pub use rules::{Allowance, Peers, PolicyRules, PortRange};
+pub use rules::{AllowRule, Peers, PolicyRules, PortRange};

@@ -167,8 +167,8 @@ impl Policies {
         self.namespaces.retain(|name, _| names.contains(name));
     }
 
-    /// Returns the policies that are missing from `names`, except deleted policies that stay enforced until
-    /// their namespace has no pods.
+    /// Returns the cached policies that a relist, `names`, no longer contains. Skips deleted policies that
+    /// stay enforced until their namespace has no pods.
     pub(super) fn policies_not_in(&self, names: &BTreeSet<String>) -> Vec<String> {
         let active = self.policies.keys().filter(|name| !self.retired.contains(*name));
         active.map(ToString::to_string).filter(|name| !names.contains(name)).collect()

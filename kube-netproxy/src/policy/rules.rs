@@ -17,9 +17,9 @@ use crate::Protocol;
 #[non_exhaustive]
 pub struct PolicyRules {
     /// The allowed ingress traffic, by pod IP.
-    pub ingress: BTreeMap<IpAddr, Arc<[Allowance]>>,
+    pub ingress: BTreeMap<IpAddr, Arc<[AllowRule]>>,
     /// The allowed egress traffic, by pod IP.
-    pub egress: BTreeMap<IpAddr, Arc<[Allowance]>>,
+    pub egress: BTreeMap<IpAddr, Arc<[AllowRule]>>,
     /// Whether `egress` also applies to traffic from a pod to its own node; see
     /// [`Dataplane::honours_egress_to_node`](crate::Dataplane::honours_egress_to_node).
     pub egress_to_node: bool,
@@ -30,7 +30,7 @@ pub struct PolicyRules {
 /// One allow rule: the peers and ports that a policy permits.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
-pub struct Allowance {
+pub struct AllowRule {
     /// The policy that this rule comes from, as `namespace/name`.
     pub policy: Arc<str>,
     /// The allowed peers.
@@ -80,8 +80,8 @@ impl PolicyRules {
     /// Whether these rules allow a new connection. Only the policies of pods on this node are considered.
     #[must_use]
     pub fn allows(&self, flow: &Flow) -> bool {
-        let side = |pods: &BTreeMap<IpAddr, Arc<[Allowance]>>, pod, other| {
-            let allows = |allowance: &Allowance| {
+        let side = |pods: &BTreeMap<IpAddr, Arc<[AllowRule]>>, pod, other| {
+            let allows = |allowance: &AllowRule| {
                 self.peers_contain(&allowance.peers, other)
                     && allowance.ports.is_none_or(|ports| {
                         ports.protocol == flow.protocol && (ports.first..=ports.last).contains(&flow.port)

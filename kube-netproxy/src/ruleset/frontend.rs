@@ -131,7 +131,7 @@ pub enum Masquerade {
 
 /// The action taken for a new connection to a frontend.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Target {
+pub enum FrontendAction {
     /// Forwards to one of these endpoints, chosen uniformly at random. The list is sorted, deduplicated and
     /// never empty.
     Balance(Arc<[Backend]>),
@@ -141,7 +141,7 @@ pub enum Target {
     Drop,
 }
 
-impl Target {
+impl FrontendAction {
     /// Returns the endpoints; empty if connections are rejected or dropped.
     #[must_use]
     pub fn backends(&self) -> &[Backend] {
@@ -158,10 +158,10 @@ pub struct Frontend {
     /// The owning Service port as `namespace/service:port`, for display.
     pub service: Arc<str>,
     /// The action for new connections. If `local` is set, it applies only to connections from inside the cluster.
-    pub target: Target,
+    pub target: FrontendAction,
     /// With `externalTrafficPolicy: Local`, the action for connections from outside the cluster, which keep
     /// their source address.
-    pub local: Option<Target>,
+    pub local: Option<FrontendAction>,
     /// The session affinity timeout (`sessionAffinity: ClientIP`), in seconds since the client's last connection.
     pub affinity: Option<u32>,
     /// The clients whose traffic is masqueraded.

@@ -6,6 +6,8 @@ mod set;
 mod source_ranges;
 
 pub use changes::{Change, Changes, Version};
-pub use frontend::{Backend, Destination, Family, Frontend, FrontendKey, Masquerade, Protocol, Target};
+pub use frontend::{
+    Backend, Destination, Family, Frontend, FrontendAction, FrontendKey, Masquerade, Protocol,
+};
 pub use set::{Ruleset, ServiceRules};
-pub use source_ranges::Guarded;
+pub use source_ranges::SourceRangeFilter;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::changes::ChangeJournal;
-use super::{Change, Changes, Frontend, FrontendKey, Guarded, Version};
+use super::{Change, Changes, Frontend, FrontendKey, SourceRangeFilter, Version};
 
 /// The rules of one Service.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub struct Ruleset {
     services: BTreeMap<Arc<str>, Arc<ServiceRules>>,
     claims: BTreeMap<FrontendKey, Vec<ServiceFrontendCandidate>>,
     /// Source-restricted frontends, keyed by the Service's `namespace/name`.
-    guarded: BTreeMap<Arc<str>, BTreeMap<FrontendKey, Guarded>>,
+    guarded: BTreeMap<Arc<str>, BTreeMap<FrontendKey, SourceRangeFilter>>,
     local_endpoints: BTreeMap<IpAddr, usize>,
     journal: ChangeJournal,
 }
@@ -67,7 +67,7 @@ impl Ruleset {
 
     /// Replaces a Service's source-restricted frontends. Each needs a frontend at the same address in the Service's
     /// [`ServiceRules`], for dataplanes that do not support source ranges.
-    pub fn set_guarded(&mut self, service: &str, guarded: BTreeMap<FrontendKey, Guarded>) {
+    pub fn set_guarded(&mut self, service: &str, guarded: BTreeMap<FrontendKey, SourceRangeFilter>) {
         let old = match guarded.is_empty() {
             true => self.guarded.remove(service),
             false => self.guarded.insert(Arc::from(service), guarded.clone()),
@@ -146,7 +146,7 @@ impl Ruleset {
     /// Returns the frontend that `loadBalancerSourceRanges` restricts at an address and port, if any. For
     /// such a key, [`Ruleset::frontend`] returns a fallback that drops all traffic.
     #[must_use]
-    pub fn guarded(&self, key: &FrontendKey) -> Option<&Guarded> {
+    pub fn guarded(&self, key: &FrontendKey) -> Option<&SourceRangeFilter> {
         if self.guarded.is_empty() {
             return None;
         }

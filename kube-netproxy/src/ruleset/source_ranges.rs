@@ -13,14 +13,14 @@ use super::Frontend;
 #[doc(alias = "loadBalancerSourceRanges")]
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Guarded {
+pub struct SourceRangeFilter {
     /// The frontend for connections from the allowed sources.
     pub frontend: Arc<Frontend>,
     /// The allowed source CIDRs: sorted, non-overlapping, of the frontend's IP family.
     pub sources: Arc<[IpNet]>,
 }
 
-impl Guarded {
+impl SourceRangeFilter {
     /// Restricts `frontend` to the given source CIDRs, which may overlap.
     #[must_use]
     pub fn new(frontend: Arc<Frontend>, sources: &[IpNet]) -> Self {

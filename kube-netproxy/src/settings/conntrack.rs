@@ -17,13 +17,13 @@ const SECTION: &str = "KubeProxyConntrackConfiguration";
 #[doc(alias = "conntrack")]
 #[derive(Debug, Clone)]
 #[non_exhaustive]
-pub struct Tracking {
+pub struct ConntrackSettings {
     per_core: u64,
     least: u64,
     fixed: Vec<(&'static str, u64)>,
 }
 
-impl Tracking {
+impl ConntrackSettings {
     pub(super) fn read(section: &Value, errors: &mut ValidationErrors) -> Self {
         let mut number = |name: &str, field: &str| {
             errors.parse(

@@ -15,7 +15,7 @@ use kube_api_compat::yaml;
 use serde_json::Value;
 
 use crate::{Config, Error, Result};
-pub use conntrack::Tracking;
+pub use conntrack::ConntrackSettings;
 use document::{API_VERSION, KIND, KubeProxyConfiguration, ProxyModeConfig};
 
 /// The settings of a proxy and its process, from a `KubeProxyConfiguration` (`kubeproxy.config.k8s.io/v1alpha1`).
@@ -51,7 +51,7 @@ pub struct Settings {
     /// The sync period. The proxy is unhealthy if a change stays unsynced for twice this long.
     pub sync_period: Duration,
     /// The conntrack sysctls that the process should set.
-    pub tracking: Tracking,
+    pub tracking: ConntrackSettings,
     config_file: KubeProxyConfiguration,
 }
 
@@ -235,7 +235,7 @@ fn build_settings(document: KubeProxyConfiguration, errors: &mut ValidationError
         local_traffic,
         node_ports,
         sync_period: errors.parse_duration("SyncPeriod", &rules.sync_period),
-        tracking: Tracking::read(document.rest.get("conntrack").unwrap_or(&Value::Null), errors),
+        tracking: ConntrackSettings::read(document.rest.get("conntrack").unwrap_or(&Value::Null), errors),
         config_file: document,
     }
 }

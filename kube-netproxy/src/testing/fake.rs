@@ -7,7 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 
-use crate::{Applied, Change, Changes, Dataplane, Error, Frontend, FrontendKey, Result, Ruleset, Version};
+use crate::{Change, Changes, Dataplane, Error, Frontend, FrontendKey, Result, Ruleset, SyncStats, Version};
 
 /// An in-memory dataplane that records the rules, updating them incrementally like a real one.
 #[derive(Debug, Default)]
@@ -19,7 +19,7 @@ pub struct FakeDataplane {
 struct FakeDataplaneState {
     version: Option<Version>,
     entries: BTreeMap<Change, Option<Arc<Frontend>>>,
-    history: Vec<Applied>,
+    history: Vec<SyncStats>,
     failures: usize,
 }
 
@@ -47,7 +47,7 @@ impl FakeDataplane {
 
     /// Returns the statistics of every sync so far.
     #[must_use]
-    pub fn history(&self) -> Vec<Applied> {
+    pub fn history(&self) -> Vec<SyncStats> {
         self.state.lock().history.clone()
     }
 
@@ -59,7 +59,7 @@ impl FakeDataplane {
 
 #[async_trait]
 impl Dataplane for FakeDataplane {
-    async fn apply(&self, ruleset: &Ruleset) -> Result<Applied> {
+    async fn apply(&self, ruleset: &Ruleset) -> Result<SyncStats> {
         self.state.lock().apply(ruleset)
     }
 
@@ -70,14 +70,14 @@ impl Dataplane for FakeDataplane {
 }
 
 impl FakeDataplaneState {
-    fn apply(&mut self, ruleset: &Ruleset) -> Result<Applied> {
+    fn apply(&mut self, ruleset: &Ruleset) -> Result<SyncStats> {
         if self.failures > 0 {
             self.failures -= 1;
             self.version = None;
             let source = std::io::Error::from(std::io::ErrorKind::Interrupted);
             return Err(Error::Io { action: "apply the rules", source });
         }
-        let mut applied = Applied { rebuilt: self.version.is_none(), ..Applied::default() };
+        let mut applied = SyncStats { rebuilt: self.version.is_none(), ..SyncStats::default() };
         let changes = match ruleset.changes_since(self.version) {
             Changes::These(these) => these,
             Changes::All => {
@@ -94,7 +94,7 @@ impl FakeDataplaneState {
         Ok(applied)
     }
 
-    fn apply_change(&mut self, change: Change, ruleset: &Ruleset, applied: &mut Applied) {
+    fn apply_change(&mut self, change: Change, ruleset: &Ruleset, applied: &mut SyncStats) {
         let desired = match change {
             Change::Frontend(key) => ruleset.frontend(&key).map(|frontend| Some(frontend.clone())),
             Change::LocalEndpoint(address) => ruleset.is_local_endpoint(&address).then_some(None),

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use kube_store_contract::{Suite, suite};
 
 use crate::{
-    Applied, Backend, Dataplane, Destination, Frontend, FrontendKey, Masquerade, Protocol, Ruleset,
-    ServiceRules, Target,
+    Backend, Dataplane, Destination, Frontend, FrontendAction, FrontendKey, Masquerade, Protocol, Ruleset,
+    ServiceRules, SyncStats,
 };
 
 /// Runs the conformance suite on an empty dataplane, and leaves it empty.
@@ -32,7 +32,7 @@ pub fn dataplane_checks<'a>() -> Suite<dyn Dataplane + 'a> {
     suite![starts_from_nothing, applies_differences, takes_another_ruleset, starts_again_after_cleanup]
 }
 
-const NO_CHANGES: Applied = Applied { rebuilt: false, added: 0, removed: 0 };
+const NO_CHANGES: SyncStats = SyncStats { rebuilt: false, added: 0, removed: 0 };
 
 /// Applies an empty ruleset and then a ruleset with two Services, and returns the latter.
 async fn apply_two_services(dataplane: &dyn Dataplane) -> Ruleset {
@@ -89,7 +89,7 @@ async fn starts_again_after_cleanup(dataplane: &dyn Dataplane) {
 fn service(number: u8, endpoints: &[u8]) -> ServiceRules {
     let backend = |number: &u8| Backend { address: IpAddr::from([127, 127, 1, *number]), port: 8080 };
     let backends: Arc<[Backend]> = endpoints.iter().map(backend).collect();
-    let target = if backends.is_empty() { Target::Reject } else { Target::Balance(backends) };
+    let target = if backends.is_empty() { FrontendAction::Reject } else { FrontendAction::Balance(backends) };
     let key = FrontendKey {
         destination: Destination::Address(IpAddr::from([127, 127, 0, number])),
         protocol: Protocol::Tcp,

@@ -73,12 +73,18 @@ impl RoundRobinBalancer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Masquerade, Target};
+    use crate::{FrontendAction, Masquerade};
 
     fn frontend(hosts: &[u8], affinity: Option<u32>) -> Arc<Frontend> {
         let backends = hosts.iter().map(|host| backend(*host)).collect();
         let (service, masquerade) = ("default/web:".into(), Masquerade::Outside);
-        Arc::new(Frontend { service, target: Target::Balance(backends), local: None, affinity, masquerade })
+        Arc::new(Frontend {
+            service,
+            target: FrontendAction::Balance(backends),
+            local: None,
+            affinity,
+            masquerade,
+        })
     }
 
     fn backend(host: u8) -> Backend {

@@ -14,8 +14,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::balancer::RoundRobinBalancer;
 use super::{tcp, udp};
 use crate::{
-    Applied, Change, Changes, Dataplane, Destination, Error, Family, FrontendKey, Protocol, Result, Ruleset,
-    Version,
+    Change, Changes, Dataplane, Destination, Error, Family, FrontendKey, Protocol, Result, Ruleset,
+    SyncStats, Version,
 };
 
 /// Limits and timeouts of the userspace dataplane.
@@ -91,7 +91,12 @@ impl Userspace {
         self.listeners.lock().get(key).map(|listener| listener.address)
     }
 
-    async fn sync_frontend(&self, key: FrontendKey, ruleset: &Ruleset, applied: &mut Applied) -> Result<()> {
+    async fn sync_frontend(
+        &self,
+        key: FrontendKey,
+        ruleset: &Ruleset,
+        applied: &mut SyncStats,
+    ) -> Result<()> {
         let Some(frontend) = ruleset.frontend(&key) else {
             applied.removed += usize::from(self.listeners.lock().remove(&key).is_some());
             return Ok(());
@@ -167,9 +172,9 @@ async fn bind<T, F: Future<Output = std::io::Result<T>>>(
 #[async_trait]
 impl Dataplane for Userspace {
     /// Applies the ruleset one listener at a time, so the update is not atomic across Services.
-    async fn apply(&self, ruleset: &Ruleset) -> Result<Applied> {
+    async fn apply(&self, ruleset: &Ruleset) -> Result<SyncStats> {
         let mut state = self.state.lock().await;
-        let mut applied = Applied { rebuilt: state.is_none(), ..Applied::default() };
+        let mut applied = SyncStats { rebuilt: state.is_none(), ..SyncStats::default() };
         let keys: Vec<FrontendKey> = match ruleset.changes_since(state.take()) {
             Changes::These(these) => these.into_iter().filter_map(frontend_key).collect(),
             Changes::All => {

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use kube_netproxy::testing::{FakeDataplane, dataplane_suite};
-use kube_netproxy::{Applied, Dataplane, Error, HealthPorts, Metrics, Proxy, Result, Ruleset, Status};
+use kube_netproxy::{
+    Dataplane, Error, HealthPorts, Metrics, Proxy, ProxySyncStatus, Result, Ruleset, SyncStats,
+};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
@@ -17,7 +19,7 @@ use crate::objects::{config, named_service, service, slice};
 struct ProxyFixture {
     cluster: FakeApiServer,
     dataplane: Arc<FakeDataplane>,
-    status: watch::Receiver<Status>,
+    status: watch::Receiver<ProxySyncStatus>,
     metrics: Metrics,
     shutdown: CancellationToken,
     task: tokio::task::JoinHandle<kube_netproxy::Result<()>>,
@@ -205,8 +207,8 @@ impl Dataplane for FailingPrepareDataplane {
         Err(Error::Io { action: "prepare", source: std::io::ErrorKind::Interrupted.into() })
     }
 
-    async fn apply(&self, _: &Ruleset) -> Result<Applied> {
-        Ok(Applied::default())
+    async fn apply(&self, _: &Ruleset) -> Result<SyncStats> {
+        Ok(SyncStats::default())
     }
 
     async fn cleanup(&self) -> Result<()> {

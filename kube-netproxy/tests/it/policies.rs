@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use fastrand::Rng;
 use kube_netproxy::policy::{Enforcer, EnforcerConfig, Flow, NewPod, Policies, PolicyRules};
-use kube_netproxy::{Applied, Config, Dataplane, Error, Nftables, Protocol, Result, Ruleset};
+use kube_netproxy::{Config, Dataplane, Error, Nftables, Protocol, Result, Ruleset, SyncStats};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
@@ -282,16 +282,16 @@ struct RecordingDataplane {
 
 #[async_trait]
 impl Dataplane for RecordingDataplane {
-    async fn apply(&self, _: &Ruleset) -> Result<Applied> {
-        Ok(Applied::default())
+    async fn apply(&self, _: &Ruleset) -> Result<SyncStats> {
+        Ok(SyncStats::default())
     }
 
-    async fn apply_policies(&self, rules: &PolicyRules) -> Result<Applied> {
+    async fn apply_policies(&self, rules: &PolicyRules) -> Result<SyncStats> {
         if self.fails.load(std::sync::atomic::Ordering::Relaxed) {
             return Err(Error::Malformed { what: "luck" });
         }
         self.applied.lock().push(rules.clone());
-        Ok(Applied::default())
+        Ok(SyncStats::default())
     }
 
     async fn cleanup(&self) -> Result<()> {

@@ -63,7 +63,8 @@ impl ParsedTable {
         self.elements_of(map).map(|(key, number)| (format!("{map} {key}"), chain(number).clone())).collect()
     }
 
-    /// Returns the endpoint indexes and the endpoints of each Service address and port, as unordered sets.
+    /// Returns the endpoints of each Service address and port, and their round-robin numbers in the nftables
+    /// map, as sets.
     fn endpoints(&self) -> BTreeMap<(String, bool), (BTreeSet<u32>, BTreeSet<String>)> {
         let mut endpoints = BTreeMap::<_, (BTreeSet<_>, BTreeSet<_>)>::new();
         let sticky: BTreeSet<_> =

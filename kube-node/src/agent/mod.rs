@@ -16,4 +16,4 @@ pub(crate) mod tests;
 
 pub use graceful_shutdown::{ShutdownGrace, ShutdownSwitch};
 pub(crate) use pod_table::PodTable;
-pub use run::Agent;
+pub use run::Kubelet;

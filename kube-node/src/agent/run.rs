@@ -25,7 +25,7 @@ use super::{
 use crate::{
     Clock, Result, cgroups,
     claims::DraManager,
-    config::{Config, Files},
+    config::{Config, PodFilesMode},
     devices::DeviceManager,
     events::KubeletEventRecorder,
     image::ImagePullManager,
@@ -38,7 +38,7 @@ use crate::{
     pod::status::PodStatusContext,
     podresources,
     seam::{Runtime, ShutdownSource, StoragePlugin},
-    server::{Allowed, KubeletServer},
+    server::{AllowedClients, KubeletServer},
     volumes::{AttachedVolumes, LocalVolumes, StoragePlugins, VolumeManager},
     worker::{PodTerminationTracker, PodWorkerContext},
 };
@@ -54,7 +54,7 @@ macro_rules! together {
 /// The kubelet registers the Node, maintains its status and Lease, and runs one worker per pod. Dropping it
 /// or shutting it down leaves containers running, and the next kubelet on the same runtime adopts them.
 #[doc(alias = "kubelet")]
-pub struct Agent {
+pub struct Kubelet {
     client: Client,
     runtime: Arc<dyn Runtime>,
     plugins: StoragePlugins,
@@ -81,13 +81,13 @@ struct KubeletSharedState {
     ledger: PodOwnershipRecords,
 }
 
-impl std::fmt::Debug for Agent {
+impl std::fmt::Debug for Kubelet {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Agent").field("config", &self.config).finish_non_exhaustive()
+        f.debug_struct("Kubelet").field("config", &self.config).finish_non_exhaustive()
     }
 }
 
-impl Agent {
+impl Kubelet {
     /// Creates a kubelet without starting it. Fails with `Invalid` if the configuration is invalid, or if the
     /// DRA claim checkpoint of an earlier kubelet cannot be read.
     pub fn new(
@@ -98,7 +98,7 @@ impl Agent {
         config: Config,
     ) -> Result<Self> {
         config.validate()?;
-        let root = (config.files == Files::Write).then_some(config.root_dir.as_path());
+        let root = (config.files == PodFilesMode::Write).then_some(config.root_dir.as_path());
         let claims = Arc::new(DraManager::open(client.clone(), root)?);
         let (ready, _) = watch::channel(false);
         Ok(Self {
@@ -153,7 +153,7 @@ impl Agent {
     }
 
     /// Returns the kubelet's HTTP server for this node's pods, which serves the clients in `allowed`.
-    pub fn server(&self, allowed: Allowed) -> KubeletServer {
+    pub fn server(&self, allowed: AllowedClients) -> KubeletServer {
         let server = KubeletServer::new(Arc::clone(&self.runtime), self.clock, allowed);
         let storage = (self.plugins.clone(), self.local.clone());
         server.with_kubelet(
@@ -253,7 +253,7 @@ impl Agent {
     /// Serves plugin registration for device plugins, DRA drivers and CSI drivers, and the PodResources API.
     /// Disabled on a simulated node. Never returns.
     async fn serve_plugins(&self, devices: &Arc<DeviceManager>) {
-        if self.config.files == Files::Skip || sockets::are_in_use(&self.config.root_dir).await {
+        if self.config.files == PodFilesMode::Skip || sockets::are_in_use(&self.config.root_dir).await {
             std::future::pending::<()>().await;
         }
         let root = &self.config.root_dir;

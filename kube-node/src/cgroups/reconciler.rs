@@ -9,7 +9,7 @@ use super::{
     plan::{self, BEST_EFFORT, BURSTABLE, KUBEPODS},
 };
 use crate::{
-    Capacity, Files, Result,
+    Capacity, PodFilesMode, Result,
     agent::PodTable,
     events::Level,
     metrics::KubeletMetric,
@@ -58,7 +58,7 @@ pub(crate) async fn run_reconciler(context: &PodWorkerContext, table: &PodTable,
 }
 
 async fn open_cgroup_tree(context: &PodWorkerContext) -> Option<CgroupTree> {
-    if context.config.files == Files::Skip {
+    if context.config.files == PodFilesMode::Skip {
         return None;
     }
     loop {

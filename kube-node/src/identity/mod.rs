@@ -29,7 +29,7 @@
 //! let newcomer: kube::Client = // one that shows the bootstrap token
 //! #   unimplemented!();
 //! let config = IdentityConfig::new("node-1", "/var/lib/kubelet/pki");
-//! let identity = match ClientIdentity::kept(&config, connect)? {
+//! let identity = match ClientIdentity::load(&config, connect)? {
 //!     Some(identity) => identity,
 //!     None => ClientIdentity::request(&config, &newcomer, connect).await?,
 //! };

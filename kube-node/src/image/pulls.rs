@@ -18,7 +18,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use super::records::{CredentialFingerprint, PullRecord, PullRecords};
 use crate::{
     Error, Result,
-    config::{Config, Files},
+    config::{Config, PodFilesMode},
     seam::{ImageService, ImageStatus},
     volumes::{blocking, make_private},
 };
@@ -50,7 +50,7 @@ impl ImagePullManager {
     /// Loads the pull records of `runtime`. Each runtime has its own records, because one runtime does not
     /// list another's images.
     pub(crate) async fn open(config: &Config, runtime: &str) -> Self {
-        if config.files == Files::Skip {
+        if config.files == PodFilesMode::Skip {
             return Self::default();
         }
         let path = config.root_dir.join("image-pulls").join(format!("{}.json", runtime.replace('/', "_")));

@@ -8,7 +8,7 @@ use kube::{
 use serde_json::{Value, json};
 use tokio::{sync::watch, time::Instant};
 
-use crate::{Config, Files, Result, seam::Runtime};
+use crate::{Config, PodFilesMode, Result, seam::Runtime};
 
 /// Reports the runtime's features once the node is ready, then whenever they change or the status report
 /// interval elapses. Returns only on a simulated node.
@@ -19,7 +19,7 @@ pub(crate) async fn report_features(
     mut ready: watch::Receiver<bool>,
 ) {
     let (nodes, mut last_reported) = (Api::<Node>::all(client.clone()), None::<(Value, Instant)>);
-    while config.files == Files::Write && ready.wait_for(|ready| *ready).await.is_ok() {
+    while config.files == PodFilesMode::Write && ready.wait_for(|ready| *ready).await.is_ok() {
         let report = async {
             let patch = features_patch(runtime).await?;
             if !last_reported

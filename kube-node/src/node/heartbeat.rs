@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     Clock, Result,
-    config::{Config, Files},
+    config::{Config, PodFilesMode},
     devices::DeviceManager,
     events::{KubeletEventRecorder, Level},
     seam::{Runtime, RuntimeInfo},
@@ -252,7 +252,7 @@ impl NodeStatusUpdater {
     }
 
     async fn volumes_in_use(&self) -> Option<Vec<String>> {
-        if self.config.files == Files::Skip {
+        if self.config.files == PodFilesMode::Skip {
             return Some(Vec::new());
         }
         let root = self.config.root_dir.clone();

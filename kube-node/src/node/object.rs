@@ -15,7 +15,7 @@ use serde_json::{Map, Value, json};
 
 use super::machine::MachineInfo;
 use crate::{
-    config::{Capacity, Config, Files},
+    config::{Capacity, Config, PodFilesMode},
     pod::status::api_time,
     seam::{ImageStatus, RuntimeInfo},
 };
@@ -77,8 +77,8 @@ fn resource_list(config: &Config, c: Capacity) -> BTreeMap<String, Quantity> {
 pub(crate) fn allocatable_amounts(config: &Config, capacity: Capacity) -> Capacity {
     let unreserved = capacity.saturating_sub(config.reserved);
     match config.files {
-        Files::Write => unreserved.saturating_sub(config.eviction_hard.reserved_capacity(capacity)),
-        Files::Skip => unreserved,
+        PodFilesMode::Write => unreserved.saturating_sub(config.eviction_hard.reserved_capacity(capacity)),
+        PodFilesMode::Skip => unreserved,
     }
 }
 

@@ -14,7 +14,7 @@ use tokio::{sync::watch, time::sleep};
 use super::NodeStatusUpdater;
 use crate::{
     Error, Result,
-    config::Files,
+    config::PodFilesMode,
     events::Level,
     seam::{SandboxFilter, SandboxState},
     volumes::blocking,
@@ -89,7 +89,7 @@ impl NodeStatusUpdater {
     }
 
     fn cidrs_file(&self) -> Option<PathBuf> {
-        (self.config.files == Files::Write).then(|| self.config.root_dir.join(CIDRS_FILE))
+        (self.config.files == PodFilesMode::Write).then(|| self.config.root_dir.join(CIDRS_FILE))
     }
 
     async fn recorded_cidrs(&self) -> Vec<IpNet> {

@@ -16,7 +16,7 @@
 //!
 //! # Authentication and authorization
 //! The caller terminates TLS and inserts a [`Peer`] request extension for each client whose certificate it
-//! has verified. [`Allowed`] users and groups have full access. With [`Config::webhook_auth`], other clients
+//! has verified. [`AllowedClients`] users and groups have full access. With [`Config::webhook_auth`], other clients
 //! and bearer tokens are checked by the API server with a TokenReview (cached for 2 min) and a
 //! SubjectAccessReview (cached for 5 min); denials are cached for 30 s. All remaining requests get 401
 //! or 403. There is no anonymous access and no unencrypted read-only port.
@@ -104,20 +104,24 @@ pub struct Peer {
 
 /// The users and groups that have full access to the kubelet API.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Allowed {
+pub struct AllowedClients {
     /// The allowed users. Default: `kube-apiserver-kubelet-client`.
     pub users: Vec<String>,
     /// The allowed groups. Default: `system:masters`.
     pub groups: Vec<String>,
 }
 
-impl Default for Allowed {
+#[doc(hidden)]
+#[deprecated(note = "renamed to `AllowedClients`")]
+pub use self::AllowedClients as Allowed;
+
+impl Default for AllowedClients {
     fn default() -> Self {
         Self { users: vec!["kube-apiserver-kubelet-client".into()], groups: vec!["system:masters".into()] }
     }
 }
 
-impl Allowed {
+impl AllowedClients {
     fn allows(&self, peer: &Peer) -> bool {
         self.users.contains(&peer.user) || peer.groups.iter().any(|group| self.groups.contains(group))
     }
@@ -128,7 +132,7 @@ impl Allowed {
 pub struct KubeletServer {
     runtime: Arc<dyn Runtime>,
     clock: Clock,
-    allowed: Arc<Allowed>,
+    allowed: Arc<AllowedClients>,
     kubelet: Option<Arc<KubeletState>>,
     stats: Arc<StatsCollector>,
 }
@@ -152,8 +156,8 @@ impl std::fmt::Debug for KubeletServer {
 impl KubeletServer {
     /// Creates a server for the containers of `runtime`, accessible to the `allowed` clients. It has no
     /// information about containers that have not been created yet, whereas
-    /// [`Agent::server`](crate::Agent::server) reports why they are waiting.
-    pub fn new(runtime: Arc<dyn Runtime>, clock: Clock, allowed: Allowed) -> Self {
+    /// [`Kubelet::server`](crate::Kubelet::server) reports why they are waiting.
+    pub fn new(runtime: Arc<dyn Runtime>, clock: Clock, allowed: AllowedClients) -> Self {
         let stats = Arc::new(StatsCollector::new(Arc::clone(&runtime), clock, None));
         Self { runtime, clock, allowed: Arc::new(allowed), kubelet: None, stats }
     }

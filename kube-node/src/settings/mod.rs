@@ -31,7 +31,7 @@ use crate::{Config, Error, Result, adapter::cri::CgroupDriver};
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Settings {
-    /// The configuration for [`Agent::new`](crate::Agent::new). The caller must fill in the node's name and
+    /// The configuration for [`Kubelet::new`](crate::Kubelet::new). The caller must fill in the node's name and
     /// addresses and the kubelet's root directory.
     pub agent: Config,
     /// The listen address of the kubelet's HTTP API, or `None` if the server is disabled.

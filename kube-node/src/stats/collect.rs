@@ -15,7 +15,7 @@ use super::rates::CpuRateTracker;
 use super::summary::Summary;
 use crate::agent::PodTable;
 use crate::cgroups::KUBEPODS;
-use crate::config::{Config, Files};
+use crate::config::{Config, PodFilesMode};
 use crate::node::image_fs_availability;
 use crate::pod::{resources::cgroup_parent, spec::host_network};
 use crate::seam::{ContainerFilter, ContainerStats, Runtime};
@@ -115,8 +115,8 @@ impl StatsCollector {
         };
         let disk = disk_usage::root_dir_fs(config).await?;
         let pods = match config.files {
-            Files::Write => self.pod_disk_usage(config, table).await,
-            Files::Skip => HashMap::new(),
+            PodFilesMode::Write => self.pod_disk_usage(config, table).await,
+            PodFilesMode::Skip => HashMap::new(),
         };
         let image_disk = Some(image_fs_availability(&*self.runtime.images(), &config.root_dir).await);
         Ok(DiskStats { disk, image_disk, images, pods })

@@ -11,7 +11,7 @@ use std::{
 use super::{blocking, manager::io as during};
 use crate::{
     Result,
-    config::{Config, Files},
+    config::{Config, PodFilesMode},
 };
 
 /// The paths in one pod's directory, `<root>/pods/<uid>`.
@@ -77,7 +77,7 @@ pub(crate) fn make(path: &Path) -> io::Result<()> {
 /// Restricts access to the kubelet's root directory at startup, before anything else can fail.
 pub(crate) async fn keep_private(config: &Config) {
     let root = config.root_dir.clone();
-    if config.files == Files::Write
+    if config.files == PodFilesMode::Write
         && let Err(error) = blocking(move || restrict_root_dir(&root)).await
     {
         // Only log the failure to restrict the root directory: pods with volumes hit it again when they

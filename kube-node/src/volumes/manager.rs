@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     Clock, Error, Result,
-    config::{Config, Files},
+    config::{Config, PodFilesMode},
     events::Level,
     objects::ReferencedObjectManager,
     pod::{
@@ -159,7 +159,7 @@ impl VolumeManager {
 
     /// Mounts all volumes of a pod, or updates them. The error names the volume, as upstream's event does.
     pub(crate) async fn mount(&self, pod: &Pod, fields: DownwardApiContext) -> Result<MountedVolumes> {
-        if self.config.files == Files::Skip {
+        if self.config.files == PodFilesMode::Skip {
             self.sources.check(pod, fields).await?;
             return Ok(MountedVolumes {
                 users: has_user_namespace(pod).then_some(userns::SIMULATED_RANGE),
@@ -231,7 +231,7 @@ impl VolumeManager {
     /// Unmounts all volumes of a pod and removes its directory.
     pub(crate) async fn unmount(&self, uid: &str) -> Result<()> {
         self.sources.forget(uid);
-        if self.config.files == Files::Skip || uid.is_empty() {
+        if self.config.files == PodFilesMode::Skip || uid.is_empty() {
             return Ok(());
         }
         let dirs = self.dirs(uid);
@@ -253,7 +253,7 @@ impl VolumeManager {
     /// those left by an earlier kubelet. Pod deletion does not wait for this, so a driver that cannot unstage
     /// a volume does not block it.
     pub(crate) async fn unstage_unused(&self, interval: Duration, shutdown: CancellationToken) {
-        if self.config.files == Files::Skip {
+        if self.config.files == PodFilesMode::Skip {
             return;
         }
         shutdown.run_until_cancelled(self.drivers.unstage_unused(interval, &self.attached)).await;

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use crate::Clock;
 use crate::claims::DraManager;
-use crate::config::{Capacity, Config, Files};
+use crate::config::{Capacity, Config, PodFilesMode};
 use crate::devices::DeviceManager;
 use crate::events::KubeletEventRecorder;
 use crate::image::ImagePullManager;
@@ -105,9 +105,9 @@ impl PodWorkerContext {
     pub(crate) fn host_dns(&self, pod: &Pod) -> DnsConfig {
         let Config { resolv_conf, cluster_dns, files, .. } = &*self.config;
         match files {
-            Files::Skip => DnsConfig::default(),
-            Files::Write if crate::pod::spec::host_network(pod) => resolv::read(resolv_conf),
-            Files::Write => resolv::for_pods(resolv_conf, cluster_dns),
+            PodFilesMode::Skip => DnsConfig::default(),
+            PodFilesMode::Write if crate::pod::spec::host_network(pod) => resolv::read(resolv_conf),
+            PodFilesMode::Write => resolv::for_pods(resolv_conf, cluster_dns),
         }
     }
 
@@ -159,7 +159,7 @@ impl PodWorkerContext {
             sysctl::rejection_message(pod, &self.config.allowed_unsafe_sysctls, KernelVersion::running());
         let sysctl = text.map(|text| (sysctl::FORBIDDEN_REASON, text));
         // The host's features do not matter for simulated pods.
-        let is_real = self.config.files == Files::Write;
+        let is_real = self.config.files == PodFilesMode::Write;
         let unconfined = || apparmor::rejection_message(pod, !is_real || kernel::has_apparmor());
         sysctl.or_else(|| Some((apparmor::REJECTION_REASON, unconfined()?)))
     }

@@ -24,7 +24,7 @@ use super::{
     probes::ProbeManager,
 };
 use crate::{
-    config::Files,
+    config::PodFilesMode,
     events::Level,
     metrics::KubeletMetric,
     objects::ObjectWatch,
@@ -406,7 +406,9 @@ impl PodWorker {
                 }
             }
             PodAction::RunSandbox { attempt } if *attempt > 0 => self.advance_sandbox_backoff(now),
-            PodAction::Mount if self.changes.is_empty() && self.context.config.files == Files::Write => {
+            PodAction::Mount
+                if self.changes.is_empty() && self.context.config.files == PodFilesMode::Write =>
+            {
                 let namespace = pod_ref(&self.pod).namespace;
                 let watched =
                     references(&self.pod).into_iter().map(|r| self.context.objects.changes(&namespace, &r));

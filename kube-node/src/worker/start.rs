@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::ResourceRequirements;
 use kube_node_host::kernel;
 
 use super::{claims, hooks, mounts, ops::PodSnapshot, pull, resize};
-use crate::config::{Config, Files};
+use crate::config::{Config, PodFilesMode};
 use crate::env::EnvVarSources;
 use crate::events::Level;
 use crate::objects::ObjectDependency;
@@ -135,7 +135,7 @@ async fn build_config(
     if snapshot.round > 0 {
         config.annotations.insert(names::RESTART_ALL_ROUND.to_owned(), snapshot.round.to_string());
     }
-    if snapshot.context.config.files == Files::Write {
+    if snapshot.context.config.files == PodFilesMode::Write {
         config.devices = container_devices(&container.spec, &snapshot.mounted)?;
         config.linux.resources.unified =
             snapshot.context.unified_cgroup_settings(&snapshot.pod, &container.spec).await?;
@@ -172,7 +172,7 @@ async fn environment(
             ObjectDependency::TrustBundles => {}
         }
     }
-    if context.config.files == Files::Write {
+    if context.config.files == PodFilesMode::Write {
         let (mounted, spec) = (snapshot.mounted.clone(), container.spec.clone());
         env.files = Some(blocking(move || env::file::read_all(&spec, &mounted)).await?);
     }
@@ -185,7 +185,7 @@ async fn mounts(
     attempt: u32,
     envs: &[(String, String)],
 ) -> Result<Vec<Mount>, Error> {
-    if snapshot.context.config.files == Files::Skip {
+    if snapshot.context.config.files == PodFilesMode::Skip {
         return Ok(Vec::new());
     }
     let dirs = PodDirs::new(&snapshot.context.config.root_dir, &pod_ref(&snapshot.pod).uid);

@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube_sched::framework::Profile;
-use kube_sched::testing::{Replay, Replayed, SHAPES, Shape};
-use kube_sched::{Error, NodeInfo, PodInfo, Reuse, Snapshot};
+use kube_sched::testing::{BenchWorkload, Replay, ReplayStats, SHAPES};
+use kube_sched::{EquivalenceCache, Error, NodeInfo, PodInfo, Snapshot};
 use serde_json::{from_value, json};
 use tokio::time::Instant;
 
@@ -26,7 +26,7 @@ const RUNS: usize = 4;
 /// The measurements of one benchmark run.
 struct BenchRunMeasurements {
     seconds: f64,
-    replayed: Replayed,
+    replayed: ReplayStats,
     allocations: u64,
 }
 
@@ -52,7 +52,7 @@ fn main() -> Result<(), Error> {
     Ok(())
 }
 
-fn report(shape: &Shape, replay: &Replay, measurements: &BenchRunMeasurements) {
+fn report(shape: &BenchWorkload, replay: &Replay, measurements: &BenchRunMeasurements) {
     let pods = replay.pods().len() as f64;
     assert_eq!(measurements.replayed.placed, replay.pods().len(), "{}: some pods found no place", shape.name);
     println!("core/{} {:.0} pods/s", shape.name, pods / measurements.seconds);
@@ -149,7 +149,8 @@ fn bench_million_nodes() -> Result<(), Error> {
         snapshot.upsert_node(Arc::new(node));
         snapshot.assume(&PodInfo { key: format!("default/{number}").into(), ..template.clone() }, &name);
     }
-    let (profile, mut rng, mut reuse) = (Profile::default(), fastrand::Rng::with_seed(1), Reuse::default());
+    let (profile, mut rng, mut reuse) =
+        (Profile::default(), fastrand::Rng::with_seed(1), EquivalenceCache::default());
     let started = Instant::now();
     let mut pairs = 0;
     for number in 0..PODS {

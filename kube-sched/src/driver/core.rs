@@ -23,8 +23,8 @@ use crate::metrics::{CacheSizes, Metrics, SUCCESS, WAIT, status};
 use crate::node::NodeInfo;
 use crate::pod::PodInfo;
 use crate::queue::{QueuedPod, SchedulingQueue};
-use crate::schedule::{Decision, FailedAt, Outcome, Reuse};
-use crate::snapshot::{DevicePlan, GangKey, GateView, Snapshot, VolumePlan};
+use crate::schedule::{Decision, EquivalenceCache, FailedAt, Outcome};
+use crate::snapshot::{DevicePlan, GangKey, GateView, PodVolumeBindings, Snapshot};
 
 /// The action that the driver takes after a scheduling cycle.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ pub(super) struct AssumedPod {
     pub(super) queued: QueuedPod,
     pub(super) node: Arc<str>,
     pub(super) profile: Arc<Profile>,
-    pub(super) volumes: Option<Arc<VolumePlan>>,
+    pub(super) volumes: Option<Arc<PodVolumeBindings>>,
     pub(super) devices: Option<Arc<DevicePlan>>,
     pub(super) waiter: Option<PermitWaiter>,
 }
@@ -78,7 +78,7 @@ pub(super) struct SchedulerCore {
 #[derive(Debug)]
 struct ProfileWithCache {
     profile: Arc<Profile>,
-    reuse: Reuse,
+    reuse: EquivalenceCache,
     evaluations: ProfileEvaluationCounters,
 }
 
@@ -86,7 +86,7 @@ struct ProfileWithCache {
 pub(super) struct SchedulingCycleInputs<'a> {
     pub(super) cycle: Cycle<'a>,
     pub(super) profile: &'a Profile,
-    pub(super) reuse: &'a mut Reuse,
+    pub(super) reuse: &'a mut EquivalenceCache,
     pub(super) rng: &'a mut Rng,
     pub(super) timer: CycleTimer<'a>,
 }
@@ -101,7 +101,7 @@ impl SchedulerCore {
     pub(super) fn new(config: &Config) -> Self {
         let state = |profile: &Profile| ProfileWithCache {
             profile: Arc::new(profile.clone()),
-            reuse: Reuse::default(),
+            reuse: EquivalenceCache::default(),
             evaluations: ProfileEvaluationCounters::new(&config.metrics, profile),
         };
         let profiles: Vec<_> = config.profiles.iter().map(state).collect();

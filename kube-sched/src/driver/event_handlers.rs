@@ -16,7 +16,7 @@ use serde::Deserialize;
 
 use super::watches::HasMetadata;
 use crate::framework::ClusterEvent;
-use crate::snapshot::{Budget, ResourceClaimChange, SelectingKind, Snapshot};
+use crate::snapshot::{DisruptionBudget, ResourceClaimChange, SelectingKind, Snapshot};
 
 /// A Namespace, reduced to its metadata.
 #[derive(Debug, Deserialize)]
@@ -180,7 +180,7 @@ pub(super) fn budget(
 ) -> Option<ClusterEvent> {
     let (namespace, name) = key.split_once('/')?;
     match budget {
-        Some(budget) => snapshot.upsert_budget(namespace, name, Budget::parse(&budget)),
+        Some(budget) => snapshot.upsert_budget(namespace, name, DisruptionBudget::parse(&budget)),
         None => snapshot.remove_budget(namespace, name),
     }
     None

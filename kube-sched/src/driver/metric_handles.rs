@@ -4,7 +4,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::Histogram;
 use tokio::time::Instant;
 
-use crate::framework::{Point, Profile};
+use crate::framework::{CycleExtensionPoint, Profile};
 use crate::metrics::Metrics;
 
 /// Event handling histograms, by event label. There are few, and a lookup in the metrics registry costs more
@@ -49,23 +49,26 @@ impl ProfileEvaluationCounters {
             let filters = plugin.as_filter().is_some();
             let scores = plugin.as_score().is_some() && enabled.weight != 0;
             PluginEvaluationCounters {
-                pre_filter: counter(filters || plugin.as_pre_filter().is_some(), Point::PreFilter),
-                filter: counter(filters, Point::Filter),
-                pre_score: counter(scores, Point::PreScore),
-                score: counter(scores, Point::Score),
+                pre_filter: counter(
+                    filters || plugin.as_pre_filter().is_some(),
+                    CycleExtensionPoint::PreFilter,
+                ),
+                filter: counter(filters, CycleExtensionPoint::Filter),
+                pre_score: counter(scores, CycleExtensionPoint::PreScore),
+                score: counter(scores, CycleExtensionPoint::Score),
             }
         });
         Self(counters.collect())
     }
 
-    pub(super) fn count(&self, point: Point, index: usize, times: usize) {
+    pub(super) fn count(&self, point: CycleExtensionPoint, index: usize, times: usize) {
         let counters = self.0.get(index);
         let counter = counters.and_then(|counters| match point {
-            Point::PreFilter => counters.pre_filter.as_ref(),
-            Point::Filter => counters.filter.as_ref(),
-            Point::PreScore => counters.pre_score.as_ref(),
-            Point::Score => counters.score.as_ref(),
-            Point::PostFilter | Point::NormalizeScore => None,
+            CycleExtensionPoint::PreFilter => counters.pre_filter.as_ref(),
+            CycleExtensionPoint::Filter => counters.filter.as_ref(),
+            CycleExtensionPoint::PreScore => counters.pre_score.as_ref(),
+            CycleExtensionPoint::Score => counters.score.as_ref(),
+            CycleExtensionPoint::PostFilter | CycleExtensionPoint::NormalizeScore => None,
         });
         if let Some(counter) = counter {
             counter.inc_by(times as u64);

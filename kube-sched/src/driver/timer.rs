@@ -3,7 +3,7 @@
 use tokio::time::Instant;
 
 use super::metric_handles::ProfileEvaluationCounters;
-use crate::framework::{Observer, Point, Verdict};
+use crate::framework::{CycleExtensionPoint, Observer, Verdict};
 use crate::metrics::{Metrics, status};
 
 /// Plugins are timed in one out of this many cycles: two clock reads per node would cost more than some plugins do.
@@ -48,11 +48,11 @@ impl Observer for CycleTimer<'_> {
         self.times_plugins
     }
 
-    fn point_begins(&mut self, _: Point) {
+    fn point_begins(&mut self, _: CycleExtensionPoint) {
         self.point_start = Instant::now();
     }
 
-    fn point_ends(&mut self, point: Point, verdict: Verdict) {
+    fn point_ends(&mut self, point: CycleExtensionPoint, verdict: Verdict) {
         self.metrics.record_extension_point(
             point.as_str(),
             status(verdict),
@@ -61,15 +61,15 @@ impl Observer for CycleTimer<'_> {
         );
     }
 
-    fn evaluated(&mut self, point: Point, index: usize, times: usize) {
+    fn evaluated(&mut self, point: CycleExtensionPoint, index: usize, times: usize) {
         self.evaluations.count(point, index, times);
     }
 
-    fn plugin_begins(&mut self, _: Point, _: &'static str) {
+    fn plugin_begins(&mut self, _: CycleExtensionPoint, _: &'static str) {
         self.plugin_start = Instant::now();
     }
 
-    fn plugin_ends(&mut self, point: Point, plugin: &'static str, verdict: Verdict) {
+    fn plugin_ends(&mut self, point: CycleExtensionPoint, plugin: &'static str, verdict: Verdict) {
         self.metrics.record_plugin(plugin, point.as_str(), status(verdict), self.plugin_start.elapsed());
     }
 }

@@ -9,7 +9,7 @@ use kube::Client;
 use super::Status;
 use crate::Error;
 use crate::pod::PodInfo;
-use crate::snapshot::{DevicePlan, Snapshot, VolumePlan};
+use crate::snapshot::{DevicePlan, PodVolumeBindings, Snapshot};
 
 /// A pod and its chosen node, to be bound through the API server.
 #[derive(Clone, Debug)]
@@ -19,7 +19,7 @@ pub struct Binding<'a> {
     /// The name of the chosen node.
     pub node: &'a str,
     /// The PVCs to bind or provision before the pod is bound; `None` during Reserve.
-    pub volumes: Option<&'a VolumePlan>,
+    pub volumes: Option<&'a PodVolumeBindings>,
     /// The ResourceClaims to allocate and reserve before the pod is bound; `None` during Reserve.
     pub devices: Option<&'a DevicePlan>,
 }
@@ -32,7 +32,7 @@ pub trait Reserve {
     /// Reserves resources for the pod on its chosen node.
     ///
     /// # Errors
-    /// Returns a [`Status`] if reserving fails; `unreserve` is then called on every plugin.
+    /// Returns a [`ProxySyncStatus`] if reserving fails; `unreserve` is then called on every plugin.
     fn reserve(&self, snapshot: &mut Snapshot, binding: &Binding<'_>) -> Result<(), Status>;
 
     /// Releases the resources that `reserve` claimed. Idempotent; also called for plugins whose `reserve` was
@@ -59,7 +59,7 @@ pub trait Permit: Send + Sync {
     /// before the pod is assumed in the snapshot.
     ///
     /// # Errors
-    /// A [`Status`] when the pod is rejected.
+    /// A [`ProxySyncStatus`] when the pod is rejected.
     fn permit(&self, snapshot: &Snapshot, binding: &Binding<'_>) -> Result<PermitDecision, Status>;
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use k8s_openapi::api::resource::v1::ResourceClaim;
 
-use super::{Memo, Reason, Status};
+use super::{PluginCache, Reason, Status};
 use crate::framework::Profile;
 use crate::pod::PodInfo;
 use crate::snapshot::{NodeId, NodeView, Snapshot};
@@ -21,7 +21,7 @@ pub struct Cycle<'a> {
 /// The nodes that remain candidates after a [`PreFilter`].
 #[doc(alias = "PreFilterResult")]
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Feasible {
+pub enum FeasibleNodes {
     /// All nodes remain candidates.
     All,
     /// Only the listed nodes can be feasible.
@@ -34,8 +34,8 @@ pub trait PreFilter {
     /// Narrows down the candidate nodes, or rejects the pod.
     ///
     /// # Errors
-    /// A [`Status`] when the pod cannot be scheduled on any node.
-    fn pre_filter(&self, cycle: &Cycle<'_>) -> Result<Feasible, Status>;
+    /// A [`ProxySyncStatus`] when the pod cannot be scheduled on any node.
+    fn pre_filter(&self, cycle: &Cycle<'_>) -> Result<FeasibleNodes, Status>;
 }
 
 /// The Filter extension point: rules out nodes that cannot run the pod.
@@ -48,7 +48,7 @@ pub trait Filter {
 
 /// The inputs that a filter or score result depends on, which determine whether it can be cached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reach {
+pub enum ResultDependencies {
     /// The result depends only on the pod's spec and shared metadata, the node with its pods, and properties
     /// of other nodes except their pods. It may be reused, until the node changes, for pods that differ only
     /// in name.
@@ -63,13 +63,13 @@ pub trait NodeFilter {
     /// Whether the pod may run on `node`.
     ///
     /// # Errors
-    /// A [`Status`] with the reasons when the node is rejected.
+    /// A [`ProxySyncStatus`] with the reasons when the node is rejected.
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status>;
 
     /// Returns whether the filter result depends only on the node or on the whole cluster, which decides
     /// whether it is cached. The safe default is the whole cluster.
-    fn reach(&self) -> Reach {
-        Reach::Cluster
+    fn reach(&self) -> ResultDependencies {
+        ResultDependencies::Cluster
     }
 }
 
@@ -133,7 +133,7 @@ pub trait PostFilter {
         cycle: &Cycle<'_>,
         profile: &Profile,
         refused: &[NodeStatus],
-        memo: &mut Memo,
+        memo: &mut PluginCache,
     ) -> PostFilterOutcome {
         let _ = memo;
         self.post_filter(cycle, profile, refused)

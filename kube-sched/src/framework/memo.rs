@@ -6,9 +6,9 @@ use std::fmt;
 /// A plugin's cache for one value. It is cleared when a pod is not equivalent to the previous one, or a node's
 /// properties change.
 #[derive(Default)]
-pub struct Memo(Option<Box<dyn Any + Send + Sync>>);
+pub struct PluginCache(Option<Box<dyn Any + Send + Sync>>);
 
-impl Memo {
+impl PluginCache {
     /// The cached value; a default value if the cache is empty or holds another type.
     pub fn get<T: Default + Send + Sync + 'static>(&mut self) -> &mut T {
         if !self.0.as_ref().is_some_and(|cached| cached.is::<T>()) {
@@ -19,9 +19,9 @@ impl Memo {
     }
 }
 
-impl fmt::Debug for Memo {
+impl fmt::Debug for PluginCache {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Memo").field(&self.0.is_some()).finish()
+        f.debug_tuple("PluginCache").field(&self.0.is_some()).finish()
     }
 }
 
@@ -31,7 +31,7 @@ mod tests {
 
     #[test]
     fn plugin_cache_resets_when_value_type_changes() {
-        let mut memo = Memo::default();
+        let mut memo = PluginCache::default();
         *memo.get::<u32>() += 3;
         assert_eq!(*memo.get::<u32>(), 3);
         assert_eq!(memo.get::<String>(), "");

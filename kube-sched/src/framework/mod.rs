@@ -29,16 +29,28 @@ mod registry;
 mod score;
 mod status;
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `CycleExtensionPoint`")]
+pub use self::CycleExtensionPoint as Point;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `FeasibleNodes`")]
+pub use self::FeasibleNodes as Feasible;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `PluginCache`")]
+pub use self::PluginCache as Memo;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ResultDependencies`")]
+pub use self::ResultDependencies as Reach;
 pub use binding::{Bind, Binding, Permit, PermitDecision, PostBind, PreBind, Reserve};
 pub(crate) use event::POD_ADDED;
 pub use event::{ClusterEvent, EventKind};
 pub use filter::{
-    Cycle, Feasible, Filter, NodeFilter, NodeStatus, PostFilter, PostFilterOutcome, PreFilter, Preemption,
-    Reach,
+    Cycle, FeasibleNodes, Filter, NodeFilter, NodeStatus, PostFilter, PostFilterOutcome, PreFilter,
+    Preemption, ResultDependencies,
 };
-pub use memo::Memo;
+pub use memo::PluginCache;
 pub(crate) use observer::ObserverHandle;
-pub use observer::{Observer, Point, Verdict};
+pub use observer::{CycleExtensionPoint, Observer, Verdict};
 pub(crate) use plugin::ACCESSORS;
 pub use plugin::Plugin;
 pub use profile::{EnabledPlugin, Profile};

@@ -5,7 +5,7 @@ use super::Code;
 /// An extension point of the scheduling cycle.
 #[doc(alias = "ExtensionPoint")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Point {
+pub enum CycleExtensionPoint {
     /// PreFilter: plugins check the pod, and precompute their per-node filters.
     PreFilter,
     /// Filter: plugins rule out the nodes that cannot run the pod.
@@ -20,7 +20,7 @@ pub enum Point {
     NormalizeScore,
 }
 
-impl Point {
+impl CycleExtensionPoint {
     /// The extension point's label value in upstream's metrics.
     #[must_use]
     pub fn as_str(self) -> &'static str {
@@ -51,29 +51,29 @@ pub trait Observer {
     }
 
     /// Called before the plugins of an extension point run.
-    fn point_begins(&mut self, point: Point) {
+    fn point_begins(&mut self, point: CycleExtensionPoint) {
         let _ = point;
     }
 
     /// Called after the plugins of an extension point have run.
-    fn point_ends(&mut self, point: Point, verdict: Verdict) {
+    fn point_ends(&mut self, point: CycleExtensionPoint, verdict: Verdict) {
         let _ = (point, verdict);
     }
 
     /// Reports how often the plugin at this index of the profile was evaluated: once in PreFilter and PreScore if it
     /// applies to the pod, and once per evaluated node in Filter and Score. Called in every cycle, regardless of
     /// [`hears_plugins`](Self::hears_plugins).
-    fn evaluated(&mut self, point: Point, index: usize, times: usize) {
+    fn evaluated(&mut self, point: CycleExtensionPoint, index: usize, times: usize) {
         let _ = (point, index, times);
     }
 
     /// Called before a plugin runs at an extension point.
-    fn plugin_begins(&mut self, point: Point, plugin: &'static str) {
+    fn plugin_begins(&mut self, point: CycleExtensionPoint, plugin: &'static str) {
         let _ = (point, plugin);
     }
 
     /// Called after a plugin has run at an extension point.
-    fn plugin_ends(&mut self, point: Point, plugin: &'static str, verdict: Verdict) {
+    fn plugin_ends(&mut self, point: CycleExtensionPoint, plugin: &'static str, verdict: Verdict) {
         let _ = (point, plugin, verdict);
     }
 }
@@ -94,7 +94,7 @@ impl<'o, O: Observer + ?Sized> ObserverHandle<'o, O> {
     /// Runs `work` between the observer's begin and end callbacks for an extension point.
     pub(crate) fn run_point<T>(
         &mut self,
-        point: Point,
+        point: CycleExtensionPoint,
         work: impl FnOnce(&mut Self) -> T,
         verdict: impl FnOnce(&T) -> Verdict,
     ) -> T {
@@ -106,7 +106,7 @@ impl<'o, O: Observer + ?Sized> ObserverHandle<'o, O> {
 
     /// Reports a plugin's evaluation count to the observer.
     #[inline]
-    pub(crate) fn evaluated(&mut self, point: Point, index: usize, times: usize) {
+    pub(crate) fn evaluated(&mut self, point: CycleExtensionPoint, index: usize, times: usize) {
         self.observer.evaluated(point, index, times);
     }
 
@@ -114,7 +114,7 @@ impl<'o, O: Observer + ?Sized> ObserverHandle<'o, O> {
     #[inline]
     pub(crate) fn run_plugin<T>(
         &mut self,
-        point: Point,
+        point: CycleExtensionPoint,
         plugin: &'static str,
         work: impl FnOnce() -> T,
         verdict: impl FnOnce(&T) -> Verdict,

@@ -1,6 +1,6 @@
 //! Extension points that rank feasible nodes.
 
-use super::{Cycle, Reach};
+use super::{Cycle, ResultDependencies};
 use crate::snapshot::NodeId;
 
 /// The maximum score that a plugin can give a node.
@@ -27,8 +27,8 @@ pub trait NodeScore {
 
     /// Returns whether a raw score depends only on the node or on the whole cluster, which decides whether it
     /// is cached. The safe default is the whole cluster.
-    fn reach(&self) -> Reach {
-        Reach::Cluster
+    fn reach(&self) -> ResultDependencies {
+        ResultDependencies::Cluster
     }
 }
 

@@ -11,7 +11,7 @@ use super::{
     MetricLabel, MetricLabelSet, MetricRegistrar, Metrics, extension_point_histogram, labels,
     latency_histogram, plugin_histogram, pod_latency_histogram,
 };
-use crate::framework::{Hint, Point};
+use crate::framework::{CycleExtensionPoint, Hint};
 
 #[derive(Debug)]
 pub(super) struct AlphaMetrics {
@@ -121,7 +121,12 @@ impl Metrics {
     }
 
     /// Returns the evaluation counter of a plugin at an extension point.
-    pub(crate) fn evaluation_counter(&self, plugin: &'static str, point: Point, profile: &str) -> Counter {
+    pub(crate) fn evaluation_counter(
+        &self,
+        plugin: &'static str,
+        point: CycleExtensionPoint,
+        profile: &str,
+    ) -> Counter {
         let labels = [
             ("plugin", MetricLabel::Static(plugin)),
             ("extension_point", MetricLabel::Static(point.as_str())),

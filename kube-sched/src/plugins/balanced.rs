@@ -7,7 +7,7 @@ use serde::Deserialize;
 use super::node_fit::{ResourceWeight, ScoredResource, cpu_and_memory};
 use crate::Error;
 use crate::field_error::FieldErrors;
-use crate::framework::{Cycle, MAX_NODE_SCORE, NodeScore, Plugin, PluginArgs, Reach, Score};
+use crate::framework::{Cycle, MAX_NODE_SCORE, NodeScore, Plugin, PluginArgs, ResultDependencies, Score};
 use crate::plugins::args::{decode, errors_to_result};
 use crate::snapshot::{NodeId, Snapshot};
 
@@ -114,7 +114,7 @@ impl NodeScore for BalancedAllocationScorer<'_> {
         }
     }
 
-    fn reach(&self) -> Reach {
-        Reach::Node
+    fn reach(&self) -> ResultDependencies {
+        ResultDependencies::Node
     }
 }

@@ -3,7 +3,9 @@
 
 use k8s_openapi::api::core::v1::PodSpec;
 
-use crate::framework::{ClusterEvent, Cycle, Filter, Hint, NodeFilter, Plugin, QueueingHints, Reach, Status};
+use crate::framework::{
+    ClusterEvent, Cycle, Filter, Hint, NodeFilter, Plugin, QueueingHints, ResultDependencies, Status,
+};
 use crate::node::NodeInfo;
 use crate::pod::PodInfo;
 use crate::snapshot::NodeView;
@@ -71,8 +73,8 @@ impl NodeFilter for RequiredFeatures {
         }
     }
 
-    fn reach(&self) -> Reach {
-        Reach::Node
+    fn reach(&self) -> ResultDependencies {
+        ResultDependencies::Node
     }
 }
 

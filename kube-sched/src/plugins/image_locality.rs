@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::framework::{Cycle, MAX_NODE_SCORE, NodeScore, Plugin, Reach, Score};
+use crate::framework::{Cycle, MAX_NODE_SCORE, NodeScore, Plugin, ResultDependencies, Score};
 use crate::snapshot::{NodeId, Snapshot};
 
 const MB: i64 = 1024 * 1024;
@@ -62,7 +62,7 @@ impl NodeScore for ImageLocalityScorer<'_> {
         }
     }
 
-    fn reach(&self) -> Reach {
-        Reach::Node
+    fn reach(&self) -> ResultDependencies {
+        ResultDependencies::Node
     }
 }

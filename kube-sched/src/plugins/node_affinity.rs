@@ -8,8 +8,8 @@ use serde::Deserialize;
 use crate::Error;
 use crate::field_error::FieldErrors;
 use crate::framework::{
-    ClusterEvent, Cycle, Feasible, Filter, Hint, NodeFilter, NodeScore, Plugin, PluginArgs, PreFilter,
-    QueueingHints, Reach, Score, Status, normalize,
+    ClusterEvent, Cycle, FeasibleNodes, Filter, Hint, NodeFilter, NodeScore, Plugin, PluginArgs, PreFilter,
+    QueueingHints, ResultDependencies, Score, Status, normalize,
 };
 use crate::node::NodeInfo;
 use crate::plugins::args::{check_affinity, decode, errors_to_result};
@@ -91,18 +91,18 @@ fn names(term: &NodeSelectorTerm) -> Option<Vec<&str>> {
 
 impl PreFilter for NodeAffinity {
     /// Narrows down the nodes when every term selects nodes by name, as DaemonSet pods do.
-    fn pre_filter(&self, cycle: &Cycle<'_>) -> Result<Feasible, Status> {
-        let Some(terms) = required_terms(cycle.pod) else { return Ok(Feasible::All) };
+    fn pre_filter(&self, cycle: &Cycle<'_>) -> Result<FeasibleNodes, Status> {
+        let Some(terms) = required_terms(cycle.pod) else { return Ok(FeasibleNodes::All) };
         let Some(mut names) = terms.iter().map(names).collect::<Option<Vec<_>>>().map(|lists| lists.concat())
         else {
-            return Ok(Feasible::All);
+            return Ok(FeasibleNodes::All);
         };
         if names.is_empty() && !terms.is_empty() {
             return Err(Status::unresolvable("pod affinity terms conflict"));
         }
         names.sort_unstable();
         names.dedup();
-        Ok(Feasible::Only(
+        Ok(FeasibleNodes::Only(
             names.iter().filter_map(|name| cycle.snapshot.node(name)).map(|node| node.id()).collect(),
         ))
     }
@@ -228,8 +228,8 @@ impl NodeFilter for NodeAffinityFilter<'_> {
         }
     }
 
-    fn reach(&self) -> Reach {
-        Reach::Node
+    fn reach(&self) -> ResultDependencies {
+        ResultDependencies::Node
     }
 }
 
@@ -266,8 +266,8 @@ impl NodeScore for NodeAffinityScorer<'_> {
         normalize(scores, false);
     }
 
-    fn reach(&self) -> Reach {
-        Reach::Node
+    fn reach(&self) -> ResultDependencies {
+        ResultDependencies::Node
     }
 }
 

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::framework::{ClusterEvent, Cycle, Filter, Hint, NodeFilter, Plugin, QueueingHints, Reach, Status};
+use crate::framework::{
+    ClusterEvent, Cycle, Filter, Hint, NodeFilter, Plugin, QueueingHints, ResultDependencies, Status,
+};
 use crate::pod::PodInfo;
 use crate::snapshot::NodeView;
 
@@ -35,8 +37,8 @@ impl NodeFilter for NodeNameFilter<'_> {
         }
     }
 
-    fn reach(&self) -> Reach {
-        Reach::Node
+    fn reach(&self) -> ResultDependencies {
+        ResultDependencies::Node
     }
 }
 

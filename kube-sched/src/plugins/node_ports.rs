@@ -1,7 +1,8 @@
 //! The `NodePorts` plugin, which prevents host port conflicts.
 
 use crate::framework::{
-    ClusterEvent, Cycle, EventKind, Filter, Hint, NodeFilter, Plugin, QueueingHints, Reach, Status,
+    ClusterEvent, Cycle, EventKind, Filter, Hint, NodeFilter, Plugin, QueueingHints, ResultDependencies,
+    Status,
 };
 use crate::pod::{HostPort, PodInfo};
 use crate::snapshot::NodeView;
@@ -40,8 +41,8 @@ impl NodeFilter for HostPortsFilter<'_> {
         }
     }
 
-    fn reach(&self) -> Reach {
-        Reach::Node
+    fn reach(&self) -> ResultDependencies {
+        ResultDependencies::Node
     }
 }
 

@@ -3,8 +3,8 @@
 use k8s_openapi::api::core::v1::{Taint, Toleration};
 
 use crate::framework::{
-    ClusterEvent, Cycle, EventKind, Filter, Hint, NodeFilter, NodeScore, Plugin, QueueingHints, Reach, Score,
-    Status, normalize,
+    ClusterEvent, Cycle, EventKind, Filter, Hint, NodeFilter, NodeScore, Plugin, QueueingHints,
+    ResultDependencies, Score, Status, normalize,
 };
 use crate::pod::PodInfo;
 use crate::selector::tolerated;
@@ -59,8 +59,8 @@ impl NodeFilter for TaintFilter<'_> {
         }
     }
 
-    fn reach(&self) -> Reach {
-        Reach::Node
+    fn reach(&self) -> ResultDependencies {
+        ResultDependencies::Node
     }
 }
 
@@ -98,8 +98,8 @@ impl NodeScore for TaintScorer<'_> {
         normalize(scores, true);
     }
 
-    fn reach(&self) -> Reach {
-        Reach::Node
+    fn reach(&self) -> ResultDependencies {
+        ResultDependencies::Node
     }
 }
 

@@ -2,7 +2,9 @@
 
 use k8s_openapi::api::core::v1::Taint;
 
-use crate::framework::{ClusterEvent, Cycle, Filter, Hint, NodeFilter, Plugin, QueueingHints, Reach, Status};
+use crate::framework::{
+    ClusterEvent, Cycle, Filter, Hint, NodeFilter, Plugin, QueueingHints, ResultDependencies, Status,
+};
 use crate::pod::PodInfo;
 use crate::selector::tolerated;
 use crate::snapshot::NodeView;
@@ -39,8 +41,8 @@ impl NodeFilter for NodeUnschedulable {
         if node.unschedulable() { Err(Status::unresolvable("node(s) were unschedulable")) } else { Ok(()) }
     }
 
-    fn reach(&self) -> Reach {
-        Reach::Node
+    fn reach(&self) -> ResultDependencies {
+        ResultDependencies::Node
     }
 }
 

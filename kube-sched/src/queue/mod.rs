@@ -11,7 +11,10 @@ mod scheduling_queue;
 #[cfg(test)]
 mod tests;
 
-pub use arrivals::Arrival;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `QueueArrival`")]
+pub use self::QueueArrival as Arrival;
+pub use arrivals::QueueArrival;
 pub use config::QueueConfig;
 pub use queued_pod::QueuedPod;
 pub use rejections::Rejection;

@@ -9,7 +9,7 @@ use super::arrivals::IncomingPodCounts;
 use super::hints::QueueingHintTimer;
 use super::queued_pod::ActiveQueueEntry;
 use super::rejections::{Rejection, UnschedulablePodCounts};
-use super::{Arrival, QueueConfig, QueuedPod};
+use super::{QueueArrival, QueueConfig, QueuedPod};
 use crate::framework::{ClusterEvent, EventKind, Hint, POD_ADDED, Profile};
 use crate::metrics::Metrics;
 use crate::pod::PodInfo;
@@ -358,7 +358,7 @@ impl SchedulingQueue {
     }
 
     /// Returns how many pods entered each queue, by event, since the last call.
-    pub fn take_arrivals(&mut self) -> BTreeMap<Arrival, u64> {
+    pub fn take_arrivals(&mut self) -> BTreeMap<QueueArrival, u64> {
         self.arrivals.take()
     }
 

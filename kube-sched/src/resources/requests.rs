@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use kube_api_values::totals::{Need, Sum, is_shared};
+use kube_api_values::totals::{PodResourceTotal, ResourceRequirement, is_shared};
 
 use super::Resources;
 use crate::Error;
@@ -127,7 +127,7 @@ fn sum_container_requests(pod: &Pod, spec: &PodSpec, defaults: DefaultRequests) 
     let running = status.and_then(|s| s.container_statuses.as_deref()).unwrap_or_default();
     let running_init = status.and_then(|s| s.init_container_statuses.as_deref()).unwrap_or_default();
     let infeasible = is_resize_infeasible(pod);
-    let mut sum = Sum::default();
+    let mut sum = PodResourceTotal::default();
     for container in spec.init_containers.iter().flatten() {
         let requests = container_requests(container, running_init, infeasible, defaults)?;
         match container.restart_policy.as_deref() {
@@ -141,7 +141,7 @@ fn sum_container_requests(pod: &Pod, spec: &PodSpec, defaults: DefaultRequests) 
     Ok(sum.total())
 }
 
-impl Need for Resources {
+impl ResourceRequirement for Resources {
     fn add(&mut self, other: &Self) {
         Self::add(self, other);
     }

@@ -5,9 +5,10 @@ use fastrand::Rng;
 use super::filters::{CompiledFilters, PluginRejection, status_code};
 use super::score::score_nodes;
 use super::search::{FeasibleNodeFinder, check_filters};
-use super::{Decision, FailedAt, Outcome, PluginScores, Reuse};
+use super::{Decision, EquivalenceCache, FailedAt, Outcome, PluginScores};
 use crate::framework::{
-    Code, Cycle, Feasible, Observer, ObserverHandle, Point, PostFilterOutcome, Profile, Status, Verdict,
+    Code, Cycle, CycleExtensionPoint, FeasibleNodes, Observer, ObserverHandle, PostFilterOutcome, Profile,
+    Status, Verdict,
 };
 use crate::pod::PodInfo;
 use crate::snapshot::{NodeId, Snapshot};
@@ -16,7 +17,7 @@ use crate::snapshot::{NodeId, Snapshot};
 ///
 /// The cycle reads only its arguments and mutates only `rng`, so the same arguments give the same decision.
 /// The search starts at a random node and stops once enough feasible nodes are found; ties are broken at
-/// random. The result cache [`Reuse`] gives the same decisions faster for many equivalent pods.
+/// random. The result cache [`EquivalenceCache`] gives the same decisions faster for many equivalent pods.
 #[doc(alias = "schedulePod")]
 #[must_use]
 pub fn schedule(snapshot: &Snapshot, pod: &PodInfo, profile: &Profile, rng: &mut Rng) -> Decision {
@@ -28,7 +29,7 @@ pub(super) fn decide<O: Observer + ?Sized>(
     pod: &PodInfo,
     profile: &Profile,
     rng: &mut Rng,
-    mut reuse: Option<&mut Reuse>,
+    mut reuse: Option<&mut EquivalenceCache>,
     observer: &mut ObserverHandle<'_, O>,
 ) -> Decision {
     let cycle = Cycle { snapshot, pod };
@@ -46,7 +47,7 @@ pub(crate) fn find_feasible_nodes<O: Observer + ?Sized>(
     cycle: &Cycle<'_>,
     profile: &Profile,
     rng: &mut Rng,
-    mut reuse: Option<&mut Reuse>,
+    mut reuse: Option<&mut EquivalenceCache>,
     observer: &mut ObserverHandle<'_, O>,
 ) -> Decision {
     let nodes = cycle.snapshot.node_count();
@@ -64,7 +65,9 @@ pub(crate) fn find_feasible_nodes<O: Observer + ?Sized>(
                 finder.report_filter_evaluations(observer);
                 found
             };
-            if let Err((plugin, status)) = observer.run_point(Point::Filter, run_filters, rejection_code) {
+            if let Err((plugin, status)) =
+                observer.run_point(CycleExtensionPoint::Filter, run_filters, rejection_code)
+            {
                 decision.outcome = Outcome::Failed { stage: FailedAt::Filter, plugin, status };
                 decision.feasible.clear();
             }
@@ -88,7 +91,7 @@ fn run_pre_filter<'a, O: Observer + ?Sized>(
         filters.report_pre_filter_evaluations(observer);
         Ok((candidates, filters))
     };
-    observer.run_point(Point::PreFilter, work, rejection_code)
+    observer.run_point(CycleExtensionPoint::PreFilter, work, rejection_code)
 }
 
 fn rejection_code<T>(result: &Result<T, PluginRejection>) -> Verdict {
@@ -101,7 +104,7 @@ pub(crate) fn score_and_select<O: Observer + ?Sized>(
     cycle: &Cycle<'_>,
     profile: &Profile,
     rng: &mut Rng,
-    reuse: Option<&mut Reuse>,
+    reuse: Option<&mut EquivalenceCache>,
     extra_scores: Vec<PluginScores>,
     decision: &mut Decision,
     observer: &mut ObserverHandle<'_, O>,
@@ -133,18 +136,18 @@ fn run_pre_filter_plugins<O: Observer + ?Sized>(
     for (index, plugin) in profile.plugins.iter().map(|enabled| &enabled.plugin).enumerate() {
         let Some(pre_filter) = plugin.as_pre_filter() else { continue };
         let result = observer.run_plugin(
-            Point::PreFilter,
+            CycleExtensionPoint::PreFilter,
             plugin.name(),
             || pre_filter.pre_filter(cycle),
             status_code,
         );
         // If a PreFilter plugin accepts the pod and also implements Filter, its PreFilter evaluation is
         // counted later, when its filter is compiled.
-        if result.is_err() || (plugin.as_filter().is_none() && result != Ok(Feasible::All)) {
-            observer.evaluated(Point::PreFilter, index, 1);
+        if result.is_err() || (plugin.as_filter().is_none() && result != Ok(FeasibleNodes::All)) {
+            observer.evaluated(CycleExtensionPoint::PreFilter, index, 1);
         }
         let feasible = result.map_err(|status| (plugin.name(), status))?;
-        if let Feasible::Only(nodes) = feasible {
+        if let FeasibleNodes::Only(nodes) = feasible {
             decision.narrowed_by.push(plugin.name());
             candidates = Some(match candidates {
                 Some(before) => before.into_iter().filter(|node| nodes.contains(node)).collect(),
@@ -170,14 +173,15 @@ fn select_host(cycle: &Cycle<'_>, rng: &mut Rng, decision: &mut Decision) {
 pub(crate) fn run_post_filter<O: Observer + ?Sized>(
     cycle: &Cycle<'_>,
     profile: &Profile,
-    reuse: Option<&mut Reuse>,
+    reuse: Option<&mut EquivalenceCache>,
     decision: &mut Decision,
     observer: &mut ObserverHandle<'_, O>,
 ) {
     let work = |observer: &mut ObserverHandle<'_, O>| {
         run_post_filter_plugins(cycle, profile, reuse, decision, observer)
     };
-    observer.run_point(Point::PostFilter, work, |found| (!found).then_some(Code::Unschedulable));
+    observer
+        .run_point(CycleExtensionPoint::PostFilter, work, |found| (!found).then_some(Code::Unschedulable));
 }
 
 /// Whether a PreFilter plugin before `index` rejected the pod, so that the plugin at `index` never ran.
@@ -190,7 +194,7 @@ fn is_rejected_before(profile: &Profile, index: usize, decision: &Decision) -> b
 fn run_post_filter_plugins<O: Observer + ?Sized>(
     cycle: &Cycle<'_>,
     profile: &Profile,
-    mut reuse: Option<&mut Reuse>,
+    mut reuse: Option<&mut EquivalenceCache>,
     decision: &mut Decision,
     observer: &mut ObserverHandle<'_, O>,
 ) -> bool {
@@ -209,7 +213,7 @@ fn run_post_filter_plugins<O: Observer + ?Sized>(
         };
         let resolved = |outcome: &PostFilterOutcome| matches!(outcome, PostFilterOutcome::Resolved(_));
         let verdict = |outcome: &PostFilterOutcome| (!resolved(outcome)).then_some(Code::Unschedulable);
-        match observer.run_plugin(Point::PostFilter, plugin.name(), run_plugin, verdict) {
+        match observer.run_plugin(CycleExtensionPoint::PostFilter, plugin.name(), run_plugin, verdict) {
             PostFilterOutcome::Resolved(preemption) => {
                 decision.preemption = Some(preemption);
                 decision.gives_up_nomination = false;

@@ -1,7 +1,8 @@
 //! The Filter plugins of a profile, compiled for one pod.
 
 use crate::framework::{
-    Code, Cycle, NodeFilter, Observer, ObserverHandle, Plugin, Point, Profile, Reach, Status,
+    Code, Cycle, CycleExtensionPoint, NodeFilter, Observer, ObserverHandle, Plugin, Profile,
+    ResultDependencies, Status,
 };
 use crate::snapshot::NodeView;
 
@@ -13,7 +14,7 @@ struct CompiledFilter<'a> {
     /// The plugin's index in the profile.
     index: usize,
     filter: Box<dyn NodeFilter + 'a>,
-    reach: Reach,
+    reach: ResultDependencies,
     /// The number of nodes that the filter was evaluated on.
     evaluations: usize,
 }
@@ -35,7 +36,8 @@ impl<'a> CompiledFilter<'a> {
     {
         self.evaluations += 1;
         let filter = &mut self.filter;
-        let verdict = observer.run_plugin(Point::Filter, self.plugin, || filter.check(node), status_code);
+        let verdict =
+            observer.run_plugin(CycleExtensionPoint::Filter, self.plugin, || filter.check(node), status_code);
         verdict.map_err(|status| (self.plugin, status))
     }
 }
@@ -63,13 +65,19 @@ impl<'a> CompiledFilters<'a> {
                 continue;
             }
             let compile = || CompiledFilter::new(index, plugin, cycle);
-            filters.extend(observer.run_plugin(Point::PreFilter, plugin.name(), compile, |_| None));
+            filters.extend(observer.run_plugin(
+                CycleExtensionPoint::PreFilter,
+                plugin.name(),
+                compile,
+                |_| None,
+            ));
         }
         Self::from_compiled(filters)
     }
 
     fn from_compiled(all: Vec<CompiledFilter<'a>>) -> Self {
-        let cluster_wide = (0..all.len()).filter(|index| all[*index].reach == Reach::Cluster).collect();
+        let cluster_wide =
+            (0..all.len()).filter(|index| all[*index].reach == ResultDependencies::Cluster).collect();
         Self { all, cluster_wide }
     }
 
@@ -101,7 +109,9 @@ impl<'a> CompiledFilters<'a> {
         &self,
         observer: &mut ObserverHandle<'_, O>,
     ) {
-        self.all.iter().for_each(|compiled| observer.evaluated(Point::PreFilter, compiled.index, 1));
+        self.all
+            .iter()
+            .for_each(|compiled| observer.evaluated(CycleExtensionPoint::PreFilter, compiled.index, 1));
     }
 
     /// Reports the number of nodes that each filter was evaluated on.
@@ -110,8 +120,9 @@ impl<'a> CompiledFilters<'a> {
         observer: &mut ObserverHandle<'_, O>,
     ) {
         let evaluated = self.all.iter().filter(|compiled| compiled.evaluations > 0);
-        evaluated
-            .for_each(|compiled| observer.evaluated(Point::Filter, compiled.index, compiled.evaluations));
+        evaluated.for_each(|compiled| {
+            observer.evaluated(CycleExtensionPoint::Filter, compiled.index, compiled.evaluations)
+        });
     }
 
     /// Runs all filters on a node, stopping at the first rejection.
@@ -135,7 +146,8 @@ impl<'a> CompiledFilters<'a> {
     where
         O: Observer + ?Sized,
     {
-        let mut node_local = self.all.iter_mut().filter(|compiled| compiled.reach == Reach::Node);
+        let mut node_local =
+            self.all.iter_mut().filter(|compiled| compiled.reach == ResultDependencies::Node);
         node_local.try_for_each(|compiled| compiled.run(node, observer))
     }
 

@@ -8,7 +8,7 @@ use fastrand::Rng;
 use super::cycle::decide;
 use super::filters::PluginRejection;
 use super::{Decision, PluginScores};
-use crate::framework::{Memo, Observer, ObserverHandle, Plugin, Profile};
+use crate::framework::{Observer, ObserverHandle, Plugin, PluginCache, Profile};
 use crate::pod::PodInfo;
 use crate::snapshot::{NodeId, NodeView, Snapshot};
 
@@ -19,7 +19,7 @@ use crate::snapshot::{NodeId, NodeView, Snapshot};
 /// cluster, such as pod affinity and topology spread, is evaluated every time. Decisions are identical to
 /// uncached ones, explanations included. Memory: about 100 bytes per node.
 #[derive(Debug, Default)]
-pub struct Reuse {
+pub struct EquivalenceCache {
     key: Option<ResultCacheKey>,
     verdicts: Vec<CachedFilterResult>,
     /// The filter results with nominated pods added, for the nodes that have nominated pods.
@@ -27,7 +27,7 @@ pub struct Reuse {
     /// The cached raw scores, by plugin index and node. Each entry is the node's generation and the score.
     scores: Vec<Vec<(u64, i64)>>,
     /// Each plugin's own cache, by plugin index.
-    memos: Vec<Memo>,
+    memos: Vec<PluginCache>,
     scratch: StaleNodeScoreBuffers,
     recycled: ResultBufferPool,
     /// The number of nodes rejected for the previous pod, used to preallocate the next pod's list.
@@ -66,7 +66,7 @@ struct ResultBufferPool {
     scores: Vec<PluginScores>,
 }
 
-impl Reuse {
+impl EquivalenceCache {
     /// Runs a [scheduling cycle](super::schedule()), reusing the previous pod's results.
     #[must_use]
     pub fn schedule(
@@ -118,7 +118,7 @@ impl Reuse {
     }
 
     /// Returns the cache of the plugin at this index in the profile.
-    pub(super) fn memo(&mut self, plugin: usize) -> Option<&mut Memo> {
+    pub(super) fn memo(&mut self, plugin: usize) -> Option<&mut PluginCache> {
         self.memos.get_mut(plugin)
     }
 
@@ -137,7 +137,7 @@ impl Reuse {
         }
         self.verdicts.resize(snapshot.slot_bound(), CachedFilterResult { stamp: 0, verdict: Ok(()) });
         self.scores.resize(profile.plugins.len(), Vec::new());
-        self.memos.resize_with(profile.plugins.len(), Memo::default);
+        self.memos.resize_with(profile.plugins.len(), PluginCache::default);
     }
 
     /// Returns the cached result of the filters that depend on this node alone, evaluating them again if the

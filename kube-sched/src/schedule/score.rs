@@ -1,7 +1,10 @@
 //! The PreScore and Score phases of the scheduling cycle.
 
-use super::{Decision, PluginScores, Reuse};
-use crate::framework::{Cycle, EnabledPlugin, NodeScore, Observer, ObserverHandle, Point, Profile, Reach};
+use super::{Decision, EquivalenceCache, PluginScores};
+use crate::framework::{
+    Cycle, CycleExtensionPoint, EnabledPlugin, NodeScore, Observer, ObserverHandle, Profile,
+    ResultDependencies,
+};
 use crate::snapshot::NodeId;
 
 /// A Score plugin, compiled for one pod.
@@ -16,7 +19,7 @@ struct CompiledScorePlugin<'a> {
 pub(super) fn score_nodes<O: Observer + ?Sized>(
     cycle: &Cycle<'_>,
     profile: &Profile,
-    mut reuse: Option<&mut Reuse>,
+    mut reuse: Option<&mut EquivalenceCache>,
     decision: &mut Decision,
     observer: &mut ObserverHandle<'_, O>,
 ) {
@@ -27,7 +30,7 @@ pub(super) fn score_nodes<O: Observer + ?Sized>(
         return;
     }
     let prepare = |observer: &mut ObserverHandle<'_, O>| compile(cycle, profile, nodes, observer);
-    let compiled = observer.run_point(Point::PreScore, prepare, |_| None);
+    let compiled = observer.run_point(CycleExtensionPoint::PreScore, prepare, |_| None);
     let score = |observer: &mut ObserverHandle<'_, O>| {
         for mut compiled in compiled {
             let plugin_scores = compiled.apply(cycle, nodes, reuse.as_deref_mut(), observer);
@@ -35,7 +38,7 @@ pub(super) fn score_nodes<O: Observer + ?Sized>(
             scores.push(plugin_scores);
         }
     };
-    observer.run_point(Point::Score, score, |()| None);
+    observer.run_point(CycleExtensionPoint::Score, score, |()| None);
 }
 
 fn compile<'a, O: Observer + ?Sized>(
@@ -48,9 +51,10 @@ fn compile<'a, O: Observer + ?Sized>(
     for (index, enabled) in profile.plugins.iter().enumerate().filter(|(_, enabled)| enabled.weight != 0) {
         let Some(score) = enabled.plugin.as_score() else { continue };
         let compile = || score.compile(cycle, nodes);
-        let score = observer.run_plugin(Point::PreScore, enabled.plugin.name(), compile, |_| None);
+        let score =
+            observer.run_plugin(CycleExtensionPoint::PreScore, enabled.plugin.name(), compile, |_| None);
         if let Some(score) = score {
-            observer.evaluated(Point::PreScore, index, 1);
+            observer.evaluated(CycleExtensionPoint::PreScore, index, 1);
             compiled.push(CompiledScorePlugin { index, enabled, score });
         }
     }
@@ -62,13 +66,13 @@ impl CompiledScorePlugin<'_> {
         &mut self,
         cycle: &Cycle<'_>,
         nodes: &[NodeId],
-        mut reuse: Option<&mut Reuse>,
+        mut reuse: Option<&mut EquivalenceCache>,
         observer: &mut ObserverHandle<'_, O>,
     ) -> PluginScores {
         let Self { index, enabled, score } = self;
         let (plugin, weight) = (enabled.plugin.name(), enabled.weight);
         let (mut raw, mut weighted) =
-            reuse.as_deref_mut().map_or_else(Default::default, Reuse::take_score_buffers);
+            reuse.as_deref_mut().map_or_else(Default::default, EquivalenceCache::take_score_buffers);
         raw.resize(nodes.len(), 0);
         let (reach, mut evaluations) = (score.reach(), 0);
         let mut evaluate = |nodes: &[NodeId], raw: &mut [i64]| {
@@ -76,15 +80,20 @@ impl CompiledScorePlugin<'_> {
             score.score(nodes, raw);
         };
         let run_score = || match reuse {
-            Some(reuse) if reach == Reach::Node => {
+            Some(reuse) if reach == ResultDependencies::Node => {
                 reuse.scores(*index, cycle.snapshot, nodes, &mut raw, &mut evaluate);
             }
             _ => evaluate(nodes, &mut raw),
         };
-        observer.run_plugin(Point::Score, plugin, run_score, |()| None);
-        observer.evaluated(Point::Score, *index, evaluations);
+        observer.run_plugin(CycleExtensionPoint::Score, plugin, run_score, |()| None);
+        observer.evaluated(CycleExtensionPoint::Score, *index, evaluations);
         weighted.extend_from_slice(&raw);
-        observer.run_plugin(Point::NormalizeScore, plugin, || score.normalize(&mut weighted), |()| None);
+        observer.run_plugin(
+            CycleExtensionPoint::NormalizeScore,
+            plugin,
+            || score.normalize(&mut weighted),
+            |()| None,
+        );
         weighted.iter_mut().for_each(|score| *score *= weight);
         PluginScores { plugin, weight, raw, weighted }
     }

@@ -3,7 +3,7 @@
 use fastrand::Rng;
 
 use super::filters::{CompiledFilters, PluginRejection};
-use super::{Decision, Reuse};
+use super::{Decision, EquivalenceCache};
 use crate::framework::{Cycle, NodeStatus, Observer, ObserverHandle, Profile};
 use crate::snapshot::{NodeId, NodeView};
 
@@ -31,7 +31,7 @@ pub(super) struct FeasibleNodeFinder<'a, 'r> {
     cycle: Cycle<'a>,
     profile: &'a Profile,
     filters: CompiledFilters<'a>,
-    reuse: Option<&'r mut Reuse>,
+    reuse: Option<&'r mut EquivalenceCache>,
 }
 
 impl<'a, 'r> FeasibleNodeFinder<'a, 'r> {
@@ -39,7 +39,7 @@ impl<'a, 'r> FeasibleNodeFinder<'a, 'r> {
         cycle: &Cycle<'a>,
         profile: &'a Profile,
         filters: CompiledFilters<'a>,
-        reuse: Option<&'r mut Reuse>,
+        reuse: Option<&'r mut EquivalenceCache>,
     ) -> Self {
         Self { cycle: *cycle, profile, filters, reuse }
     }

@@ -3,7 +3,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::framework::{Observer, Point, Profile, Verdict};
+use crate::framework::{CycleExtensionPoint, Observer, Profile, Verdict};
 use crate::{NodeInfo, PodInfo, Snapshot};
 use std::sync::Arc;
 
@@ -204,7 +204,7 @@ proptest! {
         let mut snapshot = cluster(&nodes);
         let profile = Profile { percentage_of_nodes_to_score: Some(60), ..Profile::default() };
         let (mut with, mut without) = (Rng::with_seed(seed), Rng::with_seed(seed));
-        let mut reuse = Reuse::default();
+        let mut reuse = EquivalenceCache::default();
         for (number, (kind, run, other)) in steps.iter().enumerate() {
             match kind {
                 0 => drop(snapshot.upsert_node(named(*other, (u32::try_from(number % 4).unwrap() + 1, false, 1)))),
@@ -244,37 +244,37 @@ proptest! {
 
 /// An observer that records its callbacks and evaluation counts.
 #[derive(Default)]
-struct RecordingObserver(Vec<(Point, &'static str)>, Vec<(Point, usize, usize)>);
+struct RecordingObserver(Vec<(CycleExtensionPoint, &'static str)>, Vec<(CycleExtensionPoint, usize, usize)>);
 
 impl Observer for RecordingObserver {
     fn hears_plugins(&self) -> bool {
         true
     }
 
-    fn point_begins(&mut self, point: Point) {
+    fn point_begins(&mut self, point: CycleExtensionPoint) {
         self.0.push((point, "begins"));
     }
 
-    fn point_ends(&mut self, point: Point, _: Verdict) {
+    fn point_ends(&mut self, point: CycleExtensionPoint, _: Verdict) {
         self.0.push((point, "ends"));
     }
 
-    fn evaluated(&mut self, point: Point, index: usize, times: usize) {
+    fn evaluated(&mut self, point: CycleExtensionPoint, index: usize, times: usize) {
         self.1.push((point, index, times));
     }
 
-    fn plugin_ends(&mut self, point: Point, plugin: &'static str, _: Verdict) {
+    fn plugin_ends(&mut self, point: CycleExtensionPoint, plugin: &'static str, _: Verdict) {
         self.0.push((point, plugin));
     }
 }
 
 impl RecordingObserver {
-    fn count(&self, point: Point, what: &str) -> usize {
+    fn count(&self, point: CycleExtensionPoint, what: &str) -> usize {
         self.0.iter().filter(|recorded| **recorded == (point, what)).count()
     }
 
-    fn evaluations(&self, profile: &Profile, point: Point, plugin: &str) -> usize {
-        let fits = |(at, index, _): &&(Point, usize, usize)| {
+    fn evaluations(&self, profile: &Profile, point: CycleExtensionPoint, plugin: &str) -> usize {
+        let fits = |(at, index, _): &&(CycleExtensionPoint, usize, usize)| {
             *at == point && profile.plugins[*index].plugin.name() == plugin
         };
         self.1.iter().filter(fits).map(|(_, _, times)| times).sum()
@@ -286,7 +286,7 @@ fn observer_sees_every_extension_point_and_plugin() {
     let snapshot = cluster(&[node("a", 4, json!({})), node("b", 4, json!({}))]);
     let (profile, mut observer) = (Profile::default(), RecordingObserver::default());
     let (fits, giant) = (pod("p", "1", 0, json!({})), pod("q", "8", 0, json!({})));
-    let mut decide = |pod: &PodInfo, reuse: &mut Reuse| {
+    let mut decide = |pod: &PodInfo, reuse: &mut EquivalenceCache| {
         let (mut recorded, mut alone) = (Rng::with_seed(7), Rng::with_seed(7));
         observer.0.clear();
         observer.1.clear();
@@ -294,25 +294,40 @@ fn observer_sees_every_extension_point_and_plugin() {
         assert_eq!(observed, schedule(&snapshot, pod, &profile, &mut alone), "it changes nothing");
         std::mem::take(&mut observer)
     };
-    let mut reuse = Reuse::default();
+    let mut reuse = EquivalenceCache::default();
     let recorded = decide(&fits, &mut reuse);
-    for point in [Point::PreFilter, Point::Filter, Point::PreScore, Point::Score] {
+    for point in [
+        CycleExtensionPoint::PreFilter,
+        CycleExtensionPoint::Filter,
+        CycleExtensionPoint::PreScore,
+        CycleExtensionPoint::Score,
+    ] {
         assert_eq!((recorded.count(point, "begins"), recorded.count(point, "ends")), (1, 1), "{point:?}");
     }
-    assert_eq!(recorded.count(Point::PostFilter, "begins"), 0);
-    assert_eq!(recorded.count(Point::Filter, "NodeResourcesFit"), 2, "once for each node");
-    for point in [Point::PreFilter, Point::PreScore, Point::Score, Point::NormalizeScore] {
+    assert_eq!(recorded.count(CycleExtensionPoint::PostFilter, "begins"), 0);
+    assert_eq!(recorded.count(CycleExtensionPoint::Filter, "NodeResourcesFit"), 2, "once for each node");
+    for point in [
+        CycleExtensionPoint::PreFilter,
+        CycleExtensionPoint::PreScore,
+        CycleExtensionPoint::Score,
+        CycleExtensionPoint::NormalizeScore,
+    ] {
         assert_eq!(recorded.count(point, "NodeResourcesFit"), 1, "{point:?}");
     }
     let fit = |recorded: &RecordingObserver, point| recorded.evaluations(&profile, point, "NodeResourcesFit");
-    let points = [Point::PreFilter, Point::Filter, Point::PreScore, Point::Score];
+    let points = [
+        CycleExtensionPoint::PreFilter,
+        CycleExtensionPoint::Filter,
+        CycleExtensionPoint::PreScore,
+        CycleExtensionPoint::Score,
+    ];
     assert_eq!(points.map(|point| fit(&recorded, point)), [1, 2, 1, 2]);
     let recorded = decide(&fits, &mut reuse);
-    assert_eq!(recorded.count(Point::Filter, "NodeResourcesFit"), 0, "both are known");
+    assert_eq!(recorded.count(CycleExtensionPoint::Filter, "NodeResourcesFit"), 0, "both are known");
     assert_eq!(points.map(|point| fit(&recorded, point)), [1, 0, 1, 0]);
     let recorded = decide(&giant, &mut reuse);
-    assert_eq!(recorded.count(Point::PostFilter, "DefaultPreemption"), 1);
-    assert_eq!(recorded.count(Point::Score, "begins"), 0);
+    assert_eq!(recorded.count(CycleExtensionPoint::PostFilter, "DefaultPreemption"), 1);
+    assert_eq!(recorded.count(CycleExtensionPoint::Score, "begins"), 0);
 }
 
 #[test]
@@ -328,12 +343,12 @@ fn result_cache_ignores_token_volume_name() {
         )
     };
     let snapshot = cluster(&[node("a", 4, json!({}))]);
-    let (profile, mut rng, mut reuse) = (Profile::default(), Rng::with_seed(7), Reuse::default());
+    let (profile, mut rng, mut reuse) = (Profile::default(), Rng::with_seed(7), EquivalenceCache::default());
     let mut filter_calls = |pod: PodInfo| {
         let mut observer = RecordingObserver::default();
         let decision = reuse.schedule_observed(&snapshot, &pod, &profile, &mut rng, &mut observer);
         assert!(decision.node().is_some());
-        observer.count(Point::Filter, "NodeResourcesFit")
+        observer.count(CycleExtensionPoint::Filter, "NodeResourcesFit")
     };
     assert_eq!(filter_calls(named("p", "kube-api-access-abcde")), 1);
     assert_eq!(filter_calls(named("q", "kube-api-access-fghij")), 0);

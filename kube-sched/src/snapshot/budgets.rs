@@ -14,14 +14,14 @@ use crate::terms::LabelQuery;
 /// A PodDisruptionBudget (PDB), as used by preemption.
 #[doc(alias("PodDisruptionBudget", "PDB"))]
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Budget {
+pub struct DisruptionBudget {
     query: Option<LabelQuery>,
     allowed: i64,
     /// The names in `status.disruptedPods`, whose eviction the PDB has already counted.
     disrupted: BTreeSet<String>,
 }
 
-impl Budget {
+impl DisruptionBudget {
     /// Parses a PDB. One with a missing or empty selector covers no pod.
     #[must_use]
     pub fn parse(budget: &PodDisruptionBudget) -> Self {
@@ -42,11 +42,11 @@ impl Budget {
 }
 
 /// PDBs by namespace and name.
-pub(super) type PdbsByNamespace = CowMap<Arc<str>, Arc<BTreeMap<Arc<str>, Budget>>>;
+pub(super) type PdbsByNamespace = CowMap<Arc<str>, Arc<BTreeMap<Arc<str>, DisruptionBudget>>>;
 
 impl Snapshot {
     /// Adds or replaces a PodDisruptionBudget.
-    pub fn upsert_budget(&mut self, namespace: &str, name: &str, budget: Budget) {
+    pub fn upsert_budget(&mut self, namespace: &str, name: &str, budget: DisruptionBudget) {
         let mut budgets = self.budgets.remove(namespace).unwrap_or_default();
         Arc::make_mut(&mut budgets).insert(name.into(), budget);
         self.budgets_stamp = next_stamp();

@@ -8,7 +8,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use super::Snapshot;
 use super::map::CowMap;
 use crate::pod::PodInfo;
-use crate::terms::{HOSTNAME, Inclusion, LabelQuery, SpreadConstraint, TallyKey, ZONE, spread_query};
+use crate::terms::{
+    HOSTNAME, LabelQuery, NodeInclusionPolicy, SpreadConstraint, TallyKey, ZONE, spread_query,
+};
 
 /// A kind of object that selects pods.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -112,8 +114,8 @@ impl Snapshot {
             max_skew,
             hard: false,
             min_domains: 1,
-            node_affinity: Inclusion::Honor,
-            node_taints: Inclusion::Ignore,
+            node_affinity: NodeInclusionPolicy::Honor,
+            node_taints: NodeInclusionPolicy::Ignore,
         };
         [(HOSTNAME, 3), (ZONE, 5)].map(constraint).into()
     }

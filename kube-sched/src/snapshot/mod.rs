@@ -44,20 +44,35 @@ use domains::TopologyDomains;
 use interner::Interner;
 use label_index::PodLabelIndex;
 use map::CowMap;
-use tallies::PodDomainCounterIndex;
+use tallies::TopologyDomainPodCounts;
 
-pub use budgets::Budget;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `DeviceAttributeMap`")]
+pub use self::DeviceAttributeMap as Facts;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `DeviceAttributeValue`")]
+pub use self::DeviceAttributeValue as Fact;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `DeviceNodeAccess`")]
+pub use self::DeviceNodeAccess as Reachable;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `DisruptionBudget`")]
+pub use self::DisruptionBudget as Budget;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `PodVolumeBindings`")]
+pub use self::PodVolumeBindings as VolumePlan;
+pub use budgets::DisruptionBudget;
 pub use default_selectors::SelectingKind;
 pub use devices::{
-    Counters, Device, DeviceFacts, DeviceId, DevicePlan, Devices, Fact, Facts, PlannedClaim, Pool, PoolId,
-    Reachable, Slice,
+    Counters, Device, DeviceAttributeMap, DeviceAttributeValue, DeviceFacts, DeviceId, DeviceNodeAccess,
+    DevicePlan, Devices, PlannedClaim, Pool, PoolId, Slice,
 };
 pub(crate) use devices::{ResourceClaimChange, allocation, claim_key, node_selector_matches};
 pub use gangs::{GangKey, Gangs, GateView};
 pub use nodes::TaintSet;
 pub(crate) use pods::DryRunUpdateScope;
 pub(crate) use storage::SELECTED_NODE;
-pub use storage::{Claim, Storage, Volume, VolumePlan};
+pub use storage::{Claim, PodVolumeBindings, Storage, Volume};
 pub(crate) use tallies::{TopologyPodCounts, WeightedDomainSums};
 pub use view::{LabelKey, LabelValue, NodeView};
 
@@ -124,7 +139,7 @@ pub struct Snapshot {
     /// The selectors of Services and workloads, for default topology spread constraints.
     default_selectors: DefaultSpreadSelectors,
     topologies: Arc<Vec<TopologyDomains>>,
-    tallies: PodDomainCounterIndex,
+    tallies: TopologyDomainPodCounts,
     label_index: PodLabelIndex,
 }
 

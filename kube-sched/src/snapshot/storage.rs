@@ -142,14 +142,14 @@ impl Volume {
 /// The PVCs to bind or provision once a pod has a node.
 #[doc(alias = "PodVolumes")]
 #[derive(Debug, Clone, Default)]
-pub struct VolumePlan {
+pub struct PodVolumeBindings {
     /// PVCs and the PVs to bind them to.
     pub bindings: Vec<(Claim, Volume)>,
     /// PVCs that need dynamic provisioning.
     pub provisions: Vec<Claim>,
 }
 
-impl VolumePlan {
+impl PodVolumeBindings {
     /// Whether the plan has no PVCs to bind or provision.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -168,7 +168,7 @@ pub struct Storage {
     csi_drivers: HashMap<String, Arc<CSIDriver>>,
     capacities: HashMap<Arc<str>, Arc<CSIStorageCapacity>>,
     /// The PVCs to bind or provision for each pod, by pod key.
-    plans: HashMap<Arc<str>, Arc<VolumePlan>>,
+    plans: HashMap<Arc<str>, Arc<PodVolumeBindings>>,
 }
 
 impl fmt::Debug for Storage {
@@ -294,13 +294,13 @@ impl Storage {
 
     /// Returns the PVCs to bind or provision for the pod with this key.
     #[must_use]
-    pub fn plan(&self, pod: &str) -> Option<&Arc<VolumePlan>> {
+    pub fn plan(&self, pod: &str) -> Option<&Arc<PodVolumeBindings>> {
         self.plans.get(pod)
     }
 
     /// Assumes the volume bindings of the pod with this key: the chosen PVs count as taken, and the PVCs to
     /// provision get `node` as their selected node.
-    pub fn set_plan(&mut self, pod: Arc<str>, node: &str, plan: VolumePlan) {
+    pub fn set_plan(&mut self, pod: Arc<str>, node: &str, plan: PodVolumeBindings) {
         for claim in &plan.provisions {
             if let Some(claim) = self.claims.get_mut(&claim.key) {
                 claim.selected_node = Some(node.to_owned());

@@ -12,7 +12,7 @@ use super::column::ChunkedCowVec;
 use super::label_index::label_hash;
 use super::{NodeId, Snapshot};
 use crate::pod::PodInfo;
-use crate::terms::{PodQuery, Role, TallyKey};
+use crate::terms::{PodQuery, TallyKey, TopologyCountKind};
 
 /// The pod count in each topology domain, for one pod selector and topology key (a `TallyKey`).
 #[derive(Debug, Clone)]
@@ -29,7 +29,7 @@ pub(crate) struct PodDomainCounter {
 
 /// All per-domain pod counters of a snapshot, with their lookup indexes.
 #[derive(Debug, Clone, Default)]
-pub(super) struct PodDomainCounterIndex {
+pub(super) struct TopologyDomainPodCounts {
     pub(super) ids: super::map::CowMap<TallyKey, u32>,
     pub(super) all: ChunkedCowVec<Option<Arc<PodDomainCounter>>>,
     free: ChunkedCowVec<u32>,
@@ -117,7 +117,7 @@ impl WeightedDomainSums {
     }
 }
 
-impl PodDomainCounterIndex {
+impl TopologyDomainPodCounts {
     fn get(&self, id: u32) -> Option<&Arc<PodDomainCounter>> {
         self.all.get(id as usize)?.as_ref()
     }
@@ -193,13 +193,19 @@ impl Snapshot {
     pub(crate) fn sum_existing_pod_terms(
         &self,
         pod: &PodInfo,
-        factor: impl Fn(Role) -> i64,
+        factor: impl Fn(TopologyCountKind) -> i64,
     ) -> Vec<WeightedDomainSums> {
         let mut sums = Vec::new();
         for (_, tally) in self.tallies.candidates(pod) {
-            let factor =
-                if tally.total == 0 && tally.key.role != Role::Inclined { 0 } else { factor(tally.key.role) };
-            if factor != 0 && tally.key.role != Role::Matching && self.query_matches(&tally.key.query, pod) {
+            let factor = if tally.total == 0 && tally.key.role != TopologyCountKind::Inclined {
+                0
+            } else {
+                factor(tally.key.role)
+            };
+            if factor != 0
+                && tally.key.role != TopologyCountKind::Matching
+                && self.query_matches(&tally.key.query, pod)
+            {
                 self.add_to(&mut sums, tally, factor);
             }
         }
@@ -254,7 +260,7 @@ impl Snapshot {
             counts: ChunkedCowVec::default(),
             total: 0,
         };
-        if key.role == Role::Matching {
+        if key.role == TopologyCountKind::Matching {
             self.count_from_scratch(&mut tally);
         }
         let fresh = u32::try_from(self.tallies.all.len()).unwrap_or(u32::MAX);
@@ -311,7 +317,7 @@ impl Snapshot {
             .tallies
             .candidates(pod)
             .filter(|(_, tally)| {
-                tally.key.role == Role::Matching && self.query_matches(&tally.key.query, pod)
+                tally.key.role == TopologyCountKind::Matching && self.query_matches(&tally.key.query, pod)
             })
             .map(|(id, _)| id)
             .collect();

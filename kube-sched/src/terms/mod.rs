@@ -5,11 +5,25 @@ mod label_query;
 mod pod_query;
 mod pod_terms;
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `AffinityTerm`")]
+pub use self::AffinityTerm as Term;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `NamespacedPodSelector`")]
+pub use self::NamespacedPodSelector as PodTerm;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `NodeInclusionPolicy`")]
+pub use self::NodeInclusionPolicy as Inclusion;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `TopologyCountKind`")]
+pub use self::TopologyCountKind as Role;
 pub use label_query::LabelQuery;
 pub(crate) use pod_query::NamespacedLabel;
-pub use pod_query::{PodQuery, PodTerm};
+pub use pod_query::{NamespacedPodSelector, PodQuery};
 pub(crate) use pod_terms::spread_query;
-pub use pod_terms::{Inclusion, PodTerms, Role, SpreadConstraint, TallyKey, Term, WeightedTerm};
+pub use pod_terms::{
+    AffinityTerm, NodeInclusionPolicy, PodTerms, SpreadConstraint, TallyKey, TopologyCountKind, WeightedTerm,
+};
 
 /// The topology key for which each node is its own domain; no label can have this key.
 pub const PER_NODE: &str = "";

@@ -10,7 +10,7 @@ pub(crate) type NamespacedLabel<'a> = (Option<&'a str>, &'a str, &'a str);
 
 /// Selects pods by label selector within a set of namespaces.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct PodTerm {
+pub struct NamespacedPodSelector {
     /// The explicitly named namespaces, sorted.
     pub namespaces: Vec<Arc<str>>,
     /// The `namespaceSelector`, which adds to the named namespaces; `None` adds none.
@@ -19,7 +19,7 @@ pub struct PodTerm {
     pub labels: Option<LabelQuery>,
 }
 
-impl PodTerm {
+impl NamespacedPodSelector {
     /// Whether a pod in `namespace` with `labels` matches; `namespace_labels` is called only when the
     /// namespace's name alone does not decide the match.
     pub fn matches<'a>(
@@ -41,7 +41,7 @@ impl PodTerm {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct PodQuery {
     /// The terms; a pod has to match all of them.
-    pub terms: Vec<PodTerm>,
+    pub terms: Vec<NamespacedPodSelector>,
     /// Whether terminating pods are excluded.
     pub only_staying: bool,
 }

@@ -6,11 +6,11 @@ use k8s_openapi::api::core::v1::{
     Affinity, Pod, PodAffinityTerm, TopologySpreadConstraint, WeightedPodAffinityTerm,
 };
 
-use super::{LabelQuery, PER_NODE, PodQuery, PodTerm};
+use super::{LabelQuery, NamespacedPodSelector, PER_NODE, PodQuery};
 
 /// The kind of value that the snapshot sums in each topology domain: matching pods, or pods with an affinity term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Role {
+pub enum TopologyCountKind {
     /// The number of pods that match the selector.
     Matching,
     /// The number of pods that have a required anti-affinity term with this selector.
@@ -30,23 +30,23 @@ pub struct TallyKey {
     /// The topology key, or [`PER_NODE`].
     pub topology: Arc<str>,
     /// The kind of count: pods that match the selector, or pods that have an affinity term with it.
-    pub role: Role,
+    pub role: TopologyCountKind,
 }
 
 /// One pod affinity or anti-affinity term.
 #[doc(alias = "PodAffinityTerm")]
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Term {
+pub struct AffinityTerm {
     /// The query for the pods that the term selects.
     pub query: Arc<PodQuery>,
     /// The topology key: the node label that defines co-location.
     pub topology: Arc<str>,
 }
 
-impl Term {
+impl AffinityTerm {
     /// Returns the key of the per-domain pod count of the given kind for this term.
     #[must_use]
-    pub fn tally(&self, role: Role) -> TallyKey {
+    pub fn tally(&self, role: TopologyCountKind) -> TallyKey {
         TallyKey { query: Arc::clone(&self.query), topology: Arc::clone(&self.topology), role }
     }
 }
@@ -56,15 +56,15 @@ impl Term {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WeightedTerm {
     /// The pod affinity term.
-    pub term: Term,
+    pub term: AffinityTerm,
     /// The term's weight; negative for anti-affinity.
     pub weight: i64,
 }
 
 /// A node inclusion policy: whether nodes that a pod cannot use count when its skew is computed.
-#[doc(alias = "NodeInclusionPolicy")]
+#[doc(alias = "Inclusion")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Inclusion {
+pub enum NodeInclusionPolicy {
     /// Only nodes that the pod can use count.
     Honor,
     /// All nodes count.
@@ -88,9 +88,9 @@ pub struct SpreadConstraint {
     /// With fewer domains than this, the global minimum is treated as zero.
     pub min_domains: i64,
     /// The `nodeAffinityPolicy`: whether nodes ruled out by the pod's node selector and affinity count.
-    pub node_affinity: Inclusion,
+    pub node_affinity: NodeInclusionPolicy,
     /// The `nodeTaintsPolicy`: whether nodes with taints that the pod does not tolerate count.
-    pub node_taints: Inclusion,
+    pub node_taints: NodeInclusionPolicy,
 }
 
 impl SpreadConstraint {
@@ -103,8 +103,8 @@ impl SpreadConstraint {
         itself: bool,
     ) -> Self {
         let policy = |text: Option<&str>, default| match text {
-            Some("Honor") => Inclusion::Honor,
-            Some("Ignore") => Inclusion::Ignore,
+            Some("Honor") => NodeInclusionPolicy::Honor,
+            Some("Ignore") => NodeInclusionPolicy::Ignore,
             _ => default,
         };
         Self {
@@ -114,8 +114,8 @@ impl SpreadConstraint {
             max_skew: constraint.max_skew.into(),
             hard: constraint.when_unsatisfiable == "DoNotSchedule",
             min_domains: constraint.min_domains.unwrap_or(1).into(),
-            node_affinity: policy(constraint.node_affinity_policy.as_deref(), Inclusion::Honor),
-            node_taints: policy(constraint.node_taints_policy.as_deref(), Inclusion::Ignore),
+            node_affinity: policy(constraint.node_affinity_policy.as_deref(), NodeInclusionPolicy::Honor),
+            node_taints: policy(constraint.node_taints_policy.as_deref(), NodeInclusionPolicy::Ignore),
         }
     }
 
@@ -137,7 +137,7 @@ impl SpreadConstraint {
     }
 
     fn tally(&self, topology: Arc<str>) -> TallyKey {
-        TallyKey { query: Arc::clone(&self.query), topology, role: Role::Matching }
+        TallyKey { query: Arc::clone(&self.query), topology, role: TopologyCountKind::Matching }
     }
 }
 
@@ -145,7 +145,7 @@ impl SpreadConstraint {
 /// empty selector counts no pods.
 pub(crate) fn spread_query(namespace: &str, query: Option<LabelQuery>) -> Arc<PodQuery> {
     let labels = query.filter(|query| !query.is_empty());
-    let term = PodTerm { namespaces: vec![namespace.into()], namespace_query: None, labels };
+    let term = NamespacedPodSelector { namespaces: vec![namespace.into()], namespace_query: None, labels };
     Arc::new(PodQuery { terms: vec![term], only_staying: true })
 }
 
@@ -155,9 +155,9 @@ pub struct PodTerms {
     /// The query for pods that match all required affinity terms at once.
     pub company: Option<Arc<PodQuery>>,
     /// The required pod affinity terms.
-    pub affinity: Vec<Term>,
+    pub affinity: Vec<AffinityTerm>,
     /// The required pod anti-affinity terms.
-    pub anti_affinity: Vec<Term>,
+    pub anti_affinity: Vec<AffinityTerm>,
     /// The preferred pod affinity and anti-affinity terms.
     pub preferred: Vec<WeightedTerm>,
     /// The topology spread constraints.
@@ -184,10 +184,10 @@ impl PodTerms {
     /// Returns the keys of the per-domain pod counts for checking required affinity, one for each term's
     /// topology key.
     pub fn company_tallies(&self) -> impl Iterator<Item = TallyKey> {
-        let tally = |query: &Arc<PodQuery>, term: &Term| TallyKey {
+        let tally = |query: &Arc<PodQuery>, term: &AffinityTerm| TallyKey {
             query: Arc::clone(query),
             topology: Arc::clone(&term.topology),
-            role: Role::Matching,
+            role: TopologyCountKind::Matching,
         };
         self.company.iter().flat_map(move |query| self.affinity.iter().map(move |term| tally(query, term)))
     }
@@ -203,12 +203,18 @@ impl PodTerms {
 
     fn required_tallies(&self) -> Vec<(TallyKey, i64)> {
         let mut tallies: Vec<_> = self.company_tallies().map(|key| (key, 0)).collect();
-        tallies.extend(self.affinity.iter().map(|term| (term.tally(Role::Attracted), 1)));
+        tallies.extend(self.affinity.iter().map(|term| (term.tally(TopologyCountKind::Attracted), 1)));
         for term in &self.anti_affinity {
-            tallies.extend([(term.tally(Role::Matching), 0), (term.tally(Role::Repelled), 1)]);
+            tallies.extend([
+                (term.tally(TopologyCountKind::Matching), 0),
+                (term.tally(TopologyCountKind::Repelled), 1),
+            ]);
         }
         for WeightedTerm { term, weight } in &self.preferred {
-            tallies.extend([(term.tally(Role::Matching), 0), (term.tally(Role::Inclined), *weight)]);
+            tallies.extend([
+                (term.tally(TopologyCountKind::Matching), 0),
+                (term.tally(TopologyCountKind::Inclined), *weight),
+            ]);
         }
         for constraint in &self.spread {
             tallies.extend(constraint.tallies().map(|key| (key, 0)));
@@ -233,7 +239,7 @@ fn parse_affinity(pod: &Pod, affinity: &Affinity) -> PodTerms {
         };
         terms.into_iter().flatten().map(parse).filter(|term| term.weight != 0).collect::<Vec<_>>()
     };
-    let affinity: Vec<Term> =
+    let affinity: Vec<AffinityTerm> =
         required(pod_affinity.and_then(|a| a.required_during_scheduling_ignored_during_execution.as_ref()));
     let mut preferred = weighted(
         pod_affinity.and_then(|a| a.preferred_during_scheduling_ignored_during_execution.as_ref()),
@@ -260,7 +266,7 @@ fn parse_affinity(pod: &Pod, affinity: &Affinity) -> PodTerms {
     }
 }
 
-fn parse(pod: &Pod, term: &PodAffinityTerm) -> Term {
+fn parse(pod: &Pod, term: &PodAffinityTerm) -> AffinityTerm {
     let labels = pod.metadata.labels.as_ref();
     let keys = |keys: &Option<Vec<String>>| keys.clone().unwrap_or_default();
     let query = LabelQuery::parse(term.label_selector.as_ref()).map(|query| {
@@ -277,8 +283,8 @@ fn parse(pod: &Pod, term: &PodAffinityTerm) -> Term {
     }
     namespaces.sort_unstable();
     let namespace_query = LabelQuery::parse(term.namespace_selector.as_ref());
-    let pod_term = PodTerm { namespaces, namespace_query, labels: query };
-    Term {
+    let pod_term = NamespacedPodSelector { namespaces, namespace_query, labels: query };
+    AffinityTerm {
         query: Arc::new(PodQuery { terms: vec![pod_term], only_staying: false }),
         topology: term.topology_key.as_str().into(),
     }

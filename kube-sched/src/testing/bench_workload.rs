@@ -15,7 +15,7 @@ const HOST: &str = "kubernetes.io/hostname";
 
 /// A benchmark workload: nodes, initial pods, and the pods to schedule.
 #[derive(Debug, Clone, Copy)]
-pub struct Shape {
+pub struct BenchWorkload {
     /// The workload's name in benchmark results.
     pub name: &'static str,
     /// The number of nodes, each with 4 CPUs, 32 GiB of memory and room for 110 pods.
@@ -49,9 +49,9 @@ enum PodNamespaces {
 }
 
 /// All benchmark workloads.
-pub const SHAPES: &[Shape] = &[
+pub const SHAPES: &[BenchWorkload] = &[
     // Upstream's SchedulingBasic.
-    Shape {
+    BenchWorkload {
         name: "basic",
         nodes: 5_000,
         zones: 3,
@@ -60,7 +60,7 @@ pub const SHAPES: &[Shape] = &[
         measured: plain_pods("measured", 10_000),
     },
     // Upstream's SchedulingPodAffinity: all pods in one zone.
-    Shape {
+    BenchWorkload {
         name: "affinity",
         nodes: 5_000,
         zones: 1,
@@ -69,7 +69,7 @@ pub const SHAPES: &[Shape] = &[
         measured: pod_set("measured", 5_000, PodNamespaces::Single("ns-1"), blue, zone_affinity),
     },
     // Upstream's SchedulingPodAntiAffinity: one pod per node.
-    Shape {
+    BenchWorkload {
         name: "anti-affinity",
         nodes: 5_000,
         zones: 3,
@@ -79,7 +79,7 @@ pub const SHAPES: &[Shape] = &[
     },
     // Upstream's SchedulingRequiredPodAntiAffinityWithNSSelector: one pod per node, across namespaces
     // selected by label.
-    Shape {
+    BenchWorkload {
         name: "ns-anti-affinity",
         nodes: 6_000,
         zones: 3,
@@ -100,7 +100,7 @@ pub const SHAPES: &[Shape] = &[
         ),
     },
     // Upstream's TopologySpreading.
-    Shape {
+    BenchWorkload {
         name: "spread",
         nodes: 5_000,
         zones: 3,
@@ -110,7 +110,7 @@ pub const SHAPES: &[Shape] = &[
     },
     // Upstream's PreemptionBasic, at the node count of the variant that upstream has disabled. Each preemptor
     // evicts three of the four pods on a node.
-    Shape {
+    BenchWorkload {
         name: "preemption",
         nodes: 5_000,
         zones: 3,
@@ -197,7 +197,7 @@ fn containers(cpu: &str) -> Value {
     json!([{"name": "pause", "image": "registry.k8s.io/pause:3.10.1", "resources": {"requests": {"cpu": cpu, "memory": "500Mi"}}}])
 }
 
-impl Shape {
+impl BenchWorkload {
     /// Generates the nodes, numbered from `node-0`.
     ///
     /// # Errors

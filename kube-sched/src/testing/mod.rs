@@ -5,6 +5,12 @@ mod bench_workload;
 mod objects;
 mod replay;
 
-pub use bench_workload::{HIGH_PRIORITY, SHAPES, Shape};
+#[doc(hidden)]
+#[deprecated(note = "renamed to `BenchWorkload`")]
+pub use self::BenchWorkload as Shape;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ReplayStats`")]
+pub use self::ReplayStats as Replayed;
+pub use bench_workload::{BenchWorkload, HIGH_PRIORITY, SHAPES};
 pub use objects::{merge, node, outcome, parse, pod};
-pub use replay::{Replay, Replayed};
+pub use replay::{Replay, ReplayStats};

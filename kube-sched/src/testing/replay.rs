@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use fastrand::Rng;
 
-use super::Shape;
+use super::BenchWorkload;
 use crate::framework::Profile;
-use crate::{Decision, Error, NodeInfo, PodInfo, Reuse, Snapshot};
+use crate::{Decision, EquivalenceCache, Error, NodeInfo, PodInfo, Snapshot};
 
 /// A prepared benchmark workload that can be replayed any number of times.
 #[derive(Debug)]
@@ -17,7 +17,7 @@ pub struct Replay {
 
 /// The statistics of one replay.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Replayed {
+pub struct ReplayStats {
     /// The number of pods that were assigned a node.
     pub placed: usize,
     /// The number of pod and node pairs evaluated.
@@ -31,7 +31,7 @@ impl Replay {
     ///
     /// # Errors
     /// [`Error::Decode`] and [`Error::Quantity`] if an object is invalid.
-    pub fn new(shape: &Shape) -> Result<Self, Error> {
+    pub fn new(shape: &BenchWorkload) -> Result<Self, Error> {
         let mut cluster = Snapshot::new();
         for (name, labels) in shape.namespaces() {
             cluster.upsert_namespace(&name, labels);
@@ -62,14 +62,14 @@ impl Replay {
     }
 
     /// Schedules all pods, preempting if necessary; the same seed gives the same placements.
-    pub fn run(&self, profile: &Profile, seed: u64) -> Replayed {
+    pub fn run(&self, profile: &Profile, seed: u64) -> ReplayStats {
         let mut run = WorkloadReplayState {
             snapshot: self.cluster.fork(),
             profile,
             rng: Rng::with_seed(seed),
-            reuse: Reuse::default(),
+            reuse: EquivalenceCache::default(),
         };
-        let mut replayed = Replayed::default();
+        let mut replayed = ReplayStats::default();
         for pod in &self.measured {
             run.schedule_pod(pod, &mut replayed);
         }
@@ -81,11 +81,11 @@ struct WorkloadReplayState<'a> {
     snapshot: Snapshot,
     profile: &'a Profile,
     rng: Rng,
-    reuse: Reuse,
+    reuse: EquivalenceCache,
 }
 
 impl WorkloadReplayState<'_> {
-    fn schedule_pod(&mut self, pod: &PodInfo, replayed: &mut Replayed) {
+    fn schedule_pod(&mut self, pod: &PodInfo, replayed: &mut ReplayStats) {
         let decision = self.decide(pod, replayed);
         let Some(preemption) = decision.preemption.clone() else { return self.reuse.recycle(decision) };
         self.reuse.recycle(decision);
@@ -98,7 +98,7 @@ impl WorkloadReplayState<'_> {
         self.reuse.recycle(decision);
     }
 
-    fn decide(&mut self, pod: &PodInfo, replayed: &mut Replayed) -> Decision {
+    fn decide(&mut self, pod: &PodInfo, replayed: &mut ReplayStats) -> Decision {
         let decision = self.reuse.schedule(&self.snapshot, pod, self.profile, &mut self.rng);
         replayed.pairs += decision.feasible.len() + decision.refused.len();
         if let Some(node) = decision.node() {

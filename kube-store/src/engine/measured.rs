@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kube_store_prometheus::Histogram;
 use tokio::time::Instant;
 
-use super::{Batch, Engine, Keep, Visit};
+use super::{Batch, Engine, LoadCallback, ScanCallback};
 use crate::metric_types::Counter;
 
 /// The disk metrics of an engine, for `/metrics`.
@@ -20,12 +20,12 @@ pub struct DiskMetrics {
 
 /// An engine wrapper that records [`DiskMetrics`].
 #[derive(Debug)]
-pub struct Measured<E> {
+pub struct InstrumentedEngine<E> {
     engine: E,
     metrics: Arc<DiskMetrics>,
 }
 
-impl<E: Engine> Measured<E> {
+impl<E: Engine> InstrumentedEngine<E> {
     /// Wraps `engine` to record its metrics.
     pub fn new(engine: E) -> Self {
         let metrics = DiskMetrics { commits: Histogram::exponential(0.001, 14), written: Counter::default() };
@@ -38,13 +38,13 @@ impl<E: Engine> Measured<E> {
     }
 }
 
-impl<E: Engine> Engine for Measured<E> {
-    fn scan(&self, prefix: &[u8], visit: &mut Visit<'_>) -> io::Result<()> {
+impl<E: Engine> Engine for InstrumentedEngine<E> {
+    fn scan(&self, prefix: &[u8], visit: &mut ScanCallback<'_>) -> io::Result<()> {
         self.engine.scan(prefix, visit)
     }
 
     // Forward `load` too, or the inner engine would never release the values that it cached on open.
-    fn load(&self, prefix: &[u8], visit: &mut Keep<'_>) -> io::Result<()> {
+    fn load(&self, prefix: &[u8], visit: &mut LoadCallback<'_>) -> io::Result<()> {
         self.engine.load(prefix, visit)
     }
 
@@ -85,11 +85,11 @@ mod tests {
     struct MethodNameEngine;
 
     impl Engine for MethodNameEngine {
-        fn scan(&self, _: &[u8], visit: &mut Visit<'_>) -> io::Result<()> {
+        fn scan(&self, _: &[u8], visit: &mut ScanCallback<'_>) -> io::Result<()> {
             visit(b"scan", b"")
         }
 
-        fn load(&self, _: &[u8], visit: &mut Keep<'_>) -> io::Result<()> {
+        fn load(&self, _: &[u8], visit: &mut LoadCallback<'_>) -> io::Result<()> {
             visit(b"load", Bytes::new())
         }
 
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn measured_engine_forwards_all_methods() {
-        let mut engine = Measured::new(MethodNameEngine);
+        let mut engine = InstrumentedEngine::new(MethodNameEngine);
         let expect = |key: &[u8], method: &str| {
             if key == method.as_bytes() { Ok(()) } else { Err(io::ErrorKind::Other.into()) }
         };
@@ -124,7 +124,7 @@ mod tests {
     #[test]
     fn measured_engine_records_and_forwards_commits() {
         let inner = MemoryEngine::default();
-        let mut engine = Measured::new(inner);
+        let mut engine = InstrumentedEngine::new(inner);
         let metrics = engine.metrics();
         let mut batch = Batch::default();
         batch.put(b"key", |value| value.extend_from_slice(b"value"));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::{Batch, Engine, Visit};
+use super::{Batch, Engine, ScanCallback};
 
 /// An in-memory engine. Clones share their data, so a store can be reopened on what an earlier one committed.
 #[derive(Debug, Clone, Default)]
@@ -53,7 +53,7 @@ impl MemoryEngine {
 }
 
 impl Engine for MemoryEngine {
-    fn scan(&self, prefix: &[u8], visit: &mut Visit<'_>) -> io::Result<()> {
+    fn scan(&self, prefix: &[u8], visit: &mut ScanCallback<'_>) -> io::Result<()> {
         let map = self.shared.lock().map.clone();
         map.iter().filter(|(key, _)| key.starts_with(prefix)).try_for_each(|(key, value)| visit(key, value))
     }

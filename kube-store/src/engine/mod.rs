@@ -7,7 +7,7 @@
 //! use std::io::{self, Write};
 //! use std::{fs, path::PathBuf};
 //!
-//! use kube_store::engine::{Batch, Engine, Visit};
+//! use kube_store::engine::{Batch, Engine, ScanCallback};
 //! use kube_store::{Config, EmbeddedStore, StoreExt};
 //!
 //! #[derive(Debug)]
@@ -31,7 +31,7 @@
 //! }
 //!
 //! impl Engine for OneFile {
-//!     fn scan(&self, prefix: &[u8], visit: &mut Visit<'_>) -> io::Result<()> {
+//!     fn scan(&self, prefix: &[u8], visit: &mut ScanCallback<'_>) -> io::Result<()> {
 //!         let from = self.map.range(prefix.to_vec()..);
 //!         from.take_while(|(key, _)| key.starts_with(prefix)).try_for_each(|(key, value)| visit(key, value))
 //!     }
@@ -49,7 +49,7 @@
 //!             file.write_all(&(field.len() as u32).to_be_bytes())?;
 //!             file.write_all(field)?;
 //!         }
-//!         // What is promised is durable and whole: the file first, then its name.
+//!         // A commit must be atomic and durable: sync the file, rename it, and sync the directory.
 //!         file.sync_all()?;
 //!         fs::rename(&new, &self.path)?;
 //!         fs::File::open(self.path.parent().unwrap())?.sync_all()
@@ -87,20 +87,32 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `InstrumentedEngine`")]
+#[cfg(feature = "server")]
+pub use self::InstrumentedEngine as Measured;
 pub use self::format::Format;
 pub use self::log::LogEngine;
 #[cfg(feature = "server")]
-pub use self::measured::{DiskMetrics, Measured};
+pub use self::measured::{DiskMetrics, InstrumentedEngine};
 #[cfg(any(test, feature = "testing"))]
 pub use self::memory::{Fault, MemoryEngine};
 #[cfg(feature = "rocksdb")]
 pub use self::rocksdb::RocksDbEngine;
 
 /// The callback of [`Engine::scan`], called with each key and value.
-pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> io::Result<()> + 'a;
+pub type ScanCallback<'a> = dyn FnMut(&[u8], &[u8]) -> io::Result<()> + 'a;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ScanCallback`")]
+pub use self::ScanCallback as Visit;
 
 /// The callback of [`Engine::load`], called with each key and owned value.
-pub type Keep<'a> = dyn FnMut(&[u8], Bytes) -> io::Result<()> + 'a;
+pub type LoadCallback<'a> = dyn FnMut(&[u8], Bytes) -> io::Result<()> + 'a;
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `LoadCallback`")]
+pub use self::LoadCallback as Keep;
 
 /// A storage engine: an ordered map of byte strings with atomic, durable batches. One thread owns it.
 ///
@@ -109,11 +121,11 @@ pub type Keep<'a> = dyn FnMut(&[u8], Bytes) -> io::Result<()> + 'a;
 #[doc(alias = "backend")]
 pub trait Engine: Send + Debug + 'static {
     /// Calls `visit` in key order for every entry whose key starts with `prefix`, and stops at its first error.
-    fn scan(&self, prefix: &[u8], visit: &mut Visit<'_>) -> io::Result<()>;
+    fn scan(&self, prefix: &[u8], visit: &mut ScanCallback<'_>) -> io::Result<()>;
 
     /// Scans the entries with `prefix` like [`Engine::scan`], but yields owned values. An engine that read its values
     /// on opening hands them over here, to avoid a second read or copy; it drops them at the first commit.
-    fn load(&self, prefix: &[u8], visit: &mut Keep<'_>) -> io::Result<()> {
+    fn load(&self, prefix: &[u8], visit: &mut LoadCallback<'_>) -> io::Result<()> {
         self.scan(prefix, &mut |key, value| visit(key, Bytes::copy_from_slice(value)))
     }
 

@@ -7,7 +7,7 @@ use rocksdb::{
     BlockBasedOptions, Cache, DB, ErrorKind, IteratorMode, Options, ReadOptions, WriteBatch, WriteOptions,
 };
 
-use super::{Batch, Engine, Format, Visit};
+use super::{Batch, Engine, Format, ScanCallback};
 
 /// The block cache and memtable only smooth RocksDB's compaction, because the store already holds all values
 /// in memory.
@@ -46,7 +46,7 @@ impl RocksDbEngine {
 }
 
 impl Engine for RocksDbEngine {
-    fn scan(&self, prefix: &[u8], visit: &mut Visit<'_>) -> io::Result<()> {
+    fn scan(&self, prefix: &[u8], visit: &mut ScanCallback<'_>) -> io::Result<()> {
         let mut options = ReadOptions::default();
         options.set_iterate_range(rocksdb::PrefixRange(prefix));
         options.set_readahead_size(2 << 20);

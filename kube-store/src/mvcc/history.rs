@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::version::StoredKeyVersion;
-use crate::{Packer, Revision};
+use crate::{Revision, ValueCompressor};
 
 /// All retained versions of one key. The latest is stored inline, so a key with one version needs no extra
 /// allocation.
@@ -60,7 +60,7 @@ impl KeyHistory {
     }
 
     /// Compresses the version written at this revision and sub-revision, or the next retained one.
-    pub(super) fn pack(&mut self, key: &Bytes, revision: Revision, sub: u32, packer: &mut Packer) {
+    pub(super) fn pack(&mut self, key: &Bytes, revision: Revision, sub: u32, packer: &mut ValueCompressor) {
         let at = self.count_before(revision, sub);
         if at == self.older.len() {
             self.older.shrink_to_fit();

@@ -11,14 +11,14 @@ use super::log::EventLog;
 use super::record::{MvccChange, encode_version};
 use super::version::StoredKeyVersion;
 use crate::engine::Batch;
-use crate::{Error, KeyRange, KeyValue, Packer, Result, Revision};
+use crate::{Error, KeyRange, KeyValue, Result, Revision, ValueCompressor};
 
 /// The in-memory state of a store: key index, event log, leases and metadata records.
 #[derive(Debug)]
 pub(crate) struct MvccState {
     pub(super) index: BTreeMap<Bytes, KeyHistory>,
     pub(super) log: EventLog,
-    pub(super) packer: Packer,
+    pub(super) packer: ValueCompressor,
     pub(super) leases: LeaseTable,
     pub(super) head: Revision,
     pub(super) visible: Revision,
@@ -46,7 +46,7 @@ impl MvccState {
         Self {
             index: BTreeMap::new(),
             log: EventLog::starting_at(Self::INITIAL_REVISION + 1),
-            packer: Packer::default(),
+            packer: ValueCompressor::default(),
             leases: LeaseTable::default(),
             head: Self::INITIAL_REVISION,
             visible: Self::INITIAL_REVISION,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::packer::{CompressionDictionary, Packed, Packer};
+use crate::packer::{CompressedValue, CompressionDictionary, ValueCompressor};
 use crate::{Compare, CompareTarget, KeyValue, Revision};
 
 /// A key's value and metadata as written at one revision and sub-revision. Version number 0 marks a tombstone.
@@ -59,9 +59,9 @@ impl StoredKeyVersion {
         compare.holds(Some(&kv))
     }
 
-    pub(crate) fn pack(&mut self, key: &Bytes, packer: &mut Packer) {
+    pub(crate) fn pack(&mut self, key: &Bytes, packer: &mut ValueCompressor) {
         if self.dictionary.is_none()
-            && let Some(Packed { bytes, dictionary, length }) = packer.pack(key, &self.value)
+            && let Some(CompressedValue { bytes, dictionary, length }) = packer.pack(key, &self.value)
         {
             (self.value, self.dictionary, self.unpacked_len) = (bytes, Some(dictionary), length);
         }

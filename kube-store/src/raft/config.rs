@@ -13,7 +13,7 @@ pub struct RaftConfig {
     /// The cluster ID. Messages with another cluster ID are dropped.
     pub cluster: u64,
     /// How to bootstrap on an empty disk; ignored if the disk already holds a member's state.
-    pub start: Start,
+    pub start: BootstrapMode,
     /// Length of a tick. Default 100 ms.
     pub tick: Duration,
     /// Ticks between a leader's heartbeats. Default 1.
@@ -65,7 +65,7 @@ pub enum ReadMode {
 /// How a member with an empty disk bootstraps.
 #[doc(alias = "initial-cluster-state")]
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Start {
+pub enum BootstrapMode {
     /// Bootstraps a new group with these initial members, all of which must be given the same list. A member
     /// that lost its disk must not bootstrap this way again, as it may have voted: remove it, and add a
     /// member with a new ID.
@@ -85,7 +85,7 @@ impl RaftConfig {
         Self {
             id,
             cluster: 1,
-            start: Start::New((1..=members).map(MemberInfo::new).collect()),
+            start: BootstrapMode::New((1..=members).map(MemberInfo::new).collect()),
             tick: Duration::from_millis(100),
             heartbeat_ticks: 1,
             election_ticks: 10,
@@ -103,7 +103,7 @@ impl RaftConfig {
 
     /// Returns the configuration for member `id`, which joins an existing group.
     pub fn joining(id: u64) -> Self {
-        Self { start: Start::Join, ..Self::member(id, 1) }
+        Self { start: BootstrapMode::Join, ..Self::member(id, 1) }
     }
 
     /// Validates the configuration.
@@ -128,7 +128,7 @@ impl RaftConfig {
             );
         }
         match &self.start {
-            Start::New(members) if !members.iter().any(|m| m.id == self.id && !m.learner) => {
+            BootstrapMode::New(members) if !members.iter().any(|m| m.id == self.id && !m.learner) => {
                 invalid("an initial member must be a voter of the new group")
             }
             _ => Ok(()),

@@ -37,7 +37,7 @@ use super::reads::PendingReads;
 use super::record::{self, AppliedState, LogPosition, PersistedRaftState};
 use super::transfer::SnapshotTransfers;
 use super::wire::PeerFrame;
-use super::{RaftConfig, RaftStatus, Role, Start, trace};
+use super::{BootstrapMode, RaftConfig, RaftStatus, Role, trace};
 use crate::engine::{Batch, Engine};
 use crate::mvcc::MvccState;
 use crate::{Error, Result};
@@ -463,8 +463,8 @@ fn bootstrap_or_verify(loaded: &mut PersistedRaftState, config: &RaftConfig) -> 
 
 /// Bootstraps a new group as if all members had applied an empty first entry. A member that joins later
 /// therefore always learns the membership from a snapshot.
-fn bootstrap(loaded: &mut PersistedRaftState, start: &Start) {
-    let Start::New(members) = start else { return };
+fn bootstrap(loaded: &mut PersistedRaftState, start: &BootstrapMode) {
+    let BootstrapMode::New(members) = start else { return };
     let first = LogPosition { index: 1, term: 1 };
     let members = Membership::new(members.iter().cloned());
     let (learners, voters): (Vec<_>, Vec<_>) = members.all.values().partition(|member| member.learner);

@@ -33,7 +33,7 @@ impl MemberInfo {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MemberChange {
     /// Adds a member, as a learner if its `learner` field is set. Give it an empty disk and start it with
-    /// [`Start::Join`](super::Start).
+    /// [`BootstrapMode::Join`](super::BootstrapMode).
     Add(MemberInfo),
     /// Promotes a learner that has caught up to a voter.
     Promote(u64),

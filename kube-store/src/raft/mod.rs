@@ -66,7 +66,10 @@ mod transport;
 mod txn_codec;
 mod wire;
 
-pub use self::config::{RaftConfig, ReadMode, Start};
+#[doc(hidden)]
+#[deprecated(note = "renamed to `BootstrapMode`")]
+pub use self::BootstrapMode as Start;
+pub use self::config::{BootstrapMode, RaftConfig, ReadMode};
 #[doc(hidden)]
 #[deprecated(note = "renamed to `derive_cluster_ids`")]
 #[cfg(feature = "server")]

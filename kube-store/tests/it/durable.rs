@@ -5,7 +5,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use futures::{FutureExt, StreamExt};
-use kube_store::engine::{Batch, Engine, Fault, LogEngine, MemoryEngine, Visit};
+use kube_store::engine::{Batch, Engine, Fault, LogEngine, MemoryEngine, ScanCallback};
 use kube_store::raft::{LocalNetwork, RaftConfig, RaftStore};
 use kube_store::{
     Config, EmbeddedStore, Error, LeaseRequest, LeaseResponse, PutRequest, RangeRequest, Store, StoreExt,
@@ -27,7 +27,7 @@ struct BlockingCommitEngine {
 }
 
 impl Engine for BlockingCommitEngine {
-    fn scan(&self, prefix: &[u8], visit: &mut Visit<'_>) -> io::Result<()> {
+    fn scan(&self, prefix: &[u8], visit: &mut ScanCallback<'_>) -> io::Result<()> {
         self.inner.scan(prefix, visit)
     }
 
@@ -282,7 +282,7 @@ async fn watch_ends_when_store_is_dropped() {
 struct RecoverableFailureEngine(MemoryEngine);
 
 impl Engine for RecoverableFailureEngine {
-    fn scan(&self, prefix: &[u8], visit: &mut Visit<'_>) -> io::Result<()> {
+    fn scan(&self, prefix: &[u8], visit: &mut ScanCallback<'_>) -> io::Result<()> {
         self.0.scan(prefix, visit)
     }
 
@@ -330,7 +330,7 @@ async fn writes_resume_after_full_disk_recovers() {
 struct PanickingEngine(MemoryEngine, u32);
 
 impl Engine for PanickingEngine {
-    fn scan(&self, prefix: &[u8], visit: &mut Visit<'_>) -> io::Result<()> {
+    fn scan(&self, prefix: &[u8], visit: &mut ScanCallback<'_>) -> io::Result<()> {
         self.0.scan(prefix, visit)
     }
 

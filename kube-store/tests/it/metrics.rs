@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kube_store::engine::{LogEngine, Measured};
+use kube_store::engine::{InstrumentedEngine, LogEngine};
 use kube_store::{
     Config, EmbeddedStore, EtcdServer, EtcdStore, Member, ServerConfig, Store, StoreExt, WatchRequest,
 };
@@ -74,7 +74,7 @@ fn families(page: &str) -> BTreeMap<String, (String, BTreeSet<String>)> {
 
 /// Serves an on-disk store with all metrics enabled, and returns its address.
 async fn serve_with_metrics(dir: &std::path::Path) -> String {
-    let engine = Measured::new(LogEngine::open(dir).unwrap());
+    let engine = InstrumentedEngine::new(LogEngine::open(dir).unwrap());
     let disk = Some(engine.metrics());
     let store = Arc::new(EmbeddedStore::with_engine(engine, Config::default()).await.unwrap());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -8,7 +8,8 @@ use fastrand::Rng;
 use kube_store::engine::MemoryEngine;
 use kube_store::raft::{LocalNetwork, RaftConfig, RaftStore};
 use kube_store::testing::simulation::{
-    FaultyStore, Immediate, ModelTestEnvironment, ModelTestReport, Rule, StoreFault, exercise,
+    FaultyStore, Invariant, ModelTestEnvironment, ModelTestReport, SingleStoreEnvironment, StoreFault,
+    exercise,
 };
 use kube_store::{Config, EmbeddedStore, EtcdServer, EtcdStore, Member, MemoryStore, Store, StoreExt};
 use tokio::net::TcpListener;
@@ -105,7 +106,7 @@ fn accumulate(sum: &mut ModelTestReport, outcome: &ModelTestReport) {
 async fn memory_store_passes_randomized_model_test() {
     let mut sum = ModelTestReport::default();
     for seed in 0..60 {
-        let outcome = exercise(seed, STEPS, &mut Immediate(Arc::new(MemoryStore::new()))).await;
+        let outcome = exercise(seed, STEPS, &mut SingleStoreEnvironment(Arc::new(MemoryStore::new()))).await;
         accumulate(&mut sum, &outcome.unwrap_or_else(|violation| panic!("seed {seed}: {violation}")));
     }
     assert!(sum.revisions > 5_000 && sum.reads > 3_000 && sum.watches > 1_000, "{sum:?}");
@@ -134,10 +135,10 @@ async fn partitioned_raft_group_passes_randomized_model_test() {
 #[tokio::test(start_paused = true)]
 async fn model_test_detects_injected_bugs_in_partitioned_raft_group() {
     for (fault, rules) in [
-        (StoreFault::BackInTime, &[Rule::WatchOrder][..]),
-        (StoreFault::PastForFuture, &[Rule::WatchStart]),
-        (StoreFault::ProgressOfNow, &[Rule::WatchStart]),
-        (StoreFault::SkipEvent, &[Rule::WatchGap, Rule::WatchProgress]),
+        (StoreFault::BackInTime, &[Invariant::WatchOrder][..]),
+        (StoreFault::PastForFuture, &[Invariant::WatchStart]),
+        (StoreFault::ProgressOfNow, &[Invariant::WatchStart]),
+        (StoreFault::SkipEvent, &[Invariant::WatchGap, Invariant::WatchProgress]),
     ] {
         let violation =
             exercise(200, STEPS, &mut PartitionedRaftGroup::new(200, Some(fault)).await).await.unwrap_err();
@@ -164,11 +165,11 @@ async fn etcd_server_passes_randomized_model_test() {
 #[tokio::test(flavor = "multi_thread")]
 async fn model_test_detects_injected_bugs_behind_etcd_server() {
     for (fault, rules) in [
-        (StoreFault::SkipEvent, &[Rule::WatchGap, Rule::WatchProgress][..]),
-        (StoreFault::Twice, &[Rule::WatchTwice]),
-        (StoreFault::ForgetDeletes, &[Rule::WatchGap, Rule::WatchProgress]),
-        (StoreFault::LoseWrite, &[Rule::Revisions, Rule::Linearizable]),
-        (StoreFault::StaleRead, &[Rule::Linearizable]),
+        (StoreFault::SkipEvent, &[Invariant::WatchGap, Invariant::WatchProgress][..]),
+        (StoreFault::Twice, &[Invariant::WatchTwice]),
+        (StoreFault::ForgetDeletes, &[Invariant::WatchGap, Invariant::WatchProgress]),
+        (StoreFault::LoseWrite, &[Invariant::Revisions, Invariant::Linearizable]),
+        (StoreFault::StaleRead, &[Invariant::Linearizable]),
     ] {
         let mut outcome = None;
         for seed in 300..320 {
@@ -196,7 +197,7 @@ async fn model_test_detects_known_watch_bugs_of_old_etcd() {
         if let Err(violation) =
             exercise(seed, STEPS, &mut DelayedWatchStoreFixture(Arc::new(etcd.store.clone()), 2_000)).await
         {
-            let known = [Rule::WatchProgress, Rule::WatchGap, Rule::WatchStart];
+            let known = [Invariant::WatchProgress, Invariant::WatchGap, Invariant::WatchStart];
             assert!(known.contains(&violation.rule), "{violation}");
             return;
         }

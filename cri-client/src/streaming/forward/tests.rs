@@ -17,7 +17,7 @@ async fn accept(mut connection: DuplexStream) -> Session {
 }
 
 /// Returns a port-forward connection, and the runtime's session with its error and data streams.
-async fn open_forward() -> (Forwarded, Session, [Stream; 2]) {
+async fn open_forward() -> (PortForwardStream, Session, [Stream; 2]) {
     let (near, far) = duplex(4 << 10);
     let runtime = async {
         let mut session = accept(far).await;

@@ -10,7 +10,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::codec::{FrameDecoder, FrameEncoder};
 use super::frame::{CANCEL, Frame, Headers, ProtocolError, REFUSED_STREAM};
-use super::stream::{Ended, Stream, StreamEvent};
+use super::stream::{Stream, StreamEnded, StreamEvent};
 
 /// The number of unread bytes, across all streams, at which the session stops reading from the connection.
 const MAX_BUFFERED_BYTES: usize = 4 << 20;
@@ -60,11 +60,11 @@ impl Session {
     /// Opens a stream and waits until the peer has accepted it.
     ///
     /// # Errors
-    /// [`Ended`] if the peer refuses the stream or the connection is closed.
-    pub async fn open(&self, headers: Headers) -> Result<Stream, Ended> {
+    /// [`StreamEnded`] if the peer refuses the stream or the connection is closed.
+    pub async fn open(&self, headers: Headers) -> Result<Stream, StreamEnded> {
         let (accepted, reply) = oneshot::channel();
         let stream = SessionState::open(&self.shared, headers, accepted)?;
-        reply.await.map_err(|_| Ended)?;
+        reply.await.map_err(|_| StreamEnded)?;
         Ok(stream)
     }
 }
@@ -110,7 +110,11 @@ impl SessionState {
         (StreamEntry { events, accepted, sent_fin: false, received_fin: false }, stream)
     }
 
-    fn open(self: &Arc<Self>, headers: Headers, accepted: oneshot::Sender<()>) -> Result<Stream, Ended> {
+    fn open(
+        self: &Arc<Self>,
+        headers: Headers,
+        accepted: oneshot::Sender<()>,
+    ) -> Result<Stream, StreamEnded> {
         let mut streams = self.streams.lock();
         let id = streams.next_id;
         let (inbox, stream) = self.new_stream(id, headers.clone(), Some(accepted));
@@ -122,11 +126,11 @@ impl SessionState {
         }
         // Unlock first: dropping a stream takes the same lock.
         drop(streams);
-        sent.map(|()| stream).map_err(|_| Ended)
+        sent.map(|()| stream).map_err(|_| StreamEnded)
     }
 
-    pub(super) async fn send(&self, frame: Frame) -> Result<(), Ended> {
-        self.data.send(frame).await.map_err(|_| Ended)
+    pub(super) async fn send(&self, frame: Frame) -> Result<(), StreamEnded> {
+        self.data.send(frame).await.map_err(|_| StreamEnded)
     }
 
     /// Records that this side has sent FIN on a stream.

@@ -14,7 +14,7 @@ const CHUNK_BYTES: usize = 32 << 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the stream has been reset")]
 #[non_exhaustive]
-pub struct Ended;
+pub struct StreamEnded;
 
 /// An event received on a stream. If the channel closes without [`StreamEvent::End`], the stream was reset.
 #[derive(Debug)]
@@ -137,12 +137,12 @@ impl Reader {
     /// Reads the next chunk; `None` once the peer has finished the stream.
     ///
     /// # Errors
-    /// Returns [`Ended`] if the stream was reset.
-    pub async fn next(&mut self) -> Result<Option<Bytes>, Ended> {
+    /// Returns [`StreamEnded`] if the stream was reset.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, StreamEnded> {
         match self.events.recv().await {
             Some(StreamEvent::Data(data, _room)) => Ok(Some(data)),
             Some(StreamEvent::End) => Ok(None),
-            None => Err(Ended),
+            None => Err(StreamEnded),
         }
     }
 
@@ -156,16 +156,16 @@ impl Writer {
     /// Writes a chunk, waiting while the connection applies backpressure.
     ///
     /// # Errors
-    /// [`Ended`] if the connection is closed.
-    pub async fn write(&self, data: impl Into<Bytes>) -> Result<(), Ended> {
+    /// [`StreamEnded`] if the connection is closed.
+    pub async fn write(&self, data: impl Into<Bytes>) -> Result<(), StreamEnded> {
         self.0.session.send(Frame::Data { id: self.0.id, data: data.into(), is_last: false }).await
     }
 
     /// Closes the write direction (half-close).
     ///
     /// # Errors
-    /// [`Ended`] if the connection is closed.
-    pub async fn finish(self) -> Result<(), Ended> {
+    /// [`StreamEnded`] if the connection is closed.
+    pub async fn finish(self) -> Result<(), StreamEnded> {
         self.0.session.send(Frame::Data { id: self.0.id, data: Bytes::new(), is_last: true }).await?;
         self.0.session.mark_finished(self.0.id);
         Ok(())

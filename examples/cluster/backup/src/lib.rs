@@ -7,7 +7,7 @@
 //! - [`Backup`] writes a backup from a snapshot, taken through the etcd API for a running store or with
 //!   [`kube_store::snapshot::save`] for a stopped store.
 //! - [`Restore`] unpacks and verifies a backup in a staging directory before it replaces the existing data.
-//! - [`Name`] is the file name of a backup in a directory or bucket. [`Schedule`] decides when a backup is
+//! - [`BackupFileName`] is the file name of a backup in a directory or bucket. [`Schedule`] decides when a backup is
 //!   due and which backups have expired.
 //! - `Bucket` (feature `s3`) copies backups to and from S3.
 //!
@@ -35,11 +35,17 @@ mod schedule;
 mod tests;
 mod write;
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `BackupFileName`")]
+pub use self::BackupFileName as Name;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `BackupReason`")]
+pub use self::BackupReason as Reason;
 pub use encryption::Recipient;
 pub use error::{Error, Result};
 pub use manifest::Manifest;
 pub use restore::{Restore, RestoreConfig};
 #[cfg(feature = "s3")]
 pub use s3::Bucket;
-pub use schedule::{Name, Reason, Schedule};
+pub use schedule::{BackupFileName, BackupReason, Schedule};
 pub use write::Backup;

@@ -12,7 +12,7 @@ use rusty_s3::{Credentials, S3Action, UrlStyle};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
-use super::{Error, Name, Result};
+use super::{BackupFileName, Error, Result};
 
 /// The part size of a multipart upload, in bytes. Only one part is held in memory.
 const PART_SIZE: u64 = 8 << 20;
@@ -84,7 +84,7 @@ impl Bucket {
     ///
     /// # Errors
     /// Returns [`Error::Bucket`] if an S3 request fails, or [`Error::Io`] if the file cannot be read.
-    pub async fn put(&self, name: &Name, file: &Path) -> Result<()> {
+    pub async fn put(&self, name: &BackupFileName, file: &Path) -> Result<()> {
         let (key, credentials) = (self.key(name), Some(&self.credentials));
         let response = self
             .send_for_text(Method::POST, &self.bucket.create_multipart_upload(credentials, &key), Vec::new())
@@ -103,7 +103,7 @@ impl Bucket {
     ///
     /// # Errors
     /// Returns [`Error::Bucket`] if the download fails, or [`Error::Io`] if the file cannot be written.
-    pub async fn get(&self, name: &Name, file: &Path) -> Result<()> {
+    pub async fn get(&self, name: &BackupFileName, file: &Path) -> Result<()> {
         let (key, write_error) = (self.key(name), Error::io_at(file));
         let mut body = self
             .send(Method::GET, &self.bucket.get_object(Some(&self.credentials), &key), Vec::new())
@@ -123,7 +123,7 @@ impl Bucket {
     ///
     /// # Errors
     /// Returns [`Error::Bucket`] if an S3 request fails.
-    pub async fn list(&self) -> Result<Vec<Name>> {
+    pub async fn list(&self) -> Result<Vec<BackupFileName>> {
         let (mut names, mut next) = (Vec::new(), None::<String>);
         loop {
             let mut list = self.bucket.list_objects_v2(Some(&self.credentials));
@@ -146,14 +146,14 @@ impl Bucket {
     ///
     /// # Errors
     /// Returns [`Error::Bucket`] if the S3 request fails.
-    pub async fn delete(&self, name: &Name) -> Result<()> {
+    pub async fn delete(&self, name: &BackupFileName) -> Result<()> {
         let key = self.key(name);
         self.send(Method::DELETE, &self.bucket.delete_object(Some(&self.credentials), &key), Vec::new())
             .await
             .map(drop)
     }
 
-    fn key(&self, name: &Name) -> String {
+    fn key(&self, name: &BackupFileName) -> String {
         format!("{}{name}", self.prefix)
     }
 

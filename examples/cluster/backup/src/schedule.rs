@@ -12,7 +12,7 @@ const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 /// The reason why a backup was taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
-pub enum Reason {
+pub enum BackupReason {
     /// A user requested the backup. Manual backups never expire.
     Manual,
     /// The backup schedule triggered the backup.
@@ -24,30 +24,30 @@ pub enum Reason {
     Recovery,
 }
 
-const REASON_NAMES: [(Reason, &str); 4] = [
-    (Reason::Manual, "manual"),
-    (Reason::Scheduled, "scheduled"),
-    (Reason::Upgrade, "upgrade"),
-    (Reason::Recovery, "recovery"),
+const REASON_NAMES: [(BackupReason, &str); 4] = [
+    (BackupReason::Manual, "manual"),
+    (BackupReason::Scheduled, "scheduled"),
+    (BackupReason::Upgrade, "upgrade"),
+    (BackupReason::Recovery, "recovery"),
 ];
 
 /// A backup's file name: `REASON-NODE-TIME.tar.gz`, plus `.age` if the backup is encrypted. Names sort by time.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
-pub struct Name {
+pub struct BackupFileName {
     /// The time at which the backup was taken, truncated to seconds.
     pub created: Timestamp,
     /// The reason why the backup was taken.
-    pub reason: Reason,
+    pub reason: BackupReason,
     /// The name of the node on which the backup was taken.
     pub node: String,
     /// Whether the backup is encrypted.
     pub encrypted: bool,
 }
 
-impl Name {
+impl BackupFileName {
     /// Returns the file name for `backup`.
-    pub fn of(backup: &super::Backup, reason: Reason) -> Self {
+    pub fn of(backup: &super::Backup, reason: BackupReason) -> Self {
         let created = Timestamp::from_second(backup.created.as_second()).unwrap_or(backup.created);
         Self { created, reason, node: backup.node.clone(), encrypted: !backup.recipients.is_empty() }
     }
@@ -62,7 +62,7 @@ impl Name {
     }
 }
 
-impl fmt::Display for Name {
+impl fmt::Display for BackupFileName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let reason =
             REASON_NAMES.iter().find(|(reason, _)| *reason == self.reason).map_or("", |(_, word)| word);
@@ -71,7 +71,7 @@ impl fmt::Display for Name {
     }
 }
 
-impl FromStr for Name {
+impl FromStr for BackupFileName {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -107,21 +107,23 @@ impl Default for Schedule {
 impl Schedule {
     /// Returns whether a scheduled backup is due on `node`. Ignores backups dated in the future, which a
     /// wrong clock may leave.
-    pub fn is_due(&self, names: &[Name], node: &str, now: Timestamp) -> bool {
-        let is_recent =
-            |name: &Name| (SignedDuration::ZERO..self.interval).contains(&now.duration_since(name.created));
-        let has_recent =
-            names.iter().any(|name| name.reason == Reason::Scheduled && name.node == node && is_recent(name));
+    pub fn is_due(&self, names: &[BackupFileName], node: &str, now: Timestamp) -> bool {
+        let is_recent = |name: &BackupFileName| {
+            (SignedDuration::ZERO..self.interval).contains(&now.duration_since(name.created))
+        };
+        let has_recent = names
+            .iter()
+            .any(|name| name.reason == BackupReason::Scheduled && name.node == node && is_recent(name));
         self.interval.is_positive() && self.retention > 0 && !has_recent
     }
 
     /// Returns the backups that exceed the retention once `taken` exists. Backups dated after `taken` count
     /// as the oldest.
-    pub fn expired(&self, names: &[Name], taken: &Name) -> Vec<Name> {
-        if !matches!(taken.reason, Reason::Scheduled | Reason::Upgrade) {
+    pub fn expired(&self, names: &[BackupFileName], taken: &BackupFileName) -> Vec<BackupFileName> {
+        if !matches!(taken.reason, BackupReason::Scheduled | BackupReason::Upgrade) {
             return Vec::new();
         }
-        let mut own: Vec<&Name> =
+        let mut own: Vec<&BackupFileName> =
             names.iter().filter(|name| name.reason == taken.reason && name.node == taken.node).collect();
         own.sort_by_key(|name| (name.created <= taken.created, name.created));
         own.into_iter().rev().skip(self.retention.max(1)).cloned().collect()

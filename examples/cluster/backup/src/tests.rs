@@ -113,8 +113,8 @@ async fn restore_rejects_corrupt_foreign_or_undecryptable_files() {
 #[test]
 fn backup_retention_keeps_newest_scheduled_backups_per_node() {
     let at = |hours| now() + SignedDuration::from_hours(hours);
-    let name = |node: &str, reason, hours| Name::of(&Backup::new("", node, at(hours)), reason);
-    let own = |hours| name("node-1", Reason::Scheduled, hours);
+    let name = |node: &str, reason, hours| BackupFileName::of(&Backup::new("", node, at(hours)), reason);
+    let own = |hours| name("node-1", BackupReason::Scheduled, hours);
     assert_eq!(own(0).to_string(), "scheduled-node-1-20260101T000000Z.tar.gz");
     assert_eq!(own(0).to_string().parse(), Ok(own(0)));
     let names = [
@@ -122,8 +122,8 @@ fn backup_retention_keeps_newest_scheduled_backups_per_node() {
         own(12),
         own(24),
         own(9000),
-        name("other", Reason::Scheduled, 30),
-        name("node-1", Reason::Manual, -5),
+        name("other", BackupReason::Scheduled, 30),
+        name("node-1", BackupReason::Manual, -5),
     ];
     let schedule = Schedule { retention: 2, ..Schedule::default() };
     assert_eq!([35, 36].map(|hours| schedule.is_due(&names, "node-1", at(hours))), [false, true]);

@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use kube_api::admission::{Admission, Webhook};
+use kube_api::admission::{Admission, InProcessWebhook};
 use kube_api::kinds::Kind;
 use kube_api::node::NodeConnector;
 use kube_api::{Clock, Level};
@@ -116,7 +116,7 @@ impl Builder {
 
     /// Registers an in-process handler for the admission and conversion webhooks at `host`, which is
     /// `NAME.NAMESPACE.svc` or the host of a URL.
-    pub fn webhook(self, host: impl Into<String>, webhook: impl Webhook) -> Self {
+    pub fn webhook(self, host: impl Into<String>, webhook: impl InProcessWebhook) -> Self {
         self.api_config(|config| config.webhooks.insert(host, Arc::new(webhook)))
     }
 

@@ -8,12 +8,16 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 /// A pool with one thread per CPU, each running its own single-threaded tokio runtime. Dropping the pool
 /// stops the threads and cancels their pending tasks.
 #[derive(Debug)]
-pub struct Cores {
+pub struct PerCoreRuntimes {
     runtimes: Vec<Handle>,
     _shutdown: DropGuard,
 }
 
-impl Cores {
+#[doc(hidden)]
+#[deprecated(note = "renamed to `PerCoreRuntimes`")]
+pub use self::PerCoreRuntimes as Cores;
+
+impl PerCoreRuntimes {
     /// Starts the threads, named `NAME-0`, `NAME-1` and so on.
     ///
     /// # Errors
@@ -45,7 +49,7 @@ mod tests {
 
     #[test]
     fn per_core_runtimes_use_named_threads_and_stop_on_drop() {
-        let cores = Cores::start("test").unwrap();
+        let cores = PerCoreRuntimes::start("test").unwrap();
         let names = cores.runtimes().into_iter().map(|runtime| {
             let name = runtime.spawn(async { std::thread::current().name().map(str::to_owned) });
             futures::executor::block_on(name).unwrap().unwrap()

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use ipnet::IpNet;
-use kube_netproxy::policy::{Gate, NewPod};
+use kube_netproxy::policy::{NewPod, PodStartGate};
 use kube_node::seam::{NetworkPlugin, NetworkReady, NetworkStatus, PodNetwork, SandboxId};
 use kube_node::{Error, Result};
 use tokio::sync::watch;
@@ -13,7 +13,7 @@ use tokio::sync::watch;
 /// enforced.
 pub struct GatedNetwork {
     network: Arc<dyn NetworkPlugin>,
-    gate: watch::Receiver<Option<Gate>>,
+    gate: watch::Receiver<Option<PodStartGate>>,
 }
 
 impl std::fmt::Debug for GatedNetwork {
@@ -25,13 +25,16 @@ impl std::fmt::Debug for GatedNetwork {
 impl GatedNetwork {
     /// Wraps `network` so that each new pod waits until `gate` confirms that the pod's NetworkPolicies are
     /// enforced.
-    pub fn new(network: Arc<dyn NetworkPlugin>, gate: Gate) -> Self {
+    pub fn new(network: Arc<dyn NetworkPlugin>, gate: PodStartGate) -> Self {
         Self::deferred(network, watch::channel(Some(gate)).1)
     }
 
     /// Wraps `network` before the NetworkPolicy enforcer has started. Adding a pod fails until the enforcer's
     /// `Gate` arrives on `gate`.
-    pub(crate) fn deferred(network: Arc<dyn NetworkPlugin>, gate: watch::Receiver<Option<Gate>>) -> Self {
+    pub(crate) fn deferred(
+        network: Arc<dyn NetworkPlugin>,
+        gate: watch::Receiver<Option<PodStartGate>>,
+    ) -> Self {
         Self { network, gate }
     }
 }

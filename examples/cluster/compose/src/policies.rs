@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::{FutureExt, TryFutureExt};
 use kube_netproxy::Dataplane;
-use kube_netproxy::policy::{Enforcer, EnforcerConfig, Gate};
+use kube_netproxy::policy::{Enforcer, EnforcerConfig, PodStartGate};
 use kube_node::seam::NetworkPlugin;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -19,7 +19,7 @@ use crate::{ComponentAssembler, rbac};
 pub struct NetworkPolicyEnforcer {
     dataplane: Arc<dyn Dataplane>,
     /// The handle through which a new pod waits until its NetworkPolicies are enforced. Set when the node starts.
-    gate: watch::Sender<Option<Gate>>,
+    gate: watch::Sender<Option<PodStartGate>>,
 }
 
 impl NetworkPolicyEnforcer {

@@ -7,7 +7,9 @@ use async_trait::async_trait;
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::{ApiResource, DynamicObject, Patch, PatchParams};
 use kube::{Api, Client};
-use kube_ctrl::localpath::{Folders, LocalPathProvisioner, MemoryFolders, PROVISIONER, Provision};
+use kube_ctrl::localpath::{
+    LocalPathProvisioner, MemoryFolders, PROVISIONER, ProvisionRequest, VolumeDirectories,
+};
 use kube_ctrl::runner::Informers;
 use kube_node::seam::{NewVolume, VolumeProvisioner};
 use kube_node::{LocalVolumes, VolumeFolders};
@@ -18,7 +20,7 @@ use serde_json::{Value, json};
 pub struct LocalFolders(pub VolumeFolders);
 
 #[async_trait]
-impl Folders for LocalFolders {
+impl VolumeDirectories for LocalFolders {
     async fn make(&self, volume: &str) -> Result<String, String> {
         let path = self.0.make(volume).await.map_err(|error| error.to_string())?;
         path.into_os_string().into_string().map_err(|path| format!("{} is no text", path.display()))
@@ -28,7 +30,7 @@ impl Folders for LocalFolders {
         LocalVolumes::new(self.0.clone()).delete(volume).await.map_err(|error| error.to_string())
     }
 
-    async fn provision(&self, request: &Provision) -> Result<String, String> {
+    async fn provision(&self, request: &ProvisionRequest) -> Result<String, String> {
         let Some(bytes) = request.bytes else { return self.make(&request.volume).await };
         let mut volume = NewVolume::new(&request.volume, bytes);
         (volume.block, volume.fs_type) = (request.block, request.fs_type.clone());

@@ -4,7 +4,7 @@
 //! # use kube_cluster_compose as kube_cluster;
 //! use std::sync::Arc;
 //!
-//! use kube_cluster::wrap::{StoreWrapper, Wrapped, async_trait};
+//! use kube_cluster::wrap::{StoreWrapper, WrapperAdapter, async_trait};
 //! use kube_store::{MemoryStore, Result, Store, TxnRequest, TxnResponse};
 //!
 //! #[derive(Debug)]
@@ -23,7 +23,7 @@
 //! }
 //!
 //! # #[tokio::main] async fn main() {
-//! let store: Arc<dyn Store> = Arc::new(Wrapped(Logged(Arc::new(MemoryStore::new()))));
+//! let store: Arc<dyn Store> = Arc::new(WrapperAdapter(Logged(Arc::new(MemoryStore::new()))));
 //! # }
 //! ```
 //!

@@ -19,8 +19,8 @@ use prometheus_client::registry::Registry;
 use crate::node::ControlPlaneHosting;
 use crate::readiness::is_ready_in_time;
 use crate::{
-    MachineConfig, Part, api_server_names, encryption, health_endpoint, in_process, join, maintenance, node,
-    pki, storage, store, version,
+    BuiltinComponent, MachineConfig, api_server_names, encryption, health_endpoint, in_process, join,
+    maintenance, node, pki, storage, store, version,
 };
 
 /// A handle to this machine's API server (in-process or static pod) and the cluster CA.
@@ -57,7 +57,8 @@ pub(crate) async fn start(
         with_api_server(Cluster::builder().store(store.wrapped.clone()), machine, &pki, supervisor)?;
     let builder =
         with_scheduler(with_controllers(builder, machine, &pki)?, machine, &mut scheduler_metrics).await?;
-    let builder = if machine.cluster.has(Part::MetricsServer) { builder.metrics_api() } else { builder };
+    let builder =
+        if machine.cluster.has(BuiltinComponent::MetricsServer) { builder.metrics_api() } else { builder };
     let mut startup =
         machine.backends.cluster.apply(builder).supervisor(supervisor.clone()).start_api_server().await?;
     if !Arc::ptr_eq(startup.cluster().store(), &store.wrapped) {
@@ -211,7 +212,7 @@ pub(crate) fn with_cluster_controllers(
     mut manager: ControllerManager,
 ) -> ControllerManager {
     let (range, explicit_range) = (machine.ranges.load_balancers, machine.cluster.load_balancer_range);
-    if machine.cluster.has(Part::LoadBalancer) {
+    if machine.cluster.has(BuiltinComponent::LoadBalancer) {
         manager = manager.with_account("service-controller", move |informers| {
             let balancers = match explicit_range {
                 Some((first, last)) => LocalBalancers::between(informers.get(), first, last),
@@ -221,7 +222,11 @@ pub(crate) fn with_cluster_controllers(
         });
     }
     let manager = manager.with_account(join::APPROVER, api_server_names::approver(machine));
-    if machine.cluster.has(Part::LocalStorage) { storage::with_worker_provisioner(manager) } else { manager }
+    if machine.cluster.has(BuiltinComponent::LocalStorage) {
+        storage::with_worker_provisioner(manager)
+    } else {
+        manager
+    }
 }
 
 /// Adds this machine's local volume provisioners, unless local storage is disabled.
@@ -229,7 +234,7 @@ pub(crate) fn with_local_provisioners(
     machine: &MachineConfig,
     manager: ControllerManager,
 ) -> ControllerManager {
-    if machine.cluster.has(Part::LocalStorage) {
+    if machine.cluster.has(BuiltinComponent::LocalStorage) {
         storage::with_local_provisioners(machine, manager)
     } else {
         manager
@@ -238,7 +243,7 @@ pub(crate) fn with_local_provisioners(
 
 /// Creates the built-in StorageClasses, unless local storage is disabled.
 pub(crate) async fn ensure_storage_classes(machine: &MachineConfig, assembly: &ComponentAssembler) {
-    if machine.cluster.has(Part::LocalStorage) {
+    if machine.cluster.has(BuiltinComponent::LocalStorage) {
         assembly
             .reconcile(
                 "the StorageClasses",

@@ -11,7 +11,7 @@ use kube_cluster_programs::json_file;
 use kube_netproxy::{Dataplane, Nftables};
 use serde_json::json;
 
-use crate::{MachineConfig, Part};
+use crate::{BuiltinComponent, MachineConfig};
 
 const FINALIZER: &str = "service.kubernetes.io/load-balancer-cleanup";
 /// A marker file that records that the Service rules were removed. The cleanup also removes the NetworkPolicy
@@ -23,13 +23,13 @@ pub(super) async fn clean_up_host(machine: &MachineConfig) -> Result<(), Failure
     let (marker, rules) = (machine.data_dir.join(KUBE_PROXY_DISABLED_MARKER), || {
         Nftables::new(kube_netproxy::Config::default())
     });
-    if machine.cluster.has(Part::KubeProxy) {
+    if machine.cluster.has(BuiltinComponent::KubeProxy) {
         json_file::remove(&marker)?;
     } else if !marker.exists() {
         rules()?.cleanup().await?;
         std::fs::write(marker, "")?;
     }
-    if !machine.cluster.has(Part::NetworkPolicy) {
+    if !machine.cluster.has(BuiltinComponent::NetworkPolicy) {
         rules()?.apply_policies(&Default::default()).await?;
     }
     Ok(())
@@ -47,12 +47,16 @@ pub(super) async fn clean_up_cluster(machine: &MachineConfig, assembly: &Compone
     }
 }
 
-async fn remove_objects(part: Part, machine: MachineConfig, admin: Client) -> Result<(), Failure> {
+async fn remove_objects(
+    part: BuiltinComponent,
+    machine: MachineConfig,
+    admin: Client,
+) -> Result<(), Failure> {
     match part {
-        Part::Dns => remove_dns_objects(&admin).await,
-        Part::Ingress => remove_classes(admin, Vec::new()).await,
-        Part::LocalStorage => remove_storage_classes(&admin).await,
-        Part::LoadBalancer => release_load_balancers(&machine, &admin).await,
+        BuiltinComponent::Dns => remove_dns_objects(&admin).await,
+        BuiltinComponent::Ingress => remove_classes(admin, Vec::new()).await,
+        BuiltinComponent::LocalStorage => remove_storage_classes(&admin).await,
+        BuiltinComponent::LoadBalancer => release_load_balancers(&machine, &admin).await,
         _ => Ok(()),
     }
 }

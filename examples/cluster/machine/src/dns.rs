@@ -9,7 +9,7 @@ use kube_cluster_programs::progress::Progress;
 use kube_netproxy::dns::{Config, Upstreams};
 use tokio::sync::watch;
 
-use crate::{MachineConfig, Part};
+use crate::{BuiltinComponent, MachineConfig};
 
 /// The DNS server's port on the node. Port 53 may be in use by another process.
 pub(crate) const PORT: u16 = 10053;
@@ -36,7 +36,7 @@ pub(crate) async fn add(
     other_nodes: watch::Receiver<Vec<IpAddr>>,
     progress: &Progress,
 ) -> Result<Node, Failure> {
-    if !machine.cluster.has(Part::Dns) {
+    if !machine.cluster.has(BuiltinComponent::Dns) {
         return Ok(node);
     }
     if let Some(reason) = unavailable_reason(machine) {

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
 use kube_api::serve::IdentityFiles;
-use kube_cluster_compose::cores::Cores;
+use kube_cluster_compose::cores::PerCoreRuntimes;
 use kube_cluster_compose::ingress::{Identity, label_node};
 use kube_cluster_compose::{ComponentAssembler, Failure, IngressController};
 use kube_cluster_programs::host;
@@ -16,7 +16,7 @@ use tokio::net::TcpListener;
 use crate::control_plane::ControlPlaneHandle;
 use crate::ha::ControlPlaneMembership;
 use crate::readiness::{is_ready_in_time, wait_until_ready};
-use crate::{MachineConfig, Part, health_endpoint};
+use crate::{BuiltinComponent, MachineConfig, health_endpoint};
 
 /// The conventional health and metrics port of ingress controllers.
 const METRICS_PORT: u16 = 10254;
@@ -31,7 +31,9 @@ pub(crate) async fn start(
     progress: &mut Progress,
 ) -> Result<(), Failure> {
     let (cluster, node) = (&machine.cluster, machine.node_name());
-    if !cluster.has(Part::Ingress) || (control_plane.is_none() && !cluster.has(Part::IngressOnWorkers)) {
+    if !cluster.has(BuiltinComponent::Ingress)
+        || (control_plane.is_none() && !cluster.has(BuiltinComponent::IngressOnWorkers))
+    {
         assembly.supervisor().spawn_until_shutdown("ingress", label_node(assembly.admin(), node, false));
         return Ok(());
     }
@@ -70,7 +72,7 @@ fn with_common_config(
     ingress.config.cluster_networks = [machine.cluster_cidrs(), machine.service_cidrs()].concat();
     ingress.config.gateway_endpoint = Some(machine.node_ip()).filter(is_endpoint);
     ingress.config.gateway_ports = Some(GATEWAY_PORTS);
-    ingress.threads = Some(Cores::start("ingress")?);
+    ingress.threads = Some(PerCoreRuntimes::start("ingress")?);
     Ok(ingress)
 }
 
@@ -83,7 +85,7 @@ fn with_control_plane_config(
     ingress.config.fallback = Some(Identity { cert_pem: fallback.cert_pem, key_pem: fallback.key_pem });
     (ingress.classes, ingress.gateway_api) =
         (machine.cluster.ingress_class.clone(), machine.cluster.gateway_api);
-    ingress.share_secrets = machine.cluster.has(Part::IngressOnWorkers);
+    ingress.share_secrets = machine.cluster.has(BuiltinComponent::IngressOnWorkers);
     ingress.leader_election = ControlPlaneMembership::read(&machine.data_dir)?.is_some();
     let renewed = IdentityFiles::open(pki.dir().join("ingress.crt"), pki.dir().join("ingress.key"))?;
     let (assembly, ca_pem) = (assembly.clone(), pki.ca_pem().to_owned());

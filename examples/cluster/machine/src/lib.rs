@@ -6,11 +6,11 @@
 //! when its address, its CAs or the cluster's settings change. Linux only.
 //!
 //! ```no_run
-//! use kube_cluster_machine::{self as machine, MachineConfig, Part};
+//! use kube_cluster_machine::{self as machine, MachineConfig, BuiltinComponent};
 //!
 //! fn main() -> std::process::ExitCode {
 //!     let mut config = MachineConfig::new("/var/lib/platform");
-//!     config.cluster.disable = vec![Part::Ingress];
+//!     config.cluster.disable = vec![BuiltinComponent::Ingress];
 //!     machine::main(|shutdown| machine::run(config, shutdown))
 //! }
 //! ```
@@ -63,6 +63,9 @@ mod summary;
 mod version;
 mod virtual_ips;
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `BuiltinComponent`")]
+pub use self::BuiltinComponent as Part;
 pub use clean::clean;
 pub use config::{
     BackupTarget, ComponentOptions, ControlPlaneConfig, CustomBackends, MachineConfig, MaintenanceConfig,
@@ -73,7 +76,7 @@ pub use ha::CertificateKey;
 pub use join::{JoinRequest, has_joined, join};
 pub use lifecycle::main;
 pub use ranges::ClusterCidrs;
-pub use settings::{ClusterSettings, Part};
+pub use settings::{BuiltinComponent, ClusterSettings};
 pub use start::{run, write_certificates};
 
 /// Parsers for individual configuration values. Their errors describe the expected format.

@@ -9,7 +9,7 @@ use kube::{Client, ResourceExt};
 use kube_cluster_compose::{ComponentAssembler, Failure, objects, rbac};
 use kube_cluster_programs::progress::Progress;
 
-use crate::{MachineConfig, Part};
+use crate::{BuiltinComponent, MachineConfig};
 
 /// The Service in `kube-system` through which earlier releases routed metrics requests to one machine's process.
 const LEGACY_SERVICE: &str = "metrics-server";
@@ -21,7 +21,7 @@ pub(crate) async fn start(machine: &MachineConfig, assembly: &ComponentAssembler
         remove_legacy_objects(&admin).await.and(rbac::revoke_old_metrics(&admin).await)
     };
     assembly.reconcile_once("former objects of the metrics API", remove).await;
-    if !machine.cluster.has(Part::MetricsServer) {
+    if !machine.cluster.has(BuiltinComponent::MetricsServer) {
         return;
     }
     if machine.control_plane.static_pods && machine.has_rbac() {

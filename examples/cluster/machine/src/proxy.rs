@@ -10,14 +10,14 @@ use kube_netproxy::{Config, Dataplane, HealthPorts, Nftables, Settings, Userspac
 use prometheus_client::registry::Registry;
 
 use crate::settings::kubeadm;
-use crate::{MachineConfig, Part, host_setup};
+use crate::{BuiltinComponent, MachineConfig, host_setup};
 
 pub(crate) fn mode() -> &'static str {
     if host::is_root() { "nftables" } else { "userspace" }
 }
 
 pub(crate) fn add(node: Node, machine: &MachineConfig, supervisor: &TaskSupervisor) -> Result<Node, Failure> {
-    if !machine.cluster.has(Part::KubeProxy) {
+    if !machine.cluster.has(BuiltinComponent::KubeProxy) {
         return Ok(node);
     }
     let (config, settings) = proxy_config(machine)?;

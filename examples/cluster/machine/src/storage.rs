@@ -13,7 +13,9 @@ use kube::{Client, ResourceExt};
 use kube_cluster_compose::volumes::LocalFolders;
 use kube_cluster_compose::{Failure, objects, rbac, volumes};
 use kube_ctrl::ControllerManager;
-use kube_ctrl::localpath::{DRIVER, Folders, LocalPathProvisioner, MemoryFolders, PROVISIONER, Provision};
+use kube_ctrl::localpath::{
+    DRIVER, LocalPathProvisioner, MemoryFolders, PROVISIONER, ProvisionRequest, VolumeDirectories,
+};
 use kube_node::{LocalVolumes, VolumeFolders};
 use serde_json::json;
 
@@ -55,8 +57,8 @@ pub(super) fn with_local_provisioners(
     machine: &MachineConfig,
     manager: ControllerManager,
 ) -> ControllerManager {
-    let simulated: Arc<dyn Folders> = Arc::new(MemoryFolders::default());
-    let dirs: Arc<dyn Folders> = match machine.runtime() {
+    let simulated: Arc<dyn VolumeDirectories> = Arc::new(MemoryFolders::default());
+    let dirs: Arc<dyn VolumeDirectories> = match machine.runtime() {
         Runtime::Fake => simulated.clone(),
         _ => Arc::new(LocalFolders(volume_dirs(machine))),
     };
@@ -104,7 +106,7 @@ impl KubeletVolumeClient {
 }
 
 #[async_trait]
-impl Folders for KubeletVolumeClient {
+impl VolumeDirectories for KubeletVolumeClient {
     async fn make(&self, volume: &str) -> Result<String, String> {
         Err(format!("volume {volume} names no node"))
     }
@@ -113,8 +115,8 @@ impl Folders for KubeletVolumeClient {
         self.make(volume).await.map(drop)
     }
 
-    async fn provision(&self, request: &Provision) -> Result<String, String> {
-        let Provision { volume, node, bytes, block, fs_type, .. } = request;
+    async fn provision(&self, request: &ProvisionRequest) -> Result<String, String> {
+        let ProvisionRequest { volume, node, bytes, block, fs_type, .. } = request;
         let query = format!("bytes={}&block={block}&fsType={fs_type}", bytes.unwrap_or(0));
         self.call("PUT", node, &format!("{volume}?{query}")).await
     }

@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::{ClusterSettings, MachineConfig, Part};
+use crate::{BuiltinComponent, ClusterSettings, MachineConfig};
 
 /// The interval between API server readiness probes, and the timeout of each probe.
 const PROBE_INTERVAL_AND_TIMEOUT: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(1)];
@@ -55,7 +55,7 @@ pub(crate) fn start(machine: &MachineConfig, assembly: &ComponentAssembler, prog
     let api = assembly.is_control_plane().then(|| assembly.admin());
     let (api, range) = (
         settings.virtual_ip.zip(api),
-        settings.load_balancer_range.filter(|_| settings.has(Part::LoadBalancer)),
+        settings.load_balancer_range.filter(|_| settings.has(BuiltinComponent::LoadBalancer)),
     );
     let named: Vec<_> = api.iter().map(|(ip, _)| *ip).chain(range.map(|(first, _)| first)).collect();
     if named.is_empty() || !host::is_root() {

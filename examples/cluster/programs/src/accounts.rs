@@ -23,25 +23,29 @@ const MIN_TOKEN_LIFETIME: Duration = Duration::from_secs(600);
 /// Builds clients that authenticate as ServiceAccounts in `kube-system`. Tokens are requested on demand, and
 /// a missing ServiceAccount is created.
 #[derive(Clone)]
-pub struct Accounts {
+pub struct ServiceAccountClients {
     token_client: Client,
     anonymous: Client,
 }
 
-impl std::fmt::Debug for Accounts {
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ServiceAccountClients`")]
+pub use self::ServiceAccountClients as Accounts;
+
+impl std::fmt::Debug for ServiceAccountClients {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Accounts").finish_non_exhaustive()
+        f.debug_struct("ServiceAccountClients").finish_non_exhaustive()
     }
 }
 
 /// A ServiceAccount, with its cached token and the time at which to refresh it.
 struct ServiceAccountAuth {
-    clients: Accounts,
+    clients: ServiceAccountClients,
     name: String,
     token: Mutex<Option<(HeaderValue, Instant)>>,
 }
 
-impl Accounts {
+impl ServiceAccountClients {
     /// Creates a client factory that requests tokens through `token_client`. Requests then go through
     /// `anonymous`, a client for the same server without credentials.
     pub fn new(token_client: Client, anonymous: Client) -> Self {

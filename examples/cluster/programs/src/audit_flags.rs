@@ -6,8 +6,8 @@ use std::sync::Arc;
 use clap::Args;
 use jiff::SignedDuration;
 use kube_api::audit::{
-    AuditSink, Delivery, DeliveryMode, LogConfig, LogFormat, Policy, Throttle, Truncation, WebhookConfig,
-    log, webhook,
+    AuditDeliveryConfig, AuditSink, DeliveryMode, LogConfig, LogFormat, Policy, Throttle, Truncation,
+    WebhookConfig, log, webhook,
 };
 use kube_api_compat::duration;
 use kube_cluster_compose::Failure;
@@ -98,7 +98,7 @@ macro_rules! delivery {
         }
 
         impl $name {
-            fn apply(&self, delivery: &mut Delivery) {
+            fn apply(&self, delivery: &mut AuditDeliveryConfig) {
                 delivery.mode = self.mode.unwrap_or(delivery.mode);
                 delivery.buffer_events = self.buffer.unwrap_or(delivery.buffer_events);
                 delivery.batch_events = self.batch.unwrap_or(delivery.batch_events);

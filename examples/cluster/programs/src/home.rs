@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn dir_belongs_to_user_if_under_home_or_user_ran_sudo() {
+    fn kubeconfig_dir_is_personal_under_home_or_with_sudo() {
         let home = tempfile::tempdir().unwrap();
         let home = home.path().canonicalize().unwrap();
         let users = UserDatabase {

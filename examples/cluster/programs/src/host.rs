@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use ipnet::IpNet;
-use kube_node::network::host::{Fallbacks, HostNetwork};
+use kube_node::network::host::{HostNetwork, LoopbackFallbacks};
 use parking_lot::Mutex;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::watch;
@@ -50,7 +50,8 @@ pub fn find_node_ip() -> IpAddr {
         socket.connect("198.51.100.1:9")?;
         socket.local_addr()
     };
-    let routed = routed().ok().map(|address| address.ip()).filter(|address| *address != Fallbacks::ADDRESS);
+    let routed =
+        routed().ok().map(|address| address.ip()).filter(|address| *address != LoopbackFallbacks::ADDRESS);
     let first = || Some(HostNetwork::read().ok()?.first_address()?.into());
     routed.filter(|address| !address.is_unspecified()).or_else(first).unwrap_or(IpAddr::from([127, 0, 0, 1]))
 }

@@ -15,13 +15,13 @@ use ipnet::IpNet;
 use kube_api::pki::Identity;
 use kube_api::serve::{tls_config, tls_config_with};
 use kube_cluster_compose::{Failure, kubelets};
-use kube_node::Agent;
+use kube_node::Kubelet;
 use kube_node::adapter::cri::{CgroupDriver, CriConfig, CriRuntime};
 use kube_node::identity::ServingIdentity;
 use kube_node::network::{NetworkConfig, RoutedNetwork};
 use kube_node::runtime::embedded::{EmbeddedConfig, EmbeddedRuntime};
 use kube_node::seam::NetworkPlugin;
-use kube_node::server::Allowed;
+use kube_node::server::AllowedClients;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
@@ -86,7 +86,7 @@ pub fn pod_network_with(dir: &Path, cluster_cidrs: &[IpNet], mtu: u32) -> Result
 /// # Errors
 /// Fails if the port is in use or the certificates are invalid.
 pub async fn serve_kubelet(
-    agent: &Agent,
+    agent: &Kubelet,
     identity: &Identity,
     ca_pem: &str,
     port: u16,
@@ -101,7 +101,7 @@ pub async fn serve_kubelet(
 /// # Errors
 /// Fails like [`serve_kubelet`].
 pub async fn serve_kubelet_as(
-    agent: &Agent,
+    agent: &Kubelet,
     identity: &ServingIdentity,
     ca_pem: &str,
     port: u16,
@@ -136,14 +136,14 @@ pub use self::ServingCertSource as Shown;
 /// # Errors
 /// Fails like [`serve_kubelet`].
 pub async fn serve_kubelet_at(
-    agent: &Agent,
+    agent: &Kubelet,
     cert_source: ServingCertSource<'_>,
     ca_pem: &str,
     address: SocketAddr,
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send + use<>, Failure> {
     let (listener, tls) = kubelet_listener(cert_source, ca_pem, address).await?;
-    Ok(kubelets::serve_tls(agent.server(Allowed::default()), listener, tls, shutdown))
+    Ok(kubelets::serve_tls(agent.server(AllowedClients::default()), listener, tls, shutdown))
 }
 
 /// Returns the listener and TLS config for [`Node::listen`](kube_cluster_compose::Node::listen).

@@ -9,14 +9,14 @@ use ipnet::IpNet;
 use kube_cluster_compose::Failure;
 
 use crate::binaries::{kube_apiserver, kube_controller_manager, kubelet};
-use crate::stock_flags::{Ignored, cause, nearest};
+use crate::stock_flags::{IgnoredFlag, cause, nearest};
 use crate::{home, scheduler, serving_flags, stock_flags};
 
 #[derive(Debug)]
 pub struct ComponentFlagSet {
     pub name: &'static str,
-    command: fn(&[Ignored]) -> Command,
-    ignored: fn() -> Vec<Ignored>,
+    command: fn(&[IgnoredFlag]) -> Command,
+    ignored: fn() -> Vec<IgnoredFlag>,
     /// Whether the operator may set this flag of the component.
     is_settable: fn(&str) -> bool,
 }

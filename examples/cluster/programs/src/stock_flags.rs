@@ -7,7 +7,11 @@ use clap::{Arg, ArgAction, Command, CommandFactory, FromArgMatches};
 
 /// The name of an ignored flag and the reason. The flag is still accepted, so that upstream's manifests work
 /// unchanged.
-pub type Ignored = (&'static str, &'static str);
+pub type IgnoredFlag = (&'static str, &'static str);
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `IgnoredFlag`")]
+pub use self::IgnoredFlag as Ignored;
 
 /// The logging flags common to all upstream binaries.
 const LOGGING_FLAGS: [&str; 7] = [
@@ -20,13 +24,13 @@ const LOGGING_FLAGS: [&str; 7] = [
     "vmodule",
 ];
 
-fn with_logging_flags(ignored: &[Ignored]) -> impl Iterator<Item = Ignored> {
+fn with_logging_flags(ignored: &[IgnoredFlag]) -> impl Iterator<Item = IgnoredFlag> {
     let logs = LOGGING_FLAGS.map(|name| (name, "logs are plain text on stderr, filtered by --v or RUST_LOG"));
     ignored.iter().copied().chain(logs)
 }
 
 /// Returns the clap command with the ignored flags and the logging flags added as hidden arguments.
-pub fn command<F: CommandFactory>(ignored: &[Ignored]) -> Command {
+pub fn command<F: CommandFactory>(ignored: &[IgnoredFlag]) -> Command {
     F::command().args(with_logging_flags(ignored).map(|(name, _)| {
         let arg = Arg::new(name).long(name).hide(true).num_args(0..=1);
         arg.default_missing_value("true").action(ArgAction::Append)
@@ -37,14 +41,14 @@ pub fn command<F: CommandFactory>(ignored: &[Ignored]) -> Command {
 ///
 /// # Errors
 /// Returns clap's errors, including the one for `--help`.
-pub fn read<F: CommandFactory + FromArgMatches>(ignored: &[Ignored]) -> Result<F, clap::Error> {
+pub fn read<F: CommandFactory + FromArgMatches>(ignored: &[IgnoredFlag]) -> Result<F, clap::Error> {
     let matches = command::<F>(ignored).try_get_matches()?;
     warn_ignored(ignored, &matches);
     F::from_arg_matches(&matches)
 }
 
 #[expect(clippy::print_stderr, reason = "logs are not set up yet, and a user should see it in any case")]
-pub(crate) fn warn_ignored(ignored: &[Ignored], matches: &clap::ArgMatches) {
+pub(crate) fn warn_ignored(ignored: &[IgnoredFlag], matches: &clap::ArgMatches) {
     for (name, reason) in with_logging_flags(ignored).filter(|(name, _)| matches.contains_id(name)) {
         eprintln!("note: --{name} has no effect: {reason}");
     }

@@ -4,7 +4,7 @@ use std::{os::unix::net::UnixListener, path::Path, sync::Arc, time::Duration};
 
 use kube_cluster::{Node, TestCluster};
 use kube_node::{
-    Config, Files,
+    Config, PodFilesMode,
     runtime::fake::FakeRuntime,
     seam::{ContainerFilter, Runtime, SandboxFilter},
 };
@@ -69,7 +69,8 @@ impl SimulatedMachine {
 
     fn configure(&self, config: &mut Config) {
         let path = |name| self.dir.path().join(name);
-        (config.files, config.root_dir, config.log_dir) = (Files::Write, path("kubelet"), path("pods"));
+        (config.files, config.root_dir, config.log_dir) =
+            (PodFilesMode::Write, path("kubelet"), path("pods"));
         config.container_log_links = Some(path("containers"));
         config.node_ips = vec![[198, 18, 0, self.number].into()];
         config.image_gc_high_percent = 100;

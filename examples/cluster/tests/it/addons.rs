@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kube_cluster::kube_netproxy::policy::PolicyRules;
-use kube_cluster::kube_netproxy::{self, Applied, Dataplane, Ruleset};
+use kube_cluster::kube_netproxy::{self, Dataplane, Ruleset, SyncStats};
 use kube_cluster::{ClusterDnsServer, Node, Result, TestCluster};
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
@@ -62,17 +62,17 @@ struct PolicyDataplane {
 
 #[async_trait::async_trait]
 impl Dataplane for PolicyDataplane {
-    async fn apply(&self, _: &Ruleset) -> kube_netproxy::Result<Applied> {
-        Ok(Applied::default())
+    async fn apply(&self, _: &Ruleset) -> kube_netproxy::Result<SyncStats> {
+        Ok(SyncStats::default())
     }
 
     fn honours_egress_to_node(&self) -> bool {
         true
     }
 
-    async fn apply_policies(&self, rules: &PolicyRules) -> kube_netproxy::Result<Applied> {
+    async fn apply_policies(&self, rules: &PolicyRules) -> kube_netproxy::Result<SyncStats> {
         self.has_rules.store(!rules.is_empty(), Ordering::Relaxed);
-        Ok(Applied::default())
+        Ok(SyncStats::default())
     }
 
     async fn cleanup(&self) -> kube_netproxy::Result<()> {

@@ -90,7 +90,7 @@ fn cpu_time_of_threads(name: &str) -> Result<Duration, Failure> {
     let mut sum = Duration::ZERO;
     for thread in std::fs::read_dir("/proc/self/task")? {
         let thread = format!("self/task/{}", thread?.file_name().display());
-        // A client thread may have just exited.
+        // Skip a thread whose name cannot be read: it has just exited.
         if std::fs::read_to_string(format!("/proc/{thread}/comm")).is_ok_and(|comm| comm.starts_with(name)) {
             sum += thread_cpu_time(&thread)?;
         }

@@ -12,7 +12,7 @@ use std::path::Path;
 
 use examples::Allocator as Inner;
 use kube_sched::framework::Profile;
-use kube_sched::testing::{Replay, SHAPES, Shape};
+use kube_sched::testing::{BenchWorkload, Replay, SHAPES};
 use tokio::time::Instant;
 
 use super::{Measurement, per_second};
@@ -45,7 +45,7 @@ pub(crate) async fn run(peer_bin: Option<&Path>, only: Option<&str>) -> Result<V
 }
 
 /// Measures scheduling decisions for all pods in sequence, each seeing the earlier placements.
-fn measure_decisions(shape: &Shape) -> Result<Vec<Measurement>, Failure> {
+fn measure_decisions(shape: &BenchWorkload) -> Result<Vec<Measurement>, Failure> {
     let (replay, profile) = (Replay::new(shape)?, Profile::default());
     let pods = replay.pods().len();
     let (mut rate, mut pairs, mut allocations) = (0.0_f64, 0, 0);

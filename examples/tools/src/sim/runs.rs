@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use examples::Failure;
 use kube_store::MemoryStore;
-use kube_store::testing::simulation::{Immediate, Settings, exercise, run};
+use kube_store::testing::simulation::{Settings, SingleStoreEnvironment, exercise, run};
 
 /// Runs random writes, reads, watches and compactions against a store, and checks the results against the history.
 ///
@@ -14,7 +14,7 @@ pub(crate) fn store(seed: u64, steps: usize) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     runtime.block_on(async {
         let store = Arc::new(MemoryStore::new());
-        exercise(seed, steps, &mut Immediate(store)).await?;
+        exercise(seed, steps, &mut SingleStoreEnvironment(store)).await?;
         Ok(())
     })
 }

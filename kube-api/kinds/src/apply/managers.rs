@@ -142,8 +142,8 @@ impl ManagedFieldsEntry {
 
     /// Whether this entry may own any of `fields`. A fast text search that can give false positives.
     fn may_own_any(&self, fields: &FieldSet) -> bool {
-        // A field name with special characters may be escaped in several ways, so assume that the text search
-        // matches it.
+        // JSON may escape special characters in several ways, so such a field name counts as found in the raw
+        // `fieldsV1`.
         let is_plain = |name: &str| name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.:/".contains(&b));
         let is_named = |element: &str| !is_plain(element) || self.fields.get().contains(element);
         fields

@@ -69,7 +69,7 @@ impl Default for Lifecycle {
 pub struct ScalePaths {
     /// The pointer to the desired number of replicas.
     pub spec: CowStr,
-    /// The pointer to the observed number of replicas.
+    /// The JSON pointer to the observed number of replicas, like a CRD's `statusReplicasPath`.
     pub status: CowStr,
     /// The pointer to a label selector in string form; empty if there is no selector. `None` derives it from
     /// `spec.selector`.

@@ -6,26 +6,27 @@ use serde_json::Value;
 use super::cell_format::{self, text};
 use super::human_duration;
 use super::pod;
-use super::printer::{CellFallback, CellSource, ColumnSpec};
+use super::printer::{CellSource, ColumnSpec, MissingCellValue};
 
 use CellSource::{Age, Computed, Count, Field};
 use kube_api_schema::pointer::JsonLookupExt;
 
-pub(super) const NAME: ColumnSpec = ("Name", "string", 0, Field("/metadata/name", CellFallback::Text("")));
+pub(super) const NAME: ColumnSpec =
+    ("Name", "string", 0, Field("/metadata/name", MissingCellValue::Text("")));
 pub(super) const AGE: ColumnSpec = ("Age", "string", 0, Age("/metadata/creationTimestamp"));
 
 pub(super) const CREATED: ColumnSpec = ("Created At", "date", 0, Field("/metadata/creationTimestamp", EMPTY));
-const EMPTY: CellFallback = CellFallback::Text("");
-const NONE: CellFallback = CellFallback::Text("<none>");
-const UNKNOWN: CellFallback = CellFallback::Text("<unknown>");
-const UNSET: CellFallback = CellFallback::Text("<unset>");
+const EMPTY: MissingCellValue = MissingCellValue::Text("");
+const NONE: MissingCellValue = MissingCellValue::Text("<none>");
+const UNKNOWN: MissingCellValue = MissingCellValue::Text("<unknown>");
+const UNSET: MissingCellValue = MissingCellValue::Text("<unset>");
 
 pub(super) const fn string(name: &'static str, cell: CellSource) -> ColumnSpec {
     (name, "string", 0, cell)
 }
 
 const fn integer(name: &'static str, pointer: &'static str) -> ColumnSpec {
-    (name, "integer", 0, Field(pointer, CellFallback::Zero))
+    (name, "integer", 0, Field(pointer, MissingCellValue::Zero))
 }
 
 pub(super) const fn wide(name: &'static str, cell: CellSource) -> ColumnSpec {
@@ -124,7 +125,7 @@ fn event() -> Vec<ColumnSpec> {
 fn persistent_volume() -> Vec<ColumnSpec> {
     vec![
         NAME,
-        string("Capacity", Field("/spec/capacity/storage", CellFallback::Text("0"))),
+        string("Capacity", Field("/spec/capacity/storage", MissingCellValue::Text("0"))),
         string("Access Modes", Computed(|o, _| cell_format::access_modes(o, "/spec/accessModes"))),
         string("Reclaim Policy", Field("/spec/persistentVolumeReclaimPolicy", EMPTY)),
         string("Status", Computed(|o, _| cell_format::phase(o))),
@@ -182,8 +183,8 @@ fn apps(kind: &str) -> Vec<ColumnSpec> {
         "Deployment" => vec![
             NAME,
             ready,
-            string("Up-to-date", Field("/status/updatedReplicas", CellFallback::Zero)),
-            string("Available", Field("/status/availableReplicas", CellFallback::Zero)),
+            string("Up-to-date", Field("/status/updatedReplicas", MissingCellValue::Zero)),
+            string("Available", Field("/status/availableReplicas", MissingCellValue::Zero)),
             AGE,
             CONTAINERS,
             IMAGES,
@@ -210,7 +211,7 @@ fn apps(kind: &str) -> Vec<ColumnSpec> {
         "ControllerRevision" => vec![
             NAME,
             string("Controller", Computed(|o, _| cell_format::controller(o))),
-            string("Revision", Field("/revision", CellFallback::Zero)),
+            string("Revision", Field("/revision", MissingCellValue::Zero)),
             AGE,
         ],
         _ => Vec::new(),
@@ -270,8 +271,8 @@ fn other_group_columns(kind: &str) -> Vec<ColumnSpec> {
                 "MinPods",
                 Computed(|o, _| cell_format::scalar_to_string(&o["spec"]["minReplicas"], "<unset>").into()),
             ),
-            string("MaxPods", Field("/spec/maxReplicas", CellFallback::Zero)),
-            string("Replicas", Field("/status/currentReplicas", CellFallback::Zero)),
+            string("MaxPods", Field("/spec/maxReplicas", MissingCellValue::Zero)),
+            string("Replicas", Field("/status/currentReplicas", MissingCellValue::Zero)),
             AGE,
         ],
         _ => networking_and_policy_columns(kind),
@@ -345,22 +346,22 @@ fn rbac_and_storage_columns(kind: &str) -> Vec<ColumnSpec> {
         "StorageClass" => vec![
             string("Name", Computed(|o, _| cell_format::storage_class_name(o))),
             string("Provisioner", Field("/provisioner", EMPTY)),
-            string("ReclaimPolicy", Field("/reclaimPolicy", CellFallback::Text("Delete"))),
-            string("VolumeBindingMode", Field("/volumeBindingMode", CellFallback::Text("Immediate"))),
-            string("AllowVolumeExpansion", Field("/allowVolumeExpansion", CellFallback::False)),
+            string("ReclaimPolicy", Field("/reclaimPolicy", MissingCellValue::Text("Delete"))),
+            string("VolumeBindingMode", Field("/volumeBindingMode", MissingCellValue::Text("Immediate"))),
+            string("AllowVolumeExpansion", Field("/allowVolumeExpansion", MissingCellValue::False)),
             AGE,
         ],
         "CSINode" => vec![NAME, ("Drivers", "integer", 0, Count("/spec/drivers")), AGE],
         "CSIDriver" => vec![
             NAME,
-            ("AttachRequired", "boolean", 0, Field("/spec/attachRequired", CellFallback::False)),
-            ("PodInfoOnMount", "boolean", 0, Field("/spec/podInfoOnMount", CellFallback::False)),
-            ("StorageCapacity", "boolean", 0, Field("/spec/storageCapacity", CellFallback::False)),
+            ("AttachRequired", "boolean", 0, Field("/spec/attachRequired", MissingCellValue::False)),
+            ("PodInfoOnMount", "boolean", 0, Field("/spec/podInfoOnMount", MissingCellValue::False)),
+            ("StorageCapacity", "boolean", 0, Field("/spec/storageCapacity", MissingCellValue::False)),
             string(
                 "TokenRequests",
                 Computed(|o, _| cell_format::joined(o, "/spec/tokenRequests", "/audience", "<unset>")),
             ),
-            ("RequiresRepublish", "boolean", 0, Field("/spec/requiresRepublish", CellFallback::False)),
+            ("RequiresRepublish", "boolean", 0, Field("/spec/requiresRepublish", MissingCellValue::False)),
             string(
                 "Modes",
                 Computed(|o, _| cell_format::joined(o, "/spec/volumeLifecycleModes", "", "<none>")),
@@ -372,13 +373,13 @@ fn rbac_and_storage_columns(kind: &str) -> Vec<ColumnSpec> {
             string("Attacher", Field("/spec/attacher", EMPTY)),
             string("PV", Field("/spec/source/persistentVolumeName", EMPTY)),
             string("Node", Field("/spec/nodeName", EMPTY)),
-            ("Attached", "boolean", 0, Field("/status/attached", CellFallback::False)),
+            ("Attached", "boolean", 0, Field("/status/attached", MissingCellValue::False)),
             AGE,
         ],
         "PriorityClass" => vec![
             NAME,
             integer("Value", "/value"),
-            ("Global-Default", "boolean", 0, Field("/globalDefault", CellFallback::False)),
+            ("Global-Default", "boolean", 0, Field("/globalDefault", MissingCellValue::False)),
             AGE,
             string("PreemptionPolicy", Field("/preemptionPolicy", EMPTY)),
         ],

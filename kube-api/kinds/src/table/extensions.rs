@@ -4,13 +4,13 @@ use serde_json::Value;
 
 use super::cell_format::{joined, list, text};
 use super::cells::{AGE, NAME, string};
-use super::printer::{CellFallback, CellSource, ColumnSpec};
+use super::printer::{CellSource, ColumnSpec, MissingCellValue};
 
 use CellSource::{Computed, Count, Field};
 use kube_api_schema::pointer::JsonLookupExt;
 
-const EMPTY: CellFallback = CellFallback::Text("");
-const NONE: CellFallback = CellFallback::Text("<none>");
+const EMPTY: MissingCellValue = MissingCellValue::Text("");
+const NONE: MissingCellValue = MissingCellValue::Text("<none>");
 
 const fn count(name: &'static str, pointer: &'static str) -> ColumnSpec {
     (name, "integer", 0, Count(pointer))
@@ -64,7 +64,7 @@ fn flow_control_columns(kind: &str) -> Vec<ColumnSpec> {
         "FlowSchema" => vec![
             NAME,
             string("PriorityLevel", Field("/spec/priorityLevelConfiguration/name", EMPTY)),
-            string("MatchingPrecedence", Field("/spec/matchingPrecedence", CellFallback::Zero)),
+            string("MatchingPrecedence", Field("/spec/matchingPrecedence", MissingCellValue::Zero)),
             string("DistinguisherMethod", Field("/spec/distinguisherMethod/type", NONE)),
             AGE,
             string(

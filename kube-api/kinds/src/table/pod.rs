@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 use super::cell_format::{list, text};
 use super::cells::{AGE, NAME};
 use super::human_duration;
-use super::printer::{CellFallback, CellSource, ColumnSpec};
+use super::printer::{CellSource, ColumnSpec, MissingCellValue};
 
-const NONE: CellFallback = CellFallback::Text("<none>");
+const NONE: MissingCellValue = MissingCellValue::Text("<none>");
 
 pub(super) fn pod_columns() -> Vec<ColumnSpec> {
     let none = |name, pointer| (name, "string", 1, CellSource::Field(pointer, NONE));

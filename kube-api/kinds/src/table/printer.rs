@@ -29,7 +29,7 @@ pub struct Column {
 #[derive(Clone)]
 pub(super) enum CellSource {
     /// The value at a JSON pointer, with a fallback if it is missing.
-    Field(&'static str, CellFallback),
+    Field(&'static str, MissingCellValue),
     /// The length of the array or map at a JSON pointer.
     Count(&'static str),
     /// The time since the timestamp at a JSON pointer.
@@ -42,7 +42,7 @@ pub(super) enum CellSource {
 
 /// The fallback for a table cell whose field is missing.
 #[derive(Clone, Copy)]
-pub(super) enum CellFallback {
+pub(super) enum MissingCellValue {
     Text(&'static str),
     Zero,
     False,
@@ -53,9 +53,9 @@ impl CellSource {
         match self {
             Self::Field(pointer, missing) => match (object.pointer(pointer), *missing) {
                 (Some(value), _) if !value.is_null() && value != "" => value.clone(),
-                (_, CellFallback::Text(text)) => text.into(),
-                (_, CellFallback::Zero) => 0.into(),
-                (_, CellFallback::False) => false.into(),
+                (_, MissingCellValue::Text(text)) => text.into(),
+                (_, MissingCellValue::Zero) => 0.into(),
+                (_, MissingCellValue::False) => false.into(),
             },
             Self::Count(pointer) => match object.pointer(pointer) {
                 Some(Value::Array(items)) => items.len().into(),

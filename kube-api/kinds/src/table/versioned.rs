@@ -6,9 +6,9 @@ use serde_json::Value;
 use super::cell_format::{joined, list, text};
 use super::cells::{AGE, CREATED, NAME, string, wide};
 use super::printer::CellSource::{Age, Computed, Field};
-use super::printer::{CellFallback, ColumnSpec};
+use super::printer::{ColumnSpec, MissingCellValue};
 
-const EMPTY: CellFallback = CellFallback::Text("");
+const EMPTY: MissingCellValue = MissingCellValue::Text("");
 
 /// Returns a kind's columns at `level`, or `None` if they are the same as in 1.35.
 pub(super) fn columns_for(level: Level, kind: &str) -> Option<Vec<ColumnSpec>> {
@@ -16,7 +16,7 @@ pub(super) fn columns_for(level: Level, kind: &str) -> Option<Vec<ColumnSpec>> {
     Some(match kind {
         _ if level < Level::V1_37 => return None,
         "ClusterTrustBundle" => {
-            vec![NAME, string("SignerName", Field("/spec/signerName", CellFallback::Text("<none>")))]
+            vec![NAME, string("SignerName", Field("/spec/signerName", MissingCellValue::Text("<none>")))]
         }
         "PodCertificateRequest" => vec![
             NAME,
@@ -24,7 +24,7 @@ pub(super) fn columns_for(level: Level, kind: &str) -> Option<Vec<ColumnSpec>> {
             at("ServiceAccountName", "/spec/serviceAccountName"),
             at("NodeName", "/spec/nodeName"),
             at("SignerName", "/spec/signerName"),
-            string("State", Field("/status/conditions/0/type", CellFallback::Text("Pending"))),
+            string("State", Field("/status/conditions/0/type", MissingCellValue::Text("Pending"))),
         ],
         "DeviceTaintRule" => vec![
             NAME,

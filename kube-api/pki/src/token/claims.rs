@@ -24,7 +24,7 @@ pub struct Claims {
     pub jti: String,
     /// The Kubernetes objects that the token is bound to.
     #[serde(rename = "kubernetes.io")]
-    pub kubernetes: Kubernetes,
+    pub kubernetes: KubernetesClaim,
 }
 
 /// The audiences of a token; a single one may be written as a plain string.
@@ -50,20 +50,20 @@ impl From<OneOrMany> for Audiences {
 
 /// The `kubernetes.io` claim: the objects that a token is bound to. Deleting such an object invalidates the token.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Kubernetes {
+pub struct KubernetesClaim {
     /// The service account's namespace.
     pub namespace: String,
     /// The service account.
-    pub serviceaccount: Bound,
+    pub serviceaccount: BoundObjectRef,
     /// The pod that the token is bound to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub pod: Option<Bound>,
+    pub pod: Option<BoundObjectRef>,
     /// The node that the pod runs on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub node: Option<Bound>,
+    pub node: Option<BoundObjectRef>,
     /// The Secret that the token is bound to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub secret: Option<Bound>,
+    pub secret: Option<BoundObjectRef>,
     /// The Unix time after which using the token causes a warning, because the client should have refreshed it.
     #[serde(rename = "warnafter", default, skip_serializing_if = "Option::is_none")]
     pub warn_after: Option<i64>,
@@ -71,7 +71,7 @@ pub struct Kubernetes {
 
 /// A reference to a bound object by name and UID. A recreated object with the same name does not match.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Bound {
+pub struct BoundObjectRef {
     /// The object's name.
     pub name: String,
     /// The object's UID. Empty for a node that did not exist yet.

@@ -18,7 +18,13 @@ use kube_store_jwt::SigningKey;
 use serde::Serialize;
 use serde_json::json;
 
-pub use claims::{Audiences, Bound, Claims, Kubernetes};
+#[doc(hidden)]
+#[deprecated(note = "renamed to `BoundObjectRef`")]
+pub use self::BoundObjectRef as Bound;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `KubernetesClaim`")]
+pub use self::KubernetesClaim as Kubernetes;
+pub use claims::{Audiences, BoundObjectRef, Claims, KubernetesClaim};
 #[doc(hidden)]
 pub use key::PublicKey;
 #[doc(hidden)]

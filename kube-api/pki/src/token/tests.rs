@@ -15,11 +15,11 @@ fn claims() -> Claims {
         exp: NOW + 3600,
         nbf: NOW,
         iat: NOW,
-        kubernetes: Kubernetes {
+        kubernetes: KubernetesClaim {
             namespace: "default".into(),
-            serviceaccount: Bound { name: "app".into(), uid: "1".into() },
-            pod: Some(Bound { name: "app-x".into(), uid: "2".into() }),
-            ..Kubernetes::default()
+            serviceaccount: BoundObjectRef { name: "app".into(), uid: "1".into() },
+            pod: Some(BoundObjectRef { name: "app-x".into(), uid: "2".into() }),
+            ..KubernetesClaim::default()
         },
         ..Claims::default()
     }

@@ -14,7 +14,7 @@ use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::{Value, json};
 
 use super::{Admission, Review};
-use crate::policy::auth::{Authorizer, Question, associated_node};
+use crate::policy::auth::{AuthorizationRequest, Authorizer, associated_node};
 
 const GROUP: &str = "resource.k8s.io";
 
@@ -70,7 +70,7 @@ impl ClaimStatusRights {
     ) -> bool {
         for prefix in prefixes {
             for verb in ["update", "patch"].map(|verb| format!("{prefix}{verb}")) {
-                let attributes = Question::of_resource(
+                let attributes = AuthorizationRequest::of_resource(
                     review.user,
                     &verb,
                     [GROUP, "resourceclaims", subresource],

@@ -283,9 +283,9 @@ async fn authorize_check(
     let AuthorizerCheck { verb, group, resource, subresource, namespace, name, path, .. } = check;
     let attributes = if path.is_empty() {
         let resource = [group, resource, subresource].map(String::as_str);
-        auth::Question::of_resource(&user, verb, resource, namespace, name)
+        auth::AuthorizationRequest::of_resource(&user, verb, resource, namespace, name)
     } else {
-        auth::Question::of_path(&user, verb, path)
+        auth::AuthorizationRequest::of_path(&user, verb, path)
     };
     let decision = authorizer.judge(&attributes).await;
     AuthorizerDecision::new(decision.is_allowed(), decision.reason())

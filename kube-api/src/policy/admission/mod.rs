@@ -57,7 +57,7 @@ pub(crate) use chain_builder::AdmissionChainBuilder;
 pub use config::AdmissionConfig;
 pub(crate) use external_view::WebhookVisibleMetadata;
 pub use kube_api_kinds::admission_context::AuditAnnotations;
-pub use kube_api_kinds::lookup::{Lookup, Webhook};
+pub use kube_api_kinds::lookup::{InProcessWebhook, Lookup};
 pub(crate) use kube_api_values::totals;
 pub(crate) use metrics::AdmissionMetrics;
 pub(crate) use namespace::ensure_not_terminating;

@@ -12,7 +12,7 @@ use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
 use super::{Admission, Operation, Review};
-use crate::policy::auth::{Authorizer, Question};
+use crate::policy::auth::{AuthorizationRequest, Authorizer};
 
 const GROUP: &str = "certificates.k8s.io";
 
@@ -99,7 +99,7 @@ pub(super) async fn is_authorized_for_signer(
 ) -> bool {
     let domain = signer.split('/').next().unwrap_or_default();
     for name in [signer.to_owned(), format!("{domain}/*")] {
-        let attributes = Question::of_resource(user, verb, [GROUP, "signers", ""], "", &name);
+        let attributes = AuthorizationRequest::of_resource(user, verb, [GROUP, "signers", ""], "", &name);
         if authorizer.judge(&attributes).await.is_allowed() {
             return true;
         }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::dropped::DroppedEventCounters;
 use super::queue::AuditBatchQueue;
-use super::{AuditError, AuditSink, Delivery, DeliveryMode, Event, Level, Truncation};
+use super::{AuditDeliveryConfig, AuditError, AuditSink, DeliveryMode, Event, Level, Truncation};
 
 /// A destination for encoded audit events, such as a log file or a webhook.
 #[async_trait]
@@ -43,7 +43,7 @@ pub(super) struct BackendSink {
 
 impl BackendSink {
     /// Creates the sink. In batch mode, must be called within a tokio runtime.
-    pub(super) fn new(backend: Arc<dyn AuditBackend>, delivery: &Delivery) -> Self {
+    pub(super) fn new(backend: Arc<dyn AuditBackend>, delivery: &AuditDeliveryConfig) -> Self {
         let dropped = Arc::<DroppedEventCounters>::default();
         let is_batched = delivery.mode == DeliveryMode::Batch;
         let queue =

@@ -87,7 +87,7 @@ impl Default for Truncation {
 /// The delivery settings of an audit backend. The batch settings are ignored in the blocking modes.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
-pub struct Delivery {
+pub struct AuditDeliveryConfig {
     /// Whether events are batched or block the request.
     pub mode: DeliveryMode,
     /// The maximum number of buffered events. Further events are dropped. Default: 10,000.
@@ -105,7 +105,7 @@ pub struct Delivery {
     pub truncation: Option<Truncation>,
 }
 
-impl Delivery {
+impl AuditDeliveryConfig {
     /// Returns upstream's defaults for the log backend: every response blocks until its events are written.
     pub fn to_log() -> Self {
         Self {

@@ -30,7 +30,7 @@
 //!   their content.
 //! - Events contain no secrets, whatever the policy says: those about Secrets, tokens and token reviews have the level
 //!   `Metadata` at most, and an access token in a URL is omitted. Upstream logs them if the policy says so.
-//! - Buffers are bounded in bytes ([`Delivery`]), and so is the part of a response that an event holds.
+//! - Buffers are bounded in bytes ([`AuditDeliveryConfig`]), and so is the part of a response that an event holds.
 //!
 //! # Limits
 //! - In a webhook's kubeconfig, a proxy, a TLS server name and an exec credential plugin are ignored.
@@ -52,7 +52,7 @@ mod webhook;
 #[cfg(test)]
 mod tests;
 
-pub use delivery::{Delivery, DeliveryMode, Throttle, Truncation, UnknownDelivery};
+pub use delivery::{AuditDeliveryConfig, DeliveryMode, Throttle, Truncation, UnknownDelivery};
 pub use event::{Event, Level, ObjectReference, ResponseStatus, Stage};
 pub use log::{LogConfig, LogFormat, UnknownFormat, log};
 pub use memory::MemorySink;

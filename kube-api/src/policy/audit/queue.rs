@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::backend::AuditBackend;
 use super::dropped::DroppedEventCounters;
-use super::{Delivery, Throttle};
+use super::{AuditDeliveryConfig, Throttle};
 
 /// The upper bound on the batch wait and the throttle interval, whatever the settings.
 const MAX_WAIT: Duration = Duration::from_secs(3600);
@@ -40,7 +40,7 @@ impl AuditBatchQueue {
     /// Spawns the worker, which sends batches until the queue is dropped and drained.
     pub(super) fn start(
         backend: Arc<dyn AuditBackend>,
-        delivery: &Delivery,
+        delivery: &AuditDeliveryConfig,
         dropped: Arc<DroppedEventCounters>,
     ) -> Self {
         let (sender, receiver) = mpsc::channel(delivery.buffer_events.max(1));
@@ -87,7 +87,7 @@ impl AuditBatchQueue {
 struct AuditBatchWorker {
     receiver: mpsc::Receiver<AuditQueueItem>,
     backend: Arc<dyn AuditBackend>,
-    delivery: Delivery,
+    delivery: AuditDeliveryConfig,
     dropped: Arc<DroppedEventCounters>,
     /// One permit for each batch that may be in flight.
     in_flight: Arc<Semaphore>,

@@ -146,8 +146,12 @@ impl AuditBackend for GatedBackend {
 async fn audit_queue_drops_and_counts_events_over_size_limit() {
     let size = event().to_json().len();
     let backend = Arc::new(GatedBackend::default());
-    let delivery =
-        Delivery { buffer_bytes: 5 * size, batch_events: 2, throttle: None, ..Delivery::to_webhook() };
+    let delivery = AuditDeliveryConfig {
+        buffer_bytes: 5 * size,
+        batch_events: 2,
+        throttle: None,
+        ..AuditDeliveryConfig::to_webhook()
+    };
     let sink = BackendSink::new(backend.clone(), &delivery);
     for _ in 0..7 {
         sink.record(&event()).await.unwrap();
@@ -168,8 +172,11 @@ async fn audit_queue_drops_and_counts_events_over_size_limit() {
 #[tokio::test(start_paused = true)]
 async fn audit_batches_are_throttled() {
     let broken = Arc::new(GatedBackend { is_broken: true, ..GatedBackend::default() });
-    let delivery =
-        Delivery { batch_events: 1, throttle: Some(Throttle::new(1.0, 2)), ..Delivery::to_webhook() };
+    let delivery = AuditDeliveryConfig {
+        batch_events: 1,
+        throttle: Some(Throttle::new(1.0, 2)),
+        ..AuditDeliveryConfig::to_webhook()
+    };
     let sink = BackendSink::new(broken, &delivery);
     let started = tokio::time::Instant::now();
     for _ in 0..4 {
@@ -184,7 +191,7 @@ async fn audit_batches_are_throttled() {
 async fn audit_delivery_failure_is_error_only_in_strict_mode() {
     let broken = || Arc::new(GatedBackend { is_broken: true, ..GatedBackend::default() });
     for (mode, expect_error) in [(DeliveryMode::Blocking, false), (DeliveryMode::BlockingStrict, true)] {
-        let sink = BackendSink::new(broken(), &Delivery { mode, ..Delivery::to_log() });
+        let sink = BackendSink::new(broken(), &AuditDeliveryConfig { mode, ..AuditDeliveryConfig::to_log() });
         assert_eq!(sink.record(&event()).await.is_err(), expect_error, "{mode}");
         assert_eq!(sink.lost(), [("slow", 1)]);
         assert_eq!(mode.to_string().parse(), Ok(mode));
@@ -195,7 +202,10 @@ async fn audit_delivery_failure_is_error_only_in_strict_mode() {
 async fn audit_truncation_strips_bodies_before_dropping_event() {
     let backend = Arc::new(GatedBackend::default());
     let truncation = Some(Truncation::new(1_000, 10_000));
-    let sink = BackendSink::new(backend.clone(), &Delivery { truncation, ..Delivery::to_log() });
+    let sink = BackendSink::new(
+        backend.clone(),
+        &AuditDeliveryConfig { truncation, ..AuditDeliveryConfig::to_log() },
+    );
     let large = Event { level: Level::Request, request_object: Some("x".repeat(2_000).into()), ..event() };
     backend.gate.notify_one();
     sink.record(&large).await.unwrap();
@@ -203,6 +213,10 @@ async fn audit_truncation_strips_bodies_before_dropping_event() {
     let too_large = Event { user_agent: "x".repeat(2_000), ..large };
     sink.record(&too_large).await.unwrap();
     assert_eq!((backend.batches.lock().len(), sink.lost()), (1, vec![("truncate", 1)]));
-    assert!(Delivery { truncation: Some(Truncation::new(2, 1)), ..Delivery::to_log() }.validate().is_err());
-    assert!(Delivery { batch_events: 0, ..Delivery::to_webhook() }.validate().is_err());
+    assert!(
+        AuditDeliveryConfig { truncation: Some(Truncation::new(2, 1)), ..AuditDeliveryConfig::to_log() }
+            .validate()
+            .is_err()
+    );
+    assert!(AuditDeliveryConfig { batch_events: 0, ..AuditDeliveryConfig::to_webhook() }.validate().is_err());
 }

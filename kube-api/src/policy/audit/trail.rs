@@ -18,7 +18,7 @@ use super::metrics::AuditMetrics;
 use super::policy::RequestAuditConfig;
 use super::{AuditSink, Event, Level, Policy, ResponseStatus, Stage};
 use crate::policy::admission::AuditAnnotations;
-use crate::policy::auth::{Question, Verdict};
+use crate::policy::auth::{AuthorizationRequest, AuthorizationResult};
 
 mod object;
 mod request_head;
@@ -78,8 +78,9 @@ impl Auditor {
     ) -> Result<AuditContext> {
         let sender = user.ok().cloned().unwrap_or_default();
         let method = || parts.method.as_str().to_ascii_lowercase();
-        let non_resource_info =
-            || Cow::Owned(Question::of_path(&sender, &method(), parts.uri.path()).attributes.info);
+        let non_resource_info = || {
+            Cow::Owned(AuthorizationRequest::of_path(&sender, &method(), parts.uri.path()).attributes.info)
+        };
         let info = info.map_or_else(non_resource_info, Cow::Borrowed);
         let config = self.policy.audit_config(&sender, &info);
         self.metrics.record_level(config.level);
@@ -169,7 +170,7 @@ impl AuditContext {
     }
 
     /// Records the authorization decision and its reason as annotations.
-    pub(crate) fn record_authorization(&mut self, verdict: &Verdict) {
+    pub(crate) fn record_authorization(&mut self, verdict: &AuthorizationResult) {
         let Some(active) = &mut self.0 else { return };
         let decision = if verdict.is_allowed() { "allow" } else { "forbid" };
         for (key, value) in [("decision", decision), ("reason", verdict.reason())] {

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 
 use super::backend::{AuditBackend, BackendSink};
-use super::{AuditError, AuditSink, Delivery};
+use super::{AuditDeliveryConfig, AuditError, AuditSink};
 use crate::net::outbound::{KubeconfigMode, OutboundClient, OutboundTarget};
 
 /// The maximum attempts per batch, and the backoff factor between them. Both match upstream's.
@@ -27,14 +27,14 @@ pub struct WebhookConfig {
     pub kubeconfig: PathBuf,
     /// The backoff after the first failed attempt, which grows with each retry. Default: 10 s.
     pub initial_backoff: Duration,
-    /// The delivery mode and batching. Default: [`Delivery::to_webhook`].
-    pub delivery: Delivery,
+    /// The delivery mode and batching. Default: [`AuditDeliveryConfig::to_webhook`].
+    pub delivery: AuditDeliveryConfig,
 }
 
 impl WebhookConfig {
     /// Creates the default settings for the webhook described by a kubeconfig.
     pub fn new(kubeconfig: impl Into<PathBuf>) -> Self {
-        let (initial_backoff, delivery) = (Duration::from_secs(10), Delivery::to_webhook());
+        let (initial_backoff, delivery) = (Duration::from_secs(10), AuditDeliveryConfig::to_webhook());
         Self { kubeconfig: kubeconfig.into(), initial_backoff, delivery }
     }
 }

@@ -11,7 +11,9 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::configuration::ConfigurationError;
-use super::{Attributes, Authorizer, Decision, PolicyRule, Question, RuleList, Verdict};
+use super::{
+    Attributes, AuthorizationRequest, AuthorizationResult, Authorizer, Decision, PolicyRule, RuleList,
+};
 
 const VERSION: &str = "abac.authorization.kubernetes.io/v1beta1";
 
@@ -119,14 +121,14 @@ impl AbacRule {
 #[async_trait]
 impl Authorizer for AbacAuthorizer {
     async fn authorize(&self, attributes: &Attributes) -> Decision {
-        self.judge(&Question::new(attributes.clone())).await.into()
+        self.judge(&AuthorizationRequest::new(attributes.clone())).await.into()
     }
 
-    async fn judge(&self, question: &Question) -> Verdict {
+    async fn judge(&self, question: &AuthorizationRequest) -> AuthorizationResult {
         let Attributes { user, info } = &question.attributes;
         match self.0.iter().any(|rule| rule.matches_subject(user) && rule.allows(info)) {
-            true => Verdict::Allow(Arc::default()),
-            false => Verdict::NoOpinion("No policy matched.".into()),
+            true => AuthorizationResult::Allow(Arc::default()),
+            false => AuthorizationResult::NoOpinion("No policy matched.".into()),
         }
     }
 
@@ -173,7 +175,7 @@ mod tests {
             (&old, "get", pods, "b", false),
             (&User::anonymous(), "get", pods, "shop", false),
         ] {
-            let question = Question::of_resource(user, verb, resource, namespace, "");
+            let question = AuthorizationRequest::of_resource(user, verb, resource, namespace, "");
             let verdict = policy.judge(&question).await;
             assert_eq!(verdict.is_allowed(), allowed, "{} {verb} {resource:?} {namespace}", user.name);
         }
@@ -183,7 +185,7 @@ mod tests {
             (&dev, "/metrics", false),
             (&User::anonymous(), "/healthz", false),
         ] {
-            let verdict = policy.judge(&Question::of_path(user, "get", path)).await;
+            let verdict = policy.judge(&AuthorizationRequest::of_path(user, "get", path)).await;
             assert_eq!(verdict.is_allowed(), allowed, "{} {path}", user.name);
         }
         assert_eq!(

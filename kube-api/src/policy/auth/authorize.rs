@@ -7,7 +7,7 @@ use kube_api_http::request::{RequestInfo, Verb};
 use kube_api_http::user::User;
 use kube_api_schema::error::{Error, Target};
 
-use super::{Question, RuleList, Verdict, rules};
+use super::{AuthorizationRequest, AuthorizationResult, RuleList, rules};
 
 /// The attributes of a request that authorization is based on.
 #[derive(Debug, Clone)]
@@ -36,14 +36,14 @@ pub trait Authorizer: Send + Sync + Debug + 'static {
 
     /// Authorizes a request, for authorizers that can deny, give a reason for allowing, or inspect selectors. This is
     /// the method that the server calls; by default it delegates to [`Authorizer::authorize`].
-    async fn judge(&self, question: &Question) -> Verdict {
+    async fn judge(&self, question: &AuthorizationRequest) -> AuthorizationResult {
         self.authorize(&question.attributes).await.into()
     }
 
     /// Lists a user's permissions in a namespace and cluster-wide. The default detects only whether the user
     /// may do everything, and otherwise returns an incomplete list.
     async fn rules(&self, user: &User, namespace: &str) -> RuleList {
-        let everything = Question::of_resource(user, "*", ["*", "*", ""], namespace, "");
+        let everything = AuthorizationRequest::of_resource(user, "*", ["*", "*", ""], namespace, "");
         if self.judge(&everything).await.is_allowed() {
             return RuleList::everything();
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kube_api_http::user::User;
 
-use super::{Attributes, Authorizer, Decision, Question, RuleList, Verdict};
+use super::{Attributes, AuthorizationRequest, AuthorizationResult, Authorizer, Decision, RuleList};
 
 /// A built-in authorizer, by its name in upstream's `--authorization-mode`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -68,19 +68,19 @@ pub(crate) struct UnionAuthorizer(pub(crate) Vec<Arc<dyn Authorizer>>);
 #[async_trait]
 impl Authorizer for UnionAuthorizer {
     async fn authorize(&self, attributes: &Attributes) -> Decision {
-        self.judge(&Question::new(attributes.clone())).await.into()
+        self.judge(&AuthorizationRequest::new(attributes.clone())).await.into()
     }
 
-    async fn judge(&self, question: &Question) -> Verdict {
+    async fn judge(&self, question: &AuthorizationRequest) -> AuthorizationResult {
         let mut reasons: Vec<Arc<str>> = Vec::new();
         for authorizer in &self.0 {
             match authorizer.judge(question).await {
-                Verdict::NoOpinion(reason) if reason.is_empty() => {}
-                Verdict::NoOpinion(reason) => reasons.push(reason),
+                AuthorizationResult::NoOpinion(reason) if reason.is_empty() => {}
+                AuthorizationResult::NoOpinion(reason) => reasons.push(reason),
                 decided => return decided,
             }
         }
-        Verdict::NoOpinion(reasons.join("\n").into())
+        AuthorizationResult::NoOpinion(reasons.join("\n").into())
     }
 
     async fn rules(&self, user: &User, namespace: &str) -> RuleList {
@@ -149,7 +149,7 @@ mod tests {
 
     /// An authorizer that returns a fixed verdict.
     #[derive(Debug)]
-    struct FixedAuthorizer(Verdict);
+    struct FixedAuthorizer(AuthorizationResult);
 
     #[async_trait]
     impl Authorizer for FixedAuthorizer {
@@ -157,22 +157,22 @@ mod tests {
             self.0.clone().into()
         }
 
-        async fn judge(&self, _question: &Question) -> Verdict {
+        async fn judge(&self, _question: &AuthorizationRequest) -> AuthorizationResult {
             self.0.clone()
         }
     }
 
     #[tokio::test]
     async fn union_authorizer_returns_first_allow_or_deny() {
-        let (allow, deny) = (Verdict::Allow("a".into()), Verdict::Deny("b".into()));
-        let no_opinion = |reason: &str| Verdict::NoOpinion(reason.into());
+        let (allow, deny) = (AuthorizationResult::Allow("a".into()), AuthorizationResult::Deny("b".into()));
+        let no_opinion = |reason: &str| AuthorizationResult::NoOpinion(reason.into());
         let cases = [
             (vec![], no_opinion("")),
             (vec![no_opinion("x"), no_opinion(""), no_opinion("y")], no_opinion("x\ny")),
             (vec![no_opinion("x"), allow.clone(), deny.clone()], allow.clone()),
             (vec![no_opinion("x"), deny.clone(), allow], deny),
         ];
-        let question = Question::of_path(&User::anonymous(), "get", "/");
+        let question = AuthorizationRequest::of_path(&User::anonymous(), "get", "/");
         for (verdicts, expected) in cases {
             let chain =
                 verdicts.into_iter().map(|verdict| Arc::new(FixedAuthorizer(verdict)) as Arc<dyn Authorizer>);

@@ -14,8 +14,8 @@ use parking_lot::RwLock;
 use super::chain::UnionAuthorizer;
 use super::{
     Anonymous, Attributes, AuthenticationConfiguration, AuthorizationConfiguration, AuthorizationMode,
-    AuthorizationStep, Authorizer, Decision, OidcUsers, Question, RuleList, TokenAuthenticator, TokenOwner,
-    Verdict,
+    AuthorizationRequest, AuthorizationResult, AuthorizationStep, Authorizer, Decision, OidcUsers, RuleList,
+    TokenAuthenticator, TokenOwner,
 };
 
 /// The `--authentication-config` file, for [`Authentication::file`](super::Authentication::file). Its JWT
@@ -170,7 +170,7 @@ impl Authorizer for ReloadableAuthorizer {
         self.current().authorize(attributes).await
     }
 
-    async fn judge(&self, question: &Question) -> Verdict {
+    async fn judge(&self, question: &AuthorizationRequest) -> AuthorizationResult {
         self.current().judge(question).await
     }
 

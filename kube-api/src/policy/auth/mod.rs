@@ -72,7 +72,7 @@ pub use files::{AuthenticationFile, AuthorizationFile};
 pub use front_proxy::RequestHeaders;
 pub use kube_api_http::user::User;
 pub use oidc::{AuthenticationConfiguration, ClassicProvider, OidcUsers};
-pub use question::{Question, RuleList, Verdict};
+pub use question::{AuthorizationRequest, AuthorizationResult, RuleList};
 pub use rbac::PolicyRule;
 pub use settings::{Anonymous, Authentication, ServiceAccountTokens};
 pub use step::AuthorizationStep;

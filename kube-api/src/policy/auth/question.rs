@@ -11,14 +11,14 @@ use super::{Attributes, Decision, PolicyRule};
 /// An authorization request: the request's attributes, and the field selector that some authorizers inspect.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
-pub struct Question {
+pub struct AuthorizationRequest {
     /// The user, verb, and resource or path of the request.
     pub attributes: Attributes,
     /// The field selector of a list or watch.
     pub fields: FieldSelector,
 }
 
-impl Question {
+impl AuthorizationRequest {
     /// Creates an authorization request without a field selector.
     pub fn new(attributes: Attributes) -> Self {
         Self { attributes, fields: FieldSelector::default() }
@@ -80,7 +80,7 @@ fn parse_verb(verb: &str) -> Verb {
 /// An authorizer's decision, with a human-readable reason that may be empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Verdict {
+pub enum AuthorizationResult {
     /// The request is allowed.
     Allow(Arc<str>),
     /// The request is denied, and later authorizers are not consulted.
@@ -89,7 +89,7 @@ pub enum Verdict {
     NoOpinion(Arc<str>),
 }
 
-impl Verdict {
+impl AuthorizationResult {
     /// Whether the request is allowed.
     pub fn is_allowed(&self) -> bool {
         matches!(self, Self::Allow(_))
@@ -103,7 +103,7 @@ impl Verdict {
     }
 }
 
-impl From<Decision> for Verdict {
+impl From<Decision> for AuthorizationResult {
     fn from(decision: Decision) -> Self {
         match decision {
             Decision::Allow => Self::Allow(Arc::default()),
@@ -114,11 +114,13 @@ impl From<Decision> for Verdict {
 
 /// Converts `Deny` to `NoOpinion`, because a `Decision` cannot express an explicit denial. Code that combines
 /// authorizers must use `Verdict`.
-impl From<Verdict> for Decision {
-    fn from(verdict: Verdict) -> Self {
+impl From<AuthorizationResult> for Decision {
+    fn from(verdict: AuthorizationResult) -> Self {
         match verdict {
-            Verdict::Allow(_) => Self::Allow,
-            Verdict::Deny(reason) | Verdict::NoOpinion(reason) => Self::NoOpinion(reason.as_ref().to_owned()),
+            AuthorizationResult::Allow(_) => Self::Allow,
+            AuthorizationResult::Deny(reason) | AuthorizationResult::NoOpinion(reason) => {
+                Self::NoOpinion(reason.as_ref().to_owned())
+            }
         }
     }
 }

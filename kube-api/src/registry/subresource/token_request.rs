@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use kube_api_http::request::WriteOptions;
 use kube_api_kinds::admission_context;
-use kube_api_pki::token::{Audiences, Bound, Claims, Kubernetes};
+use kube_api_pki::token::{Audiences, BoundObjectRef, Claims, KubernetesClaim};
 use kube_api_schema::error::{Error, Result, Target};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{field_mut, meta, set_meta, text};
@@ -50,10 +50,10 @@ pub(super) async fn issue(
         .admission
         .validate(&*registry.reader, &review, Some(&request), None, &WebhookVisibleMetadata::default())
         .await?;
-    let mut kubernetes = Kubernetes {
+    let mut kubernetes = KubernetesClaim {
         namespace: subject.namespace.clone(),
-        serviceaccount: Bound { name: subject.name.clone(), uid: uid.to_owned() },
-        ..Kubernetes::default()
+        serviceaccount: BoundObjectRef { name: subject.name.clone(), uid: uid.to_owned() },
+        ..KubernetesClaim::default()
     };
     if let Some(reference) = request.at("/spec/boundObjectRef").filter(|reference| !reference.is_null()) {
         bind_to_object(registry, subject, reference, &mut kubernetes).await?;
@@ -160,7 +160,7 @@ async fn bind_to_object(
     registry: &Registry,
     subject: &ResourceRequestContext,
     reference: &Value,
-    claims: &mut Kubernetes,
+    claims: &mut KubernetesClaim,
 ) -> Result<()> {
     let (version, kind, name) =
         (text(reference, "/apiVersion"), text(reference, "/kind"), text(reference, "/name"));
@@ -191,7 +191,7 @@ async fn bind_to_object(
         );
         return Err(Error::Conflict { target: Target::new("", kind, name), detail });
     }
-    let bound = Some(Bound { name: name.to_owned(), uid: uid.to_owned() });
+    let bound = Some(BoundObjectRef { name: name.to_owned(), uid: uid.to_owned() });
     match kind {
         "Pod" => {
             claims.pod = bound;
@@ -204,11 +204,11 @@ async fn bind_to_object(
 }
 
 /// Returns the token's JWT claim for a pod's node. The UID is empty if the Node does not exist yet.
-async fn node_claim(registry: &Registry, name: &str) -> Result<Option<Bound>> {
+async fn node_claim(registry: &Registry, name: &str) -> Result<Option<BoundObjectRef>> {
     if name.is_empty() {
         return Ok(None);
     }
     let node = registry.lookup("", "nodes", "", name).await?;
     let uid = node.map(|node| meta(&node, "uid").to_owned()).unwrap_or_default();
-    Ok(Some(Bound { name: name.to_owned(), uid }))
+    Ok(Some(BoundObjectRef { name: name.to_owned(), uid }))
 }

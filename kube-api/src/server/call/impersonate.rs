@@ -5,16 +5,16 @@ use kube_api_schema::error::Result;
 
 use super::context::take;
 use super::{ApiServerState, IncomingRequest};
-use crate::policy::auth::{Attributes, Question, impersonate};
+use crate::policy::auth::{Attributes, AuthorizationRequest, impersonate};
 
 pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest<'_>) -> Result<()> {
     let headers = &mut incoming.parts.headers;
     if headers.keys().any(|name| name.as_str().starts_with("impersonate-")) {
         let caller = take(&mut incoming.user)?;
         let info = incoming.info.as_ref().ok().filter(|_| server.registry.level() >= Level::V1_36);
-        let request = info.map(|info| Question {
+        let request = info.map(|info| AuthorizationRequest {
             fields: incoming.fields.clone(),
-            ..Question::new(Attributes { user: caller.clone(), info: info.clone() })
+            ..AuthorizationRequest::new(Attributes { user: caller.clone(), info: info.clone() })
         });
         let (user, constraint) = Box::pin(impersonate(headers, caller, request, &*server.authorizer)).await?;
         incoming.record.trail.record_impersonation(&user, constraint);

@@ -8,7 +8,7 @@ use kube_api_schema::chunked::ChunkedListItem;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object;
 use kube_api_schema::versioned_object::VersionedObject;
-use kube_store::{Packed, Packer, Revision};
+use kube_store::{CompressedValue, Revision, ValueCompressor};
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
 
@@ -30,7 +30,7 @@ pub struct CacheEntry {
 enum CachedObjectData {
     Uncompressed(VersionedObject),
     /// A compressed object, with its revision and its length as served to clients.
-    Packed(Packed, Revision, usize),
+    Packed(CompressedValue, Revision, usize),
 }
 
 impl CacheEntry {
@@ -55,7 +55,7 @@ impl CacheEntry {
 
     /// Returns a compressed copy of the cache entry, or `None` if the object is not similar enough to others
     /// to compress well.
-    pub(super) fn packed(&self, packer: &mut Packer) -> Option<Self> {
+    pub(super) fn packed(&self, packer: &mut ValueCompressor) -> Option<Self> {
         let CachedObjectData::Uncompressed(object) = &self.data else { return None };
         let data = CachedObjectData::Packed(
             packer.pack(&self.key, &object.stored)?,

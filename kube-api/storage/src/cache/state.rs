@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::versioned_object::VersionedObject;
-use kube_store::{KeyValue, Packer, Revision};
+use kube_store::{KeyValue, Revision, ValueCompressor};
 use tokio::time::Instant;
 
 use super::broadcast_queue::WatchQueueLimits;
@@ -60,7 +60,7 @@ pub(crate) struct WatchCacheState {
     totals: CachedObjectTotals,
     /// The compressor for objects whose last change has been evicted from the history. `None` if compression
     /// is disabled.
-    packer: Option<Packer>,
+    packer: Option<ValueCompressor>,
     pub(super) history: ChangeHistory,
     pub(super) weak_entries: WeakCacheEntries,
     dispatcher: WatchDispatcher,
@@ -75,7 +75,7 @@ pub(crate) struct WatchCacheState {
 
 impl WatchCacheState {
     pub(super) fn new(is_history_only: bool, packs: bool) -> Self {
-        Self { is_history_only, packer: packs.then(Packer::default), ..Self::default() }
+        Self { is_history_only, packer: packs.then(ValueCompressor::default), ..Self::default() }
     }
 
     /// Drops all state and rejects new watches.
@@ -291,7 +291,7 @@ fn page<'a>(
 /// Returns a callback that compresses the object of an evicted change, unless the object has changed again.
 fn compress_on_evict(
     objects: &mut BTreeMap<Bytes, Arc<CacheEntry>>,
-    packer: &mut Option<Packer>,
+    packer: &mut Option<ValueCompressor>,
 ) -> impl FnMut(ObjectChange) {
     move |ObjectChange { entry, .. }| {
         if let Some(packer) = packer

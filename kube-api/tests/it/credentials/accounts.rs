@@ -8,7 +8,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use kube_api::admission::AuditAnnotations;
 use kube_api::auth::Authentication;
 use kube_api::auth::AuthorizationMode::{Node, Rbac};
-use kube_api::token::{Audiences, Bound, Claims, Kubernetes, Signer};
+use kube_api::token::{Audiences, BoundObjectRef, Claims, KubernetesClaim, Signer};
 use kube_api::{ApiServer, Config, User};
 use kube_store::MemoryStore;
 use rcgen::KeyPair;
@@ -64,13 +64,13 @@ impl TokenFixture {
             exp: now + 600,
             nbf: now,
             iat: now,
-            kubernetes: Kubernetes {
+            kubernetes: KubernetesClaim {
                 namespace: "default".into(),
-                serviceaccount: Bound {
+                serviceaccount: BoundObjectRef {
                     name: "default".into(),
                     uid: account["metadata"]["uid"].as_str().unwrap().into(),
                 },
-                ..Kubernetes::default()
+                ..KubernetesClaim::default()
             },
             ..Claims::default()
         }
@@ -210,7 +210,7 @@ async fn automounted_pod_token_gets_extended_expiration() {
         assert_eq!(response["spec"]["expirationSeconds"], lifetime.min(7200).min(warns.unwrap_or(lifetime)));
     }
     let claims = fixture.claims().await;
-    let kubernetes = Kubernetes { warn_after: Some(claims.iat - 5), ..claims.kubernetes.clone() };
+    let kubernetes = KubernetesClaim { warn_after: Some(claims.iat - 5), ..claims.kubernetes.clone() };
     let signer = Signer::from_pem(&fixture.key.serialize_pem(), ISSUER).unwrap();
     let stale = signer.sign(&Claims { kubernetes, ..claims }).unwrap();
     let review = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"}).to_string();

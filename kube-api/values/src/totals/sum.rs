@@ -1,14 +1,14 @@
 //! Sums the resource requirements of a pod's containers, generic over the amount type.
 
 /// A container's resource requirement: the amount of one resource, or the amounts of several.
-pub trait Need: Default {
+pub trait ResourceRequirement: Default {
     /// Adds the requirement of a container that runs concurrently.
     fn add(&mut self, other: &Self);
     /// Takes the maximum of each resource, for containers that run sequentially.
     fn raise(&mut self, other: &Self);
 }
 
-impl Need for i64 {
+impl ResourceRequirement for i64 {
     fn add(&mut self, other: &Self) {
         *self = self.saturating_add(*other);
     }
@@ -21,19 +21,19 @@ impl Need for i64 {
 /// Accumulates the peak resource requirement of a pod's containers, which must be added in start order.
 ///
 /// ```
-/// let mut sum = kube_api_values::totals::Sum::<i64>::default();
+/// let mut sum = kube_api_values::totals::PodResourceTotal::<i64>::default();
 /// sum.stays(&1); // a sidecar
 /// sum.ends(5); // an init container beside it
 /// sum.stays(&2);
 /// assert_eq!(sum.total(), 6);
 /// ```
 #[derive(Debug, Default)]
-pub struct Sum<T> {
+pub struct PodResourceTotal<T> {
     running: T,
     peak: T,
 }
 
-impl<T: Need> Sum<T> {
+impl<T: ResourceRequirement> PodResourceTotal<T> {
     /// Adds an init container, which exits before the next one starts.
     pub fn ends(&mut self, mut need: T) {
         need.add(&self.running);

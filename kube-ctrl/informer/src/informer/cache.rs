@@ -6,10 +6,10 @@ use tokio::sync::watch;
 
 use super::object::{CachedObject, ErasedChange};
 use super::state::CacheState;
-use crate::Unreadable;
+use crate::UndecodableObject;
 
 type ChangeHandler = Box<dyn Fn(&ErasedChange) + Send + Sync>;
-type UndecodableObjectHandler = Box<dyn Fn(&Unreadable, bool) + Send + Sync>;
+type UndecodableObjectHandler = Box<dyn Fn(&UndecodableObject, bool) + Send + Sync>;
 
 pub(super) struct SharedInformerCache {
     pub(super) state: RwLock<CacheState>,
@@ -65,7 +65,7 @@ impl SharedInformerCache {
         changes.iter().for_each(|change| handlers.iter().for_each(|handler| handler(change)));
     }
 
-    pub(super) fn publish_unreadable(&self, objects: &[Arc<Unreadable>], deleted: bool) {
+    pub(super) fn publish_unreadable(&self, objects: &[Arc<UndecodableObject>], deleted: bool) {
         let handlers = self.unreadable_handlers.read();
         objects.iter().for_each(|object| handlers.iter().for_each(|handler| handler(object, deleted)));
     }

@@ -3,7 +3,7 @@
 use super::cache::{CacheSyncStatus, SharedInformerCache};
 use super::object::{CachedObject, ErasedChange};
 use super::state::{CacheState, is_at_least, revision, store_key, store_key_of};
-use crate::{Head, Key, Unreadable};
+use crate::{Key, ObjectIdentity, UndecodableObject};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -13,7 +13,7 @@ impl SharedInformerCache {
     pub(super) fn apply_list(
         &self,
         items: Vec<Arc<dyn CachedObject>>,
-        unreadable: &[Arc<Unreadable>],
+        unreadable: &[Arc<UndecodableObject>],
         revision: u64,
     ) {
         let mut state = self.state.write();
@@ -41,7 +41,7 @@ impl SharedInformerCache {
     }
 
     /// Records that an object's latest version cannot be decoded.
-    pub(super) fn mark_unreadable(&self, object: Arc<Unreadable>) {
+    pub(super) fn mark_unreadable(&self, object: Arc<UndecodableObject>) {
         let metadata = &object.metadata;
         self.update_and_publish(|state| {
             state.revision = state.revision.max(revision(metadata.resource_version.as_deref()));
@@ -56,10 +56,10 @@ impl SharedInformerCache {
         let fields = [&meta.namespace, &meta.name, &meta.uid, &meta.resource_version];
         let [namespace, name, uid, version] =
             fields.map(|field| Cow::from(field.as_deref().unwrap_or_default()));
-        self.apply_deletion(&Head { namespace, name, uid, version });
+        self.apply_deletion(&ObjectIdentity { namespace, name, uid, version });
     }
 
-    pub(super) fn apply_deletion(&self, head: &Head<'_>) {
+    pub(super) fn apply_deletion(&self, head: &ObjectIdentity<'_>) {
         let mut unreadable = None;
         self.update_and_publish(|state| {
             state.revision = state.revision.max(revision(Some(&head.version)));
@@ -91,7 +91,7 @@ impl SharedInformerCache {
     }
 
     /// Returns the cached object if its resourceVersion is at least that in `head`.
-    pub(super) fn get_if_current(&self, head: &Head<'_>) -> Option<Arc<dyn CachedObject>> {
+    pub(super) fn get_if_current(&self, head: &ObjectIdentity<'_>) -> Option<Arc<dyn CachedObject>> {
         let cached = self.state.read().get(&store_key(&head.namespace, &head.name));
         cached.filter(|cached| is_at_least(&**cached, revision(Some(&head.version))))
     }

@@ -10,7 +10,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::cache::SharedInformerCache;
 use super::object::CachedObject;
 use crate::reflector::Reflector;
-use crate::{Head, ReadError, Unreadable};
+use crate::{ObjectIdentity, ReadError, UndecodableObject};
 
 /// The maximum number of list pages that are decoded while the next page is fetched; each keeps its JSON in
 /// memory meanwhile. Pages arrive sequentially, so a higher limit would not help.
@@ -23,7 +23,7 @@ pub(super) type DecodeFn = Arc<dyn Fn(&str) -> Result<Arc<dyn CachedObject>, Rea
 /// themselves would double the memory use.
 pub(super) struct PendingList {
     pub(super) items: Vec<Arc<dyn CachedObject>>,
-    pub(super) unreadable: Vec<Arc<Unreadable>>,
+    pub(super) unreadable: Vec<Arc<UndecodableObject>>,
     pages: VecDeque<AbortOnDropHandle<DecodedPage>>,
     decoders: Handle,
 }
@@ -87,7 +87,7 @@ async fn decode_page(
         // Decoding a page takes long, so yield to other tasks.
         tokio::task::coop::consume_budget().await;
         let object = text.get(at.clone()).unwrap_or_default();
-        let cached = cache.is_synced().then(|| cache.get_if_current(&Head::of(object))).flatten();
+        let cached = cache.is_synced().then(|| cache.get_if_current(&ObjectIdentity::of(object))).flatten();
         match cached.map_or_else(|| read(object), Ok) {
             Ok(object) => items.push(object),
             Err(error) => unreadable.push((at, error)),

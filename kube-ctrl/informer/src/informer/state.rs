@@ -2,7 +2,7 @@
 
 use super::index::{DynIndexFn, SecondaryIndex};
 use super::object::{CachedObject, ErasedChange};
-use crate::{Key, Unreadable};
+use crate::{Key, UndecodableObject};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Resource;
 use parking_lot::RwLock;
@@ -22,7 +22,7 @@ pub(super) type SharedObjectCell = Arc<RwLock<Arc<dyn CachedObject>>>;
 pub(super) struct CacheState {
     objects: BTreeMap<StoreKey, SharedObjectCell>,
     /// The objects whose latest version could not be decoded.
-    pub(super) unreadable: BTreeMap<Key, Arc<Unreadable>>,
+    pub(super) unreadable: BTreeMap<Key, Arc<UndecodableObject>>,
     indexes: Vec<SecondaryIndex>,
     /// The latest revision that the watch has delivered, in an event or a bookmark.
     pub(super) revision: u64,
@@ -129,7 +129,7 @@ impl CacheState {
 
     /// Removes and returns the record of an undecodable object. `key` is computed lazily because such objects
     /// are rare.
-    pub(super) fn forget_unreadable(&mut self, key: impl FnOnce() -> Key) -> Option<Arc<Unreadable>> {
+    pub(super) fn forget_unreadable(&mut self, key: impl FnOnce() -> Key) -> Option<Arc<UndecodableObject>> {
         if self.unreadable.is_empty() { None } else { self.unreadable.remove(&key()) }
     }
 }

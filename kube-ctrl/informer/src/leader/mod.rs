@@ -21,16 +21,16 @@ use tokio_util::sync::CancellationToken;
 /// Leader election settings: the Lease, the candidate's identity and the timing.
 ///
 /// ```
-/// use kube_ctrl_informer::leader::Candidate;
+/// use kube_ctrl_informer::leader::ElectionConfig;
 ///
-/// let mut candidate = Candidate::new("kube-scheduler", "host-7_2f1c");
+/// let mut candidate = ElectionConfig::new("kube-scheduler", "host-7_2f1c");
 /// candidate.retry_period = std::time::Duration::from_secs(1);
 /// assert!(candidate.validate().is_ok());
 /// ```
 #[doc(alias = "LeaderElectionConfig")]
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Candidate {
+pub struct ElectionConfig {
     /// The namespace of the Lease. Default: `kube-system`.
     pub namespace: String,
     /// The name of the Lease.
@@ -47,20 +47,28 @@ pub struct Candidate {
     pub clock: Clock,
 }
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ElectionConfig`")]
+pub use self::ElectionConfig as Candidate;
+
 /// The error for an invalid leader election configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Invalid(pub &'static str);
+pub struct InvalidElectionConfig(pub &'static str);
 
-impl fmt::Display for Invalid {
+#[doc(hidden)]
+#[deprecated(note = "renamed to `InvalidElectionConfig`")]
+pub use self::InvalidElectionConfig as Invalid;
+
+impl fmt::Display for InvalidElectionConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.0)
     }
 }
 
-impl std::error::Error for Invalid {}
+impl std::error::Error for InvalidElectionConfig {}
 
-impl Candidate {
+impl ElectionConfig {
     /// Creates a candidate with the default timing.
     pub fn new(name: impl Into<String>, identity: impl Into<String>) -> Self {
         Self {
@@ -77,19 +85,19 @@ impl Candidate {
     /// Checks that the identity is set and that the durations leave room for retries.
     ///
     /// # Errors
-    /// Returns [`Invalid`] with a description of the problem.
-    pub fn validate(&self) -> Result<(), Invalid> {
+    /// Returns [`InvalidElectionConfig`] with a description of the problem.
+    pub fn validate(&self) -> Result<(), InvalidElectionConfig> {
         if self.identity.is_empty() {
-            return Err(Invalid("the leader election identity is empty"));
+            return Err(InvalidElectionConfig("the leader election identity is empty"));
         }
         if self.lease_duration <= self.renew_deadline {
-            return Err(Invalid("the lease duration must be longer than the renew deadline"));
+            return Err(InvalidElectionConfig("the lease duration must be longer than the renew deadline"));
         }
         if self.renew_deadline <= self.retry_period.mul_f64(1.2) {
-            return Err(Invalid("the renew deadline must be longer than 1.2 retry periods"));
+            return Err(InvalidElectionConfig("the renew deadline must be longer than 1.2 retry periods"));
         }
         if self.retry_period.is_zero() {
-            return Err(Invalid("the retry period is zero"));
+            return Err(InvalidElectionConfig("the retry period is zero"));
         }
         Ok(())
     }
@@ -97,7 +105,7 @@ impl Candidate {
 
 /// The reason why leadership ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ended {
+pub enum LeadershipEnd {
     /// The caller requested shutdown; the Lease was released.
     Shutdown,
     /// The leader's work returned; the Lease was released.
@@ -107,6 +115,10 @@ pub enum Ended {
     Lost,
 }
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `LeadershipEnd`")]
+pub use self::LeadershipEnd as Ended;
+
 /// Acquires the Lease, then runs `lead` for as long as it is held.
 ///
 /// The token passed to `lead` is cancelled when the Lease is lost or on `shutdown`; `lead` must then stop acting
@@ -114,13 +126,13 @@ pub enum Ended {
 /// another candidate can take over without waiting.
 ///
 /// # Errors
-/// Returns [`Invalid`] for a bad configuration. An unreachable API server is retried instead of reported.
+/// Returns [`InvalidElectionConfig`] for a bad configuration. An unreachable API server is retried instead of reported.
 pub async fn run<F, W>(
     client: Client,
-    candidate: Candidate,
+    candidate: ElectionConfig,
     shutdown: CancellationToken,
     lead: F,
-) -> Result<Ended, Invalid>
+) -> Result<LeadershipEnd, InvalidElectionConfig>
 where
     F: FnOnce(CancellationToken) -> W,
     W: Future<Output = ()>,
@@ -128,7 +140,7 @@ where
     candidate.validate()?;
     let mut elector = Elector::new(client, candidate);
     tokio::select! {
-        () = shutdown.cancelled() => return Ok(Ended::Shutdown),
+        () = shutdown.cancelled() => return Ok(LeadershipEnd::Shutdown),
         () = elector.acquire() => {}
     }
     tracing::info!(lease = %elector.candidate.name, identity = %elector.candidate.identity, "leader election won");
@@ -136,15 +148,15 @@ where
     let mut work = std::pin::pin!(lead(token.clone()));
     let (ended, working) = tokio::select! {
         biased;
-        () = &mut work => (if shutdown.is_cancelled() { Ended::Shutdown } else { Ended::Finished }, false),
-        () = shutdown.cancelled() => (Ended::Shutdown, true),
-        () = elector.renew() => (Ended::Lost, true),
+        () = &mut work => (if shutdown.is_cancelled() { LeadershipEnd::Shutdown } else { LeadershipEnd::Finished }, false),
+        () = shutdown.cancelled() => (LeadershipEnd::Shutdown, true),
+        () = elector.renew() => (LeadershipEnd::Lost, true),
     };
     token.cancel();
     if working {
         let _ = tokio::time::timeout(elector.candidate.retry_period, &mut work).await;
     }
-    if ended != Ended::Lost {
+    if ended != LeadershipEnd::Lost {
         // An unresponsive API server must not delay the exit. The Lease then expires by itself.
         let _ = tokio::time::timeout(elector.candidate.retry_period, elector.release()).await;
     }
@@ -153,12 +165,12 @@ where
 
 struct Elector {
     api: Api<Lease>,
-    candidate: Candidate,
+    candidate: ElectionConfig,
     observed: Option<ObservedLease>,
 }
 
 impl Elector {
-    fn new(client: Client, candidate: Candidate) -> Self {
+    fn new(client: Client, candidate: ElectionConfig) -> Self {
         Self { api: Api::namespaced(client, &candidate.namespace), candidate, observed: None }
     }
 

@@ -1,6 +1,6 @@
 //! Decides how a leader election candidate acts on the Lease it has read.
 
-use super::Candidate;
+use super::ElectionConfig;
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
@@ -40,7 +40,7 @@ pub(super) fn observe(
 }
 
 pub(super) fn next_action(
-    candidate: &Candidate,
+    candidate: &ElectionConfig,
     lease: Option<Lease>,
     observed: Option<&ObservedLease>,
     instant: Instant,
@@ -72,7 +72,12 @@ fn duration(spec: &LeaseSpec) -> Duration {
     Duration::from_secs(spec.lease_duration_seconds.and_then(|seconds| seconds.try_into().ok()).unwrap_or(0))
 }
 
-fn held_spec(candidate: &Candidate, acquired: Timestamp, renewed: Timestamp, transitions: i32) -> LeaseSpec {
+fn held_spec(
+    candidate: &ElectionConfig,
+    acquired: Timestamp,
+    renewed: Timestamp,
+    transitions: i32,
+) -> LeaseSpec {
     LeaseSpec {
         holder_identity: Some(candidate.identity.clone()),
         lease_duration_seconds: Some(i32::try_from(candidate.lease_duration.as_secs()).unwrap_or(i32::MAX)),
@@ -84,7 +89,7 @@ fn held_spec(candidate: &Candidate, acquired: Timestamp, renewed: Timestamp, tra
 }
 
 /// Returns the Lease with its holder cleared, or `None` if this candidate does not hold it.
-pub(super) fn released(candidate: &Candidate, mut lease: Lease, now: Timestamp) -> Option<Lease> {
+pub(super) fn released(candidate: &ElectionConfig, mut lease: Lease, now: Timestamp) -> Option<Lease> {
     let spec = lease.spec.as_mut()?;
     if spec.holder_identity.as_deref() != Some(candidate.identity.as_str()) {
         return None;

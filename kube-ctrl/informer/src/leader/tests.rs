@@ -1,4 +1,4 @@
-use super::Candidate;
+use super::ElectionConfig;
 use super::plan::{LeaseAction, next_action, observe, released};
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
@@ -10,8 +10,8 @@ fn at(second: i64) -> Timestamp {
     Timestamp::from_second(1_767_225_600 + second).unwrap()
 }
 
-fn candidate() -> Candidate {
-    Candidate::new("kube-controller-manager", "me")
+fn candidate() -> ElectionConfig {
+    ElectionConfig::new("kube-controller-manager", "me")
 }
 
 fn lease(holder: &str) -> Lease {
@@ -81,12 +81,12 @@ fn leader_election_config_validates_durations_and_identity() {
     let check = |lease, renew, retry, valid: bool| {
         let seconds = Duration::from_secs;
         let (lease_duration, renew_deadline, retry_period) = (seconds(lease), seconds(renew), seconds(retry));
-        let candidate = Candidate { lease_duration, renew_deadline, retry_period, ..candidate() };
+        let candidate = ElectionConfig { lease_duration, renew_deadline, retry_period, ..candidate() };
         assert_eq!(candidate.validate().is_ok(), valid, "{lease} {renew} {retry}");
     };
     check(15, 10, 2, true);
     check(10, 10, 2, false);
     check(15, 10, 9, false);
     check(15, 10, 0, false);
-    assert!(Candidate::new("lease", "").validate().is_err(), "an identity is needed");
+    assert!(ElectionConfig::new("lease", "").validate().is_err(), "an identity is needed");
 }

@@ -220,7 +220,7 @@ async fn unserved_kind_marks_informer_absent_not_synced() {
 async fn informer_decodes_each_version_once() {
     static READ: parking_lot::Mutex<Vec<String>> = parking_lot::Mutex::new(Vec::new());
     fn read(text: &str) -> Result<Pod, crate::ReadError> {
-        READ.lock().push(crate::Head::of(text).version.into());
+        READ.lock().push(crate::ObjectIdentity::of(text).version.into());
         Ok(serde_json::from_str(text)?)
     }
     let pod = super::pod;

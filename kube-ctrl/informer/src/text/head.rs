@@ -8,7 +8,7 @@ use crate::Key;
 /// The identity and resource version in an object's JSON. Fields that are missing or not strings are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Head<'a> {
+pub struct ObjectIdentity<'a> {
     /// The object's `metadata.namespace`.
     pub namespace: Cow<'a, str>,
     /// The object's `metadata.name`.
@@ -19,7 +19,7 @@ pub struct Head<'a> {
     pub version: Cow<'a, str>,
 }
 
-impl<'a> Head<'a> {
+impl<'a> ObjectIdentity<'a> {
     /// Extracts the namespace, name, UID and resourceVersion from an object's JSON, scanning no further than
     /// necessary.
     pub fn of(text: &'a str) -> Self {

@@ -7,6 +7,6 @@ mod scan;
 #[cfg(test)]
 mod tests;
 
-pub use head::Head;
+pub use head::ObjectIdentity;
 pub use projection::JsonProjection;
 pub(crate) use scan::JsonScanner;

@@ -8,9 +8,9 @@ use crate::{ReadError, decode};
 /// A projection that selects which parts of a JSON value to keep. On an array it applies to each item.
 ///
 /// ```
-/// use kube_ctrl_informer::Sieve::{self, Nothing, Within};
+/// use kube_ctrl_informer::JsonProjection::{self, Nothing, Within};
 ///
-/// const NO_IMAGES: Sieve = Within(&[("containers", Within(&[("image", Nothing)]))]);
+/// const NO_IMAGES: JsonProjection = Within(&[("containers", Within(&[("image", Nothing)]))]);
 /// let left = NO_IMAGES.sift(r#"{"containers": [{"name": "web", "image": "shop"}]}"#);
 /// assert_eq!(left.unwrap(), r#"{"containers":[{"name":"web"}]}"#);
 /// ```

@@ -3,7 +3,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::JsonProjection::{Mentioning, Nothing, Within};
-use super::{Head, JsonScanner};
+use super::{JsonScanner, ObjectIdentity};
 
 /// A regex for strings made of JSON's structural and escape characters.
 const TRICKY_STRING: &str = r#"[\\"\[\]{},: aé\n]{0,70}"#;
@@ -44,7 +44,7 @@ proptest! {
     fn object_identity_scan_ignores_nested_and_non_string_fields(other in values(), name in TRICKY_STRING) {
         let metadata = json!({"labels": {"uid": other}, "name": name, "namespace": 7, "resourceVersion": "3"});
         let text = json!({"data": {"metadata": other}, "metadata": metadata}).to_string();
-        prop_assert_eq!(Head::of(&text), Head { name: name.into(), version: "3".into(), ..Head::default() });
+        prop_assert_eq!(ObjectIdentity::of(&text), ObjectIdentity { name: name.into(), version: "3".into(), ..ObjectIdentity::default() });
     }
 }
 

@@ -101,8 +101,8 @@ impl GatewayRoutingTables {
         self.0.entry(listener_key.clone()).or_default().entry(namespace.to_owned()).or_default()
     }
 
-    /// Finds the rule for a request. An unsupported rule, which fails all its requests, also matches paths
-    /// that a backend may normalize to its path.
+    /// Finds the route rule for a request. A rule with unsupported features rejects its requests, so it also
+    /// matches the normalized request path: an unusual spelling must not bypass it.
     pub(crate) fn find(
         &self,
         listener_key: &ListenerKey,

@@ -45,7 +45,7 @@ fn default_backend(namespace: &str) -> Value {
     object("Ingress", namespace, json!({"defaultBackend": backend()}))
 }
 
-/// Builds a Gateway that listens on both shared ports, for any host.
+/// Builds a Gateway that listens on ports 80 and 443, for any host.
 fn gateway(namespace: &str) -> Value {
     let listeners = json!([{"name": "http", "port": 80, "protocol": "HTTP", "allowedRoutes": {"namespaces": {"from": "All"}}},
         {"name": "https", "port": 443, "protocol": "HTTPS", "tls": {"certificateRefs": [{"name": "cert"}]}}]);

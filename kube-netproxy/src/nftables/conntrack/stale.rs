@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use crate::nftables::diff::{ServiceTable, ServiceTableChange};
-use crate::{Backend, Destination, Family, Frontend, FrontendKey, Protocol, Target};
+use crate::{Backend, Destination, Family, Frontend, FrontendAction, FrontendKey, Protocol};
 
 /// The UDP frontends that changed, with their new state (`None` if deleted).
 pub(super) type ChangedFrontends = HashMap<FrontendKey, Option<Arc<Frontend>>>;
@@ -82,7 +82,7 @@ fn removed_endpoints(
 
 fn endpoints(frontend: Option<&Frontend>) -> BTreeSet<Backend> {
     let targets = frontend.into_iter().flat_map(|frontend| [Some(&frontend.target), frontend.local.as_ref()]);
-    targets.flatten().flat_map(Target::backends).copied().collect()
+    targets.flatten().flat_map(FrontendAction::backends).copied().collect()
 }
 
 /// Whether `backend` is an endpoint of `frontend`. Called for every conntrack entry, so it does not allocate.
@@ -116,7 +116,11 @@ mod tests {
     fn frontend(endpoints: &[&str]) -> Option<Frontend> {
         let backend = |address: &&str| Backend { address: address.parse().unwrap(), port: 53 };
         let backends: Vec<_> = endpoints.iter().map(backend).collect();
-        let target = if backends.is_empty() { Target::Reject } else { Target::Balance(backends.into()) };
+        let target = if backends.is_empty() {
+            FrontendAction::Reject
+        } else {
+            FrontendAction::Balance(backends.into())
+        };
         let (service, masquerade) = ("default/dns".into(), Masquerade::Outside);
         Some(Frontend { service, target, local: None, affinity: None, masquerade })
     }

@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::image::Image;
-use crate::shim::{Exit, Report};
+use crate::shim::{Exit, ShimStatus};
 
 const SANDBOX_FILE: &str = "sandbox.json";
 const CONTAINER_FILE: &str = "container.json";
@@ -236,7 +236,7 @@ impl DataDirLayout {
     }
 
     /// Returns the last state that a sandbox's shim saved, or `None` if it is missing or corrupt.
-    pub(super) fn load_shim_state(&self, sandbox: &str) -> io::Result<Option<Report>> {
+    pub(super) fn load_shim_state(&self, sandbox: &str) -> io::Result<Option<ShimStatus>> {
         self.read(sandbox, &self.sandbox(sandbox).join("state.json"))
     }
 

@@ -5,7 +5,7 @@ use kube_node_seam::{ContainerState, RuntimeEventKind, SandboxId};
 
 use super::record::ContainerTermination;
 use super::runtime::{EmbeddedRuntime, EmbeddedRuntimeInner, unknown_exit};
-use crate::shim::{ContainerReport, Event, Frame, Report, Request, ShimStream};
+use crate::shim::{Event, Frame, Request, ShimContainerStatus, ShimStatus, ShimStream};
 
 impl EmbeddedRuntime {
     /// Adopts a sandbox that was loaded from disk.
@@ -70,8 +70,8 @@ impl EmbeddedRuntimeInner {
     }
 
     /// Updates the container records from a shim's status report.
-    pub(super) fn apply_report(&self, sandbox: &str, report: &Report) {
-        for ContainerReport { id, pid, started_at, exit, .. } in &report.containers {
+    pub(super) fn apply_report(&self, sandbox: &str, report: &ShimStatus) {
+        for ShimContainerStatus { id, pid, started_at, exit, .. } in &report.containers {
             let Ok(record) = self.container(id) else {
                 if exit.is_none() {
                     tracing::warn!(

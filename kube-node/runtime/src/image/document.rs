@@ -22,18 +22,18 @@ const CONFIG_FIELDS: [&str; 8] =
 /// An OCI descriptor, image index or manifest.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub(super) struct OciDocument {
+pub(super) struct ManifestOrIndex {
     pub(super) schema_version: u32,
     pub(super) digest: String,
     pub(super) size: Option<u64>,
     pub(super) annotations: BTreeMap<String, String>,
     platform: Option<Platform>,
-    pub(super) manifests: Vec<OciDocument>,
-    pub(super) config: Option<Box<OciDocument>>,
-    pub(super) layers: Vec<OciDocument>,
+    pub(super) manifests: Vec<ManifestOrIndex>,
+    pub(super) config: Option<Box<ManifestOrIndex>>,
+    pub(super) layers: Vec<ManifestOrIndex>,
 }
 
-impl OciDocument {
+impl ManifestOrIndex {
     /// Returns the manifest in this index that best matches the host platform.
     pub(super) fn best_manifest(&self) -> Option<&Self> {
         self.compatible_manifests().first().copied()
@@ -122,7 +122,7 @@ mod tests {
     #[test]
     fn image_config_ignores_nulls_and_field_name_case() {
         let manifest = br#"{"annotations": null, "manifests": null, "layers": [{"digest": "d", "annotations": null, "platform": null}]}"#;
-        assert_eq!(decode::<OciDocument>(manifest).unwrap().layers[0].digest, "d");
+        assert_eq!(decode::<ManifestOrIndex>(manifest).unwrap().layers[0].digest, "d");
         let parse = |config| {
             ImageConfigFile::parse(
                 json!({"config": config, "rootfs": {"diff_ids": null}}).to_string().as_bytes(),

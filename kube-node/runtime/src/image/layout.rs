@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
 
-use super::document::{MAX_DOCUMENT_BYTES, OciDocument, decode};
+use super::document::{MAX_DOCUMENT_BYTES, ManifestOrIndex, decode};
 use super::layer::format_digest;
 
 /// The maximum nesting depth of image indexes.
@@ -82,7 +82,7 @@ fn with_digests(mut images: Vec<OciLayoutImage>, indexed: &[OciLayoutImage]) -> 
 }
 
 fn oci_images(dir: &Path, stem: &str) -> io::Result<Vec<OciLayoutImage>> {
-    let index: OciDocument = read_document(&resolve_within(dir, Path::new("index.json"))?)?;
+    let index: ManifestOrIndex = read_document(&resolve_within(dir, Path::new("index.json"))?)?;
     let mut images = Vec::new();
     // Process the best platform last, so that it wins a name shared by several manifests.
     for entry in index.compatible_manifests().into_iter().rev() {
@@ -98,7 +98,7 @@ fn oci_images(dir: &Path, stem: &str) -> io::Result<Vec<OciLayoutImage>> {
 
 /// Returns the image name from an index entry's annotations, using the directory or archive name as the
 /// repository if they give only a tag.
-fn oci_name(entry: &OciDocument, stem: &str) -> String {
+fn oci_name(entry: &ManifestOrIndex, stem: &str) -> String {
     let full = entry.annotations.get("io.containerd.image.name");
     match full.or_else(|| entry.annotations.get("org.opencontainers.image.ref.name")) {
         Some(name) if name.contains(['/', ':']) => name.clone(),
@@ -108,8 +108,12 @@ fn oci_name(entry: &OciDocument, stem: &str) -> String {
 }
 
 /// Resolves a digest to its manifest's config and layer descriptors, following multi-platform indexes.
-fn find_manifest(dir: &Path, digest: &str, depth: u8) -> io::Result<Option<(OciDocument, Vec<OciDocument>)>> {
-    let document: OciDocument = decode(&read_verified(dir, digest)?)?;
+fn find_manifest(
+    dir: &Path,
+    digest: &str,
+    depth: u8,
+) -> io::Result<Option<(ManifestOrIndex, Vec<ManifestOrIndex>)>> {
+    let document: ManifestOrIndex = decode(&read_verified(dir, digest)?)?;
     if let Some(config) = document.config {
         return Ok(Some((*config, document.layers)));
     }

@@ -11,7 +11,7 @@ use kube_node_seam::image_name::digest_name;
 use kube_node_seam::progress::{LayerByteCounter, Progress};
 use kube_node_seam::{Error, Result};
 
-use super::document::OciDocument;
+use super::document::ManifestOrIndex;
 use super::gc::DOWNLOAD_RETENTION;
 use super::registry::{BlobDownload, ImageReference, PullEndpoints, RegistryError, ResolvedReference};
 use super::stack::{LayerExtractor, LayerSource, MAX_LAYERS, StagedLayer};
@@ -113,7 +113,7 @@ impl BlobFile {
 struct RemoteLayer<'a> {
     name: &'a str,
     sources: &'a PullEndpoints<'a>,
-    layer: &'a OciDocument,
+    layer: &'a ManifestOrIndex,
     blob: Arc<BlobFile>,
 }
 

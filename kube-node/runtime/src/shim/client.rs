@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use super::entry::{FAILED_PREFIX, PROGRAM_NAME, READY_LINE, SOCKET_NAME, short_socket_path};
 use super::protocol::{
-    Frame, FrameKind, HEADER_LEN, Reply, Report, Request, ShimConfig, encode, parse_header,
+    Frame, FrameKind, HEADER_LEN, Reply, Request, ShimConfig, ShimStatus, encode, parse_header,
 };
 use super::seal::ReadOnlyBinary;
 
@@ -105,7 +105,7 @@ impl ShimClient {
     ///
     /// # Errors
     /// Returns [`Error::Unavailable`] if the shim is gone.
-    pub async fn report(&self) -> Result<Report> {
+    pub async fn report(&self) -> Result<ShimStatus> {
         let mut stream = self.connect().await?;
         match request_with_timeout(&mut stream, &Request::Report).await? {
             Reply::Report(report) => Ok(report),

@@ -9,7 +9,7 @@
 //! ```
 //! // The first line of `main`:
 //! kube_node_runtime::shim::maybe_run();
-//! // Then the program proper: build the asynchronous runtime, start the kubelet, and so on.
+//! // Then build the async runtime, start the kubelet, and so on.
 //! ```
 //!
 //! The shim is a single-threaded `poll` loop over its socket and its processes' stdio streams and pidfds. It
@@ -49,10 +49,16 @@ mod sys;
 mod task;
 mod users;
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ShimContainerStatus`")]
+pub use self::ShimContainerStatus as ContainerReport;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `ShimStatus`")]
+pub use self::ShimStatus as Report;
 pub use client::{ShimClient, ShimStream, ShimWriter, start};
 pub use entry::{PROGRAM_NAME, maybe_run};
 pub use kube_node_host::oci;
 pub use protocol::{
-    ContainerReport, Event, Exit, Frame, Overlay, Reply, Report, Request, ShimConfig, StartContainer,
+    Event, Exit, Frame, Overlay, Reply, Request, ShimConfig, ShimContainerStatus, ShimStatus, StartContainer,
     StartExec, Streams,
 };

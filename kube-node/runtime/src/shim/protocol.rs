@@ -242,7 +242,7 @@ pub enum Reply {
     /// The request succeeded.
     Done,
     /// The status of the pod's containers.
-    Report(Report),
+    Report(ShimStatus),
     /// The container with this ID does not exist.
     NotFound(String),
     /// The request failed with this error message.
@@ -252,17 +252,17 @@ pub enum Reply {
 /// A shim's complete status, which is also the content of its state file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct Report {
+pub struct ShimStatus {
     /// The shim's PID.
     pub pid: i32,
     /// The pod's containers, in start order.
-    pub containers: Vec<ContainerReport>,
+    pub containers: Vec<ShimContainerStatus>,
 }
 
-/// The status of one container in a [`Report`].
+/// The status of one container in a [`ShimStatus`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct ContainerReport {
+pub struct ShimContainerStatus {
     /// The container ID.
     pub id: String,
     /// The host PID of the container's init process.

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::CWD;
 use rustix::mount::{MountAttrFlags, OpenTreeFlags, open_tree};
 
-use super::sys::{MountAttrChange, MountDepth, change_mount};
+use super::sys::{MountAttrChange, MountRecursion, change_mount};
 
 /// A binary that cannot be written through its processes' `/proc/PID/exe` links.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ impl ReadOnlyBinary {
         let read_only = MountAttrFlags::MOUNT_ATTR_RDONLY.bits();
         change_mount(
             mount.as_fd(),
-            MountDepth::Single,
+            MountRecursion::Single,
             MountAttrChange { attributes: read_only, propagation: 0 },
         )?;
         Ok(Self(mount))

@@ -18,7 +18,7 @@ use rustix::termios::{Winsize, tcsetwinsize};
 
 use super::conn::{ShimConnection, ShimConnectionKind};
 use super::log::LogStream;
-use super::protocol::{Event, Exit, Frame, FrameKind, Reply, Report, ShimConfig, Streams, encode};
+use super::protocol::{Event, Exit, Frame, FrameKind, Reply, ShimConfig, ShimStatus, Streams, encode};
 use super::task::ShimProcess;
 use super::users::UserNamespace;
 
@@ -42,7 +42,7 @@ pub(super) struct ShimServer {
     conns: BTreeMap<u64, ShimConnection>,
     tasks: BTreeMap<u64, ShimProcess>,
     bundles: BTreeMap<String, (PathBuf, String)>,
-    report: Report,
+    report: ShimStatus,
     last_id: u64,
     /// Set once shutdown has begun. Lists the connections to reply to when all tasks have exited.
     shutdown: Option<Vec<u64>>,
@@ -55,7 +55,7 @@ impl ShimServer {
         users: Option<UserNamespace>,
     ) -> io::Result<Self> {
         listener.set_nonblocking(true)?;
-        let report = Report { pid: getpid().as_raw_pid(), containers: Vec::new() };
+        let report = ShimStatus { pid: getpid().as_raw_pid(), containers: Vec::new() };
         let server = Self {
             config,
             listener,

@@ -19,7 +19,7 @@ pub(super) use rustix::thread::UnshareFlags as Namespaces;
 
 /// Whether a mount operation applies to submounts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum MountDepth {
+pub(super) enum MountRecursion {
     /// The operation applies only to the top mount, not to its submounts.
     Single,
     /// The operation applies to the top mount and all its submounts.
@@ -116,7 +116,7 @@ pub(super) fn close_all_but(keep: BorrowedFd<'_>) -> io::Result<()> {
 /// Changes an attached or detached mount, or mount tree, with `mount_setattr`. Requires Linux 5.12.
 pub(super) fn change_mount(
     mount: BorrowedFd<'_>,
-    depth: MountDepth,
+    depth: MountRecursion,
     change: MountAttrChange,
 ) -> io::Result<()> {
     let attributes = libc::mount_attr {
@@ -133,15 +133,15 @@ pub(super) fn idmap_mount(mount: BorrowedFd<'_>, users: BorrowedFd<'_>) -> io::R
     let userns_fd = users.as_raw_fd().unsigned_abs().into();
     let attributes =
         libc::mount_attr { attr_set: libc::MOUNT_ATTR_IDMAP, attr_clr: 0, propagation: 0, userns_fd };
-    set_mount_attributes(mount, MountDepth::Single, attributes)
+    set_mount_attributes(mount, MountRecursion::Single, attributes)
 }
 
 fn set_mount_attributes(
     mount: BorrowedFd<'_>,
-    depth: MountDepth,
+    depth: MountRecursion,
     attributes: libc::mount_attr,
 ) -> io::Result<()> {
-    let recursive = if depth == MountDepth::Recursive { libc::AT_RECURSIVE } else { 0 };
+    let recursive = if depth == MountRecursion::Recursive { libc::AT_RECURSIVE } else { 0 };
     // SAFETY: the path is an empty C string, and `attributes` outlives the call and matches the size passed.
     let result = unsafe {
         libc::syscall(

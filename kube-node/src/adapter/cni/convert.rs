@@ -81,7 +81,7 @@ fn parse_rate(key: &str, text: &str) -> Result<u64> {
 }
 
 /// Converts an `ADD` result to the pod's network status. Takes the first IP of each family on the pod's
-/// interface, in the family order of the node's `ranges`, or else IPv4 first.
+/// interface, in the family order of the node's pod CIDRs, or else IPv4 first.
 pub(super) fn network_status(result: &AddResult, interface: &str, ranges: &[IpNet]) -> Result<NetworkStatus> {
     let is_pod_interface = |link: &cni_client::Interface| link.name == interface && !link.sandbox.is_empty();
     let is_on_interface = |ip: &&Address| {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cni_client::Cached;
+use cni_client::CachedAttachment;
 
 use super::convert;
 use super::network::{CniNetworkState, is_namespace};
@@ -25,7 +25,7 @@ pub(super) async fn run(network: Arc<CniNetworkState>) {
 
 impl CniNetworkState {
     async fn check_all(&self) {
-        for Cached { network, attachment, .. } in self.client.cached().await.unwrap_or_default() {
+        for CachedAttachment { network, attachment, .. } in self.client.cached().await.unwrap_or_default() {
             let _sandbox_guard = self.lock_sandbox(&attachment.container_id).await;
             match self.client.check(&network, &attachment).await {
                 Ok(()) | Err(cni_client::Error::NotAttached { .. }) => {}
@@ -36,7 +36,7 @@ impl CniNetworkState {
     }
 
     /// Runs `DEL` for the stale attachments and then `GC`. Returns the first error.
-    pub(super) async fn collect_garbage(&self, is_stale: impl Fn(&Cached) -> bool) -> Result<()> {
+    pub(super) async fn collect_garbage(&self, is_stale: impl Fn(&CachedAttachment) -> bool) -> Result<()> {
         let (mut collected, mut unfinished) = (Ok(()), 0);
         for cached in
             self.client.cached().await.map_err(convert::error)?.into_iter().filter(|cached| is_stale(cached))
@@ -57,7 +57,7 @@ impl CniNetworkState {
         collected.and(self.send_gc(is_stale).await)
     }
 
-    async fn send_gc(&self, is_stale: impl Fn(&Cached) -> bool) -> Result<()> {
+    async fn send_gc(&self, is_stale: impl Fn(&CachedAttachment) -> bool) -> Result<()> {
         // Skip CNI `GC` while an `ADD` or `DEL` holds the lock: waiting for exclusive access would block
         // every pod behind one whose plugin hangs.
         let (Ok(network), Ok(_exclusive)) = (self.current_network(), self.operations.try_write()) else {

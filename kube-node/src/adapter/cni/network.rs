@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use cni_client::{Attachment, Cached, Client, NetworkList};
+use cni_client::{Attachment, CachedAttachment, Client, NetworkList};
 use ipnet::IpNet;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedMutexGuard, RwLock};
@@ -129,7 +129,7 @@ impl CniNetworkState {
 
     /// Runs `DEL` with the configuration of the original `ADD`. A path that is no longer a namespace, as
     /// after a reboot, is omitted because plugins reject it.
-    pub(super) async fn del(&self, cached: &Cached, netns: &Path) -> Result<()> {
+    pub(super) async fn del(&self, cached: &CachedAttachment, netns: &Path) -> Result<()> {
         let netns = if is_namespace(netns) { netns.to_owned() } else { PathBuf::new() };
         let attachment = Attachment { netns, ..cached.attachment.clone() };
         let _shared = self.operations.read().await;

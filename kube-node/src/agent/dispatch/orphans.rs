@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::PodDispatcher;
 use crate::{
-    Files, Result,
+    PodFilesMode, Result,
     agent::{logs, manifest::StaticPods, mirrors::name_of},
     ownership::{PodDirInventory, PodUidSet},
     pod::{
@@ -75,7 +75,7 @@ impl PodDispatcher {
     /// Returns this kubelet's pods that have a sandbox or container in the runtime, by UID.
     async fn runtime_pods(&self, survey: &PodDirInventory) -> Result<BTreeMap<String, PodRef>> {
         let (runtime, config) = (&self.context.runtime, &self.context.config);
-        let is_shared = config.files == Files::Write && runtime.isolation("").await?.shared;
+        let is_shared = config.files == PodFilesMode::Write && runtime.isolation("").await?.shared;
         let root = config.root_dir.to_string_lossy();
         let mut found = BTreeMap::new();
         for sandbox in runtime.sandboxes(&SandboxFilter::default()).await? {

@@ -26,7 +26,7 @@ use self::{
 use super::{PodTable, images::ImageReclaimer};
 use crate::{
     Clock, Result,
-    config::{Config, Files},
+    config::{Config, PodFilesMode},
     events::{KubeletEventRecorder, Level},
     metrics::KubeletMetric,
     node::SIGNALS,
@@ -87,7 +87,7 @@ struct EvictionState {
 impl EvictionManager {
     /// Checks the eviction thresholds periodically. Never returns.
     pub(super) async fn run(self) {
-        if self.config.capacity.is_some() || self.config.files == Files::Skip {
+        if self.config.capacity.is_some() || self.config.files == PodFilesMode::Skip {
             // Eviction is disabled on a simulated node: a configured capacity does not describe this machine,
             // and a node that runs nothing uses no resources.
             std::future::pending::<()>().await;

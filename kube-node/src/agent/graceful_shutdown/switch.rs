@@ -27,7 +27,7 @@ struct ShutdownSwitchState {
 /// such as a cloud preemption notice. Clones share the same state.
 ///
 /// ```
-/// # async fn example(agent: kube_node::Agent) {
+/// # async fn example(agent: kube_node::Kubelet) {
 /// let switch = kube_node::ShutdownSwitch::default();
 /// let agent = agent.with_shutdown_source(std::sync::Arc::new(switch.clone()));
 /// // … and when the time has come, as long as the kubelet runs:

@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use self::policy::{ImageRecord, bytes_to_free, is_used, removable_images};
 use crate::{
     Clock, Result,
-    config::{Config, Files},
+    config::{Config, PodFilesMode},
     events::{KubeletEventRecorder, Level},
     image::ImagePullManager,
     node::{Availability, image_fs_availability},
@@ -63,7 +63,7 @@ impl ImageReclaimer {
 impl ImageGcManager {
     /// Checks disk usage periodically and serves reclaim requests. Never returns.
     pub(super) async fn run(mut self, mut requests: ImageReclaimReceiver) {
-        if self.config.files == Files::Skip {
+        if self.config.files == PodFilesMode::Skip {
             requests.close();
             std::future::pending::<()>().await;
         }

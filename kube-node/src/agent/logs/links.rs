@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::{FutureExt, StreamExt};
 
-use crate::config::{Config, Files};
+use crate::config::{Config, PodFilesMode};
 use crate::pod::names;
 use crate::seam::{ContainerFilter, ContainerStatus, Runtime};
 use crate::volumes::blocking;
@@ -19,7 +19,7 @@ const MAX_STEM_LEN: usize = 251;
 
 /// Keeps the log symlinks in sync with the runtime's containers. Never returns.
 pub(in crate::agent) async fn run_symlink_sync(runtime: &dyn Runtime, config: &Config) {
-    let dir = config.container_log_links.as_ref().filter(|_| config.files == Files::Write);
+    let dir = config.container_log_links.as_ref().filter(|_| config.files == PodFilesMode::Write);
     let Some(dir) = dir else { return std::future::pending().await };
     let mut events = runtime.events().chain(futures::stream::pending());
     loop {

@@ -17,7 +17,7 @@ use jiff::Timestamp;
 
 use crate::{
     Clock, Error, Result,
-    config::{Config, Files},
+    config::{Config, PodFilesMode},
     seam::{ContainerFilter, ContainerState, Runtime},
 };
 
@@ -26,7 +26,7 @@ pub(super) use orphans::remove_orphans;
 
 /// Periodically rotates the logs of running containers. Never returns.
 pub(super) async fn rotate(runtime: &dyn Runtime, clock: Clock, config: &Config) {
-    if config.files == Files::Skip {
+    if config.files == PodFilesMode::Skip {
         std::future::pending::<()>().await;
     }
     loop {

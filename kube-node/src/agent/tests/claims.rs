@@ -185,7 +185,7 @@ async fn runtime_without_cdi_rejects_container_with_dra_claim() {
     let runtime: Arc<dyn Runtime> = Arc::new(MinimalRuntime(node.cluster.runtime.clone(), Arc::default()));
     let eviction_hard = "".parse().expect("no threshold");
     let config = Config { node_name: "n1".to_owned(), eviction_hard, ..node.config() };
-    let agent = Agent::new(node.cluster.api.client(), runtime, Vec::new(), node.cluster.clock, config);
+    let agent = Kubelet::new(node.cluster.api.client(), runtime, Vec::new(), node.cluster.clock, config);
     tokio::spawn(agent.expect("an agent").run(node.cluster.shutdown.child_token()));
     let one = json!({"name": "gpu", "resourceClaimName": "one"});
     node.cluster.api.put("pods", pod_with_claim("a", "Always", "web", one));
@@ -205,9 +205,9 @@ async fn corrupt_dra_checkpoint_prevents_kubelet_start() {
     let start = |files| {
         let config = Config { root_dir: root_dir.clone(), files, ..Config::default() };
         let runtime: Arc<dyn Runtime> = Arc::new(node.cluster.runtime.clone());
-        Agent::new(node.cluster.api.client(), runtime, Vec::new(), node.cluster.clock, config)
+        Kubelet::new(node.cluster.api.client(), runtime, Vec::new(), node.cluster.clock, config)
     };
-    let error = start(Files::Write).expect_err("nobody knows").to_string();
+    let error = start(PodFilesMode::Write).expect_err("nobody knows").to_string();
     assert!(error.ends_with("drain the node and remove this file"), "{error}");
-    assert!(start(Files::Skip).is_ok(), "nothing of it is real");
+    assert!(start(PodFilesMode::Skip).is_ok(), "nothing of it is real");
 }

@@ -52,7 +52,7 @@ async fn force_deleted_pod_holds_device_until_container_exits() {
     let mut old = with_device("old");
     old["status"]["startTime"] = json!("2025-12-31T00:00:00Z");
     cluster.api.put("pods", old);
-    let config = Config { root_dir: root.path().to_owned(), files: Files::Skip, ..Config::default() };
+    let config = Config { root_dir: root.path().to_owned(), files: PodFilesMode::Skip, ..Config::default() };
     cluster.start_with(config, Vec::new());
     cluster.wait_for_pod("old", "ready", is_ready).await;
     let is_rejected = |p: &Value| p["status"]["reason"] == "UnexpectedAdmissionError";

@@ -16,11 +16,11 @@ impl KubeletFixture {
             node_name: "n1".to_owned(),
             shutdown_grace: ShutdownGrace::new(seconds(30), seconds(10)).expect("valid"),
             eviction_hard: "".parse().expect("no threshold"),
-            files: Files::Skip,
+            files: PodFilesMode::Skip,
             ..Config::default()
         };
         let runtime = Arc::new(self.runtime.clone());
-        let agent = Agent::new(self.api.client(), runtime, Vec::new(), self.clock, config).expect("valid");
+        let agent = Kubelet::new(self.api.client(), runtime, Vec::new(), self.clock, config).expect("valid");
         let agent =
             agent.with_static_pods(pods).expect("valid").with_shutdown_source(Arc::new(switch.clone()));
         let mut ready = agent.ready();

@@ -5,9 +5,9 @@ use super::*;
 #[tokio::test(start_paused = true)]
 async fn idle_pod_is_stored_serialized_and_counts_for_admission() {
     let cluster = KubeletFixture::new();
-    let config = Config { node_name: "n1".to_owned(), files: Files::Skip, ..Config::default() };
+    let config = Config { node_name: "n1".to_owned(), files: PodFilesMode::Skip, ..Config::default() };
     let runtime = Arc::new(cluster.runtime.clone());
-    let agent = Agent::new(cluster.api.client(), runtime, Vec::new(), cluster.clock, config).unwrap();
+    let agent = Kubelet::new(cluster.api.client(), runtime, Vec::new(), cluster.clock, config).unwrap();
     let table = agent.table.clone();
     tokio::spawn(agent.run(cluster.shutdown.child_token()));
     let containers = json!([{"name": "c", "image": "web", "ports": [{"containerPort": 80, "hostPort": 80}]}]);

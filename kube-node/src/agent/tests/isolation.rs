@@ -106,7 +106,7 @@ async fn security_pod_with_forbidden_sysctl_is_rejected() {
         Config {
             allowed_unsafe_sysctls: vec!["net.core.*".to_owned()],
             static_pod_path: Some(dir.path().to_owned()),
-            files: Files::Skip,
+            files: PodFilesMode::Skip,
             ..Config::default()
         },
         Vec::new(),
@@ -167,9 +167,9 @@ async fn runtime_class_selects_runtime_handler() {
 #[tokio::test(start_paused = true)]
 async fn security_runtime_without_isolation_rejects_pods_requesting_it() {
     let cluster = KubeletFixture::new();
-    let config = Config { node_name: "n1".to_owned(), files: Files::Skip, ..Config::default() };
+    let config = Config { node_name: "n1".to_owned(), files: PodFilesMode::Skip, ..Config::default() };
     let runtime = Arc::new(MinimalRuntime(cluster.runtime.clone(), Arc::default()));
-    let agent = Agent::new(cluster.api.client(), runtime, Vec::new(), cluster.clock, config);
+    let agent = Kubelet::new(cluster.api.client(), runtime, Vec::new(), cluster.clock, config);
     tokio::spawn(agent.expect("a valid configuration").run(cluster.shutdown.child_token()));
     cluster.api.put("runtimeclasses", json!({"metadata": {"name": "gvisor"}, "handler": "runsc"}));
     for (name, extra_spec) in [

@@ -30,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::api::FakeApi;
 use crate::{
-    Agent, Clock, Config, Files,
+    Clock, Config, Kubelet, PodFilesMode,
     runtime::fake::{FakeRuntime, Script},
     seam::{ContainerFilter, ContainerState, ContainerStatus, Runtime, SandboxFilter, StoragePlugin},
 };
@@ -51,7 +51,7 @@ impl KubeletFixture {
 
     /// Starts a kubelet. Cancelling the returned token stops it.
     fn start(&self) -> (CancellationToken, tokio::task::JoinHandle<()>) {
-        self.start_with(Config { files: Files::Skip, ..Config::default() }, Vec::new())
+        self.start_with(Config { files: PodFilesMode::Skip, ..Config::default() }, Vec::new())
     }
 
     fn start_with(
@@ -63,7 +63,7 @@ impl KubeletFixture {
         let eviction_hard = "".parse().expect("no threshold");
         let config = Config { node_name: "n1".to_owned(), eviction_hard, ..config };
         let runtime: Arc<dyn Runtime> = Arc::new(self.runtime.clone());
-        let agent = Agent::new(self.api.client(), runtime, drivers, self.clock, config)
+        let agent = Kubelet::new(self.api.client(), runtime, drivers, self.clock, config)
             .expect("a valid configuration");
         let stop = self.shutdown.child_token();
         (stop.clone(), tokio::spawn(agent.run(stop)))

@@ -7,9 +7,9 @@ use super::{isolation::MinimalRuntime, *};
 #[tokio::test(start_paused = true)]
 async fn pod_worker_restarts_after_panic() {
     let (cluster, panics_left) = (KubeletFixture::new(), Arc::<AtomicU32>::default());
-    let config = Config { node_name: "n1".to_owned(), files: Files::Skip, ..Config::default() };
+    let config = Config { node_name: "n1".to_owned(), files: PodFilesMode::Skip, ..Config::default() };
     let runtime = Arc::new(MinimalRuntime(cluster.runtime.clone(), Arc::clone(&panics_left)));
-    let agent = Agent::new(cluster.api.client(), runtime, Vec::new(), cluster.clock, config);
+    let agent = Kubelet::new(cluster.api.client(), runtime, Vec::new(), cluster.clock, config);
     tokio::spawn(agent.expect("a valid configuration").run(cluster.shutdown.child_token()));
     let ready = |p: &Value| condition(p, "Ready")["status"] == "True";
 

@@ -26,7 +26,7 @@ fn is_resized_to(cpu: &str) -> impl Fn(&Value) -> bool {
 impl KubeletFixture {
     fn with_one_cpu() -> (Self, Config) {
         let capacity = Capacity { cpu_millis: 1000, memory_bytes: 1 << 30, disk_bytes: 1 << 30 };
-        (Self::new(), Config { files: Files::Skip, capacity: Some(capacity), ..Config::default() })
+        (Self::new(), Config { files: PodFilesMode::Skip, capacity: Some(capacity), ..Config::default() })
     }
 
     fn resize(&self, name: &str, cpu: &str) {

@@ -5,7 +5,7 @@ use http_body_util::BodyExt;
 use tower::ServiceExt;
 
 use super::*;
-use crate::server::{Allowed, KubeletServer, Peer};
+use crate::server::{AllowedClients, KubeletServer, Peer};
 
 async fn get_logs(server: &KubeletServer, path: &str) -> (StatusCode, String) {
     get(server, &format!("/containerLogs/default/{path}")).await
@@ -26,11 +26,11 @@ async fn container_logs_endpoint_explains_missing_log() {
     let cluster = KubeletFixture::new();
     let broken = Script { pull_error: Some("no such image".to_owned()), ..Script::default() };
     cluster.runtime.script("broken", broken);
-    let config = Config { node_name: "n1".to_owned(), files: Files::Skip, ..Config::default() };
+    let config = Config { node_name: "n1".to_owned(), files: PodFilesMode::Skip, ..Config::default() };
     let runtime: Arc<dyn Runtime> = Arc::new(cluster.runtime.clone());
     let agent =
-        Agent::new(cluster.api.client(), runtime, Vec::new(), cluster.clock, config).expect("an agent");
-    let server = agent.server(Allowed::default());
+        Kubelet::new(cluster.api.client(), runtime, Vec::new(), cluster.clock, config).expect("an agent");
+    let server = agent.server(AllowedClients::default());
     tokio::spawn(agent.run(cluster.shutdown.child_token()));
     cluster.api.put("pods", pod("web", "Always", json!([{"name": "c", "image": "broken"}])));
     let waits =
@@ -53,11 +53,11 @@ async fn container_logs_endpoint_explains_missing_log() {
 #[tokio::test(start_paused = true)]
 async fn stats_summary_and_resource_metrics_report_pod_usage() {
     let cluster = KubeletFixture::new();
-    let config = Config { node_name: "n1".to_owned(), files: Files::Skip, ..Config::default() };
+    let config = Config { node_name: "n1".to_owned(), files: PodFilesMode::Skip, ..Config::default() };
     let runtime: Arc<dyn Runtime> = Arc::new(cluster.runtime.clone());
     let agent =
-        Agent::new(cluster.api.client(), runtime, Vec::new(), cluster.clock, config).expect("an agent");
-    let server = agent.server(Allowed::default());
+        Kubelet::new(cluster.api.client(), runtime, Vec::new(), cluster.clock, config).expect("an agent");
+    let server = agent.server(AllowedClients::default());
     tokio::spawn(agent.run(cluster.shutdown.child_token()));
     let mut web = pod("web", "Always", json!([{"name": "c", "image": "web"}]));
     web["metadata"]["annotations"] =

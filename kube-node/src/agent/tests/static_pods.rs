@@ -8,7 +8,7 @@ fn cluster() -> (KubeletFixture, tempfile::TempDir) {
 }
 
 fn config(dir: &tempfile::TempDir) -> Config {
-    Config { static_pod_path: Some(dir.path().to_owned()), files: Files::Skip, ..Config::default() }
+    Config { static_pod_path: Some(dir.path().to_owned()), files: PodFilesMode::Skip, ..Config::default() }
 }
 
 /// Writes the manifest of a static pod named `etcd`.
@@ -157,7 +157,7 @@ async fn static_pod_runs_and_restarts_without_api_server() {
     let runtime: Arc<dyn Runtime> = Arc::new(cluster.runtime.clone());
     let client = kube::Client::new(unreachable, "default");
     let agent =
-        Agent::new(client, runtime, Vec::new(), cluster.clock, config).expect("a valid configuration");
+        Kubelet::new(client, runtime, Vec::new(), cluster.clock, config).expect("a valid configuration");
     tokio::spawn(agent.run(cluster.shutdown.clone()));
     let running = async |attempt: u32| {
         for _ in 0..600 {
@@ -182,14 +182,15 @@ async fn programmatic_static_pods_run_and_are_validated() {
         let spec = json!({"containers": [{"name": "c", "image": "web"}]});
         serde_json::from_value(json!({"metadata": {"name": name}, "spec": spec})).expect("a pod")
     };
-    let config = Config { node_name: "n1".to_owned(), files: Files::Skip, ..Config::default() };
+    let config = Config { node_name: "n1".to_owned(), files: PodFilesMode::Skip, ..Config::default() };
     let runtime: Arc<dyn Runtime> = Arc::new(cluster.runtime.clone());
-    let agent = Agent::new(cluster.api.client(), runtime, Vec::new(), cluster.clock, config).expect("valid");
+    let agent =
+        Kubelet::new(cluster.api.client(), runtime, Vec::new(), cluster.clock, config).expect("valid");
     let agent = agent.with_static_pods([pod("own")]).expect("a valid pod");
     tokio::spawn(agent.run(cluster.shutdown.clone()));
     let mirror = cluster.wait_for_pod("own-n1", "ready", |p| condition(p, "Ready")["status"] == "True").await;
     assert_eq!(annotation(&mirror, "source"), "process");
-    let agent = Agent::new(
+    let agent = Kubelet::new(
         cluster.api.client(),
         Arc::new(cluster.runtime.clone()),
         Vec::new(),

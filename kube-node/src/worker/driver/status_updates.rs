@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::PodStatus;
-use kube_ctrl_informer::Head;
+use kube_ctrl_informer::ObjectIdentity;
 use tokio::sync::watch;
 
 use super::{PodWorker, RETRY_DELAY, updates::resource_version};
@@ -102,7 +102,10 @@ impl PodWorker {
 
     /// Returns whether the watch has delivered this resourceVersion of the pod, or a later one.
     fn has_observed_version(&self, pod: &str) -> bool {
-        Head::of(pod).version.parse().is_ok_and(|number: u64| Some(number) <= resource_version(&self.pod))
+        ObjectIdentity::of(pod)
+            .version
+            .parse()
+            .is_ok_and(|number: u64| Some(number) <= resource_version(&self.pod))
     }
 
     pub(super) fn on_status_reported(&mut self, response: Result<String>, now: Timestamp) {
@@ -128,6 +131,6 @@ impl PodWorker {
         }
         self.memory.api_drops_new_fields |=
             self.reported_newer_fields && !self.api_pod.status.as_ref().is_some_and(has_newer_fields);
-        Ok(Head::of(response).version != self.report_base_version.as_deref().unwrap_or_default())
+        Ok(ObjectIdentity::of(response).version != self.report_base_version.as_deref().unwrap_or_default())
     }
 }

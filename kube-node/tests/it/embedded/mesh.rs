@@ -11,7 +11,7 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
 use kube_api::{ApiServer, User};
-use kube_node::network::mesh::{Machine, Mesh, MeshConfig, Mode, Router};
+use kube_node::network::mesh::{Mesh, MeshConfig, MeshNode, Mode, Router};
 use kube_node::network::{NetworkConfig, RoutedNetwork};
 use kube_node::seam::{NetworkPlugin, PodNetwork, SandboxId};
 use serde_json::json;
@@ -56,7 +56,7 @@ struct MeshNode {
 
 impl MeshNode {
     /// Sets up the node `name` in a network namespace that already has its address.
-    async fn new(netns: TestNetns, name: &str, machine: &Machine, mode: Mode) -> Self {
+    async fn new(netns: TestNetns, name: &str, machine: &MeshNode, mode: Mode) -> Self {
         let (state, pod) = (tempfile::tempdir().unwrap(), TestNetns::new());
         let router = Router::new(config(&netns, name, mode)).unwrap();
         let mut network = NetworkConfig::new(state.path().to_owned());
@@ -83,8 +83,8 @@ fn config(netns: &TestNetns, name: &str, mode: Mode) -> MeshConfig {
     config
 }
 
-fn machine(address: &str, range: &str) -> Machine {
-    Machine::new(address.parse().unwrap(), vec![range.parse().unwrap()])
+fn machine(address: &str, range: &str) -> MeshNode {
+    MeshNode::new(address.parse().unwrap(), vec![range.parse().unwrap()])
 }
 
 /// Transfers a large payload from one namespace to an address in another, and returns the source IP that the
@@ -156,7 +156,7 @@ async fn as_root_mesh_routes_directly_between_nodes_on_one_link() {
 }
 
 /// Sets up two nodes that are separated by a router without routes to pod CIDRs.
-async fn nodes_behind_router(mode: Mode) -> (TestNetns, MeshNode, MeshNode, BTreeMap<String, Machine>) {
+async fn nodes_behind_router(mode: Mode) -> (TestNetns, MeshNode, MeshNode, BTreeMap<String, MeshNode>) {
     let (a, b) = (machine("192.0.2.10", "10.98.0.0/24"), machine("198.51.100.10", "10.98.1.0/24"));
     let (between, one, other) = (TestNetns::new(), TestNetns::new(), TestNetns::new());
     connect((&between, "one", "192.0.2.1/24"), (&one, "eth0", "192.0.2.10/24"));

@@ -12,8 +12,8 @@ use kube_api::pki::{Pki, Subject, kubeconfig};
 use kube_api::serve::{ServeConfig, serve, tls_config};
 use kube_api::{ApiServer, User};
 use kube_node::runtime::fake::FakeRuntime;
-use kube_node::server::{Allowed, Peer};
-use kube_node::{Agent, Clock, Config, Files, KubeletServer};
+use kube_node::server::{AllowedClients, Peer};
+use kube_node::{Clock, Config, Kubelet, KubeletServer, PodFilesMode};
 use tokio::net::TcpListener;
 use tokio::process::Command;
 use tokio::sync::OnceCell;
@@ -72,10 +72,11 @@ impl SingleNodeCluster {
         let clock = Clock::system();
         let runtime = FakeRuntime::new(clock, vec!["10.1.0.0/24".parse().unwrap()]);
         let log_dir = dir.path().join("logs");
-        let config = Config { node_name: "n1".into(), files: Files::Skip, log_dir, ..Config::default() };
+        let config =
+            Config { node_name: "n1".into(), files: PodFilesMode::Skip, log_dir, ..Config::default() };
         let kubelet =
-            Agent::new(client.clone(), Arc::new(runtime.clone()), Vec::new(), clock, config).unwrap();
-        assert!(connector.0.set(kubelet.server(Allowed::default())).is_ok());
+            Kubelet::new(client.clone(), Arc::new(runtime.clone()), Vec::new(), clock, config).unwrap();
+        assert!(connector.0.set(kubelet.server(AllowedClients::default())).is_ok());
         let mut ready = kubelet.ready();
         tokio::spawn(kubelet.run(stop.clone()));
         ready.wait_for(|ready| *ready).await.unwrap();

@@ -10,7 +10,7 @@ use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use kube_node::runtime::fake::{FakeRuntime, Script};
 use kube_node::seam::{ContainerConfig, ContainerId, PodRef, Runtime, SandboxConfig, SandboxId};
-use kube_node::server::{Allowed, Peer};
+use kube_node::server::{AllowedClients, Peer};
 use kube_node::{Clock, KubeletServer};
 use tokio::io::DuplexStream;
 use tokio_tungstenite::WebSocketStream;
@@ -49,7 +49,7 @@ impl KubeletFixture {
             ..SandboxConfig::default()
         };
         let pod = (runtime.run_sandbox(&config).await.unwrap(), config);
-        let server = KubeletServer::new(Arc::new(runtime.clone()), clock, Allowed::default());
+        let server = KubeletServer::new(Arc::new(runtime.clone()), clock, AllowedClients::default());
         let mut node = Self { runtime, logs, app: ContainerId::default(), server, pod };
         node.app = node.start_container(0).await;
         node

@@ -4,7 +4,7 @@ use k8s_openapi::api::resource::v1::{DeviceRequest, ResourceClaim};
 use kube_ctrl_informer::Field;
 
 use super::{DynamicResources, claims};
-use crate::framework::{Cycle, Feasible, PreEnqueue, PreFilter, Status};
+use crate::framework::{Cycle, FeasibleNodes, PreEnqueue, PreFilter, Status};
 use crate::pod::PodInfo;
 use crate::snapshot::{Devices, GateView, allocation, claim_key};
 
@@ -15,14 +15,14 @@ impl PreEnqueue for DynamicResources {
 }
 
 impl PreFilter for DynamicResources {
-    fn pre_filter(&self, cycle: &Cycle<'_>) -> Result<Feasible, Status> {
+    fn pre_filter(&self, cycle: &Cycle<'_>) -> Result<FeasibleNodes, Status> {
         let devices = cycle.snapshot.devices();
         for claim in claims::pod_claims(cycle.pod, devices).map_err(Status::unresolvable)? {
             if allocation(claim).is_none() {
                 check_allocatable(claim, devices)?;
             }
         }
-        Ok(Feasible::All)
+        Ok(FeasibleNodes::All)
     }
 }
 

@@ -1,7 +1,7 @@
 //! The `NodeResourcesFit` Filter: checks that a node has enough free resources for the pod.
 
 use super::NodeResourcesFit;
-use crate::framework::{Code, Cycle, Filter, NodeFilter, Reach, Reason, Reasons, Status};
+use crate::framework::{Code, Cycle, Filter, NodeFilter, Reason, Reasons, ResultDependencies, Status};
 use crate::resources::{Amounts, Resources};
 use crate::snapshot::NodeView;
 
@@ -49,8 +49,8 @@ impl NodeFilter for ResourceFitFilter<'_> {
         if base && rest() { Ok(()) } else { Err(self.rejection_status(node)) }
     }
 
-    fn reach(&self) -> Reach {
-        Reach::Node
+    fn reach(&self) -> ResultDependencies {
+        ResultDependencies::Node
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::NodeResourcesFit;
 use super::strategy::{ScoredResource, ScoringStrategy};
-use crate::framework::{Cycle, NodeScore, Reach, Score};
+use crate::framework::{Cycle, NodeScore, ResultDependencies, Score};
 use crate::pod::PodInfo;
 use crate::resources::{Amounts, nonzero_requests_of_containers};
 use crate::snapshot::{NodeId, Snapshot};
@@ -49,7 +49,7 @@ impl NodeScore for ResourceAllocationScorer<'_> {
         }
     }
 
-    fn reach(&self) -> Reach {
-        Reach::Node
+    fn reach(&self) -> ResultDependencies {
+        ResultDependencies::Node
     }
 }

@@ -3,7 +3,7 @@
 use super::InterPodAffinity;
 use crate::framework::{Cycle, Filter, NodeFilter, Status};
 use crate::snapshot::{NodeView, Snapshot, TopologyPodCounts, WeightedDomainSums};
-use crate::terms::{PodTerms, Role};
+use crate::terms::{PodTerms, TopologyCountKind};
 
 const REASON_AFFINITY: &str = "node(s) didn't match pod affinity rules";
 const REASON_ANTI_AFFINITY: &str = "node(s) didn't match pod anti-affinity rules";
@@ -29,8 +29,9 @@ impl Filter for InterPodAffinity {
             .pod
             .terms()
             .map_or_else(PodAffinityFilter::default, |terms| compile_pod_terms(cycle, terms));
-        filter.existing_anti_affinity_counts =
-            cycle.snapshot.sum_existing_pod_terms(cycle.pod, |role| i64::from(role == Role::Repelled));
+        filter.existing_anti_affinity_counts = cycle
+            .snapshot
+            .sum_existing_pod_terms(cycle.pod, |role| i64::from(role == TopologyCountKind::Repelled));
         let none = filter.affinity_counts.is_empty()
             && filter.anti_affinity_counts.is_empty()
             && filter.existing_anti_affinity_counts.is_empty();
@@ -41,7 +42,7 @@ impl Filter for InterPodAffinity {
 fn compile_pod_terms(cycle: &Cycle<'_>, terms: &PodTerms) -> PodAffinityFilter {
     let affinity_counts: Vec<_> = terms.company_tallies().collect();
     let anti_affinity_keys: Vec<_> =
-        terms.anti_affinity.iter().map(|term| term.tally(Role::Matching)).collect();
+        terms.anti_affinity.iter().map(|term| term.tally(TopologyCountKind::Matching)).collect();
     // The snapshot keeps per-domain pod counts for these affinity terms only once a pod with the same terms
     // is assigned, so compute missing counts in a copy of the snapshot.
     let fork = cycle.snapshot.fork_with_tallies(affinity_counts.iter().chain(&anti_affinity_keys));

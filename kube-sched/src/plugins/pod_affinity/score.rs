@@ -3,7 +3,7 @@
 use super::InterPodAffinity;
 use crate::framework::{Cycle, MAX_NODE_SCORE, NodeScore, Score};
 use crate::snapshot::{NodeId, WeightedDomainSums};
-use crate::terms::Role;
+use crate::terms::TopologyCountKind;
 
 /// The affinity score of each topology domain, by topology key.
 struct PodAffinityScorer(Vec<WeightedDomainSums>);
@@ -15,12 +15,14 @@ impl Score for InterPodAffinity {
             return None;
         }
         let mut domain_scores = cycle.snapshot.sum_existing_pod_terms(cycle.pod, |role| match role {
-            Role::Attracted => self.hard_pod_affinity_weight,
-            Role::Inclined => 1,
-            Role::Matching | Role::Repelled => 0,
+            TopologyCountKind::Attracted => self.hard_pod_affinity_weight,
+            TopologyCountKind::Inclined => 1,
+            TopologyCountKind::Matching | TopologyCountKind::Repelled => 0,
         });
-        let keys: Vec<_> =
-            preferred.iter().map(|term| (term.term.tally(Role::Matching), term.weight)).collect();
+        let keys: Vec<_> = preferred
+            .iter()
+            .map(|term| (term.term.tally(TopologyCountKind::Matching), term.weight))
+            .collect();
         let fork = cycle.snapshot.fork_with_tallies(keys.iter().map(|(key, _)| key));
         let snapshot = fork.as_ref().unwrap_or(cycle.snapshot);
         for (key, weight) in &keys {

@@ -14,8 +14,8 @@ use serde::Deserialize;
 use crate::Error;
 use crate::field_error::FieldErrors;
 use crate::framework::{
-    Code, Cycle, Memo, NodeStatus, Plugin, PluginArgs, PostFilter, PostFilterOutcome, Preemption, Profile,
-    Reason, Status,
+    Code, Cycle, NodeStatus, Plugin, PluginArgs, PluginCache, PostFilter, PostFilterOutcome, Preemption,
+    Profile, Reason, Status,
 };
 use crate::plugins::args::{decode, errors_to_result};
 use crate::pod::PodInfo;
@@ -97,7 +97,7 @@ impl Plugin for DefaultPreemption {
 
 impl PostFilter for DefaultPreemption {
     fn post_filter(&self, cycle: &Cycle<'_>, profile: &Profile, refused: &[NodeStatus]) -> PostFilterOutcome {
-        self.post_filter_again(cycle, profile, refused, &mut Memo::default())
+        self.post_filter_again(cycle, profile, refused, &mut PluginCache::default())
     }
 
     fn post_filter_again(
@@ -105,7 +105,7 @@ impl PostFilter for DefaultPreemption {
         cycle: &Cycle<'_>,
         profile: &Profile,
         refused: &[NodeStatus],
-        memo: &mut Memo,
+        memo: &mut PluginCache,
     ) -> PostFilterOutcome {
         if let Some(reason) = ineligibility_reason(cycle, refused) {
             return PostFilterOutcome::Ineligible(vec![format!("preemption: {reason}").into()]);

@@ -5,8 +5,8 @@ use serde_json::{Value, from_value, json};
 
 use super::DefaultPreemption;
 use crate::framework::{Preemption, Profile};
-use crate::snapshot::Budget;
-use crate::{Decision, PodInfo, Reuse, Snapshot, schedule, testing};
+use crate::snapshot::DisruptionBudget;
+use crate::{Decision, EquivalenceCache, PodInfo, Snapshot, schedule, testing};
 
 fn pod(name: &str, priority: i32, cpu: &str, extra: Value) -> PodInfo {
     let containers = json!([{"name": "c", "resources": {"requests": {"cpu": cpu}}}]);
@@ -40,8 +40,8 @@ fn check(snapshot: &Snapshot, pod: &PodInfo, node: &str, victims: &[&str]) {
     assert_eq!((snapshot.view(found).name(), evicted.as_slice()), (node, victims));
 }
 
-fn budget(app: &str, allowed: i32) -> Budget {
-    Budget::parse(&from_value(json!({"metadata": {}, "spec": {"selector": {"matchLabels": {"app": app}}},
+fn budget(app: &str, allowed: i32) -> DisruptionBudget {
+    DisruptionBudget::parse(&from_value(json!({"metadata": {}, "spec": {"selector": {"matchLabels": {"app": app}}},
         "status": {"disruptionsAllowed": allowed, "currentHealthy": 1, "desiredHealthy": 1, "expectedPods": 1}})).unwrap())
 }
 
@@ -107,7 +107,7 @@ fn preemption_avoids_pdb_violations() {
 #[test]
 fn preemption_cache_invalidates_on_pdb_or_nomination_change() {
     let mut snapshot = cluster(&["a", "b"], &[("x1", 1, "2", "a"), ("y1", 50, "2", "b")]);
-    let mut reuse = Reuse::default();
+    let mut reuse = EquivalenceCache::default();
     let mut check = |snapshot: &Snapshot, name: &str, expected: Option<&str>| {
         let (pod, profile) = (pod(name, 100, "1", json!({"metadata": {"labels": {}}})), Profile::default());
         let decision = reuse.schedule(snapshot, &pod, &profile, &mut Rng::with_seed(3));

@@ -11,12 +11,12 @@ const REASON_MISSING_LABEL: &str =
 const REASON_SKEW: &str = "node(s) didn't match pod topology spread constraints";
 
 /// The maximum number of matching pods that a domain may have for the incoming pod to fit.
-struct SkewLimit {
+struct MaxPodsPerDomain {
     counts: TopologyPodCounts,
     max_count: i64,
 }
 
-impl SkewLimit {
+impl MaxPodsPerDomain {
     fn new(
         constraint: &SpreadConstraint,
         DomainPodCounts { counts, min_count, domains }: DomainPodCounts,
@@ -28,7 +28,7 @@ impl SkewLimit {
     }
 }
 
-struct TopologySpreadFilter(Vec<SkewLimit>);
+struct TopologySpreadFilter(Vec<MaxPodsPerDomain>);
 
 impl Filter for PodTopologySpread {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
@@ -39,7 +39,7 @@ impl Filter for PodTopologySpread {
         let inclusion = NodeInclusionPolicies::new(cycle, snapshot, &constraints);
         let limit = |constraint| {
             let domain_counts = inclusion.count_domains(snapshot, &constraints, constraint)?;
-            Some(SkewLimit::new(constraint, domain_counts))
+            Some(MaxPodsPerDomain::new(constraint, domain_counts))
         };
         Some(Box::new(TopologySpreadFilter(constraints.list.iter().filter_map(limit).collect())))
     }
@@ -47,7 +47,7 @@ impl Filter for PodTopologySpread {
 
 impl NodeFilter for TopologySpreadFilter {
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status> {
-        for SkewLimit { counts, max_count } in &self.0 {
+        for MaxPodsPerDomain { counts, max_count } in &self.0 {
             match counts.at(node.id()) {
                 None => return Err(Status::unresolvable(REASON_MISSING_LABEL)),
                 Some(count) if count > *max_count => return Err(Status::unschedulable(REASON_SKEW)),

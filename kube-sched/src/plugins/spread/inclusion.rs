@@ -5,7 +5,7 @@ use crate::framework::Cycle;
 use crate::plugins::node_affinity::RequiredNodeAffinity;
 use crate::plugins::taints::find_untolerated_taint;
 use crate::snapshot::{ChunkedCowVec, NodeView, Snapshot, TopologyPodCounts};
-use crate::terms::{Inclusion, SpreadConstraint};
+use crate::terms::{NodeInclusionPolicy, SpreadConstraint};
 
 /// Decides, by `nodeAffinityPolicy` and `nodeTaintsPolicy`, whether a node counts towards a constraint.
 pub(super) struct NodeInclusionPolicies<'a> {
@@ -29,7 +29,7 @@ impl<'a> NodeInclusionPolicies<'a> {
     /// matching pod counts of all these constraints.
     pub(super) fn new(cycle: &Cycle<'a>, snapshot: &Snapshot, constraints: &SpreadConstraints<'_>) -> Self {
         let tolerations = cycle.pod.tolerations();
-        let reads_taints = constraints.list.iter().any(|c| c.node_taints == Inclusion::Honor);
+        let reads_taints = constraints.list.iter().any(|c| c.node_taints == NodeInclusionPolicy::Honor);
         let sets = cycle.snapshot.taint_sets().take(if reads_taints { usize::MAX } else { 0 });
         let is_missing = |c: &SpreadConstraint| !snapshot.covers_all_nodes(&c.topology);
         Self {
@@ -42,16 +42,16 @@ impl<'a> NodeInclusionPolicies<'a> {
     /// Whether every node is eligible for `constraint`.
     fn includes_all_nodes(&self, constraint: &SpreadConstraint) -> bool {
         !self.has_missing_keys
-            && (constraint.node_affinity == Inclusion::Ignore || self.node_affinity.is_none())
-            && (constraint.node_taints == Inclusion::Ignore
+            && (constraint.node_affinity == NodeInclusionPolicy::Ignore || self.node_affinity.is_none())
+            && (constraint.node_taints == NodeInclusionPolicy::Ignore
                 || self.tolerated.iter().all(|tolerated| *tolerated))
     }
 
     fn includes(&self, constraint: &SpreadConstraint, node: NodeView<'_>) -> bool {
         let matches_affinity = || self.node_affinity.as_ref().is_none_or(|affinity| affinity.matches(node));
         let tolerated = || self.tolerated.get(node.taint_set() as usize) != Some(&false);
-        (constraint.node_affinity == Inclusion::Ignore || matches_affinity())
-            && (constraint.node_taints == Inclusion::Ignore || tolerated())
+        (constraint.node_affinity == NodeInclusionPolicy::Ignore || matches_affinity())
+            && (constraint.node_taints == NodeInclusionPolicy::Ignore || tolerated())
     }
 
     /// Counts the matching pods per domain for one constraint.

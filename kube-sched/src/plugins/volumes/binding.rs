@@ -9,12 +9,12 @@ use super::{PvcReference, pvc_references, storage_hint};
 use crate::Error;
 use crate::field_error::FieldErrors;
 use crate::framework::{
-    Binding, ClusterEvent, Code, Cycle, EventKind, Feasible, Filter, Hint, NodeFilter, Plugin, PluginArgs,
-    PreFilter, QueueingHints, Reason, Reasons, Reserve, Status,
+    Binding, ClusterEvent, Code, Cycle, EventKind, FeasibleNodes, Filter, Hint, NodeFilter, Plugin,
+    PluginArgs, PreFilter, QueueingHints, Reason, Reasons, Reserve, Status,
 };
 use crate::plugins::args::{UtilizationShapePoint, check_shape, decode, errors_to_result};
 use crate::pod::PodInfo;
-use crate::snapshot::{Claim, NodeView, Snapshot, Storage, VolumePlan};
+use crate::snapshot::{Claim, NodeView, PodVolumeBindings, Snapshot, Storage};
 
 const REASON_BIND_CONFLICT: &str = "node(s) didn't find available persistent volumes to bind";
 const REASON_NODE_CONFLICT: &str = "node(s) didn't match PersistentVolume's node affinity";
@@ -88,7 +88,7 @@ impl Plugin for VolumeBinding {
 }
 
 impl PreFilter for VolumeBinding {
-    fn pre_filter(&self, cycle: &Cycle<'_>) -> Result<Feasible, Status> {
+    fn pre_filter(&self, cycle: &Cycle<'_>) -> Result<FeasibleNodes, Status> {
         let storage = cycle.snapshot.storage();
         for reference in pvc_references(cycle.pod) {
             check_claim(storage, cycle.pod, &reference).map_err(Status::unresolvable)?;
@@ -98,7 +98,7 @@ impl PreFilter for VolumeBinding {
         };
         match super::claims(cycle.snapshot, cycle.pod).find(immediate) {
             Some(_) => Err(Status::unresolvable("pod has unbound immediate PersistentVolumeClaims")),
-            None => Ok(Feasible::All),
+            None => Ok(FeasibleNodes::All),
         }
     }
 }
@@ -152,7 +152,7 @@ impl<'a> PodVolumeClaims<'a> {
     }
 
     /// Returns the PV bindings and provisioning needed on a node, or the reasons why the node does not fit.
-    pub(super) fn plan(&self, node: NodeView<'_>) -> Result<VolumePlan, Status> {
+    pub(super) fn plan(&self, node: NodeView<'_>) -> Result<PodVolumeBindings, Status> {
         let (bound_conflict, plan) = (self.check_bound_claims(node), self.match_unbound(node));
         let reasons = bound_conflict.into_iter().chain(plan.as_ref().err().copied()).map(Reason::from);
         match Reasons::new(reasons) {
@@ -171,8 +171,8 @@ impl<'a> PodVolumeClaims<'a> {
         })
     }
 
-    fn match_unbound(&self, node: NodeView<'_>) -> Result<VolumePlan, &'static str> {
-        let mut plan = VolumePlan::default();
+    fn match_unbound(&self, node: NodeView<'_>) -> Result<PodVolumeBindings, &'static str> {
+        let mut plan = PodVolumeBindings::default();
         let Some(info) = node.info() else { return Ok(plan) };
         for claim in &self.unbound {
             match &claim.selected_node {

@@ -2,8 +2,8 @@
 
 use super::{claims, matching::is_delayed_binding, storage_hint};
 use crate::framework::{
-    ClusterEvent, Cycle, EventKind, Feasible, Filter, Hint, NodeFilter, Plugin, PreFilter, QueueingHints,
-    Status,
+    ClusterEvent, Cycle, EventKind, FeasibleNodes, Filter, Hint, NodeFilter, Plugin, PreFilter,
+    QueueingHints, Status,
 };
 use crate::pod::PodInfo;
 use crate::snapshot::NodeView;
@@ -28,7 +28,7 @@ impl Plugin for VolumeZone {
 }
 
 impl PreFilter for VolumeZone {
-    fn pre_filter(&self, cycle: &Cycle<'_>) -> Result<Feasible, Status> {
+    fn pre_filter(&self, cycle: &Cycle<'_>) -> Result<FeasibleNodes, Status> {
         let storage = cycle.snapshot.storage();
         for claim in claims(cycle.snapshot, cycle.pod) {
             match claim.volume.as_deref() {
@@ -43,7 +43,7 @@ impl PreFilter for VolumeZone {
                 _ => {}
             }
         }
-        Ok(Feasible::All)
+        Ok(FeasibleNodes::All)
     }
 }
 

@@ -12,19 +12,19 @@ pub struct DeviceFacts {
     /// The name of the device's driver.
     pub driver: Arc<str>,
     /// The device's attributes.
-    pub attributes: Facts,
+    pub attributes: DeviceAttributeMap,
     /// The device's capacities.
-    pub capacity: Facts,
+    pub capacity: DeviceAttributeMap,
 }
 
 /// Attributes or capacities by domain and identifier. Unqualified names belong to the driver's domain.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Facts(Vec<(Arc<str>, Arc<str>, Fact)>);
+pub struct DeviceAttributeMap(Vec<(Arc<str>, Arc<str>, DeviceAttributeValue)>);
 
 /// The value of a device attribute or capacity.
 #[doc(alias = "DeviceAttribute")]
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Fact {
+pub enum DeviceAttributeValue {
     /// A boolean attribute.
     Bool(bool),
     /// An integer attribute.
@@ -46,29 +46,33 @@ impl DeviceFacts {
         let attributes =
             device.attributes.iter().flatten().map(|(name, value)| (name.as_str(), parse_attribute(value)));
         let capacity = device.capacity.iter().flatten().map(|(name, capacity)| {
-            (name.as_str(), parse_nanos(&capacity.value.0).map_or(Fact::Unknown, Fact::Quantity))
+            (
+                name.as_str(),
+                parse_nanos(&capacity.value.0)
+                    .map_or(DeviceAttributeValue::Unknown, DeviceAttributeValue::Quantity),
+            )
         });
         Self {
             driver: Arc::clone(driver),
-            attributes: Facts::new(driver, attributes),
-            capacity: Facts::new(driver, capacity),
+            attributes: DeviceAttributeMap::new(driver, attributes),
+            capacity: DeviceAttributeMap::new(driver, capacity),
         }
     }
 }
 
-fn parse_attribute(attribute: &DeviceAttribute) -> Fact {
+fn parse_attribute(attribute: &DeviceAttribute) -> DeviceAttributeValue {
     let DeviceAttribute { bool, int, string, version, .. } = attribute;
     match (int, bool, string, version) {
-        (Some(value), ..) => Fact::Int(*value),
-        (_, Some(value), ..) => Fact::Bool(*value),
-        (_, _, Some(value), _) => Fact::Text(value.as_str().into()),
-        (.., Some(value)) => Fact::Version(value.as_str().into()),
-        _ => Fact::Unknown,
+        (Some(value), ..) => DeviceAttributeValue::Int(*value),
+        (_, Some(value), ..) => DeviceAttributeValue::Bool(*value),
+        (_, _, Some(value), _) => DeviceAttributeValue::Text(value.as_str().into()),
+        (.., Some(value)) => DeviceAttributeValue::Version(value.as_str().into()),
+        _ => DeviceAttributeValue::Unknown,
     }
 }
 
-impl Facts {
-    fn new<'a>(driver: &Arc<str>, facts: impl Iterator<Item = (&'a str, Fact)>) -> Self {
+impl DeviceAttributeMap {
+    fn new<'a>(driver: &Arc<str>, facts: impl Iterator<Item = (&'a str, DeviceAttributeValue)>) -> Self {
         let (mut qualified, mut plain) = (Vec::new(), Vec::new());
         // Intern the domains of the attribute names: there are few, and they repeat often.
         let mut domains: BTreeMap<&str, Arc<str>> = BTreeMap::new();
@@ -88,7 +92,7 @@ impl Facts {
 
     /// Looks up an attribute or capacity by domain and identifier.
     #[must_use]
-    pub fn find(&self, domain: &str, id: &str) -> Option<&Fact> {
+    pub fn find(&self, domain: &str, id: &str) -> Option<&DeviceAttributeValue> {
         self.0.iter().find(|(d, i, _)| **i == *id && **d == *domain).map(|(.., fact)| fact)
     }
 

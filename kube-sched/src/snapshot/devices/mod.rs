@@ -15,10 +15,10 @@ use k8s_openapi::api::resource::v1::{AllocationResult, DeviceRequestAllocationRe
 
 use super::Snapshot;
 
-pub use attributes::{DeviceFacts, Fact, Facts};
+pub use attributes::{DeviceAttributeMap, DeviceAttributeValue, DeviceFacts};
 pub use plan::{DevicePlan, PlannedClaim};
 pub(crate) use pool::node_selector_matches;
-pub use pool::{Counters, Device, Pool, PoolId, Reachable, Slice};
+pub use pool::{Counters, Device, DeviceNodeAccess, Pool, PoolId, Slice};
 pub use state::Devices;
 pub(crate) use state::ResourceClaimChange;
 

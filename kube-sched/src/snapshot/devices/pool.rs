@@ -31,7 +31,7 @@ impl fmt::Display for PoolId {
 
 /// The nodes that can access a device.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Reachable {
+pub enum DeviceNodeAccess {
     /// Only the named node has access.
     Node(Arc<str>),
     /// The nodes that match this selector have access.
@@ -44,7 +44,7 @@ pub enum Reachable {
     Unknown,
 }
 
-impl Reachable {
+impl DeviceNodeAccess {
     fn new(node: Option<&String>, all: Option<bool>, selector: Option<&NodeSelector>) -> Self {
         match (node.filter(|name| !name.is_empty()), all, selector) {
             (Some(name), ..) => Self::Node(name.as_str().into()),
@@ -82,7 +82,7 @@ pub struct Device {
     /// The driver, attributes and capacities that CEL selectors can read.
     pub facts: DeviceFacts,
     /// The nodes that can access the device, if its ResourceSlice uses per-device node selection.
-    pub reachable: Reachable,
+    pub reachable: DeviceNodeAccess,
     /// The device's taints.
     pub taints: Vec<DeviceTaint>,
     /// The shared counters that the device consumes.
@@ -103,7 +103,7 @@ impl Device {
         Self {
             name: device.name.as_str().into(),
             facts: DeviceFacts::parse(driver, device),
-            reachable: Reachable::new(
+            reachable: DeviceNodeAccess::new(
                 device.node_name.as_ref(),
                 device.all_nodes,
                 device.node_selector.as_ref(),
@@ -133,7 +133,7 @@ pub struct Slice {
     /// The number of slices in that pool generation (`resourceSliceCount`).
     pub count: i64,
     /// The nodes that can access the slice's devices.
-    pub reachable: Reachable,
+    pub reachable: DeviceNodeAccess,
     /// The devices in the slice.
     pub devices: Vec<Device>,
     /// The shared counters that the slice defines for its pool.
@@ -146,8 +146,10 @@ impl Slice {
     pub fn parse(slice: &ResourceSlice) -> Self {
         let spec = &slice.spec;
         let driver: Arc<str> = spec.driver.as_str().into();
-        let reachable = Reachable::new(spec.node_name.as_ref(), spec.all_nodes, spec.node_selector.as_ref());
-        let per_device = reachable == Reachable::Unknown && spec.per_device_node_selection == Some(true);
+        let reachable =
+            DeviceNodeAccess::new(spec.node_name.as_ref(), spec.all_nodes, spec.node_selector.as_ref());
+        let per_device =
+            reachable == DeviceNodeAccess::Unknown && spec.per_device_node_selection == Some(true);
         let counters = |set: &CounterSet| {
             let name: Arc<str> = set.name.as_str().into();
             let counters = set.counters.iter();
@@ -160,7 +162,7 @@ impl Slice {
             pool: PoolId { driver: Arc::clone(&driver), name: spec.pool.name.as_str().into() },
             generation: spec.pool.generation,
             count: spec.pool.resource_slice_count,
-            reachable: if per_device { Reachable::PerDevice } else { reachable },
+            reachable: if per_device { DeviceNodeAccess::PerDevice } else { reachable },
             devices: spec.devices.iter().flatten().map(|device| Device::parse(&driver, device)).collect(),
             counters: spec.shared_counters.iter().flatten().flat_map(counters).collect(),
         }

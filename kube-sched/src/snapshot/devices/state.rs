@@ -8,7 +8,7 @@ use k8s_openapi::api::resource::v1::{DeviceClass, ResourceClaim, ResourceSlice};
 
 use super::plan::PendingAllocation;
 use super::{
-    DeviceId, DevicePlan, Pool, PoolId, Reachable, Slice, allocated_devices, allocation, claim_key,
+    DeviceId, DeviceNodeAccess, DevicePlan, Pool, PoolId, Slice, allocated_devices, allocation, claim_key,
     exclusive_devices,
 };
 use crate::snapshot::map::CowMap;
@@ -143,7 +143,9 @@ impl Devices {
                 pools.remove(&slice.pool);
             }
         };
-        let Reachable::Node(node) = &slice.reachable else { return count(Arc::make_mut(&mut self.shared)) };
+        let DeviceNodeAccess::Node(node) = &slice.reachable else {
+            return count(Arc::make_mut(&mut self.shared));
+        };
         let mut pools = self.local.remove(node).unwrap_or_default();
         count(Arc::make_mut(&mut pools));
         if !pools.is_empty() {

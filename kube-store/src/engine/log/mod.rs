@@ -53,7 +53,7 @@ use self::index::KeyIndex;
 use self::recover::{RecoveredLog, SegmentExtent};
 use self::segment_reader::FIRST_FRAME_OFFSET;
 use self::value_cache::RecoveredValueCache;
-use super::{Batch, Engine, Format, Keep, Visit};
+use super::{Batch, Engine, Format, LoadCallback, ScanCallback};
 
 /// The maximum buffer capacity retained between batches, in bytes.
 const MAX_RETAINED_BUFFER: usize = 1 << 20;
@@ -201,11 +201,11 @@ fn create(disk: &SegmentDir, sizes: SegmentSizeLimits) -> io::Result<RecoveredLo
 }
 
 impl Engine for LogEngine {
-    fn scan(&self, prefix: &[u8], visit: &mut Visit<'_>) -> io::Result<()> {
+    fn scan(&self, prefix: &[u8], visit: &mut ScanCallback<'_>) -> io::Result<()> {
         scan::scan(&self.disk, &self.index, prefix, visit)
     }
 
-    fn load(&self, prefix: &[u8], visit: &mut Keep<'_>) -> io::Result<()> {
+    fn load(&self, prefix: &[u8], visit: &mut LoadCallback<'_>) -> io::Result<()> {
         let mut value_cache = std::mem::take(&mut *self.value_cache.lock());
         if value_cache.is_empty() {
             return self.scan(prefix, &mut |key, value| visit(key, Bytes::copy_from_slice(value)));

@@ -10,7 +10,7 @@ use super::disk::{SegmentDir, corrupt};
 use super::index::{KeyIndex, ValueLocation};
 use super::segment_reader::SegmentReader;
 use super::value_cache::RecoveredValueCache;
-use crate::engine::{Keep, Visit};
+use crate::engine::{LoadCallback, ScanCallback};
 
 /// The number of segments kept open. Values moved by garbage collection lie in other segments than their
 /// neighbours.
@@ -27,7 +27,7 @@ pub(super) fn scan(
     disk: &SegmentDir,
     index: &KeyIndex,
     prefix: &[u8],
-    visit: &mut Visit<'_>,
+    visit: &mut ScanCallback<'_>,
 ) -> io::Result<()> {
     if index.bytes() > READ_AHEAD_THRESHOLD {
         return scan_with_read_ahead(disk, index, prefix, visit);
@@ -42,7 +42,7 @@ pub(super) fn load(
     index: &KeyIndex,
     cache: &mut RecoveredValueCache,
     prefix: &[u8],
-    visit: &mut Keep<'_>,
+    visit: &mut LoadCallback<'_>,
 ) -> io::Result<()> {
     let mut values = ValueReader { disk, windows: Vec::new() };
     index.with_prefix(prefix).try_for_each(|(key, location)| {
@@ -88,7 +88,7 @@ fn scan_with_read_ahead(
     disk: &SegmentDir,
     index: &KeyIndex,
     prefix: &[u8],
-    visit: &mut Visit<'_>,
+    visit: &mut ScanCallback<'_>,
 ) -> io::Result<()> {
     std::thread::scope(|scope| {
         let (sender, chunks) = mpsc::sync_channel(1);

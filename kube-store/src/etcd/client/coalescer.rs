@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn connection_yields_to_batch_requests_only_under_load() {
+    async fn coalescer_delays_requests_for_batching_only_under_load() {
         let coalescer = RequestCoalescer::default();
         assert_eq!(queued_at_first_poll(&coalescer, YIELD_THRESHOLD).await, 3);
         assert_eq!(

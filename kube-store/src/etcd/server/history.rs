@@ -16,8 +16,8 @@ use super::convert;
 use crate::etcd::r#gen::etcdserverpb as pb;
 use crate::mvcc::StoredKeyVersion;
 use crate::{
-    Error, KeyRange, KeyValue, LeaseRequest, LeaseResponse, Packer, RangeRequest, RangeResponse, Result,
-    Revision, Store, WatchRequest,
+    Error, KeyRange, KeyValue, LeaseRequest, LeaseResponse, RangeRequest, RangeResponse, Result, Revision,
+    Store, ValueCompressor, WatchRequest,
 };
 
 /// The name of etcd's bucket of key revisions.
@@ -66,7 +66,7 @@ impl MvccHistorySnapshot {
     }
 
     async fn read_between(store: &dyn Store, compacted: Revision, revision: Revision) -> Result<Self> {
-        let mut packer = Packer::default();
+        let mut packer = ValueCompressor::default();
         let base = if compacted > 0 { read_base(store, compacted, &mut packer).await? } else { Vec::new() };
         let mut changes = Vec::new();
         // An empty store is at revision 1.
@@ -168,7 +168,7 @@ impl MvccHistorySnapshot {
     }
 }
 
-fn pack_version(kv: KeyValue, sub: u32, packer: &mut Packer) -> KeyVersion {
+fn pack_version(kv: KeyValue, sub: u32, packer: &mut ValueCompressor) -> KeyVersion {
     let (key, mut version) = StoredKeyVersion::new(kv, sub);
     version.pack(&key, packer);
     (key, version)
@@ -176,7 +176,11 @@ fn pack_version(kv: KeyValue, sub: u32, packer: &mut Packer) -> KeyVersion {
 
 /// Reads the keys at `revision` in the order in which they were written. If the store does not know
 /// sub-revisions, the keys of each transaction are numbered from 0 in key order.
-async fn read_base(store: &dyn Store, revision: Revision, packer: &mut Packer) -> Result<Vec<KeyVersion>> {
+async fn read_base(
+    store: &dyn Store,
+    revision: Revision,
+    packer: &mut ValueCompressor,
+) -> Result<Vec<KeyVersion>> {
     let (sub_revisions, mut base) = (store.places(revision).await?, Vec::<KeyVersion>::new());
     let mut request = RangeRequest::default().at_revision(revision).with_limit(PAGE_SIZE);
     loop {

@@ -87,7 +87,8 @@ fn op(request: pb::request_op::Request) -> pb::RequestOp {
 }
 
 impl ImpersonatingKvClient {
-    /// Splits `request` into a client with its credentials and the request message.
+    /// Splits a gRPC request into its message, and a handle that makes further calls with the request's
+    /// credentials.
     pub(super) fn from_request<T>(server: &EtcdServer, request: Request<T>) -> (Self, T) {
         let (metadata, extensions, message) = request.into_parts();
         (Self { server: server.clone(), metadata, extensions }, message)

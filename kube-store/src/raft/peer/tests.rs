@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::{PeerConfig, PeerNetwork, PeerServer, PeerTls, ask_for_members, derive_cluster_ids};
 use crate::engine::MemoryEngine;
 use crate::etcd::server::Listener;
-use crate::raft::{MemberChange, MemberInfo, RaftConfig, RaftStore, Start};
+use crate::raft::{BootstrapMode, MemberChange, MemberInfo, RaftConfig, RaftStore};
 use crate::{Error, StoreExt};
 
 /// A running Raft member with its peer transport and peer server.
@@ -83,7 +83,7 @@ async fn start_cluster_with(
     let mut started = Vec::new();
     for ((listener, url), tls) in listeners.into_iter().zip(tls) {
         let id = members.iter().find(|member| member.peer_urls == [url.clone()]).unwrap().id;
-        let start = Start::New(members.clone());
+        let start = BootstrapMode::New(members.clone());
         let config = RaftConfig { cluster, start, ..RaftConfig::member(id, 1) };
         started.push(TestMember::start_with(listener, config, members.clone(), tls.clone()).await);
     }
@@ -222,7 +222,7 @@ async fn peer_with_wrong_cluster_id_is_rejected() {
     let (listener, _) = listeners(1).await.remove(0);
     let peer = MemberInfo { id: own.id(), peer_urls: vec![url], ..MemberInfo::default() };
     let foreign = MemberInfo::new(99);
-    let start = Start::New(vec![foreign, peer.clone()]);
+    let start = BootstrapMode::New(vec![foreign, peer.clone()]);
     let config = RaftConfig { cluster: own.cluster() + 1, start, ..RaftConfig::member(99, 1) };
     let foreign = TestMember::start(listener, config, vec![peer]).await;
     own.put("a", "1").await.unwrap();

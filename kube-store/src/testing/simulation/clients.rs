@@ -8,8 +8,8 @@ use fastrand::Rng;
 
 use super::invariants::RaftInvariantChecker;
 use super::linearizability::{KeyOperationOutcome, ObservedKeyValue, TimedKeyOperation, is_linearizable};
-use super::rule::{Checked, Rule};
-use super::{Settings, Variety};
+use super::rule::{Invariant, InvariantResult};
+use super::{OperationMix, Settings};
 use crate::raft::{CommandResult, RaftCommand};
 use crate::{
     Compare, DeleteRequest, KeyValue, OpResult, PutRequest, RangeRequest, Result, Revision, TxnRequest,
@@ -78,7 +78,7 @@ pub(super) struct SimClients {
     stamps: Vec<TimedResponseRevision>,
     reads: Vec<(Bytes, Revision, ObservedKeyValue)>,
     values: u64,
-    variety: Variety,
+    variety: OperationMix,
     pub(super) operations: usize,
     pub(super) answered: usize,
 }
@@ -123,7 +123,7 @@ impl SimClients {
         let value = Bytes::from(self.values.to_string());
         let sim_client = self.all.get_mut(client)?;
         let txn = |txn: TxnRequest| ClientRequest::Propose(RaftCommand::Txn(txn));
-        let is_wide = self.variety == Variety::Wide;
+        let is_wide = self.variety == OperationMix::Wide;
         let newest = sim_client.newest;
         let (op, request) = match rng.u8(..20) {
             // Send a transaction with a put and a read at an old revision. If that revision is compacted, no
@@ -274,18 +274,18 @@ impl SimClients {
     }
 
     /// Checks the client history: revision order, read results and linearizability.
-    pub(super) fn check(&mut self, history: &RaftInvariantChecker) -> Checked {
+    pub(super) fn check(&mut self, history: &RaftInvariantChecker) -> InvariantResult {
         self.check_order()?;
         for (key, revision, value) in &self.reads {
             if history.value_at(key, *revision) != *value {
                 let key = key.escape_ascii();
-                return Rule::Reads.broken(format!("a read of {key} at {revision} gave {value:?}"));
+                return Invariant::Reads.broken(format!("a read of {key} at {revision} gave {value:?}"));
             }
         }
         self.add_unanswered(history);
         for (key, calls) in &self.calls {
             if !is_linearizable(calls) {
-                return Rule::Linearizable.broken(format!("{}: {calls:?}", key.escape_ascii()));
+                return Invariant::Linearizable.broken(format!("{}: {calls:?}", key.escape_ascii()));
             }
         }
         Ok(())
@@ -293,7 +293,7 @@ impl SimClients {
 
     /// Checks that no operation sees an older revision than a response that preceded it, and that each write
     /// gets a unique revision.
-    fn check_order(&mut self) -> Checked {
+    fn check_order(&mut self) -> InvariantResult {
         let mut ended: Vec<(u64, Revision)> = self.stamps.iter().map(|s| (s.end, s.revision)).collect();
         ended.sort_unstable();
         self.stamps.sort_by_key(|stamp| stamp.start);
@@ -303,7 +303,7 @@ impl SimClients {
                 newest = newest.max(revision);
             }
             if stamp.revision < newest + i64::from(stamp.wrote) {
-                return Rule::Revisions
+                return Invariant::Revisions
                     .broken(format!("{stamp:?} began after an answer at revision {newest}"));
             }
         }
@@ -311,7 +311,7 @@ impl SimClients {
         writes.sort_unstable();
         match writes.windows(2).find(|pair| matches!(pair, [a, b] if a == b)) {
             Some(pair) => {
-                Rule::Revisions.broken(format!("two writes were answered with one revision {pair:?}"))
+                Invariant::Revisions.broken(format!("two writes were answered with one revision {pair:?}"))
             }
             None => Ok(()),
         }

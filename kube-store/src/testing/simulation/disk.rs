@@ -8,8 +8,8 @@ use fastrand::Rng;
 use parking_lot::Mutex;
 
 use super::Mutation;
-use super::rule::{Checked, Rule};
-use crate::engine::{Batch, Engine, Visit};
+use super::rule::{Invariant, InvariantResult};
+use crate::engine::{Batch, Engine, ScanCallback};
 
 type DiskContents = BTreeMap<Vec<u8>, Vec<u8>>;
 /// A key and its new value, or `None` for a delete.
@@ -38,12 +38,12 @@ impl SimDisk {
 
     /// Starts writing a batch. Fails if it has conflicting entries for a key, since engines may apply them in
     /// any order.
-    pub(super) fn begin(&mut self, batch: &Batch) -> Checked {
+    pub(super) fn begin(&mut self, batch: &Batch) -> InvariantResult {
         let mut record = Vec::new();
         let mut seen = BTreeMap::new();
         for (key, value) in batch.iter() {
             if seen.insert(key, value).is_some_and(|other| other != value) {
-                return Rule::Batch.broken(format!("a batch holds {} twice", key.escape_ascii()));
+                return Invariant::Batch.broken(format!("a batch holds {} twice", key.escape_ascii()));
             }
         }
         for (key, value) in batch.iter() {
@@ -173,7 +173,7 @@ fn take_field<'a>(rest: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
 }
 
 impl Engine for SimDisk {
-    fn scan(&self, prefix: &[u8], visit: &mut Visit<'_>) -> io::Result<()> {
+    fn scan(&self, prefix: &[u8], visit: &mut ScanCallback<'_>) -> io::Result<()> {
         let durable = self.durable.lock();
         let from = durable.range(prefix.to_vec()..);
         from.take_while(|(key, _)| key.starts_with(prefix)).try_for_each(|(key, value)| visit(key, value))

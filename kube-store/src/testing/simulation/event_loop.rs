@@ -13,12 +13,12 @@ use super::clients::{ClientRequest, SimClients};
 use super::disk::SimDisk;
 use super::invariants::{ObservedMemberProgress, RaftInvariantChecker, hash};
 use super::network::SimNetwork;
-use super::rule::{Checked, Rule};
+use super::rule::{Invariant, InvariantResult};
 use super::watcher::SimWatcher;
 use super::{Mutation, Report, Settings};
 use crate::mvcc::{MvccState, RangeScan};
 use crate::raft::core::{OutgoingFrame, RaftCore, RaftDriverActions};
-use crate::raft::{MemberInfo, RaftCommand, RaftConfig, ReadMode, Start};
+use crate::raft::{BootstrapMode, MemberInfo, RaftCommand, RaftConfig, ReadMode};
 use crate::{Config, RangeRequest};
 
 /// The number of trace lines kept.
@@ -151,7 +151,7 @@ impl Simulation {
     }
 
     /// Runs the simulation to completion, then checks the client history.
-    pub(super) fn run(&mut self) -> Checked {
+    pub(super) fn run(&mut self) -> InvariantResult {
         let faults = u64::try_from(self.settings.duration.as_millis()).unwrap_or(u64::MAX / 2);
         self.run_until(faults)?;
         self.stop_faults();
@@ -163,7 +163,7 @@ impl Simulation {
             }
             if self.now >= end {
                 self.log_member_states();
-                return Rule::Agreement
+                return Invariant::Agreement
                     .broken(format!("not after {CONVERGENCE_TIMEOUT_MS} ms without faults"));
             }
             self.run_until((self.now + 250).min(end))?;
@@ -171,7 +171,7 @@ impl Simulation {
         self.clients.check(&self.invariants)
     }
 
-    fn run_until(&mut self, end: u64) -> Checked {
+    fn run_until(&mut self, end: u64) -> InvariantResult {
         while let Some(Reverse((time, _, event))) = self.queue.pop() {
             if time > end {
                 self.schedule(time, event);
@@ -186,7 +186,7 @@ impl Simulation {
         Ok(())
     }
 
-    fn handle_event(&mut self, event: SimEvent) -> Checked {
+    fn handle_event(&mut self, event: SimEvent) -> InvariantResult {
         match event {
             SimEvent::Tick(id, incarnation) => self.tick(id, incarnation),
             SimEvent::Frame(to, frame) => {
@@ -277,7 +277,7 @@ impl Simulation {
         let members = self.settings.members;
         let mut config = RaftConfig::member(id, members);
         if id > members {
-            config.start = Start::Join;
+            config.start = BootstrapMode::Join;
         }
         config.heartbeat_ticks = 2;
         config.max_message_bytes = 600;
@@ -297,14 +297,15 @@ impl Simulation {
     }
 
     /// Starts a member's process from its existing disk.
-    fn start(&mut self, id: u64) -> Checked {
+    fn start(&mut self, id: u64) -> InvariantResult {
         let (config, nonce, now) = (self.config(id), self.rng.u64(..), self.clock());
         let node = self.nodes.entry(id).or_default();
         if node.process.is_some() || node.wiped || node.removed {
             return Ok(());
         }
-        let refused =
-            |error| Rule::Starts.violation(format!("member {id} does not start on its own disk: {error}"));
+        let refused = |error| {
+            Invariant::Starts.violation(format!("member {id} does not start on its own disk: {error}"))
+        };
         let (mut core, state) = RaftCore::load(&node.disk, config, nonce, now).map_err(refused)?;
         self.invariants.check_same_state(id, &core, &state)?;
         if let Some(mutation) = self.settings.mutation {
@@ -339,7 +340,7 @@ impl Simulation {
         self.schedule(back, SimEvent::Restart(id));
     }
 
-    fn tick(&mut self, id: u64, incarnation: u64) -> Checked {
+    fn tick(&mut self, id: u64, incarnation: u64) -> InvariantResult {
         let Some(node) = self.nodes.get_mut(&id).filter(|node| node.incarnation == incarnation) else {
             return Ok(());
         };
@@ -353,7 +354,7 @@ impl Simulation {
         self.drive(id)
     }
 
-    fn client(&mut self, client: usize) -> Checked {
+    fn client(&mut self, client: usize) -> InvariantResult {
         let next = self.now + 10 + self.rng.u64(..60);
         if self.now < u64::try_from(self.settings.duration.as_millis()).unwrap_or(u64::MAX) {
             self.schedule(next, SimEvent::Client(client));
@@ -426,19 +427,19 @@ impl Simulation {
         }
     }
 
-    fn drive_all(&mut self) -> Checked {
+    fn drive_all(&mut self) -> InvariantResult {
         let ids: Vec<u64> = self.nodes.keys().copied().collect();
         ids.into_iter().try_for_each(|id| self.drive(id))
     }
 
     /// Runs a member until it is idle or waiting for a disk sync.
-    fn drive(&mut self, id: u64) -> Checked {
+    fn drive(&mut self, id: u64) -> InvariantResult {
         /// More steps than this without time advancing indicate a livelock.
         const MAX_STEPS: usize = 10_000;
         let now = self.clock();
         for step in 0.. {
             if step == MAX_STEPS {
-                return Rule::Runs.broken(format!("member {id} does not come to rest"));
+                return Invariant::Runs.broken(format!("member {id} does not come to rest"));
             }
             let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
             let Some(live) = node.process.as_mut().filter(|live| live.syncing.is_none() && !node.paused)
@@ -447,7 +448,7 @@ impl Simulation {
             };
             live.take_inputs(now);
             let polled = live.core.poll(&mut live.state, now);
-            let stopped = |error| Rule::Runs.violation(format!("member {id} stops: {error}"));
+            let stopped = |error| Invariant::Runs.violation(format!("member {id} stops: {error}"));
             let Some(work) = polled.map_err(stopped)? else { break };
             self.invariants.check(id, &live.core, &live.state, &mut node.observed, &work.appended)?;
             self.execute(id, work)?;
@@ -458,7 +459,7 @@ impl Simulation {
         Ok(())
     }
 
-    fn check_read_leases(&self) -> Checked {
+    fn check_read_leases(&self) -> InvariantResult {
         let now = self.clock();
         let processes = self.nodes.iter().filter_map(|(id, node)| Some((*id, node.process.as_ref()?)));
         processes
@@ -466,7 +467,7 @@ impl Simulation {
             .try_for_each(|(id, term)| self.invariants.check_read_lease_holder(id, term))
     }
 
-    fn execute(&mut self, id: u64, mut work: RaftDriverActions) -> Checked {
+    fn execute(&mut self, id: u64, mut work: RaftDriverActions) -> InvariantResult {
         let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
         let incarnation = node.incarnation;
         self.report.snapshots += usize::from(work.replaced);
@@ -506,7 +507,7 @@ impl Simulation {
         }
     }
 
-    fn synced(&mut self, id: u64, incarnation: u64) -> Checked {
+    fn synced(&mut self, id: u64, incarnation: u64) -> InvariantResult {
         let Some(node) = self.nodes.get_mut(&id).filter(|node| node.incarnation == incarnation) else {
             return Ok(());
         };
@@ -560,7 +561,7 @@ impl Simulation {
         }
     }
 
-    fn watch(&mut self, id: u64) -> Checked {
+    fn watch(&mut self, id: u64) -> InvariantResult {
         let Some(live) = self.nodes.get(&id).and_then(|node| node.process.as_ref()) else { return Ok(()) };
         for watcher in &mut self.watchers {
             if watcher.member == id {

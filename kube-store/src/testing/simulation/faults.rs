@@ -1,6 +1,6 @@
 //! Injects faults and operator actions into the simulated cluster.
 
-use super::Variety;
+use super::OperationMix;
 use super::event_loop::{SimEvent, SimInput, Simulation};
 use crate::raft::{MemberChange, MemberInfo, RaftCommand};
 
@@ -13,7 +13,7 @@ impl Simulation {
         if self.settings.removes_leaders {
             return self.remove_leader();
         }
-        if self.settings.variety == Variety::Wide && self.rng.u8(..16) == 0 {
+        if self.settings.variety == OperationMix::Wide && self.rng.u8(..16) == 0 {
             return self.fill_disk();
         }
         match self.rng.u8(..16) {

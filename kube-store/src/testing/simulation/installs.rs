@@ -44,7 +44,8 @@ impl InstallStep {
 }
 
 impl Simulation {
-    /// Decides whether to crash a member while it writes this batch, and counts the interrupted phase.
+    /// Decides whether to crash a member during this write of a snapshot installation, and counts the
+    /// interrupted step.
     pub(super) fn should_interrupt_install(&mut self, id: u64, work: &RaftDriverActions) -> bool {
         if !self.settings.interrupt_snapshots || self.have_faults_ended() {
             return false;

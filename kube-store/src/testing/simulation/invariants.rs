@@ -6,7 +6,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use bytes::Bytes;
 use raft::prelude::Entry;
 
-use super::rule::{Checked, Rule};
+use super::rule::{Invariant, InvariantResult};
 use crate::mvcc::MvccState;
 use crate::raft::core::RaftCore;
 use crate::{Event, EventKind, Revision};
@@ -60,9 +60,9 @@ impl RaftInvariantChecker {
     }
 
     /// Checks that a leader that holds a read lease is the leader of the latest term.
-    pub(super) fn check_read_lease_holder(&self, id: u64, term: u64) -> Checked {
+    pub(super) fn check_read_lease_holder(&self, id: u64, term: u64) -> InvariantResult {
         match self.leaders.last_key_value() {
-            Some((newest, leader)) if *newest > term => Rule::LeadsAlone.broken(format!(
+            Some((newest, leader)) if *newest > term => Invariant::LeadsAlone.broken(format!(
                 "member {id} answers reads alone in term {term}, and {leader} leads term {newest}"
             )),
             _ => Ok(()),
@@ -95,7 +95,7 @@ impl RaftInvariantChecker {
         state: &MvccState,
         observed: &mut ObservedMemberProgress,
         appended: &std::ops::Range<u64>,
-    ) -> Checked {
+    ) -> InvariantResult {
         self.check_monotonic(id, core, observed)?;
         self.check_log_matching(id, core, appended)?;
         self.check_committed_unchanged(id, core, observed)?;
@@ -106,7 +106,12 @@ impl RaftInvariantChecker {
 
     /// Checks that applying the log up to an index always gives the same state, also on a member that has
     /// just restarted.
-    pub(super) fn check_same_state(&mut self, id: u64, core: &RaftCore, state: &MvccState) -> Checked {
+    pub(super) fn check_same_state(
+        &mut self,
+        id: u64,
+        core: &RaftCore,
+        state: &MvccState,
+    ) -> InvariantResult {
         let index = core.position().index;
         let summary = StoreStateSummary {
             revision: state.visible(),
@@ -118,25 +123,30 @@ impl RaftInvariantChecker {
         if *recorded == summary {
             return Ok(());
         }
-        Rule::OneState
+        Invariant::OneState
             .broken(format!("member {id}: after entry {index} it has {summary:?}, known is {recorded:?}"))
     }
 
-    fn check_monotonic(&self, id: u64, core: &RaftCore, observed: &mut ObservedMemberProgress) -> Checked {
+    fn check_monotonic(
+        &self,
+        id: u64,
+        core: &RaftCore,
+        observed: &mut ObservedMemberProgress,
+    ) -> InvariantResult {
         let (term, applied, committed) =
             (core.hard_state().term, core.position().index, core.committed_index());
         if term < observed.term || term < observed.durable_term {
             let before = observed.term.max(observed.durable_term);
-            return Rule::Monotonic.broken(format!("member {id}: term {term} after {before}"));
+            return Invariant::Monotonic.broken(format!("member {id}: term {term} after {before}"));
         }
         if applied < observed.applied || committed < observed.committed {
-            return Rule::Monotonic.broken(format!(
+            return Invariant::Monotonic.broken(format!(
                 "member {id}: applied {applied} after {}, committed {committed} after {}",
                 observed.applied, observed.committed
             ));
         }
         if applied > committed {
-            return Rule::Monotonic
+            return Invariant::Monotonic
                 .broken(format!("member {id}: applied {applied} of {committed} committed"));
         }
         (observed.term, observed.applied) = (term, applied);
@@ -144,7 +154,12 @@ impl RaftInvariantChecker {
     }
 
     /// Checks log matching: entries with the same index and term are identical, and so are all preceding entries.
-    fn check_log_matching(&mut self, id: u64, core: &RaftCore, appended: &std::ops::Range<u64>) -> Checked {
+    fn check_log_matching(
+        &mut self,
+        id: u64,
+        core: &RaftCore,
+        appended: &std::ops::Range<u64>,
+    ) -> InvariantResult {
         if appended.is_empty() {
             return Ok(());
         }
@@ -157,7 +172,7 @@ impl RaftInvariantChecker {
                 let recorded = *self.entries.entry((entry.index, entry.term)).or_insert(actual);
                 if recorded != actual {
                     let (index, term) = (entry.index, entry.term);
-                    return Rule::LogMatching
+                    return Invariant::LogMatching
                         .broken(format!("member {id}: another entry {index} of term {term}"));
                 }
             }
@@ -171,7 +186,7 @@ impl RaftInvariantChecker {
         id: u64,
         core: &RaftCore,
         observed: &mut ObservedMemberProgress,
-    ) -> Checked {
+    ) -> InvariantResult {
         let committed = core.committed_index();
         if committed == observed.committed {
             return Ok(());
@@ -182,7 +197,7 @@ impl RaftInvariantChecker {
             let recorded = *self.committed.entry(entry.index).or_insert((term, hash, core.hard_state().term));
             if (recorded.0, recorded.1) != (term, hash) {
                 let index = entry.index;
-                return Rule::CommittedStays
+                return Invariant::CommittedStays
                     .broken(format!("member {id}: entry {index} was committed as another"));
             }
         }
@@ -191,12 +206,13 @@ impl RaftInvariantChecker {
     }
 
     /// Checks election safety and leader completeness.
-    fn check_election_safety(&mut self, id: u64, core: &RaftCore) -> Checked {
+    fn check_election_safety(&mut self, id: u64, core: &RaftCore) -> InvariantResult {
         let Some(term) = core.leader_term() else { return Ok(()) };
         match self.leaders.get(&term) {
             Some(leader) if *leader == id => return Ok(()),
             Some(leader) => {
-                return Rule::OneLeader.broken(format!("members {leader} and {id} both lead term {term}"));
+                return Invariant::OneLeader
+                    .broken(format!("members {leader} and {id} both lead term {term}"));
             }
             None => self.leaders.insert(term, id),
         };
@@ -208,7 +224,7 @@ impl RaftInvariantChecker {
                 || log.get(index).is_some_and(|entry| (entry.term, digest(entry)) == (*term_of, *hash));
             if !has {
                 let message = format!("member {id} leads term {term} without committed entry {index}");
-                return Rule::OneLeader.broken(message);
+                return Invariant::OneLeader.broken(message);
             }
         }
         Ok(())
@@ -220,14 +236,14 @@ impl RaftInvariantChecker {
         id: u64,
         state: &MvccState,
         observed: &mut ObservedMemberProgress,
-    ) -> Checked {
+    ) -> InvariantResult {
         for revision in observed.visible.max(state.compacted()) + 1..=state.visible() {
             let Some(events) = state.events(revision) else { continue };
             let hash = hash(|h| events.iter().for_each(|event| hash_event(event, h)));
             match self.revisions.get(&revision) {
                 Some(recorded) if *recorded == hash => {}
                 Some(_) => {
-                    return Rule::OneHistory
+                    return Invariant::OneHistory
                         .broken(format!("member {id}: revision {revision} is another elsewhere"));
                 }
                 None => {

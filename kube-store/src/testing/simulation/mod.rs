@@ -42,6 +42,12 @@ use std::time::Duration;
 #[deprecated(note = "renamed to `FaultyStore`")]
 pub use self::FaultyStore as Liar;
 #[doc(hidden)]
+#[deprecated(note = "renamed to `Invariant`")]
+pub use self::Invariant as Rule;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `InvariantResult`")]
+pub use self::InvariantResult as Checked;
+#[doc(hidden)]
 #[deprecated(note = "renamed to `InvariantViolation`")]
 pub use self::InvariantViolation as Broken;
 #[doc(hidden)]
@@ -57,12 +63,15 @@ pub use self::RecordedWatch as Watched;
 #[deprecated(note = "renamed to `RecordedWatchResponse`")]
 pub use self::RecordedWatchResponse as Told;
 #[doc(hidden)]
+#[deprecated(note = "renamed to `SingleStoreEnvironment`")]
+pub use self::SingleStoreEnvironment as Immediate;
+#[doc(hidden)]
 #[deprecated(note = "renamed to `StoreFault`")]
 pub use self::StoreFault as Lie;
 pub use self::faulty_store::{FaultyStore, StoreFault};
 pub use self::installs::InstallStep;
-pub use self::model_test::{Immediate, ModelTestEnvironment, ModelTestReport, exercise};
-pub use self::rule::{Checked, InvariantViolation, Rule};
+pub use self::model_test::{ModelTestEnvironment, ModelTestReport, SingleStoreEnvironment, exercise};
+pub use self::rule::{Invariant, InvariantResult, InvariantViolation};
 pub use self::scenario::Scenario;
 pub use self::watch_check::{History, RecordedWatch, RecordedWatchResponse};
 
@@ -78,7 +87,7 @@ pub struct Settings {
     /// The virtual time during which faults are injected; a fault-free period follows. Defaults to 5 s.
     pub duration: Duration,
     /// The set of client operations and faults. Defaults to all of them.
-    pub variety: Variety,
+    pub variety: OperationMix,
     /// Whether leaders use lease-based reads; clock drift stays below the configured bound. Default false.
     pub lease_reads: bool,
     /// Whether snapshots are frequent and have many chunks, and members often crash while installing one. Default
@@ -94,12 +103,16 @@ pub struct Settings {
 /// The set of client operations and faults in a run. The same seed gives a different run with each set, so a
 /// test that relies on a seed must fix the set too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Variety {
+pub enum OperationMix {
     /// Excludes transactions that read old revisions, compaction of the latest revision, and full disks.
     Narrow,
     /// Includes all operations and faults.
     Wide,
 }
+
+#[doc(hidden)]
+#[deprecated(note = "renamed to `OperationMix`")]
+pub use self::OperationMix as Variety;
 
 impl Default for Settings {
     fn default() -> Self {
@@ -108,7 +121,7 @@ impl Default for Settings {
             clients: 4,
             keys: 3,
             duration: Duration::from_secs(5),
-            variety: Variety::Wide,
+            variety: OperationMix::Wide,
             lease_reads: false,
             interrupt_snapshots: false,
             removes_leaders: false,
@@ -231,7 +244,9 @@ pub fn run(seed: u64, settings: &Settings) -> Result<Report, Violation> {
     let broken = match outcome {
         Ok(Ok(())) => return Ok(world.report()),
         Ok(Err(violation)) => violation,
-        Err(panic) => Rule::Runs.violation(format!("a member panicked: {}", panic_message(panic.as_ref()))),
+        Err(panic) => {
+            Invariant::Runs.violation(format!("a member panicked: {}", panic_message(panic.as_ref())))
+        }
     };
     Err(Violation { broken, trace: world.trace() })
 }

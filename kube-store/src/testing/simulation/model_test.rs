@@ -10,7 +10,7 @@ use bytes::Bytes;
 use fastrand::Rng;
 use futures::{FutureExt, StreamExt};
 
-use super::rule::{Checked, Rule};
+use super::rule::{Invariant, InvariantResult};
 use super::watch_check::{History, RecordedWatch, RecordedWatchResponse};
 use crate::{
     Compare, DeleteRequest, Error, Event, EventFilter, EventKind, KeyRange, KeyValue, LeaseRequest,
@@ -40,10 +40,10 @@ pub trait ModelTestEnvironment: Send {
 
 /// An environment with a single store that delivers watch responses without delay.
 #[derive(Debug)]
-pub struct Immediate(pub Arc<dyn Store>);
+pub struct SingleStoreEnvironment(pub Arc<dyn Store>);
 
 #[async_trait]
-impl ModelTestEnvironment for Immediate {
+impl ModelTestEnvironment for SingleStoreEnvironment {
     async fn step(&mut self) -> Vec<Arc<dyn Store>> {
         vec![self.0.clone()]
     }
@@ -76,7 +76,7 @@ pub async fn exercise(
     seed: u64,
     steps: usize,
     env: &mut impl ModelTestEnvironment,
-) -> Checked<ModelTestReport> {
+) -> InvariantResult<ModelTestReport> {
     let mut run = ModelTest {
         rng: Rng::with_seed(seed),
         stores: env.step().await,
@@ -118,7 +118,7 @@ struct OpenWatch {
 
 /// Turns a store error into a violation, since no request should fail in this test.
 fn unexpected_error(error: Error) -> super::InvariantViolation {
-    Rule::Runs.violation(error.to_string())
+    Invariant::Runs.violation(error.to_string())
 }
 
 impl ModelTest {
@@ -137,13 +137,13 @@ impl ModelTest {
         self.values.to_string().into()
     }
 
-    async fn grant(&mut self) -> Checked {
+    async fn grant(&mut self) -> InvariantResult {
         let ttl = Duration::from_secs(1 << 20);
         let granted = self.store().lease(LeaseRequest::Grant { id: LEASE_ID, ttl }).await;
         granted.map(drop).map_err(unexpected_error)
     }
 
-    async fn step(&mut self) -> Checked {
+    async fn step(&mut self) -> InvariantResult {
         match self.rng.u8(..20) {
             0..9 => self.write().await?,
             9..13 => self.read().await?,
@@ -185,7 +185,7 @@ impl ModelTest {
         matching.map(delete_event).collect()
     }
 
-    async fn write(&mut self) -> Checked {
+    async fn write(&mut self) -> InvariantResult {
         let key = self.key();
         let put_of = |event: &Event| {
             PutRequest::new(event.kv.key.clone(), event.kv.value.clone()).with_lease(event.kv.lease)
@@ -227,10 +227,10 @@ impl ModelTest {
         self.record_write(response.revision, events)
     }
 
-    fn record_write(&mut self, revision: Revision, events: Vec<Event>) -> Checked {
+    fn record_write(&mut self, revision: Revision, events: Vec<Event>) -> InvariantResult {
         let expected = self.revision + i64::from(!events.is_empty());
         if revision != expected {
-            return Rule::Revisions
+            return Invariant::Revisions
                 .broken(format!("a write was answered with {revision}, expected {expected}"));
         }
         for event in &events {
@@ -246,7 +246,7 @@ impl ModelTest {
         Ok(())
     }
 
-    async fn read(&mut self) -> Checked {
+    async fn read(&mut self) -> InvariantResult {
         self.report.reads += 1;
         let (store, key) = (self.store(), self.key());
         let is_old = self.rng.u8(..4) == 0;
@@ -259,7 +259,7 @@ impl ModelTest {
         let expected = self.history.at(&key, at);
         if response.kvs.first() != expected || response.revision != self.revision {
             let actual = (response.revision, response.kvs);
-            let rule = if is_old { Rule::Reads } else { Rule::Linearizable };
+            let rule = if is_old { Invariant::Reads } else { Invariant::Linearizable };
             return rule
                 .broken(format!("a read at {at} of {} gave {actual:?} and not {expected:?}", self.revision));
         }
@@ -267,7 +267,7 @@ impl ModelTest {
     }
 
     /// Compacts to a random revision, often the latest one, which may be a delete.
-    async fn compact(&mut self) -> Checked {
+    async fn compact(&mut self) -> InvariantResult {
         if self.compacted == self.revision {
             return Ok(());
         }
@@ -277,7 +277,7 @@ impl ModelTest {
         self.store().compact(at).await.map_err(unexpected_error)
     }
 
-    async fn open_watch(&mut self) -> Checked {
+    async fn open_watch(&mut self) -> InvariantResult {
         if self.watches.len() >= MAX_WATCHES {
             return Ok(());
         }
@@ -304,7 +304,7 @@ impl ModelTest {
     }
 
     /// Closes a random watch and checks its responses.
-    fn close_watch(&mut self) -> Checked {
+    fn close_watch(&mut self) -> InvariantResult {
         if self.watches.is_empty() {
             return Ok(());
         }
@@ -313,7 +313,7 @@ impl ModelTest {
         self.check_watch(&watch.recorded)
     }
 
-    fn check_watch(&mut self, recorded: &RecordedWatch) -> Checked {
+    fn check_watch(&mut self, recorded: &RecordedWatch) -> InvariantResult {
         self.report.watches += 1;
         self.report.told += recorded.told.len();
         self.report.cut +=
@@ -322,7 +322,7 @@ impl ModelTest {
     }
 
     /// Polls every open watch, and checks those that have ended.
-    fn poll_watches(&mut self) -> Checked {
+    fn poll_watches(&mut self) -> InvariantResult {
         let mut ended = Vec::new();
         for at in (0..self.watches.len()).rev() {
             let is_slow = self.watches.get(at).is_some_and(|watch| watch.is_slow);
@@ -340,7 +340,7 @@ impl ModelTest {
     }
 
     /// Drains all open watches up to the final revision and checks them.
-    async fn finish(mut self, env: &mut impl ModelTestEnvironment) -> Checked<ModelTestReport> {
+    async fn finish(mut self, env: &mut impl ModelTestEnvironment) -> InvariantResult<ModelTestReport> {
         self.stores = env.step().await;
         let last = self.watches.iter().map(|watch| watch.recorded.start()).max().unwrap_or(0);
         while self.revision <= last {
@@ -356,7 +356,7 @@ impl ModelTest {
                 if !env.idle().await {
                     // Report a wrong response first, as it is more informative than a missing one.
                     watch.recorded.check(&self.history)?;
-                    return Rule::WatchGap
+                    return Invariant::WatchGap
                         .broken(format!("{:?} is not told {}", watch.recorded, self.revision));
                 }
                 // A lagging member may have reported an old revision, so request progress again.
@@ -370,7 +370,7 @@ impl ModelTest {
 
 impl OpenWatch {
     /// Reads up to `limit` available responses. Returns whether the watch is still open.
-    fn read_available(&mut self, limit: usize) -> Checked<bool> {
+    fn read_available(&mut self, limit: usize) -> InvariantResult<bool> {
         for _ in 0..limit {
             let actual = match self.stream.next().now_or_never() {
                 None => return Ok(true),

@@ -2,10 +2,10 @@
 
 /// An invariant of every run. Each is checked in exactly one place, so an injected bug shows which invariant detects
 /// it.
-#[doc(alias = "Invariant")]
+#[doc(alias = "Rule")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[non_exhaustive]
-pub enum Rule {
+pub enum Invariant {
     /// A member can restart from its own disk.
     Starts,
     /// A member never stops with an error or panics.
@@ -54,20 +54,20 @@ pub enum Rule {
 #[error("{rule:?}: {what}")]
 pub struct InvariantViolation {
     /// The violated invariant.
-    pub rule: Rule,
+    pub rule: Invariant,
     /// A description of the violation.
     pub what: String,
 }
 
 /// The result of checking an invariant.
-pub type Checked<T = ()> = Result<T, InvariantViolation>;
+pub type InvariantResult<T = ()> = Result<T, InvariantViolation>;
 
-impl Rule {
+impl Invariant {
     /// Returns a violation of this invariant as an error.
     ///
     /// # Errors
     /// Always returns an error.
-    pub fn broken<T>(self, what: impl Into<String>) -> Checked<T> {
+    pub fn broken<T>(self, what: impl Into<String>) -> InvariantResult<T> {
         Err(self.violation(what))
     }
 

@@ -36,8 +36,8 @@
 use std::sync::Arc;
 
 use super::faulty_store::{FaultyStore, StoreFault};
-use super::model_test::{Immediate, exercise};
-use super::rule::{Checked, InvariantViolation, Rule};
+use super::model_test::{SingleStoreEnvironment, exercise};
+use super::rule::{Invariant, InvariantResult, InvariantViolation};
 use super::{Mutation, Settings, run};
 use crate::{MemoryStore, Store};
 
@@ -56,7 +56,7 @@ pub struct Scenario {
     /// The injected bug.
     pub planted: InjectedBug,
     /// The invariants that may be the first to detect the bug.
-    pub seen_by: &'static [Rule],
+    pub seen_by: &'static [Invariant],
 }
 
 /// An injected bug, by the layer that it is injected into.
@@ -77,13 +77,13 @@ const fn group(
     etcd: u32,
     members: u64,
     mutation: Mutation,
-    seen_by: &'static [Rule],
+    seen_by: &'static [Invariant],
 ) -> Scenario {
     let etcd = if etcd == 0 { None } else { Some(etcd) };
     Scenario { name, etcd, members, planted: InjectedBug::Group(mutation), seen_by }
 }
 
-const fn store(name: &'static str, etcd: u32, fault: StoreFault, seen_by: &'static [Rule]) -> Scenario {
+const fn store(name: &'static str, etcd: u32, fault: StoreFault, seen_by: &'static [Invariant]) -> Scenario {
     let etcd = if etcd == 0 { None } else { Some(etcd) };
     Scenario { name, etcd, members: 1, planted: InjectedBug::Store(fault), seen_by }
 }
@@ -91,25 +91,31 @@ const fn store(name: &'static str, etcd: u32, fault: StoreFault, seen_by: &'stat
 impl Scenario {
     /// All scenarios.
     pub const ALL: &[Self] = &[
-        group("crash under load", 13766, 3, Mutation::MarkerBeforeData, &[Rule::Starts, Rule::OneState]),
+        group(
+            "crash under load",
+            13766,
+            3,
+            Mutation::MarkerBeforeData,
+            &[Invariant::Starts, Invariant::OneState],
+        ),
         group("a lone member loses a write", 14370, 1, Mutation::AckBeforeSync, DATA_LOSS_RULES),
         group(
             "crash during defragmentation",
             14685,
             3,
             Mutation::DataBeforeMarker,
-            &[Rule::Starts, Rule::OneState],
+            &[Invariant::Starts, Invariant::OneState],
         ),
-        store("progress out of step", 15220, StoreFault::ProgressAhead, &[Rule::WatchProgress]),
-        store("back in time after a partition", 15271, StoreFault::BackInTime, &[Rule::WatchOrder]),
-        store("twice in a transaction", 17247, StoreFault::Twice, &[Rule::WatchTwice]),
+        store("progress out of step", 15220, StoreFault::ProgressAhead, &[Invariant::WatchProgress]),
+        store("back in time after a partition", 15271, StoreFault::BackInTime, &[Invariant::WatchOrder]),
+        store("twice in a transaction", 17247, StoreFault::Twice, &[Invariant::WatchTwice]),
         store("starved watch", 17529, StoreFault::LoseWhenSlow, SKIPPED_EVENT_RULES),
         group(
             "crash during compaction",
             17780,
             1,
             Mutation::ForgetCompaction,
-            &[Rule::Starts, Rule::OneState],
+            &[Invariant::Starts, Invariant::OneState],
         ),
         store("compaction of a delete", 18089, StoreFault::ForgetDeletes, SKIPPED_EVENT_RULES),
         group(
@@ -117,40 +123,52 @@ impl Scenario {
             18667,
             3,
             Mutation::SkipRange,
-            &[Rule::OneHistory, Rule::OneState],
+            &[Invariant::OneHistory, Invariant::OneState],
         ),
         store("compaction passes a watch", 19179, StoreFault::CompactDeletes, SKIPPED_EVENT_RULES),
-        store("watch of the future", 20221, StoreFault::PastForFuture, &[Rule::WatchStart]),
-        store("progress before the future", 20221, StoreFault::ProgressOfNow, &[Rule::WatchStart]),
+        store("watch of the future", 20221, StoreFault::PastForFuture, &[Invariant::WatchStart]),
+        store("progress before the future", 20221, StoreFault::ProgressOfNow, &[Invariant::WatchStart]),
         group("votes before they are durable", 0, 3, Mutation::AckBeforePersist, DATA_LOSS_RULES),
         group("a forgotten vote", 0, 3, Mutation::ForgetVote, DATA_LOSS_RULES),
-        group("a stale read of a member", 0, 3, Mutation::StaleRead, &[Rule::Linearizable, Rule::Revisions]),
+        group(
+            "a stale read of a member",
+            0,
+            3,
+            Mutation::StaleRead,
+            &[Invariant::Linearizable, Invariant::Revisions],
+        ),
         group("uncommitted entries", 0, 3, Mutation::ApplyUncommitted, DATA_LOSS_RULES),
-        group("a proposal taken twice", 0, 3, Mutation::TakeTwice, &[Rule::Linearizable, Rule::Revisions]),
+        group(
+            "a proposal taken twice",
+            0,
+            3,
+            Mutation::TakeTwice,
+            &[Invariant::Linearizable, Invariant::Revisions],
+        ),
         group("a failed sync ignored", 0, 3, Mutation::IgnoreFailedSync, DATA_LOSS_RULES),
         group(
             "a lease that lasts too long",
             0,
             3,
             Mutation::LongLease,
-            &[Rule::LeadsAlone, Rule::Linearizable],
+            &[Invariant::LeadsAlone, Invariant::Linearizable],
         ),
         group("a torn batch", 0, 3, Mutation::TornBatch, DATA_LOSS_RULES),
         group("crash while a snapshot is put in place", 0, 3, Mutation::ForgetMark, PARTIAL_SNAPSHOT_RULES),
         group("a snapshot in place too early", 0, 3, Mutation::EarlySwap, PARTIAL_SNAPSHOT_RULES),
-        group("the leader of a pair is removed", 0, 2, Mutation::LeaveAtOnce, &[Rule::Agreement]),
+        group("the leader of a pair is removed", 0, 2, Mutation::LeaveAtOnce, &[Invariant::Agreement]),
         store("a watch with a gap", 0, StoreFault::SkipEvent, SKIPPED_EVENT_RULES),
-        store("a stale read", 0, StoreFault::StaleRead, &[Rule::Linearizable]),
-        store("a lost write", 0, StoreFault::LoseWrite, &[Rule::Revisions, Rule::Linearizable]),
-        store("a revision used again", 0, StoreFault::ReuseRevision, &[Rule::Revisions]),
-        store("a wrong lease", 0, StoreFault::WrongLease, &[Rule::Linearizable, Rule::Reads]),
+        store("a stale read", 0, StoreFault::StaleRead, &[Invariant::Linearizable]),
+        store("a lost write", 0, StoreFault::LoseWrite, &[Invariant::Revisions, Invariant::Linearizable]),
+        store("a revision used again", 0, StoreFault::ReuseRevision, &[Invariant::Revisions]),
+        store("a wrong lease", 0, StoreFault::WrongLease, &[Invariant::Linearizable, Invariant::Reads]),
     ];
 
     /// Runs `seed` with the bug injected.
     ///
     /// # Errors
     /// Returns the invariant violation, which some seed must produce.
-    pub fn run(&self, seed: u64) -> Checked {
+    pub fn run(&self, seed: u64) -> InvariantResult {
         match self.planted {
             InjectedBug::Group(mutation) => self.run_group(seed, Some(mutation)),
             InjectedBug::Store(fault) => {
@@ -163,7 +181,7 @@ impl Scenario {
     ///
     /// # Errors
     /// Returns the invariant violation, if any.
-    pub fn run_honest(&self, seed: u64) -> Checked {
+    pub fn run_honest(&self, seed: u64) -> InvariantResult {
         match self.planted {
             InjectedBug::Group(_) => self.run_group(seed, None),
             InjectedBug::Store(_) => exercise_store(seed, Arc::new(MemoryStore::new())),
@@ -175,7 +193,7 @@ impl Scenario {
         seeds.find_map(|seed| self.run(seed).err().map(|broken| (seed, broken)))
     }
 
-    fn run_group(&self, seed: u64, mutation: Option<Mutation>) -> Checked {
+    fn run_group(&self, seed: u64, mutation: Option<Mutation>) -> InvariantResult {
         let lease_reads = self.planted == InjectedBug::Group(Mutation::LongLease);
         let interrupt_snapshots =
             matches!(self.planted, InjectedBug::Group(mutation) if mutation.needs_interrupted_snapshots());
@@ -192,29 +210,29 @@ impl Scenario {
 }
 
 /// The invariants that may be the first to detect data lost by a member.
-const DATA_LOSS_RULES: &[Rule] = &[
-    Rule::Starts,
-    Rule::Runs,
-    Rule::Monotonic,
-    Rule::LogMatching,
-    Rule::CommittedStays,
-    Rule::OneLeader,
-    Rule::OneHistory,
-    Rule::OneState,
-    Rule::Agreement,
-    Rule::Linearizable,
-    Rule::Revisions,
+const DATA_LOSS_RULES: &[Invariant] = &[
+    Invariant::Starts,
+    Invariant::Runs,
+    Invariant::Monotonic,
+    Invariant::LogMatching,
+    Invariant::CommittedStays,
+    Invariant::OneLeader,
+    Invariant::OneHistory,
+    Invariant::OneState,
+    Invariant::Agreement,
+    Invariant::Linearizable,
+    Invariant::Revisions,
 ];
 
 /// The invariants that may be the first to detect a member that starts from a partially installed snapshot.
-const PARTIAL_SNAPSHOT_RULES: &[Rule] = &[Rule::Starts, Rule::OneState, Rule::OneHistory];
+const PARTIAL_SNAPSHOT_RULES: &[Invariant] = &[Invariant::Starts, Invariant::OneState, Invariant::OneHistory];
 
 /// The invariants that may be the first to detect a skipped watch event.
-const SKIPPED_EVENT_RULES: &[Rule] = &[Rule::WatchGap, Rule::WatchProgress];
+const SKIPPED_EVENT_RULES: &[Invariant] = &[Invariant::WatchGap, Invariant::WatchProgress];
 
 /// Runs the randomized model-based test on an in-memory store, which delivers watch responses without delay.
-fn exercise_store(seed: u64, store: Arc<dyn Store>) -> Checked {
+fn exercise_store(seed: u64, store: Arc<dyn Store>) -> InvariantResult {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
-    let runtime = runtime.map_err(|error| Rule::Runs.violation(error.to_string()))?;
-    runtime.block_on(async { exercise(seed, STEPS, &mut Immediate(store)).await.map(drop) })
+    let runtime = runtime.map_err(|error| Invariant::Runs.violation(error.to_string()))?;
+    runtime.block_on(async { exercise(seed, STEPS, &mut SingleStoreEnvironment(store)).await.map(drop) })
 }

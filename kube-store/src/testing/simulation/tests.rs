@@ -2,7 +2,7 @@
 
 use super::event_loop::has_majorities;
 use super::scenario::{InjectedBug, Scenario};
-use super::{InstallStep, Mutation, Report, Settings, Variety, run};
+use super::{InstallStep, Mutation, OperationMix, Report, Settings, run};
 
 /// The number of seeds within which every injected bug must be detected.
 const MAX_SEEDS: u64 = 1000;
@@ -108,7 +108,7 @@ fn every_injectable_raft_bug_has_scenario() {
 /// Regression test: a lease expiry proposed during a leadership transfer to a partitioned member must be retried.
 #[test]
 fn lease_expiry_is_retried_after_failed_leader_transfer() {
-    let violation = run(628, &Settings { variety: Variety::Narrow, ..Settings::default() }).err();
+    let violation = run(628, &Settings { variety: OperationMix::Narrow, ..Settings::default() }).err();
     assert!(violation.is_none(), "{violation:?}");
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use super::rule::{Checked, Rule};
+use super::rule::{Invariant, InvariantResult};
 use crate::{Event, EventKind, KeyValue, Revision, WatchRequest};
 
 /// All events of a store, by revision. Previous values are recorded regardless of compaction.
@@ -105,7 +105,7 @@ impl RecordedWatch {
     ///
     /// # Errors
     /// Returns the first violation.
-    pub fn check(&self, history: &History) -> Checked {
+    pub fn check(&self, history: &History) -> InvariantResult {
         let mut cursor = WatchCheckPosition { last: self.start() - 1, reported: 0 };
         for received in &self.told {
             match received {
@@ -121,7 +121,7 @@ impl RecordedWatch {
                     if cursor.last + 1 >= *compacted {
                         let message =
                             format!("cut by compaction at {compacted}, having seen {}", cursor.last);
-                        return Rule::WatchGap.broken(message);
+                        return Invariant::WatchGap.broken(message);
                     }
                 }
             }
@@ -129,39 +129,44 @@ impl RecordedWatch {
         Ok(())
     }
 
-    fn check_events(&self, history: &History, events: &[Event], cursor: &mut WatchCheckPosition) -> Checked {
+    fn check_events(
+        &self,
+        history: &History,
+        events: &[Event],
+        cursor: &mut WatchCheckPosition,
+    ) -> InvariantResult {
         let Some(revision) = events.first().map(|event| event.kv.mod_revision) else { return Ok(()) };
         if revision < self.start() {
-            return Rule::WatchStart.broken(format!("told {revision}, began at {}", self.start()));
+            return Invariant::WatchStart.broken(format!("told {revision}, began at {}", self.start()));
         }
         if revision <= cursor.reported {
-            return Rule::WatchProgress
+            return Invariant::WatchProgress
                 .broken(format!("told {revision} after progress at {}", cursor.reported));
         }
         if revision == cursor.last {
-            return Rule::WatchTwice.broken(format!("told {revision} twice"));
+            return Invariant::WatchTwice.broken(format!("told {revision} twice"));
         }
         if revision < cursor.last {
-            return Rule::WatchOrder.broken(format!("told {revision} after {}", cursor.last));
+            return Invariant::WatchOrder.broken(format!("told {revision} after {}", cursor.last));
         }
         if let Some(missed) = history.first_matching_revision(&self.request, cursor.last + 1..=revision - 1) {
-            return Rule::WatchGap.broken(format!("told {revision}, and not {missed} before"));
+            return Invariant::WatchGap.broken(format!("told {revision}, and not {missed} before"));
         }
         cursor.last = revision;
         self.check_content(history, revision, events)
     }
 
-    fn check_content(&self, history: &History, revision: Revision, events: &[Event]) -> Checked {
+    fn check_content(&self, history: &History, revision: Revision, events: &[Event]) -> InvariantResult {
         let expected: Vec<&Event> = history.matching_events(&self.request, revision).collect();
         for (at, event) in events.iter().enumerate() {
             if events.iter().take(at).any(|other| other.kv.key == event.kv.key) {
                 let key = event.kv.key.escape_ascii();
-                return Rule::WatchTwice.broken(format!("told {key} twice at {revision}"));
+                return Invariant::WatchTwice.broken(format!("told {key} twice at {revision}"));
             }
         }
         if let Some(missed) = expected.iter().find(|w| events.iter().all(|event| event.kv.key != w.kv.key)) {
             let key = missed.kv.key.escape_ascii();
-            return Rule::WatchGap.broken(format!("not told {key} of {revision}"));
+            return Invariant::WatchGap.broken(format!("not told {key} of {revision}"));
         }
         let is_same = |(received, expected): (&Event, &&Event)| {
             let same_prev = match (&received.prev, self.request.prev_kv) {
@@ -173,7 +178,7 @@ impl RecordedWatch {
             received.kind == expected.kind && received.kv == expected.kv && same_prev
         };
         if events.len() != expected.len() || !events.iter().zip(&expected).all(is_same) {
-            return Rule::WatchContent.broken(format!("told {events:?}, and {expected:?} happened"));
+            return Invariant::WatchContent.broken(format!("told {events:?}, and {expected:?} happened"));
         }
         Ok(())
     }
@@ -183,17 +188,18 @@ impl RecordedWatch {
         history: &History,
         revision: Revision,
         cursor: &mut WatchCheckPosition,
-    ) -> Checked {
+    ) -> InvariantResult {
         if revision < self.start() - 1 {
             let message = format!("told progress at {revision}, began at {}", self.start());
-            return Rule::WatchStart.broken(message);
+            return Invariant::WatchStart.broken(message);
         }
         if revision < cursor.last {
-            return Rule::WatchOrder.broken(format!("told progress at {revision} after {}", cursor.last));
+            return Invariant::WatchOrder
+                .broken(format!("told progress at {revision} after {}", cursor.last));
         }
         if let Some(missed) = history.first_matching_revision(&self.request, cursor.last + 1..=revision) {
             let message = format!("told progress at {revision} before {missed}");
-            return Rule::WatchProgress.broken(message);
+            return Invariant::WatchProgress.broken(message);
         }
         (cursor.last, cursor.reported) = (revision, revision);
         Ok(())

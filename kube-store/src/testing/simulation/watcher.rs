@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::rule::{Checked, Rule};
+use super::rule::{Invariant, InvariantResult};
 use crate::mvcc::MvccState;
 use crate::{Event, EventKind, KeyValue, Revision};
 
@@ -25,7 +25,7 @@ impl SimWatcher {
 
     /// Reads all available events. Checks that each revision arrives once, completely and in order, and that
     /// previous values match earlier events.
-    pub(super) fn pull(&mut self, state: &MvccState) -> Checked {
+    pub(super) fn pull(&mut self, state: &MvccState) -> InvariantResult {
         if self.next < state.compacted() {
             self.next = state.compacted();
             self.state = None;
@@ -34,7 +34,7 @@ impl SimWatcher {
             let revision = self.next;
             let events = state.events(revision).unwrap_or_default();
             if events.is_empty() {
-                return Rule::WatchGap
+                return Invariant::WatchGap
                     .broken(format!("member {}: a watch misses revision {revision}", self.member));
             }
             for event in events.iter() {
@@ -50,10 +50,11 @@ impl SimWatcher {
         Ok(())
     }
 
-    fn check_event(&mut self, revision: Revision, event: &Event) -> Checked {
+    fn check_event(&mut self, revision: Revision, event: &Event) -> InvariantResult {
         let member = self.member;
         let wrong = |what: &str| {
-            Rule::WatchContent.broken(format!("member {member}: revision {revision} in a watch has {what}"))
+            Invariant::WatchContent
+                .broken(format!("member {member}: revision {revision} in a watch has {what}"))
         };
         if event.kv.mod_revision != revision {
             return wrong("an event of another");

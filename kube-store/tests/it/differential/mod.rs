@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kube_store::engine::MemoryEngine;
-use kube_store::raft::{LocalNetwork, MemberInfo, RaftConfig, RaftStore, Start};
+use kube_store::raft::{BootstrapMode, LocalNetwork, MemberInfo, RaftConfig, RaftStore};
 use kube_store::{AutoCompaction, Config, EtcdServer, Member, MemoryStore, ServerConfig};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -49,7 +49,7 @@ async fn serve(kind: BackingStoreKind) -> String {
             EtcdServer::with_config(Arc::new(MemoryStore::with_config(store).unwrap()), config)
         }
         BackingStoreKind::Raft => {
-            let start = Start::New(vec![MemberInfo { name, peer_urls, ..MemberInfo::new(1) }]);
+            let start = BootstrapMode::New(vec![MemberInfo { name, peer_urls, ..MemberInfo::new(1) }]);
             let tick = Duration::from_millis(20);
             let raft = RaftConfig { start, tick, store, ..RaftConfig::member(1, 1) };
             let network = LocalNetwork::default();

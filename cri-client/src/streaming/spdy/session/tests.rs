@@ -17,7 +17,7 @@ async fn open_stream(client: &Session, server: &mut Session, name: &str) -> (Str
     (near.unwrap(), far.unwrap())
 }
 
-async fn read_to_end(mut reader: Reader) -> Result<Vec<u8>, Ended> {
+async fn read_to_end(mut reader: Reader) -> Result<Vec<u8>, StreamEnded> {
     let mut all = Vec::new();
     while let Some(data) = reader.next().await? {
         all.extend_from_slice(&data);
@@ -51,7 +51,7 @@ async fn spdy_dropped_stream_is_reset_without_affecting_others() {
     let (near, far) = open_stream(&client, &mut server, "a").await;
     let (other, far_other) = open_stream(&client, &mut server, "b").await;
     drop(near);
-    assert_eq!(read_to_end(far.split().0).await, Err(Ended));
+    assert_eq!(read_to_end(far.split().0).await, Err(StreamEnded));
     let writer: Writer = other.split().1;
     writer.write("here").await.unwrap();
     assert_eq!(far_other.split().0.next().await, Ok(Some(Bytes::from_static(b"here"))));
@@ -115,7 +115,7 @@ async fn spdy_drops_data_after_fin() {
     send_frames(&mut connection, &[open(1), data("", true), data("late", false), data("", true), reset])
         .await;
     let (mut reader, _writer) = server.accept().await.unwrap().split();
-    assert_eq!((reader.next().await, reader.next().await), (Ok(None), Err(Ended)));
+    assert_eq!((reader.next().await, reader.next().await), (Ok(None), Err(StreamEnded)));
 }
 
 #[tokio::test]
@@ -125,7 +125,7 @@ async fn spdy_refuses_streams_beyond_limit() {
     for _ in 0..MAX_STREAMS {
         held.push(open_stream(&client, &mut server, "a").await);
     }
-    assert_eq!(client.open(Headers::default()).await.err(), Some(Ended));
+    assert_eq!(client.open(Headers::default()).await.err(), Some(StreamEnded));
     held.pop();
     open_stream(&client, &mut server, "there is room again").await;
 }

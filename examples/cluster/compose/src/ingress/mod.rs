@@ -14,7 +14,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use crate::builder::CustomizeFn;
-use crate::cores::Cores;
+use crate::cores::PerCoreRuntimes;
 use crate::{ComponentAssembler, Error, Result};
 use peers::IngressNodeTracker;
 
@@ -45,7 +45,7 @@ pub struct IngressController {
     /// `false`.
     pub leader_election: bool,
     /// Dedicated threads for serving connections. Default: the current runtime.
-    pub threads: Option<Cores>,
+    pub threads: Option<PerCoreRuntimes>,
     customizers: Vec<CustomizeFn<IngressProxy>>,
 }
 
@@ -147,7 +147,7 @@ impl ComponentAssembler {
         let proxy = ingress.track_peers(self, proxy, node, addresses);
         let IngressController { http, https, threads, customizers: changes, .. } = ingress;
         let proxy = changes.into_iter().fold(proxy, |proxy, change| change(proxy));
-        let proxy = threads.iter().map(Cores::runtimes).fold(proxy, IngressProxy::with_runtimes);
+        let proxy = threads.iter().map(PerCoreRuntimes::runtimes).fold(proxy, IngressProxy::with_runtimes);
         let ready = proxy.ready();
         self.supervisor.spawn_infallible(
             "ingress",

@@ -8,7 +8,7 @@ use crate::{Failure, objects};
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{Patch, PatchParams};
 use kube::{Client, ResourceExt};
-use kube_ctrl_informer::leader::Candidate;
+use kube_ctrl_informer::leader::ElectionConfig;
 use kube_ctrl_informer::{Source, WatchedMap, leader, seed_for};
 use kube_netproxy_ingress::{Peer, Peers};
 use serde_json::json;
@@ -102,8 +102,13 @@ impl IngressNodeTracker {
                     elected.send_replace(true);
                     leadership.cancelled().await;
                 };
-                leader::run(admin.clone(), Candidate::new(LEASE_NAME, &self.node), shutdown.clone(), lead)
-                    .await?;
+                leader::run(
+                    admin.clone(),
+                    ElectionConfig::new(LEASE_NAME, &self.node),
+                    shutdown.clone(),
+                    lead,
+                )
+                .await?;
                 elected.send_replace(false);
             }
             Ok(())

@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use kube_netproxy::{Dataplane, Proxy};
 use kube_node::runtime::fake::FakeRuntime;
 use kube_node::seam::{Runtime, StoragePlugin};
-use kube_node::{Agent, Capacity, Clock, Config, Files};
+use kube_node::{Capacity, Clock, Config, Kubelet, PodFilesMode};
 use tokio::net::TcpListener;
 
 use crate::builder::CustomizeFn;
@@ -24,7 +24,7 @@ pub use start::{READY_TIMEOUT, RunningNode};
 /// The label that marks control plane nodes.
 pub const CONTROL_PLANE_LABEL: &str = "node-role.kubernetes.io/control-plane";
 
-type KubeletCustomizer = Box<dyn FnOnce(Agent) -> Result<Agent, Failure> + Send>;
+type KubeletCustomizer = Box<dyn FnOnce(Kubelet) -> Result<Kubelet, Failure> + Send>;
 
 /// The capacity of a simulated node. It is independent of the host, so that pods are scheduled identically
 /// everywhere.
@@ -84,7 +84,7 @@ impl Node {
     pub fn simulated(name: impl Into<String>, runtime: Arc<dyn Runtime>) -> Self {
         let config = Config {
             node_name: name.into(),
-            files: Files::Skip,
+            files: PodFilesMode::Skip,
             root_dir: "/nonexistent/kubelet".into(),
             log_dir: PathBuf::new(),
             capacity: Some(SIMULATED_CAPACITY),
@@ -148,7 +148,7 @@ impl Node {
     /// pods. An error aborts the node's start.
     pub fn configure_agent(
         mut self,
-        change: impl FnOnce(Agent) -> Result<Agent, Failure> + Send + 'static,
+        change: impl FnOnce(Kubelet) -> Result<Kubelet, Failure> + Send + 'static,
     ) -> Self {
         self.hooks.get_mut().kubelet.push(Box::new(change));
         self

@@ -5,8 +5,8 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use kube_netproxy::Proxy;
-use kube_node::server::Allowed;
-use kube_node::{Agent, KubeletServer};
+use kube_node::server::AllowedClients;
+use kube_node::{Kubelet, KubeletServer};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -48,7 +48,7 @@ impl ComponentAssembler {
         let components = node.network_components(self, &stop)?;
         let Node { runtime, config, storage, listener, hooks, .. } = node;
         let (client, hooks) = (self.clients.kubelet(&config.node_name), hooks.into_inner());
-        let kubelet = Agent::new(client, runtime, storage, self.clock, config)
+        let kubelet = Kubelet::new(client, runtime, storage, self.clock, config)
             .map_err(Error::for_component("kubelet"))?;
         let kubelet = hooks
             .kubelet
@@ -61,7 +61,7 @@ impl ComponentAssembler {
             network,
             ready: kubelet.ready(),
             stop: stop.clone(),
-            server: kubelet.server(Allowed::default()),
+            server: kubelet.server(AllowedClients::default()),
         };
 
         let (before_network, before_kubelet) = match hooks.api_server_ready {

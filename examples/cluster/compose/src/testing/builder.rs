@@ -6,7 +6,7 @@ use futures::future::{BoxFuture, try_join_all};
 use jiff::Timestamp;
 use kube::CustomResourceExt;
 use kube_api::Clock;
-use kube_api::admission::Webhook;
+use kube_api::admission::InProcessWebhook;
 use serde_json::Value;
 
 use super::{TestCluster, sequencer};
@@ -57,7 +57,7 @@ impl TestBuilder {
 
     /// Registers an in-process handler for the webhooks at `host` (`NAME.NAMESPACE.svc`). Apply their webhook
     /// configurations like any manifest; they need no `caBundle` or Service.
-    pub fn webhook(self, host: impl Into<String>, webhook: impl Webhook) -> Self {
+    pub fn webhook(self, host: impl Into<String>, webhook: impl InProcessWebhook) -> Self {
         self.with(|cluster| cluster.webhook(host, webhook))
     }
 

@@ -22,7 +22,7 @@ pub(super) struct AppliedObject {
     /// The API path of the object's collection.
     path: String,
     name: String,
-    /// The [identity](super::directory::ManifestListing::identity) of the directory that the object was
+    /// The [ID](super::directory::ManifestListing::identity) of the add-ons directory that the object was
     /// applied from. Empty if an earlier release applied the object.
     #[serde(default)]
     pub(super) directory: String,

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use kube_cluster_backup::{Name, Reason};
+use kube_cluster_backup::{BackupFileName, BackupReason};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::progress::Progress;
 
@@ -17,7 +17,7 @@ use crate::maintenance::{backups, store};
 pub async fn backup(dir: &Path, target: BackupTarget, file: Option<PathBuf>) -> Result<(), Failure> {
     let (config, terminal) = (target.or_stored(dir)?, Progress::new());
     store::refuse_external(dir)?;
-    let (name, file) = backups::take(dir, &config, Reason::Manual, file).await?;
+    let (name, file) = backups::take(dir, &config, BackupReason::Manual, file).await?;
     terminal.say(&format!("{} is written and verified", file.display()));
     if backups::upload(&config, &name, &file).await? {
         terminal.say(&format!("s3:{name} is uploaded"));
@@ -32,7 +32,7 @@ pub async fn backup(dir: &Path, target: BackupTarget, file: Option<PathBuf>) -> 
 pub async fn list_backups(dir: &Path, target: BackupTarget) -> Result<(), Failure> {
     let (config, terminal) = (target.or_stored(dir)?, Progress::new());
     let backup_dir = config.backup_dir(dir);
-    Name::in_folder(&backup_dir)
+    BackupFileName::in_folder(&backup_dir)
         .iter()
         .for_each(|name| terminal.say(&format!("{}/{name}", backup_dir.display())));
     backups::list_remote(&config).await?.iter().for_each(|name| terminal.say(&format!("s3:{name}")));

@@ -24,7 +24,7 @@ pub struct EffectiveSetting {
     /// The value in the flag's syntax. Empty if the setting is unset.
     pub value: String,
     /// The source of the value.
-    pub origin: Origin,
+    pub origin: SettingSource,
     /// Whether the effective value differs from the value in the [`MachineConfig`].
     pub overrides: bool,
 }
@@ -32,7 +32,7 @@ pub struct EffectiveSetting {
 /// The source of a setting's effective value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Origin {
+pub enum SettingSource {
     /// The value comes from the [`MachineConfig`], and may be the default.
     Configuration,
     /// A joined machine persisted the value at an earlier start.
@@ -46,7 +46,7 @@ pub enum Origin {
     },
 }
 
-impl fmt::Display for Origin {
+impl fmt::Display for SettingSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Configuration => f.write_str("configuration"),

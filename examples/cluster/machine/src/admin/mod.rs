@@ -8,9 +8,12 @@ mod encryption;
 pub(crate) mod status;
 mod token;
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `SettingSource`")]
+pub use self::SettingSource as Origin;
 pub use backup::{backup, list_backups};
 pub use certificate::{check_certificates, rotate_certificates};
-pub use config::{EffectiveSetting, Origin, earlier_node_name, effective_settings, validate_config};
+pub use config::{EffectiveSetting, SettingSource, earlier_node_name, effective_settings, validate_config};
 pub use encryption::{EncryptionAction, encryption};
 pub use status::status;
 pub use token::{ClusterAdminAccess, TokenOutputFormat};

@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{DynamicObject, ListParams};
 use kube::{Client, ResourceExt};
 use kube_api::pki::{Identity, Rotation};
-use kube_cluster_backup::Name;
+use kube_cluster_backup::BackupFileName;
 use kube_cluster_compose::certificates::CertificateFile;
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::progress::Progress;
@@ -86,10 +86,11 @@ fn certificate_status(dir: &Path) -> StatusSection {
 
 fn backup_status(dir: &Path) -> StatusSection {
     let backup_dir = MaintenanceConfig::stored(dir)?.backup_dir(dir);
-    let describe =
-        |last: Name| format!("{}, {}/{last}", last.created.strftime("%F %T UTC"), backup_dir.display());
+    let describe = |last: BackupFileName| {
+        format!("{}, {}/{last}", last.created.strftime("%F %T UTC"), backup_dir.display())
+    };
     Ok((
-        Name::in_folder(&backup_dir)
+        BackupFileName::in_folder(&backup_dir)
             .pop()
             .map_or_else(|| format!("none in {}", backup_dir.display()), describe),
         Vec::new(),

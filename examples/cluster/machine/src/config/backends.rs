@@ -10,7 +10,7 @@ use kube_store::Store;
 
 use super::ControlPlaneConfig;
 
-type CustomizeFn<T> = Arc<dyn Fn(T) -> T + Send + Sync>;
+type BuilderCustomizer<T> = Arc<dyn Fn(T) -> T + Send + Sync>;
 type StoreFactory = Arc<dyn Fn(PathBuf) -> BoxFuture<'static, Result<Arc<dyn Store>, Failure>> + Send + Sync>;
 
 /// Custom backends and customizations for a machine. Customizations apply in the order in which they are added.
@@ -115,7 +115,7 @@ impl fmt::Debug for CustomBackends {
     }
 }
 
-pub(crate) struct CustomizeFnChain<T>(Vec<CustomizeFn<T>>);
+pub(crate) struct CustomizeFnChain<T>(Vec<BuilderCustomizer<T>>);
 
 impl<T> CustomizeFnChain<T> {
     pub(crate) fn is_empty(&self) -> bool {

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::labels;
 use crate::maintenance::quota;
-use crate::{MachineConfig, Part, encryption, ranges};
+use crate::{BuiltinComponent, MachineConfig, encryption, ranges};
 
 /// A machine's node labels and taints, and the extra arguments of its components as `--NAME=VALUE`.
 ///
@@ -149,7 +149,8 @@ impl MachineConfig {
     /// Returns the kube-apiserver arguments: those derived from the machine's configuration, followed by the
     /// user's. `pki` is the PKI directory as the API server sees it.
     pub(crate) fn api_server_arguments(&self, pki: &std::path::Path) -> Vec<String> {
-        let metrics = self.cluster.has(Part::MetricsServer).then(|| "--builtin-metrics".to_owned());
+        let metrics =
+            self.cluster.has(BuiltinComponent::MetricsServer).then(|| "--builtin-metrics".to_owned());
         let derived =
             encryption::arguments(self, pki).into_iter().chain(metrics).chain(self.roles.version_argument());
         derived

@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpListener};
 
 use kube_cluster_programs::host;
-use kube_node::network::firewall::Finding as Firewall;
+use kube_node::network::firewall::FirewallState as Firewall;
 
 use super::{PreflightCheckContext, PreflightCheckResult};
 use crate::{MachineConfig, dns, host_setup, ranges};

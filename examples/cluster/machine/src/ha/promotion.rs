@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn ha_promotion_creates_membership_or_reports_reason() {
+    async fn conversion_to_ha_control_plane_succeeds_or_names_obstacle() {
         let first = promote_with(|machine| machine.control_plane.secure_port = 7443).await.unwrap();
         let second = first.for_joining_node("two", [192, 0, 2, 2].into());
         assert_eq!(second.apply(MachineConfig::new("/data")).unwrap().server(), "https://192.0.2.2:7443");

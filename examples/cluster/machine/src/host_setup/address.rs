@@ -8,7 +8,7 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::host;
 use kube_cluster_programs::host::POLL;
 use kube_cluster_programs::progress::Progress;
-use kube_node::network::host::{Fallbacks, HostNetwork};
+use kube_node::network::host::{HostNetwork, LoopbackFallbacks};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -25,14 +25,14 @@ const OUTAGE_GRACE_PERIOD: Duration = Duration::from_secs(30);
 fn select_node_ip(machine: &MachineConfig) -> IpAddr {
     let ipv6 = machine.ranges.services.addr().is_ipv6().then(host::find_node_ipv6).flatten();
     let found = ipv6.unwrap_or_else(host::find_node_ip);
-    if found.is_loopback() && runs_pods(machine) { Fallbacks::ADDRESS } else { found }
+    if found.is_loopback() && runs_pods(machine) { LoopbackFallbacks::ADDRESS } else { found }
 }
 
 /// Returns the host's current IP, if it has one that other machines can reach.
 pub(crate) fn detect_node_ip(machine: &MachineConfig) -> Option<IpAddr> {
     let is_link_local = |address: &IpAddr| matches!(address, IpAddr::V4(address) if address.is_link_local());
     Some(select_node_ip(machine))
-        .filter(|found| !found.is_loopback() && *found != Fallbacks::ADDRESS && !is_link_local(found))
+        .filter(|found| !found.is_loopback() && *found != LoopbackFallbacks::ADDRESS && !is_link_local(found))
 }
 
 pub(super) fn start(
@@ -42,10 +42,10 @@ pub(super) fn start(
 ) -> Result<(), Failure> {
     host::pin_node_ip(select_node_ip(machine));
     check_families(machine, progress)?;
-    if machine.node_ip() == Fallbacks::ADDRESS {
+    if machine.node_ip() == LoopbackFallbacks::ADDRESS {
         progress.say(&format!(
             "  this machine has no IPv4 address: its node has {} until it gets one",
-            Fallbacks::ADDRESS
+            LoopbackFallbacks::ADDRESS
         ));
     }
     let (machine, shutdown, mut reported) = (machine.clone(), supervisor.shutdown(), Vec::new());
@@ -90,12 +90,12 @@ fn reconcile(machine: &MachineConfig, reported: &mut Vec<String>) -> Result<(), 
     Ok(())
 }
 
-fn fallbacks(machine: &MachineConfig, host: &HostNetwork) -> Fallbacks {
-    let (mut desired, node_ip) = (Fallbacks::default(), machine.node_ip());
-    desired.address = node_ip == Fallbacks::ADDRESS;
+fn fallbacks(machine: &MachineConfig, host: &HostNetwork) -> LoopbackFallbacks {
+    let (mut desired, node_ip) = (LoopbackFallbacks::default(), machine.node_ip());
+    desired.address = node_ip == LoopbackFallbacks::ADDRESS;
     // Always add routes for IPv6, because its default route comes and goes with router advertisements.
     let needs_routes = |ip: &IpAddr| {
-        (ip.is_ipv6() || !host.has_default_route) && (*ip == Fallbacks::ADDRESS || host.has(*ip))
+        (ip.is_ipv6() || !host.has_default_route) && (*ip == LoopbackFallbacks::ADDRESS || host.has(*ip))
     };
     for ip in machine.node_ips().into_iter().filter(needs_routes) {
         desired.routes.extend(machine.proxied_cidrs().into_iter().map(|range| (range, ip)));
@@ -126,7 +126,8 @@ pub(crate) async fn wait_for_address_change(machine: &MachineConfig) -> String {
             lost_at = None;
             continue;
         };
-        let timeout = if new.is_loopback() || new == Fallbacks::ADDRESS { OUTAGE_GRACE_PERIOD } else { POLL };
+        let timeout =
+            if new.is_loopback() || new == LoopbackFallbacks::ADDRESS { OUTAGE_GRACE_PERIOD } else { POLL };
         if lost_at.get_or_insert_with(Instant::now).elapsed() >= timeout {
             let change = format!("this machine's address has changed from {node_ip} to {new}");
             if machine.control_plane.store != Store::Memory {

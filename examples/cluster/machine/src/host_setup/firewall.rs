@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::progress::Progress;
-use kube_node::network::firewall::{Finding, Firewall};
+use kube_node::network::firewall::{Firewall, FirewallState};
 
 use crate::{MachineConfig, Runtime};
 use kube_cluster_compose::TaskSupervisor;
@@ -35,10 +35,10 @@ pub(super) async fn start(machine: &MachineConfig, supervisor: &TaskSupervisor, 
         findings.inspect_err(|error| tracing::warn!(%error, "firewall check failed")).unwrap_or_default();
     for finding in &findings {
         match finding {
-            Finding::Open { .. } if is_managed => {
+            FirewallState::Open { .. } if is_managed => {
                 progress.ready("firewall", &format!("{finding} (see --no-firewall-rules)"))
             }
-            Finding::Open { .. } => progress.ready("firewall", &finding.to_string()),
+            FirewallState::Open { .. } => progress.ready("firewall", &finding.to_string()),
             _ => progress.say(&format!("  {finding}")),
         }
     }
@@ -51,7 +51,7 @@ pub(super) async fn start(machine: &MachineConfig, supervisor: &TaskSupervisor, 
     }
 }
 
-async fn keep_open(firewall: Firewall, mut reported: Vec<Finding>) {
+async fn keep_open(firewall: Firewall, mut reported: Vec<FirewallState>) {
     loop {
         tokio::time::sleep(SYNC_PERIOD).await;
         let Ok(findings) = firewall.open().await else { continue };

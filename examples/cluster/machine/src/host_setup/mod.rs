@@ -10,7 +10,7 @@ use std::sync::Arc;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::{host, systemd};
-use kube_node::Agent;
+use kube_node::Kubelet;
 use kube_node::adapter::logind::Logind;
 
 use crate::{MachineConfig, Runtime, disabled, doctor, pod_network};
@@ -57,7 +57,7 @@ pub(super) fn configure(config: &mut kube_node::Config, machine: &MachineConfig)
 }
 
 /// Enables graceful node shutdown, so that the host waits for pods to terminate before it powers off.
-pub(super) fn with_graceful_shutdown(agent: Agent, machine: &MachineConfig) -> Agent {
+pub(super) fn with_graceful_shutdown(agent: Kubelet, machine: &MachineConfig) -> Kubelet {
     match runs_pods(machine) && systemd::is_running() {
         true => agent.with_shutdown_source(Arc::new(Logind::default())),
         false => agent,
@@ -66,7 +66,7 @@ pub(super) fn with_graceful_shutdown(agent: Agent, machine: &MachineConfig) -> A
 
 /// Reverts all changes made to the host.
 pub(super) async fn clean(machine: &MachineConfig) -> Result<(), Failure> {
-    kube_node::network::host::Fallbacks::default().apply()?;
+    kube_node::network::host::LoopbackFallbacks::default().apply()?;
     paths::unmount(machine)?;
     Logind::default().remove_settings()?;
     firewall::built_in().cleanup().await?;

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use kube_cluster_compose::Failure;
 use kube_cluster_compose::wrap::WrapperAdapter;
-use kube_node::Agent;
+use kube_node::Kubelet;
 use kube_node::seam::Runtime;
 
 use crate::MachineConfig;
@@ -31,7 +31,7 @@ pub(super) fn wrap_runtime(inner: Arc<dyn Runtime>, machine: &MachineConfig) -> 
 }
 
 /// Registers the in-process components as static pods with this node's kubelet.
-pub(super) fn with_component_pods(agent: Agent, machine: &MachineConfig) -> Result<Agent, Failure> {
+pub(super) fn with_component_pods(agent: Kubelet, machine: &MachineConfig) -> Result<Kubelet, Failure> {
     let command: Vec<String> =
         std::env::args_os().map(|argument| argument.to_string_lossy().into_owned()).collect();
     let since = format!("{} on {}", Timestamp::now(), machine.node_name());

@@ -153,7 +153,7 @@ impl JoinRecord {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Part, Runtime};
+    use crate::{BuiltinComponent, Runtime};
 
     pub(super) const SNAPSHOT: &str = include_str!("../../snapshots/joined.json");
 
@@ -168,7 +168,7 @@ mod tests {
         );
         assert_eq!(
             (&machine.cluster.disable[..], machine.cluster.pod_network.to_string()),
-            (&[Part::Dns][..], "vxlan".into())
+            (&[BuiltinComponent::Dns][..], "vxlan".into())
         );
         let again =
             JoinRecord::new(ClusterInfo::new(&joined.server, &joined.ca), joined.settings.clone(), &machine);

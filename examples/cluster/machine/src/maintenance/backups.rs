@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use jiff::Timestamp;
-use kube_cluster_backup::{Backup, Name, Reason};
+use kube_cluster_backup::{Backup, BackupFileName, BackupReason};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::state_dir::make_private;
 use kube_cluster_programs::{json_file, reach};
@@ -28,9 +28,9 @@ const PARTIAL_PREFIX: &str = ".partial-";
 pub(crate) async fn take(
     dir: &Path,
     config: &MaintenanceConfig,
-    reason: Reason,
+    reason: BackupReason,
     file: Option<PathBuf>,
-) -> Result<(Name, PathBuf), Failure> {
+) -> Result<(BackupFileName, PathBuf), Failure> {
     let (backup_dir, mut backup) =
         (config.backup_dir(dir), Backup::new(dir, node_name::stored(dir)?, Timestamp::now()));
     backup.recipients.clone_from(&config.target.backup_recipient);
@@ -45,11 +45,11 @@ pub(crate) async fn take(
     if file.is_none() && !backup_dir.exists() {
         make_private(&backup_dir)?;
     }
-    let name = Name::of(&backup, reason);
+    let name = BackupFileName::of(&backup, reason);
     let file = file.unwrap_or_else(|| backup_dir.join(name.to_string()));
     let file =
         tokio::task::spawn_blocking(move || backup.write(snapshot.path(), &file).map(|_| file)).await??;
-    for expired in config.schedule().expired(&Name::in_folder(&backup_dir), &name) {
+    for expired in config.schedule().expired(&BackupFileName::in_folder(&backup_dir), &name) {
         json_file::remove(&backup_dir.join(expired.to_string()))?;
     }
     Ok((name, file))
@@ -97,15 +97,15 @@ pub(super) async fn run_scheduled(machine: &MachineConfig, report: &MaintenanceR
 /// the S3 bucket.
 async fn take_if_due(
     machine: &MachineConfig,
-    pending_upload: &mut Option<(Name, PathBuf)>,
+    pending_upload: &mut Option<(BackupFileName, PathBuf)>,
 ) -> Result<(), Failure> {
     let (dir, config) = (&machine.data_dir, &machine.maintenance);
     if config.schedule().is_due(
-        &Name::in_folder(&config.backup_dir(dir)),
+        &BackupFileName::in_folder(&config.backup_dir(dir)),
         &node_name::stored(dir)?,
         Timestamp::now(),
     ) {
-        *pending_upload = Some(take(dir, config, Reason::Scheduled, None).await?);
+        *pending_upload = Some(take(dir, config, BackupReason::Scheduled, None).await?);
     }
     if let Some((name, file)) = pending_upload {
         upload(config, name, file).await?;

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use kube_api::pki::Pki;
-use kube_cluster_backup::{Reason, Restore};
+use kube_cluster_backup::{BackupReason, Restore};
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::etcd_member::MemberRemovedError;
 use kube_cluster_programs::progress::Progress;
@@ -42,7 +42,7 @@ pub(super) async fn prepare(machine: &MachineConfig) -> Result<(), Failure> {
     }
     let has_data = on_disk && store::exists(dir) && dir.join("pki").exists();
     if has_data && state.program != program && machine.maintenance.schedule().retention > 0 {
-        let taken = backups::take(dir, &machine.maintenance, Reason::Upgrade, None).await;
+        let taken = backups::take(dir, &machine.maintenance, BackupReason::Upgrade, None).await;
         let advice = "--backup-retention 0 starts without one";
         let (_, file) =
             taken.map_err(|error| format!("the backup before an upgrade failed ({advice}): {error}"))?;

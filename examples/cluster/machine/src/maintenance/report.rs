@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Event;
-use kube_cluster_backup::Name;
+use kube_cluster_backup::BackupFileName;
 use kube_cluster_compose::certificates::CertificateFile;
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::health::{Endpoint, Health};
@@ -69,7 +69,9 @@ impl Collector for MaintenanceReporter {
             let end = file.certificate.map_or(0, |certificate| certificate.not_after.as_second());
             ConstGauge::new(end).encode(family.encode_family(&labels)?)?;
         }
-        let Some(last) = Name::in_folder(&self.0.maintenance.backup_dir(dir)).pop() else { return Ok(()) };
+        let Some(last) = BackupFileName::in_folder(&self.0.maintenance.backup_dir(dir)).pop() else {
+            return Ok(());
+        };
         let (name, help) =
             ("cluster_backup_last_success_timestamp_seconds", "When the newest backup was taken");
         ConstGauge::new(last.created.as_second()).encode(encoder.encode_descriptor(

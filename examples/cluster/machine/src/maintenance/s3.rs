@@ -17,7 +17,7 @@ mod present {
     use std::path::Path;
 
     use crate::MaintenanceConfig;
-    use kube_cluster_backup::{Bucket, Name};
+    use kube_cluster_backup::{BackupFileName, Bucket};
     use kube_cluster_compose::Failure;
     use kube_cluster_programs::reach;
 
@@ -47,7 +47,7 @@ mod present {
     /// Uploads a backup and deletes expired ones. Returns `false` if no bucket is configured.
     pub(crate) async fn upload(
         config: &MaintenanceConfig,
-        name: &Name,
+        name: &BackupFileName,
         file: &Path,
     ) -> Result<bool, Failure> {
         let Some(bucket) = bucket(config)? else { return Ok(false) };
@@ -58,14 +58,14 @@ mod present {
         Ok(true)
     }
 
-    pub(crate) async fn list(config: &MaintenanceConfig) -> Result<Vec<Name>, Failure> {
+    pub(crate) async fn list(config: &MaintenanceConfig) -> Result<Vec<BackupFileName>, Failure> {
         let Some(bucket) = bucket(config)? else { return Ok(Vec::new()) };
         Ok(bucket.list().await?)
     }
 
     pub(crate) async fn download(
         config: &MaintenanceConfig,
-        name: &Name,
+        name: &BackupFileName,
         file: &Path,
     ) -> Result<(), Failure> {
         Ok(bucket(config)?.ok_or("a backup in S3 needs --backup-s3-url")?.get(name, file).await?)

@@ -13,7 +13,7 @@ use kube_cluster_compose::{ComponentAssembler, Failure, Node, RunningNode, volum
 use kube_cluster_programs::node_role::{bind, wildcard_address};
 use kube_cluster_programs::pod_validation;
 use kube_cluster_programs::progress::Progress;
-use kube_node::Files;
+use kube_node::PodFilesMode;
 use kube_node::identity::{IdentityConfig, ServingIdentity};
 
 use crate::readiness::{is_ready_in_time, wait_until_ready};
@@ -122,7 +122,7 @@ fn kubelet_config(
     config.static_pod_path = Some(machine.manifests());
     host_setup::configure(&mut config, machine)?;
     if machine.runtime() == Runtime::Fake {
-        config.files = Files::Skip;
+        config.files = PodFilesMode::Skip;
     }
     Ok(config)
 }

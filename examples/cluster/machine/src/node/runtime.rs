@@ -11,7 +11,7 @@ use kube_node::Clock;
 use kube_node::runtime::fake::FakeRuntime;
 use kube_node::seam::{Runtime as Seam, SandboxFilter};
 
-use crate::{MachineConfig, Part, Runtime, host_setup, pod_network};
+use crate::{BuiltinComponent, MachineConfig, Runtime, host_setup, pod_network};
 
 pub(crate) struct NodeRuntime {
     pub(crate) runtime: Arc<dyn Seam>,
@@ -24,7 +24,7 @@ pub(crate) async fn open_runtime(
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<NodeRuntime, Failure> {
-    let is_enforced = host_setup::runs_pods(machine) && machine.cluster.has(Part::NetworkPolicy);
+    let is_enforced = host_setup::runs_pods(machine) && machine.cluster.has(BuiltinComponent::NetworkPolicy);
     let dataplane = is_enforced.then(|| Nftables::new(kube_netproxy::Config::default())).transpose()?;
     let policies = dataplane.map(|dataplane| NetworkPolicyEnforcer::new(Arc::new(dataplane)));
     let runtime = open_built_in(machine, policies.as_ref(), supervisor, progress).await?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kube_cluster_compose::{Cluster, Failure, Node};
 use kube_cluster_programs::progress::Progress;
 use kube_node::runtime::fake::FakeRuntime;
-use kube_node::{Clock, Files};
+use kube_node::{Clock, PodFilesMode};
 use tokio::sync::watch;
 
 use super::{base_config, volume_label};
@@ -27,7 +27,8 @@ pub(crate) async fn start(
     let adding = supervisor.shutdown().run_until_cancelled_owned(async move {
         for n in 0..count {
             let mut config = base_config(&machine, format!("fake-{n}"), vec![IpAddr::from([192, 0, 2, 1])]);
-            (config.files, config.seed, config.labels) = (Files::Skip, n as u64 + 1, [volume_label()].into());
+            (config.files, config.seed, config.labels) =
+                (PodFilesMode::Skip, n as u64 + 1, [volume_label()].into());
             cluster
                 .add_node(Node::with_config(Arc::new(FakeRuntime::new(Clock::system(), Vec::new())), config))
                 .await?;

@@ -10,7 +10,7 @@ use kube::api::{DynamicObject, ListParams};
 use kube::{Client, ResourceExt};
 use kube_api::{ApiServer, Level};
 use kube_api_storage::level::ClusterVersionRecord;
-use kube_cluster_backup::Reason;
+use kube_cluster_backup::BackupReason;
 use kube_cluster_compose::{Failure, explained, objects};
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir;
@@ -231,7 +231,7 @@ async fn apply(dir: &Path, step: VersionUpgradeStep) -> Result<(), Failure> {
     match step {
         VersionUpgradeStep::Backup => {
             let (_, file) =
-                backups::take(dir, &MaintenanceConfig::stored(dir)?, Reason::Manual, None).await?;
+                backups::take(dir, &MaintenanceConfig::stored(dir)?, BackupReason::Manual, None).await?;
             Progress::new().say(&format!("{} is written and verified", file.display()));
         }
         VersionUpgradeStep::Store(version) => {

@@ -36,7 +36,7 @@ pub(crate) use sync::{
 #[non_exhaustive]
 pub struct ClusterSettings {
     /// The built-in components to disable on all machines.
-    pub disable: Vec<Part>,
+    pub disable: Vec<BuiltinComponent>,
     /// Additional IngressClasses for the built-in ingress controller.
     pub ingress_class: Vec<String>,
     /// The TCP port for Ingress HTTP traffic; 0 disables it. Default: 80.
@@ -67,7 +67,7 @@ pub struct ClusterSettings {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
-pub enum Part {
+pub enum BuiltinComponent {
     /// Cluster DNS. When it is disabled, pods still use the tenth address of the Service CIDR as their nameserver.
     Dns,
     /// The controller for Ingresses and Gateways.
@@ -108,7 +108,7 @@ impl Default for ClusterSettings {
 
 impl ClusterSettings {
     /// Whether a built-in component is enabled.
-    pub fn has(&self, part: Part) -> bool {
+    pub fn has(&self, part: BuiltinComponent) -> bool {
         !self.disable.contains(&part)
     }
 

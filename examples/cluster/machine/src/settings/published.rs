@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::ownership::{LEGACY_OWNER_PREFIX, SettingOwners};
-use super::{ClusterSettings, Part, kubelet};
+use super::{BuiltinComponent, ClusterSettings, kubelet};
 use crate::ranges::ClusterCidrs;
 use crate::{MachineConfig, dns, ranges};
 
@@ -55,7 +55,7 @@ pub(crate) struct PublishedSettings {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct BuiltInComponentSettings {
-    disable: Vec<Part>,
+    disable: Vec<BuiltinComponent>,
     ingress_class: Vec<String>,
     virtual_ip: Option<IpAddr>,
     load_balancer_range: Option<(IpAddr, IpAddr)>,

@@ -241,12 +241,12 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::Part;
+    use crate::BuiltinComponent;
 
     /// Returns the settings stored by an earlier release that recorded no owners, for a cluster created at
     /// 192.0.2.1 with `--disable dns`.
     fn legacy() -> PublishedSettings {
-        let first = MachineConfig::example(|machine| machine.cluster.disable = vec![Part::Dns]);
+        let first = MachineConfig::example(|machine| machine.cluster.disable = vec![BuiltinComponent::Dns]);
         let settings = PublishedSettings::new(&first, first.cluster.clone(), Default::default());
         let [mut cluster, kubelet] = settings.objects("https://192.0.2.1:6443", &json!({}));
         cluster["metadata"]["annotations"].as_object_mut().unwrap().remove("cluster.local/setting-owners");
@@ -264,9 +264,9 @@ mod tests {
             })
         };
         let (after_joined, _) = desired(&machine(2, true), Some(legacy()));
-        assert_eq!(after_joined.settings().disable, [Part::Dns]);
+        assert_eq!(after_joined.settings().disable, [BuiltinComponent::Dns]);
         let (after_restore, _) = desired(&machine(2, false), Some(legacy()));
-        assert_eq!(after_restore.settings().disable, [Part::Dns]);
+        assert_eq!(after_restore.settings().disable, [BuiltinComponent::Dns]);
         let (after_first, notes) = desired(&machine(1, false), Some(after_joined));
         assert!(
             after_first.settings().disable.is_empty()

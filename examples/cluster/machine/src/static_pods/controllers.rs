@@ -11,7 +11,7 @@ use kube_cluster_compose::{ComponentAssembler, Failure, objects};
 use kube_cluster_programs::reach;
 use kube_ctrl::ControllerManager;
 use kube_ctrl_informer::leader;
-use kube_ctrl_informer::leader::Candidate;
+use kube_ctrl_informer::leader::ElectionConfig;
 use kube_node::identity::ClusterInfo;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
@@ -86,7 +86,7 @@ impl LeaderElectedControllers {
             let lead = move |cancel| async move { *result = this.lead(cancel).await };
             leader::run(
                 self.api.admin_without_retries(),
-                Candidate::new(LEASE, &membership.node),
+                ElectionConfig::new(LEASE, &membership.node),
                 shutdown.clone(),
                 lead,
             )

@@ -18,7 +18,7 @@ use crate::maintenance::quota;
 const ANNOTATION: &str = "cluster.local/options";
 /// The name prefix of the volumes that a patch adds.
 const VOLUME_PREFIX: &str = "option-";
-/// The directory in the container that holds the cluster's own files.
+/// The mount point of the PKI and the kubeconfigs in a control plane container.
 const KUBERNETES_DIR: &str = "/etc/kubernetes";
 
 /// The flags and mounts to add to one component's manifest.

@@ -21,7 +21,8 @@ const INPUTS: [(&str, &[&str]); 3] = [
 ];
 const TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Computes a component's revision annotation: `PROGRAM`, or `PROGRAM.DIGEST` if it has input files.
+/// Computes the annotation that restarts a static pod on a change: the binary's ID `program`, plus a digest
+/// of the component's input files if it has any.
 pub(super) fn compute(data_dir: &Path, role: &str, program: &str) -> String {
     let files = INPUTS.iter().filter(|(reader, _)| *reader == role).flat_map(|(_, files)| *files);
     let bytes: Vec<u8> =

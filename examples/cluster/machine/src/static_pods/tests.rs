@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::manifest_patch::{manifest_patches, patch_manifest};
 use super::{ROLES, manifest_dir, manifest_params};
-use crate::{MachineConfig, Part, Store};
+use crate::{BuiltinComponent, MachineConfig, Store};
 
 /// A change to these snapshots affects only the static pods of new clusters. `UPDATE_SNAPSHOTS=1` rewrites
 /// the files.
@@ -47,7 +47,7 @@ fn manifest_patch_tracks_options_and_keeps_manual_edits() {
     };
     let spec = |text: &str| serde_saphyr::from_str::<Value>(text).unwrap()["spec"].take();
     let mut configured = plain.clone();
-    configured.cluster.disable = vec![Part::MetricsServer];
+    configured.cluster.disable = vec![BuiltinComponent::MetricsServer];
     configured.roles.kube_apiserver_arg =
         vec!["--authorization-config=/etc/a.yaml".into(), "--audit-log-path=/var/log/k/audit.log".into()];
     let patched = with(&edited, &configured);

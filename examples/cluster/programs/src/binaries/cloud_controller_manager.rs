@@ -9,7 +9,7 @@ use ipnet::IpNet;
 use kube_ctrl::cloud::{LocalBalancers, ServiceController};
 use kube_ctrl::{Config, ControllerManager};
 
-use crate::accounts::Accounts;
+use crate::accounts::ServiceAccountClients;
 use crate::{client, roles};
 
 /// Runs the cloud controllers. To use your own cloud provider, call `kube_ctrl::cloud::attach` instead.
@@ -42,7 +42,8 @@ pub fn main() -> ExitCode {
     roles::main(|shutdown| async move {
         let client = client::from_kubeconfig(&flags.kubeconfig).await?;
         let config = Config { controllers: Vec::new(), ..Config::default() };
-        let accounts = Accounts::new(client.clone(), client::anonymous(&flags.kubeconfig).await?);
+        let accounts =
+            ServiceAccountClients::new(client.clone(), client::anonymous(&flags.kubeconfig).await?);
         let manager = ControllerManager::new(client.clone(), config);
         let manager = manager.acting_as(move |name| accounts.client(name));
         let manager = match flags.cloud_provider {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kube_cluster_compose::Failure;
 use kube_store::engine::Engine;
-use kube_store::raft::{MemberInfo, PeerTls, RaftStore, Start, ask_for_members, derive_cluster_ids};
+use kube_store::raft::{BootstrapMode, MemberInfo, PeerTls, RaftStore, ask_for_members, derive_cluster_ids};
 
 /// The values of etcd's `--initial-*` flags. They are ignored once the data directory holds a member.
 #[derive(Clone, Debug, Default)]
@@ -26,7 +26,7 @@ pub struct InitialClusterConfig {
 pub(super) struct MemberIdentity {
     pub(super) cluster: u64,
     pub(super) id: u64,
-    pub(super) start: Start,
+    pub(super) start: BootstrapMode,
     pub(super) members: Vec<MemberInfo>,
 }
 
@@ -65,7 +65,7 @@ impl InitialClusterConfig {
         tls: Option<&PeerTls>,
     ) -> Result<MemberIdentity, Failure> {
         if let Some((cluster, id)) = RaftStore::identity(engine)? {
-            return Ok(MemberIdentity { cluster, id, start: Start::Join, members: Vec::new() });
+            return Ok(MemberIdentity { cluster, id, start: BootstrapMode::Join, members: Vec::new() });
         }
         let others = self.named()?.into_iter().filter(|(name, _)| *name != self.name);
         let others: Vec<String> = others.flat_map(|(_, urls)| urls).collect();
@@ -98,7 +98,7 @@ impl InitialClusterConfig {
         {
             members.iter().filter(|member| member.id == id).try_for_each(reject_if_started)?;
         }
-        Ok(MemberIdentity { cluster, id, start: Start::New(known.clone()), members: known })
+        Ok(MemberIdentity { cluster, id, start: BootstrapMode::New(known.clone()), members: known })
     }
 
     /// Looks up the ID under which the existing cluster has added this member.
@@ -109,7 +109,7 @@ impl InitialClusterConfig {
         let this_member = this_member
             .ok_or_else(|| format!("the cluster has no member at {:?}: add it first", self.peer_urls))?;
         reject_if_started(this_member)?;
-        Ok(MemberIdentity { cluster, id: this_member.id, start: Start::Join, members })
+        Ok(MemberIdentity { cluster, id: this_member.id, start: BootstrapMode::Join, members })
     }
 }
 

@@ -6,7 +6,7 @@
 //!
 //! fn main() -> std::process::ExitCode {
 //!     let registry = Registry::default();
-//!     // Here come `registry.register(…)` for plugins that a KubeSchedulerConfiguration names.
+//!     // Call `registry.register(…)` here for plugins that a KubeSchedulerConfiguration names.
 //!     kube_cluster::cli::scheduler::main(registry)
 //! }
 //! ```

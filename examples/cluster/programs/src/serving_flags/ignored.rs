@@ -1,9 +1,9 @@
 //! Flags shared by upstream's scheduler and controller manager that are accepted but ignored.
 
-use crate::stock_flags::Ignored;
+use crate::stock_flags::IgnoredFlag;
 
 /// The ignored flags, each with a reason.
-pub const IGNORED: &[Ignored] = &[
+pub const IGNORED: &[IgnoredFlag] = &[
     ("allow-metric-labels", METRICS),
     ("allow-metric-labels-manifest", METRICS),
     ("authentication-skip-lookup", AUTH),

@@ -22,9 +22,12 @@ use kube_cluster_compose::Failure;
 use kube_cluster_machine::{self as machine, CustomBackends};
 use tokio_util::sync::CancellationToken;
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `BuiltinComponent`")]
+pub use self::BuiltinComponent as Part;
 pub use command::Command;
 pub use flags::{
-    Features, Flags, KubeletFlags, MaintenanceFlags, Part, RoleOptions, SecondFamily, TypedRanges,
+    BuiltinComponent, Features, Flags, KubeletFlags, MaintenanceFlags, RoleOptions, SecondFamily, TypedRanges,
 };
 pub use kube_cluster_machine::{Runtime, Store};
 
@@ -37,12 +40,12 @@ pub fn main() -> ExitCode {
 /// Runs the complete `cluster` CLI, with all flags and subcommands, on custom backends.
 ///
 /// ```no_run
-/// use kube_cluster::cli::cluster::Runner;
-/// use kube_cluster::machine::Backends;
+/// use kube_cluster::cli::cluster::CliRunner;
+/// use kube_cluster::machine::CustomBackends;
 ///
 /// fn main() -> std::process::ExitCode {
-///     let backends = Backends::default().cluster(|cluster| cluster.controllers(["*", "-cronjob"]));
-///     Runner::new(backends).main()
+///     let backends = CustomBackends::default().cluster(|cluster| cluster.controllers(["*", "-cronjob"]));
+///     CliRunner::new(backends).main()
 /// }
 /// ```
 #[derive(Debug, Default)]

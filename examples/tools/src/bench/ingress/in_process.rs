@@ -4,7 +4,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
-use examples::cores::Cores;
+use examples::cores::PerCoreRuntimes;
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::Ingress;
@@ -49,7 +49,7 @@ pub(super) struct InProcessProxy {
     threads: ThreadingModel,
     _stop: DropGuard,
     runtime: Option<Runtime>,
-    _cores: Option<Cores>,
+    _cores: Option<PerCoreRuntimes>,
 }
 
 impl InProcessProxy {
@@ -61,7 +61,7 @@ impl InProcessProxy {
         // Threads inherit the network namespace in which they are spawned, and connect to backends there.
         let (runtime, cores) = match threads {
             ThreadingModel::Single | ThreadingModel::PerCore => {
-                (None, Some(netns.run(move || Cores::start(threads.name()))??))
+                (None, Some(netns.run(move || PerCoreRuntimes::start(threads.name()))??))
             }
             ThreadingModel::WorkStealing => {
                 let mut builder = Builder::new_multi_thread();
@@ -69,7 +69,7 @@ impl InProcessProxy {
                 (Some(netns.run(move || builder.build())??), None)
             }
         };
-        let mut runtimes = cores.as_ref().map(Cores::runtimes).unwrap_or_default();
+        let mut runtimes = cores.as_ref().map(PerCoreRuntimes::runtimes).unwrap_or_default();
         if matches!(threads, ThreadingModel::Single) {
             runtimes.truncate(1);
         }

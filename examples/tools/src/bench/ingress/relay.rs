@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use examples::cores::Cores;
+use examples::cores::PerCoreRuntimes;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{ADDRESS, ProxyUnderTest, cpu_time_of_threads};
@@ -15,12 +15,12 @@ const THREAD: &str = "relay";
 /// A single-threaded TCP relay, which stops on drop.
 pub(super) struct TcpRelay {
     address: SocketAddr,
-    _cores: Cores,
+    _cores: PerCoreRuntimes,
 }
 
 impl TcpRelay {
     pub(super) async fn start(netns: &NetNamespace, server: SocketAddr) -> Result<Self, Failure> {
-        let cores = netns.run(|| Cores::start(THREAD))??;
+        let cores = netns.run(|| PerCoreRuntimes::start(THREAD))??;
         let runtime = cores.runtimes().pop().ok_or("a machine without processors")?;
         let listener = runtime.spawn(TcpListener::bind(SocketAddr::from((ADDRESS, 0)))).await??;
         let address = listener.local_addr()?;

@@ -10,7 +10,7 @@ use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::core::Request;
 use kube::{Api, Client, ResourceExt};
 use kube_api::{ApiServer, User};
-use kube_sched::testing::{HIGH_PRIORITY, Shape};
+use kube_sched::testing::{BenchWorkload, HIGH_PRIORITY};
 use kube_store::MemoryStore;
 use serde_json::{from_value, json};
 use tokio::task::JoinSet;
@@ -26,7 +26,7 @@ pub(super) const SCHEDULING_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// An in-process API server for one scheduler workload.
 pub(super) struct SchedulerHarness<'a> {
-    shape: &'a Shape,
+    shape: &'a BenchWorkload,
     pub(super) api: ApiServer,
     /// An in-process admin client.
     pub(super) client: Client,
@@ -50,7 +50,7 @@ impl SchedulingOutcome {
 impl<'a> SchedulerHarness<'a> {
     /// Starts an API server with the PriorityClass for preempting pods, and with a default ServiceAccount in
     /// `default` and in each of the workload's namespaces.
-    pub(super) async fn new(shape: &'a Shape) -> Result<Self, Failure> {
+    pub(super) async fn new(shape: &'a BenchWorkload) -> Result<Self, Failure> {
         let api = ApiServer::builder(Arc::new(MemoryStore::new())).build().await?;
         let client = Client::new(api.as_user(User::admin()), "default");
         let (name, value) = HIGH_PRIORITY;

@@ -1,6 +1,6 @@
 //! Benchmarks our scheduler in the same process as our API server.
 
-use kube_sched::testing::Shape;
+use kube_sched::testing::BenchWorkload;
 use kube_sched::{Config, Scheduler};
 use tokio_util::sync::CancellationToken;
 
@@ -10,7 +10,7 @@ use crate::{Failure, Measurement};
 
 /// Runs a workload and measures pods per second from the first creation to the last binding. For `basic`,
 /// also measures memory growth per node and per pod across the store, watch caches and scheduler.
-pub(super) async fn run(shape: &Shape) -> Result<Vec<Measurement>, Failure> {
+pub(super) async fn run(shape: &BenchWorkload) -> Result<Vec<Measurement>, Failure> {
     let harness = SchedulerHarness::new(shape).await?;
     let scheduler = Scheduler::new(harness.client.clone(), Config::default())?;
     let (mut ready, shutdown) = (scheduler.ready(), CancellationToken::new());

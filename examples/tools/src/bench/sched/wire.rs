@@ -5,7 +5,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use examples::served;
-use kube_sched::testing::Shape;
+use kube_sched::testing::BenchWorkload;
 use tokio::process::{Child, Command};
 use tokio_util::sync::CancellationToken;
 
@@ -31,7 +31,7 @@ struct SchedulerStats {
 
 /// Runs a workload with the `kube-scheduler` next to this binary and with the one in `peer_bin`, using the
 /// same flags.
-pub(super) async fn run(shape: &Shape, peer_bin: &Path) -> Result<Vec<Measurement>, Failure> {
+pub(super) async fn run(shape: &BenchWorkload, peer_bin: &Path) -> Result<Vec<Measurement>, Failure> {
     let ours = measure(shape, &std::env::current_exe()?.with_file_name(PROGRAM)).await?;
     let peer = measure(shape, &peer_bin.join(PROGRAM)).await?;
     let figure = |unit: &str, part: fn(&SchedulerStats) -> f64| {
@@ -44,7 +44,7 @@ pub(super) async fn run(shape: &Shape, peer_bin: &Path) -> Result<Vec<Measuremen
     ])
 }
 
-async fn measure(shape: &Shape, program: &Path) -> Result<SchedulerStats, Failure> {
+async fn measure(shape: &BenchWorkload, program: &Path) -> Result<SchedulerStats, Failure> {
     let (dir, shutdown) = (tempfile::tempdir()?, CancellationToken::new());
     let harness = SchedulerHarness::new(shape).await?;
     harness.create_nodes().await?;

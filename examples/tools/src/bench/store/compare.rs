@@ -20,7 +20,7 @@ pub(crate) trait Workload<P = StoreBinary> {
     /// The state of a server that is prepared for this workload.
     type Ready;
 
-    /// Returns the measurements' names and directions, in the order of a sample's values.
+    /// Returns each measurement's name and whether higher or lower is better, in the order of a sample's values.
     fn measurements(&self) -> Vec<(String, OptimizationGoal)>;
 
     /// Returns the number of sample pairs to run. Slow workloads lower the requested number.

@@ -8,7 +8,7 @@ use fastrand::Rng;
 use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube_sched::framework::{Cycle, Profile, Registry};
-use kube_sched::snapshot::{Budget, SelectingKind};
+use kube_sched::snapshot::{DisruptionBudget, SelectingKind};
 use kube_sched::{NodeInfo, PodInfo, Settings, Snapshot, schedule};
 use serde_json::{Value, from_value, json};
 
@@ -101,7 +101,7 @@ pub(super) async fn snapshot(api: &RawApiClient) -> Result<Snapshot, Failure> {
     load_devices(api, &mut snapshot).await?;
     for object in api.list("/apis/policy/v1/poddisruptionbudgets").await? {
         let (namespace, name) = key(&object);
-        snapshot.upsert_budget(&namespace, &name, Budget::parse(&from_value(object)?));
+        snapshot.upsert_budget(&namespace, &name, DisruptionBudget::parse(&from_value(object)?));
     }
     for (kind, path) in [
         (SelectingKind::Service, "/api/v1/services"),

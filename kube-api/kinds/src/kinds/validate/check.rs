@@ -6,7 +6,7 @@ use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use super::checks::FieldCursor;
+use super::checks::ValidatedField;
 use super::{ErrorList, FieldPath, formats, number};
 
 /// One rule of a validation table: a field path (see [`super::checks`]) and its check.
@@ -82,7 +82,7 @@ impl FieldConstraint {
         matches!(self, Self::Immutable | Self::ForbidChange(_) | Self::NonDecreasing(_) | Self::Update(_))
     }
 
-    pub(super) fn run(self, errors: &mut ErrorList, cursor: FieldCursor<'_>, path: &FieldPath<'_>) {
+    pub(super) fn run(self, errors: &mut ErrorList, cursor: ValidatedField<'_>, path: &FieldPath<'_>) {
         let (value, text) = (cursor.value, cursor.value.as_str().unwrap_or_default());
         match self {
             Self::Required(detail) if is_empty(value) => errors.add(FieldError::required(path, detail)),

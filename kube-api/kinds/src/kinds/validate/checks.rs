@@ -35,7 +35,7 @@ struct FieldPathStep {
 
 /// The current position of a walk over an object.
 #[derive(Clone, Copy)]
-pub(super) struct FieldCursor<'v> {
+pub(super) struct ValidatedField<'v> {
     pub(super) value: &'v Value,
     /// The value before an update; `null` inside lists and maps, whose items are not correlated.
     pub(super) old: &'v Value,
@@ -44,7 +44,7 @@ pub(super) struct FieldCursor<'v> {
     is_absent: bool,
 }
 
-impl<'v> FieldCursor<'v> {
+impl<'v> ValidatedField<'v> {
     fn new(value: &'v Value) -> Self {
         Self { value, old: &Value::Null, parent: &Value::Null, is_absent: false }
     }
@@ -75,13 +75,13 @@ impl CompiledFieldRules {
 
     /// Validates `value`, which is at the field path `path`.
     pub(super) fn apply(&self, errors: &mut ErrorList, value: &Value, path: &FieldPath<'_>) {
-        walk(&self.0, errors, FieldCursor::new(value), path);
+        walk(&self.0, errors, ValidatedField::new(value), path);
     }
 
     /// Validates an object that replaces `old`.
     pub(super) fn validate_object(&self, new: &Value, old: &Value) -> ErrorList {
         let mut errors = ErrorList::default();
-        walk(&self.0, &mut errors, FieldCursor { old, ..FieldCursor::new(new) }, ROOT);
+        walk(&self.0, &mut errors, ValidatedField { old, ..ValidatedField::new(new) }, ROOT);
         errors
     }
 }
@@ -134,7 +134,7 @@ fn insert(nodes: &mut Vec<FieldRuleNode>, path: &'static str, node: &FieldRuleNo
     }
 }
 
-fn walk(nodes: &[FieldRuleNode], errors: &mut ErrorList, cursor: FieldCursor<'_>, path: &FieldPath<'_>) {
+fn walk(nodes: &[FieldRuleNode], errors: &mut ErrorList, cursor: ValidatedField<'_>, path: &FieldPath<'_>) {
     for node in nodes {
         match node {
             FieldRuleNode::Leaf(check) => check.run(errors, cursor, path),
@@ -154,19 +154,24 @@ fn walk_field(
     step: FieldPathStep,
     inside: &[FieldRuleNode],
     errors: &mut ErrorList,
-    from: FieldCursor<'_>,
+    from: ValidatedField<'_>,
     path: &FieldPath<'_>,
 ) {
     let [value, old] = [from.value, from.old].map(|holder| holder.field(step.name).unwrap_or(&Value::Null));
     if !step.each_item {
         let is_end = value.is_null() && old.is_null() && !step.default_to_empty;
-        return walk(inside, errors, FieldCursor { value, old, parent: from.value, is_absent: is_end }, path);
+        return walk(
+            inside,
+            errors,
+            ValidatedField { value, old, parent: from.value, is_absent: is_end },
+            path,
+        );
     }
     for (at, element) in value.as_array().into_iter().flatten().enumerate() {
-        walk(inside, errors, FieldCursor::new(element), &path.index(at));
+        walk(inside, errors, ValidatedField::new(element), &path.index(at));
     }
     for (key, entry) in value.as_object().into_iter().flatten() {
-        walk(inside, errors, FieldCursor::new(entry), &path.key(key));
+        walk(inside, errors, ValidatedField::new(entry), &path.key(key));
     }
 }
 

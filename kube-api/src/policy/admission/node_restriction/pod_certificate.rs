@@ -8,7 +8,7 @@ use kube_api_schema::object::{list, meta, text};
 use serde_json::Value;
 
 use super::{KubeletWriteRequest, Operation};
-use crate::policy::auth::{Authorizer, Question};
+use crate::policy::auth::{AuthorizationRequest, Authorizer};
 
 /// The RBAC verb that lets a node request a certificate from a signer that the pod's volumes do not name. The
 /// authorization check uses the signer as the resource and the ServiceAccount as the name.
@@ -35,8 +35,13 @@ impl KubeletWriteRequest<'_> {
         }
         self.get_referenced(spec, "serviceAccount", ("serviceaccounts", namespace)).await?;
         let resource = ["certificates.k8s.io", &signer.replace('/', ":"), ""];
-        let attributes =
-            Question::of_resource(self.review.user, REQUEST_SIGNER_VERB, resource, namespace, account);
+        let attributes = AuthorizationRequest::of_resource(
+            self.review.user,
+            REQUEST_SIGNER_VERB,
+            resource,
+            namespace,
+            account,
+        );
         if mounts_signer(&pod, signer) || authorizer.judge(&attributes).await.is_allowed() {
             return Ok(());
         }

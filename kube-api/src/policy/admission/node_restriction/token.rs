@@ -7,7 +7,7 @@ use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
 use super::KubeletWriteRequest;
-use crate::policy::auth::{Authorizer, Question};
+use crate::policy::auth::{AuthorizationRequest, Authorizer};
 
 impl KubeletWriteRequest<'_> {
     pub(super) async fn admit_token_request(&self, authorizer: &dyn Authorizer) -> Result<()> {
@@ -51,7 +51,8 @@ impl KubeletWriteRequest<'_> {
     async fn is_authorized_for_audience(&self, authorizer: &dyn Authorizer, audience: &str) -> bool {
         let (verb, resource) = ("request-serviceaccounts-token-audience", ["", audience, ""]);
         let review = self.review;
-        let attributes = Question::of_resource(review.user, verb, resource, review.namespace, review.name);
+        let attributes =
+            AuthorizationRequest::of_resource(review.user, verb, resource, review.namespace, review.name);
         authorizer.judge(&attributes).await.is_allowed()
     }
 

@@ -157,7 +157,7 @@ fn pod_security_stricter_enforce_level_warns_about_existing_pods() {
 }
 
 #[test]
-fn pod_security_template_pointers_locate_pod_specs() {
+fn pod_security_finds_pod_spec_in_every_workload_kind() {
     for (group, plural, pointer) in POD_TEMPLATE_POINTERS {
         let kind = Kinds::builtin().find(group, "v1", plural).unwrap();
         let mut object = json!({});

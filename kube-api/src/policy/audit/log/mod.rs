@@ -15,7 +15,7 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
 use super::backend::{AuditBackend, BackendSink};
-use super::{AuditSink, Delivery, Event};
+use super::{AuditDeliveryConfig, AuditSink, Event};
 use file::RotatingLogFile;
 
 /// The audit log format, as in upstream's `--audit-log-format`.
@@ -68,8 +68,8 @@ pub struct LogConfig {
     pub max_age_days: u32,
     /// Whether rotated files are compressed with gzip. Default: false.
     pub compress: bool,
-    /// The delivery mode and batching. Default: [`Delivery::to_log`].
-    pub delivery: Delivery,
+    /// The delivery mode and batching. Default: [`AuditDeliveryConfig::to_log`].
+    pub delivery: AuditDeliveryConfig,
 }
 
 impl LogConfig {
@@ -82,7 +82,7 @@ impl LogConfig {
             max_backups: 0,
             max_age_days: 0,
             compress: false,
-            delivery: Delivery::to_log(),
+            delivery: AuditDeliveryConfig::to_log(),
         }
     }
 }

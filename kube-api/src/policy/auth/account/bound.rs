@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use kube_api_pki::token::{Bound, Kubernetes};
+use kube_api_pki::token::{BoundObjectRef, KubernetesClaim};
 use kube_api_schema::error::Result;
 use kube_api_schema::object::meta;
 use serde_json::Value;
@@ -13,7 +13,7 @@ use crate::catalog::ApiStateReader;
 
 /// Whether a token's ServiceAccount and its bound object still exist. The node in a pod-bound token is
 /// informational only, and may be deleted before the pod.
-pub(super) async fn bound_objects_exist(bound: &Kubernetes, reader: &ApiStateReader) -> Result<bool> {
+pub(super) async fn bound_objects_exist(bound: &KubernetesClaim, reader: &ApiStateReader) -> Result<bool> {
     let namespace = bound.namespace.as_str();
     let node = bound.node.as_ref().filter(|_| bound.pod.is_none());
     let objects = [
@@ -42,7 +42,7 @@ pub(super) async fn bound_objects_exist(bound: &Kubernetes, reader: &ApiStateRea
 
 /// Whether an object has the UID that the token references, and is not past its `deletionTimestamp` by more
 /// than the allowed clock skew.
-fn matches_reference(object: &Value, reference: &Bound, now: Timestamp) -> bool {
+fn matches_reference(object: &Value, reference: &BoundObjectRef, now: Timestamp) -> bool {
     let end = meta(object, "deletionTimestamp").parse::<Timestamp>();
     let is_deleted =
         end.is_ok_and(|end| end.as_second().saturating_add(CLOCK_SKEW_SECONDS) < now.as_second());
@@ -65,7 +65,7 @@ mod tests {
             (json!({"uid": "1", "deletionTimestamp": "2026-01-01T00:01:30Z"}), true),
             (json!({"uid": "1", "deletionTimestamp": "2026-01-01T00:00:30Z"}), false),
         ] {
-            let reference = Bound { name: "a".to_owned(), uid: "1".to_owned() };
+            let reference = BoundObjectRef { name: "a".to_owned(), uid: "1".to_owned() };
             assert_eq!(
                 matches_reference(&json!({"metadata": metadata}), &reference, now),
                 expected,

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use kube_api_pki::token::{Bound, Kubernetes, TokenError, UnverifiedToken};
+use kube_api_pki::token::{BoundObjectRef, KubernetesClaim, TokenError, UnverifiedToken};
 use kube_api_schema::error::Result;
 use kube_api_schema::object::{meta, text};
 use serde::Deserialize;
@@ -51,10 +51,10 @@ impl ServiceAccountAuthenticator {
         let secret = objects.lookup("", "secrets", &claims.namespace, &claims.secret).await?;
         let secret = secret.unwrap_or_default();
         let stored_token = secret_data(&secret, "token");
-        let bound = Kubernetes {
+        let bound = KubernetesClaim {
             namespace: claims.namespace,
-            serviceaccount: Bound { name: claims.name, uid: claims.uid },
-            ..Kubernetes::default()
+            serviceaccount: BoundObjectRef { name: claims.name, uid: claims.uid },
+            ..KubernetesClaim::default()
         };
         // The token is already verified as signed by a trusted key, so this comparison need not be constant-time.
         if stored_token.as_deref() != Some(token) || !bound::bound_objects_exist(&bound, objects).await? {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use kube_api_http::config::Config;
 use kube_api_http::user::User;
-use kube_api_pki::token::{Bound, Claims, PublicKey, Signer, TokenError, UnverifiedToken};
+use kube_api_pki::token::{BoundObjectRef, Claims, PublicKey, Signer, TokenError, UnverifiedToken};
 use kube_api_schema::error::{Error, Result};
 
 use super::{ServiceAccountTokens, TokenOwner};
@@ -163,7 +163,7 @@ fn user_from_claims(claims: &Claims) -> User {
 }
 
 /// Builds the user for a ServiceAccount.
-fn service_account_user(namespace: &str, account: &Bound) -> User {
+fn service_account_user(namespace: &str, account: &BoundObjectRef) -> User {
     let groups = ["system:serviceaccounts".to_owned(), format!("system:serviceaccounts:{namespace}")];
     let name = format!("system:serviceaccount:{namespace}:{}", account.name);
     User { uid: account.uid.clone(), ..User::new(name, groups) }

@@ -6,7 +6,7 @@ use kube_api_http::user::User;
 use kube_api_schema::names;
 
 use super::{AUTHENTICATION_GROUP, ImpersonationRequest, authorize_all, parse_service_account};
-use crate::policy::auth::{Authorizer, Question};
+use crate::policy::auth::{AuthorizationRequest, Authorizer};
 
 const NODE_NAME_KEY: &str = "authentication.kubernetes.io/node-name";
 
@@ -23,7 +23,7 @@ impl ImpersonationRequest {
     /// make `request` as the impersonated user.
     pub(super) async fn authorize_constrained(
         &self,
-        request: &Question,
+        request: &AuthorizationRequest,
         authorizer: &dyn Authorizer,
     ) -> Option<String> {
         let caller = &request.attributes.user;
@@ -32,8 +32,13 @@ impl ImpersonationRequest {
             let info = &mut action.attributes.info;
             info.verb = Verb::Http(format!("impersonate-on:{mode}:{}", info.verb.as_str()));
             let verb = format!("impersonate:{mode}");
-            let identity =
-                Question::of_resource(caller, &verb, [AUTHENTICATION_GROUP, resource, ""], namespace, name);
+            let identity = AuthorizationRequest::of_resource(
+                caller,
+                &verb,
+                [AUTHENTICATION_GROUP, resource, ""],
+                namespace,
+                name,
+            );
             let checks = [action, identity].into_iter().chain(self.attribute_checks(
                 caller,
                 &verb,

@@ -16,7 +16,9 @@ use async_trait::async_trait;
 use kube_api_http::request::RequestInfo;
 use kube_api_http::user::User;
 
-use super::{Attributes, Authorizer, Decision, PolicyRule, Question, RuleList, Verdict, rbac};
+use super::{
+    Attributes, AuthorizationRequest, AuthorizationResult, Authorizer, Decision, PolicyRule, RuleList, rbac,
+};
 use crate::catalog::ApiStateReader;
 use graph::NodeGraphVertex;
 use graph_sync::SyncedGraph;
@@ -49,7 +51,11 @@ impl NodeAuthorizer {
         Self { graph: SyncedGraph::start(reader), rules: rbac::role_rules(reader.level(), "system:node") }
     }
 
-    async fn authorize_kubelet(&self, node: &str, question: &Question) -> Result<(), DenialReason> {
+    async fn authorize_kubelet(
+        &self,
+        node: &str,
+        question: &AuthorizationRequest,
+    ) -> Result<(), DenialReason> {
         let info = &question.attributes.info;
         match (info.group.as_str(), info.resource.as_str(), info.subresource.as_str()) {
             _ if !info.is_resource => self.authorize_by_static_rules(info),
@@ -141,7 +147,11 @@ impl NodeAuthorizer {
         self.authorize_related(node, VertexType::ServiceAccount, info).await
     }
 
-    async fn authorize_resource_slice(&self, node: &str, question: &Question) -> Result<(), DenialReason> {
+    async fn authorize_resource_slice(
+        &self,
+        node: &str,
+        question: &AuthorizationRequest,
+    ) -> Result<(), DenialReason> {
         let info = &question.attributes.info;
         require_no_subresource(info, "cannot authorize ResourceSlice subresources")?;
         match info.verb.as_str() {
@@ -159,7 +169,7 @@ impl NodeAuthorizer {
     async fn authorize_pod_certificate_request(
         &self,
         node: &str,
-        question: &Question,
+        question: &AuthorizationRequest,
     ) -> Result<(), DenialReason> {
         let info = &question.attributes.info;
         require_no_subresource(
@@ -182,7 +192,7 @@ impl NodeAuthorizer {
         &self,
         node: &str,
         subresource: &str,
-        question: &Question,
+        question: &AuthorizationRequest,
     ) -> Result<(), DenialReason> {
         let info = &question.attributes.info;
         match (subresource, info.verb.as_str()) {
@@ -202,7 +212,7 @@ impl NodeAuthorizer {
 }
 
 /// Whether the request has a field selector that limits `spec.nodeName` to this node.
-fn has_node_field_selector(question: &Question, node: &str) -> bool {
+fn has_node_field_selector(question: &AuthorizationRequest, node: &str) -> bool {
     question.fields.exact("spec.nodeName") == Some(node)
 }
 
@@ -257,10 +267,10 @@ fn deletes_other_node(node: &str, info: &RequestInfo) -> bool {
 #[async_trait]
 impl Authorizer for NodeAuthorizer {
     async fn authorize(&self, attributes: &Attributes) -> Decision {
-        self.judge(&Question::new(attributes.clone())).await.into()
+        self.judge(&AuthorizationRequest::new(attributes.clone())).await.into()
     }
 
-    async fn judge(&self, question: &Question) -> Verdict {
+    async fn judge(&self, question: &AuthorizationRequest) -> AuthorizationResult {
         let user = &question.attributes.user;
         let result = match node_identity(user) {
             None => Err(DenialReason::new()),
@@ -268,11 +278,14 @@ impl Authorizer for NodeAuthorizer {
             // Explicitly deny deleting another Node: an RBAC role may let kubelets delete Nodes so that each
             // can deregister itself, and admission would reject only deletes of Nodes that exist.
             Some(node) if deletes_other_node(node, &question.attributes.info) => {
-                return Verdict::Deny(format!("node '{node}' cannot delete another node").into());
+                return AuthorizationResult::Deny(format!("node '{node}' cannot delete another node").into());
             }
             Some(node) => self.authorize_kubelet(node, question).await,
         };
-        result.map_or_else(|reason| Verdict::NoOpinion(reason.into()), |()| Verdict::Allow(Arc::default()))
+        result.map_or_else(
+            |reason| AuthorizationResult::NoOpinion(reason.into()),
+            |()| AuthorizationResult::Allow(Arc::default()),
+        )
     }
 
     async fn rules(&self, user: &User, _namespace: &str) -> RuleList {

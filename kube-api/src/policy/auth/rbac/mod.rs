@@ -23,7 +23,7 @@ pub(crate) use escalation::NoEscalation;
 pub(crate) use index::RbacIndex;
 pub use rule::PolicyRule;
 
-use super::{Attributes, Authorizer, Decision, Question, RuleList, Verdict};
+use super::{Attributes, AuthorizationRequest, AuthorizationResult, Authorizer, Decision, RuleList};
 use crate::catalog::view::{MaterializedView, StaticGroupResource};
 
 pub(crate) const GROUP: &str = "rbac.authorization.k8s.io";
@@ -42,7 +42,7 @@ impl Authorizer for RbacAuthorizer {
         self.0.get().authorize(attributes).into()
     }
 
-    async fn judge(&self, question: &Question) -> Verdict {
+    async fn judge(&self, question: &AuthorizationRequest) -> AuthorizationResult {
         self.0.get().authorize(&question.attributes)
     }
 

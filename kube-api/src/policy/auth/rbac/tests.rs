@@ -4,7 +4,7 @@ use super::aggregate::pending_aggregations;
 use super::covers::{format_rules, uncovered_rules};
 use super::*;
 use crate::catalog::view::WatchedObjects;
-use crate::policy::auth::Question;
+use crate::policy::auth::AuthorizationRequest;
 
 fn build_index(objects: &[(&str, Value)]) -> RbacIndex {
     let mut all = WatchedObjects::new(KINDS);
@@ -23,15 +23,15 @@ fn binding(namespace: &str, name: &str, role: [&str; 2], subjects: Value) -> Val
     json!({"metadata": {"namespace": namespace, "name": name}, "roleRef": role, "subjects": subjects})
 }
 
-fn authorize(index: &RbacIndex, user: &User, request: &str) -> Verdict {
+fn authorize(index: &RbacIndex, user: &User, request: &str) -> AuthorizationResult {
     // A test request is written as `verb group resource namespace name`, with `-` for an empty value, or as
     // `verb path`.
     let words: Vec<&str> = request.split(' ').map(|word| if word == "-" { "" } else { word }).collect();
     let request = match words.as_slice() {
-        [verb, path] => Question::of_path(user, verb, path),
+        [verb, path] => AuthorizationRequest::of_path(user, verb, path),
         [verb, group, resource, namespace, name] => {
             let (resource, part) = resource.split_once('/').unwrap_or((resource, ""));
-            Question::of_resource(user, verb, [group, resource, part], namespace, name)
+            AuthorizationRequest::of_resource(user, verb, [group, resource, part], namespace, name)
         }
         other => panic!("{other:?}"),
     };
@@ -200,7 +200,7 @@ fn rbac_decision_is_fast_with_many_bindings() {
     let user =
         User::new("system:serviceaccount:n:s42", ["system:serviceaccounts", "system:serviceaccounts:n"]);
     for verb in ["get", "delete"] {
-        let request = Question::of_resource(&user, verb, ["apps", "deployments", ""], "n", "x");
+        let request = AuthorizationRequest::of_resource(&user, verb, ["apps", "deployments", ""], "n", "x");
         let (rounds, started) = (1_000_000, tokio::time::Instant::now());
         for _ in 0..rounds {
             std::hint::black_box(index.authorize(std::hint::black_box(&request.attributes)));

@@ -16,7 +16,9 @@ use super::review::{build_review, review_spec};
 use super::send::send_review;
 use crate::net::outbound::{KubeconfigMode, OutboundClient, OutboundTarget};
 use crate::policy::auth::configuration::ConfigurationError;
-use crate::policy::auth::{Attributes, Authorizer, Decision, Question, RuleList, Verdict};
+use crate::policy::auth::{
+    Attributes, AuthorizationRequest, AuthorizationResult, Authorizer, Decision, RuleList,
+};
 
 /// Requests of this many bytes or more are not cached, so that a client cannot use them to exhaust memory.
 const MAX_CACHED_REQUEST_BYTES: usize = 10_000;
@@ -62,7 +64,7 @@ pub struct WebhookAuthorizer {
     client: OutboundClient,
     settings: WebhookSettings,
     conditions: AuthzMatchConditions,
-    cache: WebhookResponseCache<Verdict>,
+    cache: WebhookResponseCache<AuthorizationResult>,
 }
 
 impl fmt::Debug for WebhookAuthorizer {
@@ -81,7 +83,7 @@ struct SubjectAccessReviewStatus {
     reason: String,
 }
 
-impl From<SubjectAccessReviewStatus> for Verdict {
+impl From<SubjectAccessReviewStatus> for AuthorizationResult {
     fn from(status: SubjectAccessReviewStatus) -> Self {
         let reason = status.reason.into();
         match (status.denied, status.allowed) {
@@ -114,10 +116,10 @@ impl WebhookAuthorizer {
         })
     }
 
-    async fn try_authorize(&self, request: &Question) -> Result<Verdict, String> {
+    async fn try_authorize(&self, request: &AuthorizationRequest) -> Result<AuthorizationResult, String> {
         let spec = review_spec(request);
         if !self.conditions.matches(&spec)? {
-            return Ok(Verdict::NoOpinion(Arc::default()));
+            return Ok(AuthorizationResult::NoOpinion(Arc::default()));
         }
         let text = spec.to_string();
         if let Some(cached) = self.cache.get(text.as_bytes()) {
@@ -127,7 +129,7 @@ impl WebhookAuthorizer {
         let status = send_review(&self.client, &review, self.settings.timeout).await?;
         let status: SubjectAccessReviewStatus = kube_api_compat::json::from_value(status)
             .map_err(|_| "the response is not a review".to_owned())?;
-        let verdict = Verdict::from(status);
+        let verdict = AuthorizationResult::from(status);
         if text.len() < MAX_CACHED_REQUEST_BYTES {
             let WebhookSettings { authorized_time, unauthorized_time, .. } = self.settings;
             let ttl = if verdict.is_allowed() { authorized_time } else { unauthorized_time };
@@ -140,17 +142,17 @@ impl WebhookAuthorizer {
 #[async_trait]
 impl Authorizer for WebhookAuthorizer {
     async fn authorize(&self, attributes: &Attributes) -> Decision {
-        self.judge(&Question::new(attributes.clone())).await.into()
+        self.judge(&AuthorizationRequest::new(attributes.clone())).await.into()
     }
 
-    async fn judge(&self, request: &Question) -> Verdict {
+    async fn judge(&self, request: &AuthorizationRequest) -> AuthorizationResult {
         let result = self.try_authorize(request).await;
         result.unwrap_or_else(|error| {
             let WebhookSettings { name, denies_on_failure, .. } = &self.settings;
             tracing::error!(name, error, denies_on_failure, "authorization webhook call failed");
             match denies_on_failure {
-                true => Verdict::Deny(Arc::default()),
-                false => Verdict::NoOpinion(Arc::default()),
+                true => AuthorizationResult::Deny(Arc::default()),
+                false => AuthorizationResult::NoOpinion(Arc::default()),
             }
         })
     }

@@ -84,15 +84,15 @@ impl AuthzMatchConditions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::policy::auth::Question;
+    use crate::policy::auth::AuthorizationRequest;
     use crate::policy::auth::webhook::review::review_spec;
     use kube_api_http::user::User;
 
     #[test]
     fn match_conditions_evaluate_subject_access_review_spec() {
         let ann = User::new("ann", ["people"]);
-        let pods = review_spec(&Question::of_resource(&ann, "get", ["", "pods", ""], "n", "a"));
-        let path = review_spec(&Question::of_path(&ann, "get", "/metrics"));
+        let pods = review_spec(&AuthorizationRequest::of_resource(&ann, "get", ["", "pods", ""], "n", "a"));
+        let path = review_spec(&AuthorizationRequest::of_path(&ann, "get", "/metrics"));
         for (expressions, of_pods, of_path) in [
             (&["has(request.resourceAttributes)"][..], Ok(true), Ok(false)),
             (&["request.resourceAttributes.namespace == 'n'"], Ok(true), Err(())),

@@ -269,7 +269,7 @@ fn implicit_directories_inherit_metadata_from_lower_layers() {
 }
 
 #[test]
-fn as_root_metadata_is_not_inherited_from_hidden_lower_layer_directory() {
+fn as_root_layer_inherits_no_mode_from_whited_out_lower_directory() {
     if !test_support::require_root() {
         return;
     }

@@ -9,14 +9,14 @@ use super::{
     retry::{Backoff, with_retries},
     transport::RegistryRequest,
 };
-use crate::image::document::{MAX_DOCUMENT_BYTES, OciDocument};
+use crate::image::document::{MAX_DOCUMENT_BYTES, ManifestOrIndex};
 
 /// The number of downloaded bytes that counts as progress and resets the retry budget.
 const MIN_PROGRESS_BYTES: u64 = 1 << 20;
 
 impl RepositoryClient<'_> {
     /// Fetches an image's config blob.
-    pub(super) async fn fetch_config(&self, blob: &OciDocument) -> Result<Vec<u8>, RegistryError> {
+    pub(super) async fn fetch_config(&self, blob: &ManifestOrIndex) -> Result<Vec<u8>, RegistryError> {
         if !super::is_digest(&blob.digest) {
             return Err(RegistryError::Content(format!("unsupported digest algorithm {:?}", blob.digest)));
         }

@@ -11,7 +11,7 @@ use kube_node_seam::Error;
 use kube_node_seam::progress::LayerByteCounter;
 
 use super::{RegistryError, digest::DigestVerifier};
-use crate::image::document::OciDocument;
+use crate::image::document::ManifestOrIndex;
 use crate::image::store::blocking;
 
 /// The number of buffered bytes that triggers a write.
@@ -49,13 +49,13 @@ pub(crate) struct DownloadReader {
 
 impl BlobDownload {
     /// Returns the name of a blob's download file.
-    pub(crate) fn file_name(blob: &OciDocument) -> Result<String, RegistryError> {
+    pub(crate) fn file_name(blob: &ManifestOrIndex) -> Result<String, RegistryError> {
         verifier_and_size(blob).map(|(_, size)| format!("{}-{size}", blob.digest.replace(':', "-")))
     }
 
     /// Opens a download, resuming from the file's existing content if there is any.
     pub(crate) async fn open(
-        blob: &OciDocument,
+        blob: &ManifestOrIndex,
         path: &Path,
         meter: LayerByteCounter,
     ) -> Result<(Self, DownloadReader), RegistryError> {
@@ -109,7 +109,7 @@ impl BlobDownload {
     }
 }
 
-fn verifier_and_size(blob: &OciDocument) -> Result<(DigestVerifier, u64), RegistryError> {
+fn verifier_and_size(blob: &ManifestOrIndex) -> Result<(DigestVerifier, u64), RegistryError> {
     let digest = &blob.digest;
     let hasher = DigestVerifier::for_digest(digest)
         .ok_or_else(|| RegistryError::Content(format!("unsupported digest algorithm {digest:?}")))?;

@@ -7,7 +7,7 @@ use super::{
     transport::RegistryRequest,
 };
 use crate::image::{
-    document::{MAX_DOCUMENT_BYTES, OciDocument, architecture, decode},
+    document::{MAX_DOCUMENT_BYTES, ManifestOrIndex, architecture, decode},
     layer::format_digest,
 };
 
@@ -25,7 +25,7 @@ pub(crate) struct ResolvedReference {
     /// The image's digest, which is the index digest for a multi-platform image.
     pub(crate) digest: String,
     /// The manifest or index, if resolving had to fetch it.
-    document: Option<OciDocument>,
+    document: Option<ManifestOrIndex>,
 }
 
 impl RepositoryClient<'_> {
@@ -44,7 +44,10 @@ impl RepositoryClient<'_> {
     }
 
     /// Fetches the manifest for the host platform.
-    pub(super) async fn manifest(&self, resolved: ResolvedReference) -> Result<OciDocument, RegistryError> {
+    pub(super) async fn manifest(
+        &self,
+        resolved: ResolvedReference,
+    ) -> Result<ManifestOrIndex, RegistryError> {
         let ResolvedReference { mut digest, document: mut fetched } = resolved;
         for _ in 0..MAX_INDEX_DEPTH {
             let document = match fetched.take() {
@@ -65,7 +68,7 @@ impl RepositoryClient<'_> {
         Err(RegistryError::Content(format!("more than {MAX_INDEX_DEPTH} nested indexes")))
     }
 
-    async fn fetch_by_digest(&self, digest: &str) -> Result<OciDocument, RegistryError> {
+    async fn fetch_by_digest(&self, digest: &str) -> Result<ManifestOrIndex, RegistryError> {
         let limits = &self.transport.limits;
         match with_retries(limits, || self.fetch_manifest(digest, Some(digest))).await {
             // The image exists, but one of the manifests it references is missing.
@@ -120,7 +123,7 @@ impl RepositoryClient<'_> {
             verify_digest("manifest", &body, expected)?;
         }
         let digest = expected.unwrap_or_else(|| digest_of(&body));
-        let document: OciDocument =
+        let document: ManifestOrIndex =
             decode(&body).map_err(|error| RegistryError::Content(format!("manifest {digest}: {error}")))?;
         match (document.schema_version, document.config.is_some(), document.manifests.is_empty()) {
             (1, ..) => {

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use super::{BlobDownload, RegistryError, RepositoryClient, ResolvedReference};
-use crate::image::document::OciDocument;
+use crate::image::document::ManifestOrIndex;
 
 /// The endpoints for one pull. Each fetch tries them in order, starting with the endpoint that resolved the
 /// image reference.
@@ -38,7 +38,7 @@ impl<'a> PullEndpoints<'a> {
     pub(crate) async fn manifest_and_config(
         &self,
         resolved: ResolvedReference,
-    ) -> Result<(OciDocument, Vec<u8>), RegistryError> {
+    ) -> Result<(ManifestOrIndex, Vec<u8>), RegistryError> {
         let mut errors = EndpointErrors::default();
         for repository in self.remaining() {
             let described = async {

@@ -1,8 +1,8 @@
 //! Adds the pod interfaces to firewalld's `trusted` zone. firewalld drops such runtime changes on every reload.
 
-use super::{Finding, FirewallAction, command};
+use super::{FirewallAction, FirewallState, command};
 
-pub(super) async fn reconcile(prefix: &str, has_interfaces: bool, action: FirewallAction) -> Finding {
+pub(super) async fn reconcile(prefix: &str, has_interfaces: bool, action: FirewallAction) -> FirewallState {
     let change = |verb| format!("--{verb}-interface={prefix}+");
     let command = async |verb| command::run("firewall-cmd", &["--zone=trusted", &change(verb)], "").await;
     let is_open = match (action, has_interfaces) {
@@ -12,8 +12,8 @@ pub(super) async fn reconcile(prefix: &str, has_interfaces: bool, action: Firewa
     };
     let firewall = "firewalld".to_owned();
     match is_open {
-        Ok(true) => Finding::Open { firewall, rules: format!("{prefix}+ is in the zone trusted") },
-        closed => Finding::Blocked {
+        Ok(true) => FirewallState::Open { firewall, rules: format!("{prefix}+ is in the zone trusted") },
+        closed => FirewallState::Blocked {
             firewall,
             can_open: true,
             cause: closed.err().unwrap_or_default(),

@@ -5,7 +5,7 @@ mod tests;
 
 use ipnet::IpNet;
 
-use super::{Finding, FirewallAction, command};
+use super::{FirewallAction, FirewallState, command};
 use crate::network::family::IpFamily;
 
 /// The comment that identifies the pod network's rules.
@@ -38,11 +38,16 @@ pub(super) async fn reconcile(
     prefix: &str,
     pods: &[IpNet],
     action: FirewallAction,
-) -> Option<Finding> {
+) -> Option<FirewallState> {
     let plain = variant.split('-').next().unwrap_or(variant);
     let blocked = |firewall: &str, cause, rules: &[String]| {
         let commands: Vec<_> = rules.iter().map(|rule| format!("{plain} -I {rule} -j ACCEPT")).collect();
-        Finding::Blocked { firewall: firewall.to_owned(), can_open: true, cause, remedy: commands.join("; ") }
+        FirewallState::Blocked {
+            firewall: firewall.to_owned(),
+            can_open: true,
+            cause,
+            remedy: commands.join("; "),
+        }
     };
     let listing = match command::run(variant, &["-w", "-S"], "").await {
         Ok(listing) => listing,
@@ -68,9 +73,10 @@ pub(super) async fn reconcile(
         FirewallAction::Inspect if !needed.iter().all(|rule| table.accepts(rule)) => {
             Some(blocked(name, String::new(), &needed))
         }
-        _ => {
-            Some(Finding::Open { firewall: name.to_owned(), rules: format!("accepts {}", needed.join(", ")) })
-        }
+        _ => Some(FirewallState::Open {
+            firewall: name.to_owned(),
+            rules: format!("accepts {}", needed.join(", ")),
+        }),
     }
 }
 

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | iptables ([and ip6tables](Firewall::with_ipv6)), legacy or nft, as used by Docker and ufw | adds `INPUT -i`, `FORWARD -i`, `FORWARD -o` and `OUTPUT -o` accept rules to chains that can drop, after the administrator's rules and before the final drop |
 //! | firewalld | adds the pod interfaces to the `trusted` zone in the runtime configuration |
-//! | any other nftables chain with `policy drop` | none, because its owner would overwrite the change; [`Finding::Blocked`] lists the commands to run |
+//! | any other nftables chain with `policy drop` | none, because its owner would overwrite the change; [`FirewallState::Blocked`] lists the commands to run |
 //!
 //! A firewall can be reloaded or enabled at any time, so call [`Firewall::open`] every few seconds. It
 //! changes nothing if the rules are already in place.
@@ -30,7 +30,7 @@ use tables::DetectedFirewalls;
 /// The state of one host firewall with respect to pod traffic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Finding {
+pub enum FirewallState {
     /// The firewall allows pod traffic.
     Open {
         /// The firewall's name, such as `ufw`.
@@ -51,7 +51,11 @@ pub enum Finding {
     },
 }
 
-impl fmt::Display for Finding {
+#[doc(hidden)]
+#[deprecated(note = "renamed to `FirewallState`")]
+pub use self::FirewallState as Finding;
+
+impl fmt::Display for FirewallState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Open { firewall, rules } => write!(f, "{firewall}: {rules}"),
@@ -79,7 +83,7 @@ pub struct Firewall {
     ipv6: bool,
     pods: Vec<IpNet>,
     /// The cached result of `open`, with the nftables generation it is valid for.
-    cached_findings: Mutex<Option<(u32, Vec<Finding>)>>,
+    cached_findings: Mutex<Option<(u32, Vec<FirewallState>)>>,
 }
 
 impl Firewall {
@@ -111,8 +115,8 @@ impl Firewall {
     /// the host has.
     ///
     /// # Errors
-    /// Fails if nftables cannot be read. A firewall that rejects the change is reported as [`Finding::Blocked`].
-    pub async fn open(&self) -> Result<Vec<Finding>> {
+    /// Fails if nftables cannot be read. A firewall that rejects the change is reported as [`FirewallState::Blocked`].
+    pub async fn open(&self) -> Result<Vec<FirewallState>> {
         let mut cached = self.cached_findings.lock().await;
         let generation = tables::generation()?;
         // Legacy iptables has no ruleset generation counter, so the cached firewall state cannot be used with it.
@@ -123,8 +127,7 @@ impl Firewall {
             return Ok(findings.clone());
         }
         let findings = self.reconcile(FirewallAction::Open).await?;
-        let failed =
-            |finding: &Finding| matches!(finding, Finding::Blocked { cause, .. } if !cause.is_empty());
+        let failed = |finding: &FirewallState| matches!(finding, FirewallState::Blocked { cause, .. } if !cause.is_empty());
         *cached = (!findings.iter().any(failed)).then(|| (generation, findings.clone()));
         Ok(findings)
     }
@@ -133,7 +136,7 @@ impl Firewall {
     ///
     /// # Errors
     /// Fails if nftables cannot be read.
-    pub async fn inspect(&self) -> Result<Vec<Finding>> {
+    pub async fn inspect(&self) -> Result<Vec<FirewallState>> {
         self.reconcile(FirewallAction::Inspect).await
     }
 
@@ -144,7 +147,7 @@ impl Firewall {
     pub async fn cleanup(&self) -> Result<()> {
         *self.cached_findings.lock().await = None;
         self.reconcile(FirewallAction::Close).await?.into_iter().try_for_each(|finding| match finding {
-            Finding::Blocked { firewall, cause, .. } if !cause.is_empty() => {
+            FirewallState::Blocked { firewall, cause, .. } if !cause.is_empty() => {
                 Err(kube_node_seam::Error::Failed(format!(
                     "remove the pod network's rules from {firewall}: {cause}"
                 )))
@@ -153,7 +156,7 @@ impl Firewall {
         })
     }
 
-    async fn reconcile(&self, action: FirewallAction) -> Result<Vec<Finding>> {
+    async fn reconcile(&self, action: FirewallAction) -> Result<Vec<FirewallState>> {
         let (tables, mut findings) = (DetectedFirewalls::read(&self.prefix)?, Vec::new());
         for family in self.families(action) {
             let pods = family.filter_cidrs(&self.pods);

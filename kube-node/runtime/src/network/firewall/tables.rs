@@ -2,7 +2,7 @@
 
 use kube_node_seam::{Error, Result};
 
-use super::Finding;
+use super::FirewallState;
 use crate::network::family::IpFamily;
 use crate::network::netlink::{NetlinkSocket, NetlinkSubsystem};
 use crate::network::nft::{self, BaseChain, NetfilterHook};
@@ -65,7 +65,7 @@ impl DropPolicyChain {
         self.0.family == nft::IPV6
     }
 
-    pub(super) fn finding(&self, prefix: &str) -> Finding {
+    pub(super) fn finding(&self, prefix: &str) -> FirewallState {
         let BaseChain { family, table, name, hook, .. } = &self.0;
         let family = match *family {
             nft::IPV4 => "ip",
@@ -80,7 +80,7 @@ impl DropPolicyChain {
         };
         let commands = keys.iter().map(|key| format!("nft 'insert rule {chain} {key} \"{prefix}*\" accept'"));
         let remedy = commands.collect::<Vec<_>>().join("; ");
-        Finding::Blocked {
+        FirewallState::Blocked {
             firewall: format!("the nftables chain {chain}"),
             can_open: false,
             cause: String::new(),

@@ -22,14 +22,14 @@ const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 8);
 /// cluster IPs. Pods also cannot reach a node whose only address is 127.0.0.1.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Fallbacks {
-    /// Whether to assign [`Fallbacks::ADDRESS`] to the host. Defaults to false.
+pub struct LoopbackFallbacks {
+    /// Whether to assign [`LoopbackFallbacks::ADDRESS`] to the host. Defaults to false.
     pub address: bool,
     /// The CIDRs to add routes for, each with the source address to use. Defaults to none.
     pub routes: Vec<(IpNet, IpAddr)>,
 }
 
-impl Fallbacks {
+impl LoopbackFallbacks {
     /// The node IP for a host without any other address: the RFC 7600 dummy address, which no network uses.
     pub const ADDRESS: IpAddr = IpAddr::V4(ADDRESS);
     /// The route protocol number that identifies the fallback routes.
@@ -112,7 +112,7 @@ fn next_hop_attributes(
 /// Builds a fallback route with the highest metric, so that any other route to the same CIDR wins.
 fn fallback_route(to: IpNet) -> RouteMessage {
     let mut message = route(to, RouteType::Unicast, RouteScope::Link);
-    message.header.protocol = RouteProtocol::Other(Fallbacks::ROUTE_PROTOCOL);
+    message.header.protocol = RouteProtocol::Other(LoopbackFallbacks::ROUTE_PROTOCOL);
     message.attributes.push(RouteAttribute::Priority(u32::MAX));
     message
 }

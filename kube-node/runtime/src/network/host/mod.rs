@@ -1,7 +1,7 @@
 //! The host's own networks, which cluster CIDRs must not overlap.
 //!
 //! [`HostNetwork::read`] queries the kernel and needs no privileges; the other methods do no I/O.
-//! [`Fallbacks`] gives a host without a network what a cluster needs: a node IP and a route to Services.
+//! [`LoopbackFallbacks`] gives a host without a network what a cluster needs: a node IP and a route to Services.
 
 mod fallbacks;
 mod read;
@@ -13,7 +13,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::IpNet;
 
-pub use fallbacks::Fallbacks;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `LoopbackFallbacks`")]
+pub use self::LoopbackFallbacks as Fallbacks;
+pub use fallbacks::LoopbackFallbacks;
 
 /// The name prefixes of pod network interfaces, whether built-in or from a CNI plugin.
 const POD_INTERFACE_PREFIXES: [&str; 8] = ["kube", "cni", "veth", "flannel", "cali", "cilium", "lxc", "tunl"];

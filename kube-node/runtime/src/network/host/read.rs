@@ -12,7 +12,9 @@ use netlink_packet_route::RouteNetlinkMessage as Message;
 use netlink_packet_route::address::{AddressAttribute, AddressMessage, AddressScope};
 use netlink_packet_route::route::{RouteAttribute, RouteMessage, RouteProtocol, RouteType};
 
-use super::{Fallbacks, HostNetwork, MIN_PREFIX_LEN, Network, POD_INTERFACE_PREFIXES, starts_with_any};
+use super::{
+    HostNetwork, LoopbackFallbacks, MIN_PREFIX_LEN, Network, POD_INTERFACE_PREFIXES, starts_with_any,
+};
 use crate::network::MESH_ROUTES;
 use crate::network::link::ip;
 use crate::network::netlink::{NetlinkSocket, NetlinkSubsystem};
@@ -72,7 +74,8 @@ impl HostNetworkReader<'_> {
             })
         };
         let address = find(true).or_else(|| find(false)).filter(|address| is_routable(*address))?;
-        (message.header.scope == AddressScope::Universe && address != Fallbacks::ADDRESS).then_some(())?;
+        (message.header.scope == AddressScope::Universe && address != LoopbackFallbacks::ADDRESS)
+            .then_some(())?;
         let address = IpNet::new(address, message.header.prefix_len).ok()?;
         let interface = self.interface_name(message.header.index)?;
         self.host.networks.push(Network::Address(address, interface));
@@ -81,8 +84,9 @@ impl HostNetworkReader<'_> {
 
     fn add_route(&mut self, message: &RouteMessage) -> Option<()> {
         let header = &message.header;
-        let is_ours =
-            [MESH_ROUTES, Fallbacks::ROUTE_PROTOCOL].map(RouteProtocol::Other).contains(&header.protocol);
+        let is_ours = [MESH_ROUTES, LoopbackFallbacks::ROUTE_PROTOCOL]
+            .map(RouteProtocol::Other)
+            .contains(&header.protocol);
         (header.kind == RouteType::Unicast && !is_ours).then_some(())?;
         let (mut to, mut via) = (None, None);
         for attribute in &message.attributes {

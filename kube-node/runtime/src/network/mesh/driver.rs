@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::machine::MeshPeer;
-use super::{Applied, MeshConfig, Mode, Router};
+use super::{MeshConfig, Mode, RouteSyncResult, Router};
 use crate::network::family::IpFamily;
 
 /// Each node's routing information per IP family, by node name.
@@ -76,7 +76,7 @@ impl Mesh {
     }
 
     async fn sync_loop(self) {
-        let mut last = <[Applied; 2]>::default();
+        let mut last = <[RouteSyncResult; 2]>::default();
         // Do not watch Nodes when routing is disabled.
         if self.config.mode == Mode::None {
             loop {
@@ -107,7 +107,7 @@ impl Mesh {
     async fn sync_routes(
         &self,
         nodes_by_name: &MeshPeersByNode,
-        last: &mut [Applied; 2],
+        last: &mut [RouteSyncResult; 2],
     ) -> std::time::Duration {
         let mut resync_after = self.config.audit;
         for (family, last) in self.config.families().zip(last) {
@@ -127,7 +127,7 @@ impl Mesh {
     }
 }
 
-fn log_changes(applied: &Applied, last: &Applied) {
+fn log_changes(applied: &RouteSyncResult, last: &RouteSyncResult) {
     if applied.added + applied.removed > 0 {
         tracing::info!(applied.added, applied.removed, "updated the routes to other nodes' pod CIDRs");
     }

@@ -15,7 +15,7 @@ const FAKE_RUNTIME_PREFIX: &str = "fake://";
 /// A node's IPv4 address and pod CIDRs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Machine {
+pub struct MeshNode {
     /// The node IP that other nodes connect to.
     pub address: Ipv4Addr,
     /// The node's pod CIDRs.
@@ -24,7 +24,7 @@ pub struct Machine {
     pub created: Option<Timestamp>,
 }
 
-impl Machine {
+impl MeshNode {
     /// Creates a node's routing information from its node IP and pod CIDRs.
     #[must_use]
     pub fn new(address: Ipv4Addr, ranges: Vec<Ipv4Net>) -> Self {
@@ -58,8 +58,8 @@ pub(super) struct MeshPeer {
 /// The nodes of one IP family, by name.
 pub(super) type MeshPeers = BTreeMap<String, MeshPeer>;
 
-impl From<&Machine> for MeshPeer {
-    fn from(machine: &Machine) -> Self {
+impl From<&MeshNode> for MeshPeer {
+    fn from(machine: &MeshNode) -> Self {
         let ranges = machine.ranges.iter().copied().map(IpNet::V4).collect();
         Self { address: machine.address.into(), ranges, created: machine.created }
     }
@@ -101,7 +101,7 @@ mod tests {
 
     fn check(spec: &Value, status: &Value, expected: &str) {
         let node = serde_json::from_value(json!({"spec": spec, "status": status})).unwrap();
-        let found = Machine::of(&node).map(|machine| {
+        let found = MeshNode::of(&node).map(|machine| {
             let ranges: Vec<_> = machine.ranges.iter().map(ToString::to_string).collect();
             format!("{} {}", machine.address, ranges.join(" "))
         });

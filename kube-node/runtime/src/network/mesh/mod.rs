@@ -1,7 +1,7 @@
 //! Routes pod traffic between a cluster's nodes.
 //!
 //! [`Mesh`] watches Nodes and maintains the local node's routes to the pods on all other nodes. [`Router`]
-//! performs one sync from a list of [`Machine`]s and needs no cluster. Pod source IPs are preserved, so that
+//! performs one sync from a list of [`MeshNode`]s and needs no cluster. Pod source IPs are preserved, so that
 //! NetworkPolicies and logs on the other node see the real client.
 //!
 //! ```no_run
@@ -49,7 +49,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `config` | [`MeshConfig`], [`Mode`] |
-//! | `machine` | [`Machine`]: the Node fields that routing needs |
+//! | `machine` | [`MeshNode`]: the Node fields that routing needs |
 //! | `plan`, `cidr_validator` | the desired state and pod CIDR validation (no I/O) |
 //! | `entry` | routes, neighbour entries and FDB entries, and their diff (no I/O) |
 //! | `message`, `kernel` | netlink messages and the netlink client |
@@ -69,7 +69,13 @@ mod rules;
 #[cfg(test)]
 mod tests;
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `MeshNode`")]
+pub use self::MeshNode as Machine;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `RouteSyncResult`")]
+pub use self::RouteSyncResult as Applied;
 pub use config::{MeshConfig, Mode};
 pub use driver::Mesh;
-pub use machine::Machine;
-pub use router::{Applied, Router};
+pub use machine::MeshNode;
+pub use router::{RouteSyncResult, Router};

@@ -12,7 +12,7 @@ use super::kernel::{RtnetlinkClient, VxlanLookupResult};
 use super::machine::MeshPeers;
 use super::plan::{NodeIpReachability, plan, pod_mtu};
 use super::rules::{MeshNftTable, rules};
-use super::{Machine, MeshConfig, Mode};
+use super::{MeshConfig, MeshNode, Mode};
 use crate::network::family::IpFamily;
 
 /// The standard Ethernet MTU.
@@ -21,7 +21,7 @@ const ETHERNET_MTU: u32 = 1500;
 /// The outcome of one route sync.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Applied {
+pub struct RouteSyncResult {
     /// The number of routes, neighbour entries and FDB entries that were added or changed.
     pub added: usize,
     /// The number of routes, neighbour entries and FDB entries that were removed.
@@ -57,12 +57,12 @@ impl Router {
     ///
     /// # Errors
     /// Returns the first kernel error. All other changes are still applied.
-    pub async fn apply(&self, machines: &BTreeMap<String, Machine>) -> Result<Applied> {
+    pub async fn apply(&self, machines: &BTreeMap<String, MeshNode>) -> Result<RouteSyncResult> {
         let peers = machines.iter().map(|(name, machine)| (name.clone(), machine.into()));
         self.apply_family(IpFamily::V4, peers.collect()).await
     }
 
-    pub(super) async fn apply_family(&self, family: IpFamily, peers: MeshPeers) -> Result<Applied> {
+    pub(super) async fn apply_family(&self, family: IpFamily, peers: MeshPeers) -> Result<RouteSyncResult> {
         self.run_blocking(family, move |config, table| reconcile(config, family, table, &peers)).await
     }
 
@@ -111,7 +111,7 @@ fn reconcile(
     family: IpFamily,
     table: &MeshNftTable,
     peers: &MeshPeers,
-) -> Result<Applied> {
+) -> Result<RouteSyncResult> {
     let kernel = RtnetlinkClient::open(config.host_netns.as_deref(), family)?;
     let own = peers.get(&config.node_name).map(|own| kernel.mtu_at(own.address)).transpose()?;
     let mut noarp_links = BTreeMap::new();
@@ -133,7 +133,7 @@ fn reconcile(
         Ok(tunnel) => (tunnel, None),
         Err(error) => (None, Some(error)),
     };
-    let mut applied = Applied { refused: plan.refused, ..Applied::default() };
+    let mut applied = RouteSyncResult { refused: plan.refused, ..RouteSyncResult::default() };
     let desired = plan.entries.iter().filter_map(ForwardingEntry::pod_cidr).collect();
     let (present, foreign) = kernel.list_entries(tunnel, &desired)?;
     for step in diff_entries(&plan.entries, &present) {

@@ -19,8 +19,8 @@ impl<'a> PendingAppArmorTransition<'a> {
         Ok(Self(Some((file.during(|| "open the AppArmor attribute".into())?, name))))
     }
 
-    /// Applies the profile to every later `exec` by this process and its children. Must be called by the
-    /// process that prepared the change.
+    /// Applies the AppArmor profile to every later `exec` by this process and its children. Only the process
+    /// that opened the `/proc` attribute file may call it.
     pub(super) fn apply(self) -> Result<()> {
         let Some((mut file, name)) = self.0 else { return Ok(()) };
         file.write_all(format!("exec {name}").as_bytes())

@@ -11,7 +11,7 @@ use rustix::mount::MountAttrFlags;
 use super::mounts::{self, MountOptions};
 use super::resolve::{PathKind, RootDir};
 use super::{ErrorContext, Result};
-use crate::shim::sys::MountDepth;
+use crate::shim::sys::MountRecursion;
 
 /// Mounts the container's view of its cgroups. With cgroup v2 that is the hierarchy as seen from its cgroup
 /// namespace. With v1, which long lacked namespaces, it is a tmpfs with the container's own cgroup from each
@@ -42,7 +42,7 @@ pub(super) fn mount(
         // controller's hierarchy itself.
         let _exists = symlinkat(target, &dir, name);
     }
-    mounts::add_attributes(dir.as_fd(), MountDepth::Single, access).during(context)
+    mounts::add_attributes(dir.as_fd(), MountRecursion::Single, access).during(context)
 }
 
 fn tmpfs_options() -> MountOptions {
@@ -52,8 +52,8 @@ fn tmpfs_options() -> MountOptions {
 fn bind_hierarchy(dir: &OwnedFd, hierarchy: &Path, group: &Path, access: MountAttrFlags) -> Result<()> {
     let context = || format!("mount cgroup {}", group.display());
     let Some(name) = hierarchy.file_name() else { return Ok(()) };
-    let tree = mounts::clone_tree(group, MountDepth::Recursive).during(context)?;
-    mounts::add_attributes(tree.as_fd(), MountDepth::Recursive, access).during(context)?;
+    let tree = mounts::clone_tree(group, MountRecursion::Recursive).during(context)?;
+    mounts::add_attributes(tree.as_fd(), MountRecursion::Recursive, access).during(context)?;
     mkdirat(dir, name, Mode::from_raw_mode(0o755)).during(context)?;
     let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let target = openat(dir, name, flags, Mode::empty()).during(context)?;

@@ -15,7 +15,7 @@ use super::mounts::{self, MountOptions};
 use super::resolve::RootDir;
 use super::rootfs::RootfsConfig;
 use crate::shim::protocol::Overlay;
-use crate::shim::sys::MountDepth;
+use crate::shim::sys::MountRecursion;
 
 /// The layers directory, with file ownership as the container should see it.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ impl LayersDir {
     pub(super) fn open(plan: &RootfsConfig<'_>) -> io::Result<Self> {
         let Some(users) = plan.users else { return Ok(Self(plan.layers.to_owned())) };
         let (mapped, mount_point) =
-            (mounts::clone_tree(plan.layers, MountDepth::Single)?, plan.bundle.join("layers"));
+            (mounts::clone_tree(plan.layers, MountRecursion::Single)?, plan.bundle.join("layers"));
         users.idmap_mount(&mapped)?;
         fs::create_dir_all(&mount_point)?;
         mounts::attach(&mapped, RootDir::open(&mount_point)?.fd())?;
@@ -62,7 +62,7 @@ impl LayersDir {
         let sub_path = RootDir::open(&mount_point)?
             .find(&volume.source)?
             .ok_or_else(|| io::Error::other("the image has no such path"))?;
-        let tree = mounts::clone_at(sub_path.as_fd(), MountDepth::Single)?;
+        let tree = mounts::clone_at(sub_path.as_fd(), MountRecursion::Single)?;
         unmount(&mount_point, UnmountFlags::DETACH)?;
         Ok(tree)
     }

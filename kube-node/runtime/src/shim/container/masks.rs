@@ -9,7 +9,7 @@ use rustix::mount::MountAttrFlags;
 use super::mounts::{self, MountOptions};
 use super::resolve::RootDir;
 use super::{ErrorContext, Result};
-use crate::shim::sys::MountDepth;
+use crate::shim::sys::MountRecursion;
 
 /// Masks each existing path with an empty directory or `/dev/null`.
 pub(super) fn mask(root: &RootDir, paths: &[PathBuf]) -> Result<()> {
@@ -31,7 +31,7 @@ pub(super) fn empty_tmpfs() -> std::io::Result<OwnedFd> {
 
 /// Returns a detached bind mount of the host's `/dev/null`, because the container's may have been replaced.
 fn host_dev_null() -> std::io::Result<OwnedFd> {
-    let tree = mounts::clone_tree(Path::new("/dev/null"), MountDepth::Single)?;
+    let tree = mounts::clone_tree(Path::new("/dev/null"), MountRecursion::Single)?;
     let stat = fstat(&tree)?;
     let is_null = FileType::from_raw_mode(stat.st_mode) == FileType::CharacterDevice
         && (major(stat.st_rdev), minor(stat.st_rdev)) == (1, 3);
@@ -43,8 +43,8 @@ pub(super) fn make_read_only(root: &RootDir, paths: &[PathBuf]) -> Result<()> {
     for path in paths {
         let context = || format!("make {} read-only", path.display());
         let Some(target) = root.find(path).during(context)? else { continue };
-        let tree = mounts::clone_at(target.as_fd(), MountDepth::Recursive).during(context)?;
-        mounts::add_attributes(tree.as_fd(), MountDepth::Recursive, MountAttrFlags::MOUNT_ATTR_RDONLY)
+        let tree = mounts::clone_at(target.as_fd(), MountRecursion::Recursive).during(context)?;
+        mounts::add_attributes(tree.as_fd(), MountRecursion::Recursive, MountAttrFlags::MOUNT_ATTR_RDONLY)
             .during(context)?;
         mounts::attach(&tree, &target).during(context)?;
     }

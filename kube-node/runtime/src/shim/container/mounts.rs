@@ -14,7 +14,7 @@ use rustix::mount::{
 
 use super::resolve::{PathKind, RootDir};
 use super::{ErrorContext, Result};
-use crate::shim::sys::{MountAttrChange, MountDepth, change_mount};
+use crate::shim::sys::{MountAttrChange, MountRecursion, change_mount};
 
 /// The parsed options of a mount.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -102,22 +102,25 @@ pub(super) fn propagation_flag(propagation: Propagation) -> u64 {
 }
 
 /// Clones the host's mount tree at `path` as a detached mount.
-pub(super) fn clone_tree(path: &Path, depth: MountDepth) -> io::Result<OwnedFd> {
+pub(super) fn clone_tree(path: &Path, depth: MountRecursion) -> io::Result<OwnedFd> {
     let mut flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
-    flags.set(OpenTreeFlags::AT_RECURSIVE, depth == MountDepth::Recursive);
+    flags.set(OpenTreeFlags::AT_RECURSIVE, depth == MountRecursion::Recursive);
     Ok(open_tree(CWD, path, flags)?)
 }
 
 /// Clones the host source of a bind mount as a detached mount.
 pub(super) fn clone_bind_source(mount: &Mount, options: &MountOptions) -> io::Result<OwnedFd> {
-    clone_tree(&mount.source, if options.non_recursive { MountDepth::Single } else { MountDepth::Recursive })
+    clone_tree(
+        &mount.source,
+        if options.non_recursive { MountRecursion::Single } else { MountRecursion::Recursive },
+    )
 }
 
 /// Clones the mount tree at an open file descriptor as a detached mount.
-pub(super) fn clone_at(fd: BorrowedFd<'_>, depth: MountDepth) -> io::Result<OwnedFd> {
+pub(super) fn clone_at(fd: BorrowedFd<'_>, depth: MountRecursion) -> io::Result<OwnedFd> {
     let mut flags =
         OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC | OpenTreeFlags::AT_EMPTY_PATH;
-    flags.set(OpenTreeFlags::AT_RECURSIVE, depth == MountDepth::Recursive);
+    flags.set(OpenTreeFlags::AT_RECURSIVE, depth == MountRecursion::Recursive);
     Ok(open_tree(fd, "", flags)?)
 }
 
@@ -145,7 +148,7 @@ pub(super) fn attach(mount: &OwnedFd, target: impl AsFd) -> io::Result<()> {
 /// Adds `MOUNT_ATTR_*` flags to a mount.
 pub(super) fn add_attributes(
     mount: BorrowedFd<'_>,
-    depth: MountDepth,
+    depth: MountRecursion,
     attributes: MountAttrFlags,
 ) -> io::Result<()> {
     change_mount(mount, depth, MountAttrChange { attributes: attributes.bits(), propagation: 0 })
@@ -170,13 +173,13 @@ pub(super) fn bind(
 fn change_tree(tree: &OwnedFd, options: &MountOptions) -> io::Result<()> {
     let propagation = propagation_flag(options.propagation.unwrap_or(Propagation::Private));
     let all = MountAttrChange { attributes: options.recursive, propagation };
-    change_mount(tree.as_fd(), MountDepth::Recursive, all)?;
+    change_mount(tree.as_fd(), MountRecursion::Recursive, all)?;
     if options.attributes == 0 {
         return Ok(());
     }
     change_mount(
         tree.as_fd(),
-        MountDepth::Single,
+        MountRecursion::Single,
         MountAttrChange { attributes: options.attributes, propagation: 0 },
     )
 }

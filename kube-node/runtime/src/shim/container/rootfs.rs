@@ -16,7 +16,7 @@ use super::mounts::{self, MountOptions};
 use super::resolve::{PathKind, RootDir};
 use super::{ErrorContext, Result, cgroup_view, copy, credentials, devices, hooks, masks, terminal};
 use crate::shim::protocol::Overlay;
-use crate::shim::sys::{self, MountAttrChange, MountDepth, Namespaces, change_mount};
+use crate::shim::sys::{self, MountAttrChange, MountRecursion, Namespaces, change_mount};
 use crate::shim::users::{self, UserNamespace};
 
 /// The inputs for building a container's rootfs.
@@ -161,9 +161,9 @@ fn pivot(root: BorrowedFd<'_>) -> io::Result<()> {
 /// Pivots into the finished rootfs, applying its read-only and propagation settings.
 fn switch_root(root: &RootDir, spec: &Spec) -> io::Result<()> {
     if spec.root.readonly {
-        mounts::add_attributes(root.fd(), MountDepth::Single, MountAttrFlags::MOUNT_ATTR_RDONLY)?;
+        mounts::add_attributes(root.fd(), MountRecursion::Single, MountAttrFlags::MOUNT_ATTR_RDONLY)?;
     }
     pivot(root.fd())?;
     let propagation = mounts::propagation_flag(spec.linux.rootfs_propagation.unwrap_or(Propagation::Private));
-    change_mount(root.fd(), MountDepth::Single, MountAttrChange { attributes: 0, propagation })
+    change_mount(root.fd(), MountRecursion::Single, MountAttrChange { attributes: 0, propagation })
 }

@@ -9,7 +9,7 @@ use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, unlockpt};
 
 use super::mounts;
 use super::resolve::{PathKind, RootDir};
-use crate::shim::sys::MountDepth;
+use crate::shim::sys::MountRecursion;
 
 /// The master and slave ends of a pty.
 #[derive(Debug)]
@@ -38,6 +38,6 @@ pub(super) fn open(root: BorrowedFd<'_>) -> io::Result<PtyPair> {
 /// Bind-mounts the pty at `/dev/console`.
 pub(super) fn mount_console(root: &RootDir, terminal: &PtyPair) -> io::Result<()> {
     let target = root.create(Path::new("/dev/console"), PathKind::File)?;
-    let tree = mounts::clone_at(terminal.slave.as_fd(), MountDepth::Single)?;
+    let tree = mounts::clone_at(terminal.slave.as_fd(), MountRecursion::Single)?;
     mounts::attach(&tree, &target.fd)
 }

@@ -11,7 +11,7 @@ use crate::shim::conn::ShimConnectionKind;
 use crate::shim::container::{self, ExecTarget};
 use crate::shim::forward::PortForward;
 use crate::shim::log::CriLogWriter;
-use crate::shim::protocol::{ContainerReport, Event, Reply, Request, StartContainer, StartExec, Streams};
+use crate::shim::protocol::{Event, Reply, Request, ShimContainerStatus, StartContainer, StartExec, Streams};
 use crate::shim::task::ShimProcess;
 
 impl ShimServer {
@@ -78,7 +78,12 @@ impl ShimServer {
         self.tasks.insert(task_id, task);
         self.bundles.insert(request.id.clone(), (request.bundle.clone(), request.cgroup.clone()));
         let started_at = Timestamp::now();
-        self.report.containers.push(ContainerReport { id: request.id.clone(), pid, started_at, exit: None });
+        self.report.containers.push(ShimContainerStatus {
+            id: request.id.clone(),
+            pid,
+            started_at,
+            exit: None,
+        });
         // Report success even if a full disk prevents saving the shim's state: the container is running, and
         // an error would make the kubelet start a duplicate.
         let _unsaved = self.save_state();

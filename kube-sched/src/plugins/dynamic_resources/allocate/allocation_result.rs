@@ -11,7 +11,7 @@ use k8s_openapi::api::resource::v1::{
 use super::super::DeviceFeatures;
 use super::requests::{ParsedClaim, RequestAlternative};
 use crate::selector::single_node_selector;
-use crate::snapshot::{Device, PoolId, Reachable, Slice};
+use crate::snapshot::{Device, DeviceNodeAccess, PoolId, Slice};
 
 /// A device selected for a request, as the indices of the device among the node's candidates, of the request,
 /// and of its subrequest.
@@ -108,10 +108,10 @@ fn node_selector(chosen: &[ChosenDevice<'_>]) -> Result<Option<NodeSelector>, St
     let mut all = NodeSelectorTerm::default();
     for (_, _, slice, device) in chosen {
         let reachable =
-            if slice.reachable == Reachable::PerDevice { &device.reachable } else { &slice.reachable };
+            if slice.reachable == DeviceNodeAccess::PerDevice { &device.reachable } else { &slice.reachable };
         let selector = match reachable {
-            Reachable::Node(name) => return Ok(Some(single_node_selector(name))),
-            Reachable::Selector(selector) => selector,
+            DeviceNodeAccess::Node(name) => return Ok(Some(single_node_selector(name))),
+            DeviceNodeAccess::Selector(selector) => selector,
             _ => continue,
         };
         match selector.node_selector_terms.as_slice() {

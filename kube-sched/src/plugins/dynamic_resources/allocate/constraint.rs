@@ -3,7 +3,7 @@
 use k8s_openapi::api::resource::v1::DeviceConstraint;
 
 use super::requests::RequestAlternative;
-use crate::snapshot::{DeviceFacts, Fact};
+use crate::snapshot::{DeviceAttributeValue, DeviceFacts};
 
 /// Requires an attribute to have the same value on all devices, or a distinct value on each.
 #[derive(Debug)]
@@ -29,19 +29,20 @@ impl<'a> AttributeConstraint<'a> {
         self.requests.is_empty() || alternative.is_named_in(self.requests)
     }
 
-    fn value<'d>(&self, device: &'d DeviceFacts) -> Option<&'d Fact> {
+    fn value<'d>(&self, device: &'d DeviceFacts) -> Option<&'d DeviceAttributeValue> {
         device.attributes.find(self.domain, self.id)
     }
 }
 
 /// The attribute values of the devices allocated so far under one constraint.
 #[derive(Debug, Clone, Default)]
-pub(super) struct AllocatedAttributeValues<'d>(Vec<&'d Fact>);
+pub(super) struct AllocatedAttributeValues<'d>(Vec<&'d DeviceAttributeValue>);
 
 impl<'d> AllocatedAttributeValues<'d> {
     /// Adds a device if the constraint still holds with it, and returns whether it does.
     pub(super) fn try_push(&mut self, constraint: &AttributeConstraint<'_>, device: &'d DeviceFacts) -> bool {
-        let Some(value) = constraint.value(device).filter(|value| **value != Fact::Unknown) else {
+        let Some(value) = constraint.value(device).filter(|value| **value != DeviceAttributeValue::Unknown)
+        else {
             return false;
         };
         let holds = self.0.is_empty() || self.0.contains(&value) != constraint.is_distinct;

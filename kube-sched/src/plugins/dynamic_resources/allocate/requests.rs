@@ -9,7 +9,7 @@ use kube_ctrl_informer::Field;
 
 use super::super::selector::{CompiledSelector, SelectorCache};
 use super::constraint::AttributeConstraint;
-use crate::snapshot::{DeviceFacts, Devices, Fact, claim_key};
+use crate::snapshot::{DeviceAttributeValue, DeviceFacts, Devices, claim_key};
 
 /// A ResourceClaim with its parsed requests and constraints.
 #[derive(Debug)]
@@ -215,7 +215,9 @@ impl<'a> RequestAlternative<'a> {
         self.capacity.iter().flat_map(|capacity| capacity.requests.iter().flatten()).all(
             |(name, requested)| {
                 let (domain, id) = name.split_once('/').unwrap_or((&device.driver, name));
-                let Some(Fact::Quantity(available)) = device.capacity.find(domain, id) else { return false };
+                let Some(DeviceAttributeValue::Quantity(available)) = device.capacity.find(domain, id) else {
+                    return false;
+                };
                 parse_nanos(&requested.0).is_some_and(|requested| requested <= *available)
             },
         )

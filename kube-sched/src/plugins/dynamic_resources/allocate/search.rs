@@ -9,7 +9,7 @@ use super::counters::AvailableCounters;
 use super::requests::{AllocationMode, ParsedClaim, RequestAlternative};
 use super::{AllocationError, MAX_RESULTS};
 use crate::node::NodeInfo;
-use crate::snapshot::{Device, Devices, Pool, PoolId, Reachable, Slice};
+use crate::snapshot::{Device, DeviceNodeAccess, Devices, Pool, PoolId, Slice};
 
 /// The cost of trying to allocate one device, in CEL cost units.
 const DEVICE_ATTEMPT_COST: u64 = 10;
@@ -435,7 +435,7 @@ fn accessible_devices<'a>(
     features: DeviceFeatures,
     node: &NodeInfo,
 ) -> Option<Vec<&'a Device>> {
-    if slice.reachable != Reachable::PerDevice {
+    if slice.reachable != DeviceNodeAccess::PerDevice {
         return slice.reachable.from_node(node).then(|| slice.devices.iter().collect());
     }
     let accessible = slice.devices.iter().filter(|device| device.reachable.from_node(node));

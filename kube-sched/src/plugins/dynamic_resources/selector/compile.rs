@@ -2,10 +2,10 @@
 
 use std::sync::{Arc, LazyLock};
 
-use kube_api_cel::{Environment, Foreign, ForeignPosition, Program, Scope, Type, Value};
+use kube_api_cel::{Environment, ForeignObject, ForeignPosition, Program, Scope, Type, Value};
 
 use super::DeviceSelector;
-use crate::snapshot::{DeviceFacts, Fact, Facts};
+use crate::snapshot::{DeviceAttributeMap, DeviceAttributeValue, DeviceFacts};
 
 /// The numeric tags that identify the `attributes` and `capacity` fields of the CEL `device` variable.
 const ATTRIBUTES: u8 = 1;
@@ -39,7 +39,7 @@ impl DeviceSelector for CelSelector {
 }
 
 impl DeviceFacts {
-    fn part(&self, place: &ForeignPosition) -> Option<&Facts> {
+    fn part(&self, place: &ForeignPosition) -> Option<&DeviceAttributeMap> {
         match place.part {
             ATTRIBUTES => Some(&self.attributes),
             CAPACITY => Some(&self.capacity),
@@ -50,7 +50,7 @@ impl DeviceFacts {
 
 /// Exposes a device to CEL expressions: the `device` variable itself, its `attributes` or `capacity` map by
 /// domain, or the possibly empty map of one domain.
-impl Foreign for DeviceFacts {
+impl ForeignObject for DeviceFacts {
     fn type_name(&self, place: &ForeignPosition) -> &'static str {
         if self.part(place).is_some() { "map" } else { "kubernetes.DRADevice" }
     }
@@ -76,13 +76,13 @@ impl Foreign for DeviceFacts {
     }
 }
 
-fn to_cel_value(fact: &Fact) -> Result<Value<'static>, String> {
+fn to_cel_value(fact: &DeviceAttributeValue) -> Result<Value<'static>, String> {
     Ok(match fact {
-        Fact::Bool(value) => Value::Bool(*value),
-        Fact::Int(value) => Value::Int(*value),
-        Fact::Text(value) => Value::text(Arc::clone(value)),
-        Fact::Version(text) => Value::version(text)?,
-        Fact::Quantity(amount) => Value::Quantity(*amount),
-        Fact::Unknown => return Err("unsupported attribute value".to_owned()),
+        DeviceAttributeValue::Bool(value) => Value::Bool(*value),
+        DeviceAttributeValue::Int(value) => Value::Int(*value),
+        DeviceAttributeValue::Text(value) => Value::text(Arc::clone(value)),
+        DeviceAttributeValue::Version(text) => Value::version(text)?,
+        DeviceAttributeValue::Quantity(amount) => Value::Quantity(*amount),
+        DeviceAttributeValue::Unknown => return Err("unsupported attribute value".to_owned()),
     })
 }

@@ -62,7 +62,7 @@ enum RpcType {
     Unary,
     /// The server sends a stream of responses.
     ServerStream,
-    /// Both sides send a stream of messages.
+    /// A bidirectional streaming RPC.
     BidiStream,
 }
 

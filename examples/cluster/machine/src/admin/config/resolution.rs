@@ -6,7 +6,7 @@ use kube_cluster_compose::Failure;
 use serde_json::json;
 
 use super::values::flag_values;
-use super::{EffectiveSetting, Origin, cluster_exists};
+use super::{EffectiveSetting, SettingSource, cluster_exists};
 use crate::join::{self, JoinRecord};
 use crate::settings::{self, PublishedSettings};
 use crate::{MachineConfig, Store, ha, node_name, ranges};
@@ -24,7 +24,7 @@ impl ResolvedConfig {
         let configured_values = flag_values(&configured);
         let setting = |value: &String| EffectiveSetting {
             value: value.clone(),
-            origin: Origin::Configuration,
+            origin: SettingSource::Configuration,
             overrides: false,
         };
         let settings = configured_values.iter().map(|(key, value)| (key.clone(), setting(value))).collect();
@@ -35,7 +35,7 @@ impl ResolvedConfig {
         }
         resolution.apply_layer(
             ha::with_membership(resolution.machine.clone())?,
-            &Origin::Cluster { owners: Vec::new() },
+            &SettingSource::Cluster { owners: Vec::new() },
         );
         resolution.merge_cluster_settings().await?;
         for (key, setting) in &mut resolution.settings {
@@ -45,7 +45,7 @@ impl ResolvedConfig {
     }
 
     /// Replaces the configuration with `machine`, and records `origin` as the source of every value that changed.
-    fn apply_layer(&mut self, machine: MachineConfig, origin: &Origin) {
+    fn apply_layer(&mut self, machine: MachineConfig, origin: &SettingSource) {
         for (key, value) in flag_values(&machine) {
             if self.settings.get(&key).is_none_or(|setting| setting.value != value) {
                 self.settings
@@ -55,7 +55,7 @@ impl ResolvedConfig {
         self.machine = machine;
     }
 
-    fn set_origin(&mut self, keys: &[&str], origin: &Origin) {
+    fn set_origin(&mut self, keys: &[&str], origin: &SettingSource) {
         let settings = self.settings.iter_mut().filter(|(key, _)| keys.contains(&key.as_str()));
         settings.for_each(|(_, setting)| setting.origin = origin.clone());
     }
@@ -66,31 +66,31 @@ impl ResolvedConfig {
         let cluster = configured.cluster.clone();
         self.apply_layer(
             MachineConfig { cluster, ..joined.updated_from(&configured)?.apply(configured) },
-            &Origin::Remembered,
+            &SettingSource::Remembered,
         );
-        self.set_origin(&["node-name"], &Origin::Remembered);
-        self.set_origin(&CIDR_FLAGS, &Origin::Cluster { owners: Vec::new() });
+        self.set_origin(&["node-name"], &SettingSource::Remembered);
+        self.set_origin(&CIDR_FLAGS, &SettingSource::Cluster { owners: Vec::new() });
         Ok(())
     }
 
     fn merge_first_machine_state(&mut self) -> Result<(), Failure> {
-        self.apply_layer(join::with_former_settings(self.machine.clone())?, &Origin::Remembered);
+        self.apply_layer(join::with_former_settings(self.machine.clone())?, &SettingSource::Remembered);
         let mut machine = self.machine.clone();
         machine.node.name = Some(node_name::resolve(&machine)?);
         if cluster_exists(&machine) {
-            self.set_origin(&["node-name"], &Origin::FirstStart);
+            self.set_origin(&["node-name"], &SettingSource::FirstStart);
             if let Some(remembered) = ranges::load_saved(&machine)? {
-                self.set_origin(&CIDR_FLAGS, &Origin::FirstStart);
+                self.set_origin(&CIDR_FLAGS, &SettingSource::FirstStart);
                 machine = remembered;
             }
         }
-        self.apply_layer(machine.clone(), &Origin::FirstStart);
+        self.apply_layer(machine.clone(), &SettingSource::FirstStart);
         // The first start replaces a default CIDR that overlaps a host network.
         if !cluster_exists(&machine)
             && let Ok(chosen) = ranges::choose_initial(&machine, drop)
         {
             [machine.ranges.services, machine.ranges.pods, machine.ranges.load_balancers] = chosen;
-            self.apply_layer(machine, &Origin::Configuration);
+            self.apply_layer(machine, &SettingSource::Configuration);
         }
         Ok(())
     }
@@ -104,7 +104,7 @@ impl ResolvedConfig {
             true => settings::resolve(&mut machine, None).await?,
             false => machine.cluster = stored.settings(),
         }
-        self.apply_layer(machine, &Origin::Cluster { owners: Vec::new() });
+        self.apply_layer(machine, &SettingSource::Cluster { owners: Vec::new() });
         self.set_owners(&stored);
         Ok(())
     }
@@ -120,7 +120,7 @@ impl ResolvedConfig {
             // is `@` followed by the API endpoint of the machine that created the cluster.
             let owners = Vec::from_iter(owners.map(|(owner, _)| owner.trim_start_matches('@').to_owned()));
             if !owners.is_empty() {
-                self.set_origin(&[key], &Origin::Cluster { owners });
+                self.set_origin(&[key], &SettingSource::Cluster { owners });
             }
         }
     }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use jiff::Timestamp;
-use kube_cluster_backup::Reason;
+use kube_cluster_backup::BackupReason;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::progress::Progress;
 use kube_store::raft::force_new_cluster;
@@ -34,7 +34,8 @@ impl RecoverExecutor {
                 drop(retry(|| store::open(dir)).await?);
             }
             RecoverStep::BackUp => {
-                let (_, file) = backups::take(dir, &machine.maintenance, Reason::Recovery, None).await?;
+                let (_, file) =
+                    backups::take(dir, &machine.maintenance, BackupReason::Recovery, None).await?;
                 Progress::new().say(&format!("{} is written and verified", file.display()));
             }
             RecoverStep::AdvanceEpoch => _ = fence::advance(dir, Timestamp::now())?,

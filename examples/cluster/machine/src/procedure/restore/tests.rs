@@ -7,8 +7,8 @@ use super::plan::{BackupMetadata, PreflightResults, RestoreStep, RestoreTargetKi
 use super::*;
 use crate::ha::peers::example;
 
-/// Returns the plan input for restoring a backup of node `one` on a machine of the given kind, which is named
-/// `two` unless it is new.
+/// Returns the plan input for restoring node `one`'s backup on node `two`, or on an empty machine if `role`
+/// is `None`.
 fn facts(role: Option<RestoreTargetKind>) -> RestorePlanInput {
     RestorePlanInput {
         role: role.unwrap_or_default(),

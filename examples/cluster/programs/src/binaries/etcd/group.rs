@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kube_cluster_compose::Failure;
 use kube_store::ServerConfig;
-use kube_store::engine::{Engine, Measured};
+use kube_store::engine::{Engine, InstrumentedEngine};
 use kube_store::raft::RaftConfig;
 use tokio_util::sync::CancellationToken;
 
@@ -20,7 +20,7 @@ const DEFAULT_PEER_URL: &str = "http://127.0.0.1:2380";
 /// Runs the cluster member stored in `engine`, initializing it if needed, until `shutdown`.
 pub(crate) async fn serve<E: Engine>(
     settings: EtcdSettings,
-    engine: Measured<E>,
+    engine: InstrumentedEngine<E>,
     clients: Listeners,
     shutdown: CancellationToken,
 ) -> Result<(), Failure> {

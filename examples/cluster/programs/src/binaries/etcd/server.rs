@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kube_cluster_compose::Failure;
-use kube_store::engine::{Engine, LogEngine, Measured};
+use kube_store::engine::{Engine, InstrumentedEngine, LogEngine};
 use kube_store::raft::{RaftStore, force_new_cluster};
 use kube_store::{
     Config, EmbeddedStore, EtcdServer, JsonWebTokens, Keepalive, Member, MemoryStore, ServerConfig,
@@ -79,7 +79,7 @@ async fn serve_on<E: Engine>(
     }
     make_private(&dir)?;
     let opened = tokio::task::spawn_blocking(move || open(&dir));
-    let mut engine = Measured::new(opened.await?.map_err(|error| format!("{dir_name}: {error}"))?);
+    let mut engine = InstrumentedEngine::new(opened.await?.map_err(|error| format!("{dir_name}: {error}"))?);
     MemberRemovedError::check(&settings.data_dir())?;
     let is_member = RaftStore::identity(&engine)?.is_some();
     if is_member && settings.force_new_cluster {

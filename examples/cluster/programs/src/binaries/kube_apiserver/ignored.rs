@@ -1,9 +1,9 @@
 //! Upstream kube-apiserver flags that are accepted but ignored, so that existing manifests work unchanged.
 
-use crate::stock_flags::Ignored;
+use crate::stock_flags::IgnoredFlag;
 
 /// The ignored flags, each with a reason. Every other flag in `upstream.txt` is supported.
-pub(crate) const FLAGS: &[Ignored] = &[
+pub(crate) const FLAGS: &[IgnoredFlag] = &[
     ("admission-control", "use --enable-admission-plugins"),
     ("aggregator-reject-forwarding-redirect", "redirects from aggregated API servers are never followed"),
     ("allow-metric-labels", METRICS),

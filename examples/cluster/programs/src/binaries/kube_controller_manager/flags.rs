@@ -12,7 +12,7 @@ use super::election::LeaderElectionFlags;
 use super::settings::ControllerTuningFlags;
 use super::signers::SignerFlags;
 use super::{ignored, multiplex};
-use crate::accounts::Accounts;
+use crate::accounts::ServiceAccountClients;
 use crate::serving_flags::ServingFlags;
 use crate::{client, stock_flags};
 
@@ -80,7 +80,7 @@ impl ControllerManagerFlags {
         if self.use_service_account_credentials {
             let mut anonymous = cluster.clone();
             anonymous.auth_info = AuthInfo::default();
-            let accounts = Accounts::new(client, multiplex::client(anonymous)?);
+            let accounts = ServiceAccountClients::new(client, multiplex::client(anonymous)?);
             manager = manager.acting_as(move |name| accounts.client(name));
         }
         self.signers.apply(manager)

@@ -1,14 +1,14 @@
 //! Upstream kube-controller-manager flags that are accepted but ignored, so that existing manifests work unchanged.
 
 use crate::serving_flags::IGNORED;
-use crate::stock_flags::Ignored;
+use crate::stock_flags::IgnoredFlag;
 
 /// Returns all ignored flags, each with a reason.
-pub(crate) fn flags() -> Vec<Ignored> {
+pub(crate) fn flags() -> Vec<IgnoredFlag> {
     [IGNORED, CONTROLLER_FLAGS].concat()
 }
 
-const CONTROLLER_FLAGS: &[Ignored] = &[
+const CONTROLLER_FLAGS: &[IgnoredFlag] = &[
     ("cloud-provider", CLOUDS),
     ("cluster-name", "the cluster name is not used"),
     ("configure-cloud-routes", CLOUDS),

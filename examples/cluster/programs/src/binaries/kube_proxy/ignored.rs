@@ -1,9 +1,9 @@
 //! Upstream kube-proxy flags that are accepted but ignored, so that existing manifests work unchanged.
 
-use crate::stock_flags::Ignored;
+use crate::stock_flags::IgnoredFlag;
 
 /// The ignored flags, each with a reason.
-pub(crate) const FLAGS: &[Ignored] = &[
+pub(crate) const FLAGS: &[IgnoredFlag] = &[
     ("config-sync-period", "changes are watched, without a periodic resync"),
     ("feature-gates", "there are no feature gates"),
     ("healthz-port", PORT),

@@ -13,7 +13,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use jiff::Timestamp;
 use kube_api::serve::{METRICS_CONTENT_TYPE, metrics_text};
 use kube_cluster_compose::Failure;
-use kube_netproxy::{Mode, Settings, Status};
+use kube_netproxy::{Mode, ProxySyncStatus, Settings};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
@@ -41,7 +41,7 @@ pub struct HealthAndMetricsServers {
 }
 
 struct HealthHandlerState {
-    status: watch::Receiver<Status>,
+    status: watch::Receiver<ProxySyncStatus>,
     health_timeout: Duration,
     mode: &'static str,
     config: String,
@@ -54,7 +54,11 @@ type TextResponse = (StatusCode, &'static str, String);
 
 impl HealthAndMetricsServers {
     /// Creates the servers for the addresses in `settings`.
-    pub fn new(settings: &Settings, status: watch::Receiver<Status>, mut registry: Registry) -> Self {
+    pub fn new(
+        settings: &Settings,
+        status: watch::Receiver<ProxySyncStatus>,
+        mut registry: Registry,
+    ) -> Self {
         let (healthz, livez) = (StatusCodeCounters::default(), StatusCodeCounters::default());
         let sub_registry = registry.sub_registry_with_prefix("kubeproxy");
         sub_registry.register("proxy_healthz", "Cumulative proxy healthz HTTP status", healthz.clone());

@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::Taint;
 use kube_cluster_compose::Failure;
 use kube_cluster_compose::volumes;
 use kube_node::network::mesh::Mode;
-use kube_node::{Files, Settings};
+use kube_node::{PodFilesMode, Settings};
 use serde_json::{Value, json};
 
 use super::fields::KubeletConfigOverrides;
@@ -116,7 +116,7 @@ impl KubeletFlags {
         if document["podLogsDir"].as_str().unwrap_or_default().is_empty() {
             kubelet.log_dir = self.root_dir.join("logs");
         }
-        kubelet.files = if self.fake_runtime { Files::Skip } else { Files::Write };
+        kubelet.files = if self.fake_runtime { PodFilesMode::Skip } else { PodFilesMode::Write };
         Ok(settings)
     }
 
@@ -197,7 +197,7 @@ mod tests {
         assert!(settings.rotate_certificates && settings.rotate_server_certificates);
         assert_eq!(kubelet.eviction_hard, "memory.available<1Gi".parse().expect("thresholds"));
         assert_eq!((kubelet.container_log_max_size, kubelet.node_ips.len()), (1000, 2));
-        assert_eq!((kubelet.log_dir.as_path(), kubelet.files), (Path::new("/r/logs"), Files::Skip));
+        assert_eq!((kubelet.log_dir.as_path(), kubelet.files), (Path::new("/r/logs"), PodFilesMode::Skip));
         let taints: Vec<_> = kubelet.taints.iter().map(|t| (t.key.as_str(), t.effect.as_str())).collect();
         let cloud = "node.cloudprovider.kubernetes.io/uninitialized";
         assert_eq!(taints, [("a", "NoSchedule"), ("c", "NoExecute"), (cloud, "NoSchedule")]);

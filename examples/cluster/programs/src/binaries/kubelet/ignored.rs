@@ -2,10 +2,10 @@
 //! with a config file equivalent are in [fields](crate::binaries::kubelet::fields) instead, and `kube-node`
 //! decides whether they have an effect.
 
-use crate::stock_flags::Ignored;
+use crate::stock_flags::IgnoredFlag;
 
 /// The ignored flags, each with a reason.
-pub(crate) const FLAGS: &[Ignored] = &[
+pub(crate) const FLAGS: &[IgnoredFlag] = &[
     (
         "experimental-allocatable-ignore-eviction",
         "hard eviction thresholds are always subtracted from node allocatable",

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use kube_cluster_compose::{ComponentAssembler, Failure, Node, TaskSupervisor};
 use kube_node::adapter::logind::Logind;
-use kube_node::{Agent, LocalVolumes, Settings, VolumeFolders};
+use kube_node::{Kubelet, LocalVolumes, Settings, VolumeFolders};
 use tokio_util::sync::CancellationToken;
 
 use crate::state_dir::StateDir;
@@ -55,7 +55,7 @@ async fn run(flags: &KubeletFlags, settings: Settings, shutdown: CancellationTok
     let node = node.hosts_api_server(async {}).configure_agent(|agent| {
         // logind is contacted only if a shutdown grace period is configured.
         let agent = agent.with_shutdown_source(Arc::new(Logind::default()));
-        Ok(volumes.into_iter().fold(agent, Agent::with_local_volumes))
+        Ok(volumes.into_iter().fold(agent, Kubelet::with_local_volumes))
     });
     let node = identity::listen(flags, &settings, node, client.clone(), &supervisor).await?;
     ComponentAssembler::as_node(client, supervisor.clone()).start_node(node)?;

@@ -8,7 +8,7 @@ use std::path::Path;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, CommandFactory, FromArgMatches, Subcommand};
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::admin::{EffectiveSetting, Origin};
+use kube_cluster_machine::admin::{EffectiveSetting, SettingSource};
 use kube_cluster_machine::{CustomBackends, JoinRequest, MachineConfig, admin, has_joined};
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir;
@@ -157,7 +157,8 @@ impl<'c> StartCommandLine<'c> {
             |arg: &&Arg| !arg.is_hide_set() && !COMMAND_LINE_ONLY_FLAGS.contains(&config_file::key(arg));
         let flags = self.command.get_arguments().filter(is_shown);
         let mut rows = Vec::from_iter(flags.map(|arg| self.row(arg, settings.remove(config_file::key(arg)))));
-        let inherited = settings.into_iter().filter(|(_, setting)| setting.origin != Origin::Configuration);
+        let inherited =
+            settings.into_iter().filter(|(_, setting)| setting.origin != SettingSource::Configuration);
         rows.extend(inherited.map(|(key, EffectiveSetting { value, origin, .. })| SettingRow {
             key,
             value,
@@ -174,7 +175,7 @@ impl<'c> StartCommandLine<'c> {
             self.locations.get(&key).cloned().or(is_on_command_line.then(|| "command line".to_owned()));
         let source = match (
             explicit_source,
-            setting.as_ref().filter(|setting| setting.origin != Origin::Configuration),
+            setting.as_ref().filter(|setting| setting.origin != SettingSource::Configuration),
         ) {
             (Some(explicit_source), Some(setting)) if setting.overrides => {
                 format!("{}; overrides {explicit_source}", setting.origin)

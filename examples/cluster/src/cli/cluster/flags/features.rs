@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 pub struct Features {
     /// Built-in components to disable on all machines, so that replacements can be installed.
     #[arg(long, value_delimiter = ',', value_name = "PARTS")]
-    pub disable: Vec<Part>,
+    pub disable: Vec<BuiltinComponent>,
     /// Additional IngressClasses for the built-in ingress controller to serve, such as nginx.
     #[arg(long, value_delimiter = ',', value_parser = kube_cluster_machine::parse::node_name, value_name = "NAMES")]
     pub ingress_class: Vec<String>,
@@ -31,7 +31,7 @@ pub struct Features {
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
-pub enum Part {
+pub enum BuiltinComponent {
     /// Cluster DNS; pods still use the tenth address of the Service CIDR as their nameserver.
     #[value(alias = "coredns")]
     Dns,
@@ -56,22 +56,22 @@ pub enum Part {
 
 impl Features {
     /// Returns whether a built-in component is enabled.
-    pub fn has(&self, part: Part) -> bool {
+    pub fn has(&self, part: BuiltinComponent) -> bool {
         !self.disable.contains(&part)
     }
 }
 
-impl From<Part> for kube_cluster_machine::Part {
-    fn from(part: Part) -> Self {
+impl From<BuiltinComponent> for kube_cluster_machine::BuiltinComponent {
+    fn from(part: BuiltinComponent) -> Self {
         match part {
-            Part::Dns => Self::Dns,
-            Part::Ingress => Self::Ingress,
-            Part::IngressOnWorkers => Self::IngressOnWorkers,
-            Part::KubeProxy => Self::KubeProxy,
-            Part::LoadBalancer => Self::LoadBalancer,
-            Part::LocalStorage => Self::LocalStorage,
-            Part::MetricsServer => Self::MetricsServer,
-            Part::NetworkPolicy => Self::NetworkPolicy,
+            BuiltinComponent::Dns => Self::Dns,
+            BuiltinComponent::Ingress => Self::Ingress,
+            BuiltinComponent::IngressOnWorkers => Self::IngressOnWorkers,
+            BuiltinComponent::KubeProxy => Self::KubeProxy,
+            BuiltinComponent::LoadBalancer => Self::LoadBalancer,
+            BuiltinComponent::LocalStorage => Self::LocalStorage,
+            BuiltinComponent::MetricsServer => Self::MetricsServer,
+            BuiltinComponent::NetworkPolicy => Self::NetworkPolicy,
         }
     }
 }

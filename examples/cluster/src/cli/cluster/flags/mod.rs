@@ -27,7 +27,7 @@ pub(super) use convert::ClusterFlags;
 pub(super) use explicit::CLUSTER_WIDE_FLAGS;
 pub use explicit::TypedRanges;
 pub use families::SecondFamily;
-pub use features::{Features, Part};
+pub use features::{BuiltinComponent, Features};
 pub use kubelet::KubeletFlags;
 pub(super) use maintenance::BackupFlags;
 pub use maintenance::MaintenanceFlags;

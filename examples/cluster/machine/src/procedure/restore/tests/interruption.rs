@@ -55,7 +55,7 @@ async fn with_backup() -> TempDir {
     let dir = root.path().join("one");
     create(&dir, MachineKind::First, "one").await;
     fs::write(dir.join("config.yaml"), "token: c.d\nnode-label: [from=backup]\n").unwrap();
-    let (reason, file) = (kube_cluster_backup::Reason::Manual, root.path().join("backup"));
+    let (reason, file) = (kube_cluster_backup::BackupReason::Manual, root.path().join("backup"));
     backups::take(&dir, &Default::default(), reason, Some(file)).await.unwrap();
     root
 }
