@@ -46,7 +46,7 @@ fn connect(one: (&TestNetns, &str, &str), other: (&TestNetns, &str, &str)) {
 }
 
 /// A simulated node with one pod.
-struct MeshNode {
+struct MeshNodeFixture {
     netns: TestNetns,
     router: Router,
     pod: TestNetns,
@@ -54,7 +54,7 @@ struct MeshNode {
     _state: tempfile::TempDir,
 }
 
-impl MeshNode {
+impl MeshNodeFixture {
     /// Sets up the node `name` in a network namespace that already has its address.
     async fn new(netns: TestNetns, name: &str, machine: &MeshNode, mode: Mode) -> Self {
         let (state, pod) = (tempfile::tempdir().unwrap(), TestNetns::new());
@@ -114,7 +114,7 @@ fn observed_source_ip(from: &Path, to: (&Path, IpAddr)) -> String {
 }
 
 /// Checks that the pods reach each other in both directions without NAT.
-fn check_pods(one: &MeshNode, other: &MeshNode) {
+fn check_pods(one: &MeshNodeFixture, other: &MeshNodeFixture) {
     for (from, to) in [(one, other), (other, one)] {
         let peer = observed_source_ip(&from.pod.path, (&to.pod.path, to.pod_address));
         assert_eq!(peer, from.pod_address.to_string());
@@ -129,8 +129,8 @@ async fn as_root_mesh_routes_directly_between_nodes_on_one_link() {
     let (a, b) = (machine("192.0.2.10", "10.98.0.0/24"), machine("192.0.2.11", "10.98.1.0/24"));
     let (one, other) = (TestNetns::new(), TestNetns::new());
     connect((&one, "eth0", "192.0.2.10/24"), (&other, "eth0", "192.0.2.11/24"));
-    let one = MeshNode::new(one, "a", &a, Mode::Auto).await;
-    let other = MeshNode::new(other, "b", &b, Mode::Auto).await;
+    let one = MeshNodeFixture::new(one, "a", &a, Mode::Auto).await;
+    let other = MeshNodeFixture::new(other, "b", &b, Mode::Auto).await;
     // Add a manual route to a third node's pod CIDR, with a metric that other routes can override.
     ip(&one.netns, "route add 10.98.2.0/24 via 192.0.2.11 metric 100");
     let c = machine("192.0.2.12", "10.98.2.0/24");
@@ -156,7 +156,9 @@ async fn as_root_mesh_routes_directly_between_nodes_on_one_link() {
 }
 
 /// Sets up two nodes that are separated by a router without routes to pod CIDRs.
-async fn nodes_behind_router(mode: Mode) -> (TestNetns, MeshNode, MeshNode, BTreeMap<String, MeshNode>) {
+async fn nodes_behind_router(
+    mode: Mode,
+) -> (TestNetns, MeshNodeFixture, MeshNodeFixture, BTreeMap<String, MeshNode>) {
     let (a, b) = (machine("192.0.2.10", "10.98.0.0/24"), machine("198.51.100.10", "10.98.1.0/24"));
     let (between, one, other) = (TestNetns::new(), TestNetns::new(), TestNetns::new());
     connect((&between, "one", "192.0.2.1/24"), (&one, "eth0", "192.0.2.10/24"));
@@ -165,8 +167,8 @@ async fn nodes_behind_router(mode: Mode) -> (TestNetns, MeshNode, MeshNode, BTre
     ip(&other, "route add default via 198.51.100.1");
     let forward = || std::fs::write("/proc/sys/net/ipv4/ip_forward", "1").unwrap();
     in_netns(&between.path, forward).join().unwrap();
-    let one = MeshNode::new(one, "a", &a, mode).await;
-    let other = MeshNode::new(other, "b", &b, mode).await;
+    let one = MeshNodeFixture::new(one, "a", &a, mode).await;
+    let other = MeshNodeFixture::new(other, "b", &b, mode).await;
     (between, one, other, BTreeMap::from([("a".to_owned(), a), ("b".to_owned(), b)]))
 }
 
@@ -235,7 +237,7 @@ struct PodUdpListener {
 }
 
 impl PodUdpListener {
-    fn new(host: &MeshNode) -> Self {
+    fn new(host: &MeshNodeFixture) -> Self {
         let socket = in_netns(&host.pod.path, || UdpSocket::bind("0.0.0.0:0").unwrap()).join().unwrap();
         socket.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
         let IpAddr::V4(pod) = host.pod_address else { panic!("pods have IPv4") };
@@ -256,7 +258,7 @@ impl PodUdpListener {
 
     /// Sends a legitimate packet from the pod of `host`, and asserts that nothing arrives before it.
     #[track_caller]
-    fn assert_nothing_received(&self, host: &MeshNode) {
+    fn assert_nothing_received(&self, host: &MeshNodeFixture) {
         send(&host.pod, (self.pod, self.port).into(), b"honest".to_vec());
         assert_eq!(self.receive(), ("honest".into(), host.pod_address.to_string()));
     }
