@@ -105,85 +105,9 @@ impl FieldErrors {
     }
 }
 
-const QUALIFIED_NAME_MESSAGE: &str = "must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric character \
-    (e.g. 'MyName',  or 'my.name',  or '123-abc', regex used for validation is '([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]')";
-const DNS_SUBDOMAIN_MESSAGE: &str = "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and end with \
-    an alphanumeric character (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')";
-
-/// Returns the reasons why `text` is not a qualified name (`name` or `example.com/name`), the format of label
-/// keys and resource names.
-pub(crate) fn validate_qualified_name(text: &str) -> Vec<String> {
-    let parts: Vec<_> = text.split('/').collect();
-    let (prefix, name) = match parts.as_slice() {
-        [name] => (None, *name),
-        [prefix, name] => (Some(*prefix), *name),
-        _ => {
-            return vec![format!(
-                "a qualified name {QUALIFIED_NAME_MESSAGE} with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')"
-            )];
-        }
-    };
-    let mut reasons = prefix.map(validate_name_prefix).unwrap_or_default();
-    if name.is_empty() {
-        reasons.push("name part must be non-empty".to_owned());
-    } else if name.len() > 63 {
-        reasons.push("name part must be no more than 63 characters".to_owned());
-    }
-    if !is_valid_segment(name, |c| c.is_ascii_alphanumeric(), "-_.") {
-        reasons.push(format!("name part {QUALIFIED_NAME_MESSAGE}"));
-    }
-    reasons
-}
-
-fn validate_name_prefix(prefix: &str) -> Vec<String> {
-    let lower = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
-    if prefix.is_empty() {
-        return vec!["prefix part must be non-empty".to_owned()];
-    }
-    let mut reasons = Vec::new();
-    if prefix.len() > 253 {
-        reasons.push("prefix part must be no more than 253 characters".to_owned());
-    }
-    if !prefix.split('.').all(|part| is_valid_segment(part, lower, "-")) {
-        reasons.push(format!("prefix part {DNS_SUBDOMAIN_MESSAGE}"));
-    }
-    reasons
-}
-
-/// Returns whether `text` starts and ends with an `is_alphanumeric` character, and otherwise contains only
-/// such characters or those in `inner`.
-fn is_valid_segment(text: &str, is_alphanumeric: impl Fn(char) -> bool, inner: &str) -> bool {
-    text.starts_with(&is_alphanumeric)
-        && text.chars().next_back().is_some_and(&is_alphanumeric)
-        && text.chars().all(|c| is_alphanumeric(c) || inner.contains(c))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn qualified_name_validation_reports_upstream_messages() {
-        for good in ["cpu", "example.com/gpu", "A.b_c-1", "a-b.c1/x", &"x".repeat(63)] {
-            assert_eq!(validate_qualified_name(good), [""; 0], "{good}");
-        }
-        for (bad, reason) in [
-            ("", "name part must be non-empty"),
-            ("-a", "name part must consist of alphanumeric characters"),
-            ("a_", "name part must consist of"),
-            ("a/b/c", "a qualified name must consist of alphanumeric characters"),
-            ("/b", "prefix part must be non-empty"),
-            ("Example.com/b", "prefix part a lowercase RFC 1123 subdomain must consist of lower case"),
-            ("a..b/c", "prefix part a lowercase RFC 1123 subdomain"),
-            (&"x".repeat(64), "name part must be no more than 63 characters"),
-        ] {
-            assert!(
-                validate_qualified_name(bad)[0].starts_with(reason),
-                "{bad}: {:?}",
-                validate_qualified_name(bad)
-            );
-        }
-    }
 
     #[test]
     fn nested_field_errors_are_prefixed_with_parent_path() {

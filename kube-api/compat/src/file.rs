@@ -9,7 +9,7 @@ use std::fs::File;
 use std::io::{Result, Write};
 use std::path::Path;
 
-/// Replaces a file, with the Unix permissions `mode`. After a power loss it may still have its old content.
+/// Replaces a file, with the Unix permissions `mode` less the umask. After a power loss it may have its old content.
 ///
 /// # Errors
 /// Returns the first I/O error, and leaves the file unchanged.

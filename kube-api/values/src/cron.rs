@@ -74,7 +74,9 @@ pub fn parse(text: &str) -> Result<Schedule<'_>, String> {
 }
 
 fn parse_recurrence(text: &str) -> Result<Recurrence, String> {
-    if let Some(Ok(interval)) = text.strip_prefix("@every ").map(kube_api_compat::duration::parse) {
+    if let Some(interval) = text.strip_prefix("@every ") {
+        let invalid = |_| format!("failed to parse duration {text}: time: invalid duration {interval:?}");
+        let interval = kube_api_compat::duration::parse(interval).map_err(invalid)?;
         return Ok(Recurrence::EverySeconds(interval.as_secs().max(1)));
     }
     let fields = match text {
@@ -100,8 +102,9 @@ fn parse_fields(text: &str) -> Result<CronFields, String> {
             *bits |= parse_range(range, field)?;
         }
     }
-    let [minutes, hours, days, months, weekdays] = bitsets;
+    let [_, _, days, _, weekdays] = bitsets;
     let either_day = (days | weekdays) & WILDCARD == 0;
+    let [minutes, hours, days, months, weekdays] = bitsets.map(|bits| bits & !WILDCARD);
     Ok(CronFields { minutes, hours, days, months, weekdays, either_day })
 }
 
@@ -171,8 +174,8 @@ mod tests {
             ("1-2-3 * * * *", "too many hyphens: 1-2-3"),
             ("x * * * *", "failed to parse int from x: strconv.Atoi: parsing \"x\": invalid syntax"),
             ("@never", "unrecognized descriptor: @never"),
-            ("@every x", "unrecognized descriptor: @every x"),
-            ("@every 1.2.3s", "unrecognized descriptor: @every 1.2.3s"),
+            ("@every x", "failed to parse duration @every x: time: invalid duration \"x\""),
+            ("@every 1.2.3s", "failed to parse duration @every 1.2.3s: time: invalid duration \"1.2.3s\""),
             ("@daily ", "unrecognized descriptor: @daily "),
         ] {
             assert_eq!(parse(invalid), Err(detail.to_owned()));

@@ -12,6 +12,32 @@ pub const META_L4PROTO: u32 = 16;
 pub const CT_STATE: u32 = 0;
 pub const CT_STATUS: u32 = 2;
 
+// Attribute types (`NFTA_*`).
+const FIB_DREG: u16 = 1;
+const FIB_RESULT: u16 = 2;
+const FIB_FLAGS: u16 = 3;
+const LOOKUP_SET: u16 = 1;
+const LOOKUP_SREG: u16 = 2;
+const LOOKUP_DREG: u16 = 3;
+const LOOKUP_FLAGS: u16 = 5;
+const NAT_TYPE: u16 = 1;
+const NAT_FAMILY: u16 = 2;
+const NAT_REG_ADDR_MIN: u16 = 3;
+const NAT_REG_PROTO_MIN: u16 = 5;
+const PAYLOAD_DREG: u16 = 1;
+const PAYLOAD_BASE: u16 = 2;
+const PAYLOAD_OFFSET: u16 = 3;
+const PAYLOAD_LEN: u16 = 4;
+
+// Attribute values (`NFT_*`).
+const FIB_F_SADDR: u32 = 1;
+const FIB_F_DADDR: u32 = 2;
+const FIB_RESULT_ADDRTYPE: u32 = 3;
+const LOOKUP_F_INV: u32 = 1;
+const NAT_DNAT: u32 = 1;
+const NETWORK_HEADER: u32 = 1;
+const TRANSPORT_HEADER: u32 = 2;
+
 /// Selects a packet's source or destination address.
 #[derive(Debug, Clone, Copy)]
 pub enum AddressField {
@@ -85,21 +111,34 @@ pub fn address(out: &mut AttributeWriter<'_>, to: u32, family: ProtocolFamily, f
         (ProtocolFamily::Ipv6, AddressField::Source) => (8, 16),
         (ProtocolFamily::Ipv6, AddressField::Destination) => (24, 16),
     };
-    numeric(out, "payload", &[(1, to), (2, 1), (3, offset), (4, length)]);
+    numeric(
+        out,
+        "payload",
+        &[
+            (PAYLOAD_DREG, to),
+            (PAYLOAD_BASE, NETWORK_HEADER),
+            (PAYLOAD_OFFSET, offset),
+            (PAYLOAD_LEN, length),
+        ],
+    );
 }
 
 /// Loads the destination port.
 pub fn destination_port(out: &mut AttributeWriter<'_>, to: u32) {
-    numeric(out, "payload", &[(1, to), (2, 2), (3, 2), (4, 2)]);
+    numeric(
+        out,
+        "payload",
+        &[(PAYLOAD_DREG, to), (PAYLOAD_BASE, TRANSPORT_HEADER), (PAYLOAD_OFFSET, 2), (PAYLOAD_LEN, 2)],
+    );
 }
 
 /// Loads the FIB type of an address; 2 is `RTN_LOCAL`.
 pub fn address_type(out: &mut AttributeWriter<'_>, to: u32, field: AddressField) {
     let flags = match field {
-        AddressField::Source => 1,
-        AddressField::Destination => 2,
+        AddressField::Source => FIB_F_SADDR,
+        AddressField::Destination => FIB_F_DADDR,
     };
-    numeric(out, "fib", &[(1, to), (2, 3), (3, flags)]);
+    numeric(out, "fib", &[(FIB_DREG, to), (FIB_RESULT, FIB_RESULT_ADDRTYPE), (FIB_FLAGS, flags)]);
 }
 
 /// Computes `register = register & mask ^ xor`.
@@ -123,19 +162,28 @@ pub fn compare(out: &mut AttributeWriter<'_>, from: u32, operator: Comparison, v
 /// Looks up the value of register `key` in a set or map.
 pub fn lookup(out: &mut AttributeWriter<'_>, key: u32, set: &str, mode: LookupMode) {
     expression(out, "lookup", |out| {
-        out.string(1, set);
-        out.put_u32(2, key);
+        out.string(LOOKUP_SET, set);
+        out.put_u32(LOOKUP_SREG, key);
         match mode {
             LookupMode::Present => {}
-            LookupMode::Absent => out.put_u32(5, 1),
-            LookupMode::Load(to) => out.put_u32(3, to),
+            LookupMode::Absent => out.put_u32(LOOKUP_FLAGS, LOOKUP_F_INV),
+            LookupMode::Load(to) => out.put_u32(LOOKUP_DREG, to),
         }
     });
 }
 
 /// DNATs to the address and port in the given registers.
 pub fn dnat(out: &mut AttributeWriter<'_>, family: ProtocolFamily, address: u32, port: u32) {
-    numeric(out, "nat", &[(1, 1), (2, family as u32), (3, address), (5, port)]);
+    numeric(
+        out,
+        "nat",
+        &[
+            (NAT_TYPE, NAT_DNAT),
+            (NAT_FAMILY, family as u32),
+            (NAT_REG_ADDR_MIN, address),
+            (NAT_REG_PROTO_MIN, port),
+        ],
+    );
 }
 
 /// Encodes attributes that are 32-bit numbers.

@@ -9,7 +9,7 @@ use super::document::{
 };
 use super::extension_point::ExtensionPoint;
 use crate::Error;
-use crate::field_error::{FieldErrors, validate_qualified_name};
+use crate::field_error::FieldErrors;
 use crate::framework::Registry;
 
 /// Plugins from earlier API versions that this version rejects.
@@ -219,7 +219,7 @@ fn validate_extenders(sections: &[ExtenderSection], errors: &mut FieldErrors) {
         );
         for (number, resource) in section.managed_resources.iter().enumerate() {
             let (field, name) = (format!("{path}.managedResources[{number}].name"), &resource.name);
-            let name_errors = validate_qualified_name(name);
+            let name_errors = kube_api_values::names::label_key(name);
             let malformed_or_extended = !name_errors.is_empty() || is_extended_resource_name(name);
             name_errors
                 .iter()

@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn preemptor_is_released_after_last_victim() {
+    fn preemptor_is_requeued_after_last_victim() {
         let (mut evictions, start) = (PendingEvictions::default(), Instant::now());
         assert!(evictions.begin(&"ns/p".into(), [victim("a"), victim("b")].iter(), start).is_empty());
         assert!(evictions.has_victims("ns/p") && !evictions.has_victims("ns/a"));

@@ -42,7 +42,7 @@ impl Amounts {
 pub struct Resources {
     /// CPU, memory, ephemeral storage and pods.
     pub base: Amounts,
-    /// All other resources, sorted by name, in whole units.
+    /// Extended resources and huge pages, sorted by name, in whole units.
     pub extended: Vec<(Arc<str>, i64)>,
 }
 

@@ -123,7 +123,7 @@ fn loaded_state_equals_persisted_state() {
         let mut loaded = MvccState::load(&engine, tokio::time::Instant::now()).unwrap();
         while !state.sweep(usize::MAX) {}
         assert_same(&loaded, &state);
-        // The loaded state must also behave the same on further writes.
+        // Further writes must have the same effect on the loaded state as on the original.
         let mut other = rng.clone();
         apply_random_txn(&mut loaded, &mut other);
         apply_random_txn(&mut state, &mut rng);

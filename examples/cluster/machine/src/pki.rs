@@ -103,7 +103,7 @@ pub(super) fn kubelet_client(pki: &Pki) -> Result<Identity, Failure> {
     Ok(pki.client("apiserver-kubelet-client", &subject)?)
 }
 
-/// The common name of the API server's client certificate for aggregated API servers.
+/// The common name of the front proxy client certificate, which the API server presents to aggregated API servers.
 pub(super) const FRONT_PROXY: &str = "front-proxy-client";
 
 /// Returns the front proxy CA, whose certificates do not authenticate users by themselves, and the API

@@ -37,7 +37,7 @@ pub fn renew(
     edit(path, |existing| Ok(renew_kubeconfig(existing, server, ca_pem, identity, user)?))
 }
 
-/// Replaces the `tls-server-name` of the cluster with this CA by the result of `change`.
+/// Applies `change` to the `tls-server-name` of the kubeconfig cluster entry that has this CA.
 #[doc(hidden)]
 pub fn change_server_name(
     path: &Path,

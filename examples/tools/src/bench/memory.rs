@@ -43,7 +43,7 @@ pub(super) fn processes(program: &str, dir: &Path) -> Result<Vec<u32>, Failure> 
     let pids = std::fs::read_dir("/proc")?.flatten();
     let pids = pids.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     let is_match = |pid: &u32| {
-        // A process that has exited in the meantime does not match.
+        // Skip a process that has exited since `/proc` was listed.
         let arguments = std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
         let mut arguments = arguments.split('\0');
         arguments.next() == Some(program)

@@ -55,7 +55,7 @@ impl<'q> QueryParams<'q> {
                 "invalid timeout specified in the request URL - time: invalid duration {text:?}"
             ))
         };
-        let timeout: jiff::SignedDuration = text.parse().map_err(to_error)?;
+        let timeout = kube_api_compat::duration::parse_setting(text).map_err(to_error)?;
         Ok(timeout.is_positive().then(|| timeout.unsigned_abs()))
     }
 

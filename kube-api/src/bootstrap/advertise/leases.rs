@@ -14,7 +14,7 @@ use super::plan::ServerAddresses;
 
 /// The key prefix before a server's address. The name is fixed upstream and collides with no API group.
 const PREFIX: &str = "/registry/masterleases/";
-/// The time for which a server stays listed after its last lease renewal.
+/// The TTL of an API server's lease, which keeps it in the `kubernetes` Service's endpoints.
 const TTL: Duration = Duration::from_secs(15);
 
 /// Renews or acquires this server's lease, and returns the addresses of all live servers. Writes nothing

@@ -6,7 +6,7 @@ use std::{fs, io};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kube_api_compat::yaml::Document;
+use kube_api_compat::yaml::{self, Document};
 use kube_api_pki::pki::Identity;
 use kube_api_schema::object::text;
 use rustls::ClientConfig;
@@ -17,14 +17,14 @@ use super::tls::client_config;
 
 /// Unsupported kubeconfig fields. Ignoring them changes a call's destination or credentials.
 const UNSUPPORTED_CLUSTER_FIELDS: [&str; 2] = ["proxy-url", "tls-server-name"];
-const UNSUPPORTED_USER_FIELDS: [&str; 3] = ["exec", "auth-provider", "as"];
+const UNSUPPORTED_USER_FIELDS: [&str; 4] = ["exec", "auth-provider", "as", "username"];
 
 /// How strictly a kubeconfig is checked. An HTTPS server's certificate is verified in both modes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum KubeconfigMode {
-    /// Requires HTTPS, and rejects unsupported fields. For webhooks whose response grants access.
+    /// Requires HTTPS, and rejects unsupported fields and duplicate keys. For webhooks whose response grants access.
     Strict,
-    /// Allows plain HTTP, and ignores unsupported fields and a missing user. For the audit webhook.
+    /// Allows plain HTTP, and ignores unsupported fields and a missing context or user. For the audit webhook.
     Lenient,
 }
 
@@ -40,14 +40,21 @@ impl OutboundTarget {
     pub(crate) fn from_kubeconfig(path: &Path, mode: KubeconfigMode) -> Result<Self, String> {
         let failed = |error: String| format!("{}: {error}", path.display());
         let text = kube_api_compat::text::read(path).map_err(|error| failed(error.to_string()))?;
-        let config = Document::parse(&text).and_then(|document| document.decode::<Value>());
+        let config: Result<Value, _> = match mode {
+            KubeconfigMode::Strict => yaml::from_str(&text),
+            KubeconfigMode::Lenient => Document::parse(&text).and_then(|document| document.decode()),
+        };
         let config = config.map_err(|error| failed(error.to_string()))?;
         Self::from_current_context(&config, path.parent().unwrap_or(Path::new("")), mode).map_err(failed)
     }
 
     fn from_current_context(config: &Value, dir: &Path, mode: KubeconfigMode) -> Result<Self, String> {
         let is_strict = mode == KubeconfigMode::Strict;
-        let context = find_entry(config, "context", text(config, "/current-context"))?;
+        let context = match find_entry(config, "context", text(config, "/current-context")) {
+            // Without a context, the cluster and the user without a name apply.
+            Err(_) if !is_strict => &Value::Null,
+            found => found?,
+        };
         let cluster = find_entry(config, "cluster", text(context, "/cluster"))?;
         let user = match text(context, "/user") {
             "" if is_strict => &Value::Null,
@@ -176,7 +183,6 @@ mod tests {
                 "127.0.0.1 8443 /x Bearer t",
             ),
             (&server, &none, "a 443 / -"),
-            (&server, &json!({"username": "u", "password": "p"}), "a 443 / Basic dTpw"),
             (&json!({}), &none, "empty string"),
             (&json!({"server": "ftp://a/"}), &none, "\"ftp://a/\" is no https URL with a host"),
             (
@@ -210,6 +216,22 @@ mod tests {
     }
 
     #[test]
+    fn only_lenient_kubeconfig_allows_duplicate_keys_and_no_context() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let context = "contexts: [{context: {}}]";
+        for text in [
+            "clusters: [{cluster: {server: 'https://a'}}]".to_owned(),
+            format!("{context}\nclusters: [{{cluster: {{server: 'https://b', server: 'https://a'}}}}]"),
+        ] {
+            fs::write(&file, &text).unwrap();
+            let host = |mode| {
+                OutboundTarget::from_kubeconfig(file.path(), mode).ok().map(|target| target.host.to_string())
+            };
+            assert_eq!([Strict, Lenient].map(host), [None, Some("a".to_owned())], "{text}");
+        }
+    }
+
+    #[test]
     fn only_lenient_kubeconfig_allows_plain_http_and_unsupported_fields() {
         let (server, none) = (json!({"server": "https://a"}), Value::Null);
         for (cluster, user, expected) in [
@@ -225,6 +247,11 @@ mod tests {
                 ["tls-server-name of a cluster is not supported", "a 443 / -"],
             ),
             (&server, &json!({"exec": {"command": "x"}}), ["exec of a user is not supported", "a 443 / -"]),
+            (
+                &server,
+                &json!({"username": "u", "password": "p"}),
+                ["username of a user is not supported", "a 443 / Basic dTpw"],
+            ),
             (&server, &json!("missing"), ["there is no user \"u\"", "a 443 / -"]),
         ] {
             assert_eq!([Strict, Lenient].map(|mode| load(cluster, user, mode)), expected);

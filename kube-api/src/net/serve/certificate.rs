@@ -22,10 +22,9 @@ impl CertificateInfo {
     pub(super) fn from_der(der: &[u8]) -> Option<Self> {
         let (_, certificate) = X509Certificate::from_der(der).ok()?;
         let digest = ring::digest::digest(&ring::digest::SHA256, der);
-        let digits: Vec<String> = digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
         Some(Self {
             not_after: certificate.validity().not_after.timestamp(),
-            id: format!("X509SHA256={}", digits.concat()).into(),
+            id: format!("X509SHA256={}", hex::encode(digest)).into(),
         })
     }
 }

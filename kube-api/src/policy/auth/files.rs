@@ -24,17 +24,17 @@ use super::{
 pub struct AuthenticationFile {
     watched: WatchedConfigFile,
     disallowed_issuers: Vec<String>,
-    users: Arc<ReloadableOidcUsers>,
+    users: Arc<ReloadableOidcAuthenticator>,
     /// The anonymous authentication settings, if the configuration file has any.
     pub anonymous: Option<Anonymous>,
 }
 
 /// A token authenticator for the OIDC providers that the file currently configures.
 #[derive(Debug)]
-struct ReloadableOidcUsers(RwLock<Arc<OidcUsers>>);
+struct ReloadableOidcAuthenticator(RwLock<Arc<OidcUsers>>);
 
 #[async_trait]
-impl TokenAuthenticator for ReloadableOidcUsers {
+impl TokenAuthenticator for ReloadableOidcAuthenticator {
     async fn authenticate(
         &self,
         token: &str,
@@ -59,7 +59,7 @@ impl AuthenticationFile {
         Ok(Self {
             watched,
             disallowed_issuers: own.to_vec(),
-            users: Arc::new(ReloadableOidcUsers(RwLock::new(users.into()))),
+            users: Arc::new(ReloadableOidcAuthenticator(RwLock::new(users.into()))),
             anonymous,
         })
     }
@@ -71,7 +71,7 @@ impl AuthenticationFile {
     /// Starts watching the file, and returns an authenticator that follows its changes.
     pub(super) fn into_authenticator(self) -> Arc<dyn TokenAuthenticator> {
         let Self { watched, disallowed_issuers, users, anonymous } = self;
-        let reload = move |users: &ReloadableOidcUsers, text: &str| {
+        let reload = move |users: &ReloadableOidcAuthenticator, text: &str| {
             let parsed = AuthenticationConfiguration::from_yaml(text, &disallowed_issuers, Clock::system());
             let parsed = parsed.map_err(|error| error.to_string())?;
             if parsed.anonymous != anonymous {

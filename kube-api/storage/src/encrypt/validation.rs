@@ -190,6 +190,5 @@ fn validate_kms(service: &KmsConfiguration, path: &str, used_names: &BTreeSet<&s
 
 /// Parses a KMS provider's timeout. Returns `None` unless it is a positive duration.
 pub(super) fn kms_timeout(service: &KmsConfiguration) -> Option<Duration> {
-    let time: jiff::SignedDuration = service.timeout.parse().ok()?;
-    Duration::try_from(time).ok().filter(|time| !time.is_zero())
+    kube_api_compat::duration::parse_unsigned(&service.timeout).ok().filter(|time| !time.is_zero())
 }

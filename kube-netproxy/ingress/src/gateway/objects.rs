@@ -328,7 +328,7 @@ pub(crate) struct GrpcMethod {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct ReferenceGrantSpec {
-    /// The kinds and namespaces that may make references.
+    /// The kinds and namespaces whose objects this ReferenceGrant allows to refer to `to`.
     pub(crate) from: Vec<GatewayObjectReference>,
     /// The objects that may be referenced. An empty name means all objects of the kind.
     pub(crate) to: Vec<GatewayObjectReference>,

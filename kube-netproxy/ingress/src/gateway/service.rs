@@ -70,7 +70,7 @@ impl GatewayService {
             .find(|slice| slice.metadata.name.as_ref() == Some(&self.key.name))
     }
 
-    /// Returns the port that the EndpointSlice assigns to a listener on every node.
+    /// Returns a listener's target port on every node, from the EndpointSlice of its Gateway's Service.
     pub(crate) fn target_port(&self, listener_key: &ListenerKey) -> Option<u16> {
         let name = format!("port-{}", listener_key.port);
         let named = self.slice()?.ports.as_ref()?.iter().find(|port| port.name.as_ref() == Some(&name));

@@ -62,7 +62,7 @@ pub(super) fn replace(
         (1..).zip(sets).for_each(|(id, set)| set.write(family, id, messages));
         rules.iter().for_each(|(hook, rule)| messages.rule(hook.name(), "", |out| out.raw(rule)));
     });
-    let replaced = host.netfilter_socket()?.0.request(changes, |_| {}).map_err(std::io::Error::from);
+    let replaced = host.netfilter_socket()?.request(changes, |_| {});
     replaced.map_err(Error::io("set the pod network's nftables rules"))
 }
 
@@ -94,7 +94,7 @@ pub(super) fn count_rules(host: &HostNetns, family: IpFamily, table: &str) -> Re
 /// Removes the table if it exists.
 pub(super) fn remove(host: &HostNetns, family: IpFamily, table: &str) -> Result<()> {
     let changes = delete_table_then(family, table, |_| {});
-    match host.netfilter_socket()?.0.request(changes, |_| {}).map_err(std::io::Error::from) {
+    match host.netfilter_socket()?.request(changes, |_| {}) {
         // A kernel without IPv6 support has no such table.
         Err(error) if family == IpFamily::V6 && error.kind() == std::io::ErrorKind::Unsupported => Ok(()),
         removed => removed.map_err(Error::io("remove the pod network's nftables rules")),

@@ -18,7 +18,7 @@ use netlink_packet_route::route::{RouteAttribute, RouteFlags, RouteScope, RouteT
 
 use super::family::IpFamily;
 use super::lease::LeasedAddress;
-use super::netlink::{NetlinkSocket, NetlinkSubsystem};
+use super::netlink::{NetlinkSubsystem, NetnsSocket};
 pub(super) use message::{address, destination, ip, route};
 use message::{link, neighbour, set_link_up};
 pub(super) use restore::HostVeth;
@@ -80,8 +80,7 @@ impl VethPair {
 /// Brings up `lo` in a network namespace, which CNI plugins leave to the runtime.
 pub(crate) async fn loopback_up(netns: PathBuf) -> Result<()> {
     let task = move || {
-        NetlinkSocket::open(Some(&netns), NetlinkSubsystem::Routing)?
-            .execute(vec![(0, set_link_up(LOOPBACK))])
+        NetnsSocket::open(Some(&netns), NetlinkSubsystem::Routing)?.execute(vec![(0, set_link_up(LOOPBACK))])
     };
     let done = tokio::task::spawn_blocking(task).await.unwrap_or_else(|error| Err(error.into()));
     done.map_err(Error::io("bring up the pod's loopback interface"))
@@ -98,14 +97,14 @@ pub(super) struct HostNetns {
 }
 
 impl HostNetns {
-    fn route_socket(&self) -> Result<NetlinkSocket> {
-        NetlinkSocket::open(self.netns.as_deref(), NetlinkSubsystem::Routing)
+    fn route_socket(&self) -> Result<NetnsSocket> {
+        NetnsSocket::open(self.netns.as_deref(), NetlinkSubsystem::Routing)
             .map_err(Error::io("open a routing socket"))
     }
 
     /// Opens a netfilter netlink socket.
-    pub(super) fn netfilter_socket(&self) -> Result<NetlinkSocket> {
-        NetlinkSocket::open(self.netns.as_deref(), NetlinkSubsystem::Netfilter)
+    pub(super) fn netfilter_socket(&self) -> Result<NetnsSocket> {
+        NetnsSocket::open(self.netns.as_deref(), NetlinkSubsystem::Netfilter)
             .map_err(Error::io("open a netfilter socket"))
     }
 
@@ -166,7 +165,7 @@ impl HostNetns {
         set_up
     }
 
-    fn set_up_host_side(&self, routes: &NetlinkSocket, veth: &VethPair) -> Result<()> {
+    fn set_up_host_side(&self, routes: &NetnsSocket, veth: &VethPair) -> Result<()> {
         let name = &veth.host.interface;
         self.set_veth_sysctls(&veth.host)?;
         let index =
@@ -178,7 +177,7 @@ impl HostNetns {
 }
 
 fn pod_end(veth: &VethPair) -> io::Result<()> {
-    let routes = NetlinkSocket::open(Some(&veth.netns), NetlinkSubsystem::Routing)?;
+    let routes = NetnsSocket::open(Some(&veth.netns), NetlinkSubsystem::Routing)?;
     let index =
         routes.interface_index(&veth.interface)?.ok_or_else(|| interface_not_found(&veth.interface))?;
     if veth.host.has_family(IpFamily::V6) {

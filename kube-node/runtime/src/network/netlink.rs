@@ -30,9 +30,9 @@ pub(super) fn run_in_netns<T: Send>(
 
 /// A netlink socket, which stays bound to its network namespace whichever thread uses it.
 #[derive(Debug)]
-pub(super) struct NetlinkSocket(pub(super) socket::NetlinkSocket);
+pub(super) struct NetnsSocket(socket::NetlinkSocket);
 
-impl NetlinkSocket {
+impl NetnsSocket {
     /// Opens a socket to `subsystem` in the network namespace at `netns`, or in the caller's namespace.
     pub(super) fn open(netns: Option<&Path>, subsystem: NetlinkSubsystem) -> io::Result<Self> {
         let open = move || socket::NetlinkSocket::open(subsystem).map(Self).map_err(io::Error::from);
@@ -40,6 +40,15 @@ impl NetlinkSocket {
             Some(path) => run_in_netns(path, open),
             None => open(),
         }
+    }
+
+    /// Sends a batch, passes each reply to `on_reply`, and returns the first error.
+    pub(super) fn request(
+        &self,
+        batch: NetlinkBatch,
+        on_reply: impl FnMut(kube_netproxy_netlink::message::NetlinkMessage<'_>),
+    ) -> io::Result<()> {
+        Ok(self.0.request(batch, on_reply)?)
     }
 
     /// Returns the index of the interface called `name`, or `None` if it does not exist.
@@ -73,7 +82,7 @@ impl NetlinkSocket {
     /// Sends the messages in one datagram, adding `REQUEST` and `ACK` to their flags, and returns the first
     /// error.
     pub(super) fn execute<M: NetlinkSerializable>(&self, messages: Vec<(u16, M)>) -> io::Result<()> {
-        Ok(self.0.request(encode(messages), |_| {})?)
+        self.request(encode(messages), |_| {})
     }
 
     /// Sends a request, adding `REQUEST` and `ACK` to its flags, and passes each parsable reply to `on_reply`.
@@ -83,12 +92,12 @@ impl NetlinkSocket {
         request: M,
         mut on_reply: impl FnMut(M),
     ) -> io::Result<()> {
-        Ok(self.0.request(encode([(flags, request)]), |message| {
+        self.request(encode([(flags, request)]), |message| {
             let reply = NetlinkMessage::deserialize(message.bytes).map(NetlinkMessage::into_parts);
             if let Ok((_, NetlinkPayload::InnerMessage(reply))) = reply {
                 on_reply(reply);
             }
-        })?)
+        })
     }
 }
 

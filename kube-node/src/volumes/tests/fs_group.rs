@@ -6,7 +6,7 @@ use std::{
     path::Path,
 };
 
-use super::{swap::PathSwapper, *};
+use super::{swap::SymlinkRacer, *};
 use crate::volumes::fs_group::FsGroup;
 
 /// Returns a group that this process is allowed to chown files to.
@@ -102,7 +102,7 @@ fn security_fs_group_does_not_follow_swapped_symlink() {
     symlink(&host, volume.join("link")).unwrap();
     let group = FsGroup { id: test_gid(), on_root_mismatch: false };
     {
-        let _swap = PathSwapper::start(volume.join("in"), volume.join("link"));
+        let _swap = SymlinkRacer::start(volume.join("in"), volume.join("link"));
         (0..2000).for_each(|_| group.apply(&volume).unwrap());
     }
     group.apply(&volume).unwrap();

@@ -8,7 +8,7 @@ use std::{
 
 use kube_node_host::safe_dir::SafeDir;
 
-use super::{swap::PathSwapper, *};
+use super::{swap::SymlinkRacer, *};
 use crate::volumes::subpath;
 
 /// Mounts a pod that has one emptyDir, named `e`.
@@ -141,7 +141,7 @@ fn security_sub_path_never_escapes_during_symlink_race() {
     symlink(&host, volume.join("link")).unwrap();
     let root = SafeDir::open(&volume).unwrap();
     let outside = fs::metadata(host.join("part")).unwrap().ino();
-    let _swap = PathSwapper::start(volume.join("in"), volume.join("link"));
+    let _swap = SymlinkRacer::start(volume.join("in"), volume.join("link"));
     for number in 0..5000 {
         let (found, new) = (subpath::find(&root, Path::new("in/part")), format!("in/new-{number}"));
         let inode = found.ok().flatten().map(|found| rustix::fs::fstat(&found).unwrap().st_ino);

@@ -12,12 +12,12 @@ use std::{
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 /// Exchanges two paths in a tight loop until it is dropped.
-pub(super) struct PathSwapper {
+pub(super) struct SymlinkRacer {
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl PathSwapper {
+impl SymlinkRacer {
     pub(super) fn start(first: PathBuf, second: PathBuf) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let stopped = Arc::clone(&stop);
@@ -30,7 +30,7 @@ impl PathSwapper {
     }
 }
 
-impl Drop for PathSwapper {
+impl Drop for SymlinkRacer {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         self.thread.take().into_iter().for_each(|thread| thread.join().unwrap());

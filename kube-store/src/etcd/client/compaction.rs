@@ -28,7 +28,7 @@ impl EtcdCompactor {
             .when(Compare::key(COMPACT_REV_KEY, CompareTarget::Version(self.key_version), CompareOp::Equal))
             .or_else(RangeRequest::key(COMPACT_REV_KEY));
         let response = match store.txn(claim).await {
-            // A full store rejects the write to the compaction key, and needs the compaction most.
+            // Under a NOSPACE alarm the compaction key cannot be written, so compact without it.
             Err(Error::NoSpace { .. }) => {
                 let before = std::mem::replace(&mut self.revision, store.head().await?);
                 return compact(store, before).await;

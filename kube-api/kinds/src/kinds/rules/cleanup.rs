@@ -4,7 +4,7 @@
 use serde_json::Value;
 
 /// A field path, which descends through lists, and the edit to apply to each object at that path.
-pub(super) type FieldCleanupRule = (&'static [&'static str], FieldCleanupAction);
+pub(super) type FieldNormalizationRule = (&'static [&'static str], FieldCleanupAction);
 
 #[derive(Clone, Copy)]
 pub(super) enum FieldCleanupAction {
@@ -20,14 +20,14 @@ use kube_api_values::quantity::Quantity;
 
 const ROUND_RESOURCES: FieldCleanupAction = Round(&["limits", "requests"]);
 
-/// The cleanup rules relative to the `spec` of a pod or pod template.
-pub(super) const POD_SPEC: &[FieldCleanupRule] = &[
+/// The rules that normalize fields, relative to the `spec` of a pod or pod template.
+pub(super) const POD_SPEC: &[FieldNormalizationRule] = &[
     (&["containers", "resources"], ROUND_RESOURCES),
     (&["initContainers", "resources"], ROUND_RESOURCES),
     (&["resources"], ROUND_RESOURCES),
 ];
 
-pub(super) fn rules_for(group: &str, kind: &str) -> &'static [FieldCleanupRule] {
+pub(super) fn rules_for(group: &str, kind: &str) -> &'static [FieldNormalizationRule] {
     match (group, kind) {
         ("", "LimitRange") => &[(&["spec", "limits"], Round(&["max", "min", "default", "defaultRequest"]))],
         ("", "Node") => &[
@@ -48,7 +48,7 @@ pub(super) fn rules_for(group: &str, kind: &str) -> &'static [FieldCleanupRule] 
     }
 }
 
-pub(super) fn apply(rules: &[FieldCleanupRule], object: &mut Value) {
+pub(super) fn apply(rules: &[FieldNormalizationRule], object: &mut Value) {
     rules.iter().for_each(|(path, edit)| apply_at_path(object, path, *edit));
 }
 

@@ -50,7 +50,7 @@ struct BuiltinStrategy {
     /// Restores the fields that a status update may not change.
     on_status_update: fn(&mut Value, &Value),
     /// The fields that are dropped or rounded when an object is received.
-    cleanups: &'static [cleanup::FieldCleanupRule],
+    cleanups: &'static [cleanup::FieldNormalizationRule],
     deprecation: Option<&'static str>,
     checks: KindValidator,
     warnings: fn(&Value) -> Vec<String>,

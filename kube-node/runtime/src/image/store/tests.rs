@@ -230,7 +230,7 @@ async fn pull_rejects_layer_with_digest_mismatch() {
 }
 
 #[tokio::test]
-async fn same_archive_on_different_base_is_separate_layer() {
+async fn same_diff_id_on_different_parent_is_separate_layer() {
     let data = tempfile::tempdir().unwrap();
     let store = ImageStore::open(data.path()).await.unwrap();
     let top = layer("srv/file", "x");

@@ -4,7 +4,7 @@ use kube_node_seam::{Error, Result};
 
 use super::FirewallState;
 use crate::network::family::IpFamily;
-use crate::network::netlink::{NetlinkSocket, NetlinkSubsystem};
+use crate::network::netlink::{NetlinkSubsystem, NetnsSocket};
 use crate::network::nft::{self, BaseChain, NetfilterHook};
 
 /// The host firewalls detected in nftables.
@@ -22,8 +22,8 @@ pub(super) struct DetectedFirewalls {
 #[derive(Debug)]
 pub(super) struct DropPolicyChain(BaseChain);
 
-fn socket() -> Result<NetlinkSocket> {
-    NetlinkSocket::open(None, NetlinkSubsystem::Netfilter).map_err(Error::io("open a netfilter socket"))
+fn socket() -> Result<NetnsSocket> {
+    NetnsSocket::open(None, NetlinkSubsystem::Netfilter).map_err(Error::io("open a netfilter socket"))
 }
 
 /// Returns the nftables generation ID, which changes with every ruleset update.

@@ -12,7 +12,7 @@ use rustix::io::Errno;
 
 use super::HostNetwork;
 use crate::network::link::{LOOPBACK, address, destination, route};
-use crate::network::netlink::{NetlinkSocket, NetlinkSubsystem};
+use crate::network::netlink::{NetlinkSubsystem, NetnsSocket};
 
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 0, 8);
 
@@ -41,8 +41,8 @@ impl LoopbackFallbacks {
     /// # Errors
     /// Fails if the kernel rejects a change.
     pub fn apply(&self) -> Result<()> {
-        let socket = NetlinkSocket::open(None, NetlinkSubsystem::Routing)
-            .map_err(Error::io("open a routing socket"))?;
+        let socket =
+            NetnsSocket::open(None, NetlinkSubsystem::Routing).map_err(Error::io("open a routing socket"))?;
         let own = address(LOOPBACK, Self::ADDRESS);
         let change = match self.address {
             true => (NLM_F_CREATE, Message::NewAddress(own)),
@@ -53,7 +53,7 @@ impl LoopbackFallbacks {
         self.apply_routes(&socket)
     }
 
-    fn apply_routes(&self, socket: &NetlinkSocket) -> Result<()> {
+    fn apply_routes(&self, socket: &NetnsSocket) -> Result<()> {
         let failed = || Error::io("change the fallback routes to Services");
         let has_ipv6 = self.routes.iter().any(|(to, _)| to.addr().is_ipv6());
         let host = if has_ipv6 { HostNetwork::read_in(None)? } else { HostNetwork::default() };
@@ -94,7 +94,7 @@ fn next_hop_attributes(
     to: IpNet,
     source: IpAddr,
     host: &HostNetwork,
-    socket: &NetlinkSocket,
+    socket: &NetnsSocket,
 ) -> Option<Vec<RouteAttribute>> {
     match (to, source) {
         (IpNet::V4(_), IpAddr::V4(_)) => {

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::network::MESH_ROUTES;
 use crate::network::link::ip;
-use crate::network::netlink::{NetlinkSocket, NetlinkSubsystem};
+use crate::network::netlink::{NetlinkSubsystem, NetnsSocket};
 
 impl HostNetwork {
     /// Reads the networks of the calling thread's namespace and the host's DNS servers. Blocks for about a
@@ -33,7 +33,7 @@ impl HostNetwork {
 
     /// Reads the addresses and routes of a network namespace.
     pub(in crate::network) fn read_in(netns: Option<&Path>) -> Result<Self> {
-        let socket = NetlinkSocket::open(netns, NetlinkSubsystem::Routing)
+        let socket = NetnsSocket::open(netns, NetlinkSubsystem::Routing)
             .map_err(Error::io("open a routing socket"))?;
         let mut reader = HostNetworkReader { socket: &socket, names: BTreeMap::new(), host: Self::default() };
         let requests =
@@ -51,7 +51,7 @@ impl HostNetwork {
 }
 
 struct HostNetworkReader<'a> {
-    socket: &'a NetlinkSocket,
+    socket: &'a NetnsSocket,
     names: BTreeMap<u32, Option<String>>,
     host: HostNetwork,
 }

@@ -13,7 +13,7 @@ use super::{CREATE, HostNetns, REPLACE, address, destination, neighbour, route, 
 use crate::network::family::{IpFamily, fold_to_mac_suffix};
 use crate::network::host::{HostNetwork, Network};
 use crate::network::lease::LeasedAddress;
-use crate::network::netlink::NetlinkSocket;
+use crate::network::netlink::NetnsSocket;
 
 /// The host side of a pod's veth pair.
 #[derive(Clone, Debug)]
@@ -81,7 +81,7 @@ impl HostNetns {
     /// stay reachable.
     fn sync_unreachable_routes(
         &self,
-        socket: &NetlinkSocket,
+        socket: &NetnsSocket,
         ranges: &[IpNet],
         unreachable_cidrs: &BTreeSet<IpNet>,
     ) -> Result<()> {
@@ -121,7 +121,7 @@ impl HostNetns {
 }
 
 /// Returns the main routing table's destinations: those with an `unreachable` route, and all others.
-fn destinations(socket: &NetlinkSocket) -> std::io::Result<(BTreeSet<IpNet>, BTreeSet<IpNet>)> {
+fn destinations(socket: &NetnsSocket) -> std::io::Result<(BTreeSet<IpNet>, BTreeSet<IpNet>)> {
     let (mut unreachable, mut routed) = (BTreeSet::new(), BTreeSet::new());
     socket.query(NLM_F_DUMP, Message::GetRoute(RouteMessage::default()), |reply| match reply {
         Message::NewRoute(route) if route.header.table == RouteHeader::RT_TABLE_MAIN => {

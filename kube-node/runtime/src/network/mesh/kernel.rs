@@ -19,7 +19,7 @@ use super::entry::{ForwardingEntry, ForwardingEntryChange, VxlanDevice};
 use super::message;
 use super::plan::NodeIpReachability;
 use crate::network::family::IpFamily;
-use crate::network::netlink::{NetlinkSocket, NetlinkSubsystem};
+use crate::network::netlink::{NetlinkSubsystem, NetnsSocket};
 
 /// The result of looking up the VXLAN interface by name.
 #[derive(Debug)]
@@ -33,13 +33,13 @@ pub(super) enum VxlanLookupResult {
 /// A blocking rtnetlink client for one IP family.
 #[derive(Debug)]
 pub(super) struct RtnetlinkClient {
-    socket: NetlinkSocket,
+    socket: NetnsSocket,
     family: IpFamily,
 }
 
 impl RtnetlinkClient {
     pub(super) fn open(netns: Option<&Path>, family: IpFamily) -> Result<Self> {
-        NetlinkSocket::open(netns, NetlinkSubsystem::Routing)
+        NetnsSocket::open(netns, NetlinkSubsystem::Routing)
             .map(|socket| Self { socket, family })
             .map_err(Error::io("open a routing socket"))
     }

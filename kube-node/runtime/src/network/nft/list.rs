@@ -8,7 +8,7 @@ use kube_netproxy_netlink::table::NftMessageType;
 
 use super::{IPV4, IPV6, NetfilterHook, protocol_family};
 use crate::network::family::IpFamily;
-use crate::network::netlink::NetlinkSocket;
+use crate::network::netlink::NetnsSocket;
 
 /// The netfilter protocol families `NFPROTO_UNSPEC` and `NFPROTO_INET`.
 const ANY: u8 = 0;
@@ -26,10 +26,10 @@ pub(in crate::network) struct BaseChain {
 }
 
 /// Lists the IP base chains on the input, forward and output hooks, across all tables.
-pub(in crate::network) fn chains(socket: &NetlinkSocket) -> io::Result<Vec<BaseChain>> {
+pub(in crate::network) fn chains(socket: &NetnsSocket) -> io::Result<Vec<BaseChain>> {
     let mut found = Vec::new();
     let batch = request(NftMessageType::GetChain.header(ANY, flags::DUMP), |_| {});
-    socket.0.request(batch, |message| found.extend(parse_chain(message)))?;
+    socket.request(batch, |message| found.extend(parse_chain(message)))?;
     Ok(found)
 }
 
@@ -54,7 +54,7 @@ fn parse_chain(message: NetlinkMessage<'_>) -> Option<BaseChain> {
 
 /// Counts a table's rules. A missing table has 0.
 pub(in crate::network) fn count_rules(
-    socket: &NetlinkSocket,
+    socket: &NetnsSocket,
     family: IpFamily,
     table: &str,
 ) -> io::Result<usize> {
@@ -65,7 +65,7 @@ pub(in crate::network) fn count_rules(
 
 /// Returns whether any rule in the table compares against exactly `data`, as `iifname "kube*"` does with `kube`.
 pub(in crate::network) fn has_rule_comparing(
-    socket: &NetlinkSocket,
+    socket: &NetnsSocket,
     family: u8,
     table: &str,
     data: &[u8],
@@ -79,19 +79,19 @@ pub(in crate::network) fn has_rule_comparing(
 }
 
 fn for_each_rule(
-    socket: &NetlinkSocket,
+    socket: &NetnsSocket,
     family: u8,
     table: &str,
     mut on_rule: impl FnMut(&[u8]),
 ) -> io::Result<()> {
     let batch = request(NftMessageType::GetRule.header(family, flags::DUMP), |out| out.string(1, table));
-    Ok(socket.0.request(batch, |message| on_rule(message.attributes()))?)
+    socket.request(batch, |message| on_rule(message.attributes()))
 }
 
 /// Returns the ruleset's generation ID, which every transaction changes.
-pub(in crate::network) fn generation(socket: &NetlinkSocket) -> io::Result<u32> {
+pub(in crate::network) fn generation(socket: &NetnsSocket) -> io::Result<u32> {
     let (batch, mut found) = (request(NftMessageType::GetGeneration.header(ANY, 0), |_| {}), None);
-    socket.0.request(batch, |message| found = number(message.attributes(), 1))?;
+    socket.request(batch, |message| found = number(message.attributes(), 1))?;
     found.ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 

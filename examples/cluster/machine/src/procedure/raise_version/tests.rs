@@ -56,7 +56,7 @@ fn raise_version_plan_covers_every_role_and_peer_state() {
 }
 
 #[test]
-fn interrupted_raise_version_resumes_with_remaining_steps() {
+fn interrupted_raise_of_emulated_version_resumes_with_remaining_steps() {
     let mut facts = running(&["up", "up"]);
     let steps = plan(&facts, level(37), false).unwrap();
     for (n, step) in steps.iter().enumerate() {
@@ -75,7 +75,7 @@ fn interrupted_raise_version_resumes_with_remaining_steps() {
 }
 
 #[tokio::test]
-async fn raise_version_is_blocked_by_locked_feature_gate() {
+async fn raising_emulated_version_is_blocked_by_locked_feature_gate() {
     let gates = || vec!["--feature-gates=UserNamespacesSupport=false".to_owned()];
     check_features(gates(), level(35)).await.unwrap();
     assert!(

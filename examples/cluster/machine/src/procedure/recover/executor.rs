@@ -60,7 +60,7 @@ impl RecoverExecutor {
     }
 
     /// Restores etcd's manifest so that a running kubelet restarts etcd. Does nothing if the store was
-    /// recovered but the API server's certificate still lacks the SAN that fences off the old nodes.
+    /// recovered but the API server's certificate still lacks the new name that keeps old nodes out.
     pub(super) fn restart_etcd_after_failure(&self) {
         let dir = &self.machine.data_dir;
         if fence::epoch_in_certificate(dir) == fence::read_epochs(dir).unwrap_or_default().pop()

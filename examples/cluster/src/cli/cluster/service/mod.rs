@@ -197,7 +197,11 @@ async fn check_data_dir_not_in_use(dir: &Path) -> Result<(), Failure> {
 
 /// Installs the current binary atomically, by renaming a copy, so that a running instance is not affected.
 fn install_binary() -> Result<(), Failure> {
-    let copy = |file: &mut fs::File| std::io::copy(&mut fs::File::open("/proc/self/exe")?, file).map(drop);
+    let copy = |file: &mut fs::File| {
+        std::io::copy(&mut fs::File::open("/proc/self/exe")?, file)?;
+        // Every user may run it, whatever root's umask is.
+        file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o755))
+    };
     let replaced = kube_api_compat::file::replace_with(Path::new(BINARY_PATH), 0o755, copy);
     Ok(replaced.map_err(|error| format!("{BINARY_PATH}: {error}"))?)
 }
