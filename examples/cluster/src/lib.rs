@@ -41,7 +41,7 @@
 //! | Everything that the `cluster` binary does (PKI, pod network, join, backups), from a typed configuration | `machine::run` with a `machine::MachineConfig` |
 //! | The complete command line of the `cluster` binary | `cli::cluster::CliRunner` |
 //!
-//! Both entry points accept custom `machine::Backends`.
+//! Both entry points accept custom `machine::CustomBackends`.
 //!
 //! # Features
 //! | Cargo feature | Enables |

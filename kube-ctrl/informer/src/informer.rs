@@ -194,7 +194,7 @@ impl<K: Cached> Informer<K> {
         self.cache.run(source, Arc::new(move |text| Ok(Arc::new(read(serde_json::from_str(text)?)?)))).await;
     }
 
-    /// Keeps the cache in sync like [`Self::list_watch`], with a decoder that validates the JSON itself, which saves a
+    /// Keeps the cache in sync like [`Self::follow`], with a decoder that validates the JSON itself, which saves a
     /// pass.
     pub async fn follow_text(&self, source: Source, read: fn(&str) -> Result<K, ReadError>) {
         self.cache.run(source, Arc::new(move |text| Ok(Arc::new(read(text)?)))).await;

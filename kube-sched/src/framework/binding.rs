@@ -32,7 +32,7 @@ pub trait Reserve {
     /// Reserves resources for the pod on its chosen node.
     ///
     /// # Errors
-    /// Returns a [`ProxySyncStatus`] if reserving fails; `unreserve` is then called on every plugin.
+    /// Returns a [`Status`] if reserving fails; `unreserve` is then called on every plugin.
     fn reserve(&self, snapshot: &mut Snapshot, binding: &Binding<'_>) -> Result<(), Status>;
 
     /// Releases the resources that `reserve` claimed. Idempotent; also called for plugins whose `reserve` was
@@ -59,7 +59,7 @@ pub trait Permit: Send + Sync {
     /// before the pod is assumed in the snapshot.
     ///
     /// # Errors
-    /// A [`ProxySyncStatus`] when the pod is rejected.
+    /// A [`Status`] when the pod is rejected.
     fn permit(&self, snapshot: &Snapshot, binding: &Binding<'_>) -> Result<PermitDecision, Status>;
 }
 

@@ -34,7 +34,7 @@ pub trait PreFilter {
     /// Narrows down the candidate nodes, or rejects the pod.
     ///
     /// # Errors
-    /// A [`ProxySyncStatus`] when the pod cannot be scheduled on any node.
+    /// A [`Status`] when the pod cannot be scheduled on any node.
     fn pre_filter(&self, cycle: &Cycle<'_>) -> Result<FeasibleNodes, Status>;
 }
 
@@ -63,7 +63,7 @@ pub trait NodeFilter {
     /// Whether the pod may run on `node`.
     ///
     /// # Errors
-    /// A [`ProxySyncStatus`] with the reasons when the node is rejected.
+    /// A [`Status`] with the reasons when the node is rejected.
     fn check(&mut self, node: NodeView<'_>) -> Result<(), Status>;
 
     /// Returns whether the filter result depends only on the node or on the whole cluster, which decides

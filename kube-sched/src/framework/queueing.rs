@@ -21,7 +21,7 @@ pub trait PreEnqueue {
     /// state in `view`.
     ///
     /// # Errors
-    /// A [`ProxySyncStatus`] with the reason when the pod is gated.
+    /// A [`Status`] with the reason when the pod is gated.
     fn pre_enqueue(&self, pod: &PodInfo, view: &GateView) -> Result<(), Status>;
 }
 

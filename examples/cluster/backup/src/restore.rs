@@ -57,7 +57,7 @@ impl Restore {
     /// opens the restored store.
     ///
     /// # Errors
-    /// Returns [`Error::Rejected`] if the file is truncated, corrupt, not a backup or from a newer release,
+    /// Returns [`Error::Refused`] if the file is truncated, corrupt, not a backup or from a newer release,
     /// and [`Error::Key`] if no identity decrypts it.
     pub async fn stage(file: &Path, data_dir: &Path, config: &RestoreConfig) -> Result<Self> {
         let (staged, _lock) = staging_dir(data_dir).map_err(Error::io_at(data_dir))?;

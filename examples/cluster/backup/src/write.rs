@@ -38,7 +38,7 @@ impl Backup {
     /// final name only after it has been synced, read back and verified. Performs blocking I/O.
     ///
     /// # Errors
-    /// Returns [`Error::Io`] if I/O fails or the file already exists, and [`Error::Rejected`] if the snapshot
+    /// Returns [`Error::Io`] if I/O fails or the file already exists, and [`Error::Refused`] if the snapshot
     /// is corrupt.
     pub fn write(&self, snapshot: &Path, to: &Path) -> Result<Manifest> {
         kube_store::snapshot::verify(snapshot)

@@ -65,8 +65,12 @@ fn row(arg: &Arg) -> Row {
         );
     }
     let name = arg.get_long().map(|long| format!("--{long}")).unwrap_or_default();
-    let separator = if name.is_empty() || value.is_empty() { "" } else { " " };
-    Row { name, value: format!("{separator}{}", value.replace('|', "\\|")), meaning: escape(&meaning) }
+    let value = match value.replace('|', "\\|") {
+        value if name.is_empty() || value.is_empty() => value,
+        value if arg.is_require_equals_set() => format!("[={value}]"),
+        value => format!(" {value}"),
+    };
+    Row { name, value, meaning: escape(&meaning) }
 }
 
 fn note(label: &str, values: Vec<String>) -> String {

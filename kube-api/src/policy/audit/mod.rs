@@ -52,6 +52,9 @@ mod webhook;
 #[cfg(test)]
 mod tests;
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `AuditDeliveryConfig`")]
+pub use self::AuditDeliveryConfig as Delivery;
 pub use delivery::{AuditDeliveryConfig, DeliveryMode, Throttle, Truncation, UnknownDelivery};
 pub use event::{Event, Level, ObjectReference, ResponseStatus, Stage};
 pub use log::{LogConfig, LogFormat, UnknownFormat, log};

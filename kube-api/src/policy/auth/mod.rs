@@ -63,6 +63,12 @@ mod start;
 mod step;
 mod webhook;
 
+#[doc(hidden)]
+#[deprecated(note = "renamed to `AuthorizationRequest`")]
+pub use self::AuthorizationRequest as Question;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `AuthorizationResult`")]
+pub use self::AuthorizationResult as Verdict;
 pub use abac::AbacAuthorizer;
 pub use authorize::{Attributes, Authorizer, Decision, SystemAuthorizer};
 pub use bearer::{StaticTokens, StaticTokensError, TokenAuthenticator, TokenOwner};

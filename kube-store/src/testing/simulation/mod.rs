@@ -5,7 +5,7 @@
 //! corrupted and partitioned in one or both directions; processes crash and pause; unsynced writes are lost or torn;
 //! syncs fail, which stops the member; clocks drift; members are added, promoted and removed, and lose their disks.
 //! Raft's invariants are checked after every step, and the histories of clients and watchers at the end. [`scenario`]
-//! lists the injected bugs that show that each invariant detects something; [`model_test`] tests any store as a black
+//! lists the injected bugs that show that each invariant detects something; [`exercise`] tests any store as a black
 //! box.
 //!
 //! ```

@@ -27,7 +27,7 @@ pub(crate) struct ClusterFlags {
     #[arg(long)]
     gateway_api: bool,
     /// How to reach pods on other nodes: auto, direct, vxlan or none.
-    #[arg(long, default_value_t, value_name = "WAY")]
+    #[arg(long, default_value_t, value_name = "MODE")]
     pod_network: Mode,
     #[command(flatten)]
     kubelet: KubeletFlags,

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 #[non_exhaustive]
 pub struct Features {
     /// Built-in components to disable on all machines, so that replacements can be installed.
-    #[arg(long, value_delimiter = ',', value_name = "PARTS")]
+    #[arg(long, value_delimiter = ',', value_name = "COMPONENTS")]
     pub disable: Vec<BuiltinComponent>,
     /// Additional IngressClasses for the built-in ingress controller to serve, such as nginx.
     #[arg(long, value_delimiter = ',', value_parser = kube_cluster_machine::parse::node_name, value_name = "NAMES")]

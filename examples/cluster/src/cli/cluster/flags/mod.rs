@@ -117,7 +117,7 @@ pub struct Flags {
     pub load_balancer_cidr: IpNet,
     /// How to reach pods on other nodes: auto (direct routes on a shared link, otherwise VXLAN), direct, vxlan, or none if
     /// routing is managed externally.
-    #[arg(long, default_value_t, value_name = "WAY")]
+    #[arg(long, default_value_t, value_name = "MODE")]
     pub pod_network: Mode,
     /// Options for using CNI plugins instead of the built-in pod network.
     #[command(flatten)]
