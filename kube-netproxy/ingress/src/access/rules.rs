@@ -68,7 +68,7 @@ impl IngressAccessRules {
         self.basic.is_some() || self.external.is_some()
     }
 
-    /// Whether a client that was [admitted](Self::authenticate) may skip external authentication.
+    /// Whether a client that was [admitted](Self::admit) may skip external authentication.
     pub(crate) fn skips_external_auth(&self, client: IpAddr) -> bool {
         self.satisfy_any && self.allow.iter().flatten().any(|range| range.contains(&client.to_canonical()))
     }
