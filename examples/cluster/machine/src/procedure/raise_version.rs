@@ -203,9 +203,12 @@ async fn list_api_servers(dir: &Path, own_url: String) -> Result<Vec<ApiServerIn
         let others = nodes.iter().filter(|node| node.name_any() != membership.node);
         urls.extend(others.filter_map(|node| Some((node.name_any(), membership.server(internal_ip(node)?)))));
     }
+    // A single server has nothing to be compared with, and may not be a pod.
+    let compares_builds = urls.len() > 1;
     let describe = async |(node, url): (String, String)| {
-        let (serves, build) =
-            (fetch_served_version(&machine, &url).await.ok(), fetch_build_id(&admin, &node).await);
+        let serves = fetch_served_version(&machine, &url).await.ok();
+        let build =
+            if compares_builds && serves.is_some() { fetch_build_id(&admin, &node).await } else { None };
         ApiServerInfo { node, url, served_version: serves, build }
     };
     Ok(futures::future::join_all(urls.into_iter().map(describe)).await)
@@ -221,10 +224,16 @@ async fn fetch_served_version(machine: &MachineConfig, url: &str) -> Result<Leve
     tokio::time::timeout(std::time::Duration::from_secs(5), request).await?
 }
 
+/// Reads a build ID from the API server's mirror pod, which is missing for a moment after the pod is replaced.
 async fn fetch_build_id(admin: &Client, node: &str) -> Option<String> {
-    let pod =
-        objects::namespaced::<Pod>(admin, "kube-system").get(&format!("kube-apiserver-{node}")).await.ok()?;
-    pod.annotations().get(PROGRAM)?.split('.').next().map(str::to_owned)
+    let pods = objects::namespaced::<Pod>(admin, "kube-system");
+    for _ in 0..30 {
+        if let Ok(pod) = pods.get(&format!("kube-apiserver-{node}")).await {
+            return pod.annotations().get(PROGRAM)?.split('.').next().map(str::to_owned);
+        }
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    }
+    None
 }
 
 async fn apply(dir: &Path, step: VersionUpgradeStep) -> Result<(), Failure> {

@@ -82,3 +82,19 @@ async fn raising_emulated_version_is_blocked_by_locked_feature_gate() {
         check_features(gates(), level(37)).await.unwrap_err().to_string().contains("UserNamespacesSupport")
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn build_id_waits_for_replaced_mirror_pod() {
+    let server = ApiServer::builder(Arc::new(MemoryStore::new())).build().await.unwrap();
+    let admin = Client::new(server.as_user(kube_api::User::admin()), "kube-system");
+    assert_eq!(fetch_build_id(&admin, "two").await, None);
+    let recreate = async {
+        tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+        let pod = serde_json::json!({
+            "metadata": {"name": "kube-apiserver-two", "annotations": {PROGRAM: "build.inputs"}},
+            "spec": {"containers": [{"name": "kube-apiserver", "image": "cluster"}]},
+        });
+        objects::create(&objects::namespaced::<Pod>(&admin, "kube-system"), pod).await.unwrap();
+    };
+    assert_eq!(tokio::join!(fetch_build_id(&admin, "two"), recreate).0.as_deref(), Some("build"));
+}
