@@ -118,7 +118,7 @@ mod tests {
     #[derive(Parser)]
     struct AuthorizationFlagsTestParser {
         #[command(flatten)]
-        deciders: AuthorizationFlags,
+        authorization_flags: AuthorizationFlags,
     }
 
     fn steps(flags: &str) -> Result<String, String> {
@@ -126,7 +126,7 @@ mod tests {
         let command =
             AuthorizationFlagsTestParser::try_parse_from(words).map_err(|error| error.to_string())?;
         let builder = ApiServer::builder(Arc::new(MemoryStore::new()));
-        let applied = command.deciders.apply(builder).map_err(|error| error.to_string())?;
+        let applied = command.authorization_flags.apply(builder).map_err(|error| error.to_string())?;
         Ok(format!("{:?}", applied.1))
     }
 

@@ -37,7 +37,7 @@ pub struct ApiServerOptions {
     #[command(flatten)]
     users: UserFlags,
     #[command(flatten)]
-    deciders: AuthorizationFlags,
+    authorization_flags: AuthorizationFlags,
     #[command(flatten)]
     admission: AdmissionFlags,
     /// The maximum number of non-mutating requests in flight; 0 for no limit.
@@ -114,7 +114,7 @@ impl ApiServerOptions {
         }
         builder =
             builder.pod_security(self.admission.pod_security()?).admission_config(self.admission.config());
-        let (builder, steps) = self.deciders.apply(builder)?;
+        let (builder, steps) = self.authorization_flags.apply(builder)?;
         let builder = builder.authentication(self.users.authentication(&steps)?);
         Ok(AppliedOptions { builder, authorization_steps: steps, audit: audit.map(|(_, sink)| sink) })
     }

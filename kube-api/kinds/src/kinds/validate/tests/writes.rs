@@ -43,13 +43,13 @@ fn simulate_write(kind: &Kind, base: &str, verb: &str, patch: &str) -> (Value, V
 /// Compares the result of a write with `expected`, and returns the actual text if they differ.
 fn check_outcome(
     kind: &Kind,
-    (object, complaints): (Value, Vec<String>),
+    (object, field_errors): (Value, Vec<String>),
     expected: &str,
 ) -> Result<(), String> {
     let (found, part) = match expected.split_once(' ') {
-        None if complaints.is_empty() => return Ok(()),
-        None => return Err(complaints.join(", ")),
-        _ if !complaints.is_empty() => (complaints.join(", "), expected),
+        None if field_errors.is_empty() => return Ok(()),
+        None => return Err(field_errors.join(", ")),
+        _ if !field_errors.is_empty() => (field_errors.join(", "), expected),
         Some(("warns", part)) => (kind.warnings(&object).join(", "), part),
         Some(("shows", part)) => {
             (row(kind, &object, IncludeObject::None, jiff::Timestamp::UNIX_EPOCH).to_string(), part)
