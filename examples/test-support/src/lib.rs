@@ -19,9 +19,12 @@
 //!
 //! - [`skip`] and the `require` functions report a test that cannot run on this machine, and fail it under `CI=true`.
 //! - [`Deadline`] ends a polling loop whose condition never holds.
+//! - [`reserve_port`] finds a port for a server in a child process.
 
 mod deadline;
+mod port;
 mod skip;
 
 pub use deadline::Deadline;
+pub use port::reserve_port;
 pub use skip::{require, require_programs, require_root, skip};

@@ -2,7 +2,6 @@
 //! configuration validation.
 
 use kube_ctrl_informer::Field;
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
@@ -49,14 +48,9 @@ impl Drop for SchedulerProcess {
     }
 }
 
-/// Returns an unused port. The port is not reserved, so bind it immediately.
-fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
-}
-
 impl SchedulerProcess {
     async fn start(server: &TestApiServer, config: &Path, extra_args: &[&str]) -> Self {
-        let (port, (cert, key)) = (free_port(), server.write_serving_cert());
+        let (port, (cert, key)) = (test_support::reserve_port(), server.write_serving_cert());
         let child = scheduler_command()
             .arg(format!("--config={}", config.display()))
             .arg(format!("--secure-port={port}"))
@@ -196,8 +190,10 @@ async fn master_flag_overrides_kubeconfig_server() {
     let server = TestApiServer::start().await;
     create_node(&server.client).await;
     // The kubeconfig points at a closed port.
-    let kubeconfig =
-        server.write_kubeconfig("system:kube-scheduler", &format!("https://127.0.0.1:{}", free_port()));
+    let kubeconfig = server.write_kubeconfig(
+        "system:kube-scheduler",
+        &format!("https://127.0.0.1:{}", test_support::reserve_port()),
+    );
     let child = scheduler_command()
         .arg(format!("--kubeconfig={}", kubeconfig.display()))
         .arg(format!("--master={}", server.address))

@@ -1,6 +1,5 @@
 //! Test helpers for child processes.
 
-use std::net::TcpListener;
 use std::process::Child;
 use std::time::Duration;
 
@@ -24,9 +23,9 @@ impl Drop for ChildGuard {
     }
 }
 
-/// Returns a loopback address whose port was free at the time of the call.
+/// Returns a loopback address whose port is free and reserved for the caller.
 pub(crate) fn free_address() -> String {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
+    format!("127.0.0.1:{}", test_support::reserve_port())
 }
 
 /// The timeout for an HTTP endpoint to return the expected response.
