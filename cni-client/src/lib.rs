@@ -55,6 +55,9 @@ pub use error::{Error, Result};
 pub use network::{NetworkList, Plugin};
 pub use result::{AddResult, Address, Dns, Interface, Route};
 
+// Dependencies whose types appear in the API.
+pub use {ipnet, serde_json};
+
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

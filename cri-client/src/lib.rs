@@ -43,6 +43,9 @@ pub use config::Config;
 pub use error::{Error, Result};
 pub use r#gen::runtime_v1 as v1;
 
+// Dependencies whose types appear in the API.
+pub use {bytes, futures, tonic};
+
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

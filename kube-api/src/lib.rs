@@ -157,6 +157,13 @@ pub use net::{node, serve};
 pub use policy::{admission, audit, auth};
 pub use server::{ApiServer, AsUser, Builder, ResponseFuture};
 
+// Dependencies whose types appear in the API.
+pub use async_trait::async_trait;
+pub use {
+    bytes, futures, http, http_body, hyper, ipnet, jiff, kube_store, prometheus_client, rustls, serde_json,
+    tokio_util, tower,
+};
+
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct ReadmeDoctests;

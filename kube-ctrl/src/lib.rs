@@ -145,6 +145,10 @@ pub use kube_ctrl_informer::Clock;
 pub use manager::ControllerManager;
 pub use metrics::Metrics;
 
+// Dependencies whose types appear in the API.
+pub use async_trait::async_trait;
+pub use {futures, ipnet, jiff, k8s_openapi, kube, prometheus_client, serde_json, tokio_util};
+
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct ReadmeDoctests;

@@ -90,6 +90,10 @@ pub use ruleset::{
 pub use settings::{ConntrackSettings, LocalTraffic, Mode, NodePorts, Settings};
 pub use userspace::{Userspace, UserspaceConfig};
 
+// Dependencies whose types appear in the API.
+pub use async_trait::async_trait;
+pub use {fastrand, futures, ipnet, k8s_openapi, kube, prometheus_client, tokio_util};
+
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

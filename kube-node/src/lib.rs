@@ -178,6 +178,10 @@ pub use server::KubeletServer;
 pub use settings::Settings;
 pub use volumes::{LocalVolumes, VolumeFolders};
 
+// Dependencies whose types appear in the API.
+pub use async_trait::async_trait;
+pub use {bytes, futures, ipnet, jiff, k8s_openapi, kube, rustls, serde_json, tokio_util};
+
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

@@ -106,6 +106,12 @@ pub use txn::{
 };
 pub use watch::{Event, EventFilter, EventKind, WatchProgress, WatchRequest, WatchResponse, WatchStream};
 
+// Dependencies whose types appear in the API.
+pub use async_trait::async_trait;
+pub use {bytes, futures, tokio_util};
+#[cfg(feature = "server")]
+pub use {rustls, tonic};
+
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct ReadmeDoctests;

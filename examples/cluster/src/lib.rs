@@ -29,7 +29,8 @@
 //! | [`NetworkPlugin`](kube_node::seam::NetworkPlugin) | The container runtime, which calls the plugin: `Node::embedded` |
 //!
 //! [`wrap`] helps to decorate an existing store or runtime. All component crates are re-exported, as are
-//! `kube` and `k8s_openapi`, so an application needs only this crate and tokio.
+//! `kube`, `k8s_openapi` and the other crates whose types appear in the API, so an application needs only this
+//! crate and tokio.
 //!
 //! # Add-ons
 //! [`Builder::dns`], `Builder::ingress`, [`Builder::network_policies`] and [`Builder::metrics_api`] each
@@ -46,7 +47,7 @@
 //! # Features
 //! | Cargo feature | Enables |
 //! |---|---|
-//! | `testing` (default) | [`TestCluster`] |
+//! | `testing` (default) | [`TestCluster`], and the `testing` module of each component crate |
 //! | `v1_37` (default), `v1_36`, `v1_35` | The matching Kubernetes version of `k8s-openapi` |
 //! | `embedded` | The embedded container runtime |
 //! | `ingress` | The built-in ingress controller |
@@ -83,6 +84,8 @@ pub use kube_cluster_compose::{IngressController, ingress};
 pub use kube_cluster_compose::{testing, testing::TestCluster};
 #[cfg(feature = "machine")]
 pub use kube_cluster_machine as machine;
+// Dependencies whose types appear in the API.
+pub use kube_api::{async_trait, bytes, futures, http, ipnet, jiff, rustls, serde_json, tokio_util, tower};
 pub use {k8s_openapi, kube, kube_api, kube_ctrl, kube_netproxy, kube_node, kube_sched, kube_store};
 
 #[cfg(doctest)]

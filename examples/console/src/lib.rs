@@ -45,6 +45,9 @@ mod target;
 pub use access::Access;
 pub use console::{Body, Console};
 
+// Dependencies whose types appear in the API.
+pub use {bytes, http, kube, tower};
+
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct ReadmeDoctests;

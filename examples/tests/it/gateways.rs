@@ -115,7 +115,7 @@ impl GatewayFixture {
     async fn send_https(&self, ca_pem: &str, request: request::Builder) -> Response<String> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(ca_pem.as_bytes()).unwrap()).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(kube_api_dial::crypto_provider());
         let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let config = config.unwrap().with_root_certificates(roots).with_no_client_auth();
         let stream = TcpStream::connect(self.https).await.unwrap();

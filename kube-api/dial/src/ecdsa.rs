@@ -1,20 +1,20 @@
-//! The signature algorithms of rustls' ring provider, plus the additional ECDSA algorithms that Go supports.
+//! The signature algorithms of the crypto provider, plus the additional ECDSA algorithms that Go supports.
 
 use std::sync::LazyLock;
 
 use p521::ecdsa::signature::hazmat::PrehashVerifier;
 use rustls::SignatureScheme;
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring};
+use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{AlgorithmIdentifier, InvalidSignature, SignatureVerificationAlgorithm, alg_id};
 use sha2::{Digest, Sha256, Sha384, Sha512};
 
 type SignatureAlgorithmRef = &'static dyn SignatureVerificationAlgorithm;
 
 pub(crate) fn algorithms() -> WebPkiSupportedAlgorithms {
-    static RING: LazyLock<WebPkiSupportedAlgorithms> =
-        LazyLock::new(|| ring::default_provider().signature_verification_algorithms);
+    static PROVIDED: LazyLock<WebPkiSupportedAlgorithms> =
+        LazyLock::new(|| crate::crypto_provider().signature_verification_algorithms);
     static ALL: LazyLock<Vec<SignatureAlgorithmRef>> =
-        LazyLock::new(|| [RING.all, SHA512, &[P521_SHA384, P521_SHA256]].concat());
+        LazyLock::new(|| [PROVIDED.all, SHA512, &[P521_SHA384, P521_SHA256]].concat());
     // In TLS 1.2 a scheme names only the hash, and the key may be on any curve.
     static WIDENED: LazyLock<Vec<(SignatureScheme, Vec<SignatureAlgorithmRef>)>> = LazyLock::new(|| {
         let widen = |(scheme, known): &(SignatureScheme, &[SignatureAlgorithmRef])| match scheme {
@@ -22,8 +22,10 @@ pub(crate) fn algorithms() -> WebPkiSupportedAlgorithms {
             SignatureScheme::ECDSA_NISTP384_SHA384 => (*scheme, [known, &[P521_SHA384][..]].concat()),
             _ => (*scheme, known.to_vec()),
         };
-        RING.mapping
+        PROVIDED
+            .mapping
             .iter()
+            .filter(|(scheme, _)| *scheme != SignatureScheme::ECDSA_NISTP521_SHA512)
             .map(widen)
             .chain([(SignatureScheme::ECDSA_NISTP521_SHA512, SHA512.to_vec())])
             .collect()

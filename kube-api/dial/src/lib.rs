@@ -32,6 +32,7 @@ mod stream;
 mod trust_store;
 mod verifier;
 
+pub use kube_store_jwt::crypto_provider;
 pub use proxies::Proxies;
 pub use proxy::Proxy;
 pub use stream::Stream;

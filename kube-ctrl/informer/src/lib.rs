@@ -110,6 +110,9 @@ pub use unreadable::UndecodableObject;
 pub use watched_map::WatchedMap;
 pub use wire::RawObject;
 
+// Dependencies whose types appear in the API.
+pub use {futures, k8s_openapi, kube, serde_json, tokio_util};
+
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

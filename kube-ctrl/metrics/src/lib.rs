@@ -71,6 +71,9 @@ mod text;
 pub use config::Config;
 pub use server::{Body, MetricsServer};
 
+// Dependencies whose types appear in the API.
+pub use {bytes, futures, kube, tokio_util};
+
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 
+use kube_api_dial::crypto_provider;
 use parking_lot::RwLock;
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -44,7 +44,7 @@ pub(crate) fn parse_certified_key(cert: &[u8], key: &[u8]) -> Result<Arc<Certifi
         return Err(Error::Certificate("no certificate found".into()));
     }
     let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| invalid(&error))?;
-    let parse_certified_key = CertifiedKey::from_der(chain, key, &default_provider());
+    let parse_certified_key = CertifiedKey::from_der(chain, key, &crypto_provider());
     parse_certified_key.map(Arc::new).map_err(|error| invalid(&error))
 }
 
@@ -80,13 +80,12 @@ impl CertificateResolver {
     }
 
     /// Creates a TLS acceptor that terminates TLS with these certificates.
-    pub(crate) fn acceptor(self: &Arc<Self>) -> TlsAcceptor {
-        let builder = rustls::ServerConfig::builder_with_provider(Arc::new(default_provider()));
-        let builder =
-            builder.with_safe_default_protocol_versions().expect("ring serves the default versions");
+    pub(crate) fn acceptor(self: &Arc<Self>) -> Result<TlsAcceptor, rustls::Error> {
+        let builder = rustls::ServerConfig::builder_with_provider(Arc::new(crypto_provider()));
+        let builder = builder.with_safe_default_protocol_versions()?;
         let mut tls = builder.with_no_client_auth().with_cert_resolver(self.clone());
         tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        Arc::new(tls).into()
+        Ok(Arc::new(tls).into())
     }
 
     fn find(&self, name: Option<&str>) -> Option<Arc<CertifiedKey>> {

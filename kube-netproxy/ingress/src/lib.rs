@@ -136,6 +136,9 @@ pub use metrics::Metrics;
 pub use peers::{Peer, Peers};
 pub use routes::{Routes, ServiceWithSlices};
 
+// Dependencies whose types appear in the API.
+pub use {ipnet, k8s_openapi, kube, prometheus_client, rustls, tokio_util};
+
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

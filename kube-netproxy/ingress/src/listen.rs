@@ -56,7 +56,14 @@ impl ProxyServer {
         certificates: &Arc<CertificateResolver>,
         shutdown: CancellationToken,
     ) {
-        let (server, tls) = (self.clone(), listener_key.is_encrypted.then(|| certificates.acceptor()));
+        let tls = match listener_key.is_encrypted.then(|| certificates.acceptor()).transpose() {
+            Ok(tls) => tls,
+            Err(error) => {
+                tracing::error!(%error, "the installed crypto provider cannot serve HTTPS");
+                return;
+            }
+        };
+        let server = self.clone();
         self.tasks.spawn(async move {
             while let Some(accepted) = shutdown
                 .run_until_cancelled(server.accept(&listener, &listener_key, tls.clone(), &shutdown))

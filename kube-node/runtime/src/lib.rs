@@ -15,6 +15,9 @@ pub mod image;
 pub mod network;
 pub mod shim;
 
+// Dependencies whose types appear in the API.
+pub use {ipnet, jiff, k8s_openapi, kube, tokio_util};
+
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct ReadmeDoctests;

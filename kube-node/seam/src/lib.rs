@@ -69,6 +69,10 @@ pub use stream::{
 pub use sysctl::{SysctlNamespace, normalize_sysctl, sysctl_file};
 pub use volume::{AccessMode, ExpandVolume, NewVolume, NodeInfo, Secrets, VolumeOptions, VolumeProvisioner};
 
+// Dependencies whose types appear in the API.
+pub use async_trait::async_trait;
+pub use {futures, ipnet, jiff};
+
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

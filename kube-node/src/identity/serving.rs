@@ -2,7 +2,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use kube::Client;
-use rustls::crypto::ring::default_provider;
+use kube_api_dial::crypto_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -62,7 +62,7 @@ fn to_certified_key(new: &NodeCertificate) -> Result<Arc<CertifiedKey>> {
     let invalid = |_| Error::Invalid("not a PEM certificate with its private key".to_owned());
     let chain = CertificateDer::pem_slice_iter(new.cert_pem().as_bytes()).collect::<Result<Vec<_>, _>>();
     let key = PrivateKeyDer::from_pem_slice(new.key_pem().as_bytes()).map_err(invalid)?;
-    let certified = CertifiedKey::from_der(chain.map_err(invalid)?, key, &default_provider());
+    let certified = CertifiedKey::from_der(chain.map_err(invalid)?, key, &crypto_provider());
     let certified =
         certified.map_err(|error| Error::Invalid(format!("invalid serving certificate: {error}")))?;
     Ok(Arc::new(certified))

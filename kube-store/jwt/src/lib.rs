@@ -2,11 +2,15 @@
 //! RFC 8037.
 //!
 //! This crate does not parse tokens or check claims, and the caller decides which algorithms to allow.
+//!
+//! As the lowest crate that uses rustls, it also selects the [`crypto_provider`] for the TLS of all others.
 
 mod integer;
+mod provider;
 mod signing_key;
 mod verifying_key;
 
+pub use provider::crypto_provider;
 pub use signing_key::SigningKey;
 pub use verifying_key::{EcdsaCurve, VerifyingKey};
 

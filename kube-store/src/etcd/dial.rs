@@ -5,15 +5,11 @@ use std::sync::Arc;
 
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsConnector;
 
+use super::AsyncByteStream;
 use crate::{Error, Result};
-
-/// A byte stream over any transport.
-pub(crate) trait AsyncByteStream: AsyncRead + AsyncWrite + Unpin + Send {}
-impl<C: AsyncRead + AsyncWrite + Unpin + Send> AsyncByteStream for C {}
 
 /// An endpoint to dial, with its TLS settings.
 #[derive(Clone)]

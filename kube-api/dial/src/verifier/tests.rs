@@ -35,10 +35,11 @@ async fn handshake(
     key: &KeyPair,
 ) -> String {
     let attempt = async |version: &'static SupportedProtocolVersion| {
+        let provider = crate::crypto_provider();
         let signer =
-            ring::sign::any_supported_type(&PrivateKeyDer::Pkcs8(key.serialize_der().into())).unwrap();
+            provider.key_provider.load_private_key(PrivateKeyDer::Pkcs8(key.serialize_der().into())).unwrap();
         let presented = SingleCertAndKey::from(CertifiedKey::new(vec![presented.clone()], signer));
-        let server = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+        let server = ServerConfig::builder_with_provider(Arc::new(provider));
         let server = server.with_protocol_versions(&[version]).unwrap().with_no_client_auth();
         let server =
             tokio_rustls::TlsAcceptor::from(Arc::new(server.with_cert_resolver(Arc::new(presented))));

@@ -14,12 +14,9 @@ use crate::net::outbound::bundle_verifier;
 
 /// Builds the TLS configuration from an `APIService` spec. The error text is returned to clients of that API.
 pub(crate) fn config(spec: &Value, identity: Option<&Identity>) -> Result<Arc<ClientConfig>, String> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let builder = builder.map_err(|error| error.to_string())?;
     let is_insecure = spec.get("insecureSkipTLSVerify") == Some(&Value::Bool(true));
     let verifier = if is_insecure { Verifier::insecure() } else { bundle_verifier(text(spec, "/caBundle"))? };
-    let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+    let builder = verifier.client_config().map_err(|error| error.to_string())?;
     let Some(identity) = identity else { return Ok(Arc::new(builder.with_no_client_auth())) };
     let chain = CertificateDer::pem_slice_iter(identity.cert_pem.as_bytes()).collect::<Result<Vec<_>, _>>();
     let chain = chain.map_err(|error| format!("the proxy client certificate: {error}"))?;

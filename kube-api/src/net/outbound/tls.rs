@@ -3,10 +3,9 @@
 use std::sync::{Arc, LazyLock};
 
 use kube_api_compat::base64;
-use kube_api_dial::Verifier;
+use kube_api_dial::{Verifier, crypto_provider};
 use kube_api_pki::pki::Identity;
 use rustls::ClientConfig;
-use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
@@ -41,7 +40,7 @@ pub(crate) fn client_config_with_verifier(
     let chain = parse_certificates(identity.cert_pem.as_bytes())?;
     let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes());
     let key = key.map_err(|_| "the client key is not PEM".to_owned())?;
-    let key = ring::sign::any_supported_type(&key).map_err(|error| error.to_string())?;
+    let key = crypto_provider().key_provider.load_private_key(key).map_err(|error| error.to_string())?;
     let client_cert = certified_key(chain, key).map_err(|error| error.to_string())?;
     Ok(Arc::new(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(client_cert)))))
 }

@@ -1,8 +1,7 @@
 use std::sync::Arc;
 
-use kube_api_dial::Verifier;
+use kube_api_dial::{Verifier, crypto_provider};
 use kube_api_pki::pki::Identity;
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{NoServerSessionStorage, ResolvesServerCert};
@@ -65,7 +64,7 @@ impl TlsLimits {
         let certs = certificates(&identity.cert_pem, "the serving certificate")?;
         let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes())
             .map_err(|_| TlsError::Pem { what: "the serving key" })?;
-        let certified = CertifiedKey::from_der(certs, key, &default_provider()).map_err(mismatch)?;
+        let certified = CertifiedKey::from_der(certs, key, &crypto_provider()).map_err(mismatch)?;
         build_server_config(Arc::new(SingleCertAndKey::from(certified)), client_ca_pem, self)
     }
 
@@ -98,8 +97,7 @@ fn build_server_config(
 ) -> Result<Arc<rustls::ServerConfig>, TlsError> {
     let verifier =
         Arc::new(OptionalClientVerifier(verifier(self::certificates(client_ca_pem, "the client CA")?)?));
-    // Select the crypto provider explicitly: a library must not set or rely on the process-wide default.
-    let mut provider = default_provider();
+    let mut provider = crypto_provider();
     provider.cipher_suites.retain(|suite| limits.allows_suite(suite));
     let provider = Arc::new(provider);
     let builder =

@@ -27,8 +27,12 @@ async fn echo(request: Request<Incoming>, port: u16) -> Result<Response<Full<Byt
 async fn start_echo_server(is_tls: bool) -> SocketAddr {
     let CertifiedKey { cert, signing_key } = generate_simple_self_signed(vec!["pod".to_owned()]).unwrap();
     let key = PrivatePkcs8KeyDer::from(signing_key.serialize_der()).into();
-    let tls =
-        rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(vec![cert.der().clone()], key);
+    let tls = rustls::ServerConfig::builder_with_provider(kube_api_dial::crypto_provider().into());
+    let tls = tls
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(vec![cert.der().clone()], key);
     let tls = tokio_rustls::TlsAcceptor::from(Arc::new(tls.unwrap()));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

@@ -42,7 +42,7 @@ impl EtcdConfig {
         if !self.endpoints.iter().any(uses_tls) {
             return Ok(None);
         }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(kube_store_jwt::crypto_provider());
         let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let builder = builder.map_err(tls_config_error)?.with_root_certificates(self.root_store()?);
         let mut config = match &self.identity_pem {

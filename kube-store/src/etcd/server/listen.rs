@@ -15,7 +15,7 @@ use tokio_util::task::TaskTracker;
 use super::authority::AuthorityRewriter;
 use super::client_identity::ClientIdentity;
 use super::metrics::TrafficCounters;
-use crate::etcd::dial::AsyncByteStream;
+use crate::etcd::AsyncByteStream;
 
 const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 

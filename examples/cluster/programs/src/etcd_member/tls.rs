@@ -15,7 +15,7 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig as Tls};
 /// # Errors
 /// Fails if a certificate or the key is invalid.
 pub fn mutual_tls(identity: &Identity, ca_pem: &str) -> Result<Arc<Tls>, Failure> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(kube_api_dial::crypto_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(roots(ca_pem)?.into(), provider.clone());
     let (chain, key) = parse_identity(identity)?;
     let mut config = Tls::builder_with_provider(provider)
@@ -28,7 +28,7 @@ pub fn mutual_tls(identity: &Identity, ca_pem: &str) -> Result<Arc<Tls>, Failure
 
 /// Builds a TLS client config that trusts `ca_pem`, with an optional client certificate.
 pub fn client_tls(identity: Option<&Identity>, ca_pem: &str) -> Result<ClientConfig, Failure> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(kube_api_dial::crypto_provider());
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     let builder = builder.with_root_certificates(roots(ca_pem)?);
     Ok(match identity.map(parse_identity).transpose()? {

@@ -76,7 +76,7 @@ fn read_identity(certificate: &Path, key: &Path) -> Result<CertifiedKey, String>
     let parsed = PrivateKeyDer::from_pem_slice(&read_pem(key)?)
         .map_err(|_| format!("{}: no unencrypted PEM key", key.display()))?;
     let bad = |error: rustls::Error| format!("{} with {}: {error}", certificate.display(), key.display());
-    let signer = rustls::crypto::ring::sign::any_supported_type(&parsed).map_err(bad)?;
+    let signer = kube_api_dial::crypto_provider().key_provider.load_private_key(parsed).map_err(bad)?;
     let identity = CertifiedKey::new(read_certificates(certificate)?, signer);
     match identity.keys_match() {
         Err(error @ rustls::Error::InconsistentKeys(rustls::InconsistentKeys::KeyMismatch)) => {

@@ -58,8 +58,7 @@ async fn mtls_registry() -> (FakeRegistry, [(&'static str, String); 3]) {
         params.self_signed(&server_key).unwrap(),
         CertificateParams::default().self_signed(&client_key).unwrap(),
     );
-    let (mut roots, provider) =
-        (rustls::RootCertStore::empty(), Arc::new(rustls::crypto::ring::default_provider()));
+    let (mut roots, provider) = (rustls::RootCertStore::empty(), Arc::new(kube_api_dial::crypto_provider()));
     roots.add(client.der().clone()).unwrap();
     let config = rustls::ServerConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
