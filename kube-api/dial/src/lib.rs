@@ -16,14 +16,16 @@
 //! # Ok::<_, std::io::Error>(())
 //! ```
 //!
-//! | type | purpose |
+//! | item | purpose |
 //! |---|---|
+//! | [`connect`] | a TCP connection to the first address of a host that answers (Happy Eyeballs) |
 //! | [`Proxies`] | selects the proxy for a host, if any |
 //! | [`Proxy`] | one proxy (`http`, `https`, `socks5`), and tunnels through it |
 //! | [`Stream`] | a direct or proxied connection; also usable with hyper's pooling client |
 //! | [`Verifier`] | verifies servers' and clients' certificates for rustls |
 
 mod ecdsa;
+mod happy_eyeballs;
 mod leaf;
 mod no_proxy;
 mod proxies;
@@ -32,6 +34,7 @@ mod stream;
 mod trust_store;
 mod verifier;
 
+pub use happy_eyeballs::{connect, connect_with};
 pub use kube_store_jwt::crypto_provider;
 pub use proxies::Proxies;
 pub use proxy::Proxy;

@@ -9,7 +9,6 @@ use hyper_util::client::legacy::connect::{Connected, Connection};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 trait AsyncReadWrite: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
@@ -25,13 +24,12 @@ pub struct Stream {
 }
 
 impl Stream {
-    /// Opens a direct TCP connection. It has no timeout.
+    /// Opens a direct TCP connection with [`connect`](crate::connect). It has no timeout.
     ///
     /// # Errors
     /// Fails if the host name does not resolve, or no address accepts the connection.
     pub async fn connect(host: &str, port: u16) -> io::Result<Self> {
-        let stream = TcpStream::connect((host.trim_matches(['[', ']']), port)).await?;
-        stream.set_nodelay(true)?;
+        let stream = crate::connect((host.trim_matches(['[', ']']), port)).await?;
         Ok(Self { io: Box::new(stream), is_forwarding: false })
     }
 

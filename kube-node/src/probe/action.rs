@@ -145,5 +145,7 @@ impl ProbeTarget {
 
 pub(super) async fn connect(host: &str, port: u16) -> Result<TcpStream> {
     let bare = host.trim_start_matches('[').trim_end_matches(']');
-    TcpStream::connect((bare, port)).await.map_err(|e| Error::Failed(format!("dial tcp {host}:{port}: {e}")))
+    kube_api_dial::connect((bare, port))
+        .await
+        .map_err(|e| Error::Failed(format!("dial tcp {host}:{port}: {e}")))
 }

@@ -5,7 +5,6 @@ use bytes::{BufMut, Bytes, BytesMut};
 use http::{Request, header};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use tokio::net::TcpStream;
 
 use crate::{Error, Result};
 
@@ -16,7 +15,7 @@ const SERVING: u8 = 1;
 pub(super) async fn check(host: String, port: u16, service: &str) -> Result<()> {
     let failed = |e: &dyn std::fmt::Display| Error::Failed(format!("service unhealthy: {e}"));
     let bare = host.trim_matches(['[', ']']).to_owned();
-    let stream = TcpStream::connect((bare, port)).await;
+    let stream = kube_api_dial::connect((bare, port)).await;
     let stream =
         stream.map_err(|e| Error::Failed(format!("failed to connect service {host}:{port}: {e}")))?;
     let handshake = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await;

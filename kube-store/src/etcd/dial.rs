@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::UnixStream;
 use tokio_rustls::TlsConnector;
 
 use super::AsyncByteStream;
@@ -49,11 +49,7 @@ impl DialTarget {
     pub(crate) async fn connect(self) -> io::Result<Box<dyn AsyncByteStream>> {
         let stream: Box<dyn AsyncByteStream> = match self.is_unix_socket {
             true => Box::new(UnixStream::connect(&self.address).await?),
-            false => {
-                let stream = TcpStream::connect(&self.address).await?;
-                stream.set_nodelay(true)?;
-                Box::new(stream)
-            }
+            false => Box::new(kube_api_dial::connect(&self.address).await?),
         };
         Ok(match self.tls {
             None => stream,

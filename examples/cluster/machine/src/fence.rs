@@ -17,7 +17,6 @@ use kube_cluster_programs::{etcd_member, json_file};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use serde::{Deserialize, Serialize};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use x509_parser::extensions::GeneralName;
 
@@ -92,7 +91,7 @@ pub(super) fn epoch_in_certificate(dir: &Path) -> Option<RecoveryEpoch> {
 pub(super) async fn fetch_epochs(address: &str, ca_pem: &str) -> Result<Vec<RecoveryEpoch>, Failure> {
     let connector = TlsConnector::from(Arc::new(etcd_member::client_tls(None, ca_pem)?));
     let name = ServerName::try_from(API_SERVER_NAME)?;
-    let handshake = async { connector.connect(name, TcpStream::connect(address).await?).await };
+    let handshake = async { connector.connect(name, kube_api_dial::connect(address).await?).await };
     let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await??;
     let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     Ok(leaf.and_then(SubjectAltNames::from_certificate).unwrap_or_default().epochs())

@@ -22,7 +22,7 @@ use serde_json::Value;
 use super::tls;
 use crate::catalog::ApiStateReader;
 use crate::net::node::{
-    NodeAddress, NodeBody, NodeConnector, NodeError, proxy_request_with, resolve_proxy_target,
+    NodeAddress, NodeBody, NodeConnector, NodeError, proxy_request_with, resolve_proxy_targets,
 };
 use crate::net::outbound::{ConnectionPool, resolve_service};
 use crate::net::serve::IdentityFiles;
@@ -143,8 +143,10 @@ impl RemoteBackend {
         let (host, port) = resolve_service(&*reader, namespace, name, *port).await?;
         drop(reader);
         let connector = &*self.dial_context.connector;
-        let address = SocketAddr::new(resolve_proxy_target(connector, &host).await?, port);
-        let stream = connector.dial(address, false).await;
+        let (first, all) = resolve_proxy_targets(connector, &host).await?;
+        let address = SocketAddr::new(first, port);
+        let addresses = all.into_iter().map(|ip| SocketAddr::new(ip, port)).collect();
+        let stream = kube_api_dial::connect_with(addresses, |address| connector.dial(address, false)).await;
         let stream = stream.map_err(|error| format!("dial tcp {address}: connect: {error}"))?;
         let name = ServerName::try_from(target.host.clone()).map_err(|error| error.to_string())?;
         let tls = tokio_rustls::TlsConnector::from(self.tls.clone()?);

@@ -24,13 +24,21 @@ pub(crate) async fn resolve_proxy_target(
     connector: &dyn NodeConnector,
     host: &str,
 ) -> Result<IpAddr, String> {
+    Ok(resolve_proxy_targets(connector, host).await?.0)
+}
+
+/// Like [`resolve_proxy_target`], and also returns all addresses of the host.
+pub(crate) async fn resolve_proxy_targets(
+    connector: &dyn NodeConnector,
+    host: &str,
+) -> Result<(IpAddr, Vec<IpAddr>), String> {
     let addresses = match host.parse::<IpAddr>() {
         Ok(address) => vec![address],
         Err(_) => connector.resolve(host).await.map_err(|error| error.to_string())?,
     };
     let first = *addresses.first().ok_or("no addresses for hostname")?;
-    if addresses.into_iter().all(is_allowed_proxy_target) {
-        Ok(first)
+    if addresses.iter().copied().all(is_allowed_proxy_target) {
+        Ok((first, addresses))
     } else {
         Err("address not allowed".to_owned())
     }

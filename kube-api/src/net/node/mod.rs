@@ -30,7 +30,7 @@ use std::net::{IpAddr, SocketAddr};
 use async_trait::async_trait;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-pub(crate) use address_filter::{is_allowed_proxy_target, resolve_proxy_target};
+pub(crate) use address_filter::{is_allowed_proxy_target, resolve_proxy_target, resolve_proxy_targets};
 pub(crate) use direct::DirectConnector;
 pub(crate) use forward::strip_identity_headers;
 pub use forward::{NodeBody, forward};

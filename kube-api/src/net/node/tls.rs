@@ -8,7 +8,6 @@ use kube_api_dial::Verifier;
 use kube_api_pki::pki::Identity;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use tokio::net::TcpStream;
 
 use super::{Connection, DirectConnector, NodeAddress, NodeConnector};
 use crate::net::serve::{IdentityFiles, TlsError};
@@ -65,8 +64,7 @@ impl NodeConnector for TlsConnector {
     async fn connect(&self, node: &NodeAddress) -> std::io::Result<Box<dyn Connection>> {
         let dialled = async {
             let name = ServerName::try_from(node.host.clone()).map_err(std::io::Error::other)?;
-            let stream = TcpStream::connect((node.host.as_str(), node.port)).await?;
-            stream.set_nodelay(true)?;
+            let stream = kube_api_dial::connect((node.host.as_str(), node.port)).await?;
             self.tls.connect(name, stream).await
         };
         Ok(Box::new(tokio::time::timeout(CONNECT_TIMEOUT, dialled).await??))

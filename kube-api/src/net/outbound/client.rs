@@ -190,25 +190,21 @@ impl OutboundClient {
             return tunnel.await.map_err(text);
         }
         let addresses = tokio::net::lookup_host((host.as_str(), port)).await.map_err(text)?;
-        let stream = self.connect(addresses).await?;
-        stream.set_nodelay(true).map_err(text)?;
+        let stream = self.connect(addresses.collect()).await?;
         Ok(Box::new(stream))
     }
 
     /// Connects to the first allowed address that accepts the connection.
-    async fn connect(&self, addresses: impl Iterator<Item = SocketAddr>) -> Result<TcpStream, String> {
-        let mut last_error = "no such host".to_owned();
-        for address in addresses {
-            if let Some(reason) = blocked_address_reason(address.ip(), self.target.is_admin_configured()) {
-                last_error = format!("dial tcp {address}: {reason}");
-                continue;
-            }
-            match TcpStream::connect(address).await {
-                Ok(stream) => return Ok(stream),
-                Err(error) => last_error = format!("dial tcp {address}: connect: {error}"),
-            }
-        }
-        Err(last_error)
+    async fn connect(&self, mut addresses: Vec<SocketAddr>) -> Result<TcpStream, String> {
+        let blocked = |address: &SocketAddr| {
+            let reason = blocked_address_reason(address.ip(), self.target.is_admin_configured())?;
+            Some(format!("dial tcp {address}: {reason}"))
+        };
+        let refusal = addresses.iter().find_map(blocked);
+        addresses.retain(|address| blocked(address).is_none());
+        let first = *addresses.first().ok_or_else(|| refusal.unwrap_or_else(|| "no such host".to_owned()))?;
+        let connected = kube_api_dial::connect(addresses.as_slice()).await;
+        connected.map_err(|error| format!("dial tcp {first}: connect: {error}"))
     }
 
     async fn read_response(

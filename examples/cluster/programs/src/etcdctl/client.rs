@@ -16,7 +16,7 @@ use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::UnixStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
@@ -113,7 +113,7 @@ impl EndpointClient {
 
     async fn connect(&self) -> Result<Box<dyn AsyncByteStream>, Failure> {
         let stream: Box<dyn AsyncByteStream> = match &self.address {
-            DialAddress::Tcp(address) => Box::new(TcpStream::connect(address).await?),
+            DialAddress::Tcp(address) => Box::new(kube_api_dial::connect(address).await?),
             DialAddress::Unix(path) => Box::new(UnixStream::connect(path).await?),
         };
         Ok(match &self.tls {

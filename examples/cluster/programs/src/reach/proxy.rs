@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use http::Uri;
+use hyper_timeout::TimeoutConnector;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use ipnet::IpNet;
 use kube::client::ConfigExt;
@@ -65,9 +66,12 @@ pub fn variables(ranges: [&str; 2]) -> Vec<(&'static str, String)> {
     read("HTTPS_PROXY").map(|proxy| vec![("HTTPS_PROXY", proxy), ("NO_PROXY", no_proxy)]).unwrap_or_default()
 }
 
-/// The route to an API server when a proxy is involved.
+/// The route to a server that `kube`'s own connector does not handle.
 #[derive(Clone)]
 pub(super) enum ProxyRoute {
+    /// Connects directly to a host name. `kube` would wait for a dead address until the connect timeout, and
+    /// never try the next one of the same family.
+    Direct,
     /// Always uses the kubeconfig's `proxy-url`.
     Always(Proxy),
     /// Tries a direct connection before the proxy, because the API server usually runs on a node, and the
@@ -79,7 +83,10 @@ impl ProxyRoute {
     pub(super) fn for_config(config: &Config, proxies: &Proxies) -> io::Result<Option<Self>> {
         match &config.proxy_url {
             Some(url) => Proxy::parse(&url.to_string()).map(Self::Always).map(Some),
-            None if matches!(proxy_for(proxies, &config.cluster_url), Ok(None)) => Ok(None),
+            None if matches!(proxy_for(proxies, &config.cluster_url), Ok(None)) => {
+                let host = host_and_port(&config.cluster_url).0.trim_matches(['[', ']']);
+                Ok(host.parse::<IpAddr>().is_err().then_some(Self::Direct))
+            }
             None => Ok(Some(Self::Fallback(proxies.clone()))),
         }
     }
@@ -91,10 +98,15 @@ impl ProxyRoute {
         config: &Config,
         explain: impl Fn(BoxError) -> BoxError + Clone + Send + 'static,
     ) -> kube::Result<Client> {
+        // The routes through a proxy have connect timeouts of their own.
+        let connect_timeout = config.connect_timeout.filter(|_| matches!(self, Self::Direct));
         let connector = service_fn(move |server| {
             self.clone().connect(server).map(|stream| stream.map(TokioIo::new)).boxed()
         });
-        let connector = config.rustls_https_connector_with_connector(connector)?;
+        let mut connector = TimeoutConnector::new(config.rustls_https_connector_with_connector(connector)?);
+        connector.set_connect_timeout(connect_timeout);
+        connector.set_read_timeout(config.read_timeout);
+        connector.set_write_timeout(config.write_timeout);
         let service = ServiceBuilder::new()
             .map_err(explain)
             .layer(config.base_uri_layer())
@@ -112,6 +124,7 @@ impl ProxyRoute {
     async fn connect(self, server: Uri) -> io::Result<Stream> {
         let (host, port) = host_and_port(&server);
         let proxies = match &self {
+            Self::Direct => return Stream::connect(host, port).await,
             Self::Always(proxy) => {
                 return connect_with_timeout(PROXY_CONNECT_TIMEOUT, proxy.tunnel(host, port)).await;
             }
