@@ -14,6 +14,8 @@ pub mod files;
 #[doc(hidden)]
 pub mod kernel;
 #[doc(hidden)]
+pub mod mount_table;
+#[doc(hidden)]
 pub mod private;
 #[doc(hidden)]
 pub mod resolv;

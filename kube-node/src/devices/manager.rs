@@ -16,10 +16,8 @@ use tokio::{net::UnixListener, sync::watch};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    messages::{
-        ContainerAllocateResponse, DevicePluginOptions, HEALTHY, ListAndWatchResponse, RegisterRequest,
-        VERSION,
-    },
+    allocation::{ContainerDevices, DeviceAllocation},
+    messages::{DevicePluginOptions, HEALTHY, ListAndWatchResponse, RegisterRequest, VERSION},
     name::is_extended_resource_name,
     plugin::DevicePluginClient,
     registration,
@@ -27,78 +25,15 @@ use super::{
 };
 use crate::pod::quantity;
 use crate::pod::spec::{extended_requests, pod_ref};
-use crate::seam::ContainerConfig;
 use crate::volumes::blocking;
-use crate::{Error, Result, seam};
+use crate::{Error, Result};
 
 /// The checkpoint file that persists device allocations across kubelet restarts.
 const CHECKPOINT_FILE: &str = "devices.json";
 /// The delay before retrying to listen for plugin registrations.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
-
-/// The devices that one plugin allocated to a container, with the settings needed to use them.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct DeviceAllocation {
-    pub(super) resource: String,
-    pub(super) ids: Vec<String>,
-    envs: Vec<(String, String)>,
-    mounts: Vec<seam::Mount>,
-    devices: Vec<seam::Device>,
-    #[serde(default)]
-    cdi_devices: Vec<String>,
-    annotations: BTreeMap<String, String>,
-    /// Whether the plugin requires a `PreStartContainer` call before every container start.
-    #[serde(default)]
-    pre_start: bool,
-}
-
-impl DeviceAllocation {
-    fn new(
-        resource: &str,
-        ids: Vec<String>,
-        from: ContainerAllocateResponse,
-        options: DevicePluginOptions,
-    ) -> Self {
-        let mount = |mount: super::messages::Mount| seam::Mount {
-            host_path: mount.host_path.into(),
-            container_path: mount.container_path.into(),
-            read_only: mount.read_only,
-            ..seam::Mount::default()
-        };
-        let device = |device: super::messages::DeviceSpec| seam::Device {
-            host_path: device.host_path.into(),
-            container_path: device.container_path.into(),
-            permissions: device.permissions,
-        };
-        let mut envs: Vec<_> = from.envs.into_iter().collect();
-        envs.sort_unstable();
-        Self {
-            resource: resource.to_owned(),
-            ids,
-            envs,
-            mounts: from.mounts.into_iter().map(mount).collect(),
-            devices: from.devices.into_iter().map(device).collect(),
-            cdi_devices: from.cdi_devices.into_iter().map(|device| device.name).collect(),
-            annotations: from.annotations.into_iter().collect(),
-            pre_start: options.pre_start_required,
-        }
-    }
-
-    /// Adds the allocation to a container's configuration. Existing environment variables and annotations
-    /// take precedence.
-    pub(crate) fn apply(&self, config: &mut ContainerConfig) {
-        let is_new =
-            |(name, _): &&(String, String)| !config.envs.iter().any(|(existing, _)| existing == name);
-        let envs: Vec<_> = self.envs.iter().filter(is_new).cloned().collect();
-        config.envs.extend(envs);
-        config.mounts.extend(self.mounts.clone());
-        config.devices.extend(self.devices.clone());
-        config.cdi_devices.extend(self.cdi_devices.clone());
-        for (key, value) in &self.annotations {
-            config.annotations.entry(key.clone()).or_insert_with(|| value.clone());
-        }
-    }
-}
+/// How long the devices of a disconnected plugin stay in the node's capacity, as upstream.
+const STOP_GRACE_PERIOD: Duration = Duration::from_secs(300);
 
 /// The state of an extended resource that a device plugin provides or once provided.
 #[derive(Debug, Default)]
@@ -189,7 +124,7 @@ impl DeviceManager {
 
     /// Handles a plugin's `Register` request, and starts watching its devices.
     pub(super) async fn register(self: &Arc<Self>, request: RegisterRequest) -> Result<()> {
-        let RegisterRequest { version, endpoint, resource, options } = request;
+        let RegisterRequest { version, endpoint, resource, .. } = request;
         if version != VERSION {
             return Err(Error::Invalid(format!(
                 "requested API version {version:?} is not supported by kubelet. Supported version is {VERSION:?}"
@@ -203,7 +138,8 @@ impl DeviceManager {
             return Err(Error::Invalid(format!("the endpoint {endpoint:?} is not the name of a socket")));
         }
         let plugin = DevicePluginClient::connect(&self.dir.join(&endpoint)).await?;
-        self.add_plugin(resource, &plugin, options.unwrap_or_default());
+        // As upstream, the options in the request are ignored. Many plugins leave them empty.
+        self.add_plugin(resource, &plugin, plugin.options().await?);
         Ok(())
     }
 
@@ -316,11 +252,14 @@ impl DeviceManager {
         };
         let (plugin, options) = plugin.ok_or_else(unavailable)?;
         let mut ids = select_devices(&free, reusable, size).ok_or_else(unavailable)?;
-        if options.get_preferred_allocation_available && reusable.is_empty() {
-            let preferred = plugin.preferred_allocation(free.keys().cloned().collect(), size).await?;
-            let are_free = preferred.iter().collect::<BTreeSet<_>>().len() == size
-                && preferred.iter().all(|id| free.contains_key(id));
-            ids = if are_free { preferred } else { ids };
+        let reused: Vec<String> = ids.iter().filter(|id| reusable.contains(*id)).cloned().collect();
+        if options.get_preferred_allocation_available && reused.len() < size {
+            let available = free.keys().cloned().collect();
+            let preferred = plugin.preferred_allocation(available, reused.clone(), size).await?;
+            let candidates = reused.into_iter().chain(preferred).chain(ids);
+            let mut seen = BTreeSet::new();
+            ids =
+                candidates.filter(|id| free.contains_key(id) && seen.insert(id.clone())).take(size).collect();
         }
         let allocation = plugin.allocate(ids.clone()).await;
         let allocate_failed =
@@ -393,11 +332,16 @@ impl DeviceManager {
     }
 
     /// Returns a container's device allocations, after calling `PreStartContainer` on the plugins that require it.
+    /// A pod that was admitted before its plugin first registered is allocated its devices now.
     pub(crate) async fn prepare_container_start(
         &self,
-        pod_uid: &str,
+        pod: &Pod,
         container: &str,
-    ) -> Result<Vec<DeviceAllocation>> {
+    ) -> Result<ContainerDevices> {
+        let pod_uid = &pod_ref(pod).uid;
+        if !self.state.lock().allocations.contains_key(pod_uid) {
+            self.admit(pod).await?;
+        }
         let (grants, pre_start_calls) = {
             let state = self.state.lock();
             let grants = state
@@ -420,7 +364,7 @@ impl DeviceManager {
             let (plugin, _) = plugin.ok_or_else(gone)?;
             plugin.pre_start(ids).await?;
         }
-        Ok(grants)
+        Ok(ContainerDevices(grants))
     }
 
     /// Writes the checkpoint in the background, once no allocation is in progress.
@@ -470,6 +414,9 @@ async fn watch_devices(
     }
     tracing::info!(resource, "device plugin disconnected");
     update(None);
+    // A new registration cancels this task.
+    tokio::time::sleep(STOP_GRACE_PERIOD).await;
+    update(Some(ListAndWatchResponse::default()));
 }
 
 fn devices_from_list(list: ListAndWatchResponse) -> BTreeMap<String, DeviceInfo> {

@@ -6,9 +6,10 @@
 //! enough, and keeps them across container and kubelet restarts.
 //!
 //! `messages` holds the protobuf types, `name` validates resource names, `plugin` is the gRPC client, and
-//! `registration` is the registration server. `selection` picks devices, `manager` tracks allocations, and
-//! `queries` exposes them to other components.
+//! `registration` is the registration server. `selection` picks devices, `manager` tracks allocations,
+//! `allocation` applies them to a container, and `queries` exposes them to other components.
 
+mod allocation;
 mod manager;
 mod messages;
 mod name;

@@ -77,19 +77,16 @@ impl DevicePluginClient {
     pub(super) async fn preferred_allocation(
         &self,
         available: Vec<String>,
+        must_include: Vec<String>,
         size: usize,
     ) -> Result<Vec<String>> {
         let size = i32::try_from(size).unwrap_or(i32::MAX);
         let request = PreferredAllocationRequest {
-            containers: vec![ContainerPreferredAllocationRequest {
-                available,
-                must_include: Vec::new(),
-                size,
-            }],
+            containers: vec![ContainerPreferredAllocationRequest { available, must_include, size }],
         };
         let response: ContainerDeviceIds =
             self.call("/v1beta1.DevicePlugin/GetPreferredAllocation", request).await?;
-        Ok(response.containers.into_iter().flat_map(|list| list.ids).collect())
+        Ok(response.containers.into_iter().take(1).flat_map(|list| list.ids).collect())
     }
 
     /// Calls `Allocate`, which returns the environment, mounts and device nodes that a container needs for

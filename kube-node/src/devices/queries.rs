@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::{ResourceHealth, ResourceStatus};
 
-use super::manager::{DeviceAllocation, DeviceManager};
+use super::{allocation::DeviceAllocation, manager::DeviceManager};
 
 /// A device with its resource name and NUMA nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]

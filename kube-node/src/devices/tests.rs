@@ -14,7 +14,7 @@ use tonic_prost::ProstCodec;
 use super::{
     DeviceManager,
     messages::{
-        AllocateResponse, CdiDevice, ContainerAllocateResponse, ContainerDeviceIds, Device,
+        AllocateResponse, CdiDevice, ContainerAllocateResponse, ContainerDeviceIds, Device, DeviceIds,
         DevicePluginOptions, DeviceSpec, Empty, HEALTHY, ListAndWatchResponse, RegisterRequest, VERSION,
     },
 };
@@ -30,6 +30,8 @@ const RESOURCE: &str = "example.com/gpu";
 struct FakeDevicePlugin {
     lists: watch::Sender<ListAndWatchResponse>,
     cdi: bool,
+    /// The answer to `GetPreferredAllocation`, which is offered only if this is not empty.
+    preferred: &'static [&'static str],
 }
 
 fn device_list(healthy: &[&str], unhealthy: &[&str]) -> ListAndWatchResponse {
@@ -44,7 +46,7 @@ fn device_list(healthy: &[&str], unhealthy: &[&str]) -> ListAndWatchResponse {
 
 impl FakeDevicePlugin {
     fn new(healthy: &[&str]) -> Self {
-        Self { lists: watch::Sender::new(device_list(healthy, &[])), cdi: false }
+        Self { lists: watch::Sender::new(device_list(healthy, &[])), cdi: false, preferred: &[] }
     }
 
     async fn handle(
@@ -62,8 +64,18 @@ impl FakeDevicePlugin {
             return Ok(serve_list_and_watch(lists.boxed(), request).await);
         }
         if request.uri().path().ends_with("/GetDevicePluginOptions") {
-            let options = |_: Empty| futures::future::ready(Ok(DevicePluginOptions::default()));
-            return Ok(crate::rpc::unary(request, options).await);
+            let get_preferred_allocation_available = !self.preferred.is_empty();
+            let options =
+                DevicePluginOptions { get_preferred_allocation_available, pre_start_required: false };
+            return Ok(crate::rpc::unary(request, move |_: Empty| futures::future::ready(Ok(options))).await);
+        }
+        if request.uri().path().ends_with("/GetPreferredAllocation") {
+            let ids = self.preferred.iter().map(|id| (*id).to_owned()).collect();
+            let answer = ContainerDeviceIds { containers: vec![DeviceIds { ids }] };
+            return Ok(crate::rpc::unary(request, move |_: Empty| {
+                futures::future::ready(Ok(answer.clone()))
+            })
+            .await);
         }
         let cdi_devices =
             if self.cdi { vec![CdiDevice { name: "example.com/gpu=0".into() }] } else { Vec::new() };
@@ -151,14 +163,9 @@ fn pod_with_init_container(name: &str, resource: &str) -> Pod {
     pod
 }
 
-async fn device_paths(devices: &DeviceManager, pod: &str) -> Vec<String> {
+async fn device_paths(devices: &DeviceManager, name: &str) -> Vec<String> {
     let mut config = ContainerConfig::default();
-    devices
-        .prepare_container_start(pod, "c")
-        .await
-        .unwrap()
-        .iter()
-        .for_each(|grant| grant.apply(&mut config));
+    devices.prepare_container_start(&pod(name, 1), "c").await.unwrap().apply(&mut config);
     config.devices.iter().map(|device| device.container_path.display().to_string()).collect()
 }
 
@@ -238,7 +245,7 @@ async fn cdi_devices_from_plugin_reach_container_config() {
     devices.admit(&pod("one", 1)).await.unwrap();
     let next = DeviceManager::open(dir.path());
     let mut config = ContainerConfig::default();
-    next.prepare_container_start("one", "c").await.unwrap().iter().for_each(|grant| grant.apply(&mut config));
+    next.prepare_container_start(&pod("one", 1), "c").await.unwrap().apply(&mut config);
     assert_eq!(config.cdi_devices, ["example.com/gpu=0"]);
 }
 
@@ -296,12 +303,31 @@ async fn container_env_overrides_device_plugin_env() {
     wait_for_counts(&devices, [1, 1]).await;
     devices.admit(&pod("one", 1)).await.unwrap();
     let own = vec![("GPUS".to_owned(), "none".to_owned())];
-    let mut config = ContainerConfig { envs: own.clone(), ..ContainerConfig::default() };
-    devices
-        .prepare_container_start("one", "c")
-        .await
-        .unwrap()
-        .iter()
-        .for_each(|grant| grant.apply(&mut config));
-    assert_eq!(config.envs, own);
+    let allocated = devices.prepare_container_start(&pod("one", 1), "c").await.unwrap();
+    assert_eq!(allocated.environment(own.clone()), own);
+}
+
+#[tokio::test]
+async fn preferred_devices_are_completed_and_allocated_late_if_needed() {
+    let dir = tempfile::tempdir().unwrap();
+    let devices = Arc::new(DeviceManager::open(dir.path()));
+    devices.admit(&pod("one", 2)).await.unwrap();
+    let plugin = FakeDevicePlugin { preferred: &["unknown", "c"], ..FakeDevicePlugin::new(&["a", "b", "c"]) };
+    let _serving = plugin.run(&devices, dir.path()).await;
+    wait_for_counts(&devices, [3, 3]).await;
+    let allocated = devices.prepare_container_start(&pod("one", 2), "c").await.unwrap();
+    assert_eq!(allocated.environment(Vec::new()), [("GPUS".to_owned(), "c,a".to_owned())]);
+}
+
+#[tokio::test]
+async fn devices_of_disconnected_plugin_leave_capacity_after_grace_period() {
+    let dir = tempfile::tempdir().unwrap();
+    let devices = Arc::new(DeviceManager::open(dir.path()));
+    let serving = FakeDevicePlugin::new(&["a"]).run(&devices, dir.path()).await;
+    wait_for_counts(&devices, [1, 1]).await;
+    drop(serving);
+    wait_for_counts(&devices, [1, 0]).await;
+    tokio::time::pause();
+    tokio::time::sleep(Duration::from_secs(301)).await;
+    assert_eq!(devices.device_counts()[RESOURCE], [0, 0]);
 }

@@ -3,7 +3,7 @@
 mod config;
 mod plugin;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub(crate) use self::config::TokenAttributes;
@@ -13,7 +13,10 @@ use crate::{Error, Result};
 /// The plugins of a `CredentialProviderConfig` (`kubelet.config.k8s.io/v1`). They work with every runtime,
 /// including CRI runtimes.
 #[derive(Debug, Clone, Default)]
-pub struct CredentialProviders(Arc<Vec<CredentialProviderPlugin>>);
+pub struct CredentialProviders {
+    plugins: Arc<Vec<CredentialProviderPlugin>>,
+    home_dirs: Vec<PathBuf>,
+}
 
 // The inner locks guard credential caches, which remain valid after a panic.
 impl std::panic::UnwindSafe for CredentialProviders {}
@@ -29,11 +32,22 @@ impl CredentialProviders {
     pub fn load(config: &Path, bin_dir: &Path) -> Result<Self> {
         let providers = config::read(config).map_err(Error::Invalid)?;
         let plugins = providers.into_iter().map(|provider| CredentialProviderPlugin::new(provider, bin_dir));
-        plugins.collect::<Result<_>>().map(Arc::new).map(Self)
+        Ok(Self { plugins: Arc::new(plugins.collect::<Result<_>>()?), home_dirs: Vec::new() })
+    }
+
+    /// Also searches these home directories for `.docker/config.json` and `.dockercfg`. The kubelet's root
+    /// directory is always searched first, for `config.json` and `.dockercfg`.
+    #[must_use]
+    pub fn with_docker_config_in(self, home_dirs: impl IntoIterator<Item = PathBuf>) -> Self {
+        Self { home_dirs: home_dirs.into_iter().collect(), ..self }
+    }
+
+    pub(crate) fn home_dirs(&self) -> &[PathBuf] {
+        &self.home_dirs
     }
 
     pub(crate) fn plugins(&self) -> &[CredentialProviderPlugin] {
-        &self.0
+        &self.plugins
     }
 }
 

@@ -1,6 +1,7 @@
 //! Converts pod and container security contexts to the runtime's types.
 
 use std::path::{Component, Path, PathBuf};
+use std::sync::LazyLock;
 
 use k8s_openapi::api::core::v1::{
     AppArmorProfile, Pod, PodSecurityContext, SELinuxOptions, SeccompProfile, SecurityContext,
@@ -15,9 +16,10 @@ use crate::{
     },
 };
 
-const DEFAULT_MASKED_PATHS: [&str; 11] = [
+const DEFAULT_MASKED_PATHS: [&str; 12] = [
     "/proc/asound",
     "/proc/acpi",
+    "/proc/interrupts",
     "/proc/kcore",
     "/proc/keys",
     "/proc/latency_stats",
@@ -28,6 +30,16 @@ const DEFAULT_MASKED_PATHS: [&str; 11] = [
     "/sys/firmware",
     "/sys/devices/virtual/powercap",
 ];
+/// The default paths, and the thermal throttling counters of this machine's CPUs, which are a side channel.
+static MASKED_PATHS: LazyLock<Vec<String>> = LazyLock::new(|| {
+    let counters =
+        glob::glob("/sys/devices/system/cpu/cpu[0-9]*/thermal_throttle").into_iter().flatten().flatten();
+    DEFAULT_MASKED_PATHS
+        .map(str::to_owned)
+        .into_iter()
+        .chain(counters.map(|path| path.display().to_string()))
+        .collect()
+});
 const DEFAULT_READONLY_PATHS: [&str; 5] =
     ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
@@ -124,7 +136,7 @@ pub(crate) fn container_security(
             settings,
         )?,
         apparmor: apparmor_profile(apparmor::profile(pod, &container.spec)),
-        masked_paths: paths(&DEFAULT_MASKED_PATHS),
+        masked_paths: paths(&MASKED_PATHS.iter().map(String::as_str).collect::<Vec<_>>()),
         readonly_paths: paths(&DEFAULT_READONLY_PATHS),
         namespaces,
     })

@@ -9,8 +9,8 @@ use k8s_openapi::api::core::v1::{LocalVolumeSource, NFSVolumeSource, Pod, Volume
 
 use super::claim::{BoundClaim, claim_name, get_bound_claim};
 use super::filesystem::{self, with_option};
-use super::manager::{VolumeManager, VolumeSetupResult, VolumeWriteAccess};
-use super::{PodDirs, blocking, fs_group::FsGroup, host};
+use super::manager::{VolumeManager, VolumeSetupResult, VolumeWriteAccess, io};
+use super::{PodDirs, blocking, dir_names, fs_group::FsGroup, host};
 use crate::{Error, Result};
 
 /// The context for setting up one volume for one pod: the pod, its directories, and the read-only and
@@ -20,6 +20,8 @@ pub(super) struct VolumeSetupContext<'a> {
     /// The volume's name in the pod spec.
     pub(super) name: &'a str,
     pub(super) dirs: &'a PodDirs,
+    /// The name of the volume's directory, if it is named after its PV.
+    pv_dir_name: Option<String>,
     pub(super) read_only: bool,
     /// The pod's `fsGroup`, but only until the first container starts, so that ownership changes made by
     /// containers are preserved.
@@ -30,6 +32,23 @@ impl VolumeSetupContext<'_> {
     /// Returns the `fsGroup` to apply to the volume's files, or `None` if the volume is read-only.
     pub(super) fn group(&self) -> Option<FsGroup> {
         self.group.filter(|_| !self.read_only)
+    }
+
+    /// Returns the volume's directory under the pod's.
+    pub(super) fn dir(&self, plugin: &str) -> PathBuf {
+        self.dirs.volume(plugin, self.pv_dir_name.as_deref().unwrap_or(self.name))
+    }
+
+    /// Names the volume's directory after its PV, unless the pod has the layout of an earlier release.
+    async fn named_after(self, volume: &Volume, bound: &BoundClaim) -> Result<Self> {
+        let name = dir_names::for_claim(self.pod, volume, &bound.name);
+        let (dirs, volume) = (self.dirs.clone(), volume.name.clone());
+        let record = move || {
+            let is_recorded =
+                dir_names::record(&dirs, &volume, &name).map_err(io("write", &dirs.volume_names()))?;
+            Ok(is_recorded.then_some(name))
+        };
+        Ok(Self { pv_dir_name: blocking(record).await?, ..self })
     }
 
     pub(super) fn setup_at(&self, path: PathBuf) -> VolumeSetupResult {
@@ -58,6 +77,7 @@ impl VolumeManager {
             pod,
             name: &volume.name,
             dirs,
+            pv_dir_name: None,
             read_only: false,
             group: FsGroup::from_pod(pod).filter(|_| is_new),
         };
@@ -66,8 +86,9 @@ impl VolumeManager {
                 let bound = get_bound_claim(&self.client, pod, &claim, volume.ephemeral.is_some()).await?;
                 bound.check_mode(pod, &volume.name)?;
                 self.reserve_exclusive(pod, &bound, dirs).await?;
-                let setup =
-                    self.set_up_persistent(pod_volume.with_read_only(Some(read_only)), &bound).await?;
+                let pod_volume =
+                    pod_volume.with_read_only(Some(read_only)).named_after(volume, &bound).await?;
+                let setup = self.set_up_persistent(pod_volume, &bound).await?;
                 Ok(VolumeSetupResult { is_block: bound.is_block(), ..setup })
             }
             (_, Some(source), _) => {
@@ -124,20 +145,7 @@ impl VolumeManager {
             }
             (false, false) => {}
         }
-        let (dirs, name, group) = (pod_volume.dirs.clone(), pod_volume.name.to_owned(), pod_volume.group());
-        let path = blocking(move || host::set_up_local_dir(&path, &name, &dirs, group)).await?;
-        if bound.mount_options().is_empty() {
-            return Ok(pod_volume.setup_at(path));
-        }
-        let target = pod_volume.dirs.root().join("volume-mounts").join(pod_volume.name);
-        filesystem::mount(
-            path.as_os_str(),
-            &target,
-            "none",
-            &with_option(bound.mount_options(), "bind", true),
-        )
-        .await?;
-        Ok(pod_volume.setup_at(target))
+        mount_local_dir(pod_volume, path, bound.mount_options()).await
     }
 
     /// Mounts a block device's filesystem, and formats the device first if it is blank. Each pod gets its own
@@ -149,7 +157,7 @@ impl VolumeManager {
         fs_type: &str,
         bound: &BoundClaim,
     ) -> Result<VolumeSetupResult> {
-        let target = pod_volume.dirs.volume(host::LOCAL_PLUGIN, pod_volume.name);
+        let target = pod_volume.dir(host::LOCAL_PLUGIN);
         let _guard = self.device_locks.lock(&device.to_owned()).await;
         if !filesystem::is_mounted(&target).await? && filesystem::disk_format(device).await?.is_none() {
             if pod_volume.read_only {
@@ -165,8 +173,33 @@ impl VolumeManager {
             let target = target.clone();
             blocking(move || group.apply(&target)).await?;
         }
-        Ok(pod_volume.setup_at(target))
+        Ok(pod_volume.setup_at(target).relabelled())
     }
+}
+
+/// Sets up a `local` PersistentVolume that is a directory.
+async fn mount_local_dir(
+    pod_volume: VolumeSetupContext<'_>,
+    path: PathBuf,
+    options: &[String],
+) -> Result<VolumeSetupResult> {
+    let (dirs, group, source) = (pod_volume.dirs.clone(), pod_volume.group(), path.clone());
+    blocking(move || host::prepare_local_dir(&source, &dirs, group)).await?;
+    let (source, dir) = (path.clone(), pod_volume.dir(host::LOCAL_PLUGIN));
+    let target = match (&pod_volume.pv_dir_name, options) {
+        (Some(_), [_, ..]) => dir,
+        (Some(_), []) => blocking(move || host::bind_local_dir(&source, &dir).map(|()| source)).await?,
+        // Earlier releases put a symlink at the volume's directory, and mounted elsewhere.
+        (None, _) => {
+            blocking(move || host::link_local_dir(&source, &dir)).await?;
+            let mount_point = pod_volume.dirs.root().join("volume-mounts").join(pod_volume.name);
+            if options.is_empty() { path.clone() } else { mount_point }
+        }
+    };
+    if !options.is_empty() {
+        filesystem::mount(path.as_os_str(), &target, "none", &with_option(options, "bind", true)).await?;
+    }
+    Ok(pod_volume.setup_at(target).relabelled())
 }
 
 /// Mounts an NFS export. As upstream, `fsGroup` is not applied.
@@ -180,7 +213,7 @@ async fn mount_nfs(
         Ok(_) => format!("[{server}]:{path}"),
         Err(_) => format!("{server}:{path}"),
     };
-    let target = pod_volume.dirs.volume("nfs", pod_volume.name);
+    let target = pod_volume.dir("nfs");
     filesystem::mount(export.as_ref(), &target, "nfs", &with_option(options, "ro", pod_volume.read_only))
         .await?;
     Ok(pod_volume.setup_at(target))

@@ -49,6 +49,11 @@ impl PodDirs {
         self.volumes().join(format!("kubernetes.io~{plugin}")).join(name)
     }
 
+    /// Returns the directory that maps the pod's volume names to the directories of their PersistentVolumes.
+    pub(super) fn volume_names(&self) -> PathBuf {
+        self.root.join("volume-names")
+    }
+
     /// Returns the directory where `subPath` bind mounts are created.
     pub(crate) fn subpaths(&self) -> PathBuf {
         self.root.join("volume-subpaths")

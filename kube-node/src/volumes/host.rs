@@ -3,11 +3,14 @@
 use std::{
     fs::{self, FileType},
     io::ErrorKind,
-    os::unix::fs::{DirBuilderExt, FileTypeExt, symlink},
+    os::fd::AsFd,
+    os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt, symlink},
     path::{Component, Path, PathBuf},
 };
 
 use k8s_openapi::api::core::v1::HostPathVolumeSource;
+use kube_node_host::safe_dir::SafeDir;
+use kube_node_host::sys::{self, Propagation};
 
 use super::{PodDirs, dirs, fs_group::FsGroup, manager::io};
 use crate::{Error, Result};
@@ -70,14 +73,9 @@ pub(super) fn host_path(source: &HostPathVolumeSource) -> Result<PathBuf> {
     Ok(path)
 }
 
-/// Sets up a `local` PersistentVolume that is a directory on this host. A symlink in the pod's
-/// directory records the use. `group` is applied only if no other pod uses the volume.
-pub(super) fn set_up_local_dir(
-    path: &Path,
-    name: &str,
-    dirs: &PodDirs,
-    group: Option<FsGroup>,
-) -> Result<PathBuf> {
+/// Checks a `local` PersistentVolume that is a directory on this host. `group` is applied only if no other pod
+/// uses the volume.
+pub(super) fn prepare_local_dir(path: &Path, dirs: &PodDirs, group: Option<FsGroup>) -> Result<()> {
     match fs::metadata(path) {
         Ok(meta) if meta.is_dir() => {}
         Ok(_) => {
@@ -93,18 +91,51 @@ pub(super) fn set_up_local_dir(
     {
         group.apply(path)?;
     }
-    let link_path = dirs.volume(LOCAL_PLUGIN, name);
-    link_path.parent().map_or(Ok(()), dirs::make).map_err(io("create", &link_path))?;
-    match symlink(path, &link_path) {
-        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(io("create", &link_path)(error)),
-        _ => Ok(path.to_owned()),
+    Ok(())
+}
+
+/// Bind-mounts a `local` directory at `target` in the pod's directory. A symlink would dangle for backup tools,
+/// which run in containers; it is used only if this process may not mount.
+pub(super) fn bind_local_dir(path: &Path, target: &Path) -> Result<()> {
+    if !rustix::process::geteuid().is_root() || target.is_symlink() {
+        return link_local_dir(path, target);
+    }
+    let bind = || -> std::io::Result<()> {
+        dirs::make(target)?;
+        if !is_same_dir(path, target) {
+            sys::bind(SafeDir::open(path)?.as_fd(), target)?;
+            // Otherwise unmounting below `target` would also unmount below `path`.
+            sys::propagate(target, Propagation::Private)?;
+        }
+        Ok(())
+    };
+    match bind() {
+        Err(error) if error.kind() == ErrorKind::PermissionDenied && fs::remove_dir(target).is_ok() => {
+            link_local_dir(path, target)
+        }
+        result => result.map_err(io("mount", path)),
+    }
+}
+
+/// Records the use of a `local` directory with a symlink in the pod's directory.
+pub(super) fn link_local_dir(path: &Path, link: &Path) -> Result<()> {
+    link.parent().map_or(Ok(()), dirs::make).map_err(io("create", link))?;
+    match symlink(path, link) {
+        Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(io("create", link)(error)),
+        _ => Ok(()),
     }
 }
 
 pub(super) const LOCAL_PLUGIN: &str = "local-volume";
 
-/// Returns whether another pod's directory links to this volume.
+/// Returns whether another pod's directory has a mount of this volume, or a link to it.
 fn is_used_by_others(path: &Path, dirs: &PodDirs) -> bool {
-    let links = dirs.others().flat_map(|pod| fs::read_dir(pod.volume(LOCAL_PLUGIN, ""))).flatten().flatten();
-    links.filter_map(|link| fs::read_link(link.path()).ok()).any(|used| used == path)
+    let mut used =
+        dirs.others().flat_map(|pod| fs::read_dir(pod.volume(LOCAL_PLUGIN, ""))).flatten().flatten();
+    used.any(|entry| is_same_dir(path, &entry.path()))
+}
+
+fn is_same_dir(one: &Path, other: &Path) -> bool {
+    let identity = |path: &Path| fs::metadata(path).ok().map(|meta| (meta.dev(), meta.ino()));
+    identity(one).is_some_and(|one| Some(one) == identity(other))
 }

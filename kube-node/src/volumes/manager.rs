@@ -14,12 +14,13 @@ use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    AttachedVolumes, KeyedLocks, PodDirs, StoragePlugins, blocking, dirs,
+    AttachedVolumes, KeyedLocks, PodDirs, StoragePlugins, blocking, dir_names, dirs,
     drivers::CsiVolumeManager,
     fs_group::FsGroup,
     host,
     local::{self, ProjectedVolumeKind},
     payload::{VolumePayloadInputs, payload},
+    propagation,
     sources::VolumeContentFetcher,
     teardown::{remove_pod_dir, remove_tree, unmount_below},
     userns,
@@ -42,6 +43,9 @@ use crate::{
 pub(crate) struct MountedVolume {
     pub(crate) path: PathBuf,
     pub(crate) writer: VolumeWriteAccess,
+    /// Whether the runtime gives the files the container's SELinux label. Never set for files that the host or
+    /// another machine uses too.
+    pub(crate) selinux_relabel: bool,
 }
 
 /// Write access to a volume: by containers, only by the kubelet, or none.
@@ -82,7 +86,14 @@ pub(super) struct VolumeSetupResult {
 
 impl VolumeSetupResult {
     pub(super) fn new(path: PathBuf, writer: VolumeWriteAccess) -> Self {
-        Self { volume: MountedVolume { path, writer }, is_block: false, resync_at: None, events: Vec::new() }
+        let volume = MountedVolume { path, writer, selinux_relabel: false };
+        Self { volume, is_block: false, resync_at: None, events: Vec::new() }
+    }
+
+    /// Requests SELinux relabelling, unless the volume is read-only on this node.
+    pub(super) fn relabelled(mut self) -> Self {
+        self.volume.selinux_relabel = self.volume.writer != VolumeWriteAccess::ReadOnly;
+        self
     }
 }
 
@@ -169,13 +180,17 @@ impl VolumeManager {
         let dirs = self.dirs(&pod_ref(pod).uid);
         self.restrict_root_dir().await?;
         let (pod_dirs, has_users) = (dirs.clone(), has_user_namespace(pod));
+        let spec = spec_of(pod);
+        let volumes = spec.volumes.as_deref().unwrap_or_default();
+        let has_claims = volumes.iter().any(|volume| super::claim_name(pod, volume).is_some());
         let users = blocking(move || {
             dirs::make(pod_dirs.root()).map_err(io("create", pod_dirs.root()))?;
+            if has_claims {
+                dir_names::choose_layout(&pod_dirs).map_err(io("create", &pod_dirs.volume_names()))?;
+            }
             has_users.then(|| userns::allocate(&pod_dirs)).transpose()
         });
         let users = users.await?;
-        let spec = spec_of(pod);
-        let volumes = spec.volumes.as_deref().unwrap_or_default();
         let (inputs, resync_at) = self.sources.fetch_inputs(pod, volumes, fields).await?;
         let mut mounted = MountedVolumes { resync_at, users, ..MountedVolumes::default() };
         // Image volumes are mounted by the container runtime.
@@ -212,14 +227,23 @@ impl VolumeManager {
             let (path, now) = (dirs.volume(kind.plugin_name(), &volume.name), self.clock.now());
             let target = path.clone();
             blocking(move || local::write_files(&target, kind, &files, group, now)).await?;
-            return Ok(VolumeSetupResult::new(path, VolumeWriteAccess::Kubelet));
+            return Ok(VolumeSetupResult::new(path, VolumeWriteAccess::Kubelet).relabelled());
         }
         if let Some(source) = &volume.empty_dir {
             let path = dirs.volume("empty-dir", &volume.name);
             let (target, medium) = (path.clone(), local::empty_dir_medium(source, pod, &inputs.fields)?);
             let group = if medium.is_some() { shifted(group) } else { group };
-            blocking(move || local::empty_dir(&target, medium.as_ref(), group)).await?;
-            return Ok(VolumeSetupResult::new(path, VolumeWriteAccess::Containers));
+            let is_shared = propagation::is_bidirectional(pod, &volume.name);
+            let set_up = move || {
+                local::empty_dir(&target, medium.as_ref(), group)?;
+                if is_shared {
+                    propagation::make_shared(&target).map_err(io("share", &target))
+                } else {
+                    Ok(())
+                }
+            };
+            blocking(set_up).await?;
+            return Ok(VolumeSetupResult::new(path, VolumeWriteAccess::Containers).relabelled());
         }
         if let Some(source) = volume.host_path.clone() {
             let path = blocking(move || host::host_path(&source)).await?;

@@ -1,7 +1,7 @@
 //! Pod volumes, and the files that the kubelet mounts into every container.
 //!
 //! As upstream, a volume's directory is `<root>/pods/<uid>/volumes/kubernetes.io~<plugin>/<name>`, so that
-//! existing tools find it.
+//! existing tools find it. For a PVC, `<name>` is that of the PersistentVolume.
 //!
 //! # What is trusted
 //! The directories above a volume belong to the kubelet and are closed to other users of the host. A volume's
@@ -21,6 +21,7 @@ mod certificate;
 mod claim;
 mod csi_context;
 mod csi_node;
+mod dir_names;
 mod dirs;
 mod drivers;
 mod expansion;
@@ -38,6 +39,7 @@ mod payload;
 mod persistent;
 mod plugins;
 mod policy;
+mod propagation;
 mod provisioned;
 mod publishing;
 mod read_write_once_pod;
@@ -63,6 +65,7 @@ pub(crate) use mounts::{container_devices, container_mounts, image_source};
 pub(crate) use payload::{references, uses_downward_api};
 pub use persistent::VolumeFolders;
 pub(crate) use plugins::StoragePlugins;
+pub(crate) use propagation::propagation_warning;
 pub use provisioned::LocalVolumes;
 pub(crate) use usage::{csi_volume_stats, measured_volume_paths};
 pub(crate) use vol_data::in_use;

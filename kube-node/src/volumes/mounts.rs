@@ -66,7 +66,12 @@ pub(crate) fn container_mounts(
     if !log.is_empty() && !taken(&log, &mounts) {
         let host_path = dirs.termination_log(&container.name, attempt);
         write(&host_path, b"", 0o666)?;
-        mounts.push(Mount { host_path, container_path: PathBuf::from(log), ..Mount::default() });
+        mounts.push(Mount {
+            host_path,
+            container_path: PathBuf::from(log),
+            selinux_relabel: true,
+            ..Mount::default()
+        });
     }
     mount_points::create_all(mounted.volumes.values(), &mounts);
     Ok(mounts)
@@ -157,6 +162,7 @@ impl ContainerVolumeMount<'_> {
                 || requested.read_only.unwrap_or_default(),
             recursive_read_only: requested.recursive_read_only.as_deref() == Some("Enabled"),
             propagation,
+            selinux_relabel: volume.selinux_relabel,
             ..Mount::default()
         })
     }
@@ -226,7 +232,12 @@ fn hosts_mount(pod: &Pod, dirs: &PodDirs, ips: &[IpAddr], cluster_domain: &str) 
     };
     let host_path = dirs.hosts();
     write(&host_path, text.as_bytes(), 0o644)?;
-    Ok(Mount { host_path, container_path: PathBuf::from("/etc/hosts"), ..Mount::default() })
+    Ok(Mount {
+        host_path,
+        container_path: PathBuf::from("/etc/hosts"),
+        selinux_relabel: true,
+        ..Mount::default()
+    })
 }
 
 fn write(path: &Path, content: &[u8], mode: u32) -> Result<()> {

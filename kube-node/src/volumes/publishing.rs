@@ -5,6 +5,7 @@ use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::{CSIPersistentVolumeSource, CSIVolumeSource, SecretReference};
 use k8s_openapi::api::storage::v1::CSIDriver;
 use kube::Api;
+use kube_node_host::{kernel, mount_table};
 
 use super::backed::VolumeSetupContext;
 use super::blocking;
@@ -70,14 +71,27 @@ impl VolumeManager {
         self.set_up_csi(pod_volume, &source, None).await
     }
 
+    /// Sets up a CSI volume, and requests SELinux relabelling if its filesystem stores labels.
     pub(super) async fn set_up_csi(
         &self,
         pod_volume: VolumeSetupContext<'_>,
         source: &CSIPersistentVolumeSource,
         bound: Option<&BoundClaim>,
     ) -> Result<VolumeSetupResult> {
-        let mut setup =
-            pod_volume.setup_at(pod_volume.dirs.volume("csi", pod_volume.name).join(vol_data::TARGET_DIR));
+        let setup = self.sync_csi(pod_volume, source, bound).await?;
+        let path = setup.volume.path.clone();
+        let has_labels =
+            move || Ok(mount_table::containing(&path).is_ok_and(|mount| mount.has_selinux_labels));
+        Ok(if kernel::has_selinux() && blocking(has_labels).await? { setup.relabelled() } else { setup })
+    }
+
+    async fn sync_csi(
+        &self,
+        pod_volume: VolumeSetupContext<'_>,
+        source: &CSIPersistentVolumeSource,
+        bound: Option<&BoundClaim>,
+    ) -> Result<VolumeSetupResult> {
+        let mut setup = pod_volume.setup_at(pod_volume.dir("csi").join(vol_data::TARGET_DIR));
         let (published, next_sync) =
             (self.drivers.published(&setup.volume.path), Some(self.clock.now() + RESYNC_INTERVAL));
         let driver = match self.drivers.plugins.get(&source.driver) {

@@ -1,11 +1,8 @@
 //! Removes a pod's directory without deleting data that is only mounted there.
 
-use std::{
-    ffi::OsString,
-    os::unix::ffi::OsStringExt,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
+use kube_node_host::mount_table;
 use kube_node_host::safe_dir::SafeDir;
 use kube_node_host::sys::{self, Propagation};
 
@@ -47,56 +44,13 @@ pub(super) fn unmount_below(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Returns the mount points under a directory.
+/// Returns the mount points under a directory, parents first.
 fn mounts(dir: &Path) -> Result<Vec<PathBuf>> {
     let Ok(dir) = std::fs::canonicalize(dir) else { return Ok(Vec::new()) };
-    let table = Path::new("/proc/self/mountinfo");
-    Ok(mounts_below(&std::fs::read(table).map_err(io("read", table))?, &dir))
-}
-
-/// Parses `/proc/pid/mountinfo` (see proc(5)) and returns the mount points under a directory, parents first.
-fn mounts_below(table: &[u8], root: &Path) -> Vec<PathBuf> {
-    let lines = table.split(|byte| *byte == b'\n');
-    let points = lines.filter_map(|line| line.split(|byte| *byte == b' ').nth(4));
-    let mut found: Vec<PathBuf> = points.map(unescape).filter(|p| p.starts_with(root) && p != root).collect();
-    // mountinfo lists mounts in creation order, and stacked mounts repeat the same path.
+    let table = mount_table::read().map_err(Error::io("read the mount table"))?;
+    let points = table.into_iter().map(|mount| mount.point);
+    let mut found: Vec<PathBuf> = points.filter(|point| point.starts_with(&dir) && *point != dir).collect();
+    // The table lists mounts in creation order, and stacked mounts repeat the same path.
     found.sort();
-    found
-}
-
-/// Decodes the octal escapes that mountinfo uses for whitespace and backslashes.
-fn unescape(point: &[u8]) -> PathBuf {
-    let (mut out, mut rest) = (Vec::new(), point);
-    while let Some((first, after)) = rest.split_first() {
-        let code = after.get(..3).filter(|_| *first == b'\\').and_then(|d| std::str::from_utf8(d).ok());
-        match code.and_then(|digits| u8::from_str_radix(digits, 8).ok()) {
-            Some(byte) => {
-                out.push(byte);
-                rest = after.get(3..).unwrap_or_default();
-            }
-            None => {
-                out.push(*first);
-                rest = after;
-            }
-        }
-    }
-    PathBuf::from(OsString::from_vec(out))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn mountinfo_parsing_finds_mounts_under_directory() {
-        let table = b"29 1 8:1 / / rw - ext4 /dev/sda1 rw\n\
-            40 29 0:35 / /pods/a/volumes/x/in rw shared:1 - tmpfs tmpfs rw\n\
-            41 29 0:36 / /pods/a/volumes/x rw - tmpfs tmpfs rw\n\
-            42 29 0:37 / /pods/a/with\\040blank\\134 rw - tmpfs tmpfs rw\n\
-            43 29 0:38 / /pods/ab rw - tmpfs tmpfs rw\n\
-            44 29 0:39 / /pods/a rw - tmpfs tmpfs rw\n";
-        let found = mounts_below(table, Path::new("/pods/a"));
-        let expected = ["/pods/a/volumes/x", "/pods/a/volumes/x/in", "/pods/a/with blank\\"];
-        assert_eq!(found, expected.map(PathBuf::from));
-    }
+    Ok(found)
 }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{PodDirs, StoragePlugins, blocking, vol_data};
+use super::{PodDirs, StoragePlugins, blocking, dir_names::volume_name, host::LOCAL_PLUGIN, vol_data};
 use crate::seam::{VolumeRef, VolumeStats};
 
 /// The timeout for `NodeGetVolumeStats`.
@@ -17,20 +17,32 @@ pub(crate) fn measured_volume_paths(dirs: &PodDirs) -> Vec<(String, PathBuf)> {
     let plugin_dirs = entries(&dirs.volumes())
         .filter(|plugin_dir| !UNMEASURED_PLUGINS.iter().any(|name| plugin_dir.file_name() == *name));
     let volumes = plugin_dirs.flat_map(|plugin_dir| entries(&plugin_dir.path()));
-    let named = volumes.filter_map(|volume| Some((volume.file_name().into_string().ok()?, volume.path())));
+    let named = volumes.filter_map(|volume| {
+        let name = match volume.path().starts_with(dirs.volume(LOCAL_PLUGIN, "")) {
+            true => volume_name(dirs, &volume.file_name()),
+            false => volume.file_name().into_string().ok()?,
+        };
+        Some((name, volume.path()))
+    });
     named.filter(|(name, _)| !name.starts_with('.')).collect()
 }
 
 /// Returns the stats of a pod's CSI volumes by name. A volume whose driver fails or times out is omitted.
 pub(crate) async fn csi_volume_stats(plugins: &StoragePlugins, dirs: &PodDirs) -> Vec<(String, VolumeStats)> {
-    let volumes = dirs.volumes();
-    let recorded = blocking(move || vol_data::in_pod(&volumes)).await.unwrap_or_default();
-    let query = |(dir, vol_data): (PathBuf, vol_data::CsiVolumeData)| async move {
+    let dirs = dirs.clone();
+    let list = move || {
+        let name = |dir: &Path| volume_name(&dirs, dir.file_name().unwrap_or_default());
+        Ok(Vec::from_iter(
+            vol_data::in_pod(&dirs.volumes())?.into_iter().map(|found| (name(&found.0), found)),
+        ))
+    };
+    let recorded = blocking(list).await.unwrap_or_default();
+    let query = |(name, (dir, vol_data)): (String, (PathBuf, vol_data::CsiVolumeData))| async move {
         let (driver, target) = (plugins.get(&vol_data.driver_name).ok()?, dir.join(vol_data::TARGET_DIR));
         let volume = VolumeRef { id: vol_data.volume_handle, ..VolumeRef::default() };
         let stats =
             tokio::time::timeout(STATS_TIMEOUT, driver.plugin.stats(&volume, &target)).await.ok()?.ok()?;
-        Some((dir.file_name()?.to_str()?.to_owned(), stats))
+        Some((name, stats))
     };
     futures::future::join_all(recorded.into_iter().map(query)).await.into_iter().flatten().collect()
 }

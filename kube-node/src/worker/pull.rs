@@ -2,6 +2,7 @@
 
 mod access;
 mod credential;
+mod docker_config;
 mod keyring;
 mod plugins;
 
@@ -149,7 +150,9 @@ async fn try_credentials(
     credentials: &[PullCredential],
 ) -> Result<ImageStatus, String> {
     let mut errors: Vec<String> = Vec::new();
-    for credential in credentials.iter().map(Some).chain(credentials.is_empty().then_some(None)) {
+    // Unlike upstream, an expired `docker login` on the node does not fail the pull of a public image.
+    let anonymous = credentials.iter().all(|credential| credential.is_docker_login).then_some(None);
+    for credential in credentials.iter().map(Some).chain(anonymous) {
         match images.pull(image, credential.map(|credential| &credential.auth)).await {
             Ok(id) => {
                 // Some runtimes return a digest reference from a pull, but pull records are keyed by image ID.

@@ -17,7 +17,7 @@ use crate::pod::names;
 use crate::pod::security::SeccompSettings;
 use crate::pod::spec::{PodContainer, pod_ref};
 use crate::seam::{ContainerConfig, ContainerId, ImageStatus, Mount};
-use crate::volumes::{PodDirs, blocking, container_devices, container_mounts};
+use crate::volumes::{PodDirs, blocking, container_devices, container_mounts, propagation_warning};
 use crate::{Error, env};
 
 /// The error from a failed container start.
@@ -120,7 +120,10 @@ async fn build_config(
     attempt: u32,
     image: ImageStatus,
 ) -> Result<ContainerConfig, Error> {
-    let envs = environment(snapshot, container).await?;
+    let own_envs = environment(snapshot, container).await?;
+    let devices =
+        Box::pin(snapshot.context.devices.prepare_container_start(&snapshot.pod, container.name())).await?;
+    let envs = devices.environment(own_envs);
     let mounts = mounts(snapshot, container, attempt, &envs).await?;
     let target = container
         .target
@@ -140,9 +143,7 @@ async fn build_config(
         config.linux.resources.unified =
             snapshot.context.unified_cgroup_settings(&snapshot.pod, &container.spec).await?;
     }
-    let uid = pod_ref(&snapshot.pod).uid;
-    let granted = snapshot.context.devices.prepare_container_start(&uid, container.name()).await?;
-    granted.iter().for_each(|grant| grant.apply(&mut config));
+    devices.apply(&mut config);
     claims::add_cdi_devices(snapshot, container, &mut config).await?;
     Ok(config)
 }
@@ -192,6 +193,11 @@ async fn mounts(
     let (pod, mounted, envs) = (snapshot.pod.clone(), snapshot.mounted.clone(), envs.to_vec());
     let (container, ips) = (container.spec.clone(), snapshot.ips());
     let domain = snapshot.context.config.cluster_domain.clone();
-    blocking(move || container_mounts(&pod, &container, attempt, &mounted, &dirs, (&ips, &domain), &envs))
-        .await
+    let resolve = move || {
+        let mounts = container_mounts(&pod, &container, attempt, &mounted, &dirs, (&ips, &domain), &envs)?;
+        Ok((Vec::from_iter(mounts.iter().filter_map(propagation_warning)), mounts))
+    };
+    let (warnings, mounts) = blocking(resolve).await?;
+    warnings.into_iter().for_each(|text| snapshot.warn("MountPropagationUnavailable", text));
+    Ok(mounts)
 }

@@ -1,15 +1,19 @@
-//! OCI hooks, which run during container creation. `hooks` is in `config.json` but has no field in `Spec`.
+//! OCI hooks, which run at points of a container's lifecycle. `hooks` is in `config.json` but has no field in `Spec`.
 
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// A container's OCI hooks. The spec's other hook types are not supported.
+/// A container's OCI hooks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 #[doc(hidden)]
 pub struct Hooks {
+    /// Host binaries that run in the node's namespaces before `create_container`. Includes `prestart` hooks.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[doc(hidden)]
+    pub create_runtime: Vec<Hook>,
     /// Host binaries that run after all mounts are set up, while the host's file system is still visible.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[doc(hidden)]
@@ -18,6 +22,14 @@ pub struct Hooks {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[doc(hidden)]
     pub start_container: Vec<Hook>,
+    /// Host binaries that run in the node's namespaces after the entrypoint has started.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[doc(hidden)]
+    pub poststart: Vec<Hook>,
+    /// Host binaries that run in the node's namespaces after the container has exited or failed to start.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[doc(hidden)]
+    pub poststop: Vec<Hook>,
 }
 
 /// An OCI hook: a binary with its arguments and environment.

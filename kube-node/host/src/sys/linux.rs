@@ -52,6 +52,7 @@ pub fn propagate(target: &Path, propagation: Propagation) -> Result<()> {
     let flags = match propagation {
         Propagation::Private => MountPropagationFlags::PRIVATE,
         Propagation::Downstream => MountPropagationFlags::DOWNSTREAM,
+        Propagation::Shared => MountPropagationFlags::SHARED,
     };
     mount_change(target, flags)
 }

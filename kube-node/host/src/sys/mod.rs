@@ -23,6 +23,7 @@ pub enum PathResolutionMode {
 pub enum Propagation {
     Private,
     Downstream,
+    Shared,
 }
 
 /// The set of directory events that an inotify watch reports.

@@ -5,11 +5,17 @@ use std::path::Path;
 use rustix::fs::{Gid, Mode, OFlags, Uid};
 use rustix::io::{Errno, Result};
 
-use super::{InotifyEvents, PathTraversal, Propagation};
+use super::{InotifyEvents, PathResolutionMode, Propagation};
 
 pub const O_PATH: OFlags = OFlags::NONBLOCK;
 
-pub fn open_beneath(_: BorrowedFd<'_>, _: &Path, _: OFlags, _: Mode, _: PathTraversal) -> Result<OwnedFd> {
+pub fn open_beneath(
+    _: BorrowedFd<'_>,
+    _: &Path,
+    _: OFlags,
+    _: Mode,
+    _: PathResolutionMode,
+) -> Result<OwnedFd> {
     Err(Errno::NOSYS)
 }
 

@@ -4,23 +4,31 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use kube_node_host::oci::{AppArmorProfileName, Hooks, Seccomp, Spec};
+use kube_node_host::mount_table;
+use kube_node_host::oci::{AppArmorProfileName, Seccomp, Spec};
 use kube_node_host::private::{create_private_dir, replace};
-use kube_node_seam::{ContainerState, ContainerUser, NamespaceMode};
+use kube_node_seam::{
+    ContainerConfig, ContainerState, ContainerUser, Mount, MountPropagation, NamespaceMode,
+};
 use kube_node_seam::{Error, Result};
 
 use super::record::{ContainerRecord, SandboxRecord};
 use super::runtime::{EmbeddedRuntimeInner, SandboxHandle};
 use super::sandbox::hostname;
 use super::spec::{self, OciMountInputs, OciSpecInputs};
-use super::{apparmor, identity};
-use crate::cdi;
+use super::{apparmor, handler, identity};
+use crate::cdi::{self, ContainerEdits};
 use crate::image::{Image, ImageStore};
 use crate::shim::{Overlay, StartContainer};
 
 impl EmbeddedRuntimeInner {
     /// Writes a container's OCI bundle: `config.json`, `rootfs/`, and the overlayfs upper and work directories.
-    pub(super) fn write_bundle(&self, record: &ContainerRecord, sandbox: &SandboxHandle) -> Result<()> {
+    pub(super) fn write_bundle(
+        &self,
+        record: &ContainerRecord,
+        sandbox: &SandboxHandle,
+        cdi_edits: ContainerEdits,
+    ) -> Result<()> {
         let dir = self.layout.container(&record.sandbox, &record.id);
         let failed = |message: String| Error::Failed(message);
         let layers: Vec<PathBuf> =
@@ -41,7 +49,8 @@ impl EmbeddedRuntimeInner {
             storage: mount_inputs(record, &sandbox.record, &dir),
         };
         let mut spec = spec::build(&inputs).map_err(failed)?;
-        let hooks = self.inject_cdi_devices(&mut spec, &record.config.cdi_devices).map_err(failed)?;
+        record.config.mounts.iter().try_for_each(check_propagation)?;
+        let hooks = spec::cdi::inject(&mut spec, cdi_edits).map_err(failed)?;
         let filter = spec::seccomp_filter(&spec, security).map_err(failed)?;
         let profile =
             apparmor::select_profile(security, self.apparmor && sandbox.record.apparmor_and_volumes);
@@ -70,12 +79,16 @@ impl EmbeddedRuntimeInner {
         Some(user)
     }
 
-    /// Injects CDI devices into an OCI spec. CDI spec files are not read if the container requests no devices.
-    fn inject_cdi_devices(&self, spec: &mut Spec, devices: &[String]) -> std::result::Result<Hooks, String> {
-        match devices {
-            [] => Ok(Hooks::default()),
-            devices => spec::cdi::inject(spec, cdi::resolve_edits(&self.config.cdi_spec_dirs, devices)?),
-        }
+    /// Resolves a container's CDI devices. CDI spec files are not read if it requests none.
+    pub(super) fn cdi_edits(
+        &self,
+        sandbox: &SandboxRecord,
+        config: &ContainerConfig,
+        image: &Image,
+    ) -> Result<Option<ContainerEdits>> {
+        let devices = handler::cdi_devices(&sandbox.config.runtime_handler, config, &image.config);
+        let edits = (!devices.is_empty()).then(|| cdi::resolve_edits(&self.config.cdi_spec_dirs, &devices));
+        edits.transpose().map_err(Error::Failed)
     }
 
     /// Returns the host path to mount at `/dev/shm` in a sandbox's containers. Returns `None` for a sandbox
@@ -113,6 +126,23 @@ impl EmbeddedRuntimeInner {
         request.stdin = record.config.stdin;
         request.stdin_once = record.config.stdin_once;
         request
+    }
+}
+
+/// Rejects a `Bidirectional` mount whose source cannot pass mounts on, in containerd's words.
+fn check_propagation(mount: &Mount) -> Result<()> {
+    if mount.propagation != MountPropagation::Bidirectional {
+        return Ok(());
+    }
+    let path = &mount.host_path;
+    let found = mount_table::containing(path).map_err(Error::io(format!("look at {}", path.display())))?;
+    match found.is_shared {
+        true => Ok(()),
+        false => Err(Error::Failed(format!(
+            "path {path:?} is mounted on {point:?} but it is not a shared mount: run `mount --make-rshared {}` on the node",
+            found.point.display(),
+            point = found.point
+        ))),
     }
 }
 

@@ -28,13 +28,8 @@ pub(super) fn resolve(requested: &Capabilities, privileged: bool, own: u64) -> R
     let drop = parse(&requested.drop)?;
     let all = |names: &[&str]| names.contains(&"ALL");
     let has = |name: &str| {
-        if privileged {
-            return true;
-        }
-        let base = if all(&drop) { false } else { all(&add) || DEFAULT_CAPABILITIES.contains(&name) };
-        (base && !drop.contains(&name))
-            || (add.contains(&name))
-            || (all(&add) && !all(&drop) && !drop.contains(&name))
+        let is_inherited = !all(&drop) && (all(&add) || DEFAULT_CAPABILITIES.contains(&name));
+        privileged || ((is_inherited || add.contains(&name)) && !drop.contains(&name))
     };
     let own = CapabilitySet::from_bits_retain(own);
     Ok(own.iter_names().filter(|(name, _)| has(name)).map(|(name, _)| format!("CAP_{name}")).collect())
@@ -74,6 +69,7 @@ mod tests {
         check(&["NET_ADMIN"], &["ALL"], false, u64::MAX, &["NET_ADMIN"]);
         check(&[], &["ALL"], false, u64::MAX, &[]);
         check(&["ALL"], &["CHOWN"], false, 0b11, &["DAC_OVERRIDE"]);
+        check(&["KILL", "CHOWN"], &["ALL", "KILL"], false, u64::MAX, &["CHOWN"]);
         check(&["cap_kill"], &["ALL"], false, u64::MAX, &["KILL"]);
     }
 

@@ -15,6 +15,7 @@ use kube_node_seam::{Error, Result};
 use super::record::{ContainerRecord, ContainerTermination, SandboxRecord};
 use super::runtime::{EmbeddedRuntime, EmbeddedRuntimeInner};
 use super::sandbox::{new_id, remove_dir_tree};
+use crate::cdi::ContainerEdits;
 use crate::shim::Request;
 
 const SIGTERM: i32 = 15;
@@ -34,14 +35,15 @@ impl EmbeddedRuntime {
         if !found.record.ready {
             return Err(Error::Conflict(format!("sandbox {sandbox} is not ready")));
         }
-        if let Some(feature) = self.inner.unsupported_feature(&found.record, config) {
+        let stored = |name: &str| self.inner.images.get(name).ok_or_else(|| Error::not_found("image", name));
+        let image = stored(&config.image)?;
+        let cdi_edits = self.inner.cdi_edits(&found.record, config, &image)?;
+        if let Some(feature) = self.inner.unsupported_feature(&found.record, config, cdi_edits.as_ref()) {
             // The sandbox's shim is from an older version and would run the container without a feature that
             // it needs. Stop the sandbox so that the pod gets a new one.
             self.shut_down_sandbox(sandbox).await?;
             return Err(Error::Conflict(format!("sandbox {sandbox} is too old for {feature}")));
         }
-        let stored = |name: &str| self.inner.images.get(name).ok_or_else(|| Error::not_found("image", name));
-        let image = stored(&config.image)?;
         let volumes = config.mounts.iter().filter_map(|mount| mount.image.as_ref());
         let volume_images = volumes
             .map(|volume| Ok((volume.image.clone(), stored(&volume.image)?)))
@@ -55,7 +57,7 @@ impl EmbeddedRuntime {
         let empty = ContainerRecord::new(&id, &found.record, self.inner.config.clock.now());
         let record = ContainerRecord { config: config.clone(), image, volume_images, log_path, ..empty };
         self.inner.register(&record)?;
-        if let Err(error) = self.inner.write_bundle(&record, &found) {
+        if let Err(error) = self.inner.write_bundle(&record, &found, cdi_edits.unwrap_or_default()) {
             self.delete_container(&id).await?;
             return Err(error);
         }
@@ -186,13 +188,22 @@ impl EmbeddedRuntime {
 
 impl EmbeddedRuntimeInner {
     /// Returns a feature that the container needs but the sandbox's shim does not support, if any.
-    fn unsupported_feature(&self, sandbox: &SandboxRecord, config: &ContainerConfig) -> Option<&'static str> {
+    fn unsupported_feature(
+        &self,
+        sandbox: &SandboxRecord,
+        config: &ContainerConfig,
+        cdi_edits: Option<&ContainerEdits>,
+    ) -> Option<&'static str> {
+        let mut hooks = cdi_edits.into_iter().flat_map(|edits| &edits.hooks);
+        let node_hooks =
+            hooks.any(|hook| !matches!(hook.hook_name.as_str(), "createContainer" | "startContainer"));
         let security = &config.linux.security;
         let is_confined = |profile| profile != &SecurityProfile::Unconfined;
         let apparmor = self.apparmor && is_confined(&security.apparmor) && !security.apparmor_optional;
         let needs = [
             ("seccomp filters", is_confined(&security.seccomp) && !security.privileged, sandbox.filters),
-            ("CDI devices", !config.cdi_devices.is_empty(), sandbox.hooks),
+            ("CDI devices", cdi_edits.is_some(), sandbox.hooks),
+            ("hooks in the node's namespaces", node_hooks, sandbox.node_hooks),
             ("AppArmor profiles", apparmor, sandbox.apparmor_and_volumes),
             (
                 "image volumes",

@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 
 use kube_node_seam::ContainerSecurity;
 
+use super::image_file;
+
 /// The user, groups and home directory of a container's process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct ResolvedContainerUser {
@@ -20,8 +22,8 @@ pub(super) fn resolve(
     image_user: &str,
     layers: &[PathBuf],
 ) -> Result<ResolvedContainerUser, String> {
-    let passwd = read_from_layers(layers, "etc/passwd");
-    let group = read_from_layers(layers, "etc/group");
+    let [passwd, group] = ["/etc/passwd", "/etc/group"]
+        .map(|file| image_file::read(layers, Path::new(file)).unwrap_or_default());
     let (user, image_group) = match (security.run_as_user, &security.run_as_username) {
         (Some(uid), _) => (uid.to_string(), None),
         (None, Some(name)) => (name.clone(), None),
@@ -57,21 +59,6 @@ struct PasswdEntry {
 
 fn checked_id(value: i64) -> Result<u32, String> {
     u32::try_from(value).map_err(|_| format!("{value} is not a user or group id"))
-}
-
-/// Reads a file from the topmost layer that contains it. Symlinks are not followed, because they could point
-/// outside the image.
-fn read_from_layers(layers: &[PathBuf], file: &str) -> String {
-    let found = layers.iter().map(|layer| layer.join(file)).find(|path| is_plain_file(path));
-    found.and_then(|path| std::fs::read_to_string(path).ok()).unwrap_or_default()
-}
-
-fn is_plain_file(path: &Path) -> bool {
-    let plain = |path: &Path, expect_dir: bool| {
-        std::fs::symlink_metadata(path)
-            .is_ok_and(|meta| if expect_dir { meta.is_dir() } else { meta.is_file() && meta.len() < 1 << 20 })
-    };
-    path.parent().is_some_and(|parent| plain(parent, true)) && plain(path, false)
 }
 
 fn find_user(passwd: &str, user: &str) -> Result<PasswdEntry, String> {

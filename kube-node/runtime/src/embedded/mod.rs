@@ -21,7 +21,8 @@
 //! | `bundle` | the OCI bundle from which a shim starts a container |
 //! | `apparmor` | the default AppArmor profile, and profile selection |
 //! | `spec` | conversion of a container's configuration to an OCI runtime spec |
-//! | `identity` | user and group lookup in an image |
+//! | `handler` | RuntimeClass handlers, and the CDI devices that a container requests |
+//! | `identity`, `image_file` | user and group lookup in an image |
 //! | `capability` | Linux capabilities of containers |
 //! | `seccomp` | seccomp profiles |
 //! | `orphans` | cleanup of sandboxes and containers whose state files are lost |
@@ -44,7 +45,9 @@ mod bundle;
 mod capability;
 mod config;
 mod container;
+mod handler;
 mod identity;
+mod image_file;
 mod orphans;
 mod record;
 mod runtime;

@@ -34,6 +34,7 @@ impl EmbeddedRuntimeInner {
             network: None,
             filters: false,
             hooks: false,
+            node_hooks: false,
             apparmor_and_volumes: false,
             lost: true,
         };

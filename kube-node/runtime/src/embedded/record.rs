@@ -35,6 +35,9 @@ pub(super) struct SandboxRecord {
     /// Whether the sandbox's shim runs OCI hooks, which CDI devices may require.
     #[serde(default)]
     pub(super) hooks: bool,
+    /// Whether the sandbox's shim also runs the OCI hooks that belong in the node's namespaces.
+    #[serde(default)]
+    pub(super) node_hooks: bool,
     /// Whether the sandbox's shim supports AppArmor profiles, image volumes and the `VOLUME`s of images.
     #[serde(default)]
     pub(super) apparmor_and_volumes: bool,

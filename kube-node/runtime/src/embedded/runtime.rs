@@ -408,7 +408,7 @@ impl Runtime for EmbeddedRuntime {
     }
 
     async fn handlers(&self) -> Result<Vec<String>> {
-        Ok(["", "embedded"].map(str::to_owned).to_vec())
+        Ok(super::handler::HANDLERS.map(str::to_owned).to_vec())
     }
 
     fn knows_cdi(&self) -> bool {

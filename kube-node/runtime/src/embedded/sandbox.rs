@@ -15,6 +15,7 @@ use kube_node_seam::{
 use kube_node_seam::{Error, Result};
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 
+use super::handler::HANDLERS;
 use super::record::SandboxRecord;
 use super::runtime::{EmbeddedRuntime, EmbeddedRuntimeInner, SandboxHandle};
 use crate::shim::{self, Request, ShimClient, ShimConfig};
@@ -45,6 +46,7 @@ impl EmbeddedRuntime {
             network: None,
             filters: true,
             hooks: true,
+            node_hooks: true,
             apparmor_and_volumes: true,
             lost: false,
         };
@@ -255,7 +257,7 @@ pub(super) async fn remove_dir_tree(dir: std::path::PathBuf) -> Result<()> {
 /// Rejects sandbox configs that this runtime does not support or that would modify the host.
 fn check(config: &SandboxConfig) -> Result<()> {
     let SandboxConfig { runtime_handler: handler, linux, .. } = config;
-    if !matches!(handler.as_str(), "" | "embedded") {
+    if !HANDLERS.contains(&handler.as_str()) {
         return Err(Error::Invalid(format!("RuntimeHandler {handler:?} not supported")));
     }
     let Namespaces { network, pid, ipc } = &linux.namespaces;

@@ -44,6 +44,13 @@ pub(super) struct OciSpecInputs<'a> {
     pub(super) storage: OciMountInputs,
 }
 
+impl OciSpecInputs<'_> {
+    /// Whether the container shares the host's cgroup namespace and its whole cgroup v2 hierarchy.
+    fn sees_host_cgroups(&self) -> bool {
+        self.cgroup_v2 && self.config.linux.security.privileged
+    }
+}
+
 /// Builds the OCI runtime spec. An error is a user-facing message about a config that cannot be satisfied.
 pub(super) fn build(inputs: &OciSpecInputs<'_>) -> Result<Spec, String> {
     let security = &inputs.config.linux.security;
@@ -113,31 +120,40 @@ fn arguments(config: &ContainerConfig, image: &ImageConfig) -> Vec<String> {
         return [&config.command[..], &config.args].concat();
     }
     let args = if config.args.is_empty() { &image.cmd } else { &config.args };
-    [&image.entrypoint[..], args].concat()
+    // `ENTRYPOINT [""]` resets the entrypoint of a base image.
+    let entrypoint = if image.entrypoint == [""] { &[] } else { &image.entrypoint[..] };
+    [entrypoint, args].concat()
 }
 
+/// Builds the environment in containerd's order. A variable that is set again keeps its position.
 fn environment(inputs: &OciSpecInputs<'_>) -> Vec<String> {
-    let mut env: Vec<(String, String)> =
-        vec![("PATH".into(), DEFAULT_PATH.into()), ("HOSTNAME".into(), inputs.hostname.into())];
-    if inputs.config.tty {
-        env.push(("TERM".into(), "xterm".into()));
+    let terminal = inputs.config.tty.then_some(("TERM", "xterm"));
+    let defaults =
+        [("PATH", DEFAULT_PATH)].into_iter().chain(terminal).chain([("HOSTNAME", inputs.hostname)]);
+    let mut env: Vec<(&str, &str)> = Vec::new();
+    for (name, value) in defaults.chain(variables(inputs.config, inputs.image)) {
+        set_variable(&mut env, name, value);
     }
-    let image = inputs
-        .image
-        .env
-        .iter()
-        .filter_map(|entry| entry.split_once('='))
-        .map(|(name, value)| (name.into(), value.into()));
-    for (name, value) in image.chain(inputs.config.envs.iter().cloned()) {
-        match env.iter_mut().find(|(existing, _)| *existing == name) {
-            Some(entry) => entry.1 = value,
-            None => env.push((name, value)),
-        }
-    }
-    if !env.iter().any(|(name, _)| name == "HOME") {
-        env.push(("HOME".into(), inputs.identity.home.clone()));
+    if !env.iter().any(|(name, value)| *name == "HOME" && !value.is_empty()) {
+        set_variable(&mut env, "HOME", &inputs.identity.home);
     }
     env.into_iter().map(|(name, value)| format!("{name}={value}")).collect()
+}
+
+/// Returns the image's environment variables, followed by the container's.
+pub(super) fn variables<'a>(
+    config: &'a ContainerConfig,
+    image: &'a ImageConfig,
+) -> impl Iterator<Item = (&'a str, &'a str)> {
+    let own = config.envs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+    image.env.iter().filter_map(|entry| entry.split_once('=')).chain(own)
+}
+
+fn set_variable<'a>(env: &mut Vec<(&'a str, &'a str)>, name: &'a str, value: &'a str) {
+    match env.iter_mut().find(|(existing, _)| *existing == name) {
+        Some(entry) => entry.1 = value,
+        None => env.push((name, value)),
+    }
 }
 
 fn linux(inputs: &OciSpecInputs<'_>) -> Result<Linux, String> {
@@ -145,7 +161,7 @@ fn linux(inputs: &OciSpecInputs<'_>) -> Result<Linux, String> {
     let paths = |paths: &[String]| -> Vec<PathBuf> {
         if security.privileged { Vec::new() } else { paths.iter().map(PathBuf::from).collect() }
     };
-    let devices = devices::nodes(inputs)?;
+    let (devices, device_rules) = devices::nodes_and_rules(inputs.config)?;
     let mut mounts = inputs.config.mounts.iter();
     let shared = mounts.any(|mount| mount.propagation == MountPropagation::Bidirectional);
     Ok(Linux {
@@ -153,10 +169,7 @@ fn linux(inputs: &OciSpecInputs<'_>) -> Result<Linux, String> {
         namespaces: namespaces(inputs),
         masked_paths: paths(&security.masked_paths),
         readonly_paths: paths(&security.readonly_paths),
-        resources: oci::Resources {
-            devices: devices::rules(inputs, &devices),
-            ..limits(&inputs.config.linux.resources)
-        },
+        resources: oci::Resources { devices: device_rules, ..limits(&inputs.config.linux.resources) },
         devices,
         rootfs_propagation: shared.then_some(Propagation::Shared),
     })
@@ -170,7 +183,7 @@ fn namespaces(inputs: &OciSpecInputs<'_>) -> Vec<Namespace> {
         let path = inputs.pid_namespace.as_ref().map(PathBuf::from);
         namespaces.push(Namespace { kind: NamespaceKind::Pid, path });
     }
-    if inputs.cgroup_v2 {
+    if inputs.cgroup_v2 && !inputs.sees_host_cgroups() {
         namespaces.push(new(NamespaceKind::Cgroup));
     }
     namespaces

@@ -92,6 +92,14 @@ impl ImageConfigFile {
     }
 }
 
+/// Returns the platform that an image config names, if the host cannot run it.
+pub(super) fn foreign_platform(config: &[u8]) -> Option<String> {
+    decode::<Platform>(config)
+        .ok()
+        .filter(|platform| !platform.may_run())
+        .map(|platform| platform.to_string())
+}
+
 /// Decodes JSON, treating `null` fields as absent, because Go encodes nil slices and maps as `null`.
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> serde_json::Result<T> {
     let mut json = serde_json::from_slice(bytes)?;

@@ -8,7 +8,9 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
 
-use super::document::{MAX_DOCUMENT_BYTES, ManifestOrIndex, decode};
+use super::document::{
+    ImageConfigFile, MAX_DOCUMENT_BYTES, ManifestOrIndex, architecture, decode, foreign_platform,
+};
 use super::layer::format_digest;
 
 /// The maximum nesting depth of image indexes.
@@ -39,7 +41,7 @@ pub(super) fn images(dir: &Path, file: &str) -> io::Result<Vec<OciLayoutImage>> 
         .fold(file, |name, end| name.strip_suffix(end).unwrap_or(name));
     let images = match ["manifest.json", "index.json"].map(|name| dir.join(name).exists()) {
         [true, false] => docker_images(dir, stem)?,
-        [true, true] => with_digests(docker_images(dir, stem)?, &oci_images(dir, stem).unwrap_or_default()),
+        [true, true] => merge(docker_images(dir, stem)?, oci_images(dir, stem).unwrap_or_default()),
         [false, true] => oci_images(dir, stem)?,
         _ => {
             return Err(invalid(
@@ -47,10 +49,23 @@ pub(super) fn images(dir: &Path, file: &str) -> io::Result<Vec<OciLayoutImage>> 
             ));
         }
     };
-    if images.is_empty() {
-        return Err(invalid(format!("it has no image for linux/{}", super::document::architecture())));
+    for_host_platform(images)
+}
+
+/// Drops the images of other platforms, and fails if none remains.
+fn for_host_platform(mut images: Vec<OciLayoutImage>) -> io::Result<Vec<OciLayoutImage>> {
+    let mut skipped = String::new();
+    images.retain(|image| {
+        let Some(platform) = foreign_platform(&image.config) else { return true };
+        let name = image.names.last().map_or("", String::as_str);
+        tracing::warn!(image = name, platform, "skipped an image for another platform");
+        skipped = format!(": {name} is for {platform}");
+        false
+    });
+    match images.is_empty() {
+        true => Err(invalid(format!("it has no image for linux/{}{skipped}", architecture()))),
+        false => Ok(images),
     }
-    Ok(images)
 }
 
 fn docker_images(dir: &Path, stem: &str) -> io::Result<Vec<OciLayoutImage>> {
@@ -70,14 +85,24 @@ fn docker_images(dir: &Path, stem: &str) -> io::Result<Vec<OciLayoutImage>> {
     manifests.into_iter().map(parts).collect()
 }
 
-/// Adds the digest references from `index.json`, because Docker's `manifest.json` has only tags and pods may
-/// refer to an image by digest.
-fn with_digests(mut images: Vec<OciLayoutImage>, indexed: &[OciLayoutImage]) -> Vec<OciLayoutImage> {
+/// Combines the images of `manifest.json` and `index.json`. The former has only tags, and of a multi-platform
+/// image only the platform of the machine that saved it.
+fn merge(mut images: Vec<OciLayoutImage>, indexed: Vec<OciLayoutImage>) -> Vec<OciLayoutImage> {
     for image in &mut images {
         let names =
             indexed.iter().filter(|other| other.config == image.config).flat_map(|other| &other.names);
         image.names.extend(names.filter(|name| name.contains('@')).cloned());
     }
+    let is_missing = |other: &OciLayoutImage| {
+        images.iter().all(|image| image.config != other.config)
+            && ImageConfigFile::parse(&other.config).is_ok()
+    };
+    let missing: Vec<_> = indexed.into_iter().filter(is_missing).collect();
+    for image in &mut images {
+        image.names.retain(|name| !missing.iter().any(|other| other.names.contains(name)));
+    }
+    images.retain(|image| !image.names.is_empty());
+    images.extend(missing);
     images
 }
 
@@ -117,7 +142,8 @@ fn find_manifest(
     if let Some(config) = document.config {
         return Ok(Some((*config, document.layers)));
     }
-    match document.best_manifest() {
+    // `docker save` lists every platform of an image, but contains only those that were pulled.
+    match document.compatible_manifests().into_iter().find(|entry| blob_path(dir, &entry.digest).is_ok()) {
         Some(entry) if depth < MAX_INDEX_DEPTH => find_manifest(dir, &entry.digest, depth + 1),
         _ => Ok(None),
     }
@@ -160,3 +186,6 @@ fn resolve_within(dir: &Path, path: &Path) -> io::Result<PathBuf> {
 fn invalid(text: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text.into())
 }
+
+#[cfg(test)]
+mod tests;

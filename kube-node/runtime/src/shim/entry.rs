@@ -15,6 +15,7 @@ use rustix::mount::mount_bind;
 use rustix::process::{getpid, set_child_subreaper, setsid};
 use rustix::system::sethostname;
 
+use super::container::NodeNamespaces;
 use super::pause;
 use super::protocol::ShimConfig;
 use super::server::ShimServer;
@@ -74,12 +75,13 @@ fn prepare(path: &Path) -> io::Result<ShimServer> {
     // Make the shim one of the last OOM kill candidates. This needs a privilege that not every host grants.
     let _ignored = fs::write("/proc/self/oom_score_adj", "-998");
     std::env::set_current_dir("/")?;
+    let node_network = config.netns.as_ref().map(|_| File::open("/proc/thread-self/ns/net")).transpose()?;
     let users = set_up_namespaces(&config)?;
     let (_dir, socket) = short_socket_path(&config.dir.join(SOCKET_NAME))?;
     let _stale = fs::remove_file(&socket);
     let listener = UnixListener::bind(&socket)?;
     fs::set_permissions(socket, Permissions::from_mode(0o600))?;
-    ShimServer::new(config, listener, users)
+    ShimServer::new(config, listener, users, NodeNamespaces(node_network))
 }
 
 fn join_cgroup(config: &ShimConfig) -> io::Result<()> {

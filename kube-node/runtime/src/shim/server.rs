@@ -17,6 +17,7 @@ use rustix::process::getpid;
 use rustix::termios::{Winsize, tcsetwinsize};
 
 use super::conn::{ShimConnection, ShimConnectionKind};
+use super::container::NodeNamespaces;
 use super::log::LogStream;
 use super::protocol::{Event, Exit, Frame, FrameKind, Reply, ShimConfig, ShimStatus, Streams, encode};
 use super::task::ShimProcess;
@@ -39,6 +40,7 @@ pub(super) struct ShimServer {
     listener: UnixListener,
     hierarchies: CgroupHierarchies,
     users: Option<UserNamespace>,
+    node: NodeNamespaces,
     conns: BTreeMap<u64, ShimConnection>,
     tasks: BTreeMap<u64, ShimProcess>,
     bundles: BTreeMap<String, (PathBuf, String)>,
@@ -53,6 +55,7 @@ impl ShimServer {
         config: ShimConfig,
         listener: UnixListener,
         users: Option<UserNamespace>,
+        node: NodeNamespaces,
     ) -> io::Result<Self> {
         listener.set_nonblocking(true)?;
         let report = ShimStatus { pid: getpid().as_raw_pid(), containers: Vec::new() };
@@ -61,6 +64,7 @@ impl ShimServer {
             listener,
             hierarchies: CgroupHierarchies::detect()?,
             users,
+            node,
             conns: BTreeMap::new(),
             tasks: BTreeMap::new(),
             bundles: BTreeMap::new(),

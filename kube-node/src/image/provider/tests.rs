@@ -25,7 +25,7 @@ fn plugin(config: &str, answer: &str) -> (Result<CredentialProviderPlugin>, temp
     fs::write(dir.path().join("answer"), format!("{{{head}, {auth}, {answer}}}")).unwrap();
     (
         CredentialProviders::load(dir.path(), Path::new("/bin"))
-            .map(|providers| std::sync::Arc::into_inner(providers.0).unwrap().remove(0)),
+            .map(|providers| std::sync::Arc::into_inner(providers.plugins).unwrap().remove(0)),
         dir,
     )
 }

@@ -3,10 +3,12 @@
 mod certificates;
 mod crashes;
 mod csi;
+mod dir_names;
 mod files;
 mod fs_group;
 mod kinds;
 mod persistent;
+mod propagation;
 mod read_write_once_pod;
 mod sub_path;
 mod swap;

@@ -101,7 +101,7 @@ async fn csi_volume_is_unstaged_after_its_last_pod() {
         (driver.staged(), driver.published().len(), node.staging_dirs().len()),
         (vec!["v1".to_owned()], 2, 1)
     );
-    let mount_point = node.root().join("pods/uid-a/volumes/kubernetes.io~csi/data/mount");
+    let mount_point = node.root().join("pods/uid-a/volumes/kubernetes.io~csi/pv-one/mount");
     assert_eq!(first.volumes["data"].path, mount_point);
     std::fs::write(mount_point.join("f"), "data").unwrap();
     volumes.unmount("uid-a").await.unwrap();
@@ -139,7 +139,7 @@ async fn unreadable_vol_data_json_blocks_csi_unmount_and_unstage() {
     let volumes = node.volumes(vec![driver.clone()]);
     node.csi_claim("one", "v1");
     mount(&volumes, &pod_with_pvc("a", "one")).await.unwrap();
-    let vol_data_path = node.root().join("pods/uid-a/volumes/kubernetes.io~csi/data/vol_data.json");
+    let vol_data_path = node.root().join("pods/uid-a/volumes/kubernetes.io~csi/pv-one/vol_data.json");
     let text = std::fs::read(&vol_data_path).unwrap();
     std::fs::write(&vol_data_path, "{").unwrap();
     volumes.unmount("uid-a").await.expect_err("nobody knows what is mounted there");

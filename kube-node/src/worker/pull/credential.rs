@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::Secret;
 use sha2::{Digest, Sha256};
 
-use super::{keyring, plugins};
+use super::{docker_config, keyring, plugins};
 use crate::{
     image::CredentialFingerprint,
     pod::spec::{pod_ref, spec_of},
@@ -17,6 +17,8 @@ pub(super) struct PullCredential {
     /// The fingerprints that identify the credential in the records of which credentials pulled an image.
     /// Empty for a node-wide credential, which every pod may use.
     pub(super) fingerprints: Vec<CredentialFingerprint>,
+    /// Whether the credential is from the node's Docker configuration, where it may be a forgotten login.
+    pub(super) is_docker_login: bool,
 }
 
 impl PullCredential {
@@ -27,20 +29,33 @@ impl PullCredential {
         let content = serde_json::json!([username, password, identity_token, registry_token]).to_string();
         let digest = hex::encode(Sha256::digest(content));
         let object = secret.metadata.uid.as_ref().map(|uid| format!("secret:{uid}"));
-        Self { fingerprints: object.into_iter().chain([format!("sha256:{digest}")]).collect(), auth }
+        Self {
+            fingerprints: object.into_iter().chain([format!("sha256:{digest}")]).collect(),
+            auth,
+            is_docker_login: false,
+        }
     }
 
     /// Creates a credential from a provider plugin. `account` is the UID of the ServiceAccount whose token
     /// the plugin received, if any.
     pub(super) fn from_plugin(auth: RegistryAuth, account: Option<&str>) -> Self {
-        Self { auth, fingerprints: account.map(|uid| format!("serviceaccount:{uid}")).into_iter().collect() }
+        Self {
+            auth,
+            fingerprints: account.map(|uid| format!("serviceaccount:{uid}")).into_iter().collect(),
+            is_docker_login: false,
+        }
+    }
+
+    pub(super) fn from_docker_config(auth: RegistryAuth) -> Self {
+        Self { auth, fingerprints: Vec::new(), is_docker_login: true }
     }
 }
 
-/// Returns the credentials for an image: those from the pod's `imagePullSecrets`, best match first, and then
-/// those from credential provider plugins.
+/// Returns the credentials for an image: those from the pod's `imagePullSecrets`, best match first, then those
+/// from the node's Docker configuration and from credential provider plugins.
 pub(super) async fn for_image(snapshot: &PodSnapshot, image: &str) -> Vec<PullCredential> {
     let mut credentials = keyring::matching(&pull_secrets(snapshot).await, image);
+    credentials.extend(docker_config::credentials(&snapshot.context.config, image).await);
     credentials.extend(Box::pin(plugins::credentials(snapshot, image)).await);
     credentials
 }

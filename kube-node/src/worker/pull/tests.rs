@@ -71,3 +71,14 @@ async fn image_pull_progress_events_back_off() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn rejected_docker_login_falls_back_to_anonymous_pull() {
+    let login = PullCredential::from_docker_config(RegistryAuth {
+        username: "old".into(),
+        ..RegistryAuth::default()
+    });
+    let images = PrivateRegistry::default();
+    pull_with_intent(&images, &ImagePullManager::default(), "example.com/app", &[login]).await.unwrap_err();
+    assert_eq!(*images.0.lock(), ["old", "nobody"]);
+}

@@ -3,7 +3,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a step that fails is a failed test")]
 
-mod containerd;
+pub(crate) mod containerd;
 mod image;
 mod pod;
 pub(crate) mod server;

@@ -62,3 +62,35 @@ async fn as_root_cdi_hook_failure_prevents_container_start() {
     assert!(error.contains("error running hook /bin/sh: exit status: 3: it is broken"), "{error}");
     node.finish().await;
 }
+
+#[tokio::test]
+async fn as_root_cdi_annotation_runs_hooks_in_node_namespaces() {
+    if skip() {
+        return;
+    }
+    let node = NodeFixture::start().await;
+    let pod = node.sandbox("web").await;
+    let log = node.dir.path().join("hooks");
+    let record =
+        |name: &str| hook(name, &format!("echo {name} $(readlink /proc/self/ns/net) >> {}", log.display()));
+    let enter = r#"state=$(cat); field() { echo "$state" | sed "s/.*\"$1\":\"*\([^\",}]*\).*/\1/"; }
+        echo entered > "/proc/$(field pid)/root$(field bundle)/rootfs/file""#;
+    let order = ["prestart", "createRuntime", "poststart", "poststop"];
+    let hooks = order.iter().rev().map(|name| record(name)).chain([hook("createRuntime", enter)]);
+    write_cdi_spec(&node, "0", json!({"hooks": Vec::from_iter(hooks)}));
+    write_cdi_spec(&node, "1", json!({"hooks": [hook("createRuntime", "echo broken; exit 3")]}));
+    let container = |device: &str| {
+        let mut config = shell_container(device, "cat /file");
+        config.annotations.insert("cdi.k8s.io/test".into(), format!("example.com/gpu={device}"));
+        config
+    };
+    assert_eq!(node.output(&pod, container("0")).await, ["entered"]);
+    let network = fs::read_link("/proc/thread-self/ns/net").unwrap();
+    assert_eq!(
+        fs::read_to_string(&log).unwrap(),
+        order.map(|name| format!("{name} {}\n", network.display())).concat()
+    );
+    let error = node.start_error(&pod, container("1")).await;
+    assert!(error.contains("exit status: 3: broken"), "{error}");
+    node.finish().await;
+}

@@ -103,3 +103,20 @@ async fn as_root_mount_propagation_follows_configured_mode() {
     drop(tree);
     node.finish().await;
 }
+
+#[tokio::test]
+async fn as_root_bidirectional_mount_of_private_source_is_refused() {
+    if skip() {
+        return;
+    }
+    let node = NodeFixture::start().await;
+    let pod = node.sandbox("web").await;
+    let tree = NestedMounts::new(&node);
+    mount_change(&tree.0, MountPropagationFlags::PRIVATE).unwrap();
+    let mut config = shell_container("c", "true");
+    config.mounts = vec![Mount { propagation: MountPropagation::Bidirectional, ..tree.mount() }];
+    let error = node.runtime.create_container(&pod.0, &config, &pod.1).await.unwrap_err().to_string();
+    assert!(error.contains("is not a shared mount"), "{error}");
+    drop(tree);
+    node.finish().await;
+}

@@ -88,8 +88,7 @@ async fn as_root_exec_tty_applies_terminal_resize() {
     let pod = node.sandbox("web").await;
     let id = node.run(&pod, shell_container("c", "sleep 1000")).await;
     // The resize and the input arrive on separate channels, in either order.
-    let text =
-        r#"read go; tty; until test "$(stty size)" = "45 123"; do sleep 0.02; done; stty size; exit 4"#;
+    let text = r#"read go; test "$TERM" = xterm || exit 5; tty; until test "$(stty size)" = "45 123"; do sleep 0.02; done; stty size; exit 4"#;
     let request = ExecRequest { tty: true, stdin: true, ..command(&["sh", "-c", text]) };
     let mut session = node.runtime.exec(&id, request).await.unwrap();
     session.resize.as_ref().unwrap().send(TerminalSize { width: 123, height: 45 }).await.unwrap();

@@ -124,14 +124,16 @@ impl ImageFlags {
         Ok(access)
     }
 
-    /// Loads the configured image credential provider plugins.
+    /// Loads the configured image credential provider plugins, and names the places of the Docker configuration.
     ///
     /// # Errors
     /// Fails if their configuration is invalid or a plugin binary is missing.
     pub fn credential_providers(&self) -> Result<CredentialProviders, Failure> {
-        match (&self.image_credential_provider_config, &self.image_credential_provider_bin_dir) {
-            (Some(config), Some(bin_dir)) => Ok(CredentialProviders::load(config, bin_dir)?),
-            _ => Ok(CredentialProviders::default()),
-        }
+        let providers =
+            match (&self.image_credential_provider_config, &self.image_credential_provider_bin_dir) {
+                (Some(config), Some(bin_dir)) => CredentialProviders::load(config, bin_dir)?,
+                _ => CredentialProviders::default(),
+            };
+        Ok(providers.with_docker_config_in(std::env::home_dir().into_iter().chain(["/".into()])))
     }
 }

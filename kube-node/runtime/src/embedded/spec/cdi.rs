@@ -1,8 +1,7 @@
 //! Applies the container edits of CDI devices to an OCI runtime spec.
 
 use kube_node_host::oci;
-use kube_node_host::oci::{DeviceKind, DeviceRule, Hooks, Spec, User};
-use kube_node_seam::Device;
+use kube_node_host::oci::{DeviceKind, Hooks, Spec, User};
 
 use super::devices;
 use crate::cdi::{CdiHook, CdiMount, ContainerEdits, DeviceNode};
@@ -20,7 +19,9 @@ pub(in crate::embedded) fn inject(spec: &mut Spec, edits: ContainerEdits) -> Res
     }
     for requested in &edits.device_nodes {
         let node = node(requested, &spec.process.user)?;
-        spec.linux.resources.devices.extend(cgroup_rule(requested, &node));
+        if requested.permissions != "none" {
+            spec.linux.resources.devices.push(devices::allow(&node, &requested.permissions));
+        }
         spec.linux.devices.retain(|existing| existing.path != node.path);
         spec.linux.devices.push(node);
     }
@@ -50,8 +51,8 @@ fn node(requested: &DeviceNode, user: &User) -> Result<oci::Device, String> {
     let (kind, major, minor) = match kind {
         Some(kind) if requested.major != 0 => (kind, requested.major, requested.minor),
         _ => {
-            let host_path = requested.host_path.clone().unwrap_or_else(|| requested.path.clone());
-            let found = devices::node(&Device { host_path, ..Device::default() })?;
+            let host_path = requested.host_path.as_ref().unwrap_or(&requested.path);
+            let found = devices::node(host_path, &requested.path)?;
             if kind.is_some_and(|kind| kind != found.kind) {
                 return Err(format!("CDI device {path}: it is of another type on the host"));
             }
@@ -70,17 +71,6 @@ fn node(requested: &DeviceNode, user: &User) -> Result<oci::Device, String> {
     })
 }
 
-/// Returns the device cgroup rule for a CDI device node, or `None` if its permissions are `none`.
-fn cgroup_rule(requested: &DeviceNode, node: &oci::Device) -> Option<DeviceRule> {
-    let access = match requested.permissions.as_str() {
-        "none" => return None,
-        "" => "rwm",
-        some => some,
-    };
-    let (kind, major, minor) = (Some(node.kind), Some(node.major), Some(node.minor));
-    Some(DeviceRule { allow: true, kind, major, minor, access: access.to_owned() })
-}
-
 fn mount(requested: CdiMount) -> oci::Mount {
     let binds = |option: &String| matches!(option.as_str(), "bind" | "rbind");
     let is_bind = matches!(requested.kind.as_str(), "" | "none") || requested.options.iter().any(binds);
@@ -92,10 +82,15 @@ fn mount(requested: CdiMount) -> oci::Mount {
     }
 }
 
-fn hooks(requested: Vec<CdiHook>) -> Result<Hooks, String> {
+fn hooks(mut requested: Vec<CdiHook>) -> Result<Hooks, String> {
     let mut hooks = Hooks::default();
+    // The deprecated `prestart` hooks run right before the `createRuntime` hooks.
+    requested.sort_by_key(|hook| hook.hook_name != "prestart");
     for CdiHook { hook_name, path, args, env, timeout } in requested {
         let list = match hook_name.as_str() {
+            "prestart" | "createRuntime" => &mut hooks.create_runtime,
+            "poststart" => &mut hooks.poststart,
+            "poststop" => &mut hooks.poststop,
             "createContainer" => &mut hooks.create_container,
             "startContainer" => &mut hooks.start_container,
             other => return Err(format!("CDI hook {}: {other:?} is not supported", path.display())),

@@ -29,9 +29,12 @@ pub(super) fn oci_mount(destination: &str, kind: &str, source: &str, options: &[
 }
 
 pub(super) fn mounts(inputs: &OciSpecInputs<'_>) -> Vec<oci::Mount> {
-    let mut mounts = default_mounts(inputs);
+    let (mut mounts, mut shared) = (kernel_mounts(inputs), sandbox_mounts(inputs));
     let own: Vec<&Path> = inputs.config.mounts.iter().map(|mount| mount.container_path.as_path()).collect();
-    mounts.retain(|mount| !own.contains(&mount.destination.as_path()));
+    // A pod that mounts the host's `/dev` or `/sys` also gets the host's `/dev/pts` or `/sys/fs/cgroup`.
+    mounts.retain(|mount| !own.iter().any(|path| mount.destination.starts_with(path)));
+    shared.retain(|mount| !own.contains(&mount.destination.as_path()));
+    mounts.extend(shared);
     mounts.extend(declared_volumes(inputs, &mounts));
     mounts.extend(inputs.config.mounts.iter().map(|mount| pod_mount(mount, &inputs.storage)));
     // Mount parent directories first, so that they do not hide nested mounts.
@@ -77,14 +80,14 @@ fn clean_absolute_path(path: &str) -> PathBuf {
     clean
 }
 
-/// Returns the default mounts that every container gets.
-fn default_mounts(inputs: &OciSpecInputs<'_>) -> Vec<oci::Mount> {
-    let security = &inputs.config.linux.security;
-    let access = if security.privileged { "rw" } else { "ro" };
+/// Returns the virtual filesystems that every container gets.
+fn kernel_mounts(inputs: &OciSpecInputs<'_>) -> Vec<oci::Mount> {
+    const CGROUPS: &str = "/sys/fs/cgroup";
+    let access = if inputs.config.linux.security.privileged { "rw" } else { "ro" };
     let tty_gid_option =
         format!("gid={}", inputs.storage.users.and_then(|users| users.map_to_host(5)).unwrap_or(5));
     let plain = |destination, kind, options: &[&str]| oci_mount(destination, kind, kind, options);
-    let mut mounts = vec![
+    vec![
         plain("/proc", "proc", &["nosuid", "noexec", "nodev"]),
         plain("/dev", "tmpfs", &["nosuid", "strictatime", "mode=755", "size=65536k"]),
         plain(
@@ -92,25 +95,37 @@ fn default_mounts(inputs: &OciSpecInputs<'_>) -> Vec<oci::Mount> {
             "devpts",
             &["nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", &tty_gid_option],
         ),
-        match &inputs.shm {
-            Some(shared) => oci::Mount {
-                source: shared.clone(),
-                ..oci_mount("/dev/shm", "bind", "", &["rbind", "rprivate", "nosuid", "noexec", "nodev"])
-            },
-            None => plain("/dev/shm", "tmpfs", &["nosuid", "noexec", "nodev", "mode=1777", "size=65536k"]),
-        },
         plain("/dev/mqueue", "mqueue", &["nosuid", "noexec", "nodev"]),
         plain("/sys", "sysfs", &["nosuid", "noexec", "nodev", access]),
-        plain("/sys/fs/cgroup", "cgroup", &["nosuid", "noexec", "nodev", "relatime", access]),
-    ];
-    mounts.extend(["resolv.conf", "hostname"].map(|file| {
+        match inputs.sees_host_cgroups() {
+            // Mounting cgroup2 anew in the host's cgroup namespace would reset the host's mount options, such
+            // as `nsdelegate`.
+            true => oci_mount(CGROUPS, "bind", CGROUPS, &["rbind", "rprivate", "nosuid", "noexec", "nodev"]),
+            false => plain(CGROUPS, "cgroup", &["nosuid", "noexec", "nodev", "relatime", access]),
+        },
+    ]
+}
+
+/// Returns the mounts that the containers of a pod share.
+fn sandbox_mounts(inputs: &OciSpecInputs<'_>) -> Vec<oci::Mount> {
+    let shm = match &inputs.shm {
+        Some(shared) => oci::Mount {
+            source: shared.clone(),
+            ..oci_mount("/dev/shm", "bind", "", &["rbind", "rprivate", "nosuid", "noexec", "nodev"])
+        },
+        None => oci_mount(
+            "/dev/shm",
+            "tmpfs",
+            "tmpfs",
+            &["nosuid", "noexec", "nodev", "mode=1777", "size=65536k"],
+        ),
+    };
+    let read_only = inputs.config.linux.security.readonly_rootfs;
+    let files = ["resolv.conf", "hostname"].map(|file| {
         let (host_path, container_path) = (inputs.sandbox_dir.join(file), Path::new("/etc").join(file));
-        pod_mount(
-            &Mount { host_path, container_path, read_only: security.readonly_rootfs, ..Mount::default() },
-            &inputs.storage,
-        )
-    }));
-    mounts
+        pod_mount(&Mount { host_path, container_path, read_only, ..Mount::default() }, &inputs.storage)
+    });
+    [shm].into_iter().chain(files).collect()
 }
 
 fn pod_mount(mount: &Mount, storage: &OciMountInputs) -> oci::Mount {

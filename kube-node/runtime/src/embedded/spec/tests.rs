@@ -75,7 +75,7 @@ fn parent_directory_is_mounted_before_nested_mounts() {
     let (image, identity) = (ImageConfig::default(), ResolvedContainerUser::default());
     let mounts = mounts(&inputs(&config, &image, &identity));
     let at = |path: &str| mounts.iter().position(|mount| mount.destination == Path::new(path)).unwrap();
-    assert!(at("/data") < at("/data/x") && at("/dev") < at("/dev/pts"));
+    assert!(at("/data") < at("/data/x") && at("/dev") < at("/dev/shm"));
 }
 
 #[test]
@@ -138,4 +138,24 @@ fn image_volumes_are_created_only_outside_other_mounts() {
     let all = mounts(&inputs(&config, &image, &ResolvedContainerUser::default()));
     let made = all.iter().filter(|mount| mount.source.starts_with("/data/c/volumes"));
     assert_eq!(made.map(|mount| &mount.destination).collect::<Vec<_>>(), ["/b", "/data"].map(Path::new));
+}
+
+#[test]
+fn empty_image_entrypoint_is_ignored() {
+    let image =
+        ImageConfig { entrypoint: vec![String::new()], cmd: vec!["c".into()], ..ImageConfig::default() };
+    assert_eq!(arguments(&ContainerConfig::default(), &image), ["c"]);
+}
+
+#[test]
+fn privileged_container_shares_host_cgroup_namespace_on_v2() {
+    for (privileged, has_namespace, mount_type) in [(false, true, "cgroup"), (true, false, "bind")] {
+        let mut config = ContainerConfig::default();
+        config.linux.security.privileged = privileged;
+        let (image, identity) = (ImageConfig::default(), ResolvedContainerUser::default());
+        let inputs = OciSpecInputs { cgroup_v2: true, ..inputs(&config, &image, &identity) };
+        assert_eq!(namespaces(&inputs).iter().any(|it| it.kind == NamespaceKind::Cgroup), has_namespace);
+        let mount = mounts(&inputs).into_iter().find(|it| it.destination == Path::new("/sys/fs/cgroup"));
+        assert_eq!(mount.unwrap().kind, mount_type);
+    }
 }

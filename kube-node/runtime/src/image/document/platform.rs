@@ -39,6 +39,13 @@ impl Platform {
         self.rank_on(*HOST_PLATFORM)
     }
 
+    /// Whether an image whose config names this platform can run on the host. Builders often omit the variant or
+    /// the whole platform there.
+    pub(super) fn may_run(&self) -> bool {
+        let is_linux = self.os.is_empty() || self.os.eq_ignore_ascii_case("linux");
+        self.rank().is_some() || (is_linux && ["", architecture()].contains(&self.architecture.as_str()))
+    }
+
     fn rank_on(&self, host: (&str, &str)) -> Option<usize> {
         let (architecture, variant) = (self.architecture.to_lowercase(), self.variant.to_lowercase());
         let offered = normalize_platform(&architecture, variant.trim_start_matches('v'));
@@ -49,6 +56,12 @@ impl Platform {
             .skip_while(|candidate| **candidate != host)
             .position(|candidate| *candidate == offered);
         rank.filter(|_| self.os.is_empty() || self.os.eq_ignore_ascii_case("linux"))
+    }
+}
+
+impl std::fmt::Display for Platform {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}/{}", self.os, self.architecture)
     }
 }
 

@@ -14,7 +14,7 @@ use sha2::{Digest, Sha256};
 use tokio::time::Instant;
 
 use super::challenge::AuthChallenge;
-use super::redirect::is_redirect_allowed;
+use super::redirect::{authority, is_redirect_allowed};
 use super::transport::{RegistryHttpClient, RegistryRequest};
 use super::{RegistryEndpoint, RegistryError};
 
@@ -139,7 +139,9 @@ impl Credentials {
             Self::RegistryToken(secret) => ("token", secret.as_str()),
         };
         let digest = Sha256::digest(format!("{kind} {secret}"));
-        (endpoint.url(request_uri.scheme_str() == Some("https"), "", ""), digest.into())
+        let repository = endpoint.url(request_uri.scheme_str() == Some("https"), "", "");
+        // After a redirect, the request goes to another host than the endpoint's.
+        (format!("{repository} {}", authority(request_uri)), digest.into())
     }
 
     /// Returns the `Authorization` header to send without waiting for a challenge, if any.
@@ -167,7 +169,10 @@ impl Credentials {
             return Ok(None);
         }
         let scope = scope.clone().unwrap_or_else(|| format!("repository:{repository}:pull"));
-        let mut query = vec![("scope", scope.as_str())];
+        // OAuth takes several scopes in one field, and Docker's own protocol one per parameter.
+        let is_oauth = matches!(self, Self::Identity(_));
+        let mut query: Vec<_> =
+            scope.split(|c: char| c == ' ' && !is_oauth).map(|scope| ("scope", scope)).collect();
         query.extend(service.as_deref().map(|service| ("service", service)));
         let realm: Uri =
             realm.parse().map_err(|_| RegistryError::Content(format!("no token service at {realm:?}")))?;

@@ -11,7 +11,7 @@ pub(crate) enum RegistryError {
     Unreachable(String),
     /// The connection failed during a request or response.
     Broken(String),
-    /// The registry is temporarily unavailable (HTTP 429 or 5xx).
+    /// The registry is temporarily unavailable (HTTP 408, 429 or 5xx).
     Busy {
         /// The description of the registry's response, for the error message.
         answer: String,

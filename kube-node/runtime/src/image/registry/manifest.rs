@@ -34,13 +34,15 @@ impl RepositoryClient<'_> {
     pub(super) async fn resolve(&self) -> Result<ResolvedReference, RegistryError> {
         let (target, limits) = (self.reference.target(), &self.transport.limits);
         let pinned_digest = self.reference.has_digest().then_some(target);
-        if let Some(digest) = with_retries(limits, || self.head_digest(target)).await? {
-            return Ok(ResolvedReference {
-                digest: pinned_digest.map_or(digest, str::to_owned),
-                document: None,
-            });
+        match with_retries(limits, || self.head_digest(target)).await {
+            Ok(Some(digest)) => {
+                Ok(ResolvedReference { digest: pinned_digest.map_or(digest, str::to_owned), document: None })
+            }
+            Ok(None) => with_retries(limits, || self.fetch_manifest(target, pinned_digest)).await,
+            // Only the response to a GET has a body that explains the rate limit.
+            Err(RegistryError::Busy { .. }) => self.fetch_manifest(target, pinned_digest).await,
+            Err(error) => Err(error),
         }
-        with_retries(limits, || self.fetch_manifest(target, pinned_digest)).await
     }
 
     /// Fetches the manifest for the host platform.

@@ -149,27 +149,42 @@ impl RepositoryClient<'_> {
         switches
     }
 
+    /// Sends a request. If it is redirected to another registry that requires a token, as from a vanity domain,
+    /// an anonymous token is used there: the credentials are for the first registry only.
+    async fn send(&self, request: RegistryRequest) -> Result<RegistryResponse, RegistryError> {
+        let response = self.send_as(&self.credentials, &request).await?;
+        if response.status() != http::StatusCode::UNAUTHORIZED
+            || redirect::is_same_origin(&response.uri, &request.uri)
+        {
+            return Ok(response);
+        }
+        let redirected = RegistryRequest { uri: response.uri, ..request };
+        Box::pin(self.send_as(&Credentials::Anonymous, &redirected)).await
+    }
+
     /// Sends a request, and retries it once with credentials if the registry responds with an authentication
     /// challenge.
-    async fn send(&self, request: RegistryRequest) -> Result<RegistryResponse, RegistryError> {
+    async fn send_as(
+        &self,
+        credentials: &Credentials,
+        request: &RegistryRequest,
+    ) -> Result<RegistryResponse, RegistryError> {
         let (transport, tokens) = (&self.transport, self.tokens);
-        let key = self.credentials.cache_key(&request.uri, &self.endpoint);
-        let authorization = self.credentials.preemptive_header().or_else(|| tokens.get(&key));
-        let response = transport.get(&request, authorization.as_ref()).await?;
+        let key = credentials.cache_key(&request.uri, &self.endpoint);
+        let authorization = credentials.preemptive_header().or_else(|| tokens.get(&key));
+        let response = transport.get(request, authorization.as_ref()).await?;
         if response.status() != http::StatusCode::UNAUTHORIZED || response.is_cross_origin {
             return Ok(response);
         }
         tokens.remove(&key);
         let Some(challenge) = response.challenge() else { return Ok(response) };
-        let Some(token) = self
-            .credentials
-            .authorize(transport, &challenge, &request.uri, &self.endpoint.repository)
-            .await?
+        let Some(token) =
+            credentials.authorize(transport, &challenge, &request.uri, &self.endpoint.repository).await?
         else {
             return Ok(response);
         };
         let header = token.header.clone();
         tokens.insert(key, token);
-        transport.get(&request, Some(&header)).await
+        transport.get(request, Some(&header)).await
     }
 }

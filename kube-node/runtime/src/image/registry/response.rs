@@ -19,6 +19,8 @@ use super::{
 
 /// The maximum size of an error response body, in bytes. Longer bodies are not reported.
 const MAX_ERROR_BODY_BYTES: u64 = 64 << 10;
+/// The maximum length of an unstructured error text that is reported.
+const MAX_PLAIN_TEXT_CHARS: usize = 256;
 
 /// A registry's HTTP response, with its body still unread.
 #[derive(Debug)]
@@ -26,6 +28,8 @@ pub(super) struct RegistryResponse {
     pub(super) response: Response<Incoming>,
     /// A description of the request, for error messages.
     pub(super) request_label: String,
+    /// The URL that responded, after any redirects.
+    pub(super) uri: Uri,
     /// Whether the request was redirected to another origin, which must not receive credentials.
     pub(super) is_cross_origin: bool,
     /// The timeout for each chunk of the body.
@@ -105,11 +109,17 @@ impl RegistryResponse {
         let after =
             self.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.trim().parse().ok());
         let unexpected = format!("unexpected status from {}: {status}", self.request_label);
-        if status == StatusCode::TOO_MANY_REQUESTS || status.is_server_error() {
-            return RegistryError::Busy { answer: unexpected, after: after.map(Duration::from_secs) };
-        }
         let body = self.read_body(MAX_ERROR_BODY_BYTES).await.unwrap_or_default();
         let (code, message) = first_error(&body);
+        if matches!(status.as_u16(), 408 | 429 | 500..) {
+            let text = if code.is_empty() {
+                plain_text(&body)
+            } else {
+                format!("{}: {message}", code.to_lowercase())
+            };
+            let answer = if text.is_empty() { unexpected } else { format!("{unexpected}: {text}") };
+            return RegistryError::Busy { answer, after: after.map(Duration::from_secs) };
+        }
         let answer = match (challenge, code.is_empty()) {
             (Some(AuthChallenge::Bearer { error: Some(error), .. }), _) => {
                 format!("{error}: authorization failed")
@@ -124,6 +134,12 @@ impl RegistryResponse {
             _ => RegistryError::Content(format!("{unexpected}: {answer}")),
         }
     }
+}
+
+/// Returns the start of a body's first line, unless the body is binary or an HTML page.
+fn plain_text(body: &[u8]) -> String {
+    let line = std::str::from_utf8(body).unwrap_or_default().trim().lines().next().unwrap_or_default();
+    if line.starts_with('<') { String::new() } else { line.chars().take(MAX_PLAIN_TEXT_CHARS).collect() }
 }
 
 /// Returns the code and message of the first error in a registry's error response.

@@ -22,7 +22,7 @@ use super::{
 };
 
 /// The maximum number of redirects to follow.
-const MAX_REDIRECTS: usize = 5;
+const MAX_REDIRECTS: usize = 10;
 /// The maximum number of idle pooled connections per host.
 const MAX_IDLE_PER_HOST: usize = 4;
 
@@ -100,9 +100,9 @@ impl RegistryHttpClient {
             request.headers_mut().insert(PROXY_AUTHORIZATION, value);
         }
         // Omit the query from messages, because it is a secret in presigned storage URLs.
-        let uri = request.uri();
+        let uri = request.uri().clone();
         let redacted_url =
-            format!("{}://{}{}", uri.scheme_str().unwrap_or_default(), authority(uri), uri.path());
+            format!("{}://{}{}", uri.scheme_str().unwrap_or_default(), authority(&uri), uri.path());
         let request_label = format!("{} request to {redacted_url}", request.method());
         let sent = tokio::time::timeout(self.limits.idle_timeout, self.client.request(request)).await;
         let response = sent.map_err(|_| RegistryError::Broken(format!("{request_label}: timed out")))?;
@@ -116,6 +116,7 @@ impl RegistryHttpClient {
         Ok(RegistryResponse {
             response,
             request_label,
+            uri,
             is_cross_origin,
             idle_timeout: self.limits.idle_timeout,
         })

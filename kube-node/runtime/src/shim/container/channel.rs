@@ -21,6 +21,8 @@ pub(super) enum StartupMessage {
     Forked(Pid),
     /// The master side of the container's pty.
     Terminal(OwnedFd),
+    /// The container's mounts exist, and the child waits for `Ready` or `Failed` from the shim.
+    Created,
     /// Setup is complete, and the child is about to call `exec`.
     Ready,
     /// Startup failed with this error message.
@@ -32,11 +34,13 @@ impl StartupMessage {
     const TERMINAL: u8 = 2;
     const READY: u8 = 3;
     const FAILED: u8 = 4;
+    const CREATED: u8 = 5;
 
     fn encode(&self) -> Vec<u8> {
         match self {
             Self::Forked(pid) => [&[Self::FORKED][..], &pid.as_raw_nonzero().get().to_ne_bytes()].concat(),
             Self::Terminal(_) => vec![Self::TERMINAL],
+            Self::Created => vec![Self::CREATED],
             Self::Ready => vec![Self::READY],
             Self::Failed(text) => {
                 let text = text.as_bytes();
@@ -52,6 +56,7 @@ impl StartupMessage {
                 Some(Self::Forked(Pid::from_raw(i32::from_ne_bytes(rest.try_into().ok()?))?))
             }
             (Self::TERMINAL, Some(descriptor)) => Some(Self::Terminal(descriptor)),
+            (Self::CREATED, _) => Some(Self::Created),
             (Self::READY, _) => Some(Self::Ready),
             (Self::FAILED, _) => Some(Self::Failed(String::from_utf8_lossy(rest).into_owned())),
             _ => None,
@@ -85,6 +90,19 @@ impl StartupChannel {
         let data = message.encode();
         retry_on_intr(|| sendmsg(&self.0, &[IoSlice::new(&data)], &mut control, SendFlags::NOSIGNAL))?;
         Ok(())
+    }
+
+    /// Reports the outcome of a step to the other end, which waits in [`receive_outcome`](Self::receive_outcome).
+    pub(super) fn send_outcome(&self, outcome: super::Result<()>) -> io::Result<()> {
+        self.send(&outcome.map_or_else(StartupMessage::Failed, |()| StartupMessage::Ready))
+    }
+
+    pub(super) fn receive_outcome(&self) -> super::Result<()> {
+        match self.receive() {
+            Ok(Some(StartupMessage::Ready)) => Ok(()),
+            Ok(Some(StartupMessage::Failed(text))) => Err(text),
+            _ => Err("a setup process ended without a result".to_owned()),
+        }
     }
 
     /// Receives the next message, or `None` once all copies of the other end are closed.

@@ -56,13 +56,17 @@ pub(in crate::shim) fn exec(
             stdio::begin_session(process)?;
             program::execute(channel, process, filter)
         },
+        |_| Ok(()),
     )?;
     shim_stdio.into_launched(spawned)
 }
 
 /// Returns the container's process spec with the exec request's arguments.
 fn exec_program(bundle: &Path, request: &StartExec) -> Result<ContainerProcess> {
-    let (_, ContainerProcess { process, filter, apparmor }) = read_bundle(bundle)?;
+    let (_, ContainerProcess { mut process, filter, apparmor }) = read_bundle(bundle)?;
+    if request.tty && !process.env.iter().any(|entry| entry.starts_with("TERM=")) {
+        process.env.push("TERM=xterm".to_owned());
+    }
     Ok(ContainerProcess {
         process: Process { args: request.args.clone(), terminal: request.tty, ..process },
         filter,

@@ -1,7 +1,8 @@
-//! Runs OCI hooks during container creation.
+//! Runs OCI hooks.
 
 use std::fs::File;
 use std::io::Write;
+use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -11,10 +12,13 @@ use kube_node_host::oci::Hook;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::io::retry_on_intr;
-use rustix::process::{Pid, PidfdFlags, getpid, pidfd_open};
+use rustix::process::{Pid, PidfdFlags, WaitOptions, pidfd_open, waitpid};
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use serde::Serialize;
 
+use super::channel::StartupChannel;
 use super::{ErrorContext, Result};
+use crate::shim::sys;
 
 /// The maximum hook timeout, in seconds. A running hook blocks the shim, and with it the whole pod.
 const MAX_TIMEOUT_SECS: u64 = 60;
@@ -29,20 +33,53 @@ pub(super) struct OciState<'a> {
     pub(super) id: &'a str,
     pub(super) status: &'static str,
     pub(super) bundle: &'a Path,
+    /// The container's process as the hook sees it, unless it has exited.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) pid: Option<i32>,
+}
+
+/// The node's network namespace, which the shim has left for the pod's. `None` for a `hostNetwork` pod. The shim
+/// stays in the node's mount and PID namespaces.
+#[derive(Debug)]
+pub(in crate::shim) struct NodeNamespaces(pub(in crate::shim) Option<File>);
+
+impl NodeNamespaces {
+    /// Runs hooks in the node's namespaces. A child enters them, so that the shim cannot be left there.
+    pub(super) fn run(&self, hooks: &[Hook], state: &OciState<'_>) -> Result<()> {
+        if hooks.is_empty() {
+            return Ok(());
+        }
+        let (shim_end, child_end) = StartupChannel::pair().during(|| "create a socket pair".into())?;
+        let child = sys::fork(move || {
+            let _sent = child_end.send_outcome(self.enter().and_then(|()| run(hooks, state)));
+        });
+        let child = child.during(|| "fork".into())?;
+        let outcome = shim_end.receive_outcome();
+        let _reaped = waitpid(Some(child), WaitOptions::empty());
+        outcome
+    }
+
+    fn enter(&self) -> Result<()> {
+        let Some(network) = &self.0 else { return Ok(()) };
+        move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network))
+            .during(|| "enter the node's network namespace".into())
+    }
+
+    /// Runs `poststart` or `poststop` hooks. A failure affects neither the container nor the other hooks, and
+    /// goes to the shim's log.
+    pub(super) fn notify(&self, hooks: &[Hook], state: &OciState<'_>) {
+        for error in hooks.chunks(1).filter_map(|hook| self.run(hook, state).err()) {
+            let _unlogged = writeln!(std::io::stderr(), "container {}: {error}", state.id);
+        }
+    }
 }
 
 /// Runs hooks in order, stopping at the first failure.
 pub(super) fn run(hooks: &[Hook], state: &OciState<'_>) -> Result<()> {
-    #[derive(Serialize)]
-    struct HookInput<'a> {
-        #[serde(flatten)]
-        state: &'a OciState<'a>,
-        pid: i32,
-    }
     if hooks.is_empty() {
         return Ok(());
     }
-    let input = serde_json::to_vec(&HookInput { state, pid: getpid().as_raw_pid() });
+    let input = serde_json::to_vec(state);
     let input = input.during(|| "serialize the container state for hooks".into())?;
     hooks.iter().try_for_each(|hook| {
         run_one(hook, &input).map_err(|error| format!("error running hook {}: {error}", hook.path.display()))
@@ -105,13 +142,14 @@ mod tests {
     #[test]
     fn hook_receives_state_and_reports_failure_and_timeout() {
         let dir = tempfile::tempdir().unwrap();
-        let state = OciState { oci_version: "1.0.2", id: "c1", status: "creating", bundle: dir.path() };
+        let state =
+            OciState { oci_version: "1.0.2", id: "c1", status: "creating", bundle: dir.path(), pid: Some(7) };
         let file = dir.path().join("heard");
         let record_state = hook(&format!("read state; echo \"$state\" > {}", file.display()), None);
         run(&[record_state], &state).unwrap();
         let received: serde_json::Value = serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
         assert_eq!((&received["id"], &received["status"]), (&"c1".into(), &"creating".into()));
-        assert_eq!(received["pid"], std::process::id());
+        assert_eq!(received["pid"], 7);
         let error = run(&[hook("echo $WORD; exit 3", None)], &state).unwrap_err();
         assert_eq!(error, "error running hook /bin/sh: exit status: 3: said");
         let error = run(&[hook("read state; while :; do :; done", Some(1))], &state).unwrap_err();

@@ -4,7 +4,7 @@ use std::ffi::CString;
 use std::fs;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::fs::chown;
+use std::os::unix::fs::{chown, symlink};
 use std::path::{Path, PathBuf};
 
 use kube_node_host::oci::Mount;
@@ -16,6 +16,9 @@ use super::resolve::RootDir;
 use super::rootfs::RootfsConfig;
 use crate::shim::protocol::Overlay;
 use crate::shim::sys::MountRecursion;
+
+/// The smallest page size, at which the kernel truncates mount options.
+const MAX_OPTIONS_BYTES: usize = 4096;
 
 /// The layers directory, with file ownership as the container should see it.
 #[derive(Debug)]
@@ -42,7 +45,8 @@ impl LayersDir {
         mount_point: &Path,
     ) -> io::Result<()> {
         self.mount(
-            &format!("lowerdir={},upperdir={},workdir={}", lower.join(":"), upper.display(), work.display()),
+            &lower.join(":"),
+            &format!(",upperdir={},workdir={}", upper.display(), work.display()),
             mount_point,
         )
     }
@@ -58,7 +62,7 @@ impl LayersDir {
         fs::create_dir_all(&empty)?;
         fs::create_dir_all(&mount_point)?;
         // Without an `upperdir`, overlayfs requires at least two lower directories.
-        self.mount(&format!("lowerdir={}:{}", options.value("lowerdir"), empty.display()), &mount_point)?;
+        self.mount(&format!("{}:{}", options.value("lowerdir"), empty.display()), "", &mount_point)?;
         let sub_path = RootDir::open(&mount_point)?
             .find(&volume.source)?
             .ok_or_else(|| io::Error::other("the image has no such path"))?;
@@ -67,11 +71,27 @@ impl LayersDir {
         Ok(tree)
     }
 
-    /// Mounts an overlay with layer paths relative to the layers directory, because mount options must fit in
-    /// one page.
-    fn mount(&self, options: &str, mount_point: &Path) -> io::Result<()> {
-        chdir(&self.0)?;
-        mount("overlay", mount_point, "overlay", MountFlags::empty(), CString::new(options)?.as_c_str())?;
-        Ok(chdir("/")?)
+    /// Mounts an overlay of the colon-separated layers in `lower`. Mount options must fit in one page, so layers
+    /// are named relative to the layers directory, or by numbered symlinks if they are too many for that.
+    fn mount(&self, lower: &str, other_options: &str, mount_point: &Path) -> io::Result<()> {
+        let options = format!("lowerdir={lower}{other_options}");
+        if options.len() < MAX_OPTIONS_BYTES {
+            return mount_overlay(&self.0, options, mount_point);
+        }
+        let (links, mut numbers) = (mount_point.with_extension("layers"), Vec::new());
+        fs::create_dir(&links)?;
+        for (number, layer) in lower.split(':').enumerate() {
+            symlink(self.0.join(layer), links.join(number.to_string()))?;
+            numbers.push(number.to_string());
+        }
+        mount_overlay(&links, format!("lowerdir={}{other_options}", numbers.join(":")), mount_point)?;
+        fs::remove_dir_all(links)
     }
+}
+
+/// Mounts an overlay whose options have paths relative to `dir`.
+fn mount_overlay(dir: &Path, options: String, mount_point: &Path) -> io::Result<()> {
+    chdir(dir)?;
+    mount("overlay", mount_point, "overlay", MountFlags::empty(), CString::new(options)?.as_c_str())?;
+    Ok(chdir("/")?)
 }

@@ -45,8 +45,9 @@ mod terminal;
 use std::io;
 
 pub(super) use exec::{ExecTarget, exec};
+pub(super) use hooks::NodeNamespaces;
 pub(super) use rootfs::drop_privileges_and_rootfs;
-pub(super) use start::start;
+pub(super) use start::{run_poststop_hooks, start};
 
 /// The result of a container setup step. Errors are plain strings, because they come from another process and
 /// are only shown to users.

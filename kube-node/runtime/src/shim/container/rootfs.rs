@@ -8,9 +8,10 @@ use kube_node_host::cgroup::CgroupHierarchies;
 use kube_node_host::oci;
 use kube_node_host::oci::{Hooks, Mount, Process, Propagation, Spec};
 use rustix::mount::{MountAttrFlags, MountPropagationFlags, UnmountFlags, mount_change, unmount};
-use rustix::process::{chdir, fchdir, pivot_root};
+use rustix::process::{Pid, chdir, fchdir, getpid, pivot_root};
 use rustix::thread::CapabilitySet;
 
+use super::channel::{StartupChannel, StartupMessage};
 use super::layers::LayersDir;
 use super::mounts::{self, MountOptions};
 use super::resolve::{PathKind, RootDir};
@@ -31,6 +32,7 @@ pub(super) struct RootfsConfig<'a> {
     pub(super) hierarchies: &'a CgroupHierarchies,
     pub(super) users: Option<&'a UserNamespace>,
     pub(super) hooks: &'a Hooks,
+    pub(super) node: &'a hooks::NodeNamespaces,
     /// The container's ID and bundle directory, which are passed to its hooks.
     pub(super) id: &'a str,
     pub(super) bundle: &'a Path,
@@ -38,13 +40,14 @@ pub(super) struct RootfsConfig<'a> {
 
 impl RootfsConfig<'_> {
     /// Returns the OCI state that is passed to hooks.
-    pub(super) fn oci_state(&self, status: &'static str) -> hooks::OciState<'_> {
-        hooks::OciState { oci_version: &self.spec.oci_version, id: self.id, status, bundle: self.bundle }
+    pub(super) fn oci_state(&self, status: &'static str, pid: Pid) -> hooks::OciState<'_> {
+        let pid = Some(pid.as_raw_pid());
+        hooks::OciState { oci_version: &self.spec.oci_version, id: self.id, status, bundle: self.bundle, pid }
     }
 }
 
 /// Builds the rootfs and pivots into it. Returns the container's pty, if it has one.
-pub(super) fn enter(plan: &RootfsConfig<'_>) -> Result<Option<terminal::PtyPair>> {
+pub(super) fn enter(plan: &RootfsConfig<'_>, channel: &StartupChannel) -> Result<Option<terminal::PtyPair>> {
     let spec = plan.spec;
     let shared = clone_shared_mounts(&spec.mounts)?;
     make_root_rslave()?;
@@ -66,7 +69,11 @@ pub(super) fn enter(plan: &RootfsConfig<'_>) -> Result<Option<terminal::PtyPair>
     masks::make_read_only(&root, &spec.linux.readonly_paths)?;
     masks::mask(&root, &spec.linux.masked_paths)?;
     act_as(|_| 0)?;
-    hooks::run(&plan.hooks.create_container, &plan.oci_state("creating"))?;
+    if !plan.hooks.create_runtime.is_empty() {
+        channel.send(&StartupMessage::Created).during(|| "request the createRuntime hooks".into())?;
+        channel.receive_outcome()?;
+    }
+    hooks::run(&plan.hooks.create_container, &plan.oci_state("creating", getpid()))?;
     switch_root(&root, spec).during(|| "change the root".into())?;
     Ok(terminal)
 }

@@ -20,10 +20,12 @@ pub(super) struct SpawnedProcess {
 }
 
 /// Spawns a process and waits for its `exec`. `outside` runs in the intermediate process and may select the
-/// PID namespace for its children; `inside` runs in that process's child and calls `exec`.
+/// PID namespace for its children; `inside` runs in that process's child and calls `exec`. `on_created` runs in
+/// the shim if that child sends [`StartupMessage::Created`].
 pub(super) fn spawn<T>(
     outside: impl FnOnce(&StartupChannel) -> Result<T>,
     inside: impl FnOnce(&StartupChannel, T) -> Result<Infallible>,
+    on_created: impl Fn(Pid) -> Result<()>,
 ) -> Result<SpawnedProcess> {
     let (shim_end, child_end) = StartupChannel::pair().during(|| "create a socket pair".into())?;
     let intermediate = sys::fork(move || {
@@ -33,7 +35,7 @@ pub(super) fn spawn<T>(
         }
     })
     .during(|| "fork".into())?;
-    let messages = StartupProgress::receive_all(&shim_end);
+    let messages = StartupProgress::receive_all(&shim_end, on_created);
     let _reaped = waitpid(Some(intermediate), WaitOptions::empty());
     messages.and_then(StartupProgress::into_result)
 }
@@ -65,14 +67,20 @@ struct StartupProgress {
 }
 
 impl StartupProgress {
-    fn receive_all(channel: &StartupChannel) -> Result<Self> {
-        let mut messages = Self::default();
+    fn receive_all(channel: &StartupChannel, on_created: impl Fn(Pid) -> Result<()>) -> Result<Self> {
+        let (mut messages, mut is_waiting) = (Self::default(), false);
         while let Some(message) = channel.receive().during(|| "listen to the container's process".into())? {
             match message {
                 StartupMessage::Forked(pid) => messages.pid = Some(pid),
                 StartupMessage::Terminal(master) => messages.terminal = Some(master),
+                StartupMessage::Created => is_waiting = true,
                 StartupMessage::Ready => messages.ready = true,
                 StartupMessage::Failed(text) => messages.failure = Some(text),
+            }
+            // `Forked` and `Created` come from different processes, in either order.
+            if is_waiting && let Some(pid) = messages.pid {
+                is_waiting = false;
+                let _killed = channel.send_outcome(on_created(pid));
             }
         }
         Ok(messages)

@@ -12,6 +12,7 @@ use rustix::process::{getpid, umask};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use super::channel::StartupChannel;
+use super::hooks::{NodeNamespaces, OciState};
 use super::program::{self, ContainerProcess};
 use super::rootfs::{self, RootfsConfig};
 use super::spawn::spawn;
@@ -28,6 +29,7 @@ pub(in crate::shim) fn start(
     config: &ShimConfig,
     hierarchies: &CgroupHierarchies,
     users: Option<&UserNamespace>,
+    node: &NodeNamespaces,
     request: &StartContainer,
 ) -> Result<LaunchedProcess> {
     let (spec, program) = read_bundle(&request.bundle)?;
@@ -40,6 +42,7 @@ pub(in crate::shim) fn start(
         hierarchies,
         users,
         hooks: &hooks,
+        node,
         id: &request.id,
         bundle: &request.bundle,
     };
@@ -49,8 +52,22 @@ pub(in crate::shim) fn start(
         let killed = hierarchies.oom_kills(&request.cgroup) > 0;
         // Remove the cgroup of a container that failed to start.
         let _busy = hierarchies.remove(&request.cgroup);
+        run_poststop_hooks(node, &request.id, &request.bundle);
         if killed { format!("container init was OOM-killed (memory limit too low?): {text}") } else { text }
     })
+}
+
+/// Runs the `poststop` hooks of a container that has exited or failed to start.
+pub(in crate::shim) fn run_poststop_hooks(node: &NodeNamespaces, id: &str, bundle: &Path) {
+    let hooks = read_hooks(bundle).unwrap_or_default().poststop;
+    if !hooks.is_empty()
+        && let Ok((spec, _)) = read_bundle(bundle)
+    {
+        node.notify(
+            &hooks,
+            &OciState { oci_version: &spec.oci_version, id, status: "stopped", bundle, pid: None },
+        );
+    }
 }
 
 /// Reads a bundle's OCI runtime spec, and its process with the seccomp filter and AppArmor profile.
@@ -100,7 +117,9 @@ fn run(
             Ok(child_stdio)
         },
         |channel, child_stdio| init_container(channel, plan, program, child_stdio),
+        |pid| plan.node.run(&plan.hooks.create_runtime, &plan.oci_state("creating", pid)),
     )?;
+    plan.node.notify(&plan.hooks.poststart, &plan.oci_state("running", spawned.pid));
     shim_stdio.into_launched(spawned)
 }
 
@@ -144,7 +163,7 @@ fn init_container(
     namespaces.set(Namespaces::NEWCGROUP, has_cgroup_namespace);
     sys::unshare(namespaces).during(|| "make namespaces".into())?;
     let profile = apparmor::PendingAppArmorTransition::prepare(&program.apparmor)?;
-    let terminal = rootfs::enter(plan)?;
+    let terminal = rootfs::enter(plan, channel)?;
     // Apply the AppArmor profile after the `createContainer` hooks, which are host binaries.
     profile.apply()?;
     child_stdio.install(channel, process, plan.users, terminal)?;
@@ -163,6 +182,6 @@ fn init_container(
     }
     // `startContainer` hooks are container binaries, so they run under the container's seccomp filter.
     program.install_filter_now()?;
-    hooks::run(hooks, &plan.oci_state("created"))?;
+    hooks::run(hooks, &plan.oci_state("created", getpid()))?;
     program::execute(channel, process, None)
 }

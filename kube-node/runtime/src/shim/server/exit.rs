@@ -5,6 +5,7 @@ use rustix::process::{Signal, WaitOptions, wait};
 
 use super::ShimServer;
 use crate::shim::conn::{ShimConnection, ShimConnectionKind};
+use crate::shim::container::run_poststop_hooks;
 use crate::shim::protocol::{Event, Exit, Frame};
 use crate::shim::task::ShimProcess;
 
@@ -53,6 +54,9 @@ impl ShimServer {
     }
 
     fn record_exit(&mut self, id: &str, exit: Exit) {
+        if let Some((bundle, _)) = self.bundles.get(id) {
+            run_poststop_hooks(&self.node, id, bundle);
+        }
         if let Some(container) = self.report.containers.iter_mut().find(|container| container.id == id) {
             container.exit = Some(exit);
         }

@@ -5,6 +5,7 @@ use std::os::fd::AsFd;
 use jiff::Timestamp;
 use kube_node_host::oci::Resources;
 use rustix::process::Signal;
+use rustix_libc_wrappers::process::SignalExt;
 
 use super::{ShimServer, encode_reply};
 use crate::shim::conn::ShimConnectionKind;
@@ -26,7 +27,7 @@ impl ShimServer {
             Request::Report => Reply::Report(self.report.clone()),
             Request::Start(request) => to_reply(self.start(&request)),
             Request::Kill { id, signal } => self.with_init(&id, |task| {
-                let signal = Signal::from_named_raw(signal).ok_or(format!("{signal} is not a signal"))?;
+                let signal = Signal::from_raw(signal).ok_or(format!("{signal} is not a signal"))?;
                 task.signal(signal).map_err(|error| error.to_string())
             }),
             Request::Delete { id } => to_reply(self.delete(&id)),
@@ -64,7 +65,8 @@ impl ShimServer {
         let log =
             request.log.as_ref().map(|path| CriLogWriter::open(path, self.config.log_line_bytes)).transpose();
         let log = log.map_err(|error| format!("log file: {error}"))?;
-        let launched = container::start(&self.config, &self.hierarchies, self.users.as_ref(), request)?;
+        let launched =
+            container::start(&self.config, &self.hierarchies, self.users.as_ref(), &self.node, request)?;
         let pid = launched.pid.as_raw_pid();
         let mut task =
             ShimProcess::new(&request.id, true, request.tty, launched).map_err(|error| error.to_string())?;

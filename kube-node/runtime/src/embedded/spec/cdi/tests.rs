@@ -69,7 +69,7 @@ fn invalid_or_unsupported_cdi_edits_are_rejected() {
         (json!({"deviceNodes": [{"path": "/dev/x", "type": "p"}]}), "type \"p\" is not supported"),
         (json!({"deviceNodes": [{"path": "/dev/null", "type": "b"}]}), "another type on the host"),
         (json!({"deviceNodes": [{"path": "/dev/no-such"}]}), "device /dev/no-such: "),
-        (json!({"hooks": [{"hookName": "poststop", "path": "/x"}]}), "\"poststop\" is not supported"),
+        (json!({"hooks": [{"hookName": "prestop", "path": "/x"}]}), "\"prestop\" is not supported"),
     ] {
         let error = apply_edits(edits).unwrap_err();
         assert!(error.contains(expected), "{error}");

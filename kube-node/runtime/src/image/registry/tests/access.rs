@@ -181,11 +181,11 @@ async fn redirects_are_limited_and_unsafe_targets_rejected() {
     let server = registry().await;
     let path = "/v2/demo/manifests/v1";
     let again = || InjectedFault::Respond(302, vec![("location", path.to_owned())], String::new());
-    server.inject_faults(path, std::iter::repeat_with(again).take(5));
+    server.inject_faults(path, std::iter::repeat_with(again).take(10));
     pull(&client(), &demo_reference(&server, ":v1"), None).await.unwrap();
-    server.inject_faults(path, std::iter::repeat_with(again).take(6));
+    server.inject_faults(path, std::iter::repeat_with(again).take(11));
     let found = error_message(pull(&client(), &demo_reference(&server, ":v1"), None).await.unwrap_err());
-    assert!(found.contains("stopped after 5 redirects"), "{found}");
+    assert!(found.contains("stopped after 10 redirects"), "{found}");
     server.inject_faults(
         path,
         [InjectedFault::Respond(302, vec![("location", "http://registry.example/".into())], String::new())],
@@ -225,4 +225,36 @@ async fn remote_registry_requires_verified_tls() {
     let error = pull(&client(), &reference, None).await.unwrap_err().into_pull_error("x");
     assert!(matches!(&error, Error::Unavailable { .. }), "{error}");
     assert!(error.to_string().contains("invalid peer certificate"), "{error}");
+}
+
+#[tokio::test]
+async fn redirect_to_another_registry_uses_an_anonymous_token() {
+    let (vanity, server) = (FakeRegistry::start().await, registry().await);
+    require_bearer_token(&server, &json!({"token": "secret"}));
+    for target in [
+        "manifests/v1".to_owned(),
+        format!("blobs/{}", digest(b"config")),
+        format!("blobs/{}", digest(b"layer")),
+    ] {
+        let location = format!("http://127.0.0.1:{}/v2/demo/{target}", server.port);
+        let redirect = InjectedFault::Respond(307, vec![("location", location)], String::new());
+        vanity.inject_faults(&format!("/v2/demo/{target}"), [redirect]);
+    }
+    let pulled = pull(&client(), &demo_reference(&vanity, ":v1"), Some(&basic_auth("me", "pw"))).await;
+    assert_eq!(pulled.unwrap().1[1], b"layer");
+    let [request] = &server.requests_to("/token")[..] else { panic!("asked once") };
+    assert_eq!(request.authorization, None);
+    assert!(vanity.requests().iter().all(|request| request.authorization.is_none()));
+}
+
+#[tokio::test]
+async fn token_request_has_one_parameter_per_scope() {
+    let server = registry().await;
+    require_bearer_token(&server, &json!({"token": "secret"}));
+    server.require_auth(
+        "Bearer secret",
+        &format!(r#"Bearer realm="http://127.0.0.1:{}/token",scope="a b""#, server.port),
+    );
+    pull(&client(), &demo_reference(&server, ":v1"), None).await.unwrap();
+    assert_eq!(server.requests_to("/token")[0].path, "/token?scope=a&scope=b");
 }

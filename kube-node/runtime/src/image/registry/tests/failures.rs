@@ -11,14 +11,14 @@ fn status_fault(status: u16, headers: &[(&'static str, &str)]) -> InjectedFault 
 }
 
 #[tokio::test]
-async fn registry_429_and_5xx_are_retried() {
+async fn registry_408_429_and_5xx_are_retried() {
     let server = registry().await;
     let path = format!("/v2/demo/blobs/{}", digest(b"layer"));
     server.inject_faults(
         MANIFEST,
         [status_fault(429, &[("retry-after", "0")]), status_fault(503, &[]), status_fault(500, &[])],
     );
-    server.inject_faults(&path, [status_fault(429, &[]), status_fault(502, &[])]);
+    server.inject_faults(&path, [status_fault(408, &[]), status_fault(502, &[])]);
     pull(&client(), &demo_reference(&server, ":v1"), None).await.unwrap();
     assert_eq!((server.requests_to(MANIFEST).len(), server.requests_to(&path).len()), (4, 3));
 }
@@ -125,4 +125,25 @@ async fn unresponsive_registry_times_out() {
     let error = pull(&client, &reference, None).await.unwrap_err();
     assert!(matches!(&error, RegistryError::Broken(text) if text.contains("timed out")), "{error:?}");
     drop(listener);
+}
+
+#[tokio::test]
+async fn rate_limit_error_has_the_registry_text() {
+    for (body, expected) in [
+        (
+            r#"{"errors":[{"code":"TOOMANYREQUESTS","message":"log in"}]}"#,
+            "Requests: toomanyrequests: log in",
+        ),
+        ("slow down\n", "Requests: slow down"),
+        ("<html>", "429 Too Many Requests"),
+    ] {
+        let server = registry().await;
+        server.enable_head();
+        server.inject_faults(
+            MANIFEST,
+            std::iter::repeat_n(InjectedFault::Respond(429, Vec::new(), body.to_owned()), 6),
+        );
+        let found = error_message(pull(&client(), &demo_reference(&server, ":v1"), None).await.unwrap_err());
+        assert!(found.ends_with(expected), "{found}");
+    }
 }

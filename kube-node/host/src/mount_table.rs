@@ -1,0 +1,97 @@
+//! The mount table of this process, from `/proc/self/mountinfo` (see proc(5)). All functions do blocking I/O.
+
+use std::ffi::OsString;
+use std::os::fd::AsRawFd;
+use std::os::unix::ffi::OsStringExt;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use rustix::fs::{Mode, OFlags, open};
+
+use crate::sys::O_PATH;
+
+/// A line of the mount table.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MountEntry {
+    id: String,
+    /// The mount point.
+    pub point: PathBuf,
+    /// Whether mounts below this one propagate to and from its peers.
+    pub is_shared: bool,
+    /// Whether this mount receives the mounts of a master.
+    pub is_slave: bool,
+    /// Whether the filesystem stores an SELinux label per file.
+    pub has_selinux_labels: bool,
+}
+
+/// Returns all mounts, in the order of their creation.
+pub fn read() -> io::Result<Vec<MountEntry>> {
+    let table = fs::read("/proc/self/mountinfo")?;
+    Ok(table.split(|byte| *byte == b'\n').filter_map(parse_line).collect())
+}
+
+/// Returns the mount that `path` is on. It is found by ID, because the longest matching mount point may be
+/// hidden by a later mount.
+pub fn containing(path: &Path) -> io::Result<MountEntry> {
+    let file = open(path, O_PATH | OFlags::CLOEXEC, Mode::empty())?;
+    let info = fs::read_to_string(format!("/proc/self/fdinfo/{}", file.as_raw_fd()))?;
+    let id = info.lines().find_map(|line| line.strip_prefix("mnt_id:")).unwrap_or_default().trim();
+    let found = read()?.into_iter().find(|mount| mount.id == id);
+    found.ok_or_else(|| io::Error::other("its mount is not in the mount table"))
+}
+
+fn parse_line(line: &[u8]) -> Option<MountEntry> {
+    let fields: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
+    let tags = fields.iter().skip(6).take_while(|field| **field != b"-");
+    let has_tag = |name: &[u8]| tags.clone().any(|tag| tag.starts_with(name));
+    Some(MountEntry {
+        id: String::from_utf8_lossy(fields.first()?).into_owned(),
+        point: unescape(fields.get(4)?),
+        is_shared: has_tag(b"shared:"),
+        is_slave: has_tag(b"master:"),
+        has_selinux_labels: fields.last()?.split(|byte| *byte == b',').any(|option| option == b"seclabel"),
+    })
+}
+
+/// Decodes the octal escapes that mountinfo uses for whitespace and backslashes.
+fn unescape(point: &[u8]) -> PathBuf {
+    let (mut out, mut rest) = (Vec::new(), point);
+    while let Some((first, after)) = rest.split_first() {
+        let code = after.get(..3).filter(|_| *first == b'\\').and_then(|d| std::str::from_utf8(d).ok());
+        match code.and_then(|digits| u8::from_str_radix(digits, 8).ok()) {
+            Some(byte) => {
+                out.push(byte);
+                rest = after.get(3..).unwrap_or_default();
+            }
+            None => {
+                out.push(*first);
+                rest = after;
+            }
+        }
+    }
+    PathBuf::from(OsString::from_vec(out))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mountinfo_line_gives_mount_point_and_propagation() {
+        let parse = |line: &str| parse_line(line.as_bytes()).unwrap();
+        let plain = parse(r"42 29 0:37 / /with\040blank\134 rw - tmpfs shared:1 rw");
+        assert_eq!(
+            plain,
+            MountEntry { id: "42".into(), point: r"/with blank\".into(), ..MountEntry::default() }
+        );
+        let tagged = parse("29 1 8:1 / / rw shared:1 master:2 - ext4 /dev/sda1 rw,seclabel");
+        assert!(tagged.is_shared && tagged.is_slave && tagged.has_selinux_labels);
+        assert_eq!(parse_line(b""), None);
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn containing_mount_is_found() {
+        assert_eq!(containing(Path::new("/proc/self/status")).unwrap().point, Path::new("/proc"));
+    }
+}

@@ -1,0 +1,75 @@
+//! The RuntimeClass handlers, and the CDI devices that a container requests under them.
+
+use kube_node_seam::ContainerConfig;
+
+use super::spec;
+use crate::image::ImageConfig;
+
+/// The accepted handlers. Those of sandboxed runtimes, such as gVisor and Kata, are absent, because their pods
+/// expect more isolation.
+pub(super) const HANDLERS: [&str; 6] = ["", "embedded", "runc", "crun", "nvidia", "nvidia-cdi"];
+/// The prefix of container annotations whose values are comma-separated CDI device names.
+const CDI_ANNOTATION_PREFIX: &str = "cdi.k8s.io/";
+
+/// Returns a container's CDI device names without duplicates: those of its config, those of its annotations,
+/// and under an `nvidia` handler the GPUs in its environment, unless it already has NVIDIA devices.
+pub(super) fn cdi_devices(handler: &str, config: &ContainerConfig, image: &ImageConfig) -> Vec<String> {
+    let annotations = config.annotations.iter().filter(|(key, _)| key.starts_with(CDI_ANNOTATION_PREFIX));
+    let mut names = config.cdi_devices.clone();
+    names.extend(annotations.flat_map(|(_, value)| list(value)).map(str::to_owned));
+    if handler.starts_with("nvidia") && !names.iter().any(|name| name.contains("nvidia.com/")) {
+        names.extend(visible_gpus(config, image));
+    }
+    let mut seen = std::collections::BTreeSet::new();
+    names.retain(|name| seen.insert(name.clone()));
+    names
+}
+
+/// Translates `NVIDIA_VISIBLE_DEVICES` to CDI names, as NVIDIA's runtime does in its CDI mode.
+fn visible_gpus(config: &ContainerConfig, image: &ImageConfig) -> Vec<String> {
+    let variable =
+        spec::variables(config, image).filter(|(name, _)| *name == "NVIDIA_VISIBLE_DEVICES").last();
+    let ids = list(variable.map_or("", |(_, value)| value)).filter(|id| !matches!(*id, "none" | "void"));
+    ids.map(|id| if id.contains('=') { id.to_owned() } else { format!("nvidia.com/gpu={id}") }).collect()
+}
+
+fn list(value: &str) -> impl Iterator<Item = &str> {
+    value.split(',').map(str::trim).filter(|item| !item.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cdi_devices_come_from_config_and_annotations() {
+        let annotations = [("cdi.k8s.io/one", "a.com/x=0,a.com/x=1"), ("other", "a.com/x=2")];
+        let config = ContainerConfig {
+            cdi_devices: vec!["a.com/x=1".into()],
+            annotations: annotations.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
+            ..ContainerConfig::default()
+        };
+        assert_eq!(cdi_devices("", &config, &ImageConfig::default()), ["a.com/x=1", "a.com/x=0"]);
+    }
+
+    #[test]
+    fn nvidia_handler_translates_visible_devices() {
+        let image = ImageConfig { env: vec!["NVIDIA_VISIBLE_DEVICES=all".into()], ..ImageConfig::default() };
+        for (handler, variable, allocated, expected) in [
+            ("runc", None, None, &[][..]),
+            ("nvidia", None, None, &["nvidia.com/gpu=all"]),
+            ("nvidia", Some("GPU-1,b.com/y=2"), None, &["nvidia.com/gpu=GPU-1", "b.com/y=2"]),
+            ("nvidia", Some("void"), None, &[]),
+            ("nvidia", None, Some("nvidia.com/gpu=0"), &["nvidia.com/gpu=0"]),
+        ] {
+            let config = ContainerConfig {
+                envs: Vec::from_iter(
+                    variable.map(|value| ("NVIDIA_VISIBLE_DEVICES".to_owned(), value.to_owned())),
+                ),
+                cdi_devices: Vec::from_iter(allocated.map(str::to_owned)),
+                ..ContainerConfig::default()
+            };
+            assert_eq!(cdi_devices(handler, &config, &image), expected);
+        }
+    }
+}
