@@ -204,12 +204,7 @@ async fn main() -> std::io::Result<()> {
     let logs = tempfile::tempdir()?;
     let harness =
         RuntimeHarness::with_shell(Arc::new(ProcessRuntime::default()), "host", &["sh"], logs.path().into());
-    // This runtime has no exec, attach, log rotation or metrics.
-    let checks = runtime_checks().skip(&[
-        "streams",
-        "containers::print_into_their_log",
-        "containers::are_measured_while_they_run",
-    ]);
+    let checks = runtime_checks();
     checks.run(&harness).await;
     println!("passed:\n  {}", checks.names().join("\n  "));
     Ok(())

@@ -6,10 +6,12 @@ use crate::runner::{
     DynController, DynControllerAdapter, DynWorker, Executor, Informers, Queue, Reconcile, Recorder, Wiring,
 };
 use crate::{Config, Error, Metrics, Result, recent_kinds, upstream};
+use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use kube::Client;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -29,6 +31,7 @@ pub struct ControllerManager {
     client_factory: Option<ClientFactory>,
     metrics: Metrics,
     ready: watch::Sender<bool>,
+    panics: watch::Sender<String>,
     custom_controllers: Vec<RegisterControllerFn>,
     decoders: Option<Handle>,
 }
@@ -64,6 +67,7 @@ pub(crate) struct ControllerContext {
     queue_names: Vec<&'static str>,
     pub(crate) metrics: Metrics,
     queues: Vec<Arc<Queue>>,
+    panics: watch::Sender<String>,
     /// Registered controllers whose workers wait for their informer caches to sync.
     pending: Vec<PendingController>,
 }
@@ -89,9 +93,17 @@ impl ControllerManager {
             client_factory,
             metrics,
             ready,
+            panics: watch::Sender::default(),
             custom_controllers: Vec::new(),
             decoders: None,
         }
+    }
+
+    /// Returns a receiver that changes when a controller's worker panics. The value is the controller's name
+    /// and the panic message.
+    #[doc(hidden)]
+    pub fn panics(&self) -> watch::Receiver<String> {
+        self.panics.subscribe()
     }
 
     /// Runs each controller under the service account that it has upstream, limited to that account's RBAC permissions.
@@ -195,6 +207,7 @@ impl ControllerManager {
             queue_names: Vec::new(),
             metrics: self.metrics,
             queues: Vec::new(),
+            panics: self.panics,
             pending: Vec::new(),
         };
         for descriptor in crate::controllers::CONTROLLER_DESCRIPTORS
@@ -246,10 +259,11 @@ impl ControllerContext {
         let (workers, metrics) = (controller.workers(), self.metrics.clone());
         let worker = Arc::new(DynWorker { controller, queue, executor, clock, metrics: metrics.clone() });
         self.metrics.register_gauge_source(Arc::<DynWorker>::downgrade(&worker));
+        let panics = self.panics.clone();
         let start: StartWorkersFn = Box::new(move |tasks, shutdown| {
             metrics.set_running(name);
             for _ in 0..workers {
-                tasks.spawn(worker.clone().run(shutdown.clone()));
+                tasks.spawn(report_panic(name, worker.clone().run(shutdown.clone()), panics.clone()));
             }
         });
         self.pending.push(PendingController { name, informers, start });
@@ -295,6 +309,12 @@ impl ControllerContext {
         informers.start(&tasks, &shutdown);
         join_all(waiting.into_iter().map(|controller| controller.start_when_synced(&tasks, &shutdown))).await;
     }
+}
+
+async fn report_panic(controller: &str, worker: impl Future<Output = ()>, panics: watch::Sender<String>) {
+    let Err(panic) = AssertUnwindSafe(worker).catch_unwind().await else { return };
+    let message = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref().copied());
+    panics.send_replace(format!("{controller} panicked: {}", message.unwrap_or_default()));
 }
 
 impl PendingController {

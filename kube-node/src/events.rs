@@ -1,11 +1,14 @@
 //! Records Kubernetes Events for pods and the node.
 
+mod sorter;
+
 use k8s_openapi::api::core::v1::{ObjectReference, Pod, PodSpec};
 use kube::Client;
 use kube_ctrl_informer::events::{self, EventRecord};
 use tokio_util::sync::CancellationToken;
 
 use crate::Clock;
+use sorter::EventSorter;
 
 pub(crate) use kube_ctrl_informer::events::Severity as Level;
 
@@ -16,6 +19,8 @@ const COMPONENT: &str = "kubelet";
 #[derive(Debug, Clone)]
 pub(crate) struct KubeletEventRecorder {
     recorder: events::Recorder,
+    /// Present only while time is paused.
+    sorter: Option<EventSorter>,
     host: String,
 }
 
@@ -28,7 +33,8 @@ impl KubeletEventRecorder {
         shutdown: CancellationToken,
     ) -> (Self, impl Future<Output = ()> + Send + 'static) {
         let (recorder, writer) = events::Recorder::new(client, clock);
-        (Self { recorder, host }, writer.run(shutdown))
+        let sorter = Clock::is_paused().then(|| EventSorter::spawn(recorder.clone()));
+        (Self { recorder, sorter, host }, writer.run(shutdown))
     }
 
     /// Records an event for a pod or one of its containers.
@@ -64,7 +70,10 @@ impl KubeletEventRecorder {
         let regarding = ObjectReference { api_version: Some("v1".to_owned()), ..regarding };
         let mut event = EventRecord::new(COMPONENT, regarding, level, reason, message);
         event.instance = self.host.clone().into();
-        self.recorder.record(event);
+        match &self.sorter {
+            Some(sorter) => sorter.record(event),
+            None => self.recorder.record(event),
+        }
     }
 }
 

@@ -116,6 +116,21 @@ impl Builder {
         self
     }
 
+    /// Returns the configuration that has been set so far.
+    #[doc(hidden)]
+    pub fn config_mut(&mut self) -> &mut Config {
+        &mut self.config
+    }
+
+    /// Admits pods before their namespace's `default` ServiceAccount exists, as a server without a service
+    /// account key does.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn optional_default_service_account(mut self) -> Self {
+        self.admission.is_default_account_optional = true;
+        self
+    }
+
     /// Sets the Kubernetes minor version to serve. It is recorded in the store and permanently upgrades an
     /// existing cluster to that version. A server configured below its cluster's version logs a warning and
     /// serves the cluster's version. Default: the cluster's version, or [`Builder::initial_level`] for an
@@ -397,6 +412,16 @@ impl Builder {
         Ok((kinds, keys.is_some()))
     }
 
+    /// Mixes the store's revision into the seed, so that a restarted server does not repeat the UIDs and
+    /// names of its previous run. An empty store, at revision 0 or 1, leaves the seed unchanged.
+    async fn advance_seed(&mut self) -> Result<()> {
+        if let Some(seed) = &mut self.config.seed {
+            let writes = self.store.head().await?.max(1).abs_diff(1);
+            *seed ^= writes.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        }
+        Ok(())
+    }
+
     fn has_rbac(&self) -> bool {
         auth::has_mode(&self.authorization_steps, AuthorizationMode::Rbac)
     }
@@ -412,6 +437,7 @@ impl Builder {
     async fn start(mut self) -> Result<ApiServer> {
         self.config.validate()?;
         self.admission.config.validate()?;
+        self.advance_seed().await?;
         let (kinds, is_stock) = self.preflight().await?;
         let clock = self.config.clock;
         let reloads = self.reloads();

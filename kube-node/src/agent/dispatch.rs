@@ -6,7 +6,7 @@ mod unreadable;
 mod waiting;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
@@ -52,7 +52,7 @@ impl PodWorkerHandle {
 pub(super) struct PodDispatcher {
     context: Arc<PodWorkerContext>,
     table: PodTable,
-    workers: HashMap<String, PodWorkerHandle>,
+    workers: BTreeMap<String, PodWorkerHandle>,
     tasks: JoinSet<String>,
     /// The UIDs of the pods seen so far in a list that is in progress.
     listing: Option<BTreeSet<String>>,
@@ -84,7 +84,7 @@ impl PodDispatcher {
         mirrors: MirrorPodManager,
         unclaimed: PodUidSet,
     ) -> Self {
-        let (workers, tasks, statics) = (HashMap::new(), JoinSet::new(), StaticPods::new());
+        let (workers, tasks, statics) = (BTreeMap::new(), JoinSet::new(), StaticPods::new());
         let (unreadable, allocations) = (BTreeSet::new(), PodResourceAllocations::default());
         Self {
             context,

@@ -12,7 +12,7 @@ use super::{
     names,
     resources::{cgroup_parent, container_resources, overhead_resources, pod_resources},
     security::{SeccompSettings, container_security, namespaces, pod_security_context, selinux_label},
-    spec::{PodContainer, host_network, pod_ref, spec_of},
+    spec::{ContainerKind, PodContainer, host_network, pod_ref, spec_of},
 };
 use crate::{
     Result,
@@ -190,11 +190,27 @@ fn annotations(pod: &Pod, container: &PodContainer, attempt: u32) -> BTreeMap<St
     let path = spec.termination_message_path.clone().unwrap_or_else(|| TERMINATION_LOG.to_owned());
     let policy = spec.termination_message_policy.clone().unwrap_or_else(|| "File".to_owned());
     let grace = spec_of(pod).termination_grace_period_seconds.unwrap_or(30);
-    BTreeMap::from([
+    let mut annotations = BTreeMap::from([
         (names::CONTAINER_HASH.to_owned(), container.hash()),
         (names::RESTART_COUNT.to_owned(), attempt.to_string()),
         (names::TERMINATION_MESSAGE_PATH.to_owned(), path),
         (names::TERMINATION_MESSAGE_POLICY.to_owned(), policy),
         (names::GRACE_PERIOD.to_owned(), grace.to_string()),
-    ])
+    ]);
+    annotations.extend(role(pod, container).map(|role| (names::CONTAINER_ROLE.to_owned(), role.to_owned())));
+    annotations
+}
+
+/// Returns the [`names::CONTAINER_ROLE`] of a container that is expected to exit.
+fn role(pod: &Pod, container: &PodContainer) -> Option<&'static str> {
+    let mut apps = pod.spec.iter().flat_map(|spec| &spec.containers);
+    let has_app_image = apps.any(|app| app.image == container.spec.image);
+    let mut owners = pod.metadata.owner_references.iter().flatten();
+    let is_in_job = owners.any(|owner| owner.kind == "Job" && owner.api_version.starts_with("batch"));
+    match container.kind {
+        ContainerKind::Init if has_app_image => Some(names::ROLE_INIT_WITH_APP_IMAGE),
+        ContainerKind::Init => Some(names::ROLE_INIT),
+        ContainerKind::App if is_in_job => Some(names::ROLE_JOB),
+        _ => None,
+    }
 }

@@ -18,3 +18,10 @@ pub(crate) const KUBELET_ROOT_DIR: &str = "cluster.local/kubelet-root-dir";
 /// The container annotation with the number of `RestartAllContainers` restarts that the pod had been through
 /// when the container was created. Absent for zero.
 pub(crate) const RESTART_ALL_ROUND: &str = "cluster.local/restart-all-containers-round";
+/// The annotation of a container that is expected to exit, which tells a simulated runtime to end it. Absent
+/// for other containers.
+pub(crate) const CONTAINER_ROLE: &str = "cluster.local/container-role";
+pub(crate) const ROLE_INIT: &str = "init";
+/// The role of an init container whose image is also that of a regular container.
+pub(crate) const ROLE_INIT_WITH_APP_IMAGE: &str = "init-with-app-image";
+pub(crate) const ROLE_JOB: &str = "job";

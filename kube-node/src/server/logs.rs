@@ -48,8 +48,12 @@ pub(super) async fn handle(
     let path: PathBuf = container.log_path;
     if path.as_os_str().is_empty() {
         tokio::spawn(log::send_lines(runtime.logs(&container.id).await?, query, exited, sender));
+    } else if tokio::fs::metadata(&path).await.is_err() {
+        // A simulated runtime writes no file for a container without output.
+        let missing = |_| Error::not_found("log", path.display().to_string());
+        let log = runtime.logs(&container.id).await.map_err(missing)?;
+        tokio::spawn(log::send_lines(log, query, exited, sender));
     } else {
-        tokio::fs::metadata(&path).await.map_err(|_| Error::not_found("log", path.display().to_string()))?;
         tokio::spawn(async move {
             if let Err(error) = log::send(&path, &query, exited, sender).await {
                 tracing::debug!(%error, "failed to send a container log");

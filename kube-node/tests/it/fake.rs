@@ -63,6 +63,15 @@ async fn fake_runtime_passes_conformance_suite() {
     runtime_suite(&harness(logs.path()).await).await;
 }
 
+#[tokio::test(start_paused = true)]
+#[should_panic(expected = "\ncheck streams::a_command_has_a_deadline failed")]
+async fn runtime_suite_continues_after_failure() {
+    let logs = tempfile::tempdir().unwrap();
+    let harness = harness(logs.path()).await;
+    let broken = RuntimeHarness { deaf: harness.polite.clone(), lasts: harness.cat.clone(), ..harness };
+    runtime_suite(&broken).await;
+}
+
 #[tokio::test]
 async fn fake_image_service_passes_conformance_suite() {
     let (runtime, _) = scripted_runtime().await;

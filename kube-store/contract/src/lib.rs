@@ -11,7 +11,10 @@ pub type Check<H> = for<'a> fn(&'a H) -> BoxFuture<'a, ()>;
 
 /// A list of named conformance checks, which run in order.
 #[must_use]
-pub struct Suite<H: ?Sized>(Vec<(&'static str, Check<H>)>);
+pub struct Suite<H: ?Sized> {
+    checks: Vec<(&'static str, Check<H>)>,
+    cleanup: Option<Check<H>>,
+}
 
 /// Builds a [`Suite`] from async functions that take a reference to the harness. Each check is named after
 /// its path as written.
@@ -28,13 +31,19 @@ macro_rules! suite {
 impl<H: ?Sized> Suite<H> {
     /// Adds a named check to the suite.
     pub fn with(mut self, name: &'static str, check: Check<H>) -> Self {
-        self.0.push((name, check));
+        self.checks.push((name, check));
         self
+    }
+
+    /// Sets the function that removes what a failed check has left behind, so that [`run`](Self::run) can
+    /// continue with the next check.
+    pub fn with_cleanup(self, cleanup: Check<H>) -> Self {
+        Self { cleanup: Some(cleanup), ..self }
     }
 
     /// Returns the names of the checks. `group::check` belongs to the group `group`.
     pub fn names(&self) -> Vec<&'static str> {
-        self.0.iter().map(|(name, _)| *name).collect()
+        self.checks.iter().map(|(name, _)| *name).collect()
     }
 
     /// Keeps only the selected checks and groups.
@@ -56,24 +65,35 @@ impl<H: ?Sized> Suite<H> {
     /// Runs the checks in order on one harness.
     ///
     /// # Panics
-    /// Panics at the first failing check, with its name in the message.
+    /// Panics with the name and message of each failing check. Without a working
+    /// [cleanup](Self::with_cleanup) it stops at the first, whose leftovers would fail the others.
     pub async fn run(&self, harness: &H) {
-        for (name, check) in &self.0 {
-            run(name, check(harness)).await;
+        let mut failures = Vec::new();
+        for (name, check) in &self.checks {
+            let Some(failure) = run(name, check(harness)).await else { continue };
+            failures.push(failure);
+            let Some(cleanup) = self.cleanup else { break };
+            if let Some(failure) = run("cleanup", cleanup(harness)).await {
+                failures.push(format!("{failure}; the remaining checks did not run"));
+                break;
+            }
         }
+        assert!(failures.is_empty(), "{}", failures.join("\n"));
     }
 
     /// Runs each check on a new harness.
     ///
     /// # Panics
-    /// Panics at the first failing check, with its name in the message.
+    /// Panics with the name and message of each failing check.
     pub async fn run_each(&self, make: impl AsyncFn() -> H)
     where
         H: Sized,
     {
-        for (name, check) in &self.0 {
-            run(name, check(&make().await)).await;
+        let mut failures = Vec::new();
+        for (name, check) in &self.checks {
+            failures.extend(run(name, check(&make().await)).await);
         }
+        assert!(failures.is_empty(), "{}", failures.join("\n"));
     }
 
     /// Splits the suite into the selected checks and the rest.
@@ -83,14 +103,17 @@ impl<H: ?Sized> Suite<H> {
             assert!(names.iter().any(|name| selects(selector, name)), "no check {selector:?} in {names:?}");
         }
         let is_selected = |name: &str| selected.iter().any(|selector| selects(selector, name));
-        let (matching, rest_of_suite) = self.0.into_iter().partition(|(name, _)| is_selected(name));
-        (Self(matching), Self(rest_of_suite))
+        let (matching, rest_of_suite) = self.checks.into_iter().partition(|(name, _)| is_selected(name));
+        (
+            Self { checks: matching, cleanup: self.cleanup },
+            Self { checks: rest_of_suite, cleanup: self.cleanup },
+        )
     }
 }
 
 impl<H: ?Sized> Default for Suite<H> {
     fn default() -> Self {
-        Self(Vec::new())
+        Self { checks: Vec::new(), cleanup: None }
     }
 }
 
@@ -104,11 +127,11 @@ fn selects(selector: &str, name: &str) -> bool {
     name.strip_prefix(selector).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
 }
 
-async fn run(name: &str, check: BoxFuture<'_, ()>) {
-    if let Err(panic) = AssertUnwindSafe(check).catch_unwind().await {
-        let message = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref().copied());
-        panic!("check {name} failed: {}", message.unwrap_or_default());
-    }
+/// Runs a check and returns its failure.
+async fn run(name: &str, check: BoxFuture<'_, ()>) -> Option<String> {
+    let panic = AssertUnwindSafe(check).catch_unwind().await.err()?;
+    let message = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref().copied());
+    Some(format!("check {name} failed: {}", message.unwrap_or_default()))
 }
 
 #[cfg(test)]

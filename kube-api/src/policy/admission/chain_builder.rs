@@ -41,6 +41,8 @@ pub(crate) struct AdmissionChainBuilder {
     pub(crate) inserted_plugins: Vec<(String, SharedAdmissionPlugin)>,
     /// Custom plugins that run after the built-in ones.
     pub(crate) appended_plugins: Vec<SharedAdmissionPlugin>,
+    /// Whether pods are admitted without the `default` ServiceAccount even though tokens are issued.
+    pub(crate) is_default_account_optional: bool,
 }
 
 impl AdmissionChainBuilder {
@@ -50,7 +52,9 @@ impl AdmissionChainBuilder {
         let builtin: [SharedAdmissionPlugin; _] = [
             Arc::new(NamespaceLifecycle),
             Arc::new(LimitRanger),
-            Arc::new(ServiceAccount { has_tokens: server.service_account_key.is_some() }),
+            Arc::new(ServiceAccount {
+                has_tokens: server.service_account_key.is_some() && !self.is_default_account_optional,
+            }),
             Arc::new(TaintNodesByCondition),
             Arc::new(Priority),
             Arc::new(DefaultTolerationSeconds([

@@ -1,6 +1,6 @@
 //! Contract test suites and in-memory fakes for the [plugin interfaces](crate) (feature `testing`).
 //!
-//! Each suite panics at the first contract violation, with a message that states what was expected. The
+//! A suite panics on a contract violation, with a message that states what was expected. The
 //! suites start no backends themselves: a harness supplies everything that an implementation needs.
 //!
 //! ```
@@ -29,7 +29,7 @@
 //! let image = "docker.io/library/busybox:latest";
 //! let harness = RuntimeHarness::with_shell(runtime.clone(), image, &["sh"], scratch);
 //! runtime_suite(&harness).await;
-//! // Or a selection, while `exec` and `attach` are not written yet.
+//! // Or a selection, while `exec` and `attach` are unfinished.
 //! runtime_checks().skip(&["streams"]).run(&harness).await;
 //! image_suite(&*runtime.images(), image).await;
 //! # }

@@ -146,9 +146,10 @@ async fn status_fields_dropped_by_api_server_are_not_resent() {
 async fn resize_updates_running_init_container() {
     let (cluster, config) = KubeletFixture::with_one_cpu();
     cluster.start_with(config, Vec::new());
+    cluster.runtime.script("endless", Script::default());
     let mut object = pod_with_cpu("web", "100m");
     object["spec"]["initContainers"] =
-        json!([{"name": "init", "image": "web", "resources": cpu_resources("100m")}]);
+        json!([{"name": "init", "image": "endless", "resources": cpu_resources("100m")}]);
     cluster.api.put("pods", object);
     let has_cpu = |cpu: &'static str| {
         move |pod: &Value| pod["status"]["initContainerStatuses"][0]["resources"] == cpu_resources(cpu)

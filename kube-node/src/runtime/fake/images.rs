@@ -36,7 +36,7 @@ impl ImageService for FakeImageService {
     async fn pull(&self, image: &str, auth: Option<&RegistryAuth>) -> Result<ImageRef> {
         let name = normalize(image);
         let mut state = self.state.lock();
-        if let Some(text) = state.scripts.get(image).and_then(|s| s.pull_error.clone()) {
+        if let Some(text) = state.scripts.pull_error(image) {
             return Err(Error::Failed(text));
         }
         let repository = repository(&name);

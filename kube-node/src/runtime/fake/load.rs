@@ -13,7 +13,7 @@ use crate::{
 const CPU_ANNOTATION: &str = "kwok.x-k8s.io/usage-cpu";
 const MEMORY_ANNOTATION: &str = "kwok.x-k8s.io/usage-memory";
 
-/// The constant resource usage of a running fake container.
+/// The resource usage of a running fake container.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct SimulatedUsage {
     /// CPU usage in millicores.
@@ -55,7 +55,7 @@ impl SimulatedUsage {
     /// Returns the CPU time used between `since` and `now`, in nanoseconds.
     pub(super) fn cpu_nanos(self, since: Timestamp, now: Timestamp) -> u64 {
         let elapsed = u64::try_from(now.duration_since(since).as_nanos()).unwrap_or(0);
-        elapsed / 1000 * self.cpu_millis
+        (elapsed / 1000).saturating_mul(self.cpu_millis)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use super::load::SimulatedUsage;
+use super::{Script, load::SimulatedUsage};
 use crate::seam::{ContainerState, ContainerStats, ContainerStatus, Resources};
 
 #[derive(Debug)]
@@ -11,14 +11,26 @@ pub(super) struct FakeContainer {
     pub(super) pod_uid: String,
     pub(super) resources: Resources,
     pub(super) cdi_devices: Vec<String>,
+    /// The usage that applies unless a script sets one.
+    pub(super) default_load: SimulatedUsage,
     pub(super) load: SimulatedUsage,
+    /// The time of the last change of `load`, and the CPU time used until then.
+    pub(super) checkpoint: (Timestamp, u64),
 }
 
 impl FakeContainer {
     /// Returns the simulated CPU time used so far, or 0 if the container is not running.
     pub(super) fn cpu_nanos(&self, now: Timestamp) -> u64 {
-        let since = self.status.started_at.filter(|_| self.status.state == ContainerState::Running);
-        since.map_or(0, |since| self.load.cpu_nanos(since, now))
+        let (since, used) = self.checkpoint;
+        let is_running = self.status.state == ContainerState::Running;
+        if is_running { used.saturating_add(self.load.cpu_nanos(since, now)) } else { 0 }
+    }
+
+    /// Applies the script's usage from `now` on.
+    pub(super) fn set_usage(&mut self, script: &Script, now: Timestamp) {
+        self.checkpoint = (now, self.cpu_nanos(now));
+        self.load.cpu_millis = script.cpu_millis.unwrap_or(self.default_load.cpu_millis);
+        self.load.memory = script.memory_bytes.unwrap_or(self.default_load.memory);
     }
 
     pub(super) fn stats(&self, now: Timestamp) -> ContainerStats {

@@ -12,8 +12,9 @@ use tokio::sync::broadcast;
 use tokio_stream::wrappers::{BroadcastStream, errors::BroadcastStreamRecvError};
 
 use super::{
-    Script,
+    Script, Selector,
     images::FakeImageService,
+    script::SIMULATION_NOTICE,
     session,
     state::{FakeRuntimeState, reason_for},
 };
@@ -53,13 +54,35 @@ impl std::fmt::Debug for FakeRuntime {
 impl FakeRuntime {
     /// Creates an empty runtime that allocates pod IPs from `cidrs` until other pod CIDRs are set.
     pub fn new(clock: Clock, cidrs: Vec<IpNet>) -> Self {
-        let (events, _) = broadcast::channel(EVENT_BACKLOG);
-        Self { state: Arc::new(Mutex::new(FakeRuntimeState::new(cidrs, clock.now()))), events, clock }
+        Self::with_state(FakeRuntimeState::new(cidrs, clock.now()), clock)
     }
 
-    /// Sets the behaviour of containers of `image`, which must be spelled as in the pod spec.
+    fn with_state(state: FakeRuntimeState, clock: Clock) -> Self {
+        Self { state: Arc::new(Mutex::new(state)), events: broadcast::channel(EVENT_BACKLOG).0, clock }
+    }
+
+    /// Returns a separate runtime with the same scripts and logins, but without containers or images.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn rebooted(&self) -> Self {
+        Self::with_state(self.state.lock().rebooted(self.clock.now()), self.clock)
+    }
+
+    /// Sets the behaviour of containers of `image`, with or without a tag; see [`Selector::image`].
     pub fn script(&self, image: impl Into<String>, script: Script) {
-        self.state.lock().scripts.insert(image.into(), script);
+        self.script_for(Selector::all().image(image), script);
+    }
+
+    /// Sets the behaviour of the selected containers, and replaces the script of an equal selector. The run
+    /// time of a container that has already started does not change.
+    pub fn script_for(&self, selector: Selector, script: Script) {
+        self.state.lock().set_script(selector, script, self.clock.now());
+    }
+
+    /// Returns the selector of each script, and whether the script has ever applied.
+    #[doc(hidden)]
+    pub fn applied_scripts(&self) -> Vec<(Selector, bool)> {
+        self.state.lock().scripts.applied()
     }
 
     /// Makes the repository of `image` private: later pulls from it fail without one of the `accepted` credentials.
@@ -141,11 +164,14 @@ impl FakeRuntime {
         }
     }
 
-    /// Runs an attach session, which echoes stdin for as long as the container runs.
+    /// Runs an attach session, which echoes stdin until the container exits or the user leaves the terminal.
     async fn run_attach_session(self, id: ContainerId, mut process: session::FakeProcess) -> i32 {
         let streams = async {
+            process.explain_terminal().await;
             process.echo().await;
-            std::future::pending::<()>().await;
+            if !process.is_terminal_closed() {
+                std::future::pending::<()>().await;
+            }
         };
         tokio::select! {
             () = streams => {}
@@ -239,7 +265,7 @@ impl Runtime for FakeRuntime {
 
     async fn start_container(&self, id: &ContainerId) -> Result<()> {
         let script = self.state.lock().script_of(id);
-        let started = self.state.lock().start(id, script.start_error.as_deref(), self.clock.now());
+        let started = self.state.lock().start(id, &script, self.clock.now());
         let (status, pod_uid) = match started {
             Err(Error::Failed(text)) => {
                 self.terminate(id, 128, ContainerReason::StartError);
@@ -307,7 +333,8 @@ impl Runtime for FakeRuntime {
     async fn exec(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession> {
         let mut state = self.state.lock();
         state.running(id)?;
-        let command = state.script_of(id).command(&request.command);
+        let script = state.script_of(id);
+        let command = script.has_command(&request.command).then(|| script.command(&request.command));
         Ok(session::open(&request, |process| process.run(command)))
     }
 
@@ -357,7 +384,11 @@ impl Runtime for FakeRuntime {
     async fn logs(&self, id: &ContainerId) -> Result<Vec<String>> {
         let mut state = self.state.lock();
         let Some(at) = state.container(id)?.status.started_at else { return Ok(Vec::new()) };
-        Ok(state.script_of(id).logs.iter().map(|line| format!("{at:.9} stdout F {line}")).collect())
+        let mut lines = state.script_of(id).logs;
+        if lines.is_empty() {
+            lines.push(SIMULATION_NOTICE.to_owned());
+        }
+        Ok(lines.iter().map(|line| format!("{at:.9} stdout F {line}")).collect())
     }
 
     fn events(&self) -> BoxStream<'static, RuntimeEvent> {

@@ -1,12 +1,18 @@
-//! Scripted behaviour of fake containers, per image.
+//! Scripted behaviour of fake containers.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use crate::seam::{ExecOutput, Probe};
 use crate::{Error, Result};
 
-/// The behaviour of an image's containers. By default a container runs until it is stopped, and then exits
-/// immediately with code 0.
+/// The output of a container or command that has no scripted output.
+pub(super) const SIMULATION_NOTICE: &str = "This container is simulated: it runs no process.";
+
+/// The behaviour of the containers that a [`Selector`](super::Selector) selects. With the default script, a
+/// container runs until it is stopped, even in a Job, and then exits immediately with code 0.
+///
+/// A script without [`run_for`](Self::run_for) applies to an init container only if it selects the container
+/// by name, or by an image that no regular container of the pod has.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Script {
     /// How long the container runs. With `None` it runs until it is stopped.
@@ -22,7 +28,8 @@ pub struct Script {
     pub logs: Vec<String>,
     /// Makes `start_container` fail with this message.
     pub start_error: Option<String>,
-    /// Makes `pull` fail with this message.
+    /// Makes `pull` fail with this message. A pull belongs to no pod, so a script that selects by more than
+    /// the image fails `create_container` instead.
     pub pull_error: Option<String>,
     /// How long after starting the container begins to listen. Until then HTTP, TCP and gRPC probes fail with
     /// `connection refused`.
@@ -36,6 +43,10 @@ pub struct Script {
     pub exec: ExecOutput,
     /// The behaviour of specific commands, which overrides `exec`.
     pub commands: BTreeMap<Vec<String>, Command>,
+    /// The container's CPU usage in millicores. With `None` it is derived from the pod; see [the module](super).
+    pub cpu_millis: Option<u64>,
+    /// The container's memory usage in bytes. With `None` it is derived from the pod.
+    pub memory_bytes: Option<u64>,
 }
 
 /// The behaviour of a command executed in a fake container: it prints its output, sleeps, echoes stdin until
@@ -62,6 +73,10 @@ impl Script {
             None | Some(200..=399) => Ok(()),
             Some(code) => Err(Error::Failed(format!("HTTP probe failed with statuscode: {code}"))),
         }
+    }
+
+    pub(super) fn has_command(&self, argv: &[String]) -> bool {
+        self.commands.contains_key(argv) || self.exec != ExecOutput::default()
     }
 
     pub(super) fn command(&self, argv: &[String]) -> Command {

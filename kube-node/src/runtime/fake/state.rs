@@ -8,7 +8,7 @@ use std::{
 use ipnet::IpNet;
 use jiff::Timestamp;
 
-use super::{Script, load::SimulatedUsage, record::FakeContainer};
+use super::{Script, Selector, load::SimulatedUsage, record::FakeContainer, script_table::ScriptTable};
 use crate::{
     Error, Result,
     seam::{
@@ -19,10 +19,10 @@ use crate::{
 
 #[derive(Debug)]
 pub(super) struct FakeRuntimeState {
-    pub(super) sandboxes: HashMap<SandboxId, Box<SandboxStatus>>,
-    pub(super) containers: HashMap<ContainerId, Box<FakeContainer>>,
+    pub(super) sandboxes: BTreeMap<SandboxId, Box<SandboxStatus>>,
+    pub(super) containers: BTreeMap<ContainerId, Box<FakeContainer>>,
     pub(super) images: BTreeMap<String, ImageStatus>,
-    pub(super) scripts: HashMap<String, Script>,
+    pub(super) scripts: ScriptTable,
     /// The credentials that each private repository accepts.
     pub(super) logins: HashMap<String, Vec<RegistryAuth>>,
     pub(super) cidrs: Vec<IpNet>,
@@ -37,10 +37,10 @@ pub(super) struct FakeRuntimeState {
 impl FakeRuntimeState {
     pub(super) fn new(cidrs: Vec<IpNet>, since: Timestamp) -> Self {
         Self {
-            sandboxes: HashMap::new(),
-            containers: HashMap::new(),
+            sandboxes: BTreeMap::new(),
+            containers: BTreeMap::new(),
             images: BTreeMap::new(),
-            scripts: HashMap::new(),
+            scripts: ScriptTable::default(),
             logins: HashMap::new(),
             needs_cidrs: false,
             cidrs,
@@ -48,6 +48,27 @@ impl FakeRuntimeState {
             exited_cpu_nanos: 0,
             next_id: 0,
             next_address: 0,
+        }
+    }
+
+    /// Returns the state after a power failure. IDs continue, because pod statuses still have the old ones.
+    pub(super) fn rebooted(&self, now: Timestamp) -> Self {
+        Self {
+            scripts: self.scripts.clone(),
+            logins: self.logins.clone(),
+            next_id: self.next_id,
+            next_address: self.next_address,
+            ..Self::new(self.cidrs.clone(), now)
+        }
+    }
+
+    /// Sets a script, and applies its resource usage to the existing containers.
+    pub(super) fn set_script(&mut self, selector: Selector, script: Script, now: Timestamp) {
+        self.scripts.insert(selector, script);
+        for container in self.containers.values_mut() {
+            let Some(pod) = self.sandboxes.get(&container.status.sandbox) else { continue };
+            let script = self.scripts.for_container(&container.status, pod);
+            container.set_usage(&script, now);
         }
     }
 
@@ -142,10 +163,23 @@ impl FakeRuntimeState {
             annotations: config.annotations.clone(),
             ..ContainerStatus::default()
         };
+        if let Some(text) =
+            self.sandboxes.get(sandbox).and_then(|pod| self.scripts.create_error(&status, pod))
+        {
+            return Err(Error::Failed(text));
+        }
         let load = SimulatedUsage::new(config, sandbox_config);
         let resources = config.linux.resources.clone();
         let cdi_devices = config.cdi_devices.clone();
-        let container = FakeContainer { status, pod_uid, resources, cdi_devices, load };
+        let container = FakeContainer {
+            status,
+            pod_uid,
+            resources,
+            cdi_devices,
+            default_load: load,
+            load,
+            checkpoint: (now, 0),
+        };
         self.containers.insert(id.clone(), Box::new(container));
         Ok(id)
     }
@@ -167,21 +201,22 @@ impl FakeRuntimeState {
         }
     }
 
-    /// Starts a created container. If `error` is set, fails with `Failed` and that message instead.
+    /// Starts a created container. If the script has a start error, fails with `Failed` and that message instead.
     pub(super) fn start(
         &mut self,
         id: &ContainerId,
-        error: Option<&str>,
+        script: &Script,
         now: Timestamp,
     ) -> Result<(ContainerStatus, String)> {
         let container = self.container(id)?;
         if container.status.state != ContainerState::Created {
             return Err(Error::Conflict(format!("container {id} was started before")));
         }
-        if let Some(text) = error {
+        if let Some(text) = &script.start_error {
             container.status.message = text.to_owned();
             return Err(Error::Failed(text.to_owned()));
         }
+        container.set_usage(script, now);
         container.status.state = ContainerState::Running;
         container.status.started_at = Some(now);
         Ok((container.status.clone(), container.pod_uid.clone()))
@@ -200,7 +235,7 @@ impl FakeRuntimeState {
         if !matches!(container.status.state, ContainerState::Running | ContainerState::Created) {
             return None;
         }
-        self.exited_cpu_nanos += container.cpu_nanos(now);
+        self.exited_cpu_nanos = self.exited_cpu_nanos.saturating_add(container.cpu_nanos(now));
         container.status.state = ContainerState::Exited;
         container.status.exit_code = exit_code;
         container.status.reason = reason;
@@ -220,8 +255,11 @@ impl FakeRuntimeState {
         stats
     }
 
-    pub(super) fn script_of(&self, id: &ContainerId) -> Script {
-        self.containers.get(id).and_then(|c| self.scripts.get(&c.status.image)).cloned().unwrap_or_default()
+    pub(super) fn script_of(&mut self, id: &ContainerId) -> Script {
+        let container = self.containers.get(id).map(|container| &container.status);
+        let found =
+            container.and_then(|container| Some((container, self.sandboxes.get(&container.sandbox)?)));
+        found.map(|(container, pod)| self.scripts.for_container(container, pod)).unwrap_or_default()
     }
 }
 

@@ -18,7 +18,7 @@ fn append_log(node: &KubeletFixture, name: &str, text: &str) {
 async fn container_logs_supports_and_validates_query_options() {
     let node = KubeletFixture::start(Script::default()).await;
     let missing = node.get("/containerLogs/default/web/app").await;
-    assert_eq!(missing.0, StatusCode::NOT_FOUND, "before the log is there: {missing:?}");
+    assert!(missing.1.starts_with("This container is simulated"), "without a log file: {missing:?}");
     append_log(&node, "0.log", LOG);
     let stamped = "2026-01-01T00:00:00Z one\n2026-01-01T00:00:30Z two\n2026-01-01T00:00:50Z three\n";
     let cases = [

@@ -1,4 +1,4 @@
-use super::harness::{RuntimeHarness, TestPod, wait_until};
+use super::harness::{RuntimeHarness, TestPod, if_supported, wait_until};
 use crate::Error;
 use crate::{
     ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState, Resources, SandboxId,
@@ -11,8 +11,10 @@ pub(super) async fn are_listed_as_made(harness: &RuntimeHarness) {
     let status = pod.container(&id).await;
     assert_eq!((&status.id, &status.sandbox), (&id, &pod.id));
     assert_eq!((status.name.as_str(), status.attempt), ("c", 7));
-    assert_eq!((status.state, status.reason), (ContainerState::Created, ContainerReason::None));
-    assert_eq!((status.started_at, status.finished_at), (None, None), "it has not run yet");
+    assert_eq!((status.reason, status.finished_at), (ContainerReason::None, None), "it has not ended");
+    if !pod.starts_on_create().await {
+        assert_eq!((status.state, status.started_at), (ContainerState::Created, None), "it has not run yet");
+    }
     assert_eq!(status.labels, config.labels, "labels are returned unchanged");
     assert_eq!(status.annotations, config.annotations, "annotations are returned unchanged");
     assert_eq!(status.image, config.user_image, "the image is told as the user wrote it");
@@ -32,14 +34,18 @@ pub(super) async fn are_selected(harness: &RuntimeHarness) {
     let in_pod =
         |pod: &TestPod<'_>| ContainerFilter { sandbox: Some(pod.id.clone()), ..ContainerFilter::default() };
     let in_state = |state| ContainerFilter { state: Some(state), ..ContainerFilter::default() };
+    let (in_created, in_running) = match one.starts_on_create().await {
+        true => (vec![], vec![&created, &running]),
+        false => (vec![&created], vec![&running]),
+    };
     let cases = [
         (ContainerFilter::default(), vec![&created, &running]),
         (ContainerFilter::by_id(running.clone()), vec![&running]),
         (ContainerFilter::by_id(ContainerId("none".into())), vec![]),
         (in_pod(&one), vec![&created]),
         (ContainerFilter { sandbox: Some(SandboxId("none".into())), ..ContainerFilter::default() }, vec![]),
-        (in_state(ContainerState::Created), vec![&created]),
-        (in_state(ContainerState::Running), vec![&running]),
+        (in_state(ContainerState::Created), in_created),
+        (in_state(ContainerState::Running), in_running),
         (in_state(ContainerState::Exited), vec![]),
         (labelled("running"), vec![&running]),
         (labelled("none"), vec![]),
@@ -90,6 +96,9 @@ pub(super) async fn start_once(harness: &RuntimeHarness) {
     let status = pod.container(&id).await;
     assert_eq!(status.state, ContainerState::Running, "it runs when starting returns");
     assert!(status.started_at.is_some_and(|at| at >= status.created_at), "{status:?}");
+    if pod.starts_on_create().await {
+        return pod.remove().await;
+    }
     let again = runtime.start_container(&id).await;
     assert!(matches!(again, Err(Error::Conflict(_))), "starting a running container: {again:?}");
     runtime.stop_container(&id, std::time::Duration::ZERO, None).await.unwrap();
@@ -110,10 +119,11 @@ pub(super) async fn print_into_their_log(harness: &RuntimeHarness) {
     let timestamp = text.split(' ').next().unwrap_or_default();
     assert!(timestamp.parse::<jiff::Timestamp>().is_ok(), "an entry begins with its time: {text}");
     std::fs::rename(&path, path.with_extension("old")).unwrap();
-    runtime.reopen_log(&id).await.unwrap();
-    wait_until("the log is opened again", || async { path.exists() }).await;
-    let missing = runtime.reopen_log(&ContainerId("none".into())).await;
-    assert!(matches!(missing, Err(Error::NotFound { .. })), "the log of none: {missing:?}");
+    if if_supported(runtime.reopen_log(&id).await).is_some() {
+        wait_until("the log is opened again", || async { path.exists() }).await;
+        let missing = runtime.reopen_log(&ContainerId("none".into())).await;
+        assert!(matches!(missing, Err(Error::NotFound { .. })), "the log of none: {missing:?}");
+    }
     let silent = ContainerConfig { log_path: "".into(), ..pod.config("silent", &harness.polite).await };
     let silent = runtime.create_container(&pod.id, &silent, &pod.config).await.unwrap();
     runtime.start_container(&silent).await.unwrap();
@@ -159,7 +169,9 @@ pub(super) async fn are_measured_while_they_run(harness: &RuntimeHarness) {
     let id = pod.run_until_up("c", &harness.polite).await;
     let filter = ContainerFilter { sandbox: Some(pod.id.clone()), ..ContainerFilter::default() };
     let stats = harness.runtime.stats(&filter).await.unwrap();
-    assert_eq!(stats.iter().map(|stats| &stats.id).collect::<Vec<_>>(), [&id]);
+    let measured = Vec::from_iter(stats.iter().map(|stats| &stats.id));
+    // The default reports no metrics.
+    assert!(measured.is_empty() || measured == [&id], "only the running container is measured: {measured:?}");
     harness.runtime.stop_container(&id, std::time::Duration::ZERO, None).await.unwrap();
     assert_eq!(harness.runtime.stats(&filter).await.unwrap(), [], "what has ended uses nothing");
     pod.remove().await;

@@ -22,6 +22,16 @@ pub(super) async fn an_exit_is_kept(harness: &RuntimeHarness) {
 
 pub(super) async fn what_cannot_be_executed_is_a_start_error(harness: &RuntimeHarness) {
     let pod = harness.run_pod("broken").await;
+    if pod.starts_on_create().await {
+        let config = pod.config("c", &harness.broken).await;
+        match harness.runtime.create_container(&pod.id, &config, &pod.config).await {
+            Ok(id) => assert_ne!(pod.wait_for_exit(&id).await.exit_code, 0, "a command that is not there"),
+            Err(error) => {
+                assert!(matches!(error, Error::Failed(_)), "a command that is not there: {error:?}")
+            }
+        }
+        return pod.remove().await;
+    }
     let id = pod.create("c", &harness.broken).await;
     let result = harness.runtime.start_container(&id).await;
     assert!(matches!(result, Err(Error::Failed(_))), "a command that is not there: {result:?}");

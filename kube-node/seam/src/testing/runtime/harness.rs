@@ -10,6 +10,8 @@ use crate::{
 /// The timeout for every wait in the suite; only a hung operation should reach it.
 pub(super) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
+const NAMESPACE: &str = "conformance";
+
 /// The image and command of a test container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Workload {
@@ -86,7 +88,7 @@ impl RuntimeHarness {
     pub(super) fn pod_config(&self, name: &str) -> SandboxConfig {
         let uid = format!("uid-{name}");
         let mut config = SandboxConfig {
-            pod: PodRef { namespace: "conformance".into(), name: name.into(), uid: uid.clone() },
+            pod: PodRef { namespace: NAMESPACE.into(), name: name.into(), uid: uid.clone() },
             hostname: name.into(),
             log_dir: self.logs.join(name),
             labels: [("io.kubernetes.pod.uid".to_owned(), uid.clone()), ("app".into(), name.into())].into(),
@@ -104,6 +106,14 @@ impl RuntimeHarness {
         let config = self.pod_config(name);
         let id = self.runtime.run_sandbox(&config).await.unwrap();
         TestPod { harness: self, id, config }
+    }
+
+    /// Removes the sandboxes that a failed check has left behind.
+    pub(super) async fn remove_all(&self) {
+        let sandboxes = self.runtime.sandboxes(&SandboxFilter::default()).await.unwrap();
+        for sandbox in sandboxes.iter().filter(|sandbox| sandbox.pod.namespace == NAMESPACE) {
+            with_timeout("a sandbox is removed", self.runtime.remove_sandbox(&sandbox.id)).await.unwrap();
+        }
     }
 
     /// Asserts that the runtime has no sandboxes or containers left.
@@ -163,6 +173,18 @@ impl TestPod<'_> {
         id
     }
 
+    /// Returns whether `create_container` also starts the container, as in a runtime that keeps the default
+    /// `start_container`. Only that default accepts a container that does not exist.
+    pub(super) async fn starts_on_create(&self) -> bool {
+        if self.harness.runtime.start_container(&ContainerId("none".into())).await.is_err() {
+            return false;
+        }
+        let id = self.create("unstarted", &self.harness.polite).await;
+        let state = self.container(&id).await.state;
+        self.harness.runtime.remove_container(&id).await.unwrap();
+        state == ContainerState::Running
+    }
+
     pub(super) async fn containers(&self) -> Vec<ContainerStatus> {
         let filter = ContainerFilter { sandbox: Some(self.id.clone()), ..ContainerFilter::default() };
         self.harness.runtime.containers(&filter).await.unwrap()
@@ -188,6 +210,11 @@ impl TestPod<'_> {
         assert_eq!(self.status().await, None, "a removed sandbox is not listed");
         assert_eq!(self.containers().await, [], "a removed sandbox takes its containers along");
     }
+}
+
+/// Unwraps the result of an optional operation, or returns `None` if the runtime does not support it.
+pub(super) fn if_supported<T>(result: crate::Result<T>) -> Option<T> {
+    (!matches!(result, Err(crate::Error::Unsupported(_)))).then(|| result.unwrap())
 }
 
 /// Polls until a condition is true; panics on timeout.

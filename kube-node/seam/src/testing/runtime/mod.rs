@@ -20,8 +20,8 @@ pub async fn runtime_suite(harness: &RuntimeHarness) {
     harness.assert_empty().await;
 }
 
-/// Returns the checks of [`runtime_suite`], for running a subset. For example, a runtime without `exec` and
-/// `attach` skips the group `streams`.
+/// Returns the checks of [`runtime_suite`], for running a subset. Every check accepts the behaviour of the
+/// trait's default methods, and a run reports all checks that fail.
 pub fn runtime_checks() -> Suite<RuntimeHarness> {
     suite![
         sandboxes::the_runtime_is_ready,
@@ -52,4 +52,5 @@ pub fn runtime_checks() -> Suite<RuntimeHarness> {
         streams::attaching_lasts_as_long_as_the_container,
         events::tell_a_container_s_life,
     ]
+    .with_cleanup(|harness| Box::pin(harness.remove_all()))
 }

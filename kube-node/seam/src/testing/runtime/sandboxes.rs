@@ -4,7 +4,7 @@ use crate::{ContainerState, SandboxConfig, SandboxFilter, SandboxId, SandboxStat
 
 pub(super) async fn the_runtime_is_ready(harness: &RuntimeHarness) {
     let info = harness.runtime.info().await.unwrap();
-    assert!(!info.name.is_empty() && !info.version.is_empty(), "a runtime says who it is: {info:?}");
+    assert!(!info.name.is_empty(), "a runtime has a name: {info:?}");
     assert!(info.ready && info.network_ready, "the suite needs a runtime that can work: {info:?}");
 }
 

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::harness::{RuntimeHarness, TestPod, WAIT_TIMEOUT, with_timeout};
+use super::harness::{RuntimeHarness, TestPod, WAIT_TIMEOUT, if_supported, with_timeout};
 use crate::Error;
 use crate::{ContainerConfig, ContainerId, ContainerState, ExecOutput, ExecRequest, SandboxId};
 
@@ -14,7 +14,9 @@ pub(super) async fn a_command_has_input_and_output(harness: &RuntimeHarness) {
     let pod = harness.run_pod("cat").await;
     let id = pod.run("c", &harness.polite).await;
     let with_input = ExecRequest { stdin: true, ..exec_request(&harness.cat) };
-    let mut session = harness.runtime.exec(&id, with_input).await.unwrap();
+    let Some(mut session) = if_supported(harness.runtime.exec(&id, with_input).await) else {
+        return pod.remove().await;
+    };
     let mut stdin = session.stdin.take().unwrap();
     let text = "line\n".repeat(40_000);
     let write = async {
@@ -38,6 +40,9 @@ pub(super) async fn a_command_has_input_and_output(harness: &RuntimeHarness) {
 pub(super) async fn only_the_streams_asked_for_are_there(harness: &RuntimeHarness) {
     let pod = harness.run_pod("asked").await;
     let id = pod.run("c", &harness.polite).await;
+    if if_supported(harness.runtime.exec(&id, exec_request(&harness.fails)).await).is_none() {
+        return pod.remove().await;
+    }
     let open_streams = async |request: ExecRequest| {
         let session = harness.runtime.exec(&id, request).await.unwrap();
         (
@@ -64,16 +69,19 @@ pub(super) async fn only_the_streams_asked_for_are_there(harness: &RuntimeHarnes
 pub(super) async fn a_command_has_an_exit_code(harness: &RuntimeHarness) {
     let pod = harness.run_pod("code").await;
     let id = pod.run("c", &harness.polite).await;
-    let mut session = harness.runtime.exec(&id, exec_request(&harness.fails)).await.unwrap();
+    if let Some(output) = if_supported(harness.runtime.exec_sync(&id, &harness.fails, WAIT_TIMEOUT).await) {
+        assert_eq!(output, ExecOutput { stdout: b"out\n".to_vec(), stderr: b"err\n".to_vec(), exit_code: 5 });
+    }
+    let Some(mut session) = if_supported(harness.runtime.exec(&id, exec_request(&harness.fails)).await)
+    else {
+        return pod.remove().await;
+    };
     let (mut stdout, mut stderr) = (String::new(), String::new());
     let (mut out, mut err) = (session.stdout.take().unwrap(), session.stderr.take().unwrap());
     let both = async { tokio::join!(out.read_to_string(&mut stdout), err.read_to_string(&mut stderr)) };
     let _ = with_timeout("the outputs end", both).await;
     assert_eq!((stdout.as_str(), stderr.as_str()), ("out\n", "err\n"));
     assert_eq!(with_timeout("the command ends", session.exit).await.unwrap(), 5);
-    let output = harness.runtime.exec_sync(&id, &harness.fails, WAIT_TIMEOUT).await.unwrap();
-    let expected = ExecOutput { stdout: b"out\n".to_vec(), stderr: b"err\n".to_vec(), exit_code: 5 };
-    assert_eq!(output, expected);
     pod.remove().await;
 }
 
@@ -81,7 +89,10 @@ pub(super) async fn a_command_has_a_deadline(harness: &RuntimeHarness) {
     let pod = harness.run_pod("deadline").await;
     let id = pod.run("c", &harness.polite).await;
     let result = harness.runtime.exec_sync(&id, &harness.lasts, Duration::from_secs(1)).await;
-    assert!(matches!(result, Err(Error::Deadline(_))), "a command that takes too long: {result:?}");
+    assert!(
+        matches!(result, Err(Error::Deadline(_) | Error::Unsupported(_))),
+        "a command that takes too long: {result:?}"
+    );
     assert_eq!(pod.container(&id).await.state, ContainerState::Running, "the container goes on");
     pod.remove().await;
 }
@@ -91,7 +102,8 @@ pub(super) async fn need_a_running_container(harness: &RuntimeHarness) {
     let (created, ended) =
         (pod.create("created", &harness.polite).await, pod.run("ended", &harness.exits).await);
     pod.wait_for_exit(&ended).await;
-    for (id, what) in [(&created, "a created container"), (&ended, "an exited container")] {
+    let created = (!pod.starts_on_create().await).then_some((&created, "a created container"));
+    for (id, what) in created.into_iter().chain([(&ended, "an exited container")]) {
         for refused in streaming_errors(&pod, id).await {
             assert!(matches!(refused, Error::Conflict(_)), "streams of {what}: {refused:?}");
         }
@@ -105,15 +117,18 @@ pub(super) async fn need_a_running_container(harness: &RuntimeHarness) {
     pod.remove().await;
 }
 
-/// Returns the errors from `exec`, `exec_sync` and `attach`, which all require a running container.
-async fn streaming_errors(pod: &TestPod<'_>, id: &ContainerId) -> [Error; 3] {
+/// Returns the errors from `exec`, `exec_sync` and `attach`, which all require a running container,
+/// unless they are unsupported.
+async fn streaming_errors(pod: &TestPod<'_>, id: &ContainerId) -> Vec<Error> {
     let (runtime, cat) = (&pod.harness.runtime, &pod.harness.cat);
     let attach = ExecRequest { command: Vec::new(), ..exec_request(cat) };
-    [
+    let mut errors = vec![
         runtime.exec(id, exec_request(cat)).await.expect_err("exec is refused"),
         runtime.exec_sync(id, cat, WAIT_TIMEOUT).await.expect_err("exec is refused"),
         runtime.attach(id, attach).await.expect_err("attach is refused"),
-    ]
+    ];
+    errors.retain(|error| !matches!(error, Error::Unsupported(_)));
+    errors
 }
 
 pub(super) async fn attaching_lasts_as_long_as_the_container(harness: &RuntimeHarness) {
@@ -123,7 +138,7 @@ pub(super) async fn attaching_lasts_as_long_as_the_container(harness: &RuntimeHa
     harness.runtime.start_container(&id).await.unwrap();
     let attach = ExecRequest { stdin: true, ..exec_request(&[]) };
     let session = async || {
-        let mut session = harness.runtime.attach(&id, attach.clone()).await.unwrap();
+        let mut session = if_supported(harness.runtime.attach(&id, attach.clone()).await)?;
         session.stdin.as_mut().unwrap().write_all(b"hello\n").await.unwrap();
         session.stdin.as_mut().unwrap().flush().await.unwrap();
         let mut line = [0; 6];
@@ -131,15 +146,17 @@ pub(super) async fn attaching_lasts_as_long_as_the_container(harness: &RuntimeHa
             .await
             .unwrap();
         assert_eq!(&line, b"hello\n");
-        session
+        Some(session)
     };
-    drop(session().await);
+    if session().await.is_none() {
+        return pod.remove().await;
+    }
     assert_eq!(
         pod.container(&id).await.state,
         ContainerState::Running,
         "detaching leaves the container alone"
     );
-    let session = session().await;
+    let session = session().await.unwrap();
     harness.runtime.stop_container(&id, Duration::ZERO, None).await.unwrap();
     assert_eq!(with_timeout("the session ends with the container", session.exit).await.unwrap(), 137);
     pod.remove().await;

@@ -1,0 +1,74 @@
+//! Chooses the script of a container.
+
+use std::time::Duration;
+
+use super::{Script, Selector};
+use crate::pod::names::{CONTAINER_ROLE, ROLE_INIT, ROLE_INIT_WITH_APP_IMAGE};
+use crate::seam::{ContainerStatus, SandboxStatus};
+
+/// The run time of an init container or a Job's container that has no script. It is long enough for a
+/// polling test to see the container running.
+const DEFAULT_RUN_TIME: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Debug)]
+struct ScriptEntry {
+    selector: Selector,
+    script: Script,
+    has_applied: bool,
+}
+
+impl ScriptEntry {
+    /// Returns whether this script is meant for the pod's regular containers, and would only keep the given
+    /// init container from finishing.
+    fn would_block_init(&self, container: &ContainerStatus) -> bool {
+        let is_shared = match container.annotations.get(CONTAINER_ROLE).map(String::as_str) {
+            Some(ROLE_INIT) => !self.selector.has_image(),
+            Some(ROLE_INIT_WITH_APP_IMAGE) => true,
+            _ => false,
+        };
+        is_shared && self.script.run_for.is_none() && !self.selector.has_container()
+    }
+}
+
+/// The scripts of a runtime, in the order in which they were set.
+#[derive(Clone, Debug, Default)]
+pub(super) struct ScriptTable(Vec<ScriptEntry>);
+
+impl ScriptTable {
+    pub(super) fn insert(&mut self, selector: Selector, script: Script) {
+        self.0.retain(|entry| entry.selector != selector);
+        self.0.push(ScriptEntry { selector, script, has_applied: false });
+    }
+
+    pub(super) fn for_container(&mut self, container: &ContainerStatus, pod: &SandboxStatus) -> Script {
+        let run_for = container.annotations.contains_key(CONTAINER_ROLE).then_some(DEFAULT_RUN_TIME);
+        self.apply(|entry| entry.selector.matches(container, pod) && !entry.would_block_init(container))
+            .unwrap_or(Script { run_for, ..Script::default() })
+    }
+
+    pub(super) fn pull_error(&mut self, image: &str) -> Option<String> {
+        self.apply(|entry| entry.selector.depends_only_on_image() && entry.selector.matches_image(image))?
+            .pull_error
+    }
+
+    /// Returns the pull error of a script that a pull cannot see, because it selects by pod or container.
+    pub(super) fn create_error(
+        &mut self,
+        container: &ContainerStatus,
+        pod: &SandboxStatus,
+    ) -> Option<String> {
+        self.apply(|entry| !entry.selector.depends_only_on_image() && entry.selector.matches(container, pod))?
+            .pull_error
+    }
+
+    pub(super) fn applied(&self) -> Vec<(Selector, bool)> {
+        self.0.iter().map(|entry| (entry.selector.clone(), entry.has_applied)).collect()
+    }
+
+    fn apply(&mut self, matches: impl Fn(&ScriptEntry) -> bool) -> Option<Script> {
+        let matching = self.0.iter_mut().filter(|entry| matches(entry));
+        let entry = matching.max_by_key(|entry| entry.selector.specificity())?;
+        entry.has_applied = true;
+        Some(entry.script.clone())
+    }
+}
