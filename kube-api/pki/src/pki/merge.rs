@@ -5,6 +5,7 @@ use serde_json::{Map, Value, json};
 
 use super::Identity;
 use super::certificate::public_keys;
+use super::sec1::to_sec1;
 
 /// The existing text could not be parsed or rewritten as a kubeconfig.
 #[derive(Debug, thiserror::Error)]
@@ -58,7 +59,7 @@ pub fn merge_kubeconfig(
 }
 
 /// Updates the CA and the credentials that [`merge_kubeconfig`] put into a kubeconfig, and leaves its current context alone.
-/// Returns `None` if they are up to date.
+/// Converts a PKCS#8 key to SEC1. Returns `None` if they are up to date.
 ///
 /// # Errors
 /// Returns [`KubeconfigError`] if `existing` is not a kubeconfig.
@@ -73,7 +74,10 @@ pub fn renew_kubeconfig(
     let has = |entries: &Option<Vec<NamedKubeconfigEntry>>, kind, field, pem: &str| {
         entries.iter().flatten().any(|entry| entry.text(kind, field) == STANDARD.encode(pem))
     };
-    if has(&before.clusters, "cluster", "certificate-authority-data", ca_pem)
+    let has_pkcs8_key = has(&before.users, "user", "client-key-data", &identity.key_pem)
+        && to_sec1(&identity.key_pem) != identity.key_pem;
+    if !has_pkcs8_key
+        && has(&before.clusters, "cluster", "certificate-authority-data", ca_pem)
         && has(&before.users, "user", "client-certificate-data", &identity.cert_pem)
     {
         return Ok(None);
@@ -124,7 +128,7 @@ fn merge_cluster(
         "cluster",
         json!({"server": server, "certificate-authority-data": authority}),
     );
-    let (cert, key) = (STANDARD.encode(&identity.cert_pem), STANDARD.encode(&identity.key_pem));
+    let (cert, key) = (STANDARD.encode(&identity.cert_pem), STANDARD.encode(to_sec1(&identity.key_pem)));
     upsert_entry(users, &user, "user", json!({"client-certificate-data": cert, "client-key-data": key}));
     upsert_entry(contexts, &context, "context", json!({"cluster": cluster, "user": user}));
     config.current_context = Some(context);

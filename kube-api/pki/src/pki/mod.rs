@@ -7,7 +7,8 @@
 //! replaces the CA and service account keys.
 //!
 //! Without `ca.key` (an external CA, or a lost key), existing certificates keep working and only issuing new
-//! ones fails. Keys are ECDSA P-256, readable only by their owner, and written atomically.
+//! ones fails. Keys are ECDSA P-256, readable only by their owner, and written atomically. Key files are
+//! PKCS#8; kubeconfigs embed the key as SEC1 (`EC PRIVATE KEY`), which more clients can read.
 //!
 //! ```
 //! use kube_api_pki::pki::{Pki, Subject};
@@ -28,6 +29,7 @@ mod files;
 mod kubeconfig;
 mod merge;
 mod rotation;
+mod sec1;
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};

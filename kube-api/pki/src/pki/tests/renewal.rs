@@ -1,3 +1,5 @@
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use jiff::SignedDuration;
 
 use super::*;
@@ -30,6 +32,26 @@ fn renewal_keeps_certificates_valid_and_preserves_ca_key() {
         assert_eq!(renewed(&kubeconfig), None);
         assert!(kubeconfig.contains("current-context: work") && !kubeconfig.contains("kubernetes-2"));
     }
+}
+
+#[test]
+fn kubeconfigs_embed_sec1_key_and_renewal_converts_pkcs8() {
+    let dir = tempfile::tempdir().unwrap();
+    let (leaf, pki) = (admin(dir.path(), 0), open_pki(dir.path(), now()));
+    let embedded_key = |text: &str| {
+        let config: serde_json::Value = kube_api_compat::yaml::from_str(text).unwrap();
+        config["users"][0]["user"]["client-key-data"].as_str().unwrap().to_owned()
+    };
+    let json = kubeconfig("https://one", pki.ca_pem(), &leaf, "admin");
+    let sec1 = embedded_key(&json);
+    assert!(STANDARD.decode(&sec1).unwrap().starts_with(b"-----BEGIN EC PRIVATE KEY-----\n"));
+    assert_eq!(
+        embedded_key(&merge_kubeconfig("", "https://one", pki.ca_pem(), &leaf, "admin").unwrap()),
+        sec1
+    );
+    let renew = |text: &str| renew_kubeconfig(text, "https://one", pki.ca_pem(), &leaf, "admin").unwrap();
+    let converted = renew(&json.replace(&sec1, &STANDARD.encode(&leaf.key_pem))).unwrap();
+    assert_eq!((embedded_key(&converted), renew(&converted)), (sec1, None));
 }
 
 #[test]
