@@ -271,6 +271,10 @@ impl From<kube_store::Error> for Error {
                 Self::Expired("The resourceVersion for the provided list is too old.".to_owned())
             }
             Store::FutureRevision { requested, current } => Self::too_large_version(requested, current),
+            // etcd does not report the sizes.
+            Store::Invalid(kube_store::InvalidRequest::TooLarge { found: 0, .. }) => {
+                Self::Unstorable("etcdserver: request is too large".to_owned())
+            }
             Store::Invalid(kube_store::InvalidRequest::TooLarge { found, limit }) => {
                 Self::Unstorable(format!("etcdserver: request is too large: {found} bytes, at most {limit}"))
             }

@@ -204,9 +204,19 @@ pub(super) fn error(status: &Status, requested: Revision, lease: i64) -> Error {
         }
         Code::InvalidArgument => invalid_argument_error(status),
         Code::ResourceExhausted if message_has("space exceeded") => Error::NoSpace { used: 0, quota: 0 },
+        Code::ResourceExhausted if message_has("message larger than max") => {
+            let (found, limit) = message_sizes(status.message()).unwrap_or_default();
+            InvalidRequest::TooLarge { found, limit }.into()
+        }
         Code::DataLoss => Error::Corrupt { what: status.message().to_owned() },
         _ => Error::Unavailable { reason: status.to_string() },
     }
+}
+
+/// Parses the `(SIZE vs. LIMIT)` with which gRPC rejects a message, before etcd can apply its own, lower limit.
+fn message_sizes(message: &str) -> Option<(usize, usize)> {
+    let (found, limit) = message.rsplit_once('(')?.1.strip_suffix(')')?.split_once(" vs. ")?;
+    found.parse().ok().zip(limit.parse().ok())
 }
 
 fn invalid_argument_error(status: &Status) -> Error {

@@ -10,7 +10,8 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use futures::{StreamExt, TryStreamExt};
 use kube_store::{
-    Error, EtcdConfig, EtcdServer, EtcdStore, Member, MemoryStore, Store, StoreExt, WatchRequest,
+    Error, EtcdConfig, EtcdServer, EtcdStore, InvalidRequest, Member, MemoryStore, Store, StoreExt,
+    WatchRequest,
 };
 use test_support::require_programs;
 use tokio::net::TcpListener;
@@ -40,6 +41,18 @@ async fn start_servers(store: &Arc<MemoryStore>, count: usize) -> Vec<(String, C
         members.push((url, stop));
     }
     members
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn client_reports_message_above_grpc_limit_as_too_large() {
+    let members = start_servers(&Arc::new(MemoryStore::new()), 1).await;
+    let store = EtcdStore::open(EtcdConfig::new([members[0].0.clone()])).await.unwrap();
+    let error = store.put("a", vec![0_u8; 3 << 20]).await.unwrap_err();
+    assert!(
+        matches!(error, Error::Invalid(InvalidRequest::TooLarge { found, limit }) if found > limit),
+        "{error}"
+    );
+    store.put("a", "small").await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
