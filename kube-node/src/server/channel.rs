@@ -19,7 +19,7 @@ pub(super) const STATUS: u8 = 3;
 pub(super) const RESIZE: u8 = 4;
 const CLOSE: u8 = 255;
 
-/// The channel subprotocol of an exec or attach session.
+/// The channel subprotocol of an exec, attach or port-forward session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ChannelProtocol {
     name: &'static str,
@@ -64,22 +64,23 @@ impl ChannelProtocol {
     pub(super) fn encode(self, message: Bytes) -> Message {
         match message.split_first() {
             Some((channel, data)) if self.is_text => {
+                let channel = char::from(channel.wrapping_add(b'0'));
                 Message::text(format!("{channel}{}", BASE64_STANDARD.encode(data)))
             }
             _ => Message::Binary(message),
         }
     }
 
-    /// Decodes a client message into a channel number followed by the payload. Returns empty bytes if the
-    /// message is malformed.
-    fn decode(self, message: Bytes) -> Bytes {
-        let plain = || {
-            let (channel, data) = message.split_first()?;
-            let mut plain = vec![channel.checked_sub(b'0')?];
-            BASE64_STANDARD.decode_vec(data, &mut plain).ok()?;
-            Some(Bytes::from(plain))
-        };
-        if self.is_text { plain().unwrap_or_default() } else { message }
+    /// Decodes a client message into its channel number and payload. Returns `None` for a malformed message,
+    /// and for a control message such as a ping, whose payload is arbitrary.
+    pub(super) fn decode(self, message: Message) -> Option<(u8, Bytes)> {
+        let message = (message.is_binary() || message.is_text()).then(|| message.into_data())?;
+        let (channel, data) = message.split_first()?;
+        if self.is_text {
+            Some((channel.checked_sub(b'0')?, BASE64_STANDARD.decode(data).ok()?.into()))
+        } else {
+            Some((*channel, message.slice(1..)))
+        }
     }
 }
 
@@ -94,15 +95,11 @@ pub(super) enum ExecClientMessage {
 }
 
 impl ExecClientMessage {
-    pub(super) fn parse(protocol: ChannelProtocol, message: Bytes) -> Self {
-        let mut message = protocol.decode(message);
-        if message.is_empty() {
-            return Self::Ignored;
-        }
-        match message.split_to(1).first() {
-            Some(&STDIN) => Self::Stdin(message),
-            Some(&RESIZE) => parse_terminal_size(&message).map_or(Self::Ignored, Self::Resize),
-            Some(&CLOSE) if protocol.version >= 5 && message.first() == Some(&STDIN) => Self::StdinEof,
+    pub(super) fn parse(protocol: ChannelProtocol, message: Message) -> Self {
+        match protocol.decode(message) {
+            Some((STDIN, data)) => Self::Stdin(data),
+            Some((RESIZE, data)) => parse_terminal_size(&data).map_or(Self::Ignored, Self::Resize),
+            Some((CLOSE, data)) if protocol.version >= 5 && data.first() == Some(&STDIN) => Self::StdinEof,
             _ => Self::Ignored,
         }
     }
@@ -161,7 +158,7 @@ mod tests {
     #[test]
     fn channel_messages_parse_by_channel_number() {
         let parse =
-            |name, message: &'static [u8]| ExecClientMessage::parse(named(name), Bytes::from_static(message));
+            |name, message: &'static [u8]| ExecClientMessage::parse(named(name), Message::binary(message));
         let input = || ExecClientMessage::Stdin(Bytes::from_static(b"input"));
         for (name, message) in [
             ("v4.channel.k8s.io", &b"\0input"[..]),
@@ -186,6 +183,22 @@ mod tests {
                 "{malformed:?}"
             );
         }
+    }
+
+    #[test]
+    fn channel_decoding_ignores_ping_and_pong_payloads() {
+        let payload = || Bytes::from_static(b"\0random");
+        for message in [Message::Ping(payload()), Message::Pong(payload())] {
+            assert_eq!(named("").decode(message), None);
+        }
+    }
+
+    #[test]
+    fn base64_channel_number_is_one_character() {
+        let protocol = named("v4.base64.channel.k8s.io");
+        let message = protocol.encode(channel_message(10, b"a"));
+        assert_eq!(message, Message::text(":YQ=="));
+        assert_eq!(protocol.decode(message), Some((10, Bytes::from_static(b"a"))));
     }
 
     #[test]

@@ -22,8 +22,8 @@ use tokio_tungstenite::tungstenite::{Message, Utf8Bytes};
 use super::Body;
 use crate::{Error, Result};
 
-/// The largest message a client may send, in bytes.
-const MAX_MESSAGE_SIZE: usize = 1 << 20;
+/// The largest message a client may send, in bytes, as upstream. Some clients send a whole file in one.
+const MAX_MESSAGE_SIZE: usize = 32 << 20;
 
 /// How long a client may take to read the remaining output and close the connection. It is long because a
 /// user may be reading in a pager.

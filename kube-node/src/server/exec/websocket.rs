@@ -37,7 +37,5 @@ async fn exchange(socket: &mut UpgradedWebSocket, process: ExecSessionRelay) {
             }
         }
     };
-    process
-        .relay(incoming.map(|message| ExecClientMessage::parse(protocol, message.into_data())), write)
-        .await;
+    process.relay(incoming.map(|message| ExecClientMessage::parse(protocol, message)), write).await;
 }

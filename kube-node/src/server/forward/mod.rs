@@ -14,13 +14,18 @@ use http::request::Parts;
 use hyper_util::rt::TokioIo;
 
 use super::Body;
+use super::channel::ChannelProtocol;
 use super::route::PodPathParams;
 use super::upgrade::{self, Subprotocol, UpgradeProtocol};
 use crate::seam::{DuplexStream, PodRef, Runtime, SandboxFilter, SandboxId, SandboxState};
 use crate::{Error, Result};
 
-const SUBPROTOCOLS: [Subprotocol; 2] =
-    [(UpgradeProtocol::Spdy, "portforward.k8s.io"), (UpgradeProtocol::WebSocket, "v4.channel.k8s.io")];
+const SUBPROTOCOLS: [Subprotocol; 4] = [
+    (UpgradeProtocol::Spdy, "portforward.k8s.io"),
+    (UpgradeProtocol::WebSocket, "v4.channel.k8s.io"),
+    (UpgradeProtocol::WebSocket, "v4.base64.channel.k8s.io"),
+    (UpgradeProtocol::WebSocket, ""),
+];
 
 /// Handles a port-forward request with an upgrade response. A refused connection is reported over the
 /// session, which stays open.
@@ -39,18 +44,19 @@ pub(super) fn start(
     ports: impl FnOnce() -> Result<Vec<u16>>,
     mut parts: Parts,
 ) -> Result<Response<Body>> {
-    let ((transport, _), upgrade, response) = upgrade::accept(&mut parts, &SUBPROTOCOLS)?;
+    let ((transport, name), upgrade, response) = upgrade::accept(&mut parts, &SUBPROTOCOLS)?;
     // Over SPDY, each stream carries its port in a header.
-    let ports = match transport {
-        UpgradeProtocol::WebSocket => websocket::check_port_count(ports()?)?,
-        UpgradeProtocol::Spdy => Vec::new(),
+    let channels = match ChannelProtocol::from_name(name).filter(|_| transport == UpgradeProtocol::WebSocket)
+    {
+        Some(protocol) => Some((protocol, websocket::check_port_count(ports()?)?)),
+        None => None,
     };
     tokio::spawn(async move {
-        let served = match transport {
-            UpgradeProtocol::WebSocket => upgrade::into_websocket(upgrade)
+        let served = match channels {
+            Some((protocol, ports)) => upgrade::into_websocket(upgrade)
                 .await
-                .map(|socket| websocket::serve(socket, target, ports).boxed()),
-            UpgradeProtocol::Spdy => upgrade
+                .map(|socket| websocket::serve(socket, protocol, target, ports).boxed()),
+            None => upgrade
                 .await
                 .map(|connection| spdy::serve(Session::server(TokioIo::new(connection)), target).boxed()),
         };

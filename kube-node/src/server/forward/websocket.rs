@@ -5,10 +5,9 @@ use futures::future::join_all;
 use futures::{SinkExt, StreamExt};
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
-use tokio_tungstenite::tungstenite::Message;
 
 use super::PortForwardTarget;
-use crate::server::channel::channel_message;
+use crate::server::channel::{ChannelProtocol, channel_message};
 use crate::server::upgrade::{self, UpgradedWebSocket};
 use crate::{Error, Result};
 
@@ -40,12 +39,22 @@ pub(super) fn check_port_count(ports: Vec<u16>) -> Result<Vec<u16>> {
 }
 
 /// Forwards the ports until all connections have closed or the client disconnects.
-pub(super) async fn serve(mut socket: UpgradedWebSocket, target: PortForwardTarget, ports: Vec<u16>) {
-    forward(&mut socket, target, ports).await;
+pub(super) async fn serve(
+    mut socket: UpgradedWebSocket,
+    protocol: ChannelProtocol,
+    target: PortForwardTarget,
+    ports: Vec<u16>,
+) {
+    forward(&mut socket, protocol, target, ports).await;
     upgrade::close(socket).await;
 }
 
-async fn forward(socket: &mut UpgradedWebSocket, target: PortForwardTarget, ports: Vec<u16>) {
+async fn forward(
+    socket: &mut UpgradedWebSocket,
+    protocol: ChannelProtocol,
+    target: PortForwardTarget,
+    ports: Vec<u16>,
+) {
     let (mut sink, mut stream) = socket.split();
     let (sender, mut messages) = mpsc::channel::<Bytes>(QUEUE_CAPACITY);
     let mut inputs = Vec::new();
@@ -58,17 +67,16 @@ async fn forward(socket: &mut UpgradedWebSocket, target: PortForwardTarget, port
     drop(sender);
     let write = async {
         while let Some(message) = messages.recv().await {
-            if sink.send(Message::Binary(message)).await.is_err() {
+            if sink.send(protocol.encode(message)).await.is_err() {
                 return;
             }
         }
     };
     let read_client = async {
         while let Some(Ok(message)) = stream.next().await {
-            let mut data = message.into_data();
-            let channel = if data.is_empty() { continue } else { usize::from(data.split_to(1)[0]) };
+            let Some((channel, data)) = protocol.decode(message) else { continue };
             // Clients send nothing on the error channels.
-            if let Some(input) = inputs.get(channel / 2).filter(|_| channel % 2 == 0) {
+            if let Some(input) = inputs.get(usize::from(channel / 2)).filter(|_| channel % 2 == 0) {
                 // Data for a closed connection is discarded.
                 let _ended = input.send(data).await;
             }

@@ -46,6 +46,17 @@ async fn exec_v5_forwards_stdin_and_close_signal() {
 }
 
 #[tokio::test]
+async fn exec_accepts_stdin_of_several_megabytes_in_one_message() {
+    let node = KubeletFixture::start(script()).await;
+    let path = "/exec/default/web/app?command=cat&input=1&output=1";
+    let mut session = node.open_websocket(path, V5).await.unwrap();
+    session.send(0, &vec![b'x'; 3 << 20]).await;
+    session.send(255, &[0]).await;
+    let ([stdout, _], status) = session.read_to_end().await;
+    assert_eq!((stdout.len(), &status["status"]), (3 << 20, &json!("Success")));
+}
+
+#[tokio::test]
 async fn exec_v4_ignores_stdin_close_signal() {
     let node = KubeletFixture::start(script()).await;
     let path = "/exec/default/web/app?command=cat&stdin=true&stdout=true";

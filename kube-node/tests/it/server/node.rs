@@ -118,10 +118,13 @@ impl KubeletFixture {
         protocols: &'static str,
     ) -> Result<WebSocketChannelClient, (StatusCode, String)> {
         let mut request = format!("ws://node{path}").into_client_request().unwrap();
-        request.headers_mut().insert("sec-websocket-protocol", protocols.parse().unwrap());
+        if !protocols.is_empty() {
+            request.headers_mut().insert("sec-websocket-protocol", protocols.parse().unwrap());
+        }
         match tokio_tungstenite::client_async(request, self.connect(api_server_peer())).await {
             Ok((socket, response)) => {
-                let protocol = response.headers()["sec-websocket-protocol"].to_str().unwrap().to_owned();
+                let protocol = response.headers().get("sec-websocket-protocol");
+                let protocol = protocol.map_or("", |name| name.to_str().unwrap()).to_owned();
                 Ok(WebSocketChannelClient { socket, protocol })
             }
             Err(Error::Http(response)) => {
@@ -142,7 +145,7 @@ pub(crate) async fn status_and_body(response: Response<Incoming>) -> (StatusCode
 
 /// A WebSocket client for the Kubernetes channel protocol (`channel.k8s.io`).
 pub(crate) struct WebSocketChannelClient {
-    socket: WebSocketStream<DuplexStream>,
+    pub(crate) socket: WebSocketStream<DuplexStream>,
     pub(crate) protocol: String,
 }
 

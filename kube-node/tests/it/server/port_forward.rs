@@ -1,6 +1,8 @@
 use cri_client::streaming::spdy::{Headers, Reader, Session, Stream};
+use futures::{SinkExt, StreamExt};
 use kube_node::runtime::fake::Script;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio_tungstenite::tungstenite::Message;
 
 use super::node::{KubeletFixture, api_server_peer, with_timeout};
 
@@ -100,6 +102,23 @@ async fn port_forward_over_websocket_maps_ports_to_channels() {
             // Skip the two-byte port prefix of the other channels.
             (_, text) if text.len() == 2 => {}
             answer => return assert_eq!(answer, (0, "hello".to_owned())),
+        }
+    }
+}
+
+#[tokio::test]
+async fn port_forward_over_websocket_accepts_default_and_base64_protocols() {
+    let node = KubeletFixture::start(Script::default()).await;
+    // The port on the data and the error channel, then the data that the pod echoes.
+    let binary = [&b"\0\x50\0"[..], b"\x01\x50\0", b"\0hello"].map(Message::binary);
+    let base64 = ["0UAA=", "1UAA=", "0aGVsbG8="].map(Message::text);
+    for (protocol, messages) in [("", binary), ("v4.base64.channel.k8s.io", base64)] {
+        let mut session = node.open_websocket("/portForward/default/web?port=80", protocol).await.unwrap();
+        assert_eq!(session.protocol, protocol);
+        session.socket.send(Message::Pong("\0keepalive".into())).await.unwrap();
+        session.socket.send(messages[2].clone()).await.unwrap();
+        for expected in messages {
+            assert_eq!(with_timeout(session.socket.next()).await.unwrap().unwrap(), expected);
         }
     }
 }
