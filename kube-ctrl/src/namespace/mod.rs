@@ -1,5 +1,6 @@
 //! Finalizes terminating namespaces.
 
+mod grace_period;
 mod plan;
 #[cfg(test)]
 mod tests;
@@ -9,26 +10,32 @@ use crate::discovery::DiscoveredResource;
 use crate::pods::Pod;
 use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring, metadata};
 use futures::future::join_all;
+use grace_period::GracePeriods;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::ListParams;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// The size of the first list page, which is used to check whether deletion of a resource's objects has begun.
 const FIRST_PAGE_SIZE: u32 = 16;
 
 /// The `namespace-controller`, which deletes all content of a terminating namespace, pods first, and then
-/// removes the `kubernetes` finalizer.
+/// removes the `kubernetes` finalizer. As upstream, it starts 5 s after it has seen the namespace terminating.
 #[derive(Debug)]
 pub struct NamespaceController {
     informers: Arc<Informers>,
     namespaces: Informer<Namespace>,
+    grace_periods: GracePeriods,
 }
 
 /// A terminating namespace and its remaining content.
 #[derive(Debug)]
 pub struct NamespaceReconcileInput {
     namespace: Arc<Namespace>,
+    /// The remaining grace period. Content is listed only once this is zero.
+    grace_period: Duration,
     contents: Vec<RemainingResourceObjects>,
     discovery_failures: Vec<String>,
     list_failures: Vec<String>,
@@ -59,7 +66,11 @@ struct RemainingObject {
 impl NamespaceController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
-        Self { informers: informers.clone(), namespaces: informers.get() }
+        Self {
+            informers: informers.clone(),
+            namespaces: informers.get(),
+            grace_periods: GracePeriods::default(),
+        }
     }
 
     async fn list_remaining(
@@ -138,18 +149,30 @@ impl Reconcile for NamespaceController {
         let is_terminating = |namespace: &Arc<Namespace>| {
             namespace.metadata.deletion_timestamp.is_some() && !is_finalized(namespace)
         };
-        let Some(namespace) = self.namespaces.get(key).filter(is_terminating) else { return Ok(None) };
+        let Some(namespace) = self.namespaces.get(key).filter(is_terminating) else {
+            self.grace_periods.remove(key);
+            return Ok(None);
+        };
+        let mut view = NamespaceReconcileInput {
+            grace_period: self.grace_periods.remaining(
+                key,
+                namespace.metadata.uid.as_deref(),
+                Instant::now(),
+            ),
+            namespace,
+            contents: Vec::new(),
+            discovery_failures: Vec::new(),
+            list_failures: Vec::new(),
+        };
+        if !view.grace_period.is_zero() {
+            return Ok(Some(view));
+        }
         let discovery = self.informers.resources().await?;
         let deletable =
             |resource: &&DiscoveredResource| resource.namespaced && resource.supports(&["delete", "list"]);
         let resources = discovery.resources.iter().filter(deletable).cloned();
         let lists = join_all(resources.map(|resource| self.list_remaining(&key.name, resource))).await;
-        let mut view = NamespaceReconcileInput {
-            namespace,
-            contents: Vec::new(),
-            discovery_failures: discovery.failures.clone(),
-            list_failures: Vec::new(),
-        };
+        view.discovery_failures.clone_from(&discovery.failures);
         for list in lists {
             match list {
                 Ok(content) if content.items.is_empty() => {}

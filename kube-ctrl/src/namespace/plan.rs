@@ -20,6 +20,9 @@ const SLOW_REQUEUE: Duration = Duration::from_secs(2);
 /// Plans the next deletions: pods first, since they may still use other objects, then all other content, and
 /// finally the namespace's finalizer.
 pub(super) fn plan(view: &NamespaceReconcileInput, now: Timestamp) -> Plan {
+    if !view.grace_period.is_zero() {
+        return Plan::nothing().again_after(view.grace_period);
+    }
     let pods: Vec<&RemainingResourceObjects> =
         view.contents.iter().filter(|content| content.is_resource("", "pods")).collect();
     let mut next: Vec<&RemainingResourceObjects> =

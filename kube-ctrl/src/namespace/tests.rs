@@ -46,6 +46,7 @@ fn view(finalizers: Value, contents: Vec<RemainingResourceObjects>) -> Namespace
     .unwrap();
     NamespaceReconcileInput {
         namespace: Arc::new(namespace),
+        grace_period: std::time::Duration::ZERO,
         contents,
         discovery_failures: Vec::new(),
         list_failures: Vec::new(),

@@ -40,10 +40,12 @@ async fn namespace_deletion_removes_pods_before_other_content(server: ApiServerV
     pods.create(&PostParams::default(), &pod).await.unwrap();
     maps.create(&PostParams::default(), &from(json!({"metadata": {"name": "m"}}))).await.unwrap();
     let namespaces: Api<Namespace> = Api::all(cluster.client.clone());
+    let deleted_at = tokio::time::Instant::now();
     namespaces.delete("team", &DeleteParams::default()).await.unwrap();
 
     let is_deleting = || async { pods.get("p").await.unwrap().metadata.deletion_timestamp.is_some() };
     cluster.wait_until("the pod is being deleted", is_deleting).await;
+    assert!(deleted_at.elapsed().as_secs() >= 5, "the content is left alone for the grace period");
     assert!(maps.get_opt("m").await.unwrap().is_some(), "what pods need must outlive them");
     cluster
         .wait_until("the conditions tell", || async {
