@@ -28,7 +28,7 @@ mod encryption;
 mod error;
 mod manifest;
 mod restore;
-#[cfg(feature = "s3")]
+#[cfg(any(feature = "s3", test))]
 mod s3;
 mod schedule;
 #[cfg(test)]
@@ -45,7 +45,7 @@ pub use encryption::Recipient;
 pub use error::{Error, Result};
 pub use manifest::Manifest;
 pub use restore::{Restore, RestoreConfig};
-#[cfg(feature = "s3")]
+#[cfg(any(feature = "s3", test))]
 pub use s3::Bucket;
 pub use schedule::{BackupFileName, BackupReason, Schedule};
 pub use write::Backup;

@@ -1,18 +1,26 @@
 //! Stores backups in an S3 bucket.
 
+#[cfg(test)]
+mod tests;
+mod xml;
+
 use std::path::Path;
 use std::time::Duration;
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use http::{Method, Request, Response};
 use http_body_util::{BodyExt, Limited};
 use kube::Client;
 use kube::client::Body;
+use md5::{Digest, Md5};
 use rusty_s3::actions::{CreateMultipartUpload, ListObjectsV2};
 use rusty_s3::{Credentials, S3Action, UrlStyle};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
-use super::{BackupFileName, Error, Result};
+use super::{BackupFileName, Error, Result, Schedule};
+use xml::{error_message, with_s3_namespace};
 
 /// The part size of a multipart upload, in bytes. Only one part is held in memory.
 const PART_SIZE: u64 = 8 << 20;
@@ -87,14 +95,15 @@ impl Bucket {
     pub async fn put(&self, name: &BackupFileName, file: &Path) -> Result<()> {
         let (key, credentials) = (self.key(name), Some(&self.credentials));
         let response = self
-            .send_for_text(Method::POST, &self.bucket.create_multipart_upload(credentials, &key), Vec::new())
+            .send_for_text(Method::POST, self.bucket.create_multipart_upload(credentials, &key), Vec::new())
             .await?;
+        let response = with_s3_namespace(&response, "InitiateMultipartUploadResult");
         let upload = CreateMultipartUpload::parse_response(&response).map_err(bucket_error)?;
         let result = self.put_parts(&key, upload.upload_id(), file).await;
         if result.is_err() {
             // Ignores a failed abort, because the upload's error is more informative.
             let abort = self.bucket.abort_multipart_upload(credentials, &key, upload.upload_id());
-            let _ = self.send(Method::DELETE, &abort, Vec::new()).await;
+            let _ = self.send(Method::DELETE, abort, Vec::new()).await;
         }
         result
     }
@@ -106,7 +115,7 @@ impl Bucket {
     pub async fn get(&self, name: &BackupFileName, file: &Path) -> Result<()> {
         let (key, write_error) = (self.key(name), Error::io_at(file));
         let mut body = self
-            .send(Method::GET, &self.bucket.get_object(Some(&self.credentials), &key), Vec::new())
+            .send(Method::GET, self.bucket.get_object(Some(&self.credentials), &key), Vec::new())
             .await?
             .into_body();
         let mut out =
@@ -129,9 +138,9 @@ impl Bucket {
             let mut list = self.bucket.list_objects_v2(Some(&self.credentials));
             list.with_prefix(self.prefix.clone());
             next.into_iter().for_each(|token| list.with_continuation_token(token));
-            let page =
-                ListObjectsV2::parse_response(&self.send_for_text(Method::GET, &list, Vec::new()).await?)
-                    .map_err(bucket_error)?;
+            let response = self.send_for_text(Method::GET, list, Vec::new()).await?;
+            let page = ListObjectsV2::parse_response(&with_s3_namespace(&response, "ListBucketResult"))
+                .map_err(bucket_error)?;
             let name = |key: &str| key.rsplit('/').next()?.parse().ok().filter(|name| self.key(name) == key);
             names.extend(page.contents.iter().filter_map(|object| name(&object.key)));
             next = page.next_continuation_token;
@@ -148,9 +157,22 @@ impl Bucket {
     /// Returns [`Error::Bucket`] if the S3 request fails.
     pub async fn delete(&self, name: &BackupFileName) -> Result<()> {
         let key = self.key(name);
-        self.send(Method::DELETE, &self.bucket.delete_object(Some(&self.credentials), &key), Vec::new())
+        self.send(Method::DELETE, self.bucket.delete_object(Some(&self.credentials), &key), Vec::new())
             .await
             .map(drop)
+    }
+
+    /// Deletes the backups that exceed the retention now that `taken` is uploaded.
+    ///
+    /// # Errors
+    /// Returns the first [`Error::Bucket`]. A backup that cannot be deleted, for example because it is locked,
+    /// does not keep the others.
+    pub async fn delete_expired(&self, schedule: &Schedule, taken: &BackupFileName) -> Result<()> {
+        let mut result = Ok(());
+        for expired in schedule.expired(&self.list().await?, taken) {
+            result = result.and(self.delete(&expired).await);
+        }
+        result
     }
 
     fn key(&self, name: &BackupFileName) -> String {
@@ -165,16 +187,17 @@ impl Bucket {
             if (&mut file).take(PART_SIZE).read_to_end(&mut part).await.map_err(Error::io_at(path))? == 0 {
                 break;
             }
-            let response = self
-                .send(Method::PUT, &self.bucket.upload_part(credentials, key, number, upload), part)
-                .await?;
+            let mut action = self.bucket.upload_part(credentials, key, number, upload);
+            // Buckets with Object Lock require a checksum. Every S3 implementation knows this one.
+            action.headers_mut().insert("content-md5", BASE64_STANDARD.encode(Md5::digest(&part)));
+            let response = self.send(Method::PUT, action, part).await?;
             let etag = response.headers().get(http::header::ETAG).and_then(|etag| etag.to_str().ok());
             etags.push(etag.ok_or_else(|| Error::Bucket("the answer has no ETag".into()))?.to_owned());
         }
         let complete =
             self.bucket.complete_multipart_upload(credentials, key, upload, etags.iter().map(String::as_str));
-        let response =
-            self.send_for_text(Method::POST, &complete, complete.clone().body().into_bytes()).await?;
+        let body = complete.clone().body().into_bytes();
+        let response = self.send_for_text(Method::POST, complete, body).await?;
         // CompleteMultipartUpload can report an error in the body of a 200 response.
         if response.contains("<Error>") {
             Err(Error::Bucket(error_message(&response).to_owned()))
@@ -186,7 +209,7 @@ impl Bucket {
     async fn send_for_text<'a>(
         &self,
         method: Method,
-        action: &impl S3Action<'a>,
+        action: impl S3Action<'a>,
         body: Vec<u8>,
     ) -> Result<String> {
         read_body(self.send(method, action, body).await?).await
@@ -195,7 +218,7 @@ impl Bucket {
     async fn send<'a>(
         &self,
         method: Method,
-        action: &impl S3Action<'a>,
+        mut action: impl S3Action<'a>,
         body: Vec<u8>,
     ) -> Result<Response<Body>> {
         let url = action.sign(REQUEST_TIMEOUT);
@@ -204,7 +227,10 @@ impl Bucket {
             url.path(),
             url.query().unwrap_or_default()
         ));
-        let request = request
+        let request = action
+            .headers_mut()
+            .iter()
+            .fold(request, |request, (name, value)| request.header(name, value))
             .header(http::header::CONTENT_LENGTH, body.len())
             .body(body.into())
             .map_err(bucket_error)?;
@@ -224,11 +250,4 @@ async fn read_body(response: Response<Body>) -> Result<String> {
         .await
         .map_err(bucket_error)?;
     Ok(String::from_utf8_lossy(&body.map_err(|error| bucket_error(&*error))?.to_bytes()).into_owned())
-}
-
-/// Extracts the `<Message>` text from an S3 error document.
-fn error_message(xml: &str) -> &str {
-    xml.split_once("<Message>")
-        .and_then(|(_, rest)| rest.split_once("</Message>"))
-        .map_or("no message", |(text, _)| text)
 }

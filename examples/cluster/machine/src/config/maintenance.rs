@@ -47,7 +47,7 @@ pub struct BackupTarget {
     /// The S3 location that backups are copied to, as `https://HOST/BUCKET[/PREFIX]`. Credentials come from
     /// `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. Requires the cargo feature `s3`.
     pub backup_s3_url: Option<String>,
-    /// The region of the S3 bucket. Default: `us-east-1`.
+    /// The region of the S3 bucket. Default: `AWS_REGION`, `AWS_DEFAULT_REGION`, or `us-east-1`.
     pub backup_s3_region: Option<String>,
 }
 

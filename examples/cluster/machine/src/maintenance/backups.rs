@@ -13,7 +13,7 @@ use tempfile::NamedTempFile;
 use tokio::time::sleep;
 
 use super::report::MaintenanceReporter;
-use super::store;
+use super::{s3, store};
 use crate::{MachineConfig, MaintenanceConfig, addons, node_name};
 
 pub(crate) use super::s3::{download, list as list_remote, upload};
@@ -85,20 +85,31 @@ pub(super) async fn run_scheduled(machine: &MachineConfig, report: &MaintenanceR
     let (interval, mut pending_upload) = (machine.maintenance.schedule().interval.unsigned_abs(), None);
     loop {
         sleep(if interval.is_zero() { POLL_INTERVAL } else { interval.min(POLL_INTERVAL) }).await;
-        if let Err(error) = take_if_due(machine, &mut pending_upload).await {
-            report
-                .warn("BackupFailed", &format!("scheduled backup failed: {}", reach::explained(&*error)))
-                .await;
+        match take_if_due(machine, &mut pending_upload).await {
+            Ok(None) => {}
+            Ok(Some(taken)) => expire_remote(&machine.maintenance, &taken, report).await,
+            Err(error) => {
+                let message = format!("scheduled backup failed: {}", reach::explained(&*error));
+                report.warn("BackupFailed", &message).await;
+            }
         }
     }
 }
 
-/// Takes and uploads a backup if one is due. `pending_upload` holds the newest backup until it has reached
-/// the S3 bucket.
+/// Deletes expired backups from the S3 bucket. A failure does not fail the backup: the next one catches up.
+async fn expire_remote(config: &MaintenanceConfig, taken: &BackupFileName, report: &MaintenanceReporter) {
+    if let Err(error) = s3::delete_expired(config, taken).await {
+        let message = format!("failed to delete expired backups: {}", reach::explained(&*error));
+        report.warn("BackupExpiryFailed", &message).await;
+    }
+}
+
+/// Takes and uploads a backup if one is due, and returns its name. `pending_upload` holds the newest backup
+/// until it has reached the S3 bucket.
 async fn take_if_due(
     machine: &MachineConfig,
     pending_upload: &mut Option<(BackupFileName, PathBuf)>,
-) -> Result<(), Failure> {
+) -> Result<Option<BackupFileName>, Failure> {
     let (dir, config) = (&machine.data_dir, &machine.maintenance);
     if config.schedule().is_due(
         &BackupFileName::in_folder(&config.backup_dir(dir)),
@@ -111,6 +122,5 @@ async fn take_if_due(
         upload(config, name, file).await?;
         tracing::info!(file = %file.display(), "took a scheduled backup");
     }
-    *pending_upload = None;
-    Ok(())
+    Ok(pending_upload.take().map(|(name, _)| name))
 }

@@ -1,15 +1,23 @@
 //! Stores backups in the S3 bucket of `--backup-s3-url`, if one is configured.
 
 #[cfg(not(feature = "s3"))]
-pub(crate) use absent::{check, download, list, upload};
+pub(crate) use absent::{check, delete_expired, download, list, upload};
 #[cfg(feature = "s3")]
-pub(crate) use present::{check, download, list, upload};
+pub(crate) use present::{check, delete_expired, download, list, upload};
 
 const S3_DISABLED_MESSAGE: &str = "built without S3: add --features s3 to cargo's command line";
 
 /// Parses `--backup-s3-url`. Rejects every URL in a build without the `s3` feature.
 pub fn url(text: &str) -> Result<String, &'static str> {
     if cfg!(feature = "s3") { Ok(text.to_owned()) } else { Err(S3_DISABLED_MESSAGE) }
+}
+
+/// Returns the bucket's region: the configured one, or else the one that AWS's tools read from the environment.
+#[cfg(any(feature = "s3", test))]
+fn region(configured: Option<&str>, variable: impl Fn(&str) -> Option<String>) -> String {
+    let mut from_environment = ["AWS_REGION", "AWS_DEFAULT_REGION"].into_iter().filter_map(variable);
+    let region = configured.map(str::to_owned).or_else(|| from_environment.find(|region| !region.is_empty()));
+    region.unwrap_or_else(|| "us-east-1".to_owned())
 }
 
 #[cfg(feature = "s3")]
@@ -31,12 +39,9 @@ mod present {
             variable("AWS_SECRET_ACCESS_KEY")?,
             variable("AWS_SESSION_TOKEN").ok(),
         );
-        Ok(Some(Bucket::new(
-            url,
-            config.target.backup_s3_region.as_deref().unwrap_or("us-east-1"),
-            keys,
-            reach::client,
-        )?))
+        let region =
+            super::region(config.target.backup_s3_region.as_deref(), |name| std::env::var(name).ok());
+        Ok(Some(Bucket::new(url, &region, keys, reach::client)?))
     }
 
     /// Validates the S3 settings at startup rather than at the first backup. Sends no request.
@@ -44,7 +49,7 @@ mod present {
         bucket(config).map(drop)
     }
 
-    /// Uploads a backup and deletes expired ones. Returns `false` if no bucket is configured.
+    /// Uploads a backup. Returns `false` if no bucket is configured.
     pub(crate) async fn upload(
         config: &MaintenanceConfig,
         name: &BackupFileName,
@@ -52,10 +57,16 @@ mod present {
     ) -> Result<bool, Failure> {
         let Some(bucket) = bucket(config)? else { return Ok(false) };
         bucket.put(name, file).await?;
-        for expired in config.schedule().expired(&bucket.list().await?, name) {
-            bucket.delete(&expired).await?;
-        }
         Ok(true)
+    }
+
+    /// Deletes the backups that exceed the retention now that `taken` is uploaded.
+    pub(crate) async fn delete_expired(
+        config: &MaintenanceConfig,
+        taken: &BackupFileName,
+    ) -> Result<(), Failure> {
+        let Some(bucket) = bucket(config)? else { return Ok(()) };
+        Ok(bucket.delete_expired(&config.schedule(), taken).await?)
     }
 
     pub(crate) async fn list(config: &MaintenanceConfig) -> Result<Vec<BackupFileName>, Failure> {
@@ -89,11 +100,32 @@ mod absent {
         check(config).map(|()| false)
     }
 
+    pub(crate) async fn delete_expired(config: &MaintenanceConfig, _: &Name) -> Result<(), Failure> {
+        check(config)
+    }
+
     pub(crate) async fn list(config: &MaintenanceConfig) -> Result<Vec<Name>, Failure> {
         check(config).map(|()| Vec::new())
     }
 
     pub(crate) async fn download(_: &MaintenanceConfig, _: &Name, _: &Path) -> Result<(), Failure> {
         Err(super::S3_DISABLED_MESSAGE.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::region;
+
+    #[test]
+    fn s3_region_falls_back_to_environment() {
+        let check = |configured, [primary, default]: [&str; 2], expected: &str| {
+            let variable = |name: &str| Some(if name == "AWS_REGION" { primary } else { default }.to_owned());
+            assert_eq!(region(configured, variable), expected);
+        };
+        check(Some("flag"), ["a", "b"], "flag");
+        check(None, ["a", "b"], "a");
+        check(None, ["", "b"], "b");
+        check(None, ["", ""], "us-east-1");
     }
 }

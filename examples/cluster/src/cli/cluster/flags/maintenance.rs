@@ -47,7 +47,7 @@ pub(crate) struct BackupFlags {
     /// AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Requires the cargo feature s3.
     #[arg(long, value_parser = parse::s3_url, value_name = "URL")]
     backup_s3_url: Option<String>,
-    /// The region of --backup-s3-url [default: us-east-1].
+    /// The region of --backup-s3-url [default: AWS_REGION, or us-east-1].
     #[arg(long, value_name = "REGION")]
     backup_s3_region: Option<String>,
 }

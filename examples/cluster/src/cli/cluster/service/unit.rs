@@ -81,7 +81,14 @@ pub(super) fn is_inherited_variable(name: &str) -> bool {
     ["HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR", "RUST_LOG"]
         .contains(&&*name.to_uppercase())
         || (cfg!(feature = "s3")
-            && ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"].contains(&name))
+            && [
+                "AWS_ACCESS_KEY_ID",
+                "AWS_SECRET_ACCESS_KEY",
+                "AWS_SESSION_TOKEN",
+                "AWS_REGION",
+                "AWS_DEFAULT_REGION",
+            ]
+            .contains(&name))
 }
 
 /// Renders the `EnvironmentFile`, which is separate from the unit because a proxy URL may contain a password.
