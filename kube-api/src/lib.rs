@@ -66,7 +66,7 @@
 //!   backup.
 //! - API servers have no identity Lease. A `Scale` has no table output, and `meta.k8s.io/v1beta1` is offered
 //!   as JSON and YAML only.
-//! - A URL has at most 65,534 bytes. An object nests at most 120 levels deep, including its `managedFields`,
+//! - A URL has at most 65,534 bytes, and an HTTP/1.1 request at most 2,000 headers. An object nests at most 120 levels deep, including its `managedFields`,
 //!   which record a field 5 levels below its actual depth. A deeper object is rejected with 400, unless it is
 //!   already stored, in which case it stays readable and writable.
 //! - Protobuf bodies must name their kind.
@@ -77,7 +77,7 @@
 //!   default.
 //! - A streaming session through `nodes/proxy` requires the `create` verb, whatever the method of its handshake: it
 //!   gives access to every pod on the node.
-//! - Object names that cannot appear in a URL, contain control characters or are longer than 253 characters
+//! - Object names that cannot appear in a URL, contain control characters or are longer than 4,096 bytes
 //!   are rejected for every kind.
 //! - Without [`Config::service_account_key`], creating a pod does not wait for the `default` ServiceAccount,
 //!   so a test needs no controller.

@@ -207,14 +207,16 @@ impl Parser<'_> {
         if self.nesting > MAX_NESTING {
             return Err(RECURSION_LIMIT_ERROR.to_owned());
         }
-        let mut node = self.parse_binary(1)?;
-        if self.eat("?") {
-            let at = self.last_offset();
-            let then = self.parse_binary(1)?;
+        // A chain of conditionals is parsed in a loop, so that it does not count as nested brackets.
+        let (mut node, mut branches) = (self.parse_binary(1)?, Vec::new());
+        while self.eat("?") {
+            branches.push((self.last_offset(), node, self.parse_binary(1)?));
             self.expect(":")?;
-            let otherwise = self.parse_expression()?;
-            let depths = [node.1, then.1, otherwise.1];
-            node = parent_node(at, ExprKind::Conditional(Box::new([node.0, then.0, otherwise.0])), depths)?;
+            node = self.parse_binary(1)?;
+        }
+        for (at, condition, then) in branches.into_iter().rev() {
+            let depths = [condition.1, then.1, node.1];
+            node = parent_node(at, ExprKind::Conditional(Box::new([condition.0, then.0, node.0])), depths)?;
         }
         self.nesting -= 1;
         Ok(node)

@@ -5,7 +5,7 @@ use kube_api_kinds::admission_context;
 use kube_api_schema::budget;
 use kube_api_schema::decode::Decoded;
 use kube_api_schema::error::{Error, Result};
-use kube_api_schema::object::{clear_meta, meta, resource_version_precondition, set_meta};
+use kube_api_schema::object::{clear_meta, meta, set_meta};
 use serde_json::Value;
 
 use super::commit::AdmittedWrite;
@@ -137,9 +137,13 @@ impl Registry {
         kind.prepare_create(&mut object);
         ExpectedBodyKind::for_kind(kind).validate(&subject.name, || kind.validate(&object))?;
         self.admission.validate(&*self.reader, &review, Some(&object), None, &context).await?;
-        if resource_version_precondition(&object).is_some() {
+        // Upstream checks this in its storage, which a dry run such as `kubectl diff` does not reach.
+        if !options.dry_run
+            && meta(&object, "resourceVersion").parse::<u64>().is_ok_and(|version| version > 0)
+        {
             return Err(Error::bad_request("resourceVersion should not be set on objects to be created"));
         }
+        clear_meta(&mut object, "resourceVersion");
         warnings.extend(kind.warnings(&object));
         warnings.extend(self.admission.warnings(&*self.reader, &review, &object, None).await?);
         let allocations = self.allocate(subject, &mut object, None, options.dry_run).await?;

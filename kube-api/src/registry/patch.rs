@@ -76,11 +76,12 @@ pub(crate) fn apply(
 ) -> Result<SubmittedObject> {
     if patch_type == PatchType::Json {
         let mut object = current.clone();
+        let patch = &decode::replace_invalid_unicode(patch).map_or_else(|| patch.clone(), Bytes::from);
         budget::with_decode_budget(patch.len(), || json_patch(&mut object, patch))?
             .map_err(|e| patch_error(body_type, name, &e))?;
         return Ok(SubmittedObject { patch: Some(patch.clone()), ..object.into() });
     }
-    let body = decode::decode(patch, MediaType::Json)
+    let mut body = decode::decode(patch, MediaType::Json)
         .map_err(|e| Error::from_decode_error("error decoding patch: ", &e))?;
     if !body.value.is_object() {
         return Err(Error::bad_request(
@@ -92,10 +93,34 @@ pub(crate) fn apply(
         merge_patch(&mut object, &body.value);
         object
     } else {
+        normalize_strategic_patch(&mut body.value);
         strategic_merge(current, &body.value, &body_type.schema)
             .map_err(|e| patch_error(body_type, name, &e))?
     };
     Ok(SubmittedObject { duplicates: body.duplicates, patch: Some(patch.clone()), ..object.into() })
+}
+
+/// Upstream converts the result of a strategic merge patch straight to the type that the URL names, so the patch's
+/// `kind` and `apiVersion` have no effect. Ansible relies on this when it sends a whole Deployment to `/scale`.
+fn normalize_strategic_patch(patch: &mut Value) {
+    if let Value::Object(fields) = patch {
+        fields.retain(|key, value| !(matches!(key.as_str(), "kind" | "apiVersion") && value.is_string()));
+    }
+    convert_whole_floats(patch);
+}
+
+/// Turns numbers such as `2.0` into integers, as the same conversion does.
+fn convert_whole_floats(value: &mut Value) {
+    match value {
+        Value::Object(fields) => fields.values_mut().for_each(convert_whole_floats),
+        Value::Array(items) => items.iter_mut().for_each(convert_whole_floats),
+        Value::Number(number) if number.is_f64() => {
+            if let Some(whole) = number.as_f64().and_then(|float| float.to_string().parse::<i64>().ok()) {
+                *number = whole.into();
+            }
+        }
+        _ => {}
+    }
 }
 
 fn patch_error(body_type: &ExpectedBodyKind<'_>, name: &str, error: &PatchError) -> Error {

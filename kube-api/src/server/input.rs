@@ -76,6 +76,9 @@ fn decode_delete_options(call: &ApiRequest, body: &Bytes) -> Result<serde_json::
     const DEFINITION: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions";
     let offer = SupportedEncodings { protobuf: true, ..call.offer };
     let Decoded { mut value, duplicates } = decode_body(call, offer, body)?;
+    if value.is_null() {
+        value = serde_json::json!({});
+    }
     if value.get("kind").is_some_and(|kind| kind != "" && kind != "DeleteOptions") {
         return Err(Error::bad_request("decoded object cannot be converted to DeleteOptions"));
     }

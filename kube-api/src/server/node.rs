@@ -6,7 +6,7 @@ mod rewrite;
 mod target;
 
 use futures::StreamExt;
-use http::header::{ACCEPT, CONNECTION, HeaderValue};
+use http::header::{ACCEPT, CONNECTION, HeaderValue, UPGRADE};
 use http::request::Parts;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, BodyStream, Limited};
@@ -105,8 +105,7 @@ impl ApiServerState {
         if !is_log && !upgrade {
             return Err(Error::bad_request("Upgrade request required"));
         }
-        let socket =
-            (is_log && upgrade).then(|| WebSocketUpgrade::take(&mut parts, websocket::LOGS)).transpose()?;
+        let socket = if is_log { take_log_upgrade(&mut parts)? } else { None };
         let node_name = text(&pod, "/spec/nodeName");
         if node_name.is_empty() && is_log {
             // An unscheduled pod has no logs yet.
@@ -134,6 +133,16 @@ impl ApiServerState {
             None => Response::from_parts(parts, Body::stream(frames)),
         })
     }
+}
+
+/// Extracts the WebSocket upgrade of a log request. Any other upgrade is ignored, and the log is sent as usual.
+fn take_log_upgrade(parts: &mut Parts) -> Result<Option<WebSocketUpgrade>> {
+    if websocket::is_requested(&parts.headers) {
+        return WebSocketUpgrade::take(parts, websocket::LOGS).map(Some);
+    }
+    parts.headers.remove(UPGRADE);
+    parts.headers.remove(CONNECTION);
+    Ok(None)
 }
 
 fn map_node_error(error: NodeError) -> Error {

@@ -122,7 +122,8 @@ impl ApiServerState {
     }
 
     pub(super) fn presenter(&self, call: &ApiRequest) -> Result<ResponseRenderer> {
-        let text = call.query().text("includeObject").to_owned();
+        let is_table = call.accept.form == ObjectRepresentation::Table;
+        let text = if is_table { call.query().text("includeObject").to_owned() } else { String::new() };
         let include = IncludeObject::from_parameter(&text)
             .ok_or_else(|| Error::bad_request(format!("unrecognized includeObject value: {text:?}")))?;
         Ok(ResponseRenderer::new(&call.accept, include, self.registry.config.clock))

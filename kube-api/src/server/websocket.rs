@@ -43,6 +43,12 @@ fn watch_event_message(frame: Bytes) -> Message {
     }
 }
 
+/// Whether a request asks for a WebSocket. `Connection: upgrade` alone does not, since some proxies add it to
+/// every request.
+pub(super) fn is_requested(headers: &HeaderMap) -> bool {
+    headers.get(UPGRADE).is_some_and(|to| to.as_bytes().eq_ignore_ascii_case(b"websocket"))
+}
+
 /// A pending upgrade of a connection to a WebSocket.
 pub(super) struct WebSocketUpgrade {
     upgrade: OnUpgrade,

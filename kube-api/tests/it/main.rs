@@ -27,6 +27,7 @@ mod hooks;
 mod identity;
 mod kubectl;
 mod kubectl_apply;
+mod leniency;
 mod levels;
 mod limits;
 mod malformed;

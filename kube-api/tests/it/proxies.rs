@@ -260,6 +260,10 @@ async fn pod_log_streams_over_websocket() {
     }
     let Err(Error::Http(refused)) = open("v9").await else { panic!("an unknown subprotocol is refused") };
     assert_eq!(refused.status(), 400);
+    // Some proxies add this header to every request.
+    let plain = Request::get(format!("{NAMESPACE}/pods/p/log?tailLines=1")).header("connection", "upgrade");
+    let response = fixture.service.clone().oneshot(plain.body(Full::<Bytes>::default()).unwrap()).await;
+    assert_eq!(collect(response.unwrap()).await.bytes, echoed);
 }
 
 #[tokio::test]

@@ -45,13 +45,17 @@ impl NameRule {
     }
 }
 
+/// The maximum length of a name in a URL. Upstream has none; this one lets a fully escaped name fit into a URL.
+#[doc(hidden)]
+pub const MAX_PATH_SEGMENT_BYTES: usize = 4096;
+
 /// Adds errors for names that upstream accepts but this server's URLs cannot address. Such an object could
 /// never be deleted.
 fn check_addressable(name: &str, mut errors: Vec<String>) -> Vec<String> {
-    if name.contains('\\') || name.contains(char::is_control) {
-        errors.push("may not contain '\\' or control characters".to_owned());
+    if name.contains(char::is_control) {
+        errors.push("may not contain control characters".to_owned());
     }
-    check_max_length(name, 253, "characters", &mut errors);
+    check_max_length(name, MAX_PATH_SEGMENT_BYTES, "characters", &mut errors);
     errors
 }
 

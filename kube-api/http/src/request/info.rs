@@ -3,6 +3,7 @@
 use http::Method;
 use kube_api_compat::url;
 use kube_api_schema::error::{Error, Result};
+use kube_api_schema::names::MAX_PATH_SEGMENT_BYTES;
 
 use super::query::QueryParams;
 
@@ -80,7 +81,7 @@ impl RequestInfo {
     /// UTF-8, is `..`, or contains slashes or control characters.
     pub fn parse(method: &Method, path: &str, query: &str) -> Result<Self> {
         let mut info = Self::non_resource(method, path);
-        let segments: Vec<&str> = path.split('/').filter(|s| !s.is_empty()).collect();
+        let segments = path_segments(method, path);
         let rest = match segments.as_slice() {
             ["api", version, rest @ ..] if !rest.is_empty() => {
                 info.version = decode_segment(version)?;
@@ -155,6 +156,19 @@ impl RequestInfo {
     }
 }
 
+/// Splits a path into its non-empty segments. Listing an empty namespace lists all namespaces: generated clients
+/// send `/api/v1/namespaces//pods` for that.
+fn path_segments<'p>(method: &Method, path: &'p str) -> Vec<&'p str> {
+    let mut segments: Vec<&str> = path.trim_matches('/').split('/').collect();
+    let has_empty_namespace =
+        matches!(segments.as_slice(), ["api", _, "namespaces", "", _] | ["apis", _, _, "namespaces", "", _]);
+    if has_empty_namespace && method == Method::GET {
+        segments.remove(segments.len() - 3);
+    }
+    segments.retain(|segment| !segment.is_empty());
+    segments
+}
+
 /// Returns whether this is an `exec`, `attach` or `portforward` request. These are authorized as `create`,
 /// even if the handshake uses GET.
 fn is_streaming_subresource(info: &RequestInfo) -> bool {
@@ -191,9 +205,9 @@ fn decode_segment(text: &str) -> Result<String> {
         .ok_or_else(|| Error::bad_request(format!("invalid URL escape in {text:?}")))?;
     let bad = decoded == "."
         || decoded == ".."
-        || decoded.contains(['/', '%', '\\'])
+        || decoded.contains(['/', '%'])
         || decoded.contains(char::is_control);
-    if bad || decoded.len() > 253 {
+    if bad || decoded.len() > MAX_PATH_SEGMENT_BYTES {
         return Err(Error::bad_request(format!("invalid path segment {decoded:?}")));
     }
     Ok(decoded)

@@ -88,14 +88,20 @@ impl DeleteOptions {
         let grace = body.and_then(|b| b.get("gracePeriodSeconds")).and_then(Value::as_i64);
         let body_dry_run = body.and_then(|b| b.get("dryRun")).and_then(Value::as_array);
         let body_dry_run = body_dry_run.into_iter().flatten().filter_map(Value::as_str);
+        let body_orphan = body.and_then(|b| b.get("orphanDependents")).and_then(Value::as_bool);
+        // The two options exclude each other, so either one in the body overrides both in the query.
+        let (propagation, orphan) = match (text("/propagationPolicy"), body_orphan) {
+            (None, None) => (
+                in_query("propagationPolicy").map(str::to_owned),
+                in_query("orphanDependents").map(|_| query.flag("orphanDependents")),
+            ),
+            from_body => from_body,
+        };
         let mut errors = Vec::new();
         let options = Self {
             grace: grace.or(query.number("gracePeriodSeconds")?),
-            propagation: text("/propagationPolicy").or(in_query("propagationPolicy").map(str::to_owned)),
-            orphan: body
-                .and_then(|b| b.get("orphanDependents"))
-                .and_then(Value::as_bool)
-                .or(in_query("orphanDependents").map(|_| query.flag("orphanDependents"))),
+            propagation,
+            orphan,
             uid: text("/preconditions/uid"),
             version: text("/preconditions/resourceVersion"),
             dry_run: parse_dry_run(query.all("dryRun").chain(body_dry_run), &mut errors),

@@ -7,6 +7,7 @@
 mod cbor;
 mod json;
 mod media;
+mod unicode;
 mod yaml;
 
 #[cfg(test)]
@@ -19,6 +20,8 @@ use crate::budget;
 #[doc(hidden)]
 pub use json::{decode_embedded_json, decode_splitting_managed_fields};
 pub use media::MediaType;
+#[doc(hidden)]
+pub use unicode::replace_invalid_unicode;
 
 /// A decoded request body.
 #[derive(Debug, Clone, PartialEq)]
@@ -50,7 +53,7 @@ pub enum DecodeError {
     TooLarge,
 }
 
-/// Decodes a request body of the given media type into a JSON value.
+/// Decodes a request body of the given media type into a JSON value. In JSON, invalid Unicode becomes U+FFFD.
 ///
 /// # Errors
 /// Returns [`DecodeError`] if the body is malformed, is nested more than 128 levels deep, or needs more
@@ -64,6 +67,14 @@ pub enum DecodeError {
 /// # Ok::<(), kube_api_schema::decode::DecodeError>(())
 /// ```
 pub fn decode(body: &[u8], media: MediaType) -> Result<Decoded, DecodeError> {
+    let decoded = decode_strictly(body, media);
+    // Looking for invalid Unicode only after a failure keeps that scan off the common path.
+    let replaced =
+        matches!(decoded, Err(DecodeError::Json(_))).then(|| replace_invalid_unicode(body)).flatten();
+    replaced.map_or(decoded, |body| decode_strictly(&body, media))
+}
+
+fn decode_strictly(body: &[u8], media: MediaType) -> Result<Decoded, DecodeError> {
     decode_with_budget(body, || match media {
         MediaType::Json => json::decode(body),
         MediaType::Yaml => yaml::decode(body),

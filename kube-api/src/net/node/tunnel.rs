@@ -10,8 +10,8 @@ use tokio_tungstenite::tungstenite::{Message, Utf8Bytes};
 
 use super::relay::linger;
 
-/// The maximum size of a WebSocket message from the client, in bytes. Equal to the maximum SPDY frame size.
-const MAX_MESSAGE_BYTES: usize = 1 << 24;
+/// The maximum size of a WebSocket message from the client, in bytes, as upstream.
+const MAX_MESSAGE_BYTES: usize = 32 << 20;
 /// The read buffer size for one WebSocket message to the client, in bytes.
 const CHUNK_SIZE: usize = 32 << 10;
 

@@ -45,12 +45,15 @@ pub(super) fn http(config: &ServeConfig) -> auto::Builder<Http2StreamExecutor> {
     const RECEIVE_WINDOWS: (u32, u32) = (256 * 1024, 1024 * 1024);
     /// The maximum bytes buffered per stream for a client that is not reading.
     const MAX_SEND_BUFFER: usize = 64 * 1024;
+    /// The maximum number of HTTP/1.1 headers. hyper's default of 100 is too low, since an impersonating proxy
+    /// sends one for each of the user's groups.
+    const MAX_HEADERS: usize = 2_000;
     let mut http = auto::Builder::new(Http2StreamExecutor { stall_timeout: config.idle_timeout });
     let max_header_bytes = config.max_header_bytes.max(8 * 1024);
     // `ConnectionState::idle_timeout` enforces the header timeout, because hyper's would also count the idle
     // time between requests.
     let http1 = &mut http.http1();
-    http1.timer(TokioTimer::new()).header_read_timeout(None);
+    http1.timer(TokioTimer::new()).header_read_timeout(None).max_headers(MAX_HEADERS);
     http1.max_buf_size(usize::try_from(max_header_bytes).unwrap_or(usize::MAX));
     http.http2()
         .timer(TokioTimer::new())

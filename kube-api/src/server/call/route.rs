@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::StreamExt;
-use http::header::UPGRADE;
 use http::{HeaderValue, Response};
 use http_body_util::{BodyExt, Limited};
 use kube_api_http::body::Body;
@@ -12,7 +11,7 @@ use kube_api_http::request::{NegotiatedEncoding, SupportedEncodings, Verb};
 use kube_api_schema::error::{Error, Result};
 
 use super::{ApiRequest, ApiServerState, IncomingRequest, RequestBody, timed_out};
-use crate::server::websocket::{WATCHES, WebSocketUpgrade};
+use crate::server::websocket::{self, WATCHES, WebSocketUpgrade};
 use crate::server::{heavy, node};
 
 impl ApiServerState {
@@ -59,11 +58,7 @@ impl ApiServerState {
     }
 
     async fn begin_watch(&self, mut call: ApiRequest) -> Result<Response<Body>> {
-        let wants_socket = call
-            .parts
-            .headers
-            .get(UPGRADE)
-            .is_some_and(|to| to.as_bytes().eq_ignore_ascii_case(b"websocket"));
+        let wants_socket = websocket::is_requested(&call.parts.headers);
         let socket = wants_socket.then(|| WebSocketUpgrade::take(&mut call.parts, WATCHES)).transpose()?;
         let response = self.shutdown.end_if_shut_down(self.dispatch(&mut call, Bytes::new()).await?);
         Ok(match socket.filter(|_| response.status().is_success()) {

@@ -24,17 +24,7 @@ pub(super) fn kubelet_path(info: &RequestInfo, pod: &Value, query: &QueryParams<
     match info.subresource.as_str() {
         "log" => {
             validate_log_options(name, query)?;
-            let names = [
-                "follow",
-                "previous",
-                "sinceSeconds",
-                "sinceTime",
-                "timestamps",
-                "tailLines",
-                "limitBytes",
-                "stream",
-            ];
-            Ok(with_query(format!("/containerLogs/{namespace}/{name}/{container}"), query, &names))
+            Ok(with_log_options(format!("/containerLogs/{namespace}/{name}/{container}"), query))
         }
         session => {
             if session == "exec" && query.get("command").is_none() {
@@ -81,16 +71,19 @@ fn validate_log_options(pod: &str, query: &QueryParams<'_>) -> Result<()> {
     })
 }
 
-fn with_query(mut path: String, query: &QueryParams<'_>, names: &[&str]) -> String {
+/// Appends the log options. Booleans are sent in canonical form, since clients also write `True`.
+fn with_log_options(mut path: String, query: &QueryParams<'_>) -> String {
+    let flags = ["follow", "previous", "timestamps"].map(|name| (name, query.flag(name).then_some("true")));
+    let values = ["sinceSeconds", "sinceTime", "tailLines", "limitBytes", "stream"]
+        .map(|name| (name, query.get(name)));
     let mut separator = '?';
-    for name in names {
-        for value in query.all(name) {
-            path.push(separator);
-            path.push_str(name);
-            path.push('=');
-            path.extend(url::escape(value));
-            separator = '&';
-        }
+    for (name, value) in flags.into_iter().chain(values) {
+        let Some(value) = value else { continue };
+        path.push(separator);
+        path.push_str(name);
+        path.push('=');
+        path.extend(url::escape(value));
+        separator = '&';
     }
     path
 }
@@ -143,6 +136,7 @@ mod tests {
             ("portforward", "", "/portForward/n/p"),
             ("portforward", "ports=80%2C443&ports=8080", "/portForward/n/p?port=80%2C443%2C8080"),
             ("log", "follow=true&tailLines=5&other=x", "/containerLogs/n/p/c?follow=true&tailLines=5"),
+            ("log", "timestamps=True&previous=False", "/containerLogs/n/p/c?timestamps=true"),
             ("attach", "stdin=true&tty=true", "/attach/n/p/c?input=1&tty=1"),
             ("exec", "command=a%20b&command=-c&stdout=1", "/exec/n/p/c?output=1&command=a%20b&command=-c"),
         ];

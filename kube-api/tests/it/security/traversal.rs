@@ -126,7 +126,7 @@ async fn security_object_names_cannot_traverse_store_keys() {
     admin.post(&format!("{CORE}/configmaps"), data.clone()).await.ok();
     admin.post(&format!("{CORE}/secrets"), json!({"metadata": {"name": "a"}})).await.ok();
     let before = keys(&store).await;
-    let long = "x".repeat(254);
+    let long = "x".repeat(4097);
     for part in
         ["..", ".", "%2e%2e", "a%2f..%2f..%2fsecrets", "..%2fsecrets%2fa", "%00", "a%00", "%ff", "%", &long]
     {

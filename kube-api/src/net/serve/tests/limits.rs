@@ -231,6 +231,16 @@ async fn security_unread_short_response_is_aborted() {
 }
 
 #[tokio::test]
+async fn http1_request_may_have_many_headers() {
+    let server = ServerFixture::start(ServeConfig::default()).await;
+    let mut request = request("/", 0);
+    for group in 0..1_000_u32 {
+        request.headers_mut().append("impersonate-group", group.into());
+    }
+    assert_eq!(server.http1().await.send_request(request).await.unwrap().status(), http::StatusCode::OK);
+}
+
+#[tokio::test]
 async fn security_header_size_limit_allows_large_rejects_oversized() {
     let server = ServerFixture::start(ServeConfig::default()).await;
     let (long, oversized) = (900 * 1024, 1200 * 1024);
