@@ -27,6 +27,15 @@ pub enum Error {
     /// A quantity such as `100m` or `1Gi` is malformed; the object that holds it is at fault.
     #[error("invalid quantity {0:?}")]
     Quantity(String),
+    /// An API server would reject the object, or admission needs a class that is unknown; correct the object, or
+    /// supply the class.
+    #[error("{object} is rejected: {reason}")]
+    Rejected {
+        /// The object's kind and name.
+        object: String,
+        /// The cause.
+        reason: String,
+    },
     /// The object no longer exists; do not retry.
     #[error("{0} no longer exists")]
     Gone(String),
@@ -59,12 +68,18 @@ pub enum Error {
         reason: String,
     },
     /// An API request failed; retry later.
+    #[cfg(feature = "driver")]
     #[error("API request failed")]
     Api(#[source] Box<kube::Error>),
 }
 
 impl Error {
+    pub(crate) fn rejected(kind: &str, name: &str, reason: impl Into<String>) -> Self {
+        Self::Rejected { object: format!("{kind} {name:?}"), reason: reason.into() }
+    }
+
     /// Classifies a client error for the named `object` as [`Error::Gone`], [`Error::Conflict`] or [`Error::Api`].
+    #[cfg(feature = "driver")]
     pub(crate) fn from_api(object: &str, error: kube::Error) -> Self {
         match &error {
             kube::Error::Api(status) if status.code == 404 => Self::Gone(object.to_owned()),

@@ -9,7 +9,7 @@
 //! caller. The crate never talks to kubelets or to the store.
 //!
 //! # Why is this pod pending?
-//! A complete program, after `cargo add kube-sched fastrand serde_json` and `cargo add k8s-openapi --features v1_35`:
+//! A complete program, after `cargo add kube-sched fastrand serde_json` and `cargo add k8s-openapi --features v1_37`:
 //! ```
 //! use k8s_openapi::api::core::v1::{Node, Pod};
 //! use kube_sched::{PodInfo, Snapshot, framework::Profile, schedule};
@@ -39,6 +39,33 @@
 //!     Ok(())
 //! }
 //! ```
+//!
+//! # Objects that no API server has stored
+//! Objects from manifests, templates or code get the defaults and admission changes that scheduling depends on, so
+//! the decision is the one that a cluster would make:
+//!
+//! | Object | Change |
+//! |---|---|
+//! | Pod | requests from limits, pod-level requests, host ports with `hostNetwork`, the priority of the system classes, the default tolerations |
+//! | Pod, with a [`PodAdmission`] | the effects of PriorityClasses, RuntimeClasses and LimitRanges; a pod that names an unknown class is an [`Error::Rejected`] |
+//! | Node | `allocatable` from `capacity` |
+//! | Namespace | the label `kubernetes.io/metadata.name`, also if the snapshot lacks the namespace |
+//! | PersistentVolumeClaim | the default StorageClass |
+//! | ResourceClaim | the device count |
+//! | all | the namespace `default`, and a unique name for `generateName`; a pod or node without any name is an [`Error::Rejected`] |
+//!
+//! A pod with scheduling gates is not placed. An object with a `resourceVersion` counts as stored, and is not admitted
+//! again.
+//!
+//! Objects are not validated in full, and no quota, admission policy or webhook applies. The work of kubelets and
+//! controllers is not simulated: a node has only the labels and taints that you give it, and a PV needs its
+//! `status.phase`. A pod gets its node's zone and region labels in [`Snapshot::from_objects`], but not when it is assumed.
+//!
+//! # Features
+//! | Cargo feature | Enables |
+//! |---|---|
+//! | `driver` (default) | [`Scheduler`], the PreBind and Bind extension points, extenders and metrics. Without it, the crate depends on no HTTP client and no kube-rs crate. |
+//! | `testing` | The `testing` module |
 //!
 //! # Memory
 //! A snapshot takes 1.1 KB per node with two labels. A pod takes 0.6 KB if it shares a [template](PodTemplate) with
@@ -78,18 +105,31 @@
 //! - [`terms`]: pod affinity terms and topology spread constraints
 //! - `testing` (feature `testing`): test fixtures, and the workloads of upstream's scheduler_perf
 
+#![cfg_attr(
+    not(feature = "driver"),
+    allow(
+        dead_code,
+        unused_imports,
+        reason = "some of the core serves only the driver; the default build checks it"
+    )
+)]
+
+mod admission;
 mod config;
+#[cfg(feature = "driver")]
 mod driver;
 mod error;
 mod extender;
 mod field_error;
 pub mod framework;
+#[cfg(feature = "driver")]
 mod metrics;
 mod node;
 mod phase;
 pub mod plugins;
 mod pod;
 pub mod queue;
+#[cfg(feature = "driver")]
 mod request;
 pub mod resources;
 pub mod schedule;
@@ -107,12 +147,18 @@ pub use self::EquivalenceCache as Reuse;
 #[doc(hidden)]
 #[deprecated(note = "renamed to `FieldError`")]
 pub use self::FieldError as Complaint;
+pub use admission::PodAdmission;
 pub use config::{ClientConnection, Config, LeaderElection, Settings};
+#[cfg(feature = "driver")]
 pub use driver::{Scheduler, WaitingPod, WaitingPods};
 pub use error::Error;
-pub use extender::{Extender, ExtenderConfig, ExtenderTls};
+#[cfg(feature = "driver")]
+pub use extender::Extender;
+pub use extender::{ExtenderConfig, ExtenderTls};
 pub use field_error::FieldError;
+#[cfg(feature = "driver")]
 pub use kube_ctrl_informer::Clock;
+#[cfg(feature = "driver")]
 pub use metrics::Metrics;
 pub use node::NodeInfo;
 pub use phase::Phase;
@@ -120,6 +166,11 @@ pub use pod::{HostPort, PodInfo};
 pub use schedule::{Decision, EquivalenceCache, Outcome, schedule};
 pub use shared::PodTemplate;
 pub use snapshot::{NodeId, Snapshot};
+
+// Dependencies whose types appear in the API.
+#[cfg(feature = "driver")]
+pub use {async_trait::async_trait, futures, kube, prometheus_client, tokio_util};
+pub use {fastrand, jiff, k8s_openapi, serde_json};
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

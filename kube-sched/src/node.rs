@@ -7,6 +7,7 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::{Node, Taint};
 
 use crate::Error;
+use crate::admission::require_name;
 use crate::resources::Resources;
 use crate::shared::NameInterner;
 
@@ -31,10 +32,11 @@ pub struct NodeInfo {
 }
 
 impl NodeInfo {
-    /// Parses a node.
+    /// Parses a node. Its `allocatable` defaults to its `capacity`.
     ///
     /// # Errors
-    /// [`Error::Quantity`] when an allocatable quantity is malformed.
+    /// [`Error::Quantity`] when an allocatable quantity is malformed, and [`Error::Rejected`] when the node has neither
+    /// `name` nor `generateName`.
     pub fn parse(node: &Node) -> Result<Self, Error> {
         Self::parse_interned(node, &mut NameInterner::default())
     }
@@ -43,12 +45,14 @@ impl NodeInfo {
     pub(crate) fn parse_interned(node: &Node, names: &mut NameInterner) -> Result<Self, Error> {
         let spec = node.spec.as_ref();
         let status = node.status.as_ref();
-        let allocatable = status.and_then(|s| s.allocatable.as_ref()).map(Resources::parse).transpose()?;
+        let allocatable = status.and_then(|s| s.allocatable.as_ref()).filter(|list| !list.is_empty());
+        let allocatable =
+            allocatable.or_else(|| status?.capacity.as_ref()).map(Resources::parse).transpose()?;
         let images = status.and_then(|s| s.images.as_deref()).unwrap_or_default();
         let declared = status.and_then(|s| s.declared_features.as_deref()).unwrap_or_default();
         Ok(Self {
             declared_features: declared.iter().map(|feature| names.intern(feature)).collect(),
-            name: node.metadata.name.as_deref().unwrap_or_default().into(),
+            name: require_name("Node", &node.metadata)?.into(),
             labels: node.metadata.labels.clone().unwrap_or_default(),
             taints: spec.and_then(|s| s.taints.clone()).unwrap_or_default(),
             allocatable: allocatable.unwrap_or_default(),
@@ -81,7 +85,8 @@ mod tests {
     fn image_names_are_normalized_and_interned() {
         let mut names = NameInterner::default();
         let mut image = |name: &str| {
-            let node = json!({"status": {"images": [{"names": [name], "sizeBytes": 7}]}});
+            let node =
+                json!({"metadata": {"name": "n"}, "status": {"images": [{"names": [name], "sizeBytes": 7}]}});
             let node = NodeInfo::parse_interned(&from_value(node).unwrap(), &mut names).unwrap();
             node.images.into_iter().next().unwrap()
         };

@@ -9,8 +9,9 @@ use k8s_openapi::api::core::v1::{Pod, PodSpec, PodStatus, Toleration};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use crate::Error;
+use crate::admission::ensure_admitted;
 use crate::phase::Phase;
-use crate::resources::{Amounts, Resources, effective_requests, nonzero_requests};
+use crate::resources::{Amounts, Resources, nonzero_requests_of_defaulted, requests_of_defaulted};
 use crate::shared::{PodTemplate, TemplateInterner, remove_token_volume};
 use crate::terms::PodTerms;
 
@@ -87,19 +88,21 @@ impl fmt::Debug for PodInfo {
 }
 
 impl PodInfo {
-    /// Parses a pod.
+    /// Parses a pod. One that [no API server has stored](crate#objects-that-no-api-server-has-stored) is defaulted and
+    /// admitted first.
     ///
     /// # Errors
-    /// [`Error::Quantity`] when one of its quantities is malformed.
+    /// [`Error::Quantity`] when one of its quantities is malformed, and [`Error::Rejected`] as from
+    /// [`PodAdmission::admit`](crate::PodAdmission::admit).
     pub fn parse(object: Pod) -> Result<Self, Error> {
-        Self::parse_interned(object, &mut TemplateInterner::default())
+        Self::parse_interned(ensure_admitted(object)?, &mut TemplateInterner::default())
     }
 
-    /// Parses a pod, sharing its spec and common metadata with identical pods that were parsed through the
+    /// Parses an admitted pod, sharing its spec and common metadata with identical pods that were parsed through the
     /// interner `templates`.
     pub(crate) fn parse_interned(mut object: Pod, templates: &mut TemplateInterner) -> Result<Self, Error> {
-        let mut requests = effective_requests(&object)?;
-        let nonzero = nonzero_requests(&object)?.base;
+        let mut requests = requests_of_defaulted(&object)?;
+        let nonzero = nonzero_requests_of_defaulted(&object)?.base;
         requests.base.pods = 1;
         requests.extended.retain(|(_, amount)| *amount != 0);
         let metadata = &mut object.metadata;

@@ -32,7 +32,7 @@ k8s_openapi::k8s_if_ge_1_36! {
     /// A Workload of `scheduling.k8s.io/v1alpha1`, reduced to the fields that the scheduler reads.
     #[derive(Debug, Clone, serde::Deserialize)]
     pub struct Workload {
-        pub(crate) metadata: kube::api::ObjectMeta,
+        pub(crate) metadata: k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta,
         pub(crate) spec: WorkloadSpec,
     }
 

@@ -323,7 +323,7 @@ impl SchedulerCore {
         let ProfileWithCache { profile, reuse, evaluations } = profile_state(&mut self.profiles, pod)?;
         let start = Instant::now();
         let mut timer = self.sampling.timer(&self.metrics, &profile.scheduler_name, evaluations);
-        let decision = reuse.schedule_observed(&self.snapshot, pod, profile, &mut self.rng, &mut timer);
+        let decision = reuse.schedule_dequeued(&self.snapshot, pod, profile, &mut self.rng, &mut timer);
         self.metrics.record_algorithm_duration(start.elapsed());
         Some(decision)
     }

@@ -163,14 +163,12 @@ pub(super) fn namespace(
     namespace: Option<Namespace>,
 ) -> Option<ClusterEvent> {
     let labels = namespace.map(|namespace| namespace.metadata.labels.unwrap_or_default());
-    if snapshot.namespace_labels(name).map(|known| &**known) == labels.as_ref() {
-        return None;
-    }
+    let before = snapshot.namespace_labels(name).cloned();
     match labels {
         Some(labels) => snapshot.upsert_namespace(name, labels),
         None => snapshot.remove_namespace(name),
     }
-    Some(ClusterEvent::Unknown)
+    (snapshot.namespace_labels(name) != before.as_ref()).then_some(ClusterEvent::Unknown)
 }
 
 pub(super) fn budget(

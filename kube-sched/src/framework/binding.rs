@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+#[cfg(feature = "driver")]
 use async_trait::async_trait;
+#[cfg(feature = "driver")]
 use kube::Client;
 
 use super::Status;
@@ -64,6 +66,7 @@ pub trait Permit: Send + Sync {
 }
 
 /// The PreBind extension point: prepares the node, for example by attaching volumes.
+#[cfg(feature = "driver")]
 #[doc(alias = "PreBindPlugin")]
 #[async_trait]
 pub trait PreBind: Send + Sync {
@@ -75,6 +78,7 @@ pub trait PreBind: Send + Sync {
 }
 
 /// The Bind extension point: binds a pod to its node.
+#[cfg(feature = "driver")]
 #[doc(alias = "BindPlugin")]
 #[async_trait]
 pub trait Bind: Send + Sync {

@@ -17,6 +17,8 @@
 //! | PreBind, Bind, PostBind | [`PreBind`], [`Bind`], [`PostBind`] (the only ones in the asynchronous binding cycle) |
 //! | EventsToRegister, QueueingHintFn | [`QueueingHints`] |
 
+#[cfg(not(feature = "driver"))]
+mod bind_markers;
 mod binding;
 mod event;
 mod filter;
@@ -41,7 +43,11 @@ pub use self::PluginCache as Memo;
 #[doc(hidden)]
 #[deprecated(note = "renamed to `ResultDependencies`")]
 pub use self::ResultDependencies as Reach;
-pub use binding::{Bind, Binding, Permit, PermitDecision, PostBind, PreBind, Reserve};
+#[cfg(not(feature = "driver"))]
+pub use bind_markers::{Bind, PreBind};
+#[cfg(feature = "driver")]
+pub use binding::{Bind, PreBind};
+pub use binding::{Binding, Permit, PermitDecision, PostBind, Reserve};
 pub(crate) use event::POD_ADDED;
 pub use event::{ClusterEvent, EventKind};
 pub use filter::{

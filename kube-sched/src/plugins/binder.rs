@@ -1,11 +1,14 @@
 //! The `DefaultBinder` plugin, which binds pods through the API server.
 
+#[cfg(feature = "driver")]
 use async_trait::async_trait;
+#[cfg(feature = "driver")]
 use kube::Client;
 use serde_json::json;
 
 use crate::Error;
 use crate::framework::{Bind, Binding, Plugin};
+#[cfg(feature = "driver")]
 use crate::request::UntypedApi;
 
 /// Posts a `Binding` to the pod's `binding` subresource.
@@ -25,6 +28,7 @@ impl Plugin for DefaultBinder {
     crate::takes_part!(Bind);
 }
 
+#[cfg(feature = "driver")]
 #[async_trait]
 impl Bind for DefaultBinder {
     async fn bind(&self, client: &Client, binding: &Binding<'_>) -> Result<bool, Error> {

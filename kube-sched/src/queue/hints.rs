@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use tokio::time::Instant;
 
 use crate::framework::{ClusterEvent, Hint};
+#[cfg(feature = "driver")]
 use crate::metrics::Metrics;
 
 /// One out of this many hints is timed: most cost less than two clock reads.
@@ -13,16 +14,19 @@ const HINT_SAMPLE_INTERVAL: u32 = 10;
 /// Times queueing hints, if metrics are configured.
 #[derive(Debug, Default)]
 pub(super) struct QueueingHintTimer {
+    #[cfg(feature = "driver")]
     metrics: Option<Metrics>,
     calls: AtomicU32,
 }
 
 impl QueueingHintTimer {
+    #[cfg(feature = "driver")]
     pub(super) fn new(metrics: Metrics) -> Self {
         Self { metrics: Some(metrics), calls: AtomicU32::default() }
     }
 
     /// Runs a plugin's queueing hint for an event, and records its latency if it is sampled.
+    #[cfg(feature = "driver")]
     pub(super) fn time(
         &self,
         plugin: &'static str,
@@ -41,5 +45,10 @@ impl QueueingHintTimer {
         let result = hint();
         metrics.record_queueing_hint(plugin, event.label(), result, start.elapsed());
         result
+    }
+
+    #[cfg(not(feature = "driver"))]
+    pub(super) fn time(&self, _: &'static str, _: &ClusterEvent, hint: impl FnOnce() -> Hint) -> Hint {
+        hint()
     }
 }

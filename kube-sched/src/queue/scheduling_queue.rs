@@ -11,6 +11,7 @@ use super::queued_pod::ActiveQueueEntry;
 use super::rejections::{Rejection, UnschedulablePodCounts};
 use super::{QueueArrival, QueueConfig, QueuedPod};
 use crate::framework::{ClusterEvent, EventKind, Hint, POD_ADDED, Profile};
+#[cfg(feature = "driver")]
 use crate::metrics::Metrics;
 use crate::pod::PodInfo;
 use crate::snapshot::GateView;
@@ -136,6 +137,7 @@ impl SchedulingQueue {
     }
 
     /// Records the latency of queueing hints in `metrics`.
+    #[cfg(feature = "driver")]
     pub(crate) fn with_metrics(self, metrics: Metrics) -> Self {
         Self { hints: QueueingHintTimer::new(metrics), ..self }
     }

@@ -7,5 +7,7 @@ mod requests;
 pub use amounts::{Amounts, Resources};
 pub(crate) use amounts::{add_extended, amount_of};
 pub use quantity::{milli_value, value};
-pub(crate) use requests::nonzero_requests_of_containers;
 pub use requests::{effective_requests, nonzero_requests};
+pub(crate) use requests::{
+    nonzero_requests_of_containers, nonzero_requests_of_defaulted, requests_of_defaulted,
+};

@@ -1,6 +1,7 @@
 //! A pod's effective resource requests, from its containers, init containers, sidecars, pod-level requests,
 //! overhead and in-place resizes.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod, PodSpec};
@@ -9,6 +10,7 @@ use kube_api_values::totals::{PodResourceTotal, ResourceRequirement, is_shared};
 
 use super::Resources;
 use crate::Error;
+use crate::admission::{default_pod_spec, is_stored};
 
 /// The CPU that scoring assumes for a container without a CPU request, in millicores.
 const DEFAULT_MILLI_CPU: i64 = 100;
@@ -24,12 +26,25 @@ type DefaultRequests = &'static [(&'static str, i64)];
 /// The effective requests of a pod, as used by filters.
 ///
 /// Container and sidecar requests are summed; regular init containers raise the sum to their peak; pod-level
-/// requests replace the sum for the resources that they specify; overhead is added last.
+/// requests replace the sum for the resources that they specify; overhead is added last. A limit without
+/// a request counts as the request.
 ///
 /// # Errors
 /// [`Error::Quantity`] when a quantity of the pod is malformed.
 pub fn effective_requests(pod: &Pod) -> Result<Resources, Error> {
+    requests_of_defaulted(&defaulted(pod))
+}
+
+pub(crate) fn requests_of_defaulted(pod: &Pod) -> Result<Resources, Error> {
     total(pod, &[])
+}
+
+fn defaulted(pod: &Pod) -> Cow<'_, Pod> {
+    let mut pod = Cow::Borrowed(pod);
+    if !is_stored(&pod.metadata) {
+        pod.to_mut().spec.iter_mut().for_each(default_pod_spec);
+    }
+    pod
 }
 
 /// The [`effective_requests`] of a pod, with a small default for each container that requests no CPU or memory. An
@@ -39,6 +54,10 @@ pub fn effective_requests(pod: &Pod) -> Result<Resources, Error> {
 /// # Errors
 /// [`Error::Quantity`] when a quantity of the pod is malformed.
 pub fn nonzero_requests(pod: &Pod) -> Result<Resources, Error> {
+    nonzero_requests_of_defaulted(&defaulted(pod))
+}
+
+pub(crate) fn nonzero_requests_of_defaulted(pod: &Pod) -> Result<Resources, Error> {
     let Some(spec) = &pod.spec else {
         return Ok(Resources::default());
     };

@@ -18,10 +18,24 @@ use crate::snapshot::{NodeId, Snapshot};
 /// The cycle reads only its arguments and mutates only `rng`, so the same arguments give the same decision.
 /// The search starts at a random node and stops once enough feasible nodes are found; ties are broken at
 /// random. The result cache [`EquivalenceCache`] gives the same decisions faster for many equivalent pods.
+///
+/// A pod that a PreEnqueue plugin holds back, such as one with scheduling gates, is unschedulable, with that plugin
+/// in [`Decision::refused_pod`].
 #[doc(alias = "schedulePod")]
 #[must_use]
 pub fn schedule(snapshot: &Snapshot, pod: &PodInfo, profile: &Profile, rng: &mut Rng) -> Decision {
-    decide(snapshot, pod, profile, rng, None, &mut ObserverHandle::new(&mut ()))
+    run_pre_enqueue(snapshot, pod, profile)
+        .unwrap_or_else(|| decide(snapshot, pod, profile, rng, None, &mut ObserverHandle::new(&mut ())))
+}
+
+/// Runs the PreEnqueue plugins for a caller without a scheduling queue, and returns the decision if the pod is gated.
+pub(super) fn run_pre_enqueue(snapshot: &Snapshot, pod: &PodInfo, profile: &Profile) -> Option<Decision> {
+    let view = snapshot.gate_view();
+    let refusal = profile.plugins.iter().map(|enabled| &enabled.plugin).find_map(|plugin| {
+        let status = plugin.as_pre_enqueue()?.pre_enqueue(pod, &view).err()?;
+        Some((plugin.name(), status))
+    })?;
+    Some(Decision { refused_pod: Some(refusal), ..Decision::new(snapshot.node_count()) })
 }
 
 pub(super) fn decide<O: Observer + ?Sized>(

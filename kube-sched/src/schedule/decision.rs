@@ -17,7 +17,7 @@ pub struct Decision {
     pub outcome: Outcome,
     /// The number of nodes in the cluster.
     pub total_nodes: usize,
-    /// The PreFilter plugin that rejected the pod for all nodes, if any, and its status.
+    /// The PreEnqueue or PreFilter plugin that rejected the pod for all nodes, if any, and its status.
     pub refused_pod: Option<(&'static str, Status)>,
     /// The PreFilter plugins that narrowed the set of nodes.
     pub narrowed_by: Vec<&'static str>,

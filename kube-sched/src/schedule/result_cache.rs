@@ -89,6 +89,19 @@ impl EquivalenceCache {
         rng: &mut Rng,
         observer: &mut (impl Observer + ?Sized),
     ) -> Decision {
+        super::cycle::run_pre_enqueue(snapshot, pod, profile)
+            .unwrap_or_else(|| self.schedule_dequeued(snapshot, pod, profile, rng, observer))
+    }
+
+    /// Schedules a pod from the scheduling queue, which has run the PreEnqueue plugins.
+    pub(crate) fn schedule_dequeued(
+        &mut self,
+        snapshot: &Snapshot,
+        pod: &PodInfo,
+        profile: &Profile,
+        rng: &mut Rng,
+        observer: &mut (impl Observer + ?Sized),
+    ) -> Decision {
         self.prepare(snapshot, pod, profile);
         decide(snapshot, pod, profile, rng, Some(self), &mut ObserverHandle::new(observer))
     }

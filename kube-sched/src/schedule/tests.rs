@@ -214,7 +214,7 @@ proptest! {
             let spec = match kind {
                 2 => json!({"affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [
                     {"labelSelector": {}, "topologyKey": "host", "namespaceSelector": {}}]}}}),
-                3 => json!({"priorityClassName": "high", "tolerations": [{"operator": "Exists"}]}),
+                3 => json!({"priorityClassName": "high", "priority": 0, "tolerations": [{"operator": "Exists"}]}),
                 _ => json!({}),
             };
             for i in 0..*run {

@@ -1,6 +1,5 @@
 //! PodDisruptionBudgets (PDBs) in the snapshot, for preemption.
 
-use kube_ctrl_informer::Field;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -27,10 +26,11 @@ impl DisruptionBudget {
     pub fn parse(budget: &PodDisruptionBudget) -> Self {
         let selector = budget.spec.as_ref().and_then(|spec| spec.selector.as_ref());
         let status = budget.status.as_ref();
+        let allowed = status.and_then(|status| Option::<&i32>::from(&status.disruptions_allowed));
         let disrupted = status.and_then(|status| status.disrupted_pods.as_ref());
         Self {
             query: LabelQuery::parse(selector).filter(|query| !query.is_empty()),
-            allowed: status.map_or(0, |status| status.disruptions_allowed.value().into()),
+            allowed: allowed.copied().unwrap_or_default().into(),
             disrupted: disrupted.into_iter().flatten().map(|(name, _)| name.clone()).collect(),
         }
     }

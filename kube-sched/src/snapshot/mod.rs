@@ -33,6 +33,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use k8s_openapi::api::core::v1::{Node, Pod};
 
 use crate::Error;
+use crate::admission::{copy_topology_labels, ensure_admitted, is_stored};
 use crate::node::NodeInfo;
 use crate::pod::{HostPort, PodInfo};
 use crate::resources::Amounts;
@@ -67,7 +68,9 @@ pub use devices::{
     Counters, Device, DeviceAttributeMap, DeviceAttributeValue, DeviceFacts, DeviceId, DeviceNodeAccess,
     DevicePlan, Devices, PlannedClaim, Pool, PoolId, Slice,
 };
-pub(crate) use devices::{ResourceClaimChange, allocation, claim_key, node_selector_matches};
+pub(crate) use devices::{
+    ResourceClaimChange, allocation, claim_key, class_spec, device_claim, node_selector_matches,
+};
 pub use gangs::{GangKey, Gangs, GateView};
 pub use nodes::TaintSet;
 pub(crate) use pods::DryRunUpdateScope;
@@ -181,7 +184,8 @@ impl Snapshot {
     /// Builds a snapshot of `nodes` and of those `pods` that are bound and not finished.
     ///
     /// # Errors
-    /// [`Error::Quantity`] when an object has a malformed quantity.
+    /// [`Error::Quantity`] when an object has a malformed quantity, and [`Error::Rejected`] as from
+    /// [`NodeInfo::parse`] and [`PodInfo::parse`], or when an object without a `resourceVersion` repeats a name.
     pub fn from_objects<'a>(
         nodes: impl IntoIterator<Item = &'a Node>,
         pods: impl IntoIterator<Item = &'a Pod>,
@@ -189,10 +193,22 @@ impl Snapshot {
         let mut snapshot = Self::new();
         let mut interners = Interners::default();
         for node in nodes {
-            snapshot.upsert_node(Arc::new(NodeInfo::parse_interned(node, &mut interners.names)?));
+            let info = NodeInfo::parse_interned(node, &mut interners.names)?;
+            if !is_stored(&node.metadata) && snapshot.node(&info.name).is_some() {
+                return Err(Error::rejected("Node", &info.name, "it already exists"));
+            }
+            snapshot.upsert_node(Arc::new(info));
         }
         for pod in pods {
-            snapshot.upsert_pod(Arc::new(PodInfo::parse_interned(pod.clone(), &mut interners.templates)?));
+            let (mut pod, is_new) = (ensure_admitted(pod.clone())?, !is_stored(&pod.metadata));
+            if is_new {
+                copy_topology_labels(&mut pod, &snapshot);
+            }
+            let info = PodInfo::parse_interned(pod, &mut interners.templates)?;
+            if is_new && snapshot.pod(&info.key).is_some() {
+                return Err(Error::rejected("Pod", &info.key, "it already exists"));
+            }
+            snapshot.upsert_pod(Arc::new(info));
         }
         Ok(snapshot)
     }

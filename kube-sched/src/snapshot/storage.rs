@@ -1,5 +1,6 @@
 //! The storage objects that the volume plugins read.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use k8s_openapi::api::core::v1::{NodeSelector, ObjectReference, PersistentVolume
 use k8s_openapi::api::storage::v1::{CSIDriver, CSINode, CSIStorageCapacity, StorageClass};
 
 use super::Snapshot;
+use crate::admission::{default_name, default_namespaced_name, is_stored};
 use crate::resources::value;
 use crate::selector::term_matches;
 
@@ -17,6 +19,9 @@ const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
 pub(crate) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 /// The deprecated annotation for the StorageClass of a PVC or PV, which predates `storageClassName`.
 const BETA_STORAGE_CLASS: &str = "volume.beta.kubernetes.io/storage-class";
+/// The annotations that mark a StorageClass as the default.
+const DEFAULT_CLASS: [&str; 2] =
+    ["storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class"];
 
 /// A parsed PersistentVolumeClaim (PVC).
 #[doc(alias("PersistentVolumeClaim", "PVC"))]
@@ -59,6 +64,19 @@ impl Claim {
             size: requests.and_then(|r| r.get("storage")).and_then(|q| value(&q.0).ok()).unwrap_or_default(),
             object,
         }
+    }
+
+    fn needs_default_class(&self) -> bool {
+        let PersistentVolumeClaim { metadata, spec, .. } = &*self.object;
+        !is_stored(metadata)
+            && spec.as_ref().is_some_and(|spec| spec.storage_class_name.is_none())
+            && metadata.annotations.as_ref().is_none_or(|all| !all.contains_key(BETA_STORAGE_CLASS))
+    }
+
+    fn set_class(&mut self, class: &str) {
+        class.clone_into(&mut self.class);
+        Arc::make_mut(&mut self.object).spec.get_or_insert_default().storage_class_name =
+            Some(class.to_owned());
     }
 
     /// The PVC's name.
@@ -181,9 +199,16 @@ impl fmt::Debug for Storage {
 }
 
 impl Storage {
-    /// Adds or replaces a PVC.
-    pub fn upsert_claim(&mut self, claim: PersistentVolumeClaim) {
-        let claim = Claim::parse(Arc::new(claim));
+    /// Adds or replaces a PVC. One without a `resourceVersion` and a StorageClass gets the default class, even if that is
+    /// added later.
+    pub fn upsert_claim(&mut self, mut claim: PersistentVolumeClaim) {
+        default_namespaced_name(&mut claim.metadata);
+        let mut claim = Claim::parse(Arc::new(claim));
+        if claim.needs_default_class()
+            && let Some(class) = self.default_class()
+        {
+            claim.set_class(class);
+        }
         self.claims.insert(Arc::clone(&claim.key), claim);
     }
 
@@ -193,7 +218,8 @@ impl Storage {
     }
 
     /// Adds or replaces a PV.
-    pub fn upsert_volume(&mut self, volume: PersistentVolume) {
+    pub fn upsert_volume(&mut self, mut volume: PersistentVolume) {
+        default_name(&mut volume.metadata);
         let volume = Volume::parse(Arc::new(volume));
         self.remove_volume(&volume.name.clone());
         self.by_class.entry(volume.class.clone()).or_default().insert(Arc::clone(&volume.name));
@@ -212,8 +238,21 @@ impl Storage {
     }
 
     /// Adds or replaces a StorageClass.
-    pub fn upsert_class(&mut self, class: StorageClass) {
-        self.classes.insert(class.metadata.name.clone().unwrap_or_default(), Arc::new(class));
+    pub fn upsert_class(&mut self, mut class: StorageClass) {
+        default_name(&mut class.metadata);
+        let name = class.metadata.name.clone().unwrap_or_default();
+        if is_default_class(&class) {
+            let classless = self.claims.values_mut().filter(|claim| claim.needs_default_class());
+            classless.for_each(|claim| claim.set_class(&name));
+        }
+        self.classes.insert(name, Arc::new(class));
+    }
+
+    /// Returns the name of the newest default StorageClass; ties go to the first name.
+    fn default_class(&self) -> Option<&str> {
+        let defaults = self.classes.iter().filter(|(_, class)| is_default_class(class));
+        let created = |class: &StorageClass| class.metadata.creation_timestamp.as_ref().map(|time| time.0);
+        defaults.map(|(name, class)| (Reverse(created(class)), name.as_str())).min().map(|(_, name)| name)
     }
 
     /// Removes a StorageClass.
@@ -242,7 +281,8 @@ impl Storage {
     }
 
     /// Adds or replaces a CSIStorageCapacity.
-    pub fn upsert_capacity(&mut self, capacity: CSIStorageCapacity) {
+    pub fn upsert_capacity(&mut self, mut capacity: CSIStorageCapacity) {
+        default_namespaced_name(&mut capacity.metadata);
         let key = namespaced_key(capacity.metadata.namespace.as_deref(), capacity.metadata.name.as_deref());
         self.capacities.insert(key, Arc::new(capacity));
     }
@@ -339,6 +379,11 @@ impl Snapshot {
     pub fn storage_mut(&mut self) -> &mut Storage {
         Arc::make_mut(&mut self.storage)
     }
+}
+
+fn is_default_class(class: &StorageClass) -> bool {
+    let mut annotations = class.metadata.annotations.iter().flatten();
+    annotations.any(|(key, value)| DEFAULT_CLASS.contains(&key.as_str()) && value == "true")
 }
 
 fn namespaced_key(namespace: Option<&str>, name: Option<&str>) -> Arc<str> {

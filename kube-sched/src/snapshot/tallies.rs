@@ -5,6 +5,7 @@
 //! a scheduling cycle reads one vector instead of scanning thousands of pods. An update touches only the
 //! affected counters, which are indexed by a label that their pods must have.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -151,7 +152,11 @@ impl Snapshot {
     /// Whether a query matches an assigned or pending pod.
     pub(crate) fn query_matches(&self, query: &PodQuery, pod: &PodInfo) -> bool {
         let namespace = pod.namespace();
-        let labels = || self.namespaces.get(namespace).map(|labels| &**labels);
+        let implicit = OnceCell::new();
+        let labels = || match self.namespaces.get(namespace) {
+            Some(labels) => Some(&**labels),
+            None => Some(implicit.get_or_init(|| BTreeMap::from([name_label(namespace)]))),
+        };
         !(query.only_staying && pod.is_terminating())
             && query.terms.iter().all(|term| term.matches(namespace, pod.labels(), labels))
     }
@@ -349,8 +354,10 @@ impl Snapshot {
         pods.iter().for_each(|(node, pod, holds)| self.tally_pod(*node, pod, holds, 1));
     }
 
-    /// Adds or replaces a namespace's labels, for matching namespace selectors.
-    pub fn upsert_namespace(&mut self, name: &str, labels: BTreeMap<String, String>) {
+    /// Adds or replaces a namespace's labels, for matching namespace selectors. The label
+    /// `kubernetes.io/metadata.name` is added to them.
+    pub fn upsert_namespace(&mut self, name: &str, mut labels: BTreeMap<String, String>) {
+        labels.extend([name_label(name)]);
         if self.namespaces.get(name).is_none_or(|existing| **existing != labels) {
             self.change_namespace(name, |snapshot| {
                 snapshot.namespaces.insert(name.into(), Arc::new(labels));
@@ -385,4 +392,9 @@ impl Snapshot {
         }
         self.with_recount(&nodes, change);
     }
+}
+
+/// Returns the label that an API server sets on every namespace.
+fn name_label(namespace: &str) -> (String, String) {
+    ("kubernetes.io/metadata.name".to_owned(), namespace.to_owned())
 }

@@ -15,6 +15,7 @@ mod preemption;
 mod related_objects;
 mod sim;
 mod tls;
+mod undefaulted;
 mod volumes;
 
 use std::sync::Arc;

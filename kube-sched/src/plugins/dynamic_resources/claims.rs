@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::PodResourceClaim;
-use k8s_openapi::api::resource::v1::ResourceClaim;
+use k8s_openapi::api::resource::v1::{AllocationResult, DeviceRequestAllocationResult, ResourceClaim};
 
 use crate::pod::PodInfo;
 use crate::snapshot::Devices;
@@ -84,4 +84,16 @@ pub(super) fn pod_claims<'a>(
 pub(super) fn is_reserved_for(claim: &ResourceClaim, pod: &PodInfo) -> bool {
     let reserved = claim.status.as_ref().and_then(|status| status.reserved_for.as_deref());
     reserved.unwrap_or_default().iter().any(|consumer| *consumer.uid == *pod.uid)
+}
+
+pub(super) fn results(allocation: &AllocationResult) -> impl Iterator<Item = &DeviceRequestAllocationResult> {
+    allocation.devices.iter().flat_map(|devices| devices.results.iter().flatten())
+}
+
+/// Whether any allocated device has binding conditions.
+pub(super) fn has_binding_conditions(allocation: Option<&AllocationResult>) -> bool {
+    allocation
+        .into_iter()
+        .flat_map(results)
+        .any(|result| result.binding_conditions.iter().flatten().count() > 0)
 }

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use k8s_openapi::api::resource::v1::{AllocationResult, DeviceRequestAllocationResult, ResourceClaim};
+use k8s_openapi::api::resource::v1::ResourceClaim;
 use kube::Client;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
+use super::claims::{has_binding_conditions, results};
 use super::pre_bind::decode_claim;
 use crate::Error;
 use crate::pod::PodInfo;
@@ -15,18 +16,6 @@ use crate::snapshot::{PlannedClaim, allocation, claim_key};
 
 /// The minimum and maximum interval for polling a claim.
 const POLL_INTERVAL_RANGE: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(5)];
-
-fn results(allocation: &AllocationResult) -> impl Iterator<Item = &DeviceRequestAllocationResult> {
-    allocation.devices.iter().flat_map(|devices| devices.results.iter().flatten())
-}
-
-/// Whether any allocated device has binding conditions.
-pub(super) fn has_binding_conditions(allocation: Option<&AllocationResult>) -> bool {
-    allocation
-        .into_iter()
-        .flat_map(results)
-        .any(|result| result.binding_conditions.iter().flatten().count() > 0)
-}
 
 /// Whether all binding conditions are met. Fails if the claim was deallocated or a binding failure condition
 /// is true.

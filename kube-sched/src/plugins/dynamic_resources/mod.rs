@@ -6,10 +6,12 @@
 mod allocate;
 mod args;
 mod claims;
+#[cfg(feature = "driver")]
 mod conditions;
 mod filter;
 mod hints;
 mod post_filter;
+#[cfg(feature = "driver")]
 mod pre_bind;
 mod pre_filter;
 mod reserve;

@@ -1,12 +1,11 @@
 //! The DRA PreEnqueue and PreFilter: check that the pod's ResourceClaims and their DeviceClasses exist.
 
 use k8s_openapi::api::resource::v1::{DeviceRequest, ResourceClaim};
-use kube_ctrl_informer::Field;
 
 use super::{DynamicResources, claims};
 use crate::framework::{Cycle, FeasibleNodes, PreEnqueue, PreFilter, Status};
 use crate::pod::PodInfo;
-use crate::snapshot::{Devices, GateView, allocation, claim_key};
+use crate::snapshot::{Devices, GateView, allocation, claim_key, device_claim};
 
 impl PreEnqueue for DynamicResources {
     fn pre_enqueue(&self, pod: &PodInfo, view: &GateView) -> Result<(), Status> {
@@ -33,12 +32,7 @@ fn check_allocatable(claim: &ResourceClaim, devices: &Devices) -> Result<(), Sta
         let reason = format!("resource claim {key} is in the process of being allocated");
         return Err(Status::unresolvable(reason));
     }
-    let requests = claim
-        .spec
-        .given()
-        .into_iter()
-        .flat_map(|spec| &spec.devices)
-        .flat_map(|devices| devices.requests.iter().flatten());
+    let requests = device_claim(claim).into_iter().flat_map(|devices| devices.requests.iter().flatten());
     requests.into_iter().try_for_each(|request| check_classes_exist(&key, request, devices))
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::filter::PodResourceClaims;
-use super::{DynamicResources, claims, conditions};
+use super::{DynamicResources, claims};
 use crate::framework::{Binding, Reserve, Status};
 use crate::snapshot::{DevicePlan, PlannedClaim, Snapshot, allocation};
 
@@ -41,9 +41,7 @@ fn plan_allocations(
     let mut plan = DevicePlan::default();
     for claim in claims.all {
         // An earlier attempt may have reserved the claim and then stopped while waiting for binding conditions.
-        if claims::is_reserved_for(claim, binding.pod)
-            && !conditions::has_binding_conditions(allocation(claim))
-        {
+        if claims::is_reserved_for(claim, binding.pod) && !claims::has_binding_conditions(allocation(claim)) {
             continue;
         }
         let allocation = if allocation(claim).is_none() { allocations.next() } else { None };

@@ -122,12 +122,21 @@ fn check_claim(storage: &Storage, pod: &PodInfo, reference: &PvcReference) -> Re
     if claim.object.metadata.deletion_timestamp.is_some() {
         return Err(format!("persistentvolumeclaim {name:?} is being deleted"));
     }
+    if claim.size == 0 && has_malformed_size(claim) {
+        return Err(format!("persistentvolumeclaim {name:?} requests an invalid quantity of storage"));
+    }
     let mut owners = claim.object.metadata.owner_references.iter().flatten();
     let mut owned = || owners.any(|owner| owner.controller == Some(true) && *owner.uid == *pod.uid);
     if reference.ephemeral && !owned() {
         return Err(format!("PVC {} was not created for pod {} (pod is not owner)", reference.key, pod.key));
     }
     Ok(())
+}
+
+fn has_malformed_size(claim: &Claim) -> bool {
+    let resources = claim.object.spec.as_ref().and_then(|spec| spec.resources.as_ref());
+    let size = resources.and_then(|resources| resources.requests.as_ref()?.get("storage"));
+    size.is_some_and(|size| crate::resources::value(&size.0).is_err())
 }
 
 /// A pod's bound and unbound PVCs, prepared for filtering nodes.

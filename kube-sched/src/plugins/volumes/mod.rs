@@ -3,6 +3,7 @@
 mod binding;
 mod limits;
 mod matching;
+#[cfg(feature = "driver")]
 mod pre_bind;
 mod restrictions;
 mod score;

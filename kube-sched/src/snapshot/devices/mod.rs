@@ -11,7 +11,10 @@ mod tests;
 use std::fmt;
 use std::sync::Arc;
 
-use k8s_openapi::api::resource::v1::{AllocationResult, DeviceRequestAllocationResult, ResourceClaim};
+use k8s_openapi::api::resource::v1::{
+    AllocationResult, DeviceClaim, DeviceClass, DeviceClassSpec, DeviceRequestAllocationResult,
+    ResourceClaim, ResourceClaimSpec,
+};
 
 use super::Snapshot;
 
@@ -42,6 +45,15 @@ pub(crate) fn claim_key(claim: &ResourceClaim) -> Arc<str> {
     let metadata = &claim.metadata;
     let namespace = metadata.namespace.as_deref().unwrap_or("default");
     format!("{namespace}/{}", metadata.name.as_deref().unwrap_or_default()).into()
+}
+
+/// Returns a claim's `spec.devices`. Only some versions of k8s-openapi have an optional `spec`, and `from` takes both.
+pub(crate) fn device_claim(claim: &ResourceClaim) -> Option<&DeviceClaim> {
+    Option::<&ResourceClaimSpec>::from(&claim.spec)?.devices.as_ref()
+}
+
+pub(crate) fn class_spec(class: &DeviceClass) -> Option<&DeviceClassSpec> {
+    Option::from(&class.spec)
 }
 
 /// Returns a claim's `status.allocation`, if it is allocated.

@@ -1,5 +1,6 @@
 //! All DRA devices and claims of a cluster, indexed for scheduling.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use super::{
     DeviceId, DeviceNodeAccess, DevicePlan, Pool, PoolId, Slice, allocated_devices, allocation, claim_key,
     exclusive_devices,
 };
+use crate::admission::{default_name, default_namespaced_name};
 use crate::snapshot::map::CowMap;
 
 /// The number of claims that hold each device of a pool, by device name. Normally one, but other writers of
@@ -67,7 +69,8 @@ pub(crate) struct ResourceClaimChange {
 
 impl Devices {
     /// Adds or replaces a ResourceClaim.
-    pub fn upsert_claim(&mut self, claim: ResourceClaim) {
+    pub fn upsert_claim(&mut self, mut claim: ResourceClaim) {
+        default_namespaced_name(&mut claim.metadata);
         self.apply_claim(claim);
     }
 
@@ -112,7 +115,11 @@ impl Devices {
 
     /// Adds or replaces a ResourceSlice.
     pub fn upsert_slice(&mut self, slice: &ResourceSlice) {
-        let slice = Arc::new(Slice::parse(slice));
+        let mut slice = Cow::Borrowed(slice);
+        if slice.metadata.name.as_deref().is_none_or(str::is_empty) {
+            default_name(&mut slice.to_mut().metadata);
+        }
+        let slice = Arc::new(Slice::parse(&slice));
         self.remove_slice(&slice.name.clone());
         let mut pool = self.pools.remove(&slice.pool).unwrap_or_default();
         Arc::make_mut(&mut pool).insert(Arc::clone(&slice));

@@ -1,6 +1,5 @@
 //! Builds a claim's `AllocationResult` from the selected devices.
 
-use kube_ctrl_informer::Field;
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{NodeSelector, NodeSelectorRequirement, NodeSelectorTerm};
@@ -11,7 +10,7 @@ use k8s_openapi::api::resource::v1::{
 use super::super::DeviceFeatures;
 use super::requests::{ParsedClaim, RequestAlternative};
 use crate::selector::single_node_selector;
-use crate::snapshot::{Device, DeviceNodeAccess, PoolId, Slice};
+use crate::snapshot::{Device, DeviceNodeAccess, PoolId, Slice, class_spec, device_claim};
 
 /// A device selected for a request, as the indices of the device among the node's candidates, of the request,
 /// and of its subrequest.
@@ -74,21 +73,17 @@ fn configuration(claim: &ParsedClaim<'_>, selected: &[usize]) -> Vec<DeviceAlloc
     let mut all = Vec::new();
     for (name, alternative) in names.iter().zip(&alternatives) {
         let Some(requests) = requests_of.remove(name.as_str()) else { continue };
-        all.extend(alternative.class.spec.given().into_iter().flat_map(|spec| spec.config.items()).map(
-            |config| DeviceAllocationConfiguration {
-                opaque: config.opaque.clone(),
-                requests: Some(requests.clone()),
-                source: "FromClass".to_owned(),
-            },
-        ));
+        all.extend(
+            class_spec(alternative.class).into_iter().flat_map(|spec| spec.config.iter().flatten()).map(
+                |config| DeviceAllocationConfiguration {
+                    opaque: config.opaque.clone(),
+                    requests: Some(requests.clone()),
+                    source: "FromClass".to_owned(),
+                },
+            ),
+        );
     }
-    let config = claim
-        .claim
-        .spec
-        .given()
-        .into_iter()
-        .flat_map(|spec| &spec.devices)
-        .flat_map(|devices| devices.config.iter().flatten());
+    let config = device_claim(claim.claim).into_iter().flat_map(|devices| devices.config.iter().flatten());
     all.extend(config.flat_map(|config| {
         let requests = config.requests.as_deref().unwrap_or_default();
         let uses = alternatives.iter().filter(|alternative| alternative.is_named_in(requests)).count();

@@ -5,11 +5,10 @@ use k8s_openapi::api::resource::v1::{
     ResourceClaim,
 };
 use kube_api_values::quantity::parse_nanos;
-use kube_ctrl_informer::Field;
 
 use super::super::selector::{CompiledSelector, SelectorCache};
 use super::constraint::AttributeConstraint;
-use crate::snapshot::{DeviceAttributeValue, DeviceFacts, Devices, claim_key};
+use crate::snapshot::{DeviceAttributeValue, DeviceFacts, Devices, claim_key, class_spec, device_claim};
 
 /// A ResourceClaim with its parsed requests and constraints.
 #[derive(Debug)]
@@ -75,7 +74,7 @@ impl<'a> ParsedClaim<'a> {
         alternatives: &mut usize,
     ) -> Result<Self, String> {
         let key = claim_key(claim).to_string();
-        let spec = claim.spec.given().and_then(|spec| spec.devices.as_ref());
+        let spec = device_claim(claim);
         let mut requests = Vec::new();
         for request in spec.and_then(|devices| devices.requests.as_deref()).unwrap_or_default() {
             let alternatives = request_fields(request).into_iter().map(|(sub, fields)| {
@@ -165,7 +164,7 @@ impl<'a> RequestAlternative<'a> {
         let class_name = class.metadata.name.as_deref().unwrap_or_default();
         let mut all = compile_all(
             &format!("class {class_name}"),
-            class.spec.given().and_then(|spec| spec.selectors.as_deref()).unwrap_or_default(),
+            class_spec(class).and_then(|spec| spec.selectors.as_deref()).unwrap_or_default(),
         );
         all.extend(compile_all(&format!("claim {claim}"), fields.selectors));
         Ok(Self {
@@ -224,7 +223,7 @@ impl<'a> RequestAlternative<'a> {
     }
 }
 
-/// The requested device count. The API server defaults it to 1 and rejects smaller values.
+/// The requested device count. The API server defaults a missing or zero count to 1, and rejects a negative one.
 fn device_count(count: Option<i64>) -> usize {
-    usize::try_from(count.unwrap_or(1)).unwrap_or(1)
+    usize::try_from(count.unwrap_or(1).max(1)).unwrap_or(1)
 }
