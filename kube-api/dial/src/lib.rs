@@ -26,6 +26,8 @@
 
 mod ecdsa;
 mod happy_eyeballs;
+#[doc(hidden)]
+pub mod host_network;
 mod leaf;
 mod no_proxy;
 mod proxies;

@@ -11,6 +11,8 @@ use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::TlsConnector;
 
+use crate::host_network;
+
 trait AsyncReadWrite: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> AsyncReadWrite for T {}
@@ -24,12 +26,13 @@ pub struct Stream {
 }
 
 impl Stream {
-    /// Opens a direct TCP connection with [`connect`](crate::connect). It has no timeout.
+    /// Opens a direct TCP connection like [`connect`](crate::connect). It has no timeout.
     ///
     /// # Errors
     /// Fails if the host name does not resolve, or no address accepts the connection.
     pub async fn connect(host: &str, port: u16) -> io::Result<Self> {
-        let stream = crate::connect((host.trim_matches(['[', ']']), port)).await?;
+        let stream =
+            host_network::connect(host_network::lookup(host.trim_matches(['[', ']']), port).await?).await?;
         Ok(Self { io: Box::new(stream), is_forwarding: false })
     }
 

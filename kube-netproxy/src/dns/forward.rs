@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::Name;
+use kube_api_dial::host_network;
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
@@ -177,7 +178,7 @@ async fn exchange_udp(upstream: SocketAddr, bytes: &[u8], request: &Message) -> 
         SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
     };
     // A new socket per query gives each a different source port, which a spoofer has to guess.
-    let socket = UdpSocket::bind(any).await.ok()?;
+    let socket = host_network::run_for(upstream.ip(), UdpSocket::bind(any)).await.ok()?;
     socket.connect(upstream).await.ok()?;
     socket.send(bytes).await.ok()?;
     let mut buffer = [0; MAX_DATAGRAM];
@@ -190,7 +191,7 @@ async fn exchange_udp(upstream: SocketAddr, bytes: &[u8], request: &Message) -> 
 }
 
 async fn exchange_tcp(upstream: SocketAddr, bytes: &[u8], request: &Message) -> Option<Message> {
-    let mut stream = TcpStream::connect(upstream).await.ok()?;
+    let mut stream = host_network::run_for(upstream.ip(), TcpStream::connect(upstream)).await.ok()?;
     let mut framed = u16::try_from(bytes.len()).ok()?.to_be_bytes().to_vec();
     framed.extend_from_slice(bytes);
     stream.write_all(&framed).await.ok()?;

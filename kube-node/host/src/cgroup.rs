@@ -5,6 +5,7 @@
 
 #[cfg(target_os = "linux")]
 mod bpf;
+mod controllers;
 mod counters;
 #[cfg(target_os = "linux")]
 mod device_program;
@@ -21,6 +22,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::{Pid, Signal, kill_process};
 
+pub use controllers::{LIMIT_CONTROLLERS, has_v2_controller};
 pub use counters::{BlockIoCounters, CgroupCounters};
 pub use usage::CgroupUsage;
 pub use weights::shares_to_weight;
@@ -34,9 +36,10 @@ pub struct CgroupHierarchies {
 }
 
 impl CgroupHierarchies {
-    /// Detects the hierarchies from `/proc/self/mountinfo`.
+    /// Detects the hierarchies from `/proc/self/mountinfo`. In a user namespace, only delegated ones count.
     pub fn detect() -> io::Result<Self> {
-        Ok(Self::parse(&fs::read_to_string("/proc/self/mountinfo")?))
+        let mounted = Self::parse(&fs::read_to_string("/proc/self/mountinfo")?);
+        Ok(if crate::user_namespace::is_nested() { mounted.writable() } else { mounted })
     }
 
     pub fn parse(mountinfo: &str) -> Self {

@@ -25,6 +25,8 @@ pub mod safe_dir;
 pub mod sys;
 #[doc(hidden)]
 pub mod usage;
+#[doc(hidden)]
+pub mod user_namespace;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -163,7 +163,9 @@ impl FileModeAndOwner {
 
     /// Sets the ownership of an open file, and leaves its mode unchanged.
     pub fn apply_ownership(self, file: impl AsFd) -> io::Result<()> {
-        let (owner, group) = (self.owner.map(Uid::from_raw), self.group.map(Gid::from_raw));
+        // No container can run with an ID that the node's user namespace lacks, so no file needs it.
+        let owner = self.owner.filter(|id| crate::user_namespace::has_uid(*id)).map(Uid::from_raw);
+        let group = self.group.filter(|id| crate::user_namespace::has_gid(*id)).map(Gid::from_raw);
         if owner.is_none() && group.is_none() {
             return Ok(());
         }

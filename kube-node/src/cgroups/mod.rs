@@ -14,7 +14,9 @@ mod reconciler;
 #[cfg(feature = "logind")]
 mod systemd;
 mod tree;
+mod unenforced;
 
 pub(crate) use plan::KUBEPODS;
 pub(crate) use reconciler::run_reconciler;
 pub(crate) use tree::{CgroupTree, find_cgroup, pods_memory_available};
+pub(crate) use unenforced::unenforced_limits;

@@ -69,7 +69,7 @@ impl EmptyDirMedium {
             if is_mounted || !rustix::process::geteuid().is_root() {
                 return Ok(());
             }
-            let options = self.options(group);
+            let options = self.options(group.filter(|id| kube_node_host::user_namespace::has_gid(*id)));
             let mount = |options: &str| {
                 Ok::<_, io::Error>(sys::mount(fs_type, path, CString::new(options)?.as_c_str())?)
             };

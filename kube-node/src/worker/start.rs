@@ -107,11 +107,23 @@ async fn create(
     check_container(&snapshot.pod, container, &config.linux.security, capabilities)?;
     check_selinux(&config.linux.security, capabilities, kernel::has_selinux)?;
     mounts::adapt_to_runtime(&mut config.mounts, &container.spec, images, capabilities)?;
+    if capabilities.cgroups.is_some() {
+        warn_of_unenforced_limits(snapshot, &config).await?;
+    }
     if config.attempt > 0 {
         resize::before_restart(snapshot).await;
     }
     let created = runtime.create_container(&sandbox.id, &config, &sandbox_config);
     snapshot.context.metrics.instrument_operation("create_container", created).await
+}
+
+async fn warn_of_unenforced_limits(snapshot: &PodSnapshot, config: &ContainerConfig) -> Result<(), Error> {
+    let resources = config.linux.resources.clone();
+    if let Some(message) = blocking(move || Ok(crate::cgroups::unenforced_limits(&resources))).await? {
+        let events = &snapshot.context.events;
+        events.pod(&snapshot.pod, Some(&config.name), Level::Warning, "LimitNotEnforced", message);
+    }
+    Ok(())
 }
 
 async fn build_config(

@@ -6,14 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::host;
 use kube_cluster_programs::node_role::{open_cri, open_embedded, pod_network};
 use kube_cluster_programs::state_dir::StateDir;
 use kube_netproxy::{Dataplane, Nftables};
 use kube_node::network::mesh::Router;
 use kube_node::seam::{ContainerFilter, Runtime as Seam, SandboxFilter};
 
-use crate::{MachineConfig, Runtime, mesh};
+use crate::{MachineConfig, Runtime, host_setup, mesh, rootless};
 
 /// The subdirectories of the data directory under which every mount belongs to a pod.
 const POD_MOUNT_DIRS: [&str; 4] = ["kubelet/pods", "kubelet/plugins", "sandboxes", "run"];
@@ -27,6 +26,9 @@ pub async fn clean(machine: MachineConfig) -> Result<(), Failure> {
         return Err(format!("{} does not exist", machine.data_dir.display()).into());
     }
     let _lock = StateDir::open(&machine.data_dir)?;
+    if rootless::has_state(&machine.data_dir) {
+        return rootless::clean(&machine.data_dir).await;
+    }
     clean_locked(&machine).await
 }
 
@@ -49,12 +51,12 @@ pub(crate) async fn clean_locked(machine: &MachineConfig) -> Result<(), Failure>
         }
         Runtime::Fake => {}
     }
-    if !host::is_root() {
+    if !host_setup::is_network_admin() || rootless::is_inside() {
         return Ok(());
     }
     unmount_pod_mounts(&dir)?;
     super::storage::local(machine).detach_all().await?;
-    super::host_setup::clean(machine).await?;
+    host_setup::clean(machine).await?;
     Router::new(mesh::config(machine, ""))?.cleanup().await?;
     pod_network(&machine.data_dir, &[machine.ranges.pods])?.cleanup().await?;
     Ok(Nftables::new(kube_netproxy::Config::default())?.cleanup().await?)

@@ -53,6 +53,7 @@ pub mod procedure;
 mod proxy;
 mod ranges;
 mod readiness;
+mod rootless;
 mod self_check;
 mod settings;
 mod start;
@@ -69,7 +70,7 @@ pub use self::BuiltinComponent as Part;
 pub use clean::clean;
 pub use config::{
     BackupTarget, ComponentOptions, ControlPlaneConfig, CustomBackends, MachineConfig, MaintenanceConfig,
-    NodeConfig, Runtime, Store,
+    NodeConfig, Runtime, RuntimeSelection, Store,
 };
 pub use doctor::doctor;
 pub use ha::CertificateKey;

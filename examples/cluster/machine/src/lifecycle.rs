@@ -10,17 +10,20 @@ use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::{binaries, demo, role_logs, roles, systemd};
 use tokio_util::sync::CancellationToken;
 
-use crate::{MachineConfig, cni_plugin, ha, host_setup, maintenance, settings, version};
+use crate::{MachineConfig, cni_plugin, ha, host_setup, maintenance, rootless, settings, version};
 
 /// The entry point for a binary that runs a machine. Sets up logging and tokio, and calls `run` with a token
 /// that SIGINT and SIGTERM cancel.
 ///
 /// Call this function first in `main`. The same executable also serves as each pod's shim, the CNI plugin,
-/// the demo image's binaries and the static pods' binaries; in those cases `run` is not called.
+/// the holder of a rootless node's namespaces, the demo image's binaries and the static pods' binaries; in those cases `run` is not called.
 pub fn main<F: Future<Output = Result<(), Failure>>>(run: impl FnOnce(CancellationToken) -> F) -> ExitCode {
     kube_node::shim::maybe_run();
     demo::maybe_run();
     if let Some(exit) = cni_plugin::maybe_run().or_else(|| binaries::started_as().map(|program| program())) {
+        return exit;
+    }
+    if let Some(exit) = rootless::maybe_run() {
         return exit;
     }
     role_logs::keep();
@@ -109,7 +112,9 @@ pub(crate) async fn run(
         return Ok(());
     }
     restart.reason.iter().for_each(|_| progress.say(&restart.to_string()));
-    Err(format!("{}: start it again by hand", restart.exec()).into())
+    // A rootless process could not return to the host's network namespace from any other thread.
+    let error = kube_api_dial::host_network::run(async move { Ok(restart.exec()) }).await?;
+    Err(format!("{error}: start it again by hand").into())
 }
 
 /// Waits for a failure or for a change that requires a [`RestartRequest`].

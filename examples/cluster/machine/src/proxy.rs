@@ -5,7 +5,6 @@ use std::sync::Arc;
 use futures::FutureExt;
 use kube_cluster_compose::{Failure, Node, TaskSupervisor};
 use kube_cluster_programs::binaries::kube_proxy::HealthAndMetricsServers;
-use kube_cluster_programs::host;
 use kube_netproxy::{Config, Dataplane, HealthPorts, Nftables, Settings, Userspace, UserspaceConfig};
 use prometheus_client::registry::Registry;
 
@@ -13,7 +12,7 @@ use crate::settings::kubeadm;
 use crate::{BuiltinComponent, MachineConfig, host_setup};
 
 pub(crate) fn mode() -> &'static str {
-    if host::is_root() { "nftables" } else { "userspace" }
+    if host_setup::is_network_admin() { "nftables" } else { "userspace" }
 }
 
 pub(crate) fn add(node: Node, machine: &MachineConfig, supervisor: &TaskSupervisor) -> Result<Node, Failure> {
@@ -21,7 +20,7 @@ pub(crate) fn add(node: Node, machine: &MachineConfig, supervisor: &TaskSupervis
         return Ok(node);
     }
     let (config, settings) = proxy_config(machine)?;
-    let dataplane: Arc<dyn Dataplane> = match host::is_root() {
+    let dataplane: Arc<dyn Dataplane> = match host_setup::is_network_admin() {
         true => Arc::new(Nftables::new(config.clone())?),
         false => Arc::new(Userspace::new(UserspaceConfig::default())),
     };

@@ -9,8 +9,8 @@ use crate::control_plane::{self, ControlPlaneHandle};
 use crate::lifecycle::{self, RunningMachine};
 use crate::{
     MachineConfig, addons, api_server_names, disabled, encryption, ha, host_setup, ingress, join,
-    maintenance, metrics, node_name, pki, ranges, self_check, settings, static_pods, store, summary,
-    virtual_ips,
+    maintenance, metrics, node_name, pki, ranges, rootless, self_check, settings, static_pods, store,
+    summary, virtual_ips,
 };
 
 /// Creates a cluster in the data directory, or resumes the existing one, and runs it until `shutdown`.
@@ -18,11 +18,12 @@ use crate::{
 ///
 /// # Errors
 /// Fails if the configuration is invalid, or if a component fails to start or fails later.
-pub async fn run(machine: MachineConfig, shutdown: CancellationToken) -> Result<(), Failure> {
+pub async fn run(mut machine: MachineConfig, shutdown: CancellationToken) -> Result<(), Failure> {
     // Reject a joined machine before taking the data directory's lock, which the joined node's process may hold.
     join::refuse_joined(&machine.data_dir)?;
     machine.validate()?;
     let _lock = StateDir::open(&machine.data_dir)?;
+    rootless::select_runtime(&mut machine).await?;
     let mut machine = join::with_former_settings(machine)?;
     node_name::resolve_and_save(&mut machine)?;
     let mut machine = ha::with_membership(machine)?;

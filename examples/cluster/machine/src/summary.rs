@@ -19,6 +19,9 @@ pub(super) fn greeting(machine: &MachineConfig) -> String {
             "not root: containers are simulated and Services are served from user space"
         }
         (_, Runtime::Fake) => "containers are simulated",
+        (_, Runtime::Embedded) if crate::rootless::is_inside() => {
+            "containers run rootless in the embedded runtime"
+        }
         (_, Runtime::Embedded) => "containers run in the embedded runtime",
         (_, Runtime::Cri(_)) => "containers run in a CRI runtime",
     };

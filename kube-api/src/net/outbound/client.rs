@@ -189,8 +189,8 @@ impl OutboundClient {
         {
             return tunnel.await.map_err(text);
         }
-        let addresses = tokio::net::lookup_host((host.as_str(), port)).await.map_err(text)?;
-        let stream = self.connect(addresses.collect()).await?;
+        let addresses = kube_api_dial::host_network::lookup(&host, port).await.map_err(text)?;
+        let stream = self.connect(addresses).await?;
         Ok(Box::new(stream))
     }
 
@@ -203,7 +203,7 @@ impl OutboundClient {
         let refusal = addresses.iter().find_map(blocked);
         addresses.retain(|address| blocked(address).is_none());
         let first = *addresses.first().ok_or_else(|| refusal.unwrap_or_else(|| "no such host".to_owned()))?;
-        let connected = kube_api_dial::connect(addresses.as_slice()).await;
+        let connected = kube_api_dial::host_network::connect(addresses).await;
         connected.map_err(|error| format!("dial tcp {first}: connect: {error}"))
     }
 

@@ -7,6 +7,7 @@ use std::path::Path;
 use super::weights::shares_to_weight;
 use super::{CgroupHierarchies, cgroup_dir, subdirs};
 use crate::oci::{DeviceKind, DeviceRule, Memory, Resources};
+use crate::user_namespace;
 
 /// A value to write to one cgroup file.
 #[derive(Debug, PartialEq, Eq)]
@@ -79,12 +80,18 @@ impl CgroupHierarchies {
         CgroupSetting { controller, file, value }: &CgroupSetting,
     ) -> io::Result<()> {
         let Some(path) = self.file_path(controller, group, file) else { return Ok(()) };
-        if is_optional(controller, file) && !path.exists() {
+        if (is_optional(controller, file) && !path.exists()) || self.is_undelegated(file) {
             return Ok(());
         }
         fs::write(&path, value).map_err(|error| {
             io::Error::new(error.kind(), format!("write {value:?} to {}: {error}", path.display()))
         })
+    }
+
+    /// Whether a user namespace lacks the file's controller. The kubelet then reports the limit as not enforced.
+    fn is_undelegated(&self, file: &str) -> bool {
+        let controller = file.split('.').next().filter(|prefix| *prefix != "cgroup");
+        user_namespace::is_nested() && controller.is_some_and(|name| !self.has_controller(name))
     }
 
     fn settings(&self, resources: &Resources) -> Vec<CgroupSetting> {
@@ -102,8 +109,8 @@ impl CgroupHierarchies {
     /// Applies device rules to a newly created cgroup.
     pub fn restrict_devices(&self, group: &str, rules: &[DeviceRule]) -> io::Result<()> {
         // A new cgroup inherits its parent's device access and cannot exceed it, so allow rules alone change
-        // nothing.
-        if rules.iter().all(|rule| rule.allow) {
+        // nothing. A user namespace can neither attach rules nor create device nodes.
+        if rules.iter().all(|rule| rule.allow) || user_namespace::is_nested() {
             return Ok(());
         }
         match (self.v1.get("devices"), &self.v2) {

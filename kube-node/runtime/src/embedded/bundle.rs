@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use kube_node_host::mount_table;
 use kube_node_host::oci::{AppArmorProfileName, Seccomp, Spec};
 use kube_node_host::private::{create_private_dir, replace};
+use kube_node_host::user_namespace::UserNamespace;
 use kube_node_seam::{
     ContainerConfig, ContainerState, ContainerUser, Mount, MountPropagation, NamespaceMode,
 };
@@ -16,7 +17,7 @@ use super::record::{ContainerRecord, SandboxRecord};
 use super::runtime::{EmbeddedRuntimeInner, SandboxHandle};
 use super::sandbox::hostname;
 use super::spec::{self, OciMountInputs, OciSpecInputs};
-use super::{apparmor, handler, identity};
+use super::{apparmor, handler, identity, unprivileged};
 use crate::cdi::{self, ContainerEdits};
 use crate::image::{Image, ImageStore};
 use crate::shim::{Overlay, StartContainer};
@@ -51,6 +52,9 @@ impl EmbeddedRuntimeInner {
         let mut spec = spec::build(&inputs).map_err(failed)?;
         record.config.mounts.iter().try_for_each(check_propagation)?;
         let hooks = spec::cdi::inject(&mut spec, cdi_edits).map_err(failed)?;
+        if let Some(namespace) = UserNamespace::current() {
+            unprivileged::adapt(&mut spec, namespace).map_err(failed)?;
+        }
         let filter = spec::seccomp_filter(&spec, security).map_err(failed)?;
         let profile =
             apparmor::select_profile(security, self.apparmor && sandbox.record.apparmor_and_volumes);

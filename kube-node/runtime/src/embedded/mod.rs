@@ -55,6 +55,7 @@ mod sandbox;
 mod seccomp;
 mod session;
 mod spec;
+mod unprivileged;
 mod watch;
 
 pub use config::EmbeddedConfig;

@@ -10,8 +10,8 @@ use async_trait::async_trait;
 use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
 use kube_node_host::cgroup::CgroupHierarchies;
-use kube_node_host::kernel;
 use kube_node_host::private::create_private_dir;
+use kube_node_host::{kernel, user_namespace};
 use kube_node_seam::{
     CgroupDriver, ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState,
     ContainerStats, ContainerStatus, ContainerUser, DuplexStream, ExecOutput, ExecRequest, ExecSession,
@@ -129,7 +129,11 @@ impl EmbeddedRuntime {
         };
         let inner = self.inner.clone();
         let measure = move || {
-            running.iter().map(|container| inner.container_stats(container, include_fs_usage)).collect()
+            let mut stats = Vec::from_iter(
+                running.iter().map(|container| inner.container_stats(container, include_fs_usage)),
+            );
+            crate::shim::processes::complete_stats(&inner.hierarchies, &mut stats);
+            stats
         };
         tokio::task::spawn_blocking(measure).await.map_err(|error| Error::Failed(error.to_string()))
     }
@@ -398,7 +402,7 @@ impl Runtime for EmbeddedRuntime {
         let mut isolation = Isolation::default();
         isolation.seccomp = true;
         isolation.apparmor = self.inner.apparmor;
-        isolation.user_namespaces = kernel::has_user_namespaces();
+        isolation.user_namespaces = kernel::has_user_namespaces() && !user_namespace::is_nested();
         isolation.strict_groups = true;
         isolation.recursive_read_only = true;
         isolation.image_volumes = true;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use kube_node_host::cgroup::resources::limits;
 use kube_node_host::private::create_private_dir;
 use kube_node_host::safe_dir::SafeDir;
+use kube_node_host::user_namespace::UserNamespace;
 use kube_node_seam::{
     Bandwidth, DnsConfig, IdRange, NamespaceMode, Namespaces, PodNetwork, RuntimeEventKind, SandboxConfig,
     SandboxId, SysctlNamespace, sysctl_file,
@@ -194,7 +195,9 @@ impl EmbeddedRuntimeInner {
         // namespace.
         if !host_network {
             config.sysctls.push(("net.ipv4.ip_unprivileged_port_start".into(), "0".into()));
-            let last = linux.user_namespace.map_or(2_147_483_647, |users| users.length.saturating_sub(1));
+            let highest =
+                UserNamespace::current().map_or(u32::MAX, |node| node.gids.last()).min(2_147_483_647);
+            let last = linux.user_namespace.map_or(highest, |users| users.length.saturating_sub(1));
             config.sysctls.push(("net.ipv4.ping_group_range".into(), format!("0 {last}")));
         }
         config.users = linux.user_namespace;

@@ -5,6 +5,7 @@ use kube_node_seam::{ContainerState, RuntimeEventKind, SandboxId};
 
 use super::record::ContainerTermination;
 use super::runtime::{EmbeddedRuntime, EmbeddedRuntimeInner, unknown_exit};
+use crate::shim::processes::kill_container;
 use crate::shim::{Event, Frame, Request, ShimContainerStatus, ShimStatus, ShimStream};
 
 impl EmbeddedRuntime {
@@ -101,7 +102,7 @@ impl EmbeddedRuntimeInner {
 
     fn kill_unknown_container(&self, sandbox: &str, id: &str) {
         if let Ok(sandbox) = self.sandbox(sandbox) {
-            self.hierarchies.kill(&format!("{}/{id}", sandbox.record.cgroup));
+            kill_container(&self.hierarchies, &format!("{}/{id}", sandbox.record.cgroup));
         }
     }
 
@@ -138,7 +139,7 @@ impl EmbeddedRuntimeInner {
             .cloned()
             .collect();
         for container in containers {
-            self.hierarchies.kill(&container.cgroup);
+            kill_container(&self.hierarchies, &container.cgroup);
             if container.state() == ContainerState::Running {
                 self.record_exit(&container.id, unknown_exit(self.config.clock.now()));
             }

@@ -33,9 +33,17 @@ use self::headers::{TarHeaderRecorder, TarHeaderRecordingReader};
 use self::stream::{HashingReader, decompress};
 use self::tree::LayerTree;
 
-const OPAQUE_ATTRIBUTE: &CStr = c"trusted.overlay.opaque";
 /// The buffer size for reading, piping and writing layer data, in bytes.
 const CHUNK_BYTES: usize = 256 << 10;
+
+/// Returns the xattr of an opaque directory. A user namespace cannot write `trusted.` xattrs.
+fn opaque_attribute() -> &'static CStr {
+    if kube_node_host::user_namespace::is_nested() {
+        c"user.overlay.opaque"
+    } else {
+        c"trusted.overlay.opaque"
+    }
+}
 
 pub(super) fn format_digest(hash: &[u8]) -> String {
     format!("sha256:{}", hex::encode(hash))

@@ -19,8 +19,8 @@ use netlink_packet_route::route::{RouteAttribute, RouteFlags, RouteScope, RouteT
 use super::family::IpFamily;
 use super::lease::LeasedAddress;
 use super::netlink::{NetlinkSubsystem, NetnsSocket};
-pub(super) use message::{address, destination, ip, route};
-use message::{link, neighbour, set_link_up};
+pub(super) use message::{address, destination, ip, route, set_link_up};
+use message::{link, neighbour};
 pub(super) use restore::HostVeth;
 
 /// The MAC address of every host-side veth. Each pair is its own L2 segment, so the addresses need not be unique.

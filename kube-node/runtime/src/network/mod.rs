@@ -52,6 +52,7 @@ pub mod mesh;
 mod netlink;
 mod nft;
 mod plugin;
+pub(crate) mod probe;
 mod undo;
 
 pub use config::NetworkConfig;

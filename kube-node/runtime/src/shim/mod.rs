@@ -29,6 +29,8 @@
 //! | `container` | starting containers and exec processes |
 //! | `pause` | the pause process, PID 1 of a shared PID namespace |
 //! | `users` | the pod's user namespace |
+//! | `processes` | the processes of containers on a node without cgroups |
+//! | `node` | the namespaces of a rootless node, and probes of the host |
 //! | `log` | CRI log files |
 //! | `seal` | protecting the shim's binary from containers |
 //! | `seccomp` | compiling seccomp profiles to BPF |
@@ -40,7 +42,10 @@ mod container;
 mod entry;
 mod forward;
 mod log;
+#[doc(hidden)]
+pub mod node;
 mod pause;
+pub(crate) mod processes;
 mod protocol;
 mod seal;
 mod seccomp;

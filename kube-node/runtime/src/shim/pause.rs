@@ -5,52 +5,65 @@
 //! capabilities, open files and access to the host filesystem.
 
 use std::fs::{self, File};
-use std::io::{self, Read, Write, pipe};
+use std::io::{self, PipeReader, Read, Write, pipe};
 use std::os::fd::AsFd;
 use std::path::Path;
 
 use rustix::event::{Timespec, poll};
-use rustix::process::{WaitId, WaitIdOptions, waitid};
+use rustix::process::{
+    Pid, Signal, WaitId, WaitIdOptions, WaitOptions, set_parent_process_death_signal, waitid, waitpid,
+};
 use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout};
-use rustix::thread::{LinkNameSpaceType, move_into_link_name_space, set_name};
+use rustix::thread::set_name;
 
 use super::container;
 use super::sys::{Namespaces, close_all_but, fork, unshare};
 
 /// Starts the pause process, and links `<dir>/pid` to its PID namespace.
+///
+/// An intermediate process creates that namespace, because a shim in a user namespace could not return to the
+/// host's. When it exits, the shim becomes the parent of the pause process.
 pub(super) fn start(dir: &Path) -> io::Result<()> {
-    let own = File::open("/proc/thread-self/ns/pid_for_children")?;
-    unshare(Namespaces::NEWPID)?;
-    let (mut failure, mut writer) = pipe()?;
-    let child = fork(|| {
-        let Err(error) = run(dir);
-        let _ignored = write!(writer, "kube-pause: {error}");
-    });
+    let ((mut failure, writer), (adopted, mut notifier)) = (pipe()?, pipe()?);
+    let report = |error: io::Error| _ = write!(&writer, "kube-pause: {error}");
+    let intermediate = fork(|| {
+        let pause = unshare(Namespaces::NEWPID).and_then(|()| {
+            fork(|| {
+                let Err(error) = run(dir, &adopted);
+                report(error);
+            })
+        });
+        pause.and_then(|pause| link_namespace(dir, pause)).unwrap_or_else(report);
+    })?;
     drop(writer);
-    move_into_link_name_space(own.as_fd(), Some(LinkNameSpaceType::ProcessID))?;
+    waitpid(Some(intermediate), WaitOptions::empty())?;
+    notifier.write_all(&[0])?;
     // The pipe reaches EOF once the pause process has dropped its privileges and files. No container may
     // start before that.
     let mut text = String::new();
-    if failure.read_to_string(&mut text)? > 0 {
-        return Err(io::Error::other(text));
-    }
+    if failure.read_to_string(&mut text)? > 0 { Err(io::Error::other(text)) } else { Ok(()) }
+}
+
+fn link_namespace(dir: &Path, pause: Pid) -> io::Result<()> {
     let path = dir.join("pid");
     let _stale = fs::remove_file(&path);
-    std::os::unix::fs::symlink(format!("/proc/{}/ns/pid", child?.as_raw_pid()), path)
+    std::os::unix::fs::symlink(format!("/proc/{}/ns/pid", pause.as_raw_pid()), path)
 }
 
 /// The pause process's main function, which reaps orphaned processes.
-fn run(dir: &Path) -> io::Result<std::convert::Infallible> {
+fn run(dir: &Path, mut adopted: &PipeReader) -> io::Result<std::convert::Infallible> {
     set_name(c"kube-pause")?;
     let null = File::options().read(true).write(true).open("/dev/null")?;
     container::drop_privileges_and_rootfs(dir).map_err(io::Error::other)?;
+    adopted.read_exact(&mut [0])?;
+    set_parent_process_death_signal(Some(Signal::KILL))?;
     dup2_stdin(&null)?;
     dup2_stdout(&null)?;
     dup2_stderr(&null)?;
     close_all_but(null.as_fd())?;
     loop {
         // With no children `waitid` fails immediately, so sleep before retrying. The pause process is killed
-        // when the pod stops.
+        // when the shim exits.
         if waitid(WaitId::All, WaitIdOptions::EXITED).is_err() {
             let _woken = poll(&mut [], Some(&Timespec { tv_sec: 1, tv_nsec: 0 }));
         }

@@ -28,6 +28,22 @@ pub enum Runtime {
     Fake,
 }
 
+/// How startup chooses the runtime if [`NodeConfig::runtime`](crate::NodeConfig::runtime) is not set.
+///
+/// A rootless node re-executes the program, which must start with [`main`](crate::main).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RuntimeSelection {
+    /// The embedded runtime for root, otherwise the fake one.
+    #[default]
+    Configured,
+    /// The embedded runtime, rootless for an ordinary user. Falls back to the fake one, with the reason, if the
+    /// host cannot run pods.
+    Auto,
+    /// The embedded runtime in namespaces of an ordinary user, without a fallback.
+    Rootless,
+}
+
 impl FromStr for Store {
     type Err = String;
 

@@ -26,7 +26,7 @@ use crate::ranges::ClusterCidrs;
 use crate::settings::{ClusterSettings, DeclaredSettings, PublishedSettings};
 use crate::{ha, node_name, ranges, settings};
 
-pub use backend_kinds::{Runtime, Store};
+pub use backend_kinds::{Runtime, RuntimeSelection, Store};
 pub use backends::CustomBackends;
 pub use control_plane::ControlPlaneConfig;
 pub use maintenance::{BackupTarget, MaintenanceConfig};

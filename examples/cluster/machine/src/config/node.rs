@@ -4,7 +4,7 @@ use kube_cluster_programs::node_role::{CniFlags, ImageFlags};
 use kube_node::adapter::cri::CgroupDriver;
 use serde::{Deserialize, Serialize};
 
-use super::{Runtime, text};
+use super::{Runtime, RuntimeSelection, text};
 
 /// The configuration of a machine's node. A joined machine persists these values, and `None` keeps the
 /// persisted value.
@@ -29,6 +29,9 @@ pub struct NodeConfig {
     /// The container runtime. Default: embedded for root, otherwise fake.
     #[serde(with = "text::optional")]
     pub runtime: Option<Runtime>,
+    /// How to choose the runtime if `runtime` is not set. A joining machine ignores it.
+    #[serde(skip)]
+    pub runtime_selection: RuntimeSelection,
     /// The cgroup driver, for a CRI runtime that does not report its own. Default: cgroupfs.
     #[serde(with = "text::optional")]
     pub cgroup_driver: Option<CgroupDriver>,
@@ -52,6 +55,7 @@ impl NodeConfig {
             cni: self.cni.or(previous.cni),
             kubelet_port: self.kubelet_port.or(previous.kubelet_port).or(Some(Self::KUBELET_PORT)),
             runtime: self.runtime.clone().or(previous.runtime),
+            runtime_selection: self.runtime_selection,
             cgroup_driver: self.cgroup_driver.or(previous.cgroup_driver),
             images: self.images.or(previous.images),
             no_firewall_rules: self.no_firewall_rules.or(previous.no_firewall_rules).or(Some(false)),

@@ -13,26 +13,27 @@ const UNSUPPORTED_FILE_SYSTEMS: [(u32, &str); 3] =
 const GIB: f64 = (1 << 30) as f64;
 
 /// Returns the data directory, or its nearest existing ancestor.
-fn nearest_existing_dir(machine: &MachineConfig) -> &Path {
+pub(super) fn nearest_existing_dir(machine: &MachineConfig) -> &Path {
     machine.data_dir.ancestors().find(|dir| dir.exists()).unwrap_or(&machine.data_dir)
+}
+
+pub(super) fn unsupported_file_system(dir: &Path) -> Option<&'static str> {
+    let kind = u32::try_from(statfs(dir).ok()?.f_type).ok()?;
+    UNSUPPORTED_FILE_SYSTEMS.iter().find(|(magic, _)| *magic == kind).map(|(_, name)| *name)
 }
 
 pub(super) fn check(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
     let (dir, remedy) =
         (nearest_existing_dir(machine), "set --data-dir to a directory on another file system");
-    let (space, kind) = match statvfs(dir).and_then(|space| Ok((space, statfs(dir)?))) {
-        Ok(found) => found,
+    let space = match statvfs(dir) {
+        Ok(space) => space,
         Err(error) => {
             return vec![PreflightCheckResult::failure(format!("{}: {error}", dir.display()), remedy)];
         }
     };
-    let unsupported = UNSUPPORTED_FILE_SYSTEMS
-        .iter()
-        .find(|(magic, _)| u32::try_from(kind.f_type) == Ok(*magic))
-        .map(|(_, name)| *name);
     let options = [(StatVfsMountFlags::RDONLY, "read-only"), (StatVfsMountFlags::NOEXEC, "noexec")];
     let options = options.into_iter().filter(|(flag, _)| space.f_flag.contains(*flag)).map(|(_, name)| name);
-    let problems = unsupported
+    let problems = unsupported_file_system(dir)
         .into_iter()
         .chain(options)
         .map(|problem| PreflightCheckResult::failure(format!("{} is {problem}", dir.display()), remedy));

@@ -4,6 +4,7 @@ mod certificates;
 mod disk;
 mod kernel;
 mod network;
+mod runtime;
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::progress::Progress;
@@ -11,6 +12,8 @@ use kube_cluster_programs::state_dir;
 
 use crate::{JoinRequest, MachineConfig, admin, join, ranges};
 pub(super) use disk::pressure as disk_pressure;
+pub(super) use kernel::unenforced_limits;
+pub(super) use runtime::{MODULES_REMEDY, check_host};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CheckSeverity {
@@ -101,11 +104,13 @@ async fn check_config(machine: MachineConfig) -> PreflightCheckResult {
 pub async fn doctor(machine: MachineConfig) -> Result<(), Failure> {
     let configuration = check_config(machine.clone()).await;
     let target = PreflightCheckContext::new(machine)?;
+    let is_rootless = crate::rootless::is_requested(&target.machine);
     let checks = [
         ("config", vec![configuration]),
         ("kernel", kernel::kernel(&target.machine)),
-        ("cgroups", kernel::cgroups()),
-        ("firewall", network::firewall(&target).await),
+        ("runtime", runtime::check(&target.machine)),
+        ("cgroups", if is_rootless { Vec::new() } else { kernel::cgroups() }),
+        ("firewall", if is_rootless { Vec::new() } else { network::firewall(&target).await }),
         ("ports", network::ports(&target)),
         ("ranges", network::address_ranges(&target)),
         ("clock", certificates::clock(&target.machine.data_dir).await),

@@ -66,9 +66,10 @@ pub(super) fn ports(
         return vec![PreflightCheckResult::ok("the cluster is running")];
     }
     // Each entry: the port, the component that uses it, its flag, and whether startup fails without it.
+    let shares_network = !crate::rootless::is_requested(machine);
     let ports = [
-        (machine.kubelet_port(), "the kubelet", Some("kubelet-port"), true),
-        (dns::PORT, "cluster DNS", None, true),
+        (machine.kubelet_port(), "the kubelet", Some("kubelet-port"), shares_network),
+        (dns::PORT, "cluster DNS", None, shares_network),
         (machine.control_plane.secure_port, "the API server", Some("secure-port"), true),
         (machine.cluster.ingress_http_port, "Ingresses", Some("ingress-http-port"), false),
         (machine.cluster.ingress_https_port, "Ingresses", Some("ingress-https-port"), false),

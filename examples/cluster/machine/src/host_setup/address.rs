@@ -42,7 +42,7 @@ pub(super) fn start(
 ) -> Result<(), Failure> {
     host::pin_node_ip(select_node_ip(machine));
     check_families(machine, progress)?;
-    if machine.node_ip() == LoopbackFallbacks::ADDRESS {
+    if machine.node_ip() == LoopbackFallbacks::ADDRESS && !crate::rootless::is_inside() {
         progress.say(&format!(
             "  this machine has no IPv4 address: its node has {} until it gets one",
             LoopbackFallbacks::ADDRESS

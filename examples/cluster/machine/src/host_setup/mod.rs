@@ -12,8 +12,9 @@ use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::{host, systemd};
 use kube_node::Kubelet;
 use kube_node::adapter::logind::Logind;
+use rustix::thread::{CapabilitySet, capabilities};
 
-use crate::{MachineConfig, Runtime, disabled, doctor, pod_network};
+use crate::{MachineConfig, Runtime, disabled, doctor, pod_network, rootless};
 use kube_cluster_compose::TaskSupervisor;
 
 pub(super) use address::{detect_node_ip, wait_for_address_change, watch_overlapping_networks};
@@ -24,20 +25,33 @@ pub(super) fn runs_pods(machine: &MachineConfig) -> bool {
     host::is_root() && machine.runtime() != Runtime::Fake
 }
 
+/// Whether this process may program the packet filter. Root in an ordinary container may not.
+pub(super) fn is_network_admin() -> bool {
+    host::is_root() && capabilities(None).is_ok_and(|sets| sets.effective.contains(CapabilitySet::NET_ADMIN))
+}
+
 /// Fixes the node IP for the lifetime of this process, prepares the host for pods, and keeps it prepared.
 pub(super) async fn start(
     machine: &MachineConfig,
     supervisor: &TaskSupervisor,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
+    if runs_pods(machine) && machine.runtime() == Runtime::Embedded {
+        doctor::check_host(&machine.data_dir)?;
+    }
     address::start(machine, supervisor, progress)?;
-    if host::is_root() {
+    if is_network_admin() {
         disabled::clean_up_host(machine).await?;
     }
     if runs_pods(machine) {
         pod_network::select_network(machine, progress).await?;
-        firewall::start(machine, supervisor, progress).await;
-        paths::mount(machine, progress);
+        if rootless::is_inside() {
+            rootless::start(machine, supervisor, progress).await?;
+        } else {
+            firewall::start(machine, supervisor, progress).await;
+            paths::mount(machine, progress);
+        }
+        doctor::unenforced_limits().into_iter().for_each(|warning| progress.say(&format!("  {warning}")));
         doctor::disk_pressure(machine).into_iter().for_each(|warning| progress.say(&format!("  {warning}")));
     }
     Ok(())
@@ -49,6 +63,9 @@ pub(super) fn configure(config: &mut kube_node::Config, machine: &MachineConfig)
         config.system_log_dir = Some("/var/log".into());
         paths::configure(config);
     }
+    if rootless::is_inside() {
+        rootless::configure(config, machine)?;
+    }
     machine.cluster.apply_to_kubelet(&machine.roles.kubelet()?.document()?, config)?;
     machine.roles.apply_labels_and_taints(config);
     config.node_ips = machine.node_ips();
@@ -58,7 +75,7 @@ pub(super) fn configure(config: &mut kube_node::Config, machine: &MachineConfig)
 
 /// Enables graceful node shutdown, so that the host waits for pods to terminate before it powers off.
 pub(super) fn with_graceful_shutdown(agent: Kubelet, machine: &MachineConfig) -> Kubelet {
-    match runs_pods(machine) && systemd::is_running() {
+    match runs_pods(machine) && systemd::is_running() && !rootless::is_inside() {
         true => agent.with_shutdown_source(Arc::new(Logind::default())),
         false => agent,
     }

@@ -113,6 +113,7 @@ pub(super) fn choose_initial(
 /// Returns the host's networks, excluding routes to pods when pod routing is managed externally.
 pub(super) fn host_networks(machine: &MachineConfig) -> Result<HostNetwork, Failure> {
     let mut host = HostNetwork::read()?;
+    host.networks.extend(crate::rootless::host_networks());
     let is_to_pods = |network: &Network| matches!(network, Network::Route(to, _) if machine.cluster_cidrs().iter().any(|range| range.contains(to)));
     host.networks.retain(|network| machine.cluster.pod_network != Mode::None || !is_to_pods(network));
     Ok(host)

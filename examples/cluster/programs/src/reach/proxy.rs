@@ -14,7 +14,7 @@ use kube::client::ConfigExt;
 use kube::client::retry::RetryPolicy;
 use kube::{Client, Config};
 use kube_api::ApiServer;
-use kube_api_dial::{Proxies, Proxy, Stream};
+use kube_api_dial::{Proxies, Proxy, Stream, host_network};
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tower::retry::RetryLayer;
@@ -85,7 +85,8 @@ impl ProxyRoute {
             Some(url) => Proxy::parse(&url.to_string()).map(Self::Always).map(Some),
             None if matches!(proxy_for(proxies, &config.cluster_url), Ok(None)) => {
                 let host = host_and_port(&config.cluster_url).0.trim_matches(['[', ']']);
-                Ok(host.parse::<IpAddr>().is_err().then_some(Self::Direct))
+                // `kube`'s own connector cannot reach the host's network from a rootless node.
+                Ok((host.parse::<IpAddr>().is_err() || host_network::is_separate()).then_some(Self::Direct))
             }
             None => Ok(Some(Self::Fallback(proxies.clone()))),
         }

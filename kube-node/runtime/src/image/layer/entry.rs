@@ -158,6 +158,9 @@ impl TarEntryWriter {
         if kind == FileType::Symlink {
             let target = link_target(entry)?;
             self.tree.replace(name, |parent| symlinkat(&target, parent, name))?;
+        } else if kind != FileType::Fifo && kube_node_host::user_namespace::is_nested() {
+            // A user namespace cannot create device nodes.
+            return Ok(());
         } else {
             let device = device(entry.header())?;
             self.tree.replace(name, |parent| mknodat(parent, name, kind, fields.mode, device))?;

@@ -3,6 +3,7 @@
 
 use std::io;
 
+use kube_node_host::user_namespace::{has_gid, has_uid};
 use rustix::fs::{Gid, Mode, Timespec, Timestamps, Uid, makedev};
 use tar::{EntryType, Header};
 
@@ -24,12 +25,24 @@ impl TarEntryMetadata {
                 .map(Some)
                 .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "user or group id out of range")),
         };
-        Ok(Self {
+        let fields = Self {
             mode: Mode::from_raw_mode(default_if_blank(&raw.mode, header.mode())? & 0o7777),
             uid: id(&raw.uid, header.uid())?.map(Uid::from_raw),
             gid: id(&raw.gid, header.gid())?.map(Gid::from_raw),
             mtime: header.mtime().unwrap_or_default(),
-        })
+        };
+        Ok(fields.without_unmapped_ids())
+    }
+
+    /// Leaves a file to root if the node's user namespace lacks its owner, but does not make it setuid root.
+    fn without_unmapped_ids(mut self) -> Self {
+        if self.uid.take_if(|uid| !has_uid(uid.as_raw())).is_some() {
+            self.mode.remove(Mode::SUID);
+        }
+        if self.gid.take_if(|gid| !has_gid(gid.as_raw())).is_some() {
+            self.mode.remove(Mode::SGID);
+        }
+        self
     }
 }
 

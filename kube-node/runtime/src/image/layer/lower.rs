@@ -66,5 +66,5 @@ fn lookup(layer: &Path, path: &Path) -> io::Result<LayerPathLookup> {
 
 fn is_opaque(dir: &OwnedFd) -> bool {
     let mut value = [0; 1];
-    fgetxattr(dir, super::OPAQUE_ATTRIBUTE, &mut value).is_ok_and(|length| length == 1 && value == *b"y")
+    fgetxattr(dir, super::opaque_attribute(), &mut value).is_ok_and(|length| length == 1 && value == *b"y")
 }

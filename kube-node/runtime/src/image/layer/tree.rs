@@ -13,7 +13,7 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 
-use super::{OPAQUE_ATTRIBUTE, fields::times};
+use super::{fields::times, opaque_attribute};
 
 /// The memory budget for tracked directory paths, in bytes.
 const MAX_DIR_PATH_BYTES: usize = 128 << 20;
@@ -148,7 +148,7 @@ impl LayerTree {
     /// Marks the current parent, or its subdirectory `name`, as opaque to hide its lower-layer contents.
     pub(super) fn make_opaque(&self, name: Option<&OsStr>) -> io::Result<()> {
         let dir = self.open_dir(&self.parent.0.join(name.unwrap_or_default()))?;
-        Ok(fsetxattr(dir, OPAQUE_ATTRIBUTE, b"y", XattrFlags::empty())?)
+        Ok(fsetxattr(dir, opaque_attribute(), b"y", XattrFlags::empty())?)
     }
 
     pub(super) fn record_dir(&mut self, dir: &Path, mtime: Option<u64>) -> io::Result<()> {

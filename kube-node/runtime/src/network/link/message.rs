@@ -22,7 +22,7 @@ pub(super) fn link(index: u32, name: &str, mtu: u32, mac: [u8; 6]) -> LinkMessag
     link
 }
 
-pub(super) fn set_link_up(index: u32) -> Message {
+pub(in crate::network) fn set_link_up(index: u32) -> Message {
     let mut link = LinkMessage::default();
     link.header.index = index;
     link.header.flags = LinkFlags::Up;

@@ -1,6 +1,7 @@
 //! Sets the user, groups and capabilities of a container process.
 
 use kube_node_host::oci::{Capabilities, Process, User};
+use kube_node_host::user_namespace::UserNamespace;
 use rustix::process::{Gid, Uid};
 use rustix::thread::{
     CapabilitySet, CapabilitySets, capability_is_in_bounding_set, clear_ambient_capability_set,
@@ -52,7 +53,9 @@ fn limit_bounding_set(desired: CapabilitySet) -> rustix::io::Result<()> {
 fn switch_user(user: &User) -> rustix::io::Result<()> {
     let (uid, gid) = (Uid::from_raw(user.uid), Gid::from_raw(user.gid));
     let groups: Vec<Gid> = user.additional_gids.iter().map(|gid| Gid::from_raw(*gid)).collect();
-    set_thread_groups(&groups)?;
+    if UserNamespace::current().is_none_or(|node| node.allows_setgroups) {
+        set_thread_groups(&groups)?;
+    }
     set_thread_res_gid(gid, gid, gid)?;
     set_thread_res_uid(uid, uid, uid)
 }

@@ -56,6 +56,7 @@ fn create_node(root: &RootDir, device: &Device) -> Result<()> {
     let (dir, name) = root.create_parent(&device.path).during(context)?;
     match mknodat(&dir, name, kind, mode, makedev(device.major, device.minor)) {
         Err(Errno::EXIST) => return Ok(()),
+        Err(Errno::PERM) => return super::host_device::bind(root, device).during(context),
         result => result.during(context)?,
     }
     let owner = (Some(Uid::from_raw(device.uid)), Some(Gid::from_raw(device.gid)));

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use kube_node_host::cgroup::CgroupHierarchies;
 use kube_node_host::oci::Process;
+use rustix::io::Errno;
 use rustix::thread::{ThreadNameSpaceType, move_into_thread_name_spaces};
 
 use super::program::{self, ContainerProcess};
@@ -77,9 +78,15 @@ fn exec_program(bundle: &Path, request: &StartExec) -> Result<ContainerProcess> 
 /// Joins the container's mount, PID and cgroup namespaces. The others belong to the pod, and this process is
 /// already in them.
 fn join_namespaces(init: BorrowedFd<'_>) -> Result<()> {
-    let namespaces =
-        ThreadNameSpaceType::MOUNT | ThreadNameSpaceType::PROCESS_ID | ThreadNameSpaceType::CONTROL_GROUP;
-    move_into_thread_name_spaces(init, namespaces).during(|| "join the container's namespaces".into())
+    let context = || "join the container's namespaces".to_owned();
+    for namespace in [ThreadNameSpaceType::PROCESS_ID, ThreadNameSpaceType::CONTROL_GROUP] {
+        match move_into_thread_name_spaces(init, namespace) {
+            // A user namespace may not join a namespace of the host, in which this process is already.
+            Err(Errno::PERM) if kube_node_host::user_namespace::is_nested() => {}
+            joined => joined.during(context)?,
+        }
+    }
+    move_into_thread_name_spaces(init, ThreadNameSpaceType::MOUNT).during(context)
 }
 
 fn open_terminal() -> Result<terminal::PtyPair> {

@@ -74,6 +74,9 @@ impl LayersDir {
     /// Mounts an overlay of the colon-separated layers in `lower`. Mount options must fit in one page, so layers
     /// are named relative to the layers directory, or by numbered symlinks if they are too many for that.
     fn mount(&self, lower: &str, other_options: &str, mount_point: &Path) -> io::Result<()> {
+        // A user namespace cannot write `trusted.` xattrs.
+        let xattrs = if kube_node_host::user_namespace::is_nested() { ",userxattr" } else { "" };
+        let other_options = format!("{other_options}{xattrs}");
         let options = format!("lowerdir={lower}{other_options}");
         if options.len() < MAX_OPTIONS_BYTES {
             return mount_overlay(&self.0, options, mount_point);

@@ -31,6 +31,7 @@ mod credentials;
 mod devices;
 mod exec;
 mod hooks;
+mod host_device;
 mod layers;
 mod masks;
 mod mounts;

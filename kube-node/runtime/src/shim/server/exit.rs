@@ -26,7 +26,7 @@ impl ShimServer {
             task.exit = Some(Exit { code, signal, oom, at: Timestamp::now() });
             if task.is_init {
                 // In a shared PID namespace, a container's other processes do not die with its init process.
-                self.hierarchies.kill(&task.cgroup);
+                crate::shim::processes::kill_container(&self.hierarchies, &task.cgroup);
             }
         }
     }

@@ -30,7 +30,7 @@ use super::service::ServiceCommand;
 /// Run a complete Kubernetes cluster in one process. Other machines can join it as nodes.
 ///
 /// As root, it runs real containers and programs the kernel's packet filter. Otherwise it simulates
-/// containers and proxies Services in user space. Ctrl-C stops the process and leaves the containers running;
+/// containers, unless --runtime auto can run them rootless. Ctrl-C stops the process and leaves the containers running;
 /// a restart with the same --data-dir adopts them.
 #[derive(Parser, Debug)]
 #[command(name = "cluster", version, args_conflicts_with_subcommands = true)]

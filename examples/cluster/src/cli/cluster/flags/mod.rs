@@ -8,6 +8,7 @@ mod kubelet;
 mod maintenance;
 pub(super) mod paths;
 mod roles;
+mod runtime;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -32,11 +33,12 @@ pub use kubelet::KubeletFlags;
 pub(super) use maintenance::BackupFlags;
 pub use maintenance::MaintenanceFlags;
 pub use roles::RoleOptions;
+pub use runtime::RuntimeMode;
 
 /// Run a complete Kubernetes cluster in one process.
 ///
 /// As root, it runs real containers and programs the kernel's packet filter. Otherwise it simulates
-/// containers and proxies Services in user space. Ctrl-C stops the process and leaves the containers running;
+/// containers, unless --runtime auto can run them rootless. Ctrl-C stops the process and leaves the containers running;
 /// a restart with the same --data-dir adopts them.
 #[derive(Parser, Clone, Debug)]
 #[command(name = "cluster", version)]
@@ -49,6 +51,9 @@ pub struct Flags {
     /// parsing a flag removes it from clap's matches.
     #[command(flatten)]
     pub second_family: SecondFamily,
+    /// Whether `--runtime` is `auto` or `rootless`. Must be declared before that flag.
+    #[command(flatten)]
+    pub runtime_mode: RuntimeMode,
     /// Directory for all state: certificates, store, images, containers.
     #[arg(long, default_value_os_t = host::default_data_dir(), value_parser = host::absolute, value_name = "DIR")]
     pub data_dir: PathBuf,
@@ -92,8 +97,8 @@ pub struct Flags {
     /// Client options for an external etcd.
     #[command(flatten)]
     pub etcd: EtcdFlags,
-    /// The container runtime: embedded, cri=SOCKET, or fake [default: embedded as root, otherwise fake].
-    #[arg(long, value_name = "RUNTIME")]
+    /// The container runtime: auto (the best that works here), rootless, embedded, cri=SOCKET, or fake [default: embedded as root, otherwise fake].
+    #[arg(long, value_parser = runtime::parse, value_name = "RUNTIME")]
     pub runtime: Option<Runtime>,
     /// The cgroup driver, for a CRI runtime that does not report it, such as containerd before 2.0: cgroupfs or systemd.
     #[arg(long, default_value = "cgroupfs", value_name = "DRIVER")]

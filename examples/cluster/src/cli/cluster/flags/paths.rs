@@ -20,14 +20,13 @@ pub(crate) fn with_home_expansion(arg: Arg) -> Arg {
     if has_value_type::<PathBuf>(&arg) && !arg.is_positional() {
         let absolute = |path: PathBuf| std::path::absolute(home::expand(&path)?);
         arg.value_parser(PathBufValueParser::new().try_map(absolute))
-    } else if has_value_type::<Runtime>(&arg) {
-        arg.value_parser(parse_runtime)
     } else {
         arg
     }
 }
 
-fn parse_runtime(text: &str) -> Result<Runtime, Failure> {
+/// Parses a runtime, and expands `~` in the path of its socket.
+pub(crate) fn parse_runtime(text: &str) -> Result<Runtime, Failure> {
     Ok(match text.parse()? {
         Runtime::Cri(socket) => Runtime::Cri(home::expand(&socket)?),
         other => other,

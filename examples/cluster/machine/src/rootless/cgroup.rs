@@ -1,0 +1,70 @@
+//! Obtains a delegated cgroup v2 subtree, which becomes the node's root cgroup.
+//!
+//! The subtree is bind-mounted over the hierarchy. A cgroup namespace would not do: the machine's process is
+//! outside the subtree, and the kernel moves no process across the boundary of its cgroup namespace.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use kube_cluster_compose::Failure;
+use kube_node_host::cgroup::CgroupHierarchies;
+use rustix::fs::{Access, access};
+
+use super::process::{Process, find_program, runtime_dir};
+
+/// Returns a command that runs `program` in a new scope of the user's systemd, if there is one.
+pub(super) fn in_user_scope(program: &Path, options: &[&str]) -> Option<Command> {
+    runtime_dir().filter(|dir| dir.join("systemd/private").exists())?;
+    let mut command = Command::new(find_program("systemd-run")?);
+    command.args(["--user", "--scope", "--quiet", "--collect"]).args(options).arg("--").arg(program);
+    Some(command)
+}
+
+/// Moves the holder into a leaf of the delegated cgroup, and returns that cgroup: the holder's own scope, or a
+/// new one at the top of the subtree that the user owns.
+pub(super) fn delegate(holder: &Process, has_scope: bool) -> Option<String> {
+    let own = cgroup_of(&holder.proc_dir())?;
+    let delegated = match has_scope {
+        true => own,
+        false => {
+            own.ancestors().filter(|group| is_writable(group)).last()?.join(format!("kube-{}", holder.pid))
+        }
+    };
+    let leaf = directory(&delegated)?.join("holder");
+    let moved =
+        fs::create_dir_all(&leaf).and_then(|()| fs::write(leaf.join("cgroup.procs"), holder.pid.to_string()));
+    moved.ok().and(delegated.to_str()).map(str::to_owned)
+}
+
+/// Whether the children of this process can move to `group`, which takes write access to the common ancestor. An
+/// SSH session is outside the subtree of the user's systemd.
+pub(super) fn is_reachable(group: &str) -> bool {
+    let own = cgroup_of("/proc/self".as_ref()).unwrap_or_default();
+    own.ancestors().find(|ancestor| Path::new(group).starts_with(ancestor)).is_some_and(is_writable)
+}
+
+pub(super) fn mount_as_root(group: &str) -> Result<(), Failure> {
+    let (source, target) = directory(group.as_ref()).zip(directory("/".as_ref())).ok_or("no cgroup v2")?;
+    Ok(rustix::mount::mount_bind(source, target)?)
+}
+
+/// Removes a delegated cgroup, unless it still has processes. systemd removes its scopes itself.
+pub(super) fn remove(group: Option<&str>) {
+    if let (Some(group), Ok(hierarchies)) = (group, CgroupHierarchies::detect()) {
+        let _busy = hierarchies.remove(group);
+    }
+}
+
+pub(super) fn directory(group: &Path) -> Option<PathBuf> {
+    Some(CgroupHierarchies::detect().ok()?.v2_root()?.join(group.strip_prefix("/").ok()?))
+}
+
+fn cgroup_of(process: &Path) -> Option<PathBuf> {
+    let memberships = fs::read_to_string(process.join("cgroup")).ok()?;
+    memberships.lines().find_map(|line| line.strip_prefix("0::")).map(PathBuf::from)
+}
+
+fn is_writable(group: &Path) -> bool {
+    directory(group).is_some_and(|dir| access(dir.join("cgroup.procs"), Access::WRITE_OK).is_ok())
+}

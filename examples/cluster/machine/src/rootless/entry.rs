@@ -1,0 +1,94 @@
+//! Re-executes the process, and enters the holder's namespaces before the first thread starts.
+
+use std::convert::Infallible;
+use std::fs;
+use std::os::fd::AsFd;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use kube_api_dial::host_network;
+use kube_cluster_compose::Failure;
+use kube_cluster_programs::roles;
+use kube_node::network::host::{HostNetwork, Network};
+use rustix::process::{Pid, PidfdFlags, pidfd_open};
+use rustix::thread::{ThreadNameSpaceType as Namespace, move_into_thread_name_spaces};
+
+use super::holder::Holder;
+use super::{cgroup, clean, hold};
+
+/// The environment variable with the PID of the holder whose namespaces the process enters.
+const HOLDER_VARIABLE: &str = "KUBE_ROOTLESS_HOLDER";
+
+static HAS_ENTRY_POINT: AtomicBool = AtomicBool::new(false);
+static HOST_NETWORKS: OnceLock<Vec<Network>> = OnceLock::new();
+
+/// Enters the namespaces if the process was started for that. Returns an exit code if it was started for
+/// something else than running a machine, or has failed.
+pub(crate) fn maybe_run() -> Option<ExitCode> {
+    HAS_ENTRY_POINT.store(true, Ordering::Relaxed);
+    let argument = |index| std::env::args_os().nth(index).unwrap_or_default();
+    let (role, data_dir) = (argument(1), PathBuf::from(argument(2)));
+    if role == hold::ARGUMENT {
+        return Some(hold::run(&data_dir));
+    }
+    if let Err(error) = enter(&std::env::var(HOLDER_VARIABLE).ok()?) {
+        let error = format!("enter the namespaces of the rootless node: {error}");
+        return Some(roles::main(|_| async move { Err(error.into()) }));
+    }
+    (role == clean::ARGUMENT).then(|| roles::main(|_| clean::remove_pods(data_dir)))
+}
+
+fn enter(holder: &str) -> Result<(), Failure> {
+    let pidfd = pidfd_open(Pid::from_raw(holder.parse()?).ok_or("no PID")?, PidfdFlags::empty())?;
+    // After a restart, the process is in all namespaces but the network's.
+    if fs::read_link("/proc/self/ns/user")? != fs::read_link(format!("/proc/{holder}/ns/user"))? {
+        let (dir, namespaces) = (
+            std::env::current_dir(),
+            Namespace::USER | Namespace::MOUNT | Namespace::INTER_PROCESS_COMMUNICATION,
+        );
+        move_into_thread_name_spaces(pidfd.as_fd(), namespaces)?;
+        let _inaccessible = dir.and_then(std::env::set_current_dir);
+    }
+    HOST_NETWORKS.get_or_init(|| HostNetwork::read().unwrap_or_default().networks);
+    host_network::keep()?;
+    Ok(move_into_thread_name_spaces(pidfd.as_fd(), Namespace::NETWORK)?)
+}
+
+/// Returns the networks that the host had when this process left its network namespace.
+pub(crate) fn host_networks() -> Vec<Network> {
+    HOST_NETWORKS.get().cloned().unwrap_or_default()
+}
+
+/// Returns this executable, which can serve as the holder and enter its namespaces.
+pub(super) fn program() -> Result<PathBuf, Failure> {
+    match HAS_ENTRY_POINT.load(Ordering::Relaxed) {
+        true => Ok(std::env::current_exe()?),
+        false => Err("a rootless node needs a program that starts with `machine::main`".into()),
+    }
+}
+
+/// Returns a command that runs this executable in the holder's namespaces.
+pub(super) fn command(holder: &Holder, mut command: Command) -> Command {
+    // The process will be root, and would take the user who ran `sudo -u` for its real user.
+    command.env(HOLDER_VARIABLE, holder.process.pid.to_string()).env_remove("SUDO_UID");
+    command
+}
+
+/// Restarts this process in the holder's namespaces, from a cgroup out of which pods can reach theirs.
+pub(super) fn exec(holder: &Holder) -> Result<Infallible, Failure> {
+    let program = program()?;
+    let launcher = match holder.cgroup.as_deref().filter(|group| !cgroup::is_reachable(group)) {
+        None => Command::new(&program),
+        Some(group) => in_reach_of(group, &program)?,
+    };
+    Err(command(holder, launcher).args(std::env::args_os().skip(1)).exec().into())
+}
+
+fn in_reach_of(group: &str, program: &Path) -> Result<Command, String> {
+    cgroup::in_user_scope(program, &[]).ok_or_else(|| {
+        format!("this session cannot reach the pods' cgroup {group}: log in as their user, or remove them with --clean")
+    })
+}
