@@ -1,11 +1,16 @@
 //! A load balancer provider that needs no cloud: it assigns virtual IPs that the local kube-proxies serve.
 
+mod sharing;
+#[cfg(test)]
+mod tests;
+
 use super::{CloudError, CloudProvider, LoadBalancers};
 use crate::runner::Informer;
 use async_trait::async_trait;
 use ipnet::{IpAddrRange, IpNet, Ipv4AddrRange, Ipv6AddrRange};
 use k8s_openapi::api::core::v1::{LoadBalancerIngress, LoadBalancerStatus, Node, Service};
 use parking_lot::Mutex;
+use sharing::{AddressUse, requested_ip};
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,12 +23,51 @@ const MAX_SCANNED_IPS: usize = 1 << 16;
 /// Nothing is provisioned: the IP has `ipMode: VIP`, so every kube-proxy forwards its traffic to the Service's pods.
 /// Packets must reach a node first. Those from a node do; other clients need a route to the CIDR. The Services
 /// themselves record the assignments, so there is no state to lose.
+///
+/// A Service requests an IP with `spec.loadBalancerIP` or MetalLB's annotation `metallb.io/loadBalancerIPs`. Services
+/// with the same `metallb.io/allow-shared-ip` share an IP if their ports differ, and they either all have
+/// `externalTrafficPolicy: Cluster` or select the same pods. The older prefix `metallb.universe.tf` works too.
 #[derive(Debug)]
 pub struct LocalBalancers {
     services: Informer<Service>,
     range: LoadBalancerIpPool,
     /// Assigned IPs by Service UID, kept because a Service's status may not show its IP yet.
-    assigned: Mutex<HashMap<String, IpAddr>>,
+    assigned: Mutex<HashMap<String, Assignment>>,
+}
+
+/// The last successful assignment to a Service.
+#[derive(Debug)]
+struct Assignment {
+    address: IpAddr,
+    /// The use for which the address was granted. A later edit of the Service does not displace the others.
+    granted: AddressUse,
+}
+
+/// The other Services that use each IP.
+#[derive(Default)]
+struct AddressUsers(HashMap<IpAddr, Vec<AddressUse>>);
+
+impl AddressUsers {
+    fn of<'a>(
+        services: impl Iterator<Item = &'a Arc<Service>>,
+        assigned: &HashMap<String, Assignment>,
+    ) -> Self {
+        let mut users = Self::default();
+        for service in services {
+            let assignment = assigned.get(&uid(service));
+            for address in ingress_ips(service).chain(assignment.map(|assignment| assignment.address)) {
+                let used = assignment
+                    .map_or_else(|| AddressUse::of(service), |assignment| assignment.granted.clone());
+                users.0.entry(address).or_default().push(used);
+            }
+        }
+        users
+    }
+
+    /// Returns the reason that `address` cannot be used in this way, if any.
+    fn conflict(&self, address: &IpAddr, desired: &AddressUse) -> Option<String> {
+        self.0.get(address)?.iter().find_map(|other| desired.conflict_with(other))
+    }
 }
 
 /// The pool of load balancer IPs.
@@ -89,45 +133,61 @@ impl LocalBalancers {
         Self { services, range: LoadBalancerIpPool::Range(first, last), assigned: Mutex::default() }
     }
 
-    /// Allocates the IP that the Service requests or already has, or else the first free IP.
     fn allocate(&self, service: &Service) -> Result<IpAddr, CloudError> {
-        let family = if self.range.hosts().next().is_some_and(|ip| ip.is_ipv4()) { "IPv4" } else { "IPv6" };
-        let families = service.spec.as_ref().and_then(|spec| spec.ip_families.as_ref());
-        if families.is_some_and(|families| !families.iter().any(|known| known == family)) {
-            return Err(CloudError::Failed(format!(
-                "the addresses of {} are {family}, and the service is not",
-                self.range
-            )));
-        }
         let (service_uid, all, mut assigned) = (uid(service), self.services.list(), self.assigned.lock());
         assigned.retain(|uid, _| {
             *uid == service_uid || all.iter().any(|known| known.metadata.uid.as_ref() == Some(uid))
         });
-        let others = all.iter().filter(|other| uid(other) != service_uid);
-        let taken: Vec<IpAddr> = others
-            .flat_map(|other| ingress_ips(other))
-            .chain(assigned.iter().filter(|(uid, _)| **uid != service_uid).map(|(_, address)| *address))
-            .collect();
-        let is_free = |address: &IpAddr| self.range.contains(address) && !taken.contains(address);
-        let requested = service.spec.as_ref().and_then(|spec| spec.load_balancer_ip.as_ref());
-        let address = match requested.filter(|requested| !requested.is_empty()) {
-            Some(requested) => {
-                let unavailable = || {
-                    CloudError::Failed(format!(
-                        "load balancer IP {requested} is in use or not in {}",
-                        self.range
-                    ))
-                };
-                requested.parse().ok().filter(is_free).ok_or_else(unavailable)?
+        let users = AddressUsers::of(all.iter().filter(|other| uid(other) != service_uid), &assigned);
+        let previous = assigned.get(&service_uid).map(|assignment| assignment.address);
+        let (desired, current) = (AddressUse::of(service), previous.into_iter().chain(ingress_ips(service)));
+        match self.choose(service, current, &desired, &users) {
+            Ok(address) => {
+                assigned.insert(service_uid, Assignment { address, granted: desired });
+                Ok(address)
             }
-            None => {
-                let previous = assigned.get(&service_uid).copied().into_iter().chain(ingress_ips(service));
-                let free = previous.chain(self.range.hosts().take(MAX_SCANNED_IPS)).find(is_free);
-                free.ok_or_else(|| CloudError::Failed(format!("no free load balancer IP in {}", self.range)))?
+            // kube-proxy serves whatever address the status has, so a Service could take another one's port.
+            Err(reason)
+                if ingress_ips(service).any(|address| users.conflict(&address, &desired).is_some()) =>
+            {
+                Err(CloudError::Revoked(reason))
             }
-        };
-        assigned.insert(service_uid, address);
-        Ok(address)
+            Err(reason) => {
+                if ingress_ips(service).next().is_none() {
+                    assigned.remove(&service_uid);
+                }
+                Err(CloudError::Failed(reason))
+            }
+        }
+    }
+
+    /// Chooses the IP that the Service requests, or else one that it has, one that it can share, or the first free one.
+    fn choose(
+        &self,
+        service: &Service,
+        current: impl Iterator<Item = IpAddr>,
+        desired: &AddressUse,
+        users: &AddressUsers,
+    ) -> Result<IpAddr, String> {
+        let range = &self.range;
+        let family = if range.hosts().next().is_some_and(|ip| ip.is_ipv4()) { "IPv4" } else { "IPv6" };
+        let families = service.spec.as_ref().and_then(|spec| spec.ip_families.as_ref());
+        if families.is_some_and(|families| !families.iter().any(|known| known == family)) {
+            return Err(format!("the addresses of {range} are {family}, and the service is not"));
+        }
+        if let Some(requested) = requested_ip(service)? {
+            let address = requested.parse().ok().filter(|address| range.contains(address));
+            let address = address.ok_or_else(|| format!("load balancer IP {requested} is not in {range}"))?;
+            let conflict = users.conflict(&address, desired);
+            return conflict.map_or(Ok(address), |reason| {
+                Err(format!("load balancer IP {requested} is in use: {reason}"))
+            });
+        }
+        let is_usable =
+            |address: &IpAddr| range.contains(address) && users.conflict(address, desired).is_none();
+        let shared = users.0.keys().copied().filter(is_usable).min();
+        let mut candidates = current.chain(shared).chain(range.hosts().take(MAX_SCANNED_IPS));
+        candidates.find(is_usable).ok_or_else(|| format!("no free load balancer IP in {range}"))
     }
 }
 

@@ -23,6 +23,9 @@ pub enum CloudError {
     #[doc(alias = "ImplementedElsewhere")]
     #[error("implemented by alternate to cloud provider")]
     Elsewhere,
+    /// Like [`Failed`](Self::Failed), and the Service must not keep the addresses in its status, which are removed.
+    #[error("{0}")]
+    Revoked(String),
 }
 
 /// A cloud provider. The accessor of an interface that the cloud does not support returns `None`.

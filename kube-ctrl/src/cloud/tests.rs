@@ -118,11 +118,11 @@ async fn local_load_balancer_assigns_unique_ips() {
     assert_eq!(ensure(service_with_ip("old", json!({}), "192.0.2.1")).await, Ok("192.0.2.1".into()));
     let with_request = |ip: &str| service_with_ip("b", json!({"loadBalancerIP": ip}), "");
     assert_eq!(ensure(with_request("192.0.2.5")).await, Ok("192.0.2.5".into()));
-    for wrong in ["192.0.2.1", "192.0.3.1", "x"] {
-        assert_eq!(
-            ensure(with_request(wrong)).await,
-            Err(format!("load balancer IP {wrong} is in use or not in 192.0.2.0/29"))
-        );
+    for (wrong, reason) in
+        [("192.0.2.1", "is in use"), ("192.0.3.1", "is not in 192.0.2.0/29"), ("x", "is not in")]
+    {
+        let error = ensure(with_request(wrong)).await.unwrap_err();
+        assert!(error.starts_with(&format!("load balancer IP {wrong} {reason}")), "{error}");
     }
 }
 
@@ -176,6 +176,7 @@ fn load_balancer_result_updates_service_status_and_events() {
         summary(with_request(Err(CloudError::Failed("no money".into())), true)),
         (vec![failure], Some(retry))
     );
+    assert_eq!(summary(ready(Err(CloudError::Revoked("taken".into())))).0[0], json!({"loadBalancer": null}));
     assert_eq!(summary(ready(Err(CloudError::Elsewhere))), (vec![], None));
     let removed =
         service::LoadBalancerReconcileInput::Removed { service: service.clone(), answer: Ok(()), retry };

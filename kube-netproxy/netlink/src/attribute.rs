@@ -1,5 +1,7 @@
 //! Netlink attributes: type-length-value records, which may nest.
 
+use std::net::IpAddr;
+
 const NESTED: u16 = 1 << 15;
 
 /// Appends netlink attributes to a message.
@@ -85,4 +87,19 @@ pub fn find_attribute(mut attributes: &[u8], attribute_type: u16) -> Option<(&[u
         }
         attributes = attributes.get(padded..)?;
     }
+}
+
+/// Returns the values of a list: nested attributes that are all of type 0.
+pub fn list_items(mut list: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let (whole, value) = find_attribute(list, 0)?;
+        list = list.get(whole.len()..)?;
+        Some(value)
+    })
+}
+
+/// Parses the 4 or 16 bytes of an IP address.
+pub fn parse_address(bytes: &[u8]) -> Option<IpAddr> {
+    let ipv4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+    ipv4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
 }

@@ -7,6 +7,7 @@ pub const VERDICT_REGISTER: u32 = 0;
 /// Keys of the `meta` expression (`NFT_META_*`).
 pub const META_MARK: u32 = 3;
 pub const META_IIFNAME: u32 = 6;
+pub const META_OIFNAME: u32 = 7;
 pub const META_L4PROTO: u32 = 16;
 /// Keys of the `ct` expression (`NFT_CT_*`).
 pub const CT_STATE: u32 = 0;

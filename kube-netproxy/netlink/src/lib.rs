@@ -12,10 +12,14 @@
 //! | `message` | batches of requests, and received messages |
 //! | `table` | the messages that change an nftables table |
 //! | `expr` | nftables expressions |
+//! | `conntrack` (Linux) | deletes selected conntrack entries |
 //! | `socket` (Linux) | sends requests and checks the replies |
 
 #[doc(hidden)]
 pub mod attribute;
+#[cfg(target_os = "linux")]
+#[doc(hidden)]
+pub mod conntrack;
 #[doc(hidden)]
 pub mod expr;
 #[doc(hidden)]

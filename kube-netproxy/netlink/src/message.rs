@@ -147,7 +147,7 @@ impl<'a> NetlinkMessage<'a> {
         self.bytes.get(HEADER_LEN..).unwrap_or_default()
     }
 
-    /// Returns the attributes of a netfilter message, which follow its `nfgenmsg`.
+    /// Returns the attributes of a netfilter or generic netlink message, which follow a four-byte header.
     pub fn attributes(self) -> &'a [u8] {
         self.payload().get(4..).unwrap_or_default()
     }

@@ -21,6 +21,8 @@ pub enum NetlinkSubsystem {
     Routing,
     /// `NETLINK_NETFILTER`: nftables and conntrack.
     Netfilter,
+    /// `NETLINK_GENERIC`: families that are looked up by name, such as WireGuard.
+    Generic,
 }
 
 /// A failed netlink request.
@@ -64,6 +66,7 @@ impl NetlinkSocket {
             // `NETLINK_ROUTE` is 0, which rustix represents as `None`.
             NetlinkSubsystem::Routing => None,
             NetlinkSubsystem::Netfilter => Some(netlink::NETFILTER),
+            NetlinkSubsystem::Generic => Some(netlink::GENERIC),
         };
         let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
         let fd = net::socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, protocol)?;

@@ -2,7 +2,8 @@
 
 use std::io;
 
-use kube_netproxy_netlink::message::NetlinkBatch;
+use kube_netproxy_netlink::conntrack::{self, Flow};
+use kube_netproxy_netlink::message::{NetlinkBatch, ProtocolFamily};
 use kube_netproxy_netlink::socket::{NetlinkError, NetlinkSocket, NetlinkSubsystem};
 use rustix::io::Errno;
 
@@ -34,9 +35,13 @@ impl NetfilterSocket {
         self.0.request(batch, |_| {}).map_err(convert_error)
     }
 
-    /// Sends a dump request and passes each response message, without its headers, to `each`.
-    pub(crate) fn dump(&mut self, batch: NetlinkBatch, mut each: impl FnMut(&[u8])) -> Result<()> {
-        self.0.request(batch, |message| each(message.attributes())).map_err(convert_error)
+    /// Deletes the conntrack entries that `is_stale` selects.
+    pub(crate) fn delete_flows(
+        &mut self,
+        family: ProtocolFamily,
+        is_stale: impl FnMut(&Flow) -> bool,
+    ) -> Result<()> {
+        conntrack::delete_flows(&self.0, family, is_stale).map_err(convert_error)
     }
 }
 

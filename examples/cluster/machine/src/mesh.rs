@@ -14,7 +14,18 @@ pub(super) fn config(machine: &MachineConfig, node: &str) -> MeshConfig {
     let mut config = MeshConfig::new(node);
     (config.mode, config.cluster_cidrs) = (machine.cluster.pod_network, machine.cluster_cidrs());
     config.masquerade = matches!(machine.runtime(), Runtime::Cri(_)) || machine.node.cni.is_on();
+    config.state_dir = Some(machine.data_dir.join("network"));
     config
+}
+
+/// Rejects a mode that this machine's kernel lacks. Only the machine that sets the mode calls this: any other keeps
+/// running, and reports the failure in its node condition.
+pub(crate) fn check(machine: &MachineConfig) -> Result<(), Failure> {
+    if !host_setup::runs_pods(machine) {
+        return Ok(());
+    }
+    let checked = Router::new(config(machine, ""))?.check_kernel();
+    checked.map_err(|error| format!("--pod-network {}: {error}", machine.cluster.pod_network).into())
 }
 
 /// Returns the MTU for pod interfaces on this machine.
@@ -37,7 +48,8 @@ pub(crate) fn add(
         return Ok((node, watch::channel(Vec::new()).1));
     }
     // Use kube-proxy's identity, whose role may list all Nodes.
-    let mesh = Mesh::new(assembly.component("kube-proxy"), config(machine, &machine.node_name()))?;
+    let mesh = Mesh::new(assembly.component("kube-proxy"), config(machine, &machine.node_name()))?
+        .with_node_client(assembly.admin());
     let others = mesh.others();
     reach::proxy::bypass([machine.cluster_cidrs(), machine.proxied_cidrs()].concat(), mesh.others());
     Ok((node.routes(mesh), others))

@@ -112,18 +112,28 @@ async fn offer_load_balancer_ips(
             all = services.changed(None) => by_service.clone_from(all),
             all = slices.changed(None) => local = all.values().filter(|(_, nodes)| nodes.contains(node)).map(|(service, _)| service.clone()).collect(),
         }
-        let served =
-            by_service.iter().filter(|(service, (_, is_local))| !is_local || local.contains(*service));
         // Announce only IPs in the configured range, so that write access to a Service's status cannot hijack
         // other LAN addresses.
-        let addresses = served
-            .flat_map(|(_, (addresses, _))| addresses)
-            .filter(|ip| settings.is_in_load_balancer_range(**ip));
+        let addresses = served_ips(&by_service, &local).filter(|ip| settings.is_in_load_balancer_range(*ip));
         offered.send_modify(|all| {
             all.retain(|ip| !settings.is_in_load_balancer_range(*ip));
             all.extend(addresses);
         });
     }
+}
+
+/// Returns the IPs at which this node can serve every Service, given the Services that have a `local` endpoint.
+fn served_ips(
+    services: &BTreeMap<String, LoadBalancerIps>,
+    local: &BTreeSet<String>,
+) -> impl Iterator<Item = IpAddr> + use<> {
+    let mut is_served = BTreeMap::new();
+    for (service, (addresses, is_local)) in services {
+        for address in addresses {
+            *is_served.entry(*address).or_insert(true) &= !is_local || local.contains(service);
+        }
+    }
+    is_served.into_iter().filter_map(|(address, is_served)| is_served.then_some(address))
 }
 
 fn load_balancer_ips(service: &Service) -> Option<LoadBalancerIps> {
@@ -140,4 +150,18 @@ fn ready_endpoint_nodes(slice: &EndpointSlice) -> Option<ReadyEndpointNodes> {
         .iter()
         .filter(|endpoint| endpoint.conditions.as_ref().and_then(|all| all.ready) != Some(false));
     Some((service, ready.filter_map(|endpoint| endpoint.node_name.clone()).collect()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shared_virtual_ip_needs_an_endpoint_of_each_local_service() {
+        let (shared, own) = (IpAddr::from([192, 0, 2, 1]), IpAddr::from([192, 0, 2, 2]));
+        let services = [("a", shared, false), ("b", shared, true), ("c", own, false)];
+        let services = services.map(|(name, ip, is_local)| (name.to_owned(), (vec![ip], is_local))).into();
+        assert_eq!(Vec::from_iter(served_ips(&services, &BTreeSet::new())), [own]);
+        assert_eq!(Vec::from_iter(served_ips(&services, &["b".to_owned()].into())), [shared, own]);
+    }
 }

@@ -120,6 +120,9 @@ impl ServiceController {
         match result {
             Err(CloudError::NotYet(_, after)) => return *after,
             Err(CloudError::Failed(_)) => cached.failures += 1,
+            Err(CloudError::Revoked(_)) => {
+                *cached = CachedLoadBalancer { applied: None, failures: cached.failures + 1 }
+            }
             _ => *cached = CachedLoadBalancer { applied: desired, failures: 0 },
         }
         let [first, last] = RETRY_DELAY_BOUNDS;

@@ -58,6 +58,16 @@ pub(in crate::cloud) fn plan_service(view: &LoadBalancerReconcileInput) -> Plan 
         ]),
         LoadBalancerReconcileInput::Balanced { answer: Err(CloudError::Elsewhere), .. } => Plan::nothing(),
         LoadBalancerReconcileInput::Balanced {
+            service,
+            answer: Err(error @ CloudError::Revoked(_)),
+            retry,
+            ..
+        } => {
+            let mut plan = failure_plan(service, "ensure", error, *retry);
+            plan.actions.insert(0, set_status(service, Value::Null));
+            plan
+        }
+        LoadBalancerReconcileInput::Balanced {
             service, answer: Err(error), is_update: true, retry, ..
         } => {
             let message = format!("Error updating load balancer with new hosts: {error}");

@@ -3,10 +3,11 @@
 use std::net::IpAddr;
 
 use kube_netproxy_netlink::attribute::AttributeWriter;
-use kube_netproxy_netlink::message::{Ack, NetlinkBatch};
+use kube_netproxy_netlink::conntrack::{DELETE, header};
+use kube_netproxy_netlink::message::{Ack, NetlinkBatch, ProtocolFamily};
 
+use super::UDP;
 use super::stale::{RemovedEndpoint, StaleConntrackEntries};
-use super::{DELETE, UDP, header};
 use crate::netlink::NetfilterSocket;
 use crate::nftables::layout::address_bytes;
 use crate::{Destination, Family};
@@ -28,7 +29,7 @@ pub(in crate::nftables) fn delete_with_filters(
     let can_filter = stale.removed.len() <= MAX_FILTERED_DELETES && stale.removed.iter().all(is_ipv4);
     let mut delete = |gone: &RemovedEndpoint| {
         let mut request = NetlinkBatch::non_atomic(Ack::Last);
-        request.message(header(DELETE, Family::V4, 0), |out| encode_filter(gone, out));
+        request.message(header(DELETE, ProtocolFamily::Ipv4, 0), |out| encode_filter(gone, out));
         socket
             .execute(request)
             .inspect_err(|error| tracing::debug!(%error, "filtered conntrack delete failed"))

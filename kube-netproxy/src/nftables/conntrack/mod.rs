@@ -13,19 +13,7 @@ mod stale;
 mod sweeper;
 
 pub(super) use filter::delete_with_filters;
-use kube_netproxy_netlink::message::MessageHeader;
 pub(super) use stale::StaleConntrackEntries;
 pub(super) use sweeper::ConntrackSweeper;
 
-use super::expr::nfproto;
-use crate::Family;
-
-/// The conntrack netlink subsystem (`NFNL_SUBSYS_CTNETLINK`).
-const SUBSYSTEM: u16 = 1;
-const GET: u16 = 1;
-const DELETE: u16 = 2;
 const UDP: u8 = 17;
-
-fn header(operation: u16, family: Family, extra_flags: u16) -> MessageHeader {
-    MessageHeader { kind: SUBSYSTEM << 8 | operation, flags: extra_flags, family: nfproto(family) as u8 }
-}

@@ -174,12 +174,19 @@ fn loopback_guard_rules(desired: &DesiredNftTable) -> NftRules {
 }
 
 fn dnat_rule(address: IpAddr, port: &PortMapping) -> NftExpressions {
-    const TCP: u8 = 6;
-    const UDP: u8 = 17;
     let host = match port.host_ip {
         Some(ip) if !ip.is_unspecified() => nft::destination_in(ip.into()),
         _ => nft::destination_is_local(),
     };
-    let protocol = if port.protocol == Protocol::Udp { UDP } else { TCP };
+    let protocol = protocol_number(port.protocol);
     [host, nft::to_port(protocol, port.host_port), nft::dnat(address, port.container_port)].concat()
+}
+
+/// Returns the IP protocol number.
+pub(super) fn protocol_number(protocol: Protocol) -> u8 {
+    match protocol {
+        Protocol::Tcp => 6,
+        Protocol::Udp => 17,
+        Protocol::Sctp => 132,
+    }
 }

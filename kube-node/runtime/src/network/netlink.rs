@@ -5,7 +5,8 @@ use std::io;
 use std::os::fd::AsFd;
 use std::path::Path;
 
-use kube_netproxy_netlink::message::{Ack, NetlinkBatch};
+use kube_netproxy_netlink::conntrack::{self, Flow};
+use kube_netproxy_netlink::message::{Ack, NetlinkBatch, ProtocolFamily};
 use kube_netproxy_netlink::socket;
 pub(super) use kube_netproxy_netlink::socket::NetlinkSubsystem;
 use netlink_packet_core::{NetlinkDeserializable, NetlinkMessage, NetlinkPayload, NetlinkSerializable};
@@ -49,6 +50,15 @@ impl NetnsSocket {
         on_reply: impl FnMut(kube_netproxy_netlink::message::NetlinkMessage<'_>),
     ) -> io::Result<()> {
         Ok(self.0.request(batch, on_reply)?)
+    }
+
+    /// Deletes the conntrack entries that `is_stale` selects.
+    pub(super) fn delete_flows(
+        &self,
+        family: ProtocolFamily,
+        is_stale: impl FnMut(&Flow) -> bool,
+    ) -> io::Result<()> {
+        Ok(conntrack::delete_flows(&self.0, family, is_stale)?)
     }
 
     /// Returns the index of the interface called `name`, or `None` if it does not exist.

@@ -21,7 +21,7 @@ pub(super) const IPV6: u8 = ProtocolFamily::Ipv6 as u8;
 const DATA_REGISTER: u32 = 1;
 const PORT_REGISTER: u32 = 2;
 
-/// A netfilter hook. Input and forward chains filter packets, and the others do NAT.
+/// A netfilter hook with a chain type. Prerouting, output and postrouting chains do NAT, and the others filter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NetfilterHook {
     Prerouting,
@@ -29,6 +29,8 @@ pub(super) enum NetfilterHook {
     Forward,
     Output,
     Postrouting,
+    PreroutingFilter,
+    PostroutingFilter,
 }
 
 impl NetfilterHook {
@@ -40,6 +42,8 @@ impl NetfilterHook {
             Self::Forward => "forward",
             Self::Output => "output",
             Self::Postrouting => "postrouting",
+            Self::PreroutingFilter => "prerouting-filter",
+            Self::PostroutingFilter => "postrouting-filter",
         }
     }
 
@@ -51,6 +55,8 @@ impl NetfilterHook {
             Self::Forward => ("filter", 2, 0),
             Self::Output => ("nat", 3, -100),
             Self::Postrouting => ("nat", 4, 100),
+            Self::PreroutingFilter => ("filter", 0, 0),
+            Self::PostroutingFilter => ("filter", 4, 0),
         };
         BaseChainHook { kind, number, priority }
     }
@@ -110,6 +116,21 @@ pub(super) fn destination_in(range: IpNet) -> NftExpressions {
 /// Matches packets whose input interface name starts with `prefix`.
 pub(super) fn input_interface_prefix(prefix: &str) -> NftExpressions {
     match_meta(expr::META_IIFNAME, Comparison::Equal, prefix.as_bytes())
+}
+
+/// Matches packets that arrive on the interface called `name`.
+pub(super) fn input_interface(name: &str) -> NftExpressions {
+    match_meta(expr::META_IIFNAME, Comparison::Equal, &padded_name(name))
+}
+
+/// Matches packets that leave by the interface called `name`.
+pub(super) fn output_interface(name: &str) -> NftExpressions {
+    match_meta(expr::META_OIFNAME, Comparison::Equal, &padded_name(name))
+}
+
+/// Pads an interface name to `IFNAMSIZ`, since a shorter value matches as a prefix.
+fn padded_name(name: &str) -> Vec<u8> {
+    name.bytes().chain(std::iter::repeat(0)).take(16).collect()
 }
 
 /// Matches packets whose connection was not DNATed.

@@ -1,5 +1,6 @@
 //! Implements the `NetworkPlugin` trait for the built-in pod network.
 
+mod conntrack;
 mod resync;
 mod state;
 

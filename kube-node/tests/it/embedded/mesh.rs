@@ -1,5 +1,7 @@
 //! Tests of pod traffic between two nodes, each simulated by a network namespace.
 
+mod probing;
+
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream, UdpSocket};

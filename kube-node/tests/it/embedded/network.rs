@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
-use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
+use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -100,6 +100,36 @@ pub(super) async fn open(dir: &Path, host: &TestNetns) -> RoutedNetwork {
     let network = RoutedNetwork::open(config).unwrap();
     network.configure(&["10.98.0.0/24".parse().unwrap()]).await.unwrap();
     network
+}
+
+#[tokio::test]
+async fn as_root_udp_host_port_reaches_each_new_pod() {
+    if skip() {
+        return;
+    }
+    let (dir, host, client) = (tempfile::tempdir().unwrap(), TestNetns::new(), TestNetns::new());
+    let network = open(dir.path(), &host).await;
+    network.add(&pod("client", &client.path)).await.unwrap();
+    let bind = |netns: &TestNetns| {
+        in_netns(&netns.path, || UdpSocket::bind("0.0.0.0:8125").unwrap()).join().unwrap()
+    };
+    let sender = bind(&client);
+    let send = || sender.send_to(b"x", "10.98.0.1:125").unwrap();
+    // The flow begins before any pod has the port.
+    send();
+    for name in ["first", "second"] {
+        let netns = TestNetns::new();
+        let mapping =
+            |protocol| PortMapping { protocol, container_port: 8125, host_port: 125, host_ip: None };
+        let port_mappings = vec![mapping(Protocol::Udp), mapping(Protocol::Sctp)];
+        let server = PodNetwork { port_mappings, ..pod(name, &netns.path) };
+        network.add(&server).await.unwrap();
+        let receiver = bind(&netns);
+        receiver.set_read_timeout(Some(std::time::Duration::from_secs(10))).unwrap();
+        send();
+        assert_eq!(receiver.recv(&mut [0; 8]).unwrap(), 1, "{name}");
+        network.remove(&server).await.unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

@@ -87,6 +87,7 @@ pub async fn validate_config(machine: MachineConfig, request: Option<&JoinReques
     }
     let sets_lan_addresses =
         machine.cluster.virtual_ip.is_some() || machine.cluster.load_balancer_range.is_some();
+    crate::mesh::check(&machine)?;
     let machine = ResolvedConfig::resolve(machine).await?.machine;
     if role == NodeStartMode::FirstControlPlane && !cluster_exists(&machine) {
         ranges::choose_initial(&machine, drop)?;

@@ -14,6 +14,7 @@ use kube_cluster_compose::certificates::CertificateFile;
 use kube_cluster_compose::{Failure, objects};
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::{client, reach, state_dir};
+use kube_node::network::mesh::DEGRADED_CONDITION;
 use serde_json::{Value, json};
 
 use crate::ha::{ControlPlaneMembership, EtcdMembershipClient};
@@ -147,17 +148,25 @@ async fn node_status(dir: &Path) -> StatusSection {
             build.unwrap_or("-").to_owned(),
         ]
     };
-    let rows: Vec<_> =
-        objects::all::<Node>(&admin).list(&Default::default()).await?.iter().map(row).collect();
+    let nodes = objects::all::<Node>(&admin).list(&Default::default()).await?;
+    let rows: Vec<_> = nodes.iter().map(row).collect();
     let problems = rows
         .iter()
         .filter(|[_, state, ..]| state != "Ready")
         .map(|[name, ..]| format!("node {name} is NotReady"))
+        .chain(nodes.iter().filter_map(pod_network_problem))
         .collect();
     Ok((
         format!("{version}\n{}", format_table(["NODE", "STATE", "KUBELET", "CONTROL PLANE BUILD"], rows)),
         problems,
     ))
+}
+
+fn pod_network_problem(node: &DynamicObject) -> Option<String> {
+    let mut conditions = node.data["status"]["conditions"].as_array()?.iter();
+    let degraded = conditions
+        .find(|condition| condition["type"] == DEGRADED_CONDITION && condition["status"] == "True")?;
+    Some(format!("node {}: {}", node.name_any(), string_or_dash(&degraded["message"])))
 }
 
 /// Returns an admin client for this machine's API server.

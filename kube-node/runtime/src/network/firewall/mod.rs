@@ -26,6 +26,7 @@ use tokio::sync::Mutex;
 
 use super::family::IpFamily;
 use tables::DetectedFirewalls;
+pub(super) use tables::has_firewalld;
 
 /// The state of one host firewall with respect to pod traffic.
 #[derive(Clone, Debug, PartialEq, Eq)]

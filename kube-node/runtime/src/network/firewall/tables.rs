@@ -31,6 +31,13 @@ pub(super) fn generation() -> Result<u32> {
     nft::generation(&socket()?).map_err(Error::io("read the generation of nftables"))
 }
 
+/// Returns whether firewalld filters forwarded packets in the network namespace of `socket`.
+pub(in crate::network) fn has_firewalld(socket: &NetnsSocket) -> bool {
+    nft::chains(socket).is_ok_and(|chains| {
+        chains.iter().any(|chain| chain.table == "firewalld" && chain.hook == NetfilterHook::Forward)
+    })
+}
+
 impl DetectedFirewalls {
     pub(super) fn read(prefix: &str) -> Result<Self> {
         let socket = socket()?;

@@ -1,5 +1,6 @@
 //! Configuration of pod routing between nodes.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -14,7 +15,8 @@ use crate::network::family::IpFamily;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mode {
-    /// Uses direct routes to nodes on the same L2 network, and VXLAN to all others.
+    /// Uses direct routes to nodes on the same L2 network, and VXLAN to all others. Falls back to VXLAN where
+    /// [probes](super::Mesh::with_node_client) show that a direct route does not work.
     #[default]
     Auto,
     /// Uses direct routes only. Nodes behind a router are left to that router, which must have routes for the
@@ -25,16 +27,19 @@ pub enum Mode {
     /// Disables routing between nodes, because another component provides it. Previously created routes are
     /// removed.
     None,
+    /// Always uses the kernel's WireGuard, and drops pod traffic that it cannot encrypt. Needs
+    /// [`MeshConfig::state_dir`] and [`Mesh::with_node_client`](super::Mesh::with_node_client).
+    WireGuard,
 }
 
 impl Mode {
-    const ALL: [(Self, &str); 4] =
-        [(Self::Auto, "auto"), (Self::Direct, "direct"), (Self::Vxlan, "vxlan"), (Self::None, "none")];
-
-    /// Returns whether this mode may use a VXLAN tunnel.
-    pub(super) fn may_use_tunnel(self) -> bool {
-        matches!(self, Self::Auto | Self::Vxlan)
-    }
+    const ALL: [(Self, &str); 5] = [
+        (Self::Auto, "auto"),
+        (Self::Direct, "direct"),
+        (Self::Vxlan, "vxlan"),
+        (Self::WireGuard, "wireguard"),
+        (Self::None, "none"),
+    ];
 }
 
 impl FromStr for Mode {
@@ -42,9 +47,9 @@ impl FromStr for Mode {
 
     fn from_str(text: &str) -> Result<Self> {
         let named = Self::ALL.into_iter().find(|(_, name)| *name == text);
-        named
-            .map(|(mode, _)| mode)
-            .ok_or_else(|| Error::Invalid(format!("expected auto, direct, vxlan or none, not {text:?}")))
+        named.map(|(mode, _)| mode).ok_or_else(|| {
+            Error::Invalid(format!("expected auto, direct, vxlan, wireguard or none, not {text:?}"))
+        })
     }
 }
 
@@ -75,6 +80,16 @@ pub struct MeshConfig {
     pub vni: u32,
     /// The VXLAN UDP port, which must match on all nodes. Defaults to 8472.
     pub port: u16,
+    /// The WireGuard interface name, with the same rules as `interface`. Defaults to `kube-wg`.
+    pub wireguard_interface: String,
+    /// The WireGuard UDP port for IPv4, which must match on all nodes. IPv6 uses the next one. Defaults to 51871.
+    pub wireguard_port: u16,
+    /// The directory for the WireGuard private key, created if missing. Defaults to none.
+    pub state_dir: Option<PathBuf>,
+    /// The pause between two rounds of probes while no path changes. Defaults to 2 s.
+    pub probe_interval: Duration,
+    /// The time that a round of probes waits for answers. Defaults to 1 s.
+    pub probe_timeout: Duration,
     /// The interval between resyncs with the kernel's state. Defaults to 10 s.
     pub audit: Duration,
     /// The delay before a failed sync is retried. Defaults to 1 s.
@@ -95,20 +110,38 @@ impl MeshConfig {
             interface: "kube-vxlan".to_owned(),
             vni: 1,
             port: 8472,
+            wireguard_interface: "kube-wg".to_owned(),
+            wireguard_port: 51871,
+            state_dir: None,
+            probe_interval: Duration::from_secs(2),
+            probe_timeout: Duration::from_secs(1),
             audit: Duration::from_secs(10),
             retry: Duration::from_secs(1),
             host_netns: None,
         }
     }
 
-    pub(super) fn tunnel_name(&self, family: IpFamily) -> String {
-        match family {
-            IpFamily::V4 => self.interface.clone(),
-            // A 15-character interface name is truncated to fit the IPv6 suffix `6`, and must still differ
-            // from the IPv4 interface's name.
-            IpFamily::V6 if self.interface.get(14..) == Some("6") => format!("{:.14}v", self.interface),
-            IpFamily::V6 => format!("{:.14}6", self.interface),
+    pub(super) fn vxlan_name(&self, family: IpFamily) -> String {
+        interface_name(&self.interface, family)
+    }
+
+    pub(super) fn wireguard_name(&self, family: IpFamily) -> String {
+        interface_name(&self.wireguard_interface, family)
+    }
+
+    /// Returns the UDP port of this mode's tunnel.
+    pub(super) fn tunnel_port(&self, family: IpFamily) -> u16 {
+        match self.mode {
+            Mode::WireGuard => self.wireguard_port + u16::from(family == IpFamily::V6),
+            _ => self.port,
         }
+    }
+
+    /// Returns the UDP ports that must be open between nodes for this mode's tunnels.
+    #[must_use]
+    pub fn tunnel_ports(&self) -> BTreeSet<u16> {
+        let families = self.families().filter(|_| !matches!(self.mode, Mode::Direct | Mode::None));
+        families.map(|family| self.tunnel_port(family)).collect()
     }
 
     /// Returns the IP families that pods may use, always including IPv4.
@@ -125,16 +158,36 @@ impl MeshConfig {
     pub fn validate(&self) -> Result<()> {
         let invalid = |text: String| Err(Error::Invalid(text));
         let letter = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.');
-        if !(1..=15).contains(&self.interface.len()) || !self.interface.bytes().all(letter) {
-            return invalid(format!("interface: {:?} is not a valid interface name", self.interface));
+        for (field, name) in
+            [("interface", &self.interface), ("wireguard_interface", &self.wireguard_interface)]
+        {
+            if !(1..=15).contains(&name.len()) || !name.bytes().all(letter) {
+                return invalid(format!("{field}: {name:?} is not a valid interface name"));
+            }
+        }
+        if !(1..u16::MAX).contains(&self.wireguard_port) {
+            return invalid(format!("wireguard_port: {} is not between 1 and 65534", self.wireguard_port));
+        }
+        if self.mode == Mode::WireGuard && self.state_dir.is_none() {
+            return invalid("state_dir: WireGuard needs a directory for its key".to_owned());
         }
         if self.vni >= 1 << 24 {
             return invalid(format!("vni: {} is not below 16777216", self.vni));
         }
-        if self.port == 0 || self.audit.is_zero() || self.retry.is_zero() {
-            return invalid("port, audit and retry must be more than zero".to_owned());
+        if self.port == 0 || [self.audit, self.retry, self.probe_timeout].contains(&Duration::ZERO) {
+            return invalid("port, audit, retry and probe_timeout must be more than zero".to_owned());
         }
         Ok(())
+    }
+}
+
+fn interface_name(name: &str, family: IpFamily) -> String {
+    match family {
+        IpFamily::V4 => name.to_owned(),
+        // A 15-character interface name is truncated to fit the IPv6 suffix `6`, and must still differ from the
+        // IPv4 interface's name.
+        IpFamily::V6 if name.get(14..) == Some("6") => format!("{name:.14}v"),
+        IpFamily::V6 => format!("{name:.14}6"),
     }
 }
 
@@ -162,5 +215,7 @@ mod tests {
         check(|config| config.interface = "a/b".to_owned(), "interface");
         check(|config| config.vni = 1 << 24, "vni");
         check(|config| config.port = 0, "port");
+        check(|config| config.wireguard_port = u16::MAX, "wireguard_port");
+        check(|config| config.mode = Mode::WireGuard, "state_dir");
     }
 }

@@ -1,28 +1,87 @@
 //! Watches Nodes and keeps the routes to their pod CIDRs in sync.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
-use kube::Client;
+use kube::api::{Patch, PatchParams};
+use kube::{Api, Client};
 use kube_ctrl_informer::{Source, WatchedMap, seed_for};
 use kube_node_seam::Result;
+use serde_json::Value;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::machine::MeshPeer;
+use super::probe::{self, Probe};
+use super::publish::{Condition, NodeAnnotations, Published, removal_patch};
+use super::reconcile::SyncOutcome;
 use super::{MeshConfig, Mode, RouteSyncResult, Router};
 use crate::network::family::IpFamily;
 
-/// Each node's routing information per IP family, by node name.
-type MeshPeersByNode = BTreeMap<String, [Option<MeshPeer>; 2]>;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The fields of a Node that the mesh watches.
+#[derive(Clone, Debug, PartialEq)]
+struct WatchedNode {
+    /// The routing information per IP family.
+    peers: [Option<MeshPeer>; 2],
+    published: Published,
+}
+
+impl WatchedNode {
+    fn of(node: &Node) -> Self {
+        Self {
+            peers: IpFamily::BOTH.map(|family| MeshPeer::from_node(node, family)),
+            published: Published::of(node),
+        }
+    }
+}
+
+type NodesByName = BTreeMap<String, WatchedNode>;
+
+/// The outcome of the last sync of each IP family, with the results of the probes since then.
+#[derive(Default)]
+struct MeshState([SyncOutcome; 2]);
+
+impl MeshState {
+    fn probes(&self) -> Vec<Probe> {
+        self.0.iter().flat_map(|outcome| &outcome.plan.probes).cloned().collect()
+    }
+
+    /// Records a round of probes, and returns whether the routes or the condition may have to change.
+    fn record(&mut self, answered: &BTreeSet<IpAddr>) -> bool {
+        let mut has_changed = false;
+        for SyncOutcome { plan, .. } in &mut self.0 {
+            for probe in &plan.probes {
+                let Some(health) = plan.health.get_mut(&probe.node) else { continue };
+                let before = health.verdict();
+                health.record(probe.path, answered.contains(&probe.to));
+                has_changed |= health.verdict() != before;
+            }
+        }
+        has_changed
+    }
+
+    /// Returns whether the state of any path is about to change.
+    fn is_changing(&self) -> bool {
+        self.0.iter().any(|SyncOutcome { plan, .. }| {
+            plan.probes.iter().any(|probe| {
+                plan.health.get(&probe.node).is_some_and(|health| health.is_changing(probe.path))
+            })
+        })
+    }
+}
 
 /// Maintains the routes from this node to the pods on all other nodes.
 pub struct Mesh {
     client: Client,
+    node_client: Option<Client>,
     config: MeshConfig,
     router: Router,
     ready: watch::Sender<bool>,
@@ -44,7 +103,15 @@ impl Mesh {
     pub fn new(client: Client, config: MeshConfig) -> Result<Self> {
         let router = Router::new(config.clone())?;
         let (ready, others) = (watch::Sender::default(), watch::Sender::default());
-        Ok(Self { client, config, router, ready, others })
+        Ok(Self { client, node_client: None, config, router, ready, others })
+    }
+
+    /// Lets the mesh publish its mode, its WireGuard key and the [`DEGRADED_CONDITION`](super::DEGRADED_CONDITION)
+    /// on the local Node. Nodes that do so probe the paths between them. The client must be able to patch that
+    /// Node's status, as the kubelet's can.
+    #[must_use]
+    pub fn with_node_client(self, client: Client) -> Self {
+        Self { node_client: Some(client), ..self }
     }
 
     /// Returns a receiver that becomes true after the first sync of all nodes, even a partly failed one, so
@@ -67,35 +134,97 @@ impl Mesh {
     /// Never fails. The `Result` matches the signature of other components.
     pub fn run(self, shutdown: CancellationToken) -> BoxFuture<'static, Result<()>> {
         Box::pin(async move {
+            // The Node is patched concurrently, so that a slow API server does not delay a fallback.
+            let (patches, pending) = watch::channel(None);
             tokio::select! {
                 () = shutdown.cancelled() => {}
-                () = self.sync_loop() => {}
+                () = self.sync_loop(&patches) => {}
+                () = self.patch_loop(pending) => {}
             }
             Ok(())
         })
     }
 
-    async fn sync_loop(self) {
-        let mut last = <[RouteSyncResult; 2]>::default();
+    async fn sync_loop(&self, patches: &watch::Sender<Option<Value>>) {
         // Do not watch Nodes when routing is disabled.
         if self.config.mode == Mode::None {
-            loop {
-                sleep(self.sync_routes(&MeshPeersByNode::new(), &mut last).await).await;
-            }
+            return self.disabled_loop().await;
         }
         let source = Source::all::<Node>(self.client.clone(), seed_for(&self.config.node_name) ^ 6);
-        let peers = |node: &Node| Some(IpFamily::BOTH.map(|family| MeshPeer::from_node(node, family)));
-        let (mut nodes, mut resync_after) = (WatchedMap::of(source, peers), None);
+        let mut watched = WatchedMap::of(source, |node: &Node| Some(WatchedNode::of(node)));
+        let (mut state, mut resync_at) = (MeshState::default(), Instant::now());
+        let mut round = Box::pin(self.probe_round(&state));
         loop {
-            let nodes_by_name = nodes.changed(resync_after).await;
-            self.publish_node_ips(nodes_by_name);
-            resync_after = Some(self.sync_routes(nodes_by_name, &mut last).await);
+            tokio::select! {
+                nodes = watched.changed(Some(resync_at.saturating_duration_since(Instant::now()))) => {
+                    let probes = state.probes();
+                    self.publish_node_ips(nodes);
+                    let delay = self.sync_routes(nodes, &mut state).await;
+                    resync_at = Instant::now() + delay;
+                    patches.send_replace(self.node_patch(nodes, &state));
+                    if state.probes() != probes {
+                        round.set(self.probe_round(&state));
+                    }
+                }
+                answered = &mut round => {
+                    if state.record(&answered) {
+                        resync_at = Instant::now();
+                    }
+                    round.set(self.probe_round(&state));
+                }
+            }
         }
     }
 
-    fn publish_node_ips(&self, nodes_by_name: &MeshPeersByNode) {
+    async fn disabled_loop(&self) {
+        let (mut state, mut is_unpublished) = (MeshState::default(), false);
+        loop {
+            let delay = self.sync_routes(&NodesByName::new(), &mut state).await;
+            is_unpublished = is_unpublished || self.patch_node(&removal_patch()).await.is_ok();
+            sleep(delay).await;
+        }
+    }
+
+    fn probe_round<'a>(&'a self, state: &MeshState) -> impl Future<Output = BTreeSet<IpAddr>> + use<'a> {
+        let delay = if state.is_changing() { Duration::ZERO } else { self.config.probe_interval };
+        probe::round(&self.config, state.probes(), delay)
+    }
+
+    fn node_patch(&self, nodes: &NodesByName, MeshState(outcomes): &MeshState) -> Option<Value> {
+        let current = &nodes.get(&self.config.node_name)?.published;
+        // A failed sync does not withdraw the key, which would end the sessions that still work.
+        let kept_key = current.annotations.public_key.filter(|_| self.config.mode == Mode::WireGuard);
+        let public_key = outcomes.iter().find_map(|outcome| outcome.public_key).or(kept_key);
+        let annotations = NodeAnnotations { mode: Some(self.config.mode), public_key };
+        current
+            .patch_to(&Published { annotations, condition: Condition::summarize(outcomes) }, Timestamp::now())
+    }
+
+    /// Applies the latest patch. One that fails is sent again by the next sync.
+    async fn patch_loop(&self, mut pending: watch::Receiver<Option<Value>>) {
+        while pending.changed().await.is_ok() {
+            let patch = pending.borrow_and_update().clone();
+            if let Some(patch) = patch
+                && let Err(error) = self.patch_node(&patch).await
+            {
+                tracing::warn!(error, "failed to publish the state of the pod network, retrying");
+            }
+        }
+    }
+
+    async fn patch_node(&self, patch: &Value) -> std::result::Result<(), String> {
+        let Some(client) = self.node_client.clone() else { return Ok(()) };
+        let (nodes, params, patch) =
+            (Api::<Node>::all(client), PatchParams::default(), Patch::Strategic(patch));
+        let patched =
+            timeout(REQUEST_TIMEOUT, nodes.patch_status(&self.config.node_name, &params, &patch)).await;
+        patched.map_err(|expired| expired.to_string())?.map(drop).map_err(|error| error.to_string())
+    }
+
+    fn publish_node_ips(&self, nodes_by_name: &NodesByName) {
         let others = nodes_by_name.iter().filter(|(name, _)| **name != self.config.node_name);
-        let others: Vec<_> = others.flat_map(|(_, peers)| peers).flatten().map(|peer| peer.address).collect();
+        let others: Vec<_> =
+            others.flat_map(|(_, node)| &node.peers).flatten().map(|peer| peer.address).collect();
         self.others.send_if_modified(|current| {
             let changed = *current != others;
             *current = others;
@@ -104,26 +233,40 @@ impl Mesh {
     }
 
     /// Syncs the routes for the given nodes, and returns the delay until the next sync.
-    async fn sync_routes(
-        &self,
-        nodes_by_name: &MeshPeersByNode,
-        last: &mut [RouteSyncResult; 2],
-    ) -> std::time::Duration {
-        let mut resync_after = self.config.audit;
-        for (family, last) in self.config.families().zip(last) {
-            let peers = nodes_by_name
+    async fn sync_routes(&self, nodes: &NodesByName, MeshState(outcomes): &mut MeshState) -> Duration {
+        for (family, last) in self.config.families().zip(outcomes.iter_mut()) {
+            let peers = nodes
                 .iter()
-                .filter_map(|(name, peers)| Some((name.clone(), peers[family as usize].clone()?)));
-            match self.router.apply_family(family, peers.collect()).await {
-                Ok(applied) => log_changes(&applied, &std::mem::replace(last, applied.clone())),
-                Err(error) => {
-                    tracing::warn!(%error, "pod route sync failed, retrying");
-                    resync_after = self.config.retry;
-                }
-            }
+                .filter_map(|(name, node)| Some((name.clone(), node.peers[family as usize].clone()?)));
+            let synced = self.router.apply_family(family, peers.collect(), last.plan.health.clone()).await;
+            let failed = |error| SyncOutcome {
+                plan: last.plan.clone(),
+                failure: Some(error),
+                ..SyncOutcome::default()
+            };
+            let outcome = synced.unwrap_or_else(failed);
+            log_changes(&outcome.result, &last.result);
+            log_problems(&outcome, last);
+            *last = outcome;
         }
         self.ready.send_replace(true);
-        resync_after
+        if outcomes.iter().any(|outcome| outcome.failure.is_some()) {
+            self.config.retry
+        } else {
+            self.config.audit
+        }
+    }
+}
+
+fn log_problems(outcome: &SyncOutcome, last: &SyncOutcome) {
+    let [failure, last_failure] =
+        [outcome, last].map(|outcome| outcome.failure.as_ref().map(ToString::to_string));
+    if let Some(error) = failure.filter(|error| Some(error) != last_failure.as_ref()) {
+        tracing::warn!(error, "pod route sync failed, retrying");
+    }
+    for problem in outcome.plan.unreachable.iter().filter(|problem| !last.plan.unreachable.contains(problem))
+    {
+        tracing::warn!("pods are unreachable: {problem}");
     }
 }
 

@@ -44,11 +44,25 @@ pub(super) struct VxlanDevice {
     pub(super) mtu: u32,
 }
 
-/// A route's output interface: an interface index or the VXLAN interface.
+/// The settings of the local tunnel interface.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum TunnelDevice {
+    Vxlan(VxlanDevice),
+    WireGuard { overlay_ip: IpAddr, mtu: u32 },
+}
+
+impl TunnelDevice {
+    pub(super) fn overlay_ip(&self) -> IpAddr {
+        let (Self::Vxlan(VxlanDevice { overlay_ip, .. }) | Self::WireGuard { overlay_ip, .. }) = self;
+        *overlay_ip
+    }
+}
+
+/// A route's output interface: an interface index or the tunnel interface.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum RouteDevice {
     Index(u32),
-    VxlanDevice,
+    Tunnel,
 }
 
 /// A kernel neighbour entry, FDB entry or route. Variants are in creation order, since each depends on those
@@ -59,7 +73,11 @@ pub(super) enum ForwardingEntry {
     Neighbour { end: IpAddr, mac: MacAddress },
     /// An FDB entry that maps a remote VXLAN endpoint's MAC address to its node IP.
     Fdb { mac: MacAddress, to: IpAddr },
-    /// A route to a node's pod CIDR.
+    /// A route without a gateway, through the tunnel.
+    TunnelRoute { to: IpNet },
+    /// A route that makes this host answer for an address, without offering it as a source address.
+    LocalRoute { to: IpNet },
+    /// A route to a node's pod CIDR, or to one address in it.
     Route { to: IpNet, via: IpAddr, link: RouteDevice },
 }
 
@@ -74,14 +92,16 @@ enum ForwardingEntryKey {
 impl ForwardingEntry {
     /// Returns the destination pod CIDR, if this entry is a route.
     pub(super) fn pod_cidr(&self) -> Option<IpNet> {
-        if let Self::Route { to, .. } = self { Some(*to) } else { None }
+        if let Self::Route { to, .. } | Self::TunnelRoute { to } = self { Some(*to) } else { None }
     }
 
     fn key(&self) -> ForwardingEntryKey {
         match *self {
             Self::Neighbour { end, .. } => ForwardingEntryKey::Neighbour(end),
             Self::Fdb { mac, .. } => ForwardingEntryKey::Fdb(mac),
-            Self::Route { to, .. } => ForwardingEntryKey::Route(to),
+            Self::Route { to, .. } | Self::TunnelRoute { to } | Self::LocalRoute { to } => {
+                ForwardingEntryKey::Route(to)
+            }
         }
     }
 }
@@ -91,10 +111,12 @@ impl fmt::Display for ForwardingEntry {
         match self {
             Self::Neighbour { end, mac } => write!(f, "{end} is {mac}"),
             Self::Fdb { mac, to } => write!(f, "{mac} is on {to}"),
+            Self::TunnelRoute { to } => write!(f, "{to} in the tunnel"),
+            Self::LocalRoute { to } => write!(f, "{to} is local"),
             Self::Route { to, via, link: RouteDevice::Index(link) } => {
                 write!(f, "{to} via {via} on link {link}")
             }
-            Self::Route { to, via, link: RouteDevice::VxlanDevice } => {
+            Self::Route { to, via, link: RouteDevice::Tunnel } => {
                 write!(f, "{to} via {via} in the tunnel")
             }
         }

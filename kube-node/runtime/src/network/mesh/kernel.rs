@@ -1,4 +1,4 @@
-//! Netlink operations on routes and the VXLAN interface.
+//! Netlink operations on routes and the tunnel interface.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -15,18 +15,18 @@ use netlink_packet_route::link::{LinkFlags, LinkMessage};
 use netlink_packet_route::route::RouteMessage;
 use rustix::io::Errno;
 
-use super::entry::{ForwardingEntry, ForwardingEntryChange, VxlanDevice};
+use super::entry::{ForwardingEntry, ForwardingEntryChange, TunnelDevice};
 use super::message;
 use super::plan::NodeIpReachability;
 use crate::network::family::IpFamily;
 use crate::network::netlink::{NetlinkSubsystem, NetnsSocket};
 
-/// The result of looking up the VXLAN interface by name.
+/// The result of looking up the tunnel interface by name.
 #[derive(Debug)]
-pub(super) enum VxlanLookupResult {
+enum TunnelLookupResult {
     Missing,
-    Tunnel(u32, VxlanDevice),
-    /// An interface with that name exists but is not a VXLAN interface.
+    Tunnel(u32, TunnelDevice),
+    /// An interface with that name exists but is not a tunnel.
     Foreign,
 }
 
@@ -97,34 +97,58 @@ impl RtnetlinkClient {
     }
 
     /// Looks up the interface called `name`.
-    pub(super) fn find_tunnel(&self, name: &str) -> Result<VxlanLookupResult> {
+    fn find_tunnel(&self, name: &str) -> Result<TunnelLookupResult> {
         let index = self.socket.interface_index(name).map_err(Error::io(format!("find {name}")))?;
-        let Some(index) = index else { return Ok(VxlanLookupResult::Missing) };
+        let Some(index) = index else { return Ok(TunnelLookupResult::Missing) };
         let inner =
             self.addresses()?.into_iter().find(|(_, link)| *link == index).map(|(address, _)| address);
-        let tunnel = self.link(index)?.and_then(|link| message::parse_vxlan(&link, inner));
-        Ok(tunnel.map_or(VxlanLookupResult::Foreign, |tunnel| VxlanLookupResult::Tunnel(index, tunnel)))
+        let tunnel = self.link(index)?.and_then(|link| message::parse_tunnel(&link, inner));
+        Ok(tunnel.map_or(TunnelLookupResult::Foreign, |tunnel| TunnelLookupResult::Tunnel(index, tunnel)))
     }
 
-    /// Creates the VXLAN interface and returns its index, rolling back on failure.
-    pub(super) fn create_tunnel(&self, name: &str, tunnel: &VxlanDevice) -> Result<u32> {
+    /// Returns the index of the tunnel interface called `name`, if there is one.
+    pub(super) fn tunnel_index(&self, name: &str) -> Result<Option<u32>> {
+        Ok(if let TunnelLookupResult::Tunnel(index, _) = self.find_tunnel(name)? {
+            Some(index)
+        } else {
+            None
+        })
+    }
+
+    /// Creates, keeps, replaces or removes a tunnel interface, and returns its index if one is desired.
+    pub(super) fn reconcile_tunnel(&self, name: &str, desired: Option<&TunnelDevice>) -> Result<Option<u32>> {
+        match (self.find_tunnel(name)?, desired) {
+            (TunnelLookupResult::Tunnel(index, found), Some(desired)) if found == *desired => {
+                return Ok(Some(index));
+            }
+            (TunnelLookupResult::Tunnel(index, _), _) => self.delete_link(index)?,
+            (TunnelLookupResult::Foreign, Some(_)) => {
+                return Err(Error::Conflict(format!("interface {name} already exists and is not a tunnel")));
+            }
+            (TunnelLookupResult::Foreign, None) | (TunnelLookupResult::Missing, _) => {}
+        }
+        desired.map(|tunnel| self.create_tunnel(name, tunnel)).transpose()
+    }
+
+    /// Creates the tunnel interface and returns its index, rolling back on failure.
+    fn create_tunnel(&self, name: &str, tunnel: &TunnelDevice) -> Result<u32> {
         let created =
             self.socket.execute(vec![(NLM_F_CREATE | NLM_F_EXCL, message::new_tunnel(name, tunnel))]);
-        created.map_err(|error| match error.kind() {
-            io::ErrorKind::AlreadyExists => Error::Conflict(format!(
+        created.map_err(|error| match (error.kind(), tunnel) {
+            (io::ErrorKind::AlreadyExists, TunnelDevice::Vxlan(tunnel)) => Error::Conflict(format!(
                 "another interface already uses VNI {} on UDP port {}",
                 tunnel.vni, tunnel.port
             )),
-            _ => Error::io(format!("create the VXLAN interface {name}"))(error),
+            _ => Error::io(format!("create the tunnel interface {name}"))(error),
         })?;
-        let failed = |error| Error::io(format!("set up the VXLAN interface {name}"))(error);
+        let failed = |error| Error::io(format!("set up the tunnel interface {name}"))(error);
         let index = self
             .socket
             .interface_index(name)
             .map_err(failed)?
             .ok_or_else(|| Error::not_found("interface", name))?;
         let configured =
-            self.socket.execute(message::address_and_link_up(index, tunnel.overlay_ip)).map_err(failed);
+            self.socket.execute(message::address_and_link_up(index, tunnel.overlay_ip())).map_err(failed);
         if configured.is_err() {
             // Ignore cleanup errors and report the original error.
             let _ = self.delete_link(index);
@@ -132,7 +156,7 @@ impl RtnetlinkClient {
         configured.map(|()| index)
     }
 
-    pub(super) fn delete_link(&self, index: u32) -> Result<()> {
+    fn delete_link(&self, index: u32) -> Result<()> {
         let removed = self.socket.execute(vec![(0, Message::DelLink(message::link(index)))]);
         removed.map_err(Error::io(format!("remove interface {index}")))
     }
@@ -189,7 +213,7 @@ impl RtnetlinkClient {
         let failure = self.socket.execute(vec![message::for_change(step, tunnel.unwrap_or_default())]).err();
         let errno = failure.as_ref().and_then(Errno::from_io_error);
         match (step, errno) {
-            (ForwardingEntryChange::Add(ForwardingEntry::Route { .. }), Some(Errno::EXIST)) => Ok(true),
+            (ForwardingEntryChange::Add(entry), Some(Errno::EXIST)) if entry.pod_cidr().is_some() => Ok(true),
             // The route, neighbour entry or FDB entry is already gone, for example because its interface was
             // removed.
             (ForwardingEntryChange::Remove(_), Some(Errno::SRCH | Errno::NOENT | Errno::NODEV)) => Ok(false),

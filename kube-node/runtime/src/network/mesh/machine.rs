@@ -7,6 +7,7 @@ use ipnet::{IpNet, Ipv4Net};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
 
+use super::publish::NodeAnnotations;
 use crate::network::family::IpFamily;
 
 /// The `containerRuntimeVersion` prefix of the simulated runtime, whose pods need no routes.
@@ -35,7 +36,7 @@ impl MeshNode {
     /// for a node that only simulates pods.
     #[must_use]
     pub fn of(node: &Node) -> Option<Self> {
-        let MeshPeer { address: IpAddr::V4(address), ranges, created } =
+        let MeshPeer { address: IpAddr::V4(address), ranges, created, .. } =
             MeshPeer::from_node(node, IpFamily::V4)?
         else {
             return None;
@@ -53,6 +54,9 @@ pub(super) struct MeshPeer {
     pub(super) address: IpAddr,
     pub(super) ranges: Vec<IpNet>,
     pub(super) created: Option<Timestamp>,
+    pub(super) uid: String,
+    pub(super) is_ready: bool,
+    pub(super) annotations: NodeAnnotations,
 }
 
 /// The nodes of one IP family, by name.
@@ -61,11 +65,22 @@ pub(super) type MeshPeers = BTreeMap<String, MeshPeer>;
 impl From<&MeshNode> for MeshPeer {
     fn from(machine: &MeshNode) -> Self {
         let ranges = machine.ranges.iter().copied().map(IpNet::V4).collect();
-        Self { address: machine.address.into(), ranges, created: machine.created }
+        Self { created: machine.created, ..Self::new(machine.address.into(), ranges) }
     }
 }
 
 impl MeshPeer {
+    pub(super) fn new(address: IpAddr, ranges: Vec<IpNet>) -> Self {
+        Self {
+            address,
+            ranges,
+            created: None,
+            uid: String::new(),
+            is_ready: true,
+            annotations: NodeAnnotations::default(),
+        }
+    }
+
     /// Returns `None` until the Node has both an `InternalIP` and a pod CIDR in this IP family.
     pub(super) fn from_node(node: &Node, family: IpFamily) -> Option<Self> {
         let (spec, status) = (node.spec.as_ref()?, node.status.as_ref()?);
@@ -77,10 +92,15 @@ impl MeshPeer {
         let ranges = ranges.chain(spec.pod_cidr.iter().filter(|_| spec.pod_cidrs.is_none()));
         let ranges = family.filter_cidrs(&ranges.filter_map(|range| range.parse().ok()).collect::<Vec<_>>());
         let created = node.metadata.creation_timestamp.as_ref().map(|time| time.0);
+        let mut conditions = status.conditions.iter().flatten();
+        let is_ready = conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True");
         (!ranges.is_empty() && !runtime.starts_with(FAKE_RUNTIME_PREFIX)).then_some(Self {
             address,
             ranges,
             created,
+            uid: node.metadata.uid.clone().unwrap_or_default(),
+            is_ready,
+            annotations: NodeAnnotations::of(node),
         })
     }
 }

@@ -1,8 +1,9 @@
-//! Builds and parses the netlink messages for routes, neighbours, FDB entries and the VXLAN interface.
+//! Builds and parses the netlink messages for routes, neighbours, FDB entries and the tunnel interface.
 
 use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
+use kube_netproxy_netlink::attribute::parse_address;
 use netlink_packet_core::{NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE};
 use netlink_packet_route::AddressFamily::{self, Bridge, Inet, Inet6};
 use netlink_packet_route::RouteNetlinkMessage as Message;
@@ -17,43 +18,46 @@ use netlink_packet_route::route::{
     RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
 };
 
-use super::entry::{ForwardingEntry, ForwardingEntryChange, MacAddress, RouteDevice, VxlanDevice};
+use super::entry::{
+    ForwardingEntry, ForwardingEntryChange, MacAddress, RouteDevice, TunnelDevice, VxlanDevice,
+};
 use super::plan::NodeIpReachability;
+use crate::network::link::{self, LOOPBACK};
 
 /// The route protocol that identifies mesh routes, a number that no routing daemon uses.
 const MESH_PROTOCOL: RouteProtocol = RouteProtocol::Other(crate::network::MESH_ROUTES);
 
+/// `RT_TABLE_LOCAL`.
+const LOCAL_TABLE: u8 = 255;
+
 const UNSPECIFIED_IP: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 /// Returns the netlink flags and message that add, replace or remove a route, neighbour entry or FDB entry.
-/// `tunnel` is the VXLAN interface's index.
+/// `tunnel` is the tunnel interface's index.
 pub(super) fn for_change(step: ForwardingEntryChange, tunnel: u32) -> (u16, Message) {
     let (entry, flags) = match step {
         ForwardingEntryChange::Remove(entry) => (entry, None),
         // Never overwrite a route that the mesh did not create.
-        ForwardingEntryChange::Add(entry @ ForwardingEntry::Route { .. }) => {
+        ForwardingEntryChange::Add(entry) if entry.pod_cidr().is_some() => {
             (entry, Some(NLM_F_CREATE | NLM_F_EXCL))
         }
+        // A CNI plugin's bridge has a broadcast route for the same address, which this one precedes.
+        ForwardingEntryChange::Add(entry @ ForwardingEntry::LocalRoute { .. }) => (entry, Some(NLM_F_CREATE)),
         ForwardingEntryChange::Add(entry) | ForwardingEntryChange::Replace(entry) => {
             (entry, Some(NLM_F_CREATE | NLM_F_REPLACE))
         }
     };
-    let message = match (entry, flags) {
-        (ForwardingEntry::Neighbour { end, mac }, Some(_)) => {
-            Message::NewNeighbour(neighbour(end.into(), tunnel, mac, end))
+    let for_neighbour = if flags.is_some() { Message::NewNeighbour } else { Message::DelNeighbour };
+    let for_route = if flags.is_some() { Message::NewRoute } else { Message::DelRoute };
+    let message = match entry {
+        ForwardingEntry::Neighbour { end, mac } => for_neighbour(neighbour(end.into(), tunnel, mac, end)),
+        ForwardingEntry::Fdb { mac, to } => for_neighbour(neighbour(Bridge, tunnel, mac, to)),
+        ForwardingEntry::TunnelRoute { to } => {
+            for_route(route(to, RouteType::Unicast, RouteScope::Link, tunnel))
         }
-        (ForwardingEntry::Neighbour { end, mac }, None) => {
-            Message::DelNeighbour(neighbour(end.into(), tunnel, mac, end))
-        }
-        (ForwardingEntry::Fdb { mac, to }, Some(_)) => {
-            Message::NewNeighbour(neighbour(Bridge, tunnel, mac, to))
-        }
-        (ForwardingEntry::Fdb { mac, to }, None) => Message::DelNeighbour(neighbour(Bridge, tunnel, mac, to)),
-        (ForwardingEntry::Route { to, via, link }, Some(_)) => {
-            Message::NewRoute(route(to, via, interface_index(link, tunnel)))
-        }
-        (ForwardingEntry::Route { to, via, link }, None) => {
-            Message::DelRoute(route(to, via, interface_index(link, tunnel)))
+        ForwardingEntry::LocalRoute { to } => for_route(local_route(to)),
+        ForwardingEntry::Route { to, via, link } => {
+            for_route(gateway_route(to, via, interface_index(link, tunnel)))
         }
     };
     (flags.unwrap_or_default(), message)
@@ -62,7 +66,7 @@ pub(super) fn for_change(step: ForwardingEntryChange, tunnel: u32) -> (u16, Mess
 fn interface_index(link: RouteDevice, tunnel: u32) -> u32 {
     match link {
         RouteDevice::Index(number) => number,
-        RouteDevice::VxlanDevice => tunnel,
+        RouteDevice::Tunnel => tunnel,
     }
 }
 
@@ -82,24 +86,24 @@ fn neighbour(family: AddressFamily, link: u32, mac: MacAddress, address: IpAddr)
     message
 }
 
-fn route(to: IpNet, via: IpAddr, link: u32) -> RouteMessage {
-    let mut message = RouteMessage::default();
-    message.header = RouteHeader {
-        address_family: to.addr().into(),
-        destination_prefix_length: to.prefix_len(),
-        table: RouteHeader::RT_TABLE_MAIN,
-        protocol: MESH_PROTOCOL,
-        scope: RouteScope::Universe,
-        kind: RouteType::Unicast,
-        // `onlink` treats the gateway as directly reachable, whatever the interface's own subnet is.
-        flags: RouteFlags::Onlink,
-        ..RouteHeader::default()
-    };
-    message.attributes = vec![
-        RouteAttribute::Destination(to.network().into()),
-        RouteAttribute::Gateway(via.into()),
-        RouteAttribute::Oif(link),
-    ];
+fn route(to: IpNet, kind: RouteType, scope: RouteScope, interface: u32) -> RouteMessage {
+    let mut message = link::route(to, kind, scope);
+    message.header.protocol = MESH_PROTOCOL;
+    message.attributes.push(RouteAttribute::Oif(interface));
+    message
+}
+
+fn gateway_route(to: IpNet, via: IpAddr, interface: u32) -> RouteMessage {
+    let mut message = route(to, RouteType::Unicast, RouteScope::Universe, interface);
+    // `onlink` treats the gateway as directly reachable, whatever the interface's own subnet is.
+    message.header.flags = RouteFlags::Onlink;
+    message.attributes.push(RouteAttribute::Gateway(via.into()));
+    message
+}
+
+fn local_route(to: IpNet) -> RouteMessage {
+    let mut message = route(to, RouteType::Local, RouteScope::Host, LOOPBACK);
+    message.header.table = LOCAL_TABLE;
     message
 }
 
@@ -132,7 +136,7 @@ fn link_of(route: &RouteMessage) -> Option<u32> {
 
 fn gateway_of(route: &RouteMessage) -> Option<IpAddr> {
     route.attributes.iter().find_map(|attribute| match attribute {
-        RouteAttribute::Gateway(via) => crate::network::link::ip(via),
+        RouteAttribute::Gateway(via) => link::ip(via),
         _ => None,
     })
 }
@@ -140,17 +144,22 @@ fn gateway_of(route: &RouteMessage) -> Option<IpAddr> {
 /// Returns a main-table route's destination, and whether it is a mesh route.
 pub(super) fn route_destination(route: &RouteMessage) -> Option<(IpNet, bool)> {
     let header = &route.header;
-    let to = crate::network::link::destination(route)?;
+    let to = link::destination(route)?;
     (header.table == RouteHeader::RT_TABLE_MAIN).then_some((to, header.protocol == MESH_PROTOCOL))
 }
 
 /// Parses a netlink route message into its pod CIDR, gateway and interface, or returns `None` if the mesh did
 /// not create the route.
 pub(super) fn route_entry(route: &RouteMessage, tunnel: Option<u32>) -> Option<ForwardingEntry> {
-    let (to, _) = route_destination(route).filter(|(_, ours)| *ours)?;
-    let (via, link) = (gateway_of(route)?, link_of(route)?);
-    let link = if Some(link) == tunnel { RouteDevice::VxlanDevice } else { RouteDevice::Index(link) };
-    Some(ForwardingEntry::Route { to, via, link })
+    let to = link::destination(route).filter(|_| route.header.protocol == MESH_PROTOCOL)?;
+    let index = link_of(route)?;
+    let link = if Some(index) == tunnel { RouteDevice::Tunnel } else { RouteDevice::Index(index) };
+    match (route.header.table, gateway_of(route), link) {
+        (LOCAL_TABLE, ..) => Some(ForwardingEntry::LocalRoute { to }),
+        (RouteHeader::RT_TABLE_MAIN, Some(via), _) => Some(ForwardingEntry::Route { to, via, link }),
+        (RouteHeader::RT_TABLE_MAIN, None, RouteDevice::Tunnel) => Some(ForwardingEntry::TunnelRoute { to }),
+        _ => None,
+    }
 }
 
 /// Builds a request to dump the neighbour table or, with the `Bridge` family, the FDB.
@@ -171,10 +180,7 @@ pub(super) fn neighbour_entry(neighbour: &NeighbourMessage, tunnel: u32) -> Opti
     let address = neighbour.attributes.iter().find_map(|attribute| match attribute {
         NeighbourAttribute::Destination(NeighbourAddress::Inet(address)) => Some(IpAddr::V4(*address)),
         NeighbourAttribute::Destination(NeighbourAddress::Inet6(address)) => Some(IpAddr::V6(*address)),
-        NeighbourAttribute::Destination(NeighbourAddress::Other(bytes)) => {
-            let four = <[u8; 4]>::try_from(bytes.as_slice()).map(IpAddr::from);
-            four.or_else(|_| <[u8; 16]>::try_from(bytes.as_slice()).map(IpAddr::from)).ok()
-        }
+        NeighbourAttribute::Destination(NeighbourAddress::Other(bytes)) => parse_address(bytes),
         _ => None,
     })?;
     match header.family {
@@ -187,9 +193,20 @@ pub(super) fn neighbour_entry(neighbour: &NeighbourMessage, tunnel: u32) -> Opti
     }
 }
 
-/// Builds the message that creates the VXLAN interface.
-pub(super) fn new_tunnel(name: &str, tunnel: &VxlanDevice) -> Message {
+/// Builds the message that creates the tunnel interface.
+pub(super) fn new_tunnel(name: &str, tunnel: &TunnelDevice) -> Message {
     let mut link = LinkMessage::default();
+    link.attributes = match tunnel {
+        TunnelDevice::Vxlan(vxlan) => vxlan_attributes(vxlan),
+        TunnelDevice::WireGuard { mtu, .. } => {
+            vec![LinkAttribute::Mtu(*mtu), LinkAttribute::LinkInfo(vec![LinkInfo::Kind(InfoKind::Wireguard)])]
+        }
+    };
+    link.attributes.push(LinkAttribute::IfName(name.to_owned()));
+    Message::NewLink(link)
+}
+
+fn vxlan_attributes(tunnel: &VxlanDevice) -> Vec<LinkAttribute> {
     let data = vec![
         InfoVxlan::Id(tunnel.vni),
         match tunnel.underlay_ip {
@@ -200,18 +217,16 @@ pub(super) fn new_tunnel(name: &str, tunnel: &VxlanDevice) -> Message {
         // Disable MAC learning: endpoints come from Node objects, not from incoming packets.
         InfoVxlan::Learning(false),
     ];
-    link.attributes = vec![
-        LinkAttribute::IfName(name.to_owned()),
+    vec![
         LinkAttribute::Mtu(tunnel.mtu),
         LinkAttribute::Address(MacAddress::from_ip(tunnel.overlay_ip).0.to_vec()),
         LinkAttribute::LinkInfo(vec![LinkInfo::Kind(InfoKind::Vxlan), LinkInfo::Data(InfoData::Vxlan(data))]),
-    ];
-    Message::NewLink(link)
+    ]
 }
 
 /// Builds the messages that assign an interface's address and bring it up.
 pub(super) fn address_and_link_up(index: u32, address: IpAddr) -> Vec<(u16, Message)> {
-    let message = crate::network::link::address(index, address);
+    let message = link::address(index, address);
     let mut link = LinkMessage::default();
     (link.header.index, link.header.flags, link.header.change_mask) = (index, LinkFlags::Up, LinkFlags::Up);
     vec![(NLM_F_CREATE | NLM_F_EXCL, Message::NewAddress(message)), (0, Message::SetLink(link))]
@@ -243,21 +258,27 @@ pub(super) fn mtu_of(link: &LinkMessage) -> Option<u32> {
     })
 }
 
-/// Parses a VXLAN interface's settings, or returns `None` for another link type. An interface that is down or
+/// Parses a tunnel interface's settings, or returns `None` for another link type. An interface that is down or
 /// only partly configured gets an unspecified IP, so it never matches the desired state.
-pub(super) fn parse_vxlan(link: &LinkMessage, inner: Option<IpAddr>) -> Option<VxlanDevice> {
-    let mut found = VxlanDevice {
-        vni: 0,
-        port: 0,
-        underlay_ip: UNSPECIFIED_IP,
-        overlay_ip: UNSPECIFIED_IP,
-        mtu: mtu_of(link).unwrap_or_default(),
-    };
+pub(super) fn parse_tunnel(link: &LinkMessage, address: Option<IpAddr>) -> Option<TunnelDevice> {
     let info = link.attributes.iter().find_map(|attribute| match attribute {
         LinkAttribute::LinkInfo(info) => Some(info),
         _ => None,
     })?;
-    info.contains(&LinkInfo::Kind(InfoKind::Vxlan)).then_some(())?;
+    let overlay_ip = address.filter(|_| link.header.flags.contains(LinkFlags::Up)).unwrap_or(UNSPECIFIED_IP);
+    let mtu = mtu_of(link).unwrap_or_default();
+    if info.contains(&LinkInfo::Kind(InfoKind::Wireguard)) {
+        return Some(TunnelDevice::WireGuard { overlay_ip, mtu });
+    }
+    let has_mac =
+        link.attributes.contains(&LinkAttribute::Address(MacAddress::from_ip(overlay_ip).0.to_vec()));
+    let overlay_ip = if has_mac { overlay_ip } else { UNSPECIFIED_IP };
+    info.contains(&LinkInfo::Kind(InfoKind::Vxlan))
+        .then(|| TunnelDevice::Vxlan(parse_vxlan(info, overlay_ip, mtu)))
+}
+
+fn parse_vxlan(info: &[LinkInfo], overlay_ip: IpAddr, mtu: u32) -> VxlanDevice {
+    let mut found = VxlanDevice { vni: 0, port: 0, underlay_ip: UNSPECIFIED_IP, overlay_ip, mtu };
     let data = info.iter().filter_map(|info| match info {
         LinkInfo::Data(InfoData::Vxlan(data)) => Some(data),
         _ => None,
@@ -271,11 +292,5 @@ pub(super) fn parse_vxlan(link: &LinkMessage, inner: Option<IpAddr>) -> Option<V
             _ => {}
         }
     }
-    let has = |inner: &IpAddr| {
-        link.attributes.contains(&LinkAttribute::Address(MacAddress::from_ip(*inner).0.to_vec()))
-    };
-    if link.header.flags.contains(LinkFlags::Up) {
-        found.overlay_ip = inner.filter(has).unwrap_or(UNSPECIFIED_IP);
-    }
-    Some(found)
+    found
 }

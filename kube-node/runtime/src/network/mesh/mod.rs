@@ -18,7 +18,15 @@
 //!   VXLAN, using one interface with a route, a permanent neighbour entry and an FDB entry per node. VXLAN is
 //!   also used on `NOARP` links such as WireGuard, which would drop packets for pod IPs. [`Mode`] restricts
 //!   these choices.
-//! - Nothing is negotiated: a node's VXLAN endpoint uses the first address of its pod CIDR and a MAC address
+//! - Nodes [that publish their mode](Mesh::with_node_client) probe each other with ICMP echo requests between the
+//!   first or last addresses of their pod CIDRs, which no pod may have. If a direct route loses three probes in a
+//!   row, both nodes set up VXLAN and use it once it answers. They return when the direct route has answered three
+//!   times in a row. A node with firewalld answers no direct probe, since firewalld forwards only from the tunnel.
+//!   A Ready node that no path reaches is named in the [`DEGRADED_CONDITION`].
+//! - [`Mode::WireGuard`] uses one interface with a peer per node, whose public key comes from a Node annotation.
+//!   nftables drops the packets of remote pods on every other interface, so a missing key or module never leads
+//!   to cleartext. The private key is replaced when the Node's UID changes.
+//! - VXLAN negotiates nothing: a node's VXLAN endpoint uses the first address of its pod CIDR and a MAC address
 //!   derived from it. Nodes only need to agree on [`MeshConfig::vni`] and [`MeshConfig::port`], and that UDP
 //!   port must be open between them.
 //! - Mesh routes are identified by route protocol 107 (as shown by `ip route`), and the other entries by the
@@ -36,14 +44,15 @@
 //!   a set in the nftables table `kube-mesh`.
 //! - Each IP family is routed independently over the node IPs of that family, with its own tunnel and
 //!   nftables table.
-//! - VXLAN adds 50 bytes per packet, or 70 for IPv6. [`Router::pod_mtu`] returns the resulting pod MTU.
+//! - VXLAN adds 50 bytes per packet and WireGuard 60, or 20 more for IPv6. [`Router::pod_mtu`] returns the
+//!   resulting pod MTU, which in [`Mode::Auto`] always leaves room for the tunnel.
 //!
 //! # Limits
 //! - Pods are unreachable in an IP family in which their node has no address. [`Router::apply`] handles only IPv4.
-//! - The tunnel is not encrypted, and any host that can spoof a node IP can send to pods. The node network
+//! - VXLAN is not encrypted, and any host that can spoof a node IP can send to pods. The node network
 //!   must drop spoofed addresses or contain only nodes.
-//! - Two nodes must agree on whether they share an L2 network. If their netmasks differ so that only one sees
-//!   the other as on-link, routing is asymmetric and a strict `rp_filter` drops the replies.
+//! - Nodes that do not probe must agree on whether they share an L2 network, or routing is asymmetric.
+//! - Probes are small and end at the other node, so they miss MTU problems and unknown filters of forwarded packets.
 //! - IP forwarding is enabled by the pod network, not by this module.
 //!
 //! | module | purpose |
@@ -52,22 +61,30 @@
 //! | `machine` | [`MeshNode`]: the Node fields that routing needs |
 //! | `plan`, `cidr_validator` | the desired state and pod CIDR validation (no I/O) |
 //! | `entry` | routes, neighbour entries and FDB entries, and their diff (no I/O) |
+//! | `health`, `probe` | the choice of a path (no I/O), and the ICMP probes |
+//! | `publish` | the Node's annotations and condition (no I/O) |
+//! | `wireguard` | keys, and the generic netlink client |
 //! | `message`, `kernel` | netlink messages and the netlink client |
-//! | `rules` | nftables rules that restrict the VXLAN port to nodes, and masquerade pod traffic when another plugin provides the pod network |
-//! | `router`, `driver` | [`Router`], [`Mesh`] |
+//! | `rules` | nftables rules that guard the tunnels, and masquerade pod traffic when another plugin provides the pod network |
+//! | `reconcile`, `router`, `driver` | one sync, [`Router`], [`Mesh`] |
 
 mod cidr_validator;
 mod config;
 mod driver;
 mod entry;
+mod health;
 mod kernel;
 mod machine;
 mod message;
 mod plan;
+mod probe;
+mod publish;
+mod reconcile;
 mod router;
 mod rules;
 #[cfg(test)]
 mod tests;
+mod wireguard;
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `MeshNode`")]
@@ -79,3 +96,7 @@ pub use config::{MeshConfig, Mode};
 pub use driver::Mesh;
 pub use machine::MeshNode;
 pub use router::{RouteSyncResult, Router};
+
+/// The type of the Node condition that is `True` while the node cannot reach the pods of another Ready node.
+/// `NetworkUnavailable` is not used because it taints the node, so one unreachable node would stop all scheduling.
+pub const DEGRADED_CONDITION: &str = "PodNetworkDegraded";

@@ -1,20 +1,18 @@
-//! Computes the local node's desired routes and VXLAN state.
+//! Computes the local node's desired routes, tunnel and probes.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use ipnet::IpNet;
 
 use super::cidr_validator::PodCidrValidator;
-use super::entry::{ForwardingEntry, MacAddress, RouteDevice, VxlanDevice};
-use super::machine::MeshPeers;
+use super::entry::{ForwardingEntry, MacAddress, RouteDevice, TunnelDevice, VxlanDevice};
+use super::health::{HealthByNode, Path, PeerHealth};
+use super::machine::{MeshPeer, MeshPeers};
+use super::probe::{self, Probe};
+use super::wireguard::{WireGuardPeer, WireGuardPeers};
 use super::{MeshConfig, Mode};
 use crate::network::family::IpFamily;
-
-/// Returns the VXLAN encapsulation overhead in bytes: the Ethernet, IP, UDP and VXLAN headers.
-fn vxlan_overhead(family: IpFamily) -> u32 {
-    if family == IpFamily::V4 { 50 } else { 70 }
-}
 
 /// The way the kernel's existing routes reach a node IP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,82 +29,257 @@ pub(super) enum NodeIpReachability {
     Unreachable,
 }
 
-/// The desired VXLAN interface, routes, neighbour entries and FDB entries.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct DesiredRoutes {
-    pub(super) tunnel: Option<VxlanDevice>,
+/// The state of the host and of the paths that a plan starts from.
+#[derive(Debug, Default)]
+pub(super) struct Observed {
+    /// The MTU of the interface that has the node IP.
+    pub(super) mtu: u32,
+    /// Whether a host firewall refuses to forward packets from the node network to pods, but trusts the tunnel.
+    pub(super) filters_direct: bool,
+    pub(super) health: HealthByNode,
+    /// The mesh's current routes, neighbour entries and FDB entries.
     pub(super) entries: BTreeSet<ForwardingEntry>,
-    /// A message for each rejected pod CIDR, with the reason.
-    pub(super) refused: Vec<String>,
+    /// The pod CIDRs that another program routes.
+    pub(super) foreign: BTreeSet<IpNet>,
 }
 
-/// Computes the desired state for an underlay with the given MTU. The plan is empty while the local node is
-/// not among `peers`.
+/// The desired tunnel interface, routes, neighbour entries, FDB entries and probes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct DesiredRoutes {
+    pub(super) tunnel: Option<TunnelDevice>,
+    pub(super) entries: BTreeSet<ForwardingEntry>,
+    pub(super) wireguard_peers: WireGuardPeers,
+    pub(super) probes: Vec<Probe>,
+    /// The health of exactly the nodes and paths in `probes`.
+    pub(super) health: HealthByNode,
+    /// The accepted pod CIDRs of other nodes.
+    pub(super) remote_cidrs: Vec<IpNet>,
+    /// A message for each rejected pod CIDR, with the reason.
+    pub(super) refused: Vec<String>,
+    /// A message for each Ready node whose pods are unreachable, with the cause.
+    pub(super) unreachable: Vec<String>,
+}
+
+/// Computes the desired state. The plan is empty while the local node is not among `peers`.
 pub(super) fn plan(
     config: &MeshConfig,
     peers: &MeshPeers,
-    mtu: u32,
+    observed: &Observed,
     mut reachability: impl FnMut(IpAddr) -> NodeIpReachability,
 ) -> DesiredRoutes {
-    let mut plan = DesiredRoutes::default();
-    let Some((own, first_cidr)) =
-        peers.get(&config.node_name).and_then(|own| Some((own, own.ranges.first()?)))
-    else {
-        return plan;
+    let own = peers.get(&config.node_name).filter(|_| config.mode != Mode::None);
+    let Some((own, &own_cidr)) = own.and_then(|own| Some((own, own.ranges.first()?))) else {
+        return DesiredRoutes::default();
     };
+    let mut planner = Planner { config, observed, own, own_cidr, plan: DesiredRoutes::default() };
     let mut validator = PodCidrValidator::new(config, own, peers);
     let mut others: Vec<_> = peers.iter().filter(|(name, _)| **name != config.node_name).collect();
     others.sort_by_key(|(_, peer)| peer.created);
     for (name, peer) in others {
-        let ranges = validator.accept_cidrs(name, peer, &mut plan.refused);
-        match (config.mode, reachability(peer.address)) {
-            (Mode::None, _)
-            | (_, NodeIpReachability::Local)
-            | (Mode::Direct, NodeIpReachability::ViaGateway | NodeIpReachability::Unreachable) => {}
-            (Mode::Auto | Mode::Direct, NodeIpReachability::OnLink(link))
-            | (Mode::Direct, NodeIpReachability::PointToPoint(link)) => {
-                let route =
-                    |to| ForwardingEntry::Route { to, via: peer.address, link: RouteDevice::Index(link) };
-                plan.entries.extend(ranges.into_iter().map(route));
+        let ranges = validator.accept_cidrs(name, peer, &mut planner.plan.refused);
+        if let Some(&first_cidr) = ranges.first() {
+            planner.add_node(&RemoteNode { name, peer, first_cidr, ranges }, reachability(peer.address));
+        }
+    }
+    planner.finish()
+}
+
+/// Another node, with its accepted pod CIDRs.
+struct RemoteNode<'a> {
+    name: &'a str,
+    peer: &'a MeshPeer,
+    first_cidr: IpNet,
+    ranges: Vec<IpNet>,
+}
+
+struct Planner<'a> {
+    config: &'a MeshConfig,
+    observed: &'a Observed,
+    own: &'a MeshPeer,
+    own_cidr: IpNet,
+    plan: DesiredRoutes,
+}
+
+impl Planner<'_> {
+    fn add_node(&mut self, node: &RemoteNode<'_>, reachability: NodeIpReachability) {
+        use NodeIpReachability::{Local, OnLink, PointToPoint};
+        if reachability != Local {
+            self.plan.remote_cidrs.extend(&node.ranges);
+        }
+        match (self.config.mode, reachability) {
+            (Mode::None, _) | (_, Local) => {}
+            (Mode::WireGuard, _) => self.add_wireguard(node),
+            (Mode::Auto, OnLink(link)) => self.add_direct_with_fallback(node, link),
+            (Mode::Direct, OnLink(link) | PointToPoint(link)) => {
+                self.add_routes(&node.ranges, node.peer.address, RouteDevice::Index(link));
+                self.add_probes(node, &[Path::Direct]);
             }
-            (Mode::Vxlan, _)
-            | (
-                Mode::Auto,
-                NodeIpReachability::PointToPoint(_)
-                | NodeIpReachability::ViaGateway
-                | NodeIpReachability::Unreachable,
-            ) => {
-                plan.entries.extend(vxlan_entries(peer.address, &ranges));
+            (Mode::Direct, _) => self.add_probes(node, &[Path::Direct]),
+            (Mode::Auto | Mode::Vxlan, _) => {
+                let end = self.add_vxlan_endpoint(node);
+                self.add_routes(&node.ranges, end, RouteDevice::Tunnel);
+                self.add_probes(node, &[Path::Tunnel]);
             }
         }
     }
-    let tunnels = plan.entries.iter().any(|entry| matches!(entry, ForwardingEntry::Fdb { .. }));
-    plan.tunnel = tunnels.then(|| VxlanDevice {
-        vni: config.vni,
-        port: config.port,
-        underlay_ip: own.address,
-        overlay_ip: first_cidr.network(),
-        mtu: mtu.saturating_sub(vxlan_overhead(IpFamily::from_address(own.address))),
-    });
-    plan
+
+    fn add_direct_with_fallback(&mut self, node: &RemoteNode<'_>, link: u32) {
+        let (health, node_ip, direct) = (self.health_of(node), node.peer.address, RouteDevice::Index(link));
+        if !self.is_probed(node) || !health.needs_tunnel() {
+            self.add_routes(&node.ranges, node_ip, direct);
+            self.add_probes(node, &[Path::Direct]);
+            return;
+        }
+        let end = self.add_vxlan_endpoint(node);
+        self.plan.entries.insert(ForwardingEntry::TunnelRoute { to: end.into() });
+        self.add_routes(&[probe::address(node.first_cidr, Path::Direct).into()], node_ip, direct);
+        match health.choose() {
+            Path::Direct => self.add_routes(&node.ranges, node_ip, direct),
+            Path::Tunnel => self.add_routes(&node.ranges, end, RouteDevice::Tunnel),
+        }
+        self.add_probes(node, &[Path::Direct, Path::Tunnel]);
+    }
+
+    fn add_routes(&mut self, ranges: &[IpNet], via: IpAddr, link: RouteDevice) {
+        self.plan.entries.extend(ranges.iter().map(|to| ForwardingEntry::Route { to: *to, via, link }));
+    }
+
+    /// Adds the entries that reach a node's VXLAN endpoint, and returns its IP.
+    fn add_vxlan_endpoint(&mut self, node: &RemoteNode<'_>) -> IpAddr {
+        let end = node.first_cidr.network();
+        let mac = MacAddress::from_ip(end);
+        let fdb = ForwardingEntry::Fdb { mac, to: node.peer.address };
+        self.plan.entries.extend([ForwardingEntry::Neighbour { end, mac }, fdb]);
+        // IPv6 refuses a gateway that is routed through another interface, as it is while a direct route is replaced.
+        self.plan.entries.extend(end.is_ipv6().then(|| ForwardingEntry::TunnelRoute { to: end.into() }));
+        end
+    }
+
+    /// Routes a node's pods into the tunnel even if it has no usable key, so that their packets are refused.
+    fn add_wireguard(&mut self, node: &RemoteNode<'_>) {
+        self.plan.entries.extend(node.ranges.iter().map(|to| ForwardingEntry::TunnelRoute { to: *to }));
+        let is_taken = |key| {
+            self.own.annotations.public_key == Some(key) || self.plan.wireguard_peers.contains_key(&key)
+        };
+        match node.peer.annotations.public_key {
+            None => self.report(node, "it has published no WireGuard key"),
+            Some(key) if is_taken(key) => self.report(node, "another node has the same WireGuard key"),
+            Some(_) if self.is_foreign(node) => self.report(node, "another program routes its pod CIDR"),
+            Some(key) => {
+                let endpoint = SocketAddr::new(node.peer.address, self.config.tunnel_port(self.family()));
+                let allowed_ips = node.ranges.iter().copied().collect();
+                self.plan
+                    .wireguard_peers
+                    .insert(key, WireGuardPeer { endpoint: Some(endpoint), allowed_ips });
+                self.add_probes(node, &[Path::Tunnel]);
+            }
+        }
+    }
+
+    /// Probes `paths`, and reports the node if all of them are down.
+    fn add_probes(&mut self, node: &RemoteNode<'_>, paths: &[Path]) {
+        if !self.is_probed(node) {
+            return;
+        }
+        let mut health = self.health_of(node);
+        health.retain(paths);
+        self.plan.health.insert(node.name.to_owned(), health);
+        for &path in paths {
+            let (from, to) = (probe::address(self.own_cidr, path), probe::address(node.first_cidr, path));
+            self.plan.probes.push(Probe { node: node.name.to_owned(), path, from, to });
+        }
+        if paths.iter().all(|path| health.is_up(*path) == Some(false)) {
+            self.report(node, &self.cause(node, paths));
+        }
+    }
+
+    fn cause(&self, node: &RemoteNode<'_>, failed: &[Path]) -> String {
+        let allow = format!("allow UDP port {} between the nodes", self.config.tunnel_port(self.family()));
+        match (node.peer.annotations.mode, failed) {
+            (Some(mode), _) if mode != self.config.mode => format!("it uses the mode {mode}"),
+            (_, [Path::Direct]) => "no answer by the direct route, use the mode auto or vxlan".to_owned(),
+            (Some(Mode::WireGuard), _) => format!("no answer through WireGuard, {allow}"),
+            (_, [Path::Tunnel]) => format!("no answer through VXLAN, {allow}"),
+            _ => format!("no answer by the direct route or through VXLAN, {allow}"),
+        }
+    }
+
+    /// Reports an unreachable node. One that is not Ready is reported by its own condition.
+    fn report(&mut self, node: &RemoteNode<'_>, cause: &str) {
+        if node.peer.is_ready {
+            self.plan.unreachable.push(format!("node {} at {}: {cause}", node.name, node.peer.address));
+        }
+    }
+
+    /// Returns whether both nodes take part in probing. A node without the annotation, such as one of an older
+    /// release, neither answers probes nor falls back to a tunnel.
+    fn is_probed(&self, node: &RemoteNode<'_>) -> bool {
+        self.own.annotations.mode.is_some() && node.peer.annotations.mode.is_some() && !self.is_foreign(node)
+    }
+
+    fn is_foreign(&self, node: &RemoteNode<'_>) -> bool {
+        self.observed.foreign.contains(&node.first_cidr)
+    }
+
+    fn health_of(&self, node: &RemoteNode<'_>) -> PeerHealth {
+        let to = node.first_cidr;
+        let tunnelled = ForwardingEntry::Route { to, via: to.network(), link: RouteDevice::Tunnel };
+        match self.observed.health.get(node.name) {
+            Some(health) => *health,
+            None if self.config.mode == Mode::Auto && self.observed.entries.contains(&tunnelled) => {
+                PeerHealth::fallen_back()
+            }
+            None => PeerHealth::default(),
+        }
+    }
+
+    fn family(&self) -> IpFamily {
+        IpFamily::from_address(self.own.address)
+    }
+
+    fn finish(mut self) -> DesiredRoutes {
+        // A probe of this host is not forwarded, so it would pass a firewall that stops packets for pods. Leaving
+        // it unanswered makes both nodes fall back.
+        let answers = self.config.mode == Mode::Direct || !self.observed.filters_direct;
+        if answers && self.plan.probes.iter().any(|probe| probe.path == Path::Direct) {
+            let to = probe::address(self.own_cidr, Path::Direct).into();
+            self.plan.entries.insert(ForwardingEntry::LocalRoute { to });
+        }
+        DesiredRoutes { tunnel: self.tunnel(), ..self.plan }
+    }
+
+    fn tunnel(&self) -> Option<TunnelDevice> {
+        let MeshConfig { mode, vni, port, .. } = *self.config;
+        let (overlay_ip, mtu) =
+            (self.own_cidr.network(), self.observed.mtu.saturating_sub(overhead(mode, self.family())));
+        if mode == Mode::WireGuard {
+            return Some(TunnelDevice::WireGuard { overlay_ip, mtu });
+        }
+        let is_used = self.plan.entries.iter().any(|entry| matches!(entry, ForwardingEntry::Fdb { .. }));
+        is_used.then_some(TunnelDevice::Vxlan(VxlanDevice {
+            vni,
+            port,
+            underlay_ip: self.own.address,
+            overlay_ip,
+            mtu,
+        }))
+    }
 }
 
-/// Returns the routes, neighbour entry and FDB entry that reach a node over VXLAN. Its endpoint IP is the
-/// first address of its first pod CIDR.
-fn vxlan_entries(node_ip: IpAddr, ranges: &[IpNet]) -> Vec<ForwardingEntry> {
-    let Some(end) = ranges.first().map(IpNet::network) else { return Vec::new() };
-    let mac = MacAddress::from_ip(end);
-    let routes =
-        ranges.iter().map(|to| ForwardingEntry::Route { to: *to, via: end, link: RouteDevice::VxlanDevice });
-    [ForwardingEntry::Neighbour { end, mac }, ForwardingEntry::Fdb { mac, to: node_ip }]
-        .into_iter()
-        .chain(routes)
-        .collect()
+/// Returns the bytes that a mode's tunnel adds to a packet.
+fn overhead(mode: Mode, family: IpFamily) -> u32 {
+    let ip_and_udp = if family == IpFamily::V4 { 28 } else { 48 };
+    match mode {
+        Mode::Direct | Mode::None => 0,
+        // The VXLAN header and the inner Ethernet header.
+        Mode::Auto | Mode::Vxlan => ip_and_udp + 22,
+        // The header of a data message and its authentication tag.
+        Mode::WireGuard => ip_and_udp + 32,
+    }
 }
 
 /// Returns the largest pod MTU that fits every path over an underlay with the given MTU.
 pub(super) fn pod_mtu(mode: Mode, family: IpFamily, mtu: u32) -> u32 {
     let min_mtu = if family == IpFamily::V4 { 576 } else { 1280 };
-    let header_bytes = if mode.may_use_tunnel() { vxlan_overhead(family) } else { 0 };
-    mtu.saturating_sub(header_bytes).max(min_mtu)
+    mtu.saturating_sub(overhead(mode, family)).max(min_mtu)
 }

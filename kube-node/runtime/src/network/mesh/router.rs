@@ -4,19 +4,18 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use ipnet::{IpNet, Ipv4Net, Ipv6Net};
+use ipnet::{Ipv4Net, Ipv6Net};
 use kube_node_seam::{Error, Result};
 
-use super::entry::{ForwardingEntry, ForwardingEntryChange, VxlanDevice, diff_entries};
-use super::kernel::{RtnetlinkClient, VxlanLookupResult};
+use super::health::HealthByNode;
+use super::kernel::RtnetlinkClient;
 use super::machine::MeshPeers;
-use super::plan::{NodeIpReachability, plan, pod_mtu};
-use super::rules::{MeshNftTable, rules};
+use super::plan::pod_mtu;
+use super::reconcile::{ETHERNET_MTU, Reconciler, SyncOutcome};
+use super::rules::MeshNftTable;
+use super::wireguard::{PrivateKey, WireGuardClient};
 use super::{MeshConfig, MeshNode, Mode};
 use crate::network::family::IpFamily;
-
-/// The standard Ethernet MTU.
-const ETHERNET_MTU: u32 = 1500;
 
 /// The outcome of one route sync.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,32 +52,54 @@ impl Router {
     }
 
     /// Reconciles the IPv4 routes to the pods of exactly these nodes, which must include the local node under
-    /// its name. Idempotent.
+    /// its name. Idempotent. Probes and the exchange of WireGuard keys need a [`Mesh`](super::Mesh).
     ///
     /// # Errors
     /// Returns the first kernel error. All other changes are still applied.
     pub async fn apply(&self, machines: &BTreeMap<String, MeshNode>) -> Result<RouteSyncResult> {
         let peers = machines.iter().map(|(name, machine)| (name.clone(), machine.into()));
-        self.apply_family(IpFamily::V4, peers.collect()).await
+        let outcome = self.apply_family(IpFamily::V4, peers.collect(), HealthByNode::new()).await?;
+        outcome.failure.map_or(Ok(outcome.result), Err)
     }
 
-    pub(super) async fn apply_family(&self, family: IpFamily, peers: MeshPeers) -> Result<RouteSyncResult> {
-        self.run_blocking(family, move |config, table| reconcile(config, family, table, &peers)).await
+    pub(super) async fn apply_family(
+        &self,
+        family: IpFamily,
+        peers: MeshPeers,
+        health: HealthByNode,
+    ) -> Result<SyncOutcome> {
+        self.run_blocking(family, move |config, table| {
+            Reconciler::open(config, family, table)?.run(&peers, health)
+        })
+        .await
     }
 
-    /// Removes all mesh routes, tunnels and rules, including those created by earlier processes.
+    /// Checks that the kernel supports the configured mode, and loads its module if necessary.
+    ///
+    /// # Errors
+    /// Fails for [`Mode::WireGuard`] on a kernel without WireGuard.
+    pub fn check_kernel(&self) -> Result<()> {
+        match self.config.mode {
+            Mode::WireGuard => WireGuardClient::open(self.config.host_netns.as_deref()).map(drop),
+            _ => Ok(()),
+        }
+    }
+
+    /// Removes all mesh routes, tunnels, rules and keys, including those created by earlier processes.
     ///
     /// # Errors
     /// Fails if the kernel rejects a change.
     pub async fn cleanup(&self) -> Result<()> {
         for family in IpFamily::BOTH {
             let remove = move |config: &MeshConfig, table: &MeshNftTable| {
-                reconcile(config, family, table, &MeshPeers::new())?;
+                let outcome =
+                    Reconciler::open(config, family, table)?.run(&MeshPeers::new(), HealthByNode::new())?;
+                outcome.failure.map_or(Ok(()), Err)?;
                 table.remove(config, family)
             };
             self.run_blocking(family, remove).await?;
         }
-        Ok(())
+        self.config.state_dir.as_deref().map_or(Ok(()), PrivateKey::remove)
     }
 
     /// Runs a blocking netlink operation on tokio's blocking thread pool.
@@ -104,70 +125,4 @@ impl Router {
         let link = RtnetlinkClient::open(self.config.host_netns.as_deref(), family)?.mtu_at(address)?;
         Ok(pod_mtu(self.config.mode, family, link.unwrap_or(ETHERNET_MTU)))
     }
-}
-
-fn reconcile(
-    config: &MeshConfig,
-    family: IpFamily,
-    table: &MeshNftTable,
-    peers: &MeshPeers,
-) -> Result<RouteSyncResult> {
-    let kernel = RtnetlinkClient::open(config.host_netns.as_deref(), family)?;
-    let own = peers.get(&config.node_name).map(|own| kernel.mtu_at(own.address)).transpose()?;
-    let mut noarp_links = BTreeMap::new();
-    let reachability = |address| match kernel.reachability(address) {
-        NodeIpReachability::OnLink(link)
-            if *noarp_links.entry(link).or_insert_with(|| kernel.is_noarp(link)) =>
-        {
-            NodeIpReachability::PointToPoint(link)
-        }
-        reachability => reachability,
-    };
-    let plan = plan(config, peers, own.flatten().unwrap_or(ETHERNET_MTU), reachability);
-    // Apply the nftables rules first, because a tunnel is unsafe without them. If the tunnel fails, direct
-    // routes are still programmed.
-    let rules_result = table.apply(config, family, rules(config, peers, plan.tunnel.is_some()));
-    let tunnel_result = rules_result
-        .and_then(|()| reconcile_tunnel(&kernel, &config.tunnel_name(family), plan.tunnel.as_ref()));
-    let (tunnel, mut failure) = match tunnel_result {
-        Ok(tunnel) => (tunnel, None),
-        Err(error) => (None, Some(error)),
-    };
-    let mut applied = RouteSyncResult { refused: plan.refused, ..RouteSyncResult::default() };
-    let desired = plan.entries.iter().filter_map(ForwardingEntry::pod_cidr).collect();
-    let (present, foreign) = kernel.list_entries(tunnel, &desired)?;
-    for step in diff_entries(&plan.entries, &present) {
-        match (kernel.apply_change(step, tunnel, &foreign), step) {
-            (Ok(false), ForwardingEntryChange::Remove(_)) => applied.removed += 1,
-            (Ok(false), _) => applied.added += 1,
-            (Ok(true), _) => match step.pod_cidr() {
-                Some(IpNet::V4(range)) => applied.foreign.push(range),
-                Some(IpNet::V6(range)) => applied.foreign_ipv6.push(range),
-                None => {}
-            },
-            (Err(error), _) => _ = failure.get_or_insert(error),
-        }
-    }
-    failure.map_or(Ok(applied), Err)
-}
-
-/// Creates, keeps, replaces or removes the VXLAN interface, and returns its index if one is desired.
-fn reconcile_tunnel(
-    kernel: &RtnetlinkClient,
-    name: &str,
-    desired: Option<&VxlanDevice>,
-) -> Result<Option<u32>> {
-    match (kernel.find_tunnel(name)?, desired) {
-        (VxlanLookupResult::Tunnel(index, found), Some(desired)) if found == *desired => {
-            return Ok(Some(index));
-        }
-        (VxlanLookupResult::Tunnel(index, _), _) => kernel.delete_link(index)?,
-        (VxlanLookupResult::Foreign, Some(_)) => {
-            return Err(Error::Conflict(format!(
-                "interface {name} already exists and is not a VXLAN interface"
-            )));
-        }
-        (VxlanLookupResult::Foreign, None) | (VxlanLookupResult::Missing, _) => {}
-    }
-    desired.map(|tunnel| kernel.create_tunnel(name, tunnel)).transpose()
 }

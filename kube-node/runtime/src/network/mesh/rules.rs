@@ -6,16 +6,26 @@ use ipnet::IpNet;
 use kube_node_seam::Result;
 use parking_lot::Mutex;
 
+use super::entry::TunnelDevice;
+use super::health::Path;
 use super::machine::MeshPeers;
+use super::plan::DesiredRoutes;
+use super::probe;
 use super::{MeshConfig, Mode};
 use crate::network::family::IpFamily;
 use crate::network::filter::{self, DesiredNftTable, NftRules};
 use crate::network::link::HostNetns;
-use crate::network::nft::{self, AddressSet, NetfilterHook};
+use crate::network::nft::{self, AddressSet, NetfilterHook, NftExpressions};
 
 /// The name of the mesh's nftables table.
 const TABLE: &str = "kube-mesh";
-const HOOKS: [NetfilterHook; 3] = [NetfilterHook::Input, NetfilterHook::Forward, NetfilterHook::Postrouting];
+const HOOKS: [NetfilterHook; 5] = [
+    NetfilterHook::PreroutingFilter,
+    NetfilterHook::Input,
+    NetfilterHook::Forward,
+    NetfilterHook::PostroutingFilter,
+    NetfilterHook::Postrouting,
+];
 /// The name of the nftables set of node IPs.
 const NODE_IP_SET: &str = "machines";
 
@@ -66,8 +76,8 @@ fn host_netns(config: &MeshConfig) -> HostNetns {
 }
 
 /// Builds the desired rules: masquerading of local pod traffic that leaves the cluster (if enabled), and
-/// restricting the VXLAN port to the cluster's nodes.
-pub(super) fn rules(config: &MeshConfig, peers: &MeshPeers, has_tunnel: bool) -> DesiredRuleset {
+/// the guards of the tunnel.
+pub(super) fn rules(config: &MeshConfig, peers: &MeshPeers, plan: &DesiredRoutes) -> DesiredRuleset {
     let own = peers.get(&config.node_name).filter(|_| config.mode != Mode::None);
     let Some(own) = own else { return DesiredRuleset::default() };
     let family = IpFamily::from_address(own.address);
@@ -76,10 +86,18 @@ pub(super) fn rules(config: &MeshConfig, peers: &MeshPeers, has_tunnel: bool) ->
         ranges => family.filter_cidrs(ranges),
     };
     let mut desired = DesiredRuleset::default();
-    if has_tunnel {
-        let addresses: BTreeSet<_> = peers.values().map(|peer| peer.address).collect();
-        desired.sets.push(AddressSet { name: NODE_IP_SET, addresses: addresses.into_iter().collect() });
-        desired.rules = vxlan_port_guard(family, config.port, &own.ranges, &cluster);
+    match plan.tunnel {
+        Some(TunnelDevice::Vxlan(_)) => {
+            let addresses: BTreeSet<_> = peers.values().map(|peer| peer.address).collect();
+            desired.sets.push(AddressSet { name: NODE_IP_SET, addresses: addresses.into_iter().collect() });
+            desired.rules = direct_probe_guard(&config.vxlan_name(family), &own.ranges);
+            desired.rules.extend(vxlan_port_guard(family, config.port, &own.ranges, &cluster));
+        }
+        Some(TunnelDevice::WireGuard { .. }) => {
+            let remote = if config.cluster_cidrs.is_empty() { &plan.remote_cidrs } else { &cluster };
+            desired.rules = wireguard_rules(&config.wireguard_name(family), &own.ranges, remote);
+        }
+        None => {}
     }
     if config.masquerade {
         let content = DesiredNftTable {
@@ -91,6 +109,34 @@ pub(super) fn rules(config: &MeshConfig, peers: &MeshPeers, has_tunnel: bool) ->
         desired.rules.extend(filter::rules(&content));
     }
     desired
+}
+
+/// Drops direct probes and their replies that come through the tunnel, as they do from a node that does not see
+/// this one as on-link. They would pass for a direct route that works in both directions.
+fn direct_probe_guard(tunnel: &str, own: &[IpNet]) -> NftRules {
+    let rule = |pods: &IpNet| {
+        let to_probe_address = nft::destination_in(probe::address(*pods, Path::Direct).into());
+        (NetfilterHook::Input, [nft::input_interface(tunnel), to_probe_address, nft::drop_packet()].concat())
+    };
+    own.first().map(rule).into_iter().collect()
+}
+
+/// Keeps the packets of remote pods off every interface but the tunnel, whatever the routes say. Also masquerades
+/// packets from node IPs in the tunnel, since the other end accepts only this node's pod CIDRs as sources.
+fn wireguard_rules(tunnel: &str, own: &[IpNet], remote: &[IpNet]) -> NftRules {
+    let guard = |hook, in_tunnel: NftExpressions, address_in: fn(IpNet) -> NftExpressions| {
+        let local = own.iter().map(|pods| [address_in(*pods), nft::accept()].concat());
+        let cleartext = remote.iter().map(|pods| [address_in(*pods), nft::drop_packet()].concat());
+        let rules = [[in_tunnel, nft::accept()].concat()].into_iter().chain(local).chain(cleartext);
+        rules.map(|rule| (hook, rule)).collect::<NftRules>()
+    };
+    let mut rules = guard(NetfilterHook::PreroutingFilter, nft::input_interface(tunnel), nft::source_in);
+    rules.extend(guard(NetfilterHook::PostroutingFilter, nft::output_interface(tunnel), nft::destination_in));
+    let keep_source = own.iter().map(|pods| [nft::source_in(*pods), nft::accept()].concat());
+    let nat = keep_source.chain([nft::masquerade()]);
+    rules
+        .extend(nat.map(|rule| (NetfilterHook::Postrouting, [nft::output_interface(tunnel), rule].concat())));
+    rules
 }
 
 /// Blocks pods from the VXLAN port on every node, and all non-nodes from the local one. Access to the port

@@ -1,13 +1,17 @@
 //! Table-driven tests of the route plan for different node topologies.
 
+mod paths;
+
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use jiff::Timestamp;
 
-use super::entry::{ForwardingEntry, ForwardingEntryChange, MacAddress, RouteDevice, diff_entries};
+use super::entry::{
+    ForwardingEntry, ForwardingEntryChange, MacAddress, RouteDevice, TunnelDevice, VxlanDevice, diff_entries,
+};
 use super::machine::{MeshPeer, MeshPeers};
-use super::plan::{DesiredRoutes, NodeIpReachability, plan, pod_mtu};
+use super::plan::{DesiredRoutes, NodeIpReachability, Observed, plan, pod_mtu};
 use super::{MeshConfig, Mode};
 use crate::network::family::{IpFamily, octets};
 
@@ -17,10 +21,7 @@ fn parse_peers(text: &str) -> MeshPeers {
         let mut words = line.split_whitespace();
         let name = words.next()?.to_owned();
         let address = words.next()?.parse().unwrap();
-        Some((
-            name,
-            MeshPeer { address, ranges: words.map(|range| range.parse().unwrap()).collect(), created: None },
-        ))
+        Some((name, MeshPeer::new(address, words.map(|range| range.parse().unwrap()).collect())))
     };
     text.lines().filter_map(machine).collect()
 }
@@ -43,10 +44,19 @@ fn plan_from_text(mode: Mode, text: &str) -> DesiredRoutes {
 }
 
 fn plan_for_peers(mode: Mode, machines: &MeshPeers) -> DesiredRoutes {
+    plan_with(mode, machines, Observed::default())
+}
+
+fn plan_with(mode: Mode, machines: &MeshPeers, observed: Observed) -> DesiredRoutes {
     let mut config = MeshConfig::new("here");
     (config.mode, config.cluster_cidrs) =
         (mode, ["10.1.0.0/16", "fd00:1::/56"].map(|range| range.parse().unwrap()).into());
-    plan(&config, machines, 1500, fake_reachability)
+    plan(&config, machines, &Observed { mtu: 1500, ..observed }, fake_reachability)
+}
+
+fn vxlan_device(plan: DesiredRoutes) -> VxlanDevice {
+    let Some(TunnelDevice::Vxlan(device)) = plan.tunnel else { panic!("{plan:?}") };
+    device
 }
 
 #[track_caller]
@@ -92,11 +102,12 @@ fn ipv6_routes_are_planned_like_ipv4() {
     let expected = [
         "fd00:1:0:2:: is 0e:58:fd:00:00:03",
         "0e:58:fd:00:00:03 is on 2001:db8:7::7",
+        "fd00:1:0:2::/128 in the tunnel",
         "fd00:1:0:1::/64 via 2001:db8::11 on link 2",
         "fd00:1:0:2::/64 via fd00:1:0:2:: in the tunnel",
     ];
     check(Mode::Auto, nodes, &expected);
-    assert_eq!(plan_from_text(Mode::Auto, nodes).tunnel.unwrap().mtu, 1430);
+    assert_eq!(vxlan_device(plan_from_text(Mode::Auto, nodes)).mtu, 1430);
 }
 
 #[test]
@@ -114,19 +125,16 @@ fn noarp_link_uses_vxlan_in_auto_mode() {
 #[test]
 fn vxlan_device_uses_local_addresses_and_reduced_mtu() {
     let tunnel =
-        plan_from_text(Mode::Auto, &format!("{LOCAL_NODE}far 198.51.100.7 10.1.2.0/24")).tunnel.unwrap();
+        vxlan_device(plan_from_text(Mode::Auto, &format!("{LOCAL_NODE}far 198.51.100.7 10.1.2.0/24")));
     assert_eq!(
         (tunnel.underlay_ip.to_string(), tunnel.overlay_ip.to_string()),
         ("192.0.2.10".into(), "10.1.0.0".into())
     );
     assert_eq!((tunnel.mtu, tunnel.vni, tunnel.port), (1450, 1, 8472));
     assert_eq!(
-        [(Mode::Auto, 1500), (Mode::Vxlan, 9001), (Mode::Direct, 1500)].map(|(mode, mtu)| pod_mtu(
-            mode,
-            IpFamily::V4,
-            mtu
-        )),
-        [1450, 8951, 1500]
+        [(Mode::Auto, 1500), (Mode::Vxlan, 9001), (Mode::Direct, 1500), (Mode::WireGuard, 1500)]
+            .map(|(mode, mtu)| pod_mtu(mode, IpFamily::V4, mtu)),
+        [1450, 8951, 1500, 1440]
     );
 }
 
@@ -194,7 +202,7 @@ fn node_cannot_blackhole_another_nodes_pod_cidr() {
 #[test]
 fn pod_cidr_containing_node_ip_is_rejected_without_cluster_cidr() {
     let all = parse_peers(&format!("{LOCAL_NODE}a 192.0.2.11 10.1.1.0/24\nb 192.0.2.12 192.0.2.8/29"));
-    let plan = plan(&MeshConfig::new("here"), &all, 1500, fake_reachability);
+    let plan = plan(&MeshConfig::new("here"), &all, &Observed::default(), fake_reachability);
     assert!(plan.refused[0].contains("192.0.2.8/29 of node b: it contains a node's IP"));
 }
 

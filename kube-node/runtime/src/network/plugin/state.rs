@@ -1,10 +1,10 @@
 //! Keeps the pod IP leases and the nftables tables in sync.
 
 use ipnet::IpNet;
-use kube_node_seam::{Error, PodNetwork, Protocol, Result};
+use kube_node_seam::{Error, PodNetwork, Result};
 use sha2::{Digest, Sha256};
 
-use super::{RoutedNetworkInner, RoutedNetworkState};
+use super::{RoutedNetworkInner, RoutedNetworkState, conntrack};
 use crate::network::family::IpFamily;
 use crate::network::filter::{self, DesiredNftTable};
 use crate::network::lease::LeasedAddress;
@@ -47,9 +47,9 @@ impl RoutedNetworkInner {
             };
             let is_needed = !content.pod_cidrs.is_empty() || !content.host_ports.is_empty();
             if state.applied.get(&family).map_or(is_needed, |applied| *applied != content) {
-                state.applied.remove(&family);
+                let before = state.applied.remove(&family);
                 let (name, desired) = (self.config.name.clone(), content.clone());
-                self.on_host(move |host| filter::apply(host, &name, &desired)).await?;
+                self.on_host(move |host| apply_table(host, &name, before.as_ref(), &desired)).await?;
                 state.applied.insert(family, content);
             }
         }
@@ -72,9 +72,6 @@ impl RoutedNetworkInner {
 
     /// Allocates one IP per family and adds the pod's host ports to nftables. Also returns the primary IP family.
     pub(super) async fn reserve(&self, pod: &PodNetwork) -> Result<(Vec<LeasedAddress>, IpFamily)> {
-        if let Some(port) = pod.port_mappings.iter().find(|port| port.protocol == Protocol::Sctp) {
-            return Err(Error::Invalid(format!("host port {}: SCTP is not supported", port.host_port)));
-        }
         let (mut state, sandbox) = (self.state.lock().await, &pod.sandbox.0);
         let ranges = state.pod_cidrs.clone();
         let primary =
@@ -109,4 +106,18 @@ impl RoutedNetworkInner {
         }
         Ok(())
     }
+}
+
+fn apply_table(
+    host: &HostNetns,
+    name: &str,
+    before: Option<&DesiredNftTable>,
+    desired: &DesiredNftTable,
+) -> Result<()> {
+    filter::apply(host, name, desired)?;
+    // New flows work without the cleanup, so a kernel that lacks `nf_conntrack_netlink` can still run the pod.
+    if let Err(error) = conntrack::delete_stale(host, before, desired) {
+        tracing::warn!(%error, "conntrack cleanup of host ports failed");
+    }
+    Ok(())
 }

@@ -59,8 +59,8 @@ pub(crate) struct KubeletFlags {
     /// The cluster's pod CIDRs; traffic between them is not masqueraded.
     #[arg(long, value_delimiter = ',', value_name = "CIDRS")]
     pub(crate) cluster_cidr: Vec<IpNet>,
-    /// Manage routes to pods on other nodes: auto (direct routes on a shared link, otherwise VXLAN), direct, vxlan, or none,
-    /// which removes earlier routes [default: routes are not managed].
+    /// Manage routes to pods on other nodes: auto (direct routes where they work, otherwise VXLAN), direct, vxlan,
+    /// wireguard (encrypted), or none, which removes earlier routes [default: routes are not managed].
     #[arg(long, requires = "cluster_cidr", value_name = "MODE")]
     pub(crate) pod_network: Option<Mode>,
     /// A kubeconfig for --pod-network with permission to read all Nodes, which kube-proxy has and a kubelet lacks [default:

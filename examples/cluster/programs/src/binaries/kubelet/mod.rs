@@ -50,7 +50,7 @@ async fn run(flags: &KubeletFlags, settings: Settings, shutdown: CancellationTok
     let supervisor = TaskSupervisor::new(&shutdown);
     let client = identity::client(flags, &settings, &supervisor).await?;
     let node = Node::with_config(runtime::open(flags, &settings, &supervisor).await?, settings.agent.clone());
-    let node = network::mesh(flags, &settings).await?.into_iter().fold(node, Node::routes);
+    let node = network::mesh(flags, &settings, &client).await?.into_iter().fold(node, Node::routes);
     let volumes = flags.local_volumes.clone().map(|dir| LocalVolumes::new(VolumeFolders::new(dir)));
     let node = node.hosts_api_server(async {}).configure_agent(|agent| {
         // logind is contacted only if a shutdown grace period is configured.

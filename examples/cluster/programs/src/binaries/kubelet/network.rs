@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use kube::Client;
 use kube_cluster_compose::Failure;
 use kube_node::Settings;
 use kube_node::network::NetworkConfig;
@@ -19,13 +20,19 @@ fn mesh_config(flags: &KubeletFlags, settings: &Settings) -> Option<MeshConfig> 
     let mut config = MeshConfig::new(settings.agent.node_name.clone());
     (config.mode, config.cluster_cidrs) = (mode, flags.cluster_cidr.clone());
     config.masquerade = settings.runtime_endpoint.is_some() || flags.network.is_on();
+    config.state_dir = Some(flags.root_dir.join("network"));
     Some(config)
 }
 
-pub(crate) async fn mesh(flags: &KubeletFlags, settings: &Settings) -> Result<Option<Mesh>, Failure> {
+pub(crate) async fn mesh(
+    flags: &KubeletFlags,
+    settings: &Settings,
+    node: &Client,
+) -> Result<Option<Mesh>, Failure> {
     let Some(config) = mesh_config(flags, settings) else { return Ok(None) };
+    Router::new(config.clone())?.check_kernel()?;
     let kubeconfig = flags.pod_network_kubeconfig.as_ref().unwrap_or(&flags.kubeconfig);
-    Ok(Some(Mesh::new(client::from_kubeconfig(kubeconfig).await?, config)?))
+    Ok(Some(Mesh::new(client::from_kubeconfig(kubeconfig).await?, config)?.with_node_client(node.clone())))
 }
 
 /// Returns the network plugin for the embedded runtime's pods.

@@ -1,0 +1,154 @@
+//! Encodes and parses the attributes of `linux/wireguard.h`. Numbers are in host byte order.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+
+use ipnet::IpNet;
+use kube_netproxy_netlink::attribute::{AttributeWriter, find_attribute, list_items, parse_address};
+
+use super::{PrivateKey, PublicKey};
+use crate::network::family::octets;
+
+pub(super) const DEVICE_NAME: u16 = 2;
+const DEVICE_PRIVATE_KEY: u16 = 3;
+const DEVICE_PUBLIC_KEY: u16 = 4;
+const DEVICE_LISTEN_PORT: u16 = 6;
+const DEVICE_PEERS: u16 = 8;
+const PEER_PUBLIC_KEY: u16 = 1;
+const PEER_FLAGS: u16 = 3;
+const PEER_ENDPOINT: u16 = 4;
+const PEER_ALLOWED_IPS: u16 = 9;
+const ALLOWED_IP_FAMILY: u16 = 1;
+const ALLOWED_IP_ADDRESS: u16 = 2;
+const ALLOWED_IP_PREFIX_LEN: u16 = 3;
+const FLAG_REMOVE_PEER: u32 = 1;
+const FLAG_REPLACE_ALLOWED_IPS: u32 = 2;
+const AF_INET: u16 = 2;
+const AF_INET6: u16 = 10;
+
+/// The settings of one peer.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(in crate::network::mesh) struct WireGuardPeer {
+    pub(in crate::network::mesh) endpoint: Option<SocketAddr>,
+    /// The destinations that are sent to the peer, and the sources that are accepted from it.
+    pub(in crate::network::mesh) allowed_ips: BTreeSet<IpNet>,
+}
+
+pub(in crate::network::mesh) type WireGuardPeers = BTreeMap<PublicKey, WireGuardPeer>;
+
+/// The settings of an interface, as the kernel reports them.
+#[derive(Default)]
+pub(super) struct Device {
+    pub(super) private_key: Option<PrivateKey>,
+    pub(super) public_key: Option<PublicKey>,
+    pub(super) port: u16,
+    pub(super) peers: WireGuardPeers,
+}
+
+impl Device {
+    /// Adds one message of a dump. The peers, and the allowed IPs of one peer, may span several messages.
+    pub(super) fn merge(&mut self, attributes: &[u8]) {
+        self.private_key = array(attributes, DEVICE_PRIVATE_KEY).map(PrivateKey).or(self.private_key.take());
+        self.public_key = array(attributes, DEVICE_PUBLIC_KEY).map(PublicKey).or(self.public_key);
+        self.port = array(attributes, DEVICE_LISTEN_PORT).map_or(self.port, u16::from_ne_bytes);
+        for attributes in list_items(value(attributes, DEVICE_PEERS)) {
+            let Some(key) = array(attributes, PEER_PUBLIC_KEY) else { continue };
+            let peer = self.peers.entry(PublicKey(key)).or_default();
+            peer.endpoint = parse_endpoint(value(attributes, PEER_ENDPOINT)).or(peer.endpoint);
+            peer.allowed_ips
+                .extend(list_items(value(attributes, PEER_ALLOWED_IPS)).filter_map(parse_allowed_ip));
+        }
+    }
+}
+
+pub(super) fn write_identity(out: &mut AttributeWriter<'_>, key: &PrivateKey, port: u16) {
+    out.bytes(DEVICE_PRIVATE_KEY, &key.0);
+    out.bytes(DEVICE_LISTEN_PORT, &port.to_ne_bytes());
+}
+
+/// Writes the attributes that set a peer or, for `None`, remove it.
+pub(super) fn write_peer(out: &mut AttributeWriter<'_>, key: &PublicKey, peer: Option<&WireGuardPeer>) {
+    let flags = if peer.is_some() { FLAG_REPLACE_ALLOWED_IPS } else { FLAG_REMOVE_PEER };
+    let fill = |out: &mut AttributeWriter<'_>| {
+        out.bytes(PEER_PUBLIC_KEY, &key.0);
+        out.bytes(PEER_FLAGS, &flags.to_ne_bytes());
+        let Some(peer) = peer else { return };
+        if let Some(endpoint) = peer.endpoint {
+            out.bytes(PEER_ENDPOINT, &sockaddr(endpoint));
+        }
+        out.nested(PEER_ALLOWED_IPS, |list| {
+            peer.allowed_ips.iter().for_each(|range| write_allowed_ip(list, range))
+        });
+    };
+    out.nested(DEVICE_PEERS, |list| list.nested(0, fill));
+}
+
+fn write_allowed_ip(list: &mut AttributeWriter<'_>, range: &IpNet) {
+    list.nested(0, |out| {
+        out.bytes(ALLOWED_IP_FAMILY, &address_family(range.addr()));
+        out.bytes(ALLOWED_IP_ADDRESS, &octets(range.network()));
+        out.bytes(ALLOWED_IP_PREFIX_LEN, &[range.prefix_len()]);
+    });
+}
+
+fn parse_allowed_ip(attributes: &[u8]) -> Option<IpNet> {
+    let [prefix_len] = array(attributes, ALLOWED_IP_PREFIX_LEN)?;
+    IpNet::new(parse_address(value(attributes, ALLOWED_IP_ADDRESS))?, prefix_len).ok()
+}
+
+fn address_family(address: IpAddr) -> [u8; 2] {
+    if address.is_ipv4() { AF_INET } else { AF_INET6 }.to_ne_bytes()
+}
+
+/// Encodes a `sockaddr_in`, which ends with padding, or a `sockaddr_in6`, with its flow label and scope.
+fn sockaddr(endpoint: SocketAddr) -> Vec<u8> {
+    let (before, after) = if endpoint.is_ipv4() { (0, 8) } else { (4, 4) };
+    let head = [address_family(endpoint.ip()), endpoint.port().to_be_bytes()].concat();
+    [head, vec![0; before], octets(endpoint.ip()), vec![0; after]].concat()
+}
+
+fn parse_endpoint(sockaddr: &[u8]) -> Option<SocketAddr> {
+    let is_ipv4 = sockaddr.starts_with(&AF_INET.to_ne_bytes());
+    let address = parse_address(sockaddr.get(if is_ipv4 { 4..8 } else { 8..24 })?)?;
+    Some(SocketAddr::new(address, u16::from_be_bytes(*sockaddr.get(2..)?.first_chunk()?)))
+}
+
+/// Returns an attribute's value, which is empty if the attribute is missing.
+fn value(attributes: &[u8], kind: u16) -> &[u8] {
+    find_attribute(attributes, kind).unwrap_or_default().1
+}
+
+pub(super) fn array<const N: usize>(attributes: &[u8], kind: u16) -> Option<[u8; N]> {
+    value(attributes, kind).try_into().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wireguard_dump_is_merged_from_several_messages() {
+        let peer = |endpoint: &str, ranges: &[&str]| WireGuardPeer {
+            endpoint: endpoint.parse().ok(),
+            allowed_ips: ranges.iter().map(|range| range.parse().unwrap()).collect(),
+        };
+        let (mut device, mut first) = (Device::default(), Vec::new());
+        write_identity(&mut AttributeWriter::new(&mut first), &PrivateKey([9; 32]), 51871);
+        device.merge(&first);
+        for (key, part) in [
+            (1, peer("192.0.2.11:51871", &["10.1.1.0/24", "10.1.2.0/24"])),
+            (1, peer("", &["10.1.3.0/24"])),
+            (2, peer("[2001:db8::11]:51872", &["fd00:1::/64"])),
+        ] {
+            let mut message = Vec::new();
+            write_peer(&mut AttributeWriter::new(&mut message), &PublicKey([key; 32]), Some(&part));
+            device.merge(&message);
+        }
+        assert_eq!((device.port, device.private_key.map(|key| key.0)), (51871, Some([9; 32])));
+        let expected = [
+            peer("192.0.2.11:51871", &["10.1.1.0/24", "10.1.2.0/24", "10.1.3.0/24"]),
+            peer("[2001:db8::11]:51872", &["fd00:1::/64"]),
+        ];
+        assert_eq!(device.peers.into_values().collect::<Vec<_>>(), expected);
+    }
+}
