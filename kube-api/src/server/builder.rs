@@ -384,6 +384,7 @@ impl Builder {
     /// store of a cluster created by upstream Kubernetes to translate its keys. Returns the kinds, and
     /// whether the store is such a cluster's.
     async fn preflight(&mut self) -> Result<(Arc<Kinds>, bool)> {
+        self.advance_seed().await?;
         let keys = UpstreamKeyTranslation::detect(
             &*self.store,
             self.stock_prefix.as_deref().unwrap_or(stock::PREFIX),
@@ -437,7 +438,6 @@ impl Builder {
     async fn start(mut self) -> Result<ApiServer> {
         self.config.validate()?;
         self.admission.config.validate()?;
-        self.advance_seed().await?;
         let (kinds, is_stock) = self.preflight().await?;
         let clock = self.config.clock;
         let reloads = self.reloads();

@@ -4,6 +4,7 @@ mod startup;
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use kube_api::admission::{Admission, InProcessWebhook};
@@ -29,11 +30,13 @@ type ApiServerCustomizer =
 #[must_use]
 #[derive(Default)]
 pub struct Builder {
-    store: Option<Arc<dyn Store>>,
+    pub(crate) store: Option<Arc<dyn Store>>,
+    compaction_interval: Option<Duration>,
     pub(crate) clock: Option<Clock>,
     pub(crate) seed: Option<u64>,
     api: kube_api::Config,
     api_server: Vec<ApiServerCustomizer>,
+    webhooks: Vec<(String, Arc<dyn InProcessWebhook>)>,
     kinds: Vec<Kind>,
     connector: Option<Arc<dyn NodeConnector>>,
     controllers: kube_ctrl::Config,
@@ -43,8 +46,8 @@ pub struct Builder {
     no_scheduler: bool,
     nodes: Vec<Node>,
     simulated_node_count: usize,
-    /// The number of simulated nodes (`node-1`, `node-2`, ...) on which PVCs are dynamically provisioned.
-    pub(crate) provisioned_node_count: usize,
+    /// The simulated nodes on which PVCs are dynamically provisioned.
+    pub(crate) provisioned_nodes: Vec<String>,
     privileged: bool,
     supervisor: Option<TaskSupervisor>,
     dns: Option<ClusterDnsServer>,
@@ -57,9 +60,15 @@ pub struct Builder {
 
 /// API server options.
 impl Builder {
-    /// Sets the storage backend. Default: in memory.
+    /// Sets the storage backend, which the cluster [compacts](Self::compaction_interval). Default: in memory.
     pub fn store(self, store: Arc<dyn Store>) -> Self {
         Self { store: Some(store), ..self }
+    }
+
+    /// Sets how often the history of the [store](Self::store) is compacted, and how much of it is kept. Zero
+    /// leaves compaction to the store. Default: 5 min.
+    pub fn compaction_interval(self, interval: Duration) -> Self {
+        Self { compaction_interval: Some(interval), ..self }
     }
 
     /// Sets the wall clock of all components. Default: the system clock.
@@ -86,6 +95,8 @@ impl Builder {
     }
 
     /// Customizes the API server's own builder, for example its authentication, authorizers, audit or encryption.
+    /// The [clock](Self::clock), [seed](Self::seed) and [webhooks](Self::webhook) stay in effect if `change`
+    /// replaces the configuration.
     pub fn api_server(
         self,
         change: impl FnOnce(kube_api::Builder) -> kube_api::Builder + Send + 'static,
@@ -116,8 +127,9 @@ impl Builder {
 
     /// Registers an in-process handler for the admission and conversion webhooks at `host`, which is
     /// `NAME.NAMESPACE.svc` or the host of a URL.
-    pub fn webhook(self, host: impl Into<String>, webhook: impl InProcessWebhook) -> Self {
-        self.api_config(|config| config.webhooks.insert(host, Arc::new(webhook)))
+    pub fn webhook(mut self, host: impl Into<String>, webhook: impl InProcessWebhook) -> Self {
+        self.webhooks.push((host.into(), Arc::new(webhook)));
+        self
     }
 
     /// Sets the connector through which the API server reaches kubelets in other processes. Default: they are
@@ -198,7 +210,8 @@ impl Builder {
     /// Adds the nodes `node-1` to `node-COUNT` with simulated containers, and a default StorageClass that
     /// provisions volumes on them.
     pub fn simulated_nodes(self, count: usize) -> Self {
-        Self { simulated_node_count: count, provisioned_node_count: count, ..self }
+        let provisioned_nodes = (1..=count).map(crate::node::numbered_name).collect();
+        Self { simulated_node_count: count, provisioned_nodes, ..self }
     }
 }
 

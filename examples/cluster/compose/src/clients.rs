@@ -4,12 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use http::header::{HeaderMap, HeaderName, HeaderValue, USER_AGENT};
-use http::{Request, Response};
+use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER, USER_AGENT};
+use http::{Request, Response, StatusCode};
 use kube::Client;
 use kube::client::Body;
 use kube_api::{ApiServer, User};
+use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
 /// The controller account name that maps to the cluster admin. Custom controllers use it because they have no
@@ -41,6 +43,41 @@ pub(crate) fn direct_transport(api: ApiServer) -> InProcessTransport {
         let response = api.as_user(user).oneshot(request);
         Box::pin(async move { response.await.unwrap_or_else(|never| match never {}) })
     })
+}
+
+/// Ends streaming responses and refuses requests once `dropped` is cancelled. Clients keep the API server alive,
+/// and would otherwise go on talking to a cluster in which nothing runs.
+pub(crate) fn until_dropped(next: InProcessTransport, dropped: CancellationToken) -> InProcessTransport {
+    Arc::new(move |user, request| {
+        let (next, dropped) = (next.clone(), dropped.clone());
+        Box::pin(async move {
+            if dropped.is_cancelled() {
+                return unavailable(
+                    "the cluster has been dropped: keep it in a variable while its clients are in use",
+                );
+            }
+            next(user, request).await.map(|body| body.until_cancelled(dropped))
+        })
+    })
+}
+
+pub(crate) fn unavailable(message: &str) -> Response<kube_api::Body> {
+    status_response(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", message)
+}
+
+pub(crate) fn status_response(code: StatusCode, reason: &str, message: &str) -> Response<kube_api::Body> {
+    let mut response = Response::new(kube_api::Body::from(status(code, reason, message).to_string()));
+    *response.status_mut() = code;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    if code == StatusCode::TOO_MANY_REQUESTS {
+        response.headers_mut().insert(RETRY_AFTER, 1.into());
+    }
+    response
+}
+
+pub(crate) fn status(code: StatusCode, reason: &str, message: &str) -> Value {
+    json!({"apiVersion": "v1", "kind": "Status", "metadata": {}, "status": "Failure",
+        "code": code.as_u16(), "reason": reason, "message": message})
 }
 
 impl ClientFactory {

@@ -1,5 +1,6 @@
 //! The handle to a running in-process cluster.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -10,15 +11,20 @@ use kube_api::{ApiServer, Clock, User};
 use kube_ctrl::ControllerManager;
 use kube_sched::Scheduler;
 use kube_store::Store;
+use parking_lot::Mutex;
 use tokio::sync::{OnceCell, watch};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::clients::InProcessTransport;
 use crate::component_status::ComponentStatuses;
-use crate::kubelets::{KubeletConnector, RemoteKubeletConnector};
-use crate::{Builder, ComponentAssembler, Error, NetworkPolicyEnforcer, Node, Result, clients};
+use crate::kubelets::{self, KubeletConnector, RemoteKubeletConnector};
+use crate::node::registration;
+use crate::{
+    Builder, ComponentAssembler, Error, NetworkPolicyEnforcer, Node, Result, RunningNode, clients, rbac,
+};
 
-/// An in-process Kubernetes cluster. Cheap to clone. The cluster stops when the last clone is dropped.
+/// An in-process Kubernetes cluster. Cheap to clone. The cluster stops when the last clone is dropped,
+/// and its clients then get 503.
 #[derive(Clone)]
 pub struct Cluster {
     pub(crate) api: ApiServer,
@@ -30,8 +36,11 @@ pub struct Cluster {
     pub(crate) seed: Option<u64>,
     pub(crate) node_defaults: NodeDefaults,
     pub(crate) addon_roles: Arc<OnceCell<()>>,
+    pub(crate) metrics_api: Arc<OnceCell<()>>,
+    /// The stop token of each node that has been started, by name.
+    pub(crate) running_nodes: Arc<Mutex<BTreeMap<String, CancellationToken>>>,
     /// Stops the cluster when the last clone is dropped. `None` if the caller provided the supervisor.
-    pub(crate) _stop: Option<Arc<DropGuard>>,
+    pub(crate) _stop: Option<Arc<[DropGuard; 2]>>,
 }
 
 /// The defaults that the builder applies to every node.
@@ -151,7 +160,8 @@ impl Cluster {
     /// keeps the Node object.
     ///
     /// # Errors
-    /// Returns an error if the node's configuration is invalid.
+    /// Returns an error if the node's configuration is invalid, if the API server rejects its Node, or if a
+    /// node of that name is running.
     pub fn add_node(&self, node: Node) -> BoxFuture<'_, Result<CancellationToken>> {
         Box::pin(self.start_node(node))
     }
@@ -169,12 +179,42 @@ impl Cluster {
             self.grant_addon_roles().await;
         }
         let name = node.config.node_name.clone();
-        let node = self.assembly.start_node(node)?;
+        registration::check(&self.assembly.clients.kubelet(&name), &node.config).await?;
+        let node = self.start_unique_node(node)?;
         self.kubelets.add(&name, node.server).await;
         for (component, ready) in node.network.into_iter().chain([("kubelet", node.ready)]) {
             self.wait_until_ready(component, ready).await?;
         }
         Ok(node.stop)
+    }
+
+    fn start_unique_node(&self, node: Node) -> Result<RunningNode> {
+        let (name, mut running) = (node.config.node_name.clone(), self.running_nodes.lock());
+        running.retain(|_, stop| !stop.is_cancelled());
+        if running.contains_key(&name) {
+            return Err(Error::Invalid(format!(
+                "duplicate node name {name:?}: a node of that name is running"
+            )));
+        }
+        let node = self.assembly.start_node(node)?;
+        running.insert(name, node.stop.clone());
+        Ok(node)
+    }
+
+    /// Starts serving `metrics.k8s.io`, unless that has been done.
+    pub(crate) async fn start_metrics_api(&self) {
+        let start = async {
+            let grant = |admin: Client| async move { rbac::grant_metrics(&admin).await };
+            self.assembly.reconcile("the roles of the metrics API", grant).await;
+            let supervisor = self.assembly.supervisor();
+            let scraper = kubelets::serve_metrics(&self.api, supervisor.shutdown()).await;
+            supervisor.spawn_until_shutdown("metrics", scraper);
+        };
+        self.metrics_api.get_or_init(|| start).await;
+    }
+
+    pub(crate) fn serves(&self, group: &str, plural: &str) -> bool {
+        self.api.kinds().find_any_version(group, plural).is_some()
     }
 
     pub(crate) async fn grant_addon_roles(&self) {

@@ -30,6 +30,10 @@ pub enum Error {
     /// A wait timed out. The message includes the conditions and Events of the affected objects.
     #[error("{0}")]
     Timeout(String),
+    /// A wait ended early because its object can never become ready, as with a failed Job. The message includes
+    /// the same details as that of a timeout.
+    #[error("{0}")]
+    Failed(String),
 }
 
 impl Error {

@@ -1,6 +1,6 @@
 //! Connects the API server to kubelets, and serves the metrics API.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
 use std::io::Result;
 use std::net::{IpAddr, SocketAddr};
@@ -34,6 +34,8 @@ const BUFFER_SIZE: usize = 64 << 10;
 pub struct KubeletConnector<C> {
     fallback: C,
     in_process: RwLock<HashMap<String, KubeletServer>>,
+    /// The nodes that a test has killed or partitioned.
+    pub(crate) unreachable: parking_lot::Mutex<HashSet<String>>,
 }
 
 #[doc(hidden)]
@@ -43,11 +45,12 @@ pub use self::KubeletConnector as Agents;
 impl<C: NodeConnector> KubeletConnector<C> {
     /// Creates a connector with no in-process kubelets, and `fallback` for all other connections.
     pub fn new(fallback: C) -> Self {
-        Self { fallback, in_process: RwLock::default() }
+        Self { fallback, in_process: RwLock::default(), unreachable: Default::default() }
     }
 
     /// Registers `server` as the in-process kubelet of the named node.
     pub async fn add(&self, node: &str, server: KubeletServer) {
+        self.unreachable.lock().remove(node);
         self.in_process.write().await.insert(node.to_owned(), server);
     }
 }
@@ -102,6 +105,9 @@ fn api_server_identity() -> Peer {
 #[async_trait]
 impl<C: NodeConnector> NodeConnector for KubeletConnector<C> {
     async fn connect(&self, node: &NodeAddress) -> Result<Box<dyn Connection>> {
+        if self.unreachable.lock().contains(&node.name) {
+            return Err(std::io::ErrorKind::HostUnreachable.into());
+        }
         let Some(server) = self.in_process.read().await.get(&node.name).cloned() else {
             return self.fallback.connect(node).await;
         };

@@ -17,6 +17,7 @@ mod built_in;
 pub mod certificates;
 mod clients;
 mod cluster;
+mod compaction;
 mod component_status;
 pub mod cores;
 mod dns;

@@ -75,6 +75,17 @@ impl TaskSupervisor {
         });
     }
 
+    /// Returns a copy of the first error, unless [`wait`](Self::wait) has taken it.
+    #[cfg(feature = "testing")]
+    pub(crate) fn failure(&self) -> Option<Error> {
+        match self.first_error.lock().as_ref()? {
+            Error::Component { component, source } => {
+                Some(Error::for_component(component)(source.to_string()))
+            }
+            _ => None,
+        }
+    }
+
     /// Waits for shutdown, and then for every component to exit. Aborts components that take more than 15 seconds.
     ///
     /// # Errors

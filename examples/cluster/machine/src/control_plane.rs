@@ -59,6 +59,12 @@ pub(crate) async fn start(
         with_scheduler(with_controllers(builder, machine, &pki)?, machine, &mut scheduler_metrics).await?;
     let builder =
         if machine.cluster.has(BuiltinComponent::MetricsServer) { builder.metrics_api() } else { builder };
+    // The built-in stores and an external etcd have their own compaction settings.
+    let builder = if machine.backends.has_store() {
+        builder
+    } else {
+        builder.compaction_interval(std::time::Duration::ZERO)
+    };
     let mut startup =
         machine.backends.cluster.apply(builder).supervisor(supervisor.clone()).start_api_server().await?;
     if !Arc::ptr_eq(startup.cluster().store(), &store.wrapped) {

@@ -69,7 +69,7 @@ async fn start_cluster() -> TestCluster {
         // The default heartbeat periods would dominate the test's run time.
         (config.node_monitor_period, config.node_monitor_grace) = (5 * MINUTE, 25 * MINUTE);
     };
-    let builder = TestCluster::builder().nodes(0);
+    let builder = TestCluster::builder().nodes(0).history_limit(0);
     builder.with(|cluster| cluster.controller_config(controllers).api_config(api)).start().await.unwrap()
 }
 

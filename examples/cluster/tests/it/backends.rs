@@ -10,11 +10,12 @@ use kube::Api;
 use kube::api::DynamicObject;
 use kube_api::kinds::Kind;
 use kube_cluster::{Cluster, Node, Result, TestCluster};
-use kube_node::runtime::fake::FakeRuntime;
+use kube_node::runtime::fake::{FakeRuntime, Script};
 use kube_node::seam::{
     ContainerConfig, ContainerFilter, ContainerId, ContainerStatus, Result as Ran, Runtime, SandboxConfig,
     SandboxFilter, SandboxId, SandboxStatus,
 };
+use kube_node::testing::{RuntimeHarness, Workload, runtime_suite};
 use kube_store::{MemoryStore, StoreExt};
 
 use crate::operator::{CRD, DATABASE, database_resource};
@@ -82,6 +83,30 @@ async fn minimal_runtime_supports_full_pod_lifecycle() -> Result<()> {
         .await?;
     Api::<Pod>::default_namespaced(cluster.admin()).delete("p", &Default::default()).await?;
     cluster.wait_deleted::<Pod>("p").await
+}
+
+#[tokio::test(start_paused = true)]
+async fn minimal_runtime_passes_runtime_suite() {
+    let (fake, logs) = (
+        FakeRuntime::new(kube_api::Clock::system(), vec!["10.1.0.0/24".parse().unwrap()]),
+        tempfile::tempdir().unwrap(),
+    );
+    let workload = |image: &str, script| {
+        fake.script(image, Script { logs: vec!["up".to_owned()], ..script });
+        Workload { image: image.to_owned(), command: Vec::new() }
+    };
+    let runtime = Arc::new(MinimalRuntime(fake.clone()));
+    runtime_suite(&RuntimeHarness {
+        polite: workload("polite", Script::default()),
+        deaf: workload("deaf", Script { stop_takes: Duration::from_secs(3600), ..Script::default() }),
+        exits: workload("exits", Script { run_for: Some(Duration::ZERO), exit_code: 3, ..Script::default() }),
+        broken: workload(
+            "broken",
+            Script { start_error: Some("no such file".to_owned()), ..Script::default() },
+        ),
+        ..RuntimeHarness::with_shell(runtime, "any", &["sh"], logs.path().to_owned())
+    })
+    .await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,13 +3,22 @@
 
 mod addons;
 mod backends;
+mod determinism;
 mod faults;
 mod history;
+mod lifecycle;
+mod nodes;
 mod operator;
 mod pods;
+mod scripts;
 mod webhooks;
 
 use kube_cluster::TestCluster;
+
+/// Scales the Deployment `web` to an average of 100 millicores.
+const HPA: &str = "{apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, metadata: {name: web}, spec: {
+    maxReplicas: 4, scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web},
+    metrics: [{type: Resource, resource: {name: cpu, target: {type: AverageValue, averageValue: 100m}}}]}}";
 
 /// Returns the manifest of a pod `p` with one container `c`, with extra container and pod spec fields.
 fn pod_manifest(container: &str, spec: &str) -> String {
@@ -24,6 +33,18 @@ fn deployment_manifest(name: &str, replicas: usize) -> String {
           selector: {{matchLabels: {{app: {name}}}}}, template: {{metadata: {{labels: {{app: {name}}}}},
           spec: {{containers: [{{name: c, image: app, readinessProbe: {{httpGet: {{port: 80}}}}}}]}}}}}}}}"
     )
+}
+
+/// Returns the manifest of a Job `job` with the image `task`, with extra spec fields.
+fn job_manifest(spec: &str) -> String {
+    format!(
+        "{{apiVersion: batch/v1, kind: Job, metadata: {{name: job}}, spec: {{{spec},
+          template: {{spec: {{restartPolicy: Never, containers: [{{name: c, image: task}}]}}}}}}}}"
+    )
+}
+
+fn config_map(name: &str) -> String {
+    format!("{{apiVersion: v1, kind: ConfigMap, metadata: {{name: {name}}}}}")
 }
 
 async fn start_cluster() -> TestCluster {

@@ -10,13 +10,14 @@ use kube_api::kinds::Kinds;
 use kube_ctrl::ControllerManager;
 use kube_store::{MemoryStore, Store};
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 use super::Builder;
 use crate::clients::{self, ADMIN_ACCOUNT, ClientFactory};
 use crate::cluster::NodeDefaults;
 use crate::component_status::ComponentStatuses;
-use crate::kubelets::{self, KubeletConnector, RemoteKubeletConnector};
-use crate::{Cluster, ClusterDnsServer, ComponentAssembler, Error, Node, Result, node, rbac, volumes};
+use crate::kubelets::{KubeletConnector, RemoteKubeletConnector};
+use crate::{Cluster, ClusterDnsServer, ComponentAssembler, Error, Node, Result, compaction, node, volumes};
 
 /// A partially started cluster whose API server is running. Each method starts a component as configured on
 /// the [`Builder`], at most once, and waits until it is ready. Dropping the future does not cancel the start.
@@ -29,7 +30,7 @@ pub struct StartingCluster {
 
 impl StartingCluster {
     pub(super) async fn new(mut builder: Builder) -> Result<Self> {
-        let store = builder.store.take().unwrap_or_else(|| Arc::new(MemoryStore::new()));
+        let store = builder.store.clone().unwrap_or_else(|| Arc::new(MemoryStore::new()));
         let (clock, seed) = (builder.clock.unwrap_or(builder.api.clock), builder.seed.or(builder.api.seed));
         (builder.api.clock, builder.api.seed) = (clock, seed);
         let (kubelets, roles) = (
@@ -40,15 +41,20 @@ impl StartingCluster {
             roles.register(api_builder(&mut builder, store.clone()).await?.node_connector(kubelets.clone()));
         let api = api.build().await.map_err(Error::for_component("kube-apiserver"))?;
 
-        let transport = builder
-            .transport
-            .take()
-            .into_iter()
-            .fold(clients::direct_transport(api.clone()), |transport, wrap| wrap(transport));
-        let clients =
-            ClientFactory::InProcess { transport: transport.clone(), privileged: builder.privileged };
-        let supervisor = builder.supervisor.clone().unwrap_or_default();
-        let _stop = builder.supervisor.is_none().then(|| Arc::new(supervisor.shutdown().drop_guard()));
+        let (supervisor, dropped) =
+            (builder.supervisor.clone().unwrap_or_default(), CancellationToken::new());
+        let tokens = builder.supervisor.is_none().then(|| [dropped.clone(), supervisor.shutdown()]);
+        let _stop = tokens.map(|tokens| Arc::new(tokens.map(CancellationToken::drop_guard)));
+        let mut transport = clients::direct_transport(api.clone());
+        if _stop.is_some() {
+            transport = clients::until_dropped(transport, dropped);
+        }
+        let transport =
+            builder.transport.take().into_iter().fold(transport, |transport, wrap| wrap(transport));
+        // A server without the RBAC kinds would forbid every request, and no component would become ready.
+        let has_roles = api.kinds().find_any_version("rbac.authorization.k8s.io", "clusterroles").is_some();
+        let privileged = builder.privileged || !has_roles;
+        let clients = ClientFactory::InProcess { transport: transport.clone(), privileged };
         let (assembly, node_defaults) =
             (ComponentAssembler { clients, supervisor, clock }, node_defaults(&mut builder));
         let cluster = Cluster {
@@ -61,8 +67,15 @@ impl StartingCluster {
             seed,
             node_defaults,
             addon_roles: Arc::default(),
+            metrics_api: Arc::default(),
+            running_nodes: Arc::default(),
             _stop,
         };
+        let interval = builder.compaction_interval.unwrap_or(compaction::DEFAULT_INTERVAL);
+        // The default store compacts itself.
+        if let Some(store) = builder.store.take().filter(|_| !interval.is_zero()) {
+            cluster.assembly.supervisor.spawn_until_shutdown("compaction", compaction::run(store, interval));
+        }
         Ok(Self { cluster, remaining: builder })
     }
 
@@ -83,9 +96,9 @@ impl StartingCluster {
         if replace(&mut builder.no_controllers, true) {
             return Ok(());
         }
-        if builder.provisioned_node_count > 0 {
+        if !builder.provisioned_nodes.is_empty() && self.cluster.serves("storage.k8s.io", "storageclasses") {
             volumes::create_class(&self.cluster.admin()).await?;
-            let nodes = Vec::from_iter((1..=builder.provisioned_node_count).map(node::numbered_name));
+            let nodes = take(&mut builder.provisioned_nodes);
             builder.manager.push(Box::new(|manager| {
                 manager
                     .with_account(ADMIN_ACCOUNT, |informers| volumes::in_memory_provisioner(informers, nodes))
@@ -116,8 +129,9 @@ impl StartingCluster {
         self.start_controllers(|manager| manager).await?;
         self.start_scheduler().await?;
         let Self { cluster, remaining: mut builder } = self;
-        let simulated = (1..=builder.simulated_node_count)
-            .map(|n| Node::numbered(n, node::fake_runtime(cluster.clock())));
+        let simulated = (1..=builder.simulated_node_count).map(|n| {
+            Node::numbered(n, node::numbered_name(n), Arc::new(node::fake_runtime(cluster.clock())))
+        });
         let nodes = Vec::from_iter(take(&mut builder.nodes).into_iter().chain(simulated));
         let first = nodes.first().map_or_else(
             || kube_node::Config { node_name: "control-plane".into(), ..Default::default() },
@@ -128,7 +142,7 @@ impl StartingCluster {
         }
         try_join_all(nodes.into_iter().map(|node| cluster.add_node(node))).await?;
         if builder.metrics_api {
-            start_metrics_api(&cluster).await;
+            cluster.start_metrics_api().await;
         }
         #[cfg(feature = "ingress")]
         if let Some(ingress) = builder.ingress {
@@ -155,6 +169,12 @@ async fn api_builder(builder: &mut Builder, store: Arc<dyn Store>) -> Result<kub
     for change in take(&mut builder.api_server) {
         api = change(api).await.map_err(Error::for_component("kube-apiserver"))?;
     }
+    // A customizer may have replaced the whole configuration.
+    let config = api.config_mut();
+    (config.clock, config.seed) = (builder.clock.unwrap_or(config.clock), config.seed.or(builder.seed));
+    for (host, webhook) in take(&mut builder.webhooks) {
+        config.webhooks.insert(host, webhook);
+    }
     Ok(api)
 }
 
@@ -173,14 +193,4 @@ async fn start_dns(cluster: &Cluster, dns: ClusterDnsServer, node: &str) -> Resu
     let dns = dns.component(&cluster.assembly, node, supervisor.shutdown())?;
     supervisor.spawn(dns.name, dns.run);
     cluster.wait_until_ready(dns.name, dns.ready).await
-}
-
-async fn start_metrics_api(cluster: &Cluster) {
-    cluster
-        .assembly
-        .reconcile("the roles of the metrics API", |admin| async move { rbac::grant_metrics(&admin).await })
-        .await;
-    let supervisor = cluster.assembly.supervisor();
-    supervisor
-        .spawn_until_shutdown("metrics", kubelets::serve_metrics(&cluster.api, supervisor.shutdown()).await);
 }

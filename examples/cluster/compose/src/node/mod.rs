@@ -1,5 +1,6 @@
 //! A node's definition: a kubelet with its backends, and the node's network components.
 
+pub(crate) mod registration;
 mod start;
 
 use std::fmt;
@@ -95,8 +96,8 @@ impl Node {
     }
 
     /// Creates the builder's `n`th simulated node, counting from 1. Its pods' PVCs are provisioned in memory.
-    pub(crate) fn numbered(n: usize, runtime: FakeRuntime) -> Self {
-        Self::simulated(numbered_name(n), Arc::new(runtime)).configure(|config| {
+    pub(crate) fn numbered(n: usize, name: String, runtime: Arc<dyn Runtime>) -> Self {
+        Self::simulated(name, runtime).configure(|config| {
             config.labels.insert(FOLDERS.0.to_owned(), FOLDERS.1.to_owned());
             // The address is from 198.18.0.0/15, which is reserved for network benchmarks.
             config.node_ips = vec![IpAddr::from([198, 18, (n >> 8) as u8, n as u8])];

@@ -1,10 +1,13 @@
 //! Applies YAML and JSON manifests to a test cluster.
 
+use std::path::{Path, PathBuf};
+
 use kube::Api;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams};
 use serde_json::Value;
 
 use super::TestCluster;
+use super::served::later_version_hint;
 use crate::{Error, Result};
 
 impl TestCluster {
@@ -15,14 +18,33 @@ impl TestCluster {
     /// Returns an error for the first document that is malformed or rejected. Unknown fields are rejected.
     /// Nothing is applied if the text does not parse.
     pub async fn apply(&self, manifests: &str) -> Result<()> {
-        let documents = kube_api_compat::yaml::documents::<Value>(manifests);
-        let documents =
-            documents.map_err(|error| Error::Invalid(format!("error parsing manifest: {error}")))?;
-        for mut document in documents {
-            let items = (document["kind"] == "List").then(|| document["items"].take());
-            for object in if let Some(Value::Array(items)) = items { items } else { vec![document] } {
-                self.apply_object(object).await?;
-            }
+        for object in parse(manifests)? {
+            self.apply_object(object).await?;
+        }
+        Ok(())
+    }
+
+    /// Applies the `.yaml`, `.yml` and `.json` files in a directory and its subdirectories, like
+    /// [`apply`](Self::apply). Namespaces and CRDs go first, and the other objects in the order of their paths.
+    ///
+    /// # Errors
+    /// Returns an error that names the file, or an error if there is no manifest. Nothing is applied if a file
+    /// does not parse.
+    pub async fn apply_dir(&self, dir: impl AsRef<Path>) -> Result<()> {
+        let (dir, mut objects) = (dir.as_ref(), Vec::new());
+        for path in manifest_files(dir).map_err(|error| in_file(dir, &error))? {
+            let text = kube_api_compat::text::read(&path).map_err(|error| in_file(&path, &error))?;
+            let parsed = parse(&text).map_err(|error| in_file(&path, &error))?;
+            objects.extend(parsed.into_iter().map(|object| (path.clone(), object)));
+        }
+        if objects.is_empty() {
+            return Err(Error::Invalid(format!("{}: no manifests found", dir.display())));
+        }
+        objects.sort_by_key(|(_, object)| {
+            object["kind"] != "Namespace" && object["kind"] != "CustomResourceDefinition"
+        });
+        for (path, object) in objects {
+            self.apply_object(object).await.map_err(|error| in_file(&path, &error))?;
         }
         Ok(())
     }
@@ -42,9 +64,9 @@ impl TestCluster {
         let (version, kind, name) =
             (required("/apiVersion")?, required("/kind")?, required("/metadata/name")?);
         let unknown = || {
-            Error::Invalid(format!(
-                "no matches for kind {kind:?} in version {version:?}: ensure CRDs are installed first"
-            ))
+            let hint = later_version_hint(self.api(), |kinds| kinds.of_object(version, kind).is_some());
+            let hint = hint.as_deref().unwrap_or("ensure CRDs are installed first");
+            Error::Invalid(format!("no matches for kind {kind:?} in version {version:?}: {hint}"))
         };
         let kind_info = self.api().kinds().of_object(version, kind).cloned().ok_or_else(unknown)?;
         let resource = ApiResource::from_gvk_with_plural(
@@ -69,4 +91,35 @@ impl TestCluster {
             _ => Api::namespaced_with(self.admin(), namespace, resource),
         }
     }
+}
+
+/// Returns the objects of YAML or JSON documents, with each `List` replaced by its items.
+fn parse(manifests: &str) -> Result<Vec<Value>> {
+    let documents = kube_api_compat::yaml::documents::<Value>(manifests)
+        .map_err(|error| Error::Invalid(format!("error parsing manifest: {error}")))?;
+    let objects = documents.into_iter().flat_map(|mut document| {
+        let items = (document["kind"] == "List").then(|| document["items"].take());
+        if let Some(Value::Array(items)) = items { items } else { vec![document] }
+    });
+    Ok(objects.collect())
+}
+
+/// Returns the manifests below `dir`, sorted. Links to directories are not followed, because they may form a loop.
+fn manifest_files(dir: &Path) -> std::io::Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in dir.read_dir()? {
+        let entry = entry?;
+        let path = entry.path();
+        if entry.file_type()?.is_dir() {
+            files.extend(manifest_files(&path)?);
+        } else if path.extension().is_some_and(|end| end == "yaml" || end == "yml" || end == "json") {
+            files.push(path);
+        }
+    }
+    files.sort();
+    Ok(files)
+}
+
+fn in_file(path: &Path, error: &dyn std::fmt::Display) -> Error {
+    Error::Invalid(format!("{}: {error}", path.display()))
 }

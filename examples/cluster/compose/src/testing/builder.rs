@@ -1,33 +1,49 @@
 //! The builder that configures a test cluster.
 
+use std::env::VarError;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, try_join_all};
-use jiff::Timestamp;
 use kube::CustomResourceExt;
-use kube_api::Clock;
 use kube_api::admission::InProcessWebhook;
+use kube_api::{Clock, Level};
 use serde_json::Value;
 
-use super::{TestCluster, sequencer};
-use crate::{Builder, Result};
+use super::history::HistoryRecorder;
+use super::network::TestNetwork;
+use super::sequencer::Sequencer;
+use super::{NodeConfig, TestCluster, TestNode, credentials, epoch};
+use crate::node::numbered_name;
+use crate::{Builder, Cluster, Error, Result};
 
-/// The start of simulated time: 2030-01-01T00:00:00Z.
-const EPOCH: Timestamp = Timestamp::constant(1_893_456_000, 0);
+/// The environment variable with the default seed.
+pub(super) const SEED_VARIABLE: &str = "KUBE_TEST_SEED";
+/// The time after which a start is considered hung.
+const START_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Builds a [`TestCluster`]. The default has one node, all controllers, and seed 0.
+/// Builds a [`TestCluster`]. The default has one node and all controllers, and serves Kubernetes 1.35.
 #[derive(Debug)]
 #[must_use]
 pub struct TestBuilder {
     cluster: Builder,
-    nodes: usize,
+    numbered_nodes: Option<usize>,
+    nodes: Vec<NodeConfig>,
     crds: Vec<Value>,
     timeout: Option<Duration>,
+    history_limit: usize,
 }
 
 impl Default for TestBuilder {
     fn default() -> Self {
-        Self { cluster: Builder::default().seed(0), nodes: 1, crds: Vec::new(), timeout: None }
+        Self {
+            cluster: Builder::default(),
+            numbered_nodes: None,
+            nodes: Vec::new(),
+            crds: Vec::new(),
+            timeout: None,
+            history_limit: 10_000,
+        }
     }
 }
 
@@ -35,10 +51,23 @@ impl TestBuilder {
     /// Sets the number of nodes, named `node-1` to `node-COUNT`. Each has 16 CPUs, 64 GiB of memory and
     /// capacity for 110 pods.
     pub fn nodes(self, count: usize) -> Self {
-        Self { nodes: count, ..self }
+        Self { numbered_nodes: Some(count), ..self }
     }
 
-    /// Sets the random seed for generated names, UIDs, jitter and scheduler tie-breaking.
+    /// Adds a node with its own name, labels, taints and size. It replaces the default node, but not those of
+    /// [`nodes`](Self::nodes).
+    pub fn node(mut self, node: NodeConfig) -> Self {
+        self.nodes.push(node);
+        self
+    }
+
+    /// Sets the Kubernetes minor version to serve. Default: 1.35.
+    pub fn level(self, level: Level) -> Self {
+        self.with(|cluster| cluster.level(level))
+    }
+
+    /// Sets the random seed for generated names, UIDs, jitter and scheduler tie-breaking. Default: the
+    /// environment variable `KUBE_TEST_SEED`, or 0.
     pub fn seed(self, seed: u64) -> Self {
         self.with(|cluster| cluster.seed(seed))
     }
@@ -67,34 +96,112 @@ impl TestBuilder {
         Self { timeout: Some(timeout), ..self }
     }
 
+    /// Sets the maximum length of the [history](TestCluster::history) and of the
+    /// [request log](TestCluster::requests). A log that exceeds it is discarded. Default: 10,000.
+    pub fn history_limit(self, limit: usize) -> Self {
+        Self { history_limit: limit, ..self }
+    }
+
     /// Customizes the underlying cluster builder, for example its store, admission plugins, custom
     /// controllers or scheduler plugins.
     pub fn with(self, change: impl FnOnce(Builder) -> Builder) -> Self {
         Self { cluster: change(self.cluster), ..self }
     }
 
-    /// Starts the cluster, and waits until its nodes are Ready and its CRDs are established.
+    /// Starts the cluster, and waits until its nodes are Ready and its CRDs are established. With paused
+    /// time, it also seeds this thread's `fastrand` generator, from which kube-rs takes its backoff jitter.
     ///
     /// # Errors
-    /// Returns an error if a component fails to start or a CRD is invalid.
+    /// Returns an error if a component fails to start, or if a node or a CRD is invalid.
     pub fn start(self) -> BoxFuture<'static, Result<TestCluster>> {
         // An unboxed future would be compiled in every crate that polls it. Boxing compiles it once, in this crate.
-        Box::pin(self.start_all())
+        Box::pin(async {
+            let hung =
+                "the cluster did not start: a component is not ready, and logs the reason with `tracing`";
+            let started = tokio::time::timeout(START_TIMEOUT, self.start_all()).await;
+            started.map_err(|_| Error::Timeout(hung.to_owned()))?
+        })
     }
 
     async fn start_all(self) -> Result<TestCluster> {
         let (mut builder, is_paused) = (self.cluster, Clock::is_paused());
-        builder.provisioned_node_count = self.nodes;
-        if is_paused {
-            builder.clock.get_or_insert_with(|| Clock::starting_at(EPOCH));
-            builder.transport = Some(Box::new(sequencer::sequential_transport));
+        let seed = builder.seed.map_or_else(|| parse_seed(std::env::var(SEED_VARIABLE)), Ok)?;
+        let has_default_node = self.numbered_nodes.is_none() && self.nodes.is_empty();
+        let numbered = (1..=self.numbered_nodes.unwrap_or(has_default_node.into())).map(numbered_name);
+        let mut nodes = Vec::from_iter(numbered.map(NodeConfig::new).chain(self.nodes));
+        builder.provisioned_nodes.extend(nodes.iter().map(|node| node.name.clone()));
+        let (builder, sequencer) = match is_paused {
+            true => (deterministic(builder, seed).await?, Sequencer::spawn()),
+            false => (credentials::with_defaults(builder, credentials::random_key), Sequencer::default()),
+        };
+        let network = Arc::new(TestNetwork::new(sequencer, self.history_limit));
+        let cluster = start_control_plane(builder.seed(seed), &network).await?;
+        if has_default_node && !cluster.serves("", "nodes") {
+            nodes.clear();
         }
+        let nodes = (1..).zip(nodes).map(|(n, node)| TestNode::new(&cluster, &network.sequencer, n, node));
+        let nodes = Vec::from_iter(nodes);
+        try_join_all(nodes.iter().map(TestNode::restart)).await?;
         let timeout = self.timeout.unwrap_or(Duration::from_secs(if is_paused { 900 } else { 30 }));
-        let cluster = TestCluster::new(builder.start().await?, self.nodes, timeout);
-        try_join_all(cluster.nodes().iter().map(super::TestNode::restart)).await?;
+        let history = HistoryRecorder::start(&cluster, self.history_limit).await?;
+        let cluster = TestCluster { cluster, nodes, network, history, timeout };
         for crd in self.crds {
             cluster.apply_object(crd).await?;
         }
         Ok(cluster)
+    }
+}
+
+/// Replaces the clock and the remaining sources of randomness.
+async fn deterministic(mut builder: Builder, seed: u64) -> Result<Builder> {
+    fastrand::seed(seed);
+    let start = match builder.store.clone() {
+        Some(store) => epoch::resume(&*store).await.map_err(Error::for_component("store"))?,
+        None => epoch::EPOCH,
+    };
+    builder.clock.get_or_insert_with(|| Clock::starting_at(start));
+    Ok(credentials::with_defaults(builder, credentials::fixed_key))
+}
+
+async fn start_control_plane(mut builder: Builder, network: &Arc<TestNetwork>) -> Result<Cluster> {
+    let wrapper = network.clone();
+    builder.transport = Some(Box::new(|transport| wrapper.wrap_transport(transport)));
+    let mut starting = builder.start_api_server().await?;
+    network.server.get_or_init(|| (starting.cluster().api().clone(), starting.cluster().clock()));
+    let supervisor = starting.cluster().assembly().supervisor().clone();
+    // A controller manager survives the panic of a worker, but a test should not.
+    let fail_on_panic = move |manager: kube_ctrl::ControllerManager| {
+        let (mut panics, shutdown) = (manager.panics(), supervisor.shutdown());
+        supervisor.spawn("kube-controller-manager", async move {
+            match shutdown.run_until_cancelled(panics.changed()).await {
+                Some(Ok(())) => Err(panics.borrow().clone()),
+                _ => Ok(()),
+            }
+        });
+        manager
+    };
+    starting.start_controllers(fail_on_panic).await?;
+    starting.finish().await
+}
+
+fn parse_seed(variable: Result<String, VarError>) -> Result<u64> {
+    let seed = match &variable {
+        Err(VarError::NotPresent) => Some(0),
+        Ok(text) if text.is_empty() => Some(0),
+        text => text.as_ref().ok().and_then(|text| text.trim().parse().ok()),
+    };
+    seed.ok_or_else(|| Error::Invalid(format!("{SEED_VARIABLE} must be an unsigned integer")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn seed_variable_is_an_unsigned_integer() {
+        assert_eq!(parse_seed(Err(VarError::NotPresent)).unwrap(), 0);
+        for (text, expected) in [("", Some(0)), ("42", Some(42)), ("-1", None), ("any", None)] {
+            assert_eq!(parse_seed(Ok(text.to_owned())).ok(), expected, "{text:?}");
+        }
     }
 }

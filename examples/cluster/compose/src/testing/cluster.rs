@@ -7,18 +7,20 @@ use std::time::Duration;
 use kube::Client;
 use kube_api::User;
 
-use super::faults::FaultInjector;
-use super::node::ScriptsByImage;
-use super::{Fault, Script, TestBuilder, TestNode};
-use crate::{Cluster, clients};
+use super::faults::FaultEffect;
+use super::history::HistoryRecorder;
+use super::network::{TestNetwork, UnderTest};
+use super::{Fault, LoggedRequest, Script, Selector, TestBuilder, TestNode};
+use crate::clients::{self, InProcessTransport};
+use crate::{Cluster, Error, Result};
 
 /// A cluster for a single test; see [the module](super). It dereferences to [`Cluster`], and stops when dropped.
 #[derive(Debug)]
 pub struct TestCluster {
-    cluster: Cluster,
-    nodes: Vec<TestNode>,
-    scripts: ScriptsByImage,
-    faults: Arc<FaultInjector>,
+    pub(super) cluster: Cluster,
+    pub(super) nodes: Vec<TestNode>,
+    pub(super) network: Arc<TestNetwork>,
+    pub(super) history: HistoryRecorder,
     pub(super) timeout: Duration,
 }
 
@@ -28,10 +30,15 @@ impl TestCluster {
         TestBuilder::default()
     }
 
-    pub(super) fn new(cluster: Cluster, nodes: usize, timeout: Duration) -> Self {
-        let scripts = ScriptsByImage::default();
-        let nodes = (1..=nodes).map(|n| TestNode::new(cluster.clone(), n, scripts.clone())).collect();
-        Self { cluster, nodes, scripts, faults: Arc::default(), timeout }
+    /// Returns the random seed of this run.
+    pub fn seed(&self) -> u64 {
+        self.cluster.seed.unwrap_or_default()
+    }
+
+    /// Runs the code under test until the cluster stops. If it panics, the cluster stops and the waits return
+    /// the panic, which `tokio::spawn` would hide behind a timeout.
+    pub fn spawn(&self, operator: impl Future<Output = ()> + Send + 'static) {
+        self.assembly().supervisor().spawn_until_shutdown("the code under test", operator);
     }
 
     /// Returns an admin client for the code under test, which is subject to [injected faults](Self::inject).
@@ -42,7 +49,11 @@ impl TestCluster {
 
     /// Returns a client for the code under test that authenticates as `user` and is subject to RBAC.
     pub fn client_as(&self, user: User) -> Client {
-        let transport = self.faults.clone().wrap_transport(self.cluster.transport.clone());
+        let next = self.cluster.transport.clone();
+        let transport: InProcessTransport = Arc::new(move |user, mut request| {
+            request.extensions_mut().insert(UnderTest);
+            next(user, request)
+        });
         clients::in_process(transport, user, "test")
     }
 
@@ -53,25 +64,68 @@ impl TestCluster {
     }
 
     /// Injects a fault into the next matching requests of the code under test.
+    ///
+    /// # Panics
+    /// Panics if the fault names an unknown verb or a misspelled resource, which is a bug in the test. A
+    /// resource may still come with a later CRD; if it never does, dropping the cluster panics.
+    #[track_caller]
     pub fn inject(&self, fault: Fault) {
-        self.faults.add(fault);
+        if fault.effect == FaultEffect::Gone {
+            self.drop_watches();
+        }
+        if let Err(reason) = self.network.faults.add(fault, &self.api().kinds()) {
+            panic!("invalid fault: {reason}");
+        }
     }
 
     /// Returns the number of injected failures that no request has triggered yet.
     pub fn pending_faults(&self) -> usize {
-        self.faults.pending()
+        self.network.faults.pending()
     }
 
-    /// Closes the open watches of the code under test, as an API server restart would.
+    /// Closes the open watches of the code under test, as a broken connection would.
     pub fn drop_watches(&self) {
-        self.faults.drop_watches();
+        self.network.drop_watches();
     }
 
-    /// Sets the simulated behaviour of containers with `image`, as spelled in the pod spec, on all nodes.
-    /// Containers without a script run until stopped and pass every probe.
+    /// Simulates a restart of the API server, and returns when it is back. All watches end, including those
+    /// of the cluster's components, and requests get 503 for `downtime`. A watch that then resumes from an
+    /// earlier `resourceVersion` gets 410, so that its client has to list again.
+    ///
+    /// # Errors
+    /// Returns an error if the store has failed.
+    pub async fn restart_api_server(&self, downtime: Duration) -> Result<()> {
+        let revision = self.store().head().await.map_err(Error::for_component("store"))?;
+        self.network.restart(revision, downtime).await;
+        Ok(())
+    }
+
+    /// Returns the requests of the code under test, in the order in which they were answered. A watch counts
+    /// as answered when it opens.
+    ///
+    /// # Errors
+    /// Returns an error after more requests than [`history_limit`](TestBuilder::history_limit).
+    pub fn requests(&self) -> Result<Vec<LoggedRequest>> {
+        self.network.requests.entries()
+    }
+
+    /// Sets the simulated behaviour of containers with `image`, with or without a tag, on all nodes.
+    ///
+    /// Without a script, init containers and the containers of a Job exit with code 0 after one second. All
+    /// other containers run until stopped and pass every probe.
     pub fn script(&self, image: &str, script: Script) {
-        self.nodes.iter().for_each(|node| node.runtime().script(image, script.clone()));
-        self.scripts.lock().insert(image.to_owned(), script);
+        self.script_for(Selector::all().image(image), script);
+    }
+
+    /// Sets the simulated behaviour of the selected containers on all nodes. The first script with CPU or
+    /// memory usage also starts the metrics API, which autoscalers need.
+    pub fn script_for(&self, selector: Selector, script: Script) {
+        self.nodes.iter().for_each(|node| node.runtime().script_for(selector.clone(), script.clone()));
+        if script.cpu_millis.is_some() || script.memory_bytes.is_some() {
+            let cluster = self.cluster.clone();
+            let start = async move { cluster.start_metrics_api().await };
+            self.assembly().supervisor().spawn_until_shutdown("metrics", start);
+        }
     }
 
     /// Returns the simulated nodes.
@@ -86,9 +140,18 @@ impl TestCluster {
     #[track_caller]
     pub fn node(&self, name: &str) -> &TestNode {
         let Some(node) = self.nodes.iter().find(|node| node.name() == name) else {
-            panic!("node {name:?} not found: the cluster has {} nodes, from node-1", self.nodes.len())
+            panic!("node {name:?} not found in {:?}", Vec::from_iter(self.nodes.iter().map(TestNode::name)))
         };
         node
+    }
+}
+
+impl Drop for TestCluster {
+    fn drop(&mut self) {
+        let unknown = self.network.faults.unknown_resources(&self.api().kinds());
+        if !unknown.is_empty() && !std::thread::panicking() {
+            panic!("invalid fault: the cluster does not serve the resources {unknown:?}");
+        }
     }
 }
 

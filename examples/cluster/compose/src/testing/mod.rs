@@ -6,9 +6,9 @@
 //! # async fn main() -> kube_cluster_compose::Result<()> {
 //! # use kube_cluster_compose as kube_cluster;
 //! use kube_cluster::k8s_openapi::api::batch::v1::Job;
-//! use kube_cluster::testing::{Script, TestCluster};
+//! use kube_cluster::testing::{Level, Script, TestCluster};
 //!
-//! let cluster = TestCluster::builder().start().await?;
+//! let cluster = TestCluster::builder().level(Level::V1_37).start().await?;
 //! let run_for = Some(std::time::Duration::from_secs(60));
 //! cluster.script("backup", Script { run_for, ..Script::default() });
 //! cluster.apply("
@@ -27,26 +27,43 @@
 //! the cluster's clock starts at 2030-01-01, and **runs with the same seed are deterministic**: they make the
 //! same writes in the same order, with the same names, UIDs and timestamps. To achieve this, requests reach
 //! the API server one at a time, each after a simulated millisecond. Your own code must also be
-//! deterministic, and should read the time from [`Cluster::clock`](crate::Cluster::clock). With real time,
-//! the seed is fixed but runs are not deterministic.
+//! deterministic: read the time from [`Cluster::clock`](crate::Cluster::clock), and do not let the order of a
+//! `HashMap`, an unbiased `select!`, a thread or real I/O decide what it writes. With real time, the seed is
+//! fixed but runs are not deterministic.
 //!
 //! # Limits
 //! - Pods run no processes and accept no connections. A [`Script`] defines the simulated behaviour of containers.
-//! - ServiceAccounts do not have to exist, and no tokens are issued.
+//! - The `default` ServiceAccount does not have to exist. With paused time, tokens are signed with a published
+//!   key. `kube-root-ca.crt` holds a CA that has signed nothing.
 //! - [Faults](Fault) affect only the clients created for the code under test, not the cluster's own
 //!   components or clients that use a kubeconfig.
 
 mod apply;
+mod bounded_log;
 mod builder;
 mod cluster;
+mod credentials;
+mod epoch;
 mod faults;
+mod history;
+mod injector;
+mod link;
+mod network;
 mod node;
+mod node_config;
+mod readiness;
 mod report;
+mod requests;
 mod sequencer;
+mod served;
 mod wait;
 
 pub use builder::TestBuilder;
 pub use cluster::TestCluster;
 pub use faults::Fault;
-pub use kube_node::runtime::fake::{Command, Script};
+pub use history::{Change, ChangeAction};
+pub use kube_api::Level;
+pub use kube_node::runtime::fake::{Command, Script, Selector};
 pub use node::TestNode;
+pub use node_config::NodeConfig;
+pub use requests::LoggedRequest;

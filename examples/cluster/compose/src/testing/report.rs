@@ -1,4 +1,6 @@
-//! Builds the diagnostic report for a wait that timed out, similar to `kubectl describe`.
+//! Builds the diagnostic report for a wait that failed, similar to `kubectl describe`.
+
+use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Event, Pod};
 use kube::Api;
@@ -6,34 +8,62 @@ use kube::api::{ApiResource, DynamicObject, ListParams};
 use serde_json::{Value, json};
 
 use super::TestCluster;
-use super::wait::is_ready;
-use crate::Result;
+use super::builder::SEED_VARIABLE;
+use super::readiness::is_ready;
 
 /// The maximum number of pods in a report, and of Events per object.
 const MAX_ITEMS: usize = 10;
 
 /// Describes the object, and the pods in its namespace that are neither ready nor succeeded.
-pub(super) async fn timeout_report(cluster: &TestCluster, object: &Value, namespace: &str) -> Result<String> {
-    let mut events = list(Api::all_with(cluster.admin(), &ApiResource::erase::<Event>(&()))).await?;
+pub(super) async fn failure_report(
+    cluster: &TestCluster,
+    resource: &ApiResource,
+    object: &Value,
+    namespace: &str,
+) -> String {
+    let mut events = list(Api::all_with(cluster.admin(), &ApiResource::erase::<Event>(&()))).await;
     events.sort_by_key(|event| text(&event["metadata"]["resourceVersion"]).parse::<u64>().ok());
-    let mut pods = list(cluster.dynamic_api(&ApiResource::erase::<Pod>(&()), namespace)).await?;
+    let mut pods = list(cluster.dynamic_api(&ApiResource::erase::<Pod>(&()), namespace)).await;
     pods.retain(|pod| {
         !is_ready(pod)
             && pod["status"]["phase"] != "Succeeded"
             && pod["metadata"]["uid"] != object["metadata"]["uid"]
     });
-    let mut lines =
-        if object.is_null() { vec!["it does not exist".to_owned()] } else { describe(object, &events) };
+    let mut lines = match object {
+        Value::Null => {
+            vec![cluster.not_served(resource).await.unwrap_or_else(|| "it does not exist".to_owned())]
+        }
+        _ => describe(object, &events),
+    };
     lines.extend(pods.iter().take(MAX_ITEMS).flat_map(|pod| describe(pod, &events)));
     lines.extend(
         (pods.len() > MAX_ITEMS)
             .then(|| format!("and {} more pods that are not ready", pods.len() - MAX_ITEMS)),
     );
-    Ok(lines.iter().flat_map(|line| ["\n", line.trim_end()]).collect())
+    lines.extend(describe_setup(cluster));
+    lines.iter().flat_map(|line| ["\n", line.trim_end()]).collect()
 }
 
-async fn list(api: Api<DynamicObject>) -> Result<Vec<Value>> {
-    Ok(api.list(&ListParams::default()).await?.items.iter().map(|object| json!(object)).collect())
+/// Describes the likely mistakes in the test itself, and how to repeat the run.
+fn describe_setup(cluster: &TestCluster) -> Vec<String> {
+    let mut scripts = BTreeMap::<String, bool>::new();
+    for (selector, has_applied) in cluster.nodes().iter().flat_map(|node| node.runtime().applied_scripts()) {
+        *scripts.entry(selector.to_string()).or_default() |= has_applied;
+    }
+    scripts.retain(|_, has_applied| !*has_applied);
+    let mut lines =
+        Vec::from_iter(scripts.keys().map(|selector| format!("the script for {selector} never matched")));
+    let pending = cluster.pending_faults();
+    lines.extend((pending > 0).then(|| format!("faults that no request has triggered: {pending}")));
+    let has_stopped = cluster.assembly().supervisor().shutdown().is_cancelled();
+    lines.extend(has_stopped.then(|| "the cluster has stopped".to_owned()));
+    lines.push(format!("seed: {SEED_VARIABLE}={}", cluster.seed()));
+    lines
+}
+
+/// Lists objects, or nothing if their kind is not served.
+async fn list(api: Api<DynamicObject>) -> Vec<Value> {
+    api.list(&ListParams::default()).await.into_iter().flatten().map(|object| json!(object)).collect()
 }
 
 fn describe(object: &Value, events: &[Value]) -> Vec<String> {
@@ -56,6 +86,9 @@ fn describe(object: &Value, events: &[Value]) -> Vec<String> {
             reason_and_message(&item["state"]["waiting"])
         )
     }));
+    let is_blocking = |item: &&Value| !item["state"]["running"].is_null() && status["phase"] == "Pending";
+    let running = items(&status["initContainerStatuses"]).iter().filter(is_blocking);
+    lines.extend(running.map(|item| format!("  init container {} is running", text(&item["name"]))));
     let object_events =
         Vec::from_iter(events.iter().filter(|event| event["involvedObject"]["uid"] == metadata["uid"]));
     let last = object_events.iter().skip(object_events.len().saturating_sub(MAX_ITEMS));
@@ -63,7 +96,7 @@ fn describe(object: &Value, events: &[Value]) -> Vec<String> {
     lines
 }
 
-fn reason_and_message(value: &Value) -> String {
+pub(super) fn reason_and_message(value: &Value) -> String {
     Vec::from_iter(
         [&value["reason"], &value["message"]].map(text).into_iter().filter(|text| !text.is_empty()),
     )
@@ -74,6 +107,6 @@ fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-fn items(value: &Value) -> &[Value] {
+pub(super) fn items(value: &Value) -> &[Value] {
     value.as_array().map(Vec::as_slice).unwrap_or_default()
 }

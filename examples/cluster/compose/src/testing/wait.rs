@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use kube::Resource;
-use kube::api::ApiResource;
+use kube::api::{ApiResource, ListParams};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use super::readiness::{is_ready, terminal_failure};
+use super::served::later_version_hint;
 use super::{TestCluster, report};
 use crate::{Error, Result};
 
@@ -20,17 +22,17 @@ pub(super) fn split_object_name(name: &str) -> (&str, &str) {
 }
 
 /// An object is identified as `NAME` (cluster-scoped or in the `default` namespace) or as `NAMESPACE/NAME`.
-/// Waits poll, so they may miss a state that lasts less than 250 ms.
+/// Waits poll, so they may miss a state that lasts less than 250 ms; [`history_of`](Self::history_of) does
+/// not. Every wait fails as soon as a component has failed or panicked.
 impl TestCluster {
     /// Gets the current state of an object.
     ///
     /// # Errors
     /// Returns an error if the object does not exist or cannot be deserialized as `K`.
     pub async fn get<K: Resource<DynamicType = ()> + DeserializeOwned>(&self, name: &str) -> Result<K> {
-        let (namespace, name) = split_object_name(name);
-        deserialize_object(&json!(
-            self.dynamic_api(&ApiResource::erase::<K>(&()), namespace).get(name).await?
-        ))
+        let ((namespace, name), resource) = (split_object_name(name), ApiResource::erase::<K>(&()));
+        self.check_version(&resource)?;
+        deserialize_object(&json!(self.dynamic_api(&resource, namespace).get(name).await?))
     }
 
     /// Waits until an object exists and satisfies `predicate`.
@@ -47,29 +49,35 @@ impl TestCluster {
     }
 
     /// Waits until a workload has rolled out, a Job is complete, a PVC is bound, or any other object has the
-    /// condition `Ready`, `Available` or `Established`.
+    /// condition `Ready`, `Available` or `Established`. An `observedGeneration` in the status or in that
+    /// condition must be current.
     ///
     /// # Errors
-    /// Returns [`Error::Timeout`] with the same report as [`wait_for`](Self::wait_for).
+    /// Returns [`Error::Timeout`] with the same report as [`wait_for`](Self::wait_for), or
+    /// [`Error::Failed`] as soon as a Job has failed or a pod without an owner has terminated.
     pub async fn wait_ready<K: Resource<DynamicType = ()> + DeserializeOwned>(
         &self,
         name: &str,
     ) -> Result<K> {
-        deserialize_object(
-            &self
-                .poll(ApiResource::erase::<K>(&()), name, "readiness", &|object| Ok(is_ready(object)))
-                .await?,
-        )
+        let predicate = |object: &Value| match terminal_failure(object) {
+            Some(reason) => Err(Error::Failed(reason)),
+            None => Ok(is_ready(object)),
+        };
+        deserialize_object(&self.poll(ApiResource::erase::<K>(&()), name, "readiness", &predicate).await?)
     }
 
     /// Waits until the object no longer exists.
     ///
     /// # Errors
-    /// Returns [`Error::Timeout`] with the object's remaining finalizers.
+    /// Returns [`Error::Timeout`] with the object's remaining finalizers, or [`Error::Invalid`] if the kind is
+    /// not served.
     pub async fn wait_deleted<K: Resource<DynamicType = ()>>(&self, name: &str) -> Result<()> {
-        self.poll(ApiResource::erase::<K>(&()), name, "deletion", &|object| Ok(object.is_null()))
-            .await
-            .map(drop)
+        let resource = ApiResource::erase::<K>(&());
+        self.check_version(&resource)?;
+        if let Some(reason) = self.not_served(&resource).await {
+            return Err(Error::Invalid(reason));
+        }
+        self.poll(resource, name, "deletion", &|object| Ok(object.is_null())).await.map(drop)
     }
 
     /// Polls an object until `predicate` accepts it. A missing object is passed as `null`.
@@ -80,57 +88,59 @@ impl TestCluster {
         goal: &str,
         predicate: &(dyn Fn(&Value) -> Result<bool> + Sync),
     ) -> Result<Value> {
+        self.check_version(&resource)?;
         let ((namespace, name), start, mut interval) =
             (split_object_name(name), Instant::now(), POLL_INTERVALS.0);
-        let api = self.dynamic_api(&resource, namespace);
+        let (kind, mut object) = (&resource.kind, Value::Null);
         loop {
-            let object = json!(api.get_opt(name).await?);
-            if predicate(&object)? {
-                return Ok(object);
+            if let Some(failure) = self.assembly().supervisor().failure() {
+                return Err(failure);
             }
-            if start.elapsed() >= self.timeout {
-                let head = format!(
-                    "timed out after {:?} waiting for {goal} of {} {name}",
-                    self.timeout, resource.kind
-                );
-                return Err(Error::Timeout(head + &report::timeout_report(self, &object, namespace).await?));
-            }
-            tokio::time::sleep(interval).await;
-            interval = (interval * 2).min(POLL_INTERVALS.1);
+            // The scope of the kind is looked up each time, because its CRD may be installed during the wait.
+            let verdict = match self.dynamic_api(&resource, namespace).get_opt(name).await {
+                // The API server is restarting.
+                Err(kube::Error::Api(status)) if status.code == 503 => Ok(false),
+                found => {
+                    object = json!(found?);
+                    predicate(&object)
+                }
+            };
+            let (variant, head): (fn(String) -> Error, _) = match verdict {
+                Ok(true) => return Ok(object),
+                Ok(false) if start.elapsed() < self.timeout => {
+                    tokio::time::sleep(interval).await;
+                    interval = (interval * 2).min(POLL_INTERVALS.1);
+                    continue;
+                }
+                Ok(false) => (
+                    Error::Timeout,
+                    format!("timed out after {:?} waiting for {goal} of {kind} {name}", self.timeout),
+                ),
+                Err(Error::Failed(reason)) => {
+                    (Error::Failed, format!("{kind} {name} will never be ready: {reason}"))
+                }
+                Err(error) => return Err(error),
+            };
+            return Err(variant(head + &report::failure_report(self, &resource, &object, namespace).await));
         }
+    }
+
+    /// Fails for a built-in kind of a later Kubernetes version.
+    fn check_version(&self, resource: &ApiResource) -> Result<()> {
+        let ApiResource { api_version, kind, .. } = resource;
+        let hint = later_version_hint(self.api(), |kinds| kinds.of_object(api_version, kind).is_some());
+        hint.map_or(Ok(()), |hint| Err(Error::Invalid(format!("{api_version} {kind} is not served: {hint}"))))
+    }
+
+    /// Returns a message if a kind is not served. It asks the server, because the kind may be aggregated.
+    pub(super) async fn not_served(&self, resource: &ApiResource) -> Option<String> {
+        let listed = self.dynamic_api(resource, "default").list(&ListParams::default().limit(1)).await;
+        matches!(listed, Err(kube::Error::Api(status)) if status.code == 404).then(|| {
+            format!("{} {} is not served: install its CRD first", resource.api_version, resource.kind)
+        })
     }
 }
 
-fn deserialize_object<K: DeserializeOwned>(object: &Value) -> Result<K> {
+pub(super) fn deserialize_object<K: DeserializeOwned>(object: &Value) -> Result<K> {
     serde_json::from_str(&object.to_string()).map_err(|error| kube::Error::SerdeError(error).into())
-}
-
-pub(super) fn is_ready(object: &Value) -> bool {
-    let status = &object["status"];
-    let count = |field: &str| status[field].as_i64().unwrap_or(0);
-    let is_observed = status["observedGeneration"].is_null()
-        || status["observedGeneration"] == object["metadata"]["generation"];
-    let all = |desired: i64, fields: &[&str]| {
-        count("observedGeneration") > 0 && fields.iter().all(|field| count(field) == desired)
-    };
-    let replicas = object["spec"]["replicas"].as_i64().unwrap_or(1);
-    let is_met = |condition: &Value| {
-        matches!(condition["type"].as_str(), Some("Ready" | "Available" | "Established" | "Complete"))
-            && condition["status"] == "True"
-    };
-    is_observed
-        && match object["kind"]
-            .as_str()
-            .filter(|_| matches!(object["apiVersion"].as_str(), Some("v1" | "apps/v1")))
-        {
-            Some("Deployment" | "StatefulSet") => {
-                all(replicas, &["replicas", "updatedReplicas", "readyReplicas"])
-            }
-            Some("ReplicaSet" | "ReplicationController") => all(replicas, &["replicas", "readyReplicas"]),
-            Some("DaemonSet") => {
-                all(count("desiredNumberScheduled"), &["updatedNumberScheduled", "numberReady"])
-            }
-            Some("PersistentVolumeClaim" | "PersistentVolume") => status["phase"] == "Bound",
-            _ => status["conditions"].as_array().is_some_and(|conditions| conditions.iter().any(is_met)),
-        }
 }

@@ -31,8 +31,7 @@ pub struct CustomBackends {
 }
 
 impl CustomBackends {
-    /// Uses the store that `open` returns for the data directory. The caller is then responsible for backups
-    /// and compaction.
+    /// Uses the store that `open` returns for the data directory. The caller is then responsible for backups.
     pub fn store<F>(self, open: impl Fn(PathBuf) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<Arc<dyn Store>, Failure>> + Send + 'static,

@@ -1,0 +1,48 @@
+//! Detects a node that can never register. Its kubelet would retry forever.
+
+use k8s_openapi::api::core::v1::Node;
+use kube::Client;
+use kube::api::{Patch, PatchParams, PostParams};
+use kube::core::Status;
+use kube_node::Config;
+use serde_json::json;
+
+use crate::{Error, Result, objects};
+
+/// Registers the node in a dry run with its kubelet's `client`, and fails if a retry would not help.
+pub(crate) async fn check(client: &Client, config: &Config) -> Result<()> {
+    config.validate().map_err(Error::for_component("kubelet"))?;
+    let cause = match dry_run(client, config).await {
+        Err(kube::Error::Api(status)) if status.code == 404 => {
+            "the API server does not serve nodes".to_owned()
+        }
+        Err(kube::Error::Api(status)) if is_permanent(&status) => status.message,
+        _ => return Ok(()),
+    };
+    Err(Error::for_component("kubelet")(format!("node {:?} cannot register: {cause}", config.node_name)))
+}
+
+async fn dry_run(client: &Client, config: &Config) -> kube::Result<()> {
+    let (nodes, name, mut labels) = (objects::all::<Node>(client), &config.node_name, config.labels.clone());
+    labels.entry("kubernetes.io/hostname".to_owned()).or_insert_with(|| name.clone());
+    let Ok(Some(stored)) = nodes.get_opt(name).await else {
+        let node = json!({"apiVersion": "v1", "kind": "Node",
+            "metadata": {"name": name, "labels": labels}, "spec": {"taints": config.taints}});
+        let node = serde_json::from_value(node).map_err(kube::Error::SerdeError)?;
+        return nodes.create(&PostParams { dry_run: true, ..PostParams::default() }, &node).await.map(drop);
+    };
+    let stored = stored.metadata.labels.unwrap_or_default();
+    if labels.iter().any(|(key, value)| stored.get(key) != Some(value)) {
+        let patch = json!({"metadata": {"labels": labels}});
+        nodes.patch(name, &PatchParams::default().dry_run(), &Patch::Merge(&patch)).await?;
+    }
+    Ok(())
+}
+
+/// A denial by a webhook or an admission policy is not permanent: startup must not depend on what a user has
+/// installed.
+fn is_permanent(status: &Status) -> bool {
+    let is_user_policy =
+        ["admission webhook", "AdmissionPolicy"].iter().any(|text| status.message.contains(text));
+    matches!(status.code, 400 | 403 | 422) && !is_user_policy
+}

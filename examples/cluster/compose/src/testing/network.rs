@@ -1,0 +1,221 @@
+//! The simulated network in front of the API server. Every in-process request passes through it.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::request::Parts;
+use http::{Method, Request, Response, StatusCode};
+use kube_api::request::{RequestInfo, Verb};
+use kube_api::{ApiServer, Body, Clock, User};
+use kube_store::Revision;
+use parking_lot::Mutex;
+use serde_json::json;
+use tokio_util::sync::CancellationToken;
+
+use super::LoggedRequest;
+use super::bounded_log::BoundedLog;
+use super::faults::FaultEffect;
+use super::injector::FaultInjector;
+use super::sequencer::Sequencer;
+use super::served::later_version_hint;
+use crate::clients::{InProcessTransport, status, status_response, unavailable};
+
+const EXPIRED: &str = "too old resource version";
+
+/// The request extension that marks the code under test.
+#[derive(Clone, Copy)]
+pub(super) struct UnderTest;
+
+/// Orders all requests, and simulates API server restarts. Requests of the code under test are also logged
+/// and subject to faults.
+#[derive(Debug)]
+pub(super) struct TestNetwork {
+    pub(super) sequencer: Sequencer,
+    pub(super) faults: FaultInjector,
+    pub(super) requests: BoundedLog<LoggedRequest>,
+    /// The API server and the clock, which are created after the network.
+    pub(super) server: OnceLock<(ApiServer, Clock)>,
+    /// Cancelling this token closes the watches of the code under test.
+    test_watches: Mutex<CancellationToken>,
+    restart: Mutex<RestartState>,
+}
+
+#[derive(Debug, Default)]
+struct RestartState {
+    /// The number of restarts in progress.
+    in_progress: usize,
+    /// Cancelling this token closes all streaming responses.
+    connections: CancellationToken,
+    /// The store revision at the last restart. A restarted server has no watch history before it.
+    revision: Revision,
+    /// The user, path and `resourceVersion` of the watches that have expired since. Each expires only once,
+    /// because the real watch cache still lists an idle kind at its old revision.
+    expired: BTreeSet<(String, String, Revision)>,
+}
+
+/// A request with a buffered body, and the transport to the API server.
+struct Call {
+    user: User,
+    parts: Parts,
+    body: Bytes,
+    info: Option<RequestInfo>,
+    next: InProcessTransport,
+}
+
+impl TestNetwork {
+    pub(super) fn new(sequencer: Sequencer, log_limit: usize) -> Self {
+        Self {
+            sequencer,
+            faults: FaultInjector::default(),
+            requests: BoundedLog::new(log_limit),
+            server: OnceLock::new(),
+            test_watches: Mutex::default(),
+            restart: Mutex::default(),
+        }
+    }
+
+    pub(super) fn wrap_transport(self: Arc<Self>, next: InProcessTransport) -> InProcessTransport {
+        Arc::new(move |user, request| {
+            let (network, next, (parts, body)) = (self.clone(), next.clone(), request.into_parts());
+            Box::pin(async move {
+                // Collecting the body does not block, because a client's request body is already in memory.
+                let body = body.collect_bytes().await.unwrap_or_default();
+                let query = parts.uri.query().unwrap_or_default();
+                let info = RequestInfo::parse(&parts.method, parts.uri.path(), query).ok();
+                network.send(Call { user, parts, body, info, next }).await
+            })
+        })
+    }
+
+    pub(super) fn drop_watches(&self) {
+        std::mem::take(&mut *self.test_watches.lock()).cancel();
+    }
+
+    /// Closes all connections, and refuses requests for `downtime`. Cancel safe.
+    pub(super) async fn restart(&self, revision: Revision, downtime: Duration) {
+        struct Downtime<'a>(&'a Mutex<RestartState>);
+        impl Drop for Downtime<'_> {
+            fn drop(&mut self) {
+                self.0.lock().in_progress -= 1;
+            }
+        }
+        let _downtime = {
+            let mut state = self.restart.lock();
+            state.connections.cancel();
+            *state = RestartState { in_progress: state.in_progress + 1, revision, ..RestartState::default() };
+            Downtime(&self.restart)
+        };
+        tokio::time::sleep(downtime).await;
+    }
+
+    async fn wait_for_turn(&self, call: &Call) {
+        let description = format!("{} {} {}", call.user.name, call.parts.method, call.parts.uri);
+        self.sequencer.turn(description, call.body.clone()).await;
+    }
+
+    /// Faults are matched only after the request's turn has come, because the order of arrival is random.
+    async fn send(&self, call: Call) -> Response<Body> {
+        self.wait_for_turn(&call).await;
+        let info = call.info.clone().filter(|_| call.parts.extensions.get::<UnderTest>().is_some());
+        let Some((info, (api, clock))) = info.zip(self.server.get()) else {
+            let is_write = call.parts.method != Method::GET;
+            let response = self.forward(call).await;
+            if is_write {
+                // Otherwise a component would receive the response and the watch event in a random order.
+                self.sequencer.settle().await;
+            }
+            return response;
+        };
+        let mut request = LoggedRequest::new(clock.now(), &call.user.name, &info, &call.body);
+        let watches = (info.verb == Verb::Watch).then(|| self.test_watches.lock().clone());
+        let response = explain_not_found(api, &info, self.forward_with_faults(call, &mut request).await);
+        request.code = response.status().as_u16();
+        self.requests.push(request);
+        response.map(|body| watches.into_iter().fold(body, Body::until_cancelled))
+    }
+
+    async fn forward_with_faults(&self, call: Call, request: &mut LoggedRequest) -> Response<Body> {
+        let is_up = self.restart.lock().in_progress == 0;
+        let Some((index, fault)) = is_up.then(|| self.faults.trigger(request)).flatten() else {
+            return self.forward(call).await;
+        };
+        request.is_faulted = true;
+        if !fault.is_after_commit {
+            if let Some(failure) = apply_effect(fault.effect, request).await {
+                return failure;
+            }
+            self.wait_for_turn(&call).await;
+            return self.forward(call).await;
+        }
+        let response = self.forward(call).await;
+        if response.status().is_success() {
+            return apply_effect(fault.effect, request).await.unwrap_or(response);
+        }
+        self.faults.restore(index);
+        request.is_faulted = false;
+        response
+    }
+
+    async fn forward(&self, call: Call) -> Response<Body> {
+        let connections = {
+            let mut restart = self.restart.lock();
+            if restart.in_progress > 0 {
+                return unavailable("the API server is restarting");
+            }
+            if restart.expires(&call) {
+                return expired_watch();
+            }
+            restart.connections.clone()
+        };
+        let response = (call.next)(call.user, Request::from_parts(call.parts, call.body.into())).await;
+        response.map(|body| body.until_cancelled(connections))
+    }
+}
+
+impl RestartState {
+    /// Returns whether `call` resumes a watch from before the last restart, for the first time.
+    fn expires(&mut self, call: &Call) -> bool {
+        let Some(info) = call.info.as_ref().filter(|info| info.verb == Verb::Watch) else { return false };
+        let mut parameters = call.parts.uri.query().unwrap_or_default().split('&');
+        let version =
+            parameters.find_map(|parameter| parameter.strip_prefix("resourceVersion=")?.parse().ok());
+        version.is_some_and(|version| {
+            (1..self.revision).contains(&version)
+                && self.expired.insert((call.user.name.clone(), info.path.clone(), version))
+        })
+    }
+}
+
+/// Returns the fault's response, or waits for its delay and returns `None`.
+async fn apply_effect(effect: FaultEffect, request: &LoggedRequest) -> Option<Response<Body>> {
+    match effect {
+        FaultEffect::Status { code, reason, message } => Some(status_response(code, reason, message)),
+        FaultEffect::Gone if request.verb == "watch" => Some(expired_watch()),
+        FaultEffect::Gone => Some(status_response(StatusCode::GONE, "Expired", EXPIRED)),
+        FaultEffect::Delay(duration) => {
+            tokio::time::sleep(duration).await;
+            None
+        }
+    }
+}
+
+/// An API server reports an expired watch as an event in a successful response.
+fn expired_watch() -> Response<Body> {
+    let event = json!({"type": "ERROR", "object": status(StatusCode::GONE, "Expired", EXPIRED)});
+    Response::new(Body::from(format!("{event}\n")))
+}
+
+/// Adds the remedy to the 404 for a resource of a later Kubernetes version.
+fn explain_not_found(api: &ApiServer, info: &RequestInfo, response: Response<Body>) -> Response<Body> {
+    let hint =
+        || later_version_hint(api, |kinds| kinds.find(&info.group, &info.version, &info.resource).is_some());
+    match (response.status() == StatusCode::NOT_FOUND && info.is_resource).then(hint).flatten() {
+        Some(hint) => {
+            let message = format!("the server could not find the requested resource: {hint}");
+            status_response(StatusCode::NOT_FOUND, "NotFound", &message)
+        }
+        None => response,
+    }
+}

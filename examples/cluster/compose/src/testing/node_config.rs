@@ -1,0 +1,105 @@
+//! The name, labels, taints and size of a simulated node.
+
+use std::collections::BTreeMap;
+
+use kube_api::quantity::Quantity;
+use serde_json::{Value, json};
+
+use crate::{Error, Result};
+
+/// The resources whose capacity the kubelet reports. All others are extended resources.
+const KUBELET_RESOURCES: [&str; 4] = ["cpu", "memory", "ephemeral-storage", "pods"];
+
+/// A simulated node for [`TestBuilder::node`](super::TestBuilder::node). Invalid values fail the start.
+///
+/// ```
+/// # use kube_cluster_compose as kube_cluster;
+/// let gpu = kube_cluster::testing::NodeConfig::new("gpu-1")
+///     .zone("eu-1a")
+///     .taint("dedicated=ml:NoSchedule")
+///     .capacity("cpu", "4")
+///     .capacity("example.com/gpu", "2");
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[must_use]
+pub struct NodeConfig {
+    pub(super) name: String,
+    labels: BTreeMap<String, String>,
+    taints: Vec<String>,
+    capacity: BTreeMap<String, String>,
+}
+
+impl NodeConfig {
+    /// Creates a node with 16 CPUs, 64 GiB of memory and capacity for 110 pods.
+    pub fn new(name: impl Into<String>) -> Self {
+        Self { name: name.into(), labels: BTreeMap::new(), taints: Vec::new(), capacity: BTreeMap::new() }
+    }
+
+    /// Sets a label. It may be one that only an administrator can set, such as a node role.
+    pub fn label(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
+        self.labels.insert(key.into(), value.into());
+        self
+    }
+
+    /// Sets the label `topology.kubernetes.io/zone`.
+    pub fn zone(self, zone: impl Into<String>) -> Self {
+        self.label("topology.kubernetes.io/zone", zone)
+    }
+
+    /// Adds a taint in the syntax of `kubectl taint`: `KEY=VALUE:EFFECT` or `KEY:EFFECT`.
+    pub fn taint(mut self, taint: impl Into<String>) -> Self {
+        self.taints.push(taint.into());
+        self
+    }
+
+    /// Sets the capacity for `cpu`, `memory`, `ephemeral-storage`, `pods` or an extended resource, as a
+    /// quantity such as `500m` or `8Gi`.
+    pub fn capacity(mut self, resource: impl Into<String>, quantity: impl Into<String>) -> Self {
+        self.capacity.insert(resource.into(), quantity.into());
+        self
+    }
+
+    /// Sets the capacity that the kubelet reports, and the default labels that this node overrides.
+    pub(super) fn configure(&self, kubelet: &mut kube_node::Config) -> Result<()> {
+        let well_known = ["hostname", "os", "arch"].map(|name| format!("kubernetes.io/{name}"));
+        let overridden = self.labels.clone().into_iter().filter(|(key, _)| well_known.contains(key));
+        kubelet.labels.extend(overridden);
+        let capacity = kubelet.capacity.get_or_insert_default();
+        for (resource, text) in &self.capacity {
+            let invalid =
+                || Error::Invalid(format!("node {:?}: invalid capacity {resource}: {text:?}", self.name));
+            let amount =
+                text.parse::<Quantity>().ok().filter(|amount| amount.nanos() >= 0).ok_or_else(invalid)?;
+            match resource.as_str() {
+                "cpu" => capacity.cpu_millis = amount.millis(),
+                "memory" => capacity.memory_bytes = amount.value(),
+                "ephemeral-storage" => capacity.disk_bytes = amount.value(),
+                "pods" => kubelet.max_pods = amount.value().try_into().map_err(|_| invalid())?,
+                extended if extended.contains('/') => {}
+                _ => return Err(invalid()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the Node that an administrator creates before the kubelet registers, or `None` if the kubelet's
+    /// own Node is enough.
+    pub(super) fn object(&self) -> Option<Value> {
+        let mut extended = self.capacity.clone();
+        extended.retain(|resource, _| !KUBELET_RESOURCES.contains(&resource.as_str()));
+        let taints = Vec::from_iter(self.taints.iter().map(|taint| parse_taint(taint)));
+        let annotations = json!({"volumes.kubernetes.io/controller-managed-attach-detach": "true"});
+        (!self.labels.is_empty() || !taints.is_empty() || !extended.is_empty()).then(|| {
+            json!({"apiVersion": "v1", "kind": "Node",
+                "metadata": {"name": self.name, "labels": self.labels, "annotations": annotations},
+                "spec": {"taints": taints}, "status": {"capacity": extended, "allocatable": extended}})
+        })
+    }
+}
+
+/// Splits a taint into its fields, which the API server validates.
+fn parse_taint(text: &str) -> Value {
+    let (pair, effect) = text.split_once(':').unwrap_or((text, ""));
+    let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+    json!({"key": key, "value": value, "effect": effect})
+}
