@@ -26,6 +26,7 @@ pub struct Proxies {
     https: ProxySetting,
     no_proxy: Vec<NoProxyRule>,
     cluster_networks: Arc<RwLock<Vec<IpNet>>>,
+    cluster_names: Arc<RwLock<Vec<NoProxyRule>>>,
 }
 
 impl Proxies {
@@ -44,12 +45,18 @@ impl Proxies {
             https: proxy("HTTPS_PROXY"),
             no_proxy,
             cluster_networks: Arc::default(),
+            cluster_names: Arc::default(),
         }
     }
 
     /// Replaces the node, pod and Service CIDRs, which bypass the proxy.
     pub fn set_cluster_networks(&self, networks: impl IntoIterator<Item = IpNet>) {
         *self.cluster_networks.write() = networks.into_iter().collect();
+    }
+
+    /// Makes the names of Services and pods in a cluster domain other than `cluster.local` bypass the proxy too.
+    pub fn set_cluster_domain(&self, domain: &str) {
+        *self.cluster_names.write() = no_proxy::parse(&format!(".svc.{domain},.pod.{domain}"));
     }
 
     /// The proxy for `https://host:port`; `None` to connect directly.
@@ -81,7 +88,7 @@ impl Proxies {
                 || self.cluster_networks.read().iter().any(|network| network.contains(&address))
                 || is_local_address(address)
         };
-        self.no_proxy.iter().any(|rule| rule.matches(&host, port))
+        self.no_proxy.iter().chain(&*self.cluster_names.read()).any(|rule| rule.matches(&host, port))
             || host.parse().is_ok_and(|address: IpAddr| is_internal(address.to_canonical()))
     }
 }

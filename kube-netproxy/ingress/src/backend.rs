@@ -10,6 +10,8 @@ use k8s_openapi::api::core::v1::{Service, ServicePort};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 use k8s_openapi::api::networking::v1::IngressServiceBackend;
 
+use crate::destinations::ExternalHost;
+
 /// The endpoints behind one port of a Service.
 #[derive(Debug, Default)]
 #[non_exhaustive]
@@ -26,8 +28,14 @@ pub struct Backend {
     pub(crate) tls: Option<Arc<str>>,
     /// Overrides the proxy's default connect timeout.
     pub(crate) connect_timeout: Option<Duration>,
+    /// The host that provides the endpoints of an `ExternalName` Service.
+    pub(crate) external: Option<Box<ExternalHost>>,
     next_index: AtomicUsize,
 }
+
+// The locks inside `Backend` only protect resolved addresses, which remain valid after a panic.
+impl std::panic::UnwindSafe for Backend {}
+impl std::panic::RefUnwindSafe for Backend {}
 
 impl Backend {
     /// Resolves an Ingress's Service backend. The result has no endpoints if the Service or its port is missing.
@@ -43,13 +51,7 @@ impl Backend {
             label.cloned().or_else(|| number.map(|number| number.to_string())).unwrap_or_default();
         let mut backend =
             Self { name: format!("{namespace}/{}:{port_label}", reference.name), ..Self::default() };
-        let mut ports =
-            service.and_then(|service| service.spec.as_ref()?.ports.as_ref()).into_iter().flatten();
-        let is_referenced = |port: &&ServicePort| match label {
-            Some(label) => port.name.as_ref() == Some(label),
-            None => Some(port.port) == number,
-        };
-        let Some(port) = ports.find(|port| is_referenced(port) && is_tcp(port)) else { return backend };
+        let Some(port) = service.and_then(|service| find_port(service, reference)) else { return backend };
         backend.has_port = true;
         backend.http2 = matches!(port.app_protocol.as_deref(), Some("kubernetes.io/h2c" | "grpc"));
         let all = |usable: fn(&Endpoint) -> bool| {
@@ -66,8 +68,8 @@ impl Backend {
     }
 
     /// Creates a backend with fixed addresses, for servers outside the cluster.
-    pub(crate) fn from_addresses(endpoints: Vec<SocketAddr>, tls: Option<Arc<str>>) -> Self {
-        Self { endpoints, tls, ..Self::default() }
+    pub(crate) fn from_addresses(endpoints: Vec<SocketAddr>) -> Self {
+        Self { endpoints, has_port: true, ..Self::default() }
     }
 
     /// Iterates over all endpoints, starting at index `first`, or in round-robin order if it is `None`.
@@ -79,7 +81,20 @@ impl Backend {
     }
 }
 
-fn is_tcp(port: &ServicePort) -> bool {
+/// Returns the TCP port of a Service that an Ingress names or numbers.
+pub(crate) fn find_port<'s>(
+    service: &'s Service,
+    reference: &IngressServiceBackend,
+) -> Option<&'s ServicePort> {
+    let wanted = reference.port.as_ref()?;
+    let is_referenced = |port: &ServicePort| match &wanted.name {
+        Some(_) => port.name == wanted.name,
+        None => Some(port.port) == wanted.number,
+    };
+    service.spec.as_ref()?.ports.iter().flatten().find(|port| is_referenced(port) && is_tcp(port))
+}
+
+pub(crate) fn is_tcp(port: &ServicePort) -> bool {
     port.protocol.as_deref().is_none_or(|protocol| protocol == "TCP")
 }
 

@@ -2,28 +2,34 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use http::HeaderValue;
-use tokio::sync::OwnedSemaphorePermit;
+use http::{HeaderMap, HeaderValue};
+use ipnet::IpNet;
 
 use crate::Metrics;
+use crate::connection::{ClientOrigin, ConnectionSlot};
 use crate::gateway::ListenerKey;
 use crate::metrics::ConnectionMetrics;
 use crate::upstream::ConnectionPool;
 
-/// A client's address, listener and connection pool. It counts toward the connection limit for as long as it
+/// A client's origin, listener and connection pool. It counts toward the connection limit for as long as it
 /// lives, including after an upgrade.
 pub(crate) struct ClientConnectionState {
-    pub(crate) peer: SocketAddr,
-    /// The client's IP address, as sent to endpoints in `X-Forwarded-For`.
-    pub(crate) address: HeaderValue,
+    pub(crate) origin: ClientOrigin,
     pub(crate) listener_key: ListenerKey,
     /// The upstream connection pool of the runtime that serves this connection.
     pub(crate) pool: Arc<ConnectionPool>,
-    pub(crate) connection_metrics: ConnectionMetrics,
+    pub(crate) activity: Arc<ConnectionActivity>,
+}
+
+/// The state that the clients behind one connection of a trusted proxy share.
+pub(crate) struct ConnectionActivity {
+    pub(crate) metrics: ConnectionMetrics,
     pub(crate) has_sent_request: AtomicBool,
-    _permit: OwnedSemaphorePermit,
+    pub(crate) last_request_has_body: AtomicBool,
+    request_count: AtomicU64,
+    slot: ConnectionSlot,
 }
 
 impl ClientConnectionState {
@@ -32,22 +38,34 @@ impl ClientConnectionState {
         listener_key: ListenerKey,
         pool: Arc<ConnectionPool>,
         metrics: &Metrics,
-        permit: OwnedSemaphorePermit,
+        slot: ConnectionSlot,
     ) -> Self {
-        let address = peer.ip().to_canonical().to_string().parse().expect("an address is plain text");
-        let connection_metrics = metrics.track_connection(listener_key.scheme());
-        Self {
-            peer,
-            address,
-            listener_key,
-            pool,
-            connection_metrics,
+        let activity = ConnectionActivity {
+            metrics: metrics.track_connection(listener_key.scheme()),
             has_sent_request: AtomicBool::new(false),
-            _permit: permit,
+            last_request_has_body: AtomicBool::new(false),
+            request_count: AtomicU64::new(0),
+            slot,
+        };
+        let origin = ClientOrigin::new(peer, listener_key.is_encrypted, listener_key.port);
+        Self { origin, listener_key, pool, activity: Arc::new(activity) }
+    }
+
+    /// Returns the state for a request that a trusted proxy has forwarded with these headers.
+    pub(crate) fn forwarded(&self, headers: &HeaderMap, trusted_proxies: &[IpNet]) -> Self {
+        Self {
+            origin: self.origin.forwarded(headers, trusted_proxies),
+            listener_key: self.listener_key.clone(),
+            pool: self.pool.clone(),
+            activity: self.activity.clone(),
         }
     }
 
-    pub(crate) fn scheme(&self) -> &'static str {
-        self.listener_key.scheme()
+    /// Returns 32 hexadecimal digits, like nginx's `$request_id`. They are unique, but not unpredictable.
+    pub(crate) fn next_request_id(&self) -> HeaderValue {
+        let request = self.activity.request_count.fetch_add(1, Ordering::Relaxed);
+        let (id, mut digits) = (self.activity.slot.random_id.wrapping_add(request.into()), [0; 32]);
+        hex::encode_to_slice(id.to_le_bytes(), &mut digits).expect("16 bytes have 32 digits");
+        HeaderValue::from_bytes(&digits).expect("digits are plain text")
     }
 }

@@ -47,12 +47,20 @@ pub struct Config {
     /// are refused.
     #[doc(alias = "default_certificate")]
     pub fallback: Option<Identity>,
-    /// Maximum concurrent connections, including WebSockets; further ones wait. Default: 4096.
+    /// The cluster's DNS domain, by which `auth-url` and `ExternalName` Services may name a Service. Default:
+    /// `cluster.local`.
+    pub cluster_domain: String,
+    /// The CIDRs of proxies in front of this one. A request from there has the client address, scheme and port
+    /// that its `X-Forwarded-*` headers state, and a connection may start with a PROXY protocol header. Default:
+    /// none.
+    pub trusted_proxies: Vec<IpNet>,
+    /// Maximum concurrent connections, including WebSockets. At the limit the oldest ones are closed as soon as
+    /// they are idle, and further ones wait for that. Each needs up to two file descriptors. Default: 16,384.
     pub connections: usize,
     /// Maximum size of a request head (request line and headers), in bytes. Default: 64 KiB.
     pub head_bytes: usize,
-    /// Timeout for the TLS handshake, and for a request head, counted from the end of the previous request. Default: 60
-    /// s.
+    /// Timeout for the TLS handshake, and for a request head, counted from the end of the previous request. A client
+    /// that acknowledges no data or keepalive probe for this long is dropped too. Default: 60 s.
     pub idle_timeout: Duration,
     /// Timeout for connecting to an endpoint. Default: 5 s.
     pub connect_timeout: Duration,
@@ -79,7 +87,9 @@ impl Default for Config {
             cluster_networks: Vec::new(),
             addresses: Vec::new(),
             fallback: None,
-            connections: 4096,
+            cluster_domain: "cluster.local".into(),
+            trusted_proxies: Vec::new(),
+            connections: 16_384,
             head_bytes: 64 * 1024,
             idle_timeout: Duration::from_secs(60),
             connect_timeout: Duration::from_secs(5),

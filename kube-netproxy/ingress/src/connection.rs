@@ -1,10 +1,18 @@
 //! Serves one client connection.
 
+mod limiter;
+mod origin;
+mod proxy_protocol;
+mod socket;
+
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use http::Request;
+use http_body::Body;
+use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
@@ -18,6 +26,10 @@ use crate::Config;
 use crate::client_info::ClientConnectionState;
 use crate::forward::RequestForwarder;
 use crate::upstream::BoxError;
+pub(crate) use limiter::{ConnectionLimiter, ConnectionSlot};
+pub(crate) use origin::ClientOrigin;
+use socket::LentStream;
+pub(crate) use socket::detect_dead_clients;
 
 /// Maximum number of concurrent HTTP/2 streams per connection.
 const MAX_CONCURRENT_STREAMS: u32 = 128;
@@ -30,18 +42,53 @@ pub(crate) struct ClientConnection {
 }
 
 impl ClientConnection {
-    pub(crate) async fn serve(self, stream: TcpStream, tls: Option<TlsAcceptor>) {
-        let (peer, handshake_timeout, this) =
-            (self.client_info.peer, self.forwarder.config.idle_timeout, Arc::new(self));
-        let serving = async {
+    pub(crate) async fn serve(mut self, mut stream: TcpStream, tls: Option<TlsAcceptor>) {
+        let peer = self.client_info.origin.peer;
+        let serving = async move {
             stream.set_nodelay(true)?;
-            let Some(tls) = tls else { return this.serve_http(stream).await };
-            let stream = timeout(handshake_timeout, tls.accept(stream)).await??;
-            this.serve_http(stream).await
+            if self.client_info.origin.is_in(&self.forwarder.config.trusted_proxies) {
+                Box::pin(self.read_proxy_header(&mut stream)).await?;
+            }
+            if !self.forwarder.has_routes() {
+                self.shutdown.run_until_cancelled(Box::pin(self.forwarder.wait_for_routes())).await;
+            }
+            Arc::new(self).serve_stream(stream, tls).await
         };
         if let Err(error) = serving.await {
             tracing::debug!(%peer, %error, "client connection failed");
         }
+    }
+
+    async fn read_proxy_header(&mut self, stream: &mut TcpStream) -> Result<(), BoxError> {
+        let header = timeout(self.forwarder.config.idle_timeout, proxy_protocol::read(stream));
+        let proxied = self.shutdown.run_until_cancelled(header).await.ok_or("shutting down")???;
+        // The state is not shared before the first request, so `get_mut` succeeds.
+        if let Some((proxied, state)) = proxied.zip(Arc::get_mut(&mut self.client_info)) {
+            state.origin = ClientOrigin::new(proxied.client, state.origin.is_https, proxied.port);
+        }
+        Ok(())
+    }
+
+    async fn serve_stream(
+        self: Arc<Self>,
+        stream: TcpStream,
+        tls: Option<TlsAcceptor>,
+    ) -> Result<(), BoxError> {
+        let (stream, mut returned) = LentStream::new(stream);
+        let result = match tls {
+            None => self.clone().serve_http(stream).await,
+            Some(tls) => {
+                let stream = timeout(self.forwarder.config.idle_timeout, tls.accept(stream)).await??;
+                self.clone().serve_http(stream).await
+            }
+        };
+        let is_rejected = |error: &BoxError| error.downcast_ref().is_some_and(hyper::Error::is_parse);
+        let may_be_sending = self.client_info.activity.last_request_has_body.load(Ordering::Relaxed)
+            || result.as_ref().is_err_and(is_rejected);
+        if may_be_sending && let Ok(stream) = returned.try_recv() {
+            self.shutdown.run_until_cancelled(Box::pin(socket::linger(stream))).await;
+        }
+        result
     }
 
     async fn serve_http(
@@ -49,10 +96,17 @@ impl ClientConnection {
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     ) -> Result<(), BoxError> {
         let (http, this) = (http_builder(&self.forwarder.config), self.clone());
-        let service = service_fn(move |request| {
-            let this = this.clone();
-            this.client_info.has_sent_request.store(true, Ordering::Relaxed);
-            async move { Ok::<_, Infallible>(this.forwarder.handle(&this.client_info, request).await) }
+        let is_trusted_proxy = self.client_info.origin.is_in(&self.forwarder.config.trusted_proxies);
+        let service = service_fn(move |request: Request<Incoming>| {
+            let (this, activity) = (this.clone(), &this.client_info.activity);
+            activity.has_sent_request.store(true, Ordering::Relaxed);
+            activity.last_request_has_body.store(!request.body().is_end_stream(), Ordering::Relaxed);
+            async move {
+                let (peer, trusted) = (&this.client_info, &this.forwarder.config.trusted_proxies);
+                let forwarded =
+                    is_trusted_proxy.then(|| Arc::new(peer.forwarded(request.headers(), trusted)));
+                Ok::<_, Infallible>(this.forwarder.handle(forwarded.as_ref().unwrap_or(peer), request).await)
+            }
         });
         let mut connection = pin!(http.serve_connection_with_upgrades(TokioIo::new(stream), service));
         tokio::select! {
@@ -68,7 +122,7 @@ impl ClientConnection {
     /// timeout starts only after it has detected the HTTP version.
     async fn shutdown_or_idle(&self) {
         let _ = timeout(self.forwarder.config.idle_timeout, self.shutdown.cancelled()).await;
-        if self.client_info.has_sent_request.load(Ordering::Relaxed) {
+        if self.client_info.activity.has_sent_request.load(Ordering::Relaxed) {
             self.shutdown.cancelled().await;
         }
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, LOCATION, WWW_AUTHENTICATE};
@@ -9,13 +10,13 @@ use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Uri};
 use http_body_util::{Either, Full};
 use hyper::body::Incoming;
 use parking_lot::RwLock;
-use tokio::sync::Semaphore;
-use tokio::time::Instant;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, timeout};
 
-use crate::access::{self, AccessDenied, IngressAccessRules};
+use crate::access::{self, AccessDenied, IngressAccessRules, acme};
 use crate::client_info::ClientConnectionState;
 use crate::gateway::{GatewayRoutingTables, ListenerKey, RequestAttributes, RouteRule};
-use crate::headers::request_host;
+use crate::headers::{ensure_request_id, request_host};
 use crate::ownership::NamespaceRouteSet;
 use crate::routes::{IngressRuleBackend, normalize_host};
 use crate::upstream_request::UpstreamRequest;
@@ -26,10 +27,14 @@ pub(crate) type ProxyResponse = Response<Either<Incoming, Full<Bytes>>>;
 /// Maximum number of mirrored requests in flight. Further requests are not mirrored.
 const MAX_MIRRORED_REQUESTS: usize = 1024;
 const DEFAULT_HTTPS_PORT: u16 = 443;
+/// How long a connection waits for the first routes and certificates, before its requests get 503.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Routes requests and forwards them to backends.
 pub(crate) struct RequestForwarder {
     pub(crate) rules: RwLock<(GatewayRoutingTables, Routes)>,
+    /// Whether `rules` and the certificates have been loaded from the cluster.
+    pub(crate) loaded: watch::Sender<bool>,
     pub(crate) mirrors: Arc<Semaphore>,
     pub(crate) config: Config,
     /// The port that HTTP to HTTPS redirects point to.
@@ -54,7 +59,7 @@ impl RouteMatch {
         if let Some(gateway) = &listener_key.gateway {
             return gateways.find(listener_key, &gateway.namespace, attributes).map(Self::Gateway);
         }
-        ingresses.candidates(attributes.host).find_map(|candidate| match candidate {
+        let matched = ingresses.candidates(attributes.host).find_map(|candidate| match candidate {
             NamespaceRouteSet::Gateways(namespace) => {
                 gateways.find(listener_key, namespace, attributes).map(Self::Gateway)
             }
@@ -62,6 +67,12 @@ impl RouteMatch {
                 let target = ingresses.target(namespaces, attributes.host, attributes.path)?;
                 Some(Self::Ingress(target.clone(), ingresses.guards(attributes.host, attributes.path)))
             }
+        });
+        matched.or_else(|| {
+            let target = ingresses.fallback(attributes.host)?;
+            let mut guards = ingresses.guards(attributes.host, attributes.path);
+            guards.extend(target.guard.clone());
+            Some(Self::Ingress(target.clone(), guards))
         })
     }
 }
@@ -69,7 +80,16 @@ impl RouteMatch {
 impl RequestForwarder {
     pub(crate) fn new(config: Config) -> Self {
         let mirrors = Arc::new(Semaphore::new(MAX_MIRRORED_REQUESTS));
-        Self { rules: RwLock::default(), mirrors, config, https_port: AtomicU16::new(DEFAULT_HTTPS_PORT) }
+        let https_port = AtomicU16::new(DEFAULT_HTTPS_PORT);
+        Self { rules: RwLock::default(), loaded: watch::Sender::default(), mirrors, config, https_port }
+    }
+
+    pub(crate) fn has_routes(&self) -> bool {
+        *self.loaded.borrow()
+    }
+
+    pub(crate) async fn wait_for_routes(&self) {
+        _ = timeout(STARTUP_TIMEOUT, self.loaded.subscribe().wait_for(|loaded| *loaded)).await;
     }
 
     fn match_route<B>(
@@ -99,7 +119,9 @@ impl RequestForwarder {
     ) -> ProxyResponse {
         let (started, host_header) = (Instant::now(), request_host(&request));
         let host = host_header.to_str().unwrap_or_default();
-        let logged = self.config.access_log.then(|| (request.method().clone(), request.uri().clone()));
+        let is_logged =
+            self.config.access_log && tracing::enabled!(target: "ingress::access", tracing::Level::INFO);
+        let logged = is_logged.then(|| (request.method().clone(), request.uri().clone()));
         let (response, backend) = match self.match_route(client_info, host, &request) {
             // Boxed so that this large future does not inflate the future of plain Ingress requests.
             Some(RouteMatch::Gateway(rule)) => {
@@ -117,13 +139,16 @@ impl RequestForwarder {
                 Box::pin(self.handle_annotated(client_info, &host_header, (&target, &guards), request)).await,
                 Some(target.backend),
             ),
+            None if !self.has_routes() => {
+                (text_response(StatusCode::SERVICE_UNAVAILABLE, "the ingress is starting"), None)
+            }
             None => (text_response(StatusCode::NOT_FOUND, "no Ingress rule matches the request"), None),
         };
         let (status, took) = (response.status().as_u16(), started.elapsed());
-        client_info.connection_metrics.record_response(status, took);
+        client_info.activity.metrics.record_response(status, took);
         if let Some((method, uri)) = logged {
             let (path, backend) = (uri.path(), backend.as_ref().map_or("", |backend| &backend.name));
-            tracing::info!(target: "ingress::access", peer = %client_info.peer, %method, host, path, status, ?took, backend);
+            tracing::info!(target: "ingress::access", peer = %client_info.origin.peer, %method, host, path, status, ?took, backend);
         }
         response
     }
@@ -139,9 +164,9 @@ impl RequestForwarder {
     ) -> ProxyResponse {
         let tuning = target.tuning.clone().unwrap_or_default();
         let mut added = tuning.cors_headers(&request);
-        let is_preflight = tuning.is_preflight(&request);
+        ensure_request_id(request.headers_mut(), client_info);
         let mut response =
-            match self.check_access(client_info, host_header, (guards, is_preflight), &mut request).await {
+            match self.check_access(client_info, host_header, (target, guards), &mut request).await {
                 Ok(cookies) => {
                     added.extend(cookies);
                     tuning.serve(self.upstream_request(client_info, host_header), target, request).await
@@ -159,36 +184,40 @@ impl RequestForwarder {
 
     /// Checks a request against all access rules, and returns the cookies set by external authentication. A
     /// CORS preflight needs no authentication, since browsers send it without credentials and it never
-    /// reaches a backend.
+    /// reaches a backend. Neither does an ACME challenge, which is also not redirected to HTTPS.
     async fn check_access(
         &self,
         client_info: &Arc<ClientConnectionState>,
         host_header: &HeaderValue,
-        (guards, is_preflight): (&[Arc<IngressAccessRules>], bool),
+        (target, guards): (&IngressRuleBackend, &[Arc<IngressAccessRules>]),
         request: &mut Request<Incoming>,
     ) -> Result<HeaderMap, Box<ProxyResponse>> {
         let host = normalize_host(host_header.to_str().unwrap_or_default());
-        let (client, is_encrypted) = (client_info.peer.ip(), client_info.listener_key.is_encrypted);
+        let (client, is_https) = (client_info.origin.peer.ip(), client_info.origin.is_https);
+        let is_preflight = target.tuning.as_ref().is_some_and(|tuning| tuning.is_preflight(request));
+        let is_challenge = target.is_challenge_rule && acme::is_challenge_request(request.uri().path());
         let (authorization, mut cookies) = (request.headers().get(AUTHORIZATION).cloned(), HeaderMap::new());
-        let attributes = access::AccessRequest {
-            client,
-            host: &host,
-            is_encrypted,
-            authorization: authorization.as_ref(),
-        };
         for guard in guards {
-            match guard.admit(attributes).await {
+            // A rule in another namespace must not lift this namespace's protection.
+            let is_exempt = is_challenge && *guard.namespace == *target.namespace;
+            let (is_encrypted, authorization) = (is_https || is_exempt, authorization.as_ref());
+            match guard
+                .admit(access::AccessRequest { client, host: &host, is_encrypted, authorization })
+                .await
+            {
                 Ok(()) | Err(AccessDenied::Unauthorized(_)) if is_preflight => continue,
-                Err(denial) => return Err(self.denial_response(denial, &host, request.uri()).into()),
+                Err(AccessDenied::Unauthorized(_)) if is_exempt => {}
+                Err(denial) => {
+                    return Err(self.denial_response(denial, &host, client_info, request.uri()).into());
+                }
                 Ok(()) => {}
             }
             match &guard.external {
-                Some(external) if guard.skips_external_auth(client) => {
+                Some(external) if is_exempt || guard.skips_external_auth(client) => {
                     external.strip_reserved_headers(request.headers_mut())
                 }
-                Some(external) => {
-                    cookies.extend(external.authenticate(client_info, host_header, request).await?)
-                }
+                Some(external) => cookies
+                    .extend(external.authenticate(client_info, host_header, &target.backend, request).await?),
                 None => {}
             }
             if guard.has_basic_auth() {
@@ -198,7 +227,13 @@ impl RequestForwarder {
         Ok(cookies)
     }
 
-    fn denial_response(&self, denial: AccessDenied, host: &str, uri: &Uri) -> ProxyResponse {
+    fn denial_response(
+        &self,
+        denial: AccessDenied,
+        host: &str,
+        client_info: &ClientConnectionState,
+        uri: &Uri,
+    ) -> ProxyResponse {
         let (status, message, header) = match denial {
             AccessDenied::Misconfigured => {
                 (StatusCode::SERVICE_UNAVAILABLE, "this Ingress is not served, see its events", None)
@@ -208,7 +243,11 @@ impl RequestForwarder {
                 (StatusCode::UNAUTHORIZED, "authentication required", Some((WWW_AUTHENTICATE, challenge)))
             }
             AccessDenied::HttpsRequired => {
-                let location = https_location(host, self.https_port.load(Ordering::Relaxed), uri);
+                // A proxy in front that takes HTTP on another port than this one has its own HTTPS port.
+                let is_direct = client_info.origin.port == client_info.listener_key.port;
+                let port =
+                    if is_direct { self.https_port.load(Ordering::Relaxed) } else { DEFAULT_HTTPS_PORT };
+                let location = https_location(host, port, uri);
                 (StatusCode::PERMANENT_REDIRECT, "use HTTPS", location.map(|location| (LOCATION, location)))
             }
         };

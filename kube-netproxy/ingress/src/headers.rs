@@ -1,21 +1,25 @@
 //! Rewrites the headers of proxied requests and responses.
 
-use http::header::{CONNECTION, COOKIE, FORWARDED, HOST, HeaderMap, HeaderName, HeaderValue, TE, UPGRADE};
+use http::header::{CONNECTION, COOKIE, HOST, HeaderMap, HeaderName, HeaderValue, TE, UPGRADE};
 use http::uri::{PathAndQuery, Scheme};
 use http::{Request, Uri, Version, request};
 
 use crate::client_info::ClientConnectionState;
 
-/// Hop-by-hop headers, which a proxy must not forward.
-const HOP_BY_HOP: [&str; 7] =
-    ["connection", "keep-alive", "proxy-connection", "te", "transfer-encoding", "trailer", "upgrade"];
+static FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+/// The `X-Forwarded-For` that the proxy received, which only a trusted proxy vouches for.
+static ORIGINAL_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-original-forwarded-for");
+pub(crate) static REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
-/// The forwarding headers that the proxy sets: the client's address (twice), the requested host, and the scheme.
-static FORWARDING_HEADERS: [HeaderName; 4] = [
+/// The forwarding headers that the proxy always sets, as ingress-nginx does.
+static FORWARDING_HEADERS: [HeaderName; 7] = [
     HeaderName::from_static("x-forwarded-for"),
     HeaderName::from_static("x-real-ip"),
     HeaderName::from_static("x-forwarded-host"),
+    HeaderName::from_static("x-forwarded-port"),
     HeaderName::from_static("x-forwarded-proto"),
+    HeaderName::from_static("x-forwarded-scheme"),
+    HeaderName::from_static("x-scheme"),
 ];
 
 /// Returns the host that the client requested, from the URI authority or the `Host` header; empty if
@@ -42,10 +46,34 @@ pub(crate) fn requested_upgrade<B>(request: &Request<B>) -> Option<HeaderValue> 
     (is_requested && !is_http2 && request.version() == Version::HTTP_11).then(|| protocol.clone())
 }
 
+/// Returns the names and values of a request's cookies.
+pub(crate) fn cookies(headers: &HeaderMap) -> impl Iterator<Item = (&str, &str)> {
+    let lines = headers.get_all(COOKIE).into_iter().filter_map(|line| line.to_str().ok());
+    lines.flat_map(|line| line.split(';')).filter_map(|cookie| cookie.trim().split_once('='))
+}
+
+fn is_hop_by_hop(name: &str) -> bool {
+    matches!(
+        name,
+        "connection" | "keep-alive" | "proxy-connection" | "te" | "transfer-encoding" | "trailer" | "upgrade"
+    )
+}
+
+/// Whether a backend might take a client's header for one that the proxy has set. CGI turns `Proxy` into
+/// `HTTP_PROXY`, and treats `_` and `-` as the same character.
+fn is_misleading(name: &str) -> bool {
+    let is_alias = || FORWARDING_HEADERS.iter().any(|header| header.as_str() == name.replace('_', "-"));
+    matches!(name, "forwarded" | "proxy" | "x-original-forwarded-for")
+        || (name.starts_with('x') && name.contains('_') && is_alias())
+}
+
 /// Removes the hop-by-hop headers, including those listed in `Connection`.
 pub(crate) fn strip_hop_by_hop(headers: &mut HeaderMap) {
-    let mut to_remove: Vec<_> =
-        headers.keys().filter(|name| HOP_BY_HOP.contains(&name.as_str())).cloned().collect();
+    strip(headers, is_hop_by_hop);
+}
+
+fn strip(headers: &mut HeaderMap, mut is_unwanted: impl FnMut(&str) -> bool) {
+    let mut to_remove: Vec<_> = headers.keys().filter(|name| is_unwanted(name.as_str())).cloned().collect();
     if to_remove.contains(&CONNECTION) {
         let named = connection_options(headers).filter(|name| headers.contains_key(*name));
         to_remove.extend(named.filter_map(|name| name.parse::<HeaderName>().ok()));
@@ -62,18 +90,28 @@ pub(crate) fn set_forwarding_headers(
     client_info: &ClientConnectionState,
     host: &HeaderValue,
 ) {
-    strip_hop_by_hop(headers);
-    headers.remove(FORWARDED);
-    let scheme = HeaderValue::from_static(client_info.scheme());
-    for (name, value) in FORWARDING_HEADERS.iter().zip([
-        client_info.address.clone(),
-        client_info.address.clone(),
-        host.clone(),
-        scheme,
-    ]) {
-        headers.insert(name, value);
+    let (origin, mut was_forwarded) = (&client_info.origin, false);
+    strip(headers, |name| {
+        was_forwarded |= name == "x-forwarded-for";
+        is_hop_by_hop(name) || is_misleading(name)
+    });
+    _ = headers.try_reserve(FORWARDING_HEADERS.len() + 1);
+    if was_forwarded {
+        let lines: Vec<_> = headers.get_all(&FORWARDED_FOR).iter().cloned().collect();
+        lines.into_iter().for_each(|line| _ = headers.append(&ORIGINAL_FORWARDED_FOR, line));
     }
+    let (address, scheme) = (&origin.address_header, &HeaderValue::from_static(origin.scheme()));
+    let forwarded_host = origin.forwarded_host.as_ref().unwrap_or(host);
+    let values = [address, address, forwarded_host, &origin.port_header, scheme, scheme, scheme];
+    for (name, value) in FORWARDING_HEADERS.iter().zip(values) {
+        headers.insert(name, value.clone());
+    }
+    ensure_request_id(headers, client_info);
     headers.insert(HOST, host.clone());
+}
+
+pub(crate) fn ensure_request_id(headers: &mut HeaderMap, client_info: &ClientConnectionState) {
+    headers.entry(&REQUEST_ID).or_insert_with(|| client_info.next_request_id());
 }
 
 /// Converts a request head to the endpoint's HTTP version. Returns `None` if its host is invalid.

@@ -27,7 +27,9 @@
 //!   without a host. Then the longest path wins, and `Exact` wins over `Prefix`. `ImplementationSpecific` is treated as
 //!   `Prefix`. If two Ingresses have the same rule, the older one wins.
 //! - A default backend receives the requests for its Ingress's hosts that match no path. The default backend
-//!   of an Ingress without hosts receives all remaining requests, except for the hosts of other namespaces.
+//!   of an Ingress without hosts receives all remaining requests, except for the hosts of other namespaces. If there
+//!   is none, the oldest one beside rules receives those for unknown hosts, unless its Ingress restricts access.
+//! - An `ExternalName` Service may name a Service or a host outside the cluster, with the same limits as `auth-url`.
 //! - A host belongs to the namespace of the oldest Ingress or Gateway that names it. The owner's rules come first, and a
 //!   newer object gets only the requests that they do not match. Other namespaces' wildcards, rules without a host,
 //!   annotations and certificates do not apply to it. The loser gets a `HostConflict` event. The owner's annotation
@@ -36,7 +38,8 @@
 //!   request that hits a pooled connection as it closes is retried if it has no body and its method is idempotent.
 //! - A port with `appProtocol: kubernetes.io/h2c` is proxied over HTTP/2, as gRPC requires. WebSockets are proxied;
 //!   `CONNECT` and upgrades to HTTP/2 are not.
-//! - `X-Forwarded-For`, `-Host` and `-Proto` are set by the proxy; values sent by the client are dropped.
+//! - The proxy sets ingress-nginx's `X-Forwarded-*` headers, and believes only those of [`Config::trusted_proxies`].
+//! - Until the routes are loaded, a connection waits for up to 10 s and then gets 503, never 404.
 //! - If a Secret becomes invalid, the previous certificate stays in use. Established connections keep theirs.
 //! - 404: no rule matches. 503: the Service has no endpoints. 502: no endpoint is reachable. 504: the response timed
 //!   out.
@@ -50,6 +53,7 @@
 //! - Also supported: ingress-nginx's annotations for regular expressions, rewrites, redirects, body size,
 //!   timeouts, the backend protocol, CORS and cookie affinity. An annotation with an invalid value is
 //!   reported and has no effect.
+//! - A rule for `/.well-known/acme-challenge` is exempt from authentication and from the redirect to HTTPS.
 //! - An Ingress with any other access-control annotation of a known controller (client certificates,
 //!   middlewares, plugins, snippets), or with an invalid one, fails closed: its rules still match and
 //!   return 503.

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
@@ -14,7 +13,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::certificates::CertificateResolver;
 use crate::client_info::ClientConnectionState;
-use crate::connection::ClientConnection;
+use crate::connection::{ClientConnection, ConnectionLimiter, detect_dead_clients};
 use crate::forward::RequestForwarder;
 use crate::gateway::ListenerKey;
 use crate::upstream::ConnectionPool;
@@ -25,7 +24,7 @@ pub(crate) struct ProxyServer {
     pub(crate) forwarder: Arc<RequestForwarder>,
     pub(crate) tasks: TaskTracker,
     metrics: Metrics,
-    connection_permits: Arc<Semaphore>,
+    limiter: Arc<ConnectionLimiter>,
     /// The runtimes that serve connections, each with its own upstream connection pool. Never empty.
     workers: Vec<(Handle, Arc<ConnectionPool>)>,
     /// Number of accepted connections, used to pick the next runtime round-robin.
@@ -40,7 +39,7 @@ impl ProxyServer {
             forwarder: Arc::new(RequestForwarder::new(config.clone())),
             tasks: TaskTracker::new(),
             metrics,
-            connection_permits: Arc::new(Semaphore::new(config.connections.clamp(1, Semaphore::MAX_PERMITS))),
+            limiter: ConnectionLimiter::new(config.connections),
             workers: runtimes
                 .map(|runtime| (runtime, Arc::new(ConnectionPool::new(config.connect_timeout))))
                 .collect(),
@@ -63,6 +62,9 @@ impl ProxyServer {
                 return;
             }
         };
+        if let Err(error) = detect_dead_clients(&listener, self.forwarder.config.idle_timeout) {
+            tracing::warn!(%error, "failed to enable TCP keepalive for the ingress's clients");
+        }
         let server = self.clone();
         self.tasks.spawn(async move {
             while let Some(accepted) = shutdown
@@ -88,10 +90,11 @@ impl ProxyServer {
         shutdown: &CancellationToken,
     ) -> std::io::Result<()> {
         let (stream, peer) = listener.accept().await?;
+        let shutdown = shutdown.child_token();
         // Wait for a permit under the connection limit; further connections stay in the listen backlog
         // meanwhile. The permit is acquired after accepting, since otherwise every idle listener would hold
         // one.
-        let permit = self.connection_permits.clone().acquire_owned().await.map_err(std::io::Error::other)?;
+        let permit = self.limiter.acquire(shutdown.clone()).await;
         let (runtime, pool) =
             &self.workers[self.accepted.fetch_add(1, Ordering::Relaxed) % self.workers.len()];
         let client_info = Arc::new(ClientConnectionState::new(
@@ -101,12 +104,7 @@ impl ProxyServer {
             &self.metrics,
             permit,
         ));
-        // Polling a cancellation token takes a lock, so each connection gets its own child token.
-        let connection = ClientConnection {
-            forwarder: self.forwarder.clone(),
-            client_info,
-            shutdown: shutdown.child_token(),
-        };
+        let connection = ClientConnection { forwarder: self.forwarder.clone(), client_info, shutdown };
         // Enter the target runtime, so that the socket is registered with its I/O driver.
         let _runtime_guard = runtime.enter();
         self.tasks.spawn(connection.serve(TcpStream::from_std(stream.into_std()?)?, tls));

@@ -28,6 +28,8 @@ pub struct Routes {
     hosts: HashMap<String, HostRoutes>,
     owners: Arc<HostOwners>,
     has_guards: bool,
+    /// The default backend of the oldest Ingress that also has rules.
+    fallback: Option<IngressRuleBackend>,
     /// A backend without endpoints, returned for paths with access restrictions.
     empty_backend: Arc<Backend>,
 }
@@ -57,9 +59,11 @@ struct PathPrefixAccessRules {
 
 #[derive(Debug, Clone)]
 pub(crate) struct IngressRuleBackend {
-    namespace: Arc<str>,
+    pub(crate) namespace: Arc<str>,
     pub(crate) backend: Arc<Backend>,
-    guard: Option<Arc<IngressAccessRules>>,
+    /// Whether the rule's path is that of ACME challenges.
+    pub(crate) is_challenge_rule: bool,
+    pub(crate) guard: Option<Arc<IngressAccessRules>>,
     pub(crate) tuning: Option<Arc<NginxOptions>>,
     /// The rule's compiled path, if it is a regular expression.
     pub(crate) pattern: Option<PathRegex>,
@@ -136,9 +140,14 @@ impl Routes {
     pub fn find(&self, host: &str, path: &str) -> Option<&Arc<Backend>> {
         let host = normalize_host(host);
         let is_restricted = self.guards(&host, path).iter().any(|guard| guard.is_restricted());
-        let target =
-            self.ingress_groups(&host).find_map(|namespaces| self.target(namespaces, &host, path))?;
+        let target = self.ingress_groups(&host).find_map(|namespaces| self.target(namespaces, &host, path));
+        let target = target.or_else(|| self.fallback(&host))?;
         Some(if is_restricted { &self.empty_backend } else { &target.backend })
+    }
+
+    /// Returns the backend for a request that nothing else matches, unless some object names its host.
+    pub(crate) fn fallback(&self, host: &str) -> Option<&IngressRuleBackend> {
+        self.fallback.as_ref().filter(|_| !self.owners.is_named(host))
     }
 
     /// Sets which namespace owns each host name, as resolved across all Ingresses and Gateways.

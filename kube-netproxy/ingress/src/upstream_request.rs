@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures::FutureExt;
 use http::header::{CONNECTION, HOST, HeaderValue, UPGRADE};
 use http::{Method, Request, Response, StatusCode, request};
 use http_body::Body;
 use http_body_util::{BodyExt, Either, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
-use hyper_util::rt::TokioIo;
 use tokio::time::timeout;
 
 use crate::Backend;
@@ -19,7 +19,7 @@ use crate::client_info::ClientConnectionState;
 use crate::forward::{ProxyResponse, text_response};
 use crate::gateway::{HeaderEdits, MirrorSender, TeeBody};
 use crate::headers::{convert_http_version, requested_upgrade, set_forwarding_headers, strip_hop_by_hop};
-use crate::upstream::UpstreamBody;
+use crate::upstream::{UpstreamBody, tunnel};
 
 /// The settings for proxying one request to a backend.
 pub(crate) struct UpstreamRequest<'a> {
@@ -49,6 +49,11 @@ type BodyProgressFlag = Arc<AtomicBool>;
 impl UpstreamRequest<'_> {
     /// Sends the request to one of the backend's endpoints.
     pub(crate) async fn send(self, backend: &Backend, mut request: Request<Incoming>) -> ProxyResponse {
+        let resolved = match &backend.external {
+            Some(host) => Box::pin(host.resolve(backend)).await,
+            None => None,
+        };
+        let backend = resolved.as_ref().map_or(backend, |(backend, _permit)| &**backend);
         if backend.endpoints.is_empty() {
             return text_response(StatusCode::SERVICE_UNAVAILABLE, "the service has no endpoints");
         }
@@ -147,13 +152,8 @@ fn finish_response(
             "the service switched protocols without an upgrade request",
         );
     };
-    tokio::spawn(tunnel(client, hyper::upgrade::on(&mut response), client_info.clone()));
+    // The tunnel holds the connection's state, so that it keeps counting toward the limit.
+    let (endpoint, counted) = (hyper::upgrade::on(&mut response), client_info.clone());
+    tokio::spawn(tunnel(client, endpoint).map(move |()| drop(counted)));
     response.map(|_| Either::Right(Full::default()))
-}
-
-async fn tunnel(client: OnUpgrade, endpoint: OnUpgrade, _counted: Arc<ClientConnectionState>) {
-    if let Ok((client, endpoint)) = tokio::try_join!(client, endpoint) {
-        // Either side may close or reset the tunnel, so errors are not worth reporting.
-        let _ = tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(endpoint)).await;
-    }
 }

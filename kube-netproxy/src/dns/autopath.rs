@@ -6,7 +6,7 @@ use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::{Name, RecordType};
 use k8s_openapi::api::core::v1::Pod;
 
-use super::forward::DnsForwarder;
+use super::forward::{DnsForwarder, UpstreamQuery};
 use super::{Answer, Records};
 
 /// How far a pod's DNS search path is resolved server-side, like CoreDNS's `autopath`.
@@ -88,14 +88,18 @@ pub(super) async fn search_upstream(
 ) -> Option<(Name, Message)> {
     let has_address = |found: &Message| found.answers.iter().any(|record| record.record_type().is_ip_addr());
     let other_family = if kind == RecordType::A { RecordType::AAAA } else { RecordType::A };
+    let upstream_query = |name: &Name, kind| UpstreamQuery {
+        query: Query::query(name.clone(), kind),
+        dnssec_ok: false,
+        rule: None,
+    };
     for domain in &forwarder.search_domains {
-        let name = relative_name.clone().append_domain(domain).ok()?;
-        let found = forwarder.resolve(&Query::query(name.clone(), kind), false).await.ok()?;
+        let name = relative_name.clone().append_domain(domain).ok();
+        let name = name.filter(|name| !forwarder.is_customized(name, kind))?;
+        let found = forwarder.resolve(&upstream_query(&name, kind)).await.ok()?;
         if found.metadata.response_code != ResponseCode::NXDomain {
             let is_final = has_address(&found)
-                || has_address(
-                    &forwarder.resolve(&Query::query(name.clone(), other_family), false).await.ok()?,
-                );
+                || has_address(&forwarder.resolve(&upstream_query(&name, other_family)).await.ok()?);
             return is_final.then_some((name, found));
         }
     }

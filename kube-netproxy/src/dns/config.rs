@@ -35,7 +35,8 @@ pub struct Config {
     pub in_flight: usize,
     /// Maximum number of cached upstream responses. Default: 10,000.
     pub cache_entries: usize,
-    /// Maximum time an upstream response is cached. Default: 1 h.
+    /// Maximum time an upstream response is cached, and the maximum TTL that its records are served with.
+    /// Default: 30 s, as kubeadm configures CoreDNS.
     pub cache_ttl: Duration,
     /// Maximum concurrent TCP connections; further ones wait. Default: 256.
     pub connections: usize,
@@ -56,7 +57,7 @@ impl Default for Config {
             upstream_timeout: Duration::from_secs(2),
             in_flight: 1000,
             cache_entries: 10_000,
-            cache_ttl: Duration::from_secs(3600),
+            cache_ttl: Duration::from_secs(30),
             connections: 256,
             idle_timeout: Duration::from_secs(10),
         }

@@ -45,11 +45,15 @@ fn parse_json_field<T: DeserializeOwned>(data: &ConfigMapData, field: &'static s
 }
 
 fn parse_nameservers(field: &'static str, listed: Vec<String>) -> Result<Vec<SocketAddr>> {
-    let server = |text: String| {
-        let read = text.parse().or_else(|_| text.parse().map(|ip: IpAddr| SocketAddr::new(ip, 53)));
-        read.map_err(|_| Error::Invalid { field, reason: format!("{text:?} must be IP or IP:port") })
-    };
-    listed.into_iter().map(server).collect()
+    listed
+        .iter()
+        .map(|text| parse_nameserver(text).map_err(|reason| Error::Invalid { field, reason }))
+        .collect()
+}
+
+pub(super) fn parse_nameserver(text: &str) -> std::result::Result<SocketAddr, String> {
+    let parsed = text.parse().or_else(|_| text.parse().map(|ip: IpAddr| SocketAddr::new(ip, 53)));
+    parsed.map_err(|_| format!("{text:?} must be IP or IP:port"))
 }
 
 #[cfg(test)]

@@ -1,25 +1,30 @@
 //! The DNS server's main loop: keeps the records in sync with the cluster and serves queries from them.
 
-use futures::future::BoxFuture;
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
+use futures::future::{BoxFuture, OptionFuture};
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
-use kube_ctrl_informer::{Source, seed_for};
-use parking_lot::{Mutex, RwLock};
+use kube_ctrl_informer::events::Recorder;
+use kube_ctrl_informer::{Clock, Source, seed_for};
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::forward::DnsForwarder;
+use super::config_map::ConfigMapData;
 use super::resolver::DnsResolver;
+use super::settings::{SettingsSources, watch_settings};
 use super::watches::{self, LockedRecords};
-use super::{Config, Records, Upstreams, listen};
+use super::{Config, Upstreams, listen, snapshot};
 use crate::service_watcher::{ServiceWatchScope, ServiceWatcher};
 use crate::{Error, Result};
+
+/// How long readiness waits for the ConfigMaps, which an older control plane may not permit the server to read.
+const SETTINGS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The cluster DNS server.
 #[doc(alias("CoreDNS", "kube-dns"))]
@@ -29,8 +34,10 @@ pub struct Dns {
     resolver: Arc<DnsResolver>,
     ready: watch::Sender<bool>,
     pods: Option<Source>,
-    config_map: Option<Source>,
-    upstreams: Option<watch::Receiver<Upstreams>>,
+    settings: SettingsSources,
+    event_clock: Option<Clock>,
+    snapshots: Option<watch::Sender<Vec<u8>>>,
+    serves_before_ready: bool,
 }
 
 impl fmt::Debug for Dns {
@@ -53,25 +60,19 @@ impl Dns {
     ///
     /// # Errors
     /// Returns [`Error::Invalid`] if the configuration is invalid.
-    pub fn with_random(client: Client, config: Config, mut random: fastrand::Rng) -> Result<Self> {
+    pub fn with_random(client: Client, config: Config, random: fastrand::Rng) -> Result<Self> {
         config.validate()?;
-        let resolver = DnsResolver {
-            records: RwLock::new(Records::new(&config)?),
-            synced: AtomicBool::new(false),
-            random: Mutex::new(random.fork()),
-            clients: config.clients.clone(),
-            extra_clients: None,
-            pod_namespaces: RwLock::default(),
-            forwarder: RwLock::new(Arc::new(DnsForwarder::new(&config, random)?)),
-        };
+        let resolver = DnsResolver::new(&config, ConfigMapData::new(), random)?;
         Ok(Self {
             client,
             config,
             resolver: Arc::new(resolver),
             ready: watch::Sender::default(),
             pods: None,
-            config_map: None,
-            upstreams: None,
+            settings: SettingsSources::default(),
+            event_clock: None,
+            snapshots: None,
+            serves_before_ready: true,
         })
     }
 
@@ -90,7 +91,7 @@ impl Dns {
     #[must_use]
     pub fn with_upstreams(mut self, mut upstreams: watch::Receiver<Upstreams>) -> Self {
         upstreams.mark_changed();
-        self.upstreams = Some(upstreams);
+        self.settings.upstreams = Some(upstreams);
         self
     }
 
@@ -114,10 +115,45 @@ impl Dns {
     /// | `shortcuts` | `None`, `Cluster` or `All` | replaces [`Config::shortcuts`] |
     #[must_use]
     pub fn with_config_map(mut self, namespace: &str, name: &str) -> Self {
+        self.settings.overrides = Some(self.config_map_source(namespace, name));
+        self
+    }
+
+    /// Watches a ConfigMap in the format of k3s's `coredns-custom`, which need not exist. Keys that end in
+    /// `.override` hold Corefile directives for all names, and keys that end in `.server` hold server blocks.
+    /// `hosts`, `rewrite name` and `forward` are supported; anything else is logged and has no effect.
+    #[must_use]
+    pub fn with_custom_config_map(mut self, namespace: &str, name: &str) -> Self {
+        self.settings.custom = Some(self.config_map_source(namespace, name));
+        self
+    }
+
+    fn config_map_source(&self, namespace: &str, name: &str) -> Source {
         let (path, seed) =
             (format!("/api/v1/namespaces/{namespace}/configmaps"), self.resolver.random.lock().u64(..));
-        self.config_map =
-            Some(Source::new(self.client.clone(), path, seed).fields(format!("metadata.name={name}")));
+        Source::new(self.client.clone(), path, seed).fields(format!("metadata.name={name}"))
+    }
+
+    /// Also reports the problems of the ConfigMaps as Events, which the client must be allowed to write.
+    #[must_use]
+    pub fn with_events(mut self) -> Self {
+        self.event_clock = Some(Clock::system());
+        self
+    }
+
+    /// Publishes snapshots for [`serve_snapshot`](super::serve_snapshot), from readiness until shutdown.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_snapshots(mut self, snapshots: watch::Sender<Vec<u8>>) -> Self {
+        self.snapshots = Some(snapshots);
+        self
+    }
+
+    /// Reads no query until the server is ready, because another process answers on the same sockets.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_deferred_start(mut self) -> Self {
+        self.serves_before_ready = false;
         self
     }
 
@@ -143,30 +179,59 @@ impl Dns {
     }
 
     async fn serve(mut self, udp: UdpSocket, tcp: TcpListener, shutdown: CancellationToken) -> Result<()> {
-        let limits = (self.config.connections, self.config.idle_timeout);
-        let feed = ServiceWatcher::new(
-            &self.client,
-            ServiceWatchScope::Everything,
-            self.resolver.random.lock().get_seed(),
+        let (pods, sources) = (self.pods.take(), std::mem::take(&mut self.settings));
+        let (recorder, events) =
+            self.event_clock.take().map(|clock| Recorder::new(self.client.clone(), clock)).unzip();
+        let (has_records, has_settings) = (watch::Sender::default(), watch::Sender::default());
+        let background = futures::future::join5(
+            watches::watch_pods(pods, &self.resolver),
+            watch_settings(sources, &self.resolver, recorder.as_ref(), &has_settings),
+            OptionFuture::from(events.map(|events| events.run(shutdown.clone()))),
+            self.announce_ready(has_records.subscribe(), has_settings.subscribe()),
+            self.listen(udp, tcp),
         );
-        let (pods, settings, upstreams) = (self.pods.take(), self.config_map.take(), self.upstreams.take());
-        tokio::select! {
+        let result = tokio::select! {
             biased;
             () = shutdown.cancelled() => Ok(()),
-            result = self.sync_records(feed) => result,
-            () = watches::watch_pods(pods, &self.resolver) => Err(Error::Stopped),
-            () = watches::watch_settings(settings, upstreams, &self.config, &self.resolver) => Err(Error::Stopped),
-            () = listen::serve_udp(udp, self.resolver.clone()) => Err(Error::Stopped),
-            () = listen::serve_tcp(tcp, self.resolver.clone(), limits.0, limits.1) => Err(Error::Stopped),
+            () = self.sync_records(&has_records) => Err(Error::Stopped),
+            _ = background => Err(Error::Stopped),
+        };
+        if let Some(snapshots) = self.snapshots.as_ref().filter(|_| *self.ready.borrow()) {
+            snapshots.send_replace(snapshot::encode(&self.resolver));
+        }
+        result
+    }
+
+    async fn listen(&self, udp: UdpSocket, tcp: TcpListener) {
+        _ = self.ready().wait_for(|ready| *ready || self.serves_before_ready).await;
+        listen::serve(udp, tcp, self.resolver.clone(), &self.config).await;
+    }
+
+    /// Reports readiness once the records and settings are loaded, and publishes snapshots from then on.
+    async fn announce_ready(
+        &self,
+        mut has_records: watch::Receiver<bool>,
+        mut has_settings: watch::Receiver<bool>,
+    ) {
+        _ = has_records.wait_for(|synced| *synced).await;
+        _ = tokio::time::timeout(SETTINGS_TIMEOUT, has_settings.wait_for(|loaded| *loaded)).await;
+        self.resolver.synced.store(true, Ordering::Relaxed);
+        self.ready.send_replace(true);
+        if let Some(snapshots) = &self.snapshots {
+            snapshot::publish(&self.resolver, snapshots).await;
         }
     }
 
-    async fn sync_records(&self, mut feed: ServiceWatcher) -> Result<()> {
-        while feed.next(&mut LockedRecords(&self.resolver.records)).await {
-            if feed.has_synced() && !self.resolver.synced.swap(true, Ordering::Relaxed) {
-                self.ready.send_replace(true);
+    /// Returns only if the watch streams end.
+    async fn sync_records(&self, has_records: &watch::Sender<bool>) {
+        let (records, seed) = (&self.resolver.records, self.resolver.random.lock().get_seed());
+        let (mut feed, mut serial) =
+            (ServiceWatcher::new(&self.client, ServiceWatchScope::Everything, seed), 0);
+        while feed.next(&mut LockedRecords(records)).await {
+            has_records.send_if_modified(|synced| feed.has_synced() && !std::mem::replace(synced, true));
+            if std::mem::replace(&mut serial, records.read().serial) != serial {
+                self.resolver.changed.notify_one();
             }
         }
-        Err(Error::Stopped)
     }
 }

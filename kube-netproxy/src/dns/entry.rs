@@ -6,19 +6,22 @@ use std::net::IpAddr;
 
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
+use serde::{Deserialize, Serialize};
 
 /// The data behind one Service's DNS records: its type, endpoint hostnames and ports.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ServiceDnsEntry {
     pub(super) kind: ServiceDnsTarget,
     /// Addresses of ready endpoints, keyed by their hostname label under the Service's name.
     pub(super) hosts: BTreeMap<String, Vec<IpAddr>>,
     /// Ports for SRV records. For a headless Service these are the endpoints' ports.
     pub(super) ports: Vec<SrvPort>,
+    /// Whether the endpoints are pods.
+    pub(super) has_selector: bool,
 }
 
 /// The target that a Service's DNS name resolves to.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum ServiceDnsTarget {
     /// Resolves to the Service's cluster IPs.
     ClusterIps(Vec<IpAddr>),
@@ -29,7 +32,7 @@ pub(super) enum ServiceDnsTarget {
 }
 
 /// A Service or endpoint port, published as an SRV record.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct SrvPort {
     /// The port name, in lower case.
     pub(super) name: String,
@@ -38,6 +41,16 @@ pub(super) struct SrvPort {
     pub(super) number: u16,
     /// The endpoint's hostname for a headless Service; `None` if the SRV target is the Service itself.
     pub(super) host: Option<String>,
+}
+
+/// The name that a reverse lookup returns for an address.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct PtrTarget {
+    /// The name, relative to the cluster domain.
+    pub(super) name: String,
+    /// Whether the name is returned only if the address has no other. A pod behind a cluster IP has such a name,
+    /// which must not compete with its stable name in a headless Service.
+    pub(super) is_fallback: bool,
 }
 
 impl ServiceDnsEntry {
@@ -52,6 +65,7 @@ impl ServiceDnsEntry {
                 kind: ServiceDnsTarget::ExternalName(target),
                 hosts: BTreeMap::new(),
                 ports: vec![],
+                has_selector: false,
             });
         }
         let listed = spec.cluster_ips.iter().flatten().chain(&spec.cluster_ip);
@@ -66,6 +80,7 @@ impl ServiceDnsEntry {
             kind: if headless { ServiceDnsTarget::Headless } else { ServiceDnsTarget::ClusterIps(addresses) },
             hosts: BTreeMap::new(),
             ports: vec![],
+            has_selector: spec.selector.as_ref().is_some_and(|selector| !selector.is_empty()),
         };
         slices.for_each(|slice| entry.add_slice(slice, headless));
         if !headless {
@@ -95,6 +110,22 @@ impl ServiceDnsEntry {
                 }
             }
         }
+    }
+
+    /// Returns the addresses of the Service and its endpoints, each with its name.
+    pub(super) fn ptr_targets(&self, namespace: &str, service: &str) -> Vec<(IpAddr, PtrTarget)> {
+        let (is_headless, name) =
+            (self.kind == ServiceDnsTarget::Headless, format!("{service}.{namespace}.svc"));
+        let mut targets = Vec::new();
+        for (host, addresses) in self.hosts.iter().filter(|_| is_headless || self.has_selector) {
+            let target = PtrTarget { name: format!("{host}.{name}"), is_fallback: !is_headless };
+            targets.extend(addresses.iter().map(|address| (*address, target.clone())));
+        }
+        if let ServiceDnsTarget::ClusterIps(addresses) = &self.kind {
+            let target = PtrTarget { name, is_fallback: false };
+            targets.extend(addresses.iter().map(|address| (*address, target.clone())));
+        }
+        targets
     }
 
     /// Returns the addresses that the Service's own name resolves to.

@@ -2,10 +2,11 @@
 
 use std::collections::HashMap;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
-use hickory_proto::rr::Name;
+use hickory_proto::rr::{Name, RecordType};
 use kube_api_dial::host_network;
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -13,10 +14,11 @@ use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
-use super::cache::ResponseCache;
-use super::message::UDP_LIMIT;
-use super::{AutopathMode, Config};
-use crate::Result as Settled;
+use super::Config;
+use super::cache::{CacheKey, ResponseCache};
+use super::config_map::ConfigMapData;
+use super::custom::{CustomRules, ForwardRule};
+use super::message::{UDP_LIMIT, is_usable, shuffle_addresses};
 
 /// Number of passes over the list of upstream servers before a query fails.
 const ATTEMPTS_PER_UPSTREAM: usize = 2;
@@ -27,44 +29,83 @@ const UNRESPONSIVE_PENALTY: Duration = Duration::from_secs(10);
 /// Size of the UDP receive buffer, in bytes.
 const MAX_DATAGRAM: usize = 4096;
 
+/// A query to forward.
+pub(super) struct UpstreamQuery {
+    pub(super) query: Query,
+    pub(super) dnssec_ok: bool,
+    /// The custom rule that chooses the nameservers instead of the configuration.
+    pub(super) rule: Option<Arc<ForwardRule>>,
+}
+
+impl UpstreamQuery {
+    fn cache_key(&self) -> CacheKey {
+        let rule = self.rule.as_ref().map(|rule| rule.id);
+        CacheKey { query: self.query.clone(), dnssec_ok: self.dnssec_ok, rule }
+    }
+}
+
 /// Forwards queries to upstream servers, with a response cache, a timeout and a concurrency limit.
 #[derive(Debug)]
 pub(super) struct DnsForwarder {
-    pub(super) shortcuts: AutopathMode,
+    /// The configuration, with the overrides of the ConfigMap applied.
+    pub(super) config: Config,
+    pub(super) custom: CustomRules,
+    /// The source of `custom`.
+    pub(super) custom_data: ConfigMapData,
     /// Search domains that pods try after the cluster's domains, ending with the root.
     pub(super) search_domains: Vec<Name>,
-    upstreams: Vec<SocketAddr>,
     /// Stub domains and their nameservers, longest domain first.
     stubs: Vec<(Name, Vec<SocketAddr>)>,
     /// Upstream servers that did not respond, with the time of the failure.
     unresponsive: Mutex<HashMap<SocketAddr, Instant>>,
-    upstream_timeout: Duration,
     in_flight: Semaphore,
     cache: Mutex<ResponseCache>,
     random: Mutex<fastrand::Rng>,
 }
 
 impl DnsForwarder {
+    /// Returns the forwarder and the problems of `custom_data`.
+    ///
     /// # Errors
     /// Returns [`crate::Error::Invalid`] if a stub domain is invalid.
-    pub(super) fn new(config: &Config, random: fastrand::Rng) -> Settled<Self> {
-        Ok(Self {
-            shortcuts: config.shortcuts,
+    pub(super) fn new(
+        config: Config,
+        custom_data: ConfigMapData,
+        random: fastrand::Rng,
+    ) -> crate::Result<(Self, Vec<String>)> {
+        let (custom, problems) = CustomRules::parse(&custom_data, &config.domain()?);
+        let forwarder = Self {
+            custom,
+            custom_data,
             search_domains: config.parse_search_domains()?,
-            upstreams: config.upstreams.clone(),
             stubs: config.parse_stub_domains()?,
             unresponsive: Mutex::default(),
-            upstream_timeout: config.upstream_timeout,
             in_flight: Semaphore::new(config.in_flight.min(Semaphore::MAX_PERMITS)),
             cache: Mutex::new(ResponseCache::new(config.cache_entries, config.cache_ttl)),
             random: Mutex::new(random),
-        })
+            config,
+        };
+        Ok((forwarder, problems))
     }
 
-    /// Returns the upstream servers for `name`, with recently unresponsive servers last.
-    fn servers(&self, name: &Name) -> Vec<SocketAddr> {
-        let stub = self.stubs.iter().find(|(domain, _)| domain.zone_of(name));
-        let mut servers = stub.map_or(&self.upstreams, |(_, servers)| servers).clone();
+    /// Whether a custom rule may change the response for a name, which autopath then leaves to the pod.
+    pub(super) fn is_customized(&self, name: &Name, kind: RecordType) -> bool {
+        self.custom.block(name).affects(&Query::query(name.clone(), kind))
+    }
+
+    /// Returns the upstream servers for a query, with recently unresponsive servers last.
+    fn servers(&self, UpstreamQuery { query, rule, .. }: &UpstreamQuery) -> Vec<SocketAddr> {
+        let stub = self.stubs.iter().find(|(domain, _)| domain.zone_of(&query.name));
+        let stub = stub
+            .filter(|(domain, _)| rule.as_ref().is_none_or(|rule| domain.num_labels() > rule.zone_labels));
+        let mut servers = match (stub, rule) {
+            (Some((_, servers)), _) => servers.clone(),
+            (None, Some(rule)) if rule.uses_default_upstreams => {
+                [&rule.servers[..], &self.config.upstreams].concat()
+            }
+            (None, Some(rule)) => rule.servers.clone(),
+            (None, None) => self.config.upstreams.clone(),
+        };
         let mut unresponsive = self.unresponsive.lock();
         unresponsive.retain(|_, since| since.elapsed() < UNRESPONSIVE_PENALTY);
         servers.sort_by_key(|server| unresponsive.contains_key(server));
@@ -72,35 +113,37 @@ impl DnsForwarder {
     }
 
     /// Returns the cached response to `query`, if any.
-    pub(super) fn cached(&self, query: &Query, dnssec_ok: bool) -> Option<Message> {
-        self.cache.lock().get(query, dnssec_ok, Instant::now())
+    pub(super) fn cached(&self, query: &UpstreamQuery) -> Option<Message> {
+        let mut response = self.cache.lock().get(&query.cache_key(), Instant::now())?;
+        shuffle_addresses(&mut response.answers, &self.random);
+        Some(response)
     }
 
     /// Returns the cached response, or the first usable response from an upstream server.
     ///
     /// # Errors
     /// Returns the response code to send to the client if no upstream responded.
-    pub(super) async fn resolve(&self, query: &Query, dnssec_ok: bool) -> Result<Message, ResponseCode> {
-        let servers = self.servers(&query.name);
+    pub(super) async fn resolve(&self, query: &UpstreamQuery) -> Result<Message, ResponseCode> {
+        let servers = self.servers(query);
         if servers.is_empty() {
             return Err(ResponseCode::Refused);
         }
-        if let Some(response) = self.cached(query, dnssec_ok) {
+        if let Some(response) = self.cached(query) {
             return Ok(response);
         }
         let _permit = self.in_flight.try_acquire().map_err(|_| ResponseCode::ServFail)?;
         let mut fallback = None;
         for upstream in servers.iter().cycle().take(servers.len() * ATTEMPTS_PER_UPSTREAM) {
-            let answer = self.query_upstream(*upstream, query, dnssec_ok).await;
+            let answer = self.query_upstream(*upstream, query).await;
             self.record_health(*upstream, answer.is_some());
             match answer {
-                Some(response) if is_usable(&response) => {
-                    self.cache.lock().put(query.clone(), dnssec_ok, &response, Instant::now());
+                Some(mut response) if is_usable(&response) => {
+                    self.cache.lock().put(query.cache_key(), &mut response, Instant::now());
                     return Ok(response);
                 }
                 // Try the next server, but keep this error response as the fallback.
                 Some(response) => fallback = fallback.or(Some(response)),
-                None => tracing::debug!(%upstream, name = %query.name, "no response from DNS upstream"),
+                None => tracing::debug!(%upstream, name = %query.query.name, "no response from DNS upstream"),
             }
         }
         fallback.ok_or(ResponseCode::ServFail)
@@ -114,30 +157,24 @@ impl DnsForwarder {
         }
     }
 
-    async fn query_upstream(&self, upstream: SocketAddr, query: &Query, dnssec_ok: bool) -> Option<Message> {
+    async fn query_upstream(&self, upstream: SocketAddr, query: &UpstreamQuery) -> Option<Message> {
         let mut request = Message::new(self.random.lock().u16(..), MessageType::Query, OpCode::Query);
         request.metadata.recursion_desired = true;
-        request.add_query(query.clone());
+        request.add_query(query.query.clone());
         let mut edns = Edns::new();
         edns.set_max_payload(UDP_LIMIT);
-        edns.set_dnssec_ok(dnssec_ok);
+        edns.set_dnssec_ok(query.dnssec_ok);
         request.set_edns(edns);
-        let bytes = request.to_vec().ok()?;
-        match timeout(self.upstream_timeout, exchange_udp(upstream, &bytes, &request)).await.ok()?? {
-            UdpResponse::Complete(response) => Some(response),
-            UdpResponse::Truncated(part) => {
-                timeout(self.upstream_timeout, exchange_tcp(upstream, &bytes, &request))
-                    .await
-                    .ok()
-                    .flatten()
-                    .or(part)
+        let (bytes, limit) = (request.to_vec().ok()?, self.config.upstream_timeout);
+        let mut partial = None;
+        if !query.rule.as_ref().is_some_and(|rule| rule.force_tcp) {
+            match timeout(limit, exchange_udp(upstream, &bytes, &request)).await.ok()?? {
+                UdpResponse::Complete(response) => return Some(response),
+                UdpResponse::Truncated(part) => partial = part,
             }
         }
+        timeout(limit, exchange_tcp(upstream, &bytes, &request)).await.ok().flatten().or(partial)
     }
-}
-
-fn is_usable(response: &Message) -> bool {
-    matches!(response.metadata.response_code, ResponseCode::NoError | ResponseCode::NXDomain)
 }
 
 /// Whether `response` matches the ID and question of `request`. Any host can send datagrams to the port.
@@ -203,8 +240,6 @@ async fn exchange_tcp(upstream: SocketAddr, bytes: &[u8], request: &Message) -> 
 
 #[cfg(test)]
 mod tests {
-    use hickory_proto::rr::RecordType;
-
     use super::*;
 
     #[test]

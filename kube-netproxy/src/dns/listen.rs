@@ -10,11 +10,19 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use super::Config;
 use super::message::{self, ParsedRequest};
 use super::resolver::{DnsResolver, QueryResolution};
 
-/// Serves DNS over UDP until the future is dropped.
-pub(super) async fn serve_udp(socket: UdpSocket, resolver: Arc<DnsResolver>) {
+/// Serves DNS until the future is dropped.
+pub(super) async fn serve(udp: UdpSocket, tcp: TcpListener, resolver: Arc<DnsResolver>, config: &Config) {
+    tokio::join!(
+        serve_udp(udp, resolver.clone()),
+        serve_tcp(tcp, resolver, config.connections, config.idle_timeout)
+    );
+}
+
+async fn serve_udp(socket: UdpSocket, resolver: Arc<DnsResolver>) {
     let socket = Arc::new(socket);
     let mut buffer = [0; 4096];
     loop {
@@ -48,8 +56,7 @@ async fn send(socket: &UdpSocket, client: SocketAddr, response: Message, limit: 
     }
 }
 
-/// Serves DNS over TCP until the future is dropped.
-pub(super) async fn serve_tcp(
+async fn serve_tcp(
     listener: TcpListener,
     resolver: Arc<DnsResolver>,
     max_connections: usize,

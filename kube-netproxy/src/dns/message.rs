@@ -2,6 +2,7 @@
 
 use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{DNSClass, RData, Record};
+use parking_lot::Mutex;
 
 /// The largest UDP payload that avoids IP fragmentation on common paths, in bytes.
 pub(super) const UDP_LIMIT: u16 = 1232;
@@ -85,6 +86,30 @@ pub(super) fn authoritative_response(
     response
 }
 
+/// Turns an upstream's response into a response to `request`.
+pub(super) fn relay(request: &Message, response: Message) -> Message {
+    let mut relayed = empty_response(request, response.metadata.response_code);
+    relayed.metadata.recursion_available = true;
+    relayed.metadata.truncation = response.metadata.truncation;
+    relayed.insert_answers(response.answers);
+    relayed.insert_authorities(response.authorities);
+    relayed.insert_additionals(response.additionals);
+    relayed
+}
+
+/// Shuffles the address records that follow any aliases. This spreads the load, since clients use the first address.
+pub(super) fn shuffle_addresses(answers: &mut [Record], random: &Mutex<fastrand::Rng>) {
+    let addresses = answers.rsplit_mut(|record| !record.record_type().is_ip_addr()).next();
+    if let Some(addresses @ [_, _, ..]) = addresses {
+        random.lock().shuffle(addresses);
+    }
+}
+
+/// Whether a response says something about the name, as opposed to reporting a failure.
+pub(super) fn is_usable(response: &Message) -> bool {
+    matches!(response.metadata.response_code, ResponseCode::NoError | ResponseCode::NXDomain)
+}
+
 /// Returns the largest UDP response that the client accepts, in bytes.
 pub(super) fn udp_limit(request: &Message) -> u16 {
     request
@@ -125,12 +150,11 @@ pub(super) fn encode_response(mut response: Message, limit: u16) -> Option<Vec<u
 
 /// Returns how long a response may be cached (its lowest TTL), in seconds, or `None` if it must not be cached.
 pub(super) fn cacheable_ttl(response: &Message) -> Option<u32> {
-    if !matches!(response.metadata.response_code, ResponseCode::NoError | ResponseCode::NXDomain) {
+    if !is_usable(response) {
         return None;
     }
-    let negative = response.metadata.response_code == ResponseCode::NXDomain || response.answers.is_empty();
     let negative_ttls = response.authorities.iter().filter_map(|record| match &record.data {
-        RData::SOA(soa) if negative => Some(record.ttl.min(soa.minimum)),
+        RData::SOA(soa) => Some(record.ttl.min(soa.minimum)),
         _ => None,
     });
     response.answers.iter().map(|record| record.ttl).chain(negative_ttls).min().filter(|seconds| *seconds > 0)

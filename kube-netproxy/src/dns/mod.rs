@@ -4,9 +4,10 @@
 //! holds; [`Dns`] watches a cluster to keep the records up to date, serves DNS on sockets that the caller
 //! opened, and forwards all other queries upstream.
 //!
-//! Upstream responses are cached for their TTL, including `NXDOMAIN`. An upstream that does not respond is tried last
+//! Upstream responses are cached for up to 30 s, including `NXDOMAIN`. An upstream that does not respond is tried last
 //! for a while. Stub domains have their own nameservers. A [ConfigMap](Dns::with_config_map) can configure all these
 //! servers, and [watched pods](Dns::with_pods_of) get their search path resolved server-side ([`AutopathMode`]).
+//! [Another ConfigMap](Dns::with_custom_config_map) takes CoreDNS's `hosts`, `rewrite` and `forward` directives.
 //!
 //! DNSSEC and zone transfers are not supported.
 //!
@@ -28,6 +29,7 @@ mod autopath;
 mod cache;
 mod config;
 mod config_map;
+mod custom;
 mod driver;
 mod entry;
 mod forward;
@@ -35,6 +37,8 @@ mod listen;
 mod message;
 mod records;
 mod resolver;
+mod settings;
+mod snapshot;
 mod upstreams;
 mod watches;
 
@@ -45,4 +49,6 @@ pub use autopath::AutopathMode;
 pub use config::Config;
 pub use driver::Dns;
 pub use records::{Answer, Records};
+#[doc(hidden)]
+pub use snapshot::serve_snapshot;
 pub use upstreams::Upstreams;

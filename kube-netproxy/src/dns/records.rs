@@ -9,13 +9,15 @@ use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 
 use super::Config;
-use super::entry::{ServiceDnsEntry, ServiceDnsTarget, SrvPort};
+use super::entry::{PtrTarget, ServiceDnsEntry, ServiceDnsTarget, SrvPort};
 use crate::Result;
 use crate::compile::key;
 use crate::service_watcher::ServiceSink;
 
 /// Version of the Kubernetes DNS specification, served as the `dns-version` TXT record.
 const SPEC_VERSION: &str = "1.1.0";
+/// The Service whose addresses are those of the cluster domain's nameserver.
+const DNS_SERVICE: &str = "kube-system/kube-dns";
 /// Maximum length of a CNAME chain of `ExternalName` Services.
 const MAX_CNAME_CHAIN: usize = 8;
 
@@ -49,13 +51,13 @@ pub enum Answer {
 pub struct Records {
     pub(super) domain: Name,
     ttl: u32,
-    serial: u32,
+    pub(super) serial: u32,
     services: HashMap<String, Service>,
     slices: HashMap<String, BTreeMap<String, EndpointSlice>>,
     slice_owners: HashMap<String, String>,
-    entries: HashMap<String, ServiceDnsEntry>,
+    pub(super) entries: HashMap<String, ServiceDnsEntry>,
     namespaces: HashMap<String, usize>,
-    reverse: HashMap<IpAddr, BTreeSet<String>>,
+    reverse: HashMap<IpAddr, BTreeSet<PtrTarget>>,
 }
 
 impl Records {
@@ -119,10 +121,14 @@ impl Records {
         self.refresh(&owner);
     }
 
-    /// Rebuilds a Service's DNS data and PTR records, and bumps the SOA serial if they changed.
     fn refresh(&mut self, name: &str) {
         let slices = self.slices.get(name).into_iter().flat_map(BTreeMap::values);
         let entry = self.services.get(name).and_then(|service| ServiceDnsEntry::new(service, slices));
+        self.set_entry(name, entry);
+    }
+
+    /// Replaces a Service's DNS data and PTR records, and bumps the SOA serial if they changed.
+    pub(super) fn set_entry(&mut self, name: &str, entry: Option<ServiceDnsEntry>) {
         let old = match &entry {
             Some(entry) => self.entries.insert(name.to_owned(), entry.clone()),
             None => self.entries.remove(name),
@@ -132,7 +138,7 @@ impl Records {
         }
         self.serial = self.serial.wrapping_add(1);
         let (namespace, service) = name.split_once('/').unwrap_or_default();
-        for (address, name) in old.iter().flat_map(|old| ptr_entries(old, namespace, service)) {
+        for (address, name) in old.iter().flat_map(|old| old.ptr_targets(namespace, service)) {
             if let Some(names) = self.reverse.get_mut(&address) {
                 names.remove(&name);
                 if names.is_empty() {
@@ -140,7 +146,7 @@ impl Records {
                 }
             }
         }
-        for (address, name) in entry.iter().flat_map(|entry| ptr_entries(entry, namespace, service)) {
+        for (address, name) in entry.iter().flat_map(|entry| entry.ptr_targets(namespace, service)) {
             self.reverse.entry(address).or_default().insert(name);
         }
         let count = self.namespaces.entry(namespace.to_owned()).or_default();
@@ -189,7 +195,11 @@ impl Records {
         let labels: Vec<&str> = labels.iter().map(String::as_str).collect();
         match labels.as_slice() {
             [] => self.lookup_apex(name, kind),
-            ["svc" | "pod"] | [_, "pod"] => no_data(),
+            ["svc" | "pod" | "dns"] | [_, "pod"] => no_data(),
+            ["ns", "dns"] => {
+                let addresses = self.entries.get(DNS_SERVICE).map(ServiceDnsEntry::addresses);
+                self.address_records(name, &addresses.unwrap_or_default(), kind)
+            }
             ["dns-version"] if kind == RecordType::TXT => {
                 answer_with(vec![self.record(name, RData::TXT(TXT::new(vec![SPEC_VERSION.into()])))])
             }
@@ -342,8 +352,10 @@ impl Records {
         if kind != RecordType::PTR {
             return no_data();
         }
+        let has_stable_name = names.iter().any(|target| !target.is_fallback);
+        let names = names.iter().filter(|target| target.is_fallback != has_stable_name);
         let full =
-            names.iter().filter_map(|name| Name::from_ascii(name).ok()?.append_domain(&self.domain).ok());
+            names.filter_map(|target| Name::from_ascii(&target.name).ok()?.append_domain(&self.domain).ok());
         answer_with(full.map(|target| self.record(name, RData::PTR(PTR(target)))).collect())
     }
 
@@ -370,29 +382,10 @@ fn no_data() -> Answer {
     answer_with(vec![])
 }
 
-fn address_rdata(address: IpAddr) -> RData {
+pub(super) fn address_rdata(address: IpAddr) -> RData {
     match address {
         IpAddr::V4(address) => RData::A(A(address)),
         IpAddr::V6(address) => RData::AAAA(AAAA(address)),
-    }
-}
-
-/// Returns a Service's PTR entries: each address with its name, relative to the cluster domain.
-fn ptr_entries(entry: &ServiceDnsEntry, namespace: &str, service: &str) -> Vec<(IpAddr, String)> {
-    match &entry.kind {
-        ServiceDnsTarget::ClusterIps(addresses) => {
-            addresses.iter().map(|address| (*address, format!("{service}.{namespace}.svc"))).collect()
-        }
-        ServiceDnsTarget::Headless => {
-            let hosts = entry.hosts.iter();
-            hosts
-                .flat_map(|(host, addresses)| {
-                    let name = format!("{host}.{service}.{namespace}.svc");
-                    addresses.iter().map(move |address| (*address, name.clone()))
-                })
-                .collect()
-        }
-        ServiceDnsTarget::ExternalName(_) => vec![],
     }
 }
 

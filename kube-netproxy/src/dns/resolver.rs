@@ -1,30 +1,38 @@
-//! Resolves DNS queries from the cluster's records or through the forwarder.
+//! Resolves DNS queries from the custom rules, from the cluster's records or through the forwarder.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::rdata::CNAME;
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use ipnet::IpNet;
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::autopath::{self, SearchPathResult};
-use super::forward::DnsForwarder;
-use super::message::{authoritative_response, empty_response};
-use super::{Answer, AutopathMode, Records};
+use super::config_map::ConfigMapData;
+use super::custom::{HostsAnswer, ServerBlock};
+use super::forward::{DnsForwarder, UpstreamQuery};
+use super::message::{authoritative_response, empty_response, is_usable, relay, shuffle_addresses};
+use super::{Answer, AutopathMode, Config, Records};
+
+/// The maximum number of aliases that are followed out of the cluster. A `rewrite` can lead back into it.
+const MAX_ALIAS_DEPTH: u8 = 4;
 
 /// The query resolver, shared by the UDP and TCP listeners.
 #[derive(Debug)]
 pub(super) struct DnsResolver {
     pub(super) records: RwLock<Records>,
     pub(super) synced: AtomicBool,
+    /// Notified when the records or the forwarder have changed.
+    pub(super) changed: Notify,
     pub(super) random: Mutex<fastrand::Rng>,
-    pub(super) clients: Vec<IpNet>,
+    clients: Vec<IpNet>,
     pub(super) extra_clients: Option<watch::Receiver<Vec<IpAddr>>>,
     /// Maps a pod IP to its namespace, for pods that use the default search path.
     pub(super) pod_namespaces: RwLock<HashMap<IpAddr, String>>,
@@ -40,71 +48,149 @@ pub(super) enum QueryResolution {
     Pending(BoxFuture<'static, Message>),
 }
 
+impl QueryResolution {
+    fn map(self, edit: impl FnOnce(Message) -> Message + Send + 'static) -> Self {
+        match self {
+            Self::Ready(response) => Self::Ready(edit(response)),
+            Self::Pending(response) => Self::Pending(response.map(edit).boxed()),
+        }
+    }
+}
+
 impl DnsResolver {
-    /// Whether the client is allowed to query this server.
-    fn is_allowed(&self, client: IpAddr) -> bool {
+    pub(super) fn new(
+        config: &Config,
+        custom: ConfigMapData,
+        mut random: fastrand::Rng,
+    ) -> crate::Result<Self> {
+        Ok(Self {
+            records: RwLock::new(Records::new(config)?),
+            synced: AtomicBool::new(false),
+            changed: Notify::new(),
+            random: Mutex::new(random.fork()),
+            clients: config.clients.clone(),
+            extra_clients: None,
+            pod_namespaces: RwLock::default(),
+            forwarder: RwLock::new(Arc::new(DnsForwarder::new(config.clone(), custom, random)?.0)),
+        })
+    }
+
+    pub(super) fn resolve(&self, client: IpAddr, request: Message, query: Query) -> QueryResolution {
         let client = client.to_canonical();
+        if !self.is_allowed(client) {
+            return QueryResolution::Ready(empty_response(&request, ResponseCode::Refused));
+        }
+        let forwarder = self.forwarder.read().clone();
+        Lookup { resolver: self, forwarder: &forwarder, client, request, alias_depth: 0 }.resolve(query)
+    }
+
+    fn is_allowed(&self, client: IpAddr) -> bool {
         let is_extra_client =
             || self.extra_clients.as_ref().is_some_and(|more| more.borrow().contains(&client));
         self.clients.is_empty() || self.clients.iter().any(|net| net.contains(&client)) || is_extra_client()
     }
+}
 
-    /// Resolves a query from the cluster's records, forwarding names outside the cluster.
-    pub(super) fn resolve(&self, client: IpAddr, request: Message, query: Query) -> QueryResolution {
-        if !self.is_allowed(client) {
-            return QueryResolution::Ready(empty_response(&request, ResponseCode::Refused));
-        }
-        let records = self.records.read();
-        let (answers, additionals) = match records.lookup(&query.name, query.query_type) {
-            Answer::Foreign => return self.forward(request, vec![], query),
-            _ if !self.synced.load(Ordering::Relaxed) => {
-                return QueryResolution::Ready(empty_response(&request, ResponseCode::ServFail));
-            }
-            Answer::NoName => return self.resolve_missing_name(&records, client, request, query),
-            Answer::Records { answers, additionals } => (self.shuffled(answers), additionals),
-            Answer::Alias { answers, .. } if query.query_type == RecordType::CNAME => (answers, vec![]),
-            Answer::Alias { answers, target } => {
-                return self.forward(request, answers, Query::query(target, query.query_type));
-            }
+/// The resolution of one request.
+struct Lookup<'a> {
+    resolver: &'a DnsResolver,
+    forwarder: &'a Arc<DnsForwarder>,
+    client: IpAddr,
+    request: Message,
+    alias_depth: u8,
+}
+
+impl Lookup<'_> {
+    fn resolve(self, query: Query) -> QueryResolution {
+        let forwarder = self.forwarder;
+        let block = forwarder.custom.block(&query.name);
+        let Some(target) = block.rewrite(&query.name) else {
+            return match block.is_below_cluster_domain {
+                true => self.resolve_external(block, query),
+                false => self.resolve_rewritten(block, query),
+            };
         };
-        let mut response = authoritative_response(&request, ResponseCode::NoError, answers, || records.soa());
+        self.resolve_rewritten(block, Query::query(target.clone(), query.query_type)).map(
+            move |mut response| {
+                let renamed = response.answers.iter_mut().filter(|record| record.name == target);
+                renamed.for_each(|record| record.name = query.name.clone());
+                response
+            },
+        )
+    }
+
+    /// Resolves a name to which the block's `rewrite` rules have been applied.
+    fn resolve_rewritten(self, block: &ServerBlock, query: Query) -> QueryResolution {
+        if let Some(HostsAnswer::Records(answers)) = block.lookup_hosts(&query) {
+            return self.hosts_response(answers);
+        }
+        let answer = self.resolver.records.read().lookup(&query.name, query.query_type);
+        let (answers, additionals) = match answer {
+            Answer::Foreign => return self.resolve_external(block, query),
+            _ if !self.resolver.synced.load(Ordering::Relaxed) => return self.server_failure(),
+            Answer::NoName => return self.resolve_missing_name(query),
+            Answer::Records { answers, additionals } => (answers, additionals),
+            Answer::Alias { answers, target }
+                if query.query_type != RecordType::CNAME && self.alias_depth < MAX_ALIAS_DEPTH =>
+            {
+                return self.follow_alias(answers, Query::query(target, query.query_type));
+            }
+            Answer::Alias { answers, .. } => (answers, vec![]),
+        };
+        let mut response = self.cluster_response(ResponseCode::NoError, answers);
         response.insert_additionals(additionals);
         QueryResolution::Ready(response)
     }
 
+    /// Resolves a name that the cluster's records do not cover.
+    fn resolve_external(self, block: &ServerBlock, query: Query) -> QueryResolution {
+        let rule = block.forward_rule(&query.name).cloned();
+        match block.lookup_hosts(&query) {
+            Some(HostsAnswer::Records(answers)) => return self.hosts_response(answers),
+            None if rule.is_some() || block.is_default() => {}
+            _ => return self.server_failure(),
+        }
+        let dnssec_ok = self.request.edns.as_ref().is_some_and(|edns| edns.flags().dnssec_ok);
+        let (query, request) = (UpstreamQuery { query, dnssec_ok, rule }, self.request);
+        if let Some(response) = self.forwarder.cached(&query) {
+            return QueryResolution::Ready(relay(&request, response));
+        }
+        let forwarder = self.forwarder.clone();
+        QueryResolution::Pending(Box::pin(async move {
+            let response = forwarder.resolve(&query).await;
+            relay(&request, response.unwrap_or_else(|code| empty_response(&request, code)))
+        }))
+    }
+
+    /// Resolves the target of an `ExternalName` Service. If that fails, the response still has the aliases.
+    fn follow_alias(self, aliases: Vec<Record>, target: Query) -> QueryResolution {
+        Self { alias_depth: self.alias_depth + 1, ..self }.resolve(target).map(|mut response| {
+            if !is_usable(&response) {
+                response.metadata.response_code = ResponseCode::NoError;
+            }
+            prepend(aliases, response)
+        })
+    }
+
     /// Responds with `NXDOMAIN`, unless the name is the first step of a pod's search path and autopath finds
     /// the target.
-    fn resolve_missing_name(
-        &self,
-        records: &Records,
-        client: IpAddr,
-        request: Message,
-        query: Query,
-    ) -> QueryResolution {
-        let nxdomain = authoritative_response(&request, ResponseCode::NXDomain, vec![], || records.soa());
-        let (forwarder, pod_namespaces, kind) =
-            (self.forwarder.read().clone(), self.pod_namespaces.read(), query.query_type);
-        let namespace = pod_namespaces
-            .get(&client.to_canonical())
-            .filter(|_| kind.is_ip_addr() && forwarder.shortcuts != AutopathMode::None);
-        match namespace.and_then(|namespace| autopath::search_cluster(records, namespace, &query.name)) {
-            Some(SearchPathResult::Cluster(name)) => {
-                let Answer::Records { answers, .. } = records.lookup(&name, kind) else {
-                    return QueryResolution::Ready(nxdomain);
-                };
-                let answers = [autopath_cname(query.name, name), self.shuffled(answers)].concat();
-                QueryResolution::Ready(authoritative_response(
-                    &request,
-                    ResponseCode::NoError,
-                    answers,
-                    || records.soa(),
-                ))
+    fn resolve_missing_name(self, query: Query) -> QueryResolution {
+        let (nxdomain, kind) = (self.cluster_response(ResponseCode::NXDomain, vec![]), query.query_type);
+        match self.search_cluster(&query) {
+            Some(SearchPathResult::Cluster(name)) if !self.forwarder.is_customized(&name, kind) => {
+                let answer = self.resolver.records.read().lookup(&name, kind);
+                let Answer::Records { answers, .. } = answer else { return QueryResolution::Ready(nxdomain) };
+                let answers = [autopath_cname(query.name, name), answers].concat();
+                QueryResolution::Ready(self.cluster_response(ResponseCode::NoError, answers))
             }
-            Some(SearchPathResult::External(relative_name)) if forwarder.shortcuts == AutopathMode::All => {
+            Some(SearchPathResult::External(relative_name))
+                if self.forwarder.config.shortcuts == AutopathMode::All =>
+            {
+                let (forwarder, request) = (self.forwarder.clone(), self.request);
                 QueryResolution::Pending(Box::pin(async move {
                     let found = autopath::search_upstream(&forwarder, &relative_name, kind).await;
                     found.map_or(nxdomain, |(name, found)| {
-                        relay(&request, autopath_cname(query.name, name), found)
+                        prepend(autopath_cname(query.name, name), relay(&request, found))
                     })
                 }))
             }
@@ -112,28 +198,29 @@ impl DnsResolver {
         }
     }
 
-    /// Forwards a query upstream, and puts the `prefix` records before the upstream's answers.
-    fn forward(&self, request: Message, prefix: Vec<Record>, query: Query) -> QueryResolution {
-        let forwarder = self.forwarder.read().clone();
-        let dnssec_ok = request.edns.as_ref().is_some_and(|edns| edns.flags().dnssec_ok);
-        if let Some(response) = forwarder.cached(&query, dnssec_ok) {
-            return QueryResolution::Ready(relay(&request, prefix, response));
-        }
-        QueryResolution::Pending(Box::pin(async move {
-            // If the upstream query fails, still return the local CNAME records, if there are any.
-            let failed =
-                |code| empty_response(&request, if prefix.is_empty() { code } else { ResponseCode::NoError });
-            let response = forwarder.resolve(&query, dnssec_ok).await.unwrap_or_else(failed);
-            relay(&request, prefix, response)
-        }))
+    fn search_cluster(&self, query: &Query) -> Option<SearchPathResult> {
+        let is_enabled =
+            query.query_type.is_ip_addr() && self.forwarder.config.shortcuts != AutopathMode::None;
+        let pod_namespaces = self.resolver.pod_namespaces.read();
+        let namespace = pod_namespaces.get(&self.client).filter(|_| is_enabled)?;
+        autopath::search_cluster(&self.resolver.records.read(), namespace, &query.name)
     }
 
-    /// Shuffles address records to spread the load, since clients use the first address.
-    fn shuffled(&self, mut answers: Vec<Record>) -> Vec<Record> {
-        if answers.len() > 1 && answers.iter().all(|record| record.record_type().is_ip_addr()) {
-            self.random.lock().shuffle(&mut answers);
-        }
-        answers
+    fn cluster_response(&self, code: ResponseCode, mut answers: Vec<Record>) -> Message {
+        shuffle_addresses(&mut answers, &self.resolver.random);
+        authoritative_response(&self.request, code, answers, || self.resolver.records.read().soa())
+    }
+
+    fn hosts_response(&self, mut answers: Vec<Record>) -> QueryResolution {
+        shuffle_addresses(&mut answers, &self.resolver.random);
+        let mut response = empty_response(&self.request, ResponseCode::NoError);
+        response.metadata.authoritative = true;
+        response.insert_answers(answers);
+        QueryResolution::Ready(response)
+    }
+
+    fn server_failure(&self) -> QueryResolution {
+        QueryResolution::Ready(empty_response(&self.request, ResponseCode::ServFail))
     }
 }
 
@@ -142,13 +229,8 @@ fn autopath_cname(queried: Name, target: Name) -> Vec<Record> {
     vec![Record::from_rdata(queried, 5, RData::CNAME(CNAME(target)))]
 }
 
-/// Turns an upstream's response into a response to `request`.
-fn relay(request: &Message, prefix: Vec<Record>, response: Message) -> Message {
-    let mut relayed = empty_response(request, response.metadata.response_code);
-    relayed.metadata.recursion_available = true;
-    relayed.metadata.truncation = response.metadata.truncation;
-    relayed.insert_answers(prefix.into_iter().chain(response.answers).collect());
-    relayed.insert_authorities(response.authorities);
-    relayed.insert_additionals(response.additionals);
-    relayed
+fn prepend(mut aliases: Vec<Record>, mut response: Message) -> Message {
+    aliases.append(&mut response.answers);
+    response.answers = aliases;
+    response
 }

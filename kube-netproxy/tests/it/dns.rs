@@ -1,5 +1,7 @@
 //! Tests of cluster DNS over real sockets on the loopback interface.
 
+mod custom;
+mod snapshot;
 mod watches;
 
 use std::net::SocketAddr;
@@ -27,6 +29,10 @@ struct DnsFixture {
 }
 
 async fn start(config: Config) -> DnsFixture {
+    start_with(config, |dns| dns.with_config_map("kube-system", "kube-dns")).await
+}
+
+async fn start_with(config: Config, configure: impl FnOnce(Dns) -> Dns) -> DnsFixture {
     let web = service(json!({"clusterIP": "10.96.0.10", "ports": [{"name": "http", "port": 80}]}));
     let out = named_service("out", json!({"type": "ExternalName", "externalName": "example.test"}));
     let many = named_service("many", json!({"clusterIP": "None"}));
@@ -40,7 +46,7 @@ async fn start(config: Config) -> DnsFixture {
         (UdpSocket::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
     let addresses = (udp.local_addr().unwrap(), tcp.local_addr().unwrap());
     let dns = Dns::with_random(cluster.client(), config, fastrand::Rng::with_seed(7)).unwrap();
-    let dns = dns.with_pods_of("here").with_config_map("kube-system", "kube-dns");
+    let dns = configure(dns.with_pods_of("here"));
     let (mut ready, shutdown) = (dns.ready(), CancellationToken::new());
     tokio::spawn(dns.run(udp, tcp, shutdown.clone()));
     ready.wait_for(|ready| *ready).await.unwrap();

@@ -54,6 +54,7 @@ pub(crate) async fn clean_locked(machine: &MachineConfig) -> Result<(), Failure>
     if !host_setup::is_network_admin() || rootless::is_inside() {
         return Ok(());
     }
+    super::dns::stop_standby().await?;
     unmount_pod_mounts(&dir)?;
     super::storage::local(machine).detach_all().await?;
     host_setup::clean(machine).await?;

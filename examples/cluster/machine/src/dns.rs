@@ -1,15 +1,21 @@
 //! The cluster DNS server that runs on this node.
 
-use std::net::{IpAddr, Ipv4Addr};
+mod handover;
+mod sockets;
+pub(crate) mod standby;
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use ipnet::{IpNet, Ipv4Net};
 use kube_cluster_compose::{ClusterDnsServer, DNS_ADDRESS_INDEX, Failure, Node, nth_address};
-use kube_cluster_programs::host;
 use kube_cluster_programs::progress::Progress;
+use kube_cluster_programs::{host, reach};
 use kube_netproxy::dns::{Config, Upstreams};
 use tokio::sync::watch;
 
-use crate::{BuiltinComponent, MachineConfig};
+use crate::{BuiltinComponent, MachineConfig, host_setup};
+use handover::Handover;
+pub(crate) use handover::stop_standby;
 
 /// The DNS server's port on the node. Port 53 may be in use by another process.
 pub(crate) const PORT: u16 = 10053;
@@ -36,28 +42,52 @@ pub(crate) async fn add(
     other_nodes: watch::Receiver<Vec<IpAddr>>,
     progress: &Progress,
 ) -> Result<Node, Failure> {
-    if !machine.cluster.has(BuiltinComponent::Dns) {
-        return Ok(node);
-    }
-    if let Some(reason) = unavailable_reason(machine) {
+    reach::proxy::bypass_domain(&machine.cluster.cluster_domain);
+    let (is_enabled, reason) = (machine.cluster.has(BuiltinComponent::Dns), unavailable_reason(machine));
+    if let Some(reason) = reason.filter(|_| is_enabled) {
         progress.say(&format!("  {reason}: pods get no cluster DNS (see --node-ip)"));
+    }
+    if !is_enabled || reason.is_some() {
+        stop_standby().await?;
         return Ok(node);
     }
     let service_ip = address(machine).ok_or("the Service CIDR is too small for cluster DNS")?;
     // Answer only cluster clients, so that the node is not an open resolver for the whole network.
     let clients = [machine.cluster_cidrs(), vec![machine.node_ip().into(), LOOPBACK]].concat();
-    let dns =
-        ClusterDnsServer::bind((machine.node_ip(), PORT).into(), Config { clients, ..Config::default() })
-            .await?;
-    let upstreams = host::follow(|| Some(host_upstreams()));
+    let config =
+        Config { clients, cluster_domain: machine.cluster.cluster_domain.clone(), ..Config::default() };
+    let (dns, upstreams) =
+        (bind(machine, config).await?, host::follow(move || Some(host_upstreams(service_ip))));
     Ok(node.dns(
         dns.service_ip(service_ip)
             .configure(|server| server.with_clients(other_nodes).with_upstreams(upstreams)),
     ))
 }
 
-fn host_upstreams() -> Upstreams {
-    Upstreams::from_resolv_conf(&String::from_utf8_lossy(
-        &std::fs::read("/etc/resolv.conf").unwrap_or_default(),
-    ))
+/// Opens the server's sockets. Where pods outlive this process, a standby shares them.
+async fn bind(machine: &MachineConfig, config: Config) -> Result<ClusterDnsServer, Failure> {
+    let address = SocketAddr::new(machine.node_ip(), PORT);
+    let handover = match host_setup::runs_pods(machine) && standby::is_available() {
+        true => Handover::open(address)
+            .await
+            .inspect_err(|error| tracing::warn!(%error, "cluster DNS has no standby"))
+            .ok(),
+        false => stop_standby().await.map(|()| None)?,
+    };
+    let Some(handover) = handover else { return Ok(ClusterDnsServer::bind(address, config).await?) };
+    let ((udp, tcp), (sender, snapshots)) = (handover.sockets.register()?, watch::channel(Vec::new()));
+    let has_predecessor = handover.predecessor.is_some();
+    tokio::spawn(handover.run(snapshots, machine.data_dir.clone()));
+    Ok(ClusterDnsServer::from_sockets(udp, tcp, config)?.configure(move |server| {
+        let server = server.with_snapshots(sender);
+        if has_predecessor { server.with_deferred_start() } else { server }
+    }))
+}
+
+/// Reads the host's nameservers. A host may list cluster DNS among them, to which queries would loop.
+fn host_upstreams(service_ip: IpAddr) -> Upstreams {
+    let text = std::fs::read("/etc/resolv.conf").unwrap_or_default();
+    let mut upstreams = Upstreams::from_resolv_conf(&String::from_utf8_lossy(&text));
+    upstreams.servers.retain(|server| server.ip() != service_ip);
+    upstreams
 }

@@ -20,6 +20,7 @@ use crate::{BuiltinComponent, MachineConfig, health_endpoint};
 
 /// The conventional health and metrics port of ingress controllers.
 const METRICS_PORT: u16 = 10254;
+const MAX_CONNECTIONS: usize = 65_536;
 /// The local ports to which a node forwards traffic for Gateway addresses.
 const GATEWAY_PORTS: RangeInclusive<u16> = 10400..=10911;
 
@@ -72,8 +73,18 @@ fn with_common_config(
     ingress.config.cluster_networks = [machine.cluster_cidrs(), machine.service_cidrs()].concat();
     ingress.config.gateway_endpoint = Some(machine.node_ip()).filter(is_endpoint);
     ingress.config.gateway_ports = Some(GATEWAY_PORTS);
+    ingress.config.cluster_domain.clone_from(&machine.cluster.cluster_domain);
+    ingress.config.trusted_proxies.clone_from(&machine.cluster.ingress_trusted_proxies);
+    ingress.config.connections = max_connections();
     ingress.threads = Some(PerCoreRuntimes::start("ingress")?);
     Ok(ingress)
+}
+
+/// A client needs up to two file descriptors, and a third of them is left for the rest of this process.
+fn max_connections() -> usize {
+    let open_files =
+        rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(u64::MAX);
+    usize::try_from(open_files / 3).unwrap_or(usize::MAX).min(MAX_CONNECTIONS)
 }
 
 fn with_control_plane_config(

@@ -86,4 +86,5 @@ pub mod parse {
     pub use crate::maintenance::quota::parse as store_quota;
     pub use crate::maintenance::s3::url as s3_url;
     pub use crate::node_name::parse as node_name;
+    pub use crate::settings::domain::parse as cluster_domain;
 }

@@ -23,7 +23,7 @@ pub fn main<F: Future<Output = Result<(), Failure>>>(run: impl FnOnce(Cancellati
     if let Some(exit) = cni_plugin::maybe_run().or_else(|| binaries::started_as().map(|program| program())) {
         return exit;
     }
-    if let Some(exit) = rootless::maybe_run() {
+    if let Some(exit) = crate::dns::standby::maybe_run().or_else(rootless::maybe_run) {
         return exit;
     }
     role_logs::keep();

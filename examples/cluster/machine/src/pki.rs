@@ -36,15 +36,9 @@ pub(super) fn signer(pki: &Pki) -> Result<Option<Authority>, Failure> {
 
 /// Loads or issues the API server's serving certificate.
 pub(super) fn api_server(machine: &MachineConfig, pki: &Pki) -> Result<Identity, Failure> {
-    let host = machine.node_name();
-    let names = [
-        "kubernetes",
-        "kubernetes.default",
-        "kubernetes.default.svc",
-        "kubernetes.default.svc.cluster.local",
-        "localhost",
-        &host,
-    ];
+    let (host, service_name) = (machine.node_name(), machine.cluster.api_server_name());
+    let names =
+        ["kubernetes", "kubernetes.default", "kubernetes.default.svc", &service_name, "localhost", &host];
     let service_ip = nth_address(machine.ranges.services, 1).ok_or("the Service CIDR has no addresses")?;
     let ips = [
         vec![machine.advertise_address()],

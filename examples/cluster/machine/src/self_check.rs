@@ -13,7 +13,6 @@ use tokio::io::AsyncReadExt;
 
 use crate::{MachineConfig, Runtime, demo_app, dns, pki, summary};
 
-const URL: &str = "http://demo.default.svc.cluster.local/";
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Deploys and queries the demo app. A failure is only reported, so that the cluster stays up for debugging.
@@ -43,7 +42,10 @@ async fn check(machine: &MachineConfig, admin: &Client, progress: &mut Progress)
         demo_app::poll_all_replicas(admin, &address, || progress.ready("demo", "first answer")).await?;
     progress.ready("demo", &format!("answers through http://{address}/ from {}", summary::list(&pods)));
     let Some(pod) = pods.first().filter(|_| machine.kubelet_port() > 0) else { return Ok(()) };
-    let url = if dns::address(machine).is_some() { URL.to_owned() } else { format!("http://{address}/") };
+    let url = match dns::address(machine) {
+        Some(_) => format!("http://demo.default.svc.{}/", machine.cluster.cluster_domain),
+        None => format!("http://{address}/"),
+    };
     let result = tokio::time::timeout(TIMEOUT, request_from_pod(machine, pod, &url)).await;
     result
         .unwrap_or_else(|_| Err("timed out".into()))

@@ -62,3 +62,12 @@ fn proxy_variable_is_chosen_by_scheme_and_named_in_errors() {
     assert!(proxies.for_https("localhost", 443).unwrap().is_none());
     assert!(Proxies::default().for_https("a", 443).unwrap().is_none());
 }
+
+#[test]
+fn services_of_custom_cluster_domain_bypass_proxy() {
+    let proxies =
+        Proxies::from_variables(|name| (name == "HTTPS_PROXY").then(|| "http://proxy:1".to_owned()));
+    proxies.set_cluster_domain("k8s.example");
+    let is_proxied = |host| proxies.for_https(host, 443).unwrap().is_some();
+    assert_eq!(["web.shop.svc.k8s.example", "www.k8s.example"].map(is_proxied), [false, true]);
+}

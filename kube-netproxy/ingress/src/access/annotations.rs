@@ -8,11 +8,12 @@ use crate::tuning::ANNOTATIONS as TUNING;
 pub(crate) const NGINX_PREFIX: &str = "nginx.ingress.kubernetes.io/";
 
 /// The ingress-nginx annotations that an [`IngressAccessRules`](super::IngressAccessRules) implements.
-const SUPPORTED_ACCESS: [&str; 13] = [
+const SUPPORTED_ACCESS: [&str; 14] = [
     "auth-url",
     "auth-method",
     "auth-signin",
     "auth-signin-redirect-param",
+    "auth-request-redirect",
     "auth-response-headers",
     "auth-type",
     "auth-secret",

@@ -9,6 +9,7 @@ use k8s_openapi::api::networking::v1::Ingress;
 
 use super::auth_server::ExternalAuthServer;
 use super::read::{IngressReferenceLookups, invalid_annotation, nginx_annotation};
+use crate::Backend;
 use crate::client_info::ClientConnectionState;
 use crate::forward::{ProxyResponse, text_response};
 use crate::headers::{convert_http_version, set_forwarding_headers, strip_hop_by_hop};
@@ -25,6 +26,8 @@ pub(crate) struct ExternalAuth {
     server: ExternalAuthServer,
     method: Method,
     sign_in: Option<NginxTemplate>,
+    /// The value of `X-Auth-Request-Redirect`.
+    request_redirect: NginxTemplate,
     /// The headers that are copied from a successful auth response to the backend request
     /// (`auth-response-headers`).
     headers: Vec<HeaderName>,
@@ -37,7 +40,7 @@ impl ExternalAuth {
         problems: &mut Vec<WarningEvent>,
     ) -> Result<Option<Self>, WarningEvent> {
         let Some(url) = nginx_annotation(ingress, "auth-url") else {
-            let orphaned = ["auth-signin", "auth-response-headers"]
+            let orphaned = ["auth-signin", "auth-response-headers", "auth-request-redirect"]
                 .into_iter()
                 .find(|name| nginx_annotation(ingress, name).is_some());
             return orphaned.map_or(Ok(None), |name| Err(invalid_annotation(name, "needs auth-url")));
@@ -48,8 +51,11 @@ impl ExternalAuth {
         let headers =
             nginx_annotation(ingress, "auth-response-headers").unwrap_or_default().split(',').map(str::trim);
         let headers: Result<_, _> = headers.filter(|name| !name.is_empty()).map(str::parse).collect();
+        let request_redirect = nginx_annotation(ingress, "auth-request-redirect").unwrap_or("$request_uri");
         Ok(Some(Self {
             url,
+            request_redirect: NginxTemplate::parse(request_redirect, ingress)
+                .map_err(|why| invalid_annotation("auth-request-redirect", why))?,
             server: ExternalAuthServer::new(&example, ingress, lookups, problems),
             method: method.map_err(|error| invalid_annotation("auth-method", error))?,
             sign_in: parse_sign_in_url(ingress)
@@ -82,14 +88,13 @@ impl ExternalAuth {
         &self,
         visitor: &ClientConnectionState,
         named: &HeaderValue,
+        backend: &Backend,
         request: &mut Request<Incoming>,
     ) -> Result<HeaderMap, Box<ProxyResponse>> {
         self.strip_reserved_headers(request.headers_mut());
-        let (uri, original) = (request.uri().clone(), (request.method().clone(), request.headers().clone()));
-        let variables = TemplateVariables::from_request(visitor, named, &uri);
+        let variables = TemplateVariables::new(&visitor.origin, named, request, backend);
         let auth_response =
-            tokio::time::timeout(AUTH_TIMEOUT, self.send_subrequest(visitor, named, &variables, original))
-                .await;
+            tokio::time::timeout(AUTH_TIMEOUT, self.send_subrequest(visitor, named, &variables)).await;
         let failed = || text_response(StatusCode::INTERNAL_SERVER_ERROR, "external authentication failed");
         let (auth_response, _) = auth_response.ok().flatten().ok_or_else(failed)?.into_parts();
         let select_headers = |names: &[HeaderName]| -> HeaderMap {
@@ -119,17 +124,17 @@ impl ExternalAuth {
         visitor: &ClientConnectionState,
         host_header: &HeaderValue,
         variables: &TemplateVariables<'_>,
-        (method, headers): (Method, HeaderMap),
     ) -> Option<Response<Incoming>> {
         let url: Uri = self.url.expand(variables).parse().ok()?;
         let (mut head, ()) = Request::new(()).into_parts();
-        (head.method, head.uri, head.headers) = (self.method.clone(), url.clone(), headers);
+        (head.method, head.uri, head.headers) = (self.method.clone(), url.clone(), variables.headers.clone());
         set_forwarding_headers(&mut head.headers, visitor, host_header);
         [CONTENT_LENGTH, EXPECT].iter().for_each(|name| _ = head.headers.remove(name));
         head.headers.insert(HOST, url.authority()?.as_str().parse().ok()?);
         head.headers.insert("x-original-url", variables.url().parse().ok()?);
-        head.headers.insert("x-original-method", method.as_str().parse().ok()?);
-        head.headers.insert("x-auth-request-redirect", variables.request_uri.parse().ok()?);
+        head.headers.insert("x-original-method", variables.method.as_str().parse().ok()?);
+        head.headers.insert("x-original-uri", variables.request_uri().parse().ok()?);
+        head.headers.insert("x-auth-request-redirect", self.request_redirect.expand(variables).parse().ok()?);
         let backend = self.server.backend(&url).await?;
         convert_http_version(&mut head, backend.http2)?;
         let mut auth_response =
@@ -142,23 +147,20 @@ impl ExternalAuth {
 /// Parses `auth-url`, and returns the template with a sample expansion. Rejects a URL whose host a client
 /// could choose, since the client could then authenticate against its own server.
 fn parse_auth_url(text: &str, ingress: &Ingress) -> Result<(NginxTemplate, Uri), String> {
-    let url = NginxTemplate::parse(text)?;
-    let example = |host: &str, request_uri| {
-        let variables = TemplateVariables { scheme: "http", http_host: host, request_uri, captures: &[] };
-        url.expand(&variables)
+    let url = NginxTemplate::parse(text, ingress)?;
+    let example = |host: &str, other: &str| {
+        url.sample(host, other)
             .parse::<Uri>()
             .ok()
             .filter(|url| matches!(url.scheme_str(), Some("http" | "https")))
     };
-    let sample = example("a", "/a").ok_or("expected an http or https URL")?;
-    let varies = |host, request_uri| {
-        example(host, request_uri).is_none_or(|other| other.authority() != sample.authority())
-    };
+    let sample = example("a", "1").ok_or("expected an http or https URL")?;
+    let varies = |host, other| example(host, other).is_none_or(|url| url.authority() != sample.authority());
     let rules = ingress.spec.as_ref().and_then(|spec| spec.rules.as_deref()).unwrap_or_default();
     let is_exact = |host: &str| !host.is_empty() && !host.starts_with('*');
     let has_fixed_hosts =
         !rules.is_empty() && rules.iter().all(|rule| rule.host.as_deref().is_some_and(is_exact));
-    match varies("a:1", "/b") || (varies("b", "/a") && !has_fixed_hosts) {
+    match varies("a", "2") || (varies("b", "1") && !has_fixed_hosts) {
         true => {
             Err("the server's name may vary only by $host, and only if every rule has an exact host"
                 .to_owned())
@@ -175,13 +177,14 @@ fn parse_sign_in_url(ingress: &Ingress) -> Option<Result<NginxTemplate, String>>
     );
     Some(match url.split_once('?') {
         Some((_, query)) if query.split('&').any(|pair| pair.split('=').next() == Some(parameter)) => {
-            NginxTemplate::parse(url)
+            NginxTemplate::parse(url, ingress)
         }
         query => {
             let separator = if query.is_some() { '&' } else { '?' };
-            NginxTemplate::parse(&format!(
-                "{url}{separator}{parameter}=$scheme://$http_host$escaped_request_uri"
-            ))
+            NginxTemplate::parse(
+                &format!("{url}{separator}{parameter}=$scheme://$http_host$escaped_request_uri"),
+                ingress,
+            )
         }
     })
 }

@@ -4,6 +4,7 @@
 //! `annotations` classifies each annotation, `read` builds [`IngressAccessRules`] from an Ingress's
 //! annotations, and `rules` checks requests against them.
 
+pub(crate) mod acme;
 mod annotations;
 mod auth_server;
 mod external;

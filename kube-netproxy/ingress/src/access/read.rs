@@ -56,6 +56,7 @@ pub(crate) fn build_guard(
         problems.push(WarningEvent::new(cause.reason, format!("not served: {}", cause.message)));
         IngressAccessRules { deny_all: true, ..IngressAccessRules::default() }
     });
+    guard.namespace = ingress.namespace().unwrap_or_default();
     if keys_of_kind(AnnotationCategory::Redirect).is_some() {
         guard.https_only = vec![String::new()];
     } else if keys_of_kind(AnnotationCategory::RedirectWithTls).is_some() || redirects_by_default(ingress) {

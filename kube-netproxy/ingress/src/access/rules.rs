@@ -13,6 +13,8 @@ use crate::gateway::matching_host_keys;
 /// The access rules from an Ingress's annotations.
 #[derive(Debug, Default)]
 pub(crate) struct IngressAccessRules {
+    /// The namespace of the Ingress.
+    pub(crate) namespace: String,
     /// Whether all requests are denied, because an access annotation is unsupported or invalid (fail closed).
     pub(crate) deny_all: bool,
     /// Hosts for which HTTP is redirected to HTTPS, in the routing table's key format.
@@ -36,7 +38,7 @@ pub(super) struct BasicAuth {
 /// The parts of a request that access control checks.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct AccessRequest<'r> {
-    /// The connection's peer address. Headers such as `X-Forwarded-For` are not trusted.
+    /// The connection's peer address, or the address that a trusted proxy states.
     pub(crate) client: IpAddr,
     pub(crate) host: &'r str,
     pub(crate) is_encrypted: bool,
@@ -49,8 +51,7 @@ pub(crate) enum AccessDenied {
     Misconfigured,
     HttpsRequired,
     Forbidden,
-    /// Whether a client that passed [`admit`](Self::admit) may skip external authentication, because of
-    /// `satisfy: any` and an allowed source address.
+    /// Basic authentication failed. Holds the `WWW-Authenticate` challenge.
     Unauthorized(HeaderValue),
 }
 

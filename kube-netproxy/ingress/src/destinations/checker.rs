@@ -48,6 +48,7 @@ pub(crate) struct BackendAddressAuthorizer {
     caches: DestinationInformers,
     checks_policies: bool,
     cluster_networks: Vec<IpNet>,
+    cluster_domain: String,
     own_addresses: Vec<IpAddr>,
     own_ports: SharedListenerPorts,
     nodes: HashSet<IpAddr>,
@@ -68,6 +69,7 @@ impl BackendAddressAuthorizer {
             caches,
             checks_policies,
             cluster_networks,
+            cluster_domain: config.cluster_domain.trim_end_matches('.').to_ascii_lowercase(),
             own_addresses,
             own_ports,
             nodes,
@@ -133,6 +135,20 @@ impl BackendAddressAuthorizer {
             }
             () => self.check_pods(namespace, address),
         }
+    }
+
+    /// Refuses the proxy's own ports on any node, where a backend's request would be routed again.
+    pub(crate) fn check_not_proxy(&self, address: SocketAddr) -> Result<(), BackendAddressDenied> {
+        let (ip, SharedListenerPorts { http, https }) = (address.ip().to_canonical(), self.own_ports);
+        let is_proxy =
+            [http, https].contains(&Some(address.port())) && (self.nodes.contains(&ip) || is_local(ip));
+        if is_proxy { Err(BackendAddressDenied::Node) } else { Ok(()) }
+    }
+
+    /// Returns the part of a host before `.svc`, `.svc.cluster.local` or `.svc.` and the cluster's domain.
+    pub(crate) fn strip_service_domain<'h>(&self, host: &'h str) -> Option<&'h str> {
+        let in_domain = |domain: &str| host.strip_suffix(domain)?.strip_suffix(".svc.");
+        in_domain(&self.cluster_domain).or(in_domain("cluster.local")).or(host.strip_suffix(".svc"))
     }
 
     /// Checks the NetworkPolicies of the pods behind an address. The evaluation per Service is conservative,

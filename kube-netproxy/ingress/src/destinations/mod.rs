@@ -1,16 +1,20 @@
 //! Restricts the addresses that a namespace's objects can make the proxy connect to.
 //!
 //! The proxy runs in the node's network, and a node can reach its pods regardless of NetworkPolicies. The
-//! proxy therefore evaluates the policies itself for tenant-chosen addresses, in `auth-url` and in manually
-//! managed EndpointSlices.
+//! proxy therefore evaluates the policies itself for tenant-chosen addresses, in `auth-url`, in `ExternalName`
+//! Services and in manually managed EndpointSlices.
 
 mod address;
 mod caches;
 mod checker;
+mod external_name;
 mod index;
+mod named;
 mod policy;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use caches::DestinationInformers;
 pub(crate) use checker::{BackendAddressAuthorizer, BackendAddressDenied};
+pub(crate) use external_name::{ExternalHost, external_name_backend};
+pub(crate) use named::{CheckedBackend, NamedDestination};

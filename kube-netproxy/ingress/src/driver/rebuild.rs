@@ -47,6 +47,8 @@ struct RouteReconciler<'r> {
     secrets: SecretWatches,
     /// The TLS Secrets that the previous rebuild looked up.
     tls_secret_keys: BTreeSet<Key>,
+    /// Whether some of those are not watched yet, so that their certificates come with the next rebuild.
+    awaits_secrets: bool,
     gateway_listeners: Option<GatewayListeners>,
 }
 
@@ -74,6 +76,7 @@ impl IngressProxy {
             patterns,
             secrets,
             tls_secret_keys,
+            awaits_secrets: false,
             gateway_listeners,
         };
         let mut peers_rx = self.peers.clone();
@@ -81,7 +84,10 @@ impl IngressProxy {
             let peers = peers_rx.as_mut().map(|peers| peers.borrow_and_update().clone());
             let ingresses = served_ingresses(&state.ingresses.list(), &state.classes.list(), &self.config);
             let (plan, problems) = this.install_routes(&ingresses, peers.as_ref(), changed).await;
-            self.ready.send_replace(true);
+            if !this.awaits_secrets {
+                server.forwarder.loaded.send_replace(true);
+                self.ready.send_replace(true);
+            }
             let succeeded = if peers.as_ref().is_none_or(|peers| peers.leads) {
                 reporter.report(problems);
                 this.write(&ingresses, &plan, peers.as_ref()).await
@@ -151,7 +157,9 @@ impl RouteReconciler<'_> {
         let requested = requested.take();
         used.extend(requested.iter().filter(|key| certificate(key).is_some()).cloned());
         proxy.secrets.send_if_modified(|published| std::mem::replace(published, used) != *published);
-        if std::mem::replace(&mut self.tls_secret_keys, requested) != self.tls_secret_keys && by_name {
+        self.awaits_secrets =
+            std::mem::replace(&mut self.tls_secret_keys, requested) != self.tls_secret_keys && by_name;
+        if self.awaits_secrets {
             changed.notify_one();
         }
         (plan, problems_by_object(ingresses, problems).chain(owners.conflicts()).collect())

@@ -96,7 +96,7 @@ fn redirect_response(
     let redirect = rule.action.redirect.as_ref()?;
     let host = normalize_host(host.to_str().unwrap_or_default());
     let origin =
-        RequestOrigin { scheme: client_info.scheme(), host: &host, port: client_info.listener_key.port };
+        RequestOrigin { scheme: client_info.origin.scheme(), host: &host, port: client_info.origin.port };
     let mut response = text_response(redirect.status, "redirecting");
     if let Ok(location) = redirect.location(origin, uri, rule.prefix()).parse() {
         response.headers_mut().insert(http::header::LOCATION, location);

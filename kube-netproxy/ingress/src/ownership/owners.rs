@@ -100,6 +100,11 @@ impl HostOwners {
         certificates.find(is_eligible).map(|certificate| &certificate.key)
     }
 
+    /// Whether an Ingress or Gateway names this host, exactly or by a wildcard.
+    pub(crate) fn is_named(&self, host: &str) -> bool {
+        self.holders(host).any(|holder| !holder.claim.name.is_empty())
+    }
+
     pub(super) fn owner_of(&self, name: &str) -> Option<&NamespaceHostClaim> {
         self.holders.get(name)?.first()
     }

@@ -3,13 +3,17 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressBackend};
+use k8s_openapi::api::networking::v1::{
+    HTTPIngressPath, Ingress, IngressBackend, IngressServiceBackend, ServiceBackendPort,
+};
 
 use super::{HostRoutes, IngressRuleBackend, PathPrefixAccessRules, PathRoute, Routes, ServiceWithSlices};
 use crate::Backend;
 use crate::access::{
-    self, BasicAuthUsersLookup, IngressAccessRules, IngressReferenceLookups, regex_literal_prefix,
+    self, BasicAuthUsersLookup, IngressAccessRules, IngressReferenceLookups, acme, regex_literal_prefix,
 };
+use crate::backend::is_tcp;
+use crate::destinations::external_name_backend;
 use crate::gateway::host_key;
 use crate::ownership::{HostOwners, ingress_claims};
 use crate::problems::WarningEvent;
@@ -42,15 +46,14 @@ impl Routes {
             let guard = access::build_guard(ingress, lookups, &mut problems);
             let tuning = NginxOptions::from_annotations(ingress, &mut problems).map(Arc::new);
             routes.has_guards |= guard.is_some();
-            let (namespace, find) =
-                (ingress.metadata.namespace.as_deref().unwrap_or_default().into(), lookups.find);
+            let namespace = ingress.metadata.namespace.as_deref().unwrap_or_default().into();
             IngressRouteBuilder {
                 ingress,
                 namespace,
                 guard,
                 tuning,
                 patterns,
-                find,
+                lookups,
                 problems: &mut problems,
             }
             .add_to(&mut routes);
@@ -72,7 +75,7 @@ struct IngressRouteBuilder<'r> {
     guard: Option<Arc<IngressAccessRules>>,
     tuning: Option<Arc<NginxOptions>>,
     patterns: &'r mut PathRegexCache,
-    find: &'r dyn Fn(&str, &str) -> ServiceWithSlices,
+    lookups: &'r IngressReferenceLookups<'r>,
     problems: &'r mut Vec<WarningEvent>,
 }
 
@@ -83,6 +86,10 @@ impl IngressRouteBuilder<'_> {
         let rules = spec.rules.as_deref().unwrap_or_default();
         if rules.is_empty() {
             routes.hosts.entry(String::new()).or_default().defaults.extend(default.clone());
+        } else if routes.fallback.is_none() && !self.guard.as_ref().is_some_and(|guard| guard.is_restricted())
+        {
+            // Access rules are written for the Ingress's hosts: with any other, `auth-url` could name any server.
+            routes.fallback.clone_from(&default);
         }
         for rule in rules {
             let name = rule.host.as_deref().unwrap_or_default();
@@ -102,6 +109,7 @@ impl IngressRouteBuilder<'_> {
         let Some(mut target) = self.resolve_target(&http_path.backend) else { return };
         let path = http_path.path.as_deref().filter(|path| !path.is_empty()).unwrap_or("/");
         let exact = http_path.path_type == "Exact";
+        target.is_challenge_rule = acme::is_challenge_rule(path);
         if !exact && self.tuning.as_ref().is_some_and(|tuning| tuning.uses_regex()) {
             let compiled = self.patterns.get(path);
             target.pattern = compiled
@@ -148,37 +156,61 @@ impl IngressRouteBuilder<'_> {
     /// Ingress has access rules: then it stays, without endpoints, so that its requests do not fall through
     /// to other rules.
     fn resolve_target(&mut self, reference: &IngressBackend) -> Option<IngressRuleBackend> {
-        let namespace = self.namespace.clone();
-        let guard = self.guard.clone();
-        let Some(reference) = &reference.service else {
-            self.problems.push(WarningEvent::new(
-                "UnsupportedBackend",
-                "only Service backends are supported".to_owned(),
-            ));
-            return guard.is_some().then(|| IngressRuleBackend {
-                namespace,
-                backend: Arc::default(),
-                guard,
-                tuning: None,
-                pattern: None,
-            });
+        let mut target = IngressRuleBackend {
+            namespace: self.namespace.clone(),
+            backend: Arc::default(),
+            is_challenge_rule: false,
+            guard: self.guard.clone(),
+            tuning: None,
+            pattern: None,
         };
-        let (service, slices) = (self.find)(&namespace, &reference.name);
-        let mut backend = Backend::from_service(&namespace, reference, service.as_deref(), &slices);
-        self.tuning.iter().for_each(|tuning| tuning.configure_backend(&mut backend));
+        let Some(reference) = &reference.service else {
+            let message = "only Service backends are supported".to_owned();
+            self.problems.push(WarningEvent::new("UnsupportedBackend", message));
+            return target.guard.is_some().then_some(target);
+        };
+        target.tuning = self.tuning.clone().filter(|_| !acme::is_solver_service(&reference.name));
+        let mut backend = self.resolve_service(reference);
+        target.tuning.iter().for_each(|tuning| tuning.configure_backend(&mut backend));
+        if let Some(name) = target.tuning.as_ref().and_then(|tuning| tuning.default_backend.as_ref())
+            && backend.endpoints.is_empty()
+            && backend.external.is_none()
+        {
+            backend = self.resolve_first_port(name);
+        }
+        Some(IngressRuleBackend { backend: Arc::new(backend), ..target })
+    }
+
+    fn resolve_first_port(&mut self, name: &str) -> Backend {
+        let (service, _) = (self.lookups.find)(&self.namespace, name);
+        let mut ports =
+            service.iter().flat_map(|service| &service.spec).flat_map(|spec| spec.ports.iter().flatten());
+        let port = ports
+            .find(|port| is_tcp(port))
+            .map(|port| ServiceBackendPort { number: Some(port.port), name: None });
+        self.resolve_service(&IngressServiceBackend { name: name.to_owned(), port })
+    }
+
+    fn resolve_service(&mut self, reference: &IngressServiceBackend) -> Backend {
+        let (service, slices) = (self.lookups.find)(&self.namespace, &reference.name);
+        let mut backend = Backend::from_service(&self.namespace, reference, service.as_deref(), &slices);
+        let mut cause = "it has no such TCP port";
+        if let Some((external, refused)) =
+            service.as_ref().and_then(|service| external_name_backend(service, reference, self.lookups))
+        {
+            let name = std::mem::replace(&mut backend, external).name;
+            let describe = |cause| format!("the external name of Service {name} is not called: {cause}");
+            self.problems
+                .extend(refused.map(|cause| WarningEvent::new("DestinationRefused", describe(cause))));
+            (backend.name, cause) = (name, "its external name is no Service with that TCP port");
+        }
         if !backend.has_port {
             let message = match service {
-                Some(_) => format!("Service {} not found: it has no such TCP port", backend.name),
-                None => format!("Service {namespace}/{} not found", reference.name),
+                Some(_) => format!("Service {} not found: {cause}", backend.name),
+                None => format!("Service {}/{} not found", self.namespace, reference.name),
             };
             self.problems.push(WarningEvent::new("ServiceNotFound", message));
         }
-        Some(IngressRuleBackend {
-            namespace,
-            backend: Arc::new(backend),
-            guard,
-            tuning: self.tuning.clone(),
-            pattern: None,
-        })
+        backend
     }
 }

@@ -1,13 +1,15 @@
 //! Cookie-based session affinity. The cookie is a hash of the endpoint, so every proxy replica interprets it
 //! the same way and keeps no state.
 
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::SocketAddr;
 
-use http::header::{COOKIE, HeaderMap, HeaderValue};
+use http::header::{HeaderMap, HeaderValue};
 use ring::digest::{SHA256, digest};
 
 use super::read::AnnotationReader;
 use crate::Backend;
+use crate::headers::cookies;
 
 #[derive(Debug)]
 pub(super) struct CookieAffinity {
@@ -25,6 +27,18 @@ fn parse_cookie_token(text: &str) -> Result<String, &'static str> {
 fn endpoint_token(backend: &Backend, endpoint: SocketAddr) -> String {
     let hash = digest(&SHA256, format!("{} {endpoint}", backend.name).as_bytes());
     hex::encode(&hash.as_ref()[..12])
+}
+
+/// Returns the index of the endpoint for a key of `upstream-hash-by`. With rendezvous hashing, a key moves only if
+/// its endpoint goes, or to a new one.
+pub(super) fn endpoint_for_key(backend: &Backend, key: &str) -> Option<usize> {
+    let weight = |endpoint| BuildHasherDefault::<DefaultHasher>::default().hash_one((key, endpoint));
+    backend
+        .endpoints
+        .iter()
+        .enumerate()
+        .max_by_key(|(_, endpoint)| weight(**endpoint))
+        .map(|(index, _)| index)
 }
 
 impl CookieAffinity {
@@ -64,10 +78,8 @@ impl CookieAffinity {
 
     /// Returns the endpoint hashes in the request's affinity cookie, newest first, up to the limit of eight.
     pub(super) fn tokens<'h>(&self, headers: &'h HeaderMap) -> impl Iterator<Item = &'h str> {
-        let lines = headers.get_all(COOKIE).iter().filter_map(|line| line.to_str().ok());
-        let cookies =
-            lines.flat_map(|line| line.split(';')).filter_map(|cookie| cookie.trim().split_once('='));
-        let tokens = cookies.filter(|(name, _)| *name == self.name).flat_map(|(_, value)| value.split('.'));
+        let tokens =
+            cookies(headers).filter(|(name, _)| *name == self.name).flat_map(|(_, value)| value.split('.'));
         tokens.filter(|token| token.len() == 24 && token.bytes().all(|byte| byte.is_ascii_hexdigit())).take(8)
     }
 

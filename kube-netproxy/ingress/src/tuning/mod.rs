@@ -10,7 +10,7 @@ mod template;
 
 use std::time::Duration;
 
-use http::{HeaderValue, StatusCode};
+use http::StatusCode;
 
 use crate::Backend;
 use affinity::CookieAffinity;
@@ -26,10 +26,13 @@ pub(crate) use template::{NginxTemplate, TemplateVariables};
 pub(crate) struct NginxOptions {
     use_regex: bool,
     rewrite: Option<NginxTemplate>,
-    forwarded_prefix: Option<HeaderValue>,
-    app_root: Option<String>,
+    forwarded_prefix: Option<NginxTemplate>,
+    app_root: Option<NginxTemplate>,
     redirect: Option<(StatusCode, NginxTemplate)>,
-    upstream_host: Option<String>,
+    upstream_host: Option<NginxTemplate>,
+    hash_key: Option<NginxTemplate>,
+    /// The Service of the same namespace that stands in for one without endpoints.
+    pub(crate) default_backend: Option<String>,
     body_bytes: Option<u64>,
     connect_timeout: Option<Duration>,
     response_timeout: Option<Duration>,

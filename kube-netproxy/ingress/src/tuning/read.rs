@@ -10,7 +10,7 @@ use crate::access::{NGINX_PREFIX, invalid_annotation, nginx_annotation};
 use crate::problems::WarningEvent;
 
 /// The names of the supported annotations, without the ingress-nginx prefix.
-pub(crate) const ANNOTATIONS: [&str; 29] = [
+pub(crate) const ANNOTATIONS: [&str; 31] = [
     "use-regex",
     "rewrite-target",
     "x-forwarded-prefix",
@@ -20,6 +20,8 @@ pub(crate) const ANNOTATIONS: [&str; 29] = [
     "temporal-redirect",
     "temporal-redirect-code",
     "upstream-vhost",
+    "upstream-hash-by",
+    "default-backend",
     "proxy-body-size",
     "proxy-connect-timeout",
     "proxy-read-timeout",
@@ -71,6 +73,20 @@ impl AnnotationReader<'_> {
         self.get(name, HeaderValue::from_str)
     }
 
+    /// Parses a template, and lets `check` judge a sample of its expansion.
+    fn get_template(
+        &mut self,
+        name: &str,
+        check: fn(&str) -> Result<(), &'static str>,
+    ) -> Option<NginxTemplate> {
+        let ingress = self.ingress;
+        self.get(name, |text| {
+            let template = NginxTemplate::parse(text, ingress)?;
+            check(&template.sample("a", "1"))?;
+            Ok::<_, String>(template)
+        })
+    }
+
     fn get_redirect(
         &mut self,
         name: &str,
@@ -78,7 +94,7 @@ impl AnnotationReader<'_> {
     ) -> Option<(StatusCode, NginxTemplate)> {
         let code =
             |text: &str| text.parse().ok().filter(StatusCode::is_redirection).ok_or("expected a 3xx status");
-        let url = self.get(name, NginxTemplate::parse)?;
+        let url = self.get_template(name, |_| Ok(()))?;
         Some((self.get(&format!("{name}-code"), code).unwrap_or(default_status), url))
     }
 }
@@ -90,14 +106,15 @@ impl NginxOptions {
         names.find(|key| key.strip_prefix(NGINX_PREFIX).is_some_and(|name| ANNOTATIONS.contains(&name)))?;
         let mut reader = AnnotationReader { ingress, problems };
         let temporal = reader.get_redirect("temporal-redirect", StatusCode::FOUND);
-        let host = |text: &str| text.parse::<http::uri::Authority>().map(|host| host.to_string());
         Some(Self {
             use_regex: reader.get_bool("use-regex").unwrap_or_default(),
-            rewrite: reader.get("rewrite-target", NginxTemplate::parse),
-            forwarded_prefix: reader.get_header("x-forwarded-prefix"),
-            app_root: reader.get("app-root", parse_app_root),
+            rewrite: reader.get_template("rewrite-target", |_| Ok(())),
+            forwarded_prefix: reader.get_template("x-forwarded-prefix", |_| Ok(())),
+            app_root: reader.get_template("app-root", check_app_root),
             redirect: temporal.or(reader.get_redirect("permanent-redirect", StatusCode::MOVED_PERMANENTLY)),
-            upstream_host: reader.get("upstream-vhost", host),
+            upstream_host: reader.get_template("upstream-vhost", check_host),
+            hash_key: reader.get_template("upstream-hash-by", |_| Ok(())),
+            default_backend: reader.get("default-backend", parse_service_name),
             body_bytes: reader.get("proxy-body-size", parse_size).filter(|bytes| *bytes > 0),
             connect_timeout: reader.get("proxy-connect-timeout", parse_seconds),
             response_timeout: reader
@@ -110,8 +127,16 @@ impl NginxOptions {
     }
 }
 
-fn parse_app_root(text: &str) -> Result<String, &'static str> {
-    (text.starts_with('/') && text != "/").then(|| text.to_owned()).ok_or("expected a path below /")
+fn check_app_root(text: &str) -> Result<(), &'static str> {
+    (text.starts_with('/') && text != "/").then_some(()).ok_or("expected a path below /")
+}
+
+pub(super) fn check_host(text: &str) -> Result<(), &'static str> {
+    text.parse::<http::uri::Authority>().map(drop).map_err(|_| "expected a host name")
+}
+
+fn parse_service_name(text: &str) -> Result<String, &'static str> {
+    (!text.contains(['/', '.'])).then(|| text.to_owned()).ok_or("must name a Service of this namespace")
 }
 
 fn parse_size(text: &str) -> Result<u64, &'static str> {

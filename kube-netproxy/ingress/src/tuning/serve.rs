@@ -5,6 +5,8 @@ use http::{HeaderMap, Method, Request, Response, StatusCode, Uri};
 use http_body_util::{Either, Full};
 use hyper::body::Incoming;
 
+use super::affinity::endpoint_for_key;
+use super::read::check_host;
 use super::{NginxOptions, NginxTemplate, TemplateVariables};
 use crate::Backend;
 use crate::forward::{ProxyResponse, text_response};
@@ -44,27 +46,52 @@ impl NginxOptions {
             *response.status_mut() = StatusCode::NO_CONTENT;
             return response;
         }
-        let (uri, captures) = (request.uri().clone(), path_captures(target, request.uri().path()));
-        let variables = TemplateVariables {
-            captures: &captures,
-            ..TemplateVariables::from_request(upstream.client_info, upstream.host, &uri)
+        let (origin, captures) = (&upstream.client_info.origin, path_captures(target, request.uri().path()));
+        let variables = TemplateVariables::new(origin, upstream.host, &request, &target.backend);
+        let variables = TemplateVariables { captures: &captures, ..variables };
+        let expand =
+            |template: &Option<NginxTemplate>| template.as_ref().map(|template| template.expand(&variables));
+        let (host, prefix, hash_key) =
+            (expand(&self.upstream_host), expand(&self.forwarded_prefix), expand(&self.hash_key));
+        match self.redirect_or_rewrite(&variables) {
+            Ok(Some(uri)) => *request.uri_mut() = uri,
+            Ok(None) => {}
+            Err(response) => return *response,
+        }
+        if host.as_deref().is_some_and(|host| check_host(host).is_err()) {
+            return text_response(StatusCode::BAD_REQUEST, "the host cannot be rewritten");
+        }
+        if let Some(prefix) = prefix.and_then(|prefix| prefix.parse().ok()) {
+            request.headers_mut().insert("x-forwarded-prefix", prefix);
+        }
+        let upstream = UpstreamRequest {
+            host_override: host.as_deref(),
+            response_timeout: self.response_timeout.unwrap_or(upstream.response_timeout),
+            body_limit: self.body_bytes,
+            sticky: hash_key.map(|key| endpoint_for_key(&target.backend, &key)),
+            ..upstream
         };
-        match (&self.app_root, &self.redirect, &self.rewrite) {
-            (Some(root), ..) if uri.path() == "/" => return redirect_response(StatusCode::FOUND, root),
-            (_, Some((status, url)), _) => return redirect_response(*status, &url.expand(&variables)),
-            (.., Some(template)) => match rewrite_uri(template, &variables, &uri) {
-                Some(url) if url.scheme().is_some() => {
-                    return redirect_response(StatusCode::FOUND, &url.to_string());
-                }
-                Some(path) => *request.uri_mut() = path,
-                None => return text_response(StatusCode::BAD_REQUEST, "the path cannot be rewritten"),
-            },
-            _ => {}
-        }
-        if let Some(prefix) = &self.forwarded_prefix {
-            request.headers_mut().insert("x-forwarded-prefix", prefix.clone());
-        }
         self.forward(upstream, &target.backend, request).await
+    }
+
+    /// Returns the rewritten URI, if any, or the response that replaces the backend's.
+    fn redirect_or_rewrite(
+        &self,
+        variables: &TemplateVariables<'_>,
+    ) -> Result<Option<Uri>, Box<ProxyResponse>> {
+        let response = match (&self.app_root, &self.redirect, &self.rewrite) {
+            (Some(root), ..) if variables.uri.path() == "/" => {
+                redirect_response(StatusCode::FOUND, &root.expand(variables))
+            }
+            (_, Some((status, url)), _) => redirect_response(*status, &url.expand(variables)),
+            (.., Some(template)) => match rewrite_uri(template, variables) {
+                Some(url) if url.scheme().is_some() => redirect_response(StatusCode::FOUND, &url.to_string()),
+                Some(path) => return Ok(Some(path)),
+                None => text_response(StatusCode::BAD_REQUEST, "the path cannot be rewritten"),
+            },
+            _ => return Ok(None),
+        };
+        Err(response.into())
     }
 
     async fn forward(
@@ -73,15 +100,9 @@ impl NginxOptions {
         backend: &Backend,
         request: Request<Incoming>,
     ) -> ProxyResponse {
-        let (host_override, response_timeout) =
-            (self.upstream_host.as_deref(), self.response_timeout.unwrap_or(upstream.response_timeout));
-        let upstream =
-            UpstreamRequest { host_override, response_timeout, body_limit: self.body_bytes, ..upstream };
         let Some(affinity) = &self.affinity else { return upstream.send(backend, request).await };
-        let (first, is_encrypted) = (
-            affinity.endpoint_index(backend, request.headers()),
-            upstream.client_info.listener_key.is_encrypted,
-        );
+        let (first, is_encrypted) =
+            (affinity.endpoint_index(backend, request.headers()), upstream.client_info.origin.is_https);
         let others: Vec<_> = affinity.tokens(request.headers()).map(str::to_owned).collect();
         let mut response = UpstreamRequest { sticky: Some(first), ..upstream }.send(backend, request).await;
         let served_by = response.extensions_mut().remove();
@@ -104,9 +125,9 @@ fn path_captures(target: &IngressRuleBackend, path: &str) -> Vec<String> {
     groups.map(|bytes| String::from_utf8_lossy(bytes).into_owned()).collect()
 }
 
-/// Expands `rewrite-target` and appends the request's query. Returns `None` if the path contains `..` and
-/// could escape the target's directory; nginx resolves `..` before matching.
-fn rewrite_uri(template: &NginxTemplate, variables: &TemplateVariables<'_>, uri: &Uri) -> Option<Uri> {
+/// Expands `rewrite-target` and appends the request's query, unless the target ends in `?`. Returns `None`
+/// if the path contains `..` and could escape the target's directory; nginx resolves `..` before matching.
+fn rewrite_uri(template: &NginxTemplate, variables: &TemplateVariables<'_>) -> Option<Uri> {
     let mut text = template.expand(variables);
     let path = text.split('?').next().unwrap_or_default();
     if form_decoded(path).split(['/', '\\', ';']).any(|segment| segment == "..") {
@@ -115,7 +136,9 @@ fn rewrite_uri(template: &NginxTemplate, variables: &TemplateVariables<'_>, uri:
     if !template.is_url() && !text.starts_with('/') {
         text.insert(0, '/');
     }
-    if let Some(query) = uri.query() {
+    if template.drops_query() {
+        text.pop();
+    } else if let Some(query) = variables.uri.query() {
         text = format!("{text}{}{query}", if text.contains('?') { '&' } else { '?' });
     }
     text.parse().ok()

@@ -1,51 +1,157 @@
 //! String templates with nginx variables, such as `$host` and `$request_uri`.
+//!
+//! No value is percent-decoded, unlike nginx's `$uri`, so that a client cannot put a line break into a header.
 
-use http::{HeaderValue, Uri};
+use std::borrow::Cow;
+
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri};
+use k8s_openapi::api::networking::v1::Ingress;
+use kube::ResourceExt;
 use kube_api_compat::url;
 
-use crate::client_info::ClientConnectionState;
+use crate::Backend;
+use crate::connection::ClientOrigin;
+use crate::headers::{REQUEST_ID, cookies};
 use crate::routes::normalize_host;
 
-const VARIABLE_NAMES: [&str; 6] =
-    ["scheme", "host", "http_host", "best_http_host", "request_uri", "escaped_request_uri"];
-
-/// A parsed template: literal parts, each followed by a variable name, which is empty for the last part.
 #[derive(Debug)]
-pub(crate) struct NginxTemplate(Vec<(String, String)>);
+pub(crate) struct NginxTemplate(Vec<Part>);
+
+#[derive(Debug)]
+enum Part {
+    Literal(String),
+    Scheme,
+    Host,
+    HttpHost,
+    RequestUri,
+    EscapedRequestUri,
+    Path,
+    Query,
+    QuerySeparator,
+    Method,
+    ClientAddress,
+    Port,
+    ServiceName,
+    ServicePort,
+    Argument(String),
+    Cookie(String),
+    Header(HeaderName),
+    Capture(usize),
+}
 
 /// The values of the nginx variables for one request.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct TemplateVariables<'v> {
-    pub(crate) scheme: &'v str,
+    pub(crate) origin: &'v ClientOrigin,
     pub(crate) http_host: &'v str,
-    pub(crate) request_uri: &'v str,
+    pub(crate) method: &'v Method,
+    pub(crate) uri: &'v Uri,
+    pub(crate) headers: &'v HeaderMap,
+    pub(crate) backend: &'v Backend,
     /// The regex captures `$0` to `$9`.
     pub(crate) captures: &'v [String],
 }
 
 impl<'v> TemplateVariables<'v> {
-    pub(crate) fn from_request(
-        client_info: &ClientConnectionState,
-        host_header: &'v HeaderValue,
-        uri: &'v Uri,
+    pub(crate) fn new<B>(
+        origin: &'v ClientOrigin,
+        host: &'v HeaderValue,
+        request: &'v Request<B>,
+        backend: &'v Backend,
     ) -> Self {
-        let request_uri = uri.path_and_query().map_or("/", |rest| rest.as_str());
+        let (method, uri, headers) = (request.method(), request.uri(), request.headers());
         Self {
-            scheme: client_info.scheme(),
-            http_host: host_header.to_str().unwrap_or_default(),
-            request_uri,
+            origin,
+            http_host: host.to_str().unwrap_or_default(),
+            method,
+            uri,
+            headers,
+            backend,
             captures: &[],
         }
     }
 
+    /// Returns the path and query. They start with a slash, so that they always end the host of a URL.
+    pub(crate) fn request_uri(&self) -> &str {
+        self.uri
+            .path_and_query()
+            .map(|rest| rest.as_str())
+            .filter(|rest| rest.starts_with('/'))
+            .unwrap_or("/")
+    }
+
     /// Returns the full URL that the client requested.
     pub(crate) fn url(&self) -> String {
-        format!("{}://{}{}", self.scheme, self.http_host, self.request_uri)
+        format!("{}://{}{}", self.origin.scheme(), self.http_host, self.request_uri())
+    }
+
+    fn value<'a>(&'a self, part: &'a Part) -> Cow<'a, str> {
+        let query = self.uri.query().unwrap_or_default();
+        let service = || {
+            self.backend.name.split_once('/').and_then(|(_, rest)| rest.split_once(':')).unwrap_or_default()
+        };
+        let value = match part {
+            Part::Host => return normalize_host(self.http_host),
+            Part::EscapedRequestUri => return Cow::Owned(url::escape(self.request_uri()).collect()),
+            Part::Literal(text) => Some(text.as_str()),
+            Part::Scheme => Some(self.origin.scheme()),
+            Part::HttpHost => Some(self.http_host),
+            Part::RequestUri => Some(self.request_uri()),
+            Part::Path => self.request_uri().split('?').next(),
+            Part::Query => Some(query),
+            Part::QuerySeparator => (!query.is_empty()).then_some("?"),
+            Part::Method => Some(self.method.as_str()),
+            Part::ClientAddress => self.origin.address_header.to_str().ok(),
+            Part::Port => self.origin.port_header.to_str().ok(),
+            Part::ServiceName => Some(service().0),
+            Part::ServicePort => Some(service().1),
+            Part::Argument(name) => {
+                find_value(query.split('&').filter_map(|pair| pair.split_once('=')), name)
+            }
+            Part::Cookie(name) => find_value(cookies(self.headers), name),
+            Part::Header(name) => self.headers.get(name).and_then(|value| value.to_str().ok()),
+            Part::Capture(index) => self.captures.get(*index).map(String::as_str),
+        };
+        value.unwrap_or_default().into()
+    }
+}
+
+fn find_value<'a>(mut pairs: impl Iterator<Item = (&'a str, &'a str)>, name: &str) -> Option<&'a str> {
+    pairs.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+}
+
+impl Part {
+    fn variable(name: &str, ingress: &Ingress) -> Option<Self> {
+        Some(match (name, name.split_once('_')) {
+            ("scheme" | "pass_access_scheme", _) => Self::Scheme,
+            ("host", _) => Self::Host,
+            ("http_host" | "best_http_host", _) => Self::HttpHost,
+            ("request_uri", _) => Self::RequestUri,
+            ("escaped_request_uri", _) => Self::EscapedRequestUri,
+            ("uri" | "document_uri", _) => Self::Path,
+            ("args" | "query_string", _) => Self::Query,
+            ("is_args", _) => Self::QuerySeparator,
+            ("request_method", _) => Self::Method,
+            ("remote_addr" | "binary_remote_addr", _) => Self::ClientAddress,
+            ("server_port" | "pass_port" | "pass_server_port", _) => Self::Port,
+            ("req_id" | "request_id", _) => Self::Header(REQUEST_ID.clone()),
+            ("namespace", _) => Self::Literal(ingress.namespace().unwrap_or_default()),
+            ("ingress_name", _) => Self::Literal(ingress.name_any()),
+            ("service_name", _) => Self::ServiceName,
+            ("service_port", _) => Self::ServicePort,
+            (_, Some(("arg", argument))) => Self::Argument(argument.to_owned()),
+            (_, Some(("cookie", cookie))) => Self::Cookie(cookie.to_owned()),
+            (_, Some(("http", header))) => Self::Header(header.replace('_', "-").parse().ok()?),
+            (number, _) => Self::Capture(number.parse::<u8>().ok()?.into()),
+        })
     }
 }
 
 impl NginxTemplate {
-    pub(crate) fn parse(mut text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(mut text: &str, ingress: &Ingress) -> Result<Self, String> {
+        if text.contains(char::is_control) {
+            return Err("control characters are not allowed".to_owned());
+        }
         let mut parts = Vec::new();
         while let Some((literal, rest)) = text.split_once('$') {
             let word = rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(rest.len());
@@ -53,38 +159,41 @@ impl NginxTemplate {
                 Some(braced) => braced,
                 None => rest.split_at(if rest.starts_with(|c: char| c.is_ascii_digit()) { 1 } else { word }),
             };
-            if !VARIABLE_NAMES.contains(&name) && name.parse::<u8>().is_err() {
-                return Err(format!("the variable ${name} is not supported"));
-            }
-            parts.push((literal.to_owned(), name.to_owned()));
+            let variable = Part::variable(name, ingress);
+            parts.extend((!literal.is_empty()).then(|| Part::Literal(literal.to_owned())));
+            parts.push(variable.ok_or_else(|| format!("the variable ${name} is not supported"))?);
             text = after;
         }
-        parts.push((text.to_owned(), String::new()));
+        parts.push(Part::Literal(text.to_owned()));
         Ok(Self(parts))
     }
 
     /// Whether the template always expands to an absolute URL, starting with a scheme.
     pub(super) fn is_url(&self) -> bool {
-        self.0.first().is_some_and(|(literal, name)| {
-            literal.contains("://") || (literal.is_empty() && name == "scheme")
-        })
+        match self.0.first() {
+            Some(Part::Literal(text)) => text.contains("://"),
+            first => matches!(first, Some(Part::Scheme)),
+        }
+    }
+
+    pub(super) fn drops_query(&self) -> bool {
+        matches!(self.0.last(), Some(Part::Literal(text)) if text.ends_with('?'))
     }
 
     pub(crate) fn expand(&self, variables: &TemplateVariables<'_>) -> String {
-        let mut text = String::new();
-        for (literal, name) in &self.0 {
-            text.push_str(literal);
-            match name.as_str() {
-                "scheme" => text.push_str(variables.scheme),
-                "host" => text.push_str(&normalize_host(variables.http_host)),
-                "http_host" | "best_http_host" => text.push_str(variables.http_host),
-                "request_uri" => text.push_str(variables.request_uri),
-                "escaped_request_uri" => text.extend(url::escape(variables.request_uri)),
-                number => {
-                    text.extend(number.parse().ok().and_then(|n: usize| variables.captures.get(n).cloned()))
-                }
-            }
-        }
-        text
+        self.0.iter().map(|part| variables.value(part)).collect()
+    }
+
+    /// Expands the template without a request, for validation. `other` stands for every value but the scheme, the
+    /// host and the path.
+    pub(crate) fn sample(&self, host: &str, other: &str) -> String {
+        let values = self.0.iter().map(|part| match part {
+            Part::Literal(text) => text.as_str(),
+            Part::Scheme => "http",
+            Part::Host => host,
+            Part::RequestUri | Part::Path => "/",
+            _ => other,
+        });
+        values.collect()
     }
 }

@@ -11,6 +11,7 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::unconstrained;
 
+use super::early_response::DelayedWriteErrors;
 use super::{UpstreamBody, UpstreamSendResult};
 
 /// An HTTP/1.1 connection that makes progress only while a caller polls it, and closes when dropped.
@@ -29,7 +30,8 @@ impl Http1Connection {
     pub(super) async fn handshake(
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     ) -> hyper::Result<Self> {
-        let (sender, connection) = Builder::new().writev(false).handshake(TokioIo::new(stream)).await?;
+        let stream = TokioIo::new(DelayedWriteErrors::new(stream));
+        let (sender, connection) = Builder::new().writev(false).handshake(stream).await?;
         // Opt out of tokio's cooperative budget: when it is exhausted, hyper sees its request queue as empty
         // and reports a busy connection as ready.
         Ok(Self { sender, connection: Some(Box::pin(unconstrained(connection.with_upgrades()))) })

@@ -5,10 +5,12 @@
 //! thread's pool (`pool`), and keeps its body until an endpoint has accepted it (`send`).
 
 mod body;
+mod early_response;
 mod http1;
 mod pool;
 mod send;
 mod tls;
+mod tunnel;
 
 use http::{Request, Response};
 use hyper::body::Incoming;
@@ -16,6 +18,7 @@ use hyper::client::conn::TrySendError;
 
 pub(crate) use body::UpstreamBody;
 pub(crate) use pool::ConnectionPool;
+pub(crate) use tunnel::tunnel;
 
 /// A type-erased error from a connection or a body.
 pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;

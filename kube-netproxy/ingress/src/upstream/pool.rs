@@ -8,6 +8,7 @@ use std::time::Duration;
 use http::Request;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use kube_api_dial::host_network;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -83,7 +84,9 @@ impl ConnectionPool {
     ) -> Result<PooledConnection, BoxError> {
         let ConnectionPoolKey { endpoint, is_http2, server_name } = key;
         let connect_timeout = connect_timeout.unwrap_or(self.connect_timeout);
-        let stream = timeout(connect_timeout, TcpStream::connect(endpoint)).await??;
+        let stream =
+            timeout(connect_timeout, host_network::run_for(endpoint.ip(), TcpStream::connect(*endpoint)))
+                .await??;
         stream.set_nodelay(true)?;
         match server_name {
             Some(name) => {

@@ -171,3 +171,19 @@ fn removing_services_and_slices_removes_dns_records() {
     assert_eq!(lookup_summary(&cluster, "default.svc.cluster.local.", RecordType::A), "no name");
     assert!(cluster.reverse.is_empty() && cluster.namespaces.is_empty());
 }
+
+#[test]
+fn pod_behind_cluster_ip_has_ptr_record_unless_headless_service_names_it() {
+    let services = [
+        service("web", json!({"clusterIP": "10.96.0.10", "selector": {"app": "web"}})),
+        service("db", json!({"clusterIP": "None"})),
+    ];
+    let slices = [
+        slice("web", "IPv4", json!([{"addresses": ["10.0.1.1"]}, {"addresses": ["10.0.1.2"]}])),
+        slice("db", "IPv4", json!([{"addresses": ["10.0.1.2"], "hostname": "db-0"}])),
+    ];
+    let cluster = records(&services, &slices);
+    let names =
+        [1, 2].map(|n| lookup_summary(&cluster, &format!("{n}.1.0.10.in-addr.arpa."), RecordType::PTR));
+    assert_eq!(names, ["10-0-1-1.web.default.svc.cluster.local.", "db-0.db.default.svc.cluster.local."]);
+}

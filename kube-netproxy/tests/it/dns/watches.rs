@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::*;
 
-const WEB: &str = "web.default.svc.cluster.local.";
+pub(super) const WEB: &str = "web.default.svc.cluster.local.";
 
 impl DnsFixture {
     /// Registers a pod with the test client's address, 127.0.0.1.
@@ -14,12 +14,12 @@ impl DnsFixture {
         self.cluster.send("MODIFIED", with_resource_version(&pod, 2));
     }
 
-    fn send_config_map(&self, event: &str, data: Value) {
+    pub(super) fn send_config_map(&self, event: &str, data: Value) {
         let map = json!({"kind": "ConfigMap", "metadata": {"name": "kube-dns"}, "data": data});
         self.cluster.send(event, with_resource_version(&map, 2));
     }
 
-    async fn wait_for_answer(&self, name: &str, expected: &[&str]) {
+    pub(super) async fn wait_for_answer(&self, name: &str, expected: &[&str]) {
         let resolved =
             async { while answer_data(&lookup(self.udp, name, RecordType::A).await) != expected {} };
         tokio::time::timeout(Duration::from_secs(20), resolved).await.expect(name);

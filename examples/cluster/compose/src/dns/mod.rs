@@ -35,7 +35,7 @@ pub fn nth_address(range: IpNet, n: u32) -> Option<IpAddr> {
     range.contains(&address).then_some(address)
 }
 
-/// A DNS server for `cluster.local`. Pass it to [`Builder::dns`](crate::Builder::dns) or
+/// A DNS server for the cluster domain. Pass it to [`Builder::dns`](crate::Builder::dns) or
 /// [`Node::dns`](crate::Node::dns).
 #[must_use]
 pub struct ClusterDnsServer {
@@ -65,6 +65,15 @@ impl ClusterDnsServer {
         let tcp = TcpListener::bind(address).await.map_err(bind_error)?;
         let address = tcp.local_addr().map_err(bind_error)?;
         let udp = UdpSocket::bind(address).await.map_err(bind_error)?;
+        Self::from_sockets(udp, tcp, config)
+    }
+
+    /// Creates a server on sockets that are bound to the same address; see [`bind`](Self::bind).
+    ///
+    /// # Errors
+    /// Returns an error if the sockets' address cannot be read.
+    pub fn from_sockets(udp: UdpSocket, tcp: TcpListener, config: Config) -> Result<Self> {
+        let address = tcp.local_addr().map_err(Error::for_component("cluster DNS"))?;
         Ok(Self { udp, tcp, address, config, service_ip: None, customizers: Mutex::default() })
     }
 
@@ -102,6 +111,9 @@ impl ClusterDnsServer {
         let server = Server::new(client.clone(), config).map_err(Error::for_component("cluster DNS"))?;
         let server = changes.into_inner().into_iter().fold(server, |server, change| change(server));
         let server = server.with_pods_of(node).with_config_map("kube-system", rbac::CONFIG_MAP);
+        let server = server.with_custom_config_map("kube-system", rbac::CUSTOM_CONFIG_MAP);
+        // Every node finds the same problems in the ConfigMaps, so workers only log them.
+        let server = if assembly.is_control_plane() { server.with_events() } else { server };
         let (ready, endpoints) = (server.ready(), DnsEndpointsReconciler::new(node.to_owned(), address));
         let service = service_ip
             .filter(|_| is_valid_endpoint_address(address.ip()))

@@ -1,9 +1,9 @@
-//! RBAC for the ConfigMap that configures upstream DNS servers and stub domains.
+//! RBAC for the ConfigMaps that configure cluster DNS.
 
 use std::time::Duration;
 
 use crate::Failure;
-use crate::objects::{ensure, namespaced};
+use crate::objects::{apply, ensure, namespaced};
 use crate::rbac::DNS_ACCOUNT;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
@@ -13,15 +13,18 @@ use serde_json::json;
 
 /// The name of the DNS ConfigMap in `kube-system`.
 pub(super) const CONFIG_MAP: &str = "kube-dns";
+/// The name of the ConfigMap in `kube-system` with Corefile directives, as on k3s and AKS.
+pub(super) const CUSTOM_CONFIG_MAP: &str = "coredns-custom";
 
-/// Allows the DNS servers of all nodes to list and watch the DNS ConfigMap.
+/// Allows the DNS servers of all nodes to list and watch the DNS ConfigMaps, and to report their problems.
 pub(super) async fn grant_config_map_access(admin: &Client) -> Result<(), Failure> {
     let (version, name) = ("rbac.authorization.k8s.io/v1", "cluster:dns-settings");
     let role = json!({"apiVersion": version, "kind": "Role", "metadata": {"name": name},
-        "rules": [{"verbs": ["list", "watch"], "apiGroups": [""], "resources": ["configmaps"], "resourceNames": [CONFIG_MAP]}]});
+        "rules": [{"verbs": ["list", "watch"], "apiGroups": [""], "resources": ["configmaps"], "resourceNames": [CONFIG_MAP, CUSTOM_CONFIG_MAP]},
+            {"verbs": ["create", "patch"], "apiGroups": [""], "resources": ["events"]}]});
     let binding = json!({"apiVersion": version, "kind": "RoleBinding", "metadata": {"name": name}, "roleRef": {"kind": "Role", "name": name},
         "subjects": [{"kind": "User", "name": DNS_ACCOUNT}, {"kind": "Group", "name": "system:nodes"}]});
-    ensure(&namespaced::<Role>(admin, "kube-system"), role).await?;
+    apply(&namespaced::<Role>(admin, "kube-system"), &role).await?;
     ensure(&namespaced::<RoleBinding>(admin, "kube-system"), binding).await
 }
 
@@ -30,7 +33,7 @@ pub(super) async fn grant_config_map_access(admin: &Client) -> Result<(), Failur
 pub(super) async fn wait_until_granted(client: &Client) {
     let (maps, by_name) = (
         namespaced::<ConfigMap>(client, "kube-system"),
-        ListParams::default().fields(&format!("metadata.name={CONFIG_MAP}")),
+        ListParams::default().fields(&format!("metadata.name={CUSTOM_CONFIG_MAP}")),
     );
     for _ in 0..500 {
         if maps.list(&by_name).await.is_ok() {

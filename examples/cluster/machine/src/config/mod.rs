@@ -108,6 +108,8 @@ impl MachineConfig {
     /// Returns an error for the first invalid setting.
     pub fn validate(&self) -> Result<(), Failure> {
         self.node.name.as_deref().map(crate::parse::node_name).transpose()?;
+        crate::parse::cluster_domain(&self.cluster.cluster_domain)
+            .map_err(|cause| format!("--cluster-domain: {cause}"))?;
         self.roles.validate()?;
         self.backends.check(&self.control_plane)
     }

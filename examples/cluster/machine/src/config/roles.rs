@@ -153,7 +153,9 @@ impl MachineConfig {
             self.cluster.has(BuiltinComponent::MetricsServer).then(|| "--builtin-metrics".to_owned());
         let derived =
             encryption::arguments(self, pki).into_iter().chain(metrics).chain(self.roles.version_argument());
+        let issuer = self.cluster.issuer_argument();
         derived
+            .chain(issuer.filter(|issuer| !role::overrides(&self.roles.kube_apiserver_arg, issuer)))
             .chain(self.roles.kube_apiserver_arg.iter().filter(|argument| !argument.is_empty()).cloned())
             .collect()
     }

@@ -37,6 +37,8 @@ pub(crate) struct DataDirState {
     pub(crate) api_features: Vec<String>,
     /// Whether the last start completed.
     pub(crate) is_ready: bool,
+    /// Whether the release that wrote this file takes over the sockets of the DNS standby.
+    pub(crate) takes_over_dns: bool,
 }
 
 /// Identifies this binary by its size and modification time, because hashing it would take longer than startup.
@@ -66,7 +68,10 @@ impl DataDirState {
 
     pub(crate) fn write(&self, dir: &Path) -> Result<(), Failure> {
         let version = env!("CARGO_PKG_VERSION").to_owned();
-        json_file::write(&dir.join(FILE), &Self { format: FORMAT, version, ..self.clone() })
+        json_file::write(
+            &dir.join(FILE),
+            &Self { format: FORMAT, version, takes_over_dns: true, ..self.clone() },
+        )
     }
 
     pub(super) fn has_external_objects(&self) -> bool {

@@ -85,7 +85,9 @@ pub(crate) async fn wait_for_network(
             "kube-proxy" => (proxy::mode().to_owned(), true),
             "pod network" => (format!("routes to other machines: {}", machine.cluster.pod_network), true),
             "cluster DNS" => (
-                dns::address(machine).map(|ip| format!("{ip}, for cluster.local")).unwrap_or_default(),
+                dns::address(machine)
+                    .map(|ip| format!("{ip}, for {}", machine.cluster.cluster_domain))
+                    .unwrap_or_default(),
                 false,
             ),
             _ => ("nftables".to_owned(), false),
@@ -111,7 +113,7 @@ fn kubelet_config(
     match (role, &machine.inherited) {
         (ControlPlaneHosting::Worker { .. }, Some(cluster)) => {
             config.labels.extend(volumes::worker_labels());
-            (config.cluster_dns, config.cluster_domain) = (cluster.dns.clone(), cluster.domain.clone());
+            config.cluster_dns.clone_from(&cluster.dns);
         }
         _ => {
             config.labels.extend([volume_label()]);
@@ -133,6 +135,7 @@ fn base_config(machine: &MachineConfig, node_name: String, node_ips: Vec<IpAddr>
         root_dir: machine.data_dir.join("kubelet"),
         log_dir: machine.data_dir.join("logs"),
         node_ips,
+        cluster_domain: machine.cluster.cluster_domain.clone(),
         reports_server_version: true,
         static_pod_validator: Some(pod_validation::validate),
         ..kube_node::Config::default()

@@ -24,7 +24,7 @@ const RESERVED_FIELDS: [(&str, &str); 12] = [
     ("address", ""),
     ("authentication", ""),
     ("authorization", ""),
-    ("clusterDomain", ""),
+    ("clusterDomain", ": use --cluster-domain"),
     ("enableServer", ""),
     ("podLogsDir", ""),
     ("staticPodPath", ""),

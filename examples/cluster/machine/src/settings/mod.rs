@@ -2,10 +2,12 @@
 //!
 //! | module | purpose |
 //! |---|---|
+//! | `domain` | validates the cluster domain, and keeps it from changing |
 //! | `ownership` | merges the settings that a machine sets explicitly into the settings stored in the cluster |
 //! | `published` | defines their format in the `kubeadm-config` and `kubelet-config` ConfigMaps |
 //! | `sync` | reads them at startup, writes them, and restarts a machine when they change |
 
+pub(crate) mod domain;
 pub(crate) mod kubeadm;
 mod kubelet;
 mod ownership;
@@ -15,6 +17,7 @@ mod sync;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use ipnet::IpNet;
 use jiff::SignedDuration;
 use kube_node::EvictionHard;
 use kube_node::network::mesh::Mode;
@@ -43,6 +46,10 @@ pub struct ClusterSettings {
     pub ingress_http_port: u16,
     /// The TCP port for Ingress HTTPS traffic; 0 disables it. Default: 443.
     pub ingress_https_port: u16,
+    /// The CIDRs of proxies in front of the ingress, which may state the client's address.
+    pub ingress_trusted_proxies: Vec<IpNet>,
+    /// The DNS domain of Services and pods. It cannot change after the first start. Default: `cluster.local`.
+    pub cluster_domain: String,
     /// Whether to install the Gateway API CRDs and a GatewayClass. Default: `false`.
     pub gateway_api: bool,
     /// A virtual IP for the API server: an unused LAN address that one ready control plane node announces.
@@ -94,6 +101,8 @@ impl Default for ClusterSettings {
             ingress_class: Vec::new(),
             ingress_http_port: 80,
             ingress_https_port: 443,
+            ingress_trusted_proxies: Vec::new(),
+            cluster_domain: domain::DEFAULT.into(),
             gateway_api: false,
             virtual_ip: None,
             load_balancer_range: None,

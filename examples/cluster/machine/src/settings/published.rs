@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::ownership::{LEGACY_OWNER_PREFIX, SettingOwners};
-use super::{BuiltinComponent, ClusterSettings, kubelet};
+use super::{BuiltinComponent, ClusterSettings, domain, kubelet};
 use crate::ranges::ClusterCidrs;
 use crate::{MachineConfig, dns, ranges};
 
@@ -61,6 +61,8 @@ struct BuiltInComponentSettings {
     load_balancer_range: Option<(IpAddr, IpAddr)>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     gateway_api: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    ingress_trusted_proxies: Vec<IpNet>,
 }
 
 impl PublishedSettings {
@@ -72,6 +74,8 @@ impl PublishedSettings {
             ingress_class,
             ingress_http_port,
             ingress_https_port,
+            ingress_trusted_proxies,
+            cluster_domain,
             gateway_api,
             virtual_ip,
             load_balancer_range,
@@ -89,7 +93,7 @@ impl PublishedSettings {
             load_balancer_cidr: Some(machine.ranges.load_balancers),
             dns: inherited
                 .map_or_else(|| dns::address(machine).into_iter().collect(), |cluster| cluster.dns.clone()),
-            domain: inherited.map_or("cluster.local", |cluster| &cluster.domain).to_owned(),
+            domain: cluster_domain,
             pod_network: Some(pod_network.to_string()),
             kubelet,
             features: BuiltInComponentSettings {
@@ -98,6 +102,7 @@ impl PublishedSettings {
                 virtual_ip,
                 load_balancer_range,
                 gateway_api,
+                ingress_trusted_proxies,
             },
             ingress_ports: Some([ingress_http_port, ingress_https_port]),
             owners,
@@ -105,14 +110,22 @@ impl PublishedSettings {
     }
 
     pub(crate) fn settings(&self) -> ClusterSettings {
-        let BuiltInComponentSettings { disable, ingress_class, virtual_ip, load_balancer_range, gateway_api } =
-            self.features.clone();
+        let BuiltInComponentSettings {
+            disable,
+            ingress_class,
+            virtual_ip,
+            load_balancer_range,
+            gateway_api,
+            ingress_trusted_proxies,
+        } = self.features.clone();
         let mut settings = ClusterSettings {
             disable,
             ingress_class,
             gateway_api,
             virtual_ip,
             load_balancer_range,
+            ingress_trusted_proxies,
+            cluster_domain: self.domain.clone(),
             ..Default::default()
         };
         if let Some(ports) = self.ingress_ports {
@@ -193,6 +206,8 @@ impl PublishedSettings {
             |name: &str| nth(name, 0).ok_or_else(|| format!("kube-system/{} names no {name}", CLUSTER.0));
         let annotation = |key: &str| cluster.metadata.annotations.as_ref()?.get(key);
         let dns = kubelet_config["clusterDNS"].as_array().into_iter().flatten();
+        let cluster_domain =
+            kubelet_config["clusterDomain"].as_str().and_then(|text| domain::parse(text).ok());
         let published = Self {
             cluster_cidr: range("podSubnet")?,
             service_cidr: range("serviceSubnet")?,
@@ -200,7 +215,7 @@ impl PublishedSettings {
             second_service_cidr: nth("serviceSubnet", 1),
             load_balancer_cidr: annotation(LOAD_BALANCER_CIDR).and_then(|range| range.parse().ok()),
             dns: dns.filter_map(|ip| ip.as_str()?.parse().ok()).collect(),
-            domain: kubelet_config["clusterDomain"].as_str().unwrap_or("cluster.local").to_owned(),
+            domain: cluster_domain.unwrap_or_else(|| domain::DEFAULT.into()),
             pod_network: annotation(POD_NETWORK).cloned(),
             kubelet: kubelet::FIELDS
                 .into_iter()

@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use super::ownership::{LEGACY_OWNER_PREFIX, SettingChangeNotice, merge};
 use super::published::{CLUSTER, KUBELET};
-use super::{DeclaredSettings, PublishedSettings, kubeadm};
+use super::{DeclaredSettings, PublishedSettings, domain, kubeadm};
 use crate::lifecycle::RestartRequest;
 use crate::maintenance::store::peek;
 use crate::{MachineConfig, Store};
@@ -41,7 +41,11 @@ pub(crate) async fn resolve(
         None => None,
     };
     let cache = cached(&machine.data_dir)?.filter(|_| machine.control_plane.store != Store::Memory);
-    let (desired, notes) = desired(machine, in_store.or(cache).or(machine.inherited.clone()));
+    let stored = in_store.or(cache).or(machine.inherited.clone());
+    stored
+        .iter()
+        .try_for_each(|stored| domain::check_unchanged(&declared_settings(machine), &stored.domain))?;
+    let (desired, notes) = desired(machine, stored);
     notes
         .iter()
         .filter(|note| matches!(note, SettingChangeNotice::Overridden { .. }))
@@ -52,6 +56,7 @@ pub(crate) async fn resolve(
 
 /// Rejects a worker whose flags set a cluster-wide setting to a value that differs from the cluster's.
 pub(crate) fn check_worker(machine: &MachineConfig, cluster: &PublishedSettings) -> Result<(), String> {
+    domain::check_unchanged(&declared_settings(machine), &cluster.domain)?;
     let values = cluster.settings().values();
     let differing =
         declared_settings(machine).into_iter().find(|(name, value)| values.get(name) != Some(value));
@@ -91,7 +96,12 @@ fn desired(
     {
         owners.entry(node.clone()).or_insert(own);
     }
-    let merged = merge(&settings, &owners, &node, &declared_settings(&machine));
+    // The domain has no owner, so that dropping its flag does not reset it.
+    let mut declared = declared_settings(&machine);
+    declared.remove(domain::SETTING);
+    let mut merged = merge(&settings, &owners, &node, &declared);
+    merged.settings.cluster_domain =
+        stored.map_or(machine.cluster.cluster_domain.clone(), |stored| stored.domain);
     (PublishedSettings::new(&machine, merged.settings, merged.owners), merged.notes)
 }
 
@@ -241,7 +251,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::BuiltinComponent;
+    use crate::{BuiltinComponent, ClusterSettings};
 
     /// Returns the settings stored by an earlier release that recorded no owners, for a cluster created at
     /// 192.0.2.1 with `--disable dns`.
@@ -277,6 +287,7 @@ mod tests {
     #[test]
     fn all_settings_round_trip_through_config_maps() {
         let values = json!({"disable": ["dns"], "ingress-class": ["nginx"], "ingress-http-port": 0, "ingress-https-port": 8443,
+            "ingress-trusted-proxies": ["192.0.2.0/24"], "cluster-domain": "k8s.example",
             "gateway-api": true, "virtual-ip": "192.0.2.9", "load-balancer-range": ["192.0.2.20", "192.0.2.29"], "pod-network": "vxlan",
             "eviction-hard": {}, "image-gc-high-threshold": 100, "shutdown-grace-period": "2m", "system-reserved": {"cpu": "1"}});
         let machine =
@@ -288,6 +299,32 @@ mod tests {
         let read = PublishedSettings::read(&cluster, &kubelet).unwrap();
         assert_eq!((read.settings(), &read), (machine.cluster.clone(), &written));
         assert_eq!(check_worker(&machine, &read), Ok(()));
-        assert!(check_worker(&machine, &legacy()).unwrap_err().contains("is for the whole cluster"));
+        let other = PublishedSettings::new(
+            &machine,
+            ClusterSettings { disable: vec![], ..read.settings() },
+            read.owners,
+        );
+        assert!(check_worker(&machine, &other).unwrap_err().contains("is for the whole cluster"));
+    }
+
+    #[tokio::test]
+    async fn cluster_domain_is_fixed_at_first_start() {
+        let first = MachineConfig::example(|machine| machine.cluster.cluster_domain = "k8s.example".into());
+        let start = async |stated: &str, is_explicit: bool| {
+            let mut machine =
+                MachineConfig::example(|machine| machine.cluster.cluster_domain = stated.into());
+            (machine.data_dir, machine.inherited) = ("/nonexistent".into(), Some(desired(&first, None).0));
+            machine.explicit.extend(is_explicit.then(|| domain::SETTING.to_owned()));
+            resolve(&mut machine, None)
+                .await
+                .map_or_else(|error| error.to_string(), |()| machine.cluster.cluster_domain)
+        };
+        assert_eq!(
+            [start("k8s.example", true).await, start(domain::DEFAULT, false).await],
+            ["k8s.example"; 2]
+        );
+        for refusal in [start("other.example", false).await, start(domain::DEFAULT, true).await] {
+            assert!(refusal.contains("domain is k8s.example and cannot change"), "{refusal}");
+        }
     }
 }

@@ -31,6 +31,7 @@ pub(super) struct ManifestParams<'a> {
     pub(super) secure_port: u16,
     pub(super) cluster_cidr: String,
     pub(super) service_cidr: String,
+    pub(super) cluster_domain: &'a str,
     pub(super) authorization_mode: String,
     pub(super) options: Vec<super::manifest_patch::ManifestPatch>,
     /// The ID of this binary's build.
@@ -71,6 +72,7 @@ impl ManifestParams<'_> {
             env.extend(kube_cluster_programs::reach::proxy::variables([
                 &self.cluster_cidr,
                 &self.service_cidr,
+                &format!(".svc.{}", self.cluster_domain),
             ]));
         }
         let env = Vec::from_iter(env.iter().map(|(name, value)| json!({"name": name, "value": value})));
@@ -240,6 +242,7 @@ pub(super) mod tests {
             secure_port: 6443,
             cluster_cidr: "10.244.0.0/16".to_owned(),
             service_cidr: "10.96.0.0/12".to_owned(),
+            cluster_domain: "cluster.local",
             authorization_mode: "Node,RBAC".to_owned(),
             options: Vec::new(),
             program,

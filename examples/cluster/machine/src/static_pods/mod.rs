@@ -201,6 +201,7 @@ fn manifest_params<'a>(
         secure_port: machine.control_plane.secure_port,
         cluster_cidr: ranges::comma_separated(&machine.cluster_cidrs()),
         service_cidr: ranges::comma_separated(&machine.service_cidrs()),
+        cluster_domain: &machine.cluster.cluster_domain,
         authorization_mode: modes.join(","),
         options: manifest_patch::manifest_patches(machine),
         program,

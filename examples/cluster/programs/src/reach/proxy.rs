@@ -54,9 +54,14 @@ pub fn bypass(ranges: Vec<IpNet>, mut machines: watch::Receiver<Vec<IpAddr>>) {
     });
 }
 
+/// Bypasses the proxy for the names of Services and pods in the cluster's domain.
+pub fn bypass_domain(domain: &str) {
+    proxies().set_cluster_domain(domain);
+}
+
 /// Returns the proxy environment variables for a component in a container, with `ranges` added to `NO_PROXY`.
 /// Empty if no proxy is set.
-pub fn variables(ranges: [&str; 2]) -> Vec<(&'static str, String)> {
+pub fn variables<const N: usize>(ranges: [&str; N]) -> Vec<(&'static str, String)> {
     let read = |name: &str| {
         [name.to_owned(), name.to_lowercase()]
             .iter()

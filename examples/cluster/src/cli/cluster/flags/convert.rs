@@ -45,7 +45,15 @@ impl From<ClusterFlags> for ClusterSettings {
             pod_network,
             kubelet,
         } = flags;
-        let Features { disable, ingress_class, virtual_ip, load_balancer_range } = features;
+        let Features {
+            disable,
+            ingress_class,
+            ingress_trusted_proxies,
+            cluster_domain,
+            virtual_ip,
+            load_balancer_range,
+        } = features;
+        let cluster_domain = cluster_domain.unwrap_or(Self::default().cluster_domain);
         let KubeletFlags { eviction_hard, image_gc_high_threshold, shutdown_grace_period, system_reserved } =
             kubelet;
         let disable = disable.into_iter().map(Into::into).collect();
@@ -56,6 +64,7 @@ impl From<ClusterFlags> for ClusterSettings {
         let system_reserved = system_reserved.into_iter().collect();
         assign!(Self::default();
             disable, ingress_class, ingress_http_port, ingress_https_port, gateway_api, virtual_ip, load_balancer_range, pod_network,
+            ingress_trusted_proxies, cluster_domain,
             eviction_hard, image_gc_high_threshold, shutdown_grace_period, system_reserved)
     }
 }

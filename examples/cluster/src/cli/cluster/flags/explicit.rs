@@ -7,11 +7,13 @@ use clap::{ArgMatches, Args, Command, FromArgMatches};
 
 const CIDR_FLAGS: [&str; 3] = ["service-cidr", "cluster-cidr", "load-balancer-cidr"];
 /// The names of the flags that map to [`ClusterSettings`](kube_cluster_machine::ClusterSettings).
-pub(crate) const CLUSTER_WIDE_FLAGS: [&str; 12] = [
+pub(crate) const CLUSTER_WIDE_FLAGS: [&str; 14] = [
     "disable",
     "ingress-class",
     "ingress-http-port",
     "ingress-https-port",
+    "ingress-trusted-proxies",
+    "cluster-domain",
     "gateway-api",
     "virtual-ip",
     "load-balancer-range",

@@ -17,6 +17,13 @@ pub struct Features {
     /// Additional IngressClasses for the built-in ingress controller to serve, such as nginx.
     #[arg(long, value_delimiter = ',', value_parser = kube_cluster_machine::parse::node_name, value_name = "NAMES")]
     pub ingress_class: Vec<String>,
+    /// CIDRs of load balancers and proxies in front of the ingress. Their X-Forwarded-* headers and PROXY
+    /// protocol headers are believed.
+    #[arg(long, value_delimiter = ',', value_parser = parse_network, value_name = "CIDRS")]
+    pub ingress_trusted_proxies: Vec<IpNet>,
+    /// The DNS domain of Services and pods, which cannot change after the first start [default: cluster.local].
+    #[arg(long, value_parser = kube_cluster_machine::parse::cluster_domain, value_name = "DOMAIN")]
+    pub cluster_domain: Option<String>,
     /// Virtual IP for the API server: an unused address on the machines' LAN. One ready control plane node
     /// holds it and announces it by ARP or NDP.
     #[arg(long, value_name = "IP")]
@@ -74,6 +81,12 @@ impl From<BuiltinComponent> for kube_cluster_machine::BuiltinComponent {
             BuiltinComponent::NetworkPolicy => Self::NetworkPolicy,
         }
     }
+}
+
+fn parse_network(text: &str) -> Result<IpNet, &'static str> {
+    text.parse()
+        .or_else(|_| text.parse::<IpAddr>().map(IpNet::from))
+        .map_err(|_| "expected an IP address or a CIDR")
 }
 
 fn parse_ip_range(text: &str) -> Result<(IpAddr, IpAddr), &'static str> {

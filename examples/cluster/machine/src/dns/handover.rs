@@ -1,0 +1,102 @@
+//! The server's side of the [standby](super::standby): takes over from the previous one, and feeds the next.
+
+use std::io::{self, Read, Write};
+use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+
+use super::sockets::{DnsSockets, check_peer, control_address};
+use super::standby;
+
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+const RESTART_DELAY: Duration = Duration::from_secs(5);
+
+/// The DNS sockets, and the standby that answers on them until this process is ready.
+pub(super) struct Handover {
+    pub(super) sockets: DnsSockets,
+    pub(super) predecessor: Option<UnixStream>,
+}
+
+impl Handover {
+    /// Fetches the sockets from a standby, or binds them.
+    pub(super) async fn open(address: SocketAddr) -> io::Result<Self> {
+        let open = move || {
+            let control = match connect() {
+                Ok((sockets, predecessor)) if sockets.udp.local_addr()? == address => {
+                    return Ok(Self { sockets, predecessor: Some(predecessor) });
+                }
+                Ok((sockets, predecessor)) => end(predecessor).map(|()| sockets.control)?,
+                Err(_) => UnixListener::bind_addr(&control_address()?)?,
+            };
+            Ok(Self { sockets: DnsSockets::bind(address, control)?, predecessor: None })
+        };
+        spawn_blocking(open).await?
+    }
+
+    /// Replaces the standby once the server is ready, and keeps the new one running and up to date until the
+    /// server has stopped.
+    pub(super) async fn run(self, mut snapshots: watch::Receiver<Vec<u8>>, data_dir: PathBuf) {
+        if snapshots.changed().await.is_err() {
+            return;
+        }
+        // The write fails only if the standby has already ended.
+        _ = self.predecessor.map(|mut predecessor| predecessor.write_all(&[standby::RETIRE]));
+        while let Err(error) = feed(&self.sockets, &mut snapshots, &data_dir).await {
+            tracing::warn!(%error, "the standby of cluster DNS has failed, starting another");
+            let stopped = async { while snapshots.changed().await.is_ok() {} };
+            if tokio::time::timeout(RESTART_DELAY, stopped).await.is_ok() {
+                return;
+            }
+        }
+    }
+}
+
+/// Ends the standby that an earlier process has left, if there is one.
+pub(crate) async fn stop_standby() -> io::Result<()> {
+    spawn_blocking(|| connect().map_or(Ok(()), |(_, standby)| end(standby))).await?
+}
+
+fn connect() -> io::Result<(DnsSockets, UnixStream)> {
+    let stream = UnixStream::connect_addr(&control_address()?)?;
+    check_peer(&stream)?;
+    stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
+    Ok((DnsSockets::receive(&stream)?, stream))
+}
+
+fn end(mut standby: UnixStream) -> io::Result<()> {
+    standby.write_all(&[standby::EXIT])?;
+    standby.read_to_end(&mut Vec::new()).map(drop)
+}
+
+/// Starts a standby, and sends it snapshots until there are no more.
+async fn feed(
+    sockets: &DnsSockets,
+    snapshots: &mut watch::Receiver<Vec<u8>>,
+    data_dir: &Path,
+) -> io::Result<()> {
+    let mut stream = spawn(sockets, data_dir).await?;
+    loop {
+        let snapshot = snapshots.borrow_and_update().clone();
+        stream.write_u32(snapshot.len().try_into().map_err(io::Error::other)?).await?;
+        stream.write_all(&snapshot).await?;
+        tokio::select! {
+            changed = snapshots.changed() => if changed.is_err() { return Ok(()) },
+            _ = stream.read_u8() => return Err(io::Error::other("it has ended")),
+        }
+    }
+}
+
+async fn spawn(sockets: &DnsSockets, data_dir: &Path) -> io::Result<tokio::net::UnixStream> {
+    let (ours, theirs) = UnixStream::pair()?;
+    sockets.send(&ours)?;
+    let mut command = standby::command(standby::DETACH, std::path::absolute(data_dir)?.as_os_str());
+    spawn_blocking(move || command.stdin(OwnedFd::from(theirs)).status()).await??;
+    ours.set_nonblocking(true)?;
+    tokio::net::UnixStream::from_std(ours)
+}

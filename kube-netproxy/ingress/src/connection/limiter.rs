@@ -1,0 +1,92 @@
+//! Limits open connections, and ends the oldest ones when there is no room for another.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
+
+/// How many connections are told to end at a time, and how long to wait for one of them before telling more.
+const EVICTION_BATCH: usize = 32;
+const EVICTION_INTERVAL: Duration = Duration::from_millis(20);
+/// A connection is spared this long, so that it can send its first request.
+const MIN_AGE: Duration = Duration::from_secs(1);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+pub(crate) struct ConnectionLimiter {
+    limit: usize,
+    permits: Arc<Semaphore>,
+    open: Mutex<OpenConnections>,
+    /// Turns a connection's number into an ID that is unique among proxies and across restarts.
+    id_hasher: RandomState,
+}
+
+#[derive(Default)]
+struct OpenConnections {
+    /// The connections that have not been told to end, by ascending number.
+    evictable: BTreeMap<u64, (Instant, CancellationToken)>,
+    last_number: u64,
+    last_warning: Option<Instant>,
+}
+
+/// A connection's share of the limit, which is released on drop.
+pub(crate) struct ConnectionSlot {
+    pub(crate) random_id: u128,
+    number: u64,
+    limiter: Arc<ConnectionLimiter>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl ConnectionLimiter {
+    pub(crate) fn new(limit: usize) -> Arc<Self> {
+        let permits = Arc::new(Semaphore::new(limit.clamp(1, Semaphore::MAX_PERMITS)));
+        Arc::new(Self { limit, permits, open: Mutex::default(), id_hasher: RandomState::new() })
+    }
+
+    /// Waits for room for a connection. Once `shutdown` is cancelled, that connection must close as soon as it
+    /// has no request in flight.
+    pub(crate) async fn acquire(self: &Arc<Self>, shutdown: CancellationToken) -> ConnectionSlot {
+        let permit = loop {
+            if let Ok(permit) = self.permits.clone().try_acquire_owned() {
+                break permit;
+            }
+            self.evict_oldest();
+            if let Ok(Ok(permit)) = timeout(EVICTION_INTERVAL, self.permits.clone().acquire_owned()).await {
+                break permit;
+            }
+        };
+        let mut open = self.open.lock();
+        open.last_number += 1;
+        let number = open.last_number;
+        open.evictable.insert(number, (Instant::now(), shutdown));
+        let [high, low] = [0, 1].map(|half: u8| u128::from(self.id_hasher.hash_one((number, half))));
+        ConnectionSlot { random_id: (high << 64) | low, number, limiter: self.clone(), _permit: permit }
+    }
+
+    fn evict_oldest(&self) {
+        let mut open = self.open.lock();
+        if open.last_warning.is_none_or(|last| last.elapsed() >= WARNING_INTERVAL) {
+            open.last_warning = Some(Instant::now());
+            tracing::warn!(
+                limit = self.limit,
+                "the ingress is at its connection limit, closing idle connections"
+            );
+        }
+        for _ in 0..EVICTION_BATCH {
+            match open.evictable.first_entry() {
+                Some(oldest) if oldest.get().0.elapsed() >= MIN_AGE => oldest.remove().1.cancel(),
+                _ => break,
+            }
+        }
+    }
+}
+
+impl Drop for ConnectionSlot {
+    fn drop(&mut self) {
+        self.limiter.open.lock().evictable.remove(&self.number);
+    }
+}

@@ -1,0 +1,90 @@
+//! HAProxy's PROXY protocol, versions 1 and 2, by which a TCP load balancer passes on the client's address.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpStream;
+
+const V1_SIGNATURE: &[u8] = b"PROXY ";
+const V2_SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
+const V1_MAX_LENGTH: usize = 107;
+/// The pause before looking again at the beginning of a signature, since peeking does not wait for more.
+const PEEK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The client's address, and the port to which it connected.
+#[derive(Debug, PartialEq)]
+pub(super) struct ProxiedConnection {
+    pub(super) client: SocketAddr,
+    pub(super) port: u16,
+}
+
+/// Consumes the PROXY header, if the stream starts with one. A health check's header names no client.
+pub(super) async fn read(stream: &mut TcpStream) -> io::Result<Option<ProxiedConnection>> {
+    let mut buffer = [0; V2_SIGNATURE.len()];
+    loop {
+        let length = stream.peek(&mut buffer).await?;
+        match &buffer[..length] {
+            start if start.starts_with(V1_SIGNATURE) => return read_v1(stream).await,
+            V2_SIGNATURE => return read_v2(stream).await,
+            start @ [_, ..] if V1_SIGNATURE.starts_with(start) || V2_SIGNATURE.starts_with(start) => {}
+            _ => return Ok(None),
+        }
+        tokio::time::sleep(PEEK_INTERVAL).await;
+    }
+}
+
+async fn read_v1(stream: &mut TcpStream) -> io::Result<Option<ProxiedConnection>> {
+    let (mut line, mut buffer) = (Vec::new(), [0; V1_MAX_LENGTH]);
+    while !line.ends_with(b"\n") {
+        let available = stream.peek(&mut buffer[line.len()..]).await?;
+        let start = &mut buffer[line.len()..][..available];
+        let length = start.split_inclusive(|byte| *byte == b'\n').next().ok_or_else(invalid)?.len();
+        stream.read_exact(&mut start[..length]).await?;
+        line.extend_from_slice(&start[..length]);
+        if line.len() == V1_MAX_LENGTH {
+            break;
+        }
+    }
+    parse_v1(&String::from_utf8_lossy(&line)).ok_or_else(invalid)
+}
+
+fn parse_v1(line: &str) -> Option<Option<ProxiedConnection>> {
+    match line.strip_suffix("\r\n")?.split(' ').collect::<Vec<_>>()[..] {
+        [_, "UNKNOWN", ..] => Some(None),
+        [_, "TCP4" | "TCP6", source, _, source_port, port] => {
+            let client = SocketAddr::new(source.parse().ok()?, source_port.parse().ok()?);
+            Some(Some(ProxiedConnection { client, port: port.parse().ok()? }))
+        }
+        _ => None,
+    }
+}
+
+async fn read_v2(stream: &mut TcpStream) -> io::Result<Option<ProxiedConnection>> {
+    let mut head = [0; 16];
+    stream.read_exact(&mut head).await?;
+    let [.., command, family, high, low] = head;
+    let mut body = vec![0; u16::from_be_bytes([high, low]).into()];
+    stream.read_exact(&mut body).await?;
+    match (command, family) {
+        (0x21, 0x11) => parse_addresses::<4>(&body).map(Some).ok_or_else(invalid),
+        (0x21, 0x21) => parse_addresses::<16>(&body).map(Some).ok_or_else(invalid),
+        (0x20 | 0x21, _) => Ok(None),
+        _ => Err(invalid()),
+    }
+}
+
+fn parse_addresses<const N: usize>(body: &[u8]) -> Option<ProxiedConnection>
+where
+    IpAddr: From<[u8; N]>,
+{
+    let (source, rest) = body.split_first_chunk::<N>()?;
+    let (source_port, rest) = rest.get(N..)?.split_first_chunk()?;
+    let client = SocketAddr::new((*source).into(), u16::from_be_bytes(*source_port));
+    Some(ProxiedConnection { client, port: u16::from_be_bytes(*rest.first_chunk()?) })
+}
+
+fn invalid() -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, "invalid PROXY protocol header")
+}

@@ -1,0 +1,97 @@
+//! The `rewrite name` directive.
+
+use hickory_proto::rr::Name;
+use regex::bytes::{Regex, RegexBuilder};
+
+use super::parse_name;
+use super::syntax::Directive;
+
+/// The size limit of a compiled regular expression, in bytes.
+const REGEX_SIZE_LIMIT: usize = 256 * 1024;
+const USAGE: &str = "expected [continue|stop] name [exact|prefix|suffix|substring|regex] FROM TO";
+
+/// A rule that replaces the queried name. The response always carries the original name, as with `answer auto`.
+#[derive(Debug)]
+pub(super) struct RewriteRule {
+    pattern: NamePattern,
+    replacement: String,
+    /// Whether later rules apply to the result.
+    pub(super) continues: bool,
+}
+
+/// A pattern for a name in lower case, with its trailing dot.
+#[derive(Debug)]
+enum NamePattern {
+    Exact(String),
+    Prefix(String),
+    Suffix(String),
+    Substring(String),
+    Regex(Regex),
+}
+
+impl RewriteRule {
+    pub(super) fn parse(directive: &Directive) -> Result<Self, String> {
+        let mut words = directive.arguments();
+        words.extend(directive.block.iter().flat_map(|line| &line.words).map(String::as_str));
+        let (continues, rule) = match &words[..] {
+            [mode @ ("continue" | "stop"), rule @ ..] => (*mode == "continue", rule),
+            rule => (false, rule),
+        };
+        let (kind, from, to, options) = match rule {
+            [
+                "name",
+                kind @ ("exact" | "prefix" | "suffix" | "substring" | "regex"),
+                from,
+                to,
+                options @ ..,
+            ] => (*kind, *from, *to, options),
+            ["name", from, to, options @ ..] => ("exact", *from, *to, options),
+            _ => return Err(USAGE.into()),
+        };
+        if !matches!(options, [] | ["answer", "auto"] | ["answer", "name", _, _]) {
+            return Err("only `answer auto` or `answer name` may follow FROM TO".into());
+        }
+        Ok(Self { pattern: NamePattern::parse(kind, from)?, replacement: qualified(to), continues })
+    }
+
+    /// Returns `None` if the name does not match, or the result is not a domain name.
+    pub(super) fn apply(&self, name: &Name) -> Option<Name> {
+        let (name, to) = (name.to_lowercase().to_ascii(), &self.replacement);
+        let rewritten = match &self.pattern {
+            NamePattern::Exact(from) => (name == *from).then(|| to.clone()),
+            NamePattern::Prefix(from) => name.strip_prefix(from).map(|rest| format!("{to}{rest}")),
+            NamePattern::Suffix(from) => name.strip_suffix(from).map(|rest| format!("{rest}{to}")),
+            NamePattern::Substring(from) => name.contains(from).then(|| name.replace(from, to)),
+            NamePattern::Regex(from) => expand_groups(from, &name, to),
+        };
+        parse_name(&rewritten?.replace("..", ".")).ok()
+    }
+}
+
+impl NamePattern {
+    fn parse(kind: &str, text: &str) -> Result<Self, String> {
+        Ok(match kind {
+            "prefix" => Self::Prefix(qualified(text)),
+            "suffix" => Self::Suffix(qualified(text)),
+            "substring" => Self::Substring(qualified(text)),
+            "regex" => {
+                let regex = RegexBuilder::new(text).unicode(false).size_limit(REGEX_SIZE_LIMIT).build();
+                Self::Regex(regex.map_err(|error| error.to_string())?)
+            }
+            _ => Self::Exact(parse_name(text)?.to_ascii()),
+        })
+    }
+}
+
+fn qualified(text: &str) -> String {
+    format!("{}.", text.trim_end_matches('.').to_ascii_lowercase())
+}
+
+/// Replaces `{1}`, `{2}` and so on in `template` with the groups that `regex` captures in `name`.
+fn expand_groups(regex: &Regex, name: &str, template: &str) -> Option<String> {
+    let groups = regex.captures(name.as_bytes())?;
+    Some(groups.iter().enumerate().fold(template.to_owned(), |text, (index, group)| {
+        let group = String::from_utf8_lossy(group.map_or(&[][..], |group| group.as_bytes()));
+        text.replace(&format!("{{{index}}}"), &group)
+    }))
+}

@@ -1,0 +1,80 @@
+//! The syntax of a Corefile: lines of words, each with an optional block in braces.
+
+use std::mem::take;
+
+const MAX_DEPTH: usize = 8;
+
+/// A line of a Corefile, with the lines of its block.
+#[derive(Debug, Default)]
+pub(super) struct Directive {
+    pub(super) line: usize,
+    pub(super) words: Vec<String>,
+    pub(super) block: Vec<Directive>,
+}
+
+#[derive(Debug)]
+pub(super) struct SyntaxError {
+    pub(super) line: usize,
+    pub(super) message: &'static str,
+}
+
+impl Directive {
+    pub(super) fn name(&self) -> &str {
+        self.words.first().map_or("", String::as_str)
+    }
+
+    pub(super) fn arguments(&self) -> Vec<&str> {
+        self.words.iter().skip(1).map(String::as_str).collect()
+    }
+}
+
+pub(super) fn parse(text: &str) -> Result<Vec<Directive>, SyntaxError> {
+    let (mut parent, mut ancestors) = (Directive::default(), Vec::new());
+    for (line, content) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
+        let error = |message| SyntaxError { line, message };
+        let mut words = Vec::new();
+        for word in split_words(content) {
+            if word != "{" && word != "}" {
+                words.push(word);
+                continue;
+            }
+            push_directive(&mut parent, line, take(&mut words));
+            if word == "}" {
+                let outer = ancestors.pop().ok_or(error("the key is ignored: unexpected }"))?;
+                let closed = std::mem::replace(&mut parent, outer);
+                parent.block.push(closed);
+            } else {
+                let opened = parent.block.pop().filter(|_| ancestors.len() < MAX_DEPTH);
+                let opened = opened.ok_or(error("the key is ignored: unexpected {"))?;
+                ancestors.push(std::mem::replace(&mut parent, opened));
+            }
+        }
+        push_directive(&mut parent, line, words);
+    }
+    match ancestors.is_empty() {
+        true => Ok(parent.block),
+        false => Err(SyntaxError { line: parent.line, message: "the key is ignored: this { is not closed" }),
+    }
+}
+
+fn push_directive(parent: &mut Directive, line: usize, words: Vec<String>) {
+    if !words.is_empty() {
+        parent.block.push(Directive { line, words, block: Vec::new() });
+    }
+}
+
+/// Splits a line at white space outside double quotes, up to a comment.
+fn split_words(line: &str) -> Vec<String> {
+    let (mut words, mut word, mut is_quoted) = (Vec::new(), String::new(), false);
+    for character in line.chars() {
+        match character {
+            '"' => is_quoted = !is_quoted,
+            '#' if !is_quoted => break,
+            _ if character.is_whitespace() && !is_quoted => words.push(take(&mut word)),
+            _ => word.push(character),
+        }
+    }
+    words.push(word);
+    words.retain(|word| !word.is_empty());
+    words
+}
