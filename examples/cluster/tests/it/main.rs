@@ -4,6 +4,8 @@
 mod addons;
 mod backends;
 mod determinism;
+mod explore;
+mod explore_controllers;
 mod faults;
 mod history;
 mod lifecycle;

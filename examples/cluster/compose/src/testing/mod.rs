@@ -44,6 +44,7 @@ mod builder;
 mod cluster;
 mod credentials;
 mod epoch;
+pub mod explore;
 mod faults;
 mod history;
 mod injector;
@@ -60,6 +61,7 @@ mod wait;
 
 pub use builder::TestBuilder;
 pub use cluster::TestCluster;
+pub use explore::explore;
 pub use faults::Fault;
 pub use history::{Change, ChangeAction};
 pub use kube_api::Level;

@@ -1,0 +1,115 @@
+//! Compares the end state of a run with that of the clean run.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use super::State;
+use super::fields::IgnoreRules;
+use super::snapshot::{Difference, Snapshot, normalize_key};
+use super::state::{CLAIMS, ObjectKey};
+
+/// Resources in which built-in components keep history or allocations. They are compared only if the operator
+/// itself writes them.
+const DERIVED_RESOURCES: [&str; 7] = [
+    "controllerrevisions.apps",
+    "csinodes.storage.k8s.io",
+    "endpoints",
+    "endpointslices.discovery.k8s.io",
+    "ipaddresses.networking.k8s.io",
+    "nodes",
+    "replicasets.apps",
+];
+
+/// The end state of the clean run, and the parts of it that other clean runs have shown to be random.
+#[derive(Debug)]
+pub(super) struct Baseline<'a> {
+    state: &'a State,
+    rules: &'a IgnoreRules,
+    /// The resources that the operator writes.
+    written: BTreeSet<String>,
+    /// The normalized keys of the clean run that other clean runs lack.
+    random_keys: BTreeSet<ObjectKey>,
+    /// The resource and the constant name prefix of objects that the operator names at random.
+    random_prefixes: BTreeSet<(String, String)>,
+    /// The [locations](Difference::location) that differ between clean runs.
+    pub(super) unstable: BTreeSet<String>,
+}
+
+impl<'a> Baseline<'a> {
+    pub(super) fn new(state: &'a State, rules: &'a IgnoreRules, written: BTreeSet<String>) -> Self {
+        let (random_keys, random_prefixes, unstable) = Default::default();
+        Self { state, rules, written, random_keys, random_prefixes, unstable }
+    }
+
+    /// Learns from the end state of another clean run which names and fields are random.
+    pub(super) fn calibrate(&mut self, other: &State) {
+        let resources = self.compared_resources(other);
+        let [ours, theirs] =
+            [self.state, other].map(|state| Snapshot::new(state, &resources, &state.generated, self.rules));
+        let (ours, theirs) = (ours.keys(), theirs.keys());
+        for key in ours.difference(&theirs) {
+            let counterparts = theirs.difference(&ours).filter(|other| other.resource == key.resource);
+            if let Some(prefix) = counterparts.map(|other| common_prefix(&key.name, &other.name)).max() {
+                self.random_keys.insert((*key).clone());
+                self.random_prefixes.insert((key.resource.clone(), prefix.to_owned()));
+            }
+        }
+        let differences = self.snapshot_differences(other);
+        self.unstable.extend(differences.iter().map(Difference::location));
+    }
+
+    /// Returns the differences of a perturbed run's end state, most important first.
+    pub(super) fn differences(&self, actual: &State) -> Vec<Difference> {
+        let mut differences = self.snapshot_differences(actual);
+        // Both runs have the same seed, so a PVC that was created before the perturbation has the same UID.
+        let claims = self.state.entries(CLAIMS).filter(|_| !self.rules.ignores_resource(CLAIMS));
+        let claims = claims.map(|(key, claim)| (key.clone(), claim["metadata"]["uid"].to_string()));
+        let deleted = claims.filter(|claim| actual.deleted_claims.contains(claim));
+        differences.extend(deleted.map(|(key, _)| Difference::DeletedClaim(key)));
+        differences.retain(|difference| !self.unstable.contains(&difference.location()));
+        differences.sort();
+        differences
+    }
+
+    fn snapshot_differences(&self, actual: &State) -> Vec<Difference> {
+        let resources = self.compared_resources(actual);
+        self.snapshot(self.state, &resources).differences(&self.snapshot(actual, &resources))
+    }
+
+    /// Returns the resources that changed in either run. All others are still as in a new cluster.
+    fn compared_resources<'s>(&self, other: &'s State) -> BTreeSet<&'s str>
+    where
+        'a: 's,
+    {
+        let is_compared = |resource: &&str| {
+            !self.rules.ignores_resource(resource)
+                && (!DERIVED_RESOURCES.contains(resource) || self.written.contains(*resource))
+        };
+        self.state.changed.iter().chain(&other.changed).map(String::as_str).filter(is_compared).collect()
+    }
+
+    /// Normalizes a state, treating the operator's random names like generated ones.
+    fn snapshot(&self, state: &State, resources: &BTreeSet<&str>) -> Snapshot {
+        let mut generated = state.generated.clone();
+        for (resource, prefix) in &self.random_prefixes {
+            let clean =
+                self.state.entries(resource).map(|(key, _)| normalize_key(key, &self.state.generated));
+            let stable = BTreeSet::from_iter(clean.filter(|key| !self.random_keys.contains(key)));
+            for (key, _) in state.entries(resource) {
+                let normalized = normalize_key(key, &state.generated);
+                if normalized.name.starts_with(prefix) && !stable.contains(&normalized) {
+                    generated.insert(&key.name, format!("{prefix}*"));
+                }
+            }
+        }
+        Snapshot::new(state, resources, &generated, self.rules)
+    }
+}
+
+/// Returns the common prefix of two names, up to and including its last hyphen.
+fn common_prefix<'a>(name: &'a str, other: &str) -> &'a str {
+    let prefixes = name.match_indices('-').map(|(index, _)| &name[..=index]);
+    prefixes.take_while(|prefix| other.starts_with(prefix)).last().unwrap_or_default()
+}

@@ -1,0 +1,89 @@
+use serde_json::{Value, json};
+
+use super::*;
+
+/// Builds a state from pairs of `RESOURCE/NAME` and object. `null` deletes the object.
+fn state(objects: &[(&str, Value)]) -> State {
+    let mut state = State::default();
+    for (key, object) in objects {
+        let ((resource, name), mut object) = (key.split_once('/').unwrap(), object.clone());
+        let json = (!object.is_null()).then(|| {
+            object["metadata"]["name"] = name.into();
+            object.to_string().into()
+        });
+        state.apply(&ObjectKey::new(resource, "default", name), json);
+    }
+    state
+}
+
+#[track_caller]
+fn check(clean: &[State], actual: &[(&str, Value)], expected: &[&str]) {
+    let mut rules = IgnoreRules::default();
+    rules.add("databases", "status.attempts");
+    let mut baseline = Baseline::new(&clean[0], &rules, BTreeSet::new());
+    clean[1..].iter().for_each(|other| baseline.calibrate(other));
+    assert_eq!(
+        Vec::from_iter(baseline.differences(&state(actual)).iter().map(Difference::describe)),
+        expected
+    );
+}
+
+#[test]
+fn generated_and_volatile_values_do_not_differ() {
+    let objects = |pod: &'static str, n: u8, members: [&str; 2]| {
+        let status = json!({"observedGeneration": n, "attempts": n, "leader": &pod[5..], "members": members,
+            "conditions": [{"type": "Ready", "message": n, "lastTransitionTime": format!("2030-01-01T00:00:0{n}Z")}]});
+        [
+            (pod, json!({"metadata": {"generateName": "db-"}, "status": {"podIP": format!("10.0.0.{n}")}})),
+            ("databases.example.com/db", json!({"metadata": {"generation": n}, "status": status})),
+            ("events/e", json!({"count": n})),
+            ("replicasets.apps/old", json!({"spec": {"replicas": n}})),
+        ]
+    };
+    check(&[state(&objects("pods/db-aaaaa", 1, ["a", "b"]))], &objects("pods/db-bbbbb", 2, ["b", "a"]), &[]);
+}
+
+#[test]
+fn missing_leaked_and_changed_objects_differ() {
+    let job = json!({"metadata": {"generateName": "init-"}});
+    let database =
+        |observed: u8| json!({"metadata": {"generation": 2}, "status": {"observedGeneration": observed}});
+    let clean =
+        [("jobs.batch/init-aaaaa", job.clone()), ("secrets/s", json!({})), ("databases.x/db", database(2))];
+    check(
+        &[state(&clean)],
+        &[
+            ("jobs.batch/init-bbbbb", job.clone()),
+            ("jobs.batch/init-ccccc", job),
+            ("databases.x/db", database(1)),
+        ],
+        &[
+            "secrets/s is missing",
+            "jobs/init-*: 2 exist, but 1 after the clean run",
+            "databases/db status.observedGeneration is outdated, but current after the clean run",
+        ],
+    );
+}
+
+#[test]
+fn calibration_masks_random_names_and_fields_only() {
+    let objects = |key: &'static str, user: &str| {
+        vec![(key, json!({"data": {"password": key.len(), "user": user}})), ("secrets/db-tls", json!({}))]
+    };
+    let clean = [state(&objects("secrets/db-17", "admin")), state(&objects("secrets/db-135", "admin"))];
+    check(&clean, &objects("secrets/db-9", "admin"), &[]);
+    let changed = r#"secrets/db-* data.user is "root", but "admin" after the clean run"#;
+    check(&clean, &objects("secrets/db-9", "root"), &[changed]);
+    let twice = [objects("secrets/db-9", "admin"), objects("secrets/db-8", "admin")].concat();
+    check(&clean, &twice, &["secrets/db-*: 2 exist, but 1 after the clean run"]);
+}
+
+#[test]
+fn recreated_pvc_differs_only_if_clean_run_keeps_the_original() {
+    let key = "persistentvolumeclaims/data";
+    let claim = |uid: &str| (key, json!({"metadata": {"uid": uid}}));
+    let recreated = [claim("1"), (key, Value::Null), claim("2")];
+    let lost = "persistentvolumeclaims/data was deleted with its data; the clean run keeps it";
+    check(&[state(&[claim("1")])], &recreated, &[lost]);
+    check(&[state(&recreated)], &recreated, &[]);
+}

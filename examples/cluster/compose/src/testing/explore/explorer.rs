@@ -1,0 +1,175 @@
+//! The configuration of an exploration.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::LocalBoxFuture;
+use kube::Client;
+use kube_api::{Clock, User};
+
+use super::fields::IgnoreRules;
+use super::{ExploreError, PerturbationKind, Report, State, search};
+use crate::testing::{TestBuilder, TestCluster};
+use crate::{Failure, Result, clients};
+
+type OperatorFn = Box<dyn Fn(Client, Clock) -> LocalBoxFuture<'static, ()> + Send + Sync>;
+type ScenarioFn = Box<dyn Fn(&TestCluster) -> LocalBoxFuture<'_, Result<(), Failure>> + Send + Sync>;
+type InvariantFn = Box<dyn Fn(&State) -> Result<bool> + Send + Sync>;
+
+/// Creates an [`Explorer`] for an operator and a scenario.
+///
+/// `operator` is called at the start of each run and after each crash. It may run forever, or spawn tasks and
+/// return. If it panics after a perturbation, it is restarted like a container. `scenario` acts as the user,
+/// and is never perturbed.
+pub fn explore<F>(
+    operator: impl Fn(Client) -> F + Send + Sync + 'static,
+    scenario: impl AsyncFn(&TestCluster) -> Result<(), Failure> + Send + Sync + 'static,
+) -> Explorer
+where
+    F: Future<Output = ()> + 'static,
+{
+    Explorer::new(move |client, _| operator(client), scenario)
+}
+
+/// Configures and runs an exploration; see [the module](mod@super).
+#[must_use = "nothing is explored until `run` is called"]
+pub struct Explorer {
+    pub(super) operator: OperatorFn,
+    pub(super) scenario: ScenarioFn,
+    pub(super) cluster: Box<dyn Fn(TestBuilder) -> TestBuilder + Send + Sync>,
+    pub(super) manifests: Vec<String>,
+    pub(super) user: User,
+    pub(super) invariants: Vec<(String, InvariantFn)>,
+    pub(super) ignored: IgnoreRules,
+    pub(super) kinds: Vec<PerturbationKind>,
+    pub(super) budget: usize,
+    pub(super) settle_time: Duration,
+    pub(super) has_warm_standby: bool,
+    pub(super) replay: Option<String>,
+    pub(super) seed: Option<u64>,
+}
+
+impl Explorer {
+    /// Like [`explore()`], for an operator that also needs the cluster's simulated clock.
+    pub fn new<F>(
+        operator: impl Fn(Client, Clock) -> F + Send + Sync + 'static,
+        scenario: impl AsyncFn(&TestCluster) -> Result<(), Failure> + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = ()> + 'static,
+    {
+        let scenario = Arc::new(scenario);
+        Self {
+            operator: Box::new(move |client, clock| operator(client, clock).boxed_local()),
+            scenario: Box::new(move |cluster| {
+                let scenario = scenario.clone();
+                async move { (*scenario)(cluster).await }.boxed_local()
+            }),
+            cluster: Box::new(|builder| builder),
+            manifests: Vec::new(),
+            user: User::admin(),
+            invariants: Vec::new(),
+            ignored: IgnoreRules::default(),
+            kinds: PerturbationKind::ALL.to_vec(),
+            budget: 200,
+            settle_time: Duration::from_secs(360),
+            has_warm_standby: false,
+            replay: None,
+            seed: None,
+        }
+    }
+
+    /// Configures the cluster of each run, for example its CRDs, nodes and controllers.
+    pub fn cluster(self, configure: impl Fn(TestBuilder) -> TestBuilder + Send + Sync + 'static) -> Self {
+        Self { cluster: Box::new(configure), ..self }
+    }
+
+    /// Adds YAML or JSON documents that are applied before the operator starts, such as CRDs and RBAC objects.
+    pub fn manifests(mut self, manifests: impl Into<String>) -> Self {
+        self.manifests.push(manifests.into());
+        self
+    }
+
+    /// Runs the operator as a ServiceAccount, which finds permissions that only its recovery paths need.
+    /// Default: as a cluster admin.
+    pub fn service_account(self, namespace: &str, name: &str) -> Self {
+        Self { user: clients::service_account(namespace, name), ..self }
+    }
+
+    /// Adds a condition that must hold after every change to the cluster.
+    pub fn invariant(
+        mut self,
+        name: impl Into<String>,
+        holds: impl Fn(&State) -> Result<bool> + Send + Sync + 'static,
+    ) -> Self {
+        self.invariants.push((name.into(), Box::new(holds)));
+        self
+    }
+
+    /// Excludes a resource, such as `jobs` or `jobs.batch`, from the comparison. Its changes also no longer
+    /// keep the cluster from settling.
+    pub fn ignore(self, resource: &str) -> Self {
+        self.ignore_field(resource, "")
+    }
+
+    /// Like [`ignore`](Self::ignore), for one field and everything below it. `path` is spelled as in reports:
+    /// `status.attempts`, `spec.containers[].env`, `status.conditions[Ready].reason`.
+    pub fn ignore_field(mut self, resource: &str, path: &str) -> Self {
+        self.ignored.add(resource, path);
+        self
+    }
+
+    /// Selects the kinds of perturbation. Default: all.
+    pub fn perturbations(self, kinds: impl IntoIterator<Item = PerturbationKind>) -> Self {
+        Self { kinds: kinds.into_iter().collect(), ..self }
+    }
+
+    /// Limits the number of perturbed runs, which are divided evenly among the kinds of perturbation. Clean
+    /// runs and the runs that minimize a finding are not counted. Default: 200.
+    pub fn budget(self, runs: usize) -> Self {
+        Self { budget: runs, ..self }
+    }
+
+    /// Sets the simulated time without changes after which the cluster counts as settled. It must exceed the
+    /// operator's longest retry delay; shorter times make runs faster. Default: 6 minutes.
+    pub fn settle_time(self, time: Duration) -> Self {
+        Self { settle_time: time, ..self }
+    }
+
+    /// Declares that the operator has standby replicas that fill their caches before they become the leader.
+    /// A failover can then [rewind](PerturbationKind::Rewind) every cache, even one that was listed consistently.
+    pub fn warm_standby(self) -> Self {
+        Self { has_warm_standby: true, ..self }
+    }
+
+    /// Runs only the perturbation that a report names, such as `crash@7`, and reports its whole timeline.
+    /// A suffix such as ` seed=42` sets the seed.
+    pub fn replay(self, perturbation: impl Into<String>) -> Self {
+        let line: String = perturbation.into();
+        let seeded =
+            line.split_once(" seed=").and_then(|(rest, seed)| Some((rest, Some(seed.parse().ok()?))));
+        let (perturbation, seed) = seeded.unwrap_or((line.as_str(), None));
+        Self { replay: Some(perturbation.to_owned()), seed, ..self }
+    }
+
+    /// Runs the exploration on all cores, and blocks until it is done.
+    ///
+    /// # Errors
+    /// Returns [`ExploreError::Failed`] if there are findings. Returns [`ExploreError::Setup`] if the cluster
+    /// does not start, if there is nothing to perturb, or if the perturbation to replay does not occur.
+    ///
+    /// # Panics
+    /// Panics if an invariant or the function that configures the cluster panics.
+    pub fn run(&self) -> Result<Report, ExploreError> {
+        let report = search::search(self)?;
+        if report.findings.is_empty() { Ok(report) } else { Err(ExploreError::Failed(report)) }
+    }
+}
+
+impl fmt::Debug for Explorer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Explorer").field("budget", &self.budget).finish_non_exhaustive()
+    }
+}

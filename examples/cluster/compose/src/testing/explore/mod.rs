@@ -1,0 +1,61 @@
+//! Systematic testing of operators: runs a scenario many times, each time with one perturbation that a real
+//! cluster can cause, and reports the runs that end differently from a clean run.
+//!
+//! ```no_run
+//! # use kube_cluster_compose as kube_cluster;
+//! use kube_cluster::k8s_openapi::api::core::v1::Pod;
+//! use kube_cluster::testing::explore;
+//!
+//! # async fn run_operator(_: kube::Client) {}
+//! explore(run_operator, async |cluster| {
+//!     cluster.apply("{apiVersion: example.com/v1, kind: Database, metadata: {name: db}}").await?;
+//!     cluster.wait_ready::<Pod>("db-0").await?;
+//!     Ok(())
+//! })
+//! .manifests("# The operator's CRDs and RBAC objects.")
+//! .invariant("at most three pods", |state| Ok(state.list::<Pod>()?.len() <= 3))
+//! .run()
+//! .unwrap();
+//! ```
+//!
+//! [`PerturbationKind`] lists what is done to the operator, and [`Symptom`] what is reported. Every run gets a
+//! new [`TestCluster`](super::TestCluster) and a new runtime with paused time, so this works in a plain
+//! `#[test]`. The perturbations are applied between the operator's [`kube::Client`] and the API server, so
+//! the operator needs no changes.
+//!
+//! # Limits
+//! - Each run has one perturbation.
+//! - A crash drops the operator's future. Tasks that it spawned get no further responses or events, but their
+//!   timers still fire.
+//! - Only API objects are compared. Runs execute in parallel, so state outside the cluster must not be shared.
+//! - The scenario must wait for conditions, not for fixed times, and for every state that has a lasting effect.
+
+// A run: `run` drives the cluster, `proxy` (with `watch` and `stale`) perturbs the operator's requests, and
+// `observer` follows the store. Both write to the `trace`. `search` repeats runs. The other modules are pure.
+mod baseline;
+mod error;
+mod explorer;
+mod fields;
+mod generated;
+mod observer;
+mod perturbation;
+mod plan;
+mod proxy;
+mod recorder;
+mod report;
+mod run;
+mod search;
+mod snapshot;
+mod stale;
+mod state;
+mod timeline;
+mod trace;
+mod violation;
+mod watch;
+
+pub use error::ExploreError;
+pub use explorer::{Explorer, explore};
+pub use perturbation::PerturbationKind;
+pub use report::{Finding, Report};
+pub use state::State;
+pub use violation::Symptom;

@@ -1,0 +1,199 @@
+//! The perturbations, and their spelling in replay lines.
+
+use std::fmt;
+use std::time::Duration;
+
+/// The time between a crash and the restart of the operator.
+pub(super) const DOWNTIME: Duration = Duration::from_secs(1);
+/// The time for which a lagging watch or API server delivers no events.
+pub(super) const LAG: Duration = Duration::from_secs(10);
+/// The durations of a watch outage, in seconds. The longest is below the idle timeout of kube-rs's watcher.
+pub(super) const OUTAGE_SECONDS: [u64; 4] = [1, 10, 60, 240];
+
+/// A kind of perturbation. Each is something that a healthy, highly available cluster can do to an operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum PerturbationKind {
+    /// The operator is killed right after one of its writes is committed, and restarts a second later.
+    Crash,
+    /// A write is committed, but the operator gets a connection error instead of the response.
+    LostResponse,
+    /// The watches of one resource stall for ten seconds, so that its cache is stale while others are current.
+    Lag,
+    /// A watch breaks and expires, so that the operator lists again and never sees the states in between.
+    Coalesce,
+    /// The operator restarts against an API server that is behind, so that its caches go back in time. Only
+    /// lists and watches with `resourceVersion=0` are affected, unless the operator has a
+    /// [warm standby](super::Explorer::warm_standby).
+    Rewind,
+}
+
+impl PerturbationKind {
+    pub(super) const ALL: [Self; 5] =
+        [Self::Crash, Self::LostResponse, Self::Lag, Self::Coalesce, Self::Rewind];
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Crash => "crash",
+            Self::LostResponse => "lost",
+            Self::Lag => "lag",
+            Self::Coalesce => "coalesce",
+            Self::Rewind => "rewind",
+        }
+    }
+}
+
+/// A watch event, by its position among the events that the operator received for a resource.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct EventId {
+    pub(super) resource: String,
+    pub(super) number: usize,
+}
+
+/// The difference between one run and the clean run. The operator's successful writes are numbered from 1.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Perturbation {
+    Clean,
+    /// A clean run with another seed, which shows the names and fields that are random.
+    Reseed(u64),
+    Crash(usize),
+    LostResponse(usize),
+    Lag(EventId),
+    Coalesce {
+        event: EventId,
+        seconds: u64,
+    },
+    /// Restarts the operator after write `at`, or else after the scenario, with the state before write `to`.
+    Rewind {
+        to: usize,
+        at: Option<usize>,
+    },
+}
+
+impl Perturbation {
+    pub(super) fn kind(&self) -> Option<PerturbationKind> {
+        match self {
+            Self::Clean | Self::Reseed(_) => None,
+            Self::Crash(_) => Some(PerturbationKind::Crash),
+            Self::LostResponse(_) => Some(PerturbationKind::LostResponse),
+            Self::Lag(_) => Some(PerturbationKind::Lag),
+            Self::Coalesce { .. } => Some(PerturbationKind::Coalesce),
+            Self::Rewind { .. } => Some(PerturbationKind::Rewind),
+        }
+    }
+
+    /// Returns the time for which the perturbation can keep the operator from seeing or acting.
+    pub(super) fn duration(&self) -> Duration {
+        match self {
+            Self::Clean | Self::Reseed(_) | Self::LostResponse(_) => Duration::ZERO,
+            Self::Crash(_) => DOWNTIME,
+            Self::Lag(_) => LAG,
+            Self::Coalesce { seconds, .. } => Duration::from_secs(*seconds),
+            Self::Rewind { .. } => DOWNTIME + LAG,
+        }
+    }
+
+    /// Returns a sort key that puts the perturbation that is easiest to understand first.
+    pub(super) fn size(&self) -> (Option<PerturbationKind>, u64) {
+        let magnitude = match self {
+            Self::Coalesce { seconds, .. } => *seconds,
+            Self::Rewind { to, at } => at.unwrap_or(usize::MAX).saturating_sub(*to) as u64,
+            _ => 0,
+        };
+        (self.kind(), magnitude)
+    }
+
+    /// Returns the smaller perturbations that may have the same effect, smallest first.
+    pub(super) fn shrink(&self) -> Vec<Self> {
+        let mut candidates: Vec<Self> = match *self {
+            Self::Coalesce { ref event, .. } => {
+                let shorter = OUTAGE_SECONDS.map(|seconds| Self::Coalesce { event: event.clone(), seconds });
+                [Self::Lag(event.clone())].into_iter().chain(shorter).collect()
+            }
+            Self::Rewind { to, at: Some(at) } => {
+                let closer =
+                    [at, to.midpoint(at), at.min(to + 1)].map(|to| Self::Rewind { to, at: Some(at) });
+                [Self::Crash(at)].into_iter().chain(closer).collect()
+            }
+            Self::Rewind { to, at: None } => vec![Self::Rewind { to: to + 1, at: None }],
+            _ => Vec::new(),
+        };
+        candidates.retain(|candidate| candidate.size() < self.size());
+        candidates.dedup();
+        candidates
+    }
+
+    /// Parses the output of `Display`.
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let event = |text: &str| {
+            let (resource, number) = text.split_once(':')?;
+            Some(EventId { resource: resource.to_owned(), number: number.parse().ok()? })
+        };
+        Some(match text.split_once('@').unwrap_or((text, "")) {
+            ("clean", "") => Self::Clean,
+            ("seed", seed) => Self::Reseed(seed.parse().ok()?),
+            ("crash", write) => Self::Crash(write.parse().ok()?),
+            ("lost", write) => Self::LostResponse(write.parse().ok()?),
+            ("lag", id) => Self::Lag(event(id)?),
+            ("coalesce", outage) => {
+                let (id, seconds) = outage.strip_suffix('s')?.split_once('+')?;
+                Self::Coalesce { event: event(id)?, seconds: seconds.parse().ok()? }
+            }
+            ("rewind", writes) => {
+                let (at, to) = writes.split_once("..")?;
+                let at = if at == "end" { None } else { Some(at.parse().ok()?) };
+                Self::Rewind { to: to.parse().ok()?, at }
+            }
+            _ => return None,
+        })
+    }
+}
+
+impl fmt::Display for Perturbation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Clean => write!(f, "clean"),
+            Self::Reseed(seed) => write!(f, "seed@{seed}"),
+            Self::Crash(write) => write!(f, "crash@{write}"),
+            Self::LostResponse(write) => write!(f, "lost@{write}"),
+            Self::Lag(event) => write!(f, "lag@{}:{}", event.resource, event.number),
+            Self::Coalesce { event, seconds } => {
+                write!(f, "coalesce@{}:{}+{seconds}s", event.resource, event.number)
+            }
+            Self::Rewind { to, at: Some(at) } => write!(f, "rewind@{at}..{to}"),
+            Self::Rewind { to, at: None } => write!(f, "rewind@end..{to}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replay_lines_round_trip() {
+        let lines =
+            "clean seed@9 crash@7 lost@1 lag@jobs.batch:3 coalesce@pods:2+60s rewind@9..4 rewind@end..4";
+        for line in lines.split(' ') {
+            assert_eq!(Perturbation::parse(line).unwrap().to_string(), line);
+        }
+        for line in ["", "crash", "crash@x", "clean@1", "lag@pods", "coalesce@pods:2", "rewind@4", "stall@1"]
+        {
+            assert_eq!(Perturbation::parse(line), None, "{line}");
+        }
+    }
+
+    #[test]
+    fn shrink_offers_only_smaller_perturbations() {
+        for (line, expected) in [
+            ("crash@3", ""),
+            ("coalesce@pods:2+60s", "lag@pods:2 coalesce@pods:2+1s coalesce@pods:2+10s"),
+            ("rewind@9..1", "crash@9 rewind@9..9 rewind@9..5 rewind@9..2"),
+            ("rewind@9..9", "crash@9"),
+            ("rewind@end..4", "rewind@end..5"),
+        ] {
+            let smaller = Perturbation::parse(line).unwrap().shrink();
+            assert_eq!(Vec::from_iter(smaller.iter().map(ToString::to_string)).join(" "), expected);
+        }
+    }
+}

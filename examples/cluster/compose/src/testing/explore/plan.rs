@@ -1,0 +1,153 @@
+//! Chooses the perturbations from the trace of the clean run.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::perturbation::{OUTAGE_SECONDS, Perturbation, PerturbationKind};
+use super::trace::{Event, Trace};
+
+/// A pause between two writes that is at least this long ends a burst of writes.
+const PAUSE: Duration = Duration::from_millis(100);
+/// Writes and events later than this after the last change are periodic, and are not perturbed.
+const TRAILING_TIME: Duration = Duration::from_secs(1);
+
+/// A perturbation with its class. Perturbations of one class are likely to exercise the same code.
+type Candidate = (String, Perturbation);
+
+/// Returns all perturbations of the given kinds, ordered so that every prefix is a varied sample.
+pub(super) fn plan(clean: &Trace, kinds: &[PerturbationKind]) -> Vec<Perturbation> {
+    let kinds = PerturbationKind::ALL.into_iter().filter(|kind| kinds.contains(kind));
+    round_robin(kinds.map(|kind| round_robin(by_class(candidates(clean, kind)))).collect())
+}
+
+fn candidates(clean: &Trace, kind: PerturbationKind) -> Vec<Candidate> {
+    let end = clean.last_activity + TRAILING_TIME;
+    let writes = clean.writes().filter(|(at, _)| *at <= end);
+    let writes =
+        Vec::from_iter(writes.filter_map(|(at, write)| {
+            Some(WritePoint { at, number: write.number?, class: write.operation() })
+        }));
+    let events = Vec::from_iter(clean.events().filter(|(at, _)| *at <= end));
+    let per_write = |make: fn(usize) -> Perturbation| -> Vec<Candidate> {
+        writes.iter().map(|write| (write.class.clone(), make(write.number))).collect()
+    };
+    match kind {
+        PerturbationKind::Crash => per_write(Perturbation::Crash),
+        PerturbationKind::LostResponse => per_write(Perturbation::LostResponse),
+        PerturbationKind::Lag => events
+            .iter()
+            .map(|(_, event)| (event_class(event), Perturbation::Lag(event.id.clone())))
+            .collect(),
+        PerturbationKind::Coalesce => {
+            events.iter().flat_map(|(at, event)| outages(*at, event, &events)).collect()
+        }
+        PerturbationKind::Rewind if clean.is_rewindable => rewinds(&writes),
+        PerturbationKind::Rewind => Vec::new(),
+    }
+}
+
+struct WritePoint {
+    at: Duration,
+    number: usize,
+    class: String,
+}
+
+fn event_class(event: &Event) -> String {
+    format!("{} {}", event.event_type, event.id.resource)
+}
+
+/// Returns the outages from `event` on that hide a deletion, or more states of its object than a shorter one.
+fn outages(start: Duration, event: &Event, events: &[(Duration, &Event)]) -> Vec<Candidate> {
+    let later = events.iter().filter(|(_, other)| other.object == event.object && other.id > event.id);
+    let shortest_outage =
+        |delay: Duration| OUTAGE_SECONDS.into_iter().find(|seconds| delay.as_secs() < *seconds);
+    let delays = later.map(|(at, _)| at.saturating_sub(start));
+    let delays = (event.event_type == "DELETED").then_some(Duration::ZERO).into_iter().chain(delays);
+    let mut outages = Vec::from_iter(delays.filter_map(shortest_outage));
+    outages.dedup();
+    let candidate = |seconds| {
+        (
+            format!("{} {seconds}", event_class(event)),
+            Perturbation::Coalesce { event: event.id.clone(), seconds },
+        )
+    };
+    outages.into_iter().map(candidate).collect()
+}
+
+/// Returns the rewinds to the state that caused each write: from the end of the scenario, and from the end of
+/// the next burst of writes.
+fn rewinds(writes: &[WritePoint]) -> Vec<Candidate> {
+    let bursts = writes.windows(2).filter(|pair| pair[1].at - pair[0].at >= PAUSE);
+    let burst_ends = Vec::from_iter(bursts.map(|pair| pair[0].number));
+    let from_end =
+        writes.iter().map(|write| (write.class.clone(), Perturbation::Rewind { to: write.number, at: None }));
+    let from_burst = writes.iter().filter_map(|write| {
+        let at = burst_ends.iter().copied().find(|end| *end > write.number)?;
+        Some((format!("{} burst", write.class), Perturbation::Rewind { to: write.number, at: Some(at) }))
+    });
+    from_end.chain(from_burst).collect()
+}
+
+/// Groups candidates by class, in order of first appearance. Within a class the latest comes first, because
+/// the rest of the scenario is less likely to repair its damage.
+fn by_class(candidates: Vec<Candidate>) -> Vec<Vec<Perturbation>> {
+    let (mut indexes, mut classes) = (BTreeMap::new(), Vec::<Vec<Perturbation>>::new());
+    for (class, perturbation) in candidates {
+        let index = *indexes.entry(class).or_insert(classes.len());
+        classes.resize_with(indexes.len(), Vec::new);
+        classes[index].push(perturbation);
+    }
+    classes.iter_mut().for_each(|class| class.reverse());
+    classes
+}
+
+fn round_robin(lists: Vec<Vec<Perturbation>>) -> Vec<Perturbation> {
+    let mut ranked = Vec::from_iter(lists.into_iter().flat_map(|list| list.into_iter().enumerate()));
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.into_iter().map(|(_, perturbation)| perturbation).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use http::StatusCode;
+
+    use super::super::perturbation::EventId;
+    use super::super::state::ObjectKey;
+    use super::super::trace::{Entry, Write};
+    use super::*;
+
+    fn clean_trace(is_rewindable: bool) -> Trace {
+        let object = || ObjectKey::new("pods", "default", "p");
+        let write = |number, verb: &str| {
+            let (verb, subresource) = (verb.to_owned(), String::new());
+            Entry::Write(Write { number, verb, object: object(), subresource, status: StatusCode::OK })
+        };
+        let event = |number, event_type: &str| {
+            let id = EventId { resource: "pods".to_owned(), number };
+            Entry::Event(Event { id, object: object(), event_type: event_type.to_owned() })
+        };
+        let entries = [
+            (0, write(Some(1), "create")),
+            (0, event(1, "ADDED")),
+            (0, write(None, "update")),
+            (0, write(Some(2), "patch")),
+            (30, write(Some(3), "patch")),
+            (30, event(2, "DELETED")),
+            (300, write(Some(4), "patch")),
+        ];
+        let entries = entries.map(|(seconds, entry)| (Duration::from_secs(seconds), entry)).into();
+        Trace { entries, is_rewindable, last_activity: Duration::from_secs(30), ..Trace::default() }
+    }
+
+    #[test]
+    fn plan_alternates_kinds_and_classes() {
+        use PerturbationKind::{Coalesce, Crash, Lag, Rewind};
+        let check = |kinds: &[PerturbationKind], is_rewindable, expected: &str| {
+            let plan = plan(&clean_trace(is_rewindable), kinds);
+            assert_eq!(Vec::from_iter(plan.iter().map(ToString::to_string)).join(" "), expected);
+        };
+        check(&[Lag, Crash, Rewind], false, "crash@1 lag@pods:1 crash@3 lag@pods:2 crash@2");
+        check(&[Coalesce], false, "coalesce@pods:1+60s coalesce@pods:2+1s");
+        check(&[Rewind], true, "rewind@end..1 rewind@end..3 rewind@2..1 rewind@end..2");
+    }
+}

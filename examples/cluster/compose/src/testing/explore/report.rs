@@ -1,0 +1,159 @@
+//! The result of an exploration.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use super::perturbation::Perturbation;
+use super::run::Outcome;
+use super::timeline::{Detail, timeline};
+use super::violation::Violation;
+use super::{PerturbationKind, Symptom};
+
+/// The maximum number of detail lines of a finding, and of unstable fields.
+const MAX_ITEMS: usize = 8;
+
+/// The findings and the coverage of an exploration. `Display` formats it for a human.
+#[derive(Debug, Default)]
+pub struct Report {
+    pub(super) findings: Vec<Finding>,
+    pub(super) planned: usize,
+    /// The number of runs in which the perturbation took effect, by kind.
+    pub(super) runs: BTreeMap<PerturbationKind, usize>,
+    /// The number of runs that never reached their perturbation.
+    pub(super) unreached: usize,
+    /// The objects and fields that differ between clean runs.
+    pub(super) unstable: Vec<String>,
+    pub(super) lacks_rewinds: bool,
+}
+
+impl Report {
+    /// Returns one finding for each distinct failure.
+    pub fn findings(&self) -> &[Finding] {
+        &self.findings
+    }
+
+    /// Returns the number of perturbed runs.
+    pub fn runs(&self) -> usize {
+        self.runs.values().sum()
+    }
+
+    /// Returns the number of perturbations that an unlimited budget would cover.
+    pub fn planned(&self) -> usize {
+        self.planned
+    }
+
+    pub(super) fn count(&mut self, outcome: &Outcome) {
+        match (outcome.perturbation.kind(), outcome.trace.perturbation()) {
+            (Some(kind), Some(_)) => *self.runs.entry(kind).or_default() += 1,
+            (Some(_), None) => self.unreached += 1,
+            (None, _) => {}
+        }
+    }
+
+    fn write_notes(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.lacks_rewinds {
+            writeln!(
+                f,
+                "note: no cache can be rewound, because no list allows resourceVersion=0; see `warm_standby`"
+            )?;
+        }
+        if self.unreached > 0 {
+            let runs = self.unreached;
+            writeln!(
+                f,
+                "note: {runs} runs never reached their perturbation: the operator is not deterministic"
+            )?;
+        }
+        if !self.unstable.is_empty() {
+            let locations = truncate(&self.unstable).join(", ");
+            writeln!(f, "note: not compared, because clean runs differ in them: {locations}")?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (count, runs) = (self.findings.len(), self.runs());
+        let plural = if count == 1 { "" } else { "s" };
+        let kinds =
+            Vec::from_iter(self.runs.iter().map(|(kind, runs)| format!("{runs} {}", kind.name()))).join(", ");
+        match runs {
+            0 => writeln!(f, "explore: {count} finding{plural} without any perturbation")?,
+            _ => writeln!(
+                f,
+                "explore: {count} finding{plural} in {runs} of {} perturbed runs ({kinds})",
+                self.planned
+            )?,
+        }
+        self.write_notes(f)?;
+        self.findings.iter().try_for_each(|finding| write!(f, "\n{finding}"))
+    }
+}
+
+/// A failure, with the smallest perturbation that was found to cause it. `Display` includes a timeline.
+#[derive(Debug)]
+pub struct Finding {
+    violation: Violation,
+    perturbation: Perturbation,
+    seed: u64,
+    cause: String,
+    /// The number of other perturbations that cause the same failure.
+    similar: usize,
+    timeline: Vec<String>,
+}
+
+impl Finding {
+    /// Returns `None` if the run passed.
+    pub(super) fn new(outcome: &Outcome, detail: Detail) -> Option<Self> {
+        Some(Self {
+            violation: outcome.violation.clone()?,
+            perturbation: outcome.perturbation.clone(),
+            seed: outcome.seed,
+            cause: outcome.trace.perturbation().unwrap_or("no perturbation").to_owned(),
+            similar: 0,
+            timeline: timeline(&outcome.trace, detail),
+        })
+    }
+
+    pub(super) fn with_similar(self, similar: usize) -> Self {
+        Self { similar, ..self }
+    }
+
+    /// Returns the way in which the run failed.
+    pub fn symptom(&self) -> Symptom {
+        self.violation.symptom
+    }
+
+    /// Returns the kind of perturbation, or `None` if a clean run failed.
+    pub fn perturbation(&self) -> Option<PerturbationKind> {
+        self.perturbation.kind()
+    }
+
+    /// Returns the argument for [`Explorer::replay`](super::Explorer::replay).
+    pub fn replay(&self) -> String {
+        match (&self.perturbation, self.seed) {
+            (Perturbation::Reseed(_), _) | (_, 0) => self.perturbation.to_string(),
+            (perturbation, seed) => format!("{perturbation} seed={seed}"),
+        }
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{}: {}", self.violation.symptom, self.violation.subject)?;
+        truncate(&self.violation.details).iter().try_for_each(|line| writeln!(f, "    {line}"))?;
+        writeln!(f, "  cause:  {}", self.cause)?;
+        write!(f, "  replay: .replay(\"{}\")", self.replay())?;
+        match self.similar {
+            0 => writeln!(f)?,
+            similar => writeln!(f, "  // the smallest of {} that fail alike", similar + 1)?,
+        }
+        self.timeline.iter().try_for_each(|line| writeln!(f, "{line}"))
+    }
+}
+
+fn truncate(items: &[String]) -> Vec<String> {
+    let more = (items.len() > MAX_ITEMS).then(|| format!("and {} more", items.len() - MAX_ITEMS));
+    items.iter().take(MAX_ITEMS).cloned().chain(more).collect()
+}

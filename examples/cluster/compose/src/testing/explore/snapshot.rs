@@ -1,0 +1,121 @@
+//! Normalized end states, and the differences between two of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::State;
+use super::fields::{Fields, IgnoreRules};
+use super::generated::GeneratedValues;
+use super::state::ObjectKey;
+
+/// The normalized objects of some resources. Objects whose names differ only in a generated part form a group,
+/// which is compared as a whole.
+#[derive(Debug, Default)]
+pub(super) struct Snapshot(BTreeMap<ObjectKey, Group>);
+
+#[derive(Debug, Default)]
+struct Group {
+    count: usize,
+    fields: Fields,
+}
+
+/// A difference from the clean run. The variants are ordered by importance.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Difference {
+    /// A PVC that survives the clean run was deleted, even if it was created again.
+    DeletedClaim(ObjectKey),
+    Missing {
+        object: ObjectKey,
+        expected: usize,
+        actual: usize,
+    },
+    Leaked {
+        object: ObjectKey,
+        expected: usize,
+        actual: usize,
+    },
+    Field {
+        object: ObjectKey,
+        path: String,
+        expected: String,
+        actual: String,
+    },
+}
+
+impl Snapshot {
+    pub(super) fn new(
+        state: &State,
+        resources: &BTreeSet<&str>,
+        generated: &GeneratedValues,
+        rules: &IgnoreRules,
+    ) -> Self {
+        let mut groups = BTreeMap::<ObjectKey, Group>::new();
+        for (key, object) in resources.iter().flat_map(|resource| state.entries(resource)) {
+            let group = groups.entry(normalize_key(key, generated)).or_default();
+            group.count += 1;
+            group.fields.add(&key.resource, object, generated, rules);
+        }
+        Self(groups)
+    }
+
+    pub(super) fn keys(&self) -> BTreeSet<&ObjectKey> {
+        self.0.keys().collect()
+    }
+
+    pub(super) fn differences(&self, actual: &Self) -> Vec<Difference> {
+        let empty = Group::default();
+        let compare = |key: &ObjectKey| {
+            self.0.get(key).unwrap_or(&empty).differences(key, actual.0.get(key).unwrap_or(&empty))
+        };
+        (&self.keys() | &actual.keys()).into_iter().flat_map(compare).collect()
+    }
+}
+
+impl Group {
+    fn differences(&self, key: &ObjectKey, other: &Self) -> Vec<Difference> {
+        let (expected, actual) = (self.count, other.count);
+        let field = |path: &str| Difference::Field {
+            object: key.clone(),
+            path: path.to_owned(),
+            expected: self.fields.display(path),
+            actual: other.fields.display(path),
+        };
+        match actual.cmp(&expected) {
+            std::cmp::Ordering::Less => vec![Difference::Missing { object: key.clone(), expected, actual }],
+            std::cmp::Ordering::Greater => vec![Difference::Leaked { object: key.clone(), expected, actual }],
+            std::cmp::Ordering::Equal => {
+                self.fields.differing_paths(&other.fields).into_iter().map(field).collect()
+            }
+        }
+    }
+}
+
+impl Difference {
+    /// Returns the object or field that differs, without the values.
+    pub(super) fn location(&self) -> String {
+        match self {
+            Self::DeletedClaim(object) | Self::Missing { object, .. } | Self::Leaked { object, .. } => {
+                object.to_string()
+            }
+            Self::Field { object, path, .. } => format!("{object} {path}"),
+        }
+    }
+
+    pub(super) fn describe(&self) -> String {
+        let location = self.location();
+        match self {
+            Self::DeletedClaim(_) => format!("{location} was deleted with its data; the clean run keeps it"),
+            Self::Missing { actual: 0, .. } => format!("{location} is missing"),
+            Self::Leaked { expected: 0, .. } => format!("{location} exists, but not after the clean run"),
+            Self::Missing { expected, actual, .. } | Self::Leaked { expected, actual, .. } => {
+                format!("{location}: {actual} exist, but {expected} after the clean run")
+            }
+            Self::Field { expected, actual, .. } => {
+                format!("{location} is {actual}, but {expected} after the clean run")
+            }
+        }
+    }
+}
+
+pub(super) fn normalize_key(key: &ObjectKey, generated: &GeneratedValues) -> ObjectKey {
+    ObjectKey::new(&key.resource, &generated.replace(&key.namespace), &generated.replace(&key.name))
+}

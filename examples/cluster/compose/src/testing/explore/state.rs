@@ -1,0 +1,166 @@
+//! The objects of a cluster at one revision.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::OnceLock;
+
+use bytes::Bytes;
+use kube::Resource;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use super::generated::GeneratedValues;
+use crate::Result;
+use crate::testing::wait::split_object_name;
+
+/// All objects of the cluster at one revision, as [invariants](super::Explorer::invariant) see them. Objects
+/// are in their storage version, and have no `resourceVersion`.
+#[derive(Debug, Default)]
+pub struct State {
+    objects: BTreeMap<ObjectKey, StoredObject>,
+    /// The resources that have changed since the operator first started.
+    pub(super) changed: BTreeSet<String>,
+    pub(super) generated: GeneratedValues,
+    /// The key and UID of every PVC that has been deleted.
+    pub(super) deleted_claims: BTreeSet<(ObjectKey, String)>,
+}
+
+/// An object that is parsed on first use, because most built-in objects are never read.
+#[derive(Debug)]
+struct StoredObject {
+    json: Bytes,
+    parsed: OnceLock<Value>,
+}
+
+impl StoredObject {
+    fn value(&self) -> &Value {
+        self.parsed.get_or_init(|| serde_json::from_slice(&self.json).unwrap_or_default())
+    }
+
+    fn decode<K: DeserializeOwned>(&self) -> Result<K> {
+        Ok(serde_json::from_slice(&self.json).map_err(kube::Error::SerdeError)?)
+    }
+}
+
+impl State {
+    /// Returns the objects of a kind, in all namespaces.
+    ///
+    /// # Errors
+    /// Returns an error if an object cannot be deserialized as `K`.
+    pub fn list<K: Resource<DynamicType = ()> + DeserializeOwned>(&self) -> Result<Vec<K>> {
+        let resource = qualified_resource(&K::group(&()), &K::plural(&()));
+        self.stored(&resource).map(|(_, object)| object.decode()).collect()
+    }
+
+    /// Returns the object `NAME` (cluster-scoped or in the `default` namespace) or `NAMESPACE/NAME`.
+    ///
+    /// # Errors
+    /// Returns an error if the object cannot be deserialized as `K`.
+    pub fn get<K: Resource<DynamicType = ()> + DeserializeOwned>(&self, name: &str) -> Result<Option<K>> {
+        let resource = qualified_resource(&K::group(&()), &K::plural(&()));
+        let (namespace, name) = split_object_name(name);
+        let find = |namespace| self.objects.get(&ObjectKey::new(&resource, namespace, name));
+        find(namespace).or_else(|| find("")).map(StoredObject::decode).transpose()
+    }
+
+    /// Returns the objects of a resource, such as `pods` or `databases.example.com`, as JSON.
+    pub fn objects(&self, resource: &str) -> Vec<&Value> {
+        let matching = self.objects.iter().filter(|(key, _)| is_resource(resource, &key.resource));
+        matching.map(|(_, object)| object.value()).collect()
+    }
+
+    fn stored<'a>(&'a self, resource: &'a str) -> impl Iterator<Item = (&'a ObjectKey, &'a StoredObject)> {
+        self.objects
+            .range(ObjectKey::new(resource, "", "")..)
+            .take_while(move |(key, _)| key.resource == resource)
+    }
+
+    /// Returns the objects of a qualified resource. The API server's own records, which have no name, are skipped.
+    pub(super) fn entries<'a>(
+        &'a self,
+        resource: &'a str,
+    ) -> impl Iterator<Item = (&'a ObjectKey, &'a Value)> {
+        let values = self.stored(resource).map(|(key, object)| (key, object.value()));
+        values.filter(|(_, object)| object["metadata"]["name"].is_string())
+    }
+
+    pub(super) fn value(&self, key: &ObjectKey) -> Option<&Value> {
+        self.objects.get(key).map(StoredObject::value)
+    }
+
+    /// Adds an object that exists before the operator starts.
+    pub(super) fn load(&mut self, key: ObjectKey, json: Bytes) {
+        if key.resource == "nodes" {
+            self.generated.insert(&key.name, "<node>".to_owned());
+        }
+        self.objects.insert(key, StoredObject { json, parsed: OnceLock::new() });
+    }
+
+    /// Writes an object, or deletes it if `json` is `None`. Returns its previous value.
+    pub(super) fn apply(&mut self, key: &ObjectKey, json: Option<Bytes>) -> Option<Value> {
+        self.changed.insert(key.resource.clone());
+        let old = self.objects.remove(key).map(|old| old.value().clone());
+        if let Some(json) = json {
+            self.load(key.clone(), json);
+        }
+        match (self.objects.get(key), &old) {
+            (Some(new), _) => self.generated.learn(new.value()),
+            (None, Some(old)) if key.resource == CLAIMS => {
+                self.deleted_claims.insert((key.clone(), old["metadata"]["uid"].to_string()));
+            }
+            _ => {}
+        }
+        old
+    }
+}
+
+pub(super) const CLAIMS: &str = "persistentvolumeclaims";
+
+/// The identity of an object.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ObjectKey {
+    /// The plural, followed by the API group if there is one: `pods`, `jobs.batch`.
+    pub(super) resource: String,
+    pub(super) namespace: String,
+    pub(super) name: String,
+}
+
+impl ObjectKey {
+    pub(super) fn new(resource: &str, namespace: &str, name: &str) -> Self {
+        Self { resource: resource.to_owned(), namespace: namespace.to_owned(), name: name.to_owned() }
+    }
+
+    /// Parses `/registry/GROUP/PLURAL/[NAMESPACE/]NAME`.
+    pub(super) fn from_store_key(key: &[u8]) -> Option<Self> {
+        let (group, rest) = str::from_utf8(key).ok()?.strip_prefix("/registry/")?.split_once('/')?;
+        let (plural, rest) = rest.split_once('/')?;
+        let (namespace, name) = rest.split_once('/').unwrap_or(("", rest));
+        Some(Self::new(
+            &qualified_resource(if group == "core" { "" } else { group }, plural),
+            namespace,
+            name,
+        ))
+    }
+}
+
+impl fmt::Display for ObjectKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.namespace.as_str() {
+            "" | "default" => write!(f, "{}/{}", plural(&self.resource), self.name),
+            namespace => write!(f, "{}/{namespace}/{}", plural(&self.resource), self.name),
+        }
+    }
+}
+
+pub(super) fn qualified_resource(group: &str, plural: &str) -> String {
+    if group.is_empty() { plural.to_owned() } else { format!("{plural}.{group}") }
+}
+
+fn plural(resource: &str) -> &str {
+    resource.split_once('.').map_or(resource, |(plural, _)| plural)
+}
+
+/// Whether a user's `name`, with or without the API group, denotes the qualified `resource`.
+pub(super) fn is_resource(name: &str, resource: &str) -> bool {
+    name == resource || name == plural(resource)
+}

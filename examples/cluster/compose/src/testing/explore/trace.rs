@@ -1,0 +1,126 @@
+//! The record of what happened in one run.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+
+use http::StatusCode;
+
+use super::perturbation::EventId;
+use super::state::ObjectKey;
+
+/// The number of rejections after which a write counts as being retried forever.
+const MIN_RETRIES: usize = 3;
+
+#[derive(Debug, Default)]
+pub(super) struct Trace {
+    /// The entries, with their time since the operator first started.
+    pub(super) entries: Vec<(Duration, Entry)>,
+    /// The resources that the operator watches.
+    pub(super) watched: BTreeSet<String>,
+    /// Whether the operator fills a cache in a way that a rewind can affect.
+    pub(super) is_rewindable: bool,
+    /// The time of the last change or note, or of the end of the scenario.
+    pub(super) last_activity: Duration,
+}
+
+#[derive(Debug)]
+pub(super) enum Entry {
+    Write(Write),
+    Event(Event),
+    Change(Change),
+    /// The perturbation, at the moment that it takes effect.
+    Perturbed(String),
+    Note(String),
+}
+
+/// A write request of the operator.
+#[derive(Debug)]
+pub(super) struct Write {
+    /// The position among the successful writes, or `None` if the write was rejected.
+    pub(super) number: Option<usize>,
+    pub(super) verb: String,
+    pub(super) object: ObjectKey,
+    pub(super) subresource: String,
+    pub(super) status: StatusCode,
+}
+
+/// A watch event that the API server sent to the operator.
+#[derive(Debug)]
+pub(super) struct Event {
+    pub(super) id: EventId,
+    pub(super) object: ObjectKey,
+    /// `ADDED`, `MODIFIED` or `DELETED`.
+    pub(super) event_type: String,
+}
+
+/// A change, by anyone, to the compared fields of an object.
+#[derive(Debug)]
+pub(super) struct Change {
+    pub(super) object: ObjectKey,
+    pub(super) summary: String,
+}
+
+impl Write {
+    /// Returns the request without the object's name, such as `patch pods status`.
+    pub(super) fn operation(&self) -> String {
+        format!("{} {} {}", self.verb, self.object.resource, self.subresource).trim_end().to_owned()
+    }
+}
+
+impl fmt::Display for Write {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let separator = if self.subresource.is_empty() { "" } else { "/" };
+        write!(f, "{} {}{separator}{}", self.verb, self.object, self.subresource)
+    }
+}
+
+impl Trace {
+    pub(super) fn writes(&self) -> impl Iterator<Item = (Duration, &Write)> {
+        self.entries
+            .iter()
+            .filter_map(|(at, entry)| if let Entry::Write(write) = entry { Some((*at, write)) } else { None })
+    }
+
+    pub(super) fn events(&self) -> impl Iterator<Item = (Duration, &Event)> {
+        self.entries
+            .iter()
+            .filter_map(|(at, entry)| if let Entry::Event(event) = entry { Some((*at, event)) } else { None })
+    }
+
+    pub(super) fn changes(&self) -> impl Iterator<Item = (Duration, &Change)> {
+        self.entries.iter().filter_map(|(at, entry)| {
+            if let Entry::Change(change) = entry { Some((*at, change)) } else { None }
+        })
+    }
+
+    /// Returns the description of the perturbation, or `None` if the run never reached it.
+    pub(super) fn perturbation(&self) -> Option<&str> {
+        self.entries.iter().find_map(|(_, entry)| {
+            if let Entry::Perturbed(text) = entry { Some(text.as_str()) } else { None }
+        })
+    }
+
+    pub(super) fn written_resources(&self) -> BTreeSet<String> {
+        self.writes().map(|(_, write)| write.object.resource.clone()).collect()
+    }
+
+    /// Returns a write that is still being rejected long after the last change, unless the clean run has such
+    /// rejections too: some operators create their objects on every resync and ignore `AlreadyExists`.
+    pub(super) fn endless_retry(&self, clean: &Self, now: Duration) -> Option<&Write> {
+        let is_expected = |write: &Write| {
+            clean
+                .writes()
+                .any(|(_, other)| other.status == write.status && other.operation() == write.operation())
+        };
+        let (mut counts, recent) = (BTreeMap::<String, usize>::new(), (self.last_activity + now) / 2);
+        let mut rejected =
+            self.writes().filter(|(at, write)| write.number.is_none() && *at > self.last_activity);
+        let (_, write) = rejected.find(|(at, write)| {
+            let count = counts.entry(write.to_string()).or_default();
+            *count += 1;
+            *count >= MIN_RETRIES && *at >= recent && !is_expected(write)
+        })?;
+        Some(write)
+    }
+}

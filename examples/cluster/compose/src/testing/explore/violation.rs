@@ -1,0 +1,72 @@
+//! The ways in which a run can fail.
+
+use std::fmt;
+
+use super::snapshot::Difference;
+
+/// The way in which a run failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Symptom {
+    /// An [invariant](super::Explorer::invariant) did not hold.
+    BrokenInvariant,
+    /// Compared with the clean run, an object is missing, a field differs, or a PVC was deleted.
+    DifferentEndState,
+    /// An object remains that does not remain after the clean run.
+    LeakedObject,
+    /// The operator is in a hot loop, retries a write forever, or objects keep changing.
+    NeverSettles,
+    /// The scenario returned an error, such as a timeout, or panicked.
+    ScenarioFailed,
+    /// The operator panicked in a clean run, or keeps panicking after its restarts.
+    OperatorPanicked,
+}
+
+impl fmt::Display for Symptom {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::BrokenInvariant => "broken invariant",
+            Self::DifferentEndState => "different end state",
+            Self::LeakedObject => "leaked object",
+            Self::NeverSettles => "never settles",
+            Self::ScenarioFailed => "the scenario failed",
+            Self::OperatorPanicked => "the operator panicked",
+        })
+    }
+}
+
+/// The failure of one run.
+#[derive(Clone, Debug)]
+pub(super) struct Violation {
+    pub(super) symptom: Symptom,
+    /// One line without values that vary. Runs with the same symptom and subject make up one finding.
+    pub(super) subject: String,
+    pub(super) details: Vec<String>,
+}
+
+impl Violation {
+    /// Creates a violation whose subject is the first line of `text`.
+    pub(super) fn new(symptom: Symptom, text: &str) -> Self {
+        let mut lines = text.lines().map(str::to_owned);
+        Self { symptom, subject: lines.next().unwrap_or_default(), details: lines.collect() }
+    }
+
+    /// Summarizes differences, which are sorted by importance. Returns `None` if there are none.
+    pub(super) fn from_differences(differences: &[Difference]) -> Option<Self> {
+        let first = differences.first()?;
+        let is_leak = matches!(first, Difference::Leaked { .. });
+        Some(Self {
+            symptom: if is_leak { Symptom::LeakedObject } else { Symptom::DifferentEndState },
+            subject: first.location(),
+            details: differences.iter().map(Difference::describe).collect(),
+        })
+    }
+
+    pub(super) fn is_difference(&self) -> bool {
+        matches!(self.symptom, Symptom::DifferentEndState | Symptom::LeakedObject)
+    }
+
+    pub(super) fn is_same_finding(&self, other: &Self) -> bool {
+        self.symptom == other.symptom && self.subject == other.subject
+    }
+}

@@ -1,0 +1,150 @@
+//! Numbers the operator's watch events, and delays or drops them.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Poll, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::stream::{self, BoxStream};
+use futures::{AsyncBufReadExt, Stream, StreamExt, TryStreamExt};
+use http::Response;
+use hyper::body::Body as _;
+use kube_api::Body;
+use kube_api::request::RequestInfo;
+use kube_store::Revision;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use super::perturbation::{EventId, LAG, Perturbation};
+use super::proxy::{ClientRequest, Proxy};
+use super::state::{ObjectKey, qualified_resource};
+use super::trace::{Entry, Event};
+use crate::Failure;
+
+#[derive(Deserialize)]
+struct WatchLine {
+    r#type: String,
+    object: WatchedObject,
+}
+
+#[derive(Deserialize)]
+struct WatchedObject {
+    metadata: Metadata,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Metadata {
+    name: String,
+    #[serde(default)]
+    namespace: String,
+    resource_version: String,
+}
+
+#[derive(Default)]
+pub(super) struct LatestEvent {
+    number: usize,
+    version: Revision,
+    at: Duration,
+}
+
+struct Watch {
+    proxy: Arc<Proxy>,
+    resource: String,
+    lines: BoxStream<'static, io::Result<String>>,
+}
+
+impl Proxy {
+    pub(super) async fn watch(
+        self: &Arc<Self>,
+        request: ClientRequest,
+        info: &RequestInfo,
+    ) -> Result<Response<Body>, Failure> {
+        let resource = qualified_resource(&info.group, &info.resource);
+        self.recorder.trace().watched.insert(resource.clone());
+        let response = self.open_watch(request).await?;
+        if !response.status().is_success() {
+            return Ok(response.map(Body::stream));
+        }
+        Ok(response.map(|chunks| {
+            let lines = chunks.map(Ok::<_, io::Error>).into_async_read().lines().boxed();
+            let watch = Watch { proxy: self.clone(), resource, lines };
+            Body::stream(stream::unfold(watch, Watch::next_line))
+        }))
+    }
+}
+
+impl Watch {
+    async fn next_line(mut self) -> Option<(Bytes, Self)> {
+        let line = self.lines.next().await?.ok()?;
+        let (proxy, id) = (self.proxy.clone(), self.record(&line));
+        match &proxy.perturbation {
+            Perturbation::Lag(event) if id.as_ref() == Some(event) => {
+                sleep(LAG).await;
+                proxy.recorder.note(format!("the watch of {} catches up", self.resource));
+            }
+            Perturbation::Coalesce { event, seconds } if id.as_ref() == Some(event) => {
+                self.lines = stream::empty().boxed();
+                sleep(Duration::from_secs(*seconds)).await;
+                proxy
+                    .recorder
+                    .note(format!("the watch of {} expires, and the operator must relist", self.resource));
+                let status = json!({"apiVersion": "v1", "kind": "Status", "metadata": {}, "status": "Failure",
+                    "code": 410, "reason": "Expired", "message": "too old resource version"});
+                return Some((encode_event("ERROR", &status), self));
+            }
+            _ => {}
+        }
+        Some(((line + "\n").into(), self))
+    }
+
+    /// Records an event and returns its ID. Returns `None` for bookmarks and errors, and for events that are
+    /// repeated later. Watches of one resource that receive an event at the same time share its ID.
+    fn record(&self, line: &str) -> Option<EventId> {
+        let WatchLine { r#type: event_type, object } = serde_json::from_str(line).ok()?;
+        let (metadata, now) = (object.metadata, self.proxy.recorder.elapsed());
+        let version =
+            metadata.resource_version.parse::<Revision>().ok().filter(|_| event_type != "BOOKMARK")?;
+        let mut progress = self.proxy.progress.lock();
+        let latest = progress.events.entry(self.resource.clone()).or_default();
+        let id = |number| EventId { resource: self.resource.clone(), number };
+        if version > latest.version {
+            *latest = LatestEvent { number: latest.number + 1, version, at: now };
+            let object = ObjectKey::new(&self.resource, &metadata.namespace, &metadata.name);
+            self.record_new(Event { id: id(latest.number), object, event_type });
+        }
+        (version == latest.version && now == latest.at).then(|| id(latest.number))
+    }
+
+    fn record_new(&self, event: Event) {
+        let effect = match &self.proxy.perturbation {
+            Perturbation::Lag(id) if *id == event.id => Some(("stalls", LAG.as_secs())),
+            Perturbation::Coalesce { event: id, seconds } if *id == event.id => Some(("is down", *seconds)),
+            _ => None,
+        };
+        if let Some((effect, seconds)) = effect {
+            let Event { object, event_type, .. } = &event;
+            let text = format!(
+                "the watch of {} {effect} for {seconds} s, from {event_type} {object} on",
+                self.resource
+            );
+            self.proxy.recorder.record(Entry::Perturbed(text));
+        }
+        self.proxy.recorder.record(Entry::Event(event));
+    }
+}
+
+pub(super) fn encode_event(event_type: &str, object: &Value) -> Bytes {
+    format!("{{\"type\":\"{event_type}\",\"object\":{object}}}\n").into()
+}
+
+/// Returns the data of a response body. The bodies of the in-process API server cannot fail.
+pub(super) fn chunks(mut body: kube::client::Body) -> impl Stream<Item = Bytes> + Send {
+    stream::poll_fn(move |context| {
+        let frame = ready!(Pin::new(&mut body).poll_frame(context));
+        Poll::Ready(frame.and_then(|frame| frame.ok()?.into_data().ok()))
+    })
+}

@@ -1,0 +1,94 @@
+//! Finds the planted bugs of a kube-rs operator with `explore`, and measures how fast it runs.
+//!
+//! ```sh
+//! cargo run --example explore_operator                            # the correct operator
+//! cargo run --example explore_operator -- --bug stale-cleanup     # --help lists the bugs
+//! ```
+
+mod database;
+mod operator;
+#[cfg(test)]
+mod tests;
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Parser;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube::{Api, ResourceExt};
+use kube_cluster::testing::explore::{ExploreError, Explorer, State, explore};
+use kube_cluster::{Failure, TestCluster};
+use tokio::time::{Instant, sleep};
+
+use database::{CRD, Database};
+use operator::Bug;
+
+const PAUSE: Duration = Duration::from_secs(30);
+
+/// Explores an example operator.
+#[derive(Debug, Parser)]
+struct Args {
+    /// The bug to switch on.
+    #[arg(long)]
+    bug: Option<Bug>,
+    /// The maximum number of perturbed runs.
+    #[arg(long, default_value_t = 200)]
+    budget: usize,
+    /// Runs only this perturbation, such as crash@7.
+    #[arg(long)]
+    replay: Option<String>,
+}
+
+/// Creates a Database, replaces it with another of the same name, and scales that down in two steps.
+async fn scenario(cluster: &TestCluster) -> Result<(), Failure> {
+    let apply = async |replicas: usize| {
+        let spec = format!("spec: {{replicas: {replicas}}}");
+        cluster
+            .apply(&format!("{{apiVersion: example.com/v1, kind: Database, metadata: {{name: db}}, {spec}}}"))
+            .await
+    };
+    apply(1).await?;
+    cluster.wait_ready::<Database>("db").await?;
+    Api::<Database>::default_namespaced(cluster.admin()).delete("db", &Default::default()).await?;
+    cluster.wait_deleted::<Database>("db").await?;
+    sleep(PAUSE).await;
+    apply(3).await?;
+    cluster.wait_ready::<Database>("db").await?;
+    apply(2).await?;
+    sleep(PAUSE).await;
+    apply(1).await?;
+    cluster.wait_ready::<Database>("db").await?;
+    Ok(())
+}
+
+fn databases_have_volumes(state: &State) -> kube_cluster::Result<bool> {
+    for database in state.list::<Database>()? {
+        let is_in_use = !database.status.is_null() && database.metadata.deletion_timestamp.is_none();
+        if is_in_use && state.get::<PersistentVolumeClaim>(&database.name_any())?.is_none() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+fn explorer(bug: Option<Bug>) -> Explorer {
+    explore(move |client| operator::run(client, bug), scenario)
+        .manifests(CRD)
+        .invariant("a Database keeps its volume", databases_have_volumes)
+}
+
+#[expect(clippy::print_stdout, reason = "it is a program")]
+fn main() -> Result<ExitCode, ExploreError> {
+    let (args, start) = (Args::parse(), Instant::now());
+    let explorer = args.replay.into_iter().fold(explorer(args.bug).budget(args.budget), Explorer::replay);
+    let report = match explorer.run() {
+        Ok(report) | Err(ExploreError::Failed(report)) => report,
+        Err(error) => return Err(error),
+    };
+    let seconds = start.elapsed().as_secs_f64();
+    println!(
+        "{report}\n{seconds:.1} s, {:.0} perturbed runs a minute",
+        report.runs() as f64 * 60.0 / seconds
+    );
+    Ok(if report.findings().is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
