@@ -90,9 +90,7 @@ async fn scripted_usage_scales_hpa_up_and_down() -> Result<()> {
     cluster.wait_ready::<Deployment>("web").await?;
     for (cpu_millis, replicas) in [(Some(500), 4), (Some(10), 1)] {
         cluster.script("app", Script { cpu_millis, ..Script::default() });
-        cluster
-            .wait_for("web", |web: &Deployment| web.spec.as_ref().unwrap().replicas == Some(replicas))
-            .await?;
+        cluster.wait_for("web", |web: &Deployment| web.spec.replicas == Some(replicas)).await?;
     }
     Ok(())
 }
