@@ -83,6 +83,7 @@ pub(crate) async fn start_control_plane(
 ) -> Result<ControlPlaneHandle, Failure> {
     let declares_virtual_ips =
         machine.cluster.virtual_ip.is_some() || machine.cluster.load_balancer_range.is_some();
+    crate::mesh::check(machine)?;
     settings::resolve(machine, store.as_ref().map(|store| &*store.wrapped)).await?;
     let machine = &*machine;
     host_setup::start(machine, supervisor, progress).await?;

@@ -1,5 +1,7 @@
 //! Checks the firewall, the ports and the cluster's CIDRs.
 
+mod open_ports;
+
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpListener};
 
@@ -40,22 +42,7 @@ pub(super) async fn firewall(
 /// matters only in a multi-node cluster.
 fn open_ports_hint(finding: &Firewall, machine: &MachineConfig) -> Option<PreflightCheckResult> {
     let (Firewall::Open { firewall, .. } | Firewall::Blocked { firewall, .. }) = finding else { return None };
-    let ports = [
-        machine.control_plane.secure_port,
-        machine.kubelet_port(),
-        machine.cluster.ingress_http_port,
-        machine.cluster.ingress_https_port,
-    ];
-    let ports: Vec<_> = ports.iter().filter(|port| **port != 0).map(u16::to_string).collect();
-    let (ufw, firewalld, pods) = (ports.join(","), ports.join("/tcp,"), machine.ranges.pods);
-    let commands = match firewall.as_str() {
-        "ufw" => format!("ufw allow {ufw}/tcp; ufw allow 8472/udp"),
-        "firewalld" => format!(
-            "firewall-cmd --permanent --add-port={{{firewalld}/tcp,8472/udp}}; \
-             firewall-cmd --permanent --zone=trusted --add-source={pods}; firewall-cmd --reload"
-        ),
-        _ => return None,
-    };
+    let commands = open_ports::commands(firewall, machine)?;
     Some(PreflightCheckResult::ok(format!("for other machines: {commands}")))
 }
 

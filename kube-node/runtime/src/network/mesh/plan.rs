@@ -150,7 +150,7 @@ impl Planner<'_> {
         let mac = MacAddress::from_ip(end);
         let fdb = ForwardingEntry::Fdb { mac, to: node.peer.address };
         self.plan.entries.extend([ForwardingEntry::Neighbour { end, mac }, fdb]);
-        // IPv6 refuses a gateway that is routed through another interface, as it is while a direct route is replaced.
+        // Some kernels refuse an IPv6 gateway that another interface routes, as it does until a direct route is replaced.
         self.plan.entries.extend(end.is_ipv6().then(|| ForwardingEntry::TunnelRoute { to: end.into() }));
         end
     }

@@ -92,6 +92,12 @@ pub(super) fn rules(config: &MeshConfig, peers: &MeshPeers, plan: &DesiredRoutes
             desired.sets.push(AddressSet { name: NODE_IP_SET, addresses: addresses.into_iter().collect() });
             desired.rules = direct_probe_guard(&config.vxlan_name(family), &own.ranges);
             desired.rules.extend(vxlan_port_guard(family, config.port, &own.ranges, &cluster));
+            // Replies to a socket that is bound to the node IP would bypass the tunnel.
+            let from_node_ip =
+                [nft::output_interface(&config.vxlan_name(family)), nft::source_in(own.address.into())];
+            desired
+                .rules
+                .push((NetfilterHook::Postrouting, [from_node_ip.concat(), nft::masquerade()].concat()));
         }
         Some(TunnelDevice::WireGuard { .. }) => {
             let remote = if config.cluster_cidrs.is_empty() { &plan.remote_cidrs } else { &cluster };

@@ -28,7 +28,7 @@ pub(crate) struct ClusterFlags {
     /// Install the Gateway API CRDs, if they are missing, and a GatewayClass named `cluster`.
     #[arg(long)]
     gateway_api: bool,
-    /// How to reach pods on other nodes: auto, direct, vxlan or none.
+    /// How to reach pods on other nodes: auto, direct, vxlan, wireguard or none.
     #[arg(long, default_value_t, value_name = "MODE")]
     pod_network: Mode,
     #[command(flatten)]

@@ -120,8 +120,8 @@ pub struct Flags {
     /// route to one of them. If IPv6 is the primary family, the default is fd00:10:112::/112.
     #[arg(long, default_value = "10.112.0.0/24", value_name = "CIDR")]
     pub load_balancer_cidr: IpNet,
-    /// How to reach pods on other nodes: auto (direct routes on a shared link, otherwise VXLAN), direct, vxlan, or none if
-    /// routing is managed externally.
+    /// How to reach pods on other nodes: auto (direct routes where they work, otherwise VXLAN), direct, vxlan, wireguard
+    /// (encrypted), or none if routing is managed externally.
     #[arg(long, default_value_t, value_name = "MODE")]
     pub pod_network: Mode,
     /// Options for using CNI plugins instead of the built-in pod network.
