@@ -13,13 +13,18 @@ use rustix::fs::{CWD, FileType, Mode, makedev, mknodat};
 use super::node::NodeFixture;
 use crate::cri::containerd::{Containerd, IMAGE};
 
-/// Prints one fact per line about the container's main process. Mount sources and superblock options are left out,
-/// because they name the runtime's own files; so is the root, for which the test's containerd uses no overlay.
+/// Prints one fact per line about the container's main process. Hidden mounts are left out, and so are mount
+/// sources, which name the runtime's own files, and the type of the root, which is no overlay in the test's containerd.
 const PROBE: &str = r#"
 tr '\0' '\n' < /proc/1/environ | awk '{ print "env", NR, $0 }'
 grep -E '^(Umask|Uid|Gid|Groups|Cap...|NoNewPrivs|Seccomp|SigBlk|SigIgn):' /proc/1/status
 sed 's/^/limit /' /proc/1/limits | grep -v 'open files'
-awk '$5 != "/" { for (i = 7; $i != "-"; i++); print "mount", $5, $6, $(i + 1) }' /proc/1/mountinfo
+awk '$5 != "/" {
+    for (hidden in seen) if (index(hidden "/", $5 "/") == 1) delete seen[hidden]
+    for (i = 7; $i != "-"; i++);
+    seen[$5] = $6 " " $(i + 1)
+} END { for (point in seen) print "mount", point, seen[point] }' /proc/1/mountinfo
+echo masked "$(head -c 1 /proc/keys | wc -c)" "$(ls /sys/firmware | wc -l)"
 awk '$5 == "/" { print "root", substr($6, 1, 2) }' /proc/1/mountinfo
 find /dev -xdev \( -type c -o -type b -o -type l \) -exec stat -c 'device %N %F %t:%T %a %u:%g' {} +
 for node in /dev/null /dev/card/0 /dev/card/sub/1; do (: < $node) 2>/dev/null && echo opens $node; done
@@ -29,8 +34,14 @@ echo cwd "$(readlink /proc/1/cwd)" host "$(hostname)" oom "$(cat /proc/1/oom_sco
 cat /sys/fs/cgroup/memory/memory.limit_in_bytes /sys/fs/cgroup/memory.max 2>/dev/null | sed 's/^/memory /'
 "#;
 
-/// Returns the configurations to compare, by name. `dir` has the directory `card` with device nodes.
+/// Returns the configurations to compare. `dir` has the directory `card` with device nodes.
 fn cases(dir: &Path) -> Vec<ContainerConfig> {
+    let host_mount = |path: &str| Mount {
+        host_path: path.into(),
+        container_path: path.into(),
+        read_only: true,
+        ..Mount::default()
+    };
     let case = |name: &str, change: &dyn Fn(&mut ContainerConfig)| {
         let mut config =
             ContainerConfig { name: name.into(), image: IMAGE.into(), ..ContainerConfig::default() };
@@ -39,19 +50,15 @@ fn cases(dir: &Path) -> Vec<ContainerConfig> {
         config.linux.resources.memory_limit = Some(64 << 20);
         config.linux.resources.oom_score_adj = Some(1000);
         config.linux.security.namespaces.pid = NamespaceMode::Container;
+        // The kubelet always mounts this file.
+        config.mounts = vec![host_mount("/etc/hosts")];
         change(&mut config);
         config
-    };
-    let host_mount = |path: &str| Mount {
-        host_path: path.into(),
-        container_path: path.into(),
-        read_only: true,
-        ..Mount::default()
     };
     vec![
         case("ordinary", &|config| {
             let security = &mut config.linux.security;
-            security.masked_paths = ["/proc/keys", "/proc/acpi", "/sys/firmware"].map(String::from).into();
+            security.masked_paths = ["/proc/keys", "/sys/firmware"].map(String::from).into();
             security.readonly_paths = ["/proc/sys", "/proc/irq"].map(String::from).into();
         }),
         case("privileged", &|config| config.linux.security.privileged = true),
@@ -69,7 +76,7 @@ fn cases(dir: &Path) -> Vec<ContainerConfig> {
             let (host_path, container_path) = (dir.join("card"), "/dev/card".into());
             config.devices = vec![Device { host_path, container_path, permissions: "r".into() }];
         }),
-        case("host-sys", &|config| config.mounts = vec![host_mount("/sys")]),
+        case("host-sys", &|config| config.mounts.push(host_mount("/sys"))),
     ]
 }
 
@@ -97,10 +104,21 @@ async fn observe(
     facts
 }
 
-/// Whether a fact may differ for a reason other than the runtimes' behaviour.
-fn is_incidental(fact: &str) -> bool {
+/// Parts of the facts that may differ.
+const KNOWN_DIFFERENCES: [&str; 4] = [
     // Other tests attach loop devices meanwhile.
-    fact.contains("/dev/loop")
+    "/dev/loop",
+    // runc leaves this symlink out if the kernel has no `/proc/kcore`.
+    "/dev/core",
+    // The embedded runtime masks a file with the host's `/dev/null`, and a directory with stricter flags.
+    "mount /proc/keys ",
+    "mount /sys/firmware ",
+];
+
+fn is_known_difference(fact: &str) -> bool {
+    // The embedded runtime also makes the tmpfs around the cgroup v1 hierarchies read-only.
+    let is_v1_parent = fact.contains("mount /sys/fs/cgroup ") && fact.ends_with(" tmpfs");
+    is_v1_parent || KNOWN_DIFFERENCES.iter().any(|part| fact.contains(part))
 }
 
 #[tokio::test]
@@ -121,12 +139,13 @@ async fn as_root_container_sees_the_same_as_under_containerd() {
     let theirs = observe(&containerd.runtime, pod, &cases).await;
     node.finish().await;
     let only = |one: &BTreeSet<String>, other| {
-        Vec::from_iter(one.difference(other).filter(|fact| !is_incidental(fact)).cloned())
+        Vec::from_iter(one.difference(other).filter(|fact| !is_known_difference(fact)).cloned())
     };
     let (extra, missing) = (only(&ours, &theirs), only(&theirs, &ours));
     assert!(
         extra.is_empty() && missing.is_empty(),
         "only embedded: {extra:#?}\nonly containerd: {missing:#?}"
     );
+    assert!(ours.contains("ordinary: masked 0 0"), "{ours:#?}");
     assert!(ours.contains("device-directory: opens /dev/card/sub/1"), "{ours:#?}");
 }
