@@ -43,14 +43,13 @@ pub(crate) fn maybe_run() -> Option<ExitCode> {
 
 fn enter(holder: &str) -> Result<(), Failure> {
     let pidfd = pidfd_open(Pid::from_raw(holder.parse()?).ok_or("no PID")?, PidfdFlags::empty())?;
-    // After a restart, the process is in all namespaces but the network's.
     if fs::read_link("/proc/self/ns/user")? != fs::read_link(format!("/proc/{holder}/ns/user"))? {
-        let (dir, namespaces) = (
-            std::env::current_dir(),
-            Namespace::USER | Namespace::MOUNT | Namespace::INTER_PROCESS_COMMUNICATION,
-        );
+        let (program, dir) = (program()?, std::env::current_dir());
+        let namespaces = Namespace::USER | Namespace::MOUNT | Namespace::INTER_PROCESS_COMMUNICATION;
         move_into_thread_name_spaces(pidfd.as_fd(), namespaces)?;
         let _inaccessible = dir.and_then(std::env::set_current_dir);
+        // Shims run from a clone of the executable's mount, which must belong to this mount namespace.
+        return Err(Command::new(program).args(std::env::args_os().skip(1)).exec().into());
     }
     HOST_NETWORKS.get_or_init(|| HostNetwork::read().unwrap_or_default().networks);
     host_network::keep()?;
