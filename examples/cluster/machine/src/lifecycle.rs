@@ -16,7 +16,8 @@ use crate::{MachineConfig, cni_plugin, ha, host_setup, maintenance, rootless, se
 /// that SIGINT and SIGTERM cancel.
 ///
 /// Call this function first in `main`. The same executable also serves as each pod's shim, the CNI plugin,
-/// the holder of a rootless node's namespaces, the demo image's binaries and the static pods' binaries; in those cases `run` is not called.
+/// the holder of a rootless node's namespaces, the demo image's binaries and the static pods' binaries; in those
+/// cases `run` is not called.
 pub fn main<F: Future<Output = Result<(), Failure>>>(run: impl FnOnce(CancellationToken) -> F) -> ExitCode {
     kube_node::shim::maybe_run();
     demo::maybe_run();

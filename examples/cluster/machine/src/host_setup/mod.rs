@@ -63,10 +63,10 @@ pub(super) fn configure(config: &mut kube_node::Config, machine: &MachineConfig)
         config.system_log_dir = Some("/var/log".into());
         paths::configure(config);
     }
+    machine.cluster.apply_to_kubelet(&machine.roles.kubelet()?.document()?, config)?;
     if rootless::is_inside() {
         rootless::configure(config, machine)?;
     }
-    machine.cluster.apply_to_kubelet(&machine.roles.kubelet()?.document()?, config)?;
     machine.roles.apply_labels_and_taints(config);
     config.node_ips = machine.node_ips();
     (config.kubelet_port, config.webhook_auth) = (machine.kubelet_port(), true);

@@ -65,7 +65,8 @@ pub(crate) async fn start(
 
 /// Sends the look-ups of pods that use the node's resolver to cluster DNS, which can reach the host's.
 pub(crate) fn configure(config: &mut kube_node::Config, machine: &MachineConfig) -> Result<(), Failure> {
-    let server = dns::address(machine).filter(|_| machine.cluster.has(BuiltinComponent::Dns));
+    let is_default = config.resolv_conf == kube_node::Config::default().resolv_conf;
+    let server = dns::address(machine).filter(|_| is_default && machine.cluster.has(BuiltinComponent::Dns));
     let Some(server) = server else { return Ok(()) };
     let searches = kube_node_host::resolv::read(&config.resolv_conf).searches.join(" ");
     config.resolv_conf = state_dir(&machine.data_dir).join("resolv.conf");
