@@ -336,7 +336,7 @@ mod tests {
 
     #[test]
     fn pod_status_update_affects_scheduling_only_if_requests_change() {
-        let object = json!({"metadata": {"name": "p", "labels": {"a": "b"}}, "spec": {"nodeName": "n", "containers": [
+        let object = json!({"metadata": {"name": "p", "resourceVersion": "1", "labels": {"a": "b"}}, "spec": {"nodeName": "n", "containers": [
             {"name": "c", "resources": {"requests": {"cpu": "1"}}}]}});
         let parse = |object| PodInfo::parse(from_value::<Pod>(object).unwrap()).unwrap();
         let old = parse(object.clone());

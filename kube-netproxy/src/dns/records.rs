@@ -200,6 +200,7 @@ impl Records {
                 let addresses = self.entries.get(DNS_SERVICE).map(ServiceDnsEntry::addresses);
                 self.address_records(name, &addresses.unwrap_or_default(), kind)
             }
+            #[allow(deprecated, reason = "`TXT::try_new` exists only from hickory 0.26.4 on")]
             ["dns-version"] if kind == RecordType::TXT => {
                 answer_with(vec![self.record(name, RData::TXT(TXT::new(vec![SPEC_VERSION.into()])))])
             }

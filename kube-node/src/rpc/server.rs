@@ -43,7 +43,7 @@ pub(crate) async fn serve<F>(
                         async move { Ok::<_, Infallible>(handler.await) }
                     });
                     connections.spawn(async move {
-                        let ((from, to), (stripped, passed)) = (stream.into_split(), tokio::io::simplex(BUFFER_SIZE));
+                        let ((from, to), (stripped, passed)) = (stream.into_split(), tokio::io::duplex(BUFFER_SIZE));
                         let io = TokioIo::new(tokio::io::join(stripped, to));
                         let connection = http2::Builder::new(TokioExecutor::new()).serve_connection(io, service);
                         tokio::select! {

@@ -309,7 +309,7 @@ mod tests {
             ("DisruptionTarget", ""),
             ("PodResizePending", "Infeasible"),
         ];
-        let whole = serde_json::json!({"metadata": {}, "spec": {"containers": [{"name": "c", "resources": cpu("4")}]}, "status": {
+        let whole = serde_json::json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "resources": cpu("4")}]}, "status": {
             "conditions": conditions.map(|(kind, reason)| condition(kind, reason)),
             "containerStatuses": [{"name": "c", "resources": cpu("2")}]}});
         let WatchedChange::Pod(read) =
