@@ -29,6 +29,10 @@ const MAX_MESSAGE_SIZE: usize = 32 << 20;
 /// user may be reading in a pager.
 pub(super) const LINGER: Duration = Duration::from_secs(3600);
 
+/// How long a process or a forwarded port has to consume what a client sent before it disconnected. Some clients,
+/// such as Ansible's `k8s_cp`, disconnect right after their last write.
+pub(super) const INPUT_DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// The header in which a SPDY client offers stream protocols, and the server returns the chosen one.
 const STREAM_PROTOCOL: HeaderName = HeaderName::from_static("x-stream-protocol-version");
 

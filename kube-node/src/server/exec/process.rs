@@ -16,6 +16,7 @@ use crate::Result;
 use crate::seam::{ExecSession, InputStream, OutputStream, TerminalSize};
 use crate::server::attach;
 use crate::server::channel::{self, ChannelProtocol, ExecClientMessage, STDERR, STDOUT};
+use crate::server::upgrade::INPUT_DRAIN_TIMEOUT;
 
 /// The maximum number of output bytes in one message.
 const CHUNK_SIZE: usize = 32 << 10;
@@ -34,7 +35,8 @@ pub(super) struct ExecSessionRelay {
 
 impl ExecSessionRelay {
     /// Relays the session until `write` has sent all messages, or until `inputs` ends because the client
-    /// disconnected. A disconnect drops the session, which terminates it.
+    /// disconnected. A disconnect drops the session, which terminates it. A process without a TTY that was sent
+    /// input first gets EOF, and time to finish.
     pub(super) async fn relay<W: Future>(
         self,
         inputs: impl Stream<Item = ExecClientMessage>,
@@ -53,9 +55,13 @@ impl ExecSessionRelay {
             }
         };
 
-        tokio::select! {
-            _ = futures::future::join(run, write(messages)) => {}
-            () = forward_input(inputs, stdin, resize) => {}
+        let (mut output, has_tty) = (pin!(futures::future::join(run, write(messages))), resize.is_some());
+        let had_input = tokio::select! {
+            _ = &mut output => return,
+            had_input = forward_input(inputs, stdin, resize) => had_input,
+        };
+        if had_input && !has_tty {
+            let _timed_out = tokio::time::timeout(INPUT_DRAIN_TIMEOUT, output).await;
         }
     }
 }
@@ -105,16 +111,18 @@ async fn forward_stream(
     }
 }
 
-/// Forwards the client's stdin and resize messages. Returns when the client disconnects.
+/// Forwards the client's stdin and resize messages. When the client disconnects, closes stdin and returns
+/// whether there was any input.
 async fn forward_input(
     inputs: impl Stream<Item = ExecClientMessage>,
     mut stdin: Option<InputStream>,
     resize: Option<mpsc::Sender<TerminalSize>>,
-) {
-    let mut inputs = pin!(inputs);
+) -> bool {
+    let (mut inputs, mut had_input) = (pin!(inputs), false);
     while let Some(input) = inputs.next().await {
         match input {
             ExecClientMessage::Stdin(data) => {
+                had_input = true;
                 if let Some(input) = &mut stdin
                     && (input.write_all(&data).await.is_err() || input.flush().await.is_err())
                 {
@@ -135,11 +143,45 @@ async fn forward_input(
             ExecClientMessage::Ignored => {}
         }
     }
+    had_input
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Sends `input` and disconnects. Returns what a process has read that starts reading after `delay`, or `None`
+    /// if it was terminated.
+    async fn read_after_disconnect(input: Option<&'static str>, delay: Duration) -> Option<String> {
+        let ((stdin, mut process), (sender, read)) = (tokio::io::duplex(64), tokio::sync::oneshot::channel());
+        let exit = async move {
+            tokio::time::sleep(delay).await;
+            let mut text = String::new();
+            process.read_to_string(&mut text).await.unwrap();
+            sender.send(text).unwrap();
+            Ok(0)
+        };
+        let session = ExecSession {
+            stdin: Some(Box::new(stdin)),
+            stdout: None,
+            stderr: None,
+            resize: None,
+            exit: exit.boxed(),
+        };
+        let relay =
+            ExecSessionRelay { protocol: ChannelProtocol::from_name("").unwrap(), session, replay_log: None };
+        let inputs = futures::stream::iter(input.map(|text| ExecClientMessage::Stdin(Bytes::from(text))));
+        relay.relay(inputs, |_| std::future::ready(())).await;
+        read.await.ok()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn exec_process_consumes_stdin_after_client_disconnects() {
+        let (soon, late) = (INPUT_DRAIN_TIMEOUT / 2, INPUT_DRAIN_TIMEOUT * 2);
+        assert_eq!(read_after_disconnect(Some("file"), soon).await.as_deref(), Some("file"));
+        assert_eq!(read_after_disconnect(Some("file"), late).await, None);
+        assert_eq!(read_after_disconnect(None, soon).await, None);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn exec_slow_client_receives_all_output() {

@@ -82,10 +82,14 @@ async fn forward(
             }
         }
     };
+    let mut forwarding = std::pin::pin!(futures::future::join(join_all(forwards), write));
     tokio::select! {
-        _ = futures::future::join(join_all(forwards), write) => {}
+        _ = &mut forwarding => return,
         () = read_client => {}
     }
+    // Each port ends once it has delivered the client's remaining data.
+    drop(inputs);
+    let _timed_out = tokio::time::timeout(upgrade::INPUT_DRAIN_TIMEOUT, forwarding).await;
 }
 
 /// Forwards one port until the pod closes the connection. The protocol gives the client no way to close a channel.
