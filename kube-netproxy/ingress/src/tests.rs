@@ -129,3 +129,69 @@ fn ingress_backend_resolves_port_by_number_or_name() {
     assert_eq!(port(json!({"name": "http"})), ["10.0.0.1:8080"]);
     assert!(port(json!({"number": 81})).is_empty() && port(json!({"name": "x"})).is_empty());
 }
+
+#[test]
+fn default_backend_beside_rules_takes_unknown_hosts_unless_restricted() {
+    let spec = json!({"defaultBackend": service_backend("rest"), "rules": [rule("a.test", &[("Prefix", "/a", "a")])]});
+    let (mut open, other) = (
+        ingress("i", 1, spec),
+        ingress("j", 2, json!({"rules": [rule("b.test", &[("Prefix", "/b", "b")])]})),
+    );
+    let both = routes(&[open.clone(), other]);
+    for (host, expected) in [("a.test", "rest"), ("unknown.test", "rest"), ("b.test", "")] {
+        assert_routes_to(&both, host, "/", expected);
+    }
+    annotate(&mut open, "auth-url", "https://$host/auth");
+    assert!(routes(&[open]).find("unknown.test", "/").is_none());
+}
+
+fn annotate(ingress: &mut Arc<Ingress>, name: &str, value: &str) {
+    let annotations = Arc::make_mut(ingress).metadata.annotations.get_or_insert_default();
+    annotations.insert(format!("nginx.ingress.kubernetes.io/{name}"), value.to_owned());
+}
+
+/// Builds the routes of `ingress`, in a cluster where the Service `out` is an `ExternalName` for `target`.
+fn routes_with_external_name(ingress: Arc<Ingress>, target: &str) -> (Routes, String) {
+    let spec = json!({"type": "ExternalName", "externalName": target});
+    let out = from_json(json!({"metadata": {"name": "out", "namespace": "shop"}, "spec": spec}));
+    let find = |namespace: &str, name: &str| match name {
+        "out" => (Some(Arc::clone(&out)), Vec::new()),
+        "gone" => (None, Vec::new()),
+        _ => find_service(namespace, name),
+    };
+    let (routes, problems) = Routes::build(&[ingress], &find, &|_, _| None);
+    (routes, problems.concat().iter().map(|problem| problem.reason).collect())
+}
+
+#[tokio::test]
+async fn external_name_backend_reaches_only_allowed_destinations() {
+    let to_out = || ingress("i", 1, json!({"defaultBackend": service_backend("out")}));
+    for (target, endpoints, event) in [
+        ("web.shop.svc.cluster.local.", "[10.0.0.1:8080]", ""),
+        ("198.51.100.9", "[198.51.100.9:80]", ""),
+        ("gone.shop.svc", "[]", "ServiceNotFound"),
+        ("127.0.0.1", "[]", "DestinationRefused"),
+    ] {
+        let (routes, events) = routes_with_external_name(to_out(), target);
+        let backend = routes.find("a", "/").unwrap();
+        assert_eq!(
+            (format!("{:?}", backend.endpoints).as_str(), events.as_str()),
+            (endpoints, event),
+            "{target}"
+        );
+    }
+    let (routes, _) = routes_with_external_name(to_out(), "localhost");
+    let backend = routes.find("a", "/").unwrap();
+    assert_eq!(backend.external.as_ref().unwrap().resolve(backend).await.unwrap().0.endpoints, []);
+}
+
+#[test]
+fn default_backend_annotation_replaces_service_without_endpoints() {
+    for (service, stand_in, expected) in
+        [("gone", "sorry", "sorry"), ("web", "sorry", "web"), ("gone", "bank/web", "gone")]
+    {
+        let mut ingress = ingress("i", 1, json!({"defaultBackend": service_backend(service)}));
+        annotate(&mut ingress, "default-backend", stand_in);
+        assert_routes_to(&routes_with_external_name(ingress, "").0, "a", "/", expected);
+    }
+}

@@ -300,7 +300,9 @@ impl Records {
         is_match: &dyn Fn(&SrvPort) -> bool,
     ) -> Answer {
         let (mut answers, mut additionals) = (Vec::new(), Vec::new());
-        for port in entry.ports.iter().filter(|port| is_match(port)) {
+        let ports = || entry.ports.iter().filter(|port| is_match(port));
+        let weight = u16::try_from(100 / ports().count().clamp(1, 100)).unwrap_or(1);
+        for port in ports() {
             let (target, addresses) = match &port.host {
                 None => (Ok(service.clone()), entry.addresses()),
                 Some(host) => (
@@ -315,7 +317,7 @@ impl Records {
                     additionals.push(record);
                 }
             }
-            answers.push(self.record(name, RData::SRV(SRV::new(0, 100, port.number, target))));
+            answers.push(self.record(name, RData::SRV(SRV::new(0, weight, port.number, target))));
         }
         Answer::Records { answers, additionals }
     }

@@ -1,5 +1,7 @@
 //! Tests of the ingress-nginx annotations.
 
+mod variables;
+
 use hyper_util::server::conn::auto::Builder as Server;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 

@@ -1,5 +1,7 @@
 //! Tests of the proxy's timeouts and size limits.
 
+mod connections;
+
 use super::*;
 use crate::endpoints::{GET, OK_RESPONSE, POST, RawTcpConnection, start_with_raw_endpoint};
 

@@ -117,7 +117,7 @@ fn dns_records_follow_kubernetes_specification() {
     check(
         "_http._tcp.db.default.svc.cluster.local.",
         SRV,
-        "0 100 8080 10-0-1-3.db.default.svc.cluster.local., 0 100 8080 db-0.db.default.svc.cluster.local. \
+        "0 50 8080 10-0-1-3.db.default.svc.cluster.local., 0 50 8080 db-0.db.default.svc.cluster.local. \
          + 10.0.1.2, 10.0.1.3, fd01::2",
     );
 
