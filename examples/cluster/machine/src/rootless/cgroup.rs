@@ -51,13 +51,16 @@ pub(super) fn mount_as_root(group: &str) -> Result<(), Failure> {
 
 /// Removes a delegated cgroup, unless it still has processes. systemd removes its scopes itself.
 pub(super) fn remove(group: Option<&str>) {
-    if let (Some(group), Ok(hierarchies)) = (group, CgroupHierarchies::detect()) {
-        let _busy = hierarchies.remove(group);
-    }
+    let _busy = group.map(|group| mounted().remove(group));
+}
+
+/// Returns all hierarchies. In a user namespace, `detect` leaves out those whose root is not writable.
+fn mounted() -> CgroupHierarchies {
+    CgroupHierarchies::parse(&fs::read_to_string("/proc/self/mountinfo").unwrap_or_default())
 }
 
 pub(super) fn directory(group: &Path) -> Option<PathBuf> {
-    Some(CgroupHierarchies::detect().ok()?.v2_root()?.join(group.strip_prefix("/").ok()?))
+    Some(mounted().v2_root()?.join(group.strip_prefix("/").ok()?))
 }
 
 fn cgroup_of(process: &Path) -> Option<PathBuf> {
