@@ -24,7 +24,7 @@ awk '$5 != "/" {
     for (i = 7; $i != "-"; i++);
     seen[$5] = $6 " " $(i + 1)
 } END { for (point in seen) print "mount", point, seen[point] }' /proc/1/mountinfo
-echo masked "$(head -c 1 /proc/keys | wc -c)" "$(ls /sys/firmware | wc -l)"
+[ -c /proc/keys ] && echo masked "$(ls /sys/firmware | wc -l)"
 awk '$5 == "/" { print "root", substr($6, 1, 2) }' /proc/1/mountinfo
 find /dev -xdev \( -type c -o -type b -o -type l \) -exec stat -c 'device %N %F %t:%T %a %u:%g' {} +
 for node in /dev/null /dev/card/0 /dev/card/sub/1; do (: < $node) 2>/dev/null && echo opens $node; done
@@ -146,6 +146,6 @@ async fn as_root_container_sees_the_same_as_under_containerd() {
         extra.is_empty() && missing.is_empty(),
         "only embedded: {extra:#?}\nonly containerd: {missing:#?}"
     );
-    assert!(ours.contains("ordinary: masked 0 0"), "{ours:#?}");
+    assert!(ours.contains("ordinary: masked 0"), "{ours:#?}");
     assert!(ours.contains("device-directory: opens /dev/card/sub/1"), "{ours:#?}");
 }
