@@ -18,7 +18,13 @@ const LOADED_PROFILES_PATH: &str = "/sys/kernel/security/apparmor/profiles";
 /// blocking I/O.
 pub(super) fn prepare() -> bool {
     let warn = |error: &io::Error| tracing::warn!(%error, "AppArmor is enabled but unusable: containers run unconfined, and those that request a profile are rejected");
-    kernel::has_apparmor() && load_default_profile().inspect_err(warn).is_ok()
+    // A user namespace may load profiles only if it has an AppArmor namespace, so a failure is usual there.
+    let report = |error: &io::Error| {
+        if !kube_node_host::user_namespace::is_nested() {
+            warn(error);
+        }
+    };
+    kernel::has_apparmor() && load_default_profile().inspect_err(report).is_ok()
 }
 
 /// Returns the name of a container's AppArmor profile, if any. `usable` tells whether a profile can be

@@ -14,7 +14,10 @@ use kube_cluster_programs::state_dir;
 use crate::join::{self, JoinRecord};
 use crate::maintenance::s3;
 use crate::maintenance::state::DataDirState;
-use crate::{JoinRequest, MachineConfig, Runtime, Store, node_name, ranges, store, virtual_ips};
+use crate::{
+    JoinRequest, MachineConfig, Runtime, RuntimeSelection, Store, node_name, ranges, rootless, store,
+    virtual_ips,
+};
 use resolution::ResolvedConfig;
 
 /// The effective value of a setting at the next start.
@@ -145,7 +148,10 @@ fn check_node(machine: &MachineConfig) -> Result<(), Failure> {
     machine.roles.proxy()?;
     s3::check(&machine.maintenance)?;
     machine.node.images.credential_providers()?;
-    if machine.runtime() == Runtime::Embedded {
+    if machine.node.runtime_selection == RuntimeSelection::Rootless {
+        rootless::check_options(machine)?;
+    }
+    if machine.runtime() == Runtime::Embedded || rootless::is_requested(machine) {
         machine.node.images.check(&machine.data_dir)?;
         machine.node.cni.check()?;
     }

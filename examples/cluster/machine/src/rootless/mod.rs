@@ -37,7 +37,7 @@ pub(crate) use clean::{clean, has_state};
 pub(crate) use entry::{host_networks, maybe_run};
 pub(crate) use host_network::is_separate as is_inside;
 pub(crate) use limitation::{Limitation, survey};
-pub(crate) use select::{check_options, is_requested, select_runtime};
+pub(crate) use select::{check_options, is_requested, runtime_name, select_runtime};
 
 use crate::{BuiltinComponent, MachineConfig, dns};
 

@@ -14,6 +14,15 @@ fn selection(machine: &MachineConfig) -> RuntimeSelection {
     if machine.node.runtime.is_some() { RuntimeSelection::Configured } else { machine.node.runtime_selection }
 }
 
+/// Returns the value of `--runtime` that has the configured effect.
+pub(crate) fn runtime_name(machine: &MachineConfig) -> String {
+    match selection(machine) {
+        RuntimeSelection::Configured => machine.runtime().to_string(),
+        RuntimeSelection::Auto => "auto".to_owned(),
+        RuntimeSelection::Rootless => "rootless".to_owned(),
+    }
+}
+
 /// Whether startup would try to enter the namespaces of a rootless node.
 pub(crate) fn is_requested(machine: &MachineConfig) -> bool {
     selection(machine) != RuntimeSelection::Configured && !host::is_root()
@@ -91,8 +100,8 @@ mod tests {
     fn explicit_runtime_overrides_selection() {
         let mut machine =
             MachineConfig::example(|machine| machine.node.runtime_selection = RuntimeSelection::Auto);
-        assert_eq!(selection(&machine), RuntimeSelection::Auto);
+        assert_eq!(runtime_name(&machine), "auto");
         machine.node.runtime = Some(Runtime::Fake);
-        assert_eq!(selection(&machine), RuntimeSelection::Configured);
+        assert_eq!(runtime_name(&machine), "fake");
     }
 }

@@ -32,7 +32,7 @@ fn node_values(machine: &MachineConfig) -> Value {
         "data-dir": dir.to_string_lossy(),
         "node-name": machine.node_name(),
         "node-ip": machine.node_ips(),
-        "runtime": machine.runtime().to_string(),
+        "runtime": crate::rootless::runtime_name(machine),
         "cgroup-driver": machine.cgroup_driver().to_string(),
         "kubelet-port": machine.kubelet_port(),
         "no-firewall-rules": node.no_firewall_rules == Some(true),
