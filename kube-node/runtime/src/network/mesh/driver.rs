@@ -191,7 +191,9 @@ impl Mesh {
     }
 
     fn node_patch(&self, nodes: &NodesByName, MeshState(outcomes): &MeshState) -> Option<Value> {
-        let current = &nodes.get(&self.config.node_name)?.published;
+        // Wait for the kubelet's first status. New conditions are prepended, and scripts expect `Ready` to be the last.
+        let own = nodes.get(&self.config.node_name).filter(|own| own.peers.iter().any(Option::is_some))?;
+        let current = &own.published;
         // A failed sync does not withdraw the key, which would end the sessions that still work.
         let kept_key = current.annotations.public_key.filter(|_| self.config.mode == Mode::WireGuard);
         let public_key = outcomes.iter().find_map(|outcome| outcome.public_key).or(kept_key);
