@@ -14,15 +14,19 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret};
 use kube::{Api, ResourceExt};
-use kube_cluster::testing::explore::{ExploreError, Explorer, State, explore};
+use kube_cluster::testing::explore::{ExploreError, Explorer, PerturbationKind, State, explore};
 use kube_cluster::{Failure, TestCluster};
 use tokio::time::{Instant, sleep};
 
 use database::{CRD, Database};
 use operator::Bug;
 
+/// The built-in controllers that the scenario needs. Leaving out the others makes runs faster.
+const CONTROLLERS: [&str; 3] =
+    ["garbage-collector-controller", "job-controller", "persistentvolumeclaim-protection-controller"];
+/// Longer than a lagging watch and the operator's retries.
 const PAUSE: Duration = Duration::from_secs(30);
 
 /// Explores an example operator.
@@ -34,6 +38,9 @@ struct Args {
     /// The maximum number of perturbed runs.
     #[arg(long, default_value_t = 200)]
     budget: usize,
+    /// Runs only this kind of perturbation: crash, lost, lag, coalesce or rewind.
+    #[arg(long)]
+    only: Option<PerturbationKind>,
     /// Runs only this perturbation, such as crash@7.
     #[arg(long)]
     replay: Option<String>,
@@ -51,7 +58,10 @@ async fn scenario(cluster: &TestCluster) -> Result<(), Failure> {
     cluster.wait_ready::<Database>("db").await?;
     Api::<Database>::default_namespaced(cluster.admin()).delete("db", &Default::default()).await?;
     cluster.wait_deleted::<Database>("db").await?;
-    sleep(PAUSE).await;
+    cluster.wait_deleted::<PersistentVolumeClaim>("db").await?;
+    cluster.wait_deleted::<Secret>("db").await?;
+    cluster.wait_deleted::<ConfigMap>("db").await?;
+    cluster.wait_deleted::<Pod>("db-0").await?;
     apply(3).await?;
     cluster.wait_ready::<Database>("db").await?;
     apply(2).await?;
@@ -73,14 +83,22 @@ fn databases_have_volumes(state: &State) -> kube_cluster::Result<bool> {
 
 fn explorer(bug: Option<Bug>) -> Explorer {
     explore(move |client| operator::run(client, bug), scenario)
+        .cluster(|cluster| cluster.controllers(CONTROLLERS))
         .manifests(CRD)
+        .settle_time(PAUSE)
         .invariant("a Database keeps its volume", databases_have_volumes)
 }
 
 #[expect(clippy::print_stdout, reason = "it is a program")]
 fn main() -> Result<ExitCode, ExploreError> {
     let (args, start) = (Args::parse(), Instant::now());
-    let explorer = args.replay.into_iter().fold(explorer(args.bug).budget(args.budget), Explorer::replay);
+    let mut explorer = explorer(args.bug).budget(args.budget);
+    if let Some(kind) = args.only {
+        explorer = explorer.perturbations([kind]);
+    }
+    if let Some(line) = args.replay {
+        explorer = explorer.replay(line);
+    }
     let report = match explorer.run() {
         Ok(report) | Err(ExploreError::Failed(report)) => report,
         Err(error) => return Err(error),

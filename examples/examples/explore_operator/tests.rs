@@ -1,16 +1,6 @@
-use kube_cluster::testing::explore::{PerturbationKind, Symptom};
+use kube_cluster::testing::explore::Symptom;
 
 use super::*;
-
-/// Each bug, the perturbation that exposes it, the resulting symptom, and a budget that reaches it.
-const BUGS: [(Bug, Option<PerturbationKind>, Symptom, usize); 6] = [
-    (Bug::NonAtomicSetup, Some(PerturbationKind::Crash), Symptom::DifferentEndState, 2),
-    (Bug::BlindRetry, Some(PerturbationKind::LostResponse), Symptom::LeakedObject, 5),
-    (Bug::CachedLookup, Some(PerturbationKind::Lag), Symptom::LeakedObject, 4),
-    (Bug::SingleStep, Some(PerturbationKind::Coalesce), Symptom::LeakedObject, 16),
-    (Bug::StaleCleanup, Some(PerturbationKind::Rewind), Symptom::BrokenInvariant, 8),
-    (Bug::StatusTimestamp, None, Symptom::NeverSettles, 1),
-];
 
 #[track_caller]
 fn assert_finds(explorer: &Explorer, kind: Option<PerturbationKind>, symptom: Symptom) {
@@ -24,24 +14,35 @@ fn assert_finds(explorer: &Explorer, kind: Option<PerturbationKind>, symptom: Sy
 }
 
 #[test]
-fn explore_finds_each_planted_bug() {
-    for (bug, kind, symptom, budget) in BUGS {
-        let explorer = explorer(Some(bug)).settle_time(Duration::from_secs(10));
-        assert_finds(&explorer.perturbations(kind).budget(budget), kind, symptom);
-    }
+fn rewind_breaks_only_the_operator_with_stale_cleanup() {
+    // The ninth write deletes the PVC of the first Database.
+    let rewound = |bug| explorer(bug).replay("rewind@end..9");
+    assert_finds(&rewound(Some(Bug::StaleCleanup)), Some(PerturbationKind::Rewind), Symptom::BrokenInvariant);
+    rewound(None).run().unwrap();
 }
 
 #[test]
-fn explore_passes_correct_operator() {
-    assert_eq!(explorer(None).budget(5).run().unwrap().runs(), 5);
+fn hot_loop_never_settles() {
+    assert_finds(&explorer(Some(Bug::StatusTimestamp)), None, Symptom::NeverSettles);
 }
 
 #[test]
 #[ignore = "takes minutes"]
-fn explore_full_sweep_finds_only_planted_bugs() {
-    for (bug, kind, symptom, _) in BUGS {
-        assert_finds(&explorer(Some(bug)), kind, symptom);
+fn full_sweep_finds_each_planted_bug() {
+    for (bug, kind, symptom) in [
+        (Bug::NonAtomicSetup, PerturbationKind::Crash, Symptom::DifferentEndState),
+        (Bug::BlindRetry, PerturbationKind::LostResponse, Symptom::LeakedObject),
+        (Bug::CachedLookup, PerturbationKind::Lag, Symptom::LeakedObject),
+        (Bug::SingleStep, PerturbationKind::Coalesce, Symptom::LeakedObject),
+        (Bug::StaleCleanup, PerturbationKind::Rewind, Symptom::BrokenInvariant),
+    ] {
+        assert_finds(&explorer(Some(bug)).perturbations([kind]), Some(kind), symptom);
     }
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn full_sweep_passes_correct_operator() {
     let report = explorer(None).budget(usize::MAX).run().unwrap();
     assert_eq!(report.runs(), report.planned());
 }

@@ -85,19 +85,21 @@ async fn mirror(client: Client, config: watcher::Config) {
     let mut sources = sources.default_backoff().applied_objects().boxed();
     while let Some(source) = sources.next().await {
         let Ok(source) = source else { continue };
-        let mirror = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"labels": source.labels()}});
+        let mirror = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "mirror", "labels": source.labels()}});
         let secrets = Api::<Secret>::default_namespaced(client.clone());
         secrets.patch("mirror", &PatchParams::apply("mirror"), &Patch::Apply(mirror)).await.unwrap();
     }
 }
 
+fn source_manifest(version: &str) -> String {
+    let metadata = json!({"name": "source", "labels": {"version": version}});
+    json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}).to_string()
+}
+
 fn rewinding(config: watcher::Config) -> Explorer {
     let scenario = async |cluster: &TestCluster| {
         for version in ["1", "2"] {
-            let metadata = json!({"name": "source", "labels": {"version": version}});
-            cluster
-                .apply(&json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}).to_string())
-                .await?;
+            cluster.apply(&source_manifest(version)).await?;
             cluster.wait_for::<Secret>("mirror", |mirror| mirror.labels()["version"] == version).await?;
         }
         Ok(cluster.apply("{apiVersion: v1, kind: ConfigMap, metadata: {name: done}}").await?)
@@ -122,6 +124,32 @@ fn rewind_affects_only_reads_that_may_be_stale() {
     ] {
         let report = findings(&explorer.perturbations([PerturbationKind::Rewind]));
         assert_eq!(report.findings()[0].symptom(), Symptom::BrokenInvariant, "{report}");
+    }
+}
+
+#[test]
+fn coalesce_hides_a_state_that_lag_only_delays() {
+    let operator = async |client: Client| {
+        let sources = watcher(Api::<ConfigMap>::default_namespaced(client.clone()), Default::default());
+        let mut sources = sources.applied_objects().boxed();
+        while let Some(source) = sources.next().await {
+            let Ok(source) = source else { continue };
+            create(&client, &format!("saw-{}", source.labels()["version"])).await.unwrap();
+        }
+    };
+    let scenario = async |cluster: &TestCluster| {
+        for version in ["1", "2"] {
+            sleep(2 * SECOND).await;
+            cluster.apply(&source_manifest(version)).await?;
+        }
+        Ok(())
+    };
+    let explorer = minimal(explore(operator, scenario));
+    let text =
+        findings(&explorer.perturbations([PerturbationKind::Lag, PerturbationKind::Coalesce])).to_string();
+    for part in ["1 finding", "(2 lag, 1 coalesce)", "secrets/saw-1 is missing", "coalesce@configmaps:1+10s"]
+    {
+        assert!(text.contains(part), "{part:?} is not in:\n{text}");
     }
 }
 

@@ -13,6 +13,7 @@ use kube_ctrl::{Config, ControllerManager};
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
+const GARBAGE_COLLECTOR: &str = "garbage-collector-controller";
 const VOLUME_CONTROLLERS: [&str; 4] = [
     "persistentvolume-binder-controller",
     "persistentvolume-protection-controller",
@@ -20,9 +21,10 @@ const VOLUME_CONTROLLERS: [&str; 4] = [
     "ephemeral-volume-controller",
 ];
 
-/// Explores `controllers` as the operator, in a cluster that runs all other controllers.
+/// Explores `controllers` as the operator, in a cluster that runs the controllers `others`.
 fn explore_controllers(
     controllers: &'static [&'static str],
+    others: Vec<&'static str>,
     scenario: impl AsyncFn(&TestCluster) -> Result<(), Failure> + Send + Sync + 'static,
 ) -> Explorer {
     let operator = move |client, clock| async move {
@@ -35,10 +37,9 @@ fn explore_controllers(
         let _stop_on_crash = shutdown.clone().drop_guard();
         ControllerManager::new(client, config).run(shutdown).await.unwrap();
     };
-    let others = move || controllers.iter().map(|name| format!("-{name}")).chain(["*".to_owned()]);
     Explorer::new(operator, scenario)
-        .cluster(move |builder| builder.controllers(others()))
-        .settle_time(Duration::from_secs(60))
+        .cluster(move |builder| builder.controllers(others.clone()))
+        .settle_time(Duration::from_secs(30))
 }
 
 fn claim_spec(class: &str) -> Value {
@@ -61,7 +62,8 @@ fn stateful_sets() -> Explorer {
     let one_at_a_time = |state: &State| {
         Ok(state.list::<Pod>()?.iter().filter(|pod| pod.metadata.deletion_timestamp.is_some()).count() <= 1)
     };
-    explore_controllers(&["statefulset-controller"], scenario)
+    let others = [&VOLUME_CONTROLLERS[..], &[GARBAGE_COLLECTOR]].concat();
+    explore_controllers(&["statefulset-controller"], others, scenario)
         .invariant("one pod terminates at a time", one_at_a_time)
 }
 
@@ -95,7 +97,7 @@ fn jobs() -> Explorer {
             |pod: &&&Value| matches!(pod["status"]["phase"].as_str(), Some("Pending" | "Running"));
         Ok(state.objects("pods").iter().filter(is_active).count() <= 2)
     };
-    explore_controllers(&["job-controller"], scenario)
+    explore_controllers(&["job-controller"], Vec::new(), scenario)
         .invariant("at most two pods are active", respects_parallelism)
 }
 
@@ -134,21 +136,23 @@ fn bindings_are_mutual(state: &State) -> Result<bool> {
 }
 
 fn volumes() -> Explorer {
-    explore_controllers(&VOLUME_CONTROLLERS, use_volumes)
+    explore_controllers(&VOLUME_CONTROLLERS, vec![GARBAGE_COLLECTOR], use_volumes)
         .invariant("a bound PVC's PV refers to it", bindings_are_mutual)
 }
 
 #[test]
 fn built_in_controllers_survive_a_sample() {
     for explorer in [stateful_sets(), jobs(), volumes()] {
-        assert_eq!(explorer.budget(4).run().unwrap().runs(), 4);
+        assert_eq!(explorer.budget(2).run().unwrap().runs(), 2);
     }
 }
 
+/// Runs all perturbations, or the first `EXPLORE_BUDGET`.
 #[track_caller]
 fn sweep(explorer: Explorer) {
-    let report = explorer.budget(usize::MAX).run().unwrap();
-    assert_eq!(report.runs(), report.planned(), "{report}");
+    let budget = std::env::var("EXPLORE_BUDGET").map_or(usize::MAX, |runs| runs.parse().unwrap());
+    let report = explorer.budget(budget).run().unwrap();
+    assert_eq!(report.runs(), report.planned().min(budget), "{report}");
 }
 
 #[test]

@@ -91,8 +91,12 @@ fn summarize_update(old: &Fields, new: &Fields) -> Option<String> {
     if paths.contains(&"metadata.deletionTimestamp") {
         return Some("terminating".to_owned());
     }
-    // The stable sort moves conditions last, because each of them has many fields.
-    paths.sort_by_key(|path| (path.contains("conditions["), !path.ends_with("[Ready].status")));
+    // Times, addresses and the details of conditions say least about a change.
+    let is_detail = |path: &str| path.contains("conditions[") && !path.ends_with("].status");
+    let is_placeholder = |path: &str| ["<time>", "<ip>"].contains(&new.display(path).trim_matches('"'));
+    paths.sort_by_key(|path| {
+        (is_detail(path) || is_placeholder(path), path.contains("conditions["), !path.contains("[Ready]"))
+    });
     let shown = paths.iter().take(MAX_SUMMARY_FIELDS).map(|path| format!("{path}={}", new.display(path)));
     let hidden = paths.len().saturating_sub(MAX_SUMMARY_FIELDS);
     let parts = Vec::from_iter(shown.chain((hidden > 0).then(|| format!("and {hidden} more"))));

@@ -43,6 +43,16 @@ impl PerturbationKind {
     }
 }
 
+/// Parses the name that reports use: `crash`, `lost`, `lag`, `coalesce` or `rewind`.
+impl std::str::FromStr for PerturbationKind {
+    type Err = crate::Error;
+
+    fn from_str(name: &str) -> crate::Result<Self> {
+        let kind = Self::ALL.into_iter().find(|kind| kind.name() == name);
+        kind.ok_or_else(|| crate::Error::Invalid(format!("unknown kind of perturbation {name:?}")))
+    }
+}
+
 /// A watch event, by its position among the events that the operator received for a resource.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct EventId {

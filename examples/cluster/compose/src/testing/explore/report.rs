@@ -79,7 +79,7 @@ impl fmt::Display for Report {
         let kinds =
             Vec::from_iter(self.runs.iter().map(|(kind, runs)| format!("{runs} {}", kind.name()))).join(", ");
         match runs {
-            0 => writeln!(f, "explore: {count} finding{plural} without any perturbation")?,
+            0 => writeln!(f, "explore: {count} finding{plural} in the clean runs")?,
             _ => writeln!(
                 f,
                 "explore: {count} finding{plural} in {runs} of {} perturbed runs ({kinds})",

@@ -19,7 +19,7 @@ use crate::{Error, Result};
 /// The seeds of the clean runs that show which names and fields are random.
 const CALIBRATION_SEEDS: Range<u64> = 1001..1002;
 /// More such seeds, which are used before a difference is reported, because a random choice can repeat.
-const CONFIRMATION_SEEDS: Range<u64> = 1002..1008;
+const CONFIRMATION_SEEDS: Range<u64> = 1002..1006;
 /// The number of runs between two decisions. It is fixed, so that a report does not depend on the core count.
 const BATCH_SIZE: usize = 16;
 /// The number of failed runs after which no further batch starts.

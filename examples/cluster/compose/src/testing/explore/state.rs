@@ -37,6 +37,11 @@ impl StoredObject {
         self.parsed.get_or_init(|| serde_json::from_slice(&self.json).unwrap_or_default())
     }
 
+    fn into_value(self) -> Value {
+        self.value();
+        self.parsed.into_inner().unwrap_or_default()
+    }
+
     fn decode<K: DeserializeOwned>(&self) -> Result<K> {
         Ok(serde_json::from_slice(&self.json).map_err(kube::Error::SerdeError)?)
     }
@@ -99,7 +104,7 @@ impl State {
     /// Writes an object, or deletes it if `json` is `None`. Returns its previous value.
     pub(super) fn apply(&mut self, key: &ObjectKey, json: Option<Bytes>) -> Option<Value> {
         self.changed.insert(key.resource.clone());
-        let old = self.objects.remove(key).map(|old| old.value().clone());
+        let old = self.objects.remove(key).map(StoredObject::into_value);
         if let Some(json) = json {
             self.load(key.clone(), json);
         }
