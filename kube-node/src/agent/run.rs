@@ -434,6 +434,8 @@ impl Kubelet {
         let mut listed = false;
         loop {
             tokio::select! {
+                // The order is fixed so that runs with one seed repeat.
+                biased;
                 Some(event) = pods.next() => match event {
                     Event::Begun => dispatcher.begin_list(),
                     Event::Applied(pod) => dispatcher.apply(pod),

@@ -139,6 +139,7 @@ impl NodeStatusUpdater {
                 }
             }
             tokio::select! {
+                biased;
                 () = sleep(wait) => {}
                 // The last reported status may no longer match the Node, so read the Node again.
                 Ok(()) = reconnected.changed() => reported = None,

@@ -138,7 +138,7 @@ async fn apply_databases(cluster: &TestCluster) -> Result<()> {
 }
 
 fn random_duration(random: &mut Rng) -> Duration {
-    Duration::from_millis([0, 0, 3, 1000, 10_000, 45_000][random.usize(..6)])
+    Duration::from_millis([0, 0, 0, 3, 3, 1000, 1000, 10_000, 45_000][random.usize(..9)])
 }
 
 fn random_script(random: &mut Rng) -> Script {
@@ -167,7 +167,12 @@ fn random_fault(random: &mut Rng) -> Fault {
 /// Runs every operation in a random order, and returns the results, the history and the request log.
 #[tokio::main(flavor = "current_thread", start_paused = true)]
 async fn record(seed: u64) -> Result<Vec<String>> {
-    let builder = TestCluster::builder().seed(seed).timeout(Duration::from_secs(10));
+    // Pods are evicted early, because every simulated minute of heartbeats costs real time.
+    let mut admission = kube_api::admission::AdmissionConfig::default();
+    (admission.not_ready_seconds, admission.unreachable_seconds) = (10, 10);
+    let builder =
+        TestCluster::builder().with(|cluster| cluster.api_server(|api| api.admission_config(admission)));
+    let builder = builder.seed(seed).timeout(Duration::from_secs(10));
     let cluster = builder.nodes(1).node(NodeConfig::new("zonal").zone("a")).start().await?;
     cluster.apply(&format!("{CRD}---\n{DATABASE}\n---\n{}", deployment_manifest("web", 2))).await?;
     cluster.spawn(run_operator(cluster.client()));
@@ -179,7 +184,7 @@ async fn record(seed: u64) -> Result<Vec<String>> {
         sleep(random_duration(&mut random)).await;
     }
     // Long enough for the eviction of the pods of a failed node.
-    sleep(Duration::from_secs(360)).await;
+    sleep(Duration::from_secs(70)).await;
     let mut record =
         Vec::from_iter(cluster.history().await?.iter().map(|change| format!("{change} {}", change.object)));
     record
@@ -198,12 +203,12 @@ fn assert_deterministic(seed: u64) {
 
 #[test]
 fn random_operations_are_deterministic() {
-    (0..4).for_each(assert_deterministic);
+    (0..3).for_each(assert_deterministic);
 }
 
 #[test]
 #[ignore = "takes minutes; KUBE_TEST_SEED sets the first seed"]
 fn random_operations_are_deterministic_for_many_seeds() {
-    let first = std::env::var("KUBE_TEST_SEED").map_or(4, |seed| seed.parse().unwrap());
+    let first = std::env::var("KUBE_TEST_SEED").map_or(3, |seed| seed.parse().unwrap());
     (first..first + 50).for_each(assert_deterministic);
 }

@@ -12,7 +12,7 @@ use kube_node::seam::Runtime;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use crate::{pod_manifest, start_cluster};
+use crate::pod_manifest;
 
 #[tokio::test(start_paused = true)]
 async fn node_config_sets_labels_taints_and_capacity() -> Result<()> {
@@ -65,8 +65,9 @@ async fn node_that_cannot_register_fails_start() {
 
 #[tokio::test(start_paused = true)]
 async fn partitioned_node_keeps_containers_until_healed() -> Result<()> {
-    let cluster = start_cluster().await;
-    cluster.apply(&pod_manifest("", "")).await?;
+    // As upstream, no pod is evicted while all nodes are unreachable.
+    let cluster = TestCluster::builder().nodes(2).start().await?;
+    cluster.apply(&pod_manifest("", "nodeName: node-1")).await?;
     cluster.wait_ready::<Pod>("p").await?;
     let node = cluster.node("node-1");
     node.partition();

@@ -88,7 +88,9 @@ impl PodWorker {
         runtime_event: &Notify,
         until: Instant,
     ) -> Option<WakeupReason> {
+        // A random order would make the reported statuses differ between runs with one seed.
         Some(tokio::select! {
+            biased;
             changed = updates.changed() => WakeupReason::Update(changed.map(|()| updates.borrow_and_update().clone()).ok()?),
             Some(joined) = self.ops.join_next() => WakeupReason::OperationDone(joined),
             Some(probe_result) = self.probes.next_result() => WakeupReason::Probe(probe_result),
