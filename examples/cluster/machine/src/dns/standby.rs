@@ -22,7 +22,7 @@ use tokio::time::sleep;
 use super::sockets::{DnsSockets, check_peer};
 use crate::maintenance::state::DataDirState;
 
-const PROGRAM: &str = "cluster-dns-standby";
+pub(crate) const PROGRAM: &str = "cluster-dns-standby";
 /// The first process only starts the second and exits, so that `cluster` has no child to reap after an `exec`.
 pub(super) const DETACH: &str = "detach";
 const SERVE: &str = "serve";

@@ -3,23 +3,24 @@
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::json_file;
 use kube_cluster_programs::state_dir::make_private;
-use kube_node::shim::{Request, ShimClient};
 use serde::{Deserialize, Serialize};
 
 use super::process::Process;
-use super::{cgroup, entry, hold, id_map, limitation, state_dir};
+use super::{cgroup, entry, hold, id_map, limitation, members, state_dir};
 
-const SHIM_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
+const EXITED: &str = "the holder of the namespaces has exited";
 
 /// The holder, as recorded in the data directory.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(super) struct Holder {
     pub(super) process: Process,
+    /// The inode number of the user namespace.
+    user_namespace: u64,
     /// The delegated cgroup, as a path in the cgroup v2 hierarchy.
     pub(super) cgroup: Option<String>,
 }
@@ -35,11 +36,14 @@ impl Holder {
         if let Some(holder) = Self::find(data_dir)? {
             return Ok(holder);
         }
-        let (holder, mut starting) = StartingHolder::start(data_dir)?;
         if let Some(former) = json_file::read::<Self>(&record(data_dir))? {
-            stop_shims(data_dir).await;
+            // Pods that outlived a killed holder are connected to its network namespace, not to the new one.
+            if let Some(survivor) = members::find_survivor(former.user_namespace, data_dir) {
+                members::kill_all(&survivor).await?;
+            }
             cgroup::remove(former.cgroup.as_deref());
         }
+        let (holder, mut starting) = StartingHolder::start(data_dir)?;
         make_private(&state_dir(data_dir))?;
         json_file::write(&record(data_dir), &holder)?;
         starting.send("")?;
@@ -50,14 +54,6 @@ impl Holder {
 
 fn record(data_dir: &Path) -> PathBuf {
     state_dir(data_dir).join("holder.json")
-}
-
-/// Stops the pods that outlived a killed holder. They are connected to its network namespace, not to the new one.
-async fn stop_shims(data_dir: &Path) {
-    for sandbox in data_dir.join("sandboxes").read_dir().into_iter().flatten().flatten() {
-        let shim = ShimClient::new(&sandbox.path());
-        let _unless_gone = tokio::time::timeout(SHIM_SHUTDOWN_TIMEOUT, shim.call(&Request::Shutdown)).await;
-    }
 }
 
 /// A holder during the exchange that [`hold`] describes. Dropping it ends the process.
@@ -75,11 +71,12 @@ impl StartingHolder {
         let scoped = scope.and_then(|command| Self::spawn(command, dir).ok());
         let has_scope = scoped.is_some();
         let mut starting = scoped.map_or_else(|| Self::spawn(Command::new(&program), dir), Ok)?;
-        let process = Process::find(starting.child.id()).ok_or("the holder of the namespaces has exited")?;
+        let process = Process::find(starting.child.id()).ok_or(EXITED)?;
         starting.cgroup = cgroup::delegate(&process, has_scope);
         starting.create_namespaces(&process).map_err(limitation::namespaces_denied)?;
         starting.step("")?;
-        Ok((Holder { process, cgroup: starting.cgroup.clone() }, starting))
+        let user_namespace = members::user_namespace(&process).ok_or(EXITED)?;
+        Ok((Holder { process, user_namespace, cgroup: starting.cgroup.clone() }, starting))
     }
 
     fn spawn(mut command: Command, dir: &Path) -> Result<Self, Failure> {
@@ -108,7 +105,7 @@ impl StartingHolder {
         let (output, mut line) =
             (self.child.stdout.as_mut().ok_or("no pipe from the holder")?, String::new());
         match (BufReader::new(output).read_line(&mut line)?, line.trim()) {
-            (0, _) => Err("the holder of the namespaces has exited".into()),
+            (0, _) => Err(EXITED.into()),
             (_, "") => Ok(()),
             (_, error) => Err(error.into()),
         }

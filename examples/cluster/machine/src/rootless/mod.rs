@@ -12,7 +12,7 @@
 //! | `entry` | both | re-executes the process, and enters the namespaces |
 //! | `ports`, `pasta` | inside | listeners on the host's loopback, and the outbound traffic of pods |
 //! | `limitation` | both | describes what the host lacks, with remedies |
-//! | `clean` | both | removes the pods and the namespaces |
+//! | `clean`, `members` | both | removes the pods and the namespaces |
 
 mod cgroup;
 mod clean;
@@ -21,6 +21,7 @@ mod hold;
 mod holder;
 mod id_map;
 mod limitation;
+mod members;
 mod pasta;
 mod ports;
 mod process;
