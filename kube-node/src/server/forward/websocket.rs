@@ -11,9 +11,9 @@ use crate::server::channel::{ChannelProtocol, channel_message};
 use crate::server::upgrade::{self, UpgradedWebSocket};
 use crate::{Error, Result};
 
-/// The maximum number of bytes in one message.
+/// The maximum number of bytes in one queued message.
 const CHUNK_SIZE: usize = 32 << 10;
-/// The number of messages buffered for a slow client.
+/// The number of messages queued for a slow client, and for each slow port.
 const QUEUE_CAPACITY: usize = 8;
 /// A channel number is one byte, and each port uses two channels.
 const MAX_PORTS: usize = 128;
@@ -77,8 +77,7 @@ async fn forward(
             let Some((channel, data)) = protocol.decode(message) else { continue };
             // Clients send nothing on the error channels.
             if let Some(input) = inputs.get(usize::from(channel / 2)).filter(|_| channel % 2 == 0) {
-                // Data for a closed connection is discarded.
-                let _ended = input.send(data).await;
+                enqueue(input, &data).await;
             }
         }
     };
@@ -90,6 +89,16 @@ async fn forward(
     // Each port ends once it has delivered the client's remaining data.
     drop(inputs);
     let _timed_out = tokio::time::timeout(upgrade::INPUT_DRAIN_TIMEOUT, forwarding).await;
+}
+
+/// Queues a client's message for a port, or discards it if the connection is closed. The chunks are copies, because
+/// a slice would keep the whole message in memory for each port that has stopped reading.
+async fn enqueue(input: &mpsc::Sender<Bytes>, data: &[u8]) {
+    for chunk in data.chunks(CHUNK_SIZE) {
+        if input.send(Bytes::copy_from_slice(chunk)).await.is_err() {
+            return;
+        }
+    }
 }
 
 /// Forwards one port until the pod closes the connection. The protocol gives the client no way to close a channel.
@@ -139,6 +148,20 @@ async fn copy_to_pod(mut from_client: mpsc::Receiver<Bytes>, mut pod: impl Async
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn port_forward_queues_large_message_in_bounded_chunks() {
+        let (input, mut queue) = mpsc::channel(QUEUE_CAPACITY);
+        let message = vec![b'x'; 4 * QUEUE_CAPACITY * CHUNK_SIZE + 1];
+        let send = async {
+            enqueue(&input, &message).await;
+            drop(input);
+        };
+        let receive = futures::stream::poll_fn(|context| queue.poll_recv(context)).collect::<Vec<Bytes>>();
+        let ((), chunks) = tokio::join!(send, receive);
+        assert!(chunks.iter().all(|chunk| chunk.len() <= CHUNK_SIZE && chunk.is_unique()));
+        assert_eq!(chunks.concat(), message);
+    }
 
     #[test]
     fn port_forward_parses_ports_from_query() {
