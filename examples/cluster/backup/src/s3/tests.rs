@@ -62,13 +62,18 @@ fn fake_bucket(namespace: &'static str) -> (Bucket, Arc<Mutex<Vec<String>>>) {
     (bucket.unwrap(), deleted)
 }
 
+/// Callers spawn these futures, but are compiled only with the feature `s3`.
+fn require_send<F: Future + Send>(future: F) -> F {
+    future
+}
+
 #[tokio::test]
 async fn s3_upload_sends_checksums_and_responses_may_have_any_xml_namespace() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "abc").unwrap();
     for namespace in NAMESPACES {
         let (bucket, _) = fake_bucket(namespace);
-        bucket.put(&name(3), file.path()).await.unwrap();
+        require_send(bucket.put(&name(3), file.path())).await.unwrap();
         assert_eq!(bucket.list().await.unwrap(), [1, 2, 3].map(name), "{namespace}");
     }
 }
@@ -77,7 +82,7 @@ async fn s3_upload_sends_checksums_and_responses_may_have_any_xml_namespace() {
 async fn s3_expiry_continues_after_locked_backup() {
     let (bucket, deleted) = fake_bucket("");
     let schedule = Schedule { retention: 1, ..Schedule::default() };
-    let error = bucket.delete_expired(&schedule, &name(3)).await.unwrap_err();
+    let error = require_send(bucket.delete_expired(&schedule, &name(3))).await.unwrap_err();
     assert_eq!(error.to_string(), "S3: 403 Forbidden: locked");
     assert_eq!(*deleted.lock().unwrap(), [2, 1].map(|day| format!("/b/prod/{}", name(day))));
 }

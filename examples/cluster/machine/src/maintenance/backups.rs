@@ -85,42 +85,102 @@ pub(super) async fn run_scheduled(machine: &MachineConfig, report: &MaintenanceR
     let (interval, mut pending_upload) = (machine.maintenance.schedule().interval.unsigned_abs(), None);
     loop {
         sleep(if interval.is_zero() { POLL_INTERVAL } else { interval.min(POLL_INTERVAL) }).await;
-        match take_if_due(machine, &mut pending_upload).await {
-            Ok(None) => {}
-            Ok(Some(taken)) => expire_remote(&machine.maintenance, &taken, report).await,
-            Err(error) => {
-                let message = format!("scheduled backup failed: {}", reach::explained(&*error));
-                report.warn("BackupFailed", &message).await;
+        let result = match take_if_due(machine).await {
+            Ok(taken) => {
+                pending_upload = taken.or(pending_upload);
+                upload_pending(&machine.maintenance, &mut pending_upload).await
             }
+            Err(error) => Err(ScheduledBackupError::Backup(error)),
+        };
+        let (reason, summary, error) = match result {
+            Ok(()) => continue,
+            Err(ScheduledBackupError::Backup(error)) => ("BackupFailed", "scheduled backup failed", error),
+            Err(ScheduledBackupError::Expiry(error)) => {
+                ("BackupExpiryFailed", "failed to delete expired backups", error)
+            }
+        };
+        let message = format!("{summary}: {}", reach::explained(&*error));
+        report.warn(reason, &message).await;
+    }
+}
+
+async fn take_if_due(machine: &MachineConfig) -> Result<Option<(BackupFileName, PathBuf)>, Failure> {
+    let (dir, config) = (&machine.data_dir, &machine.maintenance);
+    let existing = BackupFileName::in_folder(&config.backup_dir(dir));
+    if !config.schedule().is_due(&existing, &node_name::stored(dir)?, Timestamp::now()) {
+        return Ok(None);
+    }
+    take(dir, config, BackupReason::Scheduled, None).await.map(Some)
+}
+
+/// Uploads the pending backup, if there is one, and then deletes expired ones. The backup stays pending only if its
+/// upload fails: the next backup catches up on a failed expiry.
+async fn upload_pending(
+    remote: &impl RemoteBackups,
+    pending: &mut Option<(BackupFileName, PathBuf)>,
+) -> Result<(), ScheduledBackupError> {
+    let Some((name, file)) = pending.clone() else { return Ok(()) };
+    remote.upload(&name, &file).await.map_err(ScheduledBackupError::Backup)?;
+    *pending = None;
+    tracing::info!(file = %file.display(), "took a scheduled backup");
+    remote.delete_expired(&name).await.map_err(ScheduledBackupError::Expiry)
+}
+
+#[derive(Debug)]
+enum ScheduledBackupError {
+    /// The backup could not be taken or uploaded.
+    Backup(Failure),
+    /// The backup is uploaded, but expired ones could not be listed or deleted.
+    Expiry(Failure),
+}
+
+/// The destination of scheduled backups: the configured S3 bucket, or a fake in tests.
+trait RemoteBackups {
+    async fn upload(&self, name: &BackupFileName, file: &Path) -> Result<(), Failure>;
+    async fn delete_expired(&self, taken: &BackupFileName) -> Result<(), Failure>;
+}
+
+impl RemoteBackups for MaintenanceConfig {
+    async fn upload(&self, name: &BackupFileName, file: &Path) -> Result<(), Failure> {
+        s3::upload(self, name, file).await.map(drop)
+    }
+
+    async fn delete_expired(&self, taken: &BackupFileName) -> Result<(), Failure> {
+        s3::delete_expired(self, taken).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use super::*;
+
+    /// A bucket that refuses the first upload, and every listing.
+    #[derive(Default)]
+    struct FaultyBucket {
+        calls: RefCell<Vec<&'static str>>,
+    }
+
+    impl RemoteBackups for FaultyBucket {
+        async fn upload(&self, _: &BackupFileName, _: &Path) -> Result<(), Failure> {
+            self.calls.borrow_mut().push("upload");
+            if self.calls.borrow().len() == 1 { Err("upload refused".into()) } else { Ok(()) }
+        }
+
+        async fn delete_expired(&self, _: &BackupFileName) -> Result<(), Failure> {
+            self.calls.borrow_mut().push("delete_expired");
+            Err("listing refused".into())
         }
     }
-}
 
-/// Deletes expired backups from the S3 bucket. A failure does not fail the backup: the next one catches up.
-async fn expire_remote(config: &MaintenanceConfig, taken: &BackupFileName, report: &MaintenanceReporter) {
-    if let Err(error) = s3::delete_expired(config, taken).await {
-        let message = format!("failed to delete expired backups: {}", reach::explained(&*error));
-        report.warn("BackupExpiryFailed", &message).await;
+    #[tokio::test]
+    async fn s3_upload_is_repeated_after_failed_upload_but_not_after_failed_expiry() {
+        let name = "scheduled-n-20260101T000000Z.tar.gz".parse().unwrap();
+        let (bucket, mut pending) = (FaultyBucket::default(), Some((name, PathBuf::new())));
+        assert!(matches!(upload_pending(&bucket, &mut pending).await, Err(ScheduledBackupError::Backup(_))));
+        assert!(matches!(upload_pending(&bucket, &mut pending).await, Err(ScheduledBackupError::Expiry(_))));
+        upload_pending(&bucket, &mut pending).await.unwrap();
+        assert_eq!(bucket.calls.take(), ["upload", "upload", "delete_expired"]);
     }
-}
-
-/// Takes and uploads a backup if one is due, and returns its name. `pending_upload` holds the newest backup
-/// until it has reached the S3 bucket.
-async fn take_if_due(
-    machine: &MachineConfig,
-    pending_upload: &mut Option<(BackupFileName, PathBuf)>,
-) -> Result<Option<BackupFileName>, Failure> {
-    let (dir, config) = (&machine.data_dir, &machine.maintenance);
-    if config.schedule().is_due(
-        &BackupFileName::in_folder(&config.backup_dir(dir)),
-        &node_name::stored(dir)?,
-        Timestamp::now(),
-    ) {
-        *pending_upload = Some(take(dir, config, BackupReason::Scheduled, None).await?);
-    }
-    if let Some((name, file)) = pending_upload {
-        upload(config, name, file).await?;
-        tracing::info!(file = %file.display(), "took a scheduled backup");
-    }
-    Ok(pending_upload.take().map(|(name, _)| name))
 }
