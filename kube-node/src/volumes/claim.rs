@@ -96,5 +96,9 @@ pub(super) async fn get_bound_claim(
     let bound = claim.spec.as_ref().and_then(|spec| spec.volume_name.clone()).filter(|_| is_bound);
     let name = bound.ok_or_else(|| Error::Failed(format!("PVC {namespace}/{name} is not bound")))?;
     let volume: PersistentVolume = Api::all(client.clone()).get(&name).await?;
+    // `volumeName` is free text that goes into the URL unescaped, and then names a directory on the node.
+    if volume.metadata.name.as_ref() != Some(&name) {
+        return Err(Error::Invalid(format!("volumeName {name:?} is not the name of a PersistentVolume")));
+    }
     Ok(BoundClaim { claim, name, spec: volume.spec.unwrap_or_default() })
 }

@@ -17,7 +17,7 @@ pub(super) fn cdi_devices(handler: &str, config: &ContainerConfig, image: &Image
     let annotations = config.annotations.iter().filter(|(key, _)| key.starts_with(CDI_ANNOTATION_PREFIX));
     let mut names = config.cdi_devices.clone();
     names.extend(annotations.flat_map(|(_, value)| list(value)).map(str::to_owned));
-    if handler.starts_with("nvidia") && !names.iter().any(|name| name.contains("nvidia.com/")) {
+    if handler.starts_with("nvidia") && !names.iter().any(|name| is_nvidia_device(name)) {
         names.extend(visible_gpus(config, image));
     }
     let mut seen = std::collections::BTreeSet::new();
@@ -25,12 +25,17 @@ pub(super) fn cdi_devices(handler: &str, config: &ContainerConfig, image: &Image
     names
 }
 
-/// Translates `NVIDIA_VISIBLE_DEVICES` to CDI names, as NVIDIA's runtime does in its CDI mode.
+/// Translates `NVIDIA_VISIBLE_DEVICES` to CDI names, as NVIDIA's runtime does in its CDI mode. Unlike there,
+/// the variable cannot name another vendor's device, which may be allocated to another pod.
 fn visible_gpus(config: &ContainerConfig, image: &ImageConfig) -> Vec<String> {
     let variable =
         spec::variables(config, image).filter(|(name, _)| *name == "NVIDIA_VISIBLE_DEVICES").last();
     let ids = list(variable.map_or("", |(_, value)| value)).filter(|id| !matches!(*id, "none" | "void"));
-    ids.map(|id| if id.contains('=') { id.to_owned() } else { format!("nvidia.com/gpu={id}") }).collect()
+    ids.map(|id| if is_nvidia_device(id) { id.to_owned() } else { format!("nvidia.com/gpu={id}") }).collect()
+}
+
+fn is_nvidia_device(name: &str) -> bool {
+    name.split_once('/').is_some_and(|(vendor, _)| vendor == "nvidia.com" || vendor.ends_with(".nvidia.com"))
 }
 
 fn list(value: &str) -> impl Iterator<Item = &str> {
@@ -58,7 +63,8 @@ mod tests {
         for (handler, variable, allocated, expected) in [
             ("runc", None, None, &[][..]),
             ("nvidia", None, None, &["nvidia.com/gpu=all"]),
-            ("nvidia", Some("GPU-1,b.com/y=2"), None, &["nvidia.com/gpu=GPU-1", "b.com/y=2"]),
+            ("nvidia", Some("GPU-1,b.nvidia.com/y=2"), None, &["nvidia.com/gpu=GPU-1", "b.nvidia.com/y=2"]),
+            ("nvidia", Some("b.com/y=2"), None, &["nvidia.com/gpu=b.com/y=2"]),
             ("nvidia", Some("void"), None, &[]),
             ("nvidia", None, Some("nvidia.com/gpu=0"), &["nvidia.com/gpu=0"]),
         ] {

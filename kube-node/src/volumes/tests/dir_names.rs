@@ -40,6 +40,16 @@ async fn pvc_is_mounted_under_pv_name_and_reported_under_volume_name() {
     assert!(!dirs.root().exists() && disk.join("file").exists());
 }
 
+#[tokio::test]
+async fn pvc_volume_name_cannot_choose_the_directory() {
+    let node = VolumeFixture::new();
+    local_claim(&node, &[]);
+    let claim = json!({"spec": {"volumeName": "pv-disk?/../../escaped"}, "status": {"phase": "Bound"}});
+    node.put("persistentvolumeclaims", "default", "crafted", claim);
+    mount(&node.volumes(Vec::new()), &pod_with_pvc("p", "crafted")).await.unwrap_err();
+    assert!(!PodDirs::new(&node.root(), "uid-p").volumes().join("escaped").exists());
+}
+
 #[test]
 fn volumes_never_share_a_directory() {
     let inline = json!({"name": "pv-two", "csi": {"driver": "fake.example"}});

@@ -32,7 +32,8 @@ pub(super) fn mounts(inputs: &OciSpecInputs<'_>) -> Vec<oci::Mount> {
     let (mut mounts, mut shared) = (kernel_mounts(inputs), sandbox_mounts(inputs));
     let own: Vec<&Path> = inputs.config.mounts.iter().map(|mount| mount.container_path.as_path()).collect();
     // A pod that mounts the host's `/dev` or `/sys` also gets the host's `/dev/pts` or `/sys/fs/cgroup`.
-    mounts.retain(|mount| !own.iter().any(|path| mount.destination.starts_with(path)));
+    let below_root = || own.iter().filter(|path| path.parent().is_some());
+    mounts.retain(|mount| !below_root().any(|path| mount.destination.starts_with(path)));
     shared.retain(|mount| !own.contains(&mount.destination.as_path()));
     mounts.extend(shared);
     mounts.extend(declared_volumes(inputs, &mounts));

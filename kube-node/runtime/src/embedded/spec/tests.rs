@@ -141,6 +141,21 @@ fn image_volumes_are_created_only_outside_other_mounts() {
 }
 
 #[test]
+fn volume_replaces_kernel_mounts_below_it_unless_it_is_at_the_root() {
+    for (path, expected) in [("/", [true, true]), ("/dev", [true, false]), ("/proc", [false, true])] {
+        let volume = Mount { container_path: path.into(), ..Mount::default() };
+        let config = ContainerConfig { mounts: vec![volume], ..ContainerConfig::default() };
+        let (image, identity) = (ImageConfig::default(), ResolvedContainerUser::default());
+        let mounts = mounts(&inputs(&config, &image, &identity));
+        assert_eq!(
+            ["proc", "devpts"].map(|kind| mounts.iter().any(|it| it.kind == kind)),
+            expected,
+            "{path}"
+        );
+    }
+}
+
+#[test]
 fn empty_image_entrypoint_is_ignored() {
     let image =
         ImageConfig { entrypoint: vec![String::new()], cmd: vec!["c".into()], ..ImageConfig::default() };
