@@ -24,8 +24,13 @@ use database::{CRD, Database};
 use operator::Bug;
 
 /// The built-in controllers that the scenario needs. Leaving out the others makes runs faster.
-const CONTROLLERS: [&str; 3] =
-    ["garbage-collector-controller", "job-controller", "persistentvolumeclaim-protection-controller"];
+const CONTROLLERS: [&str; 5] = [
+    "garbage-collector-controller",
+    "job-controller",
+    "node-lifecycle-controller",
+    "persistentvolumeclaim-protection-controller",
+    "root-ca-certificate-publisher-controller",
+];
 /// Longer than a lagging watch and the operator's retries.
 const PAUSE: Duration = Duration::from_secs(30);
 

@@ -14,6 +14,9 @@ use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 const GARBAGE_COLLECTOR: &str = "garbage-collector-controller";
+/// The controllers without which no pod starts.
+const POD_PREREQUISITES: [&str; 2] =
+    ["node-lifecycle-controller", "root-ca-certificate-publisher-controller"];
 const VOLUME_CONTROLLERS: [&str; 4] = [
     "persistentvolume-binder-controller",
     "persistentvolume-protection-controller",
@@ -38,7 +41,7 @@ fn explore_controllers(
         ControllerManager::new(client, config).run(shutdown).await.unwrap();
     };
     Explorer::new(operator, scenario)
-        .cluster(move |builder| builder.controllers(others.clone()))
+        .cluster(move |builder| builder.controllers([&others[..], &POD_PREREQUISITES].concat()))
         .settle_time(Duration::from_secs(30))
 }
 

@@ -52,7 +52,7 @@ impl Recorder {
 
     pub(super) fn record(&self, entry: Entry) {
         match &entry {
-            Entry::Write(write) => self.limit_rate(&write.to_string(), MAX_IDENTICAL_WRITES),
+            Entry::Write(write) => self.limit_rate(&format!("requests to {write}"), MAX_IDENTICAL_WRITES),
             Entry::Event(_) => {}
             Entry::Change(_) | Entry::Perturbed(_) | Entry::Note(_) => {
                 self.trace().last_activity = self.elapsed()
@@ -74,15 +74,15 @@ impl Recorder {
         self.limit_rate("requests", MAX_REQUESTS);
     }
 
-    fn limit_rate(&self, request: &str, limit: usize) {
+    fn limit_rate(&self, requests: &str, limit: usize) {
         let (mut rates, window) = (self.rates.lock(), self.elapsed().as_secs() / RATE_WINDOW_SECONDS);
         if rates.window != window {
             *rates = RequestRates { window, counts: BTreeMap::new() };
         }
-        let count = rates.counts.entry(request.to_owned()).or_default();
+        let count = rates.counts.entry(requests.to_owned()).or_default();
         *count += 1;
         if *count >= limit {
-            let text = format!("hot loop: {request}, {limit} times within {RATE_WINDOW_SECONDS} s");
+            let text = format!("hot loop: {limit} {requests} within {RATE_WINDOW_SECONDS} s");
             self.fail(Symptom::NeverSettles, &text);
         }
     }
