@@ -110,7 +110,9 @@ fn estimate(
     max: usize,
 ) -> (usize, Vec<PodInfo>) {
     largest_first(&mut pods);
-    let (mut added, mut left, profile) = (0, Vec::new(), dump::profile());
+    let (mut added, mut left, mut profile) = (0, Vec::new(), dump::profile());
+    // A gated pod will need a node too, once its gates are removed.
+    profile.plugins.retain(|enabled| enabled.plugin.as_pre_enqueue().is_none());
     for pod in pods {
         if schedule_and_assume(&mut fork, &pod, &profile).is_ok() {
             continue;

@@ -55,7 +55,8 @@
 //! | all | the namespace `default`, and a unique name for `generateName`; a pod or node without any name is an [`Error::Rejected`] |
 //!
 //! A pod with scheduling gates is not placed. An object with a `resourceVersion` counts as stored, and is not admitted
-//! again.
+//! again, so a dump of a cluster needs no classes. [`PodInfo::parse`] also takes a pod with both `priority` and
+//! `preemptionPolicy` as admitted, such as a renamed copy of a stored pod.
 //!
 //! Objects are not validated in full, and no quota, admission policy or webhook applies. The work of kubelets and
 //! controllers is not simulated: a node has only the labels and taints that you give it, and a PV needs its

@@ -66,11 +66,12 @@ impl PodAdmission {
     /// Returns the pod with the defaults and admission changes that affect scheduling. A pod with a
     /// `resourceVersion` has been admitted before, and only gets defaults.
     ///
-    /// Unlike an API server, this accepts a `priority` or an `overhead` that comes from no known class.
+    /// Unlike an API server, this accepts a `priority` or an `overhead` that comes from no known class: the caller has
+    /// applied that class.
     ///
     /// # Errors
     /// [`Error::Rejected`] if the pod has neither `name` nor `generateName`, has a negative request, names an unknown
-    /// class, or contradicts its class.
+    /// class without its `priority` or `overhead`, or contradicts its class.
     pub fn admit(&self, mut pod: Pod) -> Result<Pod, Error> {
         apply_defaults(&mut pod)?;
         let Pod { metadata, spec, .. } = &mut pod;
@@ -89,7 +90,10 @@ impl PodAdmission {
         self.set_priority(spec)?;
         add_default_tolerations(spec);
         let Some(name) = &spec.runtime_class_name else { return Ok(()) };
-        let class = self.runtime_classes.get(name).ok_or_else(|| unknown_class("RuntimeClass", name))?;
+        let Some(class) = self.runtime_classes.get(name) else {
+            let has_overhead = spec.overhead.as_ref().is_some_and(|overhead| !overhead.is_empty());
+            return if has_overhead { Ok(()) } else { Err(unknown_class("RuntimeClass", name)) };
+        };
         set_overhead(spec, class)?;
         add_scheduling_constraints(spec, class)
     }

@@ -26,8 +26,8 @@ type DefaultRequests = &'static [(&'static str, i64)];
 /// The effective requests of a pod, as used by filters.
 ///
 /// Container and sidecar requests are summed; regular init containers raise the sum to their peak; pod-level
-/// requests replace the sum for the resources that they specify; overhead is added last. A limit without
-/// a request counts as the request.
+/// requests replace the sum for the resources that they specify; overhead is added last. In a pod without
+/// a `resourceVersion`, a limit without a request counts as the request.
 ///
 /// # Errors
 /// [`Error::Quantity`] when a quantity of the pod is malformed.

@@ -20,7 +20,8 @@ use crate::snapshot::{NodeId, Snapshot};
 /// random. The result cache [`EquivalenceCache`] gives the same decisions faster for many equivalent pods.
 ///
 /// A pod that a PreEnqueue plugin holds back, such as one with scheduling gates, is unschedulable, with that plugin
-/// in [`Decision::refused_pod`].
+/// in [`Decision::refused_pod`]. To see where it would go, use a profile without that plugin. With gang scheduling,
+/// first add the Workload and the gang's pods to [`Snapshot::gangs_mut`].
 #[doc(alias = "schedulePod")]
 #[must_use]
 pub fn schedule(snapshot: &Snapshot, pod: &PodInfo, profile: &Profile, rng: &mut Rng) -> Decision {

@@ -403,6 +403,22 @@ async fn undefaulted_bound_pod_gets_zone_label_and_must_be_unique() {
 }
 
 #[test]
+fn admitted_pod_needs_no_classes() {
+    let overhead = json!({"cpu": "1"});
+    for (admitted, milli_cpu) in [
+        (json!({"metadata": {"resourceVersion": "1"}}), 0),
+        (json!({"spec": {"preemptionPolicy": "Never"}}), 0),
+        (json!({"spec": {"overhead": overhead}}), 1000),
+    ] {
+        let mut pod =
+            pod(json!({}), json!({"priorityClassName": "high", "priority": 7, "runtimeClassName": "vm"}));
+        merge(&mut pod, admitted);
+        let info = PodInfo::parse(parse(pod.clone())).unwrap_or_else(|error| panic!("{pod}: {error}"));
+        assert_eq!((info.priority, info.requests.base.milli_cpu), (7, milli_cpu), "{pod}");
+    }
+}
+
+#[test]
 fn gated_pod_is_not_placed() {
     let snapshot = Snapshot::from_objects([&parse(node("n1", json!({})))], []).unwrap();
     let gated =
