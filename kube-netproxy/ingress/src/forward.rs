@@ -195,7 +195,7 @@ impl RequestForwarder {
         let host = normalize_host(host_header.to_str().unwrap_or_default());
         let (client, is_https) = (client_info.origin.peer.ip(), client_info.origin.is_https);
         let is_preflight = target.tuning.as_ref().is_some_and(|tuning| tuning.is_preflight(request));
-        let is_challenge = target.is_challenge_rule && acme::is_challenge_request(request.uri().path());
+        let is_challenge = target.is_challenge_rule && acme::is_challenge_request(request);
         let (authorization, mut cookies) = (request.headers().get(AUTHORIZATION).cloned(), HeaderMap::new());
         for guard in guards {
             // A rule in another namespace must not lift this namespace's protection.

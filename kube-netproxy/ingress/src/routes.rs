@@ -61,7 +61,7 @@ struct PathPrefixAccessRules {
 pub(crate) struct IngressRuleBackend {
     pub(crate) namespace: Arc<str>,
     pub(crate) backend: Arc<Backend>,
-    /// Whether the rule's path is that of ACME challenges.
+    /// Whether the rule passes ACME challenges to its backend unchanged.
     pub(crate) is_challenge_rule: bool,
     pub(crate) guard: Option<Arc<IngressAccessRules>>,
     pub(crate) tuning: Option<Arc<NginxOptions>>,

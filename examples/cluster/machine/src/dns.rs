@@ -13,9 +13,9 @@ use kube_cluster_programs::{host, reach};
 use kube_netproxy::dns::{Config, Upstreams};
 use tokio::sync::watch;
 
-use crate::{BuiltinComponent, MachineConfig, host_setup};
+use crate::{BuiltinComponent, MachineConfig, Runtime, host_setup};
 use handover::Handover;
-pub(crate) use handover::stop_standby;
+pub(crate) use handover::{has_standby, stop_standby};
 
 /// The DNS server's port on the node. Port 53 may be in use by another process.
 pub(crate) const PORT: u16 = 10053;
@@ -48,7 +48,9 @@ pub(crate) async fn add(
         progress.say(&format!("  {reason}: pods get no cluster DNS (see --node-ip)"));
     }
     if !is_enabled || reason.is_some() {
-        stop_standby().await?;
+        if host_setup::runs_pods(machine) {
+            stop_standby().await?;
+        }
         return Ok(node);
     }
     let service_ip = address(machine).ok_or("the Service CIDR is too small for cluster DNS")?;
@@ -66,6 +68,11 @@ pub(crate) async fn add(
 
 /// Opens the server's sockets. Where pods outlive this process, a standby shares them.
 async fn bind(machine: &MachineConfig, config: Config) -> Result<ClusterDnsServer, Failure> {
+    if machine.runtime() == Runtime::Fake {
+        // Simulated containers send no queries, so the port stays with the real pods of a stopped cluster.
+        let port = if has_standby() { 0 } else { PORT };
+        return Ok(ClusterDnsServer::bind(SocketAddr::new(machine.node_ip(), port), config).await?);
+    }
     let address = SocketAddr::new(machine.node_ip(), PORT);
     let handover = match host_setup::runs_pods(machine) && standby::is_available() {
         true => Handover::open(address)

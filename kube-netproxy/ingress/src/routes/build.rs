@@ -109,7 +109,9 @@ impl IngressRouteBuilder<'_> {
         let Some(mut target) = self.resolve_target(&http_path.backend) else { return };
         let path = http_path.path.as_deref().filter(|path| !path.is_empty()).unwrap_or("/");
         let exact = http_path.path_type == "Exact";
-        target.is_challenge_rule = acme::is_challenge_rule(path);
+        // A rewrite could turn the token into a protected path of the backend.
+        target.is_challenge_rule =
+            acme::is_challenge_rule(path) && !target.tuning.as_ref().is_some_and(|tuning| tuning.rewrites());
         if !exact && self.tuning.as_ref().is_some_and(|tuning| tuning.uses_regex()) {
             let compiled = self.patterns.get(path);
             target.pattern = compiled

@@ -51,7 +51,11 @@ struct BackendProtocol {
 impl NginxOptions {
     /// Whether the Ingress's paths are regular expressions.
     pub(crate) fn uses_regex(&self) -> bool {
-        self.use_regex || self.rewrite.is_some()
+        self.use_regex || self.rewrites()
+    }
+
+    pub(crate) fn rewrites(&self) -> bool {
+        self.rewrite.is_some()
     }
 
     /// Applies the connect timeout and backend protocol to a backend of the Ingress.

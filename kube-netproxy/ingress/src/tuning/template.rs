@@ -14,6 +14,9 @@ use crate::connection::ClientOrigin;
 use crate::headers::{REQUEST_ID, cookies};
 use crate::routes::normalize_host;
 
+/// Bounds the size of an expansion, since each variable can be as long as a request's head.
+const MAX_VARIABLES: usize = 32;
+
 #[derive(Debug)]
 pub(crate) struct NginxTemplate(Vec<Part>);
 
@@ -151,6 +154,9 @@ impl NginxTemplate {
     pub(crate) fn parse(mut text: &str, ingress: &Ingress) -> Result<Self, String> {
         if text.contains(char::is_control) {
             return Err("control characters are not allowed".to_owned());
+        }
+        if text.matches('$').count() > MAX_VARIABLES {
+            return Err(format!("at most {MAX_VARIABLES} variables are allowed"));
         }
         let mut parts = Vec::new();
         while let Some((literal, rest)) = text.split_once('$') {

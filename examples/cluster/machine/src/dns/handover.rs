@@ -57,6 +57,11 @@ impl Handover {
     }
 }
 
+/// Whether a standby, of any user, holds the DNS port in this network namespace.
+pub(crate) fn has_standby() -> bool {
+    control_address().and_then(|address| UnixStream::connect_addr(&address)).is_ok()
+}
+
 /// Ends the standby that an earlier process has left, if there is one.
 pub(crate) async fn stop_standby() -> io::Result<()> {
     spawn_blocking(|| connect().map_or(Ok(()), |(_, standby)| end(standby))).await?

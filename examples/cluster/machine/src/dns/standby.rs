@@ -17,7 +17,7 @@ use std::time::Duration;
 use kube_cluster_compose::Failure;
 use tokio::io::AsyncReadExt;
 use tokio::net::UnixListener;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::sockets::{DnsSockets, check_peer};
 use crate::maintenance::state::DataDirState;
@@ -31,6 +31,8 @@ pub(super) const RETIRE: u8 = b'r';
 /// The message that ends the standby at once.
 pub(super) const EXIT: u8 = b'x';
 const DRAIN_PERIOD: Duration = Duration::from_secs(1);
+/// How long the standby of a node without pods waits for a restart. Other nodes' pods may be using it.
+const RESTART_PERIOD: Duration = Duration::from_secs(60);
 const STATE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 static IS_AVAILABLE: AtomicBool = AtomicBool::new(false);
@@ -71,27 +73,50 @@ fn run(data_dir: &Path) -> Result<(), Failure> {
     rustix::thread::set_name(c"cluster-dns")?;
     let feed = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     let sockets = DnsSockets::receive(&feed)?;
-    let is_expected = || DataDirState::read(data_dir).is_ok_and(|state| state.takes_over_dns);
-    let has_state = is_expected();
     let snapshot = last_snapshot(&feed).ok_or("no snapshot received")?;
-    // An earlier release cannot take over the sockets and needs the port to be free.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let connection = runtime.block_on(serve(&snapshot, &sockets, data_dir))?;
+    // The peer binds the port as soon as its connection closes.
+    drop((runtime, sockets));
+    drop(connection);
+    Ok(())
+}
+
+/// Answers queries while that is needed. Returns the connection of the process that has ended the standby, if any.
+async fn serve(
+    snapshot: &[u8],
+    sockets: &DnsSockets,
+    data_dir: &Path,
+) -> Result<Option<UnixStream>, Failure> {
+    let ((udp, tcp), started) = (sockets.register()?, Instant::now());
     let abandoned = async {
-        while if has_state { is_expected() } else { data_dir.exists() } {
+        while is_needed(data_dir, started.elapsed()) {
             sleep(STATE_POLL_INTERVAL).await;
         }
     };
-    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-        let (udp, tcp) = sockets.register()?;
-        let (message, _connection) = tokio::select! {
-            () = kube_netproxy::dns::serve_snapshot(&snapshot, udp, tcp)? => return Ok(()),
-            () = abandoned => return Ok(()),
-            dismissed = hand_over(&sockets) => dismissed?,
-        };
-        if message == RETIRE {
-            sleep(DRAIN_PERIOD).await;
-        }
-        Ok(())
-    })
+    let (message, connection) = tokio::select! {
+        () = kube_netproxy::dns::serve_snapshot(snapshot, udp, tcp)? => return Ok(None),
+        () = abandoned => return Ok(None),
+        dismissed = hand_over(sockets) => dismissed?,
+    };
+    if message == RETIRE {
+        sleep(DRAIN_PERIOD).await;
+    }
+    Ok(Some(connection.into_std()?))
+}
+
+fn is_needed(data_dir: &Path, downtime: Duration) -> bool {
+    // An earlier release cannot take over the sockets and needs the port to be free.
+    let is_rolled_back =
+        DataDirState::read(data_dir).is_ok_and(|state| !state.version.is_empty() && !state.takes_over_dns);
+    data_dir.exists() && !is_rolled_back && (downtime < RESTART_PERIOD || has_pods(data_dir))
+}
+
+/// The in-process components have pod directories too, but no sandbox, and UIDs without hyphens like all static pods.
+fn has_pods(data_dir: &Path) -> bool {
+    let entries = |dir| std::fs::read_dir(data_dir.join(dir)).into_iter().flatten().flatten();
+    entries("sandboxes").next().is_some()
+        || entries("kubelet/pods").any(|pod| pod.file_name().as_encoded_bytes().contains(&b'-'))
 }
 
 /// Reads snapshots, each preceded by its length, and returns the last complete one.
@@ -124,6 +149,23 @@ async fn hand_over(sockets: &DnsSockets) -> io::Result<(u8, tokio::net::UnixStre
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::maintenance::state;
+
+    #[test]
+    fn dns_standby_ends_without_pods_or_data_directory_and_for_earlier_release() {
+        let dir = tempfile::tempdir().unwrap();
+        let needed = || [Duration::ZERO, RESTART_PERIOD].map(|downtime| is_needed(dir.path(), downtime));
+        let add_pod = |uid| std::fs::create_dir_all(dir.path().join("kubelet/pods").join(uid)).unwrap();
+        add_pod("20ca2a9bfb0f105b758dae1fe2f86998");
+        assert_eq!(needed(), [true, false]);
+        add_pod("20ca2a9b-fb0f-405b-858d-ae1fe2f86998");
+        DataDirState::default().write(dir.path()).unwrap();
+        assert_eq!(needed(), [true, true]);
+        std::fs::write(dir.path().join(state::FILE), r#"{"format": 3, "version": "0.1.0"}"#).unwrap();
+        assert_eq!(needed(), [false, false]);
+        std::fs::remove_dir_all(dir.path()).unwrap();
+        assert_eq!(needed(), [false, false]);
+    }
 
     #[test]
     fn dns_standby_ignores_snapshot_cut_off_by_crash() {

@@ -56,7 +56,7 @@ pub(super) fn ports(
     let shares_network = !crate::rootless::is_requested(machine);
     let ports = [
         (machine.kubelet_port(), "the kubelet", Some("kubelet-port"), shares_network),
-        (dns::PORT, "cluster DNS", None, shares_network),
+        (if dns::has_standby() { 0 } else { dns::PORT }, "cluster DNS", None, shares_network),
         (machine.control_plane.secure_port, "the API server", Some("secure-port"), true),
         (machine.cluster.ingress_http_port, "Ingresses", Some("ingress-http-port"), false),
         (machine.cluster.ingress_https_port, "Ingresses", Some("ingress-https-port"), false),

@@ -73,3 +73,24 @@ async fn acme_challenge_rule_skips_redirect_and_authentication_only() {
         .await;
     assert_responses("/", &[auth], &[(token, &[" 401 "])]).await;
 }
+
+#[tokio::test]
+async fn security_acme_exemption_reaches_nothing_but_token() {
+    let auth = ("auth-url", "http://web.shop.svc/auth");
+    for (request, annotations) in [
+        ("GET /.well-known/acme-challenge/admin", &[auth, ("rewrite-target", "/$1")][..]),
+        ("GET /.well-known/acme-challenge/a?route=/admin", &[auth, ("use-regex", "true")]),
+        ("DELETE /.well-known/acme-challenge/a", &[auth, ("use-regex", "true")]),
+    ] {
+        let request = format!("{request}\nx-status: 401");
+        assert_responses("/.well-known/acme-challenge/(.*)", annotations, &[(&request, &[" 401 "])]).await;
+    }
+}
+
+#[tokio::test]
+async fn security_annotation_with_too_many_variables_is_ignored() {
+    for (count, expected) in [(32, "x-forwarded-prefix"), (33, "!x-forwarded-prefix")] {
+        let prefix = "$uri".repeat(count);
+        assert_responses("/", &[("x-forwarded-prefix", &prefix)], &[("GET /", &[" 200 ", expected])]).await;
+    }
+}
