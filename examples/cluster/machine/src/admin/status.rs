@@ -154,19 +154,19 @@ async fn node_status(dir: &Path) -> StatusSection {
         .iter()
         .filter(|[_, state, ..]| state != "Ready")
         .map(|[name, ..]| format!("node {name} is NotReady"))
-        .chain(nodes.iter().filter_map(pod_network_problem))
         .collect();
-    Ok((
-        format!("{version}\n{}", format_table(["NODE", "STATE", "KUBELET", "CONTROL PLANE BUILD"], rows)),
-        problems,
-    ))
+    let table = format_table(["NODE", "STATE", "KUBELET", "CONTROL PLANE BUILD"], rows);
+    let lines: Vec<_> =
+        [version, table].into_iter().chain(nodes.iter().filter_map(pod_network_warning)).collect();
+    Ok((lines.join("\n"), problems))
 }
 
-fn pod_network_problem(node: &DynamicObject) -> Option<String> {
+/// A degraded pod network does not fail the command, because a host that drops ICMP fails the probes while its pods work.
+fn pod_network_warning(node: &DynamicObject) -> Option<String> {
     let mut conditions = node.data["status"]["conditions"].as_array()?.iter();
     let degraded = conditions
         .find(|condition| condition["type"] == DEGRADED_CONDITION && condition["status"] == "True")?;
-    Some(format!("node {}: {}", node.name_any(), string_or_dash(&degraded["message"])))
+    Some(format!("warning: node {}: {}", node.name_any(), string_or_dash(&degraded["message"])))
 }
 
 /// Returns an admin client for this machine's API server.

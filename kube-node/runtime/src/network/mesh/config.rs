@@ -86,6 +86,9 @@ pub struct MeshConfig {
     pub wireguard_port: u16,
     /// The directory for the WireGuard private key, created if missing. Defaults to none.
     pub state_dir: Option<PathBuf>,
+    /// Whether to probe the paths to other nodes, which takes the first and the last address of the pod CIDR. Turn it
+    /// off if a CNI plugin may assign those to pods. [`Mode::WireGuard`] always probes. Defaults to true.
+    pub probes: bool,
     /// The pause between two rounds of probes while no path changes. Defaults to 2 s.
     pub probe_interval: Duration,
     /// The time that a round of probes waits for answers. Defaults to 1 s.
@@ -113,12 +116,18 @@ impl MeshConfig {
             wireguard_interface: "kube-wg".to_owned(),
             wireguard_port: 51871,
             state_dir: None,
+            probes: true,
             probe_interval: Duration::from_secs(2),
             probe_timeout: Duration::from_secs(1),
             audit: Duration::from_secs(10),
             retry: Duration::from_secs(1),
             host_netns: None,
         }
+    }
+
+    /// WireGuard's probes need only the address that its interface has anyway.
+    pub(super) fn is_probing(&self) -> bool {
+        self.probes || self.mode == Mode::WireGuard
     }
 
     pub(super) fn vxlan_name(&self, family: IpFamily) -> String {

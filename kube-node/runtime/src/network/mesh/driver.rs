@@ -197,7 +197,8 @@ impl Mesh {
         // A failed sync does not withdraw the key, which would end the sessions that still work.
         let kept_key = current.annotations.public_key.filter(|_| self.config.mode == Mode::WireGuard);
         let public_key = outcomes.iter().find_map(|outcome| outcome.public_key).or(kept_key);
-        let annotations = NodeAnnotations { mode: Some(self.config.mode), public_key };
+        let annotations =
+            NodeAnnotations { mode: self.config.is_probing().then_some(self.config.mode), public_key };
         current
             .patch_to(&Published { annotations, condition: Condition::summarize(outcomes) }, Timestamp::now())
     }

@@ -19,10 +19,10 @@
 //!   also used on `NOARP` links such as WireGuard, which would drop packets for pod IPs. [`Mode`] restricts
 //!   these choices.
 //! - Nodes [that publish their mode](Mesh::with_node_client) probe each other with ICMP echo requests between the
-//!   first or last addresses of their pod CIDRs, which no pod may have. If a direct route loses three probes in a
-//!   row, both nodes set up VXLAN and use it once it answers. They return when the direct route has answered three
-//!   times in a row. A node with firewalld answers no direct probe, since firewalld forwards only from the tunnel.
-//!   A Ready node that no path reaches is named in the [`DEGRADED_CONDITION`].
+//!   first or last addresses of their pod CIDRs (see [`MeshConfig::probes`]). If a direct route loses three probes
+//!   in a row, both nodes set up VXLAN and use it once it answers. They return when the direct route has answered
+//!   three times in a row. A node with firewalld answers no direct probe, since firewalld forwards only from the
+//!   tunnel. A Ready node that no path reaches is named in the [`DEGRADED_CONDITION`].
 //! - [`Mode::WireGuard`] uses one interface with a peer per node, whose public key comes from a Node annotation.
 //!   nftables drops the packets of remote pods on every other interface, so a missing key or module never leads
 //!   to cleartext. The private key is replaced when the Node's UID changes.

@@ -10,9 +10,11 @@ use super::entry::{ForwardingEntry, MacAddress, RouteDevice, TunnelDevice, Vxlan
 use super::health::{HealthByNode, Path, PeerHealth};
 use super::machine::{MeshPeer, MeshPeers};
 use super::probe::{self, Probe};
-use super::wireguard::{WireGuardPeer, WireGuardPeers};
+use super::wireguard::{PublicKey, WireGuardPeer, WireGuardPeers};
 use super::{MeshConfig, Mode};
 use crate::network::family::IpFamily;
+
+const DUPLICATE_KEY: &str = "another node has the same WireGuard key";
 
 /// The way the kernel's existing routes reach a node IP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -158,22 +160,26 @@ impl Planner<'_> {
     /// Routes a node's pods into the tunnel even if it has no usable key, so that their packets are refused.
     fn add_wireguard(&mut self, node: &RemoteNode<'_>) {
         self.plan.entries.extend(node.ranges.iter().map(|to| ForwardingEntry::TunnelRoute { to: *to }));
-        let is_taken = |key| {
-            self.own.annotations.public_key == Some(key) || self.plan.wireguard_peers.contains_key(&key)
-        };
         match node.peer.annotations.public_key {
             None => self.report(node, "it has published no WireGuard key"),
-            Some(key) if is_taken(key) => self.report(node, "another node has the same WireGuard key"),
+            key if key == self.own.annotations.public_key => self.report(node, DUPLICATE_KEY),
             Some(_) if self.is_foreign(node) => self.report(node, "another program routes its pod CIDR"),
-            Some(key) => {
-                let endpoint = SocketAddr::new(node.peer.address, self.config.tunnel_port(self.family()));
-                let allowed_ips = node.ranges.iter().copied().collect();
-                self.plan
-                    .wireguard_peers
-                    .insert(key, WireGuardPeer { endpoint: Some(endpoint), allowed_ips });
-                self.add_probes(node, &[Path::Tunnel]);
-            }
+            Some(key) => self.add_wireguard_peer(node, key),
         }
+    }
+
+    fn add_wireguard_peer(&mut self, node: &RemoteNode<'_>, key: PublicKey) {
+        if let Some(peer) = self.plan.wireguard_peers.get_mut(&key) {
+            // Any node can publish another's key, so preferring one of them could cut off the owner. The key gets
+            // the CIDRs of both, and the kernel learns the endpoint from the node that has the private key.
+            peer.allowed_ips.extend(&node.ranges);
+            peer.endpoint = None;
+            return self.report(node, DUPLICATE_KEY);
+        }
+        let endpoint = Some(SocketAddr::new(node.peer.address, self.config.tunnel_port(self.family())));
+        let allowed_ips = node.ranges.iter().copied().collect();
+        self.plan.wireguard_peers.insert(key, WireGuardPeer { endpoint, allowed_ips });
+        self.add_probes(node, &[Path::Tunnel]);
     }
 
     /// Probes `paths`, and reports the node if all of them are down.
@@ -214,7 +220,8 @@ impl Planner<'_> {
     /// Returns whether both nodes take part in probing. A node without the annotation, such as one of an older
     /// release, neither answers probes nor falls back to a tunnel.
     fn is_probed(&self, node: &RemoteNode<'_>) -> bool {
-        self.own.annotations.mode.is_some() && node.peer.annotations.mode.is_some() && !self.is_foreign(node)
+        let is_published = self.own.annotations.mode.is_some() && node.peer.annotations.mode.is_some();
+        self.config.is_probing() && is_published && !self.is_foreign(node)
     }
 
     fn is_foreign(&self, node: &RemoteNode<'_>) -> bool {

@@ -19,7 +19,8 @@ fn mesh_config(flags: &KubeletFlags, settings: &Settings) -> Option<MeshConfig> 
     let mode = flags.pod_network.filter(|_| !flags.fake_runtime)?;
     let mut config = MeshConfig::new(settings.agent.node_name.clone());
     (config.mode, config.cluster_cidrs) = (mode, flags.cluster_cidr.clone());
-    config.masquerade = settings.runtime_endpoint.is_some() || flags.network.is_on();
+    let has_cni = settings.runtime_endpoint.is_some() || flags.network.is_on();
+    (config.masquerade, config.probes) = (has_cni, !has_cni);
     config.state_dir = Some(flags.root_dir.join("network"));
     Some(config)
 }

@@ -68,6 +68,14 @@ fn mesh_does_not_probe_older_nodes_or_foreign_routes() {
 }
 
 #[test]
+fn mesh_without_probes_takes_no_address_of_the_pod_cidr() {
+    let config = MeshConfig { probes: false, ..MeshConfig::new("here") };
+    let plan = plan(&config, &two_nodes(Mode::Auto), &all_down(), fake_reachability);
+    assert_eq!(entries(&plan), [DIRECT]);
+    assert!(plan.tunnel.is_none() && plan.probes.is_empty() && plan.unreachable.is_empty(), "{plan:?}");
+}
+
+#[test]
 fn mesh_answers_no_direct_probe_behind_firewalld_unless_it_cannot_fall_back() {
     let firewalld = || Observed { filters_direct: true, ..Observed::default() };
     let plan = |mode| entries(&plan_with(mode, &two_nodes(mode), firewalld()));
@@ -99,7 +107,7 @@ fn mesh_names_the_cause_for_an_unreachable_ready_node() {
 }
 
 #[test]
-fn wireguard_routes_every_node_into_the_tunnel_and_refuses_a_copied_key() {
+fn wireguard_routes_every_node_into_the_tunnel_and_a_copied_key_does_not_cut_off_its_owner() {
     let others = "a 192.0.2.11 10.1.1.0/24\nb 192.0.2.12 10.1.2.0/24\nc 198.51.100.7 10.1.3.0/24";
     let (mut peers, key) = (parse_peers(&format!("{LOCAL_NODE}{others}")), PublicKey([1; 32]));
     for name in ["a", "b"] {
@@ -108,6 +116,12 @@ fn wireguard_routes_every_node_into_the_tunnel_and_refuses_a_copied_key() {
     let plan = plan_for_peers(Mode::WireGuard, &peers);
     assert_eq!(entries(&plan), [1, 2, 3].map(|node| format!("10.1.{node}.0/24 in the tunnel")));
     assert_eq!(plan.wireguard_peers.len(), 1);
-    assert_eq!(plan.wireguard_peers[&key].endpoint, "192.0.2.11:51871".parse().ok());
+    assert_eq!(
+        (plan.wireguard_peers[&key].endpoint, plan.wireguard_peers[&key].allowed_ips.len()),
+        (None, 2)
+    );
     assert_eq!(plan.unreachable[0], "node b at 192.0.2.12: another node has the same WireGuard key");
+    peers.remove("a");
+    let plan = plan_for_peers(Mode::WireGuard, &peers);
+    assert_eq!(plan.wireguard_peers[&key].endpoint, "192.0.2.12:51871".parse().ok());
 }

@@ -59,7 +59,9 @@ impl WireGuardClient {
             device = self.device(name)?;
         }
         let removed = device.peers.keys().filter(|key| !peers.contains_key(*key));
-        let changed = peers.keys().filter(|key| device.peers.get(*key) != peers.get(*key));
+        let changed = peers.iter().filter_map(|(key, desired)| {
+            device.peers.get(key).is_none_or(|found| !found.satisfies(desired)).then_some(key)
+        });
         for key in removed.chain(changed) {
             self.set(name, |out| message::write_peer(out, key, peers.get(key)))
                 .map_err(Error::io(format!("update the WireGuard peer {key}")))?;

@@ -29,9 +29,17 @@ const AF_INET6: u16 = 10;
 /// The settings of one peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::network::mesh) struct WireGuardPeer {
+    /// `None` leaves the endpoint to the kernel, which learns it from authenticated packets.
     pub(in crate::network::mesh) endpoint: Option<SocketAddr>,
     /// The destinations that are sent to the peer, and the sources that are accepted from it.
     pub(in crate::network::mesh) allowed_ips: BTreeSet<IpNet>,
+}
+
+impl WireGuardPeer {
+    pub(super) fn satisfies(&self, desired: &Self) -> bool {
+        self.allowed_ips == desired.allowed_ips
+            && (desired.endpoint.is_none() || self.endpoint == desired.endpoint)
+    }
 }
 
 pub(in crate::network::mesh) type WireGuardPeers = BTreeMap<PublicKey, WireGuardPeer>;
@@ -126,12 +134,23 @@ pub(super) fn array<const N: usize>(attributes: &[u8], kind: u16) -> Option<[u8;
 mod tests {
     use super::*;
 
-    #[test]
-    fn wireguard_dump_is_merged_from_several_messages() {
-        let peer = |endpoint: &str, ranges: &[&str]| WireGuardPeer {
+    fn peer(endpoint: &str, ranges: &[&str]) -> WireGuardPeer {
+        WireGuardPeer {
             endpoint: endpoint.parse().ok(),
             allowed_ips: ranges.iter().map(|range| range.parse().unwrap()).collect(),
-        };
+        }
+    }
+
+    #[test]
+    fn wireguard_keeps_a_learned_endpoint_only_if_none_is_desired() {
+        let found = peer("192.0.2.11:51871", &["10.1.1.0/24"]);
+        assert!(found.satisfies(&found) && found.satisfies(&peer("", &["10.1.1.0/24"])));
+        assert!(!found.satisfies(&peer("192.0.2.12:51871", &["10.1.1.0/24"])));
+        assert!(!found.satisfies(&peer("", &["10.1.2.0/24"])));
+    }
+
+    #[test]
+    fn wireguard_dump_is_merged_from_several_messages() {
         let (mut device, mut first) = (Device::default(), Vec::new());
         write_identity(&mut AttributeWriter::new(&mut first), &PrivateKey([9; 32]), 51871);
         device.merge(&first);
