@@ -70,20 +70,17 @@ impl EmbeddedRuntimeInner {
         }
     }
 
-    /// Updates the container records from a shim's status report.
+    /// Updates the container records from a running shim's status report.
     pub(super) fn apply_report(&self, sandbox: &str, report: &ShimStatus) {
+        for container in self.kill_unknown_containers(sandbox, report) {
+            tracing::warn!(sandbox, container, "pod supervisor runs an unknown container, killing it");
+        }
+        self.update_records(sandbox, report);
+    }
+
+    fn update_records(&self, sandbox: &str, report: &ShimStatus) {
         for ShimContainerStatus { id, pid, started_at, exit, .. } in &report.containers {
-            let Ok(record) = self.container(id) else {
-                if exit.is_none() {
-                    tracing::warn!(
-                        sandbox,
-                        container = id,
-                        "pod supervisor runs an unknown container, killing it"
-                    );
-                    self.kill_unknown_container(sandbox, id);
-                }
-                continue;
-            };
+            let Ok(record) = self.container(id) else { continue };
             if record.started_at.is_none() {
                 // The container started, but the kubelet was killed before recording the start.
                 let saved = self.update_container(id, |container| {
@@ -100,10 +97,16 @@ impl EmbeddedRuntimeInner {
         }
     }
 
-    fn kill_unknown_container(&self, sandbox: &str, id: &str) {
-        if let Ok(sandbox) = self.sandbox(sandbox) {
+    /// Kills the containers that are reported as running but have no record, and returns their IDs.
+    fn kill_unknown_containers<'a>(&self, sandbox: &str, report: &'a ShimStatus) -> Vec<&'a str> {
+        let Ok(sandbox) = self.sandbox(sandbox) else { return Vec::new() };
+        let running = report.containers.iter().filter(|container| container.exit.is_none());
+        let ids = running.map(|container| container.id.as_str());
+        let unknown = Vec::from_iter(ids.filter(|id| self.container(id).is_err()));
+        for id in &unknown {
             kill_container(&self.hierarchies, &format!("{}/{id}", sandbox.record.cgroup));
         }
+        unknown
     }
 
     /// Handles the exit of a sandbox's shim: applies the last state it saved and kills any containers it left
@@ -111,7 +114,12 @@ impl EmbeddedRuntimeInner {
     pub(super) fn handle_shim_exit(&self, id: &str) {
         let Ok(sandbox) = self.sandbox(id) else { return };
         match self.layout.load_shim_state(id) {
-            Ok(Some(report)) => self.apply_report(id, &report),
+            Ok(Some(report)) => {
+                // The state of a killed shim still lists the containers that were removed since, so unknown
+                // ones deserve no warning.
+                self.kill_unknown_containers(id, &report);
+                self.update_records(id, &report);
+            }
             // Without a state file, the containers' exit statuses are unknown.
             Ok(None) => {}
             Err(error) => tracing::warn!(sandbox = id, %error, "failed to read the pod supervisor's state"),

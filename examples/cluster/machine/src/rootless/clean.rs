@@ -1,14 +1,14 @@
 //! Removes the pods of a rootless node, and ends its namespaces.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{fs, io};
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::host;
 
-use super::holder::Holder;
-use super::{cgroup, entry, members, pasta, state_dir};
+use super::holder::{self, Holder};
+use super::{cgroup, entry, members, pasta, resolv_conf, state_dir};
 use crate::MachineConfig;
 
 /// The first argument of the process that removes the pods. The second is the data directory.
@@ -19,7 +19,7 @@ pub(super) const ARGUMENT: &str = "kube-rootless-clean";
 pub(crate) fn has_state(data_dir: &Path) -> bool {
     match host::is_root() {
         true => Holder::find(data_dir).is_ok_and(|holder| holder.is_some()),
-        false => state_dir(data_dir).exists(),
+        false => holder::record(data_dir).exists(),
     }
 }
 
@@ -39,10 +39,38 @@ pub(crate) async fn clean(data_dir: &Path) -> Result<(), Failure> {
     }
     members::kill_all(&holder.process).await?;
     cgroup::remove(holder.cgroup.as_deref());
-    let _absent = fs::remove_file(pasta::netns_file(data_dir));
-    Ok(fs::remove_dir_all(state_dir(data_dir))?)
+    Ok(remove_state(data_dir)?)
+}
+
+/// Removes only the node's own files, because the directory may have existed before.
+fn remove_state(data_dir: &Path) -> io::Result<()> {
+    for file in [pasta::netns_file(data_dir), resolv_conf(data_dir)] {
+        let _absent = fs::remove_file(file);
+    }
+    fs::remove_file(holder::record(data_dir))?;
+    let _not_empty = fs::remove_dir(state_dir(data_dir));
+    Ok(())
 }
 
 pub(super) async fn remove_pods(data_dir: PathBuf) -> Result<(), Failure> {
     crate::clean::clean_locked(&MachineConfig::stored(&data_dir)?).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rootless_clean_keeps_unrelated_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let (data_dir, notes) = (dir.path(), state_dir(dir.path()).join("notes"));
+        fs::create_dir(state_dir(data_dir)).unwrap();
+        for file in [&notes, &holder::record(data_dir), &resolv_conf(data_dir)] {
+            fs::write(file, "").unwrap();
+        }
+        remove_state(data_dir).unwrap();
+        let left = fs::read_dir(state_dir(data_dir)).unwrap().map(|entry| entry.unwrap().path());
+        assert_eq!(Vec::from_iter(left), [notes]);
+        assert!(!has_state(data_dir));
+    }
 }

@@ -13,13 +13,14 @@ use kube_api_dial::host_network;
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::roles;
 use kube_node::network::host::{HostNetwork, Network};
-use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use rustix::thread::{ThreadNameSpaceType as Namespace, move_into_thread_name_spaces};
 
-use super::holder::Holder;
+use super::holder::{EXITED, Holder};
+use super::process::Process;
 use super::{cgroup, clean, hold};
 
-/// The environment variable with the PID of the holder whose namespaces the process enters.
+/// The environment variable with the holder whose namespaces the process enters. It is a [`Process`] in JSON,
+/// because a restart reads it again when the PID may have been reused.
 const HOLDER_VARIABLE: &str = "KUBE_ROOTLESS_HOLDER";
 
 static HAS_ENTRY_POINT: AtomicBool = AtomicBool::new(false);
@@ -42,8 +43,9 @@ pub(crate) fn maybe_run() -> Option<ExitCode> {
 }
 
 fn enter(holder: &str) -> Result<(), Failure> {
-    let pidfd = pidfd_open(Pid::from_raw(holder.parse()?).ok_or("no PID")?, PidfdFlags::empty())?;
-    if fs::read_link("/proc/self/ns/user")? != fs::read_link(format!("/proc/{holder}/ns/user"))? {
+    let holder: Process = serde_json::from_str(holder)?;
+    let pidfd = holder.open().ok_or(EXITED)?;
+    if fs::read_link("/proc/self/ns/user")? != fs::read_link(holder.proc_dir().join("ns/user"))? {
         let (program, dir) = (program()?, std::env::current_dir());
         let namespaces = Namespace::USER | Namespace::MOUNT | Namespace::INTER_PROCESS_COMMUNICATION;
         move_into_thread_name_spaces(pidfd.as_fd(), namespaces)?;
@@ -72,7 +74,7 @@ pub(super) fn program() -> Result<PathBuf, Failure> {
 /// Returns a command that runs this executable in the holder's namespaces.
 pub(super) fn command(holder: &Holder, mut command: Command) -> Command {
     // The process will be root, and would take the user who ran `sudo -u` for its real user.
-    command.env(HOLDER_VARIABLE, holder.process.pid.to_string()).env_remove("SUDO_UID");
+    command.env(HOLDER_VARIABLE, serde_json::json!(holder.process).to_string()).env_remove("SUDO_UID");
     command
 }
 

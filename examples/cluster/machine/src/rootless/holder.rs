@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::process::Process;
 use super::{cgroup, entry, hold, id_map, limitation, members, state_dir};
 
-const EXITED: &str = "the holder of the namespaces has exited";
+pub(super) const EXITED: &str = "the holder of the namespaces has exited";
 
 /// The holder, as recorded in the data directory.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -52,7 +52,7 @@ impl Holder {
     }
 }
 
-fn record(data_dir: &Path) -> PathBuf {
+pub(super) fn record(data_dir: &Path) -> PathBuf {
     state_dir(data_dir).join("holder.json")
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use kube_cluster_compose::Failure;
 use kube_node::shim;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Signal, pidfd_send_signal};
 
 use super::process::Process;
 use crate::dns::standby;
@@ -59,8 +59,7 @@ fn members(inode: u64) -> impl Iterator<Item = Process> {
 }
 
 fn kill(process: &Process) {
-    let pid = process.pid.try_into().ok().and_then(Pid::from_raw);
-    let _gone = pid.map(|pid| kill_process(pid, Signal::KILL));
+    let _gone = process.open().map(|pidfd| pidfd_send_signal(pidfd, Signal::KILL));
 }
 
 #[cfg(test)]

@@ -46,6 +46,10 @@ fn state_dir(data_dir: &Path) -> PathBuf {
     data_dir.join("rootless")
 }
 
+fn resolv_conf(data_dir: &Path) -> PathBuf {
+    state_dir(data_dir).join("resolv.conf")
+}
+
 /// Connects the node's network namespace to the host, and prints what the host lacks.
 pub(crate) async fn start(
     machine: &MachineConfig,
@@ -70,6 +74,6 @@ pub(crate) fn configure(config: &mut kube_node::Config, machine: &MachineConfig)
     let server = dns::address(machine).filter(|_| is_default && machine.cluster.has(BuiltinComponent::Dns));
     let Some(server) = server else { return Ok(()) };
     let searches = kube_node_host::resolv::read(&config.resolv_conf).searches.join(" ");
-    config.resolv_conf = state_dir(&machine.data_dir).join("resolv.conf");
+    config.resolv_conf = resolv_conf(&machine.data_dir);
     Ok(std::fs::write(&config.resolv_conf, format!("nameserver {server}\nsearch {searches}\n"))?)
 }

@@ -1,9 +1,11 @@
 //! Identifies processes, and finds the host's programs.
 
 use std::fs;
+use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 
 use rustix::fs::{Access, access};
+use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use serde::{Deserialize, Serialize};
 
 /// A process, told apart from a later one with the same PID.
@@ -25,6 +27,12 @@ impl Process {
 
     pub(super) fn is_running(&self) -> bool {
         Self::find(self.pid).as_ref() == Some(self)
+    }
+
+    /// Returns a pidfd, unless the process has exited. Unlike the PID, it never refers to a later process.
+    pub(super) fn open(&self) -> Option<OwnedFd> {
+        let pidfd = pidfd_open(Pid::from_raw(self.pid.try_into().ok()?)?, PidfdFlags::empty()).ok()?;
+        self.is_running().then_some(pidfd)
     }
 
     pub(super) fn proc_dir(&self) -> PathBuf {
@@ -59,8 +67,8 @@ mod tests {
     #[test]
     fn reused_pid_is_not_the_same_process() {
         let own = Process::find(std::process::id()).unwrap();
-        assert!(own.is_running());
-        assert!(!Process { start_ticks: own.start_ticks + 1, ..own.clone() }.is_running());
+        assert!(own.open().is_some());
+        assert!(Process { start_ticks: own.start_ticks + 1, ..own.clone() }.open().is_none());
         assert!(!Process { boot_id: "earlier".into(), ..own }.is_running());
     }
 
