@@ -1,5 +1,5 @@
 //! A custom `Runtime` whose containers are plain host processes, without images or isolation. The example
-//! runs the applicable checks of the contract suite. `Node::new` would add the runtime to a cluster, and
+//! runs the contract suite. `Node::new` would add the runtime to a cluster, and
 //! `CriServer::new` would serve it to any kubelet.
 //!
 //! `cargo run --example custom_runtime`
@@ -112,7 +112,7 @@ impl Runtime for ProcessRuntime {
             image_ref: config.image.clone(),
             labels: config.labels.clone(),
             annotations: config.annotations.clone(),
-            log_path: pod.log_dir.join(&config.log_path),
+            log_path: if has_log(config) { pod.log_dir.join(&config.log_path) } else { Default::default() },
             ..Default::default()
         });
         containers.insert(id.clone(), ProcessContainer { config: config.clone(), status, group: None });
@@ -168,7 +168,12 @@ fn spawn(config: &ContainerConfig) -> std::io::Result<Child> {
     let mut argv = config.command.iter().chain(&config.args);
     let mut command = Command::new(argv.next().ok_or(std::io::ErrorKind::InvalidInput)?);
     command.args(argv).envs(config.envs.iter().cloned()).process_group(0);
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()
+    let output = if has_log(config) { Stdio::piped } else { Stdio::null };
+    command.stdin(Stdio::null()).stdout(output()).stderr(output()).spawn()
+}
+
+fn has_log(config: &ContainerConfig) -> bool {
+    !config.log_path.as_os_str().is_empty()
 }
 
 /// Writes a process's output to the container log, and then records its exit status.

@@ -203,12 +203,12 @@ fn assert_deterministic(seed: u64) {
 
 #[test]
 fn random_operations_are_deterministic() {
-    (0..3).for_each(assert_deterministic);
+    (0..2).for_each(assert_deterministic);
 }
 
 #[test]
 #[ignore = "takes minutes; KUBE_TEST_SEED sets the first seed"]
 fn random_operations_are_deterministic_for_many_seeds() {
-    let first = std::env::var("KUBE_TEST_SEED").map_or(3, |seed| seed.parse().unwrap());
+    let first = std::env::var("KUBE_TEST_SEED").map_or(2, |seed| seed.parse().unwrap());
     (first..first + 50).for_each(assert_deterministic);
 }
