@@ -75,9 +75,9 @@ pub(crate) fn apply(
     patch: &Bytes,
 ) -> Result<SubmittedObject> {
     if patch_type == PatchType::Json {
-        let mut object = current.clone();
+        let (mut object, received) = (current.clone(), patch.len());
         let patch = &decode::replace_invalid_unicode(patch).map_or_else(|| patch.clone(), Bytes::from);
-        budget::with_decode_budget(patch.len(), || json_patch(&mut object, patch))?
+        budget::with_decode_budget(received, || json_patch(&mut object, patch))?
             .map_err(|e| patch_error(body_type, name, &e))?;
         return Ok(SubmittedObject { patch: Some(patch.clone()), ..object.into() });
     }

@@ -67,15 +67,16 @@ pub enum DecodeError {
 /// # Ok::<(), kube_api_schema::decode::DecodeError>(())
 /// ```
 pub fn decode(body: &[u8], media: MediaType) -> Result<Decoded, DecodeError> {
-    let decoded = decode_strictly(body, media);
+    let decoded = decode_strictly(body, media, body.len());
     // Looking for invalid Unicode only after a failure keeps that scan off the common path.
     let replaced =
         matches!(decoded, Err(DecodeError::Json(_))).then(|| replace_invalid_unicode(body)).flatten();
-    replaced.map_or(decoded, |body| decode_strictly(&body, media))
+    replaced.map_or(decoded, |replaced| decode_strictly(&replaced, media, body.len()))
 }
 
-fn decode_strictly(body: &[u8], media: MediaType) -> Result<Decoded, DecodeError> {
-    decode_with_budget(body, || match media {
+/// The memory budget follows from the `received` length, since replacement characters can triple a body.
+fn decode_strictly(body: &[u8], media: MediaType, received: usize) -> Result<Decoded, DecodeError> {
+    let decode = || match media {
         MediaType::Json => json::decode(body),
         MediaType::Yaml => yaml::decode(body),
         MediaType::Protobuf => {
@@ -83,7 +84,8 @@ fn decode_strictly(body: &[u8], media: MediaType) -> Result<Decoded, DecodeError
             Ok(Decoded { value, duplicates: Vec::new() })
         }
         MediaType::Cbor => cbor::decode(body),
-    })
+    };
+    budget::with_decode_budget(received, decode).unwrap_or(Err(DecodeError::TooLarge))
 }
 
 /// Decodes a YAML body that is often JSON, such as that of a server-side apply. The JSON parser needs a
