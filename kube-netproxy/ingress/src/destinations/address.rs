@@ -2,12 +2,20 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 
-/// Whether an address is loopback, link-local, unspecified, multicast or broadcast.
+/// Instance metadata services outside the link-local ranges: Alibaba Cloud's, and those of EC2 and GCE on IPv6.
+const METADATA_SERVICES: [IpAddr; 3] = [
+    IpAddr::V4(Ipv4Addr::new(100, 100, 100, 200)),
+    IpAddr::V6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254)),
+    IpAddr::V6(Ipv6Addr::new(0xfd20, 0xce, 0, 0, 0, 0, 0, 0x254)),
+];
+
+/// Whether an address is loopback, link-local, unspecified, multicast, broadcast or a metadata service.
 pub(super) fn is_special(ip: IpAddr) -> bool {
     let is_on_link = match ip {
         IpAddr::V4(ip) => ip.is_link_local() || ip.is_broadcast() || ip.octets()[0] == 0,
         IpAddr::V6(ip) => ip.is_unicast_link_local(),
     };
+    let is_on_link = is_on_link || METADATA_SERVICES.contains(&ip);
     is_on_link || ip.is_loopback() || ip.is_unspecified() || ip.is_multicast()
 }
 
@@ -25,4 +33,17 @@ pub(super) fn is_local(ip: IpAddr) -> bool {
         socket.local_addr()
     };
     can_bind(ip) && (!can_bind(unassigned) || source().is_ok_and(|source| source.ip() == ip))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn metadata_services_are_special() {
+        for (ip, expected) in [("100.100.100.200", true), ("fd00:ec2::254", true), ("100.100.100.201", false)]
+        {
+            assert_eq!(is_special(ip.parse().unwrap()), expected, "{ip}");
+        }
+    }
 }
