@@ -183,10 +183,43 @@ fn random_names_cause_no_finding() {
 }
 
 #[test]
+fn copied_resource_version_causes_no_finding() {
+    // Each start takes one revision, so a crash shifts the `resourceVersion` of the Secret.
+    let operator = async |client: Client| {
+        let metadata = ObjectMeta { generate_name: Some("start-".to_owned()), ..ObjectMeta::default() };
+        let start = ConfigMap { metadata, ..ConfigMap::default() };
+        let maps = Api::<ConfigMap>::default_namespaced(client.clone());
+        maps.create(&Default::default(), &start).await.unwrap();
+        let version = create(&client, "token").await.unwrap().resource_version();
+        let patch = Patch::Merge(json!({"metadata": {"labels": {"version": version}}}));
+        let secrets = Api::<Secret>::default_namespaced(client);
+        secrets.patch("token", &PatchParams::default(), &patch).await.unwrap();
+    };
+    let report = minimal(explore(operator, no_steps)).ignore("configmaps").replay("crash@1").run().unwrap();
+    assert!(report.to_string().contains("secrets/token metadata.labels.version"), "{report}");
+}
+
+#[test]
+fn cluster_options_accumulate() {
+    let operator = async |client: Client| drop(create(&client, "token").await);
+    let scenario = async |cluster: &TestCluster| -> Result<(), Failure> {
+        assert!(cluster.nodes().is_empty());
+        Ok(())
+    };
+    let explorer = minimal(explore(operator, scenario)).cluster(|builder| builder.timeout(SECOND));
+    assert_eq!(explorer.budget(1).run().unwrap().runs(), 1);
+}
+
+#[test]
 fn clean_run_failures_are_findings() {
     let panics = explore(async |_| panic!("no configuration"), no_steps);
     let asserts = explore(async |_| (), async |_| Err("no database".into()));
-    for (explorer, symptom) in [(panics, Symptom::OperatorPanicked), (asserts, Symptom::ScenarioFailed)] {
+    let hangs = explore(async |_| (), async |_| std::future::pending::<Result<(), Failure>>().await);
+    for (explorer, symptom) in [
+        (panics, Symptom::OperatorPanicked),
+        (asserts, Symptom::ScenarioFailed),
+        (hangs.scenario_timeout(SECOND), Symptom::ScenarioFailed),
+    ] {
         let report = findings(&minimal(explorer));
         assert_eq!((report.findings()[0].symptom(), report.findings()[0].perturbation()), (symptom, None));
     }

@@ -10,7 +10,7 @@ use kube::Api;
 use kube::api::WatchEvent;
 use kube_cluster::Result;
 use kube_cluster::testing::Fault;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::operator::{CRD, DATABASE, run_operator};
 use crate::start_cluster;
@@ -87,6 +87,17 @@ async fn delay_holds_request_or_response() {
         assert_eq!(cluster.get::<ConfigMap>(name).await.is_ok(), name == "response");
         assert!(created.await.unwrap() == 200 && start.elapsed() >= delay, "{name}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn abandoned_request_is_logged() -> Result<()> {
+    let cluster = start_cluster().await;
+    cluster.inject(Fault::delay(Duration::from_secs(10)).after_commit());
+    assert!(timeout(Duration::from_secs(5), create_config_map(cluster.client(), "a")).await.is_err());
+    cluster.get::<ConfigMap>("a").await?;
+    let log = cluster.requests()?;
+    assert!(matches!(&log[..], [only] if only.name == "a" && only.code == 0), "{log:?}");
+    Ok(())
 }
 
 #[tokio::test(start_paused = true)]

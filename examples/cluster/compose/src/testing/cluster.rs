@@ -100,8 +100,8 @@ impl TestCluster {
         Ok(())
     }
 
-    /// Returns the requests of the code under test, in the order in which they were answered. A watch counts
-    /// as answered when it opens.
+    /// Returns the requests of the code under test, in the order in which they were answered or abandoned.
+    /// A watch counts as answered when it opens.
     ///
     /// # Errors
     /// Returns an error after more requests than [`history_limit`](TestBuilder::history_limit).

@@ -66,7 +66,8 @@ impl TestCluster {
         Ok(events.iter().filter_map(|(time, event)| Change::decode(*time, event)).collect())
     }
 
-    /// Returns every state that an object has had, in order, including those too short for a wait to see.
+    /// Returns every state that an object has had, in order, including those too short for a wait to see. The
+    /// states are in the storage version, and are not converted to that of `K`.
     ///
     /// # Errors
     /// Returns the errors of [`history`](Self::history), or an error if a state cannot be deserialized as `K`.

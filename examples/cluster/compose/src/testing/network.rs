@@ -18,6 +18,7 @@ use super::LoggedRequest;
 use super::bounded_log::BoundedLog;
 use super::faults::FaultEffect;
 use super::injector::FaultInjector;
+use super::requests::PendingRequest;
 use super::sequencer::Sequencer;
 use super::served::later_version_hint;
 use crate::clients::{InProcessTransport, status, status_response, unavailable};
@@ -128,11 +129,12 @@ impl TestNetwork {
             }
             return response;
         };
-        let mut request = LoggedRequest::new(clock.now(), &call.user.name, &info, &call.body);
+        let request = LoggedRequest::new(clock.now(), &call.user.name, &info, &call.body);
+        let mut pending = PendingRequest { request, log: &self.requests };
         let watches = (info.verb == Verb::Watch).then(|| self.test_watches.lock().clone());
-        let response = explain_not_found(api, &info, self.forward_with_faults(call, &mut request).await);
-        request.code = response.status().as_u16();
-        self.requests.push(request);
+        let response =
+            explain_not_found(api, &info, self.forward_with_faults(call, &mut pending.request).await);
+        pending.request.code = response.status().as_u16();
         response.map(|body| watches.into_iter().fold(body, Body::until_cancelled))
     }
 

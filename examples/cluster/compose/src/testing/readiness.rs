@@ -4,6 +4,10 @@ use serde_json::Value;
 
 use super::report::{items, reason_and_message};
 
+/// The types of condition that mean readiness. Only the first that an object has counts, because `Available`
+/// stays true during a rollout.
+const READY_CONDITIONS: [&str; 4] = ["Ready", "Available", "Established", "Complete"];
+
 pub(super) fn is_ready(object: &Value) -> bool {
     let (metadata, status) = (&object["metadata"], &object["status"]);
     // Operators record the generation that they have seen in the status, or in each condition.
@@ -15,11 +19,9 @@ pub(super) fn is_ready(object: &Value) -> bool {
         count("observedGeneration") > 0 && fields.iter().all(|field| count(field) == desired)
     };
     let replicas = object["spec"]["replicas"].as_i64().unwrap_or(1);
-    let is_met = |condition: &Value| {
-        matches!(condition["type"].as_str(), Some("Ready" | "Available" | "Established" | "Complete"))
-            && condition["status"] == "True"
-            && is_current(condition)
-    };
+    let condition = READY_CONDITIONS
+        .into_iter()
+        .find_map(|name| items(&status["conditions"]).iter().find(|condition| condition["type"] == name));
     is_current(status)
         && metadata["deletionTimestamp"].is_null()
         && match built_in_kind(object) {
@@ -27,7 +29,7 @@ pub(super) fn is_ready(object: &Value) -> bool {
             "ReplicaSet" | "ReplicationController" => all(replicas, &["replicas", "readyReplicas"]),
             "DaemonSet" => all(count("desiredNumberScheduled"), &["updatedNumberScheduled", "numberReady"]),
             "PersistentVolumeClaim" | "PersistentVolume" => status["phase"] == "Bound",
-            _ => items(&status["conditions"]).iter().any(is_met),
+            _ => condition.is_some_and(|condition| condition["status"] == "True" && is_current(condition)),
         }
 }
 
@@ -58,6 +60,19 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn ready_condition_takes_precedence_over_available() {
+        for (other, expected) in [
+            (json!({"type": "Ready", "status": "False"}), false),
+            (json!({"type": "Ready", "status": "True", "observedGeneration": 1}), false),
+            (json!({"type": "Degraded", "status": "False"}), true),
+        ] {
+            let status = json!({"conditions": [{"type": "Available", "status": "True"}, other]});
+            let object = json!({"metadata": {"generation": 2}, "status": status});
+            assert_eq!(is_ready(&object), expected, "{object}");
+        }
+    }
 
     #[test]
     fn readiness_requires_current_observed_generation() {

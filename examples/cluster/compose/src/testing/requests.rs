@@ -6,6 +6,8 @@ use jiff::Timestamp;
 use kube_api::request::RequestInfo;
 use serde_json::Value;
 
+use super::bounded_log::BoundedLog;
+
 /// An API request of the code under test; see [`TestCluster::requests`](super::TestCluster::requests).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -26,7 +28,8 @@ pub struct LoggedRequest {
     pub name: String,
     /// The request body, or `null` if it is not JSON.
     pub body: Value,
-    /// The HTTP status code that the client received.
+    /// The HTTP status code that the client received, or 0 if it stopped waiting. The request may still have
+    /// taken effect.
     pub code: u16,
     /// Whether a [`Fault`](super::Fault) affected the request.
     pub is_faulted: bool,
@@ -72,5 +75,17 @@ impl fmt::Display for LoggedRequest {
         let target = format!("{resource} {namespace}{slash}{name}");
         write!(f, "{time:.3} {verb} {}: {code}", target.trim_end())?;
         f.write_str(if self.is_faulted { " (fault)" } else { "" })
+    }
+}
+
+/// Logs a request when dropped, so that a request is also logged if its client stops waiting.
+pub(super) struct PendingRequest<'a> {
+    pub(super) request: LoggedRequest,
+    pub(super) log: &'a BoundedLog<LoggedRequest>,
+}
+
+impl Drop for PendingRequest<'_> {
+    fn drop(&mut self) {
+        self.log.push(self.request.clone());
     }
 }

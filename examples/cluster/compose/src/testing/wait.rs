@@ -49,8 +49,8 @@ impl TestCluster {
     }
 
     /// Waits until a workload has rolled out, a Job is complete, a PVC is bound, or any other object has the
-    /// condition `Ready`, `Available` or `Established`. An `observedGeneration` in the status or in that
-    /// condition must be current.
+    /// condition `Ready`, or in its absence `Available` or `Established`. An `observedGeneration` in the status
+    /// or in that condition must be current.
     ///
     /// # Errors
     /// Returns [`Error::Timeout`] with the same report as [`wait_for`](Self::wait_for), or

@@ -46,6 +46,7 @@ pub struct Explorer {
     pub(super) kinds: Vec<PerturbationKind>,
     pub(super) budget: usize,
     pub(super) settle_time: Duration,
+    pub(super) scenario_timeout: Duration,
     pub(super) has_warm_standby: bool,
     pub(super) replay: Option<String>,
     pub(super) seed: Option<u64>,
@@ -75,15 +76,18 @@ impl Explorer {
             kinds: PerturbationKind::ALL.to_vec(),
             budget: 200,
             settle_time: Duration::from_secs(360),
+            scenario_timeout: Duration::from_secs(3600),
             has_warm_standby: false,
             replay: None,
             seed: None,
         }
     }
 
-    /// Configures the cluster of each run, for example its CRDs, nodes and controllers.
+    /// Configures the cluster of each run, for example its CRDs, nodes and controllers. Several calls apply
+    /// in order.
     pub fn cluster(self, configure: impl Fn(TestBuilder) -> TestBuilder + Send + Sync + 'static) -> Self {
-        Self { cluster: Box::new(configure), ..self }
+        let earlier = self.cluster;
+        Self { cluster: Box::new(move |builder| configure(earlier(builder))), ..self }
     }
 
     /// Adds YAML or JSON documents that are applied before the operator starts, such as CRDs and RBAC objects.
@@ -136,6 +140,11 @@ impl Explorer {
     /// operator's longest retry delay; shorter times make runs faster. Default: 6 minutes.
     pub fn settle_time(self, time: Duration) -> Self {
         Self { settle_time: time, ..self }
+    }
+
+    /// Sets the simulated time after which a scenario that has not ended fails. Default: one hour.
+    pub fn scenario_timeout(self, timeout: Duration) -> Self {
+        Self { scenario_timeout: timeout, ..self }
     }
 
     /// Declares that the operator has standby replicas that fill their caches before they become the leader.

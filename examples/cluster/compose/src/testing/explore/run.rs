@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::pending;
-use kube_store::{AutoCompaction, MemoryStore};
-use tokio::time::sleep;
+use kube_store::{AutoCompaction, MemoryStore, StoreExt};
+use tokio::time::{sleep, timeout};
 
 use super::baseline::Baseline;
 use super::observer::{Observer, list_and_watch};
@@ -85,11 +85,7 @@ pub(super) fn run(
 }
 
 async fn start_cluster(explorer: &Explorer, perturbation: &Perturbation) -> Result<TestCluster> {
-    let (seed, delay) = match *perturbation {
-        // The delay reveals fields that hold the time in a format of their own.
-        Perturbation::Reseed(seed) => (Some(seed), Duration::from_millis(1100)),
-        _ => (explorer.seed, Duration::ZERO),
-    };
+    let seed = if let Perturbation::Reseed(seed) = *perturbation { Some(seed) } else { explorer.seed };
     // A rewind reads old revisions, so the store must not be compacted.
     let config = kube_store::Config { auto_compaction: AutoCompaction::Off, ..Default::default() };
     let store = Arc::new(MemoryStore::with_config(config).map_err(Error::for_component("store"))?);
@@ -99,8 +95,20 @@ async fn start_cluster(explorer: &Explorer, perturbation: &Perturbation) -> Resu
     for manifests in &explorer.manifests {
         cluster.apply(manifests).await?;
     }
-    sleep(delay).await;
+    if let Perturbation::Reseed(seed) = *perturbation {
+        shift_time_and_revision(&cluster, seed).await?;
+    }
     Ok(cluster)
+}
+
+/// Reveals the fields that hold a `resourceVersion`, or the time in a format of their own. Perturbations change
+/// both, but another seed alone does not.
+async fn shift_time_and_revision(cluster: &TestCluster, seed: u64) -> Result<()> {
+    for _ in 0..=seed % 8 {
+        cluster.store().put("/explore/padding", "x").await.map_err(Error::for_component("store"))?;
+    }
+    sleep(Duration::from_millis(1100)).await;
+    Ok(())
 }
 
 struct Run<'a> {
@@ -166,13 +174,16 @@ impl Run<'_> {
     }
 
     async fn run_scenario(&self) -> Result<(), Violation> {
-        let message = match AssertUnwindSafe((self.explorer.scenario)(self.cluster)).catch_unwind().await {
-            Ok(Ok(())) => {
+        let scenario = AssertUnwindSafe((self.explorer.scenario)(self.cluster)).catch_unwind();
+        let limit = self.explorer.scenario_timeout;
+        let message = match timeout(limit, scenario).await {
+            Ok(Ok(Ok(()))) => {
                 self.recorder.note("the scenario ends");
                 return Ok(());
             }
-            Ok(Err(error)) => explained(&*error),
-            Err(panic) => panic_message(&*panic).to_owned(),
+            Ok(Ok(Err(error))) => explained(&*error),
+            Ok(Err(panic)) => panic_message(&*panic).to_owned(),
+            Err(_) => format!("it did not end within its scenario_timeout of {limit:?}"),
         };
         Err(Violation::new(Symptom::ScenarioFailed, &message))
     }

@@ -16,7 +16,7 @@ pub enum Symptom {
     LeakedObject,
     /// The operator is in a hot loop, retries a write forever, or objects keep changing.
     NeverSettles,
-    /// The scenario returned an error, such as a timeout, or panicked.
+    /// The scenario returned an error, such as a timeout, panicked, or did not end.
     ScenarioFailed,
     /// The operator panicked in a clean run, or keeps panicking after its restarts.
     OperatorPanicked,
