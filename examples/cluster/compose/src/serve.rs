@@ -3,16 +3,19 @@
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
+use http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
+use kube_api::Clock;
 use kube_api::pki::{Pki, Subject, kubeconfig};
 use kube_api::serve::{ServeConfig, serve, tls_config};
 use tokio::net::TcpListener;
+use tower::ServiceExt;
 
 use crate::{Cluster, Error, Result};
 
 impl Cluster {
     /// Serves the API on a free port of 127.0.0.1 until the cluster stops, and returns the path of an admin
     /// kubeconfig. The kubeconfig and a CA are stored in `dir`. With paused time, tokio's clock auto-advances
-    /// whenever a client is slow.
+    /// whenever a client is slow, and bearer tokens are ignored: a `TestCluster` then signs them with a published key.
     ///
     /// # Errors
     /// Returns an error if `dir` is not writable or no port is free.
@@ -34,8 +37,46 @@ impl Cluster {
         std::fs::write(&path, kubeconfig(&url, pki.ca_pem(), &admin, "kubernetes-admin"))?;
         let supervisor = self.assembly.supervisor();
         let tls = tls_config(&server, pki.ca_pem())?;
-        let serving = serve(listener, tls, self.api().clone(), ServeConfig::default(), supervisor.shutdown());
+        let is_paused = Clock::is_paused();
+        let service = self.api().clone().map_request(move |mut request: http::Request<_>| {
+            if is_paused {
+                remove_bearer_tokens(request.headers_mut());
+            }
+            request
+        });
+        let serving = serve(listener, tls, service, ServeConfig::default(), supervisor.shutdown());
         supervisor.spawn_infallible("kube-apiserver", serving);
         Ok(path)
+    }
+}
+
+/// Removes `Authorization`, and the WebSocket subprotocols if one of them is a token.
+fn remove_bearer_tokens(headers: &mut http::HeaderMap) {
+    headers.remove(AUTHORIZATION);
+    let has_token = |value: &http::HeaderValue| String::from_utf8_lossy(value.as_bytes()).contains("bearer");
+    if headers.get_all(SEC_WEBSOCKET_PROTOCOL).iter().any(has_token) {
+        headers.remove(SEC_WEBSOCKET_PROTOCOL);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bearer_tokens_are_removed_and_subprotocols_kept() {
+        for (name, value, is_kept) in [
+            (AUTHORIZATION, "Bearer secret", false),
+            (
+                SEC_WEBSOCKET_PROTOCOL,
+                "v5.channel.k8s.io, base64url.bearer.authorization.k8s.io.c2VjcmV0",
+                false,
+            ),
+            (SEC_WEBSOCKET_PROTOCOL, "v5.channel.k8s.io", true),
+        ] {
+            let mut headers = http::HeaderMap::from_iter([(name, http::HeaderValue::from_static(value))]);
+            remove_bearer_tokens(&mut headers);
+            assert_eq!(!headers.is_empty(), is_kept, "{value}");
+        }
     }
 }

@@ -68,7 +68,8 @@ impl State {
         find(namespace).or_else(|| find("")).map(StoredObject::decode).transpose()
     }
 
-    /// Returns the objects of a resource, such as `pods` or `databases.example.com`, as JSON.
+    /// Returns the objects of a resource, such as `pods` or `databases.example.com`, as JSON. A misspelled
+    /// resource has none, so prefer [`list`](Self::list) where there is a type.
     pub fn objects(&self, resource: &str) -> Vec<&Value> {
         let matching = self.objects.iter().filter(|(key, _)| is_resource(resource, &key.resource));
         matching.map(|(_, object)| object.value()).collect()
