@@ -144,11 +144,6 @@ impl FakeRuntimeState {
         }
         let pod_uid = sandbox_status.pod.uid.clone();
         let id = ContainerId(self.generate_id());
-        let log_path =
-            match config.log_path.as_os_str().is_empty() || sandbox_config.log_dir.as_os_str().is_empty() {
-                true => Default::default(),
-                false => sandbox_config.log_dir.join(&config.log_path),
-            };
         let status = ContainerStatus {
             id: id.clone(),
             sandbox: sandbox.clone(),
@@ -158,7 +153,7 @@ impl FakeRuntimeState {
             created_at: now,
             image: config.user_image.clone(),
             image_ref: config.image.clone(),
-            log_path,
+            log_path: log_path(config, sandbox_config),
             labels: config.labels.clone(),
             annotations: config.annotations.clone(),
             ..ContainerStatus::default()
@@ -276,5 +271,13 @@ pub(super) fn reason_for(exit_code: i32, oom_killed: bool) -> ContainerReason {
         (_, true) => ContainerReason::OomKilled,
         (0, false) => ContainerReason::Completed,
         _ => ContainerReason::Error,
+    }
+}
+
+/// Returns a container's log file, or an empty path if it has none.
+fn log_path(config: &ContainerConfig, sandbox_config: &SandboxConfig) -> std::path::PathBuf {
+    match config.log_path.as_os_str().is_empty() || sandbox_config.log_dir.as_os_str().is_empty() {
+        true => Default::default(),
+        false => sandbox_config.log_dir.join(&config.log_path),
     }
 }
