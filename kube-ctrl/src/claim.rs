@@ -121,15 +121,15 @@ pub(crate) fn affected_owners<O: WorkloadWithSelector, K: Kind>(
 }
 
 /// Checks with a live read that the owner exists and is not being deleted. The informer cache may not yet
-/// show a deletion that deliberately orphans the dependents.
-async fn can_adopt<K: Kind>(informers: &Informers, owner: &K) -> Result<bool> {
+/// show its deletion.
+pub(crate) async fn is_live<K: Kind>(informers: &Informers, owner: &K) -> Result<bool> {
     let meta = owner.meta();
     let api = K::api(informers.client(), meta.namespace.as_deref().unwrap_or_default());
     let fresh = api.get_metadata_opt(meta.name.as_deref().unwrap_or_default()).await?;
-    let is_live = |fresh: &kube::api::PartialObjectMeta<K>| {
+    let is_same = |fresh: &kube::api::PartialObjectMeta<K>| {
         fresh.metadata.uid == meta.uid && fresh.metadata.deletion_timestamp.is_none()
     };
-    Ok(fresh.as_ref().is_some_and(is_live))
+    Ok(fresh.as_ref().is_some_and(is_same))
 }
 
 /// An owner's candidate dependents, split into those it owns, adopts and releases.
@@ -158,7 +158,8 @@ impl<K: Kind> ClaimedObjects<K> {
         candidates.extend(objects.by_index(BY_CONTROLLER, &orphan_index_key(namespace)));
         candidates.retain(|object| filter(object));
         let mut claim = Self::classify(owner, candidates);
-        if !claim.adopt.is_empty() && !can_adopt(informers, owner).await? {
+        // A deletion may have orphaned the dependents on purpose.
+        if !claim.adopt.is_empty() && !is_live(informers, owner).await? {
             claim.adopt.clear();
         }
         Ok(claim)

@@ -4,6 +4,7 @@
 mod tests;
 
 use crate::Result;
+use crate::claim::is_live;
 use crate::metrics::MetricSample;
 use crate::pods::Pod;
 use crate::runner::{
@@ -19,6 +20,7 @@ use std::sync::Arc;
 /// The controller `ephemeral_volume`: each PVC is named `POD-VOLUME`, is owned by the pod and is deleted with it.
 #[derive(Debug)]
 pub struct EphemeralVolumeController {
+    informers: Arc<Informers>,
     pods: Informer<Pod>,
     claims: Informer<PersistentVolumeClaim>,
 }
@@ -39,7 +41,7 @@ impl EphemeralVolumeController {
     pub fn new(informers: &Arc<Informers>) -> Self {
         let pods = informers.get();
         pods.index(BY_CLAIM, storage::claim_index_values);
-        Self { pods, claims: informers.get() }
+        Self { informers: informers.clone(), pods, claims: informers.get() }
     }
 }
 
@@ -75,7 +77,11 @@ impl Reconcile for EphemeralVolumeController {
             let name = claim_name(&pod, volume);
             (volume.clone(), self.claims.get(&Key::new(&key.namespace, name)))
         });
-        let claims = claims.collect();
+        let claims: Vec<_> = claims.collect();
+        // The garbage collector deletes a PVC whose pod is gone, so a stale cache would have it recreated in a loop.
+        if claims.iter().any(|(_, claim)| claim.is_none()) && !is_live(&self.informers, pod.as_ref()).await? {
+            return Ok(None);
+        }
         Ok(Some(EphemeralVolumeReconcileInput { pod, claims }))
     }
 

@@ -150,6 +150,11 @@ fn built_in_controllers_survive_a_sample() {
     }
 }
 
+#[test]
+fn pvc_of_a_deleted_pod_is_not_recreated_while_the_pod_watch_lags() {
+    assert_eq!(volumes().replay("lag@pods:2").run().unwrap().runs(), 1);
+}
+
 /// Runs all perturbations, or the first `EXPLORE_BUDGET`.
 #[track_caller]
 fn sweep(explorer: Explorer) {
