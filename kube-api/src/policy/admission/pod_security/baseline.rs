@@ -276,7 +276,7 @@ fn seccomp(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecurityViolat
 
 fn sysctls(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecurityViolation> {
     /// The safe sysctls, each with the minor version from which it is allowed.
-    const SAFE_SYSCTLS: [(&str, u32); 12] = [
+    const SAFE_SYSCTLS: [(&str, u32); 14] = [
         ("kernel.shm_rmid_forced", 0),
         ("net.ipv4.ip_local_port_range", 0),
         ("net.ipv4.tcp_syncookies", 0),
@@ -289,6 +289,8 @@ fn sysctls(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecurityViolat
         ("net.ipv4.tcp_keepalive_probes", 29),
         ("net.ipv4.tcp_rmem", 32),
         ("net.ipv4.tcp_wmem", 32),
+        ("net.ipv4.tcp_slow_start_after_idle", 37),
+        ("net.ipv4.tcp_notsent_lowat", 37),
     ];
     let list = security_context(pod.spec).get("sysctls").and_then(Value::as_array).into_iter().flatten();
     let names = list.filter_map(|sysctl| text(sysctl, "/name"));

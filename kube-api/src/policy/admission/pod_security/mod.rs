@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use async_trait::async_trait;
 use kube_api_kinds::admission_context;
 use kube_api_kinds::lookup::Lookup;
+use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::{meta, text};
 use kube_api_schema::pointer::JsonLookupExt;
@@ -111,17 +112,17 @@ impl Admission for PodSecurity {
             return Ok(());
         }
         let Some(policy) = self.policy(review, pod, lookup).await? else { return Ok(()) };
-        let pod = PodSecurityInput::new(pod);
-        if let Some(message) = violation_message(policy.audit, &pod) {
+        let (pod, level) = (PodSecurityInput::new(pod), review.kind.level());
+        if let Some(message) = violation_message(policy.audit, level, &pod) {
             add_audit_annotation("audit-violations", format!("would violate {message}"));
         }
         if is_pod {
             add_audit_annotation("enforce-policy", policy.enforce.to_string());
-            if let Some(message) = violation_message(policy.enforce, &pod) {
+            if let Some(message) = violation_message(policy.enforce, level, &pod) {
                 return Err(Error::forbidden(review.target(), format!("violates {message}")));
             }
         }
-        violation_message(policy.warn, &pod)
+        violation_message(policy.warn, level, &pod)
             .into_iter()
             .for_each(|message| admission_context::warn(format!("would violate {message}")));
         Ok(())
@@ -137,14 +138,18 @@ impl Admission for PodSecurity {
         if pod_pointer(review).is_some() {
             Ok(Vec::new())
         } else {
-            self.existing_pod_warnings(object, old, lookup).await
+            self.existing_pod_warnings(review.kind.level(), object, old, lookup).await
         }
     }
 }
 
 /// Returns a message with the standard and the pod's violations of it, if there are any.
-fn violation_message(standard: PodSecurityStandard, pod: &PodSecurityInput<'_>) -> Option<String> {
-    let violations = standard.violations(pod);
+fn violation_message(
+    standard: PodSecurityStandard,
+    level: Level,
+    pod: &PodSecurityInput<'_>,
+) -> Option<String> {
+    let violations = standard.at(level).violations(pod);
     (!violations.is_empty())
         .then(|| format!("PodSecurity \"{standard}\": {}", format_violations(&violations)))
 }
@@ -220,6 +225,7 @@ impl PodSecurity {
     /// Returns warnings about existing pods that violate a namespace's new, stricter `enforce` standard.
     async fn existing_pod_warnings(
         &self,
+        level: Level,
         namespace: &Value,
         old: Option<&Value>,
         lookup: &dyn Lookup,
@@ -252,6 +258,7 @@ impl PodSecurity {
         warnings.extend(self.violating_pod_warnings(
             name,
             new_standard,
+            level,
             pods.iter().take(MAX_PODS_TO_CHECK).map(AsRef::as_ref),
         ));
         Ok(warnings)
@@ -261,12 +268,13 @@ impl PodSecurity {
         &self,
         name: &str,
         new_standard: PodSecurityStandard,
+        level: Level,
         pods: impl Iterator<Item = &'p Value>,
     ) -> Vec<String> {
         let mut by_reason: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
         for pod in pods {
             let class = text(pod, "/spec/runtimeClassName");
-            let violations = new_standard.violations(&PodSecurityInput::new(pod));
+            let violations = new_standard.at(level).violations(&PodSecurityInput::new(pod));
             if violations.is_empty() || self.0.exempt_runtime_classes.iter().any(|exempt| exempt == class) {
                 continue;
             }

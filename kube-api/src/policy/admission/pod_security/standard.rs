@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
 use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
@@ -54,6 +55,11 @@ pub(super) struct PodSecurityCheck {
 }
 
 impl PodSecurityStandard {
+    /// Returns the standard as a cluster at `level` applies it: no later version is known there.
+    pub(super) fn at(self, level: Level) -> Self {
+        Self { version: self.version.min(level.minor().into()), ..self }
+    }
+
     /// Returns a pod's violations of this standard.
     pub(super) fn violations(self, pod: &PodSecurityInput<'_>) -> Vec<PodSecurityViolation> {
         let strict: &[PodSecurityCheck] =

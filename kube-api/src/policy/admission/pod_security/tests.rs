@@ -102,6 +102,15 @@ fn security_pod_security_restricted_requires_least_privilege() {
 }
 
 #[test]
+fn latest_standard_is_that_of_the_emulated_version() {
+    let pod = json!({"spec": {"securityContext": {"sysctls": [{"name": "net.ipv4.tcp_notsent_lowat"}]}}});
+    let latest = standard(PodSecurityLevel::Baseline, standard::LATEST);
+    let message = |level| violation_message(latest, level, &PodSecurityInput::new(&pod));
+    assert!(message(Level::V1_36).unwrap().contains("\"baseline:latest\": forbidden sysctls"));
+    assert_eq!(message(Level::V1_37), None);
+}
+
+#[test]
 fn pod_security_checks_follow_pinned_version() {
     let sysctl = json!({"spec": {"securityContext": {"sysctls": [{"name": "net.ipv4.tcp_rmem"}]}}});
     assert!(violations_text(PodSecurityLevel::Baseline, 31, &sysctl).starts_with("forbidden sysctls"));
