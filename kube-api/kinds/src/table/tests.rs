@@ -38,6 +38,22 @@ fn cells(group: &str, kind: &str, object: &Value) -> Vec<String> {
 }
 
 #[test]
+fn architecture_and_default_ingress_class_show_from_1_36() {
+    use kube_api_schema::Level;
+    let node = json!({"status": {"nodeInfo": {"kernelVersion": "6.1", "architecture": "arm64"}}});
+    let annotations = json!({"ingressclass.kubernetes.io/is-default-class": "true"});
+    let class = json!({"metadata": {"name": "web", "annotations": annotations}});
+    for (level, kernel, name) in
+        [(Level::V1_35, "6.1", "web"), (Level::V1_36, "6.1 (arm64)", "web (default)")]
+    {
+        let cells =
+            |group, kind, object| Printer::at(level, group, kind).cells(object, jiff::Timestamp::UNIX_EPOCH);
+        assert_eq!(cells("", "Node", &node)[8], kernel);
+        assert_eq!(cells("networking.k8s.io", "IngressClass", &class)[0], name);
+    }
+}
+
+#[test]
 fn pod_status_columns_match_kubectl() {
     let ran = json!({"name": "a", "ready": true, "restartCount": 3, "state": {"running": {}},
         "lastState": {"terminated": {"finishedAt": "2024-01-01T00:55:00Z"}}});

@@ -4,9 +4,9 @@ use kube_api_schema::Level;
 use serde_json::Value;
 
 use super::cell_format::{joined, list, text};
-use super::cells::{AGE, CREATED, NAME, string, wide};
+use super::cells::{self, AGE, CREATED, NAME, string, wide};
 use super::printer::CellSource::{Age, Computed, Field};
-use super::printer::{ColumnSpec, MissingCellValue};
+use super::printer::{CellSource, ColumnSpec, MissingCellValue};
 
 const EMPTY: MissingCellValue = MissingCellValue::Text("");
 
@@ -14,6 +14,11 @@ const EMPTY: MissingCellValue = MissingCellValue::Text("");
 pub(super) fn columns_for(level: Level, kind: &str) -> Option<Vec<ColumnSpec>> {
     let at = |name, pointer| string(name, Field(pointer, EMPTY));
     Some(match kind {
+        _ if level < Level::V1_36 => return None,
+        "Node" => with_cell("", kind, "Kernel-Version", Computed(|o, _| kernel_and_architecture(o).into()))?,
+        "IngressClass" => {
+            with_cell("networking.k8s.io", kind, "Name", Computed(|o, _| class_name(o).into()))?
+        }
         _ if level < Level::V1_37 => return None,
         "ClusterTrustBundle" => {
             vec![NAME, string("SignerName", Field("/spec/signerName", MissingCellValue::Text("<none>")))]
@@ -49,6 +54,28 @@ pub(super) fn columns_for(level: Level, kind: &str) -> Option<Vec<ColumnSpec>> {
         ],
         _ => return None,
     })
+}
+
+/// Returns a kind's columns of 1.35, with another source for the cells of one column.
+fn with_cell(group: &str, kind: &str, column: &str, cell: CellSource) -> Option<Vec<ColumnSpec>> {
+    let mut columns = cells::columns_for(group, kind)?;
+    columns.iter_mut().find(|(name, ..)| *name == column)?.3 = cell;
+    Some(columns)
+}
+
+fn kernel_and_architecture(node: &Value) -> String {
+    let kernel = Some(text(node, "/status/nodeInfo/kernelVersion")).filter(|kernel| !kernel.is_empty());
+    let kernel = kernel.unwrap_or("<unknown>");
+    match text(node, "/status/nodeInfo/architecture") {
+        "" => kernel.to_owned(),
+        architecture => format!("{kernel} ({architecture})"),
+    }
+}
+
+fn class_name(class: &Value) -> String {
+    let is_default =
+        class["metadata"]["annotations"]["ingressclass.kubernetes.io/is-default-class"] == "true";
+    [text(class, "/metadata/name"), if is_default { " (default)" } else { "" }].concat()
 }
 
 fn migrated_resource(migration: &Value) -> String {
