@@ -3,7 +3,7 @@
 use super::limits::ScalingLimits;
 use super::proposal::highest_proposal;
 use super::{AutoscalerReconcileInput, ScaleTarget, is_paused, replica_bounds};
-use crate::runner::{Action, EventToRecord, Key, Patch, Plan, Target as Object};
+use crate::runner::{Action, EventToRecord, Key, Patch, Plan, Target};
 use jiff::Timestamp;
 use k8s_openapi::api::autoscaling::v2::{
     HorizontalPodAutoscaler, HorizontalPodAutoscalerCondition, HorizontalPodAutoscalerSpec,
@@ -18,12 +18,41 @@ pub(super) const SCALED_TO_ZERO: &str = "ScaledToZero";
 /// Builds an HPA's new status and conditions.
 struct HpaStatusBuilder {
     status: HorizontalPodAutoscalerStatus,
+    /// The types of the conditions that this reconcile has set.
+    observed: Vec<String>,
     now: Timestamp,
 }
 
 impl HpaStatusBuilder {
+    fn new(hpa: &HorizontalPodAutoscaler, now: Timestamp) -> Self {
+        let status = hpa.status.clone().unwrap_or_default();
+        let status = HorizontalPodAutoscalerStatus { observed_generation: hpa.metadata.generation, ..status };
+        Self { status, observed: Vec::new(), now }
+    }
+
+    /// Writes the status. An HPA has a generation from Kubernetes 1.37 on, and its conditions then carry an
+    /// `observedGeneration`, which the typed status may lack.
+    fn into_update(self, hpa: &HorizontalPodAutoscaler) -> Action {
+        let Some(generation) = hpa.metadata.generation else {
+            return Action::UpdateStatus(
+                HorizontalPodAutoscaler { status: Some(self.status), ..hpa.clone() }.into(),
+            );
+        };
+        let mut status = json!(self.status);
+        // A merge keeps the fields that it does not name.
+        status["currentMetrics"] = json!(self.status.current_metrics);
+        for condition in status["conditions"].as_array_mut().into_iter().flatten() {
+            if self.observed.iter().any(|type_| condition["type"] == *type_) {
+                condition["observedGeneration"] = generation.into();
+            }
+        }
+        let body = json!({"metadata": {"resourceVersion": hpa.metadata.resource_version}, "status": status});
+        Action::Amend(Box::new(Patch { target: Target::of(hpa), subresource: Some("status"), body }))
+    }
+
     fn set_condition(&mut self, type_: &str, status: bool, reason: &str, message: impl Into<String>) {
         let status = if status { "True" } else { "False" };
+        self.observed.push(type_.into());
         let all = self.status.conditions.get_or_insert_default();
         let at = all.iter().position(|existing| existing.type_ == type_);
         let existing = at.and_then(|at| all.get(at)).filter(|existing| existing.status == status);
@@ -36,7 +65,7 @@ impl HpaStatusBuilder {
             reason: Some(reason.into()),
             message: Some(message.into()),
             last_transition_time: since,
-            ..Default::default()
+            ..existing.cloned().unwrap_or_default()
         };
         match at.and_then(|at| all.get_mut(at)) {
             Some(existing) => *existing = condition,
@@ -49,7 +78,7 @@ impl HpaStatusBuilder {
 pub(super) fn plan(view: &AutoscalerReconcileInput, now: Timestamp) -> Plan {
     let hpa = view.hpa.as_ref();
     let Some(spec) = hpa.spec.given() else { return Plan::nothing() };
-    let mut builder = HpaStatusBuilder { status: hpa.status.clone().unwrap_or_default(), now };
+    let mut builder = HpaStatusBuilder::new(hpa, now);
     let mut actions = Vec::new();
     match &view.target {
         Ok(target) => reconcile_target(view, spec, target, &mut builder, &mut actions),
@@ -60,8 +89,7 @@ pub(super) fn plan(view: &AutoscalerReconcileInput, now: Timestamp) -> Plan {
         }
     }
     if hpa.status.as_ref() != Some(&builder.status) {
-        let updated = HorizontalPodAutoscaler { status: Some(builder.status), ..hpa.clone() };
-        actions.push(Action::UpdateStatus(updated.into()));
+        actions.push(builder.into_update(hpa));
     }
     Plan::of(actions).again_after(view.config.sync_period)
 }
@@ -76,12 +104,11 @@ pub(super) fn report_failure(view: &AutoscalerReconcileInput, error: &crate::Err
     let Some(rescale_message) = rescale_message else {
         return Plan::of(vec![EventToRecord::warning(hpa, "FailedUpdateStatus", error.to_string()).into()]);
     };
-    let mut builder = HpaStatusBuilder { status: hpa.status.clone().unwrap_or_default(), now };
+    let mut builder = HpaStatusBuilder::new(hpa, now);
     let message = format!("the HPA controller was unable to update the target scale: {error}");
     builder.set_condition("AbleToScale", false, "FailedUpdateScale", message);
     let event = EventToRecord::warning(hpa, "FailedRescale", format!("{rescale_message}; error: {error}"));
-    let updated = HorizontalPodAutoscaler { status: Some(builder.status), ..hpa.clone() };
-    Plan::of(vec![event.into(), Action::UpdateStatus(updated.into())])
+    Plan::of(vec![event.into(), builder.into_update(hpa)])
 }
 
 fn reconcile_target(
@@ -107,7 +134,7 @@ fn reconcile_target(
         return;
     }
     let key = Key::new(view.hpa.metadata.namespace.clone().unwrap_or_default(), &spec.scale_target_ref.name);
-    let object = Object::new(target.resource.clone(), key, &target.uid);
+    let object = Target::new(target.resource.clone(), key, &target.uid);
     let body = json!({"spec": {"replicas": size}});
     actions.push(Patch { target: object, subresource: Some("scale"), body }.amend());
     let message = format!("New size: {size}; reason: {reason}");

@@ -249,6 +249,27 @@ fn hpa_rescale_updates_status_events_and_metrics() {
 }
 
 #[test]
+fn hpa_with_a_generation_records_it_in_the_conditions_that_it_sets() {
+    let earlier = json!({"conditions": [{"type": "ScalingActive", "status": "True"}], "desiredReplicas": 1});
+    let hpa =
+        json!({"metadata": {"name": "web", "generation": 4}, "spec": spec(json!({})), "status": earlier});
+    let view = AutoscalerReconcileInput {
+        hpa: Arc::new(serde_json::from_value(hpa).unwrap()),
+        target: Err("gone".into()),
+        proposals: Vec::new(),
+        computation_times: Vec::new(),
+        history: ScalingHistory::default(),
+        config: AutoscalingConfig::default(),
+    };
+    let result = plan::plan(&view, now());
+    let Some(Action::Amend(patch)) = result.actions.last() else { panic!("{result:?}") };
+    let status = &patch.body["status"];
+    let observed =
+        [status, &status["conditions"][0], &status["conditions"][1]].map(|it| &it["observedGeneration"]);
+    assert_eq!(observed, [&json!(4), &Value::Null, &json!(4)]);
+}
+
+#[test]
 fn hpa_failed_rescale_sets_condition_and_emits_event() {
     let hpa = Arc::new(HorizontalPodAutoscaler {
         spec: Field::of(spec(json!({"minReplicas": 2}))),
