@@ -77,7 +77,9 @@ pub(super) fn report(view: &MigrationReconcileInput, outcome: &Result<()>, now: 
             end.actions.splice(..0, trim_stored_versions(view));
             end
         }
-        Ok(()) => Plan::nothing().again_after(Duration::ZERO),
+        Ok(()) => {
+            Plan::of(report_progress(&view.migration, page).into_iter().collect()).again_after(Duration::ZERO)
+        }
         // A 401 is not fatal: the retry may carry a fresh token.
         Err(Error::Rejected(status)) if status.code != 401 => transition_to(
             &view.migration,
@@ -87,6 +89,14 @@ pub(super) fn report(view: &MigrationReconcileInput, outcome: &Result<()>, now: 
         ),
         Err(_) => Plan::nothing(),
     }
+}
+
+/// Puts the number of objects after `page` into the `Running` condition.
+fn report_progress(migration: &StorageVersionMigration, page: &ObjectMetadataListPage) -> Option<Action> {
+    let mut next = migration.clone();
+    let running = next.status.conditions.iter_mut().find(|condition| condition.type_ == RUNNING.0)?;
+    running.message = format!("{} objects remain", page.metadata.remaining_item_count?);
+    Some(Action::UpdateStatus(next.into_served()))
 }
 
 /// Removes old versions from a CRD's `storedVersions`, unless the CRD changed during the migration and may
@@ -125,6 +135,9 @@ fn transition_to(
     conditions.retain(|existing| existing.type_ != type_);
     for running in conditions.iter_mut().filter(|existing| existing.type_ == RUNNING.0) {
         (running.status, running.last_transition_time) = ("False".into(), Time(now));
+        if type_ == SUCCEEDED.0 {
+            running.message.clear();
+        }
     }
     let [type_, status, reason, message] = [type_, "True", reason, message].map(str::to_owned);
     conditions.push(Condition {

@@ -66,3 +66,13 @@ fn storage_migration_fails_only_on_non_retryable_error() {
         check(report(&view(true, page("")), &Err(error.into()), BEGIN), expected);
     }
 }
+
+#[test]
+fn running_migration_reports_the_remaining_objects() {
+    let MigratedResourceState::Objects(resource, mut page) = page("more") else { panic!() };
+    page.metadata.remaining_item_count = Some(400);
+    let plan = report(&view(true, MigratedResourceState::Objects(resource, page)), &Ok(()), BEGIN);
+    let [Action::UpdateStatus(object)] = &plan.actions[..] else { panic!("{plan:?}") };
+    let status = &object.get::<StorageVersionMigration>().unwrap().status;
+    assert_eq!(status.conditions[0].message, "400 objects remain");
+}
