@@ -33,6 +33,8 @@ pub mod yaml;
 // Shared by the crates of this workspace, which are released together. Not a public API.
 #[doc(hidden)]
 pub mod file;
+#[doc(hidden)]
+pub mod zpages;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

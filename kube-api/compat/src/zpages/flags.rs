@@ -1,0 +1,46 @@
+//! A component's flags, without their secrets.
+
+use std::collections::BTreeMap;
+
+/// The replacement of a secret, as upstream.
+const CLASSIFIED: &str = "CLASSIFIED";
+/// The last words of the names of flags whose value is a secret itself, and not the path of a file with one.
+const SECRET_WORDS: [&str; 6] = ["credentials", "header", "key-data", "password", "secret", "token"];
+
+/// Flag values by name. Secrets are removed on the way in, so they cannot be shown or logged.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Flags(pub(super) BTreeMap<String, String>);
+
+impl Flags {
+    /// Returns the gates that `--feature-gates` turns off.
+    pub(super) fn disabled_gates(&self) -> impl Iterator<Item = &str> {
+        let settings = self.0.get("feature-gates").into_iter().flat_map(|list| list.split(','));
+        let settings = settings.filter_map(|setting| setting.split_once('='));
+        settings.filter(|(_, value)| value.starts_with(['f', 'F', '0'])).map(|(gate, _)| gate)
+    }
+}
+
+impl FromIterator<(String, String)> for Flags {
+    fn from_iter<I: IntoIterator<Item = (String, String)>>(flags: I) -> Self {
+        let redacted = flags.into_iter().map(|(name, value)| {
+            let is_secret = !value.is_empty() && SECRET_WORDS.iter().any(|word| name.ends_with(word));
+            let value = if is_secret { CLASSIFIED.to_owned() } else { redact_urls(&value) };
+            (name, value)
+        });
+        Self(redacted.collect())
+    }
+}
+
+/// Hides the user information and the query of URLs. A password may contain any separator, so everything between the
+/// first scheme and the last `@` goes, even if that is more than one URL of a list.
+fn redact_urls(value: &str) -> String {
+    let Some((scheme, rest)) = value.split_once("://") else { return value.to_owned() };
+    let query_start = rest.find('?').unwrap_or(rest.len());
+    let query = if query_start < rest.len() { format!("?{CLASSIFIED}") } else { String::new() };
+    // An abstract socket, as in `unix:///@name`, has no user information.
+    match rest.rfind('@').filter(|_| !rest.starts_with('/')) {
+        Some(at) if at > query_start => format!("{scheme}://{CLASSIFIED}"),
+        Some(at) => format!("{scheme}://{CLASSIFIED}{}{query}", &rest[at..query_start]),
+        None => format!("{scheme}://{}{query}", &rest[..query_start]),
+    }
+}
