@@ -218,7 +218,7 @@ fn build_kind(level: Level, row: &BuiltinKindDef) -> Option<Kind> {
         generation: has('G'),
         name_rule: name_rule(flags),
         printer: Printer::at(level, group, kind),
-        strategy: rules::strategy(level, group, kind),
+        strategy: rules::strategy(level.into(), group, kind),
     })
 }
 

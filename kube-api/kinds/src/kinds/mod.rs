@@ -12,6 +12,7 @@
 mod approval;
 mod builtin_kinds;
 mod convert;
+mod gated;
 mod kind;
 mod lifecycle;
 #[doc(hidden)]

@@ -1,5 +1,6 @@
-//! Feature gates, which decide whether the server keeps alpha and beta fields.
+//! Feature gates, which decide whether the server keeps alpha and beta fields, and how it behaves.
 
+mod behavior;
 mod dropped;
 #[cfg(test)]
 mod tests;
@@ -10,12 +11,14 @@ use crate::Level;
 use crate::error::{Error, Result};
 
 #[doc(hidden)]
+pub use behavior::{BehaviorGate, BehaviorGates};
+#[doc(hidden)]
 pub use dropped::DisabledFieldDropper;
 
 const TABLE: &str = include_str!("../../schemas/gates.txt");
 
-/// The upstream feature gates that guard API fields. As upstream, a disabled gate's fields are dropped on
-/// write, unless the existing object already uses one of them.
+/// The upstream feature gates that guard API fields, or change the API server's behavior. As upstream, a disabled
+/// gate's fields are dropped on write, unless the existing object already uses one of them.
 ///
 /// An unset feature gate has the default of the Kubernetes version that the server emulates ([`Level`]). The
 /// defaults match upstream's, with these exceptions:
@@ -57,8 +60,7 @@ impl FeatureGates {
         parse_gates(self.level).iter().any(|gate| gate.name == name && self.is_gate_enabled(gate))
     }
 
-    /// Returns the gate names of all supported versions, in alphabetical order. Gates that guard no API field
-    /// are not included.
+    /// Returns the gate names of all supported versions, in alphabetical order.
     pub fn names(&self) -> impl Iterator<Item = &'static str> + '_ {
         parse_gates(self.level).into_iter().map(|gate| gate.name)
     }
@@ -138,6 +140,8 @@ fn parse_gates(level: Level) -> Vec<FeatureGateSpec> {
             }),
         }
     }
+    gates.extend(behavior::specs(level));
+    gates.sort_by_key(|gate| gate.name);
     gates
 }
 

@@ -23,6 +23,7 @@ use std::sync::Arc;
 
 use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
+use kube_api_schema::gates::BehaviorGates;
 use kube_api_schema::schema::SchemaRef;
 use serde_json::Value;
 
@@ -173,10 +174,11 @@ impl Strategy for BuiltinStrategy {
 }
 
 /// Builds the strategy of a built-in kind.
-pub(super) fn strategy(level: Level, group: &str, kind: &str) -> Arc<dyn Strategy> {
+pub(super) fn strategy(gates: BehaviorGates, group: &str, kind: &str) -> Arc<dyn Strategy> {
+    let level = gates.level;
     let (defaults, checks) = (
         DefaultingRules::from_table(level, &format!("{group}/{kind}")),
-        KindValidator::builtin(level, group, kind),
+        KindValidator::builtin(gates, group, kind),
     );
     let (lifecycle, versions) = (lifecycle::lifecycle(group, kind), convert::builtin_conversion(group, kind));
     let rules = BuiltinStrategy {

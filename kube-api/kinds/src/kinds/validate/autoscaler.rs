@@ -2,14 +2,14 @@
 
 use std::sync::LazyLock;
 
-use kube_api_schema::Level::V1_37;
 use kube_api_schema::field::FieldError;
+use kube_api_schema::gates::BehaviorGate::HPAScaleToZero;
 use kube_api_values::quantity::Quantity;
 use serde_json::Value;
 
 use super::check::FieldConstraint::{
-    AtLeast, AtMost, Before, Forbidden, Format, Include, NotNegative, OneOfIfSet, Required, RequiredFormat,
-    Satisfies, Since, Supported, When, With,
+    AtLeast, AtMost, Forbidden, Format, Gated, Include, NotNegative, OneOfIfSet, Required, RequiredFormat,
+    Satisfies, Supported, When, With,
 };
 use super::{
     CompiledFieldRules, ErrorList, FieldConstraint, FieldPath, FieldRule, SPEC, formats, has, items, names,
@@ -18,8 +18,14 @@ use super::{
 use crate::kinds::convert::autoscaler::to_v2;
 
 pub(super) const AUTOSCALER: &[FieldRule] = &[
-    ("spec!.minReplicas", Before(V1_37, &[("", AtLeast(1, "must be greater than or equal to 1"))])),
-    ("", Since(V1_37, &[("spec.minReplicas", NotNegative), ("", With(validate_scale_to_zero))])),
+    (
+        "spec!.minReplicas",
+        Gated(HPAScaleToZero, &[], &[("", AtLeast(1, "must be greater than or equal to 1"))]),
+    ),
+    (
+        "",
+        Gated(HPAScaleToZero, &[("spec.minReplicas", NotNegative), ("", With(validate_scale_to_zero))], &[]),
+    ),
     ("spec!", With(validate_max_replicas)),
     ("spec.scaleTargetRef", Include(OBJECT_REFERENCE)),
     ("spec.scaleTargetRef", With(validate_target_group)),

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
+use kube_api_schema::gates::BehaviorGate;
 use serde_json::Value;
 
 use super::checks::ValidatedField;
@@ -62,8 +63,8 @@ pub(super) enum FieldConstraint {
     When(fn(&Value) -> bool, &'static [FieldRule]),
     /// Applies these rules from this Kubernetes version on.
     Since(Level, &'static [FieldRule]),
-    /// Applies these rules before this Kubernetes version.
-    Before(Level, &'static [FieldRule]),
+    /// Applies the first rules if the feature gate is enabled, and otherwise the second.
+    Gated(BehaviorGate, &'static [FieldRule], &'static [FieldRule]),
     /// Applies a check, reporting its errors under the field name that upstream uses.
     ReportAs(&'static str, &'static FieldConstraint),
     /// On update, the value must not change.

@@ -10,6 +10,7 @@
 //! errors of one item, then those of the next. No field path is formatted unless there is an error.
 
 use kube_api_schema::Level;
+use kube_api_schema::gates::BehaviorGates;
 use serde_json::Value;
 
 use super::{ErrorList, FieldConstraint, FieldPath, FieldRule, JsonLookupExt, ROOT};
@@ -60,17 +61,17 @@ impl CompiledFieldRules {
     /// Compiles the rules that validate a single value, for a rule list that is the same in all Kubernetes
     /// versions.
     pub(super) fn new(rules: &[FieldRule]) -> Self {
-        Self::for_level(Level::LATEST, rules)
+        Self::for_level(Level::LATEST.into(), rules)
     }
 
     /// Compiles the rules that validate a single value, for a Kubernetes version.
-    pub(super) fn for_level(level: Level, rules: &[FieldRule]) -> Self {
-        Self(compile_rules(level, rules, |check| !check.is_update_check()))
+    pub(super) fn for_level(gates: BehaviorGates, rules: &[FieldRule]) -> Self {
+        Self(compile_rules(gates, rules, |check| !check.is_update_check()))
     }
 
     /// Compiles the rules that compare the new and the old value of an update.
-    pub(super) fn for_update(level: Level, rules: &[FieldRule]) -> Self {
-        Self(compile_rules(level, rules, FieldConstraint::is_update_check))
+    pub(super) fn for_update(gates: BehaviorGates, rules: &[FieldRule]) -> Self {
+        Self(compile_rules(gates, rules, FieldConstraint::is_update_check))
     }
 
     /// Validates `value`, which is at the field path `path`.
@@ -87,20 +88,22 @@ impl CompiledFieldRules {
 }
 
 fn compile_rules(
-    level: Level,
+    gates: BehaviorGates,
     rules: &[FieldRule],
     filter: fn(FieldConstraint) -> bool,
 ) -> Vec<FieldRuleNode> {
     let mut all = Vec::new();
     for (path, check) in rules {
         let inside =
-            |rules: &[FieldRule]| Some(compile_rules(level, rules, filter)).filter(|nodes| !nodes.is_empty());
+            |rules: &[FieldRule]| Some(compile_rules(gates, rules, filter)).filter(|nodes| !nodes.is_empty());
         let node = match *check {
-            FieldConstraint::Since(first, _) if level < first => None,
-            FieldConstraint::Before(end, _) if level >= end => None,
+            FieldConstraint::Since(first, _) if gates.level < first => None,
+            FieldConstraint::Gated(gate, rules, _) if gates.is_enabled(gate) => {
+                inside(rules).map(|nodes| FieldRuleNode::When(|_| true, nodes))
+            }
             FieldConstraint::Include(rules)
             | FieldConstraint::Since(_, rules)
-            | FieldConstraint::Before(_, rules) => {
+            | FieldConstraint::Gated(_, _, rules) => {
                 inside(rules).map(|nodes| FieldRuleNode::When(|_| true, nodes))
             }
             FieldConstraint::When(predicate, rules) => {

@@ -2,13 +2,12 @@
 
 use std::sync::LazyLock;
 
-use kube_api_schema::Level::V1_36;
 use kube_api_schema::field::FieldError;
+use kube_api_schema::gates::BehaviorGate::RelaxedServiceNameValidation;
 use serde_json::Value;
 
 use super::check::FieldConstraint::{
-    Before, Format, Immutable, Include, MaxBytes, Required, RequiredFormat, Since, StrictFormat, Supported,
-    With,
+    Format, Gated, Immutable, Include, MaxBytes, Required, RequiredFormat, StrictFormat, Supported, With,
 };
 use super::{
     CompiledFieldRules, ErrorList, FieldPath, FieldRule, JsonLookupExt, formats, is_new, items, names,
@@ -29,10 +28,14 @@ pub(super) const INGRESS: &[FieldRule] = &[
     ("", With(validate_class_annotation)),
 ];
 
-const SERVICE_NAME: &[FieldRule] = &[
-    ("", Before(V1_36, &[("service.name", Format(names::dns1035_label))])),
-    ("", Since(V1_36, &[("service.name", Format(names::dns1123_label))])),
-];
+const SERVICE_NAME: &[FieldRule] = &[(
+    "service.name",
+    Gated(
+        RelaxedServiceNameValidation,
+        &[("", Format(names::dns1123_label))],
+        &[("", Format(names::dns1035_label))],
+    ),
+)];
 
 pub(super) const INGRESS_CLASS: &[FieldRule] = &[
     ("spec!.controller", Required("")),

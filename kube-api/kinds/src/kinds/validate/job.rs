@@ -2,13 +2,15 @@
 
 use std::sync::LazyLock;
 
-use kube_api_schema::Level::V1_36;
 use kube_api_schema::field::FieldError;
+use kube_api_schema::gates::BehaviorGate::{
+    MutablePodResourcesForSuspendedJobs, MutableSchedulingDirectivesForSuspendedJobs,
+};
 use kube_api_schema::selector::LabelSelector;
 use serde_json::{Value, json};
 
 use super::check::FieldConstraint::{
-    Before, Immutable, MaxBytes, NotNegative, OneOfIfSet, Since, Update, When, With,
+    Gated, Immutable, MaxBytes, NotNegative, OneOfIfSet, Update, When, With,
 };
 use super::ingress::validate_domain_prefixed_path;
 use super::{
@@ -23,59 +25,74 @@ pub(super) const JOB: &[FieldRule] = &[
     ("", With(validate_pod_hostnames)),
     ("spec", Update(validate_completions_update)),
     ("spec.selector", Immutable),
-    ("", Before(V1_36, &[("", Update(validate_template_update))])),
-    ("", Since(V1_36, &[("", Update(validate_template_update_since_1_36))])),
+    (
+        "",
+        Gated(
+            MutablePodResourcesForSuspendedJobs,
+            TEMPLATE_WITH_MUTABLE_RESOURCES,
+            TEMPLATE_WITH_FIXED_RESOURCES,
+        ),
+    ),
     ("spec.completionMode|podFailurePolicy|backoffLimitPerIndex|managedBy|successPolicy", Immutable),
 ];
 
+const TEMPLATE_WITH_MUTABLE_RESOURCES: &[FieldRule] = &[(
+    "",
+    Gated(
+        MutableSchedulingDirectivesForSuspendedJobs,
+        &[("", Update(validate_template_update::<true, true>))],
+        &[("", Update(validate_template_update::<true, false>))],
+    ),
+)];
+const TEMPLATE_WITH_FIXED_RESOURCES: &[FieldRule] = &[(
+    "",
+    Gated(
+        MutableSchedulingDirectivesForSuspendedJobs,
+        &[("", Update(validate_template_update::<false, true>))],
+        &[("", Update(validate_template_update::<false, false>))],
+    ),
+)];
+
 /// Validates that a Job's pod template is unchanged. A suspended Job that has never started may change its
-/// scheduling directives.
-fn validate_template_update(new: &Value, old: &Value) -> Vec<FieldError> {
-    validate_template_unchanged_except(
-        new,
-        old,
-        is_true(&old["spec"], "suspend") && !has(&old["status"], "startTime"),
-        strip_scheduling_directives,
-    )
-}
-
-/// Validates that a Job's pod template is unchanged. A suspended Job without active pods may change its
-/// scheduling directives and container resources.
-fn validate_template_update_since_1_36(new: &Value, old: &Value) -> Vec<FieldError> {
-    let status = &old["status"];
-    let has_suspended_condition =
-        items(status, "conditions").iter().any(|it| it["type"] == "Suspended" && it["status"] == "True");
-    let is_idle =
-        number(status, "active").unwrap_or(0) == 0 && (has_suspended_condition || !has(status, "startTime"));
-    validate_template_unchanged_except(new, old, is_true(&old["spec"], "suspend") && is_idle, |template| {
-        strip_scheduling_directives(template);
-        for list in ["/spec/containers", "/spec/initContainers"] {
-            for container in template.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
-                if let Some(Value::Object(resources)) = container.get_mut("resources") {
-                    resources.retain(|key, _| key == "claims");
-                }
-            }
-        }
-    })
-}
-
-/// Validates that the pod template is unchanged, except for the fields that `strip` removes if `is_mutable` is set.
-fn validate_template_unchanged_except(
+/// scheduling directives. A suspended Job without active pods may change its container resources if `RESOURCES` is
+/// set, and its scheduling directives if `DIRECTIVES` is set.
+fn validate_template_update<const RESOURCES: bool, const DIRECTIVES: bool>(
     new: &Value,
     old: &Value,
-    is_mutable: bool,
-    strip: fn(&mut Value),
 ) -> Vec<FieldError> {
+    let (status, is_suspended) = (&old["status"], is_true(&old["spec"], "suspend"));
+    let is_unstarted = is_suspended && !has(status, "startTime");
+    let has_suspended_condition =
+        items(status, "conditions").iter().any(|it| it["type"] == "Suspended" && it["status"] == "True");
+    let is_idle = is_suspended
+        && number(status, "active").unwrap_or(0) == 0
+        && (has_suspended_condition || is_unstarted);
     let (new_value, old_value) = (&new["spec"]["template"], &old["spec"]["template"]);
+    let has_mutable_directives = if DIRECTIVES { is_idle } else { is_unstarted };
     let rest = |template: &Value| {
         let mut template = template.clone();
-        strip(&mut template);
+        if has_mutable_directives {
+            strip_scheduling_directives(&mut template);
+        }
+        if RESOURCES && is_idle {
+            strip_container_resources(&mut template);
+        }
         template
     };
-    if new_value == old_value || (is_mutable && rest(new_value) == rest(old_value)) {
+    if new_value == old_value || rest(new_value) == rest(old_value) {
         return Vec::new();
     }
     vec![FieldError::invalid("spec.template", new_value.clone(), "field is immutable")]
+}
+
+fn strip_container_resources(template: &mut Value) {
+    for list in ["/spec/containers", "/spec/initContainers"] {
+        for container in template.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
+            if let Some(Value::Object(resources)) = container.get_mut("resources") {
+                resources.retain(|key, _| key == "claims");
+            }
+        }
+    }
 }
 
 /// Validates a change of `completions`, which only an indexed Job allows, and only to the

@@ -1,10 +1,11 @@
 //! Maps each built-in kind to its validation rules.
 
-use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
+use kube_api_schema::gates::BehaviorGate::StrictIPCIDRValidation;
+use kube_api_schema::gates::BehaviorGates;
 use serde_json::Value;
 
-use super::check::FieldConstraint::{Object, Since, StrictFormat, Update, With};
+use super::check::FieldConstraint::{Gated, Object, StrictFormat, Update, With};
 use super::{
     CompiledFieldRules, FieldRule, allocation, autoscaler, certificate, classes, cluster_network, device,
     endpoints, event, flow_control, ingress, job, job_status, load_balancer, network_policy, node, object,
@@ -103,21 +104,22 @@ impl KindValidator {
         status_changes: CompiledFieldRules::NONE,
     };
 
-    pub(in crate::kinds) fn builtin(level: Level, group: &str, kind: &str) -> Self {
+    pub(in crate::kinds) fn builtin(gates: BehaviorGates, group: &str, kind: &str) -> Self {
         let group = group.split('.').next().unwrap_or(group);
         let row = KINDS.iter().find(|row| (row.0, row.1) == (group, kind));
         let (lines, status) = row.map(|row| (row.2, row.3)).unwrap_or_default();
         let is_lax = UNQUALIFIED_FINALIZER_GROUPS.contains(&group) || (group, kind) == ("", "Event");
         let (ips, status_ips) = strict_ip::rules_for_kind(kind);
         let mut lines =
-            [if is_lax { &[] } else { FINALIZERS }, lines, &[("", Since(Level::V1_36, ips))]].concat();
+            [if is_lax { &[] } else { FINALIZERS }, lines, &[("", Gated(StrictIPCIDRValidation, ips, &[]))]]
+                .concat();
         lines.extend(versioned_pod_spec::rule_for(group, kind));
-        let status = [status, &[("", Since(Level::V1_36, status_ips))]].concat();
+        let status = [status, &[("", Gated(StrictIPCIDRValidation, status_ips, &[]))]].concat();
         Self {
-            object: CompiledFieldRules::for_level(level, &lines),
-            changes: CompiledFieldRules::for_update(level, &lines),
-            status: CompiledFieldRules::for_level(level, &status),
-            status_changes: CompiledFieldRules::for_update(level, &status),
+            object: CompiledFieldRules::for_level(gates, &lines),
+            changes: CompiledFieldRules::for_update(gates, &lines),
+            status: CompiledFieldRules::for_level(gates, &status),
+            status_changes: CompiledFieldRules::for_update(gates, &status),
         }
     }
 

@@ -1,10 +1,11 @@
 //! The pod spec rules that depend on the Kubernetes version, for pods and all pod templates.
 
 use kube_api_schema::Level::{V1_36, V1_37};
+use kube_api_schema::gates::BehaviorGate::{RestartAllContainersOnContainerExits, StrictIPCIDRValidation};
 use serde_json::Value;
 
 use super::check::FieldConstraint::{
-    Before, Forbidden, Include, OneOfIfSet, Required, Satisfies, Since, When,
+    Forbidden, Gated, Include, OneOfIfSet, Required, Satisfies, Since, When,
 };
 use super::{FieldRule, has, items, strict_ip};
 
@@ -21,9 +22,8 @@ pub(super) fn rule_for(group: &str, kind: &str) -> Option<FieldRule> {
 }
 
 const POD: &[FieldRule] = &[
-    ("", Before(V1_36, RESTART_RULES_BEFORE_1_36)),
-    ("", Since(V1_36, RESTART_RULES_SINCE_1_36)),
-    ("", Since(V1_36, strict_ip::POD_SPEC)),
+    ("", Gated(RestartAllContainersOnContainerExits, RESTART_RULES_SINCE_1_36, RESTART_RULES_BEFORE_1_36)),
+    ("", Gated(StrictIPCIDRValidation, strict_ip::POD_SPEC, &[])),
     ("initContainers[]", Since(V1_36, &[("", When(|it| !is_sidecar(it), FORBID_RESTART_ON_RESIZE))])),
 ];
 const TEMPLATE: &[FieldRule] =
