@@ -77,9 +77,16 @@ pub struct DeleteOptions {
     /// Clients cannot set this.
     #[doc(hidden)]
     pub skip_admission: bool,
+    /// Whether `ignoreStoreReadErrorWithClusterBreakingPotential` is set.
+    #[doc(hidden)]
+    pub ignores_read_errors: bool,
 }
 
 impl DeleteOptions {
+    /// The name of the option that deletes an unreadable object.
+    #[doc(hidden)]
+    pub const IGNORE_READ_ERRORS: &str = "ignoreStoreReadErrorWithClusterBreakingPotential";
+
     #[doc(hidden)]
     pub fn parse(query: &QueryParams<'_>, body: Option<&Value>) -> Result<Self> {
         let text =
@@ -106,6 +113,9 @@ impl DeleteOptions {
             version: text("/preconditions/resourceVersion"),
             dry_run: parse_dry_run(query.all("dryRun").chain(body_dry_run), &mut errors),
             skip_admission: false,
+            ignores_read_errors: body
+                .and_then(|b| b.get(Self::IGNORE_READ_ERRORS)?.as_bool())
+                .unwrap_or_else(|| query.flag(Self::IGNORE_READ_ERRORS)),
         };
         errors.extend(options.validate_propagation());
         ensure_valid_options("DeleteOptions", errors)?;

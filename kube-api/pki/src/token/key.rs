@@ -26,6 +26,13 @@ impl PublicKey {
         Ok(Self { id: URL_SAFE_NO_PAD.encode(Sha256::digest(der)), material })
     }
 
+    /// Replaces the key ID with the one that the key's owner has chosen.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_id(self, id: String) -> Self {
+        Self { id, ..self }
+    }
+
     pub(super) fn from_private_key(key: &SigningKey) -> Result<Self, TokenError> {
         Self::from_der(&key.public_key_der().ok_or(TokenError::Key)?)
     }

@@ -56,7 +56,8 @@ impl<'t> UnverifiedToken<'t> {
     }
 
     /// Returns the `kid` header, which may be empty.
-    pub(crate) fn key_id(&self) -> &str {
+    #[doc(hidden)]
+    pub fn key_id(&self) -> &str {
         &self.header.kid
     }
 
