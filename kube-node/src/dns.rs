@@ -13,6 +13,37 @@ use crate::{
     seam::DnsConfig,
 };
 
+/// The limits of a `resolv.conf` that resolvers have, as upstream enforces them.
+const MAX_SERVERS: usize = 3;
+const MAX_SEARCHES: usize = 32;
+const MAX_SEARCH_LINE_BYTES: usize = 2048;
+const MAX_DOMAIN_BYTES: usize = 253;
+
+/// Drops the name servers and search domains that exceed the limits. Returns a warning for each shortened list.
+pub(crate) fn apply_limits(dns: &mut DnsConfig) -> Vec<String> {
+    let (servers, searches) = (dns.servers.len(), dns.searches.len());
+    dns.servers.truncate(MAX_SERVERS);
+    dns.searches.truncate(MAX_SEARCHES);
+    dns.searches.retain(|domain| domain.len() <= MAX_DOMAIN_BYTES);
+    while dns.searches.join(" ").len() > MAX_SEARCH_LINE_BYTES {
+        dns.searches.pop();
+    }
+    let mut warnings = Vec::new();
+    if dns.servers.len() < servers {
+        warnings.push(format!(
+            "Nameserver limits were exceeded, some nameservers have been omitted, the applied nameserver line is: {}",
+            dns.servers.join(" ")
+        ));
+    }
+    if dns.searches.len() < searches {
+        warnings.push(format!(
+            "Search Line limits were exceeded, some search paths have been omitted, the applied search line is: {}",
+            dns.searches.join(" ")
+        ));
+    }
+    warnings
+}
+
 /// Returns a pod's DNS configuration according to its `dnsPolicy` and `dnsConfig`. `host` is the node's own
 /// configuration.
 pub(crate) fn pod_dns(pod: &Pod, config: &Config, host: &DnsConfig) -> DnsConfig {
@@ -86,4 +117,34 @@ fn format_host_aliases(aliases: &[HostAlias]) -> String {
     }
     let line = |a: &HostAlias| format!("{}\t{}\n", a.ip, a.hostnames.clone().unwrap_or_default().join("\t"));
     format!("\n# Entries added by HostAliases.\n{}", aliases.iter().map(line).collect::<String>())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn hostname_override_gets_no_subdomain_in_hosts_file() {
+        let spec = json!({"containers": [], "hostnameOverride": "chosen.example", "subdomain": "part"});
+        let pod = serde_json::from_value(json!({"metadata": {"name": "p"}, "spec": spec})).unwrap();
+        let hosts = hosts_file(&pod, &[[10, 0, 0, 1].into()], "cluster.local");
+        assert!(hosts.ends_with("10.0.0.1\tchosen.example\n"), "{hosts}");
+    }
+
+    #[test]
+    fn dns_limits_shorten_servers_and_searches() {
+        let list = |count: usize, len: usize| vec!["a".repeat(len); count];
+        for (servers, searches, expected) in [
+            (3, list(32, 10), (3, 32, 0)),
+            (4, list(33, 10), (3, 32, 2)),
+            (1, list(9, 250), (1, 8, 1)),
+            (1, list(1, 254), (1, 0, 1)),
+        ] {
+            let mut dns = DnsConfig { servers: list(servers, 1), searches, options: Vec::new() };
+            let warnings = apply_limits(&mut dns).len();
+            assert_eq!((dns.servers.len(), dns.searches.len(), warnings), expected);
+        }
+    }
 }

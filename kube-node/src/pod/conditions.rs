@@ -5,7 +5,6 @@ use k8s_openapi::api::core::v1::{ContainerStatus, PodCondition};
 use super::{
     phase::{PodPhase, is_terminal_phase},
     plan::PodSyncInput,
-    resize::is_resize_in_progress,
     restart_all,
     spec::{ContainerKind, PodContainer},
     status::api_time,
@@ -70,7 +69,7 @@ fn transient_conditions(
         ending.map(|e| active("DisruptionTarget", Some("TerminationByKubelet"), Some(e.message.clone())));
     let refusal = state.pending_resize.as_ref().filter(|_| !is_terminal_phase(phase));
     let pending = refusal.map(|r| active(RESIZE_CONDITIONS[0], Some(r.reason), Some(r.message.clone())));
-    let in_progress = (!is_terminal_phase(phase) && is_resize_in_progress(input)).then(|| {
+    let in_progress = (!is_terminal_phase(phase) && state.resize_generation.is_some()).then(|| {
         let error = state.resize_error.clone();
         active(RESIZE_CONDITIONS[1], error.as_ref().map(|_| "Error"), error)
     });
@@ -95,6 +94,7 @@ fn to_pod_condition(
     let status = if computed.status { "True" } else { "False" };
     let before = old.iter().find(|c| c.type_ == computed.kind);
     let same = before.filter(|c| c.status == status);
+    let allocated_at = input.memory.resize_generation.filter(|_| computed.kind == RESIZE_CONDITIONS[1]);
     PodCondition {
         type_: computed.kind.to_owned(),
         status: status.to_owned(),
@@ -104,7 +104,7 @@ fn to_pod_condition(
             .and_then(|c| c.last_transition_time.clone())
             .or_else(|| Some(api_time(input.now))),
         last_probe_time: None,
-        observed_generation: input.pod.metadata.generation,
+        observed_generation: allocated_at.or(input.pod.metadata.generation),
     }
 }
 

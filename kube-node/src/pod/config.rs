@@ -46,10 +46,8 @@ pub(crate) fn log_dir(logs: &Path, pod: &PodRef) -> PathBuf {
 /// appended if `setHostnameAsFQDN` is set. `hostnameOverride` takes precedence.
 pub(crate) fn hostname(pod: &Pod, cluster_domain: &str) -> String {
     let spec = spec_of(pod);
-    let mut name = spec.hostname.clone().or(pod.metadata.name.clone()).unwrap_or_default();
-    if let Some(overridden) = spec.hostname_override.clone() {
-        return overridden;
-    }
+    let own = spec.hostname_override.clone().or(spec.hostname.clone());
+    let mut name = own.or(pod.metadata.name.clone()).unwrap_or_default();
     name.truncate(MAX_HOSTNAME_LEN);
     let name = name.trim_end_matches(['-', '.']).to_owned();
     match domain(pod, cluster_domain) {
@@ -58,9 +56,11 @@ pub(crate) fn hostname(pod: &Pod, cluster_domain: &str) -> String {
     }
 }
 
-/// Returns `<subdomain>.<namespace>.svc.<cluster domain>` for a pod that has a subdomain.
+/// Returns `<subdomain>.<namespace>.svc.<cluster domain>` for a pod that has a subdomain and no
+/// `hostnameOverride`.
 pub(crate) fn domain(pod: &Pod, cluster_domain: &str) -> Option<String> {
-    let subdomain = pod.spec.as_ref().and_then(|s| s.subdomain.clone()).filter(|s| !s.is_empty())?;
+    let spec = pod.spec.as_ref().filter(|spec| spec.hostname_override.is_none())?;
+    let subdomain = spec.subdomain.as_deref().filter(|s| !s.is_empty())?;
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     Some(format!("{subdomain}.{namespace}.svc.{cluster_domain}"))
 }

@@ -6,7 +6,12 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{ResourceRequirements, ResourceStatus};
 use vecmap::VecMap;
 
-use super::{backoff::Backoff, names, resize::PendingResize};
+use super::{
+    backoff::Backoff,
+    names,
+    resize::{CpuMemoryResources, PendingResize},
+    status::NewerStatusFields,
+};
 use crate::seam::{ContainerId, ContainerState, ContainerStatus, ContainerUser, SandboxState, SandboxStatus};
 
 /// A pod's sandboxes and containers in the runtime, newest first.
@@ -198,6 +203,8 @@ pub(crate) struct PodTermination {
 pub(crate) struct PodWorkerState {
     /// When the pod worker started.
     pub(crate) started_at: Option<Timestamp>,
+    /// Whether the runtime has listed the pod's containers, so that a missing one is known to be gone.
+    pub(crate) has_observed: bool,
     pub(crate) in_flight: BTreeSet<PodOperationKey>,
     pub(crate) volumes: VolumeMountState,
     /// The crash loop backoff of each container.
@@ -221,6 +228,12 @@ pub(crate) struct PodWorkerState {
     pub(crate) pre_stop_deadlines: BTreeMap<ContainerId, Timestamp>,
     /// Containers that were stopped in order to be replaced by a new instance, regardless of the restart policy.
     pub(crate) replaced: BTreeSet<ContainerId>,
+    /// Containers that were stopped for a failed probe, which counts as a failure whatever their exit code.
+    pub(crate) failed_probe: BTreeSet<ContainerId>,
+    /// The pod-level resources that each container was last started with, by name.
+    pub(crate) started_with: VecMap<String, CpuMemoryResources>,
+    /// The generation of the pod at which the resize in progress was allocated.
+    pub(crate) resize_generation: Option<i64>,
     /// The resources currently applied to each running container.
     pub(crate) applied_resources: VecMap<ContainerId, ResourceRequirements>,
     /// The user that each container runs as, if the runtime reports it.
@@ -239,9 +252,8 @@ pub(crate) struct PodWorkerState {
     pub(crate) pod_level_resources: Option<Box<ResourceRequirements>>,
     /// The health of each container's devices.
     pub(crate) device_health: Vec<(String, Vec<ResourceStatus>)>,
-    /// Whether the API server is too old to store the pod status fields added in Kubernetes 1.36, which would
-    /// otherwise be resent forever.
-    pub(crate) api_drops_new_fields: bool,
+    /// The status fields that the API server drops, which would otherwise be resent forever.
+    pub(crate) dropped_fields: NewerStatusFields,
     /// The IPs of the last ready sandbox, kept while the pod terminates.
     pub(crate) pod_ips: Vec<std::net::IpAddr>,
 }
@@ -265,6 +277,7 @@ impl PodWorkerState {
         self.stopping.retain(|id, _| exists(id));
         self.pre_stop_deadlines.retain(|id, _| exists(id));
         self.replaced.retain(&exists);
+        self.failed_probe.retain(&exists);
         self.applied_resources.retain(|id, _| exists(id));
         self.users.retain(|id, _| exists(id));
     }

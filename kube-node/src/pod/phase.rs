@@ -7,6 +7,7 @@ use super::{
     observed::{PodOperationKey, is_alive},
     plan::{PodSyncInput, should_restart},
     spec::{ContainerKind, PodContainer, RestartPolicy, pod_restart_policy},
+    status::reported,
 };
 use crate::seam::ContainerState;
 
@@ -134,8 +135,12 @@ fn init_phase(input: &PodSyncInput<'_>) -> Option<PodPhase> {
     if apps.clone().any(|c| input.current_instance(c.name()).is_some()) {
         return None;
     }
+    if apps.clone().all(|c| lost_exit_code(input, c).is_some_and(|code| !c.restarts_after(code))) {
+        return None;
+    }
     // A pod that is restarting all its containers does not go back to `Pending`.
-    let has_run = apps.any(|c| input.observed.latest(c.name()).is_some());
+    let has_run =
+        apps.any(|c| input.observed.latest(c.name()).is_some() || lost_exit_code(input, c).is_some());
     for container in input.containers.iter().filter(|c| c.kind == ContainerKind::Init) {
         match input.current_instance(container.name()) {
             Some(c) if c.state == ContainerState::Exited && c.exit_code == 0 => {}
@@ -159,16 +164,35 @@ fn count_app_containers(input: &PodSyncInput<'_>) -> ContainerStateCounts {
             }
             // A container that ran before and is being recreated counts as stopped.
             _ if input.observed.previous(container.name()).is_some() => counts.stopped += 1,
-            _ => counts.waiting += 1,
+            _ => match lost_exit_code(input, container) {
+                Some(code) => {
+                    counts.stopped += 1;
+                    counts.succeeded += usize::from(code == 0);
+                }
+                None => counts.waiting += 1,
+            },
         }
     }
     counts
+}
+
+/// Returns the exit code of a container that ran according to the pod's status, and that the runtime has lost,
+/// as in a reboot. Static pods are exempt, because they start afresh.
+fn lost_exit_code(input: &PodSyncInput<'_>, container: &PodContainer) -> Option<i32> {
+    let is_lost = input.observed.instances(container.name()).all(|c| input.is_pending(c));
+    if !is_lost || !input.memory.has_observed || is_static(input.pod) {
+        return None;
+    }
+    Some(reported::last_termination(reported::by_name(input.pod, container.name())?)?.exit_code)
 }
 
 fn will_restart(input: &PodSyncInput<'_>, container: &PodContainer) -> bool {
     match input.observed.latest(container.name()) {
         Some(c) if c.state == ContainerState::Exited => should_restart(input, container, c),
         Some(_) => true,
-        None => pod_restart_policy(input.pod) != RestartPolicy::Never,
+        None => match lost_exit_code(input, container) {
+            Some(code) => container.restarts_after(code),
+            None => pod_restart_policy(input.pod) != RestartPolicy::Never,
+        },
     }
 }

@@ -107,6 +107,11 @@ impl PodSyncInput<'_> {
         c.state == ContainerState::Running && self.memory.is_starting(&c.name)
     }
 
+    /// Returns whether a container instance has not finished starting.
+    pub(super) fn is_pending(&self, c: &ContainerStatus) -> bool {
+        c.state == ContainerState::Created || self.is_starting(c)
+    }
+
     /// Returns whether this kubelet or an earlier one has evicted the pod.
     pub(crate) fn is_evicted(&self) -> bool {
         let reported = self.pod.status.as_ref().filter(|status| has_terminal_phase(status));
@@ -205,8 +210,7 @@ fn plan_running(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
     let held = input.observed.containers().iter().filter_map(|exited| status_held_until(input, exited));
     held.for_each(|until| plan.wake_at(until));
     restart_unhealthy(input, plan);
-    plan_resize(input, plan);
-    if start_init(input, plan, &sandbox) {
+    if plan_resize(input, plan) && start_init(input, plan, &sandbox) {
         start_apps(input, plan, &sandbox);
     }
     start_ephemeral(input, plan, &sandbox);
@@ -251,9 +255,8 @@ fn create_sandbox(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
     let mut alive = state.has_container_operation() || state.is_sandbox_busy();
     for status in observed.containers().iter().filter(|c| is_alive(c)) {
         alive = true;
-        let message = "Pod sandbox changed, it will be killed and re-created.".to_owned();
-        let deadline = input.now + SignedDuration::from_secs(30);
-        stop_container(input, plan, status, ContainerStopRequest { deadline, message, replaced: false });
+        let deadline = input.now + grace_duration(termination_grace_seconds(input.pod));
+        stop_container(input, plan, status, ContainerStopRequest::for_termination(status, deadline));
     }
     let removing = plan.actions.iter().any(|action| matches!(action, PodAction::RemoveSandbox(_)));
     if alive || removing {
@@ -278,10 +281,16 @@ fn restart_unhealthy(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
         let health = input.memory.health.get(&status.id);
         let name = container.name();
         let (message, grace, replaced) = match health.and_then(|h| h.restart.as_ref()) {
-            _ if has_spec_changed(input, container, status) => {
-                (format!("Container {name} definition changed, will be restarted"), grace, true)
+            _ if has_spec_changed(input, container, status) => (
+                format!("{} definition changed{}", container.title(), restart_suffix(container)),
+                grace,
+                true,
+            ),
+            Some((cause, own)) => {
+                let suffix =
+                    if container.policy == RestartPolicy::Never { "" } else { restart_suffix(container) };
+                (format!("{} {cause}{suffix}", container.title()), own.unwrap_or(grace), false)
             }
-            Some((message, own)) => (message.clone(), own.unwrap_or(grace), false),
             None if resize::requires_restart(input, container, status) => {
                 (format!("Container {name} resize requires restart"), grace, true)
             }
@@ -292,12 +301,22 @@ fn restart_unhealthy(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
     }
 }
 
-/// Resizes running containers in place to their allocated resources.
-fn plan_resize(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) {
+/// Returns the end of the `Killing` message for a container that is restarted. Upstream has none for sidecars.
+fn restart_suffix(container: &PodContainer) -> &'static str {
+    if container.kind == ContainerKind::App { ", will be restarted" } else { "" }
+}
+
+/// Resizes running containers in place, once those that restart for the resize have exited. Returns whether
+/// containers may start: they wait for the pod's cgroup, which must cover their limits, unless resizing fails.
+fn plan_resize(input: &PodSyncInput<'_>, plan: &mut PodSyncPlan) -> bool {
     let changes = resize::in_place_resizes(input);
-    if !changes.is_empty() || resize::pod_level_differs(input) {
+    if changes.is_empty() && !resize::pod_level_differs(input) {
+        return true;
+    }
+    if !resize::awaits_restart(input) {
         push_unless_busy(input, plan, PodOperationKey::Resize, PodAction::Resize(changes));
     }
+    input.memory.resize_error.is_some()
 }
 
 /// How long the status keeps showing a stopped container as running while its replacement starts. The
@@ -387,7 +406,9 @@ fn start_container(
         let moved = exited.sandbox != *sandbox && pod_restart_policy(input.pod) != RestartPolicy::Never;
         let needs_restart =
             should_restart(input, container, exited) || (moved && container.kind != ContainerKind::App);
-        if !needs_restart {
+        let awaits_restart_all =
+            container.restarts_all_after(exited.exit_code) && !input.is_superseded(exited);
+        if !needs_restart || (awaits_restart_all && container.kind == ContainerKind::App) {
             return;
         }
         if let Some(until) = crash_backoff_until(input, exited) {
@@ -416,11 +437,23 @@ pub(super) fn should_restart(
 ) -> bool {
     input.memory.replaced.contains(&exited.id)
         || container.restarts_after(exited.exit_code)
+        || (container.policy != RestartPolicy::Never && input.memory.failed_probe.contains(&exited.id))
         || (container.kind != ContainerKind::Ephemeral && input.is_superseded(exited))
 }
 
+/// Returns whether an exited container is due to restart, and waits only for its backoff.
+pub(crate) fn is_in_crash_loop(
+    input: &PodSyncInput<'_>,
+    container: &PodContainer,
+    exited: &ContainerStatus,
+) -> bool {
+    !input.memory.is_starting(container.name())
+        && should_restart(input, container, exited)
+        && crash_backoff_until(input, exited).is_some()
+}
+
 /// Returns the end of an exited container's crash loop backoff, if it is in backoff.
-pub(crate) fn crash_backoff_until(input: &PodSyncInput<'_>, exited: &ContainerStatus) -> Option<Timestamp> {
+fn crash_backoff_until(input: &PodSyncInput<'_>, exited: &ContainerStatus) -> Option<Timestamp> {
     if input.memory.replaced.contains(&exited.id) {
         return None;
     }

@@ -44,3 +44,15 @@ pub(crate) fn from_bytes(bytes: i64) -> Quantity {
 pub(crate) fn from_millis(millis: i64) -> Quantity {
     Quantity(Amount::from_millis(millis).to_string())
 }
+
+/// Formats an amount as the API server stores it. A binary amount that gets no suffix is read back as decimal,
+/// and may then get one.
+pub(crate) fn canonical(amount: Amount) -> Quantity {
+    Quantity(amount.to_string().parse().unwrap_or(amount).to_string())
+}
+
+/// Subtracts `part` from `total`. Returns `None` if either is invalid.
+pub(crate) fn subtract(total: &Quantity, part: &Quantity) -> Option<Quantity> {
+    let total: Amount = total.0.parse().ok()?;
+    Some(canonical(total.with_nanos(total.nanos().saturating_sub(parse_nanos(&part.0)?))))
+}

@@ -16,6 +16,8 @@ use super::{
 };
 use crate::seam::{ContainerId, ContainerState, ContainerStatus, Resources};
 
+type ResourceList = BTreeMap<String, Quantity>;
+
 /// A pod's pod-level resources, boxed because few pods have them.
 pub(crate) type PodLevelResources = Option<Box<ResourceRequirements>>;
 
@@ -92,8 +94,30 @@ pub(crate) fn pod_level_resources(pod: &Pod) -> PodLevelResources {
 /// Returns the pod-level resources that a pod starts with in this kubelet: those in its status if it has
 /// already run on this node, otherwise those in its spec.
 pub(crate) fn initial_pod_level_resources(pod: &Pod) -> PodLevelResources {
-    let reported = pod.status.as_ref().and_then(|status| status.resources.as_ref());
-    spec_pod_resources(pod).map(|own| Box::new(reported.unwrap_or(own).clone()))
+    let own = spec_pod_resources(pod)?;
+    let Some(reported) = pod.status.as_ref().and_then(|status| status.resources.as_ref()) else {
+        return pod_level_resources(pod);
+    };
+    Some(Box::new(ResourceRequirements {
+        requests: pod_level_part(pod, own.requests.as_ref(), reported.requests.as_ref()),
+        limits: pod_level_part(pod, own.limits.as_ref(), reported.limits.as_ref()),
+        claims: own.claims.clone(),
+    }))
+}
+
+/// Recovers the pod-level resources named in `own` from the `totals` in a pod's status, which also count the
+/// containers' other resources and the overhead.
+fn pod_level_part(
+    pod: &Pod,
+    own: Option<&ResourceList>,
+    totals: Option<&ResourceList>,
+) -> Option<ResourceList> {
+    let (own, overhead) = (own?, pod.spec.as_ref()?.overhead.as_ref());
+    let part = |(name, total): (&String, &Quantity)| match overhead.and_then(|overhead| overhead.get(name)) {
+        Some(overhead) => Some((name.clone(), quantity::subtract(total, overhead)?)),
+        None => Some((name.clone(), total.clone())),
+    };
+    Some(totals?.iter().filter(|(name, _)| own.contains_key(*name)).filter_map(part).collect())
 }
 
 fn find_container_status(pod: &Pod, predicate: impl Fn(&Told) -> bool) -> Option<&Told> {
@@ -121,9 +145,10 @@ pub(crate) fn initial_allocation(pod: &Pod) -> PodResourceAllocation {
     let mut pod_level = initial_pod_level_resources(pod);
     let status = pod.status.as_ref().filter(|status| status.resources.is_some());
     if let Some((pod_level, requests)) =
-        pod_level.as_mut().zip(status.and_then(|s| s.allocated_resources.clone()))
+        pod_level.as_mut().zip(status.and_then(|s| s.allocated_resources.as_ref()))
     {
-        pod_level.requests = Some(requests);
+        let own = spec_pod_resources(pod).and_then(|own| own.requests.as_ref());
+        pod_level.requests = pod_level_part(pod, own, Some(requests));
     }
     PodResourceAllocation { containers: resizable(pod).map(|c| (c.name.clone(), of(c))).collect(), pod_level }
 }
@@ -137,6 +162,15 @@ pub(crate) fn differs_from_allocation(pod: &Pod, allocation: &PodResourceAllocat
     resizable(pod).any(is_changed)
         || CpuMemoryResources::from_requirements(spec_pod_resources(pod))
             != CpuMemoryResources::from_requirements(allocation.pod_level.as_deref())
+}
+
+/// Returns whether two versions of a pod differ in CPU or memory.
+pub(crate) fn is_resized(old: &Pod, new: &Pod) -> bool {
+    let amounts = |pod: &Pod| -> Vec<CpuMemoryResources> {
+        let all = resizable(pod).map(|c| c.resources.as_ref()).chain([spec_pod_resources(pod)]);
+        all.map(CpuMemoryResources::from_requirements).collect()
+    };
+    amounts(old) != amounts(new)
 }
 
 /// Returns whether a pod's status shows that no resize is pending or in progress.
@@ -214,7 +248,9 @@ fn running_containers<'a>(
 fn outdated_containers<'a>(
     input: &'a PodSyncInput<'_>,
 ) -> impl Iterator<Item = (&'a PodContainer, ContainerResize)> {
-    running_containers(input).filter(|(_, change)| change.from != change.to)
+    running_containers(input).filter(move |(container, change)| {
+        change.from != change.to || needs_restart(input, container, change)
+    })
 }
 
 /// Returns whether the pod cgroup's actual pod-level resources differ from the allocated ones.
@@ -223,15 +259,25 @@ pub(super) fn pod_level_differs(input: &PodSyncInput<'_>) -> bool {
         != CpuMemoryResources::from_requirements(spec_pod_resources(input.pod))
 }
 
-/// Returns whether the container's `resizePolicy` requires a restart for this resize.
-fn needs_restart(container: &PodContainer, change: &ContainerResize) -> bool {
+/// Returns whether the container's `resizePolicy` requires a restart for this resize, which includes a change
+/// of the pod-level limits that it inherits.
+fn needs_restart(input: &PodSyncInput<'_>, container: &PodContainer, change: &ContainerResize) -> bool {
+    let [actual, allocated] = [input.memory.pod_level_resources.as_deref(), spec_pod_resources(input.pod)]
+        .map(CpuMemoryResources::from_requirements);
+    let inherited = input.memory.started_with.get(&change.name).copied().unwrap_or(actual);
+    let (from, to) = (change.from.with_pod_limits(inherited), change.to.with_pod_limits(allocated));
     let policies = container.spec.resize_policy.iter().flatten();
     let mut restarting = policies.filter(|policy| policy.restart_policy == "RestartContainer");
     restarting.any(|policy| match policy.resource_name.as_str() {
-        "cpu" => change.from.cpu != change.to.cpu,
-        "memory" => change.from.memory != change.to.memory,
+        "cpu" => from.cpu != to.cpu,
+        "memory" => from.memory != to.memory,
         _ => false,
     })
+}
+
+/// Returns whether any container is still running that must restart for a resize.
+pub(super) fn awaits_restart(input: &PodSyncInput<'_>) -> bool {
+    running_containers(input).any(|(container, change)| needs_restart(input, container, &change))
 }
 
 /// Returns whether a running container must be restarted to get its allocated resources.
@@ -241,7 +287,9 @@ pub(super) fn requires_restart(
     status: &ContainerStatus,
 ) -> bool {
     outdated_containers(input).any(|(candidate, change)| {
-        candidate.name() == container.name() && change.id == status.id && needs_restart(container, &change)
+        candidate.name() == container.name()
+            && change.id == status.id
+            && needs_restart(input, container, &change)
     })
 }
 
@@ -251,7 +299,8 @@ pub(super) fn in_place_resizes(input: &PodSyncInput<'_>) -> Vec<ContainerResize>
     let [old_pod_level, new_pod_level] =
         [input.memory.pod_level_resources.as_deref(), spec_pod_resources(input.pod)]
             .map(CpuMemoryResources::from_requirements);
-    let in_place = running_containers(input).filter(|(container, change)| !needs_restart(container, change));
+    let in_place =
+        running_containers(input).filter(|(container, change)| !needs_restart(input, container, change));
     let limited = |change: ContainerResize| ContainerResize {
         from: change.from.with_pod_limits(old_pod_level),
         to: change.to.with_pod_limits(new_pod_level),
@@ -271,19 +320,6 @@ pub(super) fn in_place_resizes(input: &PodSyncInput<'_>) -> Vec<ContainerResize>
 /// Returns whether a resize is in progress: the pod or a container does not have its allocated resources yet.
 pub(crate) fn is_resize_in_progress(input: &PodSyncInput<'_>) -> bool {
     outdated_containers(input).next().is_some() || pod_level_differs(input)
-}
-
-/// Returns the pod-level status fields: the pod's actual resources and its allocated requests.
-pub(super) fn pod_level_status(
-    input: &PodSyncInput<'_>,
-) -> Option<(ResourceRequirements, Option<BTreeMap<String, Quantity>>)> {
-    let allocated = spec_pod_resources(input.pod).filter(|_| {
-        !input.memory.api_drops_new_fields
-            && CpuMemoryResources::from_requirements(spec_pod_resources(input.pod))
-                != CpuMemoryResources::default()
-    })?;
-    let actual = input.memory.pod_level_resources.as_deref().filter(|_| pod_level_differs(input));
-    Some((actual.unwrap_or(allocated).clone(), allocated.requests.clone()))
 }
 
 /// Returns the resources to report in a container's status, which are its actual ones while it runs.
@@ -320,9 +356,25 @@ pub(crate) fn adopted_resources(
         .or_else(from_spec)
         .unwrap_or_default();
     match found {
-        Some(found) => merge_runtime_resources(reported, found),
+        Some(found) => {
+            let own = without_inherited(pod, &reported, found.clone());
+            merge_runtime_resources(reported, &own)
+        }
         None => reported,
     }
+}
+
+/// Clears the cgroup settings that a container with the resources `own` takes from the pod-level limits.
+fn without_inherited(pod: &Pod, own: &ResourceRequirements, mut found: Resources) -> Resources {
+    let [own, pod_level] = [Some(own), spec_pod_resources(pod)].map(CpuMemoryResources::from_requirements);
+    if own.memory[1] == 0 && pod_level.memory[1] > 0 {
+        found.memory_limit = None;
+    }
+    if own.cpu[1] == 0 && pod_level.cpu[1] > 0 {
+        found.cpu_quota = None;
+        found.cpu_shares = found.cpu_shares.filter(|_| own.cpu[0] > 0);
+    }
+    found
 }
 
 /// The smallest CPU limit that a cgroup accepts, in millicores.

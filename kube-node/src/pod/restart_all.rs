@@ -10,6 +10,7 @@ use std::time::Duration;
 use super::{
     observed::is_alive,
     plan::{PodAction, PodSyncInput, PodSyncPlan},
+    spec::{ContainerKind, PodContainer},
 };
 use crate::seam::{ContainerState, ContainerStatus};
 
@@ -18,7 +19,7 @@ use crate::seam::{ContainerState, ContainerStatus};
 pub(crate) const RESTARTING_CONDITION: &str = "AllContainersRestarting";
 /// The waiting reason and message of a container during a `RestartAllContainers` restart.
 pub(super) const RESTARTING_REASON: (&str, &str) =
-    ("RestartingAllContainers", "The container is restarted with all containers of the pod");
+    ("RestartingAllContainers", "The container is removed because RestartAllContainers in place");
 
 impl<'a> PodSyncInput<'a> {
     /// Returns whether any container has a `RestartAllContainers` rule.
@@ -40,7 +41,21 @@ impl<'a> PodSyncInput<'a> {
         let container = self.containers.iter().find(|c| c.name() == status.name);
         status.state == ContainerState::Exited
             && !self.memory.is_stopping
-            && container.is_some_and(|c| c.restarts_all_after(status.exit_code))
+            && container.is_some_and(|c| {
+                c.restarts_all_after(status.exit_code)
+                    && (c.kind != ContainerKind::App || self.has_tried_all_apps())
+            })
+    }
+
+    /// Returns whether each app container has had its first start. Upstream starts them all before it looks
+    /// at their exits, so even an immediate exit restarts every one.
+    fn has_tried_all_apps(&self) -> bool {
+        let was_tried = |c: &PodContainer| {
+            self.observed.latest(c.name()).is_some()
+                || self.memory.start_failures.contains_key(c.name())
+                || self.memory.pull_backoffs.contains_key(c.name())
+        };
+        self.containers.iter().filter(|c| c.kind == ContainerKind::App).all(was_tried)
     }
 
     /// Returns whether a container instance predates the latest `RestartAllContainers` restart, and so has to

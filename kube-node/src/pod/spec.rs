@@ -45,6 +45,12 @@ impl PodContainer {
         &self.spec.name
     }
 
+    /// Names the container at the start of an event's message.
+    pub(super) fn title(&self) -> String {
+        let kind = if self.kind == ContainerKind::App { "Container" } else { "Init container" };
+        format!("{kind} {}", self.name())
+    }
+
     /// Returns whether the container is restarted after exiting with `exit_code`.
     pub(crate) fn restarts_after(&self, exit_code: i32) -> bool {
         if let Some(action) = self.action_after(exit_code) {

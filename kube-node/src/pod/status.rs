@@ -1,6 +1,8 @@
 //! Computes a pod's status.
 
 mod details;
+pub(super) mod reported;
+mod totals;
 
 use std::net::IpAddr;
 
@@ -16,7 +18,7 @@ use k8s_openapi::{
 use super::{
     backoff, conditions,
     phase::{PodPhase, has_terminal_phase, is_terminal_phase, phase_to_report, stopped_phase, target_phase},
-    plan::{DesiredPodState, PodSyncInput, crash_backoff_until, should_restart, status_held_until},
+    plan::{DesiredPodState, PodSyncInput, is_in_crash_loop, should_restart, status_held_until},
     resize,
     resources::qos_class,
     restart_all,
@@ -48,26 +50,32 @@ pub(crate) fn compute(
     let target =
         if stopped && desired != DesiredPodState::Run { stopped_phase(input) } else { target_phase(input) };
     let phase = phase_to_report(input, target);
+    let is_deleted = input.pod.metadata.deletion_timestamp.is_some();
+    let is_final = is_terminal_phase(phase) || (stopped && is_deleted);
     let statuses_of = |kinds: &[ContainerKind]| -> Vec<ApiContainerStatus> {
         let chosen = input.containers.iter().filter(|c| kinds.contains(&c.kind));
-        chosen.map(|c| container_status(input, c, stopped, node)).collect()
+        chosen.map(|c| container_status(input, c, is_final, node)).collect()
+    };
+    let by_name = |kind| {
+        let mut statuses = statuses_of(&[kind]);
+        statuses.sort_by(|a, b| a.name.cmp(&b.name));
+        statuses
     };
     // A pod rejected at admission gets no container statuses, so that clients show the rejection reason.
     let untouched = phase == PodPhase::Failed && input.observed.containers().is_empty();
-    let is_deleted = input.pod.metadata.deletion_timestamp.is_some();
     let was_rejected = !is_deleted || input.memory.termination.is_some() || has_terminal_phase(&old);
     let rejected = untouched && old.container_statuses.is_none() && was_rejected;
     let unless_rejected = |list: Vec<ApiContainerStatus>| (!rejected && !list.is_empty()).then_some(list);
     let init = statuses_of(&[ContainerKind::Init, ContainerKind::Sidecar]);
-    let apps = statuses_of(&[ContainerKind::App]);
+    let apps = by_name(ContainerKind::App);
     let ips = pod_ips(input, node);
     let ended = input.memory.termination.as_ref().filter(|_| is_terminal_phase(phase));
     let conditions =
         conditions::compute(input, phase, &init, &apps, old.conditions.as_deref().unwrap_or_default());
-    let (resources, allocated_resources) = resize::pod_level_status(input).unzip();
+    let (resources, allocated_resources) = totals::compute(input);
     PodStatus {
         resources,
-        allocated_resources: allocated_resources.flatten(),
+        allocated_resources,
         extended_resource_claim_status: old.extended_resource_claim_status,
         phase: Some(phase.as_str().to_owned()),
         reason: ended.map(|ending| ending.reason.to_owned()).or(old.reason),
@@ -75,7 +83,7 @@ pub(crate) fn compute(
         conditions: Some(conditions),
         init_container_statuses: unless_rejected(init),
         container_statuses: unless_rejected(apps),
-        ephemeral_container_statuses: unless_rejected(statuses_of(&[ContainerKind::Ephemeral])),
+        ephemeral_container_statuses: unless_rejected(by_name(ContainerKind::Ephemeral)),
         host_ip: node.node_ips.first().map(IpAddr::to_string),
         host_ips: Some(node.node_ips.iter().map(|ip| HostIP { ip: ip.to_string() }).collect()),
         pod_ip: ips.first().map(IpAddr::to_string).or(old.pod_ip),
@@ -93,33 +101,48 @@ pub(crate) fn compute(
 
 fn pod_ips(input: &PodSyncInput<'_>, node: &PodStatusContext) -> Vec<IpAddr> {
     match input.observed.sandbox() {
-        Some(_) if host_network(input.pod) => node.node_ips.clone(),
+        _ if host_network(input.pod) => node.node_ips.clone(),
         Some(sandbox) if !sandbox.ips.is_empty() => sandbox.ips.clone(),
         _ => input.memory.pod_ips.clone(),
     }
 }
 
+/// Returns the instance of a container that its status describes, and the exited one before it. A restart
+/// shows only once the new instance has started, so that the restart count never rises while it is waiting.
+fn reported_instances<'a>(
+    input: &PodSyncInput<'a>,
+    name: &'a str,
+) -> (Option<&'a ContainerStatus>, Option<&'a ContainerStatus>) {
+    let mut instances = input.observed.instances(name);
+    let latest = instances.next();
+    let mut exited = instances.filter(|c| c.state == ContainerState::Exited);
+    let previous = exited.next();
+    match previous.is_some() && latest.is_some_and(|c| input.is_pending(c)) {
+        true => (previous, exited.next()),
+        false => (latest, previous),
+    }
+}
+
+/// Computes a container's status. `is_final` means that no container of the pod will start any more.
 fn container_status(
     input: &PodSyncInput<'_>,
     container: &PodContainer,
-    stopped: bool,
+    is_final: bool,
     node: &PodStatusContext,
 ) -> ApiContainerStatus {
     let name = container.name();
-    let latest = input.observed.latest(name);
     if let Some(previous) = held_status(input, name).or_else(|| last_known_status(input, name)) {
         return previous;
     }
+    let (latest, mut last) = reported_instances(input, name);
     let (mut state, is_waiting) = container_state(input, container, latest, node);
-    let mut last = input.observed.previous(name);
     if is_waiting {
         last = latest.filter(|c| c.state == ContainerState::Exited).or(last);
     }
-    let last = last
-        .map(|c| terminated(node, c))
-        .or_else(|| reported_last_state(input, &container_id(node, latest?)));
-    let is_gone = stopped && input.pod.metadata.deletion_timestamp.is_some();
-    if is_gone && state.waiting.is_some() && could_have_started(input, container) {
+    let id = latest.map(|c| container_id(node, c));
+    let last =
+        last.map(|c| terminated(node, c)).or_else(|| reported::last_state(input.pod, name, id.as_deref()));
+    if is_final && state.waiting.is_some() && could_have_started(input, container) {
         state = unknown_terminated_state();
     }
     let restarts =
@@ -157,13 +180,6 @@ fn container_status(
     }
 }
 
-/// Returns the already reported `lastState` of the container with this ID, whose previous instance may have
-/// been garbage collected since.
-fn reported_last_state(input: &PodSyncInput<'_>, id: &str) -> Option<ContainerStateTerminated> {
-    let last = reported_container_status(input.pod, id)?.last_state.as_ref()?.terminated.as_ref()?;
-    (last.container_id.as_deref() != Some(id)).then(|| last.clone())
-}
-
 /// Finds the container status with this ID, given with or without its runtime's scheme, in the pod's status.
 pub(crate) fn reported_container_status<'a>(pod: &'a Pod, id: &str) -> Option<&'a ApiContainerStatus> {
     let status = pod.status.as_ref()?;
@@ -173,13 +189,33 @@ pub(crate) fn reported_container_status<'a>(pod: &'a Pod, id: &str) -> Option<&'
 
 fn device_health(input: &PodSyncInput<'_>, container: &str) -> Option<Vec<ResourceStatus>> {
     let found = input.memory.device_health.iter().find(|(name, _)| name == container);
-    found.filter(|_| !input.memory.api_drops_new_fields).map(|(_, devices)| devices.clone())
+    found.filter(|_| !input.memory.dropped_fields.device_health).map(|(_, devices)| devices.clone())
 }
 
-/// Returns whether a status has fields that API servers before Kubernetes 1.36 drop.
-pub(crate) fn has_newer_fields(status: &PodStatus) -> bool {
-    let mut containers = status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
-    status.resources.is_some() || containers.any(|c| c.allocated_resources_status.is_some())
+/// A set of the status fields that API servers before Kubernetes 1.36 drop.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct NewerStatusFields {
+    /// The pod's `resources` and `allocatedResources`.
+    pod_resources: bool,
+    /// The containers' `allocatedResourcesStatus`.
+    device_health: bool,
+}
+
+impl NewerStatusFields {
+    pub(crate) fn of(status: &PodStatus) -> Self {
+        let mut containers =
+            status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
+        Self {
+            pod_resources: status.resources.is_some() || status.allocated_resources.is_some(),
+            device_health: containers.any(|c| c.allocated_resources_status.is_some()),
+        }
+    }
+
+    /// Adds the fields that were `sent` and are not `stored`.
+    pub(crate) fn add_missing(&mut self, sent: Self, stored: Self) {
+        self.pod_resources |= sent.pod_resources && !stored.pod_resources;
+        self.device_health |= sent.device_health && !stored.device_health;
+    }
 }
 
 /// Returns whether a container could have been started. A container still blocked by an init container stays
@@ -207,8 +243,7 @@ fn held_status(input: &PodSyncInput<'_>, name: &str) -> Option<ApiContainerStatu
     }
     let ended = input.observed.instances(name).find(|c| status_held_until(input, c).is_some())?;
     let latest = input.observed.latest(name)?;
-    let has_successor =
-        latest.id != ended.id && latest.state != ContainerState::Created && !input.is_starting(latest);
+    let has_successor = latest.id != ended.id && !input.is_pending(latest);
     let status = input.pod.status.as_ref().filter(|_| !has_successor)?;
     let mut reported_status =
         status.container_statuses.iter().chain(&status.init_container_statuses).flatten();
@@ -220,25 +255,13 @@ fn held_status(input: &PodSyncInput<'_>, name: &str) -> Option<ApiContainerStatu
     reported_status.find(of_ended).cloned()
 }
 
-/// Returns a terminal pod's last reported container status if the runtime has lost the container, through a
-/// reboot or garbage collection.
+/// Returns the last reported status of a terminated container that the runtime has lost, through a reboot or
+/// garbage collection. A failure to start it again takes precedence.
 fn last_known_status(input: &PodSyncInput<'_>, name: &str) -> Option<ApiContainerStatus> {
-    let status = input
-        .pod
-        .status
-        .as_ref()
-        .filter(|old| has_terminal_phase(old) && input.observed.latest(name).is_none())?;
-    let all =
-        [&status.init_container_statuses, &status.container_statuses, &status.ephemeral_container_statuses];
-    let has_ended = |reported_status: &&ApiContainerStatus| {
-        reported_status.state.as_ref().is_some_and(|state| state.terminated.is_some())
-    };
-    all.into_iter()
-        .flatten()
-        .flatten()
-        .find(|reported_status| reported_status.name == name)
-        .filter(has_ended)
-        .cloned()
+    let is_lost = input.observed.instances(name).all(|c| input.is_pending(c));
+    let status = reported::by_name(input.pod, name).filter(|_| is_lost)?;
+    let has_ended = status.state.as_ref().is_some_and(|state| state.terminated.is_some());
+    (has_ended && !input.memory.start_failures.contains_key(name)).then(|| status.clone())
 }
 
 /// Returns a container's `imageID`: the runtime's image reference, or the spec's image if there is none.
@@ -267,33 +290,35 @@ fn container_state(
             let started_at = c.started_at.map(api_time);
             (ApiState { running: Some(ContainerStateRunning { started_at }), ..ApiState::default() }, false)
         }
-        Some(c) if c.state == ContainerState::Exited => match restart_wait_reason(input, container, c) {
-            Some((reason, message)) => (waiting(reason, Some(message)), true),
+        Some(c) if c.state == ContainerState::Exited => match waiting_to_restart(input, container, c) {
+            Some(state) => (state, true),
             None => (ApiState { terminated: Some(terminated(node, c)), ..ApiState::default() }, false),
         },
         _ => (waiting_to_start(input, container), true),
     }
 }
 
-/// Returns the waiting reason and message of an exited container that is due to restart but has not yet.
-fn restart_wait_reason(
+/// Returns the waiting state of an exited container that is due to restart, or `None` if nothing has delayed it.
+fn waiting_to_restart(
     input: &PodSyncInput<'_>,
     container: &PodContainer,
     ended: &ContainerStatus,
-) -> Option<(&'static str, String)> {
+) -> Option<ApiState> {
     let stopping = input.pod.metadata.deletion_timestamp.is_some() || input.memory.termination.is_some();
     let is_abandoned = input.memory.is_stopping && input.is_superseded(ended);
     if stopping || is_abandoned || !should_restart(input, container, ended) {
         return None;
     }
-    if crash_backoff_until(input, ended).is_some() {
+    if is_in_crash_loop(input, container, ended) {
         let delay = input.memory.crash_backoffs.get(&ended.name).map(|b| b.delay).unwrap_or_default();
-        return Some(("CrashLoopBackOff", crash_backoff_message(input, &ended.name, delay)));
+        return Some(waiting("CrashLoopBackOff", Some(crash_backoff_message(input, &ended.name, delay))));
     }
     let problem = input.memory.start_failures.get(&ended.name).map(|problem| problem.reason_at(input.now));
-    let (reason, message) =
-        problem.or(input.is_superseded(ended).then_some(restart_all::RESTARTING_REASON))?;
-    Some((reason, message.to_owned()))
+    match problem.or(input.is_superseded(ended).then_some(restart_all::RESTARTING_REASON)) {
+        Some((reason, message)) => Some(waiting(reason, Some(message.to_owned()))),
+        // The reason for the delay stays until the restart has an outcome.
+        None => reported::waiting_state(reported_container_status(input.pod, &ended.id.0)?),
+    }
 }
 
 pub(crate) fn crash_backoff_message(
@@ -309,6 +334,12 @@ fn waiting_to_start(input: &PodSyncInput<'_>, container: &PodContainer) -> ApiSt
     if let Some(problem) = input.memory.start_failures.get(container.name()) {
         let (reason, message) = problem.reason_at(input.now);
         return waiting(reason, Some(message.to_owned()));
+    }
+    // The reason of a failed attempt stays while the next one pulls the image.
+    let before = reported::by_name(input.pod, container.name())
+        .filter(|status| status.container_id.is_none() && input.observed.latest(container.name()).is_none());
+    if let Some(state) = before.and_then(reported::waiting_state) {
+        return state;
     }
     let has_init =
         input.containers.iter().any(|c| matches!(c.kind, ContainerKind::Init | ContainerKind::Sidecar));
@@ -332,7 +363,7 @@ fn terminated(node: &PodStatusContext, c: &ContainerStatus) -> ContainerStateTer
     }
 }
 
-/// Returns the `ContainerStatusUnknown` state for a container of a deleted pod that never ran.
+/// Returns the `ContainerStatusUnknown` state for a container of a terminated pod that never ran.
 fn unknown_terminated_state() -> ApiState {
     let terminated = ContainerStateTerminated {
         exit_code: 137,

@@ -25,7 +25,7 @@ pub(super) struct ContainerStopRequest {
 }
 
 impl ContainerStopRequest {
-    fn for_termination(status: &ContainerStatus, deadline: Timestamp) -> Self {
+    pub(super) fn for_termination(status: &ContainerStatus, deadline: Timestamp) -> Self {
         Self { deadline, message: format!("Stopping container {}", status.name), replaced: false }
     }
 }

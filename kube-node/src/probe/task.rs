@@ -50,6 +50,8 @@ pub(crate) struct ProbeTasks {
 #[derive(Clone)]
 pub(crate) struct Prober {
     pub(crate) target: ProbeTarget,
+    /// How long the container has been running, which counts towards a probe's initial delay.
+    pub(crate) container_age: Duration,
     /// The container's object reference, for events.
     pub(crate) object_ref: ObjectReference,
     pub(crate) events: KubeletEventRecorder,
@@ -107,8 +109,8 @@ impl Prober {
 
     async fn run(self, probe: Probe, kind: ProbeType, jitter: f64) {
         let period = seconds(probe.period_seconds, 10).max(Duration::from_secs(1));
-        tokio::time::sleep(seconds(probe.initial_delay_seconds, 0) + period.mul_f64(jitter.clamp(0.0, 1.0)))
-            .await;
+        let initial_delay = seconds(probe.initial_delay_seconds, 0).saturating_sub(self.container_age);
+        tokio::time::sleep(initial_delay + period.mul_f64(jitter.clamp(0.0, 1.0))).await;
         let mut ticks = tokio::time::interval(period);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut counter = ProbeThresholdCounter::new(

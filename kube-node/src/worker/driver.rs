@@ -8,7 +8,11 @@ mod stage;
 mod status_updates;
 mod updates;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
@@ -33,6 +37,7 @@ use crate::{
         observed::{ObservedPod, PodOperationKey, PodTermination, PodWorkerState, VolumeMountState},
         phase::{is_terminal_phase, target_phase},
         plan::{DesiredPodState, PodAction, PodSyncInput, desired_state, plan, termination_grace_seconds},
+        resize::CpuMemoryResources,
         spec::{PodContainer, containers, pod_ref},
         status,
     },
@@ -69,12 +74,13 @@ pub(crate) struct PodWorker {
     status_in_flight: bool,
     /// The pod's resourceVersion when the last status update was sent.
     report_base_version: Option<String>,
-    /// Whether the last status update had [fields that API servers before Kubernetes 1.36
-    /// drop](status::has_newer_fields).
-    reported_newer_fields: bool,
+    /// The newer fields that the last status update had.
+    reported_newer_fields: status::NewerStatusFields,
     report_after: Option<Timestamp>,
     ops: JoinSet<(Option<PodOperationKey>, PodOperationResult)>,
     starts: BTreeMap<String, tokio::task::AbortHandle>,
+    /// The containers whose image has changed during their start, so that its failure no longer matters.
+    outdated_starts: BTreeSet<String>,
     probes: ProbeManager,
     changes: Vec<(Arc<ObjectWatch>, watch::Receiver<u64>)>,
     termination_messages: BTreeMap<ContainerId, String>,
@@ -90,8 +96,6 @@ pub(crate) struct PodWorker {
     stage: Option<PodTerminationStage>,
     /// Whether the node affinity and device admission checks are still to be done.
     admission_pending: bool,
-    /// Whether an in-place resize was still in progress at the last sync.
-    resizing: bool,
     /// The sum of all wall clock jumps when the retry times were computed, used to detect a later jump.
     clock_step: SignedDuration,
 }
@@ -122,10 +126,11 @@ impl PodWorker {
             volumes_outdated: false,
             status_in_flight: false,
             report_base_version: None,
-            reported_newer_fields: false,
+            reported_newer_fields: status::NewerStatusFields::default(),
             report_after: None,
             ops: JoinSet::new(),
             starts: BTreeMap::new(),
+            outdated_starts: BTreeSet::new(),
             probes: ProbeManager::default(),
             changes: Vec::new(),
             termination_messages: BTreeMap::new(),
@@ -136,11 +141,9 @@ impl PodWorker {
             unreported_since: matches!(admission, PodAdmissionState::Fits).then_some(now),
             stage: None,
             admission_pending: false,
-            resizing: false,
             clock_step: context.clock.step(),
             context,
         };
-        worker.restore_restart_counts();
         worker.memory.pod_level_resources = crate::pod::resize::initial_pod_level_resources(&worker.pod);
         match admission {
             PodAdmissionState::Admitted => {}
@@ -173,11 +176,11 @@ impl PodWorker {
         }
     }
 
-    /// Restores restart counts from the pod status, because the runtime may no longer have the old containers.
+    /// Restores the restart counts of containers that the runtime no longer has from the pod status.
     fn restore_restart_counts(&mut self) {
-        let lists =
-            self.api_pod.status.iter().flat_map(|s| [&s.init_container_statuses, &s.container_statuses]);
-        for status in lists.flatten().flatten().filter(|s| s.container_id.is_some()) {
+        let lists = self.pod.status.iter().flat_map(|s| [&s.init_container_statuses, &s.container_statuses]);
+        let lost = lists.flatten().flatten().filter(|s| self.observed.latest(&s.name).is_none());
+        for status in lost.filter(|s| s.container_id.is_some() || s.restart_count > 0) {
             let count = u32::try_from(status.restart_count).unwrap_or_default();
             self.memory.reported_restarts.insert(status.name.clone(), count);
         }
@@ -197,7 +200,9 @@ impl PodWorker {
         let now = self.context.clock.now();
         let (Some(existing), Some(since)) = (&mut self.memory.termination, self.terminating_since) else {
             let PodTermination { reason, message, .. } = &ending;
-            self.context.events.pod(&self.pod, None, Level::Warning, reason, message.clone());
+            if let Some(level) = termination_event_level(reason) {
+                self.context.events.pod(&self.pod, None, level, reason, message.clone());
+            }
             self.memory.termination = Some(ending);
             self.terminating_since = Some(now);
             return;
@@ -273,6 +278,7 @@ impl PodWorker {
         let desired = desired_state(&self.input(now), self.deleted_at, self.terminating_since);
         self.memory.is_stopping |=
             desired != DesiredPodState::Run || is_terminal_phase(target_phase(&self.input(now)));
+        self.track_resize(now);
         let input = self.input(now);
         let planned = plan(&input, desired);
         let stopped = desired != DesiredPodState::Run && self.is_stopped();
@@ -298,7 +304,6 @@ impl PodWorker {
         }
         self.publish_stage(desired, is_reported, now);
         self.emit_backoff_events(now);
-        self.track_resize(now);
         let clock = self.context.clock;
         let retry = self.memory.mount_retry;
         let wakes = [
@@ -374,6 +379,22 @@ impl PodWorker {
         self.memory.sandbox_backoff = Some(next);
     }
 
+    /// Records that a container is being started, and advances its crash loop backoff if that is a restart.
+    fn record_start(&mut self, name: &str, now: Timestamp) {
+        let has_ended =
+            |c: &ContainerStatus| c.state == ContainerState::Exited && !self.memory.replaced.contains(&c.id);
+        if self.observed.latest(name).is_some_and(has_ended) {
+            let next = Backoff::next(self.memory.crash_backoffs.get(name), now);
+            self.memory.crash_backoffs.insert(name.to_owned(), next);
+        }
+        self.memory.start_failures.remove(name);
+        self.outdated_starts.remove(name);
+        if let Some(resources) = self.pod.spec.as_ref().and_then(|spec| spec.resources.as_ref()) {
+            let resources = CpuMemoryResources::from_requirements(Some(resources));
+            self.memory.started_with.insert(name.to_owned(), resources);
+        }
+    }
+
     fn start_action(&mut self, subject: &PodSnapshot, action: PodAction, now: Timestamp) {
         let Some(busy) = operation_key(&action) else {
             self.done = true;
@@ -384,16 +405,7 @@ impl PodWorker {
         // another mount.
         self.volumes_outdated &= action != PodAction::Mount;
         match &action {
-            PodAction::Start { name, .. } => {
-                let next = Backoff::next(self.memory.crash_backoffs.get(name), now);
-                let has_ended = |c: &ContainerStatus| {
-                    c.state == ContainerState::Exited && !self.memory.replaced.contains(&c.id)
-                };
-                if self.observed.latest(name).is_some_and(has_ended) {
-                    self.memory.crash_backoffs.insert(name.clone(), next);
-                }
-                self.memory.start_failures.remove(name);
-            }
+            PodAction::Start { name, .. } => self.record_start(name, now),
             PodAction::PreStop { id, grace, .. } => {
                 let grace = SignedDuration::try_from(*grace).unwrap_or_default();
                 self.memory.pre_stop_deadlines.insert(id.clone(), now + grace);
@@ -403,6 +415,8 @@ impl PodWorker {
                 self.memory.stopping.insert(id.clone(), now + grace);
                 if *replaced {
                     self.memory.replaced.insert(id.clone());
+                } else if self.memory.health.get(id).is_some_and(|health| health.restart.is_some()) {
+                    self.memory.failed_probe.insert(id.clone());
                 }
             }
             PodAction::RunSandbox { attempt } if *attempt > 0 => self.advance_sandbox_backoff(now),
@@ -425,5 +439,14 @@ impl PodWorker {
         if let Some(name) = name {
             self.starts.insert(name, handle);
         }
+    }
+}
+
+/// Returns the type of the event for a pod that the kubelet terminates. A node shutdown has only the node's event.
+fn termination_event_level(reason: &str) -> Option<Level> {
+    match reason {
+        "Terminated" => None,
+        "DeadlineExceeded" => Some(Level::Normal),
+        _ => Some(Level::Warning),
     }
 }

@@ -71,7 +71,10 @@ impl PodSnapshot {
     pub(super) async fn sandbox_config(&self, attempt: u32) -> Result<SandboxConfig> {
         let context = &self.context;
         let runtime_handler = self.runtime_handler(attempt).await?;
-        let dns = crate::dns::pod_dns(&self.pod, &context.config, &context.host_dns(&self.pod));
+        let mut dns = crate::dns::pod_dns(&self.pod, &context.config, &context.host_dns(&self.pod));
+        for warning in crate::dns::apply_limits(&mut dns).into_iter().filter(|_| self.sandbox.is_none()) {
+            self.warn("DNSConfigForming", warning);
+        }
         let mut config =
             sandbox_config(&self.pod, attempt, context.log_dir(), dns, &context.config.cluster_domain);
         if !runtime_handler.is_empty() {

@@ -1,6 +1,6 @@
 //! Manages the probes of running containers and applies their results.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, time::Duration};
 
 use k8s_openapi::api::core::v1::{Pod, Probe};
 use tokio::sync::mpsc;
@@ -54,8 +54,7 @@ impl ProbeManager {
                 .health
                 .entry(status.id.clone())
                 .or_insert_with(|| initial_health(container, status, &subject.pod));
-            let stopping = memory.stopping.contains_key(&status.id);
-            self.sync_container(subject, container, status, health, stopping);
+            self.sync_container(subject, container, status, health, memory.is_stopping);
         }
     }
 
@@ -73,7 +72,7 @@ impl ProbeManager {
             return;
         }
         let started = health.started;
-        if stopping && subject.pod.metadata.deletion_timestamp.is_some() {
+        if stopping {
             // A terminating pod's containers are not restarted, but their readiness can still change.
             if let Some((_, tasks)) = self.running.get_mut(&status.id) {
                 tasks.stop_all_but_readiness();
@@ -83,7 +82,9 @@ impl ProbeManager {
         if self.running.get(&status.id).is_some_and(|(was_started, _)| *was_started == started) {
             return;
         }
+        let age = status.started_at.map_or(0, |at| subject.context.clock.now().duration_since(at).as_secs());
         let prober = Prober {
+            container_age: Duration::from_secs(age.try_into().unwrap_or_default()),
             metrics: subject.context.metrics.clone(),
             target: hooks::probe_target(subject, &status.id, container),
             object_ref: reference(&subject.pod, Some(container.name())),
@@ -91,8 +92,8 @@ impl ProbeManager {
             results: self.results.get_or_insert_with(|| mpsc::channel(RESULT_CHANNEL_CAPACITY)).0.clone(),
         };
         // A container that has run for a while was adopted after a kubelet restart, so add jitter to its probes.
-        let age = status.started_at.map_or(0, |at| subject.context.clock.now().duration_since(at).as_secs());
-        let jitter = if age > 10 { subject.context.jitter() } else { 0.0 };
+        let jitter =
+            if age > 10 && !self.running.contains_key(&status.id) { subject.context.jitter() } else { 0.0 };
         let tasks = match started {
             false => ProbeTasks::startup(prober, jitter),
             true => ProbeTasks::liveness_and_readiness(prober, jitter),
@@ -153,17 +154,14 @@ pub(super) fn apply_probe_result(
         (ProbeType::Readiness, success) => (health.ready, health.probed) = (success, true),
         (ProbeType::Liveness, true) => {}
         (ProbeType::Startup, false) => {
-            health.restart =
-                Some(restart_request(container, "startup", container.spec.startup_probe.as_ref()))
+            health.restart = Some(restart_request("startup", container.spec.startup_probe.as_ref()))
         }
         (ProbeType::Liveness, false) => {
-            health.restart =
-                Some(restart_request(container, "liveness", container.spec.liveness_probe.as_ref()));
+            health.restart = Some(restart_request("liveness", container.spec.liveness_probe.as_ref()));
         }
     }
 }
 
-fn restart_request(container: &PodContainer, kind: &str, probe: Option<&Probe>) -> (String, Option<i64>) {
-    let message = format!("Container {} failed {kind} probe, will be restarted", container.name());
-    (message, probe.and_then(|p| p.termination_grace_period_seconds))
+fn restart_request(kind: &str, probe: Option<&Probe>) -> (String, Option<i64>) {
+    (format!("failed {kind} probe"), probe.and_then(|p| p.termination_grace_period_seconds))
 }

@@ -5,6 +5,7 @@ mod credential;
 mod docker_config;
 mod keyring;
 mod plugins;
+mod reference;
 
 use std::{pin::pin, time::Duration};
 
@@ -34,7 +35,17 @@ pub(super) async fn ensure_image(
         snapshot.context.events.pod(&snapshot.pod, Some(container.name()), level, reason, message)
     };
     let policy = container.spec.image_pull_policy.as_deref().unwrap_or_else(|| default_policy(&image));
-    let present = images.status(&image).await.map_err(|e| {
+    let present = images.status(&image).await;
+    if !matches!(present, Ok(Some(_)))
+        && let Err(cause) = reference::validate(&image)
+    {
+        let message = format!(
+            "Failed to apply default image tag {image:?}: couldn't parse image name {image:?}: {cause}"
+        );
+        emit(Level::Warning, "InspectFailed", message.clone());
+        return Err(ContainerStartError::new("InvalidImageName", message));
+    }
+    let present = present.map_err(|e| {
         let message = format!("Failed to inspect image {image:?}: {e}");
         emit(Level::Warning, "InspectFailed", message.clone());
         ContainerStartError::image("ImageInspectError", message, &image)
@@ -51,7 +62,9 @@ pub(super) async fn ensure_image(
     };
     match (usable, policy) {
         (Some(status), "IfNotPresent" | "Never") => {
-            let message = format!("Container image {image:?} already present on machine");
+            let message = format!(
+                "Container image {image:?} already present on machine and can be accessed by the pod"
+            );
             emit(Level::Normal, "Pulled", message);
             return Ok(status);
         }
@@ -93,7 +106,8 @@ async fn pull(
     let fetched = Box::pin(pull_with_intent(&*images, &snapshot.context.pulls, image, &credentials));
     match snapshot.context.metrics.instrument_operation("pull_image", with_progress(fetched, report)).await {
         Ok(status) => {
-            let took = format!("{:.3}s", start.elapsed().as_secs_f64());
+            let millis = i64::try_from(start.elapsed().as_millis()).unwrap_or(i64::MAX);
+            let took = kube_api_compat::duration::format(jiff::SignedDuration::from_millis(millis));
             let text = format!(
                 "Successfully pulled image {image:?} in {took} ({took} including waiting). Image size: {} bytes.",
                 status.size

@@ -42,7 +42,7 @@ pub(super) fn status_patch(current: &PodStatus, desired: &PodStatus) -> Option<V
                 list.push(json!({"$patch": "replace"}));
                 Value::Array(list)
             }
-            other => other,
+            other => with_removed_fields(before, other),
         };
         patch.insert(key, value);
     }
@@ -74,6 +74,17 @@ fn changed_conditions(current: Option<&Value>, desired: Option<Value>) -> Option
     }
     changed.extend(deletions);
     (!changed.is_empty()).then_some(Value::Array(changed))
+}
+
+/// Sets the fields that `before` has and `after` lacks to null, in nested objects too.
+fn with_removed_fields(before: Option<&Value>, mut after: Value) -> Value {
+    if let (Some(Value::Object(before)), Value::Object(fields)) = (before, &mut after) {
+        for (key, value) in fields.iter_mut() {
+            *value = with_removed_fields(before.get(key), value.take());
+        }
+        null_removed_fields(before, fields);
+    }
+    after
 }
 
 fn null_removed_fields(before: &Map<String, Value>, after: &mut Map<String, Value>) {
@@ -139,6 +150,16 @@ mod tests {
             {"type": "Ready", "status": "False", "reason": "PodFailed", "message": null}]});
         assert_eq!(patch, expected);
         assert_eq!(status_patch(&status(desired.clone()), &status(desired)), None);
+    }
+
+    #[test]
+    fn status_patch_nulls_removed_resources() {
+        let limits = |limits: Value| json!({"resources": {"limits": limits}});
+        let patch = status_patch(
+            &status(limits(json!({"cpu": "1", "memory": "1"}))),
+            &status(limits(json!({"cpu": "1"}))),
+        );
+        assert_eq!(patch, Some(limits(json!({"cpu": "1", "memory": null}))));
     }
 
     #[test]

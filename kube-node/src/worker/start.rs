@@ -87,6 +87,7 @@ pub(super) async fn start(
         let grace = snapshot.pod.spec.as_ref().and_then(|s| s.termination_grace_period_seconds).unwrap_or(30);
         let grace = std::time::Duration::from_secs(u64::try_from(grace).unwrap_or_default());
         emit(Level::Normal, "Killing", "FailedPostStartHook".to_owned());
+        hooks::pre_stop(snapshot, &id, container, grace).await;
         let _ = runtime.stop_container(&id, grace, None).await;
         return Err(ContainerStartError::new("PostStartHookError", error.to_string()));
     }

@@ -16,6 +16,7 @@ mod readiness;
 mod registration;
 mod resizing;
 mod restart_all;
+mod restarts;
 mod sandbox;
 mod server;
 mod sidecars;

@@ -50,7 +50,7 @@ async fn resize_updates_running_container_in_place() {
     assert_eq!(pod["status"]["containerStatuses"][0]["restartCount"], 0);
     assert_eq!(cluster.resources().await.cpu_quota, Some(25_000));
     tokio::time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(cluster.api.event_count("ResizeCompleted"), 1);
+    assert_eq!(["ResizeStarted", "ResizeCompleted"].map(|reason| cluster.api.event_count(reason)), [1, 1]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -158,4 +158,54 @@ async fn resize_updates_running_init_container() {
     cluster.api.update_pod_spec("web", |spec| spec["initContainers"][0]["resources"] = cpu_resources("300m"));
     cluster.wait_for_pod("web", "resized", has_cpu("300m")).await;
     assert_eq!(cluster.resources().await.cpu_quota, Some(30_000));
+}
+
+#[tokio::test(start_paused = true)]
+async fn pod_level_resize_restarts_container_that_inherits_the_limit() {
+    let (cluster, config) = KubeletFixture::with_one_cpu();
+    let (stop, task) = cluster.start_with(config.clone(), Vec::new());
+    let policy = json!([{"resourceName": "cpu", "restartPolicy": "RestartContainer"}]);
+    let mut object = pod("web", "OnFailure", json!([{"name": "c", "image": "web", "resizePolicy": policy}]));
+    (object["spec"]["resources"], object["spec"]["overhead"]) =
+        (cpu_resources("100m"), json!({"cpu": "10m"}));
+    cluster.api.put("pods", object);
+    cluster.wait_for_pod("web", "running", |pod| phase(pod) == "Running").await;
+    cluster.api.update_pod_spec("web", |spec| spec["resources"] = cpu_resources("250m"));
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    stop.cancel();
+    task.await.expect("the agent ends");
+    cluster.start_with(config, Vec::new());
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let mut resized = cluster.api.history("web");
+    resized.retain(|pod| {
+        pod["status"]["observedGeneration"] == 2 && condition(pod, "PodResizeInProgress").is_null()
+    });
+    assert!(!resized.is_empty());
+    for pod in resized {
+        assert_eq!(pod["status"]["containerStatuses"][0]["restartCount"], 1, "{pod:#}");
+        assert_eq!(pod["status"]["resources"], cpu_resources("260m"));
+    }
+    assert_eq!(cluster.api.event_count("ResizeStarted"), 1, "a new kubelet sees no resize");
+}
+
+#[tokio::test(start_paused = true)]
+async fn pod_status_has_totals_of_containers() {
+    let (cluster, config) = KubeletFixture::with_one_cpu();
+    cluster.start_with(config, Vec::new());
+    let other = json!({"requests": {"cpu": "5m", "ephemeral-storage": "1Gi"}, "limits": {"cpu": "1"}});
+    let container =
+        |name: &str, resources: Value| json!({"name": name, "image": "web", "resources": resources});
+    cluster.api.put(
+        "pods",
+        pod("web", "Always", json!([container("a", cpu_resources("100m")), container("b", other)])),
+    );
+    let status = cluster.wait_for_pod("web", "running", |pod| phase(pod) == "Running").await["status"].take();
+    assert_eq!(
+        status["allocatedResources"],
+        json!({"cpu": "105m", "memory": "20Mi", "ephemeral-storage": "1Gi"})
+    );
+    assert_eq!(
+        status["resources"],
+        json!({"requests": {"cpu": "105m", "memory": "20Mi"}, "limits": {"cpu": "1100m"}})
+    );
 }

@@ -91,3 +91,22 @@ async fn restart_all_containers_ignores_other_exits_and_stopped_sidecar() {
     assert_eq!(pod["status"]["initContainerStatuses"][1]["state"]["terminated"]["exitCode"], 137);
     assert_eq!(cluster.containers().await.len(), 4);
 }
+
+#[tokio::test(start_paused = true)]
+async fn restart_all_containers_includes_containers_after_one_that_exits_at_once() {
+    let cluster = KubeletFixture::new();
+    cluster
+        .runtime
+        .script("quick", Script { run_for: Some(Duration::ZERO), exit_code: 42, ..Script::default() });
+    let source =
+        with_restart_all_rule(json!({"name": "a", "image": "quick", "restartPolicy": "Never"}), "In", 42);
+    let others = ["b", "c"].map(|name| json!({"name": name, "image": "web"}));
+    cluster.api.put("pods", pod("p", "Never", json!([source, others[0], others[1]])));
+    cluster.start();
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let all = cluster.containers().await;
+    assert!(
+        all.iter().any(|c| c.name == "c" && c.attempt == 0 && c.state == ContainerState::Exited),
+        "{all:#?}"
+    );
+}

@@ -21,6 +21,8 @@ impl PodWorker {
             match self.observe().await {
                 Ok(observed) => {
                     let has_changed = std::mem::replace(&mut self.observed, observed) != self.observed;
+                    self.memory.has_observed = true;
+                    self.restore_restart_counts();
                     return self.refresh_device_health() || has_changed;
                 }
                 Err(error) => {

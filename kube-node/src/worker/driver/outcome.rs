@@ -12,15 +12,19 @@ use crate::{
     pod::{
         backoff::Backoff,
         observed::{BackoffReason, ContainerStartFailure, PodOperationKey, VolumeMountState},
+        plan::is_in_crash_loop,
         resize::PodLevelResources,
-        spec::{full_name, pod_ref},
+        spec::{PodContainer, full_name, pod_ref},
     },
-    seam::{ContainerId, ContainerReason, ContainerState},
+    seam::{ContainerId, ContainerState},
     worker::{ops::PodOperationResult, start::ContainerStartError},
 };
 
 /// A container and the resources that were applied to it.
 type AppliedContainerResources = (ContainerId, ResourceRequirements);
+
+/// The type, reason and message of an event.
+type BackoffEvent = (Level, &'static str, String);
 
 /// The delay before a failed resize is retried.
 const RESIZE_RETRY_DELAY: SignedDuration = SignedDuration::from_secs(10);
@@ -76,6 +80,7 @@ impl PodWorker {
             PodOperationResult::SandboxTornDown(result) => {
                 if let Err(error) = result {
                     tracing::warn!(pod = %pod_ref(&self.pod), %error, "sandbox");
+                    self.warn_kill_failed(&error);
                     self.retry_after.insert(PodOperationKey::Sandbox, now + RETRY_DELAY);
                 }
             }
@@ -85,6 +90,7 @@ impl PodWorker {
             PodOperationResult::Stopped(id, result) => {
                 if let Err(error) = result {
                     tracing::warn!(pod = %pod_ref(&self.pod), %id, %error, "cannot stop a container");
+                    self.warn_kill_failed(&error);
                     self.memory.stopping.remove(&id);
                     self.retry_after.insert(PodOperationKey::Stop(id), now + RETRY_DELAY);
                 }
@@ -107,6 +113,13 @@ impl PodWorker {
         }
     }
 
+    fn warn_kill_failed(&self, error: &Error) {
+        if self.memory.is_stopping {
+            let message = format!("error killing pod: {error}");
+            self.context.events.pod(&self.pod, None, Level::Warning, "FailedKillPod", message);
+        }
+    }
+
     fn on_container_started(
         &mut self,
         name: &str,
@@ -116,6 +129,7 @@ impl PodWorker {
         self.starts.remove(name);
         self.absent_images.remove(name);
         match result {
+            Err(_) if self.outdated_starts.contains(name) => {}
             Err(error) => self.record_start_error(name, error, now),
             Ok((id, resources)) => {
                 self.memory.pull_backoffs.remove(name);
@@ -131,8 +145,8 @@ impl PodWorker {
         now: Timestamp,
     ) {
         self.memory.applied_resources.extend(applied);
-        self.memory.resize_error =
-            result.map(|whole| self.memory.pod_level_resources = whole).err().map(|error| error.to_string());
+        let error = result.map(|whole| self.memory.pod_level_resources = whole).err();
+        self.set_resize_error(error.map(|error| error.to_string()));
         if self.memory.resize_error.is_some() {
             self.retry_after.insert(PodOperationKey::Resize, now + RESIZE_RETRY_DELAY);
         }
@@ -181,32 +195,40 @@ impl PodWorker {
 
     /// Records one `BackOff` event per backoff period of each container.
     pub(super) fn emit_backoff_events(&mut self, now: Timestamp) {
-        let mut emit = |name: &str, key: Timestamp, message: String| {
-            if self.backoff_events.insert(name.to_owned(), key) != Some(key) {
-                self.context.events.pod(&self.pod, Some(name), Level::Warning, "BackOff", message);
-            }
-        };
-        for (name, problem) in &self.memory.start_failures {
-            if problem.reason_at(now).0 == "ImagePullBackOff" {
-                emit(
-                    name,
-                    problem.retry_at,
-                    problem.reason_at(now).1.split(": ").next().unwrap_or_default().to_owned(),
-                );
+        if self.memory.is_stopping {
+            return;
+        }
+        for container in Arc::clone(&self.containers).iter() {
+            let name = container.name();
+            let Some((period, events)) = self.current_backoff(container, now) else { continue };
+            if self.backoff_events.insert(name.to_owned(), period) != Some(period) {
+                for (level, reason, message) in events {
+                    self.context.events.pod(&self.pod, Some(name), level, reason, message);
+                }
             }
         }
-        for (name, backoff) in &self.memory.crash_backoffs {
-            let Some(exited) = self.observed.latest(name).filter(|c| c.state == ContainerState::Exited)
-            else {
-                continue;
-            };
-            let failed = exited.finished_at.unwrap_or(exited.created_at);
-            if Backoff::retry_at(Some(backoff), failed, now).is_some()
-                && exited.reason != ContainerReason::None
-            {
-                let pod = full_name(&pod_ref(&self.pod));
-                emit(name, failed, format!("Back-off restarting failed container {name} in pod {pod}"));
-            }
+    }
+
+    /// Returns a time that identifies the backoff period that a container is in, and the period's events.
+    fn current_backoff(
+        &self,
+        container: &PodContainer,
+        now: Timestamp,
+    ) -> Option<(Timestamp, Vec<BackoffEvent>)> {
+        let name = container.name();
+        let exited = self.observed.latest(name).filter(|c| c.state == ContainerState::Exited);
+        if let Some(exited) = exited.filter(|c| is_in_crash_loop(&self.input(now), container, c)) {
+            let pod = full_name(&pod_ref(&self.pod));
+            let message = format!("Back-off restarting failed container {name} in pod {pod}");
+            return Some((
+                exited.finished_at.unwrap_or(exited.created_at),
+                vec![(Level::Warning, "BackOff", message)],
+            ));
         }
+        let failure = self.memory.start_failures.get(name)?;
+        let backoff = failure.backoff_reason.as_ref().filter(|backoff| backoff.from <= now)?;
+        let message = backoff.message.split(": ").next().unwrap_or_default().to_owned();
+        let failed = (Level::Warning, "Failed", format!("Error: {}", backoff.reason));
+        Some((backoff.from, vec![(Level::Normal, "BackOff", message), failed]))
     }
 }

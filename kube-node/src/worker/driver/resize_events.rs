@@ -9,36 +9,52 @@ use crate::{
     events::Level,
     pod::{
         conditions::RESIZE_CONDITIONS,
+        observed::PodOperationKey,
         resize::{PendingResize, is_resize_in_progress},
         spec::{ContainerKind, PodContainer},
+        status::NewerStatusFields,
     },
 };
 
 impl PodWorker {
-    /// Tracks a resize, and records `ResizeCompleted` once all containers have their allocated resources.
+    /// Records `ResizeStarted` for newly allocated resources, and forgets the failure of an earlier resize.
+    pub(super) fn begin_resize(&mut self) {
+        if self.memory.is_stopping {
+            return;
+        }
+        self.memory.resize_generation = self.pod.metadata.generation;
+        (self.memory.resize_error, self.memory.dropped_fields) = (None, NewerStatusFields::default());
+        self.retry_after.remove(&PodOperationKey::Resize);
+        self.emit_resize_event(Level::Normal, "ResizeStarted", "Pod resize started", None);
+    }
+
+    /// Tracks a resize, and records `ResizeCompleted` once all containers run with their allocated resources.
     pub(super) fn track_resize(&mut self, now: Timestamp) {
-        let in_progress = is_resize_in_progress(&self.input(now));
-        if in_progress || !self.resizing {
-            self.resizing = in_progress;
-            return;
-        }
-        let is_terminating = self.pod.metadata.deletion_timestamp.is_some()
-            || self.deleted_at.is_some()
-            || self.memory.termination.is_some();
-        if !is_terminating && self.containers.iter().any(|c| self.is_restarting(c.name())) {
-            return;
-        }
-        self.resizing = false;
-        self.memory.resize_error = None;
-        if !is_terminating {
+        if self.memory.is_stopping {
+            self.memory.resize_generation = None;
+        } else if is_resize_in_progress(&self.input(now)) {
+            self.memory.resize_generation = self.memory.resize_generation.or(self.pod.metadata.generation);
+        } else if self.memory.resize_generation.is_some()
+            && !self.containers.iter().any(|c| self.is_restarting(c.name()))
+        {
+            (self.memory.resize_generation, self.memory.resize_error) = (None, None);
             self.emit_resize_event(Level::Normal, "ResizeCompleted", "Pod resize completed", None);
         }
     }
 
     /// Returns whether a container is being started or is about to be replaced by a new instance.
     fn is_restarting(&self, name: &str) -> bool {
-        let latest = self.observed.latest(name);
-        self.memory.is_starting(name) || latest.is_some_and(|c| self.memory.replaced.contains(&c.id))
+        let is_replaced = self.observed.latest(name).is_some_and(|c| self.memory.replaced.contains(&c.id));
+        self.memory.is_starting(name) || (is_replaced && !self.memory.start_failures.contains_key(name))
+    }
+
+    /// Stores the error of a failed resize. Only the first is recorded as an event, because the memory usage in
+    /// its message changes constantly.
+    pub(super) fn set_resize_error(&mut self, error: Option<String>) {
+        if let Some(error) = error.as_deref().filter(|_| self.memory.resize_error.is_none()) {
+            self.emit_resize_event(Level::Warning, "ResizeError", "Pod resize error", Some(error));
+        }
+        self.memory.resize_error = error;
     }
 
     /// Stores why a resize is deferred or infeasible. The event is recorded only once, because the other

@@ -16,7 +16,7 @@ use crate::{
         plan::{DesiredPodState, PodAction},
         read::decode_pod,
         spec::pod_ref,
-        status::has_newer_fields,
+        status::NewerStatusFields,
     },
     seam::ContainerState,
     worker::{
@@ -80,7 +80,7 @@ impl PodWorker {
             return false;
         }
         let is_terminal = has_terminal_phase(new_status);
-        (self.status_in_flight, self.reported_newer_fields) = (true, has_newer_fields(new_status));
+        (self.status_in_flight, self.reported_newer_fields) = (true, NewerStatusFields::of(new_status));
         self.report_base_version.clone_from(&self.pod.metadata.resource_version);
         let subject = subject.clone();
         self.ops.spawn(async move { (None, send_status(subject, change, is_terminal).await) });
@@ -129,8 +129,8 @@ impl PodWorker {
                 .map_err(|error| Error::Failed(format!("cannot read the pod: {error}")))?;
             self.apply_patch_response(pod);
         }
-        self.memory.api_drops_new_fields |=
-            self.reported_newer_fields && !self.api_pod.status.as_ref().is_some_and(has_newer_fields);
+        let stored = self.api_pod.status.as_ref().map(NewerStatusFields::of).unwrap_or_default();
+        self.memory.dropped_fields.add_missing(self.reported_newer_fields, stored);
         Ok(ObjectIdentity::of(response).version != self.report_base_version.as_deref().unwrap_or_default())
     }
 }

@@ -12,8 +12,8 @@ use crate::{
         mirror::{is_mirror, is_static, with_mirror_status},
         observed::is_alive,
         phase::{has_terminal_phase, is_terminal_phase, target_phase},
-        restart_all,
-        spec::containers,
+        resize, restart_all,
+        spec::{PodContainer, containers},
     },
     volumes::uses_downward_api,
     worker::{ApiPodState, PodUpdate, probes::adopt_reported_health},
@@ -66,6 +66,7 @@ impl PodWorker {
             return;
         }
         let spec_changed = self.pod.spec != pod.spec;
+        let is_resized = spec_changed && resize::is_resized(&self.pod, &pod);
         let (old, new) = (&self.pod.metadata, &pod.metadata);
         let relabelled = (&old.labels, &old.annotations) != (&new.labels, &new.annotations);
         if old.deletion_timestamp.is_none() && new.deletion_timestamp.is_some() {
@@ -83,9 +84,31 @@ impl PodWorker {
             adopt_reported_health(&self.pod, &self.containers, &self.observed, &mut self.memory);
         }
         if spec_changed {
-            self.memory.api_drops_new_fields = false;
-            self.containers = Arc::new(containers(&self.pod));
-            self.memory.start_failures.clear();
+            let before = std::mem::replace(&mut self.containers, Arc::new(containers(&self.pod)));
+            self.reset_backoffs(&before);
+        }
+        if is_resized {
+            self.begin_resize();
+        }
+    }
+
+    /// Resets the backoffs that a spec change makes obsolete: that of restarts if a container's image or
+    /// resources have changed, and that of pulls if its image has. Other start failures are retried at once.
+    fn reset_backoffs(&mut self, before: &[PodContainer]) {
+        self.memory.start_failures.retain(|_, failure| failure.backoff_reason.is_some());
+        for container in self.containers.iter() {
+            let name = container.name();
+            let Some(old) = before.iter().find(|old| old.name() == name) else { continue };
+            let has_new_image = old.spec.image != container.spec.image;
+            if has_new_image || old.spec.resources != container.spec.resources {
+                self.memory.crash_backoffs.remove(name);
+            }
+            if has_new_image {
+                self.memory.pull_backoffs.remove(name);
+                self.memory.start_failures.remove(name);
+                self.absent_images.remove(name);
+                self.outdated_starts.extend(self.memory.is_starting(name).then(|| name.to_owned()));
+            }
         }
     }
 

@@ -1,0 +1,114 @@
+//! Tests of container restarts: their backoff, the statuses in between, and their events.
+
+use tokio::time::{Instant, sleep};
+
+use super::*;
+use crate::runtime::fake::Command;
+
+fn first(pod: &Value) -> &Value {
+    &pod["status"]["containerStatuses"][0]
+}
+
+fn is_running(pod: &Value) -> bool {
+    first(pod)["state"]["running"].is_object()
+}
+
+/// Starts a kubelet with the pod `p`, whose container `c` behaves like `script` and has these further `fields`.
+fn with_pod(policy: &str, script: Script, mut fields: Value) -> KubeletFixture {
+    let cluster = KubeletFixture::new();
+    cluster.runtime.script("app", script);
+    (fields["name"], fields["image"]) = ("c".into(), "app".into());
+    cluster.api.put("pods", pod("p", policy, json!([fields])));
+    cluster.start();
+    cluster
+}
+
+fn crashing() -> Script {
+    Script { run_for: Some(Duration::from_secs(3)), exit_code: 1, ..Script::default() }
+}
+
+fn unpullable() -> Script {
+    Script { pull_error: Some("no such image".to_owned()), ..Script::default() }
+}
+
+#[tokio::test(start_paused = true)]
+async fn changing_image_or_resources_resets_backoff() {
+    let resources = json!({"requests": {"cpu": "1m"}});
+    for (script, field, value) in [
+        (crashing(), "image", json!("web")),
+        (unpullable(), "image", json!("web")),
+        (crashing(), "resources", resources),
+    ] {
+        let cluster = with_pod("Always", script, json!({}));
+        sleep(Duration::from_secs(400)).await;
+        let changed = Instant::now();
+        cluster.api.update_pod_spec("p", |spec| spec["containers"][0][field] = value);
+        cluster.wait_for_pod("p", "running", is_running).await;
+        assert!(changed.elapsed() < Duration::from_secs(2), "{field}: {:?}", changed.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn unrelated_spec_change_keeps_pull_backoff() {
+    let cluster = with_pod("Always", unpullable(), json!({}));
+    sleep(Duration::from_secs(5)).await;
+    cluster.api.update_pod_spec("p", |spec| spec["activeDeadlineSeconds"] = json!(5000));
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!(cluster.api.event_count("Pulling"), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn restart_count_rises_only_with_started_container() {
+    let hook = vec!["prepare".to_owned()];
+    let commands = [(hook.clone(), Command { takes: Duration::from_secs(1), ..Command::default() })].into();
+    let lifecycle = json!({"lifecycle": {"postStart": {"exec": {"command": hook}}}});
+    let cluster = with_pod("Always", Script { commands, ..crashing() }, lifecycle);
+    sleep(Duration::from_secs(18)).await;
+    let summary = |pod: &Value| {
+        let (state, details) = first(pod)["state"].as_object()?.iter().next()?;
+        Some(format!("{} {}", first(pod)["restartCount"], details["reason"].as_str().unwrap_or(state)))
+    };
+    let mut states: Vec<String> = cluster.api.history("p").iter().filter_map(summary).collect();
+    states.dedup();
+    let expected =
+        ["0 ContainerCreating", "0 running", "0 Error", "1 running", "1 CrashLoopBackOff", "2 running"];
+    assert_eq!(states, expected);
+    assert_eq!(cluster.api.event_count("BackOff"), 1, "the first restart has no backoff");
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_liveness_probe_restarts_container_that_exits_with_zero() {
+    let script = Script { http: [("/".to_owned(), 500)].into(), ..Script::default() };
+    let probe = json!({"livenessProbe": {"httpGet": {"path": "/", "port": 80}}});
+    let cluster = with_pod("OnFailure", script, probe);
+    let pod = cluster.wait_for_pod("p", "restarted", |pod| first(pod)["restartCount"] == 1).await;
+    assert_eq!(first(&pod)["lastState"]["terminated"]["exitCode"], 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn container_lost_by_runtime_follows_restart_policy() {
+    for (policy, expected, restarts) in [("Always", "Running", 1), ("Never", "Failed", 0)] {
+        let cluster = with_pod(policy, Script::default(), json!({}));
+        cluster.wait_for_pod("p", "running", is_running).await;
+        let id = cluster.containers().await.remove(0).id;
+        cluster.runtime.remove_container(&id).await.expect("a container");
+        sleep(Duration::from_secs(70)).await;
+        let pod = cluster.api.get("pods", "default", "p").expect("the pod");
+        assert_eq!((phase(&pod), &first(&pod)["restartCount"]), (expected, &json!(restarts)));
+        assert_eq!(first(&pod)["lastState"]["terminated"]["reason"], "ContainerStatusUnknown");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn malformed_image_is_reported_as_invalid_image_name() {
+    let cluster = KubeletFixture::new();
+    cluster.start();
+    cluster.api.put(
+        "pods",
+        pod("p", "Always", json!([{"name": "z", "image": "web"}, {"name": "a", "image": "${IMAGE}"}])),
+    );
+    // Container statuses are sorted by name.
+    cluster
+        .wait_for_pod("p", "invalid", |pod| first(pod)["state"]["waiting"]["reason"] == "InvalidImageName")
+        .await;
+}
