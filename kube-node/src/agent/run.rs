@@ -30,7 +30,7 @@ use crate::{
     events::KubeletEventRecorder,
     image::ImagePullManager,
     metrics::KubeletMetrics,
-    node::{MachineInfo, NodeStatusUpdater, report_features},
+    node::{MachineInfo, NodeStatusUpdater},
     objects::ReferencedObjectManager,
     ownership::PodOwnershipRecords,
     packed::CompressionDictionary,
@@ -221,13 +221,7 @@ impl Kubelet {
             let serving = shutdown.run_until_cancelled(self.serve_plugins(&devices));
             together!(pods, housekeeping, image_gc, node_shutdown, evicting, serving);
         };
-        let features = report_features(&self.client, &*self.runtime, &self.config, self.ready());
-        together!(
-            write_events,
-            heartbeat.run(shutdown.clone()),
-            shutdown.run_until_cancelled(features),
-            pods
-        );
+        together!(write_events, heartbeat.run(shutdown.clone()), pods);
     }
 
     /// Runs the background loops that reconcile QoS cgroups, staged volumes, mirror pods and container logs.

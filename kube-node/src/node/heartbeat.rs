@@ -1,6 +1,6 @@
 //! Registers the node and keeps its status and Lease up to date.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::StreamExt;
 use ipnet::IpNet;
@@ -19,6 +19,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     addresses,
+    drift::{NodeDigest, REQUIRED_LABELS},
+    features::set_runtime_features,
     lease::timeout_error,
     machine::MachineInfo,
     object::{self, NodeConditionStatuses, NodeStatusInputs},
@@ -63,7 +65,14 @@ pub(crate) struct NodeStatusUpdater {
 struct ObservedNode {
     uid: watch::Sender<Option<String>>,
     conditions: watch::Sender<NodeConditionStatuses>,
+    digest: watch::Sender<Option<NodeDigest>>,
     pod_cidrs: watch::Sender<Vec<IpNet>>,
+}
+
+/// The Node status as the kubelet last sent or read it, and the digest of what the API server then held.
+struct ReportedStatus {
+    status: NodeStatus,
+    digest: NodeDigest,
 }
 
 fn send_if_changed<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
@@ -80,7 +89,7 @@ impl NodeStatusUpdater {
     /// Maintains the Node and its Lease until `shutdown` is cancelled.
     pub(crate) async fn run(self, shutdown: CancellationToken) {
         let observed = ObservedNode::default();
-        let status = self.run_status_loop(self.reconnected.subscribe(), observed.conditions.subscribe());
+        let status = self.run_status_loop(self.reconnected.subscribe(), &observed);
         let lease = self.run_lease_loop(observed.uid.subscribe());
         let cidrs = self.sync_pod_cidrs(observed.pod_cidrs.subscribe());
         let all = async { tokio::join!(status, lease, self.watch_node(&observed), cidrs) };
@@ -89,28 +98,60 @@ impl NodeStatusUpdater {
 
     /// Creates the Node object, or updates the labels of an existing one.
     async fn register(&self) -> Result<Node> {
-        let (nodes, name, labels) = (self.nodes(), &self.config.node_name, object::labels(&self.config));
+        let nodes = self.nodes();
         // Get the Node before writing it: even a no-op write goes through admission, and an admission webhook
         // may depend on this node.
-        let Some(node) = nodes.get_opt(name).await? else {
-            return Ok(nodes.create(&PostParams::default(), &object::initial_node(&self.config)).await?);
-        };
+        match nodes.get_opt(&self.config.node_name).await? {
+            Some(node) => self.ensure_labels(node, object::labels(&self.config)).await,
+            None => Ok(nodes.create(&PostParams::default(), &object::initial_node(&self.config)).await?),
+        }
+    }
+
+    async fn ensure_labels(&self, node: Node, labels: BTreeMap<String, String>) -> Result<Node> {
         let stored = node.metadata.labels.as_ref();
         if labels.iter().all(|(key, value)| stored.and_then(|stored| stored.get(key)) == Some(value)) {
             return Ok(node);
         }
         let patch = json!({"metadata": {"labels": labels}});
-        Ok(nodes.patch(name, &PatchParams::default(), &Patch::Merge(&patch)).await?)
+        Ok(self.nodes().patch(&self.config.node_name, &PatchParams::default(), &Patch::Merge(&patch)).await?)
     }
 
-    async fn run_status_loop(
+    /// Returns the status to compare the current one with, and whether it was read from the API server. That is
+    /// the case at the start, and if the watch shows that another client has changed it.
+    async fn baseline(
         &self,
-        mut reconnected: watch::Receiver<()>,
-        mut live: watch::Receiver<NodeConditionStatuses>,
-    ) {
-        let name = self.config.node_name.clone();
+        reported: Option<ReportedStatus>,
+        watched: Option<NodeDigest>,
+    ) -> Result<(ReportedStatus, bool)> {
+        let node = match reported {
+            Some(reported) if watched.is_none_or(|digest| digest == reported.digest) => {
+                return Ok((reported, false));
+            }
+            Some(reported) => {
+                let mut labels = object::labels(&self.config);
+                labels.retain(|key, _| REQUIRED_LABELS.contains(&key.as_str()));
+                let node = self.with_timeout(self.nodes().get(&self.config.node_name)).await?;
+                let node = self.with_timeout(self.ensure_labels(node, labels)).await?;
+                // The watch may only be lagging behind the last update.
+                if NodeDigest::of(&node) == reported.digest {
+                    return Ok((reported, false));
+                }
+                node
+            }
+            None => {
+                let mut node = self.with_timeout(self.register()).await?;
+                self.prepare_network(node.spec.take().unwrap_or_default()).await;
+                node
+            }
+        };
+        let digest = NodeDigest::of(&node);
+        Ok((ReportedStatus { status: node.status.unwrap_or_default(), digest }, true))
+    }
+
+    async fn run_status_loop(&self, mut reconnected: watch::Receiver<()>, observed: &ObservedNode) {
+        let (name, mut live) = (self.config.node_name.clone(), observed.conditions.subscribe());
         self.events.node(&name, Level::Normal, "Starting", "Starting kubelet.".to_owned());
-        let mut reported: Option<NodeStatus> = None;
+        let mut reported: Option<ReportedStatus> = None;
         let (mut pressures, mut devices) = (self.pressures.clone(), self.devices.changes());
         let mut shutting_down = self.shutting_down.clone();
         let mut volumes = self.attached.subscribe_in_use();
@@ -118,7 +159,8 @@ impl NodeStatusUpdater {
         let mut last_error = String::new();
         let mut wait = self.config.status_check.min(Duration::from_millis(200));
         loop {
-            let result = self.sync_node_status(&mut reported, &mut last_report).await;
+            let watched = *observed.digest.borrow();
+            let result = self.sync_node_status(&mut reported, watched, &mut last_report).await;
             match result {
                 Ok(ready) => {
                     last_error.clear();
@@ -143,7 +185,7 @@ impl NodeStatusUpdater {
                 () = sleep(wait) => {}
                 // The last reported status may no longer match the Node, so read the Node again.
                 Ok(()) = reconnected.changed() => reported = None,
-                () = wait_until_overwritten(&mut live, reported.as_ref().map(object::kubelet_conditions)) => reported = None,
+                () = wait_until_overwritten(&mut live, reported.as_ref().map(|reported| object::kubelet_conditions(&reported.status))) => reported = None,
                 // Report pressure immediately, so that no more pods are scheduled here.
                 Ok(()) = pressures.changed() => {}
                 Ok(()) = shutting_down.changed() => {}
@@ -160,18 +202,13 @@ impl NodeStatusUpdater {
     /// Updates the Node status if it has changed or the last report is too old. Returns whether the node is ready.
     async fn sync_node_status(
         &self,
-        reported: &mut Option<NodeStatus>,
+        reported: &mut Option<ReportedStatus>,
+        watched: Option<NodeDigest>,
         last_report: &mut Instant,
     ) -> Result<bool> {
-        let is_due = reported.is_none() || last_report.elapsed() >= self.config.status_report;
-        let old = match reported.take() {
-            Some(old) => old,
-            None => {
-                let node = self.with_timeout(self.register()).await?;
-                self.prepare_network(node.spec.unwrap_or_default()).await;
-                node.status.unwrap_or_default()
-            }
-        };
+        let (ReportedStatus { status: old, digest }, was_read) =
+            self.baseline(reported.take(), watched).await?;
+        let is_due = was_read || last_report.elapsed() >= self.config.status_report;
         let begun = *self.attached.subscribe_in_use().borrow();
         let measured = self.collect_status_inputs().await;
         let begun = measured.volumes_in_use.as_ref().map_or(0, |_| begun);
@@ -182,9 +219,16 @@ impl NodeStatusUpdater {
                 None => self.with_timeout(self.client.apiserver_version()).await?.git_version,
             };
         }
+        (status.runtime_handlers, status.features) = (old.runtime_handlers.clone(), old.features.clone());
+        if self.config.files == PodFilesMode::Write
+            && measured.runtime.ready
+            && let Err(error) = self.with_timeout(set_runtime_features(&*self.runtime, &mut status)).await
+        {
+            tracing::debug!(%error, "failed to read the runtime's features");
+        }
         let same = object::without_heartbeats(&old) == object::without_heartbeats(&status);
         if same && last_report.elapsed() < self.config.status_report {
-            *reported = Some(old);
+            *reported = Some(ReportedStatus { status: old, digest });
             self.attached.mark_reported(begun);
             return Ok(measured.is_ready());
         }
@@ -200,13 +244,12 @@ impl NodeStatusUpdater {
             patch["status"]["addresses"] = addresses::replacement_patch(&status, &live);
         }
         let (nodes, params, patch) = (self.nodes(), PatchParams::default(), Patch::Strategic(&patch));
-        self.attached.observe_node(
-            &self.with_timeout(nodes.patch_status(&self.config.node_name, &params, &patch)).await?,
-        );
+        let stored = self.with_timeout(nodes.patch_status(&self.config.node_name, &params, &patch)).await?;
+        self.attached.observe_node(&stored);
         self.attached.mark_reported(begun);
         *last_report = Instant::now();
-        self.record_readiness_events(&old, &status);
-        *reported = Some(status);
+        self.record_status_events(&old, &status);
+        *reported = Some(ReportedStatus { status, digest: NodeDigest::of(&stored) });
         Ok(measured.is_ready())
     }
 
@@ -215,20 +258,6 @@ impl NodeStatusUpdater {
         call: impl Future<Output = std::result::Result<T, E>>,
     ) -> Result<T> {
         timeout(self.config.lease_renew, call).await.map_err(|_| timeout_error())?.map_err(Into::into)
-    }
-
-    fn record_readiness_events(&self, old: &NodeStatus, new: &NodeStatus) {
-        let is_ready =
-            |s: &NodeStatus| s.conditions.iter().flatten().any(|c| c.type_ == "Ready" && c.status == "True");
-        let name = &self.config.node_name;
-        let emit = |reason: &'static str| {
-            self.events.node(name, Level::Normal, reason, format!("Node {name} status is now: {reason}"));
-        };
-        match (is_ready(old), is_ready(new)) {
-            (false, true) => emit("NodeReady"),
-            (true, false) => emit("NodeNotReady"),
-            _ => {}
-        }
     }
 
     async fn collect_status_inputs(&self) -> NodeStatusInputs {
@@ -267,11 +296,12 @@ impl NodeStatusUpdater {
         let source = Source::all::<Node>(self.client.clone(), seed_for(&self.config.node_name));
         let mut events =
             source.fields(format!("metadata.name={}", self.config.node_name)).events(decode::<Node>);
-        let mut is_missing = false;
+        let (mut is_missing, mut is_cordoned) = (false, false);
         while let Some(event) = events.next().await {
             let (spec, status) = match event {
                 Event::Applied(node) => {
                     self.attached.observe_node(&node);
+                    observed.digest.send_replace(Some(NodeDigest::of(&node)));
                     send_if_changed(&observed.uid, node.metadata.uid);
                     observed.conditions.send_replace(
                         node.status.as_ref().map(object::kubelet_conditions).unwrap_or_default(),
@@ -293,6 +323,9 @@ impl NodeStatusUpdater {
                 _ => continue,
             };
             is_missing = false;
+            if std::mem::replace(&mut is_cordoned, spec.unschedulable == Some(true)) != is_cordoned {
+                self.record_state(if is_cordoned { "NodeNotSchedulable" } else { "NodeSchedulable" });
+            }
             let cidrs = pod_cidrs::from_spec(spec);
             if !cidrs.is_empty() {
                 send_if_changed(&observed.pod_cidrs, cidrs);

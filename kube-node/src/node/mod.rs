@@ -1,6 +1,8 @@
 //! Maintains the Node object: its registration, status and Lease.
 
 mod addresses;
+mod drift;
+mod events;
 mod features;
 mod heartbeat;
 mod lease;
@@ -11,7 +13,6 @@ mod pressure;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use features::report_features;
 pub(crate) use heartbeat::NodeStatusUpdater;
 pub(crate) use machine::{
     Availability, MachineInfo, disk_availability, image_fs_availability, pid_availability,

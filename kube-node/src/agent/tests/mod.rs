@@ -9,6 +9,7 @@ mod idle_pods;
 mod isolation;
 mod logs;
 mod malformed;
+mod node_status;
 mod ownership;
 mod panics;
 mod private_images;

@@ -1,0 +1,66 @@
+//! Tests of the Node status when other clients change the Node.
+
+use tokio::time::sleep;
+
+use super::*;
+
+impl KubeletFixture {
+    fn node(&self) -> Value {
+        self.api.get("nodes", "", "n1").expect("the node")
+    }
+
+    /// Changes the Node, and returns it after the kubelet's next status check.
+    async fn edit_node(&self, edit: impl FnOnce(&mut Value)) -> Value {
+        let mut node = self.node();
+        edit(&mut node);
+        self.api.put("nodes", node);
+        sleep(Duration::from_secs(11)).await;
+        self.node()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_fields_removed_by_another_client_are_restored() {
+    let cluster = KubeletFixture::new();
+    cluster.start();
+    sleep(Duration::from_secs(1)).await;
+    let before = cluster.node();
+    for (parent, field) in [
+        ("/status", "addresses"),
+        ("/status", "nodeInfo"),
+        ("/status/capacity", "cpu"),
+        ("/status/allocatable", "pods"),
+        ("/metadata/labels", "kubernetes.io/arch"),
+    ] {
+        let remove =
+            |node: &mut Value| drop(node.pointer_mut(parent).and_then(|p| p.as_object_mut()?.remove(field)));
+        let after = cluster.edit_node(remove).await;
+        assert_eq!(after.pointer(parent).map(|p| &p[field]), before.pointer(parent).map(|p| &p[field]));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_fields_dropped_by_api_server_are_not_resent() {
+    let mut cluster = KubeletFixture::new();
+    cluster.api.dropped_status_fields = &["declaredFeatures"];
+    cluster.start();
+    sleep(Duration::from_secs(1)).await;
+    let before = cluster.node();
+    sleep(Duration::from_secs(200)).await;
+    assert_eq!(cluster.node(), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_changes_are_recorded_as_events() {
+    let cluster = KubeletFixture::new();
+    cluster.start();
+    sleep(Duration::from_secs(1)).await;
+    cluster.edit_node(|node| node["spec"]["unschedulable"] = json!(true)).await;
+    cluster.edit_node(|node| node["spec"]["unschedulable"] = json!(false)).await;
+    cluster.edit_node(|node| node["status"]["nodeInfo"]["bootID"] = json!("earlier")).await;
+    for reason in
+        ["NodeReady", "NodeHasSufficientMemory", "NodeNotSchedulable", "NodeSchedulable", "Rebooted"]
+    {
+        assert_eq!(cluster.api.event_count(reason), 1, "{reason}");
+    }
+}
