@@ -4,7 +4,9 @@ use std::{collections::BTreeMap, net::IpAddr, path::PathBuf, time::Duration};
 
 use k8s_openapi::api::core::v1::{Pod, Taint};
 
-use crate::{Error, EvictionHard, EvictionSoft, Result, ShutdownGrace, pod::sysctl::check_pattern};
+use crate::{
+    Error, EvictionHard, EvictionSoft, ResourcePolicies, Result, ShutdownGrace, pod::sysctl::check_pattern,
+};
 
 /// The configuration of the kubelet, an [`Kubelet`](crate::Kubelet).
 #[derive(Debug, Clone)]
@@ -96,6 +98,8 @@ pub struct Config {
     /// With cgroup v2, the point between a container's memory request and limit at which it is throttled
     /// (`memory.high`). Must be above 0 and at most 1. Default: none, which disables throttling.
     pub memory_throttling_factor: Option<f64>,
+    /// The policies for exclusive CPUs, NUMA alignment, swap and memory protection. Default: all off.
+    pub resource_policies: ResourcePolicies,
     /// The `oom_score_adj` of the kubelet process, from -1000 to 1000. Applied only if pods run on this host.
     /// Default: -999.
     pub oom_score_adj: Option<i32>,
@@ -215,6 +219,7 @@ impl Default for Config {
             pod_pids_limit: None,
             single_process_oom_kill: false,
             memory_throttling_factor: None,
+            resource_policies: ResourcePolicies::default(),
             oom_score_adj: Some(-999),
             allowed_unsafe_sysctls: Vec::new(),
             seccomp_default: false,
@@ -281,6 +286,7 @@ impl Config {
         if self.oom_score_adj.is_some_and(|score| !(-1000..=1000).contains(&score)) {
             return invalid("oom_score_adj: must be between -1000 and 1000");
         }
+        self.resource_policies.validate(self.reserved)?;
         self.image_verification.validate()
     }
 

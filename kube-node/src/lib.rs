@@ -122,6 +122,8 @@
 //! - `testing` (feature) has the contract test suites that every trait implementation must pass, with an
 //!   in-memory network and storage driver.
 //! - `cgroups` sets the CPU weights and limits of the node allocatable, QoS and pod cgroups.
+//!   `resource_managers` pins containers to CPUs and NUMA nodes as the [`ResourcePolicies`] say, and
+//!   `host_memory` reads the huge page pools and the swap space.
 //! - `stats` reports the resource usage of the node, its pods and their containers, and `metrics` has the
 //!   kubelet's own metrics.
 //! - `node` maintains the Node object and its Lease, `ownership` records which pods belong to this kubelet,
@@ -138,6 +140,7 @@ mod devices;
 mod dns;
 mod env;
 mod events;
+mod host_memory;
 pub mod identity;
 pub mod image;
 pub mod log;
@@ -150,6 +153,7 @@ mod plugins;
 mod pod;
 mod podresources;
 mod probe;
+mod resource_managers;
 mod rpc;
 pub mod runtime;
 pub mod server;
@@ -174,6 +178,10 @@ pub use kube_node_seam as seam;
 pub use kube_node_seam::testing;
 pub use kube_node_seam::{Error, Result};
 pub use node::{EvictionHard, EvictionSoft};
+pub use resource_managers::{
+    CpuManagerPolicy, MemoryManagerPolicy, MemoryReservationPolicy, ResourcePolicies, SwapBehavior,
+    TopologyManagerPolicy, TopologyManagerScope,
+};
 pub use server::KubeletServer;
 pub use settings::Settings;
 pub use volumes::{LocalVolumes, VolumeFolders};

@@ -10,6 +10,7 @@ mod counters;
 #[cfg(target_os = "linux")]
 mod device_program;
 mod limits;
+mod pressure;
 pub mod resources;
 mod usage;
 mod weights;
@@ -24,6 +25,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 pub use controllers::{LIMIT_CONTROLLERS, has_v2_controller};
 pub use counters::{BlockIoCounters, CgroupCounters};
+pub use pressure::{Pressure, PsiData, PsiStats, SwapUsage};
 pub use usage::CgroupUsage;
 pub use weights::shares_to_weight;
 
@@ -122,6 +124,11 @@ impl CgroupHierarchies {
             if self.is_required(root) {
                 moved?;
             }
+        }
+        if self.is_unified() && !self.read_file("cpuset", group, "cpuset.cpus").trim().is_empty() {
+            // Since Linux 6.2 an inherited CPU affinity, such as that of a kubelet on the reserved CPUs, narrows
+            // the cpuset.
+            crate::sys::reset_cpu_affinity(pid)?;
         }
         Ok(())
     }

@@ -146,7 +146,8 @@ pub struct Resources {
     pub cpu_quota: Option<i64>,
     /// The CFS period in microseconds (100000 when unset).
     pub cpu_period: Option<u64>,
-    /// The memory limit in bytes. It covers memory plus swap, so usage above the limit is not swapped out.
+    /// The memory limit in bytes. It covers memory plus swap, so usage above the limit is not swapped out,
+    /// unless `unified` has `memory.swap.max`.
     pub memory_limit: Option<i64>,
     /// The OOM score adjustment, from -1000 to 1000.
     pub oom_score_adj: Option<i32>,

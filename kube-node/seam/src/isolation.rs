@@ -29,6 +29,11 @@ pub struct Isolation {
     pub recursive_read_only: bool,
     /// Image volumes ([`Mount::image`](super::Mount::image)) are supported.
     pub image_volumes: bool,
+    /// [`Resources::cpuset_cpus`](super::Resources::cpuset_cpus) and `cpuset_mems` are applied when a
+    /// container is created and when it is updated.
+    pub cpusets: bool,
+    /// [`Resources::hugepage_limits`](super::Resources::hugepage_limits) are applied where the kernel can.
+    pub hugepage_limits: bool,
     /// The cgroup driver, if pods run in cgroups on the kubelet's host and the runtime applies
     /// [`SandboxLinux::resources`](super::SandboxLinux::resources). The kubelet then manages the node-level
     /// and QoS cgroups above the pod cgroups.

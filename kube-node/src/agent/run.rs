@@ -37,6 +37,7 @@ use crate::{
     plugins::{PluginHandler, PluginWatcher},
     pod::status::PodStatusContext,
     podresources,
+    resource_managers::{self, ResourceManager},
     seam::{Runtime, ShutdownSource, StoragePlugin},
     server::{AllowedClients, KubeletServer},
     volumes::{AttachedVolumes, LocalVolumes, StoragePlugins, VolumeManager},
@@ -70,6 +71,7 @@ pub struct Kubelet {
     /// The source of node shutdown notifications.
     shutdown_source: Option<Arc<dyn ShutdownSource>>,
     claims: Arc<DraManager>,
+    resource_manager: Arc<ResourceManager>,
     metrics: KubeletMetrics,
 }
 
@@ -88,8 +90,8 @@ impl std::fmt::Debug for Kubelet {
 }
 
 impl Kubelet {
-    /// Creates a kubelet without starting it. Fails with `Invalid` if the configuration is invalid, or if the
-    /// DRA claim checkpoint of an earlier kubelet cannot be read.
+    /// Creates a kubelet without starting it. Fails with `Invalid` if the configuration is invalid or does not
+    /// suit the host, or if the DRA claim checkpoint of an earlier kubelet cannot be read.
     pub fn new(
         client: Client,
         runtime: Arc<dyn Runtime>,
@@ -98,6 +100,8 @@ impl Kubelet {
         config: Config,
     ) -> Result<Self> {
         config.validate()?;
+        cgroups::check_host(&config)?;
+        let resource_manager = Arc::new(ResourceManager::open(&config)?);
         let root = (config.files == PodFilesMode::Write).then_some(config.root_dir.as_path());
         let claims = Arc::new(DraManager::open(client.clone(), root)?);
         let (ready, _) = watch::channel(false);
@@ -115,6 +119,7 @@ impl Kubelet {
             static_pods: Vec::new(),
             shutdown_source: None,
             claims,
+            resource_manager,
             metrics: KubeletMetrics::default(),
         })
     }
@@ -176,8 +181,7 @@ impl Kubelet {
         shutdown.run_until_cancelled(crate::volumes::keep_private(&self.config)).await;
         let (client, node) = (self.client.clone(), self.config.node_name.clone());
         let (events, write_events) = KubeletEventRecorder::new(client, self.clock, node, shutdown.clone());
-        let root = self.config.root_dir.clone();
-        let machine = tokio::task::spawn_blocking(move || MachineInfo::read(&root)).await.unwrap_or_default();
+        let machine = self.read_machine().await;
         let (pressures, pressures_rx) = watch::channel([false; 3]);
         let devices = Arc::new(DeviceManager::open(&self.config.root_dir));
         let (shutting_down_tx, closing) = watch::channel(false);
@@ -224,7 +228,16 @@ impl Kubelet {
         together!(write_events, heartbeat.run(shutdown.clone()), pods);
     }
 
-    /// Runs the background loops that reconcile QoS cgroups, staged volumes, mirror pods and container logs.
+    async fn read_machine(&self) -> MachineInfo {
+        let root = self.config.root_dir.clone();
+        let mut machine =
+            tokio::task::spawn_blocking(move || MachineInfo::read(&root)).await.unwrap_or_default();
+        machine.capacity.cpu_millis =
+            self.resource_manager.cpu_capacity().unwrap_or(machine.capacity.cpu_millis);
+        machine
+    }
+
+    /// Runs the background loops that reconcile QoS cgroups, cpusets, staged volumes, mirror pods and container logs.
     async fn run_housekeeping(
         &self,
         context: &Arc<PodWorkerContext>,
@@ -241,7 +254,8 @@ impl Kubelet {
         let rotating = logs::rotate(&*self.runtime, self.clock, &self.config);
         let rotating = futures::future::join(rotating, logs::keep_links(&*self.runtime, &self.config));
         let rotating = shutdown.run_until_cancelled(rotating);
-        together!(cgroup_sync, unstaging, mirroring, rotating);
+        let pinning = shutdown.run_until_cancelled(resource_managers::run_reconciler(context, &self.table));
+        together!(cgroup_sync, pinning, unstaging, mirroring, rotating);
     }
 
     /// Serves plugin registration for device plugins, DRA drivers and CSI drivers, and the PodResources API.
@@ -259,7 +273,12 @@ impl Kubelet {
             [("DevicePlugin", plugins), ("DRAPlugin", self.claims.plugin_handler()), ("CSIPlugin", csi)],
         );
         let (pods, claims) = (self.table.clone(), Arc::clone(&self.claims));
-        let resources = podresources::PodResourcesProviders { pods, devices: Arc::clone(devices), claims };
+        let resources = podresources::PodResourcesProviders {
+            pods,
+            devices: Arc::clone(devices),
+            claims,
+            resource_manager: Arc::clone(&self.resource_manager),
+        };
         tokio::join!(
             devices.serve(),
             registry.run(),
@@ -374,6 +393,7 @@ impl Kubelet {
             metrics: self.metrics.clone(),
             model: CompressionDictionary::default(),
             claims: Arc::clone(&self.claims),
+            resource_manager: Arc::clone(&self.resource_manager),
             ledger,
             cgroup_lock: Default::default(),
             config: Arc::clone(&self.config),

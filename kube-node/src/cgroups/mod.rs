@@ -8,7 +8,9 @@
 //! | `…/pod<uid>` | the pod's CPU requests | the pod's limits | the runtime or its adapter; `reconciler` corrects drift |
 //!
 //! `plan` computes each cgroup's resources, and `tree` applies them with the cgroupfs or systemd driver.
+//! `memory` adds the settings for swap and for protecting requested memory.
 
+mod memory;
 mod plan;
 mod reconciler;
 #[cfg(feature = "logind")]
@@ -16,6 +18,7 @@ mod systemd;
 mod tree;
 mod unenforced;
 
+pub(crate) use memory::{SWAP_MAX, check_host, container_protection, may_swap, pod_settings, swap_limit};
 pub(crate) use plan::KUBEPODS;
 pub(crate) use reconciler::run_reconciler;
 pub(crate) use tree::{CgroupTree, find_cgroup, pods_memory_available};

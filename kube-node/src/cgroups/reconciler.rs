@@ -6,6 +6,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{
     CgroupTree,
+    memory::MemoryRequests,
     plan::{self, BEST_EFFORT, BURSTABLE, KUBEPODS},
 };
 use crate::{
@@ -33,8 +34,8 @@ struct CgroupReconciler<'a> {
     capacity: Capacity,
 }
 
-/// Reconciles all cgroups every [`Config::relist`](crate::Config::relist), and the CPU weights whenever pods
-/// change. Returns only if pods do not run in this host's cgroups.
+/// Reconciles all cgroups every [`Config::relist`](crate::Config::relist), and CPU weights and protected
+/// memory whenever pods change. Returns only if pods do not run in this host's cgroups.
 pub(crate) async fn run_reconciler(context: &PodWorkerContext, table: &PodTable, capacity: Capacity) {
     let Some(tree) = open_cgroup_tree(context).await else { return };
     set_oom_score_adj(context.config.oom_score_adj);
@@ -89,15 +90,34 @@ impl CgroupReconciler<'_> {
 
     async fn reconcile_node_cgroups(&self) -> Result<()> {
         let config = &self.context.config;
-        let all = plan::kubepods_resources(config, self.capacity, pid_availability().capacity);
+        let requests = self.protected_memory();
         // Set the QoS weights even if the kernel rejects the node allocatable limits.
-        let limited = self.ensure(&config.cgroup_path(KUBEPODS), &all).await;
+        let limited = self.update_kubepods(requests).await;
         self.ensure(&config.cgroup_path(BEST_EFFORT), &plan::qos_resources(0, 0)).await?;
-        self.update_burstable_weight(&self.burstable_pods()).await?;
+        self.update_burstable(&self.burstable_pods(), requests).await?;
         for group in [KUBEPODS, BURSTABLE, BEST_EFFORT] {
             self.tree.avoid_swap(&config.cgroup_path(group)).await?;
         }
         limited
+    }
+
+    async fn update_kubepods(&self, requests: MemoryRequests) -> Result<()> {
+        let config = &self.context.config;
+        let limits = plan::kubepods_resources(config, self.capacity, pid_availability().capacity);
+        let unified = requests.kubepods_settings(&config.resource_policies);
+        self.ensure(&config.cgroup_path(KUBEPODS), &Resources { unified, ..limits }).await
+    }
+
+    fn protected_memory(&self) -> MemoryRequests {
+        let requested = |class| {
+            let pods = self.table.matching(|pod| pod.qos == class && !pod.is_terminal);
+            pods.iter().map(|pod| pod.summary().memory_bytes).fold(0, i64::saturating_add)
+        };
+        let all = MemoryRequests {
+            guaranteed: requested(QosClass::Guaranteed),
+            burstable: requested(QosClass::Burstable),
+        };
+        all.protected(&self.context.config.resource_policies)
     }
 
     /// Returns the cgroups of the node's Burstable pods and their total allocated CPU in millicores.
@@ -112,20 +132,28 @@ impl CgroupReconciler<'_> {
         )
     }
 
-    /// Sets the CPU weight of the Burstable cgroup. Other clusters on this host share that cgroup, so their
-    /// pods are counted too, and all kubelets write the same weight.
-    async fn update_burstable_weight(&self, (own, cpu_millis): &(Vec<String>, i64)) -> Result<()> {
+    /// Updates the Burstable cgroup. Other clusters on this host share it, so their pods count towards the CPU
+    /// weight too, and all kubelets write the same one.
+    async fn update_burstable(
+        &self,
+        (own, cpu_millis): &(Vec<String>, i64),
+        requests: MemoryRequests,
+    ) -> Result<()> {
         let group = self.context.config.cgroup_path(BURSTABLE);
         let foreign = self.tree.foreign_shares(&group, own).await?;
-        self.ensure(&group, &plan::qos_resources(*cpu_millis, foreign)).await
+        let unified = requests.burstable_settings();
+        self.ensure(&group, &Resources { unified, ..plan::qos_resources(*cpu_millis, foreign) }).await
     }
 
     async fn update_weights_until(&self, deadline: Instant) {
-        let mut applied = None;
+        let (mut applied, mut protected) = (None, None);
         while timeout_at(deadline, self.table.changed()).await.is_ok() && Instant::now() < deadline {
-            let pods = self.burstable_pods();
-            // Ignore an error from updating the CPU weight, since the next full cgroup reconciliation reports it.
-            if applied.as_ref() != Some(&pods) && self.update_burstable_weight(&pods).await.is_ok() {
+            let (pods, requests) = (self.burstable_pods(), self.protected_memory());
+            // Ignore errors, since the next full cgroup reconciliation reports them.
+            if protected != Some(requests) && self.update_kubepods(requests).await.is_ok() {
+                (applied, protected) = (None, Some(requests));
+            }
+            if applied.as_ref() != Some(&pods) && self.update_burstable(&pods, requests).await.is_ok() {
                 applied = Some(pods);
             }
             sleep(WEIGHT_UPDATE_INTERVAL).await;

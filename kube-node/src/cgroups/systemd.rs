@@ -5,6 +5,7 @@ use std::time::Duration;
 use kube_node_host::cgroup::shares_to_weight;
 use zbus::{Connection, Proxy, Variant};
 
+use super::memory::{MEMORY_LOW, MEMORY_MIN, SWAP_MAX};
 use crate::seam::Resources;
 use crate::{Error, Result};
 
@@ -73,11 +74,15 @@ fn unit_properties(resources: &Resources, unified: bool) -> Vec<(&'static str, u
             .next_multiple_of(10_000),
         Err(_) => u64::MAX,
     };
+    let setting =
+        |file: &str| Some(resources.unified.get(file).filter(|_| unified)?.parse().unwrap_or(u64::MAX));
     let all = [
         if unified { ("CPUWeight", shares.map(shares_to_weight)) } else { ("CPUShares", shares) },
         ("CPUQuotaPerSecUSec", resources.cpu_quota.map(per_second)),
         (if unified { "MemoryMax" } else { "MemoryLimit" }, memory),
-        ("MemorySwapMax", memory.filter(|_| unified).map(|_| 0)),
+        ("MemorySwapMax", setting(SWAP_MAX).or(memory.filter(|_| unified).map(|_| 0))),
+        ("MemoryMin", setting(MEMORY_MIN)),
+        ("MemoryLow", setting(MEMORY_LOW)),
         ("TasksMax", resources.pids_limit.map(limit)),
     ];
     all.into_iter().filter_map(|(name, number)| Some((name, number?))).collect()
@@ -106,5 +111,12 @@ mod tests {
             [("CPUShares", 1024), quota, ("MemoryLimit", 4096), tasks]
         );
         assert_eq!(unit_properties(&Resources::default(), true), []);
+        let unified =
+            [(SWAP_MAX, "max"), (MEMORY_LOW, "5")].map(|(file, value)| (file.into(), value.into())).into();
+        let swapping = Resources { memory_limit: Some(9), unified, ..Resources::default() };
+        assert_eq!(
+            unit_properties(&swapping, true),
+            [("MemoryMax", 9), ("MemorySwapMax", u64::MAX), ("MemoryLow", 5)]
+        );
     }
 }

@@ -8,11 +8,12 @@ use crate::seam::Resources;
 pub(crate) fn unenforced_limits(resources: &Resources) -> Option<String> {
     let limited = limited_controllers(resources);
     let hierarchies = (!limited.is_empty()).then(CgroupHierarchies::detect)?.ok()?;
-    warning(limited, |controller| hierarchies.has_controller(controller))
+    warning(limited, |controller| hierarchies.enforces(controller))
 }
 
 fn limited_controllers(resources: &Resources) -> Vec<&'static str> {
-    let limits = [("cpu", resources.cpu_quota), ("memory", resources.memory_limit)];
+    let huge_pages = resources.hugepage_limits.values().max().map(|bytes| bytes.cast_signed());
+    let limits = [("cpu", resources.cpu_quota), ("memory", resources.memory_limit), ("hugetlb", huge_pages)];
     limits
         .into_iter()
         .filter(|(_, limit)| limit.is_some_and(|limit| limit > 0))

@@ -22,9 +22,11 @@ use super::{
     plugin::DevicePluginClient,
     registration,
     selection::{DeviceInfo, select_devices},
+    topology::align,
 };
 use crate::pod::quantity;
 use crate::pod::spec::{extended_requests, pod_ref};
+use crate::resource_managers::NodeSet;
 use crate::volumes::blocking;
 use crate::{Error, Result};
 
@@ -183,6 +185,15 @@ impl DeviceManager {
 
     /// Allocates the devices that a new pod requests. An error is the reason for rejecting the pod.
     pub(crate) async fn admit(&self, pod: &Pod) -> Result<()> {
+        self.admit_aligned(pod, &BTreeMap::new()).await
+    }
+
+    /// Like `admit`, but takes each container's devices from its NUMA nodes in `affinities` first.
+    pub(crate) async fn admit_aligned(
+        &self,
+        pod: &Pod,
+        affinities: &BTreeMap<String, NodeSet>,
+    ) -> Result<()> {
         let requests = self.device_requests(pod);
         if requests.is_empty() {
             return Ok(());
@@ -195,7 +206,9 @@ impl DeviceManager {
         let mut reusable = BTreeMap::<String, BTreeSet<String>>::new();
         for (container, is_regular_init, resource, size) in requests {
             let reusable = reusable.entry(resource.clone()).or_default();
-            let grant = self.allocate(&resource, size, reusable, &grants).await?;
+            let grant = self
+                .allocate(&resource, size, reusable, affinities.get(&container).copied(), &grants)
+                .await?;
             match is_regular_init {
                 true => reusable.extend(grant.ids.iter().cloned()),
                 false => reusable.retain(|id| !grant.ids.contains(id)),
@@ -213,7 +226,7 @@ impl DeviceManager {
     }
 
     /// Lists a pod's device plugin requests as `(container, is_regular_init_container, resource, count)`.
-    fn device_requests(&self, pod: &Pod) -> Vec<(String, bool, String, usize)> {
+    pub(super) fn device_requests(&self, pod: &Pod) -> Vec<(String, bool, String, usize)> {
         let state = self.state.lock();
         let spec = pod.spec.iter();
         let containers = spec.flat_map(|spec| {
@@ -241,9 +254,11 @@ impl DeviceManager {
         resource: &str,
         size: usize,
         reusable: &BTreeSet<String>,
+        affinity: Option<NodeSet>,
         own: &BTreeMap<String, Vec<DeviceAllocation>>,
     ) -> Result<DeviceAllocation> {
-        let (free, plugin) = self.available_devices(resource, reusable, own);
+        let (mut free, plugin) = self.available_devices(resource, reusable, own);
+        let required = align(&mut free, reusable, affinity, size);
         let unavailable = || {
             let free = free.len();
             Error::Failed(format!(
@@ -251,8 +266,8 @@ impl DeviceManager {
             ))
         };
         let (plugin, options) = plugin.ok_or_else(unavailable)?;
-        let mut ids = select_devices(&free, reusable, size).ok_or_else(unavailable)?;
-        let reused: Vec<String> = ids.iter().filter(|id| reusable.contains(*id)).cloned().collect();
+        let mut ids = select_devices(&free, &required, size).ok_or_else(unavailable)?;
+        let reused: Vec<String> = ids.iter().filter(|id| required.contains(*id)).cloned().collect();
         if options.get_preferred_allocation_available && reused.len() < size {
             let available = free.keys().cloned().collect();
             let preferred = plugin.preferred_allocation(available, reused.clone(), size).await?;

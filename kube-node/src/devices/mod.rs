@@ -8,6 +8,7 @@
 //! `messages` holds the protobuf types, `name` validates resource names, `plugin` is the gRPC client, and
 //! `registration` is the registration server. `selection` picks devices, `manager` tracks allocations,
 //! `allocation` applies them to a container, and `queries` exposes them to other components.
+//! `topology` aligns them with a container's CPUs and memory.
 
 mod allocation;
 mod manager;
@@ -19,6 +20,7 @@ mod registration;
 mod selection;
 #[cfg(test)]
 mod tests;
+mod topology;
 
 pub(crate) use manager::DeviceManager;
 pub(crate) use queries::DeviceWithTopology;

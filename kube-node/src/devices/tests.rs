@@ -331,3 +331,26 @@ async fn devices_of_disconnected_plugin_leave_capacity_after_grace_period() {
     tokio::time::sleep(Duration::from_secs(301)).await;
     assert_eq!(devices.device_counts()[RESOURCE], [0, 0]);
 }
+
+#[tokio::test]
+async fn devices_come_from_the_containers_numa_nodes() {
+    use super::messages::{NumaNode, TopologyInfo};
+    use crate::resource_managers::NodeSet;
+    let dir = tempfile::tempdir().unwrap();
+    let devices = Arc::new(DeviceManager::open(dir.path()));
+    let (plugin, mut list) = (FakeDevicePlugin::new(&[]), device_list(&["a", "b", "c", "d"], &[]));
+    for (device, id) in list.devices.iter_mut().zip([0, 0, 1, 1]) {
+        device.topology = Some(TopologyInfo { nodes: vec![NumaNode { id }] });
+    }
+    plugin.lists.send_replace(list);
+    let _serving = plugin.run(&devices, dir.path()).await;
+    wait_for_counts(&devices, [4, 4]).await;
+    let [first, second] = [0, 1].map(|id| NodeSet::from_iter([id]));
+    let affinities = [("c".to_owned(), second)].into();
+    devices.admit_aligned(&pod("one", 1), &affinities).await.unwrap();
+    assert_eq!(device_paths(&devices, "one").await, ["/dev/c"]);
+    let free = |name| devices.numa_inventory(&pod(name, 1)).units[RESOURCE].free.clone();
+    assert_eq!((free("one"), free("two")), (vec![second], vec![first, first, second]));
+    devices.admit_aligned(&pod("two", 2), &affinities).await.unwrap();
+    assert_eq!(device_paths(&devices, "two").await, ["/dev/d", "/dev/a"]);
+}

@@ -1,6 +1,7 @@
 //! The kubelet's own metrics for `/metrics` and `/metrics/probes`, with upstream's names.
 
 mod probes;
+mod resource_managers;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 pub(crate) use probes::ProbeLabels;
+pub(crate) use resource_managers::{CpuPools, ResourceCounter};
 
 /// A kubelet metric. Each has at most one label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,6 +57,7 @@ struct MetricsState {
     /// The series by metric and label value. A counter is stored as a histogram without buckets.
     series: BTreeMap<(KubeletMetric, &'static str), Histogram>,
     probes: probes::ProbeMetrics,
+    resource_managers: resource_managers::ResourceManagerMetrics,
     last_relist: Option<Instant>,
 }
 
@@ -132,6 +135,7 @@ impl KubeletMetrics {
                 }
             }
         }
+        state.resource_managers.render(&mut text);
         // The configuration error metric is always 0, because a kubelet with an invalid configuration does
         // not start.
         let help = "[ALPHA] 1 if the configuration is invalid";

@@ -31,6 +31,7 @@ use crate::{
     config::{Config, PodFilesMode},
     devices::DeviceManager,
     events::{KubeletEventRecorder, Level},
+    host_memory::{HostMemory, extend_status_patch},
     seam::{Runtime, RuntimeInfo},
     volumes::{AttachedVolumes, blocking, in_use},
 };
@@ -213,6 +214,7 @@ impl NodeStatusUpdater {
         let measured = self.collect_status_inputs().await;
         let begun = measured.volumes_in_use.as_ref().map_or(0, |_| begun);
         let mut status = object::status(&self.config, &self.machine, &measured, &old, self.clock.now());
+        HostMemory::read(&self.config).apply_to_status(&mut status);
         if let Some(info) = status.node_info.as_mut().filter(|_| self.config.reports_server_version) {
             info.kubelet_version = match old.node_info.as_ref().filter(|_| !is_due) {
                 Some(previous) => previous.kubelet_version.clone(),
@@ -233,6 +235,7 @@ impl NodeStatusUpdater {
             return Ok(measured.is_ready());
         }
         let mut patch = json!({"status": status});
+        extend_status_patch(&self.config, &old, &mut patch);
         // Send only the kubelet's own conditions, because its copies of the others may be stale.
         if let Some(conditions) = patch["status"]["conditions"].as_array_mut() {
             conditions

@@ -111,7 +111,7 @@ pub(crate) fn container_resources(pod: &Pod, container: &Container, memory_capac
     let cpu_limit = limit("cpu", quantity::millis);
     let cpu_request = amount(requests(&resources), "cpu").map(quantity::millis).or(cpu_limit).unwrap_or(0);
     let memory_limit = limit("memory", quantity::value);
-    let huge = limits(&resources).into_iter().flatten();
+    let huge = pod_level.into_iter().chain(limits(&resources)).flatten();
     let huge = huge.filter_map(|(k, v)| {
         Some((k.strip_prefix("hugepages-")?.to_owned(), u64::try_from(quantity::value(v)).ok()?))
     });

@@ -25,8 +25,23 @@ pub(crate) struct ContainerResources {
     pub(crate) name: String,
     #[prost(message, repeated, tag = "2")]
     pub(crate) devices: Vec<ContainerDevices>,
+    #[prost(int64, repeated, tag = "3")]
+    pub(crate) cpu_ids: Vec<i64>,
+    #[prost(message, repeated, tag = "4")]
+    pub(crate) memory: Vec<ContainerMemory>,
     #[prost(message, repeated, tag = "5")]
     pub(crate) claims: Vec<DynamicResource>,
+}
+
+/// Memory, or huge pages of one size, on some NUMA nodes.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct ContainerMemory {
+    #[prost(string, tag = "1")]
+    pub(crate) memory_type: String,
+    #[prost(uint64, tag = "2")]
+    pub(crate) size: u64,
+    #[prost(message, optional, tag = "3")]
+    pub(crate) topology: Option<Topology>,
 }
 
 /// Devices of one resource, provided by a device plugin.
@@ -81,11 +96,15 @@ pub(crate) struct CdiDevice {
     pub(crate) name: String,
 }
 
-/// The response of `GetAllocatableResources`: all usable devices of the node.
+/// The response of `GetAllocatableResources`: the devices, CPUs and memory that containers can get.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct AllocatableResourcesResponse {
     #[prost(message, repeated, tag = "1")]
     pub(crate) devices: Vec<ContainerDevices>,
+    #[prost(int64, repeated, tag = "2")]
+    pub(crate) cpu_ids: Vec<i64>,
+    #[prost(message, repeated, tag = "3")]
+    pub(crate) memory: Vec<ContainerMemory>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

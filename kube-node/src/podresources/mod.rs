@@ -1,7 +1,5 @@
-//! Upstream's PodResources API `v1`, which tells monitoring agents which devices each container has. It is
-//! served on `pod-resources/kubelet.sock` in the kubelet's root directory.
-//!
-//! Containers get no exclusive CPUs or memory, so neither is reported.
+//! Upstream's PodResources API `v1`, which tells monitoring agents which devices, exclusive CPUs and
+//! pinned memory each container has. It is served on `pod-resources/kubelet.sock` in the kubelet's root directory.
 //!
 //! `messages` defines the protobuf messages, `responses` builds them, and `server` serves them.
 

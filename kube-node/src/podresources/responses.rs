@@ -5,9 +5,9 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1 as api;
 
 use super::messages::{
-    AllocatableResourcesResponse, CdiDevice, ClaimResource, ContainerDevices as Group, ContainerResources,
-    DynamicResource, GetPodResourcesRequest, GetPodResourcesResponse, ListPodResourcesResponse, NumaNode,
-    PodResources, Topology,
+    AllocatableResourcesResponse, CdiDevice, ClaimResource, ContainerDevices as Group, ContainerMemory,
+    ContainerResources, DynamicResource, GetPodResourcesRequest, GetPodResourcesResponse,
+    ListPodResourcesResponse, NumaNode, PodResources, Topology,
 };
 use crate::{
     Error, Result,
@@ -18,6 +18,7 @@ use crate::{
         phase::is_pod_terminal,
         spec::{ContainerKind, containers, pod_ref},
     },
+    resource_managers::{MemoryBlock, ResourceManager},
 };
 
 /// The kubelet state from which PodResources responses are built.
@@ -26,6 +27,7 @@ pub(crate) struct PodResourcesProviders {
     pub(crate) pods: PodTable,
     pub(crate) devices: Arc<DeviceManager>,
     pub(crate) claims: Arc<DraManager>,
+    pub(crate) resource_manager: Arc<ResourceManager>,
 }
 
 impl PodResourcesProviders {
@@ -52,6 +54,8 @@ impl PodResourcesProviders {
     pub(super) fn allocatable(&self) -> AllocatableResourcesResponse {
         AllocatableResourcesResponse {
             devices: self.devices.allocatable_devices().into_iter().flat_map(entries_per_numa_node).collect(),
+            cpu_ids: self.resource_manager.allocatable_cpus().into_iter().map(i64::from).collect(),
+            memory: self.resource_manager.allocatable_memory().into_iter().flat_map(memory_entries).collect(),
         }
     }
 
@@ -62,15 +66,20 @@ impl PodResourcesProviders {
         let long_running = containers(pod)
             .into_iter()
             .filter(|c| matches!(c.kind, ContainerKind::Sidecar | ContainerKind::App));
-        let container = |container: api::Container| ContainerResources {
-            devices: self
-                .devices
-                .container_devices(&reference.uid, &container.name)
-                .into_iter()
-                .flat_map(entries_per_numa_node)
-                .collect(),
-            claims: self.claims.map_container_claims(pod, &container, claim),
-            name: container.name,
+        let container = |container: api::Container| {
+            let assignment = self.resource_manager.assignment(&reference.uid, &container.name);
+            ContainerResources {
+                cpu_ids: assignment.cpus.into_iter().map(i64::from).collect(),
+                memory: memory_entries(assignment.memory).collect(),
+                devices: self
+                    .devices
+                    .container_devices(&reference.uid, &container.name)
+                    .into_iter()
+                    .flat_map(entries_per_numa_node)
+                    .collect(),
+                claims: self.claims.map_container_claims(pod, &container, claim),
+                name: container.name,
+            }
         };
         PodResources {
             containers: long_running.map(|c| container(c.spec)).collect(),
@@ -88,6 +97,14 @@ fn entries_per_numa_node(device: DeviceWithTopology) -> Vec<Group> {
         true => vec![group(None)],
         false => nodes.into_iter().map(|id| group(Some(Topology { nodes: vec![NumaNode { id }] }))).collect(),
     }
+}
+
+fn memory_entries(MemoryBlock { nodes, amounts }: MemoryBlock) -> impl Iterator<Item = ContainerMemory> {
+    amounts.into_iter().map(move |(memory_type, bytes)| ContainerMemory {
+        memory_type,
+        size: bytes.unsigned_abs(),
+        topology: Some(Topology { nodes: nodes.ids().map(|id| NumaNode { id: id.into() }).collect() }),
+    })
 }
 
 fn claim(namespace: &str, name: &str, devices: Vec<DriverDevice<'_>>) -> DynamicResource {

@@ -38,7 +38,7 @@ pub(super) fn configz(config: &Config) -> Value {
     let reserved = json!({"cpu": format!("{}m", reserved.cpu_millis), "memory": reserved.memory_bytes.to_string(),
         "ephemeral-storage": reserved.disk_bytes.to_string()});
     let mode = if config.webhook_auth { "Webhook" } else { "AlwaysAllow" };
-    json!({"kubeletconfig": {
+    let mut page = json!({"kubeletconfig": {
         "port": config.kubelet_port, "staticPodPath": config.static_pod_path, "podLogsDir": config.log_dir,
         "authentication": {"anonymous": {"enabled": false}, "webhook": {"enabled": config.webhook_auth}},
         "authorization": {"mode": mode}, "enableSystemLogHandler": config.system_log_dir.is_some(),
@@ -56,5 +56,7 @@ pub(super) fn configz(config: &Config) -> Value {
         "syncFrequency": time(config.relist), "fileCheckFrequency": time(config.file_check),
         "nodeStatusUpdateFrequency": time(config.status_check), "nodeStatusReportFrequency": time(config.status_report),
         "nodeLeaseDurationSeconds": config.lease_duration.as_secs(),
-    }})
+    }});
+    config.resource_policies.write_fields(&mut page["kubeletconfig"]);
+    page
 }

@@ -7,6 +7,7 @@ use k8s_openapi::api::core::v1::Taint;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::resource_policies::{MemoryReservation, MemorySwap};
 use crate::{Error, Result};
 
 /// The supported `apiVersion`.
@@ -33,6 +34,9 @@ pub(super) struct KubeletConfiguration {
     pub(super) container_log_max_size: Option<String>,
     pub(super) container_log_monitor_interval: DurationField,
     pub(super) container_runtime_endpoint: String,
+    pub(super) cpu_manager_policy: String,
+    pub(super) cpu_manager_policy_options: StringMap,
+    pub(super) cpu_manager_reconcile_period: DurationField,
     pub(super) enable_server: Option<bool>,
     pub(super) enable_system_log_handler: Option<bool>,
     pub(super) enforce_node_allocatable: Option<Vec<String>>,
@@ -41,6 +45,7 @@ pub(super) struct KubeletConfiguration {
     pub(super) eviction_pressure_transition_period: DurationField,
     pub(super) eviction_soft: StringMap,
     pub(super) eviction_soft_grace_period: StringMap,
+    pub(super) fail_swap_on: bool,
     pub(super) file_check_frequency: DurationField,
     #[serde(rename = "imageGCHighThresholdPercent")]
     pub(super) image_gc_high: Option<u8>,
@@ -53,6 +58,9 @@ pub(super) struct KubeletConfiguration {
     pub(super) image_service_endpoint: String,
     pub(super) kube_reserved: StringMap,
     pub(super) max_pods: u32,
+    pub(super) memory_manager_policy: String,
+    pub(super) memory_reservation_policy: String,
+    pub(super) memory_swap: MemorySwap,
     pub(super) memory_throttling_factor: Option<f64>,
     pub(super) merge_default_eviction_settings: bool,
     pub(super) node_lease_duration_seconds: u32,
@@ -67,6 +75,9 @@ pub(super) struct KubeletConfiguration {
     #[serde(rename = "providerID")]
     pub(super) provider_id: String,
     pub(super) register_with_taints: Vec<Taint>,
+    pub(super) reserved_memory: Vec<MemoryReservation>,
+    #[serde(rename = "reservedSystemCPUs")]
+    pub(super) reserved_system_cpus: String,
     pub(super) resolv_conf: Option<String>,
     pub(super) rotate_certificates: bool,
     pub(super) seccomp_default: bool,
@@ -82,6 +93,9 @@ pub(super) struct KubeletConfiguration {
     pub(super) system_reserved: StringMap,
     pub(super) tls_cert_file: String,
     pub(super) tls_private_key_file: String,
+    pub(super) topology_manager_policy: String,
+    pub(super) topology_manager_policy_options: StringMap,
+    pub(super) topology_manager_scope: String,
     /// All other `KubeletConfiguration` fields, which this kubelet ignores or supports with only one value.
     #[serde(flatten)]
     pub(super) rest: BTreeMap<String, Value>,

@@ -3,6 +3,7 @@
 mod document;
 mod quantities;
 mod read;
+mod resource_policies;
 #[cfg(test)]
 mod tests;
 mod unsupported;
@@ -22,12 +23,11 @@ use crate::{Config, Error, Result, adapter::cri::CgroupDriver};
 ///
 /// Ignored fields are [listed with their reasons](Settings::ignored). They include anonymous access,
 /// `AlwaysAllow`, the review cache TTLs, feature gates, logging, profiling, tracing, client and image pull
-/// rate limits, health ports, system cgroups, and the options of resource managers that are not implemented.
+/// rate limits, health ports and system cgroups.
 ///
 /// A setting is rejected if it demands a restriction or a feature that this kubelet does not implement.
-/// Examples are exclusive CPUs and memory (`cpuManagerPolicy`, `memoryManagerPolicy`,
-/// `topologyManagerPolicy`, `reservedSystemCPUs`), `podsPerCore`, swap for containers, `staticPodURL`, and
-/// disabling the debugging handlers or node registration.
+/// Examples are `podsPerCore`, `qosReserved`, `staticPodURL`, and disabling the debugging handlers or node
+/// registration.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Settings {
@@ -94,6 +94,7 @@ impl Settings {
         settings.read_process(&document)?;
         settings.read_node(&document)?;
         settings.read_cgroups(&document)?;
+        settings.read_resource_policies(&document)?;
         settings.read_intervals(&document)?;
         settings.read_files(&document)?;
         settings.read_image_verification(&document)?;

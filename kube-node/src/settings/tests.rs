@@ -107,12 +107,41 @@ fn kubelet_config_sets_cgroup_options() {
 }
 
 #[test]
+fn kubelet_config_sets_resource_policies() {
+    let text = "cpuManagerPolicy: static\nreservedSystemCPUs: 0,4-5\nkubeReserved: {cpu: 100m}\n\
+        cpuManagerPolicyOptions: {full-pcpus-only: 'true', strict-cpu-reservation: 'false'}\n\
+        memoryManagerPolicy: Static\nreservedMemory: [{numaNode: 1, limits: {memory: 100Mi}}]\n\
+        topologyManagerPolicy: single-numa-node\ntopologyManagerScope: pod\n\
+        topologyManagerPolicyOptions: {max-allowable-numa-nodes: '12'}\n\
+        memorySwap: {swapBehavior: LimitedSwap}\nmemoryReservationPolicy: TieredReservation";
+    let settings = read(text).unwrap();
+    assert_eq!(settings.ignored(), []);
+    let Config { reserved, resource_policies: policies, .. } = settings.agent;
+    assert_eq!((reserved.cpu_millis, &policies.reserved_cpus), (3000, &[0, 4, 5].into()));
+    assert_eq!((policies.full_cores_only, policies.strict_cpu_reservation), (true, false));
+    assert_eq!((policies.max_numa_nodes, &policies.reserved_memory), (12, &[(1, 100 << 20)].into()));
+    let names = serde_json::json!([
+        policies.topology_manager,
+        policies.topology_scope,
+        policies.swap,
+        policies.memory_reservation
+    ]);
+    assert_eq!(names, serde_json::json!(["single-numa-node", "pod", "LimitedSwap", "TieredReservation"]));
+    let unused = read("cpuManagerPolicyOptions: {full-pcpus-only: 'true'}").unwrap();
+    assert_eq!(unused.ignored()[0].0, "cpuManagerPolicyOptions");
+}
+
+#[test]
 fn kubelet_config_rejects_unsupported_values_by_field_name() {
     for (text, expected) in [
-        (
-            "cpuManagerPolicy: static",
-            "cpuManagerPolicy: \"static\" is not supported: all pods share all CPUs",
-        ),
+        ("cpuManagerPolicy: static", "cpuManagerPolicy: static needs reservedSystemCPUs"),
+        ("cpuManagerPolicy: dynamic", "cpuManagerPolicy: unknown variant `dynamic`"),
+        ("cpuManagerPolicy: static\ncpuManagerPolicyOptions: {align-by-socket: 'true'}", "alpha option"),
+        ("cpuManagerPolicy: static\ncpuManagerPolicyOptions: {full-pcpus-only: 'si'}", "not true or false"),
+        ("reservedSystemCPUs: 3-1", "reservedSystemCPUs"),
+        ("memoryManagerPolicy: Static", "needs reservedMemory"),
+        ("reservedMemory: [{numaNode: 0, limits: {cpu: '1'}}]", "cannot reserve \"cpu\""),
+        ("memorySwap: {swapBehavior: UnlimitedSwap}", "memorySwap"),
         ("cpuCFSQuota: false", "cpuCFSQuota: false is not supported"),
         ("enforceNodeAllocatable: [pods, kube-reserved]", "enforceNodeAllocatable"),
         ("cgroupRoot: a", "cgroup_root"),

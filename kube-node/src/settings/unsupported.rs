@@ -8,8 +8,6 @@ const IGNORED_FIELDS: &[(&str, &str)] = &[
     ("configMapAndSecretChangeDetectionStrategy", "ConfigMaps and Secrets are watched"),
     ("containerLogMaxWorkers", "logs are rotated sequentially"),
     ("contentType", CLIENT),
-    ("cpuManagerPolicyOptions", CPUS),
-    ("cpuManagerReconcilePeriod", CPUS),
     ("crashLoopBackOff", "CrashLoopBackOff is capped at 5 min"),
     ("enableContentionProfiling", PROFILING),
     ("enableDebugFlagsHandler", PROFILING),
@@ -18,7 +16,6 @@ const IGNORED_FIELDS: &[(&str, &str)] = &[
     ("eventBurst", CLIENT),
     ("eventRecordQPS", CLIENT),
     ("evictionMinimumReclaim", "pods are evicted one at a time until no threshold is met"),
-    ("failSwapOn", "the kubelet starts with swap enabled, and containers get no swap"),
     ("featureGates", "there are no feature gates"),
     ("hairpinMode", NETWORK),
     ("healthzBindAddress", HEALTH),
@@ -49,8 +46,6 @@ const IGNORED_FIELDS: &[(&str, &str)] = &[
     ("streamingConnectionIdleTimeout", "streaming connections have no idle timeout"),
     ("systemCgroups", PROCESS),
     ("tlsCipherSuites", "TLS is 1.2 and 1.3 with rustls' ciphers"),
-    ("topologyManagerPolicyOptions", CPUS),
-    ("topologyManagerScope", CPUS),
     ("tracing", "tracing is not supported"),
     ("volumePluginDir", "only CSI, API-backed and local volumes are supported"),
     ("volumeStatsAggPeriod", "volume stats are collected at most once a minute"),
@@ -58,7 +53,6 @@ const IGNORED_FIELDS: &[(&str, &str)] = &[
 
 const CGROUPS: &str = "QoS and pod cgroups are always created";
 const CLIENT: &str = "the client always uses JSON and leaves rate limiting to the API server";
-const CPUS: &str = "all pods share all CPUs";
 const HEALTH: &str = "/healthz is served on the kubelet's port";
 const IMAGES: &str = "images are pulled as soon as a pod needs them";
 pub(super) const AUTHENTICATION: &str = "there is no anonymous access, and a TokenReview is kept for 2 min";
@@ -91,26 +85,19 @@ fn supported_values(name: &str) -> Option<(Vec<Value>, &'static str)> {
     let (values, reason) = match name {
         "cpuCFSQuota" => (json!([true]), "CPU limits are always enforced"),
         "cpuCFSQuotaPeriod" => (json!(["100ms"]), "the CFS period is the kernel's default"),
-        "cpuManagerPolicy" => (json!(["none"]), CPUS),
         "enableControllerAttachDetach" => {
             (json!([true]), "volumes are attached by the attach/detach controller")
         }
         "enableDebuggingHandlers" => (json!([true]), "logs and exec are always served"),
         "failCgroupV1" => (json!([false]), "cgroup v1 and v2 are both supported"),
-        "memoryManagerPolicy" => (json!(["None"]), "all pods share all memory"),
-        "memoryReservationPolicy" => (json!(["None"]), "memory requests are not protected from reclaim"),
-        "memorySwap" => (json!([{"swapBehavior": "NoSwap"}]), "containers get no swap"),
         "registerNode" => (json!([true]), "the kubelet always registers its Node"),
         "tlsMinVersion" => {
             (json!(["VersionTLS10", "VersionTLS11", "VersionTLS12"]), "TLS 1.2 is always enabled")
         }
-        "topologyManagerPolicy" => (json!(["none", "best-effort"]), CPUS),
         "userNamespaces" => (json!([{"idsPerPod": 65536}]), "a pod has 65536 IDs"),
         "kubeReservedCgroup" | "systemReservedCgroup" => (json!([]), "limits are enforced only on pods"),
         "podsPerCore" => (json!([]), "use maxPods"),
-        "qosReserved" | "reservedMemory" | "reservedSystemCPUs" => {
-            (json!([]), "only kubeReserved and systemReserved are reserved")
-        }
+        "qosReserved" => (json!([]), "only kubeReserved and systemReserved are reserved"),
         "runOnce" => (json!([false]), "the kubelet runs until it is stopped"),
         "staticPodURL" => (json!([]), "static pods are read only from a directory"),
         _ => return None,

@@ -10,13 +10,13 @@ use k8s_openapi::api::core::v1 as api;
 use kube_node_host::cgroup::CgroupUsage;
 use kube_node_host::usage::DirUsage;
 
-use super::cgroups::PodCgroupStats;
+use super::cgroups::{CgroupSample, PodCgroupStats};
 use super::container_cache::CachedContainerInfo;
 use super::disk_usage::{PodDiskUsage, VolumeDiskUsage};
 use super::procfs::ProcFiles;
 use super::summary::{
     ContainerSummary, CpuMemoryStats, CpuStats, FsStats, MemoryStats, NetworkStats, NodeSummary, PodSummary,
-    ProcessStats, PvcReference, RuntimeStats, Summary, VolumeSummary,
+    ProcessStats, PvcReference, RuntimeStats, Summary, SwapStats, VolumeSummary,
 };
 use crate::node::Availability;
 use crate::pod::stored::CompressiblePod;
@@ -38,7 +38,7 @@ pub(super) struct SummaryInputs {
     pub(super) pods: HashMap<String, CompressiblePod>,
     /// The cgroup stats of each pod, and the usage of the cgroup that contains all pods.
     pub(super) pod_cgroups: HashMap<String, PodCgroupStats>,
-    pub(super) all_pods: Option<CgroupUsage>,
+    pub(super) all_pods: Option<CgroupSample>,
     /// The disk stats, which are slower to collect. `None` if only CPU and memory were requested.
     pub(super) disk_stats: Option<DiskStats>,
 }
@@ -125,7 +125,7 @@ impl SummaryInputs {
             containers: members.iter().map(|(info, stats)| self.container(info, stats)).collect(),
             ..PodSummary::default()
         };
-        pod.used = match cgroup.filter(|cgroup| cgroup.pod.cpu_nanos > 0) {
+        pod.used = match cgroup.filter(|cgroup| cgroup.pod.usage.cpu_nanos > 0) {
             Some(cgroup) => cgroup_cpu_and_memory(self.at, &cgroup.pod),
             None => {
                 let sum = |of: fn(&ContainerStats) -> u64| members.iter().map(|(_, stats)| of(stats)).sum();
@@ -133,7 +133,7 @@ impl SummaryInputs {
             }
         };
         if let Some(details) = &self.disk_stats {
-            let processes = cgroup.map_or(processes, |cgroup| cgroup.pod.pids);
+            let processes = cgroup.map_or(processes, |cgroup| cgroup.pod.usage.pids);
             pod.processes = (processes > 0).then_some(ProcessStats { process_count: processes });
             pod.network = cgroup.and_then(|cgroup| {
                 let main = cgroup.interfaces.first()?.clone();
@@ -162,7 +162,7 @@ impl SummaryInputs {
         if let Some(memory) = &mut container.used.memory {
             memory.rss_bytes = Some(stats.memory_rss);
             if let Some(cgroup) = cgroup {
-                let more = cgroup_memory_stats(self.at, cgroup);
+                let more = cgroup_memory_stats(self.at, &cgroup.usage);
                 *memory = MemoryStats {
                     working_set_bytes: memory.working_set_bytes,
                     rss_bytes: memory.rss_bytes,
@@ -170,6 +170,9 @@ impl SummaryInputs {
                     ..more
                 };
             }
+        }
+        if let Some(cgroup) = cgroup {
+            add_swap_and_pressure(&mut container.used, self.at, cgroup);
         }
         if let Some(details) = &self.disk_stats {
             let logs = details.pods.get(&info.pod.uid).and_then(|pod| pod.logs.get(&info.name));
@@ -218,8 +221,9 @@ fn is_ephemeral_storage(volume: &api::Volume) -> bool {
 
 fn cpu_and_memory(time: Timestamp, cpu: u64, memory: u64) -> CpuMemoryStats {
     CpuMemoryStats {
-        cpu: Some(CpuStats { time, usage_nano_cores: None, usage_core_nano_seconds: cpu }),
+        cpu: Some(CpuStats { time, usage_core_nano_seconds: cpu, ..CpuStats::default() }),
         memory: Some(MemoryStats { time, working_set_bytes: memory, ..MemoryStats::default() }),
+        ..CpuMemoryStats::default()
     }
 }
 
@@ -232,12 +236,22 @@ fn cgroup_memory_stats(time: Timestamp, cgroup: &CgroupUsage) -> MemoryStats {
         rss_bytes: Some(cgroup.rss),
         page_faults: Some(cgroup.faults[0]),
         major_page_faults: Some(cgroup.faults[1]),
+        psi: None,
     }
 }
 
-fn cgroup_cpu_and_memory(time: Timestamp, cgroup: &CgroupUsage) -> CpuMemoryStats {
-    CpuMemoryStats {
-        memory: Some(cgroup_memory_stats(time, cgroup)),
-        ..cpu_and_memory(time, cgroup.cpu_nanos, 0)
-    }
+fn cgroup_cpu_and_memory(time: Timestamp, cgroup: &CgroupSample) -> CpuMemoryStats {
+    let memory = Some(cgroup_memory_stats(time, &cgroup.usage));
+    let mut stats = CpuMemoryStats { memory, ..cpu_and_memory(time, cgroup.usage.cpu_nanos, 0) };
+    add_swap_and_pressure(&mut stats, time, cgroup);
+    stats
+}
+
+fn add_swap_and_pressure(stats: &mut CpuMemoryStats, time: Timestamp, cgroup: &CgroupSample) {
+    stats.set_pressure(time, cgroup.pressure);
+    stats.swap = cgroup.swap.map(|swap| SwapStats {
+        time,
+        swap_available_bytes: swap.limit.map(|limit| limit.saturating_sub(swap.used)),
+        swap_usage_bytes: swap.used,
+    });
 }

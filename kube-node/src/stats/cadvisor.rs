@@ -3,7 +3,7 @@
 //! Series exist for containers and for pod networks. cAdvisor's aggregates for parent cgroups, which
 //! dashboards filter out, are omitted.
 
-use kube_node_host::cgroup::{BlockIoCounters, CgroupCounters};
+use kube_node_host::cgroup::{BlockIoCounters, CgroupCounters, PsiData};
 use kube_store_prometheus::MetricType::{Counter, Gauge};
 use kube_store_prometheus::TextEncoder;
 
@@ -46,6 +46,39 @@ const DETAILS: [MetricDef<ContainerSummary>; 12] = [
     }),
 ];
 
+const PRESSURE: [MetricDef<ContainerSummary>; 6] = [
+    (
+        "container_pressure_cpu_stalled_seconds_total",
+        Counter,
+        "Time in which all tasks waited for CPU",
+        |c| stall_time(c.used.cpu?.psi?.full),
+    ),
+    (
+        "container_pressure_cpu_waiting_seconds_total",
+        Counter,
+        "Time in which some task waited for CPU",
+        |c| stall_time(c.used.cpu?.psi?.some),
+    ),
+    (
+        "container_pressure_memory_stalled_seconds_total",
+        Counter,
+        "Time in which all tasks waited for memory",
+        |c| stall_time(c.used.memory?.psi?.full),
+    ),
+    (
+        "container_pressure_memory_waiting_seconds_total",
+        Counter,
+        "Time in which some task waited for memory",
+        |c| stall_time(c.used.memory?.psi?.some),
+    ),
+    ("container_pressure_io_stalled_seconds_total", Counter, "Time in which all tasks waited for I/O", |c| {
+        stall_time(c.used.io?.psi.full)
+    }),
+    ("container_pressure_io_waiting_seconds_total", Counter, "Time in which some task waited for I/O", |c| {
+        stall_time(c.used.io?.psi.some)
+    }),
+];
+
 const BLOCK_IO: [MetricDef<BlockIoCounters>; 4] = [
     ("container_fs_reads_total", Counter, "Reads completed", |io| untimed_sample(io.reads)),
     ("container_fs_reads_bytes_total", Counter, "Bytes read", |io| untimed_sample(io.read_bytes)),
@@ -79,6 +112,7 @@ pub(crate) fn cadvisor_metrics(summary: &Summary) -> String {
     let (mut text, containers) = (TextEncoder::default(), labeled_containers(summary, identity_labels));
     write_metrics(&mut text, &CONTAINER, &containers);
     write_metrics(&mut text, &DETAILS, &containers);
+    write_metrics(&mut text, &PRESSURE, &containers);
     let devices = containers.iter().flat_map(|(labels, container)| {
         let io = container.cgroup.iter().flat_map(|cgroup| &cgroup.counters.io);
         io.map(move |(device, io)| ([&labels[..], &[("device", device.as_str())]].concat(), io))
@@ -93,6 +127,10 @@ fn cgroup_counter(
     select: fn(&CgroupCounters) -> Option<u64>,
 ) -> Option<MetricSample> {
     untimed_sample(select(&container.cgroup.as_ref()?.counters)?)
+}
+
+fn stall_time(stalls: PsiData) -> Option<MetricSample> {
+    Some((seconds(stalls.total.checked_mul(1000)?), None))
 }
 
 fn identity_labels(container: &ContainerSummary) -> MetricLabels<'_> {

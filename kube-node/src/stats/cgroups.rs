@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, path::Path};
 
-use kube_node_host::cgroup::{CgroupHierarchies, CgroupUsage};
+use kube_node_host::cgroup::{CgroupHierarchies, CgroupUsage, Pressure, SwapUsage};
 
 use super::procfs;
 use super::summary::{ContainerCgroupStats, InterfaceStats};
@@ -23,11 +23,29 @@ pub(super) struct PodCgroupQuery {
     pub(super) default_device: Option<String>,
 }
 
+/// The measurements of one cgroup.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub(super) struct CgroupSample {
+    pub(super) usage: CgroupUsage,
+    pub(super) swap: Option<SwapUsage>,
+    pub(super) pressure: Pressure,
+}
+
+impl CgroupSample {
+    fn read(hierarchies: &CgroupHierarchies, cgroup: &str) -> Self {
+        Self {
+            usage: hierarchies.usage(cgroup),
+            swap: hierarchies.swap_usage(cgroup),
+            pressure: hierarchies.pressure(cgroup),
+        }
+    }
+}
+
 /// The cgroup usage of a pod and its containers, and the pod's network counters.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct PodCgroupStats {
-    pub(super) pod: CgroupUsage,
-    pub(super) containers: HashMap<ContainerId, CgroupUsage>,
+    pub(super) pod: CgroupSample,
+    pub(super) containers: HashMap<ContainerId, CgroupSample>,
     pub(super) cgroups: HashMap<ContainerId, ContainerCgroupStats>,
     pub(super) interfaces: Vec<InterfaceStats>,
 }
@@ -45,8 +63,8 @@ pub(super) fn read_pods(
 }
 
 /// Returns the usage of the cgroup that contains all pods.
-pub(super) fn all_pods_usage(hierarchies: &CgroupHierarchies, cgroup: &str) -> Option<CgroupUsage> {
-    find_cgroup(hierarchies, cgroup).map(|cgroup| hierarchies.usage(&cgroup))
+pub(super) fn all_pods_usage(hierarchies: &CgroupHierarchies, cgroup: &str) -> Option<CgroupSample> {
+    find_cgroup(hierarchies, cgroup).map(|cgroup| CgroupSample::read(hierarchies, &cgroup))
 }
 
 fn read_pod(hierarchies: &CgroupHierarchies, pod: &PodCgroupQuery, cgroup: &str) -> PodCgroupStats {
@@ -66,10 +84,10 @@ fn read_pod(hierarchies: &CgroupHierarchies, pod: &PodCgroupQuery, cgroup: &str)
     let mut interfaces = procfs::parse_net_dev(&devices.unwrap_or_default());
     interfaces.retain(|interface| interface.name != "lo");
     PodCgroupStats {
-        pod: hierarchies.usage(cgroup),
+        pod: CgroupSample::read(hierarchies, cgroup),
         containers: existing
             .iter()
-            .map(|(id, cgroup)| (ContainerId::clone(id), hierarchies.usage(cgroup)))
+            .map(|(id, cgroup)| (ContainerId::clone(id), CgroupSample::read(hierarchies, cgroup)))
             .collect(),
         cgroups: existing
             .iter()
@@ -129,7 +147,7 @@ mod tests {
             default_device: None,
         };
         let stats = read_pods(&CgroupHierarchies::parse(&line), vec![query]).remove("u-1")?;
-        Some((stats.pod.memory, stats.containers.values().next().map(|usage| usage.memory)))
+        Some((stats.pod.usage.memory, stats.containers.values().next().map(|sample| sample.usage.memory)))
     }
 
     #[test]

@@ -3,11 +3,11 @@
 use std::{collections::HashMap, sync::Arc};
 
 use jiff::Timestamp;
-use kube_node_host::cgroup::{CgroupHierarchies, CgroupUsage};
+use kube_node_host::cgroup::CgroupHierarchies;
 use tokio::sync::Mutex;
 
 use super::assemble::{DiskStats, SummaryInputs};
-use super::cgroups::{self, PodCgroupQuery, PodCgroupStats};
+use super::cgroups::{self, CgroupSample, PodCgroupQuery, PodCgroupStats};
 use super::container_cache::{CachedContainerInfo, ContainerInfoCache};
 use super::disk_usage::{self, DiskUsageCache, PodDiskUsage};
 use super::procfs;
@@ -45,7 +45,7 @@ pub(crate) struct StatsCollector {
 struct HostStats {
     proc_files: procfs::ProcFiles,
     pod_cgroups: HashMap<String, PodCgroupStats>,
-    all_pods: Option<CgroupUsage>,
+    all_pods: Option<CgroupSample>,
 }
 
 impl StatsCollector {

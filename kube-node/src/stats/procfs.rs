@@ -1,8 +1,11 @@
 //! Node stats from `/proc`.
 
 use jiff::Timestamp;
+use kube_node_host::cgroup::Pressure;
 
-use super::summary::{CpuMemoryStats, CpuStats, InterfaceStats, MemoryStats, NetworkStats, RlimitStats};
+use super::summary::{
+    CpuMemoryStats, CpuStats, InterfaceStats, MemoryStats, NetworkStats, RlimitStats, SwapStats,
+};
 
 /// The kernel reports CPU time to user space in hundredths of a second (`USER_HZ`), whatever its internal
 /// tick rate.
@@ -20,6 +23,7 @@ pub(super) struct ProcFiles {
     pub(super) net_route: String,
     pub(super) loadavg: String,
     pub(super) pid_max: String,
+    pub(super) pressure: Pressure,
 }
 
 impl ProcFiles {
@@ -34,6 +38,7 @@ impl ProcFiles {
             net_route: read("net/route"),
             loadavg: read("loadavg"),
             pid_max: read("sys/kernel/pid_max"),
+            pressure: Pressure::of_host(),
         }
     }
 
@@ -44,7 +49,23 @@ impl ProcFiles {
     }
 
     pub(super) fn cpu_and_memory(&self, at: Timestamp) -> CpuMemoryStats {
-        CpuMemoryStats { cpu: self.cpu(at), memory: self.memory(at) }
+        let mut stats =
+            CpuMemoryStats { cpu: self.cpu(at), memory: self.memory(at), io: None, swap: self.swap(at) };
+        stats.set_pressure(at, self.pressure);
+        stats
+    }
+
+    fn meminfo_bytes(&self, name: &str) -> Option<u64> {
+        field_value(&self.meminfo, name).map(|kib| kib * 1024)
+    }
+
+    fn swap(&self, at: Timestamp) -> Option<SwapStats> {
+        let (total, free) = (self.meminfo_bytes("SwapTotal:")?, self.meminfo_bytes("SwapFree:")?);
+        Some(SwapStats {
+            time: at,
+            swap_available_bytes: Some(free),
+            swap_usage_bytes: total.saturating_sub(free),
+        })
     }
 
     fn cpu(&self, at: Timestamp) -> Option<CpuStats> {
@@ -58,13 +79,15 @@ impl ProcFiles {
             time: at,
             usage_nano_cores: None,
             usage_core_nano_seconds: busy.saturating_mul(TICK_NANOS),
+            psi: None,
         })
     }
 
     fn memory(&self, at: Timestamp) -> Option<MemoryStats> {
-        let bytes = |name| field_value(&self.meminfo, name).map(|kib| kib * 1024);
-        let (total, free) = (bytes("MemTotal:")?, bytes("MemFree:")?);
-        let used = total.saturating_sub(free);
+        let bytes = |name| self.meminfo_bytes(name);
+        // The huge page pools count as neither used nor available.
+        let total = bytes("MemTotal:")?.saturating_sub(bytes("Hugetlb:").unwrap_or(0));
+        let used = total.saturating_sub(bytes("MemFree:")?);
         let working_set = used.saturating_sub(bytes("Inactive(file):").unwrap_or(0));
         Some(MemoryStats {
             time: at,
@@ -74,6 +97,7 @@ impl ProcFiles {
             rss_bytes: bytes("AnonPages:"),
             page_faults: field_value(&self.vmstat, "pgfault"),
             major_page_faults: field_value(&self.vmstat, "pgmajfault"),
+            psi: None,
         })
     }
 
@@ -164,6 +188,7 @@ Inter-|   Receive                                                |  Transmit
             net_route: "Iface\tDestination\tGateway\neth1\t000200C0\t0\neth0\t00000000\t010200C0\n".into(),
             loadavg: "0.1 0.2 0.3 1/265 4703\n".into(),
             pid_max: "32768\n".into(),
+            pressure: Pressure::default(),
         }
     }
 
@@ -190,6 +215,16 @@ Inter-|   Receive                                                |  Transmit
         assert_eq!((network.main, network.interfaces.len()), (expected, 2));
         let processes = files.rlimit(at).unwrap();
         assert_eq!((processes.maxpid, processes.curproc), (32768, 265));
+    }
+
+    #[test]
+    fn node_stats_have_swap_and_leave_out_huge_pages() {
+        let mut files = files();
+        files.meminfo.push_str("Hugetlb: 20 kB\nSwapTotal: 8 kB\nSwapFree: 6 kB\n");
+        let used = files.cpu_and_memory(Timestamp::UNIX_EPOCH);
+        let (memory, swap) = (used.memory.unwrap(), used.swap.unwrap());
+        assert_eq!((memory.working_set_bytes, memory.available_bytes), (30 * 1024, Some(50 * 1024)));
+        assert_eq!((swap.swap_usage_bytes, swap.swap_available_bytes), (2048, Some(6144)));
     }
 
     #[test]

@@ -14,9 +14,10 @@ pub(super) type MetricSample = (String, Option<Timestamp>);
 /// A metric's name, type, help text, and the function that reads its sample from a `T`.
 pub(super) type MetricDef<T> = (&'static str, MetricType, &'static str, fn(&T) -> Option<MetricSample>);
 
-const NODE: [MetricDef<CpuMemoryStats>; 2] = [
+const NODE: [MetricDef<CpuMemoryStats>; 3] = [
     ("node_cpu_usage_seconds_total", Counter, "[STABLE] CPU time used on the node", cpu),
     ("node_memory_working_set_bytes", Gauge, "[STABLE] Memory in use on the node", memory),
+    ("node_swap_usage_bytes", Gauge, "[ALPHA] Swap in use on the node", swap),
 ];
 
 pub(super) const CONTAINER: [MetricDef<ContainerSummary>; 3] = [
@@ -34,9 +35,18 @@ pub(super) const CONTAINER: [MetricDef<ContainerSummary>; 3] = [
     ),
 ];
 
-const POD: [MetricDef<CpuMemoryStats>; 2] = [
+const POD: [MetricDef<CpuMemoryStats>; 3] = [
     ("pod_cpu_usage_seconds_total", Counter, "[STABLE] CPU time used by the pod", cpu),
     ("pod_memory_working_set_bytes", Gauge, "[STABLE] Memory in use by the pod", memory),
+    ("pod_swap_usage_bytes", Gauge, "[ALPHA] Swap in use by the pod", swap),
+];
+
+const CONTAINER_SWAP: [MetricDef<ContainerSummary>; 2] = [
+    ("container_swap_usage_bytes", Gauge, "[ALPHA] Swap in use by the container", |c| swap(&c.used)),
+    ("container_swap_limit_bytes", Gauge, "[ALPHA] The container's swap limit", |c| {
+        let swap = c.used.swap?;
+        Some(((swap.swap_available_bytes? + swap.swap_usage_bytes).to_string(), Some(swap.time)))
+    }),
 ];
 
 const VOLUME: [MetricDef<FsStats>; 6] = [
@@ -68,6 +78,10 @@ fn cpu(used: &CpuMemoryStats) -> Option<MetricSample> {
 
 fn memory(used: &CpuMemoryStats) -> Option<MetricSample> {
     used.memory.map(|memory| (memory.working_set_bytes.to_string(), Some(memory.time)))
+}
+
+fn swap(used: &CpuMemoryStats) -> Option<MetricSample> {
+    used.swap.map(|swap| (swap.swap_usage_bytes.to_string(), Some(swap.time)))
 }
 
 fn start_time_sample(container: &ContainerSummary) -> Option<MetricSample> {
@@ -118,7 +132,9 @@ pub(crate) fn resource_metrics(summary: Option<&Summary>) -> String {
     let mut text = TextEncoder::default();
     if let Some(summary) = summary {
         write_metrics(&mut text, &NODE, &[(Vec::new(), &summary.node.used)]);
-        write_metrics(&mut text, &CONTAINER, &labeled_containers(summary, |_| Vec::new()));
+        let containers = labeled_containers(summary, |_| Vec::new());
+        write_metrics(&mut text, &CONTAINER, &containers);
+        write_metrics(&mut text, &CONTAINER_SWAP, &containers);
         let pods = summary.pods.iter().map(|pod| {
             (vec![("pod", pod.pod_ref.name.as_str()), ("namespace", &pod.pod_ref.namespace)], &pod.used)
         });

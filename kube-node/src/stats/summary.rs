@@ -1,7 +1,7 @@
 //! The response types of the Summary API (`stats.v1alpha1`).
 
 use jiff::Timestamp;
-use kube_node_host::cgroup::CgroupCounters;
+use kube_node_host::cgroup::{CgroupCounters, Pressure, PsiStats};
 use serde::{Serialize, Serializer};
 
 use crate::seam::PodRef;
@@ -85,13 +85,42 @@ pub(crate) struct ContainerCgroupStats {
     pub(crate) counters: CgroupCounters,
 }
 
-/// The CPU and memory stats of a node, pod or container.
+/// The CPU, memory, I/O pressure and swap stats of a node, pod or container.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub(crate) struct CpuMemoryStats {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cpu: Option<CpuStats>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) memory: Option<MemoryStats>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) io: Option<IoStats>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) swap: Option<SwapStats>,
+}
+
+impl CpuMemoryStats {
+    pub(super) fn set_pressure(&mut self, time: Timestamp, pressure: Pressure) {
+        self.cpu = self.cpu.map(|cpu| CpuStats { psi: pressure.cpu, ..cpu });
+        self.memory = self.memory.map(|memory| MemoryStats { psi: pressure.memory, ..memory });
+        self.io = pressure.io.map(|psi| IoStats { time, psi });
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
+pub(crate) struct IoStats {
+    #[serde(serialize_with = "seconds")]
+    pub(crate) time: Timestamp,
+    pub(crate) psi: PsiStats,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct SwapStats {
+    #[serde(serialize_with = "seconds")]
+    pub(crate) time: Timestamp,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) swap_available_bytes: Option<u64>,
+    pub(crate) swap_usage_bytes: u64,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
@@ -102,6 +131,8 @@ pub(crate) struct CpuStats {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) usage_nano_cores: Option<u64>,
     pub(crate) usage_core_nano_seconds: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) psi: Option<PsiStats>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
@@ -120,6 +151,8 @@ pub(crate) struct MemoryStats {
     pub(crate) page_faults: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) major_page_faults: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) psi: Option<PsiStats>,
 }
 
 /// A filesystem's capacity, and how much of it a node, pod, container or volume uses.

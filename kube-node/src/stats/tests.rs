@@ -3,13 +3,13 @@
 use std::{collections::HashMap, sync::Arc};
 
 use jiff::Timestamp;
-use kube_node_host::cgroup::{BlockIoCounters, CgroupCounters, CgroupUsage};
+use kube_node_host::cgroup::{BlockIoCounters, CgroupCounters, CgroupUsage, Pressure, PsiStats, SwapUsage};
 use kube_node_host::usage::DirUsage;
 use serde_json::json;
 
 use super::assemble::{DiskStats, SummaryInputs};
 use super::cadvisor_metrics;
-use super::cgroups::PodCgroupStats;
+use super::cgroups::{CgroupSample, PodCgroupStats};
 use super::container_cache::CachedContainerInfo;
 use super::disk_usage::{PodDiskUsage, VolumeDiskUsage};
 use super::prometheus::{kubelet_metrics, resource_metrics};
@@ -117,6 +117,7 @@ fn summary_takes_pod_usage_from_pod_cgroup() {
         faults: [9, 1],
         pids: 6,
     };
+    let usage = CgroupSample { usage, ..CgroupSample::default() };
     let eth0 =
         InterfaceStats { name: "eth0".into(), rx_bytes: 10, tx_bytes: 20, ..InterfaceStats::default() };
     let containers = HashMap::from([(ContainerId("id-a".into()), usage)]);
@@ -243,5 +244,33 @@ fn cadvisor_metrics_include_throttling_block_io_and_packets() {
         (1..).zip(series.iter().flat_map(|(names, labels)| names.map(|name| (name, labels))))
     {
         assert!(text.contains(&format!("container_{name}{{{labels}}} {value}\n")), "{name} in {text}");
+    }
+}
+
+#[test]
+fn psi_and_swap_reach_summary_and_metrics() {
+    let psi = PsiStats::parse("some avg10=1.50 avg60=0.00 avg300=0.00 total=2500000");
+    let sample = CgroupSample {
+        usage: CgroupUsage { cpu_nanos: 1, ..CgroupUsage::default() },
+        swap: Some(SwapUsage { used: 30, limit: Some(100) }),
+        pressure: Pressure { cpu: psi, memory: psi, io: psi },
+    };
+    let (mut inputs, containers) = (inputs(), HashMap::from([(ContainerId("id-a".into()), sample)]));
+    inputs.proc_files.pressure = sample.pressure;
+    inputs.pod_cgroups.insert("u1".into(), PodCgroupStats { pod: sample, containers, ..Default::default() });
+    let summary = inputs.summary();
+    let json = json!(summary);
+    for level in [&json["node"], &json["pods"][0], &json["pods"][0]["containers"][0]] {
+        assert_eq!(
+            ["cpu", "memory", "io"].map(|kind| level[kind]["psi"]["some"]["avg10"].as_f64()),
+            [Some(1.5); 3]
+        );
+    }
+    assert_eq!(json["pods"][0]["swap"], json!({"time": AT, "swapAvailableBytes": 70, "swapUsageBytes": 30}));
+    let text = resource_metrics(Some(&summary)) + &cadvisor_metrics(&summary);
+    for (name, value) in
+        [("container_swap_limit_bytes{", "} 100 "), ("container_pressure_io_waiting_seconds_total{", "} 2.5")]
+    {
+        assert!(text.lines().any(|line| line.starts_with(name) && line.contains(value)), "{name} in {text}");
     }
 }

@@ -15,6 +15,7 @@ use crate::claims::DraManager;
 use crate::config::{Capacity, Config, PodFilesMode};
 use crate::devices::DeviceManager;
 use crate::events::KubeletEventRecorder;
+use crate::host_memory::HostMemory;
 use crate::image::ImagePullManager;
 use crate::objects::ReferencedObjectManager;
 use crate::ownership::PodOwnershipRecords;
@@ -27,6 +28,7 @@ use crate::pod::security::has_strict_groups;
 use crate::pod::status::PodStatusContext;
 use crate::pod::stored::{CachedPodFields, CompressiblePod};
 use crate::pod::{apparmor, isolation, ports, pressure, sysctl};
+use crate::resource_managers::ResourceManager;
 use crate::seam::{DnsConfig, Runtime};
 use crate::volumes::VolumeManager;
 use crate::worker::PodTerminationTracker;
@@ -83,6 +85,7 @@ pub(crate) struct PodWorkerContext {
     pub(crate) metrics: crate::metrics::KubeletMetrics,
     pub(crate) model: CompressionDictionary,
     pub(crate) claims: Arc<DraManager>,
+    pub(crate) resource_manager: Arc<ResourceManager>,
     pub(crate) ledger: PodOwnershipRecords,
     pub(crate) pulls: ImagePullManager,
     /// Workers hold this lock shared while they change their pod's cgroup. The cgroup reconciler holds it
@@ -93,11 +96,13 @@ pub(crate) struct PodWorkerContext {
 impl PodWorkerContext {
     /// Returns the values that the downward API can refer to.
     pub(crate) fn fields(&self, pod_ips: Vec<IpAddr>) -> DownwardApiContext {
+        let mut allocatable = crate::node::allocatable(&self.config, self.capacity);
+        HostMemory::read(&self.config).apply_to_allocatable(&mut allocatable);
         DownwardApiContext {
             node_name: self.config.node_name.clone(),
             node_ips: self.facts.node_ips.clone(),
             pod_ips,
-            allocatable: crate::node::allocatable(&self.config, self.capacity),
+            allocatable,
         }
     }
 
@@ -167,7 +172,7 @@ impl PodWorkerContext {
     /// Returns why a running pod's resize does not fit alongside the other pods: `Deferred` if it does not
     /// fit now, and `Infeasible` if it never will.
     pub(crate) fn check_resize(&self, pod: &Pod, others: &[CompressiblePod]) -> Option<PendingResize> {
-        let allocatable = crate::node::allocatable_amounts(&self.config, self.capacity);
+        let allocatable = self.allocatable();
         let CachedPodFields { memory_bytes, cpu_millis, .. } = CachedPodFields::new(pod);
         let checks =
             [("memory", memory_bytes, allocatable.memory_bytes), ("cpu", cpu_millis, allocatable.cpu_millis)];
@@ -184,13 +189,16 @@ impl PodWorkerContext {
         if let Some(text) = pressure::rejection_message(pod, *self.pressures.borrow()) {
             return Some((EVICTED, text));
         }
+        if let Some(rejection) = self.check_huge_pages(pod, others) {
+            return Some(rejection);
+        }
         let pod = CachedPodFields::new(pod);
         if others.iter().any(|other| ports::has_conflict(&pod.ports, &other.summary().ports)) {
             let text =
                 "Predicate NodePorts failed: node(s) didn't have free ports for the requested pod ports";
             return Some(("NodePorts", text.to_owned()));
         }
-        let allocatable = crate::node::allocatable_amounts(&self.config, self.capacity);
+        let allocatable = self.allocatable();
         let checks: [ResourceFitCheck; 2] = [
             ("OutOfcpu", "cpu", |pod| pod.cpu_millis, allocatable.cpu_millis),
             ("OutOfmemory", "memory", |pod| pod.memory_bytes, allocatable.memory_bytes),

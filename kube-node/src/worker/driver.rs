@@ -158,17 +158,14 @@ impl PodWorker {
         self.api_pod
     }
 
-    /// Rejects a new pod that does not match this node, or whose devices cannot be allocated.
+    /// Rejects a new pod that does not match this node, or whose CPUs, memory or devices cannot be allocated.
     async fn finish_admission(&mut self) {
         if !self.admission_pending {
             return;
         }
         let refusal = match self.context.check_node_match(&self.pod).await {
             Some(refusal) => Some(refusal),
-            None => {
-                let admitted = self.context.devices.admit(&self.pod).await;
-                admitted.err().map(|error| ("UnexpectedAdmissionError", error.to_string()))
-            }
+            None => Box::pin(crate::resource_managers::admit(&self.context, &self.pod)).await,
         };
         self.admission_pending = false;
         if let Some((reason, message)) = refusal {

@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::ResourceRequirements;
 use super::ops::PodSnapshot;
 use crate::{
     Error, Result,
-    pod::{resize::ContainerResize, resources::container_resources, spec::pod_ref},
+    pod::{resize::ContainerResize, spec::pod_ref},
     seam::{ContainerFilter, ContainerId, Resources},
 };
 
@@ -32,14 +32,9 @@ async fn apply_changes(
     check_pod_memory(snapshot, &before, &desired).await?;
     let _shared = snapshot.context.cgroup_lock.read().await;
     update_pod_cgroup(snapshot, increased_limits(&before, &desired)).await?;
-    let capacity = snapshot.context.capacity.memory_bytes;
     for ContainerResize { id, name, .. } in changes {
         let Some(container) = snapshot.container(name) else { continue };
-        let mut resources = container_resources(&snapshot.pod, &container.spec, capacity);
-        if snapshot.context.config.memory_throttling_factor.is_some() {
-            resources.unified =
-                snapshot.context.unified_cgroup_settings(&snapshot.pod, &container.spec).await?;
-        }
+        let resources = snapshot.context.container_resources(&snapshot.pod, &container.spec).await?;
         snapshot.context.runtime.update_container(id, &resources).await?;
         applied.push((id.clone(), container.spec.resources.clone().unwrap_or_default()));
     }
@@ -73,6 +68,8 @@ fn increased_limits(before: &Resources, desired: &Resources) -> Resources {
         cpu_quota: desired.cpu_quota.filter(|_| cpu),
         cpu_period: desired.cpu_period.filter(|_| cpu),
         memory_limit: desired.memory_limit.filter(|_| memory),
+        // A memory limit alone would turn swap off.
+        unified: if memory { desired.unified.clone() } else { Default::default() },
         ..Resources::default()
     }
 }

@@ -1,52 +1,158 @@
 //! The cgroup settings that the kubelet adds to the resources in a pod's spec.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{Container, Pod};
 use kube_node_host::cgroup::CgroupHierarchies;
 
 use super::PodWorkerContext;
+use crate::cgroups::{SWAP_MAX, container_protection, pod_settings, swap_limit};
+use crate::host_memory::HostMemory;
 use crate::node::allocatable_amounts;
-use crate::pod::resources::{memory_high, pod_resources};
-use crate::seam::Resources;
+use crate::pod::resources::{container_resources, memory_high, pod_request, pod_resources};
+use crate::pod::stored::CompressiblePod;
+use crate::pod::{quantity, spec::pod_ref};
+use crate::seam::{Isolation, Resources};
 use crate::volumes::blocking;
-use crate::{Config, Result};
+use crate::{Capacity, Error, PodFilesMode, Result};
 
-impl PodWorkerContext {
-    /// Returns the CPU weight and limits of the pod-level cgroup.
-    pub(crate) fn pod_resources(&self, pod: &Pod) -> Resources {
-        Resources { pids_limit: self.config.pod_pids_limit.map(i64::from), ..pod_resources(pod) }
-    }
+const HUGE_PAGES_PREFIX: &str = "hugepages-";
 
-    /// Returns a container's cgroup v2 settings, for the CRI `unified` field.
-    pub(super) async fn unified_cgroup_settings(
-        &self,
-        pod: &Pod,
-        container: &Container,
-    ) -> Result<BTreeMap<String, String>> {
-        let allocatable = allocatable_amounts(&self.config, self.capacity).memory_bytes;
-        let high = |factor| {
-            memory_high(pod, container, allocatable, factor).map_or("max".to_owned(), |b| b.to_string())
-        };
-        let (config, high) = (Arc::clone(&self.config), self.config.memory_throttling_factor.map(high));
-        blocking(move || Ok(unified_cgroup_settings(&config, high))).await
+/// The host's support for cgroup settings.
+struct CgroupSupport {
+    is_unified: bool,
+    limits_swap: bool,
+    limits_huge_pages: bool,
+}
+
+impl CgroupSupport {
+    /// Does blocking I/O.
+    fn detect() -> Self {
+        let all = CgroupHierarchies::detect().unwrap_or_default();
+        Self {
+            is_unified: all.is_unified(),
+            limits_swap: all.supports_swap_limit(),
+            limits_huge_pages: all.enforces("hugetlb"),
+        }
     }
 }
 
-/// Returns the cgroup v2 settings, or none on cgroup v1, where runtimes reject them. Does blocking I/O.
-fn unified_cgroup_settings(config: &Config, memory_high: Option<String>) -> BTreeMap<String, String> {
-    let Some(hierarchies) = CgroupHierarchies::detect().ok().filter(CgroupHierarchies::is_unified) else {
-        return BTreeMap::new();
+impl PodWorkerContext {
+    /// Returns the node's allocatable resources, whose memory excludes the huge page pools.
+    pub(crate) fn allocatable(&self) -> Capacity {
+        let memory_bytes = HostMemory::read(&self.config).huge_page_bytes();
+        allocatable_amounts(&self.config, self.capacity)
+            .saturating_sub(Capacity { memory_bytes, ..Capacity::default() })
+    }
+
+    /// Returns upstream's reason and message if the pod's huge pages do not fit alongside those of the others.
+    pub(super) fn check_huge_pages(
+        &self,
+        pod: &Pod,
+        others: &[CompressiblePod],
+    ) -> Option<(&'static str, String)> {
+        huge_page_requests(pod).into_iter().find_map(|(name, requested)| {
+            let capacity = HostMemory::read(&self.config).huge_pages.get(&name).copied().unwrap_or(0);
+            let used = others.iter().map(|other| pod_request(&other.get(), &name, quantity::value)).fold(0, i64::saturating_add);
+            let text = format!("Node didn't have enough resource: {name}, requested: {requested}, used: {used}, capacity: {capacity}");
+            (used.saturating_add(requested) > capacity).then(|| (out_of_huge_pages(&name), text))
+        })
+    }
+
+    /// Returns the CPU weight and limits of the pod-level cgroup.
+    pub(crate) fn pod_resources(&self, pod: &Pod) -> Resources {
+        let own = pod_resources(pod);
+        let is_exclusive = self.resource_manager.has_exclusive_cpus(&pod_ref(pod).uid);
+        let huge_pages = huge_page_requests(pod).into_iter();
+        Resources {
+            cpu_quota: if is_exclusive { Some(-1) } else { own.cpu_quota },
+            pids_limit: self.config.pod_pids_limit.map(i64::from),
+            hugepage_limits: huge_pages
+                .map(|(name, bytes)| (page_size(&name), bytes.unsigned_abs()))
+                .collect(),
+            unified: pod_settings(&self.config.resource_policies, pod),
+            ..own
+        }
+    }
+
+    /// Returns a container's cgroup settings, except for its cpuset.
+    pub(super) async fn container_resources(&self, pod: &Pod, container: &Container) -> Result<Resources> {
+        let mut resources = container_resources(pod, container, self.capacity.memory_bytes);
+        if !self.resource_manager.assignment(&pod_ref(pod).uid, &container.name).cpus.is_empty() {
+            resources.cpu_quota = Some(-1);
+        }
+        if self.config.files == PodFilesMode::Skip {
+            return Ok(resources);
+        }
+        let (support, host) =
+            (blocking(|| Ok(CgroupSupport::detect())).await?, HostMemory::read(&self.config));
+        // A container gets no huge pages of the sizes that it does not request.
+        for name in host.huge_pages.keys().filter(|_| support.limits_huge_pages) {
+            resources.hugepage_limits.entry(page_size(name)).or_insert(0);
+        }
+        // Runtimes reject these settings on cgroup v1.
+        if support.is_unified {
+            resources.unified =
+                self.unified_settings(pod, container, support.limits_swap.then_some(host.swap_bytes));
+        }
+        Ok(resources)
+    }
+
+    /// Returns a container's cgroup v2 settings. `swap` is the host's swap space, if it can be limited.
+    fn unified_settings(
+        &self,
+        pod: &Pod,
+        container: &Container,
+        swap: Option<i64>,
+    ) -> BTreeMap<String, String> {
+        let (config, policies) = (&self.config, &self.config.resource_policies);
+        let high = |factor| {
+            let bytes = memory_high(pod, container, self.allocatable().memory_bytes, factor);
+            bytes.map_or("max".to_owned(), |bytes| bytes.to_string())
+        };
+        let swap = swap.map(|swap| swap_limit(policies, pod, container, self.capacity.memory_bytes, swap));
+        let files = [
+            ("memory.oom.group", (!config.single_process_oom_kill).then(|| "1".to_owned())),
+            ("memory.high", config.memory_throttling_factor.map(high)),
+            (SWAP_MAX, swap.map(|bytes| bytes.to_string())),
+        ];
+        let files = files.into_iter().filter_map(|(file, value)| Some((file.to_owned(), value?)));
+        files.chain(container_protection(policies, pod, container)).collect()
+    }
+}
+
+/// Fails if the runtime would run a container without its cpuset or its limit of huge pages.
+pub(super) fn check_runtime_support(resources: &Resources, supported: Isolation) -> Result<()> {
+    let has_cpuset = !resources.cpuset_cpus.is_empty() || !resources.cpuset_mems.is_empty();
+    let missing = if has_cpuset && !supported.cpusets {
+        "cpusets, which the static CPU and memory policies need"
+    } else if resources.hugepage_limits.values().any(|bytes| *bytes > 0) && !supported.hugepage_limits {
+        "limits of huge pages"
+    } else {
+        return Ok(());
     };
-    let files = [
-        ("memory.oom.group", "1", !config.single_process_oom_kill),
-        ("memory.swap.max", "0", hierarchies.supports_swap_limit()),
-    ];
-    files
-        .into_iter()
-        .filter(|(.., enabled)| *enabled)
-        .map(|(file, value, _)| (file.to_owned(), value.to_owned()))
-        .chain(memory_high.map(|high| ("memory.high".to_owned(), high)))
+    Err(Error::Invalid(format!("the runtime does not support {missing}")))
+}
+
+fn page_size(resource: &str) -> String {
+    resource.trim_start_matches(HUGE_PAGES_PREFIX).to_owned()
+}
+
+/// Returns the bytes of huge pages that a pod requests, by resource name. They always come with a limit.
+fn huge_page_requests(pod: &Pod) -> BTreeMap<String, i64> {
+    let Some(spec) = &pod.spec else { return BTreeMap::new() };
+    let containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
+    let all = containers.flat_map(|container| &container.resources).chain(&spec.resources);
+    let names = all.flat_map(|resources| &resources.limits).chain(&spec.overhead).flat_map(BTreeMap::keys);
+    let names = names.filter(|name| name.starts_with(HUGE_PAGES_PREFIX));
+    names
+        .map(|name| (name.clone(), pod_request(pod, name, quantity::value)))
+        .filter(|(_, bytes)| *bytes > 0)
         .collect()
+}
+
+/// Returns the rejection reason for a page size. It names the sizes of x86, and of ARM with 4 KiB pages.
+fn out_of_huge_pages(resource: &str) -> &'static str {
+    let reasons = ["OutOfhugepages-64Ki", "OutOfhugepages-2Mi", "OutOfhugepages-32Mi", "OutOfhugepages-1Gi"];
+    reasons.into_iter().find(|reason| reason.ends_with(resource)).unwrap_or("OutOfhugepages")
 }

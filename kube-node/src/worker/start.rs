@@ -5,7 +5,7 @@ use futures::FutureExt;
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use kube_node_host::kernel;
 
-use super::{claims, hooks, mounts, ops::PodSnapshot, pull, resize};
+use super::{claims, hooks, mounts, ops::PodSnapshot, pull, resize, resources::check_runtime_support};
 use crate::config::{Config, PodFilesMode};
 use crate::env::EnvVarSources;
 use crate::events::Level;
@@ -16,6 +16,7 @@ use crate::pod::mirror::is_static;
 use crate::pod::names;
 use crate::pod::security::SeccompSettings;
 use crate::pod::spec::{PodContainer, pod_ref};
+use crate::resource_managers::pin_container;
 use crate::seam::{ContainerConfig, ContainerId, ImageStatus, Mount};
 use crate::volumes::{PodDirs, blocking, container_devices, container_mounts, propagation_warning};
 use crate::{Error, env};
@@ -107,6 +108,7 @@ async fn create(
     let capabilities = runtime.isolation(&sandbox_config.runtime_handler).await?;
     check_container(&snapshot.pod, container, &config.linux.security, capabilities)?;
     check_selinux(&config.linux.security, capabilities, kernel::has_selinux)?;
+    check_runtime_support(&config.linux.resources, capabilities)?;
     mounts::adapt_to_runtime(&mut config.mounts, &container.spec, images, capabilities)?;
     if capabilities.cgroups.is_some() {
         warn_of_unenforced_limits(snapshot, &config).await?;
@@ -153,9 +155,10 @@ async fn build_config(
     }
     if snapshot.context.config.files == PodFilesMode::Write {
         config.devices = container_devices(&container.spec, &snapshot.mounted)?;
-        config.linux.resources.unified =
-            snapshot.context.unified_cgroup_settings(&snapshot.pod, &container.spec).await?;
     }
+    config.linux.resources = snapshot.context.container_resources(&snapshot.pod, &container.spec).await?;
+    Box::pin(pin_container(&snapshot.context, &snapshot.pod, container.name(), &mut config.linux.resources))
+        .await?;
     devices.apply(&mut config);
     claims::add_cdi_devices(snapshot, container, &mut config).await?;
     Ok(config)

@@ -33,6 +33,11 @@ impl CgroupHierarchies {
     pub fn has_controller(&self, name: &str) -> bool {
         self.v1.contains_key(name) || self.v2_root().is_some_and(|root| has_v2_controller(root, name))
     }
+
+    /// Whether limits of the controller take effect. On a hybrid host only those of cgroup v1 do.
+    pub fn enforces(&self, name: &str) -> bool {
+        if self.is_unified() { self.has_controller(name) } else { self.v1.contains_key(name) }
+    }
 }
 
 /// Whether the controller is available in the cgroup v2 directory.

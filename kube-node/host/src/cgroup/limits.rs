@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::weights::shares_to_weight;
 use super::{CgroupHierarchies, cgroup_dir, subdirs};
-use crate::oci::{DeviceKind, DeviceRule, Memory, Resources};
+use crate::oci::{DeviceKind, DeviceRule, HugepageLimit, Memory, Resources};
 use crate::user_namespace;
 
 /// A value to write to one cgroup file.
@@ -48,7 +48,9 @@ impl CgroupHierarchies {
         self.settings(resources).iter().all(|CgroupSetting { controller, file, value }| {
             let actual = self.read_file(controller, group, file);
             match (actual.trim().parse::<u64>(), value.parse::<u64>()) {
-                (Ok(actual), Ok(value)) if *controller == "memory" => actual.abs_diff(value) < MAX_PAGE_SIZE,
+                (Ok(actual), Ok(value)) if file.starts_with("memory.") => {
+                    actual.abs_diff(value) < MAX_PAGE_SIZE
+                }
                 _ if actual.is_empty() => {
                     is_optional(controller, file) || self.file_path(controller, group, file).is_none()
                 }
@@ -156,8 +158,7 @@ fn v1_settings(resources: &Resources) -> Vec<CgroupSetting> {
         settings.push(set("cpu", "cpu.cfs_quota_us", quota));
     }
     for huge in &resources.hugepage_limits {
-        let file = format!("hugetlb.{}.limit_in_bytes", huge.page_size);
-        settings.push(set("hugetlb", file, huge.limit));
+        settings.extend(hugetlb_settings(huge, "limit_in_bytes"));
     }
     settings
 }
@@ -167,7 +168,9 @@ fn v2_settings(resources: &Resources) -> Vec<CgroupSetting> {
     let cpu = &resources.cpu;
     let mut settings = Vec::new();
     settings.extend(resources.memory.limit.map(|limit| set("memory", "memory.max", or_max(limit))));
-    if let Memory { limit: Some(limit), swap: Some(memory_and_swap) } = resources.memory {
+    if let Memory { limit: Some(limit), swap: Some(memory_and_swap) } = resources.memory
+        && !resources.unified.contains_key(SWAP_LIMIT_FILES[1])
+    {
         let swap =
             if limit < 0 || memory_and_swap < 0 { -1 } else { memory_and_swap.saturating_sub(limit).max(0) };
         settings.push(set("memory", SWAP_LIMIT_FILES[1], or_max(swap)));
@@ -176,11 +179,17 @@ fn v2_settings(resources: &Resources) -> Vec<CgroupSetting> {
     let period = cpu.period.unwrap_or(DEFAULT_PERIOD);
     settings.extend(cpu.quota.map(|quota| set("cpu", "cpu.max", format!("{} {period}", or_max(quota)))));
     for huge in &resources.hugepage_limits {
-        settings.push(set("hugetlb", format!("hugetlb.{}.max", huge.page_size), huge.limit));
+        settings.extend(hugetlb_settings(huge, "max"));
     }
     let named = resources.unified.iter().filter(|(file, _)| !file.contains('/'));
     settings.extend(named.map(|(file, value)| set("unified", file.as_str(), value)));
     settings
+}
+
+/// Limits huge pages in use, and reserved ones. Without the latter, `mmap` would succeed and the process be
+/// killed at its first access, instead of falling back to regular pages.
+fn hugetlb_settings(huge: &HugepageLimit, suffix: &str) -> [CgroupSetting; 2] {
+    ["", "rsvd."].map(|kind| set("hugetlb", format!("hugetlb.{}.{kind}{suffix}", huge.page_size), huge.limit))
 }
 
 /// The kernel's default CFS period in microseconds.
@@ -200,7 +209,7 @@ fn device_line(rule: &DeviceRule) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::oci::{Cpu, HugepageLimit, Pids};
+    use crate::oci::{Cpu, Pids};
 
     const HYBRID: &str = "\
 31 25 0:27 / /sys/fs/cgroup/memory rw,relatime - cgroup cgroup rw,memory
@@ -239,6 +248,7 @@ mod tests {
                 "cpu.cfs_period_us=100000",
                 "cpu.cfs_quota_us=50000",
                 "hugetlb.2MB.limit_in_bytes=0",
+                "hugetlb.2MB.rsvd.limit_in_bytes=0",
                 "cpuset.cpus=0-1",
                 "pids.max=7",
             ],
@@ -255,11 +265,20 @@ mod tests {
                 "cpu.weight=39",
                 "cpu.max=50000 100000",
                 "hugetlb.2MB.max=0",
+                "hugetlb.2MB.rsvd.max=0",
                 "memory.high=9",
                 "cpuset.cpus=0-1",
                 "pids.max=7",
             ],
         );
+    }
+
+    #[test]
+    fn explicit_swap_limit_replaces_the_implied_one() {
+        let memory = Memory { limit: Some(1024), swap: Some(1024) };
+        let unified = [("memory.swap.max".to_owned(), "7".to_owned())].into();
+        let settings = v2_settings(&Resources { memory, unified, ..Resources::default() });
+        assert_eq!(settings, [set("memory", "memory.max", 1024), set("unified", "memory.swap.max", 7)]);
     }
 
     #[test]

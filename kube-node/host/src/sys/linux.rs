@@ -78,3 +78,11 @@ pub fn inotify(dir: &Path, events: InotifyEvents) -> Result<OwnedFd> {
     add_watch(&watch, dir, flags)?;
     Ok(watch)
 }
+
+/// Lets a process run on every CPU of its cpuset.
+pub fn reset_cpu_affinity(pid: rustix::process::Pid) -> rustix::io::Result<()> {
+    use rustix::thread::{CpuSet, sched_setaffinity};
+    let mut all = CpuSet::new();
+    (0..CpuSet::MAX_CPU).for_each(|cpu| all.set(cpu));
+    sched_setaffinity(Some(pid), &all)
+}

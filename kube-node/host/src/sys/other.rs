@@ -42,3 +42,7 @@ pub fn detach(_: &Path) -> Result<()> {
 pub fn inotify(_: &Path, _: InotifyEvents) -> Result<OwnedFd> {
     Err(Errno::NOSYS)
 }
+
+pub fn reset_cpu_affinity(_: rustix::process::Pid) -> rustix::io::Result<()> {
+    Err(rustix::io::Errno::NOSYS)
+}

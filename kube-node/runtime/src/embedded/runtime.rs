@@ -407,6 +407,8 @@ impl Runtime for EmbeddedRuntime {
         isolation.recursive_read_only = true;
         isolation.image_volumes = true;
         isolation.handlers = true;
+        isolation.cpusets = self.inner.hierarchies.enforces("cpuset");
+        isolation.hugepage_limits = true;
         isolation.cgroups = Some(CgroupDriver::Cgroupfs);
         Ok(isolation)
     }

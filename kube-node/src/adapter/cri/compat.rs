@@ -70,9 +70,10 @@ impl CriRuntime {
 }
 
 /// Disables swap by setting the memory+swap limit to the memory limit. Skipped if the kernel has no swap
-/// accounting, because runtimes then reject the setting.
+/// accounting, because runtimes then reject the setting, and for a container that is allowed swap.
 pub(super) fn without_swap(mut resources: v1::LinuxContainerResources) -> v1::LinuxContainerResources {
     if resources.memory_limit_in_bytes != 0
+        && resources.unified.get(crate::cgroups::SWAP_MAX).is_none_or(|limit| limit == "0")
         && CgroupHierarchies::detect().is_ok_and(|all| all.supports_swap_limit())
     {
         resources.memory_swap_limit_in_bytes = resources.memory_limit_in_bytes;

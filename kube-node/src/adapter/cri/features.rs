@@ -57,6 +57,8 @@ impl RuntimeCapabilities {
         isolation.strict_groups =
             self.status.features.is_some_and(|features| features.supplemental_groups_policy);
         isolation.image_volumes = self.image_volumes().0;
+        isolation.cpusets = true;
+        isolation.hugepage_limits = true;
         isolation.cgroups = None;
         isolation.shared = true;
         isolation

@@ -135,6 +135,7 @@ impl PodDispatcher {
         };
         self.context.metrics.record_relist(started_at, exists);
         self.context.devices.retain(exists);
+        self.context.resource_manager.retain(exists);
         self.context.claims.retain(exists);
         let mut gone: PodUidSet = survey.owned.iter().filter(|uid| !exists(uid)).cloned().collect();
         logs::remove_orphans(

@@ -7,6 +7,7 @@ use k8s_openapi::api::core::v1::Pod;
 use super::{PodDispatcher, is_pod_terminal, uid_of};
 use crate::{
     pod::{conditions::RESIZE_CONDITIONS, resize::PendingResize, stored::CompressiblePod},
+    resource_managers::infeasible_resize,
     worker::ApiPodState,
 };
 
@@ -71,7 +72,9 @@ impl PodDispatcher {
     }
 
     fn admit_resize(&mut self, pod: &Arc<Pod>) -> bool {
-        let refusal = self.context.check_resize(pod, &self.other_active_pods(pod));
+        let allocated = self.allocations.with_allocated_resources(pod);
+        let refusal = infeasible_resize(&self.context.config.resource_policies, pod, &allocated)
+            .or_else(|| self.context.check_resize(pod, &self.other_active_pods(pod)));
         self.allocations.record_decision(pod, refusal, self.context.clock.now())
     }
 

@@ -16,6 +16,7 @@ mod private_images;
 mod readiness;
 mod registration;
 mod resizing;
+mod resource_managers;
 mod restart_all;
 mod restarts;
 mod sandbox;

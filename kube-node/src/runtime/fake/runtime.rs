@@ -424,6 +424,8 @@ impl Runtime for FakeRuntime {
         isolation.selinux = true;
         isolation.recursive_read_only = true;
         isolation.image_volumes = true;
+        isolation.cpusets = true;
+        isolation.hugepage_limits = true;
         Ok(isolation)
     }
 

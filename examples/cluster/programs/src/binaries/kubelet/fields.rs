@@ -15,9 +15,11 @@ enum FlagValueType {
     Pairs(char),
     /// Taints in the form `name=value:effect`.
     Taints,
+    /// Reservations in the form `node:name=quantity,name=quantity;node:…`.
+    Reservations,
 }
 
-use FlagValueType::{Bool, List, Number, Pairs, Taints, Text};
+use FlagValueType::{Bool, List, Number, Pairs, Reservations, Taints, Text};
 
 /// A flag name, its config field path, its type and its help text. Flags with empty help text are hidden.
 type KubeletConfigFlag = (&'static str, &'static str, FlagValueType, &'static str);
@@ -68,8 +70,18 @@ const CONFIG_FLAGS: &[KubeletConfigFlag] = &[
     ("contention-profiling", "enableContentionProfiling", Bool, ""),
     ("cpu-cfs-quota", "cpuCFSQuota", Bool, ""),
     ("cpu-cfs-quota-period", "cpuCFSQuotaPeriod", Text, ""),
-    ("cpu-manager-policy", "cpuManagerPolicy", Text, ""),
-    ("cpu-manager-policy-options", "cpuManagerPolicyOptions", Pairs('='), ""),
+    (
+        "cpu-manager-policy",
+        "cpuManagerPolicy",
+        Text,
+        "With static, Guaranteed pods that request whole CPUs get them exclusively [default: none].",
+    ),
+    (
+        "cpu-manager-policy-options",
+        "cpuManagerPolicyOptions",
+        Pairs('='),
+        "Options of the static policy, such as full-pcpus-only=true.",
+    ),
     ("cpu-manager-reconcile-period", "cpuManagerReconcilePeriod", Text, ""),
     ("enable-controller-attach-detach", "enableControllerAttachDetach", Bool, ""),
     ("enable-debugging-handlers", "enableDebuggingHandlers", Bool, ""),
@@ -114,7 +126,7 @@ const CONFIG_FLAGS: &[KubeletConfigFlag] = &[
         "How long each soft threshold must be met before eviction, such as memory.available=1m30s.",
     ),
     ("fail-cgroupv1", "failCgroupV1", Bool, ""),
-    ("fail-swap-on", "failSwapOn", Bool, ""),
+    ("fail-swap-on", "failSwapOn", Bool, "Refuse to start on a host with swap."),
     ("feature-gates", "featureGates", Pairs('='), ""),
     ("file-check-frequency", "fileCheckFrequency", Text, ""),
     ("hairpin-mode", "hairpinMode", Text, ""),
@@ -152,7 +164,12 @@ const CONFIG_FLAGS: &[KubeletConfigFlag] = &[
     ("manifest-url-header", "staticPodURLHeader", Text, ""),
     ("max-open-files", "maxOpenFiles", Number, ""),
     ("max-pods", "maxPods", Number, "The maximum number of pods on the node [default: 110]."),
-    ("memory-manager-policy", "memoryManagerPolicy", Text, ""),
+    (
+        "memory-manager-policy",
+        "memoryManagerPolicy",
+        Text,
+        "With Static, the memory of Guaranteed pods is pinned to NUMA nodes [default: None].",
+    ),
     ("minimum-image-ttl-duration", "imageMinimumGCAge", Text, ""),
     ("node-status-max-images", "nodeStatusMaxImages", Number, ""),
     ("node-status-update-frequency", "nodeStatusUpdateFrequency", Text, ""),
@@ -180,8 +197,18 @@ const CONFIG_FLAGS: &[KubeletConfigFlag] = &[
     ),
     ("registry-burst", "registryBurst", Number, ""),
     ("registry-qps", "registryPullQPS", Number, ""),
-    ("reserved-cpus", "reservedSystemCPUs", Text, ""),
-    ("reserved-memory", "reservedMemory", Text, ""),
+    (
+        "reserved-cpus",
+        "reservedSystemCPUs",
+        Text,
+        "The CPUs reserved for the system, such as 0-1. Overrides the cpu of --kube-reserved and --system-reserved.",
+    ),
+    (
+        "reserved-memory",
+        "reservedMemory",
+        Reservations,
+        "The reserved memory of each NUMA node, for the Static policy, such as 0:memory=1Gi;1:memory=100Mi.",
+    ),
     (
         "resolv-conf",
         "resolvConf",
@@ -218,9 +245,24 @@ const CONFIG_FLAGS: &[KubeletConfigFlag] = &[
     ("tls-cipher-suites", "tlsCipherSuites", List, ""),
     ("tls-min-version", "tlsMinVersion", Text, ""),
     ("tls-private-key-file", "tlsPrivateKeyFile", Text, "The private key for --tls-cert-file, PKCS#8 PEM."),
-    ("topology-manager-policy", "topologyManagerPolicy", Text, ""),
-    ("topology-manager-policy-options", "topologyManagerPolicyOptions", Pairs('='), ""),
-    ("topology-manager-scope", "topologyManagerScope", Text, ""),
+    (
+        "topology-manager-policy",
+        "topologyManagerPolicy",
+        Text,
+        "How CPUs, memory and devices are aligned: none, best-effort, restricted or single-numa-node [default: none].",
+    ),
+    (
+        "topology-manager-policy-options",
+        "topologyManagerPolicyOptions",
+        Pairs('='),
+        "Options of that policy, such as prefer-closest-numa-nodes=true.",
+    ),
+    (
+        "topology-manager-scope",
+        "topologyManagerScope",
+        Text,
+        "The unit of alignment: container or pod [default: container].",
+    ),
     ("volume-plugin-dir", "volumePluginDir", Text, ""),
     ("volume-stats-agg-period", "volumeStatsAggPeriod", Text, ""),
 ];
@@ -279,6 +321,7 @@ fn arg((flag, _, kind, help): &KubeletConfigFlag) -> Arg {
             arg.value_name("BOOL").value_parser(["true", "false"])
         }
         Number => arg.value_name("NUMBER").allow_negative_numbers(true).value_parser(number),
+        Reservations => arg.value_name("NODE:NAME=VALUE;...").value_delimiter(';').action(ArgAction::Append),
         List | Pairs(_) | Taints => {
             let form = match kind {
                 Pairs('<') => "SIGNAL<VALUE,...",
@@ -308,11 +351,34 @@ fn value(kind: FlagValueType, texts: &[&str]) -> Value {
             pairs.map(|(name, value)| (name.to_owned(), json!(value))).collect::<Map<_, _>>().into()
         }
         Taints => non_empty.map(taint).collect(),
+        Reservations => non_empty.map(reservation).collect(),
     }
+}
+
+/// Converts `node:name=quantity,…`. A node that is no number stays text, for the configuration to reject.
+fn reservation(text: &str) -> Value {
+    let (node, limits) = text.split_once(':').unwrap_or((text, ""));
+    let limits = value(Pairs('='), &limits.split(',').collect::<Vec<_>>());
+    json!({"numaNode": node.parse::<u32>().map_or_else(|_| json!(node), |id| json!(id)), "limits": limits})
 }
 
 fn taint(text: &str) -> Value {
     let (name, effect) = text.rsplit_once(':').unwrap_or((text, ""));
     let (key, value) = name.split_once('=').unwrap_or((name, ""));
     json!({"key": key, "value": Some(value).filter(|value| !value.is_empty()), "effect": effect})
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reserved_memory_flag_becomes_a_list_of_numa_nodes() {
+        let command = KubeletConfigOverrides::augment_args(Command::new("kubelet"));
+        let matches = command.get_matches_from(["kubelet", "--reserved-memory=0:memory=1Gi;1:memory=2Gi"]);
+        let mut document = json!({});
+        KubeletConfigOverrides::from_arg_matches(&matches).unwrap().write(&mut document);
+        let node = |id: u32, memory: &str| json!({"numaNode": id, "limits": {"memory": memory}});
+        assert_eq!(document, json!({"reservedMemory": [node(0, "1Gi"), node(1, "2Gi")]}));
+    }
 }

@@ -1,0 +1,145 @@
+//! The metrics of the CPU, memory and topology managers.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use kube_store_prometheus::{
+    Histogram,
+    MetricType::{self, Counter, Gauge},
+    TextEncoder,
+};
+
+use super::KubeletMetrics;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ResourceCounter {
+    CpuRequests,
+    CpuErrors,
+    MemoryRequests,
+    MemoryErrors,
+    TopologyErrors,
+    /// An allocation with a guaranteed alignment, by scope and boundary.
+    Aligned(&'static str, &'static str),
+    /// A rejection for want of that alignment.
+    Misaligned(&'static str, &'static str),
+}
+
+/// The numbers of CPUs in the shared pool, and of exclusive CPUs by NUMA node.
+#[derive(Debug, Default)]
+pub(crate) struct CpuPools {
+    pub(crate) shared: usize,
+    pub(crate) exclusive: BTreeMap<u32, usize>,
+}
+
+#[rustfmt::skip]
+const COUNTERS: [(ResourceCounter, &str, &str); 5] = [
+    (ResourceCounter::CpuRequests, "kubelet_cpu_manager_pinning_requests_total", "[ALPHA] Requests for exclusive CPUs"),
+    (ResourceCounter::CpuErrors, "kubelet_cpu_manager_pinning_errors_total", "[ALPHA] Those that failed"),
+    (ResourceCounter::MemoryRequests, "kubelet_memory_manager_pinning_requests_total", "[ALPHA] Requests for pinned memory"),
+    (ResourceCounter::MemoryErrors, "kubelet_memory_manager_pinning_errors_total", "[ALPHA] Those that failed"),
+    (ResourceCounter::TopologyErrors, "kubelet_topology_manager_admission_errors_total", "[ALPHA] Pods that could not be aligned"),
+];
+
+/// The scopes and boundaries of alignment.
+const ALIGNMENTS: [(&str, &str); 3] =
+    [("container", "physical_cpu"), ("container", "numa_node"), ("pod", "numa_node")];
+
+#[derive(Debug)]
+pub(super) struct ResourceManagerMetrics {
+    counters: BTreeMap<ResourceCounter, u64>,
+    admission_millis: Histogram,
+    pools: CpuPools,
+}
+
+impl Default for ResourceManagerMetrics {
+    fn default() -> Self {
+        Self {
+            counters: BTreeMap::new(),
+            admission_millis: Histogram::exponential(0.05, 15),
+            pools: CpuPools::default(),
+        }
+    }
+}
+
+impl KubeletMetrics {
+    pub(crate) fn count_resource_event(&self, counter: ResourceCounter) {
+        *self.0.lock().resource_managers.counters.entry(counter).or_default() += 1;
+    }
+
+    pub(crate) fn observe_topology_admission(&self, duration: Duration) {
+        // The histogram takes seconds, and upstream's series is in milliseconds.
+        self.0.lock().resource_managers.admission_millis.observe_duration(duration.saturating_mul(1000));
+    }
+
+    pub(crate) fn set_cpu_pools(&self, pools: CpuPools) {
+        self.0.lock().resource_managers.pools = pools;
+    }
+}
+
+impl ResourceManagerMetrics {
+    pub(super) fn render(&self, text: &mut TextEncoder) {
+        for (counter, name, help) in COUNTERS {
+            text.single(name, Counter, help, self.count(counter));
+        }
+        let admissions = self.admission_millis.count();
+        text.single(
+            "kubelet_topology_manager_admission_requests_total",
+            Counter,
+            "[ALPHA] Pods to place",
+            admissions,
+        );
+        text.family(
+            "kubelet_topology_manager_admission_duration_ms",
+            MetricType::Histogram,
+            "[ALPHA] Time to place a pod",
+        );
+        text.histogram(&[], &self.admission_millis);
+        text.family(
+            "kubelet_container_aligned_compute_resources_count",
+            Counter,
+            "[ALPHA] Aligned allocations",
+        );
+        self.render_alignments(text, ResourceCounter::Aligned);
+        text.family(
+            "kubelet_container_aligned_compute_resources_failure_count",
+            Counter,
+            "[ALPHA] Failed alignments",
+        );
+        self.render_alignments(text, ResourceCounter::Misaligned);
+        self.render_pools(text);
+    }
+
+    fn count(&self, counter: ResourceCounter) -> u64 {
+        self.counters.get(&counter).copied().unwrap_or(0)
+    }
+
+    fn render_alignments(
+        &self,
+        text: &mut TextEncoder,
+        counter: fn(&'static str, &'static str) -> ResourceCounter,
+    ) {
+        for (scope, boundary) in ALIGNMENTS {
+            text.sample(&[("boundary", boundary), ("scope", scope)], self.count(counter(scope, boundary)));
+        }
+    }
+
+    fn render_pools(&self, text: &mut TextEncoder) {
+        let CpuPools { shared, exclusive } = &self.pools;
+        let total: usize = exclusive.values().sum();
+        text.single(
+            "kubelet_cpu_manager_shared_pool_size_millicores",
+            Gauge,
+            "[ALPHA] The shared pool",
+            shared * 1000,
+        );
+        text.single(
+            "kubelet_cpu_manager_exclusive_cpu_allocation_count",
+            Gauge,
+            "[ALPHA] Exclusive CPUs",
+            total,
+        );
+        text.family("kubelet_cpu_manager_allocation_per_numa", Gauge, "[ALPHA] Exclusive CPUs by NUMA node");
+        for (node, count) in exclusive {
+            text.sample(&[("numa_node", &node.to_string())], count);
+        }
+    }
+}
