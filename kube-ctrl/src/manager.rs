@@ -345,7 +345,7 @@ impl PendingController {
         let (tracker, shutdown) = (tasks.clone(), shutdown.clone());
         tasks.spawn(async move {
             if shutdown.run_until_cancelled(self.informers.synced()).await.is_some() {
-                tracing::info!(controller = self.name, "informer caches synced, starting controller");
+                tracing::debug!(controller = self.name, "informer caches synced, starting controller");
                 (self.start)(&tracker, &shutdown);
             }
         });

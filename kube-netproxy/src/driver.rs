@@ -282,6 +282,9 @@ impl Proxy {
         match self.dataplane.apply(ruleset).await {
             Ok(applied) => {
                 let services = ruleset.len();
+                if self.status.borrow().failures > 0 {
+                    tracing::info!("able to sync the Service rules again");
+                }
                 self.status.send_modify(|status| {
                     status.ready = true;
                     status.syncs += 1;
@@ -300,7 +303,9 @@ impl Proxy {
             }
             Err(error) if is_permanent(&error) => Err(error),
             Err(error) => {
-                tracing::warn!(%error, "failed to sync Service rules, retrying");
+                if self.status.borrow().failures == 0 {
+                    tracing::warn!(%error, "failed to sync the Service rules, retrying");
+                }
                 self.metrics.record_sync_failure();
                 self.status.send_modify(|status| status.failures += 1);
                 Ok(false)

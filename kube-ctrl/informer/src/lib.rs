@@ -68,6 +68,8 @@
 
 pub mod events;
 pub mod leader;
+#[doc(hidden)]
+pub mod outage;
 
 mod backoff;
 mod event;

@@ -137,7 +137,9 @@ impl Reflector {
                         // may be decoded after the end of the list has been reported.
                         self.warnings.on_list_complete();
                         self.backoff.start_attempt().await;
-                        self.lines.insert(self.source.watch(version, &mut self.backoff.random).await?)
+                        let lines = self.source.watch(version, &mut self.backoff.random).await?;
+                        self.warnings.on_success();
+                        self.lines.insert(lines)
                     }
                 };
                 let line = timeout(IDLE_TIMEOUT, lines.try_next())

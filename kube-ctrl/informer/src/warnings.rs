@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::error::Error;
 
+use crate::outage::{self, Outage};
 use crate::{Key, unreadable::UndecodableObject};
 
 /// Tracks the warnings already logged, so that each is logged only once.
@@ -11,8 +12,7 @@ pub(crate) struct WarningLog {
     path: String,
     /// The kind as reported by the API server, or the request path until the first list response.
     kind: String,
-    /// Whether the previous list or watch attempt failed.
-    failing: bool,
+    outage: Outage,
     /// The undecodable objects already logged. An entry is removed when its object is deleted.
     logged: HashMap<Key, LoggedDecodeFailure>,
 }
@@ -26,12 +26,17 @@ struct LoggedDecodeFailure {
 
 impl WarningLog {
     pub(crate) fn new(path: &str) -> Self {
-        Self { path: path.to_owned(), kind: path.to_owned(), failing: false, logged: HashMap::new() }
+        Self {
+            path: path.to_owned(),
+            kind: path.to_owned(),
+            outage: Outage::default(),
+            logged: HashMap::new(),
+        }
     }
 
     /// Records the arrival of a list page, which clears the failure state.
     pub(crate) fn on_page(&mut self, kind: &str, first: bool) {
-        self.failing = false;
+        self.on_success();
         if let Some(kind) = kind.strip_suffix("List").filter(|kind| !kind.is_empty()) {
             kind.clone_into(&mut self.kind);
         }
@@ -68,13 +73,12 @@ impl WarningLog {
         previous.is_none_or(|previous| previous.version != version)
     }
 
-    /// Logs a list or watch failure: as a warning the first time, then at debug level until a list succeeds.
-    pub(crate) fn warn_failure(&mut self, error: &dyn Error) {
-        if std::mem::replace(&mut self.failing, true) {
-            tracing::debug!(path = self.path, %error, "list or watch still failing");
-        } else {
-            tracing::warn!(path = self.path, %error, "list or watch failed, retrying");
-        }
+    pub(crate) fn on_success(&mut self) {
+        self.outage.recovered();
+    }
+
+    pub(crate) fn warn_failure(&mut self, error: &kube::Error) {
+        outage::record_failure(&mut self.outage, &format!("list or watch {}", self.path), error);
     }
 }
 

@@ -1,9 +1,11 @@
 //! The loop that periodically scrapes all kubelets.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use kube::Client;
+use kube_store_diagnostics::Outage;
 
 use crate::route::{MetricsKind, MetricsTarget};
 use crate::server::MetricsServer;
@@ -16,9 +18,9 @@ const SECOND_SCRAPE_DELAY: Duration = Duration::from_secs(2);
 impl MetricsServer {
     /// Scrapes all nodes periodically. Never returns.
     pub(crate) async fn collect(&self, client: &Client) {
-        let resolution = self.config().resolution;
+        let (resolution, mut outages) = (self.config().resolution, ScrapeOutages::default());
         loop {
-            let batches = self.scrape_all(client).await;
+            let batches = self.scrape_all(client, &mut outages).await;
             let has_new_node = {
                 let mut store = self.store().write();
                 store.update(batches, i64::try_from(resolution.as_millis()).unwrap_or(i64::MAX));
@@ -30,33 +32,59 @@ impl MetricsServer {
     }
 
     /// Scrapes every node that has a kubelet endpoint, and returns the successful results.
-    async fn scrape_all(&self, client: &Client) -> Vec<(String, MetricsBatch)> {
+    async fn scrape_all(&self, client: &Client, outages: &mut ScrapeOutages) -> Vec<(String, MetricsBatch)> {
         let all = MetricsTarget { kind: MetricsKind::Node, namespace: None, name: None };
         let nodes = match source::find(client, &all, "").await {
             Ok(nodes) => nodes,
             Err(error) => {
-                tracing::warn!(%error, "failed to list nodes to scrape");
+                outages.list.unreachable("list the nodes to scrape", &error);
                 return Vec::new();
             }
         };
+        outages.list.recovered();
         let nodes = nodes.into_iter().filter(|node| !node.is_kubelet_port_disabled());
         let scrapes = stream::iter(nodes.map(|node| self.scrape_node(client, node)));
-        scrapes.buffer_unordered(self.config().parallel.max(1)).filter_map(std::future::ready).collect().await
+        outages.record(scrapes.buffer_unordered(self.config().parallel.max(1)).collect().await)
     }
 
-    async fn scrape_node(&self, client: &Client, node: NodeOrPod) -> Option<(String, MetricsBatch)> {
+    async fn scrape_node(&self, client: &Client, node: NodeOrPod) -> (String, Result<MetricsBatch, String>) {
         let name = node.metadata.name;
-        let why =
+        let scraped =
             match tokio::time::timeout(self.config().timeout, source::scrape_kubelet(client, &name)).await {
-                Ok(Ok(text)) => return Some((name, parse(&text))),
-                Ok(Err(error)) => error.to_string(),
-                Err(_) => "request timed out".to_owned(),
+                Ok(Ok(text)) => Ok(parse(&text)),
+                Ok(Err(error)) => Err(error.to_string()),
+                Err(_) => Err("request timed out".to_owned()),
             };
-        // Warn only when a node that had metrics starts failing; log repeated scrape failures at debug level.
-        match self.store().read().node(&name) {
-            Some(_) => tracing::warn!(node = name, why, "node metrics scrape started failing"),
-            None => tracing::debug!(node = name, why, "node metrics scrape failed"),
+        (name, scraped)
+    }
+}
+
+#[derive(Default)]
+struct ScrapeOutages {
+    list: Outage,
+    /// The nodes that have had metrics. Others, such as simulated ones, may have no kubelet.
+    nodes: HashMap<String, Outage>,
+}
+
+impl ScrapeOutages {
+    /// Logs the outcomes of one round, and returns the successful ones.
+    fn record(
+        &mut self,
+        scrapes: Vec<(String, Result<MetricsBatch, String>)>,
+    ) -> Vec<(String, MetricsBatch)> {
+        let (mut earlier, mut batches) = (std::mem::take(&mut self.nodes), Vec::new());
+        for (name, scraped) in scrapes {
+            let known = earlier.remove(&name).or_else(|| scraped.is_ok().then(Outage::default));
+            let Some(mut outage) = known else { continue };
+            match scraped {
+                Ok(batch) => {
+                    outage.recovered();
+                    batches.push((name.clone(), batch));
+                }
+                Err(error) => outage.failed(&format!("scrape the metrics of node {name}"), &error),
+            }
+            self.nodes.insert(name, outage);
         }
-        None
+        batches
     }
 }

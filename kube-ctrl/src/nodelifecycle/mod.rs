@@ -28,6 +28,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const NODE_LEASE_NAMESPACE: &str = "kube-node-lease";
+/// The age up to which a Node that the controller first sees is logged as having joined.
+const JOIN_SECONDS: i64 = 10;
 
 /// The `node-controller`, which updates node conditions, taints and pod readiness from node heartbeats.
 #[derive(Debug)]
@@ -145,13 +147,18 @@ impl Reconcile for NodeLifecycleController {
             return Ok(None);
         };
         let (mut heartbeat, is_new) = self.record_heartbeat(&node, &key.name);
+        // Every node is new to a controller that has just started, so the Node's age tells a join.
+        let age = node.metadata.creation_timestamp.as_ref().map(|at| self.clock.now().duration_since(at.0));
+        if is_new && age.is_some_and(|age| age.as_secs() < JOIN_SECONDS) {
+            tracing::info!(node = key.name, "node joined");
+        }
         let is_overdue = health::is_ready(&node)
             && health::is_heartbeat_expired(&node, &heartbeat, self.grace, self.clock.now());
         if is_overdue {
             match self.refresh_lease(&key.name).await {
                 Ok(()) => (heartbeat, _) = self.record_heartbeat(&node, &key.name),
                 Err(error) => {
-                    tracing::info!(node = key.name, %error, "failed to get the node's Lease, using the cached one")
+                    tracing::debug!(node = key.name, %error, "failed to get the node's Lease, using the cached one")
                 }
             }
         }

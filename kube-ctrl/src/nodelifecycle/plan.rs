@@ -45,10 +45,20 @@ pub(super) fn plan(view: &NodeLifecycleReconcileInput, now: Timestamp) -> Plan {
     let reported = health::condition_status(node, "Ready").is_some();
     if reported && !health::is_ready(node) {
         let ready_pods = view.pods.iter().filter(|pod| pods::is_ready(pod) && !pods::is_terminal(pod));
-        let pod_updates: Vec<Action> = ready_pods.flat_map(|pod| mark_pod_not_ready(pod, now)).collect();
+        let affected = ready_pods.filter(|pod| is_affected(pod, node));
+        let pod_updates: Vec<Action> = affected.flat_map(|pod| mark_pod_not_ready(pod, now)).collect();
         actions.extend((!pod_updates.is_empty()).then_some(Action::Together(pod_updates)));
     }
     Plan::of(actions)
+}
+
+/// Whether a node that is not ready makes this pod unusable. A pod in the host's network does not need the pod
+/// network, for which every node waits at its first start.
+pub(super) fn is_affected(pod: &Pod, node: &Node) -> bool {
+    let message = health::condition(node, "Ready").and_then(|ready| ready.message.as_deref());
+    let lacks_only_network =
+        message.is_some_and(|text| text.starts_with("container runtime network not ready"));
+    !(lacks_only_network && pod.spec.as_ref().is_some_and(|spec| spec.host_network == Some(true)))
 }
 
 fn node_event(node: &Node, reason: &'static str, message: impl FnOnce(&str) -> String) -> Action {

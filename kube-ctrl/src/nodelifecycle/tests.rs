@@ -180,3 +180,17 @@ fn node_eviction_ignores_excluded_nodes_and_skips_rate_limit_if_tainted() {
         EvictionDecision::Allowed
     );
 }
+
+#[test]
+fn host_network_pod_stays_ready_while_node_waits_for_pod_network() {
+    let network = "container runtime network not ready: NetworkReady=false";
+    for (host_network, message, expected) in
+        [(true, network, false), (false, network, true), (true, "Kubelet stopped posting node status.", true)]
+    {
+        let pod = json!({"metadata": {"name": "p"}, "spec": {"hostNetwork": host_network, "containers": []}});
+        let node =
+            json!({"status": {"conditions": [{"type": "Ready", "status": "False", "message": message}]}});
+        let (pod, node) = (serde_json::from_value(pod).unwrap(), serde_json::from_value(node).unwrap());
+        assert_eq!(super::plan::is_affected(&pod, &node), expected, "{host_network} {message}");
+    }
+}

@@ -32,6 +32,7 @@ pub(crate) struct PodSpec {
     #[serde(deserialize_with = "null_as_empty")]
     pub(crate) containers: Box<[Container]>,
     pub(crate) ephemeral_containers: OptionalBoxedSlice<Container>,
+    pub(crate) host_network: Option<bool>,
     pub(crate) hostname: Option<String>,
     pub(crate) image_pull_secrets: OptionalBoxedSlice<core::LocalObjectReference>,
     pub(crate) init_containers: OptionalBoxedSlice<Container>,

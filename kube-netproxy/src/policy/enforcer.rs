@@ -208,13 +208,14 @@ impl Enforcer {
         let rules = state.policies.rules_for(&self.config.node_name);
         match self.dataplane.apply_policies(&rules).await {
             Ok(_) => {
+                state.outage.recovered();
                 self.ready.send_replace(true);
                 state.waiting.drain(..).for_each(|waiter| _ = waiter.send(()));
                 Ok(true)
             }
             Err(error @ (Error::Denied { .. } | Error::Unsupported { .. })) => Err(error),
             Err(error) => {
-                tracing::warn!(%error, "failed to sync NetworkPolicy rules, retrying");
+                state.outage.failed("sync the NetworkPolicy rules", &error);
                 Ok(false)
             }
         }
@@ -248,6 +249,7 @@ struct EnforcerState {
     waiting: Vec<oneshot::Sender<()>>,
     /// Per resource kind: the keys seen so far in the list in progress, and whether the initial list has completed.
     lists: [(Option<BTreeSet<String>>, bool); 4],
+    outage: kube_store_diagnostics::Outage,
 }
 
 impl EnforcerState {

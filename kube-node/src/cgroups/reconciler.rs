@@ -76,7 +76,7 @@ fn set_oom_score_adj(score: Option<i32>) {
     if let Some(Err(error)) = score.map(|score| std::fs::write("/proc/self/oom_score_adj", score.to_string()))
     {
         // Lowering the score needs `CAP_SYS_RESOURCE`, which a containerized node may lack.
-        tracing::info!(%error, "failed to set the kubelet's OOM score");
+        tracing::debug!(%error, "failed to set the kubelet's OOM score");
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use kube::Client;
+use kube_ctrl_informer::outage::{self, Outage};
 use kube_node_host::files;
 use kube_node_host::private::create_private_dir;
 use tokio::sync::watch;
@@ -112,8 +113,9 @@ impl<T> CertificateManager<T> {
                 tokio::join!(sleep(MIN_ROTATION_INTERVAL), self.config.clock.sleep_until(deadline));
             }
             let [mut backoff, max_backoff] = RETRY_BACKOFF_RANGE;
+            let (mut outage, action) = (Outage::default(), format!("renew {}", self.purpose.file_name()));
             while let Err(error) = self.renew(&client).await {
-                tracing::warn!(%error, node = self.config.node_name, purpose = ?self.purpose, "certificate not yet issued");
+                outage::record_failure(&mut outage, &action, &error);
                 sleep(backoff).await;
                 backoff = (backoff * 2).min(max_backoff);
             }

@@ -157,26 +157,20 @@ impl NodeStatusUpdater {
         let mut shutting_down = self.shutting_down.clone();
         let mut volumes = self.attached.subscribe_in_use();
         let (mut last_report, mut devices_reported_at) = (Instant::now(), None::<Instant>);
-        let mut last_error = String::new();
+        let mut outage = kube_store_diagnostics::Outage::default();
         let mut wait = self.config.status_check.min(Duration::from_millis(200));
         loop {
             let watched = *observed.digest.borrow();
             let result = self.sync_node_status(&mut reported, watched, &mut last_report).await;
+            kube_ctrl_informer::outage::record(&mut outage, "update the node status", &result);
             match result {
                 Ok(ready) => {
-                    last_error.clear();
                     self.ready.send_replace(ready);
                     // Use the configured status check interval only once the node is ready; until then, check
                     // more often.
                     wait = if ready { self.config.status_check } else { wait };
                 }
-                Err(error) => {
-                    // Log each distinct error only once, because the node may be waiting for an API server
-                    // that it runs itself.
-                    if last_error != error.to_string() {
-                        last_error = error.to_string();
-                        tracing::warn!(node = name, %error, "failed to update the node status");
-                    }
+                Err(_) => {
                     reported = None;
                     wait = wait.min(self.config.status_check / 10);
                 }

@@ -8,6 +8,7 @@ use kube::{
     Api,
     api::{ObjectMeta, Patch, PatchParams, PostParams},
 };
+use kube_ctrl_informer::outage::{self, Outage};
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -22,6 +23,7 @@ impl NodeStatusUpdater {
     /// marked unreachable and its watches may be dead.
     pub(super) async fn run_lease_loop(&self, node_uid: watch::Receiver<Option<String>>) {
         let (period, mut owner, mut renewed) = (self.config.lease_renew, None, None::<Instant>);
+        let mut outage = Outage::default();
         loop {
             // Refresh a stale ownerReference, because the garbage collector deletes a Lease owned by an
             // earlier Node of the same name.
@@ -31,8 +33,9 @@ impl NodeStatusUpdater {
             // Time out the Lease renewal, because TCP's backoff would delay retransmitting a lost request by
             // as long as the outage has already lasted.
             let result = timeout(period / 2, self.renew_lease(&mut owner)).await;
-            if let Err(error) = result.unwrap_or_else(|_| Err(timeout_error())) {
-                tracing::debug!(node = self.config.node_name, %error, "failed to renew the node lease");
+            let result = result.unwrap_or_else(|_| Err(timeout_error()));
+            outage::record(&mut outage, "renew the node's Lease", &result);
+            if result.is_err() {
                 sleep(period / 10).await;
                 continue;
             }
@@ -84,5 +87,5 @@ impl NodeStatusUpdater {
 }
 
 pub(super) fn timeout_error() -> Error {
-    Error::Failed("the API server did not answer in time".to_owned())
+    Error::Api(Box::new(kube::Error::Service("the API server did not answer in time".into())))
 }

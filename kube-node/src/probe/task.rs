@@ -57,6 +57,8 @@ pub(crate) struct Prober {
     pub(crate) events: KubeletEventRecorder,
     pub(crate) metrics: KubeletMetrics,
     pub(crate) results: mpsc::Sender<ProbeResult>,
+    /// How long a probe may fail without an Event, unless the failure restarts the container.
+    pub(crate) quiet_period: Duration,
 }
 
 impl ProbeTasks {
@@ -118,7 +120,7 @@ impl Prober {
             probe.failure_threshold.unwrap_or(3),
         );
         let mut may_be_early = kind == ProbeType::Readiness;
-        let labels = self.metric_labels(kind);
+        let (labels, mut failing_since) = (self.metric_labels(kind), None::<tokio::time::Instant>);
         loop {
             ticks.tick().await;
             let start = tokio::time::Instant::now();
@@ -129,13 +131,17 @@ impl Prober {
             if std::mem::take(&mut may_be_early) && result.is_err() {
                 ticks.reset_after(Duration::from_secs(1));
             }
+            let outcome = counter.record(result.is_ok());
+            failing_since = result.is_err().then(|| failing_since.unwrap_or(start));
+            let is_quiet = failing_since.is_some_and(|since| since.elapsed() < self.quiet_period)
+                && (kind == ProbeType::Readiness || outcome != Some(false));
             let event = match &result {
                 Ok(warning) => {
                     warning.as_ref().map(|warning| ("ProbeWarning", format!("warning: {warning}")))
                 }
                 Err(error) => Some(("Unhealthy", format!("failed: {error}"))),
             };
-            if let Some((reason, detail)) = event {
+            if let Some((reason, detail)) = event.filter(|_| !is_quiet) {
                 self.events.send(
                     self.object_ref.clone(),
                     Level::Warning,
@@ -143,7 +149,7 @@ impl Prober {
                     format!("{} probe {detail}", kind.as_str()),
                 );
             }
-            let Some(success) = counter.record(result.is_ok()) else { continue };
+            let Some(success) = outcome else { continue };
             let probe_result = ProbeResult { id: self.target.id.clone(), kind, success };
             // A startup result or a liveness failure is final: the container has either started or will be killed.
             let is_last = kind == ProbeType::Startup || (kind == ProbeType::Liveness && !success);

@@ -29,7 +29,7 @@ const IGNORED_FIELDS: &[(&str, &str)] = &[
     ("kubeAPIQPS", CLIENT),
     ("kubeletCgroups", PROCESS),
     ("localStorageCapacityIsolation", "ephemeral storage limits are always enforced"),
-    ("logging", "logs are plain text on stderr, filtered by --v or RUST_LOG"),
+    ("logging", "logs are configured with flags"),
     ("makeIPTablesUtilChains", NETWORK),
     ("maxOpenFiles", PROCESS),
     ("maxParallelImagePulls", IMAGES),

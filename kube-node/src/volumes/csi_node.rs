@@ -6,6 +6,7 @@ use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::api::storage::v1::{CSINode, CSINodeDriver, VolumeNodeResources};
 use kube::api::{Patch, PatchParams, PostParams};
 use kube::{Api, Client, Resource};
+use kube_ctrl_informer::outage::{self, Outage};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::Notify;
@@ -58,20 +59,14 @@ impl CsiNodeInfoManager {
     /// Adds the built-in storage plugins to the CSINode, and then keeps the CSINode and the Node in sync.
     /// Never returns.
     pub(super) async fn run(&self, built_in: &[Arc<dyn StoragePlugin>]) {
-        let (mut waiting, mut last_error) = (built_in.to_vec(), String::new());
+        let (mut waiting, mut outage) = (built_in.to_vec(), Outage::default());
         loop {
             let synced = self.sync(&mut waiting).await;
             let delay = if synced.is_ok() { RESYNC_INTERVAL } else { RETRY_DELAY };
             // NotFound is expected until the Node is registered, so it is not logged.
-            let message = synced
-                .err()
-                .filter(|error| !error.is_not_found())
-                .map(|error| error.to_string())
-                .unwrap_or_default();
-            if !message.is_empty() && message != last_error {
-                tracing::warn!(error = message, "failed to update CSINode");
+            if !synced.as_ref().is_err_and(|error| error.is_not_found()) {
+                outage::record(&mut outage, "update the CSINode", &synced);
             }
-            last_error = message;
             let _timed_out = tokio::time::timeout(delay, self.changed.notified()).await;
         }
     }

@@ -89,6 +89,7 @@ impl ProbeManager {
             target: hooks::probe_target(subject, &status.id, container),
             object_ref: reference(&subject.pod, Some(container.name())),
             events: subject.context.events.clone(),
+            quiet_period: quiet_period(&subject.pod),
             results: self.results.get_or_insert_with(|| mpsc::channel(RESULT_CHANNEL_CAPACITY)).0.clone(),
         };
         // A container that has run for a while was adopted after a kubelet restart, so add jitter to its probes.
@@ -164,4 +165,13 @@ pub(super) fn apply_probe_result(
 
 fn restart_request(kind: &str, probe: Option<&Probe>) -> (String, Option<i64>) {
     (format!("failed {kind} probe"), probe.and_then(|p| p.termination_grace_period_seconds))
+}
+
+/// The static pods of a control plane start and are replaced together, and fail their probes while they wait for
+/// each other. That is no reason for a Warning event. Other pods report every failure, as upstream does.
+fn quiet_period(pod: &Pod) -> Duration {
+    let tier = pod.metadata.labels.as_ref().and_then(|labels| labels.get("tier"));
+    let is_control_plane =
+        crate::pod::mirror::is_static(pod) && tier.is_some_and(|tier| tier == "control-plane");
+    Duration::from_secs(if is_control_plane { 30 } else { 0 })
 }

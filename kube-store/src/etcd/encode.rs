@@ -209,7 +209,18 @@ pub(super) fn error(status: &Status, requested: Revision, lease: i64) -> Error {
             InvalidRequest::TooLarge { found, limit }.into()
         }
         Code::DataLoss => Error::Corrupt { what: status.message().to_owned() },
-        _ => Error::Unavailable { reason: status.to_string() },
+        _ => Error::Unavailable { reason: describe_status(status) },
+    }
+}
+
+/// Describes a gRPC status and its causes. Its own `Display` includes a debug dump of them.
+fn describe_status(status: &Status) -> String {
+    let message =
+        Some(status.message()).filter(|text| !text.is_empty()).unwrap_or(status.code().description());
+    match std::error::Error::source(status).map(kube_store_diagnostics::error_chain) {
+        Some(causes) if causes.contains(message) => causes,
+        Some(causes) => format!("{message}: {causes}"),
+        None => message.to_owned(),
     }
 }
 

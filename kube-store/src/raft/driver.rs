@@ -206,6 +206,9 @@ impl RaftTask {
             if self.status.borrow().members != status.members {
                 self.transport.members(&status.members);
             }
+            for change in status.changes_since(&self.status.borrow()) {
+                tracing::info!("{change}");
+            }
             self.status.send_replace(status);
         }
         Ok(())

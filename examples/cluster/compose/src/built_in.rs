@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use kube::Client;
+use kube_ctrl_informer::outage::is_unavailable;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
@@ -67,9 +68,10 @@ async fn reconcile<F: Future<Output = Result<(), Failure>>>(
 ) {
     let (mut attempted, mut backoff, mut last_error) = (Some(attempted), INITIAL_BACKOFF, None);
     loop {
-        let error = write().await.err().map(|error| explained(&*error));
+        let failure = write().await.err().map(|error| (explained(&*error), is_unavailable(&*error)));
+        let (error, is_outage) = failure.unzip();
         drop(attempted.take());
-        if let Some(error) = error.as_ref().filter(|_| error != last_error) {
+        if let Some(error) = error.as_ref().filter(|_| error != last_error && is_outage != Some(true)) {
             tracing::warn!("failed to reconcile {description}, retrying: {error}");
         }
         let Some(delay) = (if error.is_some() { Some(backoff) } else { resync }) else { return };

@@ -59,19 +59,5 @@ impl fmt::Debug for Error {
 
 /// Formats an error and its chain of sources on one line, omitting repeated messages.
 pub fn explained(error: &(dyn std::error::Error + 'static)) -> String {
-    let (mut text, mut next) = (String::new(), Some(error));
-    while let Some(cause) = next {
-        next = cause.source();
-        let message = match cause.downcast_ref::<kube::Error>() {
-            Some(kube::Error::Api(status)) => status.message.clone(),
-            // Skips `kube::Error::Service`, because its source has the same message without the type name.
-            Some(kube::Error::Service(_)) => continue,
-            _ => cause.to_string(),
-        };
-        if !text.contains(&message) {
-            text.push_str(if text.is_empty() { "" } else { ": " });
-            text.push_str(&message);
-        }
-    }
-    text
+    kube_store_diagnostics::error_chain(error)
 }

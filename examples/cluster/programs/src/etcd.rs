@@ -9,6 +9,7 @@ use jiff::SignedDuration;
 use kube_api_compat::duration;
 use kube_cluster_compose::Failure;
 use kube_store::{EtcdConfig, EtcdStore, RangeRequest, RootedStore, Store};
+use kube_store_diagnostics::Outage;
 use tokio::time::Instant;
 
 /// How long to wait for etcd at startup.
@@ -97,11 +98,11 @@ impl EtcdFlags {
         urls: &[String],
     ) -> Result<(Arc<dyn Store>, Option<String>), Failure> {
         let config = self.config(urls)?;
-        let deadline = Instant::now() + STARTUP_TIMEOUT;
+        let (deadline, mut outage) = (Instant::now() + STARTUP_TIMEOUT, Outage::default());
         let store = loop {
             match EtcdStore::open(config.clone()).await {
                 Err(error) if Instant::now() < deadline => {
-                    tracing::warn!(%error, "waiting for etcd");
+                    outage.unreachable("reach etcd", &error);
                     tokio::time::sleep(Duration::from_millis(200)).await;
                 }
                 opened => break opened?,
@@ -125,7 +126,7 @@ impl EtcdFlags {
 
     /// Waits without a timeout until etcd serves a linearizable read, then opens the store.
     pub(crate) async fn open_with_quorum(&self, urls: &[String]) -> Result<Arc<dyn Store>, Failure> {
-        let (config, mut last_logged) = (self.config(urls)?, None);
+        let (config, mut outage) = (self.config(urls)?, Outage::default());
         let read = async || {
             EtcdStore::open(config.clone())
                 .await?
@@ -134,13 +135,14 @@ impl EtcdFlags {
         };
         loop {
             let why = match tokio::time::timeout(QUORUM_READ_TIMEOUT, read()).await {
-                Ok(Ok(_)) => return self.open(urls).await,
+                Ok(Ok(_)) => {
+                    outage.recovered();
+                    return self.open(urls).await;
+                }
                 Ok(Err(error)) => error.to_string(),
                 Err(_) => "no answer".to_owned(),
             };
-            if last_logged.replace(why.clone()).as_ref() != Some(&why) {
-                tracing::warn!(why, "waiting for etcd to have quorum");
-            }
+            outage.unreachable("reach a quorum of etcd", &why);
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
     }

@@ -206,7 +206,9 @@ impl Pki {
             (Some(identity), true) if self.authority.is_valid_for(&identity, subject, self.now) => {
                 Ok(identity)
             }
-            (_, true) => self.issue(name, subject),
+            (_, true) => self.issue(name, subject).inspect(|_| {
+                tracing::info!(file = %key.with_extension("crt").display(), "renewed a certificate");
+            }),
         }
     }
 
@@ -226,6 +228,7 @@ fn load_or_create_ca(dir: &Path, now: Timestamp) -> Result<CertificateAuthority,
         let mut authority = CertificateAuthority::load(&cert, cert_pem, files::read(&key)?)?;
         if authority.renew(now)? {
             files::write_public(&cert, authority.cert_pem())?;
+            tracing::info!(file = %cert.display(), "renewed a CA certificate");
         }
         return Ok(authority);
     }

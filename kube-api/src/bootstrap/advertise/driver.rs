@@ -10,6 +10,7 @@ use kube_api_http::user::User;
 use kube_api_schema::error::Result;
 use kube_api_schema::object::text;
 use kube_store::Store;
+use kube_store_diagnostics::Outage;
 use serde_json::Value;
 use tokio::sync::Mutex;
 
@@ -45,6 +46,7 @@ struct AdvertiserState {
     initial_servers: Option<ServerAddresses>,
     has_published: bool,
     is_withdrawn: bool,
+    outage: Outage,
 }
 
 /// Returns the store without its encryption layer, because master leases are not API objects and are never
@@ -89,8 +91,11 @@ impl EndpointAdvertiser {
     /// Reconciles the endpoints with this server and the other live servers. A failure is logged and retried
     /// in the next interval.
     pub(crate) async fn publish(&self, registry: &Registry) {
-        if let Err(error) = self.try_publish(registry).await {
-            tracing::warn!(%error, "failed to add this server to the endpoints of Service kubernetes");
+        let published = self.try_publish(registry).await;
+        let outage = &mut self.state.lock().await.outage;
+        match published {
+            Ok(()) => outage.recovered(),
+            Err(error) => outage.failed("add this server to the endpoints of Service kubernetes", &error),
         }
     }
 

@@ -20,6 +20,7 @@ use kube_api_schema::nesting;
 use kube_api_schema::object::{is_deleting, meta};
 use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_storage::cache::{CacheEntry, CacheWatcher, CachedList, ObjectFilter, WatchCache, WatchStart};
+use kube_store_diagnostics::Outage;
 use serde_json::Value;
 
 use super::cleanup;
@@ -105,14 +106,14 @@ impl CrdController {
     /// Reconciles on every CRD change, until the watch ends and events may have been missed.
     async fn process_watch(&mut self, registry: &Weak<Registry>, mut watcher: CacheWatcher) {
         while watcher.next().await.is_some() {
-            let mut backoff = INITIAL_BACKOFF;
+            let (mut backoff, mut outage) = (INITIAL_BACKOFF, Outage::default());
             loop {
                 // Drain pending events, so that a burst causes one reconcile.
                 while let Some(Some(_)) = watcher.next().now_or_never() {}
                 let Some(registry) = registry.upgrade() else { return };
-                let Err(error) = self.reconcile(&registry).await else { break };
+                let Err(error) = self.reconcile(&registry).await else { break outage.recovered() };
                 drop(registry);
-                tracing::warn!(%error, "CRD sync failed, retrying");
+                outage.failed("sync the CustomResourceDefinitions", &error);
                 // A new change cuts the backoff short.
                 if let Ok(None) = tokio::time::timeout(backoff, watcher.next()).await {
                     return;

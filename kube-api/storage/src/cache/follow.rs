@@ -11,6 +11,7 @@ use kube_api_schema::error::{Error, Result};
 use kube_store::{
     KeyValue, RangeContent, RangeRequest, RangeResponse, Revision, WatchRequest, WatchResponse, WatchStream,
 };
+use kube_store_diagnostics::Outage;
 use tokio::time::Instant;
 
 use super::change::ObjectChange;
@@ -23,33 +24,33 @@ const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
 impl WatchCacheInner {
     pub(super) async fn run_reflector(&self) {
-        let (mut backoff, mut last_resumed, mut last_logged) = (INITIAL_BACKOFF, 0, String::new());
+        let (mut backoff, mut last_resumed, mut outage) = (INITIAL_BACKOFF, 0, Outage::default());
         loop {
-            let result = self.list_and_watch(&mut last_resumed).await;
+            let result = self.list_and_watch(&mut last_resumed, &mut outage).await;
             if self.state.lock().mark_disconnected() {
-                (backoff, last_logged) = (INITIAL_BACKOFF, String::new());
+                backoff = INITIAL_BACKOFF;
             }
             if let Err(error) = result {
-                self.report_error(error, &mut last_logged);
+                self.report_error(error, &mut outage);
             }
             tokio::time::sleep(backoff).await;
             backoff = (backoff * 2).min(MAX_BACKOFF);
         }
     }
 
-    /// Logs an error unless it repeats the previous one, and passes it to waiting readers if a retry will not help.
-    fn report_error(&self, error: Error, last_logged: &mut String) {
-        if std::mem::replace(last_logged, error.to_string()) != *last_logged {
-            tracing::warn!(kind = %self.kind.kind, %error, "watch cache lost its connection to the store, retrying");
-        }
+    /// Logs an error, and passes it to waiting readers if a retry will not help.
+    fn report_error(&self, error: Error, outage: &mut Outage) {
         if matches!(error, Error::Unreadable(_)) {
+            outage.failed(&format!("read the stored {} objects", self.kind.kind), &error);
             self.last_error.send_replace(Some(error));
+        } else {
+            outage.unreachable("watch the store", &error);
         }
     }
 
     /// Resumes the store watch or relists, and then watches until the stream ends. `last_resumed` ensures
     /// that the watch is resumed only once from each revision, because the same error might recur.
-    async fn list_and_watch(&self, last_resumed: &mut Revision) -> Result<()> {
+    async fn list_and_watch(&self, last_resumed: &mut Revision, outage: &mut Outage) -> Result<()> {
         let revision = self.state.lock().revision;
         let resumed = if revision == *last_resumed { None } else { self.resume(revision).await? };
         *last_resumed = revision;
@@ -57,6 +58,7 @@ impl WatchCacheInner {
             Some(stream) => (stream, revision),
             None => self.relist().await?,
         };
+        outage.recovered();
         *self.progress.lock() = Some(stream.progress());
         let revision = self.state.lock().revision;
         self.revision.send_replace(revision);

@@ -88,7 +88,7 @@ impl EventRecord {
             severity,
             reason: reason.into(),
             action: Cow::Borrowed(""),
-            message: message.into(),
+            message: kube_store_diagnostics::plain_message(&message.into()).into_owned(),
             component: component.into(),
             instance: Cow::Borrowed(""),
             at: None,

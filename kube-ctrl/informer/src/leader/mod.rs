@@ -8,6 +8,7 @@ mod plan;
 mod tests;
 
 use crate::Clock;
+use crate::outage::{self, Outage};
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::{Api, PostParams};
 use kube::{Client, ResourceExt};
@@ -153,6 +154,7 @@ where
         () = elector.renew() => (LeadershipEnd::Lost, true),
     };
     token.cancel();
+    tracing::info!(lease = %elector.candidate.name, reason = ?ended, "stopped leading");
     if working {
         let _ = tokio::time::timeout(elector.candidate.retry_period, &mut work).await;
     }
@@ -167,11 +169,13 @@ struct Elector {
     api: Api<Lease>,
     candidate: ElectionConfig,
     observed: Option<ObservedLease>,
+    outage: Outage,
 }
 
 impl Elector {
     fn new(client: Client, candidate: ElectionConfig) -> Self {
-        Self { api: Api::namespaced(client, &candidate.namespace), candidate, observed: None }
+        let api = Api::namespaced(client, &candidate.namespace);
+        Self { api, candidate, observed: None, outage: Outage::default() }
     }
 
     async fn acquire(&mut self) {
@@ -196,13 +200,13 @@ impl Elector {
 
     /// Makes one attempt to acquire or renew the Lease, and returns whether this candidate holds it.
     async fn try_acquire_or_renew(&mut self) -> bool {
-        match self.try_once().await {
-            Ok(held) => held,
-            Err(error) => {
-                tracing::debug!(lease = %self.candidate.name, %error, "failed to acquire or renew leader lease");
-                false
-            }
-        }
+        let held = self.try_once().await;
+        outage::record(
+            &mut self.outage,
+            &format!("acquire or renew the Lease {}", self.candidate.name),
+            &held,
+        );
+        held.unwrap_or(false)
     }
 
     async fn try_once(&mut self) -> kube::Result<bool> {

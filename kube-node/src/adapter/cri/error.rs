@@ -1,7 +1,5 @@
 //! Maps CRI client errors to the kubelet's errors.
 
-use std::error::Error as _;
-
 use cri_client::Error as CriError;
 
 use crate::{Error, Result};
@@ -21,7 +19,7 @@ pub(super) fn object_error(kind: &'static str, name: &str) -> impl FnOnce(CriErr
         CriError::Unavailable { message, .. } => Error::Unavailable { what: RUNTIME, reason: message },
         // Map connection failures, broken streaming sessions and future error variants to `Unavailable`,
         // since the RPC is not known to have had any effect.
-        other => Error::Unavailable { what: RUNTIME, reason: format_error_chain(&other) },
+        other => Error::Unavailable { what: RUNTIME, reason: kube_store_diagnostics::error_chain(&other) },
     }
 }
 
@@ -46,15 +44,4 @@ pub(super) fn ignore_not_found<T>(
 /// status code for this case, so the message is matched.
 pub(super) fn is_unknown_handler(message: &str) -> bool {
     ["no runtime for ", "failed to find runtime handler "].iter().any(|pattern| message.contains(pattern))
-}
-
-/// Formats an error with its source chain, because transport errors are more informative than their wrapper.
-fn format_error_chain(error: &CriError) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        text = format!("{text}: {cause}");
-        source = cause.source();
-    }
-    text
 }

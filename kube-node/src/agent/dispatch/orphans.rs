@@ -36,7 +36,7 @@ impl PodDispatcher {
         self.remove_leftovers(&survey, &orphans, started_at).await;
         for (uid, pod) in orphans {
             if !uid.is_empty() && !self.workers.contains_key(&uid) && !self.unreadable.contains(&uid) {
-                tracing::info!(uid, "cleaning up an orphaned pod");
+                tracing::debug!(uid, "cleaning up an orphaned pod");
                 let gone = ApiPodState::Deleted(self.context.clock.now());
                 self.spawn(&uid, &Arc::new(orphan_pod(pod)), gone);
             }

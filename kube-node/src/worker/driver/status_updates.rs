@@ -113,7 +113,7 @@ impl PodWorker {
         let has_changed =
             response.and_then(|response| self.handle_patch_response(&response)).unwrap_or_else(|error| {
                 // NotFound is not logged, because the watch will report the deletion.
-                if !error.is_not_found() {
+                if !error.is_not_found() && !kube_ctrl_informer::outage::is_unavailable(&error) {
                     tracing::warn!(pod = %pod_ref(&self.pod), %error, "failed to update the pod status");
                 }
                 false

@@ -131,6 +131,6 @@ impl SegmentCleaner {
     }
 
     fn corruption_error(&self) -> io::Error {
-        corrupt(format!("segment {:08x} is corrupt at offset {}", self.window.segment, self.offset))
+        corrupt(format!("{:08x}.log is corrupt at offset {}", self.window.segment, self.offset))
     }
 }

@@ -78,9 +78,9 @@ impl SegmentDir {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => None,
             Err(error) => return Err(error),
         };
-        let capacity = capacity.ok_or_else(|| corrupt(format!("segment {segment:08x} has no header")))?;
+        let capacity = capacity.ok_or_else(|| corrupt(format!("{segment:08x}.log has no valid header")))?;
         if file.metadata()?.len() != u64::from(capacity) {
-            return Err(corrupt(format!("segment {segment:08x} is truncated")));
+            return Err(corrupt(format!("{segment:08x}.log is truncated")));
         }
         Ok((file, capacity))
     }

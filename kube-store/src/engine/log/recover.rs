@@ -144,10 +144,7 @@ impl ParsedSegment {
         if consumed == payload.len() {
             return Ok(());
         }
-        Err(corrupt(format!(
-            "segment {:08x} has a frame with malformed entries at offset {start}",
-            self.segment
-        )))
+        Err(corrupt(format!("{:08x}.log has a frame with malformed entries at offset {start}", self.segment)))
     }
 }
 
@@ -198,12 +195,14 @@ impl LogRecoveryState {
         let (current, mark) = match self.last {
             Some(last) => last,
             None if self.start == 1 => (1, FrameMeta { sequence: 0, synced: 0, oldest: 1 }),
-            None => return Err(corrupt(format!("frames of segment {:08x} are missing", self.start))),
+            None => return Err(corrupt(format!("frames of {:08x}.log are missing", self.start))),
         };
         let first = self.extents.iter().find(|(_, extent)| extent.end > FIRST_FRAME_OFFSET as u32);
         if let Some((first, _)) = first.filter(|(first, _)| **first > mark.oldest) {
             let missing = mark.oldest;
-            return Err(corrupt(format!("the log starts in segment {first:08x}, {missing:08x} is missing")));
+            return Err(corrupt(format!(
+                "the log starts in {first:08x}.log, and {missing:08x}.log is missing"
+            )));
         }
         for segment in run.iter().copied().filter(|segment| *segment >= current) {
             let from = self.extents.get(&segment).map_or(FIRST_FRAME_OFFSET, |extent| extent.end as usize);
@@ -240,7 +239,7 @@ fn check_tail(disk: &SegmentDir, segment: u32, from: usize, next: u64, wipe: boo
         if head.mark.synced >= next {
             let (sequence, synced) = (head.mark.sequence, head.mark.synced);
             return Err(corrupt(format!(
-                "frame {next} is corrupt or missing: frame {sequence} in segment {segment:08x} at offset {found} records {synced} as synced"
+                "frame {next} is corrupt or missing: frame {sequence} in {segment:08x}.log at offset {found} records {synced} as synced"
             )));
         }
         if wipe {

@@ -37,10 +37,8 @@ pub(super) async fn dial(url: &str, tls: Option<&PeerTls>) -> Result<Channel> {
     endpoint.connect_with_connector(PeerConnector(target)).await.map_err(unavailable_error)
 }
 
-fn unavailable_error(error: impl std::error::Error) -> Error {
-    let causes = std::iter::successors(error.source(), |cause| cause.source());
-    let reason = format!("{error}{}", causes.map(|cause| format!(": {cause}")).collect::<String>());
-    Error::Unavailable { reason }
+fn unavailable_error(error: impl std::error::Error + 'static) -> Error {
+    Error::Unavailable { reason: kube_store_diagnostics::error_chain(&error) }
 }
 
 /// A tonic connector that opens connections to one peer.

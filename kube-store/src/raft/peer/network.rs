@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kube_store_diagnostics::Outage;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
@@ -168,30 +169,31 @@ impl PeerSender {
     /// Connects whenever frames are queued, cycling through the peer's URLs, until the link is dropped.
     async fn run(self) {
         let [initial_backoff, max_backoff] = RECONNECT_BACKOFF;
-        let mut backoff = initial_backoff;
+        let (mut backoff, mut outage) = (initial_backoff, Outage::default());
         for url in self.urls.iter().cycle() {
             self.queue.wait().await;
             let started = Instant::now();
-            let ended = self.send(url).await;
+            let ended = self.send(url, &mut outage).await;
             self.metrics.connection_failures.add(1);
             // The queued frames would be stale by the time the peer is reachable again.
             self.queue.clear();
             if started.elapsed() > max_backoff {
                 backoff = initial_backoff;
             }
-            self.report_disconnect(url, &ended, backoff == initial_backoff);
+            self.report_disconnect(&ended, &mut outage);
             tokio::time::sleep(backoff).await;
             backoff = (backoff * 2).min(max_backoff);
         }
     }
 
-    async fn send(&self, url: &str) -> Status {
+    async fn send(&self, url: &str, outage: &mut Outage) -> Status {
         let channel = match dial(url, self.tls.as_ref()).await {
             Ok(channel) => channel,
+            Err(crate::Error::Unavailable { reason }) => return Status::unavailable(reason),
             Err(error) => return Status::unavailable(error.to_string()),
         };
         let mut client = PeerClient::new(channel).max_encoding_message_size(MAX_MESSAGE_BYTES);
-        let probing = probe(client.clone(), self.metrics.clone());
+        let probing = probe(client.clone(), self.metrics.clone(), outage);
         let queue = (self.queue.clone(), self.metrics.clone());
         let batches = futures::stream::unfold(queue, |(queue, metrics)| async move {
             let frames = queue.next_batch().await;
@@ -215,30 +217,32 @@ impl PeerSender {
         ended.map_or_else(|status| status, |_| Status::unavailable("peer closed the stream"))
     }
 
-    fn report_disconnect(&self, url: &str, ended: &Status, is_first_failure: bool) {
-        let reason = ended.message();
+    fn report_disconnect(&self, ended: &Status, outage: &mut Outage) {
+        let (reason, peer) =
+            (ended.message(), format!("the Raft peer {:x} at {}", self.to, self.urls.join(", ")));
         if ended.code() == Code::PermissionDenied && reason == MEMBER_REMOVED_MESSAGE {
             if let Some(inbox) = self.inbox.get() {
                 inbox.removed_by(self.to);
             }
         } else if matches!(ended.code(), Code::PermissionDenied | Code::FailedPrecondition) {
-            tracing::error!(member = self.to, url, reason, "Raft peer rejected this member");
-        } else if is_first_failure {
-            tracing::warn!(member = self.to, url, reason, "Raft peer is unreachable");
+            outage.failed(&format!("be accepted by {peer}"), &reason);
+        } else if matches!(self.kind, PeerStreamKind::Messages) {
+            outage.unreachable(&format!("reach {peer}"), &reason);
         } else {
-            tracing::debug!(member = self.to, url, reason, "Raft peer is unreachable");
+            tracing::debug!(reason, "the snapshot stream to {peer} has ended");
         }
     }
 }
 
 /// Measures the round-trip time to a peer periodically. Returns the error of the first failed probe.
-async fn probe(mut client: PeerClient<Channel>, metrics: Arc<LinkMetrics>) -> Status {
+async fn probe(mut client: PeerClient<Channel>, metrics: Arc<LinkMetrics>, outage: &mut Outage) -> Status {
     loop {
         let started = Instant::now();
         if let Err(status) = client.members(pb::MembersRequest {}).await {
             return status;
         }
         metrics.round_trips.observe_duration(started.elapsed());
+        outage.recovered();
         tokio::time::sleep(PROBE_INTERVAL).await;
     }
 }

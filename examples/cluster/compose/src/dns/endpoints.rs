@@ -9,6 +9,7 @@ use k8s_openapi::api::core::v1::Node;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::Client;
 use kube::api::{DynamicObject, Patch, PatchParams};
+use kube_ctrl_informer::outage::{self, Outage};
 use kube_ctrl_informer::{Source, WatchedMap, seed_for};
 use serde_json::{Value, json};
 
@@ -92,11 +93,13 @@ impl DnsEndpointsReconciler {
         let source =
             Source::all::<Node>(client.clone(), seed_for(&self.local_server.0)).labels(DNS_PORT_LABEL);
         let (mut nodes, mut next_sync) = (WatchedMap::of(source, dns_server_of_node), None);
+        let mut outage = Outage::default();
         loop {
             let written = self.sync(&client, nodes.changed(next_sync).await).await;
             next_sync = Some(if written.is_err() { RETRY_INTERVAL } else { RESYNC_PERIOD });
-            if let Err(error) = written {
-                tracing::warn!(%error, "failed to record the cluster DNS servers, retrying");
+            match written {
+                Ok(_) => outage.recovered(),
+                Err(error) => outage::record_failure(&mut outage, "record the cluster DNS servers", &*error),
             }
         }
     }

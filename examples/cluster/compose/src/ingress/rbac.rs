@@ -9,6 +9,7 @@ use k8s_openapi::api::rbac::v1::{Role, RoleBinding};
 use kube::api::ListParams;
 use kube::{Client, ResourceExt};
 use kube_ctrl_informer::Key;
+use kube_ctrl_informer::outage::{self, Outage};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
@@ -64,6 +65,7 @@ pub(super) async fn run_secret_access_sync(
     mut used: watch::Receiver<BTreeSet<Key>>,
     mut has_workers: watch::Receiver<Option<bool>>,
 ) {
+    let mut outage = Outage::default();
     loop {
         let (all, workers) = (used.borrow_and_update().clone(), *has_workers.borrow_and_update());
         let mut failed = None;
@@ -71,9 +73,12 @@ pub(super) async fn run_secret_access_sync(
             failed = sync_secret_roles(&admin, if workers { all } else { BTreeSet::new() }).await.err();
         }
         let delay = RETRY_AND_RESYNC_DELAYS[usize::from(failed.is_none())];
-        failed
-            .into_iter()
-            .for_each(|error| tracing::warn!(%error, "failed to let workers read the Secrets of Ingresses"));
+        match failed {
+            None => outage.recovered(),
+            Some(error) => {
+                outage::record_failure(&mut outage, "let workers read the Secrets of Ingresses", &*error)
+            }
+        }
         tokio::select! {
             Ok(()) = used.changed() => {}
             Ok(()) = has_workers.changed() => {}

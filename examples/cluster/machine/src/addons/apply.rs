@@ -114,7 +114,7 @@ impl<'a> AddonApplier<'a> {
         match self.client.request_text(Request::new(path).delete(name, &params)?).await {
             Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
             deleted => {
-                Ok(deleted.map(|_| tracing::warn!("deleted addon {applied}: it is gone from {file}"))?)
+                Ok(deleted.map(|_| tracing::info!("deleted addon {applied}: it is gone from {file}"))?)
             }
         }
     }

@@ -17,7 +17,8 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::Client;
 use kube_cluster_compose::Failure;
-use kube_cluster_programs::{json_file, reach};
+use kube_cluster_programs::json_file;
+use kube_ctrl_informer::outage::{self, Outage};
 use kube_ctrl_informer::{Source, WatchedMap, seed_for};
 
 use crate::maintenance::store;
@@ -73,17 +74,15 @@ pub(super) fn start(machine: &MachineConfig, admin: Client, supervisor: &TaskSup
         PublishedKeyring::from_config_map,
     );
     supervisor.spawn_until_shutdown("encryption", async move {
-        let (mut is_settled, mut last_error) = (true, None);
+        let (mut is_settled, mut outage) = (true, Outage::default());
         loop {
             let published = cache.changed(Some(POLL_INTERVAL[usize::from(is_settled)])).await.values().next();
-            let result = sync_keyring(published, &pki, embedded_store.as_mut(), &node, &admin)
-                .await
-                .map_err(|error| reach::explained(&*error));
-            is_settled = result == Ok(true);
-            if let Some(error) = result.as_ref().err().filter(|error| last_error.as_ref() != Some(*error)) {
-                tracing::warn!(error, "failed to follow the encryption keys, retrying");
+            let result = sync_keyring(published, &pki, embedded_store.as_mut(), &node, &admin).await;
+            is_settled = matches!(result, Ok(true));
+            match result {
+                Ok(_) => outage.recovered(),
+                Err(error) => outage::record_failure(&mut outage, "follow the encryption keys", &*error),
             }
-            last_error = result.err();
         }
     });
 }

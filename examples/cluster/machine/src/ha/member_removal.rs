@@ -53,7 +53,7 @@ async fn reconcile(dir: &Path, admin: &Client, grace: &mut RemovalGraceTimer) ->
         removed.inspect_err(
             |error| tracing::warn!(%error, "failed to remove the etcd member {name}, retrying"),
         )?;
-        tracing::warn!(
+        tracing::info!(
             "removed the etcd member {name} ({id:x}): its Node was deleted, and it does not answer"
         );
     }

@@ -116,7 +116,7 @@ impl ApiServerFailover {
         let probes: FuturesUnordered<_> = others.into_iter().map(|url| self.probe_ready(url)).collect();
         if let Some(next) = probes.filter_map(std::future::ready).next().await {
             self.failed_probes.store(0, Ordering::Relaxed);
-            tracing::warn!("the API server at {current} is not ready: failing over to {next}");
+            tracing::info!("the API server at {current} is not ready: failing over to {next}");
             std::mem::replace(&mut *self.current.lock(), (next, CancellationToken::new())).1.cancel();
         }
     }

@@ -10,6 +10,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{Patch, PatchParams};
 use kube::{Api, Client};
+use kube_ctrl_informer::outage::{self, Outage};
 use kube_ctrl_informer::{Source, WatchedMap, seed_for};
 use kube_node_seam::Result;
 use serde_json::Value;
@@ -205,23 +206,23 @@ impl Mesh {
 
     /// Applies the latest patch. One that fails is sent again by the next sync.
     async fn patch_loop(&self, mut pending: watch::Receiver<Option<Value>>) {
+        let mut outage = Outage::default();
         while pending.changed().await.is_ok() {
             let patch = pending.borrow_and_update().clone();
-            if let Some(patch) = patch
-                && let Err(error) = self.patch_node(&patch).await
-            {
-                tracing::warn!(error, "failed to publish the state of the pod network, retrying");
+            if let Some(patch) = patch {
+                let patched = self.patch_node(&patch).await;
+                outage::record(&mut outage, "publish the state of the pod network", &patched);
             }
         }
     }
 
-    async fn patch_node(&self, patch: &Value) -> std::result::Result<(), String> {
+    async fn patch_node(&self, patch: &Value) -> kube::Result<()> {
         let Some(client) = self.node_client.clone() else { return Ok(()) };
         let (nodes, params, patch) =
             (Api::<Node>::all(client), PatchParams::default(), Patch::Strategic(patch));
         let patched =
             timeout(REQUEST_TIMEOUT, nodes.patch_status(&self.config.node_name, &params, &patch)).await;
-        patched.map_err(|expired| expired.to_string())?.map(drop).map_err(|error| error.to_string())
+        patched.map_err(|expired| kube::Error::Service(expired.into()))?.map(drop)
     }
 
     fn publish_node_ips(&self, nodes_by_name: &NodesByName) {
@@ -271,11 +272,14 @@ fn log_problems(outcome: &SyncOutcome, last: &SyncOutcome) {
     {
         tracing::warn!("pods are unreachable: {problem}");
     }
+    if outcome.plan.unreachable.is_empty() && !last.plan.unreachable.is_empty() {
+        tracing::info!("the pods of all nodes are reachable again");
+    }
 }
 
 fn log_changes(applied: &RouteSyncResult, last: &RouteSyncResult) {
     if applied.added + applied.removed > 0 {
-        tracing::info!(applied.added, applied.removed, "updated the routes to other nodes' pod CIDRs");
+        tracing::debug!(applied.added, applied.removed, "updated the routes to other nodes' pod CIDRs");
     }
     if applied.refused != last.refused {
         tracing::warn!(ranges = ?applied.refused, "ignoring untrusted pod CIDRs of nodes");

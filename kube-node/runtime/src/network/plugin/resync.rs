@@ -6,6 +6,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use kube_node_seam::Result;
+use kube_store_diagnostics::Outage;
 
 use super::{RoutedNetworkInner, RoutedNetworkState};
 use crate::network::filter;
@@ -17,16 +18,12 @@ const RESYNC_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Resyncs periodically until the network is dropped.
 pub(super) async fn run(network: Weak<RoutedNetworkInner>) {
-    let mut last_error = String::new();
+    let mut outage = Outage::default();
     loop {
         tokio::time::sleep(RESYNC_INTERVAL).await;
         let Some(network) = network.upgrade() else { return };
-        let failure = network.resync(&mut *network.state.lock().await).await.err();
-        let failure = failure.map(|error| error.to_string()).unwrap_or_default();
-        if failure != last_error && !failure.is_empty() {
-            tracing::warn!(error = failure, "pod network sync failed, retrying");
-        }
-        last_error = failure;
+        let synced = network.resync(&mut *network.state.lock().await).await;
+        kube_ctrl_informer::outage::record(&mut outage, "sync the pod network", &synced);
     }
 }
 

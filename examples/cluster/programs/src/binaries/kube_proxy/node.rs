@@ -24,6 +24,7 @@ pub(crate) async fn complete_config(
     let needs_node =
         settings.node_ports == NodePorts::Primary || settings.local_traffic == LocalTraffic::NodeCidr;
     let nodes = Api::<Node>::all(client.clone());
+    let mut outage = kube_store_diagnostics::Outage::default();
     let node = loop {
         match nodes.get_opt(&config.node_name).await {
             Ok(node) if node.is_some() || !needs_node => break node,
@@ -31,8 +32,8 @@ pub(crate) async fn complete_config(
                 tracing::warn!(%error, "failed to get the Node");
                 break None;
             }
-            Ok(_) => tracing::info!(node = config.node_name, "waiting for the Node"),
-            Err(error) => tracing::warn!(%error, "failed to get the Node, retrying"),
+            Ok(_) => outage.unreachable("get the Node", &"it does not exist"),
+            Err(error) => outage.unreachable("get the Node", &error),
         }
         tokio::select! {
             () = shutdown.cancelled() => return Err("interrupted while waiting for the Node".into()),
