@@ -257,7 +257,7 @@ fn write_config_to_includes_defaults() {
     assert!(result.status.success(), "{}", stderr(&result));
     for note in [
         "note: --profiling has no effect: profiling endpoints are not served",
-        "note: --logging-format has no effect",
+        r#""level":"info","target":"kube_cluster_programs::roles","msg":"starting""#,
         "note: the feature gate Other has no effect",
     ] {
         assert!(stderr(&result).contains(note), "{note}: {}", stderr(&result));

@@ -170,7 +170,10 @@ impl Bucket {
     pub async fn delete_expired(&self, schedule: &Schedule, taken: &BackupFileName) -> Result<()> {
         let mut result = Ok(());
         for expired in schedule.expired(&self.list().await?, taken) {
-            result = result.and(self.delete(&expired).await);
+            let deleted = self.delete(&expired).await;
+            result = result.and(
+                deleted.inspect(|()| tracing::info!(name = %expired, "deleted an expired backup in S3")),
+            );
         }
         result
     }

@@ -104,14 +104,19 @@ fn unmount_pod_mounts(dir: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-fn pod_mount_points(mounts: &[u8], dir: &Path) -> Vec<PathBuf> {
-    let mount_dirs = POD_MOUNT_DIRS.map(|mount_dir| dir.join(mount_dir));
+/// Parses the mount points from the contents of `/proc/self/mounts`.
+pub(crate) fn mount_points(mounts: &[u8]) -> impl Iterator<Item = PathBuf> {
     let points =
         mounts.split(|byte| *byte == b'\n').filter_map(|line| line.split(|byte| *byte == b' ').nth(1));
+    points.map(|point| PathBuf::from(unescape(OsStr::from_bytes(point))))
+}
+
+fn pod_mount_points(mounts: &[u8], dir: &Path) -> Vec<PathBuf> {
+    let mount_dirs = POD_MOUNT_DIRS.map(|mount_dir| dir.join(mount_dir));
     let is_pod_mount = |point: &PathBuf| {
         mount_dirs.iter().any(|mount_dir| point.starts_with(mount_dir) && point != mount_dir)
     };
-    points.map(|point| PathBuf::from(unescape(OsStr::from_bytes(point)))).filter(is_pod_mount).collect()
+    mount_points(mounts).filter(is_pod_mount).collect()
 }
 
 /// Decodes a `/proc/self/mounts` field, in which the kernel escapes spaces, tabs, newlines and backslashes as

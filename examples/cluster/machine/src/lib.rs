@@ -75,7 +75,7 @@ pub use config::{
 pub use doctor::doctor;
 pub use ha::CertificateKey;
 pub use join::{JoinRequest, has_joined, join};
-pub use lifecycle::main;
+pub use lifecycle::{main, main_with};
 pub use ranges::ClusterCidrs;
 pub use settings::{BuiltinComponent, ClusterSettings};
 pub use start::{run, write_certificates};

@@ -6,6 +6,7 @@ use std::os::unix::process::CommandExt;
 use std::process::ExitCode;
 
 use kube_cluster_compose::{ComponentAssembler, Failure, TaskSupervisor};
+use kube_cluster_programs::logging::{LogFlags, LogSetup};
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::{binaries, demo, role_logs, roles, systemd};
 use tokio_util::sync::CancellationToken;
@@ -19,6 +20,16 @@ use crate::{MachineConfig, cni_plugin, ha, host_setup, maintenance, rootless, se
 /// the holder of a rootless node's namespaces, the demo image's binaries and the static pods' binaries; in those
 /// cases `run` is not called.
 pub fn main<F: Future<Output = Result<(), Failure>>>(run: impl FnOnce(CancellationToken) -> F) -> ExitCode {
+    main_with(|| (LogSetup::server(LogFlags::default()), run))
+}
+
+/// Like [`main`], but `prepare` first chooses how to log, for example from the command line.
+#[doc(hidden)]
+pub fn main_with<R, F>(prepare: impl FnOnce() -> (LogSetup<'static>, R)) -> ExitCode
+where
+    R: FnOnce(CancellationToken) -> F,
+    F: Future<Output = Result<(), Failure>>,
+{
     kube_node::shim::maybe_run();
     demo::maybe_run();
     if let Some(exit) = cni_plugin::maybe_run().or_else(|| binaries::started_as().map(|program| program())) {
@@ -28,7 +39,8 @@ pub fn main<F: Future<Output = Result<(), Failure>>>(run: impl FnOnce(Cancellati
         return exit;
     }
     role_logs::keep();
-    roles::main(run)
+    let (log, run) = prepare();
+    roles::main_with(log, run)
 }
 
 /// A machine whose components have started.

@@ -2,6 +2,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::corruption;
 use kube_cluster_programs::etcd_member::MAX_REQUEST_BYTES;
 use kube_cluster_programs::progress::Progress;
 use kube_store::engine::Format;
@@ -70,7 +71,9 @@ async fn open_built_in(machine: &MachineConfig) -> Result<(Arc<dyn Backend>, Str
         Store::Memory => (Arc::new(MemoryStore::with_config(config)?), "in memory".into()),
         Store::Embedded => {
             let dir = machine.data_dir.join("store");
-            (Arc::new(EmbeddedStore::open(&dir, config).await?), dir.display().to_string())
+            let store = EmbeddedStore::open(&dir, config).await;
+            let store = store.map_err(|error| corruption::explain(error, &dir, corruption::RESTORE))?;
+            (Arc::new(store), dir.display().to_string())
         }
         Store::Etcd(urls) => {
             (machine.control_plane.etcd.open(urls).await?, format!("etcd at {}", urls.join(", ")))
@@ -81,7 +84,9 @@ async fn open_built_in(machine: &MachineConfig) -> Result<(Arc<dyn Backend>, Str
 
 #[cfg(feature = "rocksdb")]
 async fn rocksdb(dir: &Path, config: Config) -> Result<(Arc<dyn Backend>, String), Failure> {
-    Ok((Arc::new(EmbeddedStore::open_rocksdb(dir, config).await?), format!("RocksDB in {}", dir.display())))
+    let store = EmbeddedStore::open_rocksdb(dir, config).await;
+    let store = store.map_err(|error| corruption::explain(error, dir, corruption::RESTORE))?;
+    Ok((Arc::new(store), format!("RocksDB in {}", dir.display())))
 }
 
 #[cfg(not(feature = "rocksdb"))]

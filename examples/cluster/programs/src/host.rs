@@ -9,10 +9,8 @@ use kube_node::network::host::{HostNetwork, LoopbackFallbacks};
 use parking_lot::Mutex;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::watch;
-use tracing_subscriber::layer::SubscriberExt;
-use tracing_subscriber::util::SubscriberInitExt;
 
-use crate::role_logs;
+use crate::logging::LogSetup;
 
 static NODE_IP: Mutex<Option<IpAddr>> = Mutex::new(None);
 
@@ -130,13 +128,5 @@ pub fn raise_open_files() {
 
 /// Logs to stderr at `level`, else as `RUST_LOG` specifies, else at `warn`.
 pub fn log_to_stderr(level: Option<&str>) {
-    // Silences `kube_client`, which logs errors that its callers already report or retry.
-    let up_to = |level| tracing_subscriber::EnvFilter::new(format!("{level},kube_client=off"));
-    let filter = match level {
-        Some(level) => up_to(level),
-        None => tracing_subscriber::EnvFilter::try_from_default_env().unwrap_or_else(|_| up_to("warn")),
-    };
-    let colours = std::io::IsTerminal::is_terminal(&std::io::stderr());
-    let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(colours);
-    subscriber.with_writer(std::io::stderr).finish().with(role_logs::layer()).init();
+    LogSetup::command().or_level(level).install();
 }

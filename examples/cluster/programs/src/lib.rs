@@ -6,11 +6,15 @@
 //! not public API.
 
 pub mod accounts;
+#[doc(hidden)]
+pub mod activity;
 mod allocator;
 pub mod audit_flags;
 pub mod authorizers;
 pub mod binaries;
 pub mod client;
+#[doc(hidden)]
+pub mod corruption;
 pub mod demo;
 pub mod demo_image;
 pub mod encryption;
@@ -24,6 +28,7 @@ pub mod host;
 #[doc(hidden)]
 pub mod json_file;
 pub mod kubeconfig;
+pub mod logging;
 pub mod node_identity;
 pub mod node_role;
 pub mod pod_validation;

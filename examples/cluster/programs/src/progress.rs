@@ -4,7 +4,8 @@ use std::io::Write;
 
 use tokio::time::Instant;
 
-use crate::role_logs;
+use crate::logging::LogFlags;
+use crate::{activity, role_logs};
 
 /// Prints one line per component as it becomes ready, with the milliseconds since the previous step and since
 /// the start.
@@ -31,9 +32,20 @@ impl Progress {
         self.say(&format!("  {component:<22} ready in {step:>5} ms  (at {total:>5} ms)  {detail}"));
     }
 
-    /// Prints a free-form line.
+    /// Prints a free-form line. With JSON logs, logs it instead.
+    #[expect(clippy::print_stdout, reason = "a test harness captures only the macro")]
     pub fn say(&self, line: &str) {
+        activity::erase();
         // `println!` panics once a pipe's reader, such as `head`, has exited.
-        let _ = writeln!(std::io::stdout(), "{line}");
+        match LogFlags::active() {
+            Some(flags) if flags.is_json() => {
+                line.lines()
+                    .map(str::trim)
+                    .filter(|line| !line.is_empty())
+                    .for_each(|line| tracing::info!("{line}"));
+            }
+            Some(_) => drop(writeln!(std::io::stdout(), "{line}")),
+            None => drop(std::panic::catch_unwind(|| println!("{line}"))),
+        }
     }
 }

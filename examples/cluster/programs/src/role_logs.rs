@@ -14,6 +14,8 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::registry::LookupSpan;
 
+use crate::logging::{LineFormat, LogFlags};
+
 /// The maximum bytes buffered per component until its log file is opened. Further output goes only to the terminal.
 const MAX_BUFFERED_BYTES: usize = 64 << 10;
 
@@ -45,7 +47,12 @@ pub fn say(component: &str, text: &str) {
     if ENABLED.load(Ordering::Relaxed)
         && let Some((.., role)) = ROLES.iter().find(|(_, candidate, _)| *candidate == component)
     {
-        write(role, text.as_bytes());
+        let line = match LogFlags::active().is_some_and(LogFlags::is_json) {
+            true => serde_json::json!({"ts": Timestamp::now().to_string(), "level": "info", "msg": text})
+                .to_string(),
+            false => text.to_owned(),
+        };
+        write(role, line.as_bytes());
     }
 }
 
@@ -89,7 +96,8 @@ pub fn reopen(role: &str) -> io::Result<()> {
 
 /// Returns the `tracing` layer that writes the per-component logs, if they are [enabled](keep).
 pub(crate) fn layer<S: Subscriber + for<'a> LookupSpan<'a>>() -> Option<impl Layer<S>> {
-    let layer = || tracing_subscriber::fmt::layer().with_ansi(false).without_time().with_writer(LogRouter);
+    let is_json = LogFlags::active().is_some_and(LogFlags::is_json);
+    let layer = || LineFormat { is_json, has_time: false }.layer(LogRouter, false);
     ENABLED.load(Ordering::Relaxed).then(layer)
 }
 

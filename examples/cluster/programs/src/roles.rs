@@ -9,7 +9,8 @@ use kube_ctrl::leader;
 use kube_ctrl::leader::LeaderConfig;
 use tokio_util::sync::CancellationToken;
 
-use crate::{allocator, host, reach};
+use crate::logging::{LogFlags, LogSetup};
+use crate::{allocator, host, reach, stock_flags};
 
 /// Runs a component as a binary: logs to stderr, shuts down on SIGINT or SIGTERM, and prints any error.
 pub fn main<F, W>(role: F) -> ExitCode
@@ -17,18 +18,41 @@ where
     F: FnOnce(CancellationToken) -> W,
     W: Future<Output = Result<(), Failure>>,
 {
-    main_logging(None, role)
+    main_with(LogSetup::command(), role)
 }
 
-/// Like [`main`], but with an explicit log level such as `info`.
+/// Like [`main`], for a server: logs at `level`, by default `info`, and follows the logging flags that
+/// [`stock_flags::read`] has parsed.
 pub fn main_logging<F, W>(level: Option<&str>, role: F) -> ExitCode
 where
     F: FnOnce(CancellationToken) -> W,
     W: Future<Output = Result<(), Failure>>,
 {
+    server_main(LogSetup::server(stock_flags::log_flags()).or_level(level), role)
+}
+
+/// Like [`main_with`], and logs the program's version first.
+pub(crate) fn server_main<F, W>(log: LogSetup<'_>, role: F) -> ExitCode
+where
+    F: FnOnce(CancellationToken) -> W,
+    W: Future<Output = Result<(), Failure>>,
+{
+    main_with(log, |shutdown| {
+        let program = std::env::args_os().next().unwrap_or_default();
+        tracing::info!(program = %program.display(), version = env!("CARGO_PKG_VERSION"), "starting");
+        role(shutdown)
+    })
+}
+
+/// Like [`main`], but with any log setup.
+#[doc(hidden)]
+pub fn main_with<F, W>(log: LogSetup<'_>, role: F) -> ExitCode
+where
+    F: FnOnce(CancellationToken) -> W,
+    W: Future<Output = Result<(), Failure>>,
+{
     allocator::set_purge_delay();
-    host::log_to_stderr(level);
-    tracing::info!(program = ?std::env::args_os().next(), version = env!("CARGO_PKG_VERSION"), "begins");
+    log.install();
     host::raise_open_files();
     reach::proxy::install();
     let shutdown = CancellationToken::new();
@@ -48,7 +72,11 @@ where
 
 #[expect(clippy::print_stderr, reason = "a binary says why it ends")]
 fn failed(error: &Failure) -> ExitCode {
-    eprintln!("error: {}", reach::explained(&**error));
+    let cause = reach::explained(&**error);
+    match LogFlags::active().is_some_and(LogFlags::is_json) && tracing::enabled!(tracing::Level::ERROR) {
+        true => tracing::error!("{cause}"),
+        false => eprintln!("error: {cause}"),
+    }
     ExitCode::FAILURE
 }
 

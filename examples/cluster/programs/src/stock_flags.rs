@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
+use std::sync::OnceLock;
 
-use clap::{Arg, ArgAction, Command, CommandFactory, FromArgMatches};
+use clap::{Arg, ArgAction, Command, CommandFactory, FromArgMatches, value_parser};
+
+use crate::logging::{LogFlags, LogFormat, LogLevel};
 
 /// The name of an ignored flag and the reason. The flag is still accepted, so that upstream's manifests work
 /// unchanged.
@@ -20,12 +23,18 @@ const LOGGING_FLAGS: [&str; 7] = [
     "log-json-split-stream",
     "log-text-info-buffer-size",
     "log-text-split-stream",
-    "logging-format",
+    LOGGING_FORMAT,
     "vmodule",
 ];
+const LOGGING_FORMAT: &str = "logging-format";
+const LOG_LEVEL: &str = "log-level";
+
+/// The logging flags on this process's command line.
+static LOG_FLAGS: OnceLock<LogFlags> = OnceLock::new();
 
 fn with_logging_flags(ignored: &[IgnoredFlag]) -> impl Iterator<Item = IgnoredFlag> {
-    let logs = LOGGING_FLAGS.map(|name| (name, "logs are plain text on stderr, filtered by --v or RUST_LOG"));
+    let logs = LOGGING_FLAGS
+        .map(|name| (name, "a process has one unbuffered log on stderr, filtered by level or RUST_LOG"));
     ignored.iter().copied().chain(logs)
 }
 
@@ -42,9 +51,30 @@ pub fn command<F: CommandFactory>(ignored: &[IgnoredFlag]) -> Command {
 /// # Errors
 /// Returns clap's errors, including the one for `--help`.
 pub fn read<F: CommandFactory + FromArgMatches>(ignored: &[IgnoredFlag]) -> Result<F, clap::Error> {
-    let matches = command::<F>(ignored).try_get_matches()?;
+    let mut matches = with_own_log(command::<F>(ignored)).try_get_matches()?;
+    let log =
+        LogFlags { log_level: matches.remove_one(LOG_LEVEL), log_format: matches.remove_one(LOGGING_FORMAT) };
+    LOG_FLAGS.get_or_init(|| log);
     warn_ignored(ignored, &matches);
     F::from_arg_matches(&matches)
+}
+
+/// Adds the logging flags that apply only to a component with a process of its own.
+fn with_own_log(command: Command) -> Command {
+    let format = Arg::new(LOGGING_FORMAT)
+        .long(LOGGING_FORMAT)
+        .value_name("FORMAT")
+        .value_parser(value_parser!(LogFormat));
+    let level = Arg::new(LOG_LEVEL).long(LOG_LEVEL).value_name("LEVEL").value_parser(value_parser!(LogLevel));
+    command
+        .mut_arg(LOGGING_FORMAT, |_| {
+            format.overrides_with(LOGGING_FORMAT).help("The format of the log [default: text]")
+        })
+        .arg(level.overrides_with(LOG_LEVEL).help("The least severe messages to log; overrides --v"))
+}
+
+pub(crate) fn log_flags() -> LogFlags {
+    LOG_FLAGS.get().copied().unwrap_or_default()
 }
 
 #[expect(clippy::print_stderr, reason = "logs are not set up yet, and a user should see it in any case")]
@@ -86,8 +116,7 @@ pub fn gates(
 /// Converts the `--v` verbosity to a `tracing` log level.
 pub fn level(v: Option<u8>) -> Option<&'static str> {
     v.map(|level| match level {
-        0 | 1 => "warn",
-        2 | 3 => "info",
+        0..=3 => "info",
         _ => "debug",
     })
 }

@@ -4,7 +4,10 @@
 mod addons;
 mod backups;
 mod config;
+mod logs;
 mod machine;
 mod settings;
 mod startup;
 mod store;
+mod uninstall;
+mod users;

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use kube_cluster_backup::{BackupFileName, BackupReason};
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::activity::Activity;
 use kube_cluster_programs::progress::Progress;
 
 use crate::BackupTarget;
@@ -19,6 +20,7 @@ pub async fn backup(dir: &Path, target: BackupTarget, file: Option<PathBuf>) -> 
     store::refuse_external(dir)?;
     let (name, file) = backups::take(dir, &config, BackupReason::Manual, file).await?;
     terminal.say(&format!("{} is written and verified", file.display()));
+    let _activity = Activity::start("uploading the backup to S3");
     if backups::upload(&config, &name, &file).await? {
         terminal.say(&format!("s3:{name} is uploaded"));
     }

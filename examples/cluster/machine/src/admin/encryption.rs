@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::{Node, Secret};
 use kube::api::{ListParams, PostParams};
 use kube::{Client, ResourceExt};
 use kube_cluster_compose::{Failure, objects};
+use kube_cluster_programs::activity::Activity;
 use kube_cluster_programs::client;
 use kube_cluster_programs::progress::Progress;
 use tokio::time::{Instant, sleep};
@@ -121,13 +122,20 @@ impl EncryptionKeyUpdater {
         }
         self.keyring.generation += 1;
         PublishedKeyring::put(&self.admin, before.as_ref(), &self.keyring, &self.pki).await?;
+        let activity = Activity::start(match timeout == ERASE_TIMEOUT {
+            true => "waiting for earlier versions of Secrets to be erased",
+            false => "waiting for the keys to be loaded",
+        });
         loop {
             match self.lagging_nodes().await? {
                 None => return Ok(()),
                 Some(nodes) if Instant::now() >= deadline => {
                     return Err(format!("{nodes} did not load the keys: start or remove it, and run this command again. All Secrets stay readable").into());
                 }
-                Some(_) => sleep(Duration::from_millis(250)).await,
+                Some(nodes) => {
+                    activity.set_detail(nodes);
+                    sleep(Duration::from_millis(250)).await;
+                }
             }
         }
     }
@@ -152,9 +160,11 @@ impl EncryptionKeyUpdater {
     /// that were concurrently updated or deleted, which need no rewrite.
     async fn rewrite_secrets(&self) -> Result<usize, Failure> {
         let (mut page, mut count) = (ListParams::default().limit(100), 0);
+        let activity = Activity::start("rewriting Secrets");
         loop {
             let secrets = objects::all::<Secret>(&self.admin).list(&page).await?;
             for secret in &secrets.items {
+                activity.set_detail(format!("{count} done"));
                 let (namespace, name) = (secret.namespace().unwrap_or_default(), secret.name_any());
                 match objects::namespaced::<Secret>(&self.admin, &namespace)
                     .replace(&name, &PostParams::default(), secret)

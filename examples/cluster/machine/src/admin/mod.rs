@@ -7,6 +7,7 @@ mod config;
 mod encryption;
 pub(crate) mod status;
 mod token;
+mod user;
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `SettingSource`")]
@@ -17,3 +18,4 @@ pub use config::{EffectiveSetting, SettingSource, earlier_node_name, effective_s
 pub use encryption::{EncryptionAction, encryption};
 pub use status::status;
 pub use token::{ClusterAdminAccess, TokenOutputFormat};
+pub use user::UserKubeconfig;

@@ -102,7 +102,7 @@ impl ClusterAdminAccess {
         Ok(())
     }
 
-    async fn client(&self) -> Result<Client, Failure> {
+    pub(super) async fn client(&self) -> Result<Client, Failure> {
         let kubeconfig = self.kubeconfig.clone().unwrap_or_else(|| self.data_dir.join("admin.kubeconfig"));
         if !kubeconfig.exists() {
             let file = kubeconfig.display();

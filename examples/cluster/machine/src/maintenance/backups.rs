@@ -1,5 +1,7 @@
 //! Takes on-demand and scheduled backups.
 
+mod staging;
+
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -7,10 +9,11 @@ use std::time::Duration;
 use jiff::Timestamp;
 use kube_cluster_backup::{Backup, BackupFileName, BackupReason};
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::activity::Activity;
 use kube_cluster_programs::state_dir::make_private;
 use kube_cluster_programs::{json_file, reach};
 use tempfile::NamedTempFile;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::report::MaintenanceReporter;
 use super::{s3, store};
@@ -20,6 +23,7 @@ pub(crate) use super::s3::{download, list as list_remote, upload};
 
 /// The interval between checks of the backup schedule. Also delays the first check, to keep load off startup.
 const POLL_INTERVAL: Duration = Duration::from_secs(5 * 60);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 /// The file name prefix of incomplete files.
 const PARTIAL_PREFIX: &str = ".partial-";
 
@@ -39,20 +43,36 @@ pub(crate) async fn take(
         .into_iter()
         .chain(file.as_deref().and_then(Path::parent))
         .for_each(remove_abandoned);
-    // Keep the plaintext snapshot out of the backup directory, which may be meant for encrypted files only.
-    let snapshot = create_temp_file(dir)?;
-    store::save(dir, snapshot.reopen()?).await?;
     if file.is_none() && !backup_dir.exists() {
         make_private(&backup_dir)?;
     }
     let name = BackupFileName::of(&backup, reason);
     let file = file.unwrap_or_else(|| backup_dir.join(name.to_string()));
+    let snapshot = create_temp_file(&staging::directory(dir, &file, name.encrypted))?;
+    save_snapshot(dir, &snapshot).await?;
+    let _activity = Activity::start("compressing and verifying the backup");
     let file =
         tokio::task::spawn_blocking(move || backup.write(snapshot.path(), &file).map(|_| file)).await??;
+    if reason == BackupReason::Scheduled {
+        tracing::info!(file = %file.display(), "took a scheduled backup");
+    }
     for expired in config.schedule().expired(&BackupFileName::in_folder(&backup_dir), &name) {
-        json_file::remove(&backup_dir.join(expired.to_string()))?;
+        let expired = backup_dir.join(expired.to_string());
+        json_file::remove(&expired)?;
+        tracing::info!(file = %expired.display(), "deleted an expired backup");
     }
     Ok((name, file))
+}
+
+async fn save_snapshot(dir: &Path, snapshot: &NamedTempFile) -> Result<(), Failure> {
+    let activity = Activity::start("saving a snapshot of the store");
+    let mut saving = std::pin::pin!(store::save(dir, snapshot.reopen()?));
+    loop {
+        match timeout(PROGRESS_INTERVAL, &mut saving).await {
+            Ok(saved) => return saved,
+            Err(_) => activity.set_detail(format!("{} MB", snapshot.as_file().metadata()?.len() / 1_000_000)),
+        }
+    }
 }
 
 /// Creates a temporary file in `dir`. If this process is killed, a later call removes the file.
@@ -122,7 +142,6 @@ async fn upload_pending(
     let Some((name, file)) = pending.clone() else { return Ok(()) };
     remote.upload(&name, &file).await.map_err(ScheduledBackupError::Backup)?;
     *pending = None;
-    tracing::info!(file = %file.display(), "took a scheduled backup");
     remote.delete_expired(&name).await.map_err(ScheduledBackupError::Expiry)
 }
 
@@ -142,7 +161,10 @@ trait RemoteBackups {
 
 impl RemoteBackups for MaintenanceConfig {
     async fn upload(&self, name: &BackupFileName, file: &Path) -> Result<(), Failure> {
-        s3::upload(self, name, file).await.map(drop)
+        if s3::upload(self, name, file).await? {
+            tracing::info!(%name, "uploaded a backup to S3");
+        }
+        Ok(())
     }
 
     async fn delete_expired(&self, taken: &BackupFileName) -> Result<(), Failure> {

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::corruption;
 use kube_cluster_programs::etcdctl::EndpointClient;
 use kube_store::engine::{Format, LogEngine};
 use kube_store::{Store, snapshot};
@@ -108,7 +109,13 @@ pub(super) async fn save(dir: &Path, file: File) -> Result<(), Failure> {
     let path = dir.join("store");
     match Format::found_in(&path)?.is_empty() {
         #[cfg(feature = "rocksdb")]
-        true => snapshot::save(kube_store::engine::RocksDbEngine::open(&dir.join("rocksdb"))?, file).await?,
+        true => {
+            let path = dir.join("rocksdb");
+            let explain = |error: Failure| corruption::explain(error, &path, corruption::RESTORE);
+            let engine =
+                kube_store::engine::RocksDbEngine::open(&path).map_err(|error| explain(error.into()))?;
+            snapshot::save(engine, file).await.map_err(|error| explain(error.into()))?
+        }
         #[cfg(not(feature = "rocksdb"))]
         true => return Err("the store is damaged, or of RocksDB, which this build lacks".into()),
         false => snapshot::save(open(dir).await?, file).await?,
@@ -130,6 +137,14 @@ pub(crate) fn refuse_external(dir: &Path) -> Result<(), Failure> {
 /// Opens the storage engine of a stopped store.
 pub(crate) async fn open(dir: &Path) -> Result<LogEngine, Failure> {
     let path = dir.join("store");
-    let open = move || LogEngine::open(&path).map_err(|error| format!("{}: {error}", path.display()));
-    Ok(tokio::task::spawn_blocking(open).await??)
+    let remedy = corruption_remedy(dir);
+    let open = move || LogEngine::open(&path).map_err(|error| corruption::explain(error, &path, remedy));
+    tokio::task::spawn_blocking(open).await?
+}
+
+fn corruption_remedy(dir: &Path) -> &'static str {
+    match crate::ha::ControlPlaneMembership::read(dir) {
+        Ok(None) => corruption::RESTORE,
+        _ => corruption::REJOIN_OR_RESTORE,
+    }
 }

@@ -6,6 +6,7 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{Api, EvictParams, ListParams, Patch, PatchParams};
 use kube::{Client, ResourceExt};
 use kube_cluster_compose::{Failure, objects};
+use kube_cluster_programs::activity::Activity;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -21,13 +22,15 @@ pub(super) async fn drain(client: &Client, node: &str, timeout: Duration) -> Res
     }
     let (pods, started) = (Api::<Pod>::all(client.clone()), Instant::now());
     let on_node = ListParams::default().fields(&format!("spec.nodeName={node}"));
+    let activity = Activity::start("evicting pods");
     loop {
         let remaining: Vec<_> = pods.list(&on_node).await?.into_iter().filter(needs_eviction).collect();
         if remaining.is_empty() {
             return Ok(());
         }
+        let names: Vec<_> = remaining.iter().map(name).collect();
+        activity.set_detail(format!("{} left: {}", names.len(), names.join(", ")));
         if started.elapsed() >= timeout {
-            let names: Vec<_> = remaining.iter().map(name).collect();
             return Err(format!(
                 "failed to evict pods: {}. A PodDisruptionBudget may be blocking them. The node stays cordoned until `kubectl uncordon {node}`",
                 names.join(", ")

@@ -13,6 +13,7 @@ use kube_cluster_programs::progress::Progress;
 use super::plan::execute;
 use crate::join::PersistedJoinState;
 use executor::LeaveExecutor;
+pub(super) use executor::stop_process;
 
 /// Removes a machine from its cluster: drains and deletes its Node, removes its etcd member, and reverts the
 /// changes to the host.

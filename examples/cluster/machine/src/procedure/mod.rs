@@ -12,9 +12,11 @@ mod raise_version;
 mod recover;
 mod restore;
 mod rotate_ca;
+mod uninstall;
 
 pub use leave::LeaveProcedure;
 pub use raise_version::VersionUpgradeProcedure;
 pub use recover::QuorumRecoveryProcedure;
 pub use restore::Restore;
 pub use rotate_ca::CaRotationProcedure;
+pub use uninstall::UninstallProcedure;

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::activity::Activity;
 use kube_cluster_programs::progress::Progress;
 
 /// Applies `steps` in order, and stops at the first error. Each step displays as an imperative phrase, such as "drain the node".
@@ -15,8 +16,10 @@ pub(crate) async fn execute<S: Display>(
         Progress::new().say(&describe(&steps));
         return Ok(());
     }
-    for step in steps {
+    let count = steps.len();
+    for (step, number) in steps.into_iter().zip(1..) {
         tracing::debug!("next step: {step}");
+        let _activity = Activity::start(format!("step {number} of {count}: {step}"));
         apply(step).await?;
     }
     Ok(())

@@ -22,6 +22,7 @@ use ipnet::IpNet;
 use jiff::Timestamp;
 use kube_cluster_backup::{Manifest, Restore as Staged, RestoreConfig};
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::activity::Activity;
 use kube_cluster_programs::json_file;
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir::{StateDir, holder, make_private};
@@ -113,6 +114,7 @@ impl Restore {
     }
 
     async fn stage(&self, dir: &Path) -> Result<Staged, Failure> {
+        let _activity = Activity::start("reading and verifying the backup");
         let mut config = RestoreConfig::new(Timestamp::now());
         config.identity.clone_from(&self.identity);
         let Some(name) = self.file.to_str().and_then(|file| file.strip_prefix("s3:")) else {
@@ -124,6 +126,7 @@ impl Restore {
     }
 
     async fn prepare(&self, staged: Staged) -> Result<PreparedRestore, Failure> {
+        let _activity = Activity::start("checking the restored objects against this machine");
         let machine = MachineConfig {
             backends: self.backends.clone(),
             ..facts::read_config_best_effort(&self.data_dir)

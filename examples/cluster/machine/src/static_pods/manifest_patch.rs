@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::demo_image;
+use kube_cluster_programs::logging::LogFlags;
 use kube_cluster_programs::role_arguments::{
     self as role, API_SERVER, CONTROLLER_MANAGER, ComponentFlagSet, SCHEDULER,
 };
@@ -46,7 +47,7 @@ pub(crate) fn manifest_patches(machine: &MachineConfig) -> Vec<ManifestPatch> {
         format!("--quota-reserve-prefixes={}", quota::RESERVE_PREFIXES.join(",")),
     ];
     etcd.extend(options.store_quota.map(|bytes| format!("--quota-backend-bytes={bytes}")));
-    vec![
+    let mut patches = vec![
         ManifestPatch { role: "etcd", arguments: etcd, mounts: BTreeMap::new() },
         ManifestPatch::new(&API_SERVER, api_server, &options.kube_apiserver_arg),
         ManifestPatch::new(
@@ -55,7 +56,10 @@ pub(crate) fn manifest_patches(machine: &MachineConfig) -> Vec<ManifestPatch> {
             &options.kube_controller_manager_arg,
         ),
         ManifestPatch::new(&SCHEDULER, options.kube_scheduler_arg.clone(), &options.kube_scheduler_arg),
-    ]
+    ];
+    let log = LogFlags::active().unwrap_or_default();
+    patches.iter_mut().for_each(|patch| patch.arguments.extend(log.arguments_for(patch.role)));
+    patches
 }
 
 impl ManifestPatch {

@@ -10,6 +10,7 @@ use kube_ctrl::cloud::{LocalBalancers, ServiceController};
 use kube_ctrl::{Config, ControllerManager};
 
 use crate::accounts::ServiceAccountClients;
+use crate::logging::{LogFlags, LogSetup};
 use crate::{client, roles};
 
 /// Runs the cloud controllers. To use your own cloud provider, call `kube_ctrl::cloud::attach` instead.
@@ -28,6 +29,8 @@ struct CloudControllerManagerFlags {
     /// Enable leader election, with the Lease kube-system/cloud-controller-manager.
     #[arg(long, default_value_t = true, action = clap::ArgAction::Set)]
     leader_elect: bool,
+    #[command(flatten)]
+    log: LogFlags,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -39,7 +42,7 @@ enum CloudProviderKind {
 /// The entry point of `cloud-controller-manager`.
 pub fn main() -> ExitCode {
     let flags = CloudControllerManagerFlags::parse();
-    roles::main(|shutdown| async move {
+    roles::server_main(LogSetup::server(flags.log), |shutdown| async move {
         let client = client::from_kubeconfig(&flags.kubeconfig).await?;
         let config = Config { controllers: Vec::new(), ..Config::default() };
         let accounts =

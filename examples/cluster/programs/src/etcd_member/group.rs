@@ -44,7 +44,7 @@ impl GroupMember {
         if was_removed(cluster, id, &peers, tls.as_ref()).await {
             return Err(MemberRemovedError.into());
         }
-        tracing::info!(cluster = %format_args!("{cluster:x}"), member = %format_args!("{id:x}"), "starting");
+        tracing::info!(cluster = %format_args!("{cluster:x}"), member = %format_args!("{id:x}"), "starting the Raft member");
         let network = PeerNetwork::new(PeerConfig { tls, ..PeerConfig::new(cluster, id, known) });
         let config = RaftConfig { id, cluster, start, ..config };
         let store = Arc::new(RaftStore::open(engine, config, Arc::new(network.clone())).await?);

@@ -35,7 +35,7 @@ pub struct SchedulerFlags {
     /// Feature gates, as `Name=true`.
     #[arg(long, value_delimiter = ',', value_name = "NAME=BOOL")]
     feature_gates: Vec<String>,
-    /// Log verbosity: 2 and above for activity, 4 and above for everything [default: warnings, or what RUST_LOG says].
+    /// Log verbosity: 4 and above for debug messages [default: what RUST_LOG says, or 0].
     #[arg(long, short, value_name = "LEVEL")]
     v: Option<u8>,
     #[command(flatten)]

@@ -70,11 +70,11 @@ impl CliRunner {
 
     /// Runs the CLI like [`main`], but with this runner's backends.
     pub fn main(self) -> ExitCode {
-        machine::main(|shutdown| {
+        machine::main_with(|| {
             let definition = Command::command().version(self.version.unwrap_or(env!("CARGO_PKG_VERSION")));
             let command = config_file::parse_with::<Command>(definition, std::env::args_os())
                 .unwrap_or_else(|error| error.exit());
-            command.run_with(self.backends, shutdown)
+            (command.log_setup(), move |shutdown| command.run_with(self.backends, shutdown))
         })
     }
 }

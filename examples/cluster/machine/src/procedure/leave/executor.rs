@@ -143,7 +143,7 @@ impl<'a, F: AsyncFn() -> Result<(), Failure>> LeaveExecutor<'a, F> {
 }
 
 /// Terminates the process that holds the data directory's lock, then acquires the lock.
-async fn stop_process(dir: &Path) -> Result<StateDir, Failure> {
+pub(crate) async fn stop_process(dir: &Path) -> Result<StateDir, Failure> {
     if let Some(process) = holder(dir) {
         kill_process(process, Signal::TERM).map_err(|error| format!("stopping the kubelet: {error}"))?;
     }

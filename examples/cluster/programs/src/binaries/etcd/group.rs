@@ -12,6 +12,7 @@ use super::flags::EtcdSettings;
 use super::listen::ListenerWithTls;
 use super::server::Listeners;
 use super::{listen, server, tls};
+use crate::corruption;
 use crate::etcd_member::{BoundListener, GroupMember, MemberRemovedError};
 
 /// The peer listen URL used when `--listen-peer-urls` is not set.
@@ -34,7 +35,8 @@ pub(crate) async fn serve<E: Engine>(
     if member.as_ref().is_err_and(|error| error.is::<MemberRemovedError>()) {
         MemberRemovedError::mark(&settings.data_dir())?;
     }
-    let member = member?;
+    let member = member
+        .map_err(|error| corruption::explain(error, &settings.data_dir(), corruption::REJOIN_OR_RESTORE))?;
     let was_removed = member.removal_check();
     let split_listener = |ListenerWithTls { listener, tls, file }| (BoundListener { listener, tls }, file);
     let (peers, _files): (Vec<_>, Vec<_>) = peers.into_iter().map(split_listener).unzip();

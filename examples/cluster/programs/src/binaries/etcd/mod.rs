@@ -12,6 +12,7 @@ use std::process::ExitCode;
 use clap::Parser;
 use kube_store::EtcdServer;
 
+use crate::logging::{LogFlags, LogSetup};
 use crate::roles;
 use flags::{EtcdCliAction, EtcdSettings, FlagError, ParsedSettings};
 
@@ -59,7 +60,8 @@ fn serve(parsed: ParsedSettings) -> ExitCode {
     if let Err(error) = settings.redirect_log() {
         return report_flag_error(&FlagError::Value(error.to_string()));
     }
-    roles::main_logging(settings.log_level, |shutdown| {
+    let log = LogSetup::server(LogFlags { log_level: None, log_format: settings.log_format });
+    roles::server_main(log.or_level(settings.log_level), |shutdown| {
         notes.iter().for_each(|note| tracing::warn!("{note}"));
         server::serve(settings, shutdown)
     })

@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::flags::{EtcdSettings, JwtFlags, StorageEngineKind as EngineKind};
 use super::listen::{ListenerWithTls, listen};
 use super::{group, tls};
+use crate::corruption;
 use crate::etcd_member::MemberRemovedError;
 use crate::state_dir::make_private;
 
@@ -78,10 +79,14 @@ async fn serve_on<E: Engine>(
         .into());
     }
     make_private(&dir)?;
-    let opened = tokio::task::spawn_blocking(move || open(&dir));
-    let mut engine = InstrumentedEngine::new(opened.await?.map_err(|error| format!("{dir_name}: {error}"))?);
+    let explain = |error: Failure| corruption::explain(error, &dir, corruption::REJOIN_OR_RESTORE);
+    let opened = tokio::task::spawn_blocking({
+        let dir = dir.clone();
+        move || open(&dir)
+    });
+    let mut engine = InstrumentedEngine::new(opened.await?.map_err(|error| explain(error.into()))?);
     MemberRemovedError::check(&settings.data_dir())?;
-    let is_member = RaftStore::identity(&engine)?.is_some();
+    let is_member = RaftStore::identity(&engine).map_err(|error| explain(error.into()))?.is_some();
     if is_member && settings.force_new_cluster {
         let removed = force_new_cluster(&mut engine)?.len();
         tracing::warn!(
@@ -93,7 +98,8 @@ async fn serve_on<E: Engine>(
         return group::serve(settings, engine, listeners, shutdown).await;
     }
     let disk = Some(engine.metrics());
-    let store = Arc::new(EmbeddedStore::with_engine(engine, config(&settings)?).await?);
+    let store = EmbeddedStore::with_engine(engine, config(&settings)?).await;
+    let store = Arc::new(store.map_err(|error| explain(error.into()))?);
     let config = ServerConfig { disk, ..server_config(&settings)? };
     serve_clients(EtcdServer::with_config(store, config), listeners, shutdown).await
 }

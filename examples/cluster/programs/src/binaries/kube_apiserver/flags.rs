@@ -101,7 +101,7 @@ pub(crate) struct ApiServerFlags {
     requestheader_extra_headers_prefix: Vec<String>,
     #[command(flatten)]
     pub(crate) options: ApiServerOptions,
-    /// Log verbosity: 2 and above for activity, 4 and above for everything [default: warnings, or what RUST_LOG says].
+    /// Log verbosity: 4 and above for debug messages [default: what RUST_LOG says, or 0].
     #[arg(long, short, value_name = "LEVEL")]
     v: Option<u8>,
 }

@@ -41,7 +41,7 @@ pub(crate) struct ControllerManagerFlags {
     signers: SignerFlags,
     #[command(flatten)]
     pub(crate) serving: ServingFlags,
-    /// Log verbosity: 2 and above for activity, 4 and above for everything [default: warnings, or what RUST_LOG says].
+    /// Log verbosity: 4 and above for debug messages [default: what RUST_LOG says, or 0].
     #[arg(long, short, value_name = "LEVEL")]
     v: Option<u8>,
 }

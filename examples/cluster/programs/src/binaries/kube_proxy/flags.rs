@@ -34,7 +34,7 @@ pub(crate) struct KubeProxyFlags {
     /// This node's name [default: the host name].
     #[arg(long, value_name = "NAME")]
     hostname_override: Option<String>,
-    /// Log verbosity: 2 and above for activity, 4 and above for everything [default: warnings, or what RUST_LOG says].
+    /// Log verbosity: 4 and above for debug messages [default: what RUST_LOG says, or 0].
     #[arg(long, short, value_name = "LEVEL")]
     v: Option<u8>,
     #[command(flatten)]

@@ -10,6 +10,7 @@ use kube_cluster_machine::{
     self as machine, CertificateKey, CustomBackends, JoinRequest, MachineConfig, NodeConfig, Runtime,
 };
 use kube_cluster_programs::host;
+use kube_cluster_programs::logging::LogFlags;
 use kube_cluster_programs::node_role::{CniFlags, ImageFlags};
 use kube_node::adapter::cri::CgroupDriver;
 use kube_node::identity::{BootstrapToken, KeyHash};
@@ -81,6 +82,8 @@ pub(super) struct JoinFlags {
     #[command(flatten)]
     maintenance: MaintenanceFlags,
     #[command(flatten)]
+    pub(super) log: LogFlags,
+    #[command(flatten)]
     cluster: ClusterFlags,
 }
 
@@ -90,11 +93,12 @@ impl JoinFlags {
         backends: CustomBackends,
         shutdown: CancellationToken,
     ) -> Result<(), Failure> {
+        let has_log_flags = self.log != LogFlags::default();
         let (config, mut request) = self.into_config();
         let args =
             Vec::from_iter(std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()));
         request.restart_arguments =
-            restart_args_without_token(&args, &config.data_dir, !config.explicit.is_empty());
+            restart_args_without_token(&args, &config.data_dir, has_log_flags || !config.explicit.is_empty());
         machine::join(assign!(config; backends), request, shutdown).await
     }
 
@@ -109,7 +113,7 @@ impl JoinFlags {
         let Self {
             address, token, ca_hash, control_plane: _, certificate_key, dry_run, force,
             node_name: name, node_ip: ip, second_family, network: cni, runtime, cgroup_driver, kubelet_port, images,
-            no_firewall_rules, data_dir, options, maintenance, cluster, typed,
+            no_firewall_rules, data_dir, options, maintenance, cluster, typed, log: _,
         } = self;
         let second_ip = second_family.node_ip;
         let node = assign!(NodeConfig::default();
@@ -131,8 +135,10 @@ fn restart_args_without_token(
     let flags = args
         .strip_prefix(&["join".to_owned()])
         .filter(|flags| flags.iter().any(|word| word.starts_with("--token")))?;
-    let is_kept =
-        |name: &str| has_explicit_settings && (CLUSTER_WIDE_FLAGS.contains(&name) || name == "config");
+    let is_kept = |name: &str| {
+        has_explicit_settings
+            && (CLUSTER_WIDE_FLAGS.contains(&name) || ["config", "log-level", "log-format"].contains(&name))
+    };
     let kept =
         merge::select_flags(&Flags::command().arg(clap::Arg::new("config").long("config")), flags, is_kept);
     Some(

@@ -2,6 +2,7 @@
 
 mod backup;
 mod certificate;
+mod completion;
 mod config;
 mod console;
 mod csi_driver;
@@ -9,12 +10,14 @@ mod encryption;
 mod envtest;
 mod image;
 mod join;
+mod kubeconfig;
 mod leave;
 mod raise_version;
 mod recover;
 mod restore;
 mod runtime;
 mod token;
+mod uninstall;
 
 use std::path::PathBuf;
 
@@ -22,6 +25,7 @@ use clap::{Args, Parser, Subcommand};
 use kube_cluster_compose::Failure;
 use kube_cluster_machine::{self as machine, CustomBackends, MachineConfig, admin};
 use kube_cluster_programs::host;
+use kube_cluster_programs::logging::{LogFlags, LogSetup};
 use tokio_util::sync::CancellationToken;
 
 use super::Flags;
@@ -48,6 +52,11 @@ enum ClusterSubcommand {
     Join(Box<join::JoinFlags>),
     /// Remove this machine from the cluster it joined: drain the node, delete its Node, and undo the changes to the host.
     Leave(leave::LeaveFlags),
+    /// Remove the cluster from this machine after confirmation: its service, its pods, its changes to the host, and all its data.
+    Uninstall(uninstall::UninstallCommand),
+    /// Create kubeconfigs for other users. Run it on a control plane node while the cluster is running.
+    #[command(subcommand)]
+    Kubeconfig(kubeconfig::KubeconfigCommand),
     /// Manage bootstrap tokens. Run it on a control plane node while the cluster is running.
     #[command(subcommand)]
     Token(token::TokenCommand),
@@ -92,6 +101,8 @@ enum ClusterSubcommand {
     Console(console::ConsoleCommand),
     /// Run a CSI driver, for any kubelet, whose volumes are directories or fixed-size disk images on this machine.
     CsiDriver(csi_driver::CsiDriverCommand),
+    /// Print a shell completion script. For bash, add `source <(cluster completion bash)` to ~/.bashrc.
+    Completion(completion::CompletionCommand),
 }
 
 /// The --data-dir flag, which selects the data directory that a command operates on.
@@ -123,6 +134,19 @@ impl Command {
         }
     }
 
+    /// Returns how to log: a machine follows its flags, and other commands log only warnings.
+    pub(super) fn log_setup(&self) -> LogSetup<'static> {
+        match &self.subcommand {
+            None if self.flags.clean || self.flags.certificates_only => LogSetup::command(),
+            None => LogSetup::server(self.flags.log),
+            Some(ClusterSubcommand::Join(flags)) => LogSetup::server(flags.log),
+            Some(ClusterSubcommand::Runtime(_) | ClusterSubcommand::CsiDriver(_)) => {
+                LogSetup::server(LogFlags::default())
+            }
+            Some(_) => LogSetup::command(),
+        }
+    }
+
     pub(super) async fn run_with(
         self,
         backends: CustomBackends,
@@ -135,6 +159,13 @@ impl Command {
         match subcommand {
             ClusterSubcommand::Join(flags) => flags.run(backends, shutdown).await,
             ClusterSubcommand::Leave(flags) => interruptible(&shutdown, RETRY_HINT, flags.run()).await,
+            ClusterSubcommand::Uninstall(command) => {
+                interruptible(&shutdown, RETRY_HINT, command.run(backends)).await
+            }
+            ClusterSubcommand::Kubeconfig(command) => {
+                interruptible(&shutdown, RETRY_HINT, command.run()).await
+            }
+            ClusterSubcommand::Completion(command) => command.run(),
             ClusterSubcommand::Token(command) => command.run().await,
             ClusterSubcommand::Status(dir) => {
                 interruptible(&shutdown, RETRY_HINT, admin::status(&dir.data_dir)).await

@@ -37,7 +37,7 @@ pub(super) struct ConfigFileArgs {
 enum ConfigScope {
     /// The command starts the machine's cluster or node, so every key is checked.
     All,
-    /// The command is `doctor` or `--clean`, which uses the keys that it knows and ignores the rest.
+    /// The command is `doctor`, `uninstall` or `--clean`, which uses the keys that it knows and ignores the rest.
     KnownKeys,
     /// Only `data-dir` applies, because the command's other flags may have a different meaning.
     DataDirOnly,
@@ -99,7 +99,7 @@ impl<'a> SubcommandInvocation<'a> {
                 ConfigScope::KnownKeys
             }
             "cluster" | "join" => ConfigScope::All,
-            "doctor" => ConfigScope::KnownKeys,
+            "doctor" | "uninstall" => ConfigScope::KnownKeys,
             _ => ConfigScope::DataDirOnly,
         }
     }

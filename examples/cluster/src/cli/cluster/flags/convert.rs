@@ -88,7 +88,7 @@ impl TryFrom<Flags> for MachineConfig {
 #[rustfmt::skip]
 pub(super) fn config_without_encryption(flags: Flags) -> MachineConfig {
     let Flags {
-        data_dir, options, maintenance, typed_ranges, encryption: _, certificates_only: _, clean: _,
+        data_dir, options, maintenance, typed_ranges, encryption: _, certificates_only: _, clean: _, log: _,
         node_name: name, node_ip: ip, network: cni, kubelet_port, runtime, cgroup_driver, images, no_firewall_rules,
         runtime_mode: RuntimeMode(runtime_selection),
         store, etcd, secure_port, advertise_address, authorization_mode: authorization_modes, static_pods, kubeconfig,

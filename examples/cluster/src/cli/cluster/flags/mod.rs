@@ -8,7 +8,7 @@ mod kubelet;
 mod maintenance;
 pub(super) mod paths;
 mod roles;
-mod runtime;
+pub(super) mod runtime;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -20,6 +20,7 @@ use kube_cluster_machine::{MachineConfig, Runtime, Store, parse};
 use kube_cluster_programs::encryption::EncryptionFlags;
 use kube_cluster_programs::etcd::EtcdFlags;
 use kube_cluster_programs::host;
+use kube_cluster_programs::logging::LogFlags;
 use kube_cluster_programs::node_role::{CniFlags, ImageFlags};
 use kube_node::adapter::cri::CgroupDriver;
 use kube_node::network::mesh::Mode;
@@ -154,6 +155,9 @@ pub struct Flags {
     /// Flags for certificates and backups.
     #[command(flatten)]
     pub maintenance: MaintenanceFlags,
+    /// The log's level and format.
+    #[command(flatten)]
+    pub log: LogFlags,
     /// Only write the certificates and kubeconfigs needed to run the components as separate processes, then exit.
     #[arg(long)]
     pub certificates_only: bool,

@@ -19,7 +19,7 @@ fn selection(text: &str) -> RuntimeSelection {
 }
 
 /// Parses `--runtime`. Both `auto` and `rootless` ask for the embedded runtime.
-pub(super) fn parse(text: &str) -> Result<Runtime, Failure> {
+pub(crate) fn parse(text: &str) -> Result<Runtime, Failure> {
     match selection(text) {
         RuntimeSelection::Configured if text.starts_with("cri=") => parse_runtime(text),
         RuntimeSelection::Configured => {

@@ -37,7 +37,7 @@ pub(super) enum ServiceCommand {
         #[arg(allow_hyphen_values = true, trailing_var_arg = true, value_name = "FLAGS")]
         flags: Vec<String>,
     },
-    /// Stop and remove the unit. Containers keep running and the state is kept; `cluster --clean` stops them.
+    /// Stop and remove the unit. Containers keep running and the state is kept; `cluster uninstall` removes both.
     Uninstall,
 }
 
@@ -150,7 +150,14 @@ async fn last_error() -> Option<String> {
     let log = run("journalctl", &["--unit", UNIT_NAME, "--since=-1min", "--lines=20", "--output=cat"])
         .await
         .ok()?;
-    log.lines().rev().find_map(|line| line.strip_prefix("error: ")).map(str::to_owned)
+    let from_json = |line: &str| {
+        let line =
+            serde_json::from_str::<serde_json::Value>(line).ok().filter(|line| line["level"] == "error")?;
+        line["msg"].as_str().map(str::to_owned)
+    };
+    log.lines()
+        .rev()
+        .find_map(|line| line.strip_prefix("error: ").map(str::to_owned).or_else(|| from_json(line)))
 }
 
 /// Returns the unit's `ExecStart` arguments and the resulting configuration, validated as at startup.

@@ -65,6 +65,7 @@ pub(crate) struct EtcdSettings {
     pub(crate) extensive_metrics: bool,
     pub(crate) json_gateway: bool,
     pub(crate) log_level: Option<&'static str>,
+    pub(crate) log_format: Option<crate::logging::LogFormat>,
     pub(crate) log_outputs: Vec<String>,
 }
 
@@ -110,6 +111,7 @@ impl Default for EtcdSettings {
             extensive_metrics: false,
             json_gateway: true,
             log_level: None,
+            log_format: None,
             log_outputs: Vec::new(),
         }
     }

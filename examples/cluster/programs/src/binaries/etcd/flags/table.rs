@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use super::settings::{CompactionMode, EtcdSettings, InitialClusterState, StorageEngineKind, TlsFlags};
 use super::tokens::parse_auth_token;
 use super::value::{FlagValueKind, duration_flag, list, number, parse_bool, urls, word};
+use crate::logging::LogFormat;
 
 type FlagSetter<S> = fn(&mut S, &str) -> Result<(), String>;
 
@@ -129,6 +130,10 @@ fn bcrypt_cost(text: &str) -> Result<u32, String> {
     let cost: u32 = number(text)?;
     // etcd falls back to the default of 10 for an out-of-range bcrypt cost.
     Ok(if (4..=31).contains(&cost) { cost } else { 10 })
+}
+
+fn log_format(text: &str) -> Result<Option<LogFormat>, String> {
+    word(text, &[("json", LogFormat::Json), ("console", LogFormat::Text)]).map(Some)
 }
 
 fn level(text: &str) -> Result<Option<&'static str>, String> {
@@ -385,7 +390,7 @@ const FLAGS: &[FlagDefinition] = &[
     sets(
         "log-level",
         FlagValueKind::Text,
-        "debug, info, warn, error, panic or fatal [RUST_LOG, or warn].",
+        "debug, info, warn, error, panic or fatal [RUST_LOG, or info].",
         set!(log_level = level),
     ),
     sets("debug", FlagValueKind::Bool, "Same as --log-level debug.", |settings, text| {
@@ -410,7 +415,7 @@ const FLAGS: &[FlagDefinition] = &[
     ignored("log-package-levels", FlagValueKind::Text, "", "Use RUST_LOG for per-module levels."),
     rejected("enable-log-rotation", FlagValueKind::Bool, "false", NO_ROTATION),
     ignored("log-rotation-config-json", FlagValueKind::Text, "", NO_ROTATION),
-    ignored("log-format", FlagValueKind::Text, "json", "The log format is fixed."),
+    sets("log-format", FlagValueKind::Text, "json or console [console].", set!(log_format = log_format)),
     ignored("max-snapshots", FlagValueKind::Number, "5", "Old snapshots are not kept."),
     ignored("max-wals", FlagValueKind::Number, "5", NO_WAL),
     ignored("snapshot-catchup-entries", FlagValueKind::Number, "5000", "Use --snapshot-count."),

@@ -102,6 +102,7 @@ const SETTING_CASES: &[(&str, &str, SettingsMutator)] = &[
     ("enable-grpc-gateway", "false", |s| s.json_gateway = false),
     ("log-level", "panic", |s| s.log_level = Some("error")),
     ("debug", "true", |s| s.log_level = Some("debug")),
+    ("log-format", "json", |s| s.log_format = Some(crate::logging::LogFormat::Json)),
     ("log-outputs", "/l", |s| s.log_outputs = vec!["/l".into()]),
     ("logger", "zap", |_| {}),
     ("tls-min-version", "TLS1.3", |s| s.tls.set_min_version("TLS1.3").unwrap()),

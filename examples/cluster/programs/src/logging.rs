@@ -1,0 +1,158 @@
+//! Sets up the process's log: its level, and text or JSON.
+
+mod format;
+
+use std::io::IsTerminal;
+use std::sync::OnceLock;
+
+use clap::{Args, ValueEnum};
+use tracing_subscriber::EnvFilter;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+
+pub(crate) use format::LineFormat;
+
+use crate::{activity, role_logs};
+
+/// The flags with which the log was set up.
+static ACTIVE: OnceLock<LogFlags> = OnceLock::new();
+
+/// The log's level and format.
+#[derive(Args, Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LogFlags {
+    /// The least severe messages to log, also in the control plane's static pods [default: what RUST_LOG says, or info].
+    #[arg(long, value_name = "LEVEL")]
+    pub log_level: Option<LogLevel>,
+    /// The format of the log, also in the control plane's static pods [default: text].
+    #[arg(long, value_name = "FORMAT")]
+    pub log_format: Option<LogFormat>,
+}
+
+/// The severity of a log message.
+#[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LogLevel {
+    /// Failures that need an operator.
+    Error,
+    /// Outages, and settings without effect.
+    Warn,
+    /// Leader changes, joins, backups and renewals.
+    Info,
+    /// Every retry, and the Ingress access log.
+    Debug,
+    /// Everything.
+    Trace,
+}
+
+/// The format of log lines.
+#[derive(ValueEnum, Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum LogFormat {
+    /// The time, level, module, message and fields.
+    #[default]
+    Text,
+    /// One object a line, with ts, level, target, msg and the fields.
+    Json,
+}
+
+impl LogLevel {
+    /// Returns the level's name, as in `--log-level`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Error => "error",
+            Self::Warn => "warn",
+            Self::Info => "info",
+            Self::Debug => "debug",
+            Self::Trace => "trace",
+        }
+    }
+}
+
+impl LogFlags {
+    /// Returns the flags with which this process's log was set up, if this crate did that.
+    #[doc(hidden)]
+    pub fn active() -> Option<Self> {
+        ACTIVE.get().copied()
+    }
+
+    /// Returns the arguments that give a control plane component the same level and format.
+    #[doc(hidden)]
+    pub fn arguments_for(self, component: &str) -> Vec<String> {
+        let is_etcd = component == "etcd";
+        let level = self
+            .log_level
+            .map(|level| if is_etcd && level == LogLevel::Trace { LogLevel::Debug } else { level });
+        let json = if is_etcd { "--log-format=json" } else { "--logging-format=json" };
+        let level = level.map(|level| format!("--log-level={}", level.as_str()));
+        level.into_iter().chain(self.is_json().then(|| json.to_owned())).collect()
+    }
+
+    pub(crate) fn is_json(self) -> bool {
+        self.log_format == Some(LogFormat::Json)
+    }
+}
+
+/// How a process logs.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct LogSetup<'a> {
+    flags: LogFlags,
+    /// A level from another flag than `--log-level`, such as `--v`.
+    level: Option<&'a str>,
+    /// The level if neither a flag nor `RUST_LOG` sets one.
+    default_level: LogLevel,
+}
+
+impl<'a> LogSetup<'a> {
+    /// Logs what an operator needs to know of a long-running process.
+    pub fn server(flags: LogFlags) -> Self {
+        Self { flags, level: None, default_level: LogLevel::Info }
+    }
+
+    /// Logs only warnings, for a command that prints its own results.
+    pub fn command() -> Self {
+        Self { default_level: LogLevel::Warn, ..Self::server(LogFlags::default()) }
+    }
+
+    pub(crate) fn or_level(self, level: Option<&'a str>) -> Self {
+        Self { level, ..self }
+    }
+
+    /// Installs the process's subscriber, which writes to stderr.
+    pub(crate) fn install(self) {
+        let flags = *ACTIVE.get_or_init(|| self.flags);
+        let filter = match flags.log_level.map(LogLevel::as_str).or(self.level) {
+            Some(level) => filter_for(level),
+            None => {
+                EnvFilter::try_from_default_env().unwrap_or_else(|_| filter_for(self.default_level.as_str()))
+            }
+        };
+        let stderr = || {
+            activity::erase();
+            std::io::stderr()
+        };
+        let layer = LineFormat { is_json: flags.is_json(), has_time: true }
+            .layer(stderr, std::io::stderr().is_terminal());
+        tracing_subscriber::registry().with(filter).with(layer).with(role_logs::layer()).init();
+    }
+}
+
+/// Leaves out `kube_client`, which logs errors that its callers report or retry, and at `info` the access log.
+fn filter_for(level: &str) -> EnvFilter {
+    let access_log = if level == "info" { ",ingress::access=off" } else { "" };
+    EnvFilter::new(format!("{level},kube_client=off{access_log}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn static_pods_get_only_explicit_log_flags_in_their_own_spelling() {
+        let flags = LogFlags { log_level: Some(LogLevel::Trace), log_format: Some(LogFormat::Json) };
+        assert_eq!(flags.arguments_for("etcd"), ["--log-level=debug", "--log-format=json"]);
+        assert_eq!(flags.arguments_for("kube-scheduler"), ["--log-level=trace", "--logging-format=json"]);
+        assert!(LogFlags::default().arguments_for("etcd").is_empty());
+    }
+}

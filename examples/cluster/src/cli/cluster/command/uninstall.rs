@@ -1,0 +1,58 @@
+//! The `cluster uninstall` subcommand, which removes the cluster and its data from this machine.
+
+use std::io::IsTerminal;
+
+use clap::Args;
+use kube_cluster_compose::Failure;
+use kube_cluster_machine::procedure::UninstallProcedure;
+use kube_cluster_machine::{CustomBackends, Runtime};
+use kube_cluster_programs::progress::Progress;
+
+use super::DataDirFlag;
+use crate::cli::cluster::flags::runtime;
+use crate::cli::cluster::service;
+
+#[derive(Args, Debug)]
+pub(super) struct UninstallCommand {
+    /// Do not ask for confirmation. Required without a terminal.
+    #[arg(long, short)]
+    yes: bool,
+    /// Uninstall even if this machine has not left a cluster of several machines.
+    #[arg(long)]
+    force: bool,
+    /// Run the checks and print the steps without applying them.
+    #[arg(long)]
+    dry_run: bool,
+    /// The container runtime that the cluster ran with, if it was cri=SOCKET or fake.
+    #[arg(long, value_parser = runtime::parse, value_name = "RUNTIME")]
+    runtime: Option<Runtime>,
+    #[command(flatten)]
+    of: DataDirFlag,
+}
+
+impl UninstallCommand {
+    pub(super) async fn run(self, backends: CustomBackends) -> Result<(), Failure> {
+        let Self { yes, force, dry_run, runtime, of: DataDirFlag { data_dir } } = self;
+        let dir = data_dir.clone();
+        assign!(UninstallProcedure::default(); data_dir, runtime, force, dry_run, backends)
+            .run(
+                async |consequences: String| if yes { Ok(()) } else { confirm(&consequences).await },
+                async || service::uninstall_for(&dir).await,
+            )
+            .await
+    }
+}
+
+async fn confirm(consequences: &str) -> Result<(), Failure> {
+    if !(std::io::stdin().is_terminal() && std::io::stdout().is_terminal()) {
+        return Err(format!("{consequences}\nThere is no terminal to confirm that on: pass --yes").into());
+    }
+    Progress::new().say(&format!("{consequences}\nType yes to continue:"));
+    // Unlike a blocking task, a thread does not delay the exit after Ctrl-C.
+    let (sender, answer) = tokio::sync::oneshot::channel();
+    std::thread::Builder::new().spawn(move || drop(sender.send(std::io::stdin().lines().next())))?;
+    match answer.await?.transpose()?.as_deref().map(str::trim) {
+        Some("yes") => Ok(()),
+        _ => Err("not confirmed; nothing was changed".into()),
+    }
+}
