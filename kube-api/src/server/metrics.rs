@@ -16,11 +16,10 @@ use http::{HeaderValue, Method, Response};
 use kube_api_http::body::Body;
 use kube_api_http::request::{RequestInfo, Verb};
 use kube_api_kinds::kinds::Kinds;
-use kube_store_prometheus::{TextEncoder, encode_process_metrics};
 use prometheus_client::registry::Registry;
 
 use crate::net::outbound;
-use crate::net::serve::{METRICS_CONTENT_TYPE, metrics_text};
+use crate::net::serve::{METRICS_CONTENT_TYPE, metrics_text, process_metrics_text};
 use requests::RequestMetrics;
 
 pub(crate) use requests::{RequestOutcome, ResponseMetricsRecorder};
@@ -109,7 +108,7 @@ impl ApiServerMetrics {
         metrics.stored = Some((Arc::clone(objects), calls));
         metrics.registry.register_collector(Box::new(build_info::BuildInfoCollector(objects.level())));
         metrics.registry.register_collector(Box::new(objects.admission.timings.metrics.clone()));
-        metrics.registry.register_collector(Box::new(outbound::ClientMetricsCollector));
+        metrics.registry.register_collector(Box::new(outbound::WebhookCertificateCollector));
         metrics
     }
 
@@ -155,10 +154,8 @@ impl ApiServerMetrics {
 
     pub(crate) fn response(&self) -> Response<Body> {
         self.prune_deleted_crd_series();
-        let mut process = TextEncoder::default();
-        encode_process_metrics(&mut process);
         let mut response =
-            Response::new(Body::from(process.finish() + metrics_text(&self.registry).as_str()));
+            Response::new(Body::from(process_metrics_text() + metrics_text(&self.registry).as_str()));
         response
             .headers_mut()
             .insert(http::header::CONTENT_TYPE, HeaderValue::from_static(METRICS_CONTENT_TYPE));

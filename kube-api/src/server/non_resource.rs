@@ -45,7 +45,12 @@ impl ApiServerState {
         match parts.as_slice() {
             ["version"] => Ok(respond::value(StatusCode::OK, &version_info(self.registry.level()))),
             ["healthz" | "livez" | "readyz", ..] => Ok(self.health(call, &parts).await),
-            ["metrics"] => Ok(self.metrics.response()),
+            ["metrics"] => {
+                // The call updates the store's size. A store that hangs must not hide the other metrics.
+                let status = self.registry.store.status();
+                drop(tokio::time::timeout(std::time::Duration::from_secs(1), status).await);
+                Ok(self.metrics.response())
+            }
             ["metrics", "slis"] => Ok(self.health_metrics().await),
             ["openid", "v1", "jwks"] => Ok(self.jwks()),
             [".well-known", "openid-configuration"] => Ok(self.openid()),

@@ -379,7 +379,8 @@ impl Kubelet {
                 objects.clone(),
                 self.plugins.clone(),
             )
-            .with_attached_volumes(self.attached.clone()),
+            .with_attached_volumes(self.attached.clone())
+            .with_metrics(self.metrics.volumes()),
             events,
             objects,
             pulls: ImagePullManager::open(&self.config, &name).await,

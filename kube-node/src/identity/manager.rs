@@ -14,6 +14,7 @@ use tokio::time::sleep;
 
 use super::csr::request_certificate;
 use super::request::CertificateKind;
+use super::rotation_metrics::RotationMetrics;
 use super::{IdentityConfig, NodeCertificate};
 use crate::{Error, Result};
 
@@ -106,8 +107,10 @@ impl<T> CertificateManager<T> {
     /// Obtains a certificate if there is none, then rotates each one at its deadline. Never returns.
     pub(super) async fn run(mut self, client: Client) {
         let mut random = fastrand::Rng::with_seed(self.config.seed);
+        let metrics = RotationMetrics::new(&self.config.node_name, self.purpose);
         loop {
             if let Some(certificate) = &self.certificate {
+                metrics.set_expiry(certificate.not_after());
                 let deadline =
                     rotation_deadline(certificate.not_before(), certificate.not_after(), random.f64());
                 tokio::join!(sleep(MIN_ROTATION_INTERVAL), self.config.clock.sleep_until(deadline));
@@ -116,6 +119,7 @@ impl<T> CertificateManager<T> {
             let (mut outage, action) = (Outage::default(), format!("renew {}", self.purpose.file_name()));
             while let Err(error) = self.renew(&client).await {
                 outage::record_failure(&mut outage, &action, &error);
+                metrics.count_error();
                 sleep(backoff).await;
                 backoff = (backoff * 2).min(max_backoff);
             }

@@ -51,6 +51,7 @@ mod csr;
 mod hash;
 mod manager;
 mod request;
+pub(crate) mod rotation_metrics;
 mod serving;
 #[cfg(test)]
 mod tests;

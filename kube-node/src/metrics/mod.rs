@@ -2,6 +2,7 @@
 
 mod probes;
 mod resource_managers;
+mod volumes;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use tokio::time::Instant;
 
 pub(crate) use probes::ProbeLabels;
 pub(crate) use resource_managers::{CpuPools, ResourceCounter};
+pub(crate) use volumes::VolumeMetrics;
 
 /// A kubelet metric. Each has at most one label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,7 +65,7 @@ struct MetricsState {
 
 /// The metrics registry of one kubelet. Clones share the same metrics.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct KubeletMetrics(Arc<Mutex<MetricsState>>);
+pub(crate) struct KubeletMetrics(Arc<Mutex<MetricsState>>, VolumeMetrics);
 
 impl MetricsState {
     fn series(&mut self, metric: KubeletMetric, label: &'static str) -> &Histogram {
@@ -73,6 +75,10 @@ impl MetricsState {
 }
 
 impl KubeletMetrics {
+    pub(crate) fn volumes(&self) -> VolumeMetrics {
+        self.1.clone()
+    }
+
     /// Records one observation of this duration. `label` is empty for a metric without a label.
     pub(crate) fn observe(&self, metric: KubeletMetric, label: &'static str, duration: Duration) {
         self.0.lock().series(metric, label).observe_duration(duration);

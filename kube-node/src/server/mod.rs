@@ -57,9 +57,11 @@ mod exec;
 mod find;
 mod forward;
 mod guard;
+mod host_pages;
 mod introspection;
 mod log_instance;
 mod logs;
+mod node_metrics;
 mod route;
 mod stats;
 mod streaming;
@@ -87,6 +89,8 @@ use crate::seam::Runtime;
 use crate::stats::StatsCollector;
 use crate::volumes::{LocalVolumes, StoragePlugins};
 use crate::{Clock, Error};
+#[doc(hidden)]
+pub use host_pages::HostPages;
 use route::KubeletRoute;
 pub(crate) use streaming::{PendingStreamingSession, StreamingServer};
 
@@ -135,6 +139,7 @@ pub struct KubeletServer {
     allowed: Arc<AllowedClients>,
     kubelet: Option<Arc<KubeletState>>,
     stats: Arc<StatsCollector>,
+    host_pages: HostPages,
 }
 
 /// The pods, configuration, metrics, delegated auth and local volumes that the server has only when it
@@ -159,7 +164,14 @@ impl KubeletServer {
     /// [`Kubelet::server`](crate::Kubelet::server) reports why they are waiting.
     pub fn new(runtime: Arc<dyn Runtime>, clock: Clock, allowed: AllowedClients) -> Self {
         let stats = Arc::new(StatsCollector::new(Arc::clone(&runtime), clock, None));
-        Self { runtime, clock, allowed: Arc::new(allowed), kubelet: None, stats }
+        Self {
+            runtime,
+            clock,
+            allowed: Arc::new(allowed),
+            kubelet: None,
+            stats,
+            host_pages: HostPages::default(),
+        }
     }
 
     /// Gives the server access to the kubelet's pods, configuration and metrics.
@@ -211,6 +223,7 @@ impl KubeletServer {
         let (kubelet, not_found) = (self.kubelet.as_deref(), || Ok(text(StatusCode::NOT_FOUND, "Not Found")));
         let result = match route {
             KubeletRoute::Health => return text(StatusCode::OK, "ok"),
+            KubeletRoute::MachineHealth => return self.host_pages.health(),
             KubeletRoute::Logs(target, parameters) => {
                 let pod = kubelet.map(|kubelet| kubelet.pods.find(&target.namespace, &target.pod));
                 logs::handle(&*self.runtime, &target, pod, &parameters, self.clock.now()).await
@@ -221,7 +234,7 @@ impl KubeletServer {
             }
             KubeletRoute::Stats(page) => {
                 let metrics = kubelet.map(|kubelet| kubelet.metrics.clone()).unwrap_or_default();
-                stats::handle(page, &self.stats, &*self.runtime, &metrics).await
+                stats::handle(page, &self.stats, &*self.runtime, &metrics, &self.node_metrics(page)).await
             }
             KubeletRoute::Pods => {
                 kubelet.map_or_else(not_found, |kubelet| Ok(json(&introspection::pods(&kubelet.pods))))

@@ -8,6 +8,7 @@ use crate::seam::ExecRequest;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum KubeletRoute {
     Health,
+    MachineHealth,
     Logs(ContainerPathParams, Vec<(String, String)>),
     /// An exec request, or an attach request if the command is empty.
     Exec(ContainerPathParams, ExecRequest),
@@ -50,7 +51,7 @@ impl KubeletRoute {
             // Require `create` even for a WebSocket GET, so that read-only access never grants a shell.
             Self::Exec(..) | Self::PortForward(..) => ("create", &["proxy"]),
             Self::Logs(..) => ("get", &["proxy"]),
-            Self::Health => ("get", &["healthz", "proxy"]),
+            Self::Health | Self::MachineHealth => ("get", &["healthz", "proxy"]),
             Self::Stats(StatsEndpoint::Summary(_)) => ("get", &["stats"]),
             Self::Stats(_) => ("get", &["metrics"]),
             Self::Pods | Self::RunningPods => ("get", &["pods", "proxy"]),
@@ -67,6 +68,7 @@ impl KubeletRoute {
         let parameters = parse_query(uri.query().unwrap_or_default());
         match (parts.as_slice(), method) {
             (["healthz"], &Method::GET) => Ok(Self::Health),
+            (["healthz", "machine"], &Method::GET) => Ok(Self::MachineHealth),
             (["pods"] | ["pods", ""], &Method::GET) => Ok(Self::Pods),
             (["runningpods"] | ["runningpods", ""], &Method::GET) => Ok(Self::RunningPods),
             (["configz"], &Method::GET) => Ok(Self::Configz),

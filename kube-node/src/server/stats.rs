@@ -45,6 +45,7 @@ pub(super) async fn handle(
     stats: &StatsCollector,
     runtime: &dyn Runtime,
     metrics: &KubeletMetrics,
+    node_metrics: &str,
 ) -> Result<Response<Body>> {
     let (content_type, page) = match page {
         StatsEndpoint::Kubelet => {
@@ -67,7 +68,7 @@ pub(super) async fn handle(
             ("application/json", summary.map_err(|error| Error::Failed(error.to_string()))?)
         }
     };
-    let mut response = text(StatusCode::OK, &page);
+    let mut response = text(StatusCode::OK, &(page + node_metrics));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     Ok(response)
 }

@@ -13,7 +13,7 @@ use super::prometheus::{
 };
 use super::summary::{ContainerSummary, InterfaceStats, PodSummary, Summary};
 
-const DETAILS: [MetricDef<ContainerSummary>; 12] = [
+const DETAILS: [MetricDef<ContainerSummary>; 13] = [
     ("container_memory_usage_bytes", Gauge, "Memory with all page cache", |c| {
         c.used.memory.and_then(|memory| Some((memory.usage_bytes?.to_string(), Some(memory.time))))
     }),
@@ -40,6 +40,9 @@ const DETAILS: [MetricDef<ContainerSummary>; 12] = [
     ("container_spec_cpu_quota", Gauge, "CFS quota in microseconds", |c| cgroup_counter(c, |all| all.quota)),
     ("container_spec_memory_limit_bytes", Gauge, "Memory limit; 0 for none", |c| {
         untimed_sample(c.cgroup.as_ref()?.memory_limit.unwrap_or(0))
+    }),
+    ("container_oom_events_total", Counter, "Processes killed for lack of memory", |c| {
+        cgroup_counter(c, |all| Some(all.oom_kills))
     }),
     ("container_last_seen", Gauge, "When the container was measured, since 1970", |c| {
         Some((c.used.cpu?.time.as_second().to_string(), None))

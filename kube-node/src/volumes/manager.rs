@@ -29,6 +29,7 @@ use crate::{
     Clock, Error, Result,
     config::{Config, PodFilesMode},
     events::Level,
+    metrics::VolumeMetrics,
     objects::ReferencedObjectManager,
     pod::{
         downward_api::DownwardApiContext,
@@ -120,6 +121,7 @@ pub(crate) struct VolumeManager {
     pub(super) reservation_locks: KeyedLocks<String>,
     /// Set once the kubelet's root directory has been restricted to its owner.
     root_restricted: OnceCell<()>,
+    metrics: VolumeMetrics,
 }
 
 pub(super) fn io(action: &str, path: &Path) -> impl FnOnce(std::io::Error) -> Error {
@@ -147,12 +149,17 @@ impl VolumeManager {
             device_locks: KeyedLocks::default(),
             reservation_locks: KeyedLocks::default(),
             root_restricted: OnceCell::new(),
+            metrics: VolumeMetrics::default(),
         }
     }
 
     /// Sets the tracker of attached volumes, which a mount uses to wait until its volume is attached to the node.
     pub(crate) fn with_attached_volumes(self, attached: AttachedVolumes) -> Self {
         Self { attached, ..self }
+    }
+
+    pub(crate) fn with_metrics(self, metrics: VolumeMetrics) -> Self {
+        Self { metrics, ..self }
     }
 
     pub(super) fn dirs(&self, uid: &str) -> PodDirs {
@@ -200,7 +207,10 @@ impl VolumeManager {
             .collect();
         // Mount the volumes concurrently, so that a hung or failing CSI driver does not block the renewal of
         // ServiceAccount tokens.
-        let all = volumes.iter().map(|volume| self.mount_one(pod, volume, &dirs, &inputs, users));
+        let uid = pod_ref(pod).uid;
+        let all = volumes.iter().map(|volume| {
+            self.metrics.mount(&uid, volume, Box::pin(self.mount_one(pod, volume, &dirs, &inputs, users)))
+        });
         for (setup, volume) in futures::future::join_all(all).await.into_iter().zip(volumes) {
             mounted.add(&volume.name, setup.map_err(|error| super::sources::setup_failed(volume, &error))?);
         }
@@ -254,6 +264,10 @@ impl VolumeManager {
 
     /// Unmounts all volumes of a pod and removes its directory.
     pub(crate) async fn unmount(&self, uid: &str) -> Result<()> {
+        self.metrics.unmount(uid, Box::pin(self.tear_down(uid))).await
+    }
+
+    async fn tear_down(&self, uid: &str) -> Result<()> {
         self.sources.forget(uid);
         if self.config.files == PodFilesMode::Skip || uid.is_empty() {
             return Ok(());

@@ -124,7 +124,7 @@ pub(crate) fn in_process(transport: InProcessTransport, user: User, manager: &st
         let response = transport(user.clone(), request);
         async move { Ok::<_, std::convert::Infallible>(response.await) }
     };
-    Client::new(tower::service_fn(send), "default")
+    Client::new(crate::MeasuredService::new(tower::service_fn(send), "in-process"), "default")
 }
 
 /// Returns the impersonation headers for `user`, or `None` if a name is not a valid header value. The request

@@ -15,6 +15,7 @@ mod assembly;
 mod builder;
 mod built_in;
 pub mod certificates;
+mod client_metrics;
 mod clients;
 mod cluster;
 mod compaction;
@@ -40,6 +41,8 @@ pub mod wrap;
 
 pub use assembly::ComponentAssembler;
 pub use builder::{Builder, StartingCluster};
+#[doc(hidden)]
+pub use client_metrics::MeasuredService;
 pub use cluster::Cluster;
 pub use dns::{ClusterDnsServer, DNS_ADDRESS_INDEX, nth_address};
 pub use error::{Error, Failure, Result, explained};

@@ -11,7 +11,9 @@ use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use kube_api::pki::{Identity, Pki};
-use kube_api::serve::{METRICS_CONTENT_TYPE, ServeConfig, TlsLimits, metrics_text, serve};
+use kube_api::serve::{
+    METRICS_CONTENT_TYPE, ServeConfig, TlsLimits, metrics_text, process_metrics_text, serve,
+};
 use kube_cluster_compose::Failure;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -161,7 +163,11 @@ impl Health {
             return (status, TEXT, text);
         }
         match (path, &self.config) {
-            ("/metrics", _) => (StatusCode::OK, METRICS_CONTENT_TYPE, metrics_text(&self.metrics)),
+            ("/metrics", _) => (
+                StatusCode::OK,
+                METRICS_CONTENT_TYPE,
+                metrics_text(&self.metrics) + process_metrics_text().as_str(),
+            ),
             ("/configz", Some(config)) => (StatusCode::OK, JSON, config.to_string()),
             _ => (StatusCode::NOT_FOUND, TEXT, "404 page not found\n".to_owned()),
         }

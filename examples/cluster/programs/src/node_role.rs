@@ -143,7 +143,14 @@ pub async fn serve_kubelet_at(
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send + use<>, Failure> {
     let (listener, tls) = kubelet_listener(cert_source, ca_pem, address).await?;
-    Ok(kubelets::serve_tls(agent.server(AllowedClients::default()), listener, tls, shutdown))
+    let pages =
+        kube_node::server::HostPages { health: None, metrics: Some(kube_api::serve::process_metrics_text) };
+    Ok(kubelets::serve_tls(
+        agent.server(AllowedClients::default()).with_host_pages(pages),
+        listener,
+        tls,
+        shutdown,
+    ))
 }
 
 /// Returns the listener and TLS config for [`Node::listen`](kube_cluster_compose::Node::listen).

@@ -10,6 +10,7 @@ use http::HeaderValue;
 use http::header::USER_AGENT;
 use kube::client::ClientBuilder;
 use kube::{Client, Config};
+use kube_cluster_compose::MeasuredService;
 use tower::BoxError;
 use tower::util::MapErrLayer;
 
@@ -48,9 +49,18 @@ pub fn client(config: Config) -> kube::Result<Client> {
     match ProxyRoute::for_config(&config, proxies()).map_err(|error| kube::Error::Service(error.into()))? {
         Some(route) => route.client(&config, add_server_context),
         None => {
-            Ok(ClientBuilder::try_from(config)?.with_layer(&MapErrLayer::new(add_server_context)).build())
+            let host = host_label(&config);
+            let measured = tower::layer::layer_fn(|inner| MeasuredService::new(inner, &host));
+            let builder = ClientBuilder::try_from(config)?.with_layer(&MapErrLayer::new(add_server_context));
+            Ok(builder.with_layer(&measured).build())
         }
     }
+}
+
+/// Returns the `host` label of the client's metrics, without any credentials in the URL.
+fn host_label(config: &Config) -> String {
+    let authority = config.cluster_url.authority().map_or("", |authority| authority.as_str());
+    authority.rsplit('@').next().unwrap_or_default().to_owned()
 }
 
 /// Returns the `User-Agent` header for `program`. The API server derives the default field manager from it.

@@ -83,13 +83,19 @@ pub(super) fn record_request(
     elapsed: Duration,
     response: Option<(StatusCode, usize)>,
 ) {
-    let code = response.map_or_else(|| "<error>".to_owned(), |(code, _)| code.as_u16().to_string());
-    METRICS.requests.with_label_values([&code, method, host]).inc();
-    METRICS.durations.with_label_values([method, host]).observe(elapsed.as_secs_f64());
+    record_client_request((method, host), elapsed, response.map(|(status, _)| status));
     METRICS.request_sizes.with_label_values([method, host]).observe(sent as f64);
     if let Some((_, size)) = response {
         METRICS.response_sizes.with_label_values([method, host]).observe(size as f64);
     }
+}
+
+/// Records the outcome and latency of a request. `status` is `None` if no response arrived.
+#[doc(hidden)]
+pub fn record_client_request((method, host): (&str, &str), elapsed: Duration, status: Option<StatusCode>) {
+    let code = status.as_ref().map_or("<error>", StatusCode::as_str);
+    METRICS.requests.with_label_values([code, method, host]).inc();
+    METRICS.durations.with_label_values([method, host]).observe(elapsed.as_secs_f64());
 }
 
 /// Counts a TLS failure caused by a deprecated kind of certificate: one without SANs, or one signed with SHA-1.
@@ -110,17 +116,28 @@ pub(super) fn record_tls_error(error: &io::Error) {
     }
 }
 
-/// The Prometheus collector for the outbound call metrics.
+/// The Prometheus collector for the `rest_client_*` metrics.
 #[derive(Debug)]
-pub(crate) struct ClientMetricsCollector;
+pub(crate) struct RestClientCollector;
 
-impl Collector for ClientMetricsCollector {
+impl Collector for RestClientCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
         let metrics = &*METRICS;
         metrics.requests.encode(&mut encoder)?;
         for family in [&metrics.durations, &metrics.request_sizes, &metrics.response_sizes] {
             family.encode(&mut encoder)?;
         }
+        Ok(())
+    }
+}
+
+/// The Prometheus collector for the webhook certificates that were refused as deprecated.
+#[derive(Debug)]
+pub(crate) struct WebhookCertificateCollector;
+
+impl Collector for WebhookCertificateCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
+        let metrics = &*METRICS;
         for (name, help, counter) in [
             (
                 "apiserver_webhooks_x509_missing_san",

@@ -18,7 +18,8 @@ mod tls;
 
 pub(crate) use client::OutboundClient;
 pub(crate) use kubeconfig::KubeconfigMode;
-pub(crate) use metrics::ClientMetricsCollector;
+pub use metrics::record_client_request;
+pub(crate) use metrics::{RestClientCollector, WebhookCertificateCollector};
 pub(crate) use pool::ConnectionPool;
 pub(crate) use service::resolve_service;
 pub(crate) use target::OutboundTarget;

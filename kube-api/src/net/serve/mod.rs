@@ -22,6 +22,7 @@ mod identity_files;
 mod in_flight;
 mod limiter;
 mod long_url;
+mod process_metrics;
 mod stall;
 mod tls;
 
@@ -42,6 +43,8 @@ use tokio_util::task::TaskTracker;
 use tower::util::BoxCloneSyncService;
 use tower::{Service, ServiceExt};
 
+#[doc(hidden)]
+pub use crate::net::outbound::record_client_request;
 pub use certificate::ClientCertificate;
 pub(crate) use certificate::{CertificateInfo, FrontProxyCertificate};
 pub(crate) use client_auth::RejectedCertificate;
@@ -50,6 +53,8 @@ pub use exposition::{METRICS_CONTENT_TYPE, metrics_text};
 pub use files::TlsFiles;
 pub use front_proxy::FrontProxies;
 pub use identity_files::IdentityFiles;
+#[doc(hidden)]
+pub use process_metrics::process_metrics_text;
 pub use tls::{TlsError, TlsLimits, tls_config, tls_config_with};
 
 use connection::ConnectionServer;

@@ -30,7 +30,7 @@ pub(crate) struct InstrumentedStore {
 const OPERATIONS: [&str; 5] = ["get", "list", "create", "update", "delete"];
 
 /// Store request metrics by `group/plural` key prefix, and the store's size on disk as of the last status
-/// call. Every health check makes such a call.
+/// call. Every scrape makes such a call.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct StoreMetrics(Arc<RwLock<HashMap<Box<str>, Arc<PerResourceStoreMetrics>>>>, Arc<AtomicU64>);
 

@@ -17,6 +17,8 @@ pub struct CgroupCounters {
     /// The cgroup's page cache in bytes. The `swap` field is also in bytes.
     pub cache: u64,
     pub swap: u64,
+    /// The number of processes that the OOM killer has killed.
+    pub oom_kills: u64,
     /// Block I/O counters, keyed by the device's `major:minor`.
     pub io: BTreeMap<String, BlockIoCounters>,
 }
@@ -63,6 +65,7 @@ fn read_v1_counters(read: impl Fn(&str, &str) -> String) -> CgroupCounters {
         period: read("cpu", "cpu.cfs_period_us").trim().parse().unwrap_or(0),
         cache: keyed_value(&memory, "total_cache"),
         swap: keyed_value(&memory, "total_swap"),
+        oom_kills: keyed_value(&read("memory", "memory.oom_control"), "oom_kill"),
         io: counts.lines().filter_map(|line| Some(device_io(line.split_once(" Read ")?.0))).collect(),
     }
 }
@@ -85,6 +88,7 @@ fn read_v2_counters(read: impl Fn(&str, &str) -> String) -> CgroupCounters {
         period: period.parse().unwrap_or(0),
         cache: keyed_value(&read("memory", "memory.stat"), "file"),
         swap: read("memory", "memory.swap.current").trim().parse().unwrap_or(0),
+        oom_kills: keyed_value(&read("memory", "memory.events"), "oom_kill"),
         io: read("io", "io.stat").lines().filter_map(device_io).collect(),
     }
 }
@@ -114,9 +118,11 @@ mod tests {
             period: 100_000,
             cache: 70,
             swap: 30,
+            oom_kills: 2,
             io,
         };
         let v1_files = [
+            ("memory.oom_control", "oom_kill_disable 0\noom_kill 2\n"),
             ("cpu.stat", "nr_periods 9\nnr_throttled 4\nthrottled_time 7000\n"),
             ("cpu.cfs_quota_us", "50000\n"),
             ("cpu.cfs_period_us", "100000\n"),
@@ -125,6 +131,7 @@ mod tests {
             ("blkio.throttle.io_service_bytes_recursive", "8:0 Read 512\n8:0 Write 8192\nTotal 8704\n"),
         ];
         let v2_files = [
+            ("memory.events", "oom 1\noom_kill 2\n"),
             ("cpu.stat", "usage_usec 5\nnr_periods 9\nnr_throttled 4\nthrottled_usec 7\n"),
             ("cpu.max", "50000 100000\n"),
             ("memory.stat", "anon 1\nfile_mapped 2\nfile 70\n"),

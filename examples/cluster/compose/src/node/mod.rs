@@ -54,6 +54,7 @@ struct NodeStartupHooks {
     proxy: Vec<CustomizeFn<Proxy>>,
     kubelet: Vec<KubeletCustomizer>,
     api_server_ready: Option<BoxFuture<'static, ()>>,
+    host_pages: kube_node::server::HostPages,
 }
 
 impl Node {
@@ -174,6 +175,13 @@ impl Node {
     /// Serves the kubelet API (logs, exec, stats) over TLS, for an API server in another process.
     pub fn listen(self, listener: TcpListener, tls: Arc<rustls::ServerConfig>) -> Self {
         Self { listener: Some((listener, tls)), ..self }
+    }
+
+    /// Adds the surrounding program's content to the kubelet API.
+    #[doc(hidden)]
+    pub fn host_pages(mut self, pages: kube_node::server::HostPages) -> Self {
+        self.hooks.get_mut().host_pages = pages;
+        self
     }
 
     /// Marks a node that may run the API server as a static pod: its kubelet starts immediately, and its

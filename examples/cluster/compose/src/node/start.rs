@@ -61,7 +61,7 @@ impl ComponentAssembler {
             network,
             ready: kubelet.ready(),
             stop: stop.clone(),
-            server: kubelet.server(AllowedClients::default()),
+            server: kubelet.server(AllowedClients::default()).with_host_pages(hooks.host_pages),
         };
 
         let (before_network, before_kubelet) = match hooks.api_server_ready {

@@ -124,6 +124,7 @@ impl ProxyRoute {
                 hyper_util::client::legacy::Client::builder(TokioExecutor::new())
                     .build::<_, kube::client::Body>(connector),
             );
+        let service = super::MeasuredService::new(service, &super::host_label(config));
         Ok(Client::new(service, config.default_namespace.clone()))
     }
 

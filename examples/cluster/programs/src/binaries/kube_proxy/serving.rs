@@ -11,7 +11,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use jiff::Timestamp;
-use kube_api::serve::{METRICS_CONTENT_TYPE, metrics_text};
+use kube_api::serve::{METRICS_CONTENT_TYPE, metrics_text, process_metrics_text};
 use kube_cluster_compose::Failure;
 use kube_netproxy::{Mode, ProxySyncStatus, Settings};
 use prometheus_client::metrics::counter::Counter;
@@ -180,7 +180,11 @@ impl HealthHandlerState {
             "/healthz" => (StatusCode::OK, TEXT, "ok".into()),
             "/proxyMode" => (StatusCode::OK, TEXT, self.mode.into()),
             "/configz" => (StatusCode::OK, JSON, self.config.clone()),
-            "/metrics" => (StatusCode::OK, METRICS_CONTENT_TYPE, metrics_text(&self.registry)),
+            "/metrics" => (
+                StatusCode::OK,
+                METRICS_CONTENT_TYPE,
+                metrics_text(&self.registry) + process_metrics_text().as_str(),
+            ),
             _ => not_found(),
         }
     }

@@ -1,0 +1,177 @@
+//! Metrics of the volumes of pods and of the operations on them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use k8s_openapi::api::core::v1::Volume;
+use kube_store_prometheus::{Histogram, MetricType, TextEncoder};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+/// Upstream's bucket bounds, in seconds.
+const BUCKETS: &[f64] = &[0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 15.0, 25.0, 50.0, 120.0, 300.0, 600.0];
+const SUCCESS: &str = "success";
+const FAILURE: &str = "fail-unknown";
+
+/// The volume metrics of one kubelet. Clones share the same metrics.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct VolumeMetrics(Arc<Mutex<VolumeMetricsState>>);
+
+#[derive(Debug, Default)]
+struct VolumeMetricsState {
+    /// The volumes by pod UID and name.
+    pods: BTreeMap<String, BTreeMap<String, VolumeState>>,
+    /// The durations by operation, plugin and status.
+    operations: BTreeMap<[&'static str; 3], Histogram>,
+}
+
+#[derive(Debug)]
+struct VolumeState {
+    plugin: &'static str,
+    is_mounted: bool,
+}
+
+impl VolumeMetrics {
+    /// Runs and records the mount of one volume.
+    pub(crate) async fn mount<T, E>(
+        &self,
+        pod_uid: &str,
+        volume: &Volume,
+        mount: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
+        let (plugin, started) = (plugin_name(volume), Instant::now());
+        self.0.lock().update(pod_uid, volume, |_| {});
+        let result = mount.await;
+        let mut state = self.0.lock();
+        state.update(pod_uid, volume, |volume| volume.is_mounted |= result.is_ok());
+        state.observe("volume_mount", plugin, started, &result);
+        result
+    }
+
+    /// Runs the unmount of all of a pod's volumes, and records it once for each.
+    pub(crate) async fn unmount<E>(
+        &self,
+        pod_uid: &str,
+        unmount: impl Future<Output = Result<(), E>>,
+    ) -> Result<(), E> {
+        let started = Instant::now();
+        let result = unmount.await;
+        let mut state = self.0.lock();
+        let Some(volumes) = state.pods.remove(pod_uid) else { return result };
+        for volume in volumes.values() {
+            state.observe("volume_unmount", volume.plugin, started, &result);
+        }
+        if result.is_err() {
+            state.pods.insert(pod_uid.to_owned(), volumes);
+        }
+        result
+    }
+
+    pub(crate) fn render(&self) -> String {
+        let (state, mut text) = (self.0.lock(), TextEncoder::default());
+        state.render_operations(&mut text);
+        state.render_volumes(&mut text);
+        text.finish()
+    }
+}
+
+impl VolumeMetricsState {
+    fn update(&mut self, pod_uid: &str, volume: &Volume, change: impl FnOnce(&mut VolumeState)) {
+        let new = VolumeState { plugin: plugin_name(volume), is_mounted: false };
+        change(self.pods.entry(pod_uid.to_owned()).or_default().entry(volume.name.clone()).or_insert(new));
+    }
+
+    fn observe<T, E>(
+        &mut self,
+        operation: &'static str,
+        plugin: &'static str,
+        started: Instant,
+        result: &Result<T, E>,
+    ) {
+        let key = [operation, plugin, if result.is_ok() { SUCCESS } else { FAILURE }];
+        self.operations
+            .entry(key)
+            .or_insert_with(|| Histogram::new(BUCKETS))
+            .observe_duration(started.elapsed());
+    }
+
+    fn render_operations(&self, text: &mut TextEncoder) {
+        let mut errors = BTreeMap::<_, u64>::new();
+        text.family(
+            "storage_operation_duration_seconds",
+            MetricType::Histogram,
+            "[ALPHA] Time of volume operations",
+        );
+        for ([operation, plugin, status], durations) in &self.operations {
+            let labels = [("operation_name", *operation), ("volume_plugin", *plugin)];
+            text.histogram(&[labels, [("migrated", "false"), ("status", *status)]].concat(), durations);
+            *errors.entry(labels).or_default() += if *status == FAILURE { durations.count() } else { 0 };
+        }
+        text.family(
+            "storage_operation_errors_total",
+            MetricType::Counter,
+            "[ALPHA] Volume operations that failed",
+        );
+        errors.iter().for_each(|(labels, count)| text.sample(labels, count));
+    }
+
+    fn render_volumes(&self, text: &mut TextEncoder) {
+        let mut counts = BTreeMap::<_, usize>::new();
+        for VolumeState { plugin, is_mounted } in self.pods.values().flat_map(BTreeMap::values) {
+            *counts.entry((*plugin, "desired_state_of_world")).or_default() += 1;
+            *counts.entry((*plugin, "actual_state_of_world")).or_default() += usize::from(*is_mounted);
+        }
+        text.family(
+            "volume_manager_total_volumes",
+            MetricType::Gauge,
+            "[ALPHA] Volumes, desired and mounted",
+        );
+        for ((plugin, state), count) in counts {
+            text.sample(&[("plugin_name", plugin), ("state", state)], count);
+        }
+    }
+}
+
+/// Returns upstream's plugin name. All claims share one name, because a claim's plugin is unknown until it is bound.
+fn plugin_name(volume: &Volume) -> &'static str {
+    let sources = [
+        (volume.config_map.is_some(), "kubernetes.io/configmap"),
+        (volume.csi.is_some(), "kubernetes.io/csi"),
+        (volume.downward_api.is_some(), "kubernetes.io/downward-api"),
+        (volume.empty_dir.is_some(), "kubernetes.io/empty-dir"),
+        (volume.host_path.is_some(), "kubernetes.io/host-path"),
+        (volume.nfs.is_some(), "kubernetes.io/nfs"),
+        (volume.projected.is_some(), "kubernetes.io/projected"),
+        (volume.secret.is_some(), "kubernetes.io/secret"),
+        (volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some(), "persistent-volume-claim"),
+    ];
+    sources.into_iter().find_map(|(is_set, name)| is_set.then_some(name)).unwrap_or("other")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn volume_metrics_count_mounts_errors_and_volumes() {
+        let metrics = VolumeMetrics::default();
+        let volume = |name: &str| Volume {
+            name: name.into(),
+            empty_dir: Some(Default::default()),
+            ..Volume::default()
+        };
+        metrics.mount("pod", &volume("a"), async { Ok::<_, ()>(()) }).await.unwrap();
+        metrics.mount("pod", &volume("b"), async { Err::<(), _>(()) }).await.unwrap_err();
+        let page = metrics.render().replace("\"kubernetes.io/empty-dir\"", "…");
+        for line in [
+            r#"storage_operation_errors_total{operation_name="volume_mount",volume_plugin=…} 1"#,
+            r#"volume_manager_total_volumes{plugin_name=…,state="actual_state_of_world"} 1"#,
+            r#"volume_manager_total_volumes{plugin_name=…,state="desired_state_of_world"} 2"#,
+        ] {
+            assert!(page.lines().any(|found| found == line), "{line} in {page}");
+        }
+        metrics.unmount("pod", async { Ok::<_, ()>(()) }).await.unwrap();
+        let page = metrics.render();
+        assert!(page.contains("volume_unmount") && !page.contains("plugin_name"), "{page}");
+    }
+}
