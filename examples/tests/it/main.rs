@@ -1,6 +1,7 @@
 //! Integration tests that run the component binaries as processes, or that need an API server.
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking, in its helpers too")]
 
+mod alerts;
 mod devices;
 mod gateways;
 mod identities;

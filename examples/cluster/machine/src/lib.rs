@@ -36,6 +36,7 @@ mod doctor;
 mod encryption;
 mod fence;
 mod ha;
+mod health;
 mod health_endpoint;
 mod host_setup;
 mod in_process;
@@ -72,8 +73,10 @@ pub use config::{
     BackupTarget, ComponentOptions, ControlPlaneConfig, CustomBackends, MachineConfig, MaintenanceConfig,
     NodeConfig, Runtime, RuntimeSelection, Store,
 };
-pub use doctor::doctor;
+pub use doctor::{DoctorOptions, doctor, doctor_with};
 pub use ha::CertificateKey;
+#[doc(hidden)]
+pub use health::set_build;
 pub use join::{JoinRequest, has_joined, join};
 pub use lifecycle::{main, main_with};
 pub use ranges::ClusterCidrs;

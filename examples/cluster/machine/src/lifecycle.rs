@@ -11,7 +11,7 @@ use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::{binaries, demo, role_logs, roles, systemd};
 use tokio_util::sync::CancellationToken;
 
-use crate::{MachineConfig, cni_plugin, ha, host_setup, maintenance, rootless, settings, version};
+use crate::{MachineConfig, cni_plugin, ha, health, host_setup, maintenance, rootless, settings, version};
 
 /// The entry point for a binary that runs a machine. Sets up logging and tokio, and calls `run` with a token
 /// that SIGINT and SIGTERM cancel.
@@ -137,6 +137,7 @@ async fn wait_for_restart(RunningMachine { machine, assembly, .. }: &RunningMach
         result = ha::await_promotion(machine) => result.map(promoted),
         change = host_setup::wait_for_address_change(machine) => Ok(change),
         change = maintenance::run(machine) => change,
+        never = health::monitor(machine, assembly.admin_without_retries()) => match never {},
         restart = settings::wait_for_change(machine, assembly) => Err(restart),
         restart = version::follow(machine, assembly) => Err(restart),
     };

@@ -36,6 +36,13 @@ pub(super) fn signer(pki: &Pki) -> Result<Option<Authority>, Failure> {
 
 /// Loads or issues the API server's serving certificate.
 pub(super) fn api_server(machine: &MachineConfig, pki: &Pki) -> Result<Identity, Failure> {
+    let (mut names, ips) = api_server_names(machine)?;
+    names.extend(fence::read_epochs(&machine.data_dir)?.into_iter().map(RecoveryEpoch::server_name));
+    Ok(pki.server("apiserver", "kube-apiserver", &Vec::from_iter(names.iter().map(String::as_str)), &ips)?)
+}
+
+/// Returns the DNS names and IP addresses under which clients reach the API server.
+pub(super) fn api_server_names(machine: &MachineConfig) -> Result<(Vec<String>, Vec<IpAddr>), Failure> {
     let (host, service_name) = (machine.node_name(), machine.cluster.api_server_name());
     let names =
         ["kubernetes", "kubernetes.default", "kubernetes.default.svc", &service_name, "localhost", &host];
@@ -47,16 +54,8 @@ pub(super) fn api_server(machine: &MachineConfig, pki: &Pki) -> Result<Identity,
         Vec::from_iter(machine.cluster.virtual_ip),
     ]
     .concat();
-    let (mut extra_names, extra_ips) = machine.maintenance.sans();
-    let epochs =
-        Vec::from_iter(fence::read_epochs(&machine.data_dir)?.into_iter().map(RecoveryEpoch::server_name));
-    extra_names.extend(epochs.iter().map(String::as_str));
-    Ok(pki.server(
-        "apiserver",
-        "kube-apiserver",
-        &[&names, &extra_names[..]].concat(),
-        &[ips, extra_ips].concat(),
-    )?)
+    let (extra_names, extra_ips) = machine.maintenance.sans();
+    Ok((names.into_iter().chain(extra_names).map(str::to_owned).collect(), [ips, extra_ips].concat()))
 }
 
 /// Makes the API server reload its serving certificate on renewal.

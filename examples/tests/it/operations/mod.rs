@@ -4,6 +4,8 @@
 mod addons;
 mod backups;
 mod config;
+mod doctor;
+mod health;
 mod logs;
 mod machine;
 mod settings;

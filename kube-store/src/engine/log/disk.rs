@@ -40,12 +40,16 @@ impl SegmentDir {
             }
             Err(std::fs::TryLockError::Error(error)) => return Err(error),
         }
-        let disk = Self {
+        Ok((Self::unlocked(dir), lock))
+    }
+
+    /// Opens `dir` without its lock, which is enough for reading.
+    pub(super) fn unlocked(dir: &Path) -> Self {
+        Self {
             dir: dir.to_owned(),
             #[cfg(test)]
             faults: super::faults::FaultInjector::default(),
-        };
-        Ok((disk, lock))
+        }
     }
 
     pub(super) fn dir(&self) -> &Path {

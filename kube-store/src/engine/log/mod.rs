@@ -50,7 +50,7 @@ pub(super) use self::disk::MAGIC;
 use self::disk::SegmentDir;
 use self::frame::FrameMeta;
 use self::index::KeyIndex;
-use self::recover::{RecoveredLog, SegmentExtent};
+use self::recover::{RecoveredLog, RecoveryMode, SegmentExtent};
 use self::segment_reader::FIRST_FRAME_OFFSET;
 use self::value_cache::RecoveredValueCache;
 use super::{Batch, Engine, Format, LoadCallback, ScanCallback};
@@ -117,11 +117,22 @@ impl LogEngine {
         Self::open_locked(disk, lock, SegmentSizeLimits { min: 1 << 20, max: 64 << 20 })
     }
 
+    /// Reads the log in `dir` as [`open`](Self::open) does, but takes no lock and changes nothing. A log that is being
+    /// written may appear corrupt. Blocks.
+    ///
+    /// # Errors
+    /// [`InvalidData`](io::ErrorKind::InvalidData) if synced data is corrupt or missing; otherwise the underlying I/O error.
+    #[doc(hidden)]
+    pub fn verify(dir: &Path) -> io::Result<()> {
+        recover::recover(&SegmentDir::unlocked(dir), RecoveryMode::Verify).map(drop)
+    }
+
     fn open_locked(disk: SegmentDir, lock: File, sizes: SegmentSizeLimits) -> io::Result<Self> {
-        let RecoveredLog { index, value_cache, extents, mark } = match recover::recover(&disk)? {
-            Some(recovered) => recovered,
-            None => create(&disk, sizes)?,
-        };
+        let RecoveredLog { index, value_cache, extents, mark } =
+            match recover::recover(&disk, RecoveryMode::Open)? {
+                Some(recovered) => recovered,
+                None => create(&disk, sizes)?,
+            };
         let current = extents.last_key_value().map_or(1, |(segment, _)| *segment);
         let file = disk.open_for_write(current)?;
         // The last frame may not have been synced, and everything served from now on must be durable.

@@ -53,8 +53,16 @@ const MAX_READERS: usize = 4;
 /// writes than this cannot be in flight at once, so data further ahead is not a frame.
 const MAX_SEQUENCE_GAP: u64 = 1 << 20;
 
+/// Whether recovery repairs and loads the log, or only looks for corruption.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum RecoveryMode {
+    Open,
+    /// Changes no file, and keeps no entries.
+    Verify,
+}
+
 /// Recovers the log. Returns `None` if the directory has no segments.
-pub(super) fn recover(disk: &SegmentDir) -> io::Result<Option<RecoveredLog>> {
+pub(super) fn recover(disk: &SegmentDir, mode: RecoveryMode) -> io::Result<Option<RecoveredLog>> {
     let run = newest_run(&disk.segments()?);
     let Some(start) = run.first().copied() else { return Ok(None) };
     let mut log = LogRecoveryState {
@@ -63,6 +71,7 @@ pub(super) fn recover(disk: &SegmentDir) -> io::Result<Option<RecoveredLog>> {
         extents: BTreeMap::new(),
         last: None,
         start,
+        mode,
     };
     if let [only] = run.as_slice() {
         log.add(parse_segment(disk, *only)?);
@@ -156,6 +165,7 @@ struct LogRecoveryState {
     /// The segment and metadata of the last frame.
     last: Option<(u32, FrameMeta)>,
     start: u32,
+    mode: RecoveryMode,
 }
 
 impl LogRecoveryState {
@@ -178,7 +188,7 @@ impl LogRecoveryState {
         self.last = Some((parsed.segment, mark));
         self.extents.insert(parsed.segment, parsed.extent);
         let mut keys = parsed.keys.as_slice();
-        for (length, value) in parsed.entries {
+        for (length, value) in parsed.entries.into_iter().filter(|_| self.mode == RecoveryMode::Open) {
             let Some((key, rest)) = keys.split_at_checked(length as usize) else { return };
             keys = rest;
             let old = self.index.set(key, value.as_ref().map(|(location, _)| *location));
@@ -204,11 +214,13 @@ impl LogRecoveryState {
                 "the log starts in {first:08x}.log, and {missing:08x}.log is missing"
             )));
         }
+        let repairs = self.mode == RecoveryMode::Open;
         for segment in run.iter().copied().filter(|segment| *segment >= current) {
             let from = self.extents.get(&segment).map_or(FIRST_FRAME_OFFSET, |extent| extent.end as usize);
-            check_tail(disk, segment, from, mark.sequence + 1, segment == current)?;
+            check_tail(disk, segment, from, mark.sequence + 1, repairs && segment == current)?;
         }
-        for segment in disk.segments()?.into_iter().filter(|n| *n < mark.oldest || *n > current) {
+        for segment in disk.segments()?.into_iter().filter(|n| repairs && (*n < mark.oldest || *n > current))
+        {
             disk.remove(segment)?;
             self.extents.remove(&segment);
         }

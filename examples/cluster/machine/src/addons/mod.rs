@@ -17,6 +17,7 @@ use kube_cluster_programs::{host, json_file, reach};
 use tokio::time::{Instant, sleep};
 
 use crate::MachineConfig;
+use crate::health::{HealthBoard, Reason};
 use apply::{AddonApplier, AppliedObject};
 use directory::ManifestListing;
 use kube_cluster_compose::TaskSupervisor;
@@ -44,6 +45,7 @@ pub(super) fn start(
     let inventory_path = machine.data_dir.join(INVENTORY_FILE);
     let addons = AddonManager {
         admin,
+        health: machine.health.clone(),
         applied: json_file::read(&inventory_path)?.unwrap_or_default(),
         dir,
         inventory_path,
@@ -62,6 +64,7 @@ pub(super) fn files_for_backup(dir: &Path) -> Option<BTreeMap<String, PathBuf>> 
 
 struct AddonManager {
     admin: Client,
+    health: HealthBoard,
     dir: PathBuf,
     inventory_path: PathBuf,
     applied: AddonInventory,
@@ -89,6 +92,8 @@ impl AddonManager {
                     last_listing.clone(),
                     Instant::now() + if problems.is_empty() { RESYNC_PERIOD } else { RETRY_INTERVAL },
                 );
+                self.health
+                    .report(Reason::AddonFailed, problems.iter().map(|problem| format!("addon {problem}")));
                 logged = problems;
             }
             sleep(host::POLL).await;

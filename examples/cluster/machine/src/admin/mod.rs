@@ -16,6 +16,6 @@ pub use backup::{backup, list_backups};
 pub use certificate::{check_certificates, rotate_certificates};
 pub use config::{EffectiveSetting, SettingSource, earlier_node_name, effective_settings, validate_config};
 pub use encryption::{EncryptionAction, encryption};
-pub use status::status;
+pub use status::{StatusFormat, status, status_as};
 pub use token::{ClusterAdminAccess, TokenOutputFormat};
 pub use user::UserKubeconfig;

@@ -21,6 +21,7 @@ use kube_cluster_compose::Failure;
 use kube_cluster_programs::host;
 use kube_node::adapter::cri::CgroupDriver;
 
+use crate::health::HealthBoard;
 use crate::join::JoinRecord;
 use crate::ranges::ClusterCidrs;
 use crate::settings::{ClusterSettings, DeclaredSettings, PublishedSettings};
@@ -63,6 +64,8 @@ pub struct MachineConfig {
     pub(crate) statement: Option<DeclaredSettings>,
     /// The settings that a joined machine received from the cluster.
     pub(crate) inherited: Option<PublishedSettings>,
+    /// The board to which the parts that run with this configuration report their faults.
+    pub(crate) health: HealthBoard,
 }
 
 impl MachineConfig {
@@ -81,6 +84,7 @@ impl MachineConfig {
             backends: CustomBackends::default(),
             statement: None,
             inherited: None,
+            health: HealthBoard::default(),
         }
     }
 

@@ -7,24 +7,25 @@ use kube_cluster_compose::certificates::CertificateFile;
 use tokio::process::Command;
 
 use super::PreflightCheckResult;
+use crate::MachineConfig;
+use crate::health::{Reason, checks};
+use crate::maintenance::own_certificate;
 
-pub(super) fn check(dir: &Path) -> Vec<PreflightCheckResult> {
-    check_expiry(&CertificateFile::all(dir), Timestamp::now())
+pub(super) fn check(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
+    let faults = own_certificate::faults(machine).into_iter();
+    let mut results =
+        Vec::from_iter(faults.filter_map(|(reason, cause)| Some(reason.because(cause?).into())));
+    results.extend(check_expiry(&CertificateFile::all(&machine.data_dir), Timestamp::now()));
+    results
 }
 
 fn check_expiry(files: &[CertificateFile], now: Timestamp) -> Vec<PreflightCheckResult> {
-    let problems = files.iter().filter_map(|file| {
-        let remedy = match file.is_renewed() {
-            true => "start the cluster, which renews it; if it runs, its log says why it cannot",
-            false => "replace it, or delete it and restart to have one issued; restore a CA from a backup",
-        };
-        let is_valid = file.certificate.as_ref().is_some_and(|it| !it.expires_within(0, now));
-        let message = file.warning(now)?;
-        Some(if is_valid {
-            PreflightCheckResult::warning(message, remedy)
-        } else {
-            PreflightCheckResult::failure(message, remedy)
-        })
+    // A certificate that is still valid does not prevent a start.
+    let problems = checks::certificates(files, now).into_iter().map(|condition| {
+        match condition.is(Reason::CertificateExpirationWarning) {
+            true => PreflightCheckResult::warning(condition.cause, condition.remedy),
+            false => condition.into(),
+        }
     });
     let earliest_expiry = files.iter().filter_map(|file| Some(file.certificate.as_ref()?.not_after)).min();
     let ok_message = earliest_expiry
@@ -57,16 +58,14 @@ pub(super) async fn clock(dir: &Path) -> Vec<PreflightCheckResult> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::CheckSeverity;
+    use crate::health::Severity;
 
     #[test]
     fn doctor_warns_before_certificate_expires() {
         let (dir, now) = (tempfile::tempdir().unwrap(), Timestamp::now());
         let pki = kube_api::pki::Pki::open(dir.path().join("pki"), now).unwrap();
         pki.server("apiserver", "kube-apiserver", &["localhost"], &[]).unwrap();
-        for (days, expected) in
-            [(0, CheckSeverity::Ok), (350, CheckSeverity::Warning), (370, CheckSeverity::Failure)]
-        {
+        for (days, expected) in [(0, None), (350, Some(Severity::Warning)), (370, Some(Severity::Error))] {
             let findings = check_expiry(
                 &CertificateFile::all(dir.path()),
                 now + jiff::SignedDuration::from_hours(days * 24),

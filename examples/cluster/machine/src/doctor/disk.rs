@@ -6,6 +6,7 @@ use rustix::fs::{StatVfsMountFlags, statfs, statvfs};
 
 use super::PreflightCheckResult;
 use crate::MachineConfig;
+use crate::health::{checks, observe};
 
 /// The magic numbers of file systems that cannot be the upper layer of an overlayfs mount.
 const UNSUPPORTED_FILE_SYSTEMS: [(u32, &str); 3] =
@@ -31,15 +32,15 @@ pub(super) fn check(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
             return vec![PreflightCheckResult::failure(format!("{}: {error}", dir.display()), remedy)];
         }
     };
-    let options = [(StatVfsMountFlags::RDONLY, "read-only"), (StatVfsMountFlags::NOEXEC, "noexec")];
-    let options = options.into_iter().filter(|(flag, _)| space.f_flag.contains(*flag)).map(|(_, name)| name);
+    let options = space.f_flag.contains(StatVfsMountFlags::NOEXEC).then_some("noexec");
+    let condition = observe::disk(dir).and_then(|facts| checks::disk(&facts));
     let problems = unsupported_file_system(dir)
         .into_iter()
         .chain(options)
         .map(|problem| PreflightCheckResult::failure(format!("{} is {problem}", dir.display()), remedy));
     let free = space.f_bavail.saturating_mul(space.f_frsize) as f64 / GIB;
     PreflightCheckResult::problems_or_ok(
-        problems.chain(check_eviction_threshold(machine)),
+        problems.chain(condition.map(Into::into)).chain(check_eviction_threshold(machine)),
         format!("{free:.1} GiB free at {}", dir.display()),
     )
 }

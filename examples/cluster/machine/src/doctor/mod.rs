@@ -1,46 +1,64 @@
-//! `cluster doctor`: read-only preflight checks that report host problems and how to fix them.
+//! `cluster doctor`: read-only checks of the host, the data directory and the running machine, each with a remedy.
 
+mod bundle;
 mod certificates;
 mod disk;
 mod kernel;
 mod network;
 mod runtime;
+mod store;
+
+use std::path::PathBuf;
 
 use kube_cluster_compose::Failure;
 use kube_cluster_programs::progress::Progress;
 use kube_cluster_programs::state_dir;
 
+use crate::admin::status::StatusReport;
+use crate::health::{Condition, Reason, Severity};
 use crate::{JoinRequest, MachineConfig, admin, join, ranges};
 pub(super) use disk::pressure as disk_pressure;
 pub(super) use kernel::unenforced_limits;
 pub(super) use runtime::{MODULES_REMEDY, check_host};
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum CheckSeverity {
-    Ok,
-    Warning,
-    Failure,
+/// The options of [`doctor_with`].
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct DoctorOptions {
+    /// The file to which a support bundle is written: a gzipped tar archive of the results, the status, the settings
+    /// and the control plane's logs, with credentials redacted. It must not exist. Default: no bundle.
+    pub bundle: Option<PathBuf>,
+    /// The errors that the caller found in the configuration file, each as `FILE:LINE: CAUSE`. They are reported as
+    /// failed checks.
+    pub config_errors: Vec<String>,
 }
 
 /// One result of a preflight check.
 #[derive(Debug)]
 struct PreflightCheckResult {
-    level: CheckSeverity,
+    /// `None` if the check has passed.
+    level: Option<Severity>,
     message: String,
     remedy: String,
 }
 
+impl From<Condition> for PreflightCheckResult {
+    fn from(condition: Condition) -> Self {
+        Self { level: Some(condition.severity), message: condition.cause, remedy: condition.remedy }
+    }
+}
+
 impl PreflightCheckResult {
     fn ok(message: impl Into<String>) -> Self {
-        Self { level: CheckSeverity::Ok, message: message.into(), remedy: String::new() }
+        Self { level: None, message: message.into(), remedy: String::new() }
     }
 
     fn warning(message: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self { level: CheckSeverity::Warning, message: message.into(), remedy: remedy.into() }
+        Self { level: Some(Severity::Warning), message: message.into(), remedy: remedy.into() }
     }
 
     fn failure(message: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self { level: CheckSeverity::Failure, ..Self::warning(message, remedy) }
+        Self { level: Some(Severity::Error), ..Self::warning(message, remedy) }
     }
 
     /// Returns the failed checks and warnings in `problems`, or a single OK result if there are none.
@@ -51,9 +69,9 @@ impl PreflightCheckResult {
 
     fn render(&self, subject: &str) -> String {
         let level = match self.level {
-            CheckSeverity::Ok => "ok",
-            CheckSeverity::Warning => "warning",
-            CheckSeverity::Failure => "FAILED",
+            None => "ok",
+            Some(Severity::Warning) => "warning",
+            Some(Severity::Error) => "FAILED",
         };
         let remedy = if self.remedy.is_empty() {
             String::new()
@@ -84,7 +102,9 @@ impl PreflightCheckContext {
             !machine.data_dir.join("pki").exists() && stored.is_none(),
             state_dir::holder(&machine.data_dir).is_some(),
         );
-        Ok(Self { machine: stored.unwrap_or(machine), is_new, is_worker, is_running })
+        let mut machine = stored.unwrap_or(machine);
+        crate::node_name::load_into(&mut machine);
+        Ok(Self { machine, is_new, is_worker, is_running })
     }
 }
 
@@ -102,27 +122,77 @@ async fn check_config(machine: MachineConfig) -> PreflightCheckResult {
 /// # Errors
 /// Fails if any check fails. Warnings are not errors.
 pub async fn doctor(machine: MachineConfig) -> Result<(), Failure> {
+    doctor_with(machine, DoctorOptions::default()).await
+}
+
+/// Like [`doctor`], with options.
+///
+/// # Errors
+/// Fails if any check fails, or if the bundle cannot be written. A failed check does not prevent the bundle.
+pub async fn doctor_with(machine: MachineConfig, options: DoctorOptions) -> Result<(), Failure> {
+    let mut findings = Vec::new();
     let configuration = check_config(machine.clone()).await;
-    let target = PreflightCheckContext::new(machine)?;
-    let is_rootless = crate::rootless::is_requested(&target.machine);
-    let checks = [
-        ("config", vec![configuration]),
-        ("kernel", kernel::kernel(&target.machine)),
-        ("runtime", runtime::check(&target.machine)),
-        ("cgroups", if is_rootless { Vec::new() } else { kernel::cgroups() }),
-        ("firewall", if is_rootless { Vec::new() } else { network::firewall(&target).await }),
-        ("ports", network::ports(&target)),
-        ("ranges", network::address_ranges(&target)),
-        ("clock", certificates::clock(&target.machine.data_dir).await),
-        ("disk", disk::check(&target.machine)),
-        ("certificates", certificates::check(&target.machine.data_dir)),
-    ];
-    let findings =
-        checks.iter().flat_map(|(subject, findings)| findings.iter().map(move |finding| (subject, finding)));
-    findings.clone().for_each(|(subject, finding)| Progress::new().say(&finding.render(subject)));
-    match findings.filter(|(_, finding)| finding.level == CheckSeverity::Failure).count() {
+    if options.config_errors.is_empty() || configuration.level.is_some() {
+        findings.push(("config", configuration));
+    }
+    match PreflightCheckContext::new(machine.clone()) {
+        Ok(target) => findings.extend(check_host_and_data(&target).await),
+        Err(error) => findings.push(("data", PreflightCheckResult::failure(error.to_string(), ""))),
+    }
+    let rest = Vec::from_iter(findings.iter().map(|(subject, finding)| finding.render(subject)));
+    let render = |show: fn(&str) -> &str| {
+        let errors = options.config_errors.iter();
+        let errors = errors
+            .map(|error| PreflightCheckResult::failure(show(error), "correct the file").render("config"));
+        Vec::from_iter(errors.chain(rest.iter().cloned())).join("\n")
+    };
+    Progress::new().say(&render(|error| error));
+    if let Some(file) = &options.bundle {
+        // The cause of an error may quote the file, so the bundle gets only its location.
+        let results = render(|error| error.split(": ").next().unwrap_or_default());
+        let mut machine = machine;
+        crate::node_name::load_into(&mut machine);
+        bundle::write(&machine, results, file).await?;
+        Progress::new().say(&format!("wrote {}; look through it before you share it", file.display()));
+    }
+    let failures = findings.iter().filter(|(_, finding)| finding.level == Some(Severity::Error));
+    match failures.count() + options.config_errors.len() {
         0 => Ok(()),
         1 => Err("1 check has failed".into()),
         failed => Err(format!("{failed} checks have failed").into()),
     }
+}
+
+async fn check_host_and_data(target: &PreflightCheckContext) -> Vec<(&'static str, PreflightCheckResult)> {
+    let is_rootless = crate::rootless::is_requested(&target.machine);
+    let checks = [
+        ("kernel", kernel::kernel(&target.machine)),
+        ("runtime", runtime::check(&target.machine)),
+        ("cgroups", if is_rootless { Vec::new() } else { kernel::cgroups() }),
+        ("firewall", if is_rootless { Vec::new() } else { network::firewall(target).await }),
+        ("ports", network::ports(target)),
+        ("ranges", network::address_ranges(target)),
+        ("clock", certificates::clock(&target.machine.data_dir).await),
+        ("disk", disk::check(&target.machine)),
+        ("certificates", certificates::check(&target.machine)),
+        ("store", store::check(target).await),
+        ("health", if target.is_running { check_health(&target.machine).await } else { Vec::new() }),
+    ];
+    let with_subject =
+        |(subject, findings): (_, Vec<_>)| findings.into_iter().map(move |finding| (subject, finding));
+    checks.into_iter().flat_map(with_subject).collect()
+}
+
+/// Returns the conditions of the running machine, except for the parts that have a check of their own.
+async fn check_health(machine: &MachineConfig) -> Vec<PreflightCheckResult> {
+    let report = match StatusReport::gather(&machine.data_dir).await {
+        Ok(report) => report,
+        Err(error) => return vec![PreflightCheckResult::failure(error.to_string(), "")],
+    };
+    let own = report.conditions.into_iter().filter(|it| it.node == report.node).map(|it| it.condition);
+    let unchecked = own.filter(|condition| {
+        !["disk", "certificates"].contains(&condition.part.as_str())
+            || condition.is(Reason::CertificateRenewalFailed)
+    });
+    PreflightCheckResult::problems_or_ok(unchecked.map(Into::into), "the running machine has no fault")
 }

@@ -117,7 +117,7 @@ impl JoinRecord {
 
     /// Applies the saved node settings and the settings inherited from the cluster to `machine`.
     pub(crate) fn apply(&self, machine: MachineConfig) -> MachineConfig {
-        let MachineConfig { data_dir, explicit, maintenance, backends, statement, .. } = machine;
+        let MachineConfig { data_dir, explicit, maintenance, backends, statement, health, .. } = machine;
         MachineConfig {
             data_dir,
             node: NodeConfig { name: Some(self.node_name.clone()), ..self.node.clone() },
@@ -129,6 +129,7 @@ impl JoinRecord {
             maintenance,
             backends,
             statement,
+            health,
             inherited: Some(self.settings.clone()),
         }
     }

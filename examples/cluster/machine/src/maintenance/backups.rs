@@ -15,8 +15,8 @@ use kube_cluster_programs::{json_file, reach};
 use tempfile::NamedTempFile;
 use tokio::time::{sleep, timeout};
 
-use super::report::MaintenanceReporter;
 use super::{s3, store};
+use crate::health::Reason;
 use crate::{MachineConfig, MaintenanceConfig, addons, node_name};
 
 pub(crate) use super::s3::{download, list as list_remote, upload};
@@ -101,26 +101,32 @@ fn remove_abandoned(dir: &Path) {
     }
 }
 
-pub(super) async fn run_scheduled(machine: &MachineConfig, report: &MaintenanceReporter) -> Infallible {
+pub(super) async fn run_scheduled(machine: &MachineConfig) -> Infallible {
     let (interval, mut pending_upload) = (machine.maintenance.schedule().interval.unsigned_abs(), None);
     loop {
         sleep(if interval.is_zero() { POLL_INTERVAL } else { interval.min(POLL_INTERVAL) }).await;
+        let mut has_upload = false;
         let result = match take_if_due(machine).await {
             Ok(taken) => {
                 pending_upload = taken.or(pending_upload);
+                has_upload = pending_upload.is_some();
                 upload_pending(&machine.maintenance, &mut pending_upload).await
             }
             Err(error) => Err(ScheduledBackupError::Backup(error)),
         };
-        let (reason, summary, error) = match result {
-            Ok(()) => continue,
-            Err(ScheduledBackupError::Backup(error)) => ("BackupFailed", "scheduled backup failed", error),
-            Err(ScheduledBackupError::Expiry(error)) => {
-                ("BackupExpiryFailed", "failed to delete expired backups", error)
-            }
+        let (failed, expiry_failed) = match result {
+            Ok(()) => (None, None),
+            Err(ScheduledBackupError::Backup(error)) => (Some(error), None),
+            Err(ScheduledBackupError::Expiry(error)) => (None, Some(error)),
         };
-        let message = format!("{summary}: {}", reach::explained(&*error));
-        report.warn(reason, &message).await;
+        let cause = |summary: &str, error: Failure| format!("{summary}: {}", reach::explained(&*error));
+        if has_upload && failed.is_none() {
+            let cause = expiry_failed.map(|error| cause("failed to delete expired backups", error));
+            machine.health.report(Reason::BackupExpiryFailed, cause);
+        }
+        machine
+            .health
+            .report(Reason::BackupFailed, failed.map(|error| cause("scheduled backup failed", error)));
     }
 }
 

@@ -3,9 +3,9 @@
 
 pub(super) mod backups;
 pub(super) mod keys;
+pub(crate) mod own_certificate;
 pub(super) mod quota;
 mod renewal;
-mod report;
 pub(crate) mod s3;
 pub(super) mod state;
 pub(super) mod store;
@@ -21,7 +21,6 @@ use kube_cluster_programs::etcd_member::MemberRemovedError;
 use kube_cluster_programs::progress::Progress;
 
 use crate::{MachineConfig, join};
-use report::MaintenanceReporter;
 use state::DataDirState;
 
 /// The interval at which maintenance tasks poll the data directory's files and the wall clock.
@@ -64,17 +63,16 @@ pub(super) async fn prepare(machine: &MachineConfig) -> Result<(), Failure> {
 /// Runs the maintenance tasks of a started machine until a restart is needed, then returns the reason.
 pub(super) async fn run(machine: &MachineConfig) -> Result<String, Failure> {
     let dir = &machine.data_dir;
-    let (mut state, report) = (DataDirState::read(dir)?, MaintenanceReporter::new(machine));
+    let mut state = DataDirState::read(dir)?;
     state.keys = state.keys.or_else(|| keys::digest(dir));
     let on_disk = state.keys.is_some() && machine.has_store_on_disk();
     (state.is_ready, state.has_store) = (true, state.has_store || on_disk);
     state.write(dir)?;
     tokio::select! {
-        reason = renewal::run(machine, state.keys.as_deref(), &report) => Ok(reason),
+        reason = renewal::run(machine, state.keys.as_deref()) => Ok(reason),
         reason = join::wait_for_ca_change(dir), if state.keys.is_none() => Ok(reason),
         never = keys::publish(machine), if state.keys.is_some() => match never {},
-        never = backups::run_scheduled(machine, &report), if on_disk => match never {},
-        never = report.serve() => match never {},
+        never = backups::run_scheduled(machine), if on_disk => match never {},
         removed = wait_for_member_removal(dir), if on_disk => Err(removed),
     }
 }

@@ -17,8 +17,9 @@ pub(crate) const DEFAULT_BYTES: u64 = 8 << 30;
 pub(crate) const RESERVE_BYTES: u64 = 64 << 20;
 /// The key prefixes that may still be created when the store is at its quota, because the control plane needs
 /// these objects to run: a controller's ServiceAccount at its first request, mirror pods, and Leases. Covers
-/// both this API server's key layout and upstream's, which remains in data migrated from an upstream cluster.
-pub(crate) const RESERVE_PREFIXES: [&str; 7] = [
+/// both this API server's key layout and upstream's, which remains in data migrated from an upstream cluster. The
+/// last prefix admits the Event that reports the full store.
+pub(crate) const RESERVE_PREFIXES: [&str; 8] = [
     "/registry/masterleases/",
     "/registry/core/serviceaccounts/kube-system/",
     "/registry/core/pods/kube-system/",
@@ -26,9 +27,11 @@ pub(crate) const RESERVE_PREFIXES: [&str; 7] = [
     "/registry/serviceaccounts/kube-system/",
     "/registry/pods/kube-system/",
     "/registry/leases/kube-system/",
+    "/registry/core/events/default/cluster-health.",
 ];
 /// The minimum quota. The default objects alone take about a megabyte.
 const MIN_BYTES: u64 = 4 << 20;
+const MAX_OBJECT_BYTES: u64 = 3 << 19;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Parses `--store-quota`.
@@ -40,7 +43,7 @@ pub fn parse(text: &str) -> Result<u64, &'static str> {
 
 /// Monitors the store's size and frees space near the quota. Never returns.
 pub(crate) async fn run(dir: PathBuf) {
-    let (mut previous, mut periods_near_quota) = (Value::Null, 0_u32);
+    let mut previous = Value::Null;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         // Skip this round: an unresponsive store is reported by its other clients.
@@ -50,19 +53,13 @@ pub(crate) async fn run(dir: PathBuf) {
         if let Err(error) = compact_and_disarm(&dir, &status, &previous, is_near_quota).await {
             tracing::debug!(%error, "failed to free space in the store");
         }
-        periods_near_quota = if is_near_quota { periods_near_quota.saturating_add(1) } else { 0 };
-        // Warn only after compaction has had time to free space.
-        if periods_near_quota == 3 {
-            tracing::warn!(
-                "the store uses {used} of its {quota} bytes, and refuses new objects when it is full: delete some, or raise --store-quota"
-            );
-        }
         previous = status;
     }
 }
 
-fn is_near_quota(used: u64, quota: u64) -> bool {
-    quota > 0 && used >= quota - RESERVE_BYTES.min(quota / 10)
+/// Whether the store is so close to its quota that it may refuse an object.
+pub(crate) fn is_near_quota(used: u64, quota: u64) -> bool {
+    quota > 0 && used >= quota.saturating_sub((quota / 10).clamp(MAX_OBJECT_BYTES, RESERVE_BYTES))
 }
 
 /// Compacts up to the previous poll's revision, which keeps one period of history for watchers that lag

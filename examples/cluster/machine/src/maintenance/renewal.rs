@@ -5,23 +5,21 @@
 //! the process. Containers keep running.
 
 use std::path::Path;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use jiff::Timestamp;
-use kube_cluster_compose::certificates::{AUTHORITIES, CertificateFile};
+use kube_cluster_compose::certificates::AUTHORITIES;
 use kube_cluster_compose::{Failure, certificates};
 use kube_cluster_programs::reach;
 
-use super::report::MaintenanceReporter;
-use super::{POLL_INTERVAL, keys};
-use crate::{MachineConfig, Store, fence, pki, static_pods};
+use super::{POLL_INTERVAL, keys, own_certificate};
+use crate::health::Reason;
+use crate::{MachineConfig, Store, pki, static_pods};
+
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Renews certificates until the keys on disk differ from those `loaded`, then returns the reason for a restart.
-pub(super) async fn run(
-    machine: &MachineConfig,
-    loaded: Option<&str>,
-    report: &MaintenanceReporter,
-) -> String {
+pub(super) async fn run(machine: &MachineConfig, loaded: Option<&str>) -> String {
     let (dir, mut last_inputs) = (&machine.data_dir, None);
     loop {
         let inputs = Some(renewal_inputs(dir));
@@ -31,7 +29,10 @@ pub(super) async fn run(
             if has_changed && machine.control_plane.store != Store::Memory {
                 return "a CA or a service account key has changed".to_owned();
             }
-            renewal_pass(machine, loaded.is_some(), report).await;
+            if !renewal_pass(machine, loaded.is_some()).await {
+                last_inputs = None;
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -45,26 +46,18 @@ fn renewal_inputs(dir: &Path) -> (i64, Vec<Option<SystemTime>>) {
     (Timestamp::now().as_second() / 3600, files.map(|file| file.metadata().ok()?.modified().ok()).collect())
 }
 
-async fn renewal_pass(machine: &MachineConfig, has_ca: bool, report: &MaintenanceReporter) {
+/// Returns whether every renewal that was due has succeeded.
+async fn renewal_pass(machine: &MachineConfig, has_ca: bool) -> bool {
     let config = machine.clone();
     let renewed = tokio::task::spawn_blocking(move || if has_ca { renew(&config) } else { Ok(()) }).await;
-    if let Err(error) = renewed.unwrap_or_else(|panic| Err(panic.into())) {
-        let message = format!("certificate renewal failed: {}", reach::explained(&*error));
-        report.warn("CertificateRenewalFailed", &message).await;
+    let error = renewed.unwrap_or_else(|panic| Err(panic.into())).err();
+    let cause = error.map(|error| format!("certificate renewal failed: {}", reach::explained(&*error)));
+    let has_succeeded = cause.is_none();
+    machine.health.report(Reason::CertificateRenewalFailed, cause);
+    for (reason, cause) in own_certificate::faults(machine) {
+        machine.health.report(reason, cause);
     }
-    let latest = fence::read_epochs(&machine.data_dir).unwrap_or_default().pop();
-    if let Some(epoch) = latest.filter(|_| fence::epoch_in_certificate(&machine.data_dir) < latest) {
-        let message = format!(
-            "pki/apiserver.crt lacks the name {}, which workers may require since the last recovery or restore",
-            epoch.server_name()
-        );
-        report.warn("CertificateNameMissing", &message).await;
-    }
-    for warning in
-        CertificateFile::all(&machine.data_dir).iter().filter_map(|file| file.warning(Timestamp::now()))
-    {
-        report.warn("CertificateExpirationWarning", &warning).await;
-    }
+    has_succeeded
 }
 
 fn renew(machine: &MachineConfig) -> Result<(), Failure> {

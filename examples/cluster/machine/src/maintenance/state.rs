@@ -83,7 +83,7 @@ impl DataDirState {
     }
 
     /// Rejects a data directory that once had a store and a CA but has lost one of them.
-    pub(super) fn check_no_data_loss(&self, dir: &Path) -> Result<(), Failure> {
+    pub(crate) fn check_no_data_loss(&self, dir: &Path) -> Result<(), Failure> {
         // With an empty or stale store, the kubelet would stop every pod.
         if self.has_external_objects() {
             return Err(format!(

@@ -5,16 +5,18 @@ mod runtime;
 pub(crate) mod simulated;
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use kube_api::pki::Pki;
-use kube_api::serve::tls_config_with;
+use kube_api::serve::{process_metrics_text, tls_config_with};
 use kube_cluster_compose::{ComponentAssembler, Failure, Node, RunningNode, volumes};
 use kube_cluster_programs::node_role::{bind, wildcard_address};
 use kube_cluster_programs::pod_validation;
 use kube_cluster_programs::progress::Progress;
 use kube_node::PodFilesMode;
 use kube_node::identity::{IdentityConfig, ServingIdentity};
+use kube_node::server::HostPages;
 
 use crate::readiness::{is_ready_in_time, wait_until_ready};
 use crate::{MachineConfig, Runtime, dns, host_setup, in_process, mesh, pki, pod_network, proxy, storage};
@@ -61,7 +63,9 @@ pub(crate) async fn start(
         policies.into_iter().fold(proxy::add(node, machine, assembly.supervisor())?, Node::network_policies);
     let (node, other_nodes) = mesh::add(node, machine, assembly)?;
     let node = dns::add(node, machine, other_nodes, progress).await?;
-    let config = machine.clone();
+    let (config, board) = (machine.clone(), machine.health.clone());
+    let health = Arc::new(move || serde_json::json!(board.announced()));
+    let node = node.host_pages(HostPages { health: Some(health), metrics: Some(process_metrics_text) });
     let mut node = listen(node, machine, assembly, &role).await?.configure_agent(move |agent| {
         let agent =
             host_setup::with_graceful_shutdown(agent.with_local_volumes(storage::local(&config)), &config);

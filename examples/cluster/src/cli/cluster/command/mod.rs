@@ -6,6 +6,7 @@ mod completion;
 mod config;
 mod console;
 mod csi_driver;
+mod doctor;
 mod encryption;
 mod envtest;
 mod image;
@@ -16,6 +17,7 @@ mod raise_version;
 mod recover;
 mod restore;
 mod runtime;
+mod status;
 mod token;
 mod uninstall;
 
@@ -23,7 +25,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
 use kube_cluster_compose::Failure;
-use kube_cluster_machine::{self as machine, CustomBackends, MachineConfig, admin};
+use kube_cluster_machine::{CustomBackends, MachineConfig};
 use kube_cluster_programs::host;
 use kube_cluster_programs::logging::{LogFlags, LogSetup};
 use tokio_util::sync::CancellationToken;
@@ -60,9 +62,9 @@ enum ClusterSubcommand {
     /// Manage bootstrap tokens. Run it on a control plane node while the cluster is running.
     #[command(subcommand)]
     Token(token::TokenCommand),
-    /// Show this machine's certificates and last backup, the etcd members, and the nodes with their versions.
-    /// Fails if any of them is unhealthy.
-    Status(DataDirFlag),
+    /// Show this machine's certificates and last backup, the store, and each machine with its build and its faults.
+    /// Fails if there is a fault, and prints its cause and remedy.
+    Status(status::StatusCommand),
     /// Back up the store, the PKI and the settings to one verified file. Omitted flags default to the
     /// cluster's settings.
     Backup(Box<backup::BackupCommand>),
@@ -90,9 +92,9 @@ enum ClusterSubcommand {
     /// Run the cluster, or this machine's node, as a systemd service.
     #[command(subcommand)]
     Service(ServiceCommand),
-    /// Run preflight checks for a cluster with these flags (kernel, cgroups, firewall, ports, CIDRs, clock,
-    /// disk, certificates), and print how to fix each problem.
-    Doctor(Box<Flags>),
+    /// Run preflight checks for a cluster with these flags (config file, kernel, cgroups, firewall, ports, CIDRs,
+    /// clock, disk, certificates, store), and print how to fix each problem.
+    Doctor(Box<doctor::DoctorCommand>),
     /// Install etcd, kube-apiserver and the kubectl on PATH into a KUBEBUILDER_ASSETS directory, for
     /// controller-runtime's envtest.
     Envtest(envtest::EnvtestCommand),
@@ -167,9 +169,7 @@ impl Command {
             }
             ClusterSubcommand::Completion(command) => command.run(),
             ClusterSubcommand::Token(command) => command.run().await,
-            ClusterSubcommand::Status(dir) => {
-                interruptible(&shutdown, RETRY_HINT, admin::status(&dir.data_dir)).await
-            }
+            ClusterSubcommand::Status(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
             ClusterSubcommand::Backup(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
             ClusterSubcommand::Restore(command) => {
                 interruptible(&shutdown, RETRY_HINT, command.run(backends)).await
@@ -192,7 +192,7 @@ impl Command {
             ClusterSubcommand::Service(command) => {
                 interruptible(&shutdown, "see `systemctl status cluster` for its state", command.run()).await
             }
-            ClusterSubcommand::Doctor(flags) => machine::doctor((*flags).try_into()?).await,
+            ClusterSubcommand::Doctor(command) => interruptible(&shutdown, RETRY_HINT, command.run()).await,
             ClusterSubcommand::Envtest(command) => command.run(),
             ClusterSubcommand::Console(command) => command.run(shutdown).await,
             ClusterSubcommand::CsiDriver(driver) => driver.run(shutdown).await,

@@ -55,14 +55,23 @@ pub(super) fn config_file_args(root: &Command, matches: &ArgMatches) -> Result<C
     if find_arg(invocation.command, DATA_DIR).is_none() {
         return Ok(additions);
     }
-    let file = ConfigFile::read(invocation.matches)?;
-    if invocation.scope() == ConfigScope::All || invocation.command.get_name() == "doctor" {
+    let is_doctor = invocation.command.get_name() == "doctor";
+    // The doctor reports an error as a failed check, and goes on.
+    let deferred =
+        |error: String| if is_doctor { Ok(vec![format!("--config-error={error}")]) } else { Err(error) };
+    let file = match ConfigFile::read(invocation.matches) {
+        Ok(file) => file,
+        Err(error) => return Ok(ConfigFileArgs { args: deferred(error)?, ..additions }),
+    };
+    if invocation.scope() == ConfigScope::All || is_doctor {
         additions.warnings = file.check_misnamed_files(&invocation)?;
     }
     for entry in &file.entries {
         let location = format!("{}:{}", file.path.display(), entry.line);
         let with_location = |text| format!("{location}: {text}");
-        match file.entry_effect(entry, &invocation).map_err(with_location)? {
+        let checked = if is_doctor { invocation.check_for_start(entry) } else { Ok(()) };
+        let outcome = checked.and_then(|()| file.entry_effect(entry, &invocation)).map_err(with_location);
+        match outcome.or_else(|error| deferred(error).map(ConfigEntryOutcome::Args))? {
             ConfigEntryOutcome::Ignored => {}
             ConfigEntryOutcome::Warning(warning) => additions.warnings.push(with_location(warning)),
             ConfigEntryOutcome::Args(args) => {
@@ -91,6 +100,21 @@ impl<'a> SubcommandInvocation<'a> {
 
     fn is_on_command_line(&self, arg: &Arg) -> bool {
         self.matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine)
+    }
+
+    /// Checks that `cluster` or `cluster join` accepts an entry.
+    fn check_for_start(&self, entry: &ConfigEntry) -> Result<(), String> {
+        let (key, mut commands) =
+            (entry.key.as_str(), [self.root].into_iter().chain(self.root.find_subcommand("join")));
+        match commands.find_map(|command| Some((command, find_arg(command, key)?))) {
+            None => Err(format!("unknown key {key:?}{}", nearest(self.root, key))),
+            Some(_) if COMMAND_LINE_ONLY_FLAGS.contains(&key) => {
+                Err(format!("{key} is only for the command line"))
+            }
+            // The keys that this command has are checked when they are converted to arguments.
+            Some(_) if entry.value.is_null() || find_arg(self.command, key).is_some() => Ok(()),
+            Some((command, arg)) => arguments::validated_arguments(command, arg, entry).map(drop),
+        }
     }
 
     fn scope(&self) -> ConfigScope {
