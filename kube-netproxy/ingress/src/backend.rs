@@ -11,6 +11,7 @@ use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 use k8s_openapi::api::networking::v1::IngressServiceBackend;
 
 use crate::destinations::ExternalHost;
+use crate::upstream::ServerValidation;
 
 /// The endpoints behind one port of a Service.
 #[derive(Debug, Default)]
@@ -26,6 +27,8 @@ pub struct Backend {
     pub(crate) has_port: bool,
     /// The server name, possibly empty, if the endpoints use TLS.
     pub(crate) tls: Option<Arc<str>>,
+    /// The requirements on the endpoints' certificates. Without them any certificate is accepted.
+    pub(crate) validation: Option<Arc<ServerValidation>>,
     /// Overrides the proxy's default connect timeout.
     pub(crate) connect_timeout: Option<Duration>,
     /// The host that provides the endpoints of an `ExternalName` Service.
@@ -45,13 +48,28 @@ impl Backend {
         service: Option<&Service>,
         slices: &[Arc<EndpointSlice>],
     ) -> Self {
+        Self::from_port(
+            namespace,
+            reference,
+            service.and_then(|service| find_port(service, reference)),
+            slices,
+        )
+    }
+
+    /// Resolves a backend whose Service port has been looked up already.
+    pub(crate) fn from_port(
+        namespace: &str,
+        reference: &IngressServiceBackend,
+        port: Option<&ServicePort>,
+        slices: &[Arc<EndpointSlice>],
+    ) -> Self {
         let (number, label) =
             reference.port.as_ref().map_or((None, None), |port| (port.number, port.name.as_ref()));
         let port_label =
             label.cloned().or_else(|| number.map(|number| number.to_string())).unwrap_or_default();
         let mut backend =
             Self { name: format!("{namespace}/{}:{port_label}", reference.name), ..Self::default() };
-        let Some(port) = service.and_then(|service| find_port(service, reference)) else { return backend };
+        let Some(port) = port else { return backend };
         backend.has_port = true;
         backend.http2 = matches!(port.app_protocol.as_deref(), Some("kubernetes.io/h2c" | "grpc"));
         let all = |usable: fn(&Endpoint) -> bool| {
@@ -86,12 +104,26 @@ pub(crate) fn find_port<'s>(
     service: &'s Service,
     reference: &IngressServiceBackend,
 ) -> Option<&'s ServicePort> {
+    find_port_for("TCP", service, reference)
+}
+
+pub(crate) fn find_port_for<'s>(
+    protocol: &str,
+    service: &'s Service,
+    reference: &IngressServiceBackend,
+) -> Option<&'s ServicePort> {
     let wanted = reference.port.as_ref()?;
     let is_referenced = |port: &ServicePort| match &wanted.name {
         Some(_) => port.name == wanted.name,
         None => Some(port.port) == wanted.number,
     };
-    service.spec.as_ref()?.ports.iter().flatten().find(|port| is_referenced(port) && is_tcp(port))
+    service
+        .spec
+        .as_ref()?
+        .ports
+        .iter()
+        .flatten()
+        .find(|port| is_referenced(port) && port.protocol.as_deref().unwrap_or("TCP") == protocol)
 }
 
 pub(crate) fn is_tcp(port: &ServicePort) -> bool {
@@ -113,8 +145,11 @@ fn addresses<'a>(
     usable: fn(&Endpoint) -> bool,
 ) -> impl Iterator<Item = SocketAddr> + 'a {
     let name = port.name.as_deref().unwrap_or_default();
-    let same =
-        slice.ports.iter().flatten().filter(move |other| other.name.as_deref().unwrap_or_default() == name);
+    let protocol = port.protocol.as_deref().unwrap_or("TCP");
+    let same = slice.ports.iter().flatten().filter(move |other| {
+        other.name.as_deref().unwrap_or_default() == name
+            && other.protocol.as_deref().unwrap_or("TCP") == protocol
+    });
     let numbers: Vec<u16> = same.filter_map(|port| u16::try_from(port.port?).ok()).collect();
     let ips = slice.endpoints.items().iter().filter(move |endpoint| usable(endpoint));
     let ips = ips.filter_map(|endpoint| endpoint.addresses.first()?.parse::<IpAddr>().ok());

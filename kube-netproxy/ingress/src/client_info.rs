@@ -1,15 +1,15 @@
 //! Per-connection state shared by all requests of a client connection.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use http::{HeaderMap, HeaderValue};
 use ipnet::IpNet;
 
 use crate::Metrics;
 use crate::connection::{ClientOrigin, ConnectionSlot};
-use crate::gateway::ListenerKey;
+use crate::gateway::{ListenerKey, SocketProtocol};
 use crate::metrics::ConnectionMetrics;
 use crate::upstream::ConnectionPool;
 
@@ -28,6 +28,8 @@ pub(crate) struct ConnectionActivity {
     pub(crate) metrics: ConnectionMetrics,
     pub(crate) has_sent_request: AtomicBool,
     pub(crate) last_request_has_body: AtomicBool,
+    /// The TLS server name (SNI), in lower case.
+    pub(crate) server_name: OnceLock<String>,
     request_count: AtomicU64,
     slot: ConnectionSlot,
 }
@@ -41,13 +43,14 @@ impl ClientConnectionState {
         slot: ConnectionSlot,
     ) -> Self {
         let activity = ConnectionActivity {
-            metrics: metrics.track_connection(listener_key.scheme()),
+            metrics: metrics.track_connection(listener_key.protocol.scheme()),
             has_sent_request: AtomicBool::new(false),
             last_request_has_body: AtomicBool::new(false),
+            server_name: OnceLock::new(),
             request_count: AtomicU64::new(0),
             slot,
         };
-        let origin = ClientOrigin::new(peer, listener_key.is_encrypted, listener_key.port);
+        let origin = ClientOrigin::new(peer, listener_key.protocol == SocketProtocol::Tls, listener_key.port);
         Self { origin, listener_key, pool, activity: Arc::new(activity) }
     }
 

@@ -11,22 +11,28 @@ use k8s_openapi::api::core::v1::{Namespace, Secret, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass, NetworkPolicy};
 use k8s_openapi::jiff::Timestamp;
-use kube::Client;
+use kube::api::ListParams;
+use kube::core::Request;
+use kube::{Client, Resource};
 use kube_ctrl_informer::{Cached, Informer, Key, Source, decode};
 use tokio::sync::Notify;
 
 use crate::Config;
 use crate::destinations::{BackendAddressAuthorizer, DestinationInformers};
 use crate::gateway::{
-    GatewayApiObject, GatewayClassSpec, GatewayDesiredState, GatewayReconcileInput, GatewayRoute,
-    GatewaySpec, GrpcRouteSpec, HttpRouteSpec, ReferenceGrantSpec, RegexCache, SharedListenerPorts,
-    build_plan,
+    BackendTlsPolicy, GatewayApiObject, GatewayApiSpec, GatewayClassSpec, GatewayDesiredState,
+    GatewayReconcileInput, GatewayRoute, GatewaySpec, GrpcRouteSpec, HttpRouteSpec, ListenerSetSpec,
+    ReferenceGrantSpec, RegexCache, RouteSpec, SharedListenerPorts, TcpRouteSpec, TlsRouteSpec, UdpRouteSpec,
+    build_plan, ca_config_maps,
 };
 use crate::secrets::CertificateCache;
+use crate::watches::ConfigMapWatches;
 
 /// How long the first route build waits for NetworkPolicies, which an older control plane may not permit the
 /// proxy to list.
 const POLICY_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often a kind that has not synced is checked for missing permissions.
+const PERMISSION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The informers for all objects that the ingress proxy watches.
 #[derive(Default)]
@@ -46,6 +52,11 @@ struct GatewayInformers {
     http_routes: Informer<GatewayApiObject<HttpRouteSpec>>,
     grpc_routes: Informer<GatewayApiObject<GrpcRouteSpec>>,
     grants: Informer<GatewayApiObject<ReferenceGrantSpec>>,
+    tls_routes: Informer<GatewayApiObject<TlsRouteSpec>>,
+    tcp_routes: Informer<GatewayApiObject<TcpRouteSpec>>,
+    udp_routes: Informer<GatewayApiObject<UdpRouteSpec>>,
+    tls_policies: Informer<BackendTlsPolicy>,
+    listener_sets: Informer<GatewayApiObject<ListenerSetSpec>>,
 }
 
 /// The parsed certificates and compiled regexes of Gateways and routes, reused across rebuilds.
@@ -53,6 +64,7 @@ struct GatewayInformers {
 pub(crate) struct GatewayCertAndRegexCache {
     certificates: CertificateCache,
     patterns: RegexCache,
+    pub(crate) config_maps: ConfigMapWatches,
 }
 
 impl IngressInformers {
@@ -91,7 +103,7 @@ impl IngressInformers {
         );
     }
 
-    pub(crate) async fn wait_for_sync(&self, config: &Config) {
+    pub(crate) async fn wait_for_sync(&self, client: &Client, config: &Config) {
         tokio::join!(
             self.ingresses.settled(),
             self.classes.settled(),
@@ -102,7 +114,7 @@ impl IngressInformers {
             self.secrets.settled().await;
         }
         if config.gateways {
-            self.gateways.wait_for_sync().await;
+            self.gateways.wait_for_sync(client).await;
         }
         if config.gateways || config.network_policies {
             self.caches.namespaces.settled().await;
@@ -110,6 +122,11 @@ impl IngressInformers {
         if config.network_policies {
             let _ = tokio::time::timeout(POLICY_TIMEOUT, self.caches.policies.settled()).await;
         }
+    }
+
+    /// Returns the ConfigMaps that BackendTLSPolicies name.
+    pub(crate) fn ca_config_maps(&self) -> BTreeSet<Key> {
+        self.gateways.tls_policies.list().iter().flat_map(|policy| ca_config_maps(policy)).collect()
     }
 
     /// Computes the routing tables and status updates for Gateways and their routes.
@@ -129,9 +146,6 @@ impl IngressInformers {
         let (certificates, patterns) =
             (RefCell::new(&mut cache.certificates), RefCell::new(&mut cache.patterns));
         let gateways = &self.gateways;
-        let http = gateways.http_routes.list();
-        let grpc = gateways.grpc_routes.list();
-        let routes = http.iter().map(|route| GatewayRoute::from(&**route));
         let plan = build_plan(&GatewayReconcileInput {
             controller: &config.controller,
             addresses,
@@ -140,7 +154,9 @@ impl IngressInformers {
             now: Timestamp::now(),
             classes: gateways.classes.list(),
             gateways: gateways.gateways.list(),
-            routes: routes.chain(grpc.iter().map(|route| GatewayRoute::from(&**route))).collect(),
+            routes: gateways.routes(),
+            tls_policies: gateways.tls_policies.list(),
+            listener_sets: gateways.listener_sets.list(),
             grants: gateways.grants.list(),
             labels: &|namespace| {
                 let namespace = self.caches.namespaces.get(&Key::cluster(namespace));
@@ -148,6 +164,7 @@ impl IngressInformers {
             },
             find: &|namespace, name| destinations.find(namespace, name),
             pattern: &|text| patterns.borrow_mut().get(text),
+            ca_bundle: &|key| cache.config_maps.ca_bundle(key),
             certificate: &|key| {
                 let secret = secret(key)?;
                 used.borrow_mut().insert(key.clone());
@@ -161,46 +178,71 @@ impl IngressInformers {
 
 impl GatewayInformers {
     async fn run_informers(&self, client: &Client, changed: &Arc<Notify>) {
-        let seed = 12;
         tokio::join!(
-            run_informer(
-                &self.classes,
-                Source::all::<GatewayApiObject<GatewayClassSpec>>(client.clone(), seed),
-                changed
-            ),
-            run_informer(
-                &self.gateways,
-                Source::all::<GatewayApiObject<GatewaySpec>>(client.clone(), seed),
-                changed
-            ),
-            run_informer(
-                &self.http_routes,
-                Source::all::<GatewayApiObject<HttpRouteSpec>>(client.clone(), seed),
-                changed
-            ),
-            run_informer(
-                &self.grpc_routes,
-                Source::all::<GatewayApiObject<GrpcRouteSpec>>(client.clone(), seed),
-                changed
-            ),
-            run_informer(
-                &self.grants,
-                Source::all::<GatewayApiObject<ReferenceGrantSpec>>(client.clone(), seed),
-                changed
-            ),
+            watch_kind(&self.classes, client, changed),
+            watch_kind(&self.gateways, client, changed),
+            watch_kind(&self.http_routes, client, changed),
+            watch_kind(&self.grpc_routes, client, changed),
+            watch_kind(&self.tls_routes, client, changed),
+            watch_kind(&self.tcp_routes, client, changed),
+            watch_kind(&self.udp_routes, client, changed),
+            watch_kind(&self.grants, client, changed),
+            watch_kind(&self.tls_policies, client, changed),
+            watch_kind(&self.listener_sets, client, changed),
         );
     }
 
     /// Waits until each kind has been listed, or its CRD is known to be missing.
-    async fn wait_for_sync(&self) {
+    async fn wait_for_sync(&self, client: &Client) {
         tokio::join!(
             self.classes.settled(),
             self.gateways.settled(),
             self.http_routes.settled(),
             self.grpc_routes.settled(),
             self.grants.settled(),
+            settled_or_forbidden(&self.tls_routes, client),
+            settled_or_forbidden(&self.tcp_routes, client),
+            settled_or_forbidden(&self.udp_routes, client),
+            settled_or_forbidden(&self.tls_policies, client),
         );
     }
+
+    fn routes(&self) -> Vec<GatewayRoute> {
+        fn of<S: RouteSpec>(informer: &Informer<GatewayApiObject<S>>) -> Vec<GatewayRoute> {
+            informer.list().iter().map(|route| GatewayRoute::from(&**route)).collect()
+        }
+        let kinds = [
+            of(&self.http_routes),
+            of(&self.grpc_routes),
+            of(&self.tls_routes),
+            of(&self.tcp_routes),
+            of(&self.udp_routes),
+        ];
+        kinds.into_iter().flatten().collect()
+    }
+}
+
+async fn watch_kind<S: GatewayApiSpec>(
+    informer: &Informer<GatewayApiObject<S>>,
+    client: &Client,
+    changed: &Arc<Notify>,
+) {
+    run_informer(informer, Source::all::<GatewayApiObject<S>>(client.clone(), 12), changed).await;
+}
+
+/// Waits for a kind that roles written for an earlier release do not cover. A timeout would not do: with a
+/// slow API server, backends that have a BackendTLSPolicy would get plaintext.
+async fn settled_or_forbidden<S: GatewayApiSpec>(informer: &Informer<GatewayApiObject<S>>, client: &Client) {
+    while tokio::time::timeout(PERMISSION_CHECK_INTERVAL, informer.settled()).await.is_err() {
+        if is_list_forbidden(client, GatewayApiObject::<S>::url_path(&(), None)).await {
+            return;
+        }
+    }
+}
+
+async fn is_list_forbidden(client: &Client, path: String) -> bool {
+    let Ok(request) = Request::new(path).list(&ListParams::default().limit(1)) else { return false };
+    matches!(client.request_text(request).await, Err(kube::Error::Api(status)) if status.code == 403)
 }
 
 /// Runs an informer, notifying `changed` on every change. Never returns.

@@ -16,11 +16,11 @@ pub struct Config {
     /// Whether Ingresses without any class are served too. Default: false.
     pub classless: bool,
     /// Whether Gateways whose GatewayClass names the same controller are served too. The client then also needs
-    /// permission to read namespaces and the `gateway.networking.k8s.io` kinds, and to update their status; the cluster
-    /// need not have these CRDs. Default: false.
+    /// permission to read namespaces, the `gateway.networking.k8s.io` kinds and the ConfigMaps that BackendTLSPolicies
+    /// name, and to update the status of those kinds; the cluster need not have these CRDs. Default: false.
     pub gateways: bool,
     /// A local address that Services can use as an endpoint. If set, each Gateway gets its own address and may listen
-    /// on any port. The client then also needs permission to create, patch and delete Services and EndpointSlices, and
+    /// on any port, also for TLS, TCP and UDP. The client then also needs permission to create, patch and delete Services and EndpointSlices, and
     /// no other proxy may use the same controller name, unless they are [peers](crate::IngressProxy::with_peers). Default: none.
     pub gateway_endpoint: Option<IpAddr>,
     /// The port range for the Gateway sockets on [`Config::gateway_endpoint`]. Peers need a range that is
@@ -55,13 +55,19 @@ pub struct Config {
     /// none.
     pub trusted_proxies: Vec<IpNet>,
     /// Maximum concurrent connections, including WebSockets. At the limit the oldest ones are closed as soon as
-    /// they are idle, and further ones wait for that. Each needs up to two file descriptors. Default: 16,384.
+    /// they are idle, and further ones wait for that. Each needs up to two file descriptors. Half of them may belong to
+    /// TCPRoutes and TLSRoutes, and there may be a quarter as many UDP flows; one port gets half of either. Default:
+    /// 16,384.
     pub connections: usize,
     /// Maximum size of a request head (request line and headers), in bytes. Default: 64 KiB.
     pub head_bytes: usize,
     /// Timeout for the TLS handshake, and for a request head, counted from the end of the previous request. A client
     /// that acknowledges no data or keepalive probe for this long is dropped too. Default: 60 s.
     pub idle_timeout: Duration,
+    /// How long a connection of a TCPRoute or TLSRoute stays open without data. Default: 1 h.
+    pub relay_idle_timeout: Duration,
+    /// How long a client of a UDPRoute keeps its endpoint without a datagram in either direction. Default: 60 s.
+    pub udp_idle_timeout: Duration,
     /// Timeout for connecting to an endpoint. Default: 5 s.
     pub connect_timeout: Duration,
     /// Timeout for an endpoint to start its response; it restarts if part of the request body was sent meanwhile.
@@ -92,6 +98,8 @@ impl Default for Config {
             connections: 16_384,
             head_bytes: 64 * 1024,
             idle_timeout: Duration::from_secs(60),
+            relay_idle_timeout: Duration::from_secs(3600),
+            udp_idle_timeout: Duration::from_secs(60),
             connect_timeout: Duration::from_secs(5),
             response_timeout: Duration::from_secs(60),
             drain: Duration::from_secs(10),

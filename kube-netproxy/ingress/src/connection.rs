@@ -25,6 +25,9 @@ use tokio_util::sync::CancellationToken;
 use crate::Config;
 use crate::client_info::ClientConnectionState;
 use crate::forward::RequestForwarder;
+use crate::gateway::SocketProtocol;
+use crate::relay::TcpRelay;
+use crate::routes::normalize_host;
 use crate::upstream::BoxError;
 pub(crate) use limiter::{ConnectionLimiter, ConnectionSlot};
 pub(crate) use origin::ClientOrigin;
@@ -42,15 +45,26 @@ pub(crate) struct ClientConnection {
 }
 
 impl ClientConnection {
-    pub(crate) async fn serve(mut self, mut stream: TcpStream, tls: Option<TlsAcceptor>) {
+    pub(crate) async fn serve(
+        mut self,
+        mut stream: TcpStream,
+        tls: Option<TlsAcceptor>,
+        relay: Option<Arc<TcpRelay>>,
+    ) {
         let peer = self.client_info.origin.peer;
         let serving = async move {
             stream.set_nodelay(true)?;
-            if self.client_info.origin.is_in(&self.forwarder.config.trusted_proxies) {
+            // On a TCP listener the server may have to speak first, so a PROXY header cannot be waited for.
+            let is_opaque = self.client_info.listener_key.protocol == SocketProtocol::Tcp;
+            if !is_opaque && self.client_info.origin.is_in(&self.forwarder.config.trusted_proxies) {
                 Box::pin(self.read_proxy_header(&mut stream)).await?;
             }
             if !self.forwarder.has_routes() {
                 self.shutdown.run_until_cancelled(Box::pin(self.forwarder.wait_for_routes())).await;
+            }
+            if let Some(relay) = relay {
+                let Some(https) = Box::pin(relay.serve(&self, stream)).await? else { return Ok(()) };
+                stream = https;
             }
             Arc::new(self).serve_stream(stream, tls).await
         };
@@ -79,6 +93,9 @@ impl ClientConnection {
             None => self.clone().serve_http(stream).await,
             Some(tls) => {
                 let stream = timeout(self.forwarder.config.idle_timeout, tls.accept(stream)).await??;
+                if let Some(name) = stream.get_ref().1.server_name() {
+                    _ = self.client_info.activity.server_name.set(normalize_host(name).into_owned());
+                }
                 self.clone().serve_http(stream).await
             }
         };

@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::certificates::{CertificateResolver, parse_certified_key};
 use crate::cluster_state::IngressInformers;
-use crate::gateway::{ListenerKey, SharedListenerPorts};
+use crate::gateway::{ListenerKey, SharedListenerPorts, SocketProtocol};
 use crate::listen::ProxyServer;
 use crate::problems::WarningEventReporter;
 use crate::{Config, Error, Metrics, Peers};
@@ -35,6 +35,7 @@ pub struct IngressProxy {
     runtimes: Vec<Handle>,
     peers: Option<watch::Receiver<Peers>>,
     secrets: watch::Sender<BTreeSet<Key>>,
+    config_maps: watch::Sender<BTreeSet<Key>>,
 }
 
 impl fmt::Debug for IngressProxy {
@@ -65,6 +66,7 @@ impl IngressProxy {
             runtimes: Vec::new(),
             peers: None,
             secrets: watch::Sender::default(),
+            config_maps: watch::Sender::default(),
         })
     }
 
@@ -110,6 +112,12 @@ impl IngressProxy {
         self.secrets.subscribe()
     }
 
+    /// Returns a receiver for the ConfigMaps currently in use: the CA certificates of BackendTLSPolicies.
+    #[must_use]
+    pub fn config_maps(&self) -> watch::Receiver<BTreeSet<Key>> {
+        self.config_maps.subscribe()
+    }
+
     /// Returns the proxy's metrics.
     #[must_use]
     pub fn metrics(&self) -> Metrics {
@@ -139,19 +147,19 @@ impl IngressProxy {
         // The drop guard also closes the listeners if this future is dropped.
         let stop = shutdown.child_token();
         let _stop_guard = stop.clone().drop_guard();
-        let open = |listener: TcpListener, is_encrypted| {
+        let open = |listener: TcpListener, protocol| {
             let port = listener.local_addr().map_or(0, |address| address.port());
             server.spawn_listener(
                 listener,
-                ListenerKey { gateway: None, port, is_encrypted },
+                ListenerKey { gateway: None, port, protocol },
                 &self.certificates,
                 stop.clone(),
             );
             port
         };
         let ports = SharedListenerPorts {
-            http: http.map(|socket| open(socket, false)),
-            https: https.map(|socket| open(socket, true)),
+            http: http.map(|socket| open(socket, SocketProtocol::Http)),
+            https: https.map(|socket| open(socket, SocketProtocol::Tls)),
         };
         let (state, changed) = (IngressInformers::default(), Arc::new(Notify::new()));
         let watches = state.run_informers(&self.client, &self.config, &changed);

@@ -102,6 +102,7 @@ impl RequestForwarder {
             (normalize_host(host), request.uri().path(), request.uri().query().unwrap_or_default());
         let attributes = RequestAttributes {
             host: &host,
+            server_name: client_info.activity.server_name.get().map(String::as_str),
             path,
             query,
             method: request.method(),

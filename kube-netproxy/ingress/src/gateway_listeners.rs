@@ -8,12 +8,12 @@ use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube_ctrl_informer::Key;
 use serde_json::{Value, json};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, UdpSocket};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::certificates::{CertificateResolver, CertificateSource, HostCertificates};
 use crate::cluster_state::IngressInformers;
-use crate::gateway::{GatewayService, ListenerKey, SharedListenerPorts};
+use crate::gateway::{GatewayService, ListenerKey, SharedListenerPorts, SocketProtocol};
 use crate::listen::ProxyServer;
 use crate::upstream::BoxError;
 use crate::writer::ApiWriter;
@@ -113,11 +113,15 @@ impl GatewayListeners {
         (endpoints, writer): (&Value, &ApiWriter),
     ) -> bool {
         let shared = [("http", shared.http), ("https", shared.https)];
-        let shared = shared.into_iter().filter_map(|(name, port)| Some((name.to_owned(), port?)));
+        let shared = shared.into_iter().filter_map(|(name, port)| Some((name.to_owned(), port?, "TCP")));
         let own = self.open.iter().map(|(listener_key, socket)| {
-            (format!("port-{}-{}", listener_key.port, socket.port), socket.port)
+            (
+                format!("{}-{}", listener_key.port_name(), socket.port),
+                socket.port,
+                listener_key.protocol.transport(),
+            )
         });
-        let port = |(name, port)| json!({"name": name, "port": port, "protocol": "TCP"});
+        let port = |(name, port, protocol)| json!({"name": name, "port": port, "protocol": protocol});
         let ports: Value = shared.chain(own).take(MAX_PUBLISHED_PORTS).map(port).collect();
         let (namespace, name) = PUBLISHED_SLICE;
         let is_current =
@@ -181,10 +185,19 @@ impl GatewayListeners {
             return Err(format!("limit of {MAX_SOCKETS} Gateway ports reached").into());
         }
         let addresses: Vec<_> = ports.iter().map(|port| SocketAddr::new(self.ip, *port)).collect();
-        let (listener, shutdown) = (TcpListener::bind(&addresses[..]).await?, CancellationToken::new());
-        let (port, certificates) = (listener.local_addr()?.port(), Arc::<CertificateResolver>::default());
+        let (shutdown, certificates) = (CancellationToken::new(), Arc::<CertificateResolver>::default());
         certificates.replace(CertificateSource::Gateway(hosts.clone()));
-        self.server.spawn_listener(listener, listener_key.clone(), &certificates, shutdown.clone());
+        let port = if listener_key.protocol == SocketProtocol::Udp {
+            let socket = UdpSocket::bind(&addresses[..]).await?;
+            let port = socket.local_addr()?.port();
+            self.server.spawn_udp_listener(socket, listener_key.clone(), shutdown.clone())?;
+            port
+        } else {
+            let listener = TcpListener::bind(&addresses[..]).await?;
+            let port = listener.local_addr()?.port();
+            self.server.spawn_listener(listener, listener_key.clone(), &certificates, shutdown.clone());
+            port
+        };
         self.open.insert(
             listener_key.clone(),
             GatewaySocket { port, certificates, _shutdown: shutdown.drop_guard() },

@@ -66,24 +66,28 @@
 //! - Events report unsupported, invalid and ignored annotations, and missing Services and Secrets.
 //!
 //! # Gateways
-//! - Supported kinds: GatewayClass, Gateway, HTTPRoute, GRPCRoute (v1) and ReferenceGrant (v1beta1).
-//!   [`gateway_definitions`] returns their CRDs, for a cluster that lacks them.
-//! - A Gateway is served if its class names [`Config::controller`] and neither has parameters. Listeners may use `HTTP`
-//!   or `HTTPS`; others get the reason `UnsupportedProtocol`.
-//! - The listeners of all Gateways share the sockets that the caller opened, by port, and hosts are owned there
-//!   as above. Among the Gateways of a namespace, a request goes to the listener with the most specific hostname.
+//! - Supported kinds: GatewayClass, Gateway, HTTPRoute, GRPCRoute, TLSRoute, TCPRoute, UDPRoute, BackendTLSPolicy (v1)
+//!   and ReferenceGrant (v1beta1). [`gateway_definitions`] returns their CRDs, for a cluster that lacks them.
+//! - A Gateway is served if its class names [`Config::controller`] and neither has parameters. The class's status lists
+//!   the supported features.
+//! - The HTTP and HTTPS listeners of all Gateways share the sockets that the caller opened, by port, and hosts are owned
+//!   there as above. Among the Gateways of a namespace, a request goes to the listener with the most specific hostname.
 //! - With [`Config::gateway_endpoint`], a Gateway that requests no address also gets a dedicated one, the first in its
 //!   status, where only its own routes apply and any port is allowed. It is the address of a `LoadBalancer` Service
 //!   `gateway-NAME-…` in the Gateway's namespace, whose endpoints are additional sockets of this proxy, at most 512 in
-//!   total. Without that setting, listeners on other ports get the reason `PortUnavailable`.
+//!   total. Without that setting, listeners on other ports get the reason `PortUnavailable`, as do `TLS`, `TCP` and
+//!   `UDP` listeners.
+//! - A request gets 421 if its host belongs to another listener than the server name of its TLS connection.
+//! - Of several TCPRoutes or UDPRoutes on a listener, or TLSRoutes for a hostname, the oldest gets the traffic.
+//! - A backend whose BackendTLSPolicy is invalid, or whose certificate does not satisfy it, gets no request: 502.
 //! - Values match exactly or by regular expression, paths also by prefix. An expression must match the whole value,
 //!   runs in linear time and may use at most 256 KiB. A rule with an invalid expression is dropped, which the route's
 //!   status reports.
 //! - A rule with an unsupported filter, such as `ExtensionRef`, returns 500, as do a route with an access-control
 //!   annotation and a listener that requires client certificates. Their status gives the reason.
 //! - A mirrored request is abandoned if it falls behind, and at most 1024 are in flight.
-//! - Retries, session persistence, policies, backend TLS and TLS passthrough are not supported. An HTTPRoute and a
-//!   GRPCRoute that share a hostname do not conflict: their rules are merged.
+//! - Retries, session persistence, ListenerSets, TLS options and client certificates are refused in the status. An
+//!   HTTPRoute and a GRPCRoute that share a hostname do not conflict: their rules are merged.
 //!
 //! | module | purpose |
 //! |---|---|
@@ -98,8 +102,9 @@
 //! | `listen`, `gateway_listeners`, `connection`, `client_info` | listeners and client connections |
 //! | `upstream` | connections to endpoints |
 //! | `gateway` | the Gateway API: compiling objects to rules, and executing the rules |
+//! | `relay` | TLS, TCP and UDP routes |
 //! | `metrics` | Prometheus metrics |
-//! | `cluster_state`, `driver`, `writer` | cached cluster state, the watch loop, and API writes |
+//! | `cluster_state`, `watches`, `driver`, `writer` | cached cluster state, the watch loop, and API writes |
 
 mod access;
 mod backend;
@@ -119,6 +124,7 @@ mod metrics;
 mod ownership;
 mod peers;
 mod problems;
+mod relay;
 mod routes;
 mod secrets;
 #[cfg(test)]
@@ -126,6 +132,7 @@ mod tests;
 mod tuning;
 mod upstream;
 mod upstream_request;
+mod watches;
 mod writer;
 
 #[doc(hidden)]
@@ -135,6 +142,8 @@ pub use backend::Backend;
 pub use certificates::Identity;
 pub use config::{Config, Error};
 pub use driver::IngressProxy;
+#[doc(hidden)]
+pub use gateway::REVISION_ANNOTATION as GATEWAY_CRD_REVISION_ANNOTATION;
 pub use gateway::{definitions as gateway_definitions, gateway_class};
 pub use metrics::Metrics;
 pub use peers::{Peer, Peers};

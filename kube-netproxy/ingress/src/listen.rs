@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 use tokio_rustls::TlsAcceptor;
@@ -15,7 +15,8 @@ use crate::certificates::CertificateResolver;
 use crate::client_info::ClientConnectionState;
 use crate::connection::{ClientConnection, ConnectionLimiter, detect_dead_clients};
 use crate::forward::RequestForwarder;
-use crate::gateway::ListenerKey;
+use crate::gateway::{ListenerKey, SocketProtocol};
+use crate::relay::{RelayLimits, TcpRelay, UdpRelay};
 use crate::upstream::ConnectionPool;
 use crate::{Config, Metrics};
 
@@ -25,6 +26,9 @@ pub(crate) struct ProxyServer {
     pub(crate) tasks: TaskTracker,
     metrics: Metrics,
     limiter: Arc<ConnectionLimiter>,
+    /// Relayed connections cannot be evicted, so they get only half of the connection limit.
+    relayed_connections: RelayLimits,
+    udp_flows: RelayLimits,
     /// The runtimes that serve connections, each with its own upstream connection pool. Never empty.
     workers: Vec<(Handle, Arc<ConnectionPool>)>,
     /// Number of accepted connections, used to pick the next runtime round-robin.
@@ -40,6 +44,8 @@ impl ProxyServer {
             tasks: TaskTracker::new(),
             metrics,
             limiter: ConnectionLimiter::new(config.connections),
+            relayed_connections: RelayLimits::new(config.connections / 2),
+            udp_flows: RelayLimits::new(config.connections / 4),
             workers: runtimes
                 .map(|runtime| (runtime, Arc::new(ConnectionPool::new(config.connect_timeout))))
                 .collect(),
@@ -55,20 +61,32 @@ impl ProxyServer {
         certificates: &Arc<CertificateResolver>,
         shutdown: CancellationToken,
     ) {
-        let tls = match listener_key.is_encrypted.then(|| certificates.acceptor()).transpose() {
-            Ok(tls) => tls,
-            Err(error) => {
-                tracing::error!(%error, "the installed crypto provider cannot serve HTTPS");
-                return;
-            }
-        };
+        let tls =
+            match (listener_key.protocol == SocketProtocol::Tls).then(|| certificates.acceptor()).transpose()
+            {
+                Ok(tls) => tls,
+                Err(error) => {
+                    tracing::error!(%error, "the installed crypto provider cannot serve HTTPS");
+                    return;
+                }
+            };
         if let Err(error) = detect_dead_clients(&listener, self.forwarder.config.idle_timeout) {
             tracing::warn!(%error, "failed to enable TCP keepalive for the ingress's clients");
         }
+        let may_relay = listener_key.gateway.is_some() && listener_key.protocol != SocketProtocol::Http;
+        let relay = may_relay.then(|| {
+            Arc::new(TcpRelay::new(self.relayed_connections.for_socket(), tls.as_ref(), shutdown.clone()))
+        });
         let server = self.clone();
         self.tasks.spawn(async move {
             while let Some(accepted) = shutdown
-                .run_until_cancelled(server.accept(&listener, &listener_key, tls.clone(), &shutdown))
+                .run_until_cancelled(server.accept(
+                    &listener,
+                    &listener_key,
+                    tls.clone(),
+                    relay.clone(),
+                    &shutdown,
+                ))
                 .await
             {
                 if let Err(error) = accepted {
@@ -81,12 +99,31 @@ impl ProxyServer {
         });
     }
 
+    /// Relays the datagrams of `socket` on the next runtime until `shutdown`.
+    pub(crate) fn spawn_udp_listener(
+        &self,
+        socket: UdpSocket,
+        listener_key: ListenerKey,
+        shutdown: CancellationToken,
+    ) -> std::io::Result<()> {
+        let _runtime_guard = self.next_worker().0.enter();
+        let socket = UdpSocket::from_std(socket.into_std()?)?;
+        let relay = UdpRelay::new(socket, listener_key, self.forwarder.clone(), self.udp_flows.for_socket());
+        self.tasks.spawn(shutdown.run_until_cancelled_owned(relay.run()));
+        Ok(())
+    }
+
+    fn next_worker(&self) -> &(Handle, Arc<ConnectionPool>) {
+        &self.workers[self.accepted.fetch_add(1, Ordering::Relaxed) % self.workers.len()]
+    }
+
     /// Accepts one connection and spawns it on the next runtime, round-robin.
     async fn accept(
         &self,
         listener: &TcpListener,
         listener_key: &ListenerKey,
         tls: Option<TlsAcceptor>,
+        relay: Option<Arc<TcpRelay>>,
         shutdown: &CancellationToken,
     ) -> std::io::Result<()> {
         let (stream, peer) = listener.accept().await?;
@@ -95,8 +132,7 @@ impl ProxyServer {
         // meanwhile. The permit is acquired after accepting, since otherwise every idle listener would hold
         // one.
         let permit = self.limiter.acquire(shutdown.clone()).await;
-        let (runtime, pool) =
-            &self.workers[self.accepted.fetch_add(1, Ordering::Relaxed) % self.workers.len()];
+        let (runtime, pool) = self.next_worker();
         let client_info = Arc::new(ClientConnectionState::new(
             peer,
             listener_key.clone(),
@@ -107,7 +143,7 @@ impl ProxyServer {
         let connection = ClientConnection { forwarder: self.forwarder.clone(), client_info, shutdown };
         // Enter the target runtime, so that the socket is registered with its I/O driver.
         let _runtime_guard = runtime.enter();
-        self.tasks.spawn(connection.serve(TcpStream::from_std(stream.into_std()?)?, tls));
+        self.tasks.spawn(connection.serve(TcpStream::from_std(stream.into_std()?)?, tls, relay));
         Ok(())
     }
 

@@ -106,6 +106,13 @@ pub async fn grant_policies(admin: &Client) -> Result<(), Failure> {
 /// The ServiceAccount in `kube-system` of the ingress controller, which serves Ingresses and Gateways.
 pub const INGRESS: &str = "ingress";
 
+/// The Gateway API resources that the ingress controller watches, for one rule each. The first list must stay as it
+/// is, since during an upgrade a machine of an earlier release resets a role that lacks that exact rule.
+pub(crate) const GATEWAY_RESOURCES: [[&str; 5]; 2] = [
+    ["gatewayclasses", "gateways", "httproutes", "grpcroutes", "referencegrants"],
+    ["listenersets", "tlsroutes", "tcproutes", "udproutes", "backendtlspolicies"],
+];
+
 /// Allows the ingress controller to watch Ingresses, Gateways and the objects that they reference, including
 /// TLS Secrets, and to write statuses and Events.
 ///
@@ -113,15 +120,18 @@ pub const INGRESS: &str = "ingress";
 /// Returns an error if an API request fails or the permissions do not take effect.
 pub async fn grant_ingress(admin: &Client) -> Result<(), Failure> {
     let (ingresses, gateways) = ("networking.k8s.io", "gateway.networking.k8s.io");
-    let gateway_resources = ["gatewayclasses", "gateways", "httproutes", "grpcroutes", "referencegrants"];
     let statuses = ["gatewayclasses/status", "gateways/status", "httproutes/status", "grpcroutes/status"];
+    let more_statuses = GATEWAY_RESOURCES[1].map(|resource| format!("{resource}/status"));
     let rules = [
         rule(&LIST_WATCH, "", &["services", "secrets", "namespaces"]),
+        rule(&LIST_WATCH, "", &["configmaps"]),
         rule(&LIST_WATCH, "discovery.k8s.io", &["endpointslices"]),
         rule(&LIST_WATCH, ingresses, &["ingresses", "ingressclasses", "networkpolicies"]),
         rule(&["patch"], ingresses, &["ingresses/status"]),
-        rule(&LIST_WATCH, gateways, &gateway_resources),
+        rule(&LIST_WATCH, gateways, &GATEWAY_RESOURCES[0]),
+        rule(&LIST_WATCH, gateways, &GATEWAY_RESOURCES[1]),
         rule(&["patch"], gateways, &statuses),
+        rule(&["patch"], gateways, &more_statuses.each_ref().map(String::as_str)),
         rule(&["create", "patch"], "", &["events"]),
     ];
     let account = json!({"kind": "ServiceAccount", "name": INGRESS, "namespace": "kube-system"});

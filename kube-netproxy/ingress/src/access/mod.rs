@@ -16,7 +16,6 @@ mod rules;
 #[cfg(test)]
 mod tests;
 mod users;
-mod watches;
 
 pub(crate) use annotations::{NGINX_PREFIX, find_access_annotation};
 pub(crate) use path::{path_interpretations, regex_literal_prefix};
@@ -25,4 +24,4 @@ pub(crate) use read::{
     nginx_annotation,
 };
 pub(crate) use rules::{AccessDenied, AccessRequest, IngressAccessRules};
-pub(crate) use watches::SecretWatches;
+pub(crate) use users::{AuthSecretFormat, BasicAuthUsers};

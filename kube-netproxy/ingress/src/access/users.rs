@@ -44,7 +44,7 @@ impl std::fmt::Debug for BasicAuthUsers {
 }
 
 impl BasicAuthUsers {
-    pub(super) fn from_secret(secret: &Secret, secret_format: AuthSecretFormat) -> Self {
+    pub(crate) fn from_secret(secret: &Secret, secret_format: AuthSecretFormat) -> Self {
         let data = secret.data.iter().flatten().map(|(key, value)| (key, String::from_utf8_lossy(&value.0)));
         let clean = |text: &str| text.trim_start_matches('\u{feff}').trim().to_owned();
         let lines: Vec<String> = match secret_format {

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::Service;
-use k8s_openapi::api::discovery::v1::Endpoint;
+use k8s_openapi::api::discovery::v1::{Endpoint, EndpointPort};
 use kube::ResourceExt;
 use kube_ctrl_informer::{Field, Key};
 
@@ -81,14 +81,19 @@ impl BackendAddressAuthorizer {
     pub(crate) fn find(&self, namespace: &str, name: &str) -> ServiceWithSlices {
         let (service, mut slices) = self.caches.find(namespace, name);
         for slice in slices.iter_mut().filter(|slice| self.may_isolate() && is_manually_managed(slice)) {
-            let ports: Vec<u16> =
-                slice.ports.iter().flatten().filter_map(|port| port.port?.try_into().ok()).collect();
+            let number_and_protocol = |port: &EndpointPort| {
+                Some((
+                    u16::try_from(port.port?).ok()?,
+                    port.protocol.clone().unwrap_or_else(|| "TCP".to_owned()),
+                ))
+            };
+            let ports: Vec<_> = slice.ports.iter().flatten().filter_map(number_and_protocol).collect();
             let is_allowed = |endpoint: &Endpoint| {
                 let ip = endpoint.addresses.first().and_then(|address| address.parse::<IpAddr>().ok());
-                let mut addresses =
-                    ip.into_iter().flat_map(|ip| ports.iter().map(move |port| SocketAddr::new(ip, *port)));
-                addresses.all(|address| {
-                    self.nodes.contains(&address.ip()) || self.check_pods(namespace, address).is_ok()
+                ip.filter(|ip| !self.nodes.contains(ip)).is_none_or(|ip| {
+                    ports.iter().all(|(port, protocol)| {
+                        self.check_pods(namespace, SocketAddr::new(ip, *port), protocol).is_ok()
+                    })
                 })
             };
             Arc::make_mut(slice).endpoints.given_mut().retain(is_allowed);
@@ -107,7 +112,7 @@ impl BackendAddressAuthorizer {
             () if service.metadata.namespace.as_deref() == Some(namespace) => Ok(()),
             () if !has_selector(service) => self.check_address(namespace, endpoint),
             () if !self.may_isolate()
-                || self.index().pods(endpoint).any(|pods| self.policies_allow(namespace, &pods)) =>
+                || self.index().pods(endpoint, "TCP").any(|pods| self.policies_allow(namespace, &pods)) =>
             {
                 Ok(())
             }
@@ -130,10 +135,10 @@ impl BackendAddressAuthorizer {
             () if self.nodes.contains(&ip) || is_local(ip) => {
                 [http, https].contains(&Some(address.port())).then_some(()).ok_or(BackendAddressDenied::Node)
             }
-            () if is_internal() && self.index().pods(address).next().is_none() => {
+            () if is_internal() && self.index().pods(address, "TCP").next().is_none() => {
                 Err(BackendAddressDenied::Internal)
             }
-            () => self.check_pods(namespace, address),
+            () => self.check_pods(namespace, address, "TCP"),
         }
     }
 
@@ -153,8 +158,13 @@ impl BackendAddressAuthorizer {
 
     /// Checks the NetworkPolicies of the pods behind an address. The evaluation per Service is conservative,
     /// so one Service that admits the client is sufficient.
-    fn check_pods(&self, namespace: &str, address: SocketAddr) -> Result<(), BackendAddressDenied> {
-        let mut views = self.index().pods(address).peekable();
+    fn check_pods(
+        &self,
+        namespace: &str,
+        address: SocketAddr,
+        protocol: &str,
+    ) -> Result<(), BackendAddressDenied> {
+        let mut views = self.index().pods(address, protocol).peekable();
         let is_allowed = views.peek().is_none() || views.any(|pods| self.policies_allow(namespace, &pods));
         is_allowed.then_some(()).ok_or(BackendAddressDenied::Isolated)
     }

@@ -40,19 +40,24 @@ impl ServicesByIp {
     }
 
     /// Returns the pods that an address leads to, as described by each matching Service.
-    pub(super) fn pods(&self, address: SocketAddr) -> impl Iterator<Item = NetworkPolicyTargetPods<'_>> {
-        self.0.get(&address.ip()).into_iter().flatten().filter_map(move |indexed| indexed.pods(address))
+    pub(super) fn pods<'a>(
+        &'a self,
+        address: SocketAddr,
+        protocol: &'a str,
+    ) -> impl Iterator<Item = NetworkPolicyTargetPods<'a>> {
+        self.0
+            .get(&address.ip())
+            .into_iter()
+            .flatten()
+            .filter_map(move |indexed| indexed.pods(address, protocol))
     }
 }
 
 impl IndexedService {
-    fn pods(&self, address: SocketAddr) -> Option<NetworkPolicyTargetPods<'_>> {
+    fn pods<'a>(&'a self, address: SocketAddr, protocol: &'a str) -> Option<NetworkPolicyTargetPods<'a>> {
         let (spec, requested_port) = (self.service.spec.as_ref()?, i32::from(address.port()));
-        let mut ports = spec
-            .ports
-            .iter()
-            .flatten()
-            .filter(|port| port.protocol.as_deref().is_none_or(|protocol| protocol == "TCP"));
+        let mut ports =
+            spec.ports.iter().flatten().filter(|port| port.protocol.as_deref().unwrap_or("TCP") == protocol);
         let (service_port, port) = match service_ips(&self.service).any(|ip| ip == address.ip()) {
             true => ports
                 .find(|port| port.port == requested_port)
@@ -66,7 +71,13 @@ impl IndexedService {
             IntOrString::Int(_) => None,
         });
         let namespace = self.service.metadata.namespace.as_deref()?;
-        Some(NetworkPolicyTargetPods { namespace, labels: spec.selector.as_ref()?, port, port_name })
+        Some(NetworkPolicyTargetPods {
+            namespace,
+            labels: spec.selector.as_ref()?,
+            protocol,
+            port,
+            port_name,
+        })
     }
 
     fn target_port(&self, port: &ServicePort) -> Option<i32> {

@@ -23,6 +23,7 @@ pub(super) type Labels = BTreeMap<String, String>;
 pub(super) struct NetworkPolicyTargetPods<'a> {
     pub(super) namespace: &'a str,
     pub(super) labels: &'a Labels,
+    pub(super) protocol: &'a str,
     pub(super) port: Option<i32>,
     pub(super) port_name: Option<&'a str>,
 }
@@ -76,7 +77,7 @@ fn port_matches(rule_port: &NetworkPolicyPort, pods: &NetworkPolicyTargetPods<'_
             pods.port.is_some_and(|port| (*first..=rule_port.end_port.unwrap_or(*first)).contains(&port))
         }
     };
-    is_port && rule_port.protocol.as_deref().is_none_or(|protocol| protocol == "TCP")
+    is_port && rule_port.protocol.as_deref().unwrap_or("TCP") == pods.protocol
 }
 
 fn peer_matches(

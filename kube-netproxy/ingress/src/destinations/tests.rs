@@ -173,3 +173,15 @@ fn loopback_endpoints_as_fqdn_or_mapped_address_are_ignored() {
         assert_eq!(own_endpoint_count(&checker(Some(&[]), own)), expected, "{address}");
     }
 }
+
+#[test]
+fn manual_udp_endpoint_needs_policy_for_udp() {
+    for (protocol, endpoints) in [("TCP", 0), ("UDP", 1)] {
+        let mut own = slice("team", "own", "10.244.7.5");
+        own["ports"][0]["protocol"] = json!("UDP");
+        let policy =
+            json!({"podSelector": {}, "ingress": [{"ports": [{"port": 8080, "protocol": protocol}]}]});
+        let (_, slices) = checker(Some(&[policy]), own).find("team", "own");
+        assert_eq!(super::index::endpoint_ips(&slices[0]).count(), endpoints, "{protocol}");
+    }
+}

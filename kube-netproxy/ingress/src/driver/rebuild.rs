@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 
 use super::IngressProxy;
 use crate::Peers;
-use crate::access::{IngressReferenceLookups, SecretWatches, auth_secret};
+use crate::access::{IngressReferenceLookups, auth_secret};
 use crate::certificates::CertificateSource;
 use crate::cluster_state::{GatewayCertAndRegexCache, IngressInformers};
 use crate::destinations::BackendAddressAuthorizer;
@@ -28,6 +28,7 @@ use crate::problems::{REPORT_INTERVAL, WarningEvent, WarningEventReporter, missi
 use crate::routes::{Routes, served_ingresses};
 use crate::secrets::CertificateCache;
 use crate::tuning::PathRegexCache;
+use crate::watches::SecretWatches;
 use crate::writer::ApiWriter;
 
 /// Debounce delay: changes within this time are handled in one rebuild.
@@ -62,7 +63,7 @@ impl IngressProxy {
         ports: SharedListenerPorts,
         mut reporter: WarningEventReporter,
     ) {
-        state.wait_for_sync(&self.config).await;
+        state.wait_for_sync(&self.client, &self.config).await;
         let (ingress_certificates, gateway_cache, patterns, secrets, tls_secret_keys) = Default::default();
         let gateway_listeners =
             self.config.gateway_endpoint.map(|ip| GatewayListeners::new(server.clone(), ip));
@@ -123,6 +124,7 @@ impl RouteReconciler<'_> {
         let mut used: BTreeSet<_> = ingresses.iter().filter_map(|item| auth_secret(item)).collect();
         let watched = used.iter().chain(self.tls_secret_keys.iter().filter(|_| by_name)).cloned().collect();
         self.secrets.watch(watched, &proxy.client, changed).await;
+        self.watch_ca_bundles(changed).await;
         let (secrets, requested) = (&self.secrets, RefCell::new(BTreeSet::new()));
         let certificate = |key: &Key| {
             requested.borrow_mut().insert(key.clone());
@@ -163,6 +165,13 @@ impl RouteReconciler<'_> {
             changed.notify_one();
         }
         (plan, problems_by_object(ingresses, problems).chain(owners.conflicts()).collect())
+    }
+
+    async fn watch_ca_bundles(&mut self, changed: &Arc<Notify>) {
+        let (mut used, watches) = (self.state.ca_config_maps(), &mut self.gateway_cache.config_maps);
+        watches.watch(used.clone(), &self.proxy.client, changed).await;
+        used.retain(|key| watches.ca_bundle(key).is_some());
+        self.proxy.config_maps.send_if_modified(|published| std::mem::replace(published, used) != *published);
     }
 
     /// Writes Gateway Services, EndpointSlices and statuses. Returns whether all writes succeeded.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use super::cors::CorsFilter;
 use super::filter::{HeaderEdits, PathRewrite, RedirectFilter, RuleError};
 use super::objects::{BackendRef, Fraction, HttpRouteFilter, HttpRule, RequestMirror};
 use crate::Backend;
@@ -11,6 +12,7 @@ use crate::Backend;
 /// The compiled filters, backends and timeouts of a route rule.
 #[derive(Debug, Default)]
 pub(super) struct RuleAction {
+    pub(super) cors: Option<Box<CorsFilter>>,
     pub(super) redirect: Option<RedirectFilter>,
     /// The `Host` header to send to endpoints, from a `URLRewrite` filter.
     pub(super) host: Option<String>,
@@ -25,6 +27,8 @@ pub(super) struct RuleAction {
     /// Whether this action fails all requests in place of an unsupported rule, which may have been meant to
     /// restrict access.
     pub(super) fails_closed: bool,
+    /// Whether this action answers 421, since the request arrived on a connection for another listener.
+    pub(super) is_misdirected: bool,
     counter: AtomicU32,
 }
 
@@ -47,7 +51,7 @@ pub(super) struct RuleTimeouts {
 pub(super) struct WeightedBackend {
     /// The backend, or `None` if the reference is invalid, in which case its share of the requests fails.
     pub(super) backend: Option<Arc<Backend>>,
-    weight: u64,
+    pub(super) weight: u64,
     pub(super) edits: HeaderFilters,
 }
 
@@ -76,11 +80,19 @@ impl RuleAction {
         Self { is_grpc, fails_closed: true, ..Self::default() }
     }
 
+    pub(super) fn misdirected() -> Self {
+        Self { is_misdirected: true, ..Self::default() }
+    }
+
     pub(super) fn new(
         rule: &HttpRule,
         is_grpc: bool,
         resolve: ResolveBackendFn<'_>,
     ) -> Result<Self, RuleError> {
+        let experimental = [("retry", &rule.retry), ("sessionPersistence", &rule.session_persistence)];
+        if let Some((field, _)) = experimental.iter().find(|(_, value)| !value.is_null()) {
+            return Err(format!("{field} is not supported"));
+        }
         let mut action = Self { is_grpc, ..Self::default() };
         for filter in &rule.filters {
             action.add_filter(filter, resolve)?;
@@ -107,6 +119,7 @@ impl RuleAction {
                 self.redirect =
                     filter.request_redirect.as_ref().map(RedirectFilter::from_spec).transpose()?;
             }
+            "CORS" => self.cors = filter.cors.as_ref().map(CorsFilter::from_spec).transpose()?.map(Box::new),
             "URLRewrite" => {
                 let rewrite = filter.url_rewrite.clone().unwrap_or_default();
                 (self.host, self.path) =
@@ -147,7 +160,7 @@ impl HeaderFilters {
                 self.response =
                     HeaderEdits::from_modifier(&filter.response_header_modifier.clone().unwrap_or_default())?;
             }
-            other => return Err(format!("filter {other} is not supported")),
+            other => return Err(format!("filter {other} is not supported here")),
         }
         Ok(())
     }

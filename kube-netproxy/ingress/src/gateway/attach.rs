@@ -2,71 +2,67 @@
 
 use std::sync::Arc;
 
-use serde_json::{Value, json};
+use kube_ctrl_informer::Key;
+use serde_json::json;
 
+use super::backend_tls::BackendTlsPolicies;
 use super::compiled::CompiledRoute;
 use super::listener::ValidatedListener;
+use super::listener_set::{UNSUPPORTED, has_managed_parent};
 use super::managed::ManagedGateway;
-use super::objects::{
-    GROUP, GatewayApiObject, GatewayApiSpec, GatewaySpec, GrpcRouteSpec, HttpRouteSpec, ParentReference,
-};
+use super::objects::{GatewayApiSpec, GatewaySpec, ListenerSetSpec, ParentReference};
 use super::plan::{GatewayDesiredState, GatewayReconcileInput};
 use super::route::GatewayRoute;
-use super::status::{Condition, StatusUpdate};
+use super::status::{Condition, ControllerEntries, StatusUpdate};
 use super::table::{host_key, intersect_hostnames};
 use crate::ownership::HostClaim;
+
+const MAX_PARENTS: usize = 32;
 
 /// Adds a route's rules to the listeners that it attaches to, and returns the route's status update.
 pub(super) fn attach_route(
     route: &GatewayRoute,
     managed: &mut [ManagedGateway<'_>],
+    policies: &mut BackendTlsPolicies<'_>,
     input: &GatewayReconcileInput<'_>,
     plan: &mut GatewayDesiredState,
 ) -> Option<StatusUpdate> {
-    let compiled = CompiledRoute::new(route, input);
-    let condition_context = input.condition_context(route.metadata.generation);
-    let before = route.status["parents"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let is_ours = |parent: &&Value| parent["controllerName"] == input.controller;
-    // Keep the parent statuses written by other controllers.
-    let mut parents: Vec<Value> = before.iter().filter(|parent| !is_ours(parent)).cloned().collect();
+    let compiled = CompiledRoute::new(route, policies, input);
+    let context = input.condition_context(route.metadata.generation);
+    let mut parents =
+        ControllerEntries::new(&route.status["parents"], "parentRef", input.controller, context);
     for reference in &route.parents {
         let parent: ParentReference = serde_json::from_value(reference.clone()).unwrap_or_default();
-        let Some(managed) =
-            managed.iter_mut().find(|managed| refers_to_gateway(&parent, route, managed.gateway))
-        else {
-            continue;
+        let key = parent.object.gateway_api_key(GatewaySpec::KIND, route.namespace());
+        let attachment = match managed.iter().position(|managed| Some(&managed.key) == key.as_ref()) {
+            Some(index) => attach_to_gateway(route, &parent, &mut managed[index], input, &compiled, plan),
+            None if is_managed_listener_set(&parent, route, managed, input) => {
+                Condition::new_false("Accepted", "UnsupportedValue", UNSUPPORTED)
+            }
+            None => continue,
         };
-        let attachment = attach_to_gateway(route, &parent, managed, input, &compiled, plan);
+        if let Some(gateway) = key.filter(|_| attachment.is_true) {
+            policies.add_ancestor(&gateway, &compiled.services);
+        }
         let accepted = compiled.accepted.clone().unwrap_or(attachment);
         let conditions =
-            [Some(accepted), Some(compiled.resolved.clone()), compiled.partially_invalid.clone()];
-        let conditions: Vec<_> = conditions.into_iter().flatten().collect();
-        let old = before.iter().filter(is_ours).find(|old| old["parentRef"] == *reference);
-        let old = old.map_or(Value::Null, |old| old["conditions"].clone());
-        parents.push(json!({"parentRef": reference, "controllerName": input.controller,
-            "conditions": condition_context.conditions(&conditions, &old)}));
+            [accepted, compiled.resolved.clone()].into_iter().chain(compiled.partially_invalid.clone());
+        parents.push(reference, &conditions.collect::<Vec<_>>());
     }
-    if parents.is_empty() && before.is_empty() {
-        return None;
-    }
-    let status = json!({"parents": parents});
-    match route.is_grpc() {
-        true => StatusUpdate::new::<GrpcRouteSpec>(&route.metadata, &route.status, status),
-        false => StatusUpdate::new::<HttpRouteSpec>(&route.metadata, &route.status, status),
-    }
+    let status = json!({"parents": parents.finish(MAX_PARENTS)?});
+    StatusUpdate::for_resource(&route.resource, &route.metadata, &route.status, status)
 }
 
-fn refers_to_gateway(
+fn is_managed_listener_set(
     parent: &ParentReference,
     route: &GatewayRoute,
-    gateway: &GatewayApiObject<GatewaySpec>,
+    managed: &[ManagedGateway<'_>],
+    input: &GatewayReconcileInput<'_>,
 ) -> bool {
-    let object = &parent.object;
-    object.group.as_deref().unwrap_or(GROUP) == GROUP
-        && object.kind.as_deref().unwrap_or(GatewaySpec::KIND) == GatewaySpec::KIND
-        && gateway.metadata.name.as_deref() == Some(object.name.as_str())
-        && gateway.metadata.namespace.as_deref()
-            == Some(object.namespace.as_deref().unwrap_or(route.namespace()))
+    let Some(key) = parent.object.gateway_api_key(ListenerSetSpec::KIND, route.namespace()) else {
+        return false;
+    };
+    input.listener_sets.iter().any(|set| Key::from(&set.metadata) == key && has_managed_parent(set, managed))
 }
 
 /// Attaches a route to the listeners of one Gateway that its `parentRef` selects and that allow it. Returns
@@ -122,7 +118,12 @@ fn attach_to_gateway(
             plan.claims.extend(listener_key.gateway.is_none().then(|| HostClaim::new(host, &claimant)));
             let table = plan.tables.table_mut(listener_key, namespace);
             for rule in &compiled.rules {
-                table.add(&listener.host, host, rule.precedence(created, route.name()), rule.clone());
+                match route.is_http() {
+                    true => {
+                        table.add(&listener.host, host, rule.precedence(created, route.name()), rule.clone())
+                    }
+                    false => table.stream_listener(&listener.host).add(host, &rule.action),
+                }
             }
         }
     }

@@ -1,18 +1,23 @@
-//! Compiles an HTTPRoute or GRPCRoute into rules.
+//! Compiles a route into rules.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use k8s_openapi::api::networking::v1::{IngressServiceBackend, ServiceBackendPort};
+use kube_ctrl_informer::Key;
 
 use super::action::RuleAction;
+use super::backend_tls::BackendTlsPolicies;
 use super::grants::{ReferenceSource, is_reference_permitted};
-use super::objects::{BackendRef, HttpMatch};
+use super::objects::{BackendRef, GatewayApiSpec, HttpMatch, UdpRouteSpec};
 use super::plan::GatewayReconcileInput;
 use super::route::GatewayRoute;
 use super::rule::RouteRule;
+use super::service::GatewayService;
 use super::status::Condition;
 use crate::Backend;
 use crate::access::find_access_annotation;
+use crate::backend::find_port_for;
 
 /// A route's compiled rules, and the status conditions that hold for all of its parents.
 pub(super) struct CompiledRoute {
@@ -21,15 +26,25 @@ pub(super) struct CompiledRoute {
     pub(super) accepted: Option<Condition>,
     pub(super) resolved: Condition,
     pub(super) partially_invalid: Option<Condition>,
+    /// The Services that the route may send traffic to.
+    pub(super) services: BTreeSet<Key>,
 }
 
 impl CompiledRoute {
-    pub(super) fn new(route: &GatewayRoute, input: &GatewayReconcileInput<'_>) -> Self {
+    pub(super) fn new(
+        route: &GatewayRoute,
+        policies: &BackendTlsPolicies<'_>,
+        input: &GatewayReconcileInput<'_>,
+    ) -> Self {
         let (mut rules, mut dropped, mut resolved) = (Vec::new(), Vec::new(), None::<Condition>);
+        let mut services = BTreeSet::new();
         for (index, rule_spec) in route.rules.iter().enumerate() {
             let mut resolve = |reference: &BackendRef| {
-                let found = resolve_backend(route, reference, input);
-                found.map_err(|condition| _ = resolved.get_or_insert(condition)).ok()
+                let found = resolve_backend(route, reference, policies, input);
+                let (service, backend) =
+                    found.map_err(|condition| _ = resolved.get_or_insert(condition)).ok()?;
+                services.insert(service);
+                Some(Arc::new(backend))
             };
             let action = match find_access_annotation(&route.metadata) {
                 Some(key) => Err(format!("annotation {key} is not supported")),
@@ -60,16 +75,17 @@ impl CompiledRoute {
         });
         let accepted = all_dropped.then(|| Condition::new_false("Accepted", "UnsupportedValue", message));
         let resolved = resolved.unwrap_or_else(|| Condition::new_true("ResolvedRefs"));
-        Self { rules, accepted, resolved, partially_invalid: partial }
+        Self { rules, accepted, resolved, partially_invalid: partial, services }
     }
 }
 
-/// Resolves a route's `backendRef` to its endpoints, or returns a false `ResolvedRefs` condition.
+/// Resolves a route's `backendRef` to its Service and endpoints, or returns a false `ResolvedRefs` condition.
 fn resolve_backend(
     route: &GatewayRoute,
     reference: &BackendRef,
+    policies: &BackendTlsPolicies<'_>,
     input: &GatewayReconcileInput<'_>,
-) -> Result<Arc<Backend>, Condition> {
+) -> Result<(Key, Backend), Condition> {
     let unresolved = |reason, message| Condition::new_false("ResolvedRefs", reason, message);
     let object = &reference.object;
     let namespace = object.namespace.as_deref().unwrap_or(route.namespace());
@@ -84,13 +100,23 @@ fn resolve_backend(
             format!("no ReferenceGrant permits the reference to Service {namespace}/{name}"),
         ));
     }
-    let (service, slices) = (input.find)(namespace, name);
+    let (key, (service, slices)) = (Key::new(namespace, name), (input.find)(namespace, name));
     let Some(service) = service else {
-        return Err(unresolved("BackendNotFound", format!("Service {namespace}/{name} not found")));
+        return Err(unresolved("BackendNotFound", format!("Service {key} not found")));
     };
+    let protocol = if route.kind == UdpRouteSpec::KIND { "UDP" } else { "TCP" };
     let port = ServiceBackendPort { number: reference.port, name: None };
     let service_backend = IngressServiceBackend { name: name.to_owned(), port: Some(port) };
-    let mut backend = Backend::from_service(namespace, &service_backend, Some(&service), &slices);
+    let port = find_port_for(protocol, &service, &service_backend);
+    if !route.is_http() && port.is_none() {
+        return Err(unresolved("BackendNotFound", format!("Service {key} has no such {protocol} port")));
+    }
+    // Such a route could lead back to itself, and nothing in a stream or datagram would end the loop.
+    if !route.is_http() && GatewayService::is_managed_by(&service, input.controller) {
+        return Err(unresolved("InvalidKind", format!("Service {key} belongs to a Gateway")));
+    }
+    let mut backend = Backend::from_port(namespace, &service_backend, port, &slices);
     backend.http2 |= route.is_grpc();
-    Ok(Arc::new(backend))
+    policies.apply(&key, port.and_then(|port| port.name.as_deref()), &mut backend);
+    Ok((key, backend))
 }

@@ -9,11 +9,9 @@ use rustls::sign::CertifiedKey;
 use serde_json::{Value, json};
 
 use super::grants::{ReferenceSource, is_reference_permitted};
-use super::objects::{
-    GROUP, GatewayApiObject, GatewayApiSpec, GatewaySpec, GrpcRouteSpec, HttpRouteSpec, Listener,
-};
+use super::objects::{GROUP, GatewayApiObject, GatewayApiSpec, GatewaySpec, Listener};
 use super::plan::GatewayReconcileInput;
-use super::ports::{conflict_condition, is_http, listener_keys_for};
+use super::ports::{conflict_condition, listener_keys_for};
 use super::route::GatewayRoute;
 use super::status::{Condition, ConditionTimeAndGeneration};
 use super::table::{ListenerKey, host_key};
@@ -36,8 +34,6 @@ pub(super) struct ValidatedListener<'a> {
     conditions: Vec<Condition>,
 }
 
-const ROUTE_KINDS: [&str; 2] = [HttpRouteSpec::KIND, GrpcRouteSpec::KIND];
-
 impl<'a> ValidatedListener<'a> {
     /// Validates a listener. `dedicated` is the Gateway's key if it has a dedicated address.
     pub(super) fn new(
@@ -46,7 +42,7 @@ impl<'a> ValidatedListener<'a> {
         dedicated: Option<&Key>,
         input: &GatewayReconcileInput<'_>,
     ) -> Self {
-        let is_encrypted = spec.protocol == "HTTPS";
+        let is_encrypted = spec.terminates_tls();
         let ((kinds, wrong_kind), conflict) =
             (supported_kinds(spec), conflict_condition(&gateway.spec, spec));
         let (certificates, unresolved) =
@@ -64,7 +60,7 @@ impl<'a> ValidatedListener<'a> {
             |what| Condition::new_false("Accepted", "UnsupportedValue", format!("{what} is not supported"));
         let accepted = restriction.map_or(accepted, unsupported);
         let resolved = wrong_kind.or(unresolved).unwrap_or_else(|| Condition::new_true("ResolvedRefs"));
-        // An HTTPS listener needs at least one valid certificate; other `certificateRefs` may be missing.
+        // Terminating TLS needs one valid certificate; other `certificateRefs` may be missing.
         let is_servable =
             !fails_closed && !listener_keys.is_empty() && (!is_encrypted || !certificates.is_empty());
         let programmed = match is_servable {
@@ -118,39 +114,38 @@ impl<'a> ValidatedListener<'a> {
     }
 }
 
-/// Returns the unsupported access restriction that a listener requests, if any: client certificate validation
-/// or an access annotation.
+/// Returns the unsupported access restriction that a listener requests, if any: client certificate validation,
+/// TLS options or an access annotation.
 fn unsupported_restriction<'g>(
     gateway: &'g GatewayApiObject<GatewaySpec>,
     spec: &Listener,
 ) -> Option<&'g str> {
     let listener_validates = spec.tls.as_ref().is_some_and(|tls| !tls.frontend_validation.is_null());
     let certificates =
-        spec.protocol == "HTTPS" && (listener_validates || gateway.spec.validates_clients(spec.port));
+        spec.terminates_tls() && (listener_validates || gateway.spec.validates_clients(spec.port));
+    let has_options = spec.tls.as_ref().is_some_and(|tls| !tls.options.is_empty());
     certificates
         .then_some("validation of client certificates")
+        .or(has_options.then_some("tls.options"))
         .or_else(|| find_access_annotation(&gateway.metadata))
 }
 
 /// Returns the route kinds that a listener supports, and an `InvalidRouteKinds` condition if it also lists others.
 fn supported_kinds(spec: &Listener) -> (Vec<&'static str>, Option<Condition>) {
-    let listed = &spec.allowed_routes.kinds;
-    if !is_http(spec) {
-        return (Vec::new(), None);
-    }
-    if listed.is_empty() {
-        return (ROUTE_KINDS.into(), None);
+    let (listed, possible) = (&spec.allowed_routes.kinds, spec.route_kinds());
+    if listed.is_empty() || possible.is_empty() {
+        return (possible.to_vec(), None);
     }
     let find = |route: &super::objects::RouteGroupKind| {
         let ours = route.group.as_deref().is_none_or(|group| group == GROUP);
-        ROUTE_KINDS.into_iter().find(|kind| ours && *kind == route.kind)
+        possible.iter().copied().find(|kind| ours && *kind == route.kind)
     };
     let supported: Vec<_> = listed.iter().filter_map(find).collect();
     let invalid_ref = (supported.len() < listed.len()).then(|| {
         Condition::new_false(
             "ResolvedRefs",
             "InvalidRouteKinds",
-            "only HTTPRoutes and GRPCRoutes are supported",
+            format!("the protocol {} supports only {}", spec.protocol, possible.join(" and ")),
         )
     });
     (supported, invalid_ref)

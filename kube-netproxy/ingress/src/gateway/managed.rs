@@ -11,11 +11,13 @@ use super::objects::{GatewayApiObject, GatewaySpec};
 use super::plan::{GatewayDesiredState, GatewayReconcileInput};
 use super::service::GatewayService;
 use super::status::{Condition, StatusUpdate};
+use super::table::RulesByListenerHostname;
 use crate::ownership::{HostClaim, HostClaimCertificate, HostClaimSource, HostClaimant};
 
 /// A Gateway managed by this controller, with its validated listeners.
 pub(super) struct ManagedGateway<'a> {
     pub(super) gateway: &'a GatewayApiObject<GatewaySpec>,
+    pub(super) key: Key,
     pub(super) claimant: Arc<HostClaimant>,
     pub(super) listeners: Vec<ValidatedListener<'a>>,
     /// The Gateway's LoadBalancer Service, if it gets a dedicated address.
@@ -36,9 +38,10 @@ impl<'a> ManagedGateway<'a> {
             .map(|listener| ValidatedListener::new(gateway, listener, dedicated.as_ref(), input));
         Self {
             gateway,
+            key: Key::from(&gateway.metadata),
             claimant: Arc::new(HostClaimant::new(HostClaimSource::Gateway, gateway)),
             listeners: listeners.collect(),
-            service: has_dedicated.then(|| GatewayService::new(&gateway.metadata, input.find)),
+            service: has_dedicated.then(|| GatewayService::new(gateway, input.find)),
         }
     }
 
@@ -57,10 +60,8 @@ impl<'a> ManagedGateway<'a> {
                     }
                     None => claim_host(listener, &self.claimant, plan),
                 }
-                if listener.is_programmed() {
-                    plan.tables.table_mut(listener_key, namespace).add_listener(&listener.host);
-                } else if listener.fails_closed {
-                    plan.tables.table_mut(listener_key, namespace).add_failing_listener(&listener.host);
+                if listener.is_programmed() || listener.fails_closed {
+                    add_to_table(listener, plan.tables.table_mut(listener_key, namespace));
                 }
             }
         }
@@ -68,10 +69,12 @@ impl<'a> ManagedGateway<'a> {
 
     pub(super) fn status(&self, input: &GatewayReconcileInput<'_>) -> Option<StatusUpdate> {
         let (gateway, addresses) = (self.gateway, self.addresses(input));
-        let (condition_context, conditions) = (
-            input.condition_context(gateway.metadata.generation),
-            [self.accepted_condition(), self.programmed_condition(&addresses)],
-        );
+        let condition_context = input.condition_context(gateway.metadata.generation);
+        let mut conditions = vec![self.accepted_condition(), self.programmed_condition(&addresses)];
+        if gateway.spec.has_client_certificate() {
+            let message = "client certificates for backends are not supported";
+            conditions.push(Condition::new_false("ResolvedRefs", "InvalidClientCertificateRef", message));
+        }
         let addresses: Vec<_> =
             addresses.iter().map(|ip| json!({"type": "IPAddress", "value": ip})).collect();
         let listeners: Vec<_> = self
@@ -100,6 +103,14 @@ impl<'a> ManagedGateway<'a> {
     fn accepted_condition(&self) -> Condition {
         if self.gateway.spec.has_parameters() {
             return Condition::new_false("Accepted", "InvalidParameters", "parametersRef is not supported");
+        }
+        let mut types = self.gateway.spec.addresses.iter().filter_map(|address| address.kind.as_deref());
+        if let Some(kind) = types.find(|kind| *kind != "IPAddress") {
+            return Condition::new_false(
+                "Accepted",
+                "UnsupportedAddress",
+                format!("addresses of type {kind} are not supported"),
+            );
         }
         if self.listeners.iter().all(ValidatedListener::is_programmed) {
             return Condition::new_true("Accepted");
@@ -131,6 +142,16 @@ impl<'a> ManagedGateway<'a> {
             ),
             (_, None) => not_programmed("AddressNotAssigned", "the proxy's external address is unknown"),
         }
+    }
+}
+
+fn add_to_table(listener: &ValidatedListener<'_>, table: &mut RulesByListenerHostname) {
+    match listener.fails_closed {
+        true => table.add_failing_listener(&listener.host),
+        false => table.add_listener(&listener.host),
+    }
+    if !listener.spec.is_http() {
+        table.stream_listener(&listener.host).terminates_tls = listener.spec.terminates_tls();
     }
 }
 

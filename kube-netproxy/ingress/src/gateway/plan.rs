@@ -7,19 +7,22 @@ use std::sync::Arc;
 use k8s_openapi::jiff::Timestamp;
 use kube_ctrl_informer::Key;
 use rustls::sign::CertifiedKey;
-use serde_json::json;
 
 use super::attach::attach_route;
+use super::backend_tls::{BackendTlsPolicies, BackendTlsPolicy};
+use super::class::{class_status, is_supported};
+use super::listener_set::{self, ListenerSet};
 use super::managed::ManagedGateway;
 use super::objects::{GatewayApiObject, GatewayClassSpec, GatewaySpec, ReferenceGrantSpec};
 use super::pattern::CompileRegexFn;
 use super::ports::SharedListenerPorts;
 use super::route::GatewayRoute;
 use super::service::GatewayService;
-use super::status::{Condition, ConditionTimeAndGeneration, StatusUpdate};
+use super::status::{ConditionTimeAndGeneration, StatusUpdate};
 use super::table::GatewayRoutingTables;
 use crate::ServiceWithSlices;
 use crate::ownership::{HostClaim, HostClaimCertificate};
+use crate::upstream::CaBundle;
 
 /// The inputs for computing the Gateway routing tables and statuses: the cluster's objects, the proxy's
 /// settings and lookup functions.
@@ -34,6 +37,8 @@ pub(crate) struct GatewayReconcileInput<'a> {
     pub(crate) gateways: Vec<Arc<GatewayApiObject<GatewaySpec>>>,
     pub(crate) routes: Vec<GatewayRoute>,
     pub(crate) grants: Vec<Arc<GatewayApiObject<ReferenceGrantSpec>>>,
+    pub(crate) tls_policies: Vec<Arc<BackendTlsPolicy>>,
+    pub(crate) listener_sets: Vec<Arc<ListenerSet>>,
     /// Looks up the labels of a namespace.
     pub(crate) labels: &'a dyn Fn(&str) -> BTreeMap<String, String>,
     /// Looks up a Service and its EndpointSlices by namespace and name.
@@ -42,6 +47,8 @@ pub(crate) struct GatewayReconcileInput<'a> {
     pub(crate) pattern: CompileRegexFn<'a>,
     /// Looks up the certificate in a TLS Secret.
     pub(crate) certificate: &'a dyn Fn(&Key) -> Option<Arc<CertifiedKey>>,
+    /// Looks up the CA certificates in a ConfigMap.
+    pub(crate) ca_bundle: &'a dyn Fn(&Key) -> Option<CaBundle>,
 }
 
 /// The state computed from the Gateway API objects: routing tables, claims on host names, certificates,
@@ -79,10 +86,14 @@ pub(crate) fn build_plan(input: &GatewayReconcileInput<'_>) -> GatewayDesiredSta
     managed.iter_mut().for_each(|managed| managed.register_listeners(&mut plan));
     let mut routes: Vec<_> = input.routes.iter().collect();
     routes.sort_by_key(|route| (route.metadata.creation_timestamp.clone(), route.name()));
+    let mut policies = BackendTlsPolicies::new(input);
     for route in routes {
-        let status = attach_route(route, &mut managed, input, &mut plan);
+        let status = attach_route(route, &mut managed, &mut policies, input, &mut plan);
         plan.statuses.extend(status);
     }
+    plan.statuses.extend(policies.statuses(input));
+    let sets = input.listener_sets.iter().filter(|set| listener_set::has_managed_parent(set, &managed));
+    plan.statuses.extend(sets.filter_map(|set| listener_set::refusal(set, input)));
     plan.statuses.extend(managed.iter().filter_map(|managed| managed.status(input)));
     plan.services.extend(
         managed
@@ -91,21 +102,4 @@ pub(crate) fn build_plan(input: &GatewayReconcileInput<'_>) -> GatewayDesiredSta
             .filter(|service| !service.listeners.is_empty()),
     );
     plan
-}
-
-fn is_supported(class: &GatewayApiObject<GatewayClassSpec>) -> bool {
-    class.spec.parameters_ref.is_none()
-}
-
-fn class_status(
-    class: &GatewayApiObject<GatewayClassSpec>,
-    input: &GatewayReconcileInput<'_>,
-) -> Option<StatusUpdate> {
-    let accepted = match is_supported(class) {
-        true => Condition::new_true("Accepted"),
-        false => Condition::new_false("Accepted", "InvalidParameters", "parametersRef is not supported"),
-    };
-    let condition_context = input.condition_context(class.metadata.generation);
-    let conditions = condition_context.conditions(&[accepted], &class.status["conditions"]);
-    StatusUpdate::new::<GatewayClassSpec>(&class.metadata, &class.status, json!({"conditions": conditions}))
 }

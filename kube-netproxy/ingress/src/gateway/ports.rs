@@ -2,9 +2,12 @@
 
 use kube_ctrl_informer::Key;
 
-use super::objects::{GatewaySpec, Listener};
+use super::objects::{
+    GatewayApiSpec, GatewaySpec, GrpcRouteSpec, HttpRouteSpec, Listener, TcpRouteSpec, TlsRouteSpec,
+    UdpRouteSpec,
+};
 use super::status::Condition;
-use super::table::ListenerKey;
+use super::table::{ListenerKey, SocketProtocol};
 
 /// The ports of the HTTP and HTTPS sockets that all Ingresses and Gateways share.
 #[derive(Debug, Clone, Copy, Default)]
@@ -13,46 +16,79 @@ pub(crate) struct SharedListenerPorts {
     pub(crate) https: Option<u16>,
 }
 
-pub(super) fn is_http(listener: &Listener) -> bool {
-    matches!(listener.protocol.as_str(), "HTTP" | "HTTPS")
+impl Listener {
+    /// Returns `None` if the listener's protocol is not supported.
+    fn socket_protocol(&self) -> Option<SocketProtocol> {
+        match self.protocol.as_str() {
+            "HTTP" => Some(SocketProtocol::Http),
+            "HTTPS" | "TLS" => Some(SocketProtocol::Tls),
+            "TCP" => Some(SocketProtocol::Tcp),
+            "UDP" => Some(SocketProtocol::Udp),
+            _ => None,
+        }
+    }
+
+    /// Returns the route kinds that can attach to a listener of this protocol.
+    pub(super) fn route_kinds(&self) -> &'static [&'static str] {
+        match self.protocol.as_str() {
+            "HTTP" | "HTTPS" => &[HttpRouteSpec::KIND, GrpcRouteSpec::KIND],
+            "TLS" => &[TlsRouteSpec::KIND],
+            "TCP" => &[TcpRouteSpec::KIND],
+            "UDP" => &[UdpRouteSpec::KIND],
+            _ => &[],
+        }
+    }
+
+    pub(super) fn is_http(&self) -> bool {
+        matches!(self.protocol.as_str(), "HTTP" | "HTTPS")
+    }
+
+    pub(super) fn terminates_tls(&self) -> bool {
+        let mode = self.tls.as_ref().and_then(|tls| tls.mode.as_deref());
+        self.socket_protocol() == Some(SocketProtocol::Tls) && mode != Some("Passthrough")
+    }
 }
 
-/// Returns the sockets for a listener: its Gateway's dedicated address, and the shared socket if the ports
-/// match. Returns a false `Accepted` condition if there are none.
+/// Returns the sockets for a listener: its Gateway's dedicated address, and the shared socket if it serves
+/// HTTP on that port. Returns a false `Accepted` condition if there are none.
 pub(super) fn listener_keys_for(
     listener: &Listener,
     dedicated: Option<&Key>,
     ports: SharedListenerPorts,
 ) -> Result<Vec<ListenerKey>, Condition> {
-    let (protocol, not_accepted) =
+    let (name, not_accepted) =
         (&listener.protocol, |reason, message: String| Condition::new_false("Accepted", reason, message));
-    if !is_http(listener) {
-        return Err(not_accepted("UnsupportedProtocol", format!("protocol {protocol} is not supported")));
-    }
-    if listener.tls.as_ref().and_then(|tls| tls.mode.as_deref()) == Some("Passthrough") {
-        return Err(not_accepted("UnsupportedProtocol", "TLS passthrough is not supported".into()));
-    }
+    let Some(protocol) = listener.socket_protocol() else {
+        return Err(not_accepted("UnsupportedProtocol", format!("protocol {name} is not supported")));
+    };
+    let shared = match name.as_str() {
+        "HTTP" => ports.http,
+        "HTTPS" if listener.terminates_tls() => ports.https,
+        "HTTPS" => return Err(not_accepted("UnsupportedValue", "passthrough needs the protocol TLS".into())),
+        _ => None,
+    };
     let port =
         u16::try_from(listener.port).map_err(|error| not_accepted("PortUnavailable", error.to_string()))?;
-    let is_encrypted = protocol == "HTTPS";
-    let shared = if is_encrypted { ports.https } else { ports.http };
     let owners = [dedicated.cloned().map(Some), (shared == Some(port)).then_some(None)];
     let keys: Vec<_> =
-        owners.into_iter().flatten().map(|gateway| ListenerKey { gateway, port, is_encrypted }).collect();
-    match shared {
-        _ if !keys.is_empty() => Ok(keys),
-        Some(port) => {
-            Err(not_accepted("PortUnavailable", format!("{protocol} is only served on port {port}")))
-        }
-        None => Err(not_accepted("PortUnavailable", format!("{protocol} is not served by this proxy"))),
-    }
+        owners.into_iter().flatten().map(|gateway| ListenerKey { gateway, port, protocol }).collect();
+    let message = match shared {
+        _ if !keys.is_empty() => return Ok(keys),
+        Some(port) => format!("{name} is only served on port {port}"),
+        None => format!("{name} is only served on a Gateway with an address of its own"),
+    };
+    Err(not_accepted("PortUnavailable", message))
 }
 
 /// Returns the listener's `Conflicted` condition, based on the other listeners of its Gateway.
 pub(super) fn conflict_condition(gateway: &GatewaySpec, listener: &Listener) -> Condition {
-    let same_port = || gateway.listeners.iter().filter(|other| other.port == listener.port && is_http(other));
+    let transport = |listener: &Listener| listener.socket_protocol().map(SocketProtocol::transport);
+    let same_port = || {
+        let all = gateway.listeners.iter().filter(|other| transport(other).is_some());
+        all.filter(|other| other.port == listener.port && transport(other) == transport(listener))
+    };
     let (reason, what) = match () {
-        () if same_port().any(|other| other.protocol != listener.protocol) => {
+        () if same_port().any(|other| other.socket_protocol() != listener.socket_protocol()) => {
             ("ProtocolConflict", "another protocol")
         }
         () if same_port().filter(|other| other.hostname == listener.hostname).count() > 1 => {

@@ -1,22 +1,24 @@
-//! A common representation of HTTPRoutes and GRPCRoutes.
+//! A common representation of all route kinds.
 
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::api::ApiResource;
 use serde_json::Value;
 
 use super::objects::{
-    GROUP, GatewayApiObject, GatewayApiSpec, GrpcMatch, GrpcRouteSpec, GrpcRule, HttpMatch, HttpRouteSpec,
-    HttpRouteTimeouts, HttpRule, NameValueMatch,
+    GatewayApiObject, GatewayApiSpec, GrpcMatch, GrpcRouteSpec, GrpcRule, HttpMatch, HttpRouteSpec, HttpRule,
+    NameValueMatch, TcpRouteSpec, TlsRouteSpec, UdpRouteSpec,
 };
 use super::pattern::REGULAR_EXPRESSION;
 
 /// An internal path match type that matches a method name in any gRPC service.
 pub(super) const GRPC_METHOD_MATCH: &str = "Method";
 
-/// An HTTPRoute, or a GRPCRoute converted to HTTP rules.
+/// A route of any kind, with its rules converted to those of an HTTPRoute.
 #[derive(Debug, Clone)]
 pub(crate) struct GatewayRoute {
     pub(super) kind: &'static str,
+    pub(super) resource: ApiResource,
     pub(super) metadata: ObjectMeta,
     pub(super) status: Value,
     pub(super) parents: Vec<Value>,
@@ -36,7 +38,7 @@ impl GatewayRoute {
 
     pub(super) fn reference(&self) -> ObjectReference {
         ObjectReference {
-            api_version: Some(format!("{GROUP}/{}", HttpRouteSpec::VERSION)),
+            api_version: Some(self.resource.api_version.clone()),
             kind: Some(self.kind.to_owned()),
             namespace: self.metadata.namespace.clone(),
             name: self.metadata.name.clone(),
@@ -48,31 +50,54 @@ impl GatewayRoute {
     pub(super) fn is_grpc(&self) -> bool {
         self.kind == GrpcRouteSpec::KIND
     }
-}
 
-impl From<&GatewayApiObject<HttpRouteSpec>> for GatewayRoute {
-    fn from(route: &GatewayApiObject<HttpRouteSpec>) -> Self {
-        Self {
-            kind: HttpRouteSpec::KIND,
-            metadata: route.metadata.clone(),
-            status: route.status.clone(),
-            parents: route.spec.parent_refs.clone(),
-            hostnames: route.spec.hostnames.clone(),
-            rules: route.spec.rules.clone(),
-        }
+    pub(super) fn is_http(&self) -> bool {
+        self.kind == HttpRouteSpec::KIND || self.is_grpc()
     }
 }
 
-impl From<&GatewayApiObject<GrpcRouteSpec>> for GatewayRoute {
-    fn from(route: &GatewayApiObject<GrpcRouteSpec>) -> Self {
-        Self {
-            kind: GrpcRouteSpec::KIND,
-            metadata: route.metadata.clone(),
-            status: route.status.clone(),
-            parents: route.spec.parent_refs.clone(),
-            hostnames: route.spec.hostnames.clone(),
-            rules: route.spec.rules.iter().map(http_rule).collect(),
-        }
+/// The spec of a route kind.
+pub(crate) trait RouteSpec: GatewayApiSpec {
+    fn to_http(&self) -> HttpRouteSpec;
+}
+
+impl<S: RouteSpec> From<&GatewayApiObject<S>> for GatewayRoute {
+    fn from(route: &GatewayApiObject<S>) -> Self {
+        let HttpRouteSpec { parent_refs: parents, hostnames, rules } = route.spec.to_http();
+        let (metadata, status) = (route.metadata.clone(), route.status.clone());
+        let resource = ApiResource::erase::<GatewayApiObject<S>>(&());
+        Self { kind: S::KIND, resource, metadata, status, parents, hostnames, rules }
+    }
+}
+
+impl RouteSpec for HttpRouteSpec {
+    fn to_http(&self) -> HttpRouteSpec {
+        self.clone()
+    }
+}
+
+impl RouteSpec for GrpcRouteSpec {
+    fn to_http(&self) -> HttpRouteSpec {
+        let rules = self.rules.iter().map(http_rule).collect();
+        HttpRouteSpec { parent_refs: self.parent_refs.clone(), hostnames: self.hostnames.clone(), rules }
+    }
+}
+
+impl RouteSpec for TlsRouteSpec {
+    fn to_http(&self) -> HttpRouteSpec {
+        self.0.clone()
+    }
+}
+
+impl RouteSpec for TcpRouteSpec {
+    fn to_http(&self) -> HttpRouteSpec {
+        self.0.clone()
+    }
+}
+
+impl RouteSpec for UdpRouteSpec {
+    fn to_http(&self) -> HttpRouteSpec {
+        self.0.clone()
     }
 }
 
@@ -81,7 +106,8 @@ fn http_rule(rule: &GrpcRule) -> HttpRule {
         matches: rule.matches.iter().map(http_match).collect(),
         filters: rule.filters.clone(),
         backend_refs: rule.backend_refs.clone(),
-        timeouts: HttpRouteTimeouts::default(),
+        session_persistence: rule.session_persistence.clone(),
+        ..HttpRule::default()
     }
 }
 

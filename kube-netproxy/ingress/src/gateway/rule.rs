@@ -45,6 +45,8 @@ enum PathMatch {
 pub(crate) struct RequestAttributes<'a> {
     /// The requested host, in lower case and without a port.
     pub(crate) host: &'a str,
+    /// The TLS server name (SNI) of the connection, in the same form.
+    pub(crate) server_name: Option<&'a str>,
     pub(crate) path: &'a str,
     pub(crate) query: &'a str,
     pub(crate) method: &'a Method,
@@ -93,13 +95,21 @@ impl RouteRule {
 
     /// Creates a rule that matches every request and fails it.
     pub(super) fn fail_closed() -> Self {
-        let action = Arc::new(RuleAction::fail_closed(false));
+        Self::catch_all(RuleAction::fail_closed(false))
+    }
+
+    /// Creates a rule that tells the client to retry on another connection.
+    pub(super) fn misdirected() -> Self {
+        Self::catch_all(RuleAction::misdirected())
+    }
+
+    fn catch_all(action: RuleAction) -> Self {
         Self {
             path: PathMatch::Prefix(String::new()),
             method: None,
             headers: Vec::new(),
             query: Vec::new(),
-            action,
+            action: Arc::new(action),
         }
     }
 

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{HeaderValue, Request, StatusCode, Uri};
+use http::{HeaderValue, Request, Response, StatusCode, Uri};
 use http_body::Body;
+use http_body_util::{Either, Full};
 use hyper::body::Incoming;
 use tokio::time::timeout;
 
@@ -24,6 +25,30 @@ impl RequestForwarder {
     /// Handles a request with a Gateway rule. Returns the response, and the backend that it was forwarded to,
     /// if any.
     pub(crate) async fn handle_gateway_rule(
+        &self,
+        client_info: &Arc<ClientConnectionState>,
+        host: &HeaderValue,
+        rule: &RouteRule,
+        request: Request<Incoming>,
+    ) -> (ProxyResponse, Option<Arc<Backend>>) {
+        if rule.action.is_misdirected {
+            return (
+                text_response(StatusCode::MISDIRECTED_REQUEST, "this connection is for another host"),
+                None,
+            );
+        }
+        let cors = rule.action.cors.as_ref().map(|filter| Box::new(filter.evaluate(&request)));
+        let (mut response, backend) = match cors.as_ref().is_some_and(|cors| cors.is_preflight) {
+            true => (no_content(), None),
+            false => self.redirect_or_forward(client_info, host, rule, request).await,
+        };
+        if let Some(cors) = cors {
+            cors.apply(response.headers_mut());
+        }
+        (response, backend)
+    }
+
+    async fn redirect_or_forward(
         &self,
         client_info: &Arc<ClientConnectionState>,
         host: &HeaderValue,
@@ -85,6 +110,12 @@ impl RequestForwarder {
         }));
         body_sender
     }
+}
+
+fn no_content() -> ProxyResponse {
+    let mut response = Response::new(Either::Right(Full::default()));
+    *response.status_mut() = StatusCode::NO_CONTENT;
+    response
 }
 
 fn redirect_response(

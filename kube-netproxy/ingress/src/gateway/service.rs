@@ -3,20 +3,26 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::ResourceExt;
 use kube_ctrl_informer::Key;
 use serde_json::{Value, json};
 
-use super::objects::GROUP;
+use super::objects::{GROUP, GatewayApiObject, GatewaySpec, Infrastructure};
 use super::table::ListenerKey;
 use crate::ServiceWithSlices;
 use crate::certificates::HostCertificates;
 
 /// The annotation on a Gateway's Service that names the controller.
 const CONTROLLER_ANNOTATION: &str = "cluster.local/gateway-controller";
+/// The annotation that lists the keys copied from `spec.infrastructure`, so that their removal is noticed.
+const INFRASTRUCTURE_ANNOTATION: &str = "cluster.local/gateway-infrastructure";
+const GATEWAY_NAME_LABEL: &str = "gateway.networking.k8s.io/gateway-name";
+const MAX_LABEL_LENGTH: usize = 63;
 /// The field manager and `managed-by` label value for the objects that this proxy writes.
 pub(crate) const FIELD_MANAGER: &str = "kube-netproxy-ingress";
 
@@ -29,11 +35,25 @@ pub(crate) struct GatewayService {
     pub(crate) listeners: BTreeMap<ListenerKey, HostCertificates>,
     pub(crate) current: ServiceWithSlices,
     owner_references: Value,
+    /// The Service's labels and annotations.
+    infrastructure: Infrastructure,
 }
 
 impl GatewayService {
-    pub(super) fn new(gateway: &ObjectMeta, find: &dyn Fn(&str, &str) -> ServiceWithSlices) -> Self {
+    pub(super) fn new(
+        gateway: &GatewayApiObject<GatewaySpec>,
+        find: &dyn Fn(&str, &str) -> ServiceWithSlices,
+    ) -> Self {
+        let (mut infrastructure, gateway) = (gateway.spec.infrastructure.clone(), &gateway.metadata);
         let Key { namespace, name } = Key::from(gateway);
+        let keys = json!([
+            Vec::from_iter(infrastructure.labels.keys()),
+            Vec::from_iter(infrastructure.annotations.keys())
+        ]);
+        infrastructure.annotations.insert(INFRASTRUCTURE_ANNOTATION.to_owned(), keys.to_string());
+        if name.len() <= MAX_LABEL_LENGTH {
+            infrastructure.labels.insert(GATEWAY_NAME_LABEL.to_owned(), name.clone());
+        }
         // Derive a valid Service name from the Gateway's: Service names are shorter and cannot contain dots.
         // The UID suffix avoids collisions with other Services.
         let name =
@@ -44,6 +64,7 @@ impl GatewayService {
             key: Key::new(namespace, name),
             listeners: BTreeMap::new(),
             owner_references: owner,
+            infrastructure,
         }
     }
 
@@ -72,26 +93,28 @@ impl GatewayService {
 
     /// Returns a listener's target port on every node, from the EndpointSlice of its Gateway's Service.
     pub(crate) fn target_port(&self, listener_key: &ListenerKey) -> Option<u16> {
-        let name = format!("port-{}", listener_key.port);
+        let name = listener_key.port_name();
         let named = self.slice()?.ports.as_ref()?.iter().find(|port| port.name.as_ref() == Some(&name));
         named?.port?.try_into().ok()
     }
 
-    /// Returns the Service to apply, or `None` if it already exists with the right ports.
+    /// Returns the Service to apply, or `None` if it already exists with the right ports and metadata.
     pub(crate) fn service_to_apply(&self, controller: &str, ip: IpAddr) -> Option<Value> {
-        let existing = self.current.0.as_ref().and_then(|service| service.spec.as_ref()?.ports.as_ref());
-        if existing
-            .into_iter()
-            .flatten()
-            .map(|port| port.port)
-            .eq(self.listeners.keys().map(|listener_key| i32::from(listener_key.port)))
-        {
+        let Infrastructure { labels, mut annotations, .. } = self.infrastructure.clone();
+        annotations.insert(CONTROLLER_ANNOTATION.to_owned(), controller.to_owned());
+        let is_current = |service: &Arc<Service>| {
+            let ports = service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
+            ports.map(|port| port.name.clone()).eq(self.listeners.keys().map(|key| Some(key.port_name())))
+                && labels.iter().all(|(key, value)| service.labels().get(key) == Some(value))
+                && annotations.iter().all(|(key, value)| service.annotations().get(key) == Some(value))
+        };
+        if self.current.0.as_ref().is_some_and(is_current) {
             return None;
         }
         let ports: Vec<_> =
             self.listeners.keys().map(|listener_key| port_entry(listener_key, listener_key.port)).collect();
         Some(json!({"apiVersion": "v1", "kind": "Service",
-            "metadata": {"name": self.key.name, "annotations": {CONTROLLER_ANNOTATION: controller}, "ownerReferences": self.owner_references},
+            "metadata": {"name": self.key.name, "labels": labels, "annotations": annotations, "ownerReferences": self.owner_references},
             "spec": {"type": "LoadBalancer", "allocateLoadBalancerNodePorts": false, "ipFamilies": [family(ip)], "ports": ports}}))
     }
 
@@ -123,7 +146,7 @@ fn family(ip: IpAddr) -> &'static str {
 }
 
 fn port_entry(listener_key: &ListenerKey, number: u16) -> Value {
-    json!({"name": format!("port-{}", listener_key.port), "port": number, "protocol": "TCP"})
+    json!({"name": listener_key.port_name(), "port": number, "protocol": listener_key.protocol.transport()})
 }
 
 fn owner_references(version: &str, kind: &str, metadata: &ObjectMeta) -> Value {

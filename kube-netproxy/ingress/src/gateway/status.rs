@@ -8,6 +8,9 @@ use serde_json::{Value, json};
 
 use super::objects::{GatewayApiObject, GatewayApiSpec};
 
+/// Longer messages are cut. The API allows 32,768 characters, but a route repeats them for each parent.
+const MAX_MESSAGE_LENGTH: usize = 4096;
+
 /// A status condition, without its timestamp and generation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Condition {
@@ -44,14 +47,54 @@ impl ConditionTimeAndGeneration {
             let same = current.iter().find(|old| old["type"] == condition.kind && old["status"] == status);
             let since = same.and_then(|old| old["lastTransitionTime"].as_str()).map(str::to_owned);
             let now = || self.now.strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
+            let message = format!("{:.MAX_MESSAGE_LENGTH$}", condition.message);
             let mut serialized = json!({"type": condition.kind, "status": status, "reason": condition.reason,
-                "message": condition.message, "lastTransitionTime": since.unwrap_or_else(now)});
+                "message": message, "lastTransitionTime": since.unwrap_or_else(now)});
             if let Some(generation) = self.generation {
                 serialized["observedGeneration"] = json!(generation);
             }
             serialized
         });
         Value::Array(serialized.collect())
+    }
+}
+
+/// Builds a status list that controllers share: a route's `parents` or a policy's `ancestors`.
+pub(super) struct ControllerEntries<'a> {
+    current: &'a [Value],
+    /// The field of an entry that names the parent or ancestor.
+    reference_field: &'static str,
+    controller: &'a str,
+    context: ConditionTimeAndGeneration,
+    entries: Vec<Value>,
+}
+
+impl<'a> ControllerEntries<'a> {
+    /// Starts with the entries of other controllers.
+    pub(super) fn new(
+        current: &'a Value,
+        reference_field: &'static str,
+        controller: &'a str,
+        context: ConditionTimeAndGeneration,
+    ) -> Self {
+        let current = current.as_array().map(Vec::as_slice).unwrap_or_default();
+        let entries = current.iter().filter(|entry| entry["controllerName"] != controller).cloned().collect();
+        Self { current, reference_field, controller, context, entries }
+    }
+
+    pub(super) fn push(&mut self, reference: &Value, conditions: &[Condition]) {
+        let (field, controller) = (self.reference_field, self.controller);
+        let old =
+            self.current.iter().find(|old| old["controllerName"] == controller && old[field] == *reference);
+        let conditions =
+            self.context.conditions(conditions, old.map_or(&Value::Null, |old| &old["conditions"]));
+        self.entries.push(json!({field: reference, "controllerName": controller, "conditions": conditions}));
+    }
+
+    /// Returns the list, or `None` if it was and stays empty.
+    pub(super) fn finish(mut self, max_entries: usize) -> Option<Vec<Value>> {
+        self.entries.truncate(max_entries);
+        (!self.entries.is_empty() || !self.current.is_empty()).then_some(self.entries)
     }
 }
 
@@ -72,10 +115,19 @@ impl StatusUpdate {
         current: &Value,
         status: Value,
     ) -> Option<Self> {
+        Self::for_resource(&ApiResource::erase::<GatewayApiObject<S>>(&()), metadata, current, status)
+    }
+
+    pub(super) fn for_resource(
+        resource: &ApiResource,
+        metadata: &ObjectMeta,
+        current: &Value,
+        status: Value,
+    ) -> Option<Self> {
         let fields = status.as_object()?;
         let changes = fields.iter().any(|(name, value)| current.get(name) != Some(value));
         changes.then(|| Self {
-            resource: ApiResource::erase::<GatewayApiObject<S>>(&()),
+            resource: resource.clone(),
             key: Key::from(metadata),
             resource_version: metadata.resource_version.clone(),
             status,

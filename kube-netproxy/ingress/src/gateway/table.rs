@@ -6,21 +6,49 @@ use std::sync::Arc;
 use kube_ctrl_informer::Key;
 
 use super::rule::{RequestAttributes, RouteRule, RulePrecedence};
+use super::stream_table::{StreamListener, StreamRoute};
 use crate::access::path_interpretations;
 
-/// Identifies a listening socket by its Gateway, client-facing port and use of TLS.
+/// Identifies a listening socket by its Gateway, client-facing port and protocol.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ListenerKey {
     /// The Gateway whose dedicated address the socket is on; `None` for the shared sockets.
     pub(crate) gateway: Option<Key>,
     /// The port that clients connect to.
     pub(crate) port: u16,
-    pub(crate) is_encrypted: bool,
+    pub(crate) protocol: SocketProtocol,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum SocketProtocol {
+    Http,
+    /// HTTPS and TLS listeners, which a connection's server name tells apart.
+    Tls,
+    Tcp,
+    Udp,
+}
+
+impl SocketProtocol {
+    /// Returns the value of the metrics label `scheme`.
+    pub(crate) fn scheme(self) -> &'static str {
+        match self {
+            Self::Http => "http",
+            Self::Tls => "https",
+            Self::Tcp => "tcp",
+            Self::Udp => "udp",
+        }
+    }
+
+    /// Returns the protocol of the socket's Service port.
+    pub(crate) fn transport(self) -> &'static str {
+        if self == Self::Udp { "UDP" } else { "TCP" }
+    }
 }
 
 impl ListenerKey {
-    pub(crate) fn scheme(&self) -> &'static str {
-        if self.is_encrypted { "https" } else { "http" }
+    /// Returns the name of the socket's port in Services and EndpointSlices.
+    pub(crate) fn port_name(&self) -> String {
+        format!("port-{}{}", self.port, if self.protocol == SocketProtocol::Udp { "-udp" } else { "" })
     }
 }
 
@@ -31,7 +59,12 @@ pub(crate) struct GatewayRoutingTables(BTreeMap<ListenerKey, HashMap<String, Rul
 /// Rules keyed by listener hostname. A wildcard is stored without its `*`, and a missing hostname as the
 /// empty string.
 #[derive(Debug, Default)]
-pub(super) struct RulesByListenerHostname(HashMap<String, RulesByHost>);
+pub(super) struct RulesByListenerHostname {
+    /// All listeners, with their HTTP rules.
+    listeners: HashMap<String, RulesByHost>,
+    /// The TLS, TCP and UDP listeners among them.
+    streams: HashMap<String, StreamListener>,
+}
 
 /// Rules keyed by route hostname, in order of precedence.
 type RulesByHost = HashMap<String, Vec<(RulePrecedence, Arc<RouteRule>)>>;
@@ -63,7 +96,7 @@ pub(super) fn intersect_hostnames(listener: &str, route: &str) -> Option<String>
 impl RulesByListenerHostname {
     /// Registers a listener, so that less specific listeners do not serve its hosts.
     pub(super) fn add_listener(&mut self, listener: &str) {
-        self.0.entry(listener.to_owned()).or_default();
+        self.listeners.entry(listener.to_owned()).or_default();
     }
 
     /// Registers a listener that fails all of its requests.
@@ -79,14 +112,33 @@ impl RulesByListenerHostname {
         precedence: RulePrecedence,
         rule: Arc<RouteRule>,
     ) {
-        let rules = self.0.entry(listener.to_owned()).or_default().entry(host.to_owned()).or_default();
+        let rules =
+            self.listeners.entry(listener.to_owned()).or_default().entry(host.to_owned()).or_default();
         // Rules with equal precedence keep their order within the route.
         let index = rules.partition_point(|(other, _)| *other <= precedence);
         rules.insert(index, (precedence, rule));
     }
 
+    pub(super) fn stream_listener(&mut self, listener: &str) -> &mut StreamListener {
+        self.streams.entry(listener.to_owned()).or_default()
+    }
+
+    /// Returns the hostname of the most specific listener for a host.
+    fn listener_for<'h>(&self, host: &'h str) -> Option<&'h str> {
+        matching_host_keys(host).find(|name| self.listeners.contains_key(*name))
+    }
+
+    /// Whether a request's host belongs to another listener than the server name of its connection.
+    fn is_misdirected(&self, request: &RequestAttributes<'_>) -> bool {
+        let Some(server_name) = request.server_name.filter(|name| *name != request.host) else {
+            return false;
+        };
+        self.listener_for(request.host)
+            .is_some_and(|listener| Some(listener) != self.listener_for(server_name))
+    }
+
     fn find(&self, request: &RequestAttributes<'_>) -> Option<Arc<RouteRule>> {
-        let hosts = matching_host_keys(request.host).find_map(|name| self.0.get(name))?;
+        let hosts = matching_host_keys(request.host).find_map(|name| self.listeners.get(name))?;
         let mut rules = matching_host_keys(request.host).filter_map(|name| hosts.get(name)).flatten();
         rules.find(|(_, rule)| rule.matches(request)).map(|(_, rule)| rule.clone())
     }
@@ -113,6 +165,27 @@ impl GatewayRoutingTables {
         let closed = |path: &String| {
             table.find(&RequestAttributes { path, ..*request }).filter(|rule| rule.action.fails_closed)
         };
-        path_interpretations(request.path).iter().find_map(closed).or_else(|| table.find(request))
+        let rule = path_interpretations(request.path).iter().find_map(closed).or_else(|| table.find(request));
+        // On the shared socket, a request that no rule matches may still be meant for an Ingress.
+        if table.is_misdirected(request) && (rule.is_some() || listener_key.gateway.is_some()) {
+            return Some(Arc::new(RouteRule::misdirected()));
+        }
+        rule
+    }
+
+    /// Whether a dedicated socket has TLS, TCP or UDP listeners.
+    pub(crate) fn has_stream_listeners(&self, listener_key: &ListenerKey) -> bool {
+        self.dedicated_table(listener_key).is_some_and(|table| !table.streams.is_empty())
+    }
+
+    /// Finds the route for a connection or UDP flow on a dedicated socket. `server_name` is empty without SNI.
+    pub(crate) fn find_stream(&self, listener_key: &ListenerKey, server_name: &str) -> StreamRoute {
+        let Some(table) = self.dedicated_table(listener_key) else { return StreamRoute::Refused };
+        let Some(listener) = table.listener_for(server_name) else { return StreamRoute::Refused };
+        table.streams.get(listener).map_or(StreamRoute::Http, |listener| listener.find(server_name))
+    }
+
+    fn dedicated_table(&self, listener_key: &ListenerKey) -> Option<&RulesByListenerHostname> {
+        self.0.get(listener_key)?.get(&listener_key.gateway.as_ref()?.namespace)
     }
 }

@@ -1,4 +1,7 @@
+mod backend_tls;
+mod cors;
 mod listeners;
+mod streams;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -13,9 +16,12 @@ use serde_json::{Value, json};
 use super::filter::{PathRewrite, RedirectFilter, RequestOrigin};
 use super::{
     GatewayApiObject, GatewayDesiredState, GatewayReconcileInput, GatewayRoute, GrpcRouteSpec, HttpRouteSpec,
-    ListenerKey, RegexCache, RequestAttributes, SharedListenerPorts, build_plan, definitions,
+    ListenerKey, RegexCache, RequestAttributes, RouteSpec, SharedListenerPorts, SocketProtocol, TcpRouteSpec,
+    TlsRouteSpec, UdpRouteSpec, build_plan,
 };
 use crate::ServiceWithSlices;
+use crate::certificates::parse_certified_key;
+use crate::upstream::CaBundle;
 
 const CONTROLLER: &str = "cluster.local/ingress";
 
@@ -23,11 +29,18 @@ fn from_json<T: DeserializeOwned>(value: &Value) -> T {
     serde_json::from_value(value.clone()).unwrap()
 }
 
-/// A Service lookup in which every Service except `missing` exists, with port 80 and one endpoint.
+/// Returns a certificate and its key, in PEM.
+fn self_signed() -> (String, String) {
+    let generated = rcgen::generate_simple_self_signed(["a.test".to_owned()]).unwrap();
+    (generated.cert.pem(), generated.signing_key.serialize_pem())
+}
+
+/// A Service lookup in which every Service except `missing` exists, with TCP port 80, UDP port 53 and one endpoint.
 fn find_service(namespace: &str, name: &str) -> ServiceWithSlices {
-    let service =
-        json!({"metadata": {"name": name, "namespace": namespace}, "spec": {"ports": [{"port": 80}]}});
-    let slice = json!({"metadata": {"name": name}, "addressType": "IPv4", "ports": [{"port": 8080}], "endpoints": [{"addresses": ["10.0.0.1"]}]});
+    let ports =
+        |http: u16| json!([{"name": "http", "port": http}, {"name": "dns", "port": 53, "protocol": "UDP"}]);
+    let service = json!({"metadata": {"name": name, "namespace": namespace}, "spec": {"ports": ports(80)}});
+    let slice = json!({"metadata": {"name": name}, "addressType": "IPv4", "ports": ports(8080), "endpoints": [{"addresses": ["10.0.0.1"]}]});
     ((name != "missing").then(|| Arc::new(from_json(&service))), vec![Arc::new(from_json(&slice))])
 }
 
@@ -49,16 +62,23 @@ impl GatewayFixture {
             .collect()
     }
 
+    fn routes<S: RouteSpec>(&self) -> Vec<GatewayRoute> {
+        self.all::<GatewayApiObject<S>>(S::KIND).iter().map(|route| GatewayRoute::from(&**route)).collect()
+    }
+
     fn plan(&self) -> GatewayDesiredState {
         self.plan_with(false)
     }
 
     fn plan_with(&self, dedicated_addresses: bool) -> GatewayDesiredState {
-        let (http, grpc) = (
-            self.all::<GatewayApiObject<HttpRouteSpec>>("HTTPRoute"),
-            self.all::<GatewayApiObject<GrpcRouteSpec>>("GRPCRoute"),
-        );
-        let http = http.iter().map(|route| GatewayRoute::from(&**route));
+        let routes = [
+            self.routes::<HttpRouteSpec>(),
+            self.routes::<GrpcRouteSpec>(),
+            self.routes::<TlsRouteSpec>(),
+            self.routes::<TcpRouteSpec>(),
+            self.routes::<UdpRouteSpec>(),
+        ];
+        let has_certificate = |key: &Key| key.name == "valid";
         build_plan(&GatewayReconcileInput {
             controller: CONTROLLER,
             addresses: &["192.0.2.1".parse().unwrap()],
@@ -67,18 +87,30 @@ impl GatewayFixture {
             now: Timestamp::UNIX_EPOCH,
             classes: self.all("GatewayClass"),
             gateways: self.all("Gateway"),
-            routes: http.chain(grpc.iter().map(|route| GatewayRoute::from(&**route))).collect(),
+            routes: routes.concat(),
+            tls_policies: self.all("BackendTLSPolicy"),
+            listener_sets: self.all("ListenerSet"),
             grants: self.all("ReferenceGrant"),
             labels: &|namespace| BTreeMap::from([("name".to_owned(), namespace.to_owned())]),
             find: &find_service,
             pattern: &|text| RegexCache::default().get(text),
-            certificate: &|_: &Key| None,
+            certificate: &|key| {
+                has_certificate(key)
+                    .then(self_signed)
+                    .map(|(cert, key)| parse_certified_key(cert.as_bytes(), key.as_bytes()).unwrap())
+            },
+            ca_bundle: &|key| {
+                has_certificate(key).then(self_signed).and_then(|(cert, _)| CaBundle::parse(cert.as_bytes()))
+            },
         })
     }
 
     /// Applies the planned status updates to the objects, and returns how many there were.
     fn apply_statuses(&mut self) -> usize {
-        let plan = self.plan();
+        self.apply_plan(&self.plan())
+    }
+
+    fn apply_plan(&mut self, plan: &GatewayDesiredState) -> usize {
         for write in &plan.statuses {
             let named = |object: &&mut Value| {
                 object["kind"] == write.resource.kind.as_str()
@@ -126,10 +158,13 @@ fn routed_service(plan: &GatewayDesiredState, method: Method, request: &str) -> 
     if !header.is_empty() {
         headers.insert("x-test", header.parse().unwrap());
     }
-    let attributes = RequestAttributes { host, path: &path, query, method: &method, headers: &headers };
-    let Some(rule) =
-        plan.tables.find(&ListenerKey { gateway: None, port: 80, is_encrypted: false }, "shop", &attributes)
-    else {
+    let attributes =
+        RequestAttributes { host, server_name: None, path: &path, query, method: &method, headers: &headers };
+    let Some(rule) = plan.tables.find(
+        &ListenerKey { gateway: None, port: 80, protocol: SocketProtocol::Http },
+        "shop",
+        &attributes,
+    ) else {
         return "-".into();
     };
     let backend = rule.action.pick_backend().and_then(|target| target.backend.clone());
@@ -293,7 +328,7 @@ fn gateway_status_is_idempotent_and_keeps_other_controllers_entries() {
     let mut object = route("r", &[], json!([{"backendRefs": backend_refs("s")}]));
     let theirs = json!({"parentRef": {"name": "h"}, "controllerName": "example.com/x", "conditions": []});
     object["status"] = json!({"parents": [theirs]});
-    let listeners = json!([http_listener("l", None), {"name": "far", "port": 8080, "protocol": "HTTP"}, {"name": "t", "port": 90, "protocol": "TCP"},
+    let listeners = json!([http_listener("l", None), {"name": "far", "port": 8080, "protocol": "HTTP"}, {"name": "t", "port": 90, "protocol": "SCTP"},
         {"name": "s", "port": 443, "protocol": "HTTPS", "tls": {"certificateRefs": [{"name": "none"}]}}]);
     let mut fixture = GatewayFixture::new([gateway(listeners), object]);
     assert_eq!((fixture.apply_statuses(), fixture.apply_statuses()), (3, 0));
@@ -391,18 +426,16 @@ fn redirect_filter_preserves_unspecified_url_parts() {
 }
 
 #[test]
-fn gateway_crds_cover_supported_kinds() {
-    let names: Vec<_> =
-        definitions().iter().map(|object| object["metadata"]["name"].as_str().unwrap().to_owned()).collect();
-    let plurals = ["gatewayclasses", "gateways", "httproutes", "grpcroutes", "referencegrants"];
-    assert_eq!(names, plurals.map(|plural| format!("{plural}.gateway.networking.k8s.io")));
-}
-
-#[test]
 fn unsupported_access_control_fails_closed_without_fallthrough() {
     let is_closed = |fixture: &GatewayFixture, listener_key: &ListenerKey, host: &str, path: &str| {
-        let attributes =
-            RequestAttributes { host, path, query: "", method: &Method::GET, headers: &HeaderMap::new() };
+        let attributes = RequestAttributes {
+            host,
+            server_name: None,
+            path,
+            query: "",
+            method: &Method::GET,
+            headers: &HeaderMap::new(),
+        };
         fixture.plan().tables.find(listener_key, "shop", &attributes).unwrap().action.pick_backend().is_none()
     };
     let (wide, admin) = (
@@ -415,7 +448,7 @@ fn unsupported_access_control_fails_closed_without_fallthrough() {
         route("r", &[], json!([{"matches": admin, "filters": filter, "backendRefs": backend_refs("web")}]));
     let mut annotated = route("r", &[], json!([{"matches": admin, "backendRefs": backend_refs("web")}]));
     annotated["metadata"]["annotations"] = json!({"konghq.com/plugins": "key-auth"});
-    let listener_key = ListenerKey { gateway: None, port: 80, is_encrypted: false };
+    let listener_key = ListenerKey { gateway: None, port: 80, protocol: SocketProtocol::Http };
     for guarded in [filtered, annotated] {
         let mut fixture =
             GatewayFixture::new([gateway(json!([http_listener("l", None)])), wide.clone(), guarded]);
@@ -430,7 +463,7 @@ fn unsupported_access_control_fails_closed_without_fallthrough() {
     let mut fixture = GatewayFixture::new([mutual, wide]);
     assert!(is_closed(
         &fixture,
-        &ListenerKey { gateway: None, port: 443, is_encrypted: true },
+        &ListenerKey { gateway: None, port: 443, protocol: SocketProtocol::Tls },
         "a.test",
         "/"
     ));

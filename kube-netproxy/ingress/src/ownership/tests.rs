@@ -15,7 +15,8 @@ use crate::access::NGINX_PREFIX;
 use crate::forward::RouteMatch;
 use crate::gateway::{
     GatewayApiObject, GatewayDesiredState, GatewayReconcileInput, GatewayRoute, GatewayRoutingTables,
-    HttpRouteSpec, ListenerKey, RegexCache, RequestAttributes, SharedListenerPorts, build_plan,
+    HttpRouteSpec, ListenerKey, RegexCache, RequestAttributes, SharedListenerPorts, SocketProtocol,
+    build_plan,
 };
 use crate::routes::served_ingresses;
 use crate::secrets::CertificateCache;
@@ -112,13 +113,19 @@ impl HostOwnershipFixture {
     /// Returns the Service that `host/path` is routed to on the shared port 80, with a `!` for each Ingress
     /// whose access rules apply.
     fn route(&self, address: &str) -> String {
-        self.route_on(&ListenerKey { gateway: None, port: 80, is_encrypted: false }, address)
+        self.route_on(&ListenerKey { gateway: None, port: 80, protocol: SocketProtocol::Http }, address)
     }
 
     fn route_on(&self, listener_key: &ListenerKey, address: &str) -> String {
         let (host, path) = address.split_at(address.find('/').unwrap());
-        let request =
-            RequestAttributes { host, path, query: "", method: &Method::GET, headers: &HeaderMap::new() };
+        let request = RequestAttributes {
+            host,
+            server_name: None,
+            path,
+            query: "",
+            method: &Method::GET,
+            headers: &HeaderMap::new(),
+        };
         let description = match RouteMatch::find(&self.tables, &self.routes, listener_key, &request) {
             Some(RouteMatch::Gateway(rule)) => rule.backend().unwrap().name.clone(),
             Some(RouteMatch::Ingress(target, guards)) => {
@@ -163,6 +170,9 @@ fn plan_gateways(objects: &[Value], secret: &dyn Fn(&Key) -> Option<Arc<Secret>>
             .map(|route| GatewayRoute::from(&**route))
             .collect(),
         grants: Vec::new(),
+        tls_policies: Vec::new(),
+        listener_sets: Vec::new(),
+        ca_bundle: &|_| None,
         labels: &|_| BTreeMap::new(),
         find: &find_service,
         pattern: &|text| RegexCache::default().get(text),
@@ -184,7 +194,11 @@ fn wildcard_route_never_takes_over_ingress_hosts() {
             assert_eq!(answers, ["bank/web", "404", "team/routed"]);
             assert_eq!(["bank.test", "free.test"].map(|host| proxy.certificate(host)), ["bank", "team"]);
             assert_eq!(proxy.conflicted_objects(), ["Gateway team", "HTTPRoute team"]);
-            let own = ListenerKey { gateway: Some(Key::new("team", "web")), port: 80, is_encrypted: false };
+            let own = ListenerKey {
+                gateway: Some(Key::new("team", "web")),
+                port: 80,
+                protocol: SocketProtocol::Http,
+            };
             assert_eq!(proxy.route_on(&own, "bank.test/app"), "team/routed");
         }
     }

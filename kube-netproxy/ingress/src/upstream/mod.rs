@@ -9,8 +9,10 @@ mod early_response;
 mod http1;
 mod pool;
 mod send;
+mod stream;
 mod tls;
 mod tunnel;
+mod validation;
 
 use http::{Request, Response};
 use hyper::body::Incoming;
@@ -18,7 +20,9 @@ use hyper::client::conn::TrySendError;
 
 pub(crate) use body::UpstreamBody;
 pub(crate) use pool::ConnectionPool;
+pub(crate) use stream::BoxStream;
 pub(crate) use tunnel::tunnel;
+pub(crate) use validation::{CaBundle, ServerValidation, TrustedCas};
 
 /// A type-erased error from a connection or a body.
 pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;

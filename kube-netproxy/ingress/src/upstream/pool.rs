@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::http1::Http1Connection;
-use super::{BoxError, UpstreamBody, UpstreamSendResult, tls};
+use super::{BoxError, ServerValidation, UpstreamBody, UpstreamSendResult, tls};
 
 /// Maximum number of idle connections per endpoint.
 const MAX_IDLE_PER_ENDPOINT: usize = 256;
@@ -29,6 +29,7 @@ pub(super) struct ConnectionPoolKey {
     pub(super) is_http2: bool,
     /// The TLS server name, or `None` for plaintext.
     pub(super) server_name: Option<Arc<str>>,
+    pub(super) validation: Option<Arc<ServerValidation>>,
 }
 
 /// An HTTP/1.1 or HTTP/2 connection to an endpoint.
@@ -41,7 +42,7 @@ pub(super) enum PooledConnection {
 /// A pool of reusable upstream connections, each with the number of periodic idle checks since its last use.
 pub(crate) struct ConnectionPool {
     idle: Mutex<BTreeMap<ConnectionPoolKey, Vec<(PooledConnection, u8)>>>,
-    connect_timeout: Duration,
+    pub(super) connect_timeout: Duration,
 }
 
 impl PooledConnection {
@@ -82,22 +83,14 @@ impl ConnectionPool {
         key: &ConnectionPoolKey,
         connect_timeout: Option<Duration>,
     ) -> Result<PooledConnection, BoxError> {
-        let ConnectionPoolKey { endpoint, is_http2, server_name } = key;
+        let ConnectionPoolKey { endpoint, is_http2, server_name, validation } = key;
         let connect_timeout = connect_timeout.unwrap_or(self.connect_timeout);
+        let stream = dial(*endpoint, connect_timeout).await?;
+        let Some(name) = server_name else { return Self::handshake(stream, *is_http2).await };
+        let alpn = if *is_http2 { "h2" } else { "http/1.1" };
         let stream =
-            timeout(connect_timeout, host_network::run_for(endpoint.ip(), TcpStream::connect(*endpoint)))
-                .await??;
-        stream.set_nodelay(true)?;
-        match server_name {
-            Some(name) => {
-                Self::handshake(
-                    timeout(connect_timeout, tls::connect(stream, name, *is_http2)).await??,
-                    *is_http2,
-                )
-                .await
-            }
-            None => Self::handshake(stream, *is_http2).await,
-        }
+            timeout(connect_timeout, tls::connect(stream, name, validation.as_ref(), Some(alpn))).await??;
+        Self::handshake(stream, *is_http2).await
     }
 
     async fn handshake(
@@ -158,6 +151,12 @@ impl ConnectionPool {
     }
 }
 
+pub(super) async fn dial(endpoint: SocketAddr, limit: Duration) -> Result<TcpStream, BoxError> {
+    let stream = timeout(limit, host_network::run_for(endpoint.ip(), TcpStream::connect(endpoint))).await??;
+    stream.set_nodelay(true)?;
+    Ok(stream)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -166,7 +165,7 @@ mod tests {
     async fn pool_evicts_idle_connections() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (pool, endpoint) = (ConnectionPool::new(Duration::MAX), listener.local_addr().unwrap());
-        let key = ConnectionPoolKey { endpoint, is_http2: false, server_name: None };
+        let key = ConnectionPoolKey { endpoint, is_http2: false, server_name: None, validation: None };
         for (sweeps, stays) in [(MAX_IDLE_SWEEPS, true), (MAX_IDLE_SWEEPS + 1, false)] {
             pool.put(key.clone(), pool.connect(&key, None).await.unwrap());
             (0..sweeps).for_each(|_| pool.sweep());

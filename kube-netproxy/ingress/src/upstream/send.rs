@@ -36,6 +36,7 @@ impl ConnectionPool {
             endpoint,
             is_http2: backend.http2,
             server_name: backend.tls.clone(),
+            validation: backend.validation.clone(),
         };
         let mut peers = backend.endpoints_from(first).map(peer).peekable();
         let first = peers.peek()?;

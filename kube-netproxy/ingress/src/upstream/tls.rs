@@ -1,5 +1,5 @@
-//! TLS connections to endpoints. As in ingress-nginx, their certificates are not verified, since pods rarely
-//! have a verifiable one.
+//! TLS connections to endpoints. As in ingress-nginx, their certificates are not verified by default, since
+//! pods rarely have a verifiable one.
 
 use std::sync::Arc;
 
@@ -9,16 +9,20 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::BoxError;
+use super::{BoxError, ServerValidation};
 
 /// Performs the TLS handshake with an endpoint. An empty `name` sends no SNI.
 pub(super) async fn connect(
     stream: TcpStream,
     name: &str,
-    is_http2: bool,
+    validation: Option<&Arc<ServerValidation>>,
+    alpn: Option<&str>,
 ) -> Result<TlsStream<TcpStream>, BoxError> {
     let mut config = Verifier::insecure().client_config()?.with_no_client_auth();
-    config.alpn_protocols = vec![if is_http2 { "h2" } else { "http/1.1" }.into()];
+    if let Some(validation) = validation {
+        config.dangerous().set_certificate_verifier(validation.clone());
+    }
+    config.alpn_protocols = alpn.into_iter().map(Vec::from).collect();
     let address = stream.peer_addr()?.ip();
     let name = ServerName::try_from(name.to_owned()).unwrap_or_else(|_| address.into());
     Ok(TlsConnector::from(Arc::new(config)).connect(name, stream).await?)

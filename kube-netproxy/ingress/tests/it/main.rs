@@ -10,6 +10,7 @@ mod gateways;
 mod http2;
 mod limits;
 mod peers;
+mod streams;
 
 use std::convert::Infallible;
 use std::net::SocketAddr;

@@ -1,34 +1,24 @@
-//! Manages the IngressClasses and the GatewayClass of the built-in ingress controller, and the Gateway API CRDs.
+//! Manages the IngressClasses of the built-in ingress controller.
 
 use crate::{Failure, objects};
 use k8s_openapi::api::networking::v1::IngressClass;
-use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::api::{ApiResource, DynamicObject, ListParams, Patch, PatchParams};
-use kube::core::GroupVersionKind;
-use kube::{Api, Client, ResourceExt};
-use kube_netproxy_ingress::{Config, gateway_class, gateway_definitions};
+use kube::api::{DynamicObject, ListParams};
+use kube::{Client, ResourceExt};
+use kube_netproxy_ingress::Config;
 use serde_json::json;
 
 use crate::ComponentAssembler;
 
-const CLASS_NAME: &str = "cluster";
+pub(super) const CLASS_NAME: &str = "cluster";
 /// The annotation that marks the default IngressClass, for Ingresses that specify no class.
 const DEFAULT_CLASS_ANNOTATION: &str = "ingressclass.kubernetes.io/is-default-class";
 /// The annotation that marks the IngressClasses created for `--ingress-class`.
 const EXTRA_CLASS_ANNOTATION: &str = "cluster.local/ingress-class";
-const API_APPROVED_ANNOTATION: &str = "api-approved.kubernetes.io";
 
-pub(super) async fn reconcile(assembly: &ComponentAssembler, extra_classes: Vec<String>, gateway_api: bool) {
+pub(super) async fn reconcile(assembly: &ComponentAssembler, extra_classes: Vec<String>) {
     let kept = [&[CLASS_NAME.to_owned()], &extra_classes[..]].concat();
     assembly.reconcile("the IngressClasses", move |admin| create_classes(admin, extra_classes.clone())).await;
     assembly.reconcile_once("former IngressClasses", move |admin| remove_classes(admin, kept.clone())).await;
-    if gateway_api {
-        assembly.reconcile("the Gateway API", install_gateway_api).await;
-    } else {
-        assembly
-            .reconcile_once("the Gateway API", |admin| async move { release_gateway_crds(&admin).await })
-            .await;
-    }
 }
 
 async fn create_classes(admin: Client, extra_classes: Vec<String>) -> Result<(), Failure> {
@@ -74,51 +64,6 @@ pub async fn remove_classes(admin: Client, kept: Vec<String>) -> Result<(), Fail
         .filter(|class| is_ours(class) && !kept.contains(&class.name_any()))
     {
         objects::delete_if(&classes, &class.name_any(), is_ours).await?;
-    }
-    Ok(())
-}
-
-/// Creates the missing Gateway API CRDs and the built-in GatewayClass. A rejected object does not block the others.
-async fn install_gateway_api(admin: Client) -> Result<(), Failure> {
-    let (crds, mut result) = (objects::all::<CustomResourceDefinition>(&admin), Ok(()));
-    for definition in gateway_definitions() {
-        result = result.and(objects::ensure(&crds, definition).await);
-    }
-    let kind = GroupVersionKind::gvk("gateway.networking.k8s.io", "v1", "GatewayClass");
-    let classes = Api::all_with(admin.clone(), &ApiResource::from_gvk_with_plural(&kind, "gatewayclasses"));
-    let class = gateway_class(CLASS_NAME, &Config::default().controller);
-    result.and(release_gateway_crds(&admin).await).and(objects::ensure(&classes, class).await)
-}
-
-async fn release_gateway_crds(admin: &Client) -> Result<(), Failure> {
-    let crds = objects::all::<CustomResourceDefinition>(admin);
-    for definition in gateway_definitions() {
-        let metadata = &definition["metadata"];
-        let is_ours = |crd: &DynamicObject| {
-            json!(crd.annotations().get(API_APPROVED_ANNOTATION))
-                == metadata["annotations"][API_APPROVED_ANNOTATION]
-        };
-        let stored = crds.get_opt(metadata["name"].as_str().unwrap_or_default()).await?;
-        if let Some(crd) = stored.filter(is_ours) {
-            release_managed_fields(&crds, &crd).await?;
-        }
-    }
-    Ok(())
-}
-
-/// Releases ownership of a CRD's managedFields, so that server-side apply of the official CRD does not
-/// conflict. Keeps one field that never changes, because without any manager the first apply would assign all
-/// fields to `before-first-apply`.
-async fn release_managed_fields(crds: &Api<DynamicObject>, crd: &DynamicObject) -> Result<(), Failure> {
-    let fields = json!({"f:spec": {"f:group": {}}});
-    if crd
-        .managed_fields()
-        .iter()
-        .any(|entry| entry.subresource.is_none() && json!(entry.fields_v1) != fields)
-    {
-        let entry = json!({"manager": "cluster", "operation": "Update", "apiVersion": "apiextensions.k8s.io/v1", "fieldsType": "FieldsV1", "fieldsV1": fields});
-        let patch = Patch::Merge(json!({"metadata": {"managedFields": [entry]}}));
-        crds.patch(&crd.name_any(), &PatchParams::default(), &patch).await?;
     }
     Ok(())
 }

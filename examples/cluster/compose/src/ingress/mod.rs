@@ -2,6 +2,7 @@
 //! statuses.
 
 mod classes;
+mod gateway_api;
 mod peers;
 mod rbac;
 
@@ -38,7 +39,7 @@ pub struct IngressController {
     pub classes: Vec<String>,
     /// Whether to install the Gateway API CRDs and a GatewayClass. Default: `false`.
     pub gateway_api: bool,
-    /// Whether worker nodes that serve Ingresses may read the Secrets that those Ingresses reference.
+    /// Whether worker nodes that serve Ingresses may read the Secrets and ConfigMaps that Ingresses and Gateways use.
     /// Default: `false`.
     pub share_secrets: bool,
     /// Whether to elect a leader to write statuses, for clusters with several control plane nodes. Default:
@@ -75,14 +76,15 @@ impl IngressController {
     }
 
     async fn install(&mut self, assembly: &ComponentAssembler) {
-        classes::reconcile(assembly, std::mem::take(&mut self.classes), self.gateway_api).await;
+        classes::reconcile(assembly, std::mem::take(&mut self.classes)).await;
+        gateway_api::reconcile(assembly, self.gateway_api).await;
         if self.config.gateway_endpoint.is_some() {
             let addresses = |admin| async move { rbac::grant_gateway_addresses(&admin).await };
             assembly.reconcile("the role for the addresses of Gateways", addresses).await;
         }
     }
 
-    /// Tracks the ingress proxies on other nodes, and grants those on workers read access to the Secrets in use.
+    /// Tracks the ingress proxies on other nodes, and grants those on workers read access to the objects in use.
     fn track_peers(
         &self,
         assembly: &ComponentAssembler,
@@ -101,12 +103,15 @@ impl IngressController {
                 has_workers,
             };
             supervisor.spawn("ingress", tracker.run(assembly.admin(), supervisor.shutdown()));
-            let shared =
-                if self.share_secrets { proxy.secrets() } else { watch::channel(Default::default()).1 };
-            supervisor.spawn_until_shutdown(
-                "ingress",
-                rbac::run_secret_access_sync(assembly.admin(), shared, workers),
-            );
+            for (resource, used) in
+                [(rbac::SECRETS, proxy.secrets()), (rbac::CONFIG_MAPS, proxy.config_maps())]
+            {
+                let shared = if self.share_secrets { used } else { watch::channel(Default::default()).1 };
+                supervisor.spawn_until_shutdown(
+                    "ingress",
+                    rbac::run_access_sync(assembly.admin(), resource, shared, workers.clone()),
+                );
+            }
         }
         proxy.with_peers(peers_receiver)
     }

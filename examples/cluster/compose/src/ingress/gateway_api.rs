@@ -1,0 +1,152 @@
+//! Installs and upgrades the bundled Gateway API CRDs, and creates the built-in GatewayClass.
+
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use kube::api::{ApiResource, DynamicObject, Patch, PatchParams};
+use kube::core::GroupVersionKind;
+use kube::{Api, Client, ResourceExt};
+use kube_netproxy_ingress::{Config, GATEWAY_CRD_REVISION_ANNOTATION, gateway_class, gateway_definitions};
+use serde_json::{Value, json};
+
+use super::classes::CLASS_NAME;
+use crate::{ComponentAssembler, Failure, objects};
+
+const API_APPROVED_ANNOTATION: &str = "api-approved.kubernetes.io";
+const BUNDLE_VERSION_ANNOTATION: &str = "gateway.networking.k8s.io/bundle-version";
+
+/// Who installed a stored CRD.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    /// This release or a newer one.
+    Current,
+    /// An earlier release.
+    Outdated,
+    /// The user, from a release of the Gateway API.
+    Upstream,
+    /// The user, from elsewhere.
+    Other,
+}
+
+/// Bundled CRDs that exist are upgraded even if `install` is false.
+pub(super) async fn reconcile(assembly: &ComponentAssembler, install: bool) {
+    if install {
+        assembly.reconcile("the Gateway API", install_gateway_api).await;
+    } else {
+        assembly
+            .reconcile_once("the Gateway API", |admin| async move { upgrade_crds(&admin).await.map(drop) })
+            .await;
+    }
+}
+
+/// Creates the missing CRDs and the GatewayClass. A rejected object does not block the others.
+async fn install_gateway_api(admin: Client) -> Result<(), Failure> {
+    let (crds, mut result) = (objects::all::<CustomResourceDefinition>(&admin), Ok(()));
+    match upgrade_crds(&admin).await {
+        Ok(missing) => {
+            for definition in missing {
+                result = result.and(create_crd(&crds, definition).await);
+            }
+        }
+        Err(error) => result = Err(error),
+    }
+    let kind = GroupVersionKind::gvk("gateway.networking.k8s.io", "v1", "GatewayClass");
+    let classes = Api::all_with(admin.clone(), &ApiResource::from_gvk_with_plural(&kind, "gatewayclasses"));
+    result.and(objects::ensure(&classes, gateway_class(CLASS_NAME, &Config::default().controller)).await)
+}
+
+async fn create_crd(crds: &Api<DynamicObject>, definition: Value) -> Result<(), Failure> {
+    let name = definition["metadata"]["name"].as_str().unwrap_or_default().to_owned();
+    if objects::create(crds, definition).await? {
+        crds.patch(&name, &PatchParams::default(), &released_fields_patch()).await?;
+    }
+    Ok(())
+}
+
+/// Upgrades the stored CRDs that an earlier release installed, and returns those to create.
+///
+/// None are to be created beside a release of the Gateway API: they might store a version that its other
+/// channel lacks, which could then no longer be applied.
+async fn upgrade_crds(admin: &Client) -> Result<Vec<Value>, Failure> {
+    let crds = objects::all::<CustomResourceDefinition>(admin);
+    let (mut missing, mut has_upstream_gateways) = (Vec::new(), false);
+    for definition in gateway_definitions() {
+        let name = definition["metadata"]["name"].as_str().unwrap_or_default();
+        let Some(stored) = crds.get_opt(name).await? else {
+            missing.push(definition);
+            continue;
+        };
+        match origin(&stored, &definition) {
+            Origin::Current => release_managed_fields(&crds, &stored).await?,
+            Origin::Outdated => {
+                let mut patch = definition.clone();
+                // The precondition protects a CRD that the user has applied in the meantime.
+                patch["metadata"]["resourceVersion"] = json!(stored.resource_version());
+                let upgraded = crds.patch(name, &PatchParams::default(), &Patch::Merge(&patch)).await?;
+                release_managed_fields(&crds, &upgraded).await?;
+            }
+            Origin::Upstream => has_upstream_gateways |= name.starts_with("gateways."),
+            Origin::Other => {}
+        }
+    }
+    Ok(if has_upstream_gateways { Vec::new() } else { missing })
+}
+
+fn origin(stored: &DynamicObject, bundled: &Value) -> Origin {
+    let stored = |key: &str| stored.annotations().get(key).map(String::as_str);
+    let bundled = |key: &str| bundled["metadata"]["annotations"][key].as_str();
+    let revision = |text: Option<&str>| text.and_then(|text| text.parse::<u32>().ok());
+    let is_ours = stored(API_APPROVED_ANNOTATION) == bundled(API_APPROVED_ANNOTATION);
+    let is_older = revision(stored(GATEWAY_CRD_REVISION_ANNOTATION))
+        < revision(bundled(GATEWAY_CRD_REVISION_ANNOTATION));
+    match (is_ours, is_older) {
+        (true, true) => Origin::Outdated,
+        (true, false) => Origin::Current,
+        _ if stored(BUNDLE_VERSION_ANNOTATION).is_some() => Origin::Upstream,
+        _ => Origin::Other,
+    }
+}
+
+/// Releases ownership of a CRD's managedFields, so that server-side apply of the official CRD does not
+/// conflict.
+async fn release_managed_fields(crds: &Api<DynamicObject>, crd: &DynamicObject) -> Result<(), Failure> {
+    if crd
+        .managed_fields()
+        .iter()
+        .any(|entry| entry.subresource.is_none() && json!(entry.fields_v1) != kept_fields())
+    {
+        crds.patch(&crd.name_any(), &PatchParams::default(), &released_fields_patch()).await?;
+    }
+    Ok(())
+}
+
+fn released_fields_patch() -> Patch<Value> {
+    let entry = json!({"manager": "cluster", "operation": "Update", "apiVersion": "apiextensions.k8s.io/v1", "fieldsType": "FieldsV1", "fieldsV1": kept_fields()});
+    Patch::Merge(json!({"metadata": {"managedFields": [entry]}}))
+}
+
+/// One field that never changes. Without any manager, the first apply would assign all fields to
+/// `before-first-apply`.
+fn kept_fields() -> Value {
+    json!({"f:spec": {"f:group": {}}})
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_bundled_gateway_crds_of_lower_revision_are_outdated() {
+        let bundled = gateway_definitions().remove(0);
+        let current = &bundled["metadata"]["annotations"];
+        let (ours, theirs) = (&current[API_APPROVED_ANNOTATION], "https://example.test/1");
+        for (annotations, expected) in [
+            (current.clone(), Origin::Current),
+            (json!({API_APPROVED_ANNOTATION: ours}), Origin::Outdated),
+            (json!({API_APPROVED_ANNOTATION: ours, GATEWAY_CRD_REVISION_ANNOTATION: "100"}), Origin::Current),
+            (json!({API_APPROVED_ANNOTATION: theirs, BUNDLE_VERSION_ANNOTATION: "v1.2.0"}), Origin::Upstream),
+            (json!({API_APPROVED_ANNOTATION: theirs, GATEWAY_CRD_REVISION_ANNOTATION: "1"}), Origin::Other),
+        ] {
+            let stored = serde_json::from_value(json!({"metadata": {"annotations": annotations}})).unwrap();
+            assert_eq!(origin(&stored, &bundled), expected, "{annotations}");
+        }
+    }
+}
