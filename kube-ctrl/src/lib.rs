@@ -132,7 +132,6 @@ mod pods;
 mod recent_kinds;
 mod revisions;
 mod scales;
-mod server_version;
 mod storage;
 mod upstream;
 mod zeros;

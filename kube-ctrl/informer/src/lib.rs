@@ -77,6 +77,7 @@ mod field;
 mod informer;
 mod key;
 mod reflector;
+mod server_version;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -106,6 +107,8 @@ pub use field::Field;
 pub use informer::{Cached, Change, IndexFn, Informer, revision_of};
 pub use key::Key;
 pub use kube_api_clock::Clock;
+#[doc(hidden)]
+pub use server_version::ServerVersionCache;
 pub use source::{Source, seed_for};
 pub use text::{JsonProjection, ObjectIdentity};
 pub use unreadable::UndecodableObject;

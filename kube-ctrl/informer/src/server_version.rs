@@ -1,23 +1,30 @@
 //! Detects the Kubernetes version that the API server emulates, for behaviour that discovery and object
 //! fields do not reveal.
 
-use crate::Result;
 use kube::Client;
 use serde_json::Value;
 use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-/// How long the version is cached. The API server may be upgraded while the controller manager runs.
+/// How long the version is cached. The API server may be upgraded while its client runs.
 const CACHE_TTL: Duration = Duration::from_secs(600);
 
 /// Caches the API server's minor version, with the time it was fetched.
 #[derive(Debug, Default)]
-pub(crate) struct ServerVersionCache(Mutex<Option<(u32, Instant)>>);
+pub struct ServerVersionCache(Mutex<Option<(u32, Instant)>>);
 
 impl ServerVersionCache {
+    /// Creates a cache that starts out with this minor version.
+    pub fn with_minor(minor: u32) -> Self {
+        Self(Mutex::new(Some((minor, Instant::now()))))
+    }
+
     /// Returns the API server's minor version, or 0 if the server does not report it.
-    pub(crate) async fn minor(&self, client: &Client) -> Result<u32> {
+    ///
+    /// # Errors
+    /// Fails if the request for `/version` does.
+    pub async fn minor(&self, client: &Client) -> kube::Result<u32> {
         let mut cached = self.0.lock().await;
         if let Some((minor, _)) = cached.filter(|(_, at)| at.elapsed() < CACHE_TTL) {
             return Ok(minor);
