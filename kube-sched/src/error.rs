@@ -78,6 +78,13 @@ impl Error {
         Self::Rejected { object: format!("{kind} {name:?}"), reason: reason.into() }
     }
 
+    /// Turns [`Error::Gone`] for an object that a pod needs into another error. Left as it is, it would mean that the pod
+    /// itself is gone, and the pod would not be requeued.
+    #[cfg(feature = "driver")]
+    pub(crate) fn requeue_if_gone(self, variant: fn(String) -> Self) -> Self {
+        if matches!(self, Self::Gone(_)) { variant(self.to_string()) } else { self }
+    }
+
     /// Classifies a client error for the named `object` as [`Error::Gone`], [`Error::Conflict`] or [`Error::Api`].
     #[cfg(feature = "driver")]
     pub(crate) fn from_api(object: &str, error: kube::Error) -> Self {

@@ -75,12 +75,10 @@
 //! executable, and about as much is the connections used for bindings, [`Config::max_bindings`] at a time.
 //!
 //! # Differences from upstream
-//! The default profile has the features that Kubernetes v1.37 enables by default, regardless of the API
-//! server's version. Features that need an API field have no effect if the server drops the field; storage
-//! capacity scoring, which v1.35 and v1.36 disable, does take effect. Two features are missing: a device with
-//! `allowMultipleAllocations` is allocated to one claim at a time, and no claims are created for the extended
-//! resources of DeviceClasses. `bindingTimeout` counts from the start of each binding attempt, not from the
-//! allocation.
+//! The default profile has the features that Kubernetes v1.37 enables by default. Those that need an API field have
+//! no effect if the server drops the field; the others [follow the server's version](Snapshot::set_minor_version).
+//! `bindingTimeout` counts from the start of each binding attempt, not from the allocation. `NodeResourcesFit` does not
+//! score extended resources that come from DRA devices.
 //!
 //! Decisions, scores and messages were compared with kube-scheduler v1.35 on random clusters (`sim sched-peer`). These
 //! differences are intentional, or remain because they only arise in hand-crafted states:

@@ -5,7 +5,16 @@ use kube::Client;
 use kube::api::{DeleteParams, GetParams, Patch, PatchParams, PostParams, Preconditions};
 use kube::core::Request;
 use kube::core::request::Error;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
+
+/// The number of attempts to update an object on conflicts, as in upstream.
+pub(crate) const MAX_ATTEMPTS: usize = 5;
+
+/// Decodes the object in a response.
+pub(crate) fn decode<K: DeserializeOwned>(text: &str) -> kube::Result<K> {
+    serde_json::from_str(text).map_err(kube::Error::SerdeError)
+}
 
 /// An untyped client for one resource, in one namespace if it is namespaced.
 pub(crate) struct UntypedApi<'a> {
@@ -37,6 +46,11 @@ impl<'a> UntypedApi<'a> {
     /// Gets an object as raw JSON.
     pub(crate) async fn get(&self, name: &str) -> kube::Result<String> {
         self.send(self.path.get(name, &GetParams::default())).await
+    }
+
+    /// Creates an object, and returns it as raw JSON.
+    pub(crate) async fn create(&self, object: &Value) -> kube::Result<String> {
+        self.send(self.path.create(&PostParams::default(), object.to_string().into_bytes())).await
     }
 
     pub(crate) async fn create_binding(&self, name: &str, binding: &Value) -> kube::Result<()> {

@@ -16,7 +16,9 @@ use serde::Deserialize;
 
 use super::watches::HasMetadata;
 use crate::framework::ClusterEvent;
-use crate::snapshot::{DisruptionBudget, ResourceClaimChange, SelectingKind, Snapshot};
+use crate::snapshot::{
+    DisruptionBudget, ResourceClaimChange, SelectingKind, Snapshot, allocation, extended_claim_owner,
+};
 
 /// A Namespace, reduced to its metadata.
 #[derive(Debug, Deserialize)]
@@ -101,15 +103,24 @@ pub(super) fn claim(
 }
 
 /// Handles a ResourceClaim change, which may unblock pods waiting for the claim or for devices that it
-/// released. A deletion produces no event: the devices were released earlier.
+/// released. A deletion matters only if the claim still held devices, or was left over from an attempt to
+/// schedule a pod with extended resources.
 pub(super) fn device_claim(
     snapshot: &mut Snapshot,
     key: &str,
     claim: Option<ResourceClaim>,
 ) -> Option<ClusterEvent> {
     let Some(claim) = claim else {
+        let old = snapshot.devices().claim(key);
+        let unblocks =
+            old.is_some_and(|old| allocation(old).is_some() || extended_claim_owner(old).is_some());
         snapshot.devices_mut().remove_claim(key);
-        return None;
+        return unblocks.then(|| ClusterEvent::ClaimChanged {
+            key: key.into(),
+            created: false,
+            deallocated: true,
+            status: true,
+        });
     };
     let ResourceClaimChange { created, deallocated, status } = snapshot.devices_mut().apply_claim(claim);
     let changed = created || deallocated || status;
@@ -121,11 +132,11 @@ pub(super) fn device_class(
     name: &str,
     class: Option<DeviceClass>,
 ) -> Option<ClusterEvent> {
-    let Some(class) = class else {
-        snapshot.devices_mut().remove_class(name);
-        return None;
-    };
-    snapshot.devices_mut().upsert_class(class);
+    // After a deletion, an older class with the same `extendedResourceName` takes over.
+    match class {
+        Some(class) => snapshot.devices_mut().upsert_class(class),
+        None => snapshot.devices_mut().remove_class(name),
+    }
     Some(ClusterEvent::DeviceClassChanged)
 }
 

@@ -10,6 +10,7 @@ mod outbox;
 mod reflector;
 mod report;
 mod run;
+mod server_version;
 mod slice_tracker;
 mod timer;
 mod waiting;

@@ -18,6 +18,7 @@ use crate::Clock;
 use crate::metrics::{ApiCallType, Metrics};
 use crate::pod::PodInfo;
 use crate::request::UntypedApi;
+use crate::snapshot::extended_claim_owner;
 
 /// The maximum number of concurrent requests.
 const CONCURRENCY: usize = 16;
@@ -199,19 +200,25 @@ impl Reporter {
         .await;
     }
 
-    /// Clears a ResourceClaim's allocation, unless its resourceVersion has changed.
+    /// Clears a ResourceClaim's allocation, unless its resourceVersion has changed. A claim for extended resources
+    /// is also removed from its pod's status and deleted, because its requests depend on the node.
     async fn deallocate(&self, claim: &ResourceClaim) -> Result<(), kube::Error> {
         let metadata = &claim.metadata;
         let patch = json!({
             "metadata": {"uid": metadata.uid, "resourceVersion": metadata.resource_version},
             "status": {"allocation": null, "devices": null, "reservedFor": null},
         });
-        let claims =
-            UntypedApi::device_claims(&self.client.0, metadata.namespace.as_deref().unwrap_or("default"));
-        match claims.merge_patch_status(metadata.name.as_deref().unwrap_or_default(), patch).await {
-            Err(kube::Error::Api(status)) if status.code == 409 => Ok(()),
-            response => response.map(drop),
+        let [namespace, name, uid] = [&metadata.namespace, &metadata.name, &metadata.uid]
+            .map(|part| part.as_deref().unwrap_or_default());
+        let claims = UntypedApi::device_claims(&self.client.0, namespace);
+        match claims.merge_patch_status(name, patch).await {
+            Err(kube::Error::Api(status)) if status.code == 409 => return Ok(()),
+            response => drop(response?),
         }
+        let Some((pod, pod_uid)) = extended_claim_owner(claim) else { return Ok(()) };
+        let patch = json!({"metadata": {"uid": pod_uid}, "status": {"extendedResourceClaimStatus": null}});
+        UntypedApi::pods(&self.client.0, namespace).patch_status(pod, patch).await?;
+        claims.delete(name, uid).await
     }
 
     async fn patch_status(&self, pod: &PodInfo, status: &Value) -> Result<(), kube::Error> {

@@ -249,6 +249,7 @@ impl ResourceWatches {
         for resource in WATCHED_RESOURCES {
             tasks.spawn(Reflector::new(client.clone(), resource, sender.clone(), rng.u64(..)).run());
         }
+        tasks.spawn(super::server_version::follow(client.clone(), sender));
         Self { changes, _tasks: tasks }
     }
 

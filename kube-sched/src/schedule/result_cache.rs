@@ -41,6 +41,8 @@ struct ResultCacheKey {
     plugins: Vec<Arc<dyn Plugin>>,
     /// The snapshot's generation of all Node objects, excluding their pods.
     node_properties_stamp: u64,
+    /// The generation of the DeviceClasses, which decide whether an extended resource comes from the node.
+    device_classes_stamp: u64,
 }
 
 /// A cached filter result, valid while the node's generation equals `stamp`.
@@ -146,6 +148,7 @@ impl EquivalenceCache {
                 pod: pod.clone(),
                 plugins,
                 node_properties_stamp: snapshot.node_properties_stamp(),
+                device_classes_stamp: snapshot.device_classes_stamp(),
             });
         }
         self.verdicts.resize(snapshot.slot_bound(), CachedFilterResult { stamp: 0, verdict: Ok(()) });
@@ -228,6 +231,7 @@ impl ResultCacheKey {
     fn is_valid_for(&self, snapshot: &Snapshot, pod: &PodInfo, profile: &Profile) -> bool {
         let plugins = || self.plugins.iter().zip(&profile.plugins);
         self.node_properties_stamp == snapshot.node_properties_stamp()
+            && self.device_classes_stamp == snapshot.device_classes_stamp()
             && self.plugins.len() == profile.plugins.len()
             && plugins().all(|(plugin, enabled)| Arc::ptr_eq(plugin, &enabled.plugin))
             && are_equivalent(&self.pod, pod)

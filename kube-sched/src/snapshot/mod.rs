@@ -64,12 +64,13 @@ pub use self::DisruptionBudget as Budget;
 pub use self::PodVolumeBindings as VolumePlan;
 pub use budgets::DisruptionBudget;
 pub use default_selectors::SelectingKind;
+pub(crate) use devices::{
+    ConsumableCapacity, DeviceShares, EXTENDED_CLAIM_ANNOTATION, ResourceClaimChange, allocation, claim_key,
+    class_spec, device_claim, extended_claim_owner, node_selector_matches,
+};
 pub use devices::{
     Counters, Device, DeviceAttributeMap, DeviceAttributeValue, DeviceFacts, DeviceId, DeviceNodeAccess,
     DevicePlan, Devices, PlannedClaim, Pool, PoolId, Slice,
-};
-pub(crate) use devices::{
-    ResourceClaimChange, allocation, claim_key, class_spec, device_claim, node_selector_matches,
 };
 pub use gangs::{GangKey, Gangs, GateView};
 pub use nodes::TaintSet;
@@ -136,6 +137,8 @@ pub struct Snapshot {
     storage: Arc<Storage>,
     devices: Arc<Devices>,
     gangs: Arc<Gangs>,
+    /// The cluster's Kubernetes minor version; `None` stands for the latest.
+    minor_version: Option<u32>,
 
     /// The labels of each namespace.
     namespaces: CowMap<Arc<str>, Arc<BTreeMap<String, String>>>,
@@ -217,6 +220,18 @@ impl Snapshot {
     #[must_use]
     pub fn fork(&self) -> Self {
         self.clone()
+    }
+
+    /// Enables only the features that Kubernetes 1.`minor` has by default, instead of those of the latest release, and
+    /// returns the version that was set before. Features with an API field are unaffected: they apply wherever it is set.
+    pub fn set_minor_version(&mut self, minor: u32) -> Option<u32> {
+        self.node_properties_stamp = next_stamp();
+        self.minor_version.replace(minor)
+    }
+
+    /// Whether the cluster runs Kubernetes 1.`minor` or later.
+    pub(crate) fn is_at_least(&self, minor: u32) -> bool {
+        self.minor_version.is_none_or(|version| version >= minor)
     }
 
     /// The number of nodes.

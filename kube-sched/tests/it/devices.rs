@@ -206,3 +206,59 @@ async fn dra_binding_conditions_delay_bind_and_retry_on_failure() {
     cluster.wait_until_bound("p").await;
     cluster.stop().await;
 }
+
+/// Starts a cluster whose only node has one device, which provides the extended resource `example.com/gpu`.
+async fn extended_resource_cluster() -> TestCluster {
+    let cluster = TestCluster::start_at(kube_api::Level::V1_37, kube_sched::Config::default()).await;
+    cluster.ready_node("n", "4").await;
+    cluster.create_devices(&["n"]).await;
+    let resources = json!({"limits": {"example.com/gpu": "1"}});
+    let containers = json!([{"name": "c", "image": "pause", "resources": resources}]);
+    cluster
+        .create_with("p", "1", json!({"containers": containers, "schedulingGates": [{"name": "test"}]}))
+        .await;
+    let patch = Patch::Merge(json!({"spec": {"extendedResourceName": "example.com/gpu"}}));
+    Api::<DeviceClass>::all(cluster.client.clone())
+        .patch("gpu", &PatchParams::default(), &patch)
+        .await
+        .expect("patched");
+    cluster
+}
+
+async fn ungate(cluster: &TestCluster, pod: &str) {
+    let patch = Patch::Merge(json!({"spec": {"schedulingGates": null}}));
+    cluster.pods().patch(pod, &PatchParams::default(), &patch).await.expect("ungated");
+}
+
+#[tokio::test]
+async fn dra_creates_claim_for_extended_resource() {
+    let cluster = extended_resource_cluster().await;
+    ungate(&cluster, "p").await;
+    let status = json!(cluster.wait_until_bound("p").await)["status"]["extendedResourceClaimStatus"].take();
+    let mapping = json!({"containerName": "c", "resourceName": "example.com/gpu", "requestName": "container-0-request-0"});
+    assert_eq!(status["requestMappings"], json!([mapping]));
+    let name = status["resourceClaimName"].as_str().expect("a name");
+    let claim = cluster.wait_for_claim(name, |claim| reserved_for(claim) == ["p"]).await;
+    assert_eq!(claim["status"]["allocation"]["devices"]["results"][0]["device"], "gpu-0");
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn dra_replaces_extended_resource_claim_of_failed_attempt() {
+    let cluster = extended_resource_cluster().await;
+    let uid = cluster.pods().get("p").await.expect("it is there").metadata.uid.expect("a UID");
+    let name = format!("p-extended-resources-{}", uid.chars().rev().take(8).collect::<String>());
+    let owner = json!({"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": uid, "controller": true});
+    let annotations = json!({"resource.kubernetes.io/extended-resource-claim": "true"});
+    let stale = json!({"metadata": {"name": name, "ownerReferences": [owner], "annotations": annotations}, "spec": {}});
+    let stale = cluster
+        .device_claims()
+        .create(&PostParams::default(), &from_value(stale).expect("valid"))
+        .await
+        .expect("created");
+    ungate(&cluster, "p").await;
+    cluster.wait_until_bound("p").await;
+    let claim = cluster.wait_for_claim(&name, |claim| reserved_for(claim) == ["p"]).await;
+    assert_ne!(claim["metadata"]["uid"], json!(stale.metadata.uid));
+    cluster.stop().await;
+}

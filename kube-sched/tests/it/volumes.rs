@@ -8,6 +8,9 @@ use k8s_openapi::api::storage::v1::StorageClass;
 use kube::Api;
 use kube::api::{Patch, PatchParams, PostParams};
 use kube::runtime::wait::await_condition;
+use kube_sched::framework::{Binding, PreBind};
+use kube_sched::plugins::VolumeBinding;
+use kube_sched::snapshot::{PodVolumeBindings, Storage};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, from_value, json};
 
@@ -112,4 +115,38 @@ async fn static_pv_is_prebound_and_pod_follows_its_node_affinity() {
     cluster.complete_pvc_binding("data", "disk").await;
     assert_eq!(node_of(&cluster.wait_until_bound("p").await), Some("n2"));
     cluster.stop().await;
+}
+
+/// Runs the `VolumeBinding` PreBind with a copy of a PVC from before `change`, and returns its error.
+async fn pre_bind_after(change: Value) -> String {
+    let cluster = TestCluster::start().await;
+    cluster.create_pvc("data").await;
+    let mut storage = Storage::default();
+    storage.upsert_claim(cluster.claims().get("data").await.expect("it is there"));
+    cluster.claims().patch("data", &PatchParams::default(), &Patch::Merge(change)).await.expect("patched");
+    let plan = PodVolumeBindings {
+        provisions: storage.claim("default/data").cloned().into_iter().collect(),
+        bindings: Vec::new(),
+    };
+    let pod = kube_sched::testing::pod("p", json!({}));
+    let binding = Binding { pod: &pod, node: "n", volumes: Some(&plan), devices: None };
+    let plugin = VolumeBinding::from_args(&json!({"bindTimeoutSeconds": 0})).expect("valid");
+    let error = plugin.pre_bind(&cluster.client, &binding).await.expect_err("nothing provisions the volume");
+    cluster.stop().await;
+    error.to_string()
+}
+
+#[tokio::test]
+async fn selecting_node_survives_unrelated_pvc_updates() {
+    let selected =
+        |node: &str| json!({"metadata": {"annotations": {"volume.kubernetes.io/selected-node": node}}});
+    let (waited, conflict) = ("binding volumes: context deadline exceeded", "conflict on default/data");
+    for (change, expected) in [
+        (json!({"metadata": {"labels": {"a": "b"}}}), waited),
+        (selected("n"), waited),
+        (selected("other"), conflict),
+        (json!({"spec": {"volumeName": "elsewhere"}}), conflict),
+    ] {
+        assert_eq!(pre_bind_after(change.clone()).await, expected, "{change}");
+    }
 }

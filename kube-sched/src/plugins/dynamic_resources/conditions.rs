@@ -8,10 +8,9 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::claims::{has_binding_conditions, results};
-use super::pre_bind::decode_claim;
 use crate::Error;
 use crate::pod::PodInfo;
-use crate::request::UntypedApi;
+use crate::request::{UntypedApi, decode};
 use crate::snapshot::{PlannedClaim, allocation, claim_key};
 
 /// The minimum and maximum interval for polling a claim.
@@ -24,7 +23,8 @@ fn is_ready(claim: &ResourceClaim) -> Result<bool, &'static str> {
     for result in results(allocation(claim).ok_or("got deallocated in the meantime")?) {
         let reported = claim.status.iter().flat_map(|status| status.devices.iter().flatten());
         let own = reported.filter(|one| {
-            (&one.driver, &one.pool, &one.device) == (&result.driver, &result.pool, &result.device)
+            (&one.driver, &one.pool, &one.device, &one.share_id)
+                == (&result.driver, &result.pool, &result.device, &result.share_id)
         });
         let conditions = own.flat_map(|one| one.conditions.iter().flatten());
         let is_true =
@@ -53,7 +53,7 @@ pub(super) async fn wait_until_met(
     let name = planned.claim.metadata.name.as_deref().unwrap_or_default();
     let failed = |error| Error::from_api(&key, error);
     loop {
-        let claim = claims.get(name).await.and_then(|text| decode_claim(&text)).map_err(failed)?;
+        let claim = claims.get(name).await.and_then(|text| decode::<ResourceClaim>(&text)).map_err(failed)?;
         let reason = match is_ready(&claim) {
             Ok(true) => return Ok(()),
             Ok(false) if Instant::now() < deadline => {

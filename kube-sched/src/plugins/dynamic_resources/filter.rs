@@ -5,7 +5,8 @@ use std::sync::Arc;
 use k8s_openapi::api::resource::v1::{AllocationResult, ResourceClaim};
 
 use super::allocate::{AllocationError, Allocator};
-use super::{DynamicResources, claims};
+use super::extended::ExtendedResourceClaim;
+use super::{DynamicResources, claims, extended};
 use crate::framework::{Cycle, Filter, NodeFilter, Status};
 use crate::node::NodeInfo;
 use crate::pod::PodInfo;
@@ -19,50 +20,73 @@ pub(super) const CLAIM_UNAVAILABLE: &str = "resourceclaim not available on the n
 /// A pod's ResourceClaims, prepared for filtering nodes.
 #[derive(Debug)]
 pub(super) struct PodResourceClaims<'a> {
+    plugin: &'a DynamicResources,
+    snapshot: &'a Snapshot,
+    pod: &'a PodInfo,
     pub(super) all: Vec<&'a Arc<ResourceClaim>>,
     /// The allocator for the unallocated claims; `None` if all are allocated.
     pub(super) allocator: Option<Allocator<'a>>,
+    /// The remaining search budget for nodes on which the pod needs a claim for its extended resources.
+    extended_budget: u64,
 }
 
 impl<'a> PodResourceClaims<'a> {
-    /// Prepares the pod's ResourceClaims for filtering nodes; returns `None` if the pod has no claims.
+    /// Prepares the pod's ResourceClaims for filtering nodes; returns `None` if the pod needs no devices.
     pub(super) fn for_pod(
-        plugin: &DynamicResources,
+        plugin: &'a DynamicResources,
         snapshot: &'a Snapshot,
-        pod: &PodInfo,
+        pod: &'a PodInfo,
     ) -> Result<Option<Self>, Status> {
         let all = claims::pod_claims(pod, snapshot.devices()).map_err(Status::unresolvable)?;
-        if all.is_empty() {
+        if all.is_empty() && !extended::uses_classes(snapshot, pod) {
             return Ok(None);
         }
-        let unallocated = || all.iter().filter(|claim| allocation(claim).is_none()).map(|claim| &***claim);
         let (devices, features) = (snapshot.devices(), plugin.features);
-        let new = || Allocator::new(devices, unallocated(), &plugin.selectors, features, plugin.budget);
-        let allocator = unallocated().next().map(|_| new()).transpose().map_err(failure_status)?;
-        Ok(Some(Self { all, allocator }))
+        let new = || Allocator::new(devices, unallocated(&all), &plugin.selectors, features, plugin.budget);
+        let allocator = unallocated(&all).next().map(|_| new()).transpose().map_err(failure_status)?;
+        Ok(Some(Self { plugin, snapshot, pod, all, allocator, extended_budget: plugin.budget }))
     }
 
     /// Checks that the unallocated claims can be allocated on the node, and that the allocated claims are
     /// accessible from it.
     fn check_node(&mut self, node: &NodeInfo) -> Result<(), Status> {
-        match self
-            .allocator
-            .as_mut()
-            .map_or(Ok(true), |allocator| allocator.fits(node))
-            .map_err(failure_status)?
-        {
-            true => self.check_accessible(node),
-            false => Err(Status::unresolvable(CANNOT_ALLOCATE)),
+        let extended = ExtendedResourceClaim::for_node(self.snapshot, self.pod, node);
+        match self.search(extended.as_ref(), |allocator| allocator.fits(node))? {
+            Some(false) => Err(Status::unresolvable(CANNOT_ALLOCATE)),
+            _ => self.check_accessible(node),
         }
     }
 
-    /// Returns the allocations for the unallocated claims, in claim order.
-    pub(super) fn allocate(&mut self, node: &NodeInfo) -> Result<Vec<AllocationResult>, Status> {
-        let allocator = self.allocator.as_mut();
-        let found = allocator.map_or(Ok(Some(Vec::new())), |allocator| allocator.allocate(node));
-        let allocations =
-            found.map_err(failure_status)?.ok_or_else(|| Status::unresolvable(CANNOT_ALLOCATE))?;
-        self.check_accessible(node).map(|()| allocations)
+    /// Returns the allocations for the unallocated claims, in claim order, and then that for `extended`.
+    pub(super) fn allocate(
+        &mut self,
+        node: &NodeInfo,
+        extended: Option<&ExtendedResourceClaim>,
+    ) -> Result<Vec<AllocationResult>, Status> {
+        match self.search(extended, |allocator| allocator.allocate(node))? {
+            Some(None) => Err(Status::unresolvable(CANNOT_ALLOCATE)),
+            found => self.check_accessible(node).map(|()| found.flatten().unwrap_or_default()),
+        }
+    }
+
+    /// Runs an allocator for the unallocated claims and `extended`; returns `None` if there is nothing to allocate.
+    fn search<T>(
+        &mut self,
+        extended: Option<&ExtendedResourceClaim>,
+        run: impl FnOnce(&mut Allocator<'_>) -> Result<T, AllocationError>,
+    ) -> Result<Option<T>, Status> {
+        let Some(extended) = extended else {
+            return self.allocator.as_mut().map(run).transpose().map_err(failure_status);
+        };
+        let mut claims: Vec<&ResourceClaim> = unallocated(&self.all).collect();
+        claims.push(&extended.claim);
+        let DynamicResources { selectors, features, .. } = self.plugin;
+        let mut allocator =
+            Allocator::new(self.snapshot.devices(), claims, selectors, *features, self.extended_budget)
+                .map_err(failure_status)?;
+        let found = run(&mut allocator);
+        self.extended_budget = allocator.budget();
+        found.map(Some).map_err(failure_status)
     }
 
     fn check_accessible(&self, node: &NodeInfo) -> Result<(), Status> {
@@ -71,6 +95,10 @@ impl<'a> PodResourceClaims<'a> {
             false => Ok(()),
         }
     }
+}
+
+fn unallocated<'a>(all: &[&'a Arc<ResourceClaim>]) -> impl Iterator<Item = &'a ResourceClaim> {
+    all.iter().copied().map(|claim| &**claim).filter(|claim| allocation(claim).is_none())
 }
 
 /// Whether the claim is allocated devices that are not accessible from the node.
@@ -98,9 +126,6 @@ impl NodeFilter for RejectAllNodes {
 
 impl Filter for DynamicResources {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
-        if !claims::has_claims(cycle.pod) {
-            return None;
-        }
         match PodResourceClaims::for_pod(self, cycle.snapshot, cycle.pod) {
             Ok(claims) => Some(Box::new(claims?)),
             Err(status) => Some(Box::new(RejectAllNodes(status))),

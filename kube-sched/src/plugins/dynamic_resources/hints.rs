@@ -1,6 +1,6 @@
 //! Queueing hints for pods that the `DynamicResources` plugin rejected.
 
-use super::{DynamicResources, claims};
+use super::{DynamicResources, claims, extended};
 use crate::framework::{ClusterEvent, EventKind, Hint, QueueingHints};
 use crate::pod::PodInfo;
 
@@ -24,16 +24,22 @@ impl QueueingHints for DynamicResources {
             status.and_then(|status| status.resource_claim_statuses.clone())
         };
         let should_queue = match event {
-            ClusterEvent::NodeUpdated { old, new } => old.labels != new.labels,
+            ClusterEvent::NodeUpdated { old, new } => {
+                old.labels != new.labels || old.allocatable.extended != new.allocatable.extended
+            }
             // Deallocated devices may unblock any pod.
             ClusterEvent::ClaimChanged { deallocated: true, .. } => true,
             ClusterEvent::ClaimChanged { key, created, status, .. } => {
-                (*created || *status) && claims::uses(pod, key)
+                (*created || *status)
+                    && (claims::uses(pod, key)
+                        || extended::claim_key_of(pod).is_some_and(|own| *own == **key))
             }
             ClusterEvent::PodUpdated { old, new } => new.uid == pod.uid && statuses(old) != statuses(new),
             // A removed pod's claims are deallocated by the controller, but its in-flight allocations are
             // released immediately.
-            ClusterEvent::PodRemoved(other) => claims::has_claims(other),
+            ClusterEvent::PodRemoved(other) => {
+                claims::has_claims(other) || !other.requests.extended.is_empty()
+            }
             ClusterEvent::NodeAdded(_)
             | ClusterEvent::DeviceClassChanged
             | ClusterEvent::DevicesChanged

@@ -8,6 +8,7 @@ mod args;
 mod claims;
 #[cfg(feature = "driver")]
 mod conditions;
+mod extended;
 mod filter;
 mod hints;
 mod post_filter;
@@ -18,6 +19,8 @@ mod reserve;
 mod score;
 mod selector;
 
+#[cfg(test)]
+mod extended_tests;
 #[cfg(test)]
 mod tests;
 
@@ -35,6 +38,8 @@ use selector::SelectorCache;
 /// Dynamic resource allocation (DRA): filters for nodes with access to devices that satisfy the pod's ResourceClaims,
 /// and allocates and reserves the claims before the pod is bound. Nodes that meet a request with an earlier one of its
 /// `firstAvailable` alternatives score higher.
+///
+/// An extended resource that a DeviceClass provides is allocated from that class, on nodes that do not advertise it.
 #[doc(alias = "DRA")]
 #[derive(Debug, Clone)]
 pub struct DynamicResources {

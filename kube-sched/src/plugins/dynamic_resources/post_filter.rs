@@ -1,23 +1,32 @@
 //! The DRA PostFilter: when no node is feasible, deallocates a claim whose devices are unavailable on a
-//! rejected node.
+//! rejected node, or deletes a stale claim for extended resources.
 
 use std::sync::Arc;
 
 use k8s_openapi::api::resource::v1::ResourceClaim;
 
 use super::filter::{CLAIM_UNAVAILABLE, is_unavailable_on};
-use super::{DynamicResources, claims};
+use super::{DynamicResources, claims, extended};
 use crate::framework::{
     Cycle, NodeStatus, Plugin, PostFilter, PostFilterOutcome, PreFilter, Profile, Reason,
 };
 use crate::pod::PodInfo;
+use crate::snapshot::allocation;
 
 impl PostFilter for DynamicResources {
     fn post_filter(&self, cycle: &Cycle<'_>, _: &Profile, refused: &[NodeStatus]) -> PostFilterOutcome {
+        let needs_deletion = |claim: &&Arc<ResourceClaim>| {
+            claim.metadata.deletion_timestamp.is_none() || allocation(claim).is_some()
+        };
+        if let Some(claim) = extended::stale_claim(cycle.snapshot, cycle.pod).filter(needs_deletion) {
+            let reasons = vec!["deletion of ResourceClaim completed".into()];
+            return PostFilterOutcome::Deallocate { claim: Arc::clone(claim), reasons };
+        }
         let claims = claims::pod_claims(cycle.pod, cycle.snapshot.devices()).unwrap_or_default();
         let ineligible = |reason: &'static str| PostFilterOutcome::Ineligible(vec![reason.into()]);
         // If PreFilter failed, upstream has no claims in its cycle state and reports `no new claims to deallocate`.
-        if claims.is_empty() || self.pre_filter(cycle).is_err() {
+        let needs_devices = !claims.is_empty() || extended::uses_classes(cycle.snapshot, cycle.pod);
+        if !needs_devices || self.pre_filter(cycle).is_err() {
             return ineligible("no new claims to deallocate");
         }
         let ours = refused.iter().filter(|refused| {

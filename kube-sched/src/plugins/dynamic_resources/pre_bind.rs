@@ -1,5 +1,8 @@
 //! The DRA PreBind: writes each claim's allocation and `reservedFor` entry before the pod is bound.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use async_trait::async_trait;
 use k8s_openapi::api::resource::v1::ResourceClaim;
 use kube::Client;
@@ -10,27 +13,59 @@ use super::{DynamicResources, claims, conditions};
 use crate::Error;
 use crate::framework::{Binding, PreBind};
 use crate::pod::PodInfo;
-use crate::request::UntypedApi;
-use crate::snapshot::{PlannedClaim, allocation, claim_key};
+use crate::request::{MAX_ATTEMPTS, UntypedApi, decode};
+use crate::snapshot::{DevicePlan, PlannedClaim, allocation, claim_key};
 
 /// The finalizer that protects allocated claims from deletion.
 const FINALIZER: &str = "resource.kubernetes.io/delete-protection";
-/// The number of attempts to update a claim on conflicts, as in upstream.
-const MAX_ATTEMPTS: usize = 5;
 
 #[async_trait]
 impl PreBind for DynamicResources {
     async fn pre_bind(&self, client: &Client, binding: &Binding<'_>) -> Result<(), Error> {
-        let planned = binding.devices.map_or(&[][..], |plan| plan.claims.as_slice());
-        for claim in planned {
-            bind_claim(client, claim, binding.pod).await?;
-        }
-        let deadline = Instant::now() + self.binding_timeout;
-        for claim in planned {
-            conditions::wait_until_met(client, claim, binding.pod, deadline).await?;
-        }
-        Ok(())
+        let Some(plan) = binding.devices else { return Ok(()) };
+        let bound = bind_claims(client, plan, binding.pod, self.binding_timeout).await;
+        bound.map_err(|error| error.requeue_if_gone(Error::Claims))
     }
+}
+
+async fn bind_claims(
+    client: &Client,
+    plan: &DevicePlan,
+    pod: &PodInfo,
+    timeout: Duration,
+) -> Result<(), Error> {
+    let extended = plan.extended_resources.as_ref();
+    for planned in &plan.claims {
+        if extended
+            .is_some_and(|status| planned.claim.metadata.name.as_ref() == Some(&status.resource_claim_name))
+        {
+            bind_claim(client, &create_claim(client, planned, pod).await?, pod).await?;
+        } else {
+            bind_claim(client, planned, pod).await?;
+        }
+    }
+    if let Some(status) = extended {
+        let patch =
+            json!({"metadata": {"uid": &*pod.uid}, "status": {"extendedResourceClaimStatus": status}});
+        let patched = UntypedApi::pods(client, pod.namespace()).merge_patch_status(pod.name(), patch).await;
+        patched.map_err(|error| Error::from_api(&pod.key, error))?;
+    }
+    let deadline = Instant::now() + timeout;
+    for planned in &plan.claims {
+        conditions::wait_until_met(client, planned, pod, deadline).await?;
+    }
+    Ok(())
+}
+
+/// Creates the claim for the pod's extended resources, and returns its plan with the stored object.
+async fn create_claim(client: &Client, planned: &PlannedClaim, pod: &PodInfo) -> Result<PlannedClaim, Error> {
+    let mut claim = json!(&*planned.claim);
+    claim["metadata"]["finalizers"] = json!([FINALIZER]);
+    let created = UntypedApi::device_claims(client, pod.namespace()).create(&claim).await;
+    let created = created
+        .and_then(|text| decode(&text))
+        .map_err(|error| Error::from_api(&claim_key(&planned.claim), error))?;
+    Ok(PlannedClaim { claim: Arc::new(created), ..planned.clone() })
 }
 
 /// Writes the claim's allocation and adds the pod to its `reservedFor`, retrying on conflicts.
@@ -44,7 +79,7 @@ async fn bind_claim(client: &Client, planned: &PlannedClaim, pod: &PodInfo) -> R
             Err(Error::Conflict(_)) if attempt < MAX_ATTEMPTS => {}
             outcome => return outcome,
         }
-        let latest = claims.get(name).await.and_then(|text| decode_claim(&text));
+        let latest = claims.get(name).await.and_then(|text| decode::<ResourceClaim>(&text));
         claim = latest.map_err(|error| Error::from_api(&key, error))?;
         if claim.metadata.uid != planned.claim.metadata.uid {
             return Err(Error::Gone(key.to_string()));
@@ -79,8 +114,10 @@ async fn patch_claim(
         if !finalizers.iter().any(|finalizer| finalizer == FINALIZER) {
             let all: Vec<_> = finalizers.iter().map(String::as_str).chain([FINALIZER]).collect();
             let patch = json!({"metadata": {"resourceVersion": version, "finalizers": all}});
-            let response =
-                claims.merge_patch_returning(name, patch).await.and_then(|text| decode_claim(&text));
+            let response = claims
+                .merge_patch_returning(name, patch)
+                .await
+                .and_then(|text| decode::<ResourceClaim>(&text));
             version = response.map_err(failed)?.metadata.resource_version;
         }
         status["allocation"] = json!(planned);
@@ -88,7 +125,8 @@ async fn patch_claim(
     let patch = json!({"metadata": {"resourceVersion": version}, "status": status});
     let response = claims.merge_patch_status(name, patch).await.map_err(failed)?;
     // Once the claim's status is written, its devices stay allocated even if binding the pod fails.
-    let written = decode_claim(&response).ok().and_then(|claim| claim.metadata.resource_version).or(version);
+    let written =
+        decode::<ResourceClaim>(&response).ok().and_then(|claim| claim.metadata.resource_version).or(version);
     _ = planned.written.set(written.unwrap_or_default());
     Ok(())
 }
@@ -99,8 +137,4 @@ fn reserved_for_with_pod(claim: &ResourceClaim, pod: &PodInfo) -> Vec<Value> {
         claim.status.as_ref().and_then(|status| status.reserved_for.as_deref()).unwrap_or_default();
     let ours = json!({"resource": "pods", "name": pod.name(), "uid": &*pod.uid});
     reserved.iter().map(|consumer| json!(consumer)).chain([ours]).collect()
-}
-
-pub(super) fn decode_claim(text: &str) -> kube::Result<ResourceClaim> {
-    serde_json::from_str(text).map_err(kube::Error::SerdeError)
 }

@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::resource::v1::{DeviceRequest, ResourceClaim};
 
-use super::{DynamicResources, claims};
+use super::{DynamicResources, claims, extended};
 use crate::framework::{Cycle, FeasibleNodes, PreEnqueue, PreFilter, Status};
 use crate::pod::PodInfo;
 use crate::snapshot::{Devices, GateView, allocation, claim_key, device_claim};
@@ -20,6 +20,12 @@ impl PreFilter for DynamicResources {
             if allocation(claim).is_none() {
                 check_allocatable(claim, devices)?;
             }
+        }
+        // The claim of an earlier attempt may request the wrong devices for the next node, so it has to go first.
+        if extended::claim_key_of(cycle.pod)
+            .is_some_and(|key| devices.is_pending(&key) || devices.claim(&key).is_some())
+        {
+            return Err(Status::unresolvable("cannot schedule extended resource claim"));
         }
         Ok(FeasibleNodes::All)
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::extended::ExtendedResourceClaim;
 use super::filter::PodResourceClaims;
 use super::{DynamicResources, claims};
 use crate::framework::{Binding, Reserve, Status};
@@ -9,9 +10,6 @@ use crate::snapshot::{DevicePlan, PlannedClaim, Snapshot, allocation};
 
 impl Reserve for DynamicResources {
     fn reserve(&self, snapshot: &mut Snapshot, binding: &Binding<'_>) -> Result<(), Status> {
-        if !claims::has_claims(binding.pod) {
-            return Ok(());
-        }
         let plan = plan_allocations(self, snapshot, binding)?;
         if !plan.claims.is_empty() {
             snapshot.devices_mut().set_plan(&binding.pod.key, plan);
@@ -37,7 +35,8 @@ fn plan_allocations(
     let Some(node) = snapshot.node(binding.node).and_then(|view| view.info()) else {
         return Err(Status::error("claim allocation not found for node"));
     };
-    let mut allocations = claims.allocate(node)?.into_iter();
+    let extended = ExtendedResourceClaim::for_node(snapshot, binding.pod, node);
+    let mut allocations = claims.allocate(node, extended.as_ref())?.into_iter();
     let mut plan = DevicePlan::default();
     for claim in claims.all {
         // An earlier attempt may have reserved the claim and then stopped while waiting for binding conditions.
@@ -46,6 +45,14 @@ fn plan_allocations(
         }
         let allocation = if allocation(claim).is_none() { allocations.next() } else { None };
         plan.claims.push(PlannedClaim { claim: Arc::clone(claim), allocation, written: Arc::default() });
+    }
+    if let Some(ExtendedResourceClaim { claim, status }) = extended {
+        plan.claims.push(PlannedClaim {
+            claim: Arc::new(claim),
+            allocation: allocations.next(),
+            written: Arc::default(),
+        });
+        plan.extended_resources = Some(status);
     }
     Ok(plan)
 }

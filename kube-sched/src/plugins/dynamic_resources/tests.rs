@@ -16,7 +16,7 @@ use crate::{Decision, schedule};
 const DRIVER: &str = "gpu.example.com";
 
 /// A snapshot with nodes `a` and `b`, one device on each, and a DeviceClass.
-fn cluster() -> Snapshot {
+pub(super) fn cluster() -> Snapshot {
     let mut snapshot = Snapshot::new();
     snapshot.devices_mut().upsert_class(parse(json!({"metadata": {"name": "gpu"}, "spec": {}})));
     for name in ["a", "b"] {
@@ -63,11 +63,11 @@ fn pod_with_claim_template(name: &str, statuses: Value) -> PodInfo {
     )
 }
 
-fn decide(snapshot: &Snapshot, pod: &PodInfo) -> Decision {
+pub(super) fn decide(snapshot: &Snapshot, pod: &PodInfo) -> Decision {
     schedule(snapshot, pod, &Profile::default(), &mut Rng::with_seed(1))
 }
 
-fn outcome(snapshot: &Snapshot, pod: &PodInfo) -> String {
+pub(super) fn outcome(snapshot: &Snapshot, pod: &PodInfo) -> String {
     testing::outcome(&decide(snapshot, pod))
 }
 
@@ -75,7 +75,7 @@ fn upsert(snapshot: &mut Snapshot, claim: Value) {
     snapshot.devices_mut().upsert_claim(parse(claim));
 }
 
-fn binding<'a>(pod: &'a PodInfo, node: &'a str) -> Binding<'a> {
+pub(super) fn binding<'a>(pod: &'a PodInfo, node: &'a str) -> Binding<'a> {
     Binding { pod, node, volumes: None, devices: None }
 }
 

@@ -9,6 +9,8 @@ struct ResourceFitFilter<'a> {
     base: Amounts,
     /// The pod's extended resource requests, except the ignored resources.
     extended: Vec<(&'a str, i64)>,
+    /// The names of the requested extended resources that a DeviceClass provides.
+    from_classes: Vec<&'a str>,
 }
 
 impl NodeResourcesFit {
@@ -26,8 +28,11 @@ impl Filter for NodeResourcesFit {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>) -> Option<Box<dyn NodeFilter + 'a>> {
         let Resources { base, extended } = &cycle.pod.requests;
         let counted = extended.iter().filter(|(name, _)| !self.ignores(name));
-        let extended = counted.map(|(name, amount)| (&**name, *amount)).collect();
-        Some(Box::new(ResourceFitFilter { base: *base, extended }))
+        let extended: Vec<_> = counted.map(|(name, amount)| (&**name, *amount)).collect();
+        let names = extended.iter().map(|(name, _)| *name);
+        let from_classes =
+            names.filter(|name| cycle.snapshot.class_of_extended_resource(name).is_some()).collect();
+        Some(Box::new(ResourceFitFilter { base: *base, extended, from_classes }))
     }
 }
 
@@ -41,7 +46,7 @@ impl NodeFilter for ResourceFitFilter<'_> {
             && fits(self.base.memory, total.memory, used.memory)
             && fits(self.base.ephemeral_storage, total.ephemeral_storage, used.ephemeral_storage);
         let rest = || {
-            self.extended.iter().all(|(name, request)| {
+            self.extended_on(node).all(|(name, request)| {
                 let (total, used) = node.extended(name);
                 fits(*request, total, used)
             })
@@ -54,7 +59,15 @@ impl NodeFilter for ResourceFitFilter<'_> {
     }
 }
 
-impl ResourceFitFilter<'_> {
+impl<'a> ResourceFitFilter<'a> {
+    /// Returns the extended resource requests that the node must satisfy. A resource that a DeviceClass provides is left
+    /// to `DynamicResources`, unless the node advertises it.
+    fn extended_on(&self, node: NodeView<'_>) -> impl Iterator<Item = &(&'a str, i64)> {
+        self.extended
+            .iter()
+            .filter(move |(name, _)| !self.from_classes.contains(name) || node.extended(name).0 > 0)
+    }
+
     /// Returns a status that lists every insufficient resource, in upstream's wording.
     fn rejection_status(&self, node: NodeView<'_>) -> Status {
         let (total, used) = (node.allocatable(), node.requested());
@@ -71,7 +84,7 @@ impl ResourceFitFilter<'_> {
         ];
         let is_insufficient =
             |(request, total, used): (i64, i64, i64)| request > 0 && request > total.saturating_sub(used);
-        let extended = self.extended.iter().filter_map(|(name, request)| {
+        let extended = self.extended_on(node).filter_map(|(name, request)| {
             let (total, used) = node.extended(name);
             is_insufficient((*request, total, used)).then(|| Reason::from(format!("Insufficient {name}")))
         });
@@ -84,7 +97,7 @@ impl ResourceFitFilter<'_> {
         // produce a specific reason.
         let reasons = Reasons::new(reasons).unwrap_or_else(|| Reason::from("Insufficient resources").into());
         let unresolvable = base.iter().any(|(_, request, total, _)| request > total)
-            || self.extended.iter().any(|(name, request)| *request > node.extended(name).0);
+            || self.extended_on(node).any(|(name, request)| *request > node.extended(name).0);
         let code = if unresolvable { Code::Unresolvable } else { Code::Unschedulable };
         Status { code, reasons }
     }

@@ -11,8 +11,9 @@ impl QueueingHints for NodeResourcesFit {
             ClusterEvent::NodeAdded(node) => fits_allocatable(pod, &node.allocatable),
             ClusterEvent::NodeUpdated { old, new } => {
                 fits_allocatable(pod, &new.allocatable)
-                    && allocatable_increased(pod, &old.allocatable, &new.allocatable)
+                    && allocatable_improved(pod, &old.allocatable, &new.allocatable)
             }
+            ClusterEvent::DeviceClassChanged => !pod.requests.extended.is_empty(),
             ClusterEvent::PodRemoved(_) | ClusterEvent::Unknown => true,
             ClusterEvent::PlacedPodUpdated { old, new } => {
                 requests_decreased(pod, &old.requests, &new.requests)
@@ -34,12 +35,19 @@ fn pod_requests(pod: &PodInfo) -> impl Iterator<Item = (&str, i64)> {
         .filter(|(_, amount)| *amount > 0)
 }
 
-fn fits_allocatable(pod: &PodInfo, allocatable: &Resources) -> bool {
-    pod_requests(pod).all(|(name, amount)| amount <= allocatable.get(name))
+/// Whether a resource that a node lacks may come from a DeviceClass instead. Hints cannot see the classes.
+fn may_use_devices(name: &str, allocatable: &Resources) -> bool {
+    name.contains('/') && allocatable.get(name) == 0
 }
 
-fn allocatable_increased(pod: &PodInfo, old: &Resources, new: &Resources) -> bool {
-    pod_requests(pod).any(|(name, _)| new.get(name) > old.get(name))
+fn fits_allocatable(pod: &PodInfo, allocatable: &Resources) -> bool {
+    pod_requests(pod)
+        .all(|(name, amount)| amount <= allocatable.get(name) || may_use_devices(name, allocatable))
+}
+
+fn allocatable_improved(pod: &PodInfo, old: &Resources, new: &Resources) -> bool {
+    pod_requests(pod)
+        .any(|(name, _)| new.get(name) > old.get(name) || (old.get(name) > 0 && may_use_devices(name, new)))
 }
 
 fn requests_decreased(pod: &PodInfo, old: &Resources, new: &Resources) -> bool {

@@ -22,8 +22,8 @@ const REASON_NOT_ENOUGH_SPACE: &str = "node(s) did not have enough free storage"
 const REASON_PV_NOT_EXIST: &str = "node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)";
 
 /// Filters for nodes that can access the volumes of the pod's PVCs. A PVC with a `WaitForFirstConsumer` StorageClass is
-/// bound to a PV that suits the node, or has one provisioned, before the pod is bound. Nodes are scored by how much of
-/// their storage such PVCs would take.
+/// bound to a PV that suits the node, or has one provisioned, before the pod is bound. From Kubernetes 1.37 on, nodes are
+/// scored by how much of their storage such PVCs would take.
 #[derive(Debug, Clone)]
 pub struct VolumeBinding {
     pub(super) timeout: Duration,

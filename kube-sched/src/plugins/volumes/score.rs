@@ -1,5 +1,5 @@
 //! Storage capacity scoring: the fraction of a node's matching PVs, or of its free storage, that a pod's
-//! unbound PVCs would use.
+//! unbound PVCs would use. Upstream enables it (`StorageCapacityScoring`) from 1.37 on.
 
 use std::collections::BTreeMap;
 
@@ -19,6 +19,9 @@ struct StorageCapacityScorer<'a> {
 
 impl Score for VolumeBinding {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>, _: &[NodeId]) -> Option<Box<dyn NodeScore + 'a>> {
+        if !cycle.snapshot.is_at_least(37) {
+            return None;
+        }
         let claims =
             PodVolumeClaims::for_pod(cycle.snapshot, cycle.pod).filter(PodVolumeClaims::has_unbound)?;
         Some(Box::new(StorageCapacityScorer { snapshot: cycle.snapshot, claims, shape: &self.shape }))

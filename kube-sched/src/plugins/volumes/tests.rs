@@ -375,6 +375,8 @@ fn storage_capacity_score_prefers_larger_capacity() {
                 "capacity": size, "nodeTopology": {"matchLabels": {"kubernetes.io/hostname": node}}})));
         }
         assert!((0..4).all(|seed| chosen(&existing, seed) == large && chosen(&made, seed) == large));
+        made.set_minor_version(36);
+        assert!((0..32).any(|seed| chosen(&made, seed) == small), "capacity is not scored before 1.37");
     }
 }
 

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use k8s_openapi::api::resource::v1::{Device, DeviceAttribute};
 use kube_api_values::quantity::parse_nanos;
 
+use super::ConsumableCapacity;
+
 /// A device's driver, attributes and capacities, as visible to CEL selectors.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeviceFacts {
@@ -19,7 +21,11 @@ pub struct DeviceFacts {
 
 /// Attributes or capacities by domain and identifier. Unqualified names belong to the driver's domain.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct DeviceAttributeMap(Vec<(Arc<str>, Arc<str>, DeviceAttributeValue)>);
+pub struct DeviceAttributeMap {
+    entries: Vec<(Arc<str>, Arc<str>, DeviceAttributeValue)>,
+    /// The request policies, if these are the capacities of a device with `allowMultipleAllocations`.
+    consumable: Option<Box<[ConsumableCapacity]>>,
+}
 
 /// The value of a device attribute or capacity.
 #[doc(alias = "DeviceAttribute")]
@@ -52,11 +58,30 @@ impl DeviceFacts {
                     .map_or(DeviceAttributeValue::Unknown, DeviceAttributeValue::Quantity),
             )
         });
+        let consumable = (device.allow_multiple_allocations == Some(true)).then(|| {
+            device
+                .capacity
+                .iter()
+                .flatten()
+                .map(|(name, capacity)| ConsumableCapacity::parse(name, capacity))
+                .collect()
+        });
         Self {
             driver: Arc::clone(driver),
             attributes: DeviceAttributeMap::new(driver, attributes),
-            capacity: DeviceAttributeMap::new(driver, capacity),
+            capacity: DeviceAttributeMap { consumable, ..DeviceAttributeMap::new(driver, capacity) },
         }
+    }
+
+    /// Whether several requests can share the device (`allowMultipleAllocations`).
+    #[must_use]
+    pub fn allows_multiple_allocations(&self) -> bool {
+        self.capacity.consumable.is_some()
+    }
+
+    /// The capacities that each allocation of a shared device consumes a part of; empty for other devices.
+    pub(crate) fn consumable_capacities(&self) -> &[ConsumableCapacity] {
+        self.capacity.consumable.as_deref().unwrap_or_default()
     }
 }
 
@@ -87,26 +112,27 @@ impl DeviceAttributeMap {
         }
         // A name qualified with the driver's domain takes precedence over the unqualified name.
         qualified.append(&mut plain);
-        Self(qualified)
+        Self { entries: qualified, consumable: None }
     }
 
     /// Looks up an attribute or capacity by domain and identifier.
     #[must_use]
     pub fn find(&self, domain: &str, id: &str) -> Option<&DeviceAttributeValue> {
-        self.0.iter().find(|(d, i, _)| **i == *id && **d == *domain).map(|(.., fact)| fact)
+        self.entries.iter().find(|(d, i, _)| **i == *id && **d == *domain).map(|(.., fact)| fact)
     }
 
     /// The distinct domains that have attributes or capacities.
     pub fn domains(&self) -> impl Iterator<Item = Arc<str>> {
-        let seen_before =
-            |index: usize, domain: &str| self.0.iter().take(index).any(|(other, ..)| **other == *domain);
+        let seen_before = |index: usize, domain: &str| {
+            self.entries.iter().take(index).any(|(other, ..)| **other == *domain)
+        };
         let domains =
-            self.0.iter().enumerate().filter(move |(index, (domain, ..))| !seen_before(*index, domain));
+            self.entries.iter().enumerate().filter(move |(index, (domain, ..))| !seen_before(*index, domain));
         domains.map(|(_, (domain, ..))| Arc::clone(domain))
     }
 
     /// The identifiers of the attributes or capacities in a domain.
     pub fn ids(&self, domain: &str) -> impl Iterator<Item = Arc<str>> {
-        self.0.iter().filter(move |(other, ..)| **other == *domain).map(|(_, id, _)| Arc::clone(id))
+        self.entries.iter().filter(move |(other, ..)| **other == *domain).map(|(_, id, _)| Arc::clone(id))
     }
 }

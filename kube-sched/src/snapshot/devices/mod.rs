@@ -1,6 +1,8 @@
 //! The DRA state of the snapshot: devices, ResourceClaims and allocations.
 
 mod attributes;
+mod capacity;
+mod classes;
 mod plan;
 mod pool;
 mod state;
@@ -19,6 +21,8 @@ use k8s_openapi::api::resource::v1::{
 use super::Snapshot;
 
 pub use attributes::{DeviceAttributeMap, DeviceAttributeValue, DeviceFacts};
+pub(crate) use capacity::{ConsumableCapacity, DeviceShares};
+pub(crate) use classes::{EXTENDED_CLAIM_ANNOTATION, extended_claim_owner};
 pub use plan::{DevicePlan, PlannedClaim};
 pub(crate) use pool::node_selector_matches;
 pub use pool::{Counters, Device, DeviceNodeAccess, Pool, PoolId, Slice};
@@ -59,17 +63,6 @@ pub(crate) fn class_spec(class: &DeviceClass) -> Option<&DeviceClassSpec> {
 /// Returns a claim's `status.allocation`, if it is allocated.
 pub(crate) fn allocation(claim: &ResourceClaim) -> Option<&AllocationResult> {
     claim.status.as_ref()?.allocation.as_ref()
-}
-
-fn allocated_devices(claim: &ResourceClaim) -> std::vec::IntoIter<DeviceId> {
-    allocation(claim).map(exclusive_devices).unwrap_or_default().into_iter()
-}
-
-/// Returns the devices that an allocation holds exclusively, which excludes those allocated with admin access.
-fn exclusive_devices(allocation: &AllocationResult) -> Vec<DeviceId> {
-    let results = allocation.devices.iter().flat_map(|devices| devices.results.iter().flatten());
-    let exclusive = results.filter(|result| result.admin_access != Some(true));
-    exclusive.map(device_id).collect()
 }
 
 fn device_id(result: &DeviceRequestAllocationResult) -> DeviceId {

@@ -2,15 +2,17 @@
 
 use std::sync::{Arc, OnceLock};
 
+use k8s_openapi::api::core::v1::PodExtendedResourceClaimStatus;
 use k8s_openapi::api::resource::v1::{AllocationResult, ResourceClaim};
-
-use super::DeviceId;
 
 /// The ResourceClaims to allocate and reserve before a pod is bound.
 #[derive(Debug, Clone, Default)]
 pub struct DevicePlan {
     /// The claims that are not reserved for the pod yet.
     pub claims: Vec<PlannedClaim>,
+    /// The pod status to write if devices back the pod's extended resources. The claim that it names is among
+    /// [`claims`](Self::claims), and has to be created first.
+    pub extended_resources: Option<PodExtendedResourceClaimStatus>,
 }
 
 /// A ResourceClaim that is to be reserved for a pod.
@@ -28,15 +30,16 @@ pub struct PlannedClaim {
 #[derive(Debug, Clone)]
 pub(super) struct PendingAllocation {
     pub(super) pod: Arc<str>,
-    pub(super) uid: Option<String>,
-    pub(super) devices: Vec<DeviceId>,
+    /// The claim's UID; `None` for a claim that is yet to be created.
+    uid: Option<String>,
+    pub(super) allocation: AllocationResult,
     written: Arc<OnceLock<String>>,
 }
 
 impl PendingAllocation {
-    pub(super) fn new(pod: &Arc<str>, planned: &PlannedClaim, devices: Vec<DeviceId>) -> Self {
+    pub(super) fn new(pod: &Arc<str>, planned: &PlannedClaim, allocation: AllocationResult) -> Self {
         let (uid, written) = (planned.claim.metadata.uid.clone(), Arc::clone(&planned.written));
-        Self { pod: Arc::clone(pod), uid, devices, written }
+        Self { pod: Arc::clone(pod), uid, allocation, written }
     }
 
     /// Whether the allocation has been written to the API server.
@@ -56,6 +59,6 @@ impl PendingAllocation {
             .get()
             .and_then(|version| number(version))
             .is_some_and(|written| seen >= Some(written));
-        allocated || newer || claim.metadata.uid != self.uid
+        allocated || newer || (self.uid.is_some() && claim.metadata.uid != self.uid)
     }
 }

@@ -5,18 +5,19 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use k8s_openapi::api::resource::v1::{DeviceClass, ResourceClaim, ResourceSlice};
+use k8s_openapi::api::resource::v1::{AllocationResult, DeviceClass, ResourceClaim, ResourceSlice};
 
+use super::classes::DeviceClasses;
 use super::plan::PendingAllocation;
 use super::{
-    DeviceId, DeviceNodeAccess, DevicePlan, Pool, PoolId, Slice, allocated_devices, allocation, claim_key,
-    exclusive_devices,
+    DeviceId, DeviceNodeAccess, DevicePlan, DeviceShares, Pool, PoolId, Slice, allocation, claim_key,
+    device_id,
 };
 use crate::admission::{default_name, default_namespaced_name};
 use crate::snapshot::map::CowMap;
 
-/// The number of claims that hold each device of a pool, by device name. Normally one, but other writers of
-/// claims can allocate a device twice.
+/// The number of claims that hold each device of a pool, by device name. More than one if the device is
+/// shared, or if other writers of claims have allocated it twice.
 type DeviceRefCounts = BTreeMap<Arc<str>, u32>;
 /// The number of ResourceSlices, by pool.
 type SliceCountsByPool = BTreeMap<PoolId, usize>;
@@ -25,7 +26,7 @@ type SliceCountsByPool = BTreeMap<PoolId, usize>;
 #[derive(Clone, Default)]
 pub struct Devices {
     claims: CowMap<Arc<str>, Arc<ResourceClaim>>,
-    classes: CowMap<Arc<str>, Arc<DeviceClass>>,
+    pub(super) classes: DeviceClasses,
     pools: CowMap<PoolId, Arc<Pool>>,
     /// The pool of each ResourceSlice, by slice name.
     slices: CowMap<Arc<str>, PoolId>,
@@ -34,6 +35,8 @@ pub struct Devices {
     /// The pools with slices that are not local to one node.
     shared: Arc<SliceCountsByPool>,
     allocated: CowMap<PoolId, Arc<DeviceRefCounts>>,
+    /// The allocations of devices with `allowMultipleAllocations`, which `allocated` counts too.
+    shares: CowMap<DeviceId, DeviceShares>,
     /// The in-flight allocations, by claim key.
     pending: CowMap<Arc<str>, PendingAllocation>,
     /// The ResourceClaims to allocate and reserve for each pod, by pod key.
@@ -81,12 +84,12 @@ impl Devices {
         }
         let claim = Arc::new(claim);
         let old = self.claims.insert(Arc::clone(&key), Arc::clone(&claim));
-        self.adjust_ref_counts(allocated_devices(&claim), 1);
+        self.adjust_usage(allocation(&claim), 1);
         let Some(old) = old else {
             self.counts.claims += 1;
             return ResourceClaimChange { created: true, ..ResourceClaimChange::default() };
         };
-        self.adjust_ref_counts(allocated_devices(&old), -1);
+        self.adjust_usage(allocation(&old), -1);
         ResourceClaimChange {
             created: false,
             deallocated: allocation(&old).is_some() && allocation(&claim).is_none(),
@@ -99,18 +102,18 @@ impl Devices {
         self.clear_pending(key);
         if let Some(claim) = self.claims.remove(key) {
             self.counts.claims -= 1;
-            self.adjust_ref_counts(allocated_devices(&claim), -1);
+            self.adjust_usage(allocation(&claim), -1);
         }
     }
 
     /// Adds or replaces a DeviceClass.
     pub fn upsert_class(&mut self, class: DeviceClass) {
-        self.classes.insert(class.metadata.name.as_deref().unwrap_or_default().into(), Arc::new(class));
+        self.classes.set(&class.metadata.name.clone().unwrap_or_default(), Some(class));
     }
 
     /// Removes a DeviceClass.
     pub fn remove_class(&mut self, name: &str) {
-        self.classes.remove(name);
+        self.classes.set(name, None);
     }
 
     /// Adds or replaces a ResourceSlice.
@@ -186,6 +189,11 @@ impl Devices {
         self.allocated.get(pool).map(|ref_counts| &**ref_counts)
     }
 
+    /// Returns the allocations that share a device, including those in flight.
+    pub(crate) fn shares_of(&self, device: &DeviceId) -> Option<&DeviceShares> {
+        self.shares.get(device)
+    }
+
     /// Whether the ResourceClaim `namespace/name` has a pending allocation that is not in its status yet.
     #[must_use]
     pub fn is_pending(&self, claim: &str) -> bool {
@@ -206,9 +214,8 @@ impl Devices {
             let Some(allocation) = &planned.allocation else { continue };
             let key = claim_key(&planned.claim);
             self.clear_pending(&key);
-            let devices = exclusive_devices(allocation);
-            self.adjust_ref_counts(devices.iter().cloned(), 1);
-            self.pending.insert(key, PendingAllocation::new(pod, planned, devices));
+            self.adjust_usage(Some(allocation), 1);
+            self.pending.insert(key, PendingAllocation::new(pod, planned, allocation.clone()));
             self.counts.pending += 1;
         }
         self.plans.insert(Arc::clone(pod), Arc::new(plan));
@@ -234,22 +241,36 @@ impl Devices {
         }
         if let Some(pending) = self.pending.remove(claim) {
             self.counts.pending -= 1;
-            self.adjust_ref_counts(pending.devices.into_iter(), -1);
+            self.adjust_usage(Some(&pending.allocation), -1);
         }
     }
 
-    fn adjust_ref_counts(&mut self, devices: impl Iterator<Item = DeviceId>, change: i32) {
-        for device in devices {
-            let mut ref_counts = self.allocated.remove(&device.pool).unwrap_or_default();
-            let all = Arc::make_mut(&mut ref_counts);
-            let number = all.entry(Arc::clone(&device.name)).or_default();
-            *number = number.saturating_add_signed(change);
-            if *number == 0 {
-                all.remove(&device.name);
+    /// Counts an allocation's devices as used if `change` is 1, and as released if it is -1. Admin access uses nothing.
+    fn adjust_usage(&mut self, allocation: Option<&AllocationResult>, change: i32) {
+        let results = allocation.and_then(|allocation| allocation.devices.as_ref()?.results.as_deref());
+        for result in results.unwrap_or_default().iter().filter(|result| result.admin_access != Some(true)) {
+            let device = device_id(result);
+            if result.share_id.is_some() {
+                let mut shares = self.shares.remove(&device).unwrap_or_default();
+                shares.adjust(result, change);
+                if shares.count > 0 {
+                    self.shares.insert(device.clone(), shares);
+                }
             }
-            if !ref_counts.is_empty() {
-                self.allocated.insert(device.pool, ref_counts);
-            }
+            self.adjust_ref_count(device, change);
+        }
+    }
+
+    fn adjust_ref_count(&mut self, device: DeviceId, change: i32) {
+        let mut ref_counts = self.allocated.remove(&device.pool).unwrap_or_default();
+        let all = Arc::make_mut(&mut ref_counts);
+        let number = all.entry(Arc::clone(&device.name)).or_default();
+        *number = number.saturating_add_signed(change);
+        if *number == 0 {
+            all.remove(&device.name);
+        }
+        if !ref_counts.is_empty() {
+            self.allocated.insert(device.pool, ref_counts);
         }
     }
 }

@@ -158,7 +158,7 @@ fn plan(number: u8, (pool, device): (u8, u8)) -> DevicePlan {
     let claim = Arc::new(claim(number, None, 1));
     let planned =
         PlannedClaim { claim, allocation: allocation(&allocated).cloned(), written: Arc::default() };
-    DevicePlan { claims: vec![planned] }
+    DevicePlan { claims: vec![planned], ..DevicePlan::default() }
 }
 
 fn apply(snapshot: &mut Snapshot, step: &DraOperation) {

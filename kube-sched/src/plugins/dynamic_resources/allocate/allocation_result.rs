@@ -1,11 +1,13 @@
 //! Builds a claim's `AllocationResult` from the selected devices.
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 use k8s_openapi::api::core::v1::{NodeSelector, NodeSelectorRequirement, NodeSelectorTerm};
 use k8s_openapi::api::resource::v1::{
     AllocationResult, DeviceAllocationConfiguration, DeviceAllocationResult, DeviceRequestAllocationResult,
 };
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use super::super::DeviceFeatures;
 use super::requests::{ParsedClaim, RequestAlternative};
@@ -41,6 +43,11 @@ pub(super) fn build_result(
             device: device.name.to_string(),
             admin_access: alternative.admin_access.then_some(true),
             tolerations: tolerations.map(<[_]>::to_vec),
+            share_id: device
+                .facts
+                .allows_multiple_allocations()
+                .then(|| share_id(claim, alternative, pool, device)),
+            consumed_capacity: Some(consumed_capacity(alternative, device)).filter(|all| !all.is_empty()),
             ..DeviceRequestAllocationResult::default()
         })
     });
@@ -55,6 +62,28 @@ pub(super) fn build_result(
         devices: Some(devices),
         node_selector: node_selector(chosen).map_err(error_message)?,
     })
+}
+
+/// Returns a UUID that tells this allocation of a shared device from all others. It is derived from the claim's
+/// version instead of being random, so that the allocator stays a pure function.
+fn share_id(
+    claim: &ParsedClaim<'_>,
+    request: &RequestAlternative<'_>,
+    pool: &PoolId,
+    device: &Device,
+) -> String {
+    let (metadata, mut hasher) = (&claim.claim.metadata, DefaultHasher::new());
+    (&claim.key, &metadata.uid, &metadata.resource_version, request.name(), pool, &device.name)
+        .hash(&mut hasher);
+    let hex = format!("{:032x}", fastrand::Rng::with_seed(hasher.finish()).u128(..));
+    format!("{}-{}-4{}-8{}-{}", &hex[..8], &hex[8..12], &hex[13..16], &hex[17..20], &hex[20..])
+}
+
+fn consumed_capacity(request: &RequestAlternative<'_>, device: &Device) -> BTreeMap<String, Quantity> {
+    let amounts = device.facts.consumable_capacities().iter().filter_map(|capacity| {
+        Some((capacity.name.clone(), Quantity(request.consumption(&device.facts, capacity)?.to_string())))
+    });
+    amounts.collect()
 }
 
 /// Collects the device configuration for a claim's allocation: first that of each DeviceClass, listed once

@@ -6,15 +6,19 @@
 //! 518,918,400.
 
 mod allocation_result;
+mod candidate;
 mod constraint;
 mod counters;
 mod requests;
 mod search;
+mod shared;
 
 #[cfg(test)]
 mod differential;
 #[cfg(test)]
 mod reference;
+#[cfg(test)]
+mod shared_tests;
 #[cfg(test)]
 mod tests;
 
@@ -66,6 +70,11 @@ impl<'a> Allocator<'a> {
             .collect::<Result<_, _>>()
             .map_err(AllocationError::Fatal)?;
         Ok(Self { devices, claims, features, budget })
+    }
+
+    /// The part of the search budget that has not been spent.
+    pub(super) fn budget(&self) -> u64 {
+        self.budget
     }
 
     /// Whether all claims can be allocated on the node. Cheaper than building the allocation results.

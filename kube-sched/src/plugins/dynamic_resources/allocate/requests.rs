@@ -4,11 +4,13 @@ use k8s_openapi::api::resource::v1::{
     CapacityRequirements, DeviceClass, DeviceRequest, DeviceSelector as Selector, DeviceToleration,
     ResourceClaim,
 };
-use kube_api_values::quantity::parse_nanos;
+use kube_api_values::quantity::{Quantity, parse_nanos};
 
 use super::super::selector::{CompiledSelector, SelectorCache};
 use super::constraint::AttributeConstraint;
-use crate::snapshot::{DeviceAttributeValue, DeviceFacts, Devices, claim_key, class_spec, device_claim};
+use crate::snapshot::{
+    ConsumableCapacity, DeviceAttributeValue, DeviceFacts, Devices, claim_key, class_spec, device_claim,
+};
 
 /// A ResourceClaim with its parsed requests and constraints.
 #[derive(Debug)]
@@ -210,10 +212,24 @@ impl<'a> RequestAlternative<'a> {
         Ok(self.has_capacity(device))
     }
 
+    /// Returns the amount of a shared device's capacity that the request consumes; `None` if the capacity's request
+    /// policy forbids the requested amount.
+    pub(super) fn consumption(
+        &self,
+        device: &DeviceFacts,
+        capacity: &ConsumableCapacity,
+    ) -> Option<Quantity> {
+        let mut requests = self.capacity.iter().flat_map(|capacity| capacity.requests.iter().flatten());
+        match requests.find(|(name, _)| qualified(device, name) == qualified(device, &capacity.name)) {
+            Some((_, requested)) => capacity.consumption(Some(requested.0.parse().ok()?)),
+            None => capacity.consumption(None),
+        }
+    }
+
     fn has_capacity(&self, device: &DeviceFacts) -> bool {
         self.capacity.iter().flat_map(|capacity| capacity.requests.iter().flatten()).all(
             |(name, requested)| {
-                let (domain, id) = name.split_once('/').unwrap_or((&device.driver, name));
+                let (domain, id) = qualified(device, name);
                 let Some(DeviceAttributeValue::Quantity(available)) = device.capacity.find(domain, id) else {
                     return false;
                 };
@@ -221,6 +237,11 @@ impl<'a> RequestAlternative<'a> {
             },
         )
     }
+}
+
+/// Splits a capacity's name into its domain, by default the driver's, and its identifier.
+fn qualified<'n>(device: &'n DeviceFacts, name: &'n str) -> (&'n str, &'n str) {
+    name.split_once('/').unwrap_or((&device.driver, name))
 }
 
 /// The requested device count. The API server defaults a missing or zero count to 1, and rejects a negative one.

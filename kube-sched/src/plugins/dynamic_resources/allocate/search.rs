@@ -1,36 +1,18 @@
 //! The backtracking search for devices on one node.
 
-use k8s_openapi::api::resource::v1::{AllocationResult, DeviceTaint, DeviceToleration};
+use k8s_openapi::api::resource::v1::AllocationResult;
 
 use super::super::DeviceFeatures;
 use super::allocation_result::{DeviceChoice, build_result};
+use super::candidate::{CandidateDevice, PoolWithCounters, gather, tolerates_all};
 use super::constraint::AllocatedAttributeValues;
-use super::counters::AvailableCounters;
 use super::requests::{AllocationMode, ParsedClaim, RequestAlternative};
 use super::{AllocationError, MAX_RESULTS};
 use crate::node::NodeInfo;
-use crate::snapshot::{Device, DeviceNodeAccess, Devices, Pool, PoolId, Slice};
+use crate::snapshot::Devices;
 
 /// The cost of trying to allocate one device, in CEL cost units.
 const DEVICE_ATTEMPT_COST: u64 = 10;
-
-/// A device that is accessible from the node.
-struct CandidateDevice<'a> {
-    /// The index of the device's pool.
-    pool: usize,
-    slice: &'a Slice,
-    device: &'a Device,
-    /// Whether the device is already allocated to another claim.
-    allocated: bool,
-    /// A bitmask of the claims in this search that hold the device.
-    holders: u64,
-}
-
-struct PoolWithCounters<'a> {
-    id: &'a PoolId,
-    pool: &'a Pool,
-    counters: Option<AvailableCounters>,
-}
 
 /// The cached result of matching a device against a request.
 #[derive(Clone, Copy)]
@@ -75,32 +57,7 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
         node: &NodeInfo,
         budget: &'s mut u64,
     ) -> Self {
-        let (mut pools, mut candidates) = (Vec::new(), Vec::new());
-        for (id, pool) in devices.pools_for(&node.name) {
-            let allocated = devices.taken_of(id);
-            let before = pools.len();
-            for slice in pool.slices() {
-                let accessible = accessible_devices(slice, features, node);
-                if accessible.is_some() && pools.len() == before {
-                    let counts = features.partitionable_devices && !pool.counters().is_empty();
-                    pools.push(PoolWithCounters {
-                        id,
-                        pool,
-                        counters: counts.then(|| AvailableCounters::new(pool, allocated)),
-                    });
-                }
-                let candidate = |device: &'a Device| CandidateDevice {
-                    pool: before,
-                    slice,
-                    device,
-                    allocated: allocated.is_some_and(|allocated| allocated.contains_key(&device.name)),
-                    holders: 0,
-                };
-                candidates.extend(accessible.into_iter().flatten().map(candidate));
-            }
-        }
-        // Prefer devices without binding conditions, which the pod would have to wait for.
-        candidates.sort_by_key(|candidate| candidate.device.has_binding_conditions);
+        let (pools, candidates) = gather(devices, features, node);
         let alternatives =
             claims.iter().flat_map(|claim| &claim.requests).map(|r| r.alternatives.len()).sum::<usize>();
         Self {
@@ -196,7 +153,7 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
         }
         let mut all = Vec::new();
         for candidate in 0..self.candidates.len() {
-            if self.is_match(alternative, candidate)? {
+            if self.is_match(alternative, candidate)? && self.candidates[candidate].has_room(alternative) {
                 all.push(candidate);
             }
         }
@@ -220,8 +177,11 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
             DeviceMatchResult::Unknown => {}
         }
         let device = self.candidates[candidate].device;
+        let pool = self.pools[self.candidates[candidate].pool].pool;
+        // An incomplete pool may lack the allocated devices that consume its counters.
         let usable = (self.features.partitionable_devices || device.consumes.is_empty())
-            && self.pools[self.candidates[candidate].pool].pool.fault().is_none();
+            && pool.is_complete()
+            && pool.fault().is_none();
         let is_match = usable
             && alternative.matches(&device.facts, self.budget).map_err(|reason| match *self.budget {
                 0 => AllocationError::BudgetExceeded,
@@ -277,7 +237,7 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
         // Stop early enough to leave candidate devices for the rest of this request's count.
         for candidate in from..(self.candidates.len() + 1).saturating_sub(missing) {
             self.charge(1)?;
-            let free = self.is_free(indices, alternative, candidate);
+            let free = self.candidates[candidate].is_free(indices.claim, alternative);
             if !free
                 || !self.is_match(alternative, candidate)?
                 || !self.allocate_device(indices, alternative, candidate)?
@@ -302,7 +262,7 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
         let Some(candidate) = self.all_matches[alternative.index].get(from).copied() else {
             return self.allocate_request(indices.claim, indices.request + 1);
         };
-        if !self.is_free(indices, alternative, candidate)
+        if !self.candidates[candidate].is_free(indices.claim, alternative)
             || !self.allocate_device(indices, alternative, candidate)?
         {
             return Ok(false);
@@ -312,22 +272,6 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
         }
         self.deallocate_device(indices, alternative, candidate);
         Ok(false)
-    }
-
-    /// Whether the device is available. Admin access may use allocated devices, but not the same device twice
-    /// in one claim.
-    fn is_free(
-        &self,
-        indices: DeviceSearchPosition,
-        alternative: &RequestAlternative<'a>,
-        candidate: usize,
-    ) -> bool {
-        let candidate = &self.candidates[candidate];
-        if alternative.admin_access {
-            candidate.holders & claim_bit(indices.claim) == 0
-        } else {
-            !candidate.allocated && candidate.holders == 0
-        }
     }
 
     /// Allocates a free, matching device, unless its taints, its pool's counters or a constraint prevent that.
@@ -342,7 +286,7 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
         if self.features.device_taints && !tolerates_all(&device.taints, alternative.tolerations) {
             return Ok(false);
         }
-        let counts = !device.consumes.is_empty();
+        let counts = !device.consumes.is_empty() && !self.candidates[candidate].has_shares();
         if counts && !self.pools[pool].counters.as_mut().is_some_and(|counters| counters.try_consume(device))
         {
             return Ok(false);
@@ -359,11 +303,11 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
                     )));
                 }
                 self.undo_constraints(indices, alternative, index);
-                self.release_counters(pool, device);
+                self.release_counters(candidate);
                 return Ok(false);
             }
         }
-        self.candidates[candidate].holders |= claim_bit(indices.claim);
+        self.candidates[candidate].take(indices.claim, alternative);
         self.chosen[indices.claim].push(DeviceChoice {
             candidate,
             request: indices.request,
@@ -394,10 +338,9 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
         candidate: usize,
     ) {
         self.chosen[indices.claim].pop();
-        self.candidates[candidate].holders &= !claim_bit(indices.claim);
+        self.candidates[candidate].release(indices.claim, alternative);
         self.undo_constraints(indices, alternative, self.claims[indices.claim].constraints.len());
-        let (pool, device) = (self.candidates[candidate].pool, self.candidates[candidate].device);
-        self.release_counters(pool, device);
+        self.release_counters(candidate);
     }
 
     /// Backtracks by removing the most recently added device from the claim's first `count` constraints.
@@ -416,47 +359,12 @@ impl<'s, 'a> DeviceSearch<'s, 'a> {
         }
     }
 
-    fn release_counters(&mut self, pool: usize, device: &Device) {
-        if let Some(counters) = &mut self.pools[pool].counters {
-            counters.release(device);
+    fn release_counters(&mut self, candidate: usize) {
+        let candidate = &self.candidates[candidate];
+        if let Some(counters) =
+            self.pools[candidate.pool].counters.as_mut().filter(|_| !candidate.has_shares())
+        {
+            counters.release(candidate.device);
         }
     }
-}
-
-/// Returns a claim's bit in the bitmask of the claims that hold a device. A pod has fewer than 64 claims; any
-/// beyond would share the last bit, which is merely stricter than necessary.
-fn claim_bit(claim: usize) -> u64 {
-    1 << claim.min(63)
-}
-
-/// Returns the slice's devices that are accessible from the node; `None` if the slice does not apply to the node.
-fn accessible_devices<'a>(
-    slice: &'a Slice,
-    features: DeviceFeatures,
-    node: &NodeInfo,
-) -> Option<Vec<&'a Device>> {
-    if slice.reachable != DeviceNodeAccess::PerDevice {
-        return slice.reachable.from_node(node).then(|| slice.devices.iter().collect());
-    }
-    let accessible = slice.devices.iter().filter(|device| device.reachable.from_node(node));
-    let accessible: Vec<_> = accessible.filter(|_| features.partitionable_devices).collect();
-    (!accessible.is_empty()).then_some(accessible)
-}
-
-fn tolerates_all(taints: &[DeviceTaint], tolerations: &[DeviceToleration]) -> bool {
-    let blocking = taints.iter().filter(|taint| matches!(taint.effect.as_str(), "NoSchedule" | "NoExecute"));
-    blocking.into_iter().all(|taint| tolerations.iter().any(|toleration| tolerates(toleration, taint)))
-}
-
-fn tolerates(toleration: &DeviceToleration, taint: &DeviceTaint) -> bool {
-    let matches =
-        |expected: Option<&String>, actual: &str| expected.is_none_or(|w| w.is_empty() || w == actual);
-    let value = |value: Option<&String>| value.cloned().unwrap_or_default();
-    matches(toleration.effect.as_ref(), &taint.effect)
-        && matches(toleration.key.as_ref(), &taint.key)
-        && match toleration.operator.as_deref().unwrap_or_default() {
-            "" | "Equal" => value(toleration.value.as_ref()) == value(taint.value.as_ref()),
-            "Exists" => true,
-            _ => false,
-        }
 }

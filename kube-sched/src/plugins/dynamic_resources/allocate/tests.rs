@@ -7,7 +7,8 @@ use super::super::selector::BuiltinSelectors;
 use super::*;
 
 pub(super) const DRIVER: &str = "gpu.example.com";
-const ALL_FEATURES: DeviceFeatures = DeviceFeatures { device_taints: true, partitionable_devices: true };
+pub(super) const ALL_FEATURES: DeviceFeatures =
+    DeviceFeatures { device_taints: true, partitionable_devices: true };
 
 pub(super) fn slice(name: &str, spec: Value) -> Value {
     let mut slice = json!({"metadata": {"name": name}, "spec": {"driver": DRIVER, "nodeName": "n",
@@ -29,7 +30,7 @@ pub(super) fn claim(name: &str, devices: Value) -> ResourceClaim {
     .unwrap()
 }
 
-fn request(name: &str, extra: Value) -> Value {
+pub(super) fn request(name: &str, extra: Value) -> Value {
     let mut exactly = json!({"deviceClassName": "gpu"});
     for (field, value) in extra.as_object().unwrap() {
         exactly[field] = value.clone();
@@ -82,7 +83,11 @@ fn describe_allocation(devices: &Devices, claims: &[ResourceClaim]) -> String {
     describe_allocation_with(devices, claims, DeviceFeatures::default())
 }
 
-fn describe_allocation_with(devices: &Devices, claims: &[ResourceClaim], features: DeviceFeatures) -> String {
+pub(super) fn describe_allocation_with(
+    devices: &Devices,
+    claims: &[ResourceClaim],
+    features: DeviceFeatures,
+) -> String {
     match allocate(devices, claims, features) {
         Err(AllocationError::Fatal(reason)) => format!("fatal: {reason}"),
         Err(AllocationError::OnNode(reason)) => format!("on node: {reason}"),
@@ -289,11 +294,7 @@ fn allocator_uses_only_newest_pool_generation() {
     let mut devices = devices(&[part("s1", 1, 2, "old1"), part("s2", 1, 2, "old2")]);
     assert_eq!(describe_allocation(&devices, &all), "r=old1 r=old2");
     devices.upsert_slice(&from_value(part("s3", 2, 2, "new1")).unwrap());
-    assert_eq!(
-        describe_allocation(&devices, &some),
-        "r=new1",
-        "part of a pool is enough for those who want some"
-    );
+    assert_eq!(describe_allocation(&devices, &some), "none", "an incomplete pool is not allocated from");
     assert_eq!(
         describe_allocation(&devices, &all),
         format!(

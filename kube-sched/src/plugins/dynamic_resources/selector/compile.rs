@@ -13,7 +13,12 @@ const CAPACITY: u8 = 2;
 
 static ENVIRONMENT: LazyLock<Environment> = LazyLock::new(|| {
     let facts = || Type::map(Type::map(Type::dynamic()));
-    let fields = [("driver", Type::text()), ("attributes", facts()), ("capacity", facts())];
+    let fields = [
+        ("driver", Type::text()),
+        ("allowMultipleAllocations", Type::bool()),
+        ("attributes", facts()),
+        ("capacity", facts()),
+    ];
     Environment::new().with("device", Type::object("kubernetes.DRADevice", fields))
 });
 
@@ -61,6 +66,9 @@ impl ForeignObject for DeviceFacts {
             (Some(facts), Some(domain), id) => facts.find(domain, id).map(to_cel_value).transpose(),
             (Some(_), None, domain) => inside(place.part, Some(domain.into())),
             (None, _, "driver") => Ok(Some(Value::text(Arc::clone(&self.driver)))),
+            (None, _, "allowMultipleAllocations") => {
+                Ok(Some(Value::Bool(self.allows_multiple_allocations())))
+            }
             (None, _, "attributes") => inside(ATTRIBUTES, None),
             (None, _, "capacity") => inside(CAPACITY, None),
             _ => Ok(None),

@@ -34,6 +34,7 @@ fn evaluate(expression: &str) -> String {
 fn cel_selector_reads_driver_attributes_and_capacity() {
     for (expression, expected) in [
         ("device.driver == 'gpu.example.com'", "true"),
+        ("device.allowMultipleAllocations", "false"),
         ("device.attributes == device.attributes", "true"),
         ("device.attributes['gpu.example.com'] == device.attributes['gpu.example.com']", "true"),
         ("device.attributes['none.example.com'] == {}", "true"),
@@ -87,7 +88,7 @@ fn cel_selector_reads_driver_attributes_and_capacity() {
         ("device.driver", "CEL result of type string could not be converted to bool"),
         ("device.attributes['gpu.example.com'].exists(name, value, name == 'cores' && value == 108)", "true"),
         ("device.capacity.all(domain, amounts, amounts.all(name, amount, amount.sign() == 1))", "true"),
-        ("device.allowMultipleAllocations", "compilation failed: undefined field 'allowMultipleAllocations'"),
+        ("device.shared", "compilation failed: undefined field 'shared'"),
     ] {
         assert_eq!(evaluate(expression), expected, "{expression}");
     }

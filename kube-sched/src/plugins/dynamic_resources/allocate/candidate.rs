@@ -1,0 +1,148 @@
+//! The devices that a search can choose from on one node.
+
+use k8s_openapi::api::resource::v1::{DeviceTaint, DeviceToleration};
+
+use super::super::DeviceFeatures;
+use super::counters::AvailableCounters;
+use super::requests::RequestAlternative;
+use super::shared::SharedDevice;
+use crate::node::NodeInfo;
+use crate::snapshot::{Device, DeviceId, DeviceNodeAccess, Devices, Pool, PoolId, Slice};
+
+/// A device that is accessible from the node.
+pub(super) struct CandidateDevice<'a> {
+    /// The index of the device's pool.
+    pub(super) pool: usize,
+    pub(super) slice: &'a Slice,
+    pub(super) device: &'a Device,
+    /// Whether another claim holds the whole device.
+    allocated: bool,
+    /// A bitmask of the claims in this search that hold the whole device.
+    holders: u64,
+    /// The remaining capacity, if the device allows multiple allocations.
+    shared: Option<SharedDevice>,
+}
+
+pub(super) struct PoolWithCounters<'a> {
+    pub(super) id: &'a PoolId,
+    pub(super) pool: &'a Pool,
+    pub(super) counters: Option<AvailableCounters>,
+}
+
+/// Returns the pools and devices that are accessible from the node, in the order in which they are tried.
+pub(super) fn gather<'a>(
+    devices: &'a Devices,
+    features: DeviceFeatures,
+    node: &NodeInfo,
+) -> (Vec<PoolWithCounters<'a>>, Vec<CandidateDevice<'a>>) {
+    let (mut pools, mut candidates) = (Vec::new(), Vec::new());
+    for (id, pool) in devices.pools_for(&node.name) {
+        let (taken, index) = (devices.taken_of(id), pools.len());
+        for slice in pool.slices() {
+            let Some(accessible) = accessible_devices(slice, features, node) else { continue };
+            if pools.len() == index {
+                let counts = features.partitionable_devices && !pool.counters().is_empty();
+                pools.push(PoolWithCounters {
+                    id,
+                    pool,
+                    counters: counts.then(|| AvailableCounters::new(pool, taken)),
+                });
+            }
+            candidates.extend(accessible.into_iter().map(|device: &'a Device| {
+                let shared = device.facts.allows_multiple_allocations().then(|| {
+                    let shares = devices.shares_of(&DeviceId { pool: id.clone(), name: device.name.clone() });
+                    SharedDevice::new(device.facts.consumable_capacities(), shares)
+                });
+                let claims = taken.and_then(|taken| taken.get(&device.name)).copied().unwrap_or(0);
+                let allocated = claims > shared.as_ref().map_or(0, SharedDevice::shares);
+                CandidateDevice { pool: index, slice, device, allocated, holders: 0, shared }
+            }));
+        }
+    }
+    // Prefer devices without binding conditions, which the pod would have to wait for.
+    candidates.sort_by_key(|candidate| candidate.device.has_binding_conditions);
+    (pools, candidates)
+}
+
+impl CandidateDevice<'_> {
+    /// Whether the device is available to a claim's request. Admin access may use allocated devices, but not
+    /// the same whole device twice in one claim.
+    pub(super) fn is_free(&self, claim: usize, request: &RequestAlternative<'_>) -> bool {
+        let is_free = if request.admin_access {
+            self.holders & claim_bit(claim) == 0
+        } else {
+            !self.allocated && self.holders == 0
+        };
+        is_free && self.has_room(request)
+    }
+
+    /// Whether a shared device has enough capacity left for the request. True for other devices.
+    pub(super) fn has_room(&self, request: &RequestAlternative<'_>) -> bool {
+        self.shared.as_ref().is_none_or(|shared| {
+            amounts(self.device, request).is_some_and(|amounts| shared.has_room(&amounts))
+        })
+    }
+
+    /// Whether the device has a share already. It consumes its pool's counters only once.
+    pub(super) fn has_shares(&self) -> bool {
+        self.shared.as_ref().is_some_and(|shared| shared.shares() > 0)
+    }
+
+    pub(super) fn take(&mut self, claim: usize, request: &RequestAlternative<'_>) {
+        match &mut self.shared {
+            Some(shared) => shared.adjust(&amounts(self.device, request).unwrap_or_default(), 1),
+            None => self.holders |= claim_bit(claim),
+        }
+    }
+
+    pub(super) fn release(&mut self, claim: usize, request: &RequestAlternative<'_>) {
+        match &mut self.shared {
+            Some(shared) => shared.adjust(&amounts(self.device, request).unwrap_or_default(), -1),
+            None => self.holders &= !claim_bit(claim),
+        }
+    }
+}
+
+/// Returns the nano-units of each capacity that a request would consume; `None` if a request policy forbids it.
+fn amounts(device: &Device, request: &RequestAlternative<'_>) -> Option<Vec<i128>> {
+    let capacities = device.facts.consumable_capacities().iter();
+    capacities.map(|capacity| Some(request.consumption(&device.facts, capacity)?.nanos())).collect()
+}
+
+/// Returns a claim's bit in the bitmask of the claims that hold a device. A pod has fewer than 64 claims; any
+/// beyond would share the last bit, which is merely stricter than necessary.
+fn claim_bit(claim: usize) -> u64 {
+    1 << claim.min(63)
+}
+
+/// Returns the slice's devices that are accessible from the node; `None` if the slice does not apply to the node.
+fn accessible_devices<'a>(
+    slice: &'a Slice,
+    features: DeviceFeatures,
+    node: &NodeInfo,
+) -> Option<Vec<&'a Device>> {
+    if slice.reachable != DeviceNodeAccess::PerDevice {
+        return slice.reachable.from_node(node).then(|| slice.devices.iter().collect());
+    }
+    let accessible = slice.devices.iter().filter(|device| device.reachable.from_node(node));
+    let accessible: Vec<_> = accessible.filter(|_| features.partitionable_devices).collect();
+    (!accessible.is_empty()).then_some(accessible)
+}
+
+pub(super) fn tolerates_all(taints: &[DeviceTaint], tolerations: &[DeviceToleration]) -> bool {
+    let blocking = taints.iter().filter(|taint| matches!(taint.effect.as_str(), "NoSchedule" | "NoExecute"));
+    blocking.into_iter().all(|taint| tolerations.iter().any(|toleration| tolerates(toleration, taint)))
+}
+
+fn tolerates(toleration: &DeviceToleration, taint: &DeviceTaint) -> bool {
+    let matches =
+        |expected: Option<&String>, actual: &str| expected.is_none_or(|w| w.is_empty() || w == actual);
+    let value = |value: Option<&String>| value.cloned().unwrap_or_default();
+    matches(toleration.effect.as_ref(), &taint.effect)
+        && matches(toleration.key.as_ref(), &taint.key)
+        && match toleration.operator.as_deref().unwrap_or_default() {
+            "" | "Equal" => value(toleration.value.as_ref()) == value(taint.value.as_ref()),
+            "Exists" => true,
+            _ => false,
+        }
+}

@@ -1,0 +1,38 @@
+//! The remaining capacity of a device with `allowMultipleAllocations`.
+
+use crate::snapshot::{ConsumableCapacity, DeviceShares};
+
+/// A device that several requests can share, as the search has allocated it so far.
+#[derive(Debug)]
+pub(super) struct SharedDevice {
+    /// The unconsumed amount of each of the device's capacities, in nano-units.
+    remaining: Vec<i128>,
+    /// The number of allocations, both existing ones and those of the search.
+    shares: u32,
+}
+
+impl SharedDevice {
+    pub(super) fn new(capacities: &[ConsumableCapacity], existing: Option<&DeviceShares>) -> Self {
+        let consumed =
+            |name: &str| existing.and_then(|shares| shares.consumed.get(name)).copied().unwrap_or(0);
+        let remaining = capacities.iter().map(|capacity| capacity.total.nanos() - consumed(&capacity.name));
+        Self { remaining: remaining.collect(), shares: existing.map_or(0, |shares| shares.count) }
+    }
+
+    pub(super) fn shares(&self) -> u32 {
+        self.shares
+    }
+
+    /// Whether enough remains of every capacity. `amounts` is in the order of the device's capacities.
+    pub(super) fn has_room(&self, amounts: &[i128]) -> bool {
+        self.remaining.iter().zip(amounts).all(|(remaining, amount)| amount <= remaining)
+    }
+
+    /// Adds a share of these amounts if `change` is 1, and removes it if it is -1.
+    pub(super) fn adjust(&mut self, amounts: &[i128], change: i32) {
+        self.shares = self.shares.saturating_add_signed(change);
+        for (remaining, amount) in self.remaining.iter_mut().zip(amounts) {
+            *remaining -= amount * i128::from(change);
+        }
+    }
+}
