@@ -19,6 +19,7 @@ pub(super) const STATUS: &[FieldRule] = &[
     ("status.reservedFor[].resource|name|uid", Required("")),
     ("status.reservedFor", Unique("uid")),
     ("status.devices[]", Include(DEVICE)),
+    ("status.devices[].conditions", MaxItems(8)),
     ("status.devices[]", Include(status::CONDITIONS)),
     ("status.devices[].data", With(device::validate_data_size)),
     ("status.devices[].networkData", Include(NETWORK_DATA)),
@@ -33,6 +34,7 @@ const DEVICE: &[FieldRule] = &[
     ("driver", storage::DRIVER_NAME),
     ("pool", resource_slice::POOL_NAME),
     ("device", StrictFormat(names::dns1123_label)),
+    ("shareID", StrictFormat(share_id_errors)),
 ];
 const NETWORK_DATA: &[FieldRule] = &[
     ("interfaceName", MaxBytes(256)),
@@ -49,6 +51,12 @@ const ALLOCATION: &[FieldRule] = &[
     ("devices.config[]", Include(device::OPAQUE_CONFIG)),
     ("nodeSelector", With(affinity::validate_node_selector)),
 ];
+
+fn share_id_errors(id: &str) -> Vec<String> {
+    let is_uuid = id.split('-').map(str::len).eq([8, 4, 4, 4, 12])
+        && id.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f' | b'-'));
+    Vec::from_iter((!is_uuid).then(|| "must be a lowercase UUID in 8-4-4-4-12 format".to_owned()))
+}
 
 fn interface_address_errors(given: &str) -> Vec<String> {
     match formats::parse_cidr(given).map(|found| found.to_string()) {

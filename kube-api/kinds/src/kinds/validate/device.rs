@@ -7,12 +7,24 @@ use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
 use super::check::FieldConstraint::{
-    AtLeast, Format, Immutable, Include, Invalid, MaxItems, OneOf, OneOfIfSet, Required, RequiredFormat,
-    StrictFormat, Supported, Unique, When, With,
+    AtLeast, Format, Immutable, Include, Invalid, MaxItems, NotNegative, OneOf, OneOfIfSet, Required,
+    RequiredFormat, Satisfies, StrictFormat, Supported, Unique, When, With,
 };
-use super::{ErrorList, FieldPath, FieldRule, each, has, items, names, pvc, resource_slice, storage};
+use super::{
+    ErrorList, FieldPath, FieldRule, each, has, items, names, pvc, resource_slice, resources, storage,
+};
 
-pub(super) const CLASS: &[FieldRule] = &[("spec", Include(SELECTORS)), ("spec", Include(CONFIG))];
+pub(super) const CLASS: &[FieldRule] = &[
+    ("spec", Include(SELECTORS)),
+    ("spec", Include(CONFIG)),
+    (
+        "spec.extendedResourceName",
+        Satisfies(
+            |name| name.as_str().is_some_and(resources::is_extended),
+            "must be a valid extended resource name",
+        ),
+    ),
+];
 pub(super) const CLAIM: &[FieldRule] = &[("spec.devices", Include(DEVICES)), ("spec", Immutable)];
 pub(super) const TEMPLATE: &[FieldRule] = &[
     ("spec.metadata", With(pvc::validate_template_metadata)),
@@ -56,6 +68,7 @@ const DEVICE_REQUEST: &[FieldRule] = &[
             &[("count", AtLeast(1, "must be greater than zero"))],
         ),
     ),
+    ("capacity.requests[]", NotNegative),
     ("tolerations", MaxItems(16)),
     ("tolerations[].key", Format(names::label_key)),
     ("tolerations[].operator", OneOf(&["Equal", "Exists"])),
@@ -93,7 +106,12 @@ pub(super) fn validate_data_size(errors: &mut ErrorList, data: &Value, path: &Fi
 
 static SELECTOR_ENVIRONMENT: LazyLock<Environment> = LazyLock::new(|| {
     let facts = || Type::map(Type::map(Type::dynamic()));
-    let fields = [("driver", Type::text()), ("attributes", facts()), ("capacity", facts())];
+    let fields = [
+        ("driver", Type::text()),
+        ("allowMultipleAllocations", Type::bool()),
+        ("attributes", facts()),
+        ("capacity", facts()),
+    ];
     Environment::new().with("device", Type::object("kubernetes.DRADevice", fields))
 });
 

@@ -18,6 +18,7 @@ mod classes;
 mod cluster_network;
 mod container;
 mod device;
+mod device_capacity;
 mod downward;
 mod endpoints;
 mod environment;

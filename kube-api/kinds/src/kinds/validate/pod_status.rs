@@ -10,7 +10,8 @@ use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
 use super::check::FieldConstraint::{
-    AtLeast, ForbidChange, Format, Include, ReportAs, StrictFormat, Unique, Update, When, With,
+    AtLeast, ForbidChange, Format, Include, ReportAs, Required, RequiredFormat, StrictFormat, Unique, Update,
+    When, With,
 };
 use super::{
     ErrorList, FieldConstraint, FieldPath, FieldRule, annotations, each, formats, has, items, names,
@@ -35,12 +36,20 @@ pub(super) const STATUS: &[FieldRule] = &[
         "status.resourceClaimStatuses[].resourceClaimName",
         ReportAs("name", &StrictFormat(names::dns1123_subdomain)),
     ),
+    ("status.extendedResourceClaimStatus", Include(EXTENDED_RESOURCE_CLAIM)),
+    ("", With(validate_request_mappings)),
     ("status", With(validate_host_ips)),
     ("status.podIPs[]|hostIPs[].ip", ReportAs("", &StrictFormat(formats::ip))),
     (
         "status.containerStatuses[]|initContainerStatuses[]|ephemeralContainerStatuses[]",
         Include(CONTAINER_USER),
     ),
+];
+
+const EXTENDED_RESOURCE_CLAIM: &[FieldRule] = &[
+    ("requestMappings", Required("at least one request mapping is required")),
+    ("requestMappings[].requestName", StrictFormat(names::dns1123_label)),
+    ("resourceClaimName", RequiredFormat(names::dns1123_subdomain)),
 ];
 
 const FROZEN_WHEN_BOUND: FieldConstraint =
@@ -70,6 +79,35 @@ fn validate_claim_statuses(errors: &mut ErrorList, pod: &Value, path: &FieldPath
         let (name, detail) =
             (text(claim, "name"), "must match the name of an entry in `spec.resourceClaims`");
         errors.ensure(&path.child("name"), name, spec_claims.contains(name), detail);
+    }
+}
+
+/// Validates that each request of the pod's extended resource claim is for a resource that a container requests.
+fn validate_request_mappings(errors: &mut ErrorList, pod: &Value, path: &FieldPath<'_>) {
+    let (status, path) =
+        (&pod["status"]["extendedResourceClaimStatus"], path.child("status.extendedResourceClaimStatus"));
+    let containers = || items(&pod["spec"], "initContainers").iter().chain(items(&pod["spec"], "containers"));
+    let mut seen = BTreeSet::new();
+    for (path, mapping) in each(status, &path, "requestMappings") {
+        let id @ [name, resource, request] =
+            ["containerName", "resourceName", "requestName"].map(|key| text(mapping, key));
+        if let Some(container) = containers().find(|container| container["name"] == name) {
+            let detail = "must match the extended resource name of an entry in \
+                spec.initContainers.resources.requests or spec.containers.resources.requests";
+            errors.ensure(
+                &path.child("resourceName"),
+                resource,
+                has(&container["resources"]["requests"], resource),
+                detail,
+            );
+        } else {
+            let detail =
+                "must match the name of an entry in spec.initContainers.name or spec.containers.name";
+            errors.add(FieldError::invalid(path.child("containerName"), name, detail));
+        }
+        if !seen.insert(id) {
+            errors.add(FieldError::duplicate(path.child("requestName"), request));
+        }
     }
 }
 

@@ -1,15 +1,16 @@
 //! Validates ResourceSlices and DeviceTaintRules (DRA).
 
+use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
 use serde_json::{Map, Value};
 
 use super::check::FieldConstraint::{
     AtLeast, Format, Immutable, Include, MaxBytes, MaxItems, OneOf, Required, RequiredFormat, Satisfies,
-    StrictFormat, Unique, When, With,
+    Since, StrictFormat, Unique, When, With,
 };
 use super::{
-    ErrorList, FieldConstraint, FieldPath, FieldRule, affinity, device, formats, has, is_true, items, names,
-    storage, text,
+    ErrorList, FieldConstraint, FieldPath, FieldRule, affinity, device, device_capacity, each, formats, has,
+    is_true, items, names, storage, text,
 };
 
 pub(super) const SLICE: &[FieldRule] = &[
@@ -39,8 +40,30 @@ pub(super) const SLICE: &[FieldRule] = &[
     ("spec.sharedCounters[].name", RequiredFormat(names::dns1123_label)),
     ("spec.sharedCounters[].counters", Required("")),
     ("spec.sharedCounters", Unique("name")),
+    ("spec", Since(Level::V1_36, LIMITS)),
     ("spec.pool.name", Immutable),
     ("spec.driver|nodeName", Immutable),
+];
+
+/// The limits of taints and counters. At 1.35, where upstream has these features off, none apply.
+const LIMITS: &[FieldRule] = &[
+    ("", With(validate_counters_or_devices)),
+    ("", When(has_taints_or_counters, &[("devices", MaxItems(64))])),
+    ("devices[].taints", MaxItems(16)),
+    ("devices[].consumesCounters", MaxItems(2)),
+    ("devices[].consumesCounters", Unique("counterSet")),
+    ("devices[].consumesCounters[].counterSet", Format(names::dns1123_label)),
+    ("devices[].consumesCounters[].counters", With(validate_counters)),
+    ("devices[]", Include(BINDING_CONDITIONS)),
+    ("sharedCounters", MaxItems(8)),
+    ("sharedCounters[].counters", With(validate_counters)),
+];
+
+const BINDING_CONDITIONS: &[FieldRule] = &[
+    ("bindingConditions|bindingFailureConditions", MaxItems(4)),
+    ("bindingConditions|bindingFailureConditions", Unique("")),
+    ("bindingConditions[]|bindingFailureConditions[]", StrictFormat(names::label_key)),
+    ("", With(validate_binding_condition_lists)),
 ];
 
 pub(super) const TAINT_RULE: &[FieldRule] = &[
@@ -82,6 +105,7 @@ const DEVICE: &[FieldRule] = &[
     ("attributes[].string|version", MaxBytes(64)),
     ("attributes[]", Required(ONE_VALUE)),
     ("attributes[]", Satisfies(|fact| map_len(fact) < 2, ONE_VALUE)),
+    ("", Include(device_capacity::DEVICE)),
     ("taints[]", Include(TAINT)),
     ("consumesCounters[].counterSet|counters", Required("")),
 ];
@@ -89,6 +113,39 @@ const ONE_VALUE: &str = "exactly one value must be specified";
 
 fn map_len(map: &Value) -> usize {
     map.as_object().map_or(0, Map::len)
+}
+
+fn has_taints_or_counters(spec: &Value) -> bool {
+    let uses =
+        |device: &Value| ["taints", "consumesCounters"].iter().any(|key| !items(device, key).is_empty());
+    items(spec, "devices").iter().any(uses)
+}
+
+fn validate_counters_or_devices(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
+    let is_valid = items(spec, "sharedCounters").is_empty() || items(spec, "devices").is_empty();
+    errors.ensure(path, "", is_valid, "only one of `sharedCounters` or `devices` is allowed");
+}
+
+fn validate_counters(errors: &mut ErrorList, counters: &Value, path: &FieldPath<'_>) {
+    if map_len(counters) > 32 {
+        return errors.add(FieldError::too_many(path, map_len(counters), 32));
+    }
+    for name in counters.as_object().into_iter().flat_map(Map::keys) {
+        errors.add_invalid(&path.key(name), name, names::dns1123_label(name));
+    }
+}
+
+/// Validates that a device has both lists of binding conditions or neither, and no condition in both.
+fn validate_binding_condition_lists(errors: &mut ErrorList, device: &Value, path: &FieldPath<'_>) {
+    let (ready, failed) = ("bindingConditions", "bindingFailureConditions");
+    for (path, condition) in each(device, path, failed) {
+        let is_distinct = !items(device, ready).iter().take(4).any(|other| other == condition);
+        errors.ensure(&path, condition, is_distinct, &format!("{failed} must not overlap with {ready}"));
+    }
+    for (needed, by) in [(ready, failed), (failed, ready)] {
+        let is_valid = items(device, by).is_empty() || !items(device, needed).is_empty();
+        errors.ensure(&path.child(needed), (), is_valid, &format!("{needed} are required to use {by}"));
+    }
 }
 
 fn validate_pool_name(errors: &mut ErrorList, name: &Value, path: &FieldPath<'_>) {

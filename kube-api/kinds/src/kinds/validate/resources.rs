@@ -47,7 +47,7 @@ pub(super) fn is_native(name: &str) -> bool {
     !name.contains('/') || name.contains("kubernetes.io/")
 }
 
-fn is_extended(name: &str) -> bool {
+pub(super) fn is_extended(name: &str) -> bool {
     let counted = || names::label_key(&format!("requests.{name}")).is_empty();
     !is_native(name) && !name.starts_with("requests.") && counted()
 }

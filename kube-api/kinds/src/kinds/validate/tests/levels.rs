@@ -6,11 +6,11 @@ use serde_json::{Value, json};
 
 use crate::kinds::{Kind, Kinds, ResourceOrSubresource};
 
-fn kind(level: Level, plural: &str) -> &'static Kind {
+pub(super) fn kind(level: Level, plural: &str) -> &'static Kind {
     Kinds::at(level).iter().find(|kind| kind.plural == plural).unwrap()
 }
 
-fn new_object(kind: &Kind, name: &str, spec: &Value) -> Value {
+pub(super) fn new_object(kind: &Kind, name: &str, spec: &Value) -> Value {
     let namespace = if kind.is_namespaced() { "n" } else { "" };
     let mut object = json!({"metadata": {"name": name, "namespace": namespace}, "spec": spec});
     kind.default(&mut object);
@@ -19,14 +19,14 @@ fn new_object(kind: &Kind, name: &str, spec: &Value) -> Value {
 }
 
 #[track_caller]
-fn assert_errors(level: Level, found: &[kube_api_schema::field::FieldError], expected: &str) {
+pub(super) fn assert_errors(level: Level, found: &[kube_api_schema::field::FieldError], expected: &str) {
     let found = Vec::from_iter(found.iter().map(ToString::to_string)).join("; ");
     assert!(found.contains(expected) && found.is_empty() == expected.is_empty(), "{level}: {found}");
 }
 
 /// Asserts the error on create: `before` in Kubernetes versions older than `since`, and `after` from `since` on.
 #[track_caller]
-fn check(plural: &str, name: &str, spec: &Value, since: Level, [before, after]: [&str; 2]) {
+pub(super) fn check(plural: &str, name: &str, spec: &Value, since: Level, [before, after]: [&str; 2]) {
     for &level in Level::ALL {
         let kind = kind(level, plural);
         assert_errors(
@@ -40,7 +40,7 @@ fn check(plural: &str, name: &str, spec: &Value, since: Level, [before, after]: 
 /// Applies a merge patch to a stored object or its subresource, and asserts the error: `before` in 1.35 and
 /// `after` in 1.36.
 #[track_caller]
-fn check_update(
+pub(super) fn check_update(
     (plural, part): (&str, ResourceOrSubresource),
     stored: &Value,
     patch: &Value,
@@ -58,7 +58,7 @@ fn check_update(
     }
 }
 
-fn pod(overrides: Value) -> Value {
+pub(super) fn pod(overrides: Value) -> Value {
     let mut spec = json!({"containers": [{"name": "c", "image": "i"}]});
     merge_patch(&mut spec, &overrides);
     spec

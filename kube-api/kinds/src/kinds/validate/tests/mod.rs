@@ -2,6 +2,7 @@ use serde_json::{Value, json};
 
 use crate::kinds::Kinds;
 
+mod devices;
 mod extensions;
 mod kinds;
 mod levels;
