@@ -1,5 +1,7 @@
 //! Writes an object and the updated ResourceQuota usage of its namespace in one transaction.
 
+mod extended_resources;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -191,6 +193,7 @@ impl Registry {
         key: &Bytes,
     ) -> Result<Vec<(KeyValue, Bytes)>> {
         let stored = self.store.list(keys::prefix(kind, &subject.namespace)).await?;
+        let extra = self.extended_resource_usage(&subject.namespace, change).await?;
         let (mut charged, mut exceeded) = (Vec::new(), None);
         // Skip the quota that is itself being written.
         for found in stored.kvs.into_iter().filter(|found| found.key != *key) {
@@ -204,7 +207,7 @@ impl Registry {
                 let objects: Vec<Value> = objects.collect();
                 calculate_usage(&mut quota, &names, change.kind, objects.iter(), change.now);
             }
-            match charge(&quota, change) {
+            match charge(&quota, change, &extra) {
                 Ok(Some(after)) => charged.push((found, stored_bytes(kind, &after, "")?)),
                 Ok(None) => {}
                 // Status updates are accepted even when they exceed the quota.

@@ -11,7 +11,10 @@ const PODS: &str = "/api/v1/namespaces/default/pods";
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 
 async fn with_quota(spec: Value) -> AdminFixture {
-    let admin = admin().await;
+    add_quota(admin().await, spec).await
+}
+
+async fn add_quota(admin: AdminFixture, spec: Value) -> AdminFixture {
     admin.client().await;
     admin.post(QUOTAS, json!({"metadata": {"name": "q"}, "spec": spec})).await.ok();
     let deadline = Deadline::start();
@@ -81,4 +84,33 @@ async fn resource_quota_counts_preexisting_objects() {
         403,
         "there is no room to ask for"
     );
+}
+
+#[tokio::test]
+async fn resource_claims_count_toward_extended_resource_quota() {
+    const DRA: &str = "/apis/resource.k8s.io/v1";
+    let server = kube_api::ApiServer::builder(std::sync::Arc::new(kube_store::MemoryStore::new()));
+    let server = server.level(kube_api::Level::V1_36).build().await.unwrap();
+    let admin = AdminFixture { service: server.as_user(kube_api::User::admin()), server };
+    let admin = add_quota(admin, json!({"hard": {"requests.a.b/gpu": "3"}})).await;
+    let class = json!({"metadata": {"name": "gpu"}, "spec": {"extendedResourceName": "a.b/gpu"}});
+    admin.post(&format!("{DRA}/deviceclasses"), class).await.ok();
+    let containers = json!([{"name": "c", "image": "i", "resources": {"limits": {"a.b/gpu": "2"}}}]);
+    let pod =
+        admin.post(PODS, json!({"metadata": {"name": "p"}, "spec": {"containers": containers}})).await.ok();
+    let owner = json!({"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": pod["metadata"]["uid"], "controller": true});
+    let annotations = json!({"resource.kubernetes.io/extended-resource-claim": "true"});
+    let of_pod = |name: &str| json!({"name": name, "annotations": annotations, "ownerReferences": [owner]});
+    for (metadata, count, code, used) in [
+        (of_pod("first"), 2, 201, "2"),
+        (of_pod("second"), 2, 403, "2"),
+        (json!({"name": "plain"}), 1, 201, "3"),
+        (json!({"name": "excess"}), 1, 403, "3"),
+    ] {
+        let requests = json!([{"name": "r", "exactly": {"deviceClassName": "gpu", "count": count}}]);
+        let claim = json!({"metadata": metadata, "spec": {"devices": {"requests": requests}}});
+        let response = admin.post(&format!("{DRA}/namespaces/default/resourceclaims"), claim).await;
+        assert_eq!(response.code, code, "{metadata}: {}", response.json());
+        assert_eq!(quota_usage(&admin).await, json!({"requests.a.b/gpu": used}), "{metadata}");
+    }
 }

@@ -1,5 +1,6 @@
 //! `ResourceQuota` usage of an object, and quota scope matching.
 
+mod extended;
 mod scope;
 #[cfg(test)]
 mod tests;
@@ -9,6 +10,8 @@ use serde_json::Value;
 use crate::quantity::Quantity;
 use crate::totals::{Amounts, held};
 
+#[doc(hidden)]
+pub use extended::{ExtendedResourceClasses, may_be_extended_resource, pod_of_extended_claim};
 pub use scope::is_about;
 
 const STORAGE_CLASS_INFIX: &str = ".storageclass.storage.k8s.io/";

@@ -1,8 +1,8 @@
 //! Informers for resources without a typed informer, each started when a quota first refers to the resource.
 
-use super::affected_quotas;
+use super::{DEVICE_CLASSES, RESOURCE_CLAIMS, affected_quotas};
 use crate::discovery::DiscoveredResource;
-use crate::runner::{Informer, Informers, Queue};
+use crate::runner::{Informer, Informers, Key, Queue};
 use crate::{Error, Result};
 use k8s_openapi::api::core::v1::ResourceQuota;
 use kube::Resource;
@@ -54,7 +54,7 @@ impl DynamicInformers {
             None => {
                 let countable = |known: &&DiscoveredResource| {
                     (known.resource.group.as_str(), known.resource.plural.as_str()) == kind
-                        && known.namespaced
+                        && (known.namespaced || kind == DEVICE_CLASSES)
                         && known.supports(&["list", "watch"])
                 };
                 let all = self.informers.resources().await?;
@@ -82,14 +82,17 @@ impl DynamicInformers {
         let (group, plural) = (discovered.resource.group.clone(), discovered.resource.plural.clone());
         let path = DynamicObject::url_path(&discovered.resource, None);
         let source = Source::new(self.informers.client(), path, seed_for(&plural));
-        // The quota usage of a ResourceClaim depends on its spec. Other resources are only counted, so their
-        // metadata is enough.
-        let source = if plural == "resourceclaims" { source } else { source.metadata_only() };
+        // The quota usage of a ResourceClaim depends on its spec and that of its DeviceClasses. Other resources
+        // are only counted, so their metadata is enough.
+        let needs_spec = [RESOURCE_CLAIMS, DEVICE_CLASSES].contains(&(group.as_str(), plural.as_str()));
+        let source = if needs_spec { source } else { source.metadata_only() };
         if let Some(queue) = self.queue.lock().clone() {
             informer.on_change(move |change| {
-                affected_quotas(&quotas, &queue, (&group, &plural), change)
-                    .into_iter()
-                    .for_each(|key| queue.add(key));
+                let keys = match (group.as_str(), plural.as_str()) {
+                    DEVICE_CLASSES => quotas.list().iter().map(|quota| Key::of(quota.as_ref())).collect(),
+                    kind => affected_quotas(&quotas, &queue, kind, change),
+                };
+                keys.into_iter().for_each(|key| queue.add(key));
             });
         }
         let (following, shutdown) = (informer.clone(), self.shutdown.clone());

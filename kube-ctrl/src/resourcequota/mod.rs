@@ -16,7 +16,9 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, ResourceQuota, ResourceQ
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::Resource;
 use kube_api_values::quantity::Quantity as Amount;
-use kube_api_values::quota::{count, is_about, kind_of, usage};
+use kube_api_values::quota::{
+    ExtendedResourceClasses, count, is_about, kind_of, may_be_extended_resource, usage,
+};
 use kube_api_values::totals::{Amounts, add};
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -33,6 +35,9 @@ const RESYNC_PERIOD: Duration = Duration::from_secs(300);
 const ADMISSION_DELAY: Duration = Duration::from_secs(5);
 /// The maximum number of entries in the per-object usage cache.
 const USAGE_CACHE_CAPACITY: usize = 100_000;
+
+const DEVICE_CLASSES: (&str, &str) = ("resource.k8s.io", "deviceclasses");
+const RESOURCE_CLAIMS: (&str, &str) = ("resource.k8s.io", "resourceclaims");
 
 /// The controller `resourcequota-controller`.
 #[derive(Debug)]
@@ -125,6 +130,7 @@ impl ResourceQuotaController {
                 add(&mut sum, &Amounts::from([(count("", "pods"), Amount::from(over))]));
                 sum
             }
+            DEVICE_CLASSES => return Ok(None),
             ("", "services") => self.sum(kind, &self.services.in_namespace(namespace), spec),
             ("", "persistentvolumeclaims") => self.sum(kind, &self.claims.in_namespace(namespace), spec),
             _ => match self.dynamic_informers.get(kind, &self.quotas).await? {
@@ -132,6 +138,36 @@ impl ResourceQuotaController {
                 None => return Ok(None),
             },
         }))
+    }
+
+    /// Returns what the ResourceClaims in a namespace use of the extended resources among `names`.
+    async fn claimed_extended_resources(
+        &self,
+        namespace: &str,
+        spec: &Value,
+        names: &[String],
+    ) -> Result<Amounts> {
+        if !names.iter().any(|name| may_be_extended_resource(name)) {
+            return Ok(Amounts::new());
+        }
+        let classes = ExtendedResourceClasses::new(&self.objects(DEVICE_CLASSES, "").await?);
+        if !names.iter().any(|name| classes.charges(name)) {
+            return Ok(Amounts::new());
+        }
+        let claims = self.objects(RESOURCE_CLAIMS, namespace).await?;
+        let claims =
+            claims.iter().filter(|claim| is_about(spec, RESOURCE_CLAIMS.0, RESOURCE_CLAIMS.1, claim));
+        let mut used =
+            classes.usage(claims, |name| Some(to_json(self.pods.get(&Key::new(namespace, name))?.as_ref())));
+        used.retain(|name, _| names.contains(name));
+        Ok(used)
+    }
+
+    /// Returns the objects of a resource that has no typed informer; none if the API server does not serve it.
+    async fn objects(&self, kind: (&str, &str), namespace: &str) -> Result<Vec<Value>> {
+        let informer = self.dynamic_informers.get(kind, &self.quotas).await?;
+        let objects = informer.map(|informer| informer.in_namespace(namespace)).unwrap_or_default();
+        Ok(objects.iter().map(|object| to_json(object.as_ref())).collect())
     }
 }
 
@@ -209,6 +245,7 @@ impl Reconcile for ResourceQuotaController {
                 of_kind.map(|name| (name.clone(), total.get(name).copied().unwrap_or(Amount::from(0)))),
             );
         }
+        add(&mut used, &self.claimed_extended_resources(&key.namespace, &spec, &names).await?);
         Ok(Some(ResourceQuotaReconcileInput { quota, used }))
     }
 

@@ -74,3 +74,28 @@ async fn quota_usage_from_admission_is_kept_until_cache_catches_up() {
     assert_eq!(used(&cluster, "q").await, json!({"pods": "1"}));
     wait_for_usage(&cluster, "q", json!({"pods": "0"})).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn claims_count_toward_extended_resource_of_their_device_class() {
+    use k8s_openapi::api::resource::v1::{DeviceClass, ResourceClaim};
+    let cluster = TestCluster::start(ApiServerVariant::Recent, &["resourcequota-controller"]).await;
+    let hard = json!({"hard": {"requests.a.b/gpu": "9"}});
+    cluster.create::<ResourceQuota>(json!({"metadata": {"name": "q"}, "spec": hard})).await;
+    let requests = json!([{"name": "r", "exactly": {"deviceClassName": "gpu", "count": 2}}]);
+    cluster
+        .create::<ResourceClaim>(
+            json!({"metadata": {"name": "c"}, "spec": {"devices": {"requests": requests}}}),
+        )
+        .await;
+    wait_for_usage(&cluster, "q", json!({"requests.a.b/gpu": "0"})).await;
+    let class = super::cluster::from(
+        json!({"metadata": {"name": "gpu"}, "spec": {"extendedResourceName": "a.b/gpu"}}),
+    );
+    Api::<DeviceClass>::all(cluster.client.clone())
+        .create(&kube::api::PostParams::default(), &class)
+        .await
+        .unwrap();
+    wait_for_usage(&cluster, "q", json!({"requests.a.b/gpu": "2"})).await;
+    cluster.api::<ResourceClaim>().delete("c", &DeleteParams::default()).await.unwrap();
+    wait_for_usage(&cluster, "q", json!({"requests.a.b/gpu": "0"})).await;
+}

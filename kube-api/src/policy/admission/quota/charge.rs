@@ -63,11 +63,16 @@ pub(crate) fn calculate_usage<'o>(
     }
 }
 
-/// Returns the quota with its usage updated for `change`, or `None` if the usage is unchanged.
+/// Returns the quota with its usage updated for `change`, or `None` if the usage is unchanged. `extra` is
+/// usage of the new object that depends on other objects.
 ///
 /// # Errors
 /// Fails with the denial message if the change exceeds the quota or violates its constraints.
-pub(crate) fn charge(quota: &Value, change: &QuotaObjectChange<'_>) -> Result<Option<Value>, String> {
+pub(crate) fn charge(
+    quota: &Value,
+    change: &QuotaObjectChange<'_>,
+    extra: &Amounts,
+) -> Result<Option<Value>, String> {
     check_constraints(quota, change)?;
     let QuotaObjectChange { kind, now, .. } = *change;
     let amounts_at = |pointer: &str| amounts(quota.at(pointer).unwrap_or(&Value::Null));
@@ -76,9 +81,13 @@ pub(crate) fn charge(quota: &Value, change: &QuotaObjectChange<'_>) -> Result<Op
         let object = object.filter(|object| matches_scopes(quota, kind, object));
         object.map(|object| usage(kind, object, now)).unwrap_or_default()
     };
-    let (before, after) = (covered(change.old), covered(change.new));
+    let (before, mut after) = (covered(change.old), covered(change.new));
+    if !after.is_empty() {
+        after.extend(extra.clone());
+    }
     let nanos = |list: &Amounts, name: &str| list.get(name).map_or(0, |amount| amount.nanos());
-    let names: Vec<&String> = hard.keys().filter(|name| applies_to_kind(kind, name)).collect();
+    let names: Vec<&String> =
+        hard.keys().filter(|name| applies_to_kind(kind, name) || extra.contains_key(*name)).collect();
     let delta_nanos = |name: &str| nanos(&after, name) - nanos(&before, name);
     if names.iter().all(|name| delta_nanos(name) == 0) {
         return Ok(None);

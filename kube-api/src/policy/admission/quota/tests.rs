@@ -24,7 +24,8 @@ fn pod(cpu: &str) -> Value {
 
 /// Returns the quota's `status.used` after a change, or the denial message.
 fn used_after(quota: &Value, change: &QuotaObjectChange<'_>) -> Result<Value, String> {
-    charge(quota, change).map(|quota| quota.map(|quota| quota["status"]["used"].clone()).unwrap_or_default())
+    charge(quota, change, &kube_api_values::totals::Amounts::new())
+        .map(|quota| quota.map(|quota| quota["status"]["used"].clone()).unwrap_or_default())
 }
 
 #[test]

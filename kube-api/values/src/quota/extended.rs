@@ -1,0 +1,116 @@
+//! Charges ResourceClaims to the quotas of extended resources.
+//!
+//! The devices of a DeviceClass with an `extendedResourceName` can be requested as that resource or through a
+//! claim. Both count toward `requests.<resource>`, so that a claim is no way around the quota.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::{DEVICE_CLASS_SUFFIX, usage};
+use crate::totals::{Amounts, add};
+
+/// The prefix of the quota resource name that every DeviceClass has implicitly.
+const IMPLICIT_PREFIX: &str = "requests.deviceclass.resource.kubernetes.io/";
+
+/// Whether a quota resource name can refer to an extended resource.
+pub fn may_be_extended_resource(name: &str) -> bool {
+    name.starts_with("requests.") && name.contains('/')
+}
+
+/// Returns the owner reference to the pod for whose extended resources the scheduler has created this claim.
+pub fn pod_of_extended_claim(claim: &Value) -> Option<&Value> {
+    let metadata = &claim["metadata"];
+    let is_extended = metadata["annotations"]["resource.kubernetes.io/extended-resource-claim"] == "true";
+    let controller =
+        metadata["ownerReferences"].as_array()?.iter().find(|owner| owner["controller"] == true)?;
+    (is_extended && controller["apiVersion"] == "v1" && controller["kind"] == "Pod").then_some(controller)
+}
+
+/// The DeviceClasses that provide an extended resource, each with its two quota resource names.
+#[derive(Debug)]
+pub struct ExtendedResourceClasses(BTreeMap<String, [String; 2]>);
+
+impl ExtendedResourceClasses {
+    /// Selects the classes that have an `extendedResourceName`.
+    pub fn new<'c>(classes: impl IntoIterator<Item = &'c Value>) -> Self {
+        let names = |class: &Value| {
+            let (name, resource) =
+                (class["metadata"]["name"].as_str()?, class["spec"]["extendedResourceName"].as_str()?);
+            Some((name.to_owned(), [format!("requests.{resource}"), format!("{IMPLICIT_PREFIX}{name}")]))
+        };
+        Self(classes.into_iter().filter_map(names).collect())
+    }
+
+    /// Whether claims are charged to this quota resource name.
+    pub fn charges(&self, name: &str) -> bool {
+        self.0.values().flatten().any(|charged| charged == name)
+    }
+
+    /// Returns the usage of the claims of one namespace, in addition to that of its pods. `pod_named` looks up
+    /// a pod. What a pod is charged for already is deducted, once, from the claims that were created for it.
+    pub fn usage<'c>(
+        &self,
+        claims: impl IntoIterator<Item = &'c Value>,
+        pod_named: impl Fn(&str) -> Option<Value>,
+    ) -> Amounts {
+        let mut by_pod: BTreeMap<Option<(&str, &str)>, Amounts> = BTreeMap::new();
+        for claim in claims {
+            let owner =
+                pod_of_extended_claim(claim).and_then(|pod| pod["name"].as_str().zip(pod["uid"].as_str()));
+            self.add_claim(claim, by_pod.entry(owner).or_default());
+        }
+        let mut total = Amounts::new();
+        for (owner, mut amounts) in by_pod {
+            let pod =
+                owner.and_then(|(name, uid)| pod_named(name).filter(|pod| pod["metadata"]["uid"] == uid));
+            for (name, charged) in pod.map(|pod| usage("", "pods", &pod)).unwrap_or_default() {
+                if let Some(amount) = amounts.get_mut(&name) {
+                    *amount = amount.with_nanos(amount.nanos().saturating_sub(charged.nanos()).max(0));
+                }
+            }
+            add(&mut total, &amounts);
+        }
+        total
+    }
+
+    fn add_claim(&self, claim: &Value, total: &mut Amounts) {
+        for (name, count) in usage("resource.k8s.io", "resourceclaims", claim) {
+            let names = name.strip_suffix(DEVICE_CLASS_SUFFIX).and_then(|class| self.0.get(class));
+            add(total, &names.into_iter().flatten().map(|name| (name.clone(), count)).collect());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn claims_are_charged_except_for_what_their_pod_requests() {
+        let gpu = json!({"metadata": {"name": "gpu"}, "spec": {"extendedResourceName": "a.b/gpu"}});
+        let classes = ExtendedResourceClasses::new([&gpu, &json!({"metadata": {"name": "nic"}})]);
+        let claim = |class: &str, owner_uid: Option<&str>| {
+            let owner =
+                json!({"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": owner_uid, "controller": true});
+            let annotations = json!({"resource.kubernetes.io/extended-resource-claim": "true"});
+            json!({
+                "metadata": owner_uid.map(|_| json!({"annotations": annotations, "ownerReferences": [owner]})),
+                "spec": {"devices": {"requests": [{"exactly": {"deviceClassName": class, "count": 2}}]}},
+            })
+        };
+        let pod = json!({"metadata": {"uid": "u"}, "spec": {"containers": [{"resources": {"requests": {"a.b/gpu": "2"}}}]}});
+        let charged = |claims: &[Value]| {
+            let usage = classes.usage(claims, |_| Some(pod.clone()));
+            ["requests.a.b/gpu", "requests.deviceclass.resource.kubernetes.io/gpu"]
+                .map(|name| usage.get(name).map_or(0, |amount| amount.value()))
+        };
+        assert_eq!(charged(&[claim("gpu", None), claim("nic", None)]), [2, 2]);
+        assert_eq!(charged(&[claim("gpu", Some("u"))]), [0, 2]);
+        assert_eq!(charged(&[claim("gpu", Some("u")), claim("gpu", Some("u"))]), [2, 4]);
+        assert_eq!(charged(&[claim("gpu", Some("earlier pod"))]), [2, 2]);
+        assert!(classes.charges("requests.a.b/gpu") && !classes.charges("requests.a.b/nic"));
+    }
+}
