@@ -133,6 +133,12 @@ fn provision(claim: &PersistentVolumeClaim, name: &str, class: Option<&StorageCl
     if annotated != *claim {
         actions.push(Action::Update(annotated.into()));
     }
+    if provisioner == crate::localpath::PROVISIONER && annotation(&claim.metadata, SELECTED_NODE).is_none() {
+        actions.extend(failed(format!(
+            "{provisioner} creates a volume on the node of the claim's first pod, so StorageClass {name:?} needs volumeBindingMode: WaitForFirstConsumer"
+        )));
+        return actions;
+    }
     let message = format!(
         "Waiting for a volume to be created either by the external provisioner '{provisioner}' or manually by the system administrator. If volume creation is delayed, please verify that the provisioner is running and correctly registered."
     );

@@ -104,6 +104,16 @@ fn pvc_binds_to_smallest_matching_pv() {
 }
 
 #[test]
+fn local_path_claim_with_immediate_binding_gets_a_warning() {
+    let mut immediate = view(claim(&[]), Vec::new());
+    immediate.class = class(crate::localpath::PROVISIONER, "Immediate");
+    let event = summarize(claim::plan(&immediate)).pop().unwrap();
+    assert!(event.starts_with("ProvisioningFailed") && event.ends_with("WaitForFirstConsumer"), "{event}");
+    immediate.claim = claim(&[("metadata/annotations", json!({crate::storage::SELECTED_NODE: "a"}))]);
+    assert!(summarize(claim::plan(&immediate)).pop().unwrap().starts_with("ExternalProvisioning"));
+}
+
+#[test]
 fn unmatched_pvc_requests_provisioning_or_emits_event() {
     let mut unmatched = view(claim(&[]), Vec::new());
     let actions = summarize(claim::plan(&unmatched));
