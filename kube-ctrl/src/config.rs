@@ -1,15 +1,19 @@
 //! Configuration of the controller manager.
 
-use crate::controllers::CONTROLLER_DESCRIPTORS;
+use crate::controllers::{CONTROLLER_DESCRIPTORS, DISABLED_BY_DEFAULT};
 use crate::horizontalpodautoscaler::AutoscalingConfig;
 use crate::persistentvolume::RecyclerTemplates;
 use crate::upstream::resolve_alias;
 use crate::{Clock, Error, Result};
 use std::time::Duration;
 
-/// Returns the names of all controllers, as accepted by upstream's `--controllers` flag.
+/// Returns the names of the controllers that run by default, as accepted by upstream's `--controllers` flag.
 pub fn controllers() -> Vec<&'static str> {
-    CONTROLLER_DESCRIPTORS.iter().map(|row| row.name).collect()
+    CONTROLLER_DESCRIPTORS
+        .iter()
+        .map(|row| row.name)
+        .filter(|name| !DISABLED_BY_DEFAULT.contains(name))
+        .collect()
 }
 
 /// An incomplete list of thirteen controller names. Use `controllers()` for the full list.
@@ -35,8 +39,8 @@ pub const CONTROLLERS: [&str; 13] = [
 /// Settings of the [`ControllerManager`](crate::ControllerManager).
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The controllers to run, by name or by upstream's legacy alias. `*` enables all, and `-name` disables
-    /// one. Default: `["*"]`.
+    /// The controllers to run, by name or by upstream's legacy alias. `*` enables all but
+    /// `selinux-warning-controller`, and `-name` disables one. Default: `["*"]`.
     pub controllers: Vec<String>,
     /// The CA bundle, as PEM, for the `kube-root-ca.crt` ConfigMaps and the API server's ClusterTrustBundle. Default: empty, which publishes none.
     pub root_ca: String,
@@ -146,6 +150,8 @@ impl Config {
         let matches_name = |entry: &str| entry == name || resolve_alias(entry) == Some(name);
         let is_disabled =
             self.controllers.iter().any(|entry| entry.strip_prefix('-').is_some_and(matches_name));
-        !is_disabled && self.controllers.iter().any(|entry| entry == "*" || matches_name(entry))
+        let is_default = !DISABLED_BY_DEFAULT.contains(&name);
+        !is_disabled
+            && self.controllers.iter().any(|entry| (is_default && entry == "*") || matches_name(entry))
     }
 }

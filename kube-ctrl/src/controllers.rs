@@ -6,10 +6,13 @@ use crate::{
     deployment, devicetainteviction, disruption, endpoints, endpointslice, endpointslicemirroring,
     ephemeralvolume, garbagecollector, horizontalpodautoscaler, job, namespace, nodeipam, nodelifecycle,
     persistentvolume, podgc, policystatus, replicaset, replicationcontroller, resourceclaim, resourcequota,
-    serviceaccount, serviceaccounttoken, servicecidr, statefulset, storageversionmigrator, tainteviction,
-    ttl, ttlafterfinished, volumeexpansion, volumeprotection,
+    selinuxwarning, serviceaccount, serviceaccounttoken, servicecidr, statefulset, storageversionmigrator,
+    tainteviction, ttl, ttlafterfinished, volumeexpansion, volumeprotection,
 };
 use std::sync::Arc;
+
+/// The controllers that `*` does not enable.
+pub(crate) const DISABLED_BY_DEFAULT: [&str; 1] = [selinuxwarning::NAME];
 
 /// Describes one controller, or a group of controllers that are enabled together.
 pub(crate) struct ControllerDescriptor {
@@ -90,6 +93,10 @@ pub(crate) const CONTROLLER_DESCRIPTORS: &[ControllerDescriptor] = &[
         s.add(volumeexpansion::VolumeExpansionController::new)
     }),
     descriptor("ephemeral-volume-controller", |s| s.add(ephemeralvolume::EphemeralVolumeController::new)),
+    descriptor(selinuxwarning::NAME, |s| {
+        let controller = selinuxwarning::SeLinuxWarningController::new(&s.informers.share(s.client(), true));
+        s.add(|_| controller)
+    }),
     descriptor("serviceaccount-token-controller", |s| {
         s.add_with(|informers, config| serviceaccounttoken::TokenController::new(informers, &config.root_ca))
     }),

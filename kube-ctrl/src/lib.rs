@@ -37,7 +37,8 @@
 //! `k8s-openapi`. A controller whose kind is not served waits until it is. Pod template fields that the
 //! compiled types lack are still copied to the pods, and changing them starts a rollout.
 //!
-//! Upstream's controllers for `StorageVersion`s, SELinux warnings and PodGroups are not implemented.
+//! Upstream's controllers for `StorageVersion`s and PodGroups are not implemented. As upstream,
+//! `selinux-warning-controller` runs only if [`Config::controllers`] names it.
 //!
 //! All controllers, including the garbage collector, share one cache per kind. A cached pod takes less than 6 KB,
 //! indexes included, measured by `tests/memory.rs` as the growth of a process that receives 20,000 typical pods. That
@@ -105,6 +106,7 @@ pub mod replicationcontroller;
 pub mod resourceclaim;
 pub mod resourcequota;
 pub mod runner;
+mod selinuxwarning;
 pub mod serviceaccount;
 pub mod serviceaccounttoken;
 pub mod servicecidr;

@@ -77,6 +77,7 @@ const UPSTREAM_NAMES: &[(&str, &str, &str, &str)] = &[
     ("resourceclaim-controller", "resource-claim-controller", "resource-claim-controller", "resource_claim"),
     ("resourcequota-controller", "resourcequota", SAME, "resourcequota_primary"),
     ("root-ca-certificate-publisher-controller", ROOT_CA, ROOT_CA, "root_ca_cert_publisher"),
+    ("selinux-warning-controller", "", SAME, "selinux_warning"),
     ("service-cidr-controller", "", "service-cidrs-controller", "ipaddresses"),
     ("serviceaccount-controller", "serviceaccount", "service-account-controller", "serviceaccount"),
     ("serviceaccount-token-controller", "serviceaccount-token", "", "serviceaccount_tokens_service"),

@@ -8,10 +8,11 @@ use std::fmt;
 use std::sync::Weak;
 
 /// The name and help text of each gauge that a controller may report.
-const GAUGES: [(&str, &str); 6] = [
+const GAUGES: [(&str, &str); 7] = [
     ("attachdetach_controller_total_volumes", "Number of volumes in A/D Controller"),
     ("node_ipam_controller_cidrset_usage_cidrs", "Gauge measuring percentage of allocated CIDRs."),
     ("node_ipam_controller_cirdset_max_cidrs", "Maximum number of CIDRs that can be allocated."),
+    ("selinux_warning_controller_selinux_volume_conflict", "Conflict between two Pods using the same volume"),
     (
         "statefulset_controller_statefulset_max_unavailable",
         "Maximum number of unavailable pods allowed during StatefulSet rolling updates",

@@ -25,6 +25,7 @@ mod nodes;
 mod quota;
 mod recent;
 mod scenarios;
+mod selinux;
 mod simulation;
 mod stateful;
 mod storage;
