@@ -1,11 +1,10 @@
 //! A gRPC client for a DRA driver.
 
-use std::{collections::BTreeMap, path::PathBuf, time::Duration};
-
-use tokio::sync::watch;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use super::{
     checkpoint::{ClaimInfo, PreparedDevice},
+    health::HealthWatcher,
     messages::{Claim, NodePrepareResourcesResponse, NodeResourcesRequest, NodeUnprepareResourcesResponse},
 };
 use crate::{Error, Result, rpc::ReconnectingClient};
@@ -39,7 +38,8 @@ impl DraApiVersion {
 /// A registered instance of a DRA driver.
 #[derive(Debug)]
 pub(super) struct DraDriver {
-    pub(super) peer: ReconnectingClient,
+    pub(super) peer: Arc<ReconnectingClient>,
+    pub(super) health: HealthWatcher,
     version: DraApiVersion,
 }
 
@@ -47,8 +47,8 @@ pub(super) struct DraDriver {
 pub(super) type DevicesByClaim = BTreeMap<String, Vec<PreparedDevice>>;
 
 impl DraDriver {
-    pub(super) fn new(endpoint: PathBuf, version: DraApiVersion, changed: watch::Sender<()>) -> Self {
-        Self { peer: ReconnectingClient::new(endpoint, changed), version }
+    pub(super) fn new(peer: Arc<ReconnectingClient>, health: HealthWatcher, version: DraApiVersion) -> Self {
+        Self { peer, health, version }
     }
 
     /// Calls `NodePrepareResources` for these claims. The call is idempotent.

@@ -6,10 +6,14 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::driver::{DraApiVersion, DraDriver};
+use super::{
+    driver::{DraApiVersion, DraDriver},
+    health::HealthWatcher,
+};
 use crate::{
     Error, Result,
     plugins::{DiscoveredPlugin, PluginHandler},
+    rpc::ReconnectingClient,
 };
 
 /// DRA drivers by name, each with its instances in registration order. A driver has two instances during a
@@ -18,11 +22,17 @@ use crate::{
 pub(super) struct DraDriverRegistry {
     instances: Mutex<BTreeMap<String, Vec<Arc<DraDriver>>>>,
     changed: watch::Sender<()>,
+    /// Notified when the health of a device may have changed.
+    pub(super) health_changed: watch::Sender<()>,
 }
 
 impl Default for DraDriverRegistry {
     fn default() -> Self {
-        Self { instances: Mutex::default(), changed: watch::Sender::new(()) }
+        Self {
+            instances: Mutex::default(),
+            changed: watch::Sender::new(()),
+            health_changed: watch::Sender::new(()),
+        }
     }
 }
 
@@ -66,7 +76,9 @@ impl PluginHandler for DraDriverRegistry {
                 format!("endpoint {} already registered for DRA driver plugin {name}", endpoint.display());
             return Err(Error::Conflict(text));
         }
-        instances.push(Arc::new(DraDriver::new(endpoint.clone(), version, self.changed.clone())));
+        let peer = Arc::new(ReconnectingClient::new(endpoint.clone(), self.changed.clone()));
+        let health = HealthWatcher::start(Arc::clone(&peer), versions, self.health_changed.clone());
+        instances.push(Arc::new(DraDriver::new(peer, health, version)));
         Ok(())
     }
 
@@ -75,5 +87,6 @@ impl PluginHandler for DraDriverRegistry {
             instances.retain(|driver| driver.peer.socket() != plugin.endpoint);
         }
         self.changed.send_replace(());
+        self.health_changed.send_replace(());
     }
 }

@@ -1,4 +1,4 @@
-//! The protobuf messages of the DRA plugin API, which are identical in `v1` and `v1beta1`.
+//! The protobuf messages of the DRA plugin and health APIs, which are identical in all supported versions.
 
 use std::collections::HashMap;
 
@@ -59,4 +59,33 @@ pub(super) struct NodeUnprepareResourcesResponse {
 pub(super) struct NodeUnprepareResourceResponse {
     #[prost(string, tag = "1")]
     pub(super) error: String,
+}
+
+/// One message of the `NodeWatchResources` stream.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct NodeWatchResourcesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub(super) devices: Vec<DeviceHealth>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct DeviceHealth {
+    #[prost(message, optional, tag = "1")]
+    pub(super) device: Option<DeviceIdentifier>,
+    /// 1 for healthy, 2 for unhealthy, and otherwise unknown.
+    #[prost(int32, tag = "2")]
+    pub(super) health: i32,
+    /// How long the report is valid. A default applies unless this is positive.
+    #[prost(int64, tag = "4")]
+    pub(super) health_check_timeout_seconds: i64,
+    #[prost(string, tag = "5")]
+    pub(super) message: String,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+pub(super) struct DeviceIdentifier {
+    #[prost(string, tag = "1")]
+    pub(super) pool_name: String,
+    #[prost(string, tag = "2")]
+    pub(super) device_name: String,
 }

@@ -17,12 +17,14 @@
 //! | `checkpoint` | the checkpoint file format |
 //! | `drivers` | the registered DRA drivers |
 //! | `driver`, `messages` | the gRPC client for one driver |
+//! | `health` | the health that a driver reports for its devices |
 //! | `slices` | deletes the ResourceSlices of drivers that are gone |
 
 mod cache;
 mod checkpoint;
 mod driver;
 mod drivers;
+mod health;
 mod messages;
 mod prepare;
 mod reference;

@@ -8,21 +8,27 @@ use std::{
 
 use jiff::SignedDuration;
 use k8s_openapi::api::{
-    core::v1::{Container, Pod},
+    core::v1::{Container, Pod, ResourceStatus},
     resource::v1::ResourceClaim,
 };
 use kube::{Api, Client};
 use parking_lot::Mutex;
-use tokio::sync::OwnedMutexGuard;
+use tokio::sync::{OwnedMutexGuard, watch};
 
 use super::{
     cache::{ClaimInfoCache, ClaimKey},
     checkpoint::{ClaimInfo, EmptySetValue},
     drivers::DraDriverRegistry,
+    health,
     reference::{self, ClaimReference, DriverDevice, claim_references},
     slices,
 };
-use crate::{Error, Result, plugins::PluginHandler, pod::spec::pod_ref, volumes::KeyedLocks};
+use crate::{
+    Error, Result,
+    plugins::PluginHandler,
+    pod::spec::{pod_ref, spec_of},
+    volumes::KeyedLocks,
+};
 
 /// The maximum backoff after a failure, in seconds. The backoff starts at 2 s and doubles.
 const MAX_BACKOFF_SECONDS: i64 = 60;
@@ -194,6 +200,46 @@ impl DraManager {
             let claims = reference::container_claims(pod, container, entries).unwrap_or_default();
             claims.into_iter().map(|(entry, devices)| view(&entry.namespace, &entry.name, devices)).collect()
         })
+    }
+
+    /// Subscribes to changes of device health.
+    pub(crate) fn health_changes(&self) -> watch::Receiver<()> {
+        self.drivers.health_changed.subscribe()
+    }
+
+    /// Adds the health of the devices in a pod's prepared claims to `containers`, which is by container name.
+    pub(crate) fn add_health(&self, pod: &Pod, containers: &mut Vec<(String, Vec<ResourceStatus>)>) {
+        let claims = claim_references(pod).unwrap_or_default();
+        for container in &spec_of(pod).containers {
+            for used in container.resources.iter().flat_map(|resources| resources.claims.iter().flatten()) {
+                let claim = claims.iter().find(|claim| claim.claim.as_ref() == Some(&used.name));
+                let Some(status) = claim.and_then(|claim| self.claim_health(claim, used.request.as_deref()))
+                else {
+                    continue;
+                };
+                match containers.iter_mut().find(|(name, _)| *name == container.name) {
+                    Some((_, statuses)) => statuses.push(status),
+                    None => containers.push((container.name.clone(), vec![status])),
+                }
+            }
+        }
+    }
+
+    /// Returns the health of the devices of a claim, or of one of its requests, if there are any.
+    fn claim_health(&self, claim: &ClaimReference, request: Option<&str>) -> Option<ResourceStatus> {
+        let entry = self.cache.as_ref()?.read(|entries| entries.get(&claim.key).cloned())?;
+        let devices = reference::devices_of_request(&entry, request).map(|(name, device)| {
+            let driver = self.drivers.get(name).ok();
+            let health = health::resource_health(driver.as_ref().map(|driver| &driver.health), name, device);
+            (health.resource_id.clone(), health)
+        });
+        // A claim can hold several shares of one device, which must be listed once.
+        let devices: BTreeMap<_, _> = devices.collect();
+        let suffix =
+            request.filter(|name| !name.is_empty()).map(|name| format!("/{name}")).unwrap_or_default();
+        let name = format!("claim:{}{suffix}", claim.claim.as_ref()?);
+        (!devices.is_empty())
+            .then(|| ResourceStatus { name, resources: Some(devices.into_values().collect()) })
     }
 
     /// Returns a container's CDI device names. Fails with `NotFound` if one of its claims was never prepared.

@@ -115,19 +115,26 @@ pub(super) fn container_claims<'a>(
         {
             let missing = || Error::not_found("prepared ResourceClaim", &reference.key.1);
             let entry = entries.get(&reference.key).ok_or_else(missing)?;
-            let request = request.filter(|request| !request.is_empty());
-            let matches_request = |device: &checkpoint::PreparedDevice| {
-                request.is_none_or(|request| {
-                    device.request_names.is_empty() || device.request_names.iter().any(|name| name == request)
-                })
-            };
-            let all = entry.drivers.iter().flat_map(|(driver, state)| {
-                state.devices.iter().map(move |device| (driver.as_str(), device))
-            });
-            found.push((entry, all.filter(|(_, device)| matches_request(device)).collect()));
+            found.push((entry, devices_of_request(entry, request).collect()));
         }
     }
     Ok(found)
+}
+
+/// Returns the prepared devices that satisfy one request of a claim, or all of them if no request is named.
+pub(super) fn devices_of_request<'a>(
+    entry: &'a ClaimInfo,
+    request: Option<&str>,
+) -> impl Iterator<Item = DriverDevice<'a>> {
+    let request = request.filter(|request| !request.is_empty());
+    let all = entry
+        .drivers
+        .iter()
+        .flat_map(|(driver, state)| state.devices.iter().map(move |device| (driver.as_str(), device)));
+    all.filter(move |(_, device)| {
+        let names = &device.request_names;
+        request.is_none_or(|request| names.is_empty() || names.iter().any(|name| name == request))
+    })
 }
 
 #[cfg(test)]

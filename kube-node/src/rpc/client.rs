@@ -2,15 +2,18 @@
 
 use std::{
     path::{Path, PathBuf},
+    task::{Context, Poll},
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use http::uri::PathAndQuery;
+use hyper::body::Incoming;
 use hyper::client::conn::http2::{SendRequest, handshake};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::{net::UnixStream, sync::watch};
 use tokio_util::task::AbortOnDropHandle;
-use tonic::{Request, body::Body, client::Grpc, transport::Uri};
+use tonic::{Request, Streaming, body::Body, client::Grpc, transport::Uri};
 use tonic_prost::ProstCodec;
 
 use crate::{Error, Result};
@@ -61,14 +64,43 @@ impl PluginConnection {
         Q: prost::Message + Send + Sync + 'static,
         A: prost::Message + Default + Send + Sync + 'static,
     {
-        let sender = self.0.clone();
-        let service = tower::service_fn(move |request| {
-            let mut sender = sender.clone();
-            async move { sender.send_request(request).await }
-        });
-        let mut grpc = Grpc::with_origin(service, Uri::from_static("http://localhost"));
         let (path, codec) = (PathAndQuery::from_static(method), ProstCodec::<Q, A>::default());
-        grpc.unary(Request::new(message), path, codec).await.map(tonic::Response::into_inner)
+        self.grpc().unary(Request::new(message), path, codec).await.map(tonic::Response::into_inner)
+    }
+
+    /// Makes a server-streaming call.
+    pub(crate) async fn stream<Q, A>(
+        &self,
+        method: &'static str,
+        message: Q,
+    ) -> Result<Streaming<A>, tonic::Status>
+    where
+        Q: prost::Message + Send + Sync + 'static,
+        A: prost::Message + Default + Send + Sync + 'static,
+    {
+        let (path, codec) = (PathAndQuery::from_static(method), ProstCodec::<Q, A>::default());
+        self.grpc()
+            .server_streaming(Request::new(message), path, codec)
+            .await
+            .map(tonic::Response::into_inner)
+    }
+
+    fn grpc(&self) -> Grpc<Self> {
+        Grpc::with_origin(self.clone(), Uri::from_static("http://localhost"))
+    }
+}
+
+impl tower::Service<http::Request<Body>> for PluginConnection {
+    type Response = http::Response<Incoming>;
+    type Error = hyper::Error;
+    type Future = BoxFuture<'static, hyper::Result<Self::Response>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<hyper::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        Box::pin(self.0.send_request(request))
     }
 }
 

@@ -5,15 +5,16 @@ use std::{
     sync::Arc,
 };
 
-use futures::future::ready;
+use futures::{StreamExt, channel::mpsc, future::ready, stream};
 use hyper::body::Incoming;
 use parking_lot::Mutex;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::body::Body;
 
 use super::messages::{
-    Device, NodePrepareResourceResponse, NodePrepareResourcesResponse, NodeResourcesRequest,
-    NodeUnprepareResourceResponse, NodeUnprepareResourcesResponse,
+    Device, DeviceHealth, DeviceIdentifier, NodePrepareResourceResponse, NodePrepareResourcesResponse,
+    NodeResourcesRequest, NodeUnprepareResourceResponse, NodeUnprepareResourcesResponse,
+    NodeWatchResourcesResponse,
 };
 use crate::{
     plugins::{Empty, GetInfoResponse, RegistrationStatus},
@@ -27,6 +28,8 @@ pub(crate) const DRIVER_NAME: &str = "gpu.example.com";
 struct FakeDriverState {
     calls: Vec<String>,
     error: String,
+    health: NodeWatchResourcesResponse,
+    health_streams: Vec<mpsc::UnboundedSender<NodeWatchResourcesResponse>>,
 }
 
 /// A fake DRA driver with one device, `gpu-0`. Clones share the same state.
@@ -61,6 +64,31 @@ impl FakeDraDriver {
         self.0.lock().error = error.to_owned();
     }
 
+    /// Reports the health of the device, now and to later streams.
+    pub(crate) fn report_health(&self, is_healthy: bool, message: &str) {
+        let mut state = self.0.lock();
+        state.health.devices = vec![DeviceHealth {
+            device: Some(DeviceIdentifier { pool_name: "n1".to_owned(), device_name: "gpu-0".to_owned() }),
+            health: if is_healthy { 1 } else { 2 },
+            health_check_timeout_seconds: 3600,
+            message: message.to_owned(),
+        }];
+        for stream in &state.health_streams {
+            let _unless_closed = stream.unbounded_send(state.health.clone());
+        }
+    }
+
+    async fn stream_health(self, request: http::Request<Incoming>) -> http::Response<Body> {
+        let service = tower::service_fn(move |_: tonic::Request<Empty>| {
+            let ((sender, updates), mut state) = (mpsc::unbounded(), self.0.lock());
+            state.health_streams.push(sender);
+            let all = stream::iter([state.health.clone()]).chain(updates).map(Ok::<_, tonic::Status>);
+            ready(Ok::<_, tonic::Status>(tonic::Response::new(all)))
+        });
+        let codec = tonic_prost::ProstCodec::<NodeWatchResourcesResponse, Empty>::default();
+        tonic::server::Grpc::new(codec).server_streaming(service, request).await
+    }
+
     async fn handle(self, endpoint: PathBuf, request: http::Request<Incoming>) -> http::Response<Body> {
         let path = request.uri().path().to_owned();
         match path.rsplit('/').next() {
@@ -76,6 +104,7 @@ impl FakeDraDriver {
             Some("NotifyRegistrationStatus") => {
                 rpc::unary(request, |_: RegistrationStatus| ready(Ok(Empty {}))).await
             }
+            Some("NodeWatchResources") => self.stream_health(request).await,
             Some("NodePrepareResources") => {
                 rpc::unary(request, |request: NodeResourcesRequest| ready(Ok(self.prepare(request)))).await
             }
