@@ -20,8 +20,7 @@
 //!
 //! # Limits
 //! - Calls to a driver time out after two minutes. A driver's capabilities are read once, when it registers.
-//! - Volume health (`VOLUME_CONDITION`) is not reported, SELinux mount options are not passed, and
-//!   `nodeAllocatableUpdatePeriodSeconds` has no effect.
+//! - Volume health (`VOLUME_CONDITION`) is not reported.
 //! - The server does not support snapshots, clones, attachments or capacity tracking.
 
 mod capability;

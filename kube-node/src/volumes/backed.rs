@@ -133,19 +133,18 @@ impl VolumeManager {
         let path = PathBuf::from(&source.path);
         let is_device =
             tokio::fs::metadata(&path).await.is_ok_and(|found| found.file_type().is_block_device());
-        match (is_device, bound.is_block()) {
-            (true, true) => return Ok(pod_volume.setup_at(path)),
+        let setup = match (is_device, bound.is_block()) {
+            (true, true) => pod_volume.setup_at(path.clone()),
+            (true, false) => {
+                self.mount_device(pod_volume, &path, source.fs_type.as_deref().unwrap_or_default(), bound)
+                    .await?
+            }
             (false, true) => {
                 return Err(Error::Failed(format!("path {:?} is not a block device", source.path)));
             }
-            (true, false) => {
-                return self
-                    .mount_device(pod_volume, &path, source.fs_type.as_deref().unwrap_or_default(), bound)
-                    .await;
-            }
-            (false, false) => {}
-        }
-        mount_local_dir(pod_volume, path, bound.mount_options()).await
+            (false, false) => return mount_local_dir(pod_volume, path, bound.mount_options()).await,
+        };
+        Ok(self.expand_local_device(bound, &path, setup).await)
     }
 
     /// Mounts a block device's filesystem, and formats the device first if it is blank. Each pod gets its own

@@ -11,6 +11,7 @@ use serde_json::json;
 use super::manager::VolumeManager;
 use super::publishing::CsiPodVolume;
 use super::vol_data::{self, CsiVolumeData};
+use super::volume_limit;
 use crate::pod::spec::spec_of;
 use crate::seam::{PublishVolume, Secrets};
 use crate::{Error, Result};
@@ -25,12 +26,14 @@ impl VolumeManager {
         csi_volume: &CsiPodVolume<'_>,
     ) -> Result<BTreeMap<String, String>> {
         let vol_data = &csi_volume.vol_data;
-        self.attached.wait(&vol_data.unique_name()).await?;
         let CsiVolumeData { driver_name, volume_handle, .. } = vol_data;
         let name = format!(
             "csi-{}",
             vol_data::sha256_hex(&format!("{volume_handle}{driver_name}{}", self.config.node_name))
         );
+        if let Err(error) = self.attached.wait(&vol_data.unique_name()).await {
+            return Err(self.check_volume_limit(csi_volume, &name).await.unwrap_or(error));
+        }
         let attachment = Api::<VolumeAttachment>::all(self.client.clone()).get(&name).await;
         let attachment = match attachment {
             // A built-in storage plugin may have no VolumeAttachment, because the embedding application can
@@ -49,6 +52,17 @@ impl VolumeManager {
                 Err(Error::Failed(format!("VolumeAttachment {name} is not attached, or is being deleted")))
             }
         }
+    }
+
+    /// Checks whether a VolumeAttachment has failed because the node is full, if the driver's limit is mutable.
+    /// If so, updates the limit and returns the error that fails the pod.
+    async fn check_volume_limit(&self, csi_volume: &CsiPodVolume<'_>, attachment: &str) -> Option<Error> {
+        let limit =
+            volume_limit::update_period(&csi_volume.policy.0).and(csi_volume.driver.limit.as_ref())?;
+        let attachment = Api::<VolumeAttachment>::all(self.client.clone()).get(attachment).await.ok()?;
+        let error = volume_limit::exhaustion_error(&attachment)?;
+        limit.update_now().await;
+        Some(error)
     }
 
     pub(super) async fn secrets(&self, reference: Option<&SecretReference>) -> Result<Secrets> {

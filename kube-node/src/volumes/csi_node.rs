@@ -51,6 +51,15 @@ impl CsiNodeInfoManager {
         self.drivers.lock().insert(name.to_owned(), Some(info));
     }
 
+    /// Changes the volume limit of a registered driver. If the write fails, it is retried in the background.
+    pub(super) async fn set_max_volumes(&self, name: &str, max_volumes: Option<u32>) -> Result<()> {
+        let _guard = self.write_lock.lock().await;
+        let replace =
+            |info: &mut NodeInfo| std::mem::replace(&mut info.max_volumes, max_volumes) != max_volumes;
+        let has_changed = self.drivers.lock().get_mut(name).and_then(Option::as_mut).is_some_and(replace);
+        if has_changed { self.write().await.inspect_err(|_| self.changed.notify_one()) } else { Ok(()) }
+    }
+
     pub(super) fn remove(&self, name: &str) {
         self.drivers.lock().insert(name.to_owned(), None);
         self.changed.notify_one();
@@ -94,10 +103,16 @@ impl CsiNodeInfoManager {
             new.spec.drivers = desired;
             return Ok(api.create(&post, &new).await.map(drop)?);
         };
-        // CSINode driver entries are immutable, so a changed entry is removed first and then added again.
-        let before = stored.spec.drivers.len();
+        // Only the limit of a CSINode driver entry is mutable, so an entry with other changes is removed first and
+        // then added again.
+        let before = stored.spec.drivers.clone();
+        for entry in &mut stored.spec.drivers {
+            if let Some(new) = desired.iter().find(|new| new.name == entry.name) {
+                entry.allocatable.clone_from(&new.allocatable);
+            }
+        }
         stored.spec.drivers.retain(|entry| desired.contains(entry) || !drivers.contains_key(&entry.name));
-        if stored.spec.drivers.len() < before || stored.metadata.owner_references != owners {
+        if stored.spec.drivers != before || stored.metadata.owner_references != owners {
             stored.metadata.owner_references = owners;
             stored = api.replace(&self.node, &post, &stored).await?;
         }

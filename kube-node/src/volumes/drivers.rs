@@ -66,26 +66,30 @@ impl CsiVolumeManager {
     }
 
     /// Records that a pod uses a volume. From then on the volume is in the Node's `volumesInUse` and is not
-    /// unstaged.
+    /// unstaged. Returns the SELinux label to mount it with, which is the recorded one if the pod has it already.
     pub(super) async fn reserve(
         &self,
         vol_data: &CsiVolumeData,
         target: &Path,
         is_exclusive: bool,
-    ) -> Result<()> {
+        selinux_label: Option<String>,
+    ) -> Result<String> {
         let _guard = self.locks.lock(vol_data).await;
         let (vol_data, root, volume_dir) =
             (vol_data.clone(), self.root.clone(), target.parent().unwrap_or(target).to_owned());
-        blocking(move || {
+        let reserved = blocking(move || {
             let is_other = |(dir, used): &(PathBuf, CsiVolumeData)| {
                 *used == vol_data && dir.parent() != volume_dir.parent()
             };
             if is_exclusive && vol_data::in_pods(&root)?.iter().any(is_other) {
                 return Err(read_write_once_pod::in_use_error());
             }
-            vol_data.write(&volume_dir)
-        })
-        .await
+            let label = selinux_label.map(|label| settle_label(&root, &vol_data, &volume_dir, label));
+            let label = label.transpose()?.unwrap_or_default();
+            vol_data.write(&volume_dir, &label).map(|()| label)
+        });
+        // The volume may only be staged with another label because it has not been unstaged yet.
+        reserved.await.inspect_err(|_| self.trigger_unstage())
     }
 
     pub(super) async fn stage(
@@ -93,6 +97,7 @@ impl CsiVolumeManager {
         driver: &StorageDriver,
         vol_data: &CsiVolumeData,
         request: &StageVolume,
+        selinux_label: String,
     ) -> Result<()> {
         let _guard = self.locks.lock(vol_data).await;
         let staged = StagedVolume {
@@ -102,7 +107,7 @@ impl CsiVolumeManager {
         let new = staged.clone();
         let is_first = blocking(move || {
             let is_first = !new.path().exists();
-            new.vol_data.write(&new.dir)?;
+            new.vol_data.write(&new.dir, &selinux_label)?;
             dirs::make(&new.path()).map_err(io("create", &new.path())).map(|()| is_first)
         });
         let (is_first, result) = (is_first.await?, driver.plugin.stage(request).await);
@@ -218,6 +223,24 @@ impl CsiVolumeManager {
         let staged = staged.clone();
         blocking(move || remove_staging_dir(&staged)).await
     }
+}
+
+/// Returns the SELinux label for the pod whose record of a volume belongs in `volume_dir`. All mounts of a
+/// volume share one label, so this fails if the volume is in use or still staged with another.
+fn settle_label(root: &Path, volume: &CsiVolumeData, volume_dir: &Path, label: String) -> Result<String> {
+    if let Some(recorded) = vol_data::selinux_label(volume_dir)? {
+        return Ok(recorded);
+    }
+    let users = vol_data::in_pods(root)?.into_iter().filter(|(_, used)| used == volume).map(|(dir, _)| dir);
+    for dir in users.chain(vol_data::staging_path(root, volume).parent().map(Path::to_owned)) {
+        if let Some(other) = vol_data::selinux_label(&dir)?.filter(|other| *other != label) {
+            let name = volume_dir.file_name().unwrap_or_default().display();
+            return Err(Error::Conflict(format!(
+                "conflicting SELinux labels of volume {name}: {other:?} and {label:?}"
+            )));
+        }
+    }
+    Ok(label)
 }
 
 /// Removes a volume's staging directory and `vol_data.json`. The file stays while something is still mounted there.

@@ -1,4 +1,6 @@
-//! Node-side volume expansion (`NodeExpandVolume`), after the external resizer has grown the PV.
+//! Node-side volume expansion, after the PV has grown: `NodeExpandVolume`, and `local` volumes on block devices.
+
+use std::path::Path;
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::api::{Patch, PatchParams};
@@ -6,8 +8,9 @@ use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
 
 use super::claim::BoundClaim;
-use super::manager::{VolumeEvent, VolumeManager};
-use super::publishing::CsiPodVolume;
+use super::filesystem;
+use super::manager::{VolumeEvent, VolumeManager, VolumeSetupResult, VolumeWriteAccess};
+use super::publishing::{CsiPodVolume, RESYNC_INTERVAL};
 use crate::events::Level;
 use crate::pod::quantity;
 use crate::seam::{AccessMode, ExpandVolume, PublishVolume};
@@ -33,19 +36,47 @@ impl VolumeManager {
         if !is_node_resize_pending(bound) && !is_behind {
             return None;
         }
-        let (label, node) = (csi_volume.display_name(), &self.config.node_name);
-        Some(match self.node_expand(csi_volume, bound, published, bytes).await {
+        let result = self.node_expand(csi_volume, bound, published, bytes).await;
+        Some(self.expansion_event(&bound.name, result))
+    }
+
+    /// Expands a `local` volume on a block device once its PV is larger than its PVC's status says. There is no
+    /// resizer: the administrator grows the device and raises the PV's capacity.
+    pub(super) async fn expand_local_device(
+        &self,
+        bound: &BoundClaim,
+        device: &Path,
+        mut setup: VolumeSetupResult,
+    ) -> VolumeSetupResult {
+        if setup.volume.writer == VolumeWriteAccess::ReadOnly {
+            return setup;
+        }
+        if has_grown(bound) {
+            let _guard = self.device_locks.lock(&device.to_owned()).await;
+            let result =
+                if bound.is_block() { Ok(()) } else { filesystem::grow(device, &setup.volume.path).await };
+            let reported = self.report_expansion(bound, &result).await;
+            setup.events.push(self.expansion_event(&bound.name, result.and(reported)));
+        }
+        VolumeSetupResult { resync_at: Some(self.clock.now() + RESYNC_INTERVAL), ..setup }
+    }
+
+    fn expansion_event(&self, volume: &str, result: Result<()>) -> VolumeEvent {
+        match result {
             Ok(()) => (
                 Level::Normal,
                 "FileSystemResizeSuccessful",
-                format!("MountVolume.NodeExpandVolume succeeded for volume {label:?} {node}"),
+                format!(
+                    "MountVolume.NodeExpandVolume succeeded for volume {volume:?} {}",
+                    self.config.node_name
+                ),
             ),
             Err(error) => (
                 Level::Warning,
                 "FileSystemResizeFailed",
-                format!("MountVolume.NodeExpandVolume failed for volume {label:?} : {error}"),
+                format!("MountVolume.NodeExpandVolume failed for volume {volume:?} : {error}"),
             ),
-        })
+        }
     }
 
     async fn node_expand(
@@ -68,17 +99,31 @@ impl VolumeManager {
         request.bytes = bytes;
         let result = self.drivers.expand(&csi_volume.driver, &csi_volume.vol_data, &request).await;
         if is_node_resize_pending(bound) {
-            let claims =
-                Api::<PersistentVolumeClaim>::namespaced(self.client.clone(), &published.pod.namespace);
-            let patch = Patch::Merge(claim_status_patch(bound, &result, &self.clock.now().to_string()));
-            match claims.patch_status(&bound.claim.name_any(), &PatchParams::default(), &patch).await {
-                // On a conflict, the next sync retries with the newer PVC.
-                Err(kube::Error::Api(status)) if status.code == 409 => {}
-                patched => drop(patched?),
-            }
+            self.report_expansion(bound, &result).await?;
         }
         result
     }
+
+    /// Records the result of an expansion in the PVC's status.
+    async fn report_expansion(&self, bound: &BoundClaim, result: &Result<()>) -> Result<()> {
+        let namespace = bound.claim.namespace().unwrap_or_default();
+        let claims = Api::<PersistentVolumeClaim>::namespaced(self.client.clone(), &namespace);
+        let patch = Patch::Merge(claim_status_patch(bound, result, &self.clock.now().to_string()));
+        match claims.patch_status(&bound.claim.name_any(), &PatchParams::default(), &patch).await {
+            // On a conflict, the next sync retries with the newer PVC.
+            Err(kube::Error::Api(status)) if status.code == 409 => Ok(()),
+            patched => Ok(patched.map(drop)?),
+        }
+    }
+}
+
+/// Returns whether the PV is larger than the PVC's status says, and expanding it has not proved infeasible.
+fn has_grown(bound: &BoundClaim) -> bool {
+    let Some(status) = &bound.claim.status else { return false };
+    let [reported, actual] =
+        [&status.capacity, &bound.spec.capacity].map(|all| all.as_ref()?.get("storage").map(quantity::value));
+    let state = status.allocated_resource_statuses.as_ref().and_then(|all| all.get("storage"));
+    reported.is_some() && reported < actual && state.is_none_or(|state| state != "NodeResizeInfeasible")
 }
 
 /// Returns whether the PVC is waiting for node expansion. Older resizers set only the condition.

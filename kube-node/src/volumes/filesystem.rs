@@ -109,6 +109,17 @@ pub(super) async fn format(device: &Path, fs_type: &str) -> Result<()> {
     run(&format!("mkfs.{fs_type}"), args, &[device.as_os_str()]).await.map(drop)
 }
 
+/// Grows the filesystem on `device`, which is mounted at `mounted`, to the size of the device.
+pub(super) async fn grow(device: &Path, mounted: &Path) -> Result<()> {
+    match disk_format(device).await?.as_deref().unwrap_or_default() {
+        "xfs" => run("xfs_growfs", &[], &[mounted.as_os_str()]).await.map(drop),
+        "ext3" | "ext4" => run("resize2fs", &[], &[device.as_os_str()]).await.map(drop),
+        other => Err(Error::Invalid(format!(
+            "cannot grow a file system of type {other:?}, only ext4, ext3 or xfs"
+        ))),
+    }
+}
+
 /// Returns the mount options, with `extra` appended if `enabled`.
 pub(super) fn with_option(options: &[String], extra: &str, enabled: bool) -> Vec<String> {
     options.iter().cloned().chain(enabled.then(|| extra.to_owned())).collect()

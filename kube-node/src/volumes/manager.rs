@@ -17,10 +17,11 @@ use super::{
     AttachedVolumes, KeyedLocks, PodDirs, StoragePlugins, blocking, dir_names, dirs,
     drivers::CsiVolumeManager,
     fs_group::FsGroup,
-    host,
+    host, is_attachment_limit_exceeded,
     local::{self, ProjectedVolumeKind},
     payload::{VolumePayloadInputs, payload},
     propagation,
+    selinux::SeLinuxHost,
     sources::VolumeContentFetcher,
     teardown::{remove_pod_dir, remove_tree, unmount_below},
     userns,
@@ -115,6 +116,7 @@ pub(crate) struct VolumeManager {
     pub(super) sources: VolumeContentFetcher,
     pub(super) drivers: CsiVolumeManager,
     pub(super) attached: AttachedVolumes,
+    pub(super) selinux: SeLinuxHost,
     /// Per-device locks, so that a device is formatted only once.
     pub(super) device_locks: KeyedLocks<PathBuf>,
     /// Per-PV locks that serialize the check that only one pod uses a `ReadWriteOncePod` volume.
@@ -146,6 +148,7 @@ impl VolumeManager {
             sources,
             drivers,
             attached,
+            selinux: SeLinuxHost::default(),
             device_locks: KeyedLocks::default(),
             reservation_locks: KeyedLocks::default(),
             root_restricted: OnceCell::new(),
@@ -211,8 +214,15 @@ impl VolumeManager {
         let all = volumes.iter().map(|volume| {
             self.metrics.mount(&uid, volume, Box::pin(self.mount_one(pod, volume, &dirs, &inputs, users)))
         });
-        for (setup, volume) in futures::future::join_all(all).await.into_iter().zip(volumes) {
-            mounted.add(&volume.name, setup.map_err(|error| super::sources::setup_failed(volume, &error))?);
+        let mut setups = Vec::from_iter(futures::future::join_all(all).await.into_iter().zip(volumes));
+        // An error that fails the pod takes precedence over those that are retried.
+        setups.sort_by_key(|(setup, _)| !setup.as_ref().is_err_and(is_attachment_limit_exceeded));
+        for (setup, volume) in setups {
+            match setup {
+                Ok(setup) => mounted.add(&volume.name, setup),
+                Err(error) if is_attachment_limit_exceeded(&error) => return Err(error),
+                Err(error) => return Err(super::sources::setup_failed(volume, &error)),
+            }
         }
         Ok(mounted)
     }

@@ -3,10 +3,13 @@
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
+use k8s_openapi::api::storage::v1::CSIDriver;
 use kube::Client;
+use kube_ctrl_informer::{Source, seed_for};
 use tokio::sync::watch;
 
 use super::csi_node::CsiNodeInfoManager;
+use super::volume_limit::VolumeLimitUpdater;
 use crate::csi::CsiPlugin;
 use crate::plugins::{DiscoveredPlugin, PluginHandler};
 use crate::seam::StoragePlugin;
@@ -19,6 +22,8 @@ pub(super) struct StorageDriver {
     /// The socket of a registered CSI driver, or `None` for a built-in plugin. Registered drivers get
     /// upstream's defaults, whereas a built-in plugin without a CSIDriver object handles everything itself.
     pub(super) socket: Option<PathBuf>,
+    /// Updates the volume limit of a registered CSI driver.
+    pub(super) limit: Option<Arc<VolumeLimitUpdater>>,
 }
 
 /// The storage plugins by name. Clones share their state.
@@ -33,7 +38,7 @@ impl StoragePlugins {
     }
 
     pub(crate) fn add(&self, plugin: Arc<dyn StoragePlugin>) {
-        self.insert(StorageDriver { plugin, socket: None });
+        self.insert(StorageDriver { plugin, socket: None, limit: None });
     }
 
     fn insert(&self, driver: StorageDriver) {
@@ -59,10 +64,11 @@ impl StoragePlugins {
         node: &str,
         root: PathBuf,
     ) -> (Arc<dyn PluginHandler>, impl Future<Output = ()> + use<>) {
+        let drivers = Source::all::<CSIDriver>(client.clone(), seed_for(node));
         let csi_node = Arc::new(CsiNodeInfoManager::new(client, node));
         let built_in: Vec<_> = self.0.borrow().values().map(|driver| Arc::clone(&driver.plugin)).collect();
         let registrar =
-            CsiRegistrationHandler { plugins: self.clone(), csi_node: Arc::clone(&csi_node), root };
+            CsiRegistrationHandler { plugins: self.clone(), csi_node: Arc::clone(&csi_node), drivers, root };
         (Arc::new(registrar), async move { csi_node.run(&built_in).await })
     }
 }
@@ -70,6 +76,8 @@ impl StoragePlugins {
 struct CsiRegistrationHandler {
     plugins: StoragePlugins,
     csi_node: Arc<CsiNodeInfoManager>,
+    /// The source of CSIDriver objects.
+    drivers: Source,
     root: PathBuf,
 }
 
@@ -93,7 +101,14 @@ impl PluginHandler for CsiRegistrationHandler {
         let plugin =
             CsiPlugin::connect_registered(name.clone(), endpoint.clone()).await?.with_root_alias(&self.root);
         self.csi_node.add(name, plugin.node_info().await?).await?;
-        self.plugins.insert(StorageDriver { plugin: Arc::new(plugin), socket: Some(endpoint.clone()) });
+        let plugin: Arc<dyn StoragePlugin> = Arc::new(plugin);
+        let limit =
+            VolumeLimitUpdater::start(Arc::clone(&plugin), Arc::clone(&self.csi_node), self.drivers.clone());
+        self.plugins.insert(StorageDriver {
+            plugin,
+            socket: Some(endpoint.clone()),
+            limit: Some(Arc::new(limit)),
+        });
         Ok(())
     }
 

@@ -8,12 +8,13 @@ use kube::Api;
 use kube_node_host::{kernel, mount_table};
 
 use super::backed::VolumeSetupContext;
-use super::blocking;
 use super::claim::BoundClaim;
 use super::manager::{VolumeManager, VolumeSetupResult};
 use super::plugins::StorageDriver;
 use super::policy::{CsiDriverPolicy, access_mode};
+use super::selinux::has_context_option;
 use super::vol_data::{self, CsiVolumeData};
+use super::{blocking, is_attachment_limit_exceeded};
 use crate::events::Level;
 use crate::pod::spec::pod_ref;
 use crate::seam::{AccessMode, PublishVolume, StageVolume, VolumeRef};
@@ -21,7 +22,7 @@ use crate::{Error, Result};
 
 /// The resync interval for volumes that can be expanded or require republishing. Polling is needed because a
 /// node is not allowed to watch PVCs.
-const RESYNC_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
+pub(super) const RESYNC_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 
 /// A CSI volume to set up for a pod.
 pub(super) struct CsiPodVolume<'a> {
@@ -43,6 +44,9 @@ impl CsiPodVolume<'_> {
     /// Returns a function that wraps an error in upstream's `FailedMount` message for `step`.
     fn step_error(&self, step: &'static str) -> impl Fn(Error) -> Error {
         move |error| {
+            if is_attachment_limit_exceeded(&error) {
+                return error;
+            }
             Error::Failed(format!("MountVolume.{step} failed for volume {:?} : {error}", self.display_name()))
         }
     }
@@ -71,7 +75,8 @@ impl VolumeManager {
         self.set_up_csi(pod_volume, &source, None).await
     }
 
-    /// Sets up a CSI volume, and requests SELinux relabelling if its filesystem stores labels.
+    /// Sets up a CSI volume, and requests SELinux relabelling if its filesystem stores labels and it is not
+    /// mounted with one.
     pub(super) async fn set_up_csi(
         &self,
         pod_volume: VolumeSetupContext<'_>,
@@ -80,6 +85,9 @@ impl VolumeManager {
     ) -> Result<VolumeSetupResult> {
         let setup = self.sync_csi(pod_volume, source, bound).await?;
         let path = setup.volume.path.clone();
+        if self.drivers.published(&path).is_some_and(|request| has_context_option(&request.mount_flags)) {
+            return Ok(setup);
+        }
         let has_labels =
             move || Ok(mount_table::containing(&path).is_ok_and(|mount| mount.has_selinux_labels));
         Ok(if kernel::has_selinux() && blocking(has_labels).await? { setup.relabelled() } else { setup })
@@ -136,14 +144,17 @@ impl VolumeManager {
     ) -> Result<PublishVolume> {
         let mut request = base_publish_request(csi_volume, setup)?;
         let is_exclusive = request.options.access_mode == AccessMode::ReadWriteOncePod;
-        self.drivers.reserve(&csi_volume.vol_data, &request.target_path, is_exclusive).await?;
+        let label = self.selinux_mount_label(csi_volume).await?;
+        let label =
+            self.drivers.reserve(&csi_volume.vol_data, &request.target_path, is_exclusive, label).await?;
+        request.mount_flags.extend((!label.is_empty()).then(|| format!("context=\"{label}\"")));
         if csi_volume.bound.is_some() {
             if csi_volume.policy.requires_attach() {
                 let context = self.wait_for_attachment(csi_volume).await;
                 request.options.publish_context = context.map_err(csi_volume.step_error("WaitForAttach"))?;
             }
             request.staging_path = vol_data::staging_path(&self.config.root_dir, &csi_volume.vol_data);
-            self.stage(csi_volume, &request).await.map_err(csi_volume.step_error("MountDevice"))?;
+            self.stage(csi_volume, &request, label).await.map_err(csi_volume.step_error("MountDevice"))?;
         }
         self.publish(csi_volume, request.clone()).await.map_err(csi_volume.step_error("SetUp"))?;
         let applies_fs_group = !request.options.block
@@ -157,12 +168,17 @@ impl VolumeManager {
         Ok(request)
     }
 
-    async fn stage(&self, csi_volume: &CsiPodVolume<'_>, request: &PublishVolume) -> Result<()> {
+    async fn stage(
+        &self,
+        csi_volume: &CsiPodVolume<'_>,
+        request: &PublishVolume,
+        selinux_label: String,
+    ) -> Result<()> {
         let PublishVolume { volume, staging_path, fs_type, mount_flags, fs_group, mut options, .. } =
             request.clone();
         options.secrets = self.secrets(csi_volume.source.node_stage_secret_ref.as_ref()).await?;
         let stage = StageVolume { volume, staging_path, fs_type, mount_flags, fs_group, options };
-        self.drivers.stage(&csi_volume.driver, &csi_volume.vol_data, &stage).await
+        self.drivers.stage(&csi_volume.driver, &csi_volume.vol_data, &stage, selinux_label).await
     }
 
     async fn publish(&self, csi_volume: &CsiPodVolume<'_>, mut request: PublishVolume) -> Result<()> {

@@ -28,6 +28,15 @@ pub(super) struct CsiVolumeData {
     volume_lifecycle_mode: Option<String>,
 }
 
+/// A `vol_data.json` file: the volume, and the SELinux label that it is mounted with, if any.
+#[derive(Serialize, Deserialize)]
+struct CsiVolumeRecord {
+    #[serde(flatten)]
+    vol_data: CsiVolumeData,
+    #[serde(rename = "seLinuxMountContext", default, skip_serializing_if = "String::is_empty")]
+    selinux_label: String,
+}
+
 /// A CSI volume that is staged on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct StagedVolume {
@@ -72,10 +81,11 @@ impl CsiVolumeData {
     }
 
     /// Atomically writes `vol_data.json` into `dir`, and creates the directory if it is missing.
-    pub(super) fn write(&self, dir: &Path) -> Result<()> {
+    pub(super) fn write(&self, dir: &Path, selinux_label: &str) -> Result<()> {
+        let record = CsiVolumeRecord { vol_data: self.clone(), selinux_label: selinux_label.to_owned() };
         dirs::make(dir).map_err(io("create", dir))?;
         let path = dir.join(FILE_NAME);
-        let text = serde_json::to_vec(self).map_err(|error| Error::Invalid(error.to_string()))?;
+        let text = serde_json::to_vec(&record).map_err(|error| Error::Invalid(error.to_string()))?;
         kube_api_compat::file::replace(&path, 0o666, &text).map_err(io("write", &path))
     }
 
@@ -84,6 +94,12 @@ impl CsiVolumeData {
         std::fs::remove_file(&path).map_err(io("remove", &path))
     }
 
+    fn read(dir: &Path) -> Result<Option<Self>> {
+        Ok(CsiVolumeRecord::read(dir)?.map(|record| record.vol_data))
+    }
+}
+
+impl CsiVolumeRecord {
     /// Reads `vol_data.json` in `dir`, or returns `None` if it does not exist. An unreadable file is an
     /// error, because the volume's state is then unknown.
     fn read(dir: &Path) -> Result<Option<Self>> {
@@ -97,6 +113,12 @@ impl CsiVolumeData {
         let vol_data = serde_json::from_slice(&text);
         vol_data.map(Some).map_err(|error| Error::Failed(format!("{}: {error}", path.display())))
     }
+}
+
+/// Returns the SELinux label of the volume that is recorded in `dir`: empty if it is mounted without one, and
+/// `None` if there is no record.
+pub(super) fn selinux_label(dir: &Path) -> Result<Option<String>> {
+    Ok(CsiVolumeRecord::read(dir)?.map(|record| record.selinux_label))
 }
 
 /// Lists a directory, and returns no entries if it does not exist.
@@ -163,10 +185,10 @@ mod tests {
         let vol_data = |handle: &str| CsiVolumeData::new("disk.example.com", handle, false);
         assert_eq!(in_use(root.path()).unwrap(), [""; 0]);
         let pod_volume_dir = root.path().join("pods/uid/volumes/kubernetes.io~csi/data");
-        vol_data("2").write(&pod_volume_dir).unwrap();
+        vol_data("2").write(&pod_volume_dir, "").unwrap();
         for handle in ["1", "2"] {
             let staging = staging_path(root.path(), &vol_data(handle));
-            vol_data(handle).write(staging.parent().unwrap()).unwrap();
+            vol_data(handle).write(staging.parent().unwrap(), "").unwrap();
         }
         let expected = ["kubernetes.io/csi/disk.example.com^1", "kubernetes.io/csi/disk.example.com^2"];
         assert_eq!(in_use(root.path()).unwrap(), expected);

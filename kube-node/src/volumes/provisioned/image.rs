@@ -110,8 +110,5 @@ pub(super) async fn grow(image: &Path, current_size: u64, bytes: u64, mounted: O
         .ok_or_else(|| Error::Conflict("the volume is not staged".to_owned()))?;
     run("losetup", &["--set-capacity"], &[device.as_os_str()]).await?;
     let Some(mounted) = mounted else { return Ok(()) };
-    match filesystem::disk_format(&device).await?.as_deref() {
-        Some("xfs") => run("xfs_growfs", &[], &[mounted.as_os_str()]).await.map(drop),
-        _ => run("resize2fs", &[], &[device.as_os_str()]).await.map(drop),
-    }
+    filesystem::grow(&device, mounted).await
 }

@@ -13,13 +13,16 @@ use crate::csi::CsiServer;
 use crate::plugins::{DiscoveredPlugin, PluginHandler};
 use crate::seam::{ExpandVolume, NodeInfo, PublishVolume, StageVolume, VolumeRef, VolumeStats};
 
-const DRIVER: &str = "disk.example";
+pub(super) const DRIVER: &str = "disk.example";
 
 /// A storage plugin that records its calls, and fails `stage` with the queued errors.
 #[derive(Default)]
-struct RecordingPlugin {
+pub(super) struct RecordingPlugin {
     calls: Mutex<Vec<String>>,
-    published: Mutex<PublishVolume>,
+    pub(super) staged: Mutex<StageVolume>,
+    pub(super) published: Mutex<PublishVolume>,
+    /// How many of its three attachment slots the node has lost.
+    pub(super) lost_slots: Mutex<u32>,
     failures: Mutex<Vec<Error>>,
 }
 
@@ -41,6 +44,7 @@ impl StoragePlugin for RecordingPlugin {
     }
 
     async fn stage(&self, request: &StageVolume) -> Result<()> {
+        *self.staged.lock() = request.clone();
         self.record(format!("stage {:?}", request.options.secrets))?;
         self.failures.lock().pop().map_or(Ok(()), Err)
     }
@@ -72,16 +76,19 @@ impl StoragePlugin for RecordingPlugin {
 
     async fn node_info(&self) -> Result<NodeInfo> {
         let mut info = NodeInfo::default();
-        (info.id, info.max_volumes, info.topology) =
-            ("i-1".into(), Some(3), [("disk.example/zone".into(), "a".into())].into());
+        (info.id, info.max_volumes, info.topology) = (
+            "i-1".into(),
+            Some(3 - *self.lost_slots.lock()),
+            [("disk.example/zone".into(), "a".into())].into(),
+        );
         Ok(info)
     }
 }
 
-struct CsiFixture {
-    node: VolumeFixture,
-    volumes: VolumeManager,
-    driver: Arc<RecordingPlugin>,
+pub(super) struct CsiFixture {
+    pub(super) node: VolumeFixture,
+    pub(super) volumes: VolumeManager,
+    pub(super) driver: Arc<RecordingPlugin>,
     registrar: Arc<dyn PluginHandler>,
     announced: DiscoveredPlugin,
     _server: AbortOnDropHandle<()>,
@@ -89,7 +96,7 @@ struct CsiFixture {
 
 /// Sets up a node with a registered driver that needs no attachment, and a PVC `one` bound to a PV with the
 /// given fields.
-async fn csi_fixture(mut driver_spec: Value, mut volume: Value) -> CsiFixture {
+pub(super) async fn csi_fixture(mut driver_spec: Value, mut volume: Value) -> CsiFixture {
     let (node, driver) = (VolumeFixture::new(), Arc::new(RecordingPlugin::default()));
     let (volumes, endpoint) = (node.volumes(Vec::new()), node.dir.path().join("csi.sock"));
     let _server =

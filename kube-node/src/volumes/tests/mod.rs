@@ -7,11 +7,14 @@ mod dir_names;
 mod files;
 mod fs_group;
 mod kinds;
+mod local_device;
 mod persistent;
 mod propagation;
 mod read_write_once_pod;
+mod selinux;
 mod sub_path;
 mod swap;
+mod volume_limit;
 
 use std::{path::PathBuf, sync::Arc};
 
