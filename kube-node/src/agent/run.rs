@@ -441,6 +441,7 @@ impl Kubelet {
         let watch_pods = || source.clone().events_from_text(crate::pod::read::decode_pod);
         let (mut pods, mut reconnected, mut devices) =
             (watch_pods(), self.reconnected.subscribe(), dispatcher.device_changes());
+        let mut claims = self.claims.health_changes();
         let mut runtime_events = self.runtime.events();
         let mut stages = dispatcher.stage_changes();
         let mut cleanup_ticks = tokio::time::interval(self.config.relist);
@@ -467,6 +468,7 @@ impl Kubelet {
                 // not ready, and a dead watch would go unnoticed for minutes.
                 Ok(()) = reconnected.changed() => pods = watch_pods(),
                 Ok(()) = devices.changed() => dispatcher.wake_all(),
+                Ok(()) = claims.changed() => dispatcher.wake_all(),
                 Ok(()) = manifests.changed() => dispatcher.set_static_pods(manifests.borrow_and_update().clone()),
                 Some((uid, ending)) = evictions_rx.recv() => dispatcher.terminate_pod(&uid, ending),
                 Some(event) = runtime_events.next() => dispatcher.handle_runtime_event(&event),

@@ -211,3 +211,30 @@ async fn corrupt_dra_checkpoint_prevents_kubelet_start() {
     assert!(error.ends_with("drain the node and remove this file"), "{error}");
     assert!(start(PodFilesMode::Skip).is_ok(), "nothing of it is real");
 }
+
+#[tokio::test]
+async fn dra_device_health_appears_in_pod_status_while_driver_runs() {
+    let node = DraFixture::new();
+    let (cluster, driver) = (&node.cluster, &node.driver);
+    let serving = driver.start(&node.dir.path().join("root"));
+    cluster.api.put("resourceclaims", claim("shared", &["a"]));
+    let _kubelet = node.start();
+    cluster.api.put(
+        "pods",
+        pod_with_claim("a", "Always", "web", json!({"name": "gpu", "resourceClaimName": "shared"})),
+    );
+    let wait_for = |mut device: Value| async move {
+        device["resourceID"] = "example.com/gpu=shared".into();
+        let expected = json!([{"name": "claim:gpu", "resources": [device]}]);
+        let is_reported =
+            |pod: &Value| pod["status"]["containerStatuses"][0]["allocatedResourcesStatus"] == expected;
+        cluster.wait_for_pod("a", "with device health", is_reported).await;
+    };
+    wait_for(json!({"health": "Unknown"})).await;
+    driver.report_health(true, "");
+    wait_for(json!({"health": "Healthy"})).await;
+    driver.report_health(false, "too hot");
+    wait_for(json!({"health": "Unhealthy", "message": "too hot"})).await;
+    drop(serving);
+    wait_for(json!({"health": "Unknown"})).await;
+}

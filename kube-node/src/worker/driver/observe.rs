@@ -36,7 +36,8 @@ impl PodWorker {
     /// Updates the health of the pod's devices and returns whether it changed. A pod that has released its
     /// devices keeps their last known health.
     fn refresh_device_health(&mut self) -> bool {
-        let health = self.context.devices.health(self.pod.metadata.uid.as_deref().unwrap_or_default());
+        let mut health = self.context.devices.health(self.pod.metadata.uid.as_deref().unwrap_or_default());
+        self.context.claims.add_health(&self.pod, &mut health);
         !health.is_empty()
             && std::mem::replace(&mut self.memory.device_health, health) != self.memory.device_health
     }

@@ -67,6 +67,12 @@ impl PodWorker {
                 self.memory.mount_retry = None;
             }
             PodOperationResult::Unmounted(Ok(())) => self.memory.volumes = VolumeMountState::Unmounted,
+            PodOperationResult::Mounted(Err(error))
+                if crate::volumes::is_attachment_limit_exceeded(&error) =>
+            {
+                let message = "Node has reached its volume attachment limit, rejecting pod";
+                self.reject("VolumeAttachmentLimitExceeded", format!("{message}: {error}"));
+            }
             PodOperationResult::Mounted(Err(error)) | PodOperationResult::Unmounted(Err(error)) => {
                 tracing::debug!(pod = %pod_ref(&self.pod), %error, "volumes");
                 self.volumes_outdated = true;
