@@ -33,7 +33,7 @@ impl MetricsServer {
 
     /// Scrapes every node that has a kubelet endpoint, and returns the successful results.
     async fn scrape_all(&self, client: &Client, outages: &mut ScrapeOutages) -> Vec<(String, MetricsBatch)> {
-        let all = MetricsTarget { kind: MetricsKind::Node, namespace: None, name: None };
+        let all = MetricsTarget { version: "", kind: MetricsKind::Node, namespace: None, name: None };
         let nodes = match source::find(client, &all, "").await {
             Ok(nodes) => nodes,
             Err(error) => {

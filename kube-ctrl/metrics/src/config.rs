@@ -10,10 +10,17 @@ pub struct Config {
     pub timeout: Duration,
     /// How many kubelets are scraped concurrently, at least one; default 64.
     pub parallel: usize,
+    /// Whether `v1`, which Kubernetes 1.37 introduced, is served next to `v1beta1`; default false.
+    pub serves_v1: bool,
 }
 
 impl Default for Config {
     fn default() -> Self {
-        Self { resolution: Duration::from_secs(15), timeout: Duration::from_secs(10), parallel: 64 }
+        Self {
+            resolution: Duration::from_secs(15),
+            timeout: Duration::from_secs(10),
+            parallel: 64,
+            serves_v1: false,
+        }
     }
 }

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use kube_api_values::quantity::Quantity;
 use serde_json::{Map, Value, json};
 
-use crate::route::{GROUP, MetricsKind, VERSION};
+use crate::route::{GROUP, MetricsKind};
 use crate::source::NodeOrPod;
 use crate::store::ResourceUsage;
 
@@ -95,17 +95,17 @@ fn with_type_meta(mut object: Value, kind: &str, version: &str) -> Value {
     object
 }
 
-fn api_version() -> String {
-    format!("{GROUP}/{VERSION}")
+pub(crate) fn one(version: &str, measured: &ObjectUsage) -> Value {
+    with_type_meta(measured.to_json(), measured.kind.name(), &format!("{GROUP}/{version}"))
 }
 
-pub(crate) fn one(measured: &ObjectUsage) -> Value {
-    with_type_meta(measured.to_json(), measured.kind.name(), &api_version())
-}
-
-pub(crate) fn list(kind: MetricsKind, measured: &[ObjectUsage]) -> Value {
+pub(crate) fn list(version: &str, kind: MetricsKind, measured: &[ObjectUsage]) -> Value {
     let items: Vec<Value> = measured.iter().map(ObjectUsage::to_json).collect();
-    with_type_meta(json!({"metadata": {}, "items": items}), &format!("{}List", kind.name()), &api_version())
+    with_type_meta(
+        json!({"metadata": {}, "items": items}),
+        &format!("{}List", kind.name()),
+        &format!("{GROUP}/{version}"),
+    )
 }
 
 fn partial(measured: &ObjectUsage) -> Value {
@@ -123,14 +123,14 @@ pub(crate) fn list_metadata(measured: &[ObjectUsage]) -> Value {
 
 /// Renders a `Table`. `include` is the `includeObject` parameter, which selects how much of each object its
 /// row carries.
-pub(crate) fn table(measured: &[ObjectUsage], include: &str) -> Value {
+pub(crate) fn table(version: &str, measured: &[ObjectUsage], include: &str) -> Value {
     let row = |one: &ObjectUsage| {
         let sum = |of: fn(&ResourceUsage) -> u64| one.usage.iter().map(|(_, usage)| of(usage)).sum();
         let [cpu, memory] = quantities(sum(|usage| usage.cpu), sum(|usage| usage.memory));
         let mut row = json!({"cells": [one.object.metadata.name, cpu.1, memory.1, format_duration(one.timestamp_and_window().1)]});
         match include {
             "None" => {}
-            "Object" => row["object"] = self::one(one),
+            "Object" => row["object"] = self::one(version, one),
             _ => row["object"] = partial(one),
         }
         row

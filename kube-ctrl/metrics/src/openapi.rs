@@ -2,10 +2,10 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::route::{GROUP, VERSION};
+use crate::route::GROUP;
 
 /// The prefix of the schema definition names, the same as upstream's.
-const PACKAGE: &str = "io.k8s.metrics.pkg.apis.metrics.v1beta1";
+const PACKAGE: &str = "io.k8s.metrics.pkg.apis.metrics";
 
 /// The served resources, as (plural, kind, collection paths).
 const RESOURCES: [(&str, &str, &[&str]); 2] =
@@ -19,44 +19,48 @@ enum OpenApiVersion {
 }
 
 impl OpenApiVersion {
-    fn reference(self, name: &str) -> Value {
+    fn reference(self, version: &str, name: &str) -> Value {
         let prefix = if self == Self::V2 { "#/definitions" } else { "#/components/schemas" };
-        json!({"$ref": format!("{prefix}/{PACKAGE}.{name}")})
+        json!({"$ref": format!("{prefix}/{PACKAGE}.{version}.{name}")})
     }
 }
 
 /// Returns the document for `/openapi/v2`.
-pub(crate) fn v2() -> Value {
-    json!({"swagger": "2.0", "info": info(), "paths": paths(OpenApiVersion::V2), "definitions": schemas(OpenApiVersion::V2)})
+pub(crate) fn v2(versions: &[&str]) -> Value {
+    let paths: Map<_, _> = versions.iter().flat_map(|version| paths(OpenApiVersion::V2, version)).collect();
+    let definitions: Map<_, _> =
+        versions.iter().flat_map(|version| schemas(OpenApiVersion::V2, version)).collect();
+    let info = info(versions.first().copied().unwrap_or_default());
+    json!({"swagger": "2.0", "info": info, "paths": paths, "definitions": definitions})
 }
 
 /// Returns the index of group versions for `/openapi/v3`.
-pub(crate) fn index() -> Value {
-    let path = format!("apis/{GROUP}/{VERSION}");
-    let url = format!("/openapi/v3/{path}");
-    json!({"paths": {path: {"serverRelativeURL": url}}})
+pub(crate) fn index(versions: &[&str]) -> Value {
+    let paths = versions.iter().map(|version| format!("apis/{GROUP}/{version}"));
+    let paths = paths.map(|path| (path.clone(), json!({"serverRelativeURL": format!("/openapi/v3/{path}")})));
+    json!({"paths": paths.collect::<Map<_, _>>()})
 }
 
 /// Returns the document for `/openapi/v3/apis/GROUP/VERSION`.
-pub(crate) fn v3() -> Value {
-    let components = json!({"schemas": schemas(OpenApiVersion::V3)});
-    json!({"openapi": "3.0.0", "info": info(), "paths": paths(OpenApiVersion::V3), "components": components})
+pub(crate) fn v3(version: &str) -> Value {
+    let components = json!({"schemas": schemas(OpenApiVersion::V3, version)});
+    json!({"openapi": "3.0.0", "info": info(version), "paths": paths(OpenApiVersion::V3, version), "components": components})
 }
 
-fn info() -> Value {
-    json!({"title": "Kubernetes metrics-server", "version": VERSION})
+fn info(version: &str) -> Value {
+    json!({"title": "Kubernetes metrics-server", "version": version})
 }
 
-fn kind(name: &str) -> Value {
-    json!({"group": GROUP, "version": VERSION, "kind": name})
+fn kind(version: &str, name: &str) -> Value {
+    json!({"group": GROUP, "version": version, "kind": name})
 }
 
-fn paths(flavor: OpenApiVersion) -> Value {
+fn paths(flavor: OpenApiVersion, version: &str) -> Map<String, Value> {
     let mut paths = Map::new();
     for (_, name, collection_paths) in RESOURCES {
         for subpath in collection_paths {
             let mut path = |subpath: String, action: &str, response: &str| {
-                let schema = flavor.reference(response);
+                let schema = flavor.reference(version, response);
                 let response = match flavor {
                     OpenApiVersion::V2 => json!({"description": "OK", "schema": schema}),
                     OpenApiVersion::V3 => {
@@ -64,9 +68,9 @@ fn paths(flavor: OpenApiVersion) -> Value {
                     }
                 };
                 let get = json!({
-                    "responses": {"200": response}, "x-kubernetes-action": action, "x-kubernetes-group-version-kind": kind(name),
+                    "responses": {"200": response}, "x-kubernetes-action": action, "x-kubernetes-group-version-kind": kind(version, name),
                 });
-                paths.insert(format!("/apis/{GROUP}/{VERSION}/{subpath}"), json!({"get": get}));
+                paths.insert(format!("/apis/{GROUP}/{version}/{subpath}"), json!({"get": get}));
             };
             path((*subpath).to_owned(), "list", &format!("{name}List"));
             if *subpath != "pods" {
@@ -74,7 +78,7 @@ fn paths(flavor: OpenApiVersion) -> Value {
             }
         }
     }
-    paths.into()
+    paths
 }
 
 /// A schema property: its name and its schema.
@@ -100,28 +104,29 @@ fn window_properties() -> [SchemaProperty; 2] {
     ]
 }
 
-fn schemas(flavor: OpenApiVersion) -> Value {
+fn schemas(flavor: OpenApiVersion, version: &str) -> Map<String, Value> {
     let containers = json!({
-        "type": "array", "items": flavor.reference("ContainerMetrics"), "description": "What each container uses.",
+        "type": "array", "items": flavor.reference(version, "ContainerMetrics"), "description": "What each container uses.",
     });
     let of_node: Vec<SchemaProperty> = window_properties().into_iter().chain([usage()]).collect();
     let of_pod: Vec<SchemaProperty> =
         window_properties().into_iter().chain([("containers", containers)]).collect();
     let container = [("name", string_schema("The container's name.")), usage()];
     let mut all = Map::new();
-    let mut add = |name: &str, schema: Value| all.insert(format!("{PACKAGE}.{name}"), schema);
+    let mut add = |name: &str, schema: Value| all.insert(format!("{PACKAGE}.{version}.{name}"), schema);
     add("ContainerMetrics", object("What a container uses.", container));
     for (name, description, fields) in
         [("NodeMetrics", "What a node uses.", of_node), ("PodMetrics", "What a pod uses.", of_pod)]
     {
-        add(name, top_level_schema(name, description, fields));
-        let items = json!({"type": "array", "items": flavor.reference(name), "description": "The objects."});
+        add(name, top_level_schema(kind(version, name), description, fields));
+        let items =
+            json!({"type": "array", "items": flavor.reference(version, name), "description": "The objects."});
         add(
             &format!("{name}List"),
-            top_level_schema(&format!("{name}List"), "A list of them.", [("items", items)]),
+            top_level_schema(kind(version, &format!("{name}List")), "A list of them.", [("items", items)]),
         );
     }
-    all.into()
+    all
 }
 
 fn object(description: &str, fields: impl IntoIterator<Item = SchemaProperty>) -> Value {
@@ -132,12 +137,12 @@ fn object(description: &str, fields: impl IntoIterator<Item = SchemaProperty>) -
 
 /// Builds the schema of a top-level object, with `kind`, `apiVersion` and `metadata`.
 fn top_level_schema(
-    name: &str,
+    kind: Value,
     description: &str,
     fields: impl IntoIterator<Item = SchemaProperty>,
 ) -> Value {
     let mut schema = object(description, fields);
-    schema["x-kubernetes-group-version-kind"] = json!([kind(name)]);
+    schema["x-kubernetes-group-version-kind"] = Value::Array(vec![kind]);
     schema["properties"]["kind"] = string_schema("The kind.");
     schema["properties"]["apiVersion"] = string_schema("Group and version.");
     schema["properties"]["metadata"] =
@@ -152,7 +157,9 @@ mod tests {
     /// Every `$ref` resolves to a definition, and every resource path carries its group, version and kind.
     #[test]
     fn openapi_references_resolve_and_paths_have_gvk() {
-        for (document, pointer) in [(v2(), "/definitions"), (v3(), "/components/schemas")] {
+        for (document, pointer) in
+            [(v2(&["v1", "v1beta1"]), "/definitions"), (v3("v1"), "/components/schemas")]
+        {
             let (text, defined) =
                 (document.to_string(), document.pointer(pointer).unwrap().as_object().unwrap());
             for reference in text.split("\"$ref\":\"#").skip(1) {
@@ -160,8 +167,8 @@ mod tests {
                 assert!(defined.contains_key(name), "{name}");
             }
             for (resource, name, _) in RESOURCES {
-                let get = &document["paths"][format!("/apis/{GROUP}/{VERSION}/{resource}")]["get"];
-                assert_eq!(get["x-kubernetes-group-version-kind"], kind(name));
+                let get = &document["paths"][format!("/apis/{GROUP}/v1/{resource}")]["get"];
+                assert_eq!(get["x-kubernetes-group-version-kind"], kind("v1", name));
             }
         }
     }

@@ -1,6 +1,7 @@
 /// The name of the metrics API group.
 pub(crate) const GROUP: &str = "metrics.k8s.io";
-pub(crate) const VERSION: &str = "v1beta1";
+/// The versions of the group, in order of preference. They have the same fields.
+pub(crate) const VERSIONS: [&str; 2] = ["v1", "v1beta1"];
 
 /// The kind of object that metrics are reported for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -12,6 +13,8 @@ pub(crate) enum MetricsKind {
 /// The nodes or pods whose metrics a request asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct MetricsTarget<'a> {
+    /// The API version of the response.
+    pub(crate) version: &'a str,
     pub(crate) kind: MetricsKind,
     pub(crate) namespace: Option<&'a str>,
     /// The name of a single object, or `None` to list all objects that match the selectors.
@@ -26,37 +29,45 @@ pub(crate) enum MetricsApiRoute<'a> {
     /// The API group, at `/apis/GROUP`.
     Group,
     /// The resource list, at `/apis/GROUP/VERSION`.
-    Resources,
+    Resources(&'a str),
     /// The OpenAPI v2 document, at `/openapi/v2`.
     OpenApi,
     /// The OpenAPI v3 index, at `/openapi/v3`.
     OpenApiIndex,
     /// The OpenAPI v3 document, at `/openapi/v3/apis/GROUP/VERSION`.
-    OpenApi3,
+    OpenApi3(&'a str),
     Objects(MetricsTarget<'a>),
 }
 
 impl<'a> MetricsApiRoute<'a> {
-    pub(crate) fn parse(path: &'a str) -> Option<Self> {
+    pub(crate) fn parse(path: &'a str, versions: &[&str]) -> Option<Self> {
         let parts: Vec<&str> = path.trim_matches('/').split('/').collect();
-        let objects = |kind, namespace, name| Some(Self::Objects(MetricsTarget { kind, namespace, name }));
         match parts[..] {
             ["apis"] => Some(Self::Groups),
             ["apis", GROUP] => Some(Self::Group),
             ["openapi", "v2"] => Some(Self::OpenApi),
             ["openapi", "v3"] => Some(Self::OpenApiIndex),
-            ["openapi", "v3", "apis", GROUP, VERSION] => Some(Self::OpenApi3),
-            ["apis", GROUP, VERSION, ref rest @ ..] if rest.iter().all(|part| is_name(part)) => match *rest {
-                [] => Some(Self::Resources),
-                ["nodes"] => objects(MetricsKind::Node, None, None),
-                ["nodes", name] => objects(MetricsKind::Node, None, Some(name)),
-                ["pods"] => objects(MetricsKind::Pod, None, None),
-                ["namespaces", namespace, "pods"] => objects(MetricsKind::Pod, Some(namespace), None),
-                ["namespaces", namespace, "pods", name] => {
-                    objects(MetricsKind::Pod, Some(namespace), Some(name))
-                }
-                _ => None,
-            },
+            ["openapi", "v3", "apis", GROUP, version] if versions.contains(&version) => {
+                Some(Self::OpenApi3(version))
+            }
+            ["apis", GROUP, version, ref rest @ ..] if versions.contains(&version) => {
+                Self::in_version(version, rest)
+            }
+            _ => None,
+        }
+    }
+
+    fn in_version(version: &'a str, parts: &[&'a str]) -> Option<Self> {
+        let objects =
+            |kind, namespace, name| Some(Self::Objects(MetricsTarget { version, kind, namespace, name }));
+        match *parts {
+            _ if !parts.iter().all(|part| is_name(part)) => None,
+            [] => Some(Self::Resources(version)),
+            ["nodes"] => objects(MetricsKind::Node, None, None),
+            ["nodes", name] => objects(MetricsKind::Node, None, Some(name)),
+            ["pods"] => objects(MetricsKind::Pod, None, None),
+            ["namespaces", namespace, "pods"] => objects(MetricsKind::Pod, Some(namespace), None),
+            ["namespaces", namespace, "pods", name] => objects(MetricsKind::Pod, Some(namespace), Some(name)),
             _ => None,
         }
     }
@@ -74,12 +85,13 @@ mod tests {
 
     #[test]
     fn route_parses_metrics_api_paths() {
-        let objects =
-            |kind, namespace, name| Some(MetricsApiRoute::Objects(MetricsTarget { kind, namespace, name }));
+        let objects = |kind, namespace, name| {
+            Some(MetricsApiRoute::Objects(MetricsTarget { version: "v1beta1", kind, namespace, name }))
+        };
         for (path, expected) in [
             ("/apis", Some(MetricsApiRoute::Groups)),
             ("/apis/metrics.k8s.io/", Some(MetricsApiRoute::Group)),
-            ("/apis/metrics.k8s.io/v1beta1", Some(MetricsApiRoute::Resources)),
+            ("/apis/metrics.k8s.io/v1beta1", Some(MetricsApiRoute::Resources("v1beta1"))),
             ("/apis/metrics.k8s.io/v1beta1/nodes", objects(MetricsKind::Node, None, None)),
             (
                 "/apis/metrics.k8s.io/v1beta1/nodes/n1.local",
@@ -98,7 +110,7 @@ mod tests {
             ("/api/v1/nodes", None),
             ("/", None),
         ] {
-            assert_eq!(MetricsApiRoute::parse(path), expected, "{path}");
+            assert_eq!(MetricsApiRoute::parse(path, &["v1beta1"]), expected, "{path}");
         }
     }
 }

@@ -18,7 +18,7 @@ use tower::Service;
 use crate::Config;
 use crate::accept::ResponseFormat;
 use crate::objects::{self, ObjectUsage};
-use crate::route::{GROUP, MetricsApiRoute, MetricsKind, MetricsTarget};
+use crate::route::{GROUP, MetricsApiRoute, MetricsKind, MetricsTarget, VERSIONS};
 use crate::source::{self, NodeOrPod};
 use crate::store::MetricsStore;
 use crate::{discovery, openapi, text};
@@ -93,8 +93,9 @@ impl MetricsServer {
     }
 
     async fn dispatch(&self, parts: &Parts) -> JsonResponseResult {
+        let versions = if self.0.config.serves_v1 { &VERSIONS[..] } else { &VERSIONS[1..] };
         let unknown = || error_status(404, "NotFound", "the server could not find the requested resource");
-        let route = MetricsApiRoute::parse(parts.uri.path()).ok_or_else(unknown)?;
+        let route = MetricsApiRoute::parse(parts.uri.path(), versions).ok_or_else(unknown)?;
         if parts.method != Method::GET {
             let message = "the server does not allow this method on the requested resource";
             return Err(error_status(405, "MethodNotAllowed", message));
@@ -104,13 +105,15 @@ impl MetricsServer {
             error_status(406, "NotAcceptable", message)
         })?;
         match route {
-            MetricsApiRoute::Groups if format == ResponseFormat::Discovery => Ok(discovery::aggregated()),
-            MetricsApiRoute::Groups => Ok(discovery::groups()),
-            MetricsApiRoute::Group => Ok(discovery::api_group()),
-            MetricsApiRoute::Resources => Ok(discovery::resources()),
-            MetricsApiRoute::OpenApi => Ok(openapi::v2()),
-            MetricsApiRoute::OpenApiIndex => Ok(openapi::index()),
-            MetricsApiRoute::OpenApi3 => Ok(openapi::v3()),
+            MetricsApiRoute::Groups if format == ResponseFormat::Discovery => {
+                Ok(discovery::aggregated(versions))
+            }
+            MetricsApiRoute::Groups => Ok(discovery::groups(versions)),
+            MetricsApiRoute::Group => Ok(discovery::api_group(versions)),
+            MetricsApiRoute::Resources(version) => Ok(discovery::resources(version)),
+            MetricsApiRoute::OpenApi => Ok(openapi::v2(versions)),
+            MetricsApiRoute::OpenApiIndex => Ok(openapi::index(versions)),
+            MetricsApiRoute::OpenApi3(version) => Ok(openapi::v3(version)),
             MetricsApiRoute::Objects(target) => {
                 self.objects(&target, format, parts.uri.query().unwrap_or_default()).await
             }
@@ -140,9 +143,9 @@ impl MetricsServer {
         let include = source::parameter(query, "includeObject");
         let Some(name) = target.name else {
             return Ok(match format {
-                ResponseFormat::Table => objects::table(&measured, include),
+                ResponseFormat::Table => objects::table(target.version, &measured, include),
                 ResponseFormat::Metadata => objects::list_metadata(&measured),
-                _ => objects::list(kind, &measured),
+                _ => objects::list(target.version, kind, &measured),
             });
         };
         let Some(one) = measured.first() else {
@@ -150,9 +153,9 @@ impl MetricsServer {
             return Err(error_status(404, "NotFound", &format!("{resource}.{GROUP} {name:?} not found")));
         };
         Ok(match format {
-            ResponseFormat::Table => objects::table(&measured, include),
+            ResponseFormat::Table => objects::table(target.version, &measured, include),
             ResponseFormat::Metadata => objects::one_metadata(one),
-            _ => objects::one(one),
+            _ => objects::one(target.version, one),
         })
     }
 

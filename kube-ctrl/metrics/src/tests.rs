@@ -84,7 +84,10 @@ fn fake_api_client(scrapes: Arc<AtomicU64>) -> Client {
 }
 
 async fn get_json(server: &MetricsServer, path: &str, accept: &str) -> (u16, Value) {
-    let uri = format!("/apis/metrics.k8s.io/v1beta1{path}");
+    get_path(server, &format!("/apis/metrics.k8s.io/v1beta1{path}"), accept).await
+}
+
+async fn get_path(server: &MetricsServer, uri: &str, accept: &str) -> (u16, Value) {
     let request = Request::get(uri).header(ACCEPT, accept).body(()).unwrap();
     let response = server.clone().oneshot(request).await.unwrap();
     let status = response.status().as_u16();
@@ -93,13 +96,23 @@ async fn get_json(server: &MetricsServer, path: &str, accept: &str) -> (u16, Val
 
 /// Starts a metrics server and waits until it has scraped twice.
 async fn start_server(scrapes: Arc<AtomicU64>) -> MetricsServer {
-    let server = MetricsServer::new(Config::default());
+    let server = MetricsServer::new(Config { serves_v1: true, ..Config::default() });
     assert_eq!(get_json(&server, "/nodes", "*/*").await.0, 503, "before it runs");
     tokio::spawn(server.clone().run(fake_api_client(scrapes), CancellationToken::new()));
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert_eq!(get_json(&server, "/nodes", "*/*").await.1["items"], json!([]), "one look is not enough");
     tokio::time::sleep(Duration::from_secs(2)).await;
     server
+}
+
+#[tokio::test(start_paused = true)]
+async fn metrics_v1_is_preferred_and_equals_v1beta1() {
+    let (server, path) = (start_server(Arc::default()).await, "/apis/metrics.k8s.io/v1/nodes");
+    let (_, mut expected) = get_json(&server, "/nodes", "*/*").await;
+    expected["apiVersion"] = "metrics.k8s.io/v1".into();
+    assert_eq!(get_path(&server, path, "*/*").await, (200, expected));
+    assert_eq!(get_path(&server, "/apis/metrics.k8s.io", "*/*").await.1["preferredVersion"]["version"], "v1");
+    assert_eq!(get_path(&MetricsServer::new(Config::default()), path, "*/*").await.0, 404);
 }
 
 #[tokio::test(start_paused = true)]

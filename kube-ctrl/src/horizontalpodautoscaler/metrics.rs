@@ -137,13 +137,14 @@ impl MetricsClient<'_> {
         resource: &str,
         container: Option<&str>,
     ) -> Result<MetricReading, String> {
-        let path = format!("/apis/metrics.k8s.io/v1beta1/namespaces/{}/pods", self.namespace);
-        let params = ListParams::default().labels(&self.target.selector);
-        let request = Request::new(path).list(&params).map_err(|error| error.to_string())?;
         let failed = |why: &str| format!("unable to get metrics for resource {resource}: {why}");
-        let list = self.list::<PodMetrics>(request).await;
+        // Most providers have only `v1beta1`, and both versions have the same fields.
+        let list = match self.pod_metrics("v1beta1").await {
+            Err(MetricsFetchError::NotServed) => self.pod_metrics("v1").await,
+            result => result,
+        };
         let list = list.map_err(|error| {
-            let why = MetricsFetchError::from_kube_error(error).into_message("pods.metrics.k8s.io");
+            let why = error.into_message("pods.metrics.k8s.io");
             failed(&format!("unable to fetch metrics from resource metrics API: {why}"))
         })?;
         if list.items.is_empty() {
@@ -162,6 +163,13 @@ impl MetricsClient<'_> {
             ))
         };
         Ok(MetricReading::Pods(list.items.iter().filter_map(sample).collect()))
+    }
+
+    async fn pod_metrics(&self, version: &str) -> Result<MetricList<PodMetrics>, MetricsFetchError> {
+        let path = format!("/apis/metrics.k8s.io/{version}/namespaces/{}/pods", self.namespace);
+        let request = Request::new(path).list(&ListParams::default().labels(&self.target.selector));
+        let request = request.map_err(|error| MetricsFetchError::Other(error.to_string()))?;
+        self.list(request).await.map_err(MetricsFetchError::from_kube_error)
     }
 
     async fn list_values(&self, path: &str, query: &str) -> Result<Vec<MetricValue>, MetricsFetchError> {

@@ -74,7 +74,13 @@ pub async fn serve_metrics(
     api: &ApiServer,
     shutdown: CancellationToken,
 ) -> impl Future<Output = ()> + Send + use<> {
-    let metrics = MetricsServer::new(kube_ctrl_metrics::Config::default());
+    let serves_v1 = api.level() >= kube_api::Level::V1_37;
+    let mut config = kube_ctrl_metrics::Config::default();
+    config.serves_v1 = serves_v1;
+    let metrics = MetricsServer::new(config);
+    if serves_v1 {
+        api.add_fallback("metrics.k8s.io", "v1", measurements(&metrics)).await;
+    }
     api.add_fallback("metrics.k8s.io", "v1beta1", measurements(&metrics)).await;
     let scraper = api.as_user(User::new(rbac::METRICS_ACCOUNT, ["system:authenticated"]));
     metrics.run(Client::new(scraper, "default"), shutdown)
