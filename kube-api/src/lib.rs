@@ -38,6 +38,7 @@
 //! - Encryption at rest, with local keys or a KMS provider: [`encrypt`].
 //! - API Priority and Fairness (flow schemas and priority levels), once [`Builder::priority_and_fairness`] enables it.
 //! - Several API servers on one store, each an endpoint of the `kubernetes` Service: see [`EndpointReconciler`].
+//!   They can forward requests for resources that only some of them serve: [`Builder::peer_proxy`].
 //! - Cluster IP allocation, single-stack or dual-stack ([`Config::secondary_service_cidr`]), and node port allocation.
 //!   Allocations are recorded in the store, so no two servers hand out the same one.
 //! - Admission control: quotas, limit ranges, the Pod Security Standards, webhooks and admission policies
@@ -55,9 +56,7 @@
 //!   proxy, or [`Config::dial_endpoints`].
 //! - The only alpha and beta kinds are `MutatingAdmissionPolicy` with its binding (`v1beta1`) and, at 1.35,
 //!   `Workload` (`v1alpha1`), which are enabled, and `StorageVersionMigration` (`v1beta1`), which is
-//!   disabled: [`kinds::Kinds::configured_at`]. [`FeatureGates`] control fields only: a gate that merely
-//!   changes validation upstream, such as `HPAScaleToZero`, follows the emulated Kubernetes version
-//!   ([`Level`]), and no kind needs a gate.
+//!   disabled: [`kinds::Kinds::configured_at`]. No kind needs one of the [`FeatureGates`].
 //! - When a hundred or more watchers receive the same events, events in close succession are batched, so that
 //!   writers keep their share of the CPU. The delay is 20 µs for each watcher that a thread has to serve,
 //!   four times that while events keep coming, and 800 ms at most.
@@ -86,8 +85,10 @@
 //! - `HEAD` works wherever `GET` does. A body may omit the name and the kind that its URL gives.
 //! - List items include their `kind`, because they are served as stored. Responses to review requests, such
 //!   as a TokenReview, have no `managedFields`.
-//! - Admission sees a new object with its UID, and cannot change the UID. In-process admission plugins also
-//!   see the name generated from `generateName`.
+//! - In-process admission plugins see a new object with its UID, its creation time and the name generated from
+//!   `generateName`. Mutating webhooks and policies see none of these, as upstream.
+//! - Review requests, such as a TokenReview, reach no webhook in any version; upstream's do before 1.37.
+//! - A compressed watch list has only its initial events compressed.
 //! - A pod that can be deleted immediately is removed in one write, so watchers see no intermediate version
 //!   with a `deletionTimestamp`.
 //! - Field errors show structures as JSON, without a diff. Warnings do not depend on the old object.
@@ -119,7 +120,7 @@
 //! # Map
 //! - [`ApiServer`] is the service, [`Config`] its settings, and [`Error`] its error responses.
 //! - The layers, from top to bottom, each using only those below it: `server` (the handler chain and routes),
-//!   `extension` (CRDs, aggregation) and `bootstrap`, `registry` (one implementation of each verb), `policy`
+//!   `extension` (CRDs, aggregation, peers) and `bootstrap`, `registry` (one implementation of each verb), `policy`
 //!   ([`auth`], [`admission`], [`audit`], flow control), `catalog` (the currently served kinds,
 //!   [`discovery`], [`openapi`]) and `net` ([`serve`], [`node`], webhook calls).
 //! - The lowest layers are separate crates, re-exported here: `kube-api-storage` (watch cache, [`request`],
@@ -138,6 +139,7 @@ pub mod testing;
 
 pub use bootstrap::advertise::EndpointReconciler;
 pub use catalog::{discovery, openapi};
+pub use extension::peer::PeerProxyConfig;
 pub use kube_api_clock::Clock;
 pub use kube_api_http::body::Body;
 pub use kube_api_http::config::{Config, Webhooks};

@@ -4,6 +4,7 @@ use std::sync::OnceLock;
 
 use kube_api_http::format::ResponseFormat;
 use kube_api_kinds::kinds::Kinds;
+use serde_json::Value;
 use sha2::{Digest, Sha512};
 
 use crate::catalog::aggregated::AggregatedApis;
@@ -26,11 +27,14 @@ impl DiscoveryCache {
         let [groups, core_group] = &self.0;
         let slots = if core { core_group } else { groups };
         let at = ResponseFormat::ALL.iter().position(|candidate| *candidate == format).unwrap_or_default();
-        slots[at].get_or_init(|| {
-            let value = discovery::aggregated_with_apis(kinds, apis, core);
-            let bytes = format.encode(&value).unwrap_or_else(|| value.to_string().into());
-            let hash = hex::encode_upper(Sha512::digest(&bytes));
-            Document { bytes, hash }
-        })
+        slots[at]
+            .get_or_init(|| Document::encode(&discovery::aggregated_with_apis(kinds, apis, core), format))
+    }
+}
+
+impl Document {
+    pub(crate) fn encode(value: &Value, format: ResponseFormat) -> Self {
+        let bytes = format.encode(value).unwrap_or_else(|| value.to_string().into());
+        Self { hash: hex::encode_upper(Sha512::digest(&bytes)), bytes }
     }
 }

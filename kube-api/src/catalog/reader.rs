@@ -7,6 +7,7 @@ use kube_api_http::request::ListOptions;
 use kube_api_kinds::kinds::{Kind, Kinds};
 use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
+use kube_api_schema::gates::BehaviorGate;
 use kube_api_storage::cache;
 use kube_api_storage::cache::{ObjectFilter, WatchCache};
 use kube_api_storage::keys;
@@ -44,6 +45,10 @@ impl ApiStateReader {
             store,
             config,
         }
+    }
+
+    pub(crate) fn has_gate(&self, gate: BehaviorGate) -> bool {
+        self.config.feature_gates.is_enabled(gate)
     }
 
     /// Builds the watch cache filter for a list or watch. An empty namespace or name matches all.

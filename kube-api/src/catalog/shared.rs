@@ -172,7 +172,12 @@ impl SharedCatalog {
                 Some((key, resource))
             });
         let resources: HashMap<StorageResourceKey, StoredResource> = resources.collect();
-        let apis = AggregatedApis::new(sources.remote.iter().chain(&sources.in_process));
+        // A fallback gives way to a Service for any version of its group, or clients would prefer its newer version.
+        let is_replaced = |api: &AggregatedApi| {
+            !api.is_auto_registered && sources.remote.iter().any(|remote| remote.group == api.group)
+        };
+        let in_process = sources.in_process.iter().filter(|api| !is_replaced(api));
+        let apis = AggregatedApis::new(sources.remote.iter().chain(in_process));
         let openapi = before.openapi.updated(Arc::clone(&kinds), apis.iter());
         ServedApiCatalog { kinds, openapi, discovery: DiscoveryCache::default(), apis, resources }
     }

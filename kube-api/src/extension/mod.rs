@@ -2,3 +2,4 @@
 
 pub(crate) mod aggregate;
 pub(crate) mod crd;
+pub(crate) mod peer;

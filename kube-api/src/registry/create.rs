@@ -9,6 +9,7 @@ use kube_api_schema::object::{clear_meta, meta, set_meta};
 use serde_json::Value;
 
 use super::commit::AdmittedWrite;
+use super::owner_references::{AFTER_MUTATION, AS_SUBMITTED, deduplicate};
 use super::readable::check_proposed;
 use super::submitted_object::ensure_name_matches_url;
 use super::{ExpectedBodyKind, Registry, ResourceRequestContext, SubmittedObject, WriteResult};
@@ -77,6 +78,7 @@ impl Registry {
         let (subject, prefix) =
             (subject_with_name(url_subject, object), meta(object, "generateName").to_owned());
         self.init_new_object(&subject, object)?;
+        deduplicate(object, AS_SUBMITTED);
         let managers =
             managed_fields.unwrap_or_else(|| self.initial_managed_fields(&subject, object, options));
         check_proposed(object, &managers, None)?;
@@ -85,6 +87,7 @@ impl Registry {
         let review = subject.review(Operation::Create, options.dry_run);
         let system_fields = SYSTEM_FIELDS.map(|key| object["metadata"].get(key).cloned());
         self.admission.admit(&*self.reader, &review, object, None, &mut context).await?;
+        deduplicate(object, AFTER_MUTATION);
         for (key, value) in SYSTEM_FIELDS.into_iter().zip(system_fields) {
             match value {
                 Some(value) => set_meta(object, key, value),

@@ -10,6 +10,7 @@ use kube_api_storage::stored::StoredObject;
 
 use super::commit::AdmittedWrite;
 use super::inherit::inherit_metadata;
+use super::owner_references::{AFTER_MUTATION, AS_SUBMITTED, deduplicate};
 use super::readable::check_proposed;
 use super::submitted_object::{NormalizedUpdate, ensure_name_matches_url};
 use super::{ExpectedBodyKind, Registry, ResourceRequestContext, SubmittedObject, WriteResult};
@@ -127,6 +128,7 @@ impl Registry {
         budget::with_default_budget(|| kind.default(&mut object))?;
         inherit_metadata(subject, &mut object, &current)?;
         clear_meta(&mut object, "managedFields");
+        deduplicate(&mut object, AS_SUBMITTED);
         let managers = match decided {
             Some(decided) => ignore_timestamp_only_change(decided, owners.clone(), (&current, &object)),
             None => {
@@ -148,6 +150,7 @@ impl Registry {
         };
         let review = subject.review(Operation::Update, options.dry_run);
         self.admission.admit(&*self.reader, &review, &mut object, Some(&current), &mut context).await?;
+        deduplicate(&mut object, AFTER_MUTATION);
         warnings.extend(self.disabled_fields.apply(&kind.schema, &mut object, Some(&current)));
         part.prepare(kind, &mut object, &current);
         ExpectedBodyKind::for_kind(kind)

@@ -73,7 +73,7 @@ impl ApiServer {
     }
 
     /// Serves an API like [`add_aggregated`](Self::add_aggregated), but without an `APIService`, and only
-    /// while no `APIService` for it references a Service. Use this for APIs that a Helm chart may provide,
+    /// while no `APIService` of its group references a Service. Use this for APIs that a Helm chart may provide,
     /// since Helm refuses to install an object that already exists.
     pub async fn add_fallback<S>(&self, group: impl Into<String>, version: impl Into<String>, service: S)
     where

@@ -1,10 +1,11 @@
 //! The API server builder.
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use std::convert::Infallible;
 use std::sync::Arc;
 
 use http::{Request, Response};
+use kube_api_compat::zpages::Flags;
 use kube_api_http::body::Body;
 use kube_api_http::config::Config;
 use kube_api_kinds::kinds::Kinds;
@@ -27,12 +28,13 @@ use super::heavy::CpuHeavyRequestPool;
 use super::inflight::InFlightLimiter;
 use super::level::EmulatedVersionSettings;
 use super::shutdown::ShutdownState;
-use super::{ApiServer, ApiServerState};
+use super::{ApiServer, ApiServerState, zpages};
 use crate::bootstrap::advertise::EndpointReconciler;
 use crate::bootstrap::{self, BootstrapOptions, ClusterRoleAggregator, timed_phase};
 use crate::catalog::aggregated::{AggregatedApi, InProcessService};
 use crate::extension::aggregate;
 use crate::extension::aggregate::ClusterAuthenticationInfo;
+use crate::extension::peer::{PeerProxy, PeerProxyConfig};
 use crate::net::node::NodeConnector;
 use crate::net::serve::FrontProxies;
 use crate::policy::admission::{Admission, AdmissionChainBuilder, AdmissionConfig, PodSecurityConfig};
@@ -68,6 +70,8 @@ pub struct Builder {
     apf_enabled: bool,
     local_components: InProcessComponentChecks,
     endpoints: EndpointReconciler,
+    peer_proxy: Option<PeerProxyConfig>,
+    flags: Flags,
 }
 
 impl Builder {
@@ -93,6 +97,8 @@ impl Builder {
             apf_enabled: false,
             local_components: InProcessComponentChecks::default(),
             endpoints: EndpointReconciler::default(),
+            peer_proxy: None,
+            flags: Flags::default(),
         }
     }
 
@@ -359,6 +365,25 @@ impl Builder {
         self
     }
 
+    /// Forwards a request for a built-in resource that this server lacks to another API server on the same store that
+    /// serves it, and lists such resources in aggregated discovery. Every server needs this setting,
+    /// [`Builder::proxy_client`] and [`Builder::front_proxies`]. Needs Kubernetes 1.36, or the gate
+    /// `UnknownVersionInteroperabilityProxy`. Default: such a request gets 404.
+    #[doc(alias = "mixed_version_proxy")]
+    #[must_use]
+    pub fn peer_proxy(mut self, config: PeerProxyConfig) -> Self {
+        self.peer_proxy = Some(config);
+        self
+    }
+
+    /// Sets the command line that `/flagz` shows.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn flags(mut self, flags: Flags) -> Self {
+        self.flags = flags;
+        self
+    }
+
     /// Starts the watch caches and creates the bootstrap objects: the system namespaces, the system
     /// PriorityClasses and the `kubernetes` Service. Must be called within a tokio runtime.
     ///
@@ -402,6 +427,7 @@ impl Builder {
         let level = record.choose(self.level_settings.level, self.level_settings.initial);
         self.config.feature_gates = self.config.feature_gates.clone().at(level)?;
         let (kinds, encryption) = (self.level_settings.kinds(level)?, self.encryption.as_ref());
+        let kinds = kinds.with_gates(self.config.feature_gates.behavior());
         let survey = StartupStoreScan {
             kinds: &kinds,
             encryption,
@@ -439,8 +465,7 @@ impl Builder {
         self.config.validate()?;
         self.admission.config.validate()?;
         let (kinds, is_stock) = self.preflight().await?;
-        let clock = self.config.clock;
-        let reloads = self.reloads();
+        let (clock, reloads) = (self.config.clock, self.reloads());
         let (has_rbac, bootstrap_options) = (self.has_rbac(), self.bootstrap_options());
         let (plain, calls) = InstrumentedStore::wrap(self.store);
         let encrypted =
@@ -448,7 +473,8 @@ impl Builder {
         let store = encrypted.clone().map_or(plain, |store| store as Arc<dyn Store>);
         let level = self.config.feature_gates.level();
         let store = if is_stock { UpstreamValueTranslation::new(level).over(store) } else { store };
-        let admission_plugins = self.admission.static_plugins(&self.config);
+        let admission_plugins =
+            self.admission.static_plugins(&self.config, &self.authentication.service_accounts);
         let mut registry = Registry::start(store, kinds, self.config, admission_plugins);
         (registry.encrypted, registry.pool.has_bitmap) = (encrypted, is_stock);
         let in_flight = InFlightLimiter::new(&registry.config);
@@ -462,23 +488,20 @@ impl Builder {
         let aggregator = has_rbac.then(|| ClusterRoleAggregator::new(&registry));
         let registry = Arc::new(registry);
         timed_phase("definitions", crate::extension::crd::start(&registry)).await?;
-        for (group, version, service) in self.apis {
-            let api = AggregatedApi::in_process(group, version, service).await;
-            registry.shared_catalog.register_in_process_api(api);
-        }
+        register_in_process_apis(&registry, self.apis).await;
         advertiser.iter().for_each(|advertiser| advertiser.spawn_reconcile_loop(&registry));
         tokio::spawn(self.trust.publish(Arc::downgrade(&registry)));
-        timed_phase("aggregation", aggregate::start(&registry, self.nodes.clone(), self.proxy_client))
-            .await?;
+        let peers =
+            self.peer_proxy.map(|config| PeerProxy::start(&registry, config, self.proxy_client.clone()));
+        let peers = OptionFuture::from(peers).await.transpose()?;
+        let aggregation = aggregate::start(&registry, self.nodes.clone(), self.proxy_client);
+        timed_phase("aggregation", aggregation).await?;
         let mut metrics = ApiServerMetrics::new(&registry, calls);
         reload::register(metrics.registry(), reloads.into_iter().flatten());
-        match &flow {
-            Some(flow) => flow.register_metrics(metrics.registry()),
-            None => in_flight.register(metrics.registry()),
-        }
         let auditing = |(policy, sink)| Arc::new(Auditor::new(policy, sink, clock, metrics.registry()));
         let audit = self.audit.map(auditing);
-        let inner = Arc::new(ApiServerState {
+        let state = ApiServerState {
+            zpages: zpages::describe(&registry.config, self.flags),
             registry,
             authenticator,
             authorizer,
@@ -491,10 +514,36 @@ impl Builder {
             shutdown: ShutdownState::default(),
             advertiser,
             local_components: self.local_components,
-        });
+            peers,
+        };
+        let inner = Arc::new(with_optional_metrics(state));
         spawn_reconcilers(&inner, aggregator);
         Ok(ApiServer(inner))
     }
+}
+
+async fn register_in_process_apis(registry: &Registry, apis: Vec<(String, String, InProcessService)>) {
+    for (group, version, service) in apis {
+        let api = AggregatedApi::in_process(group, version, service).await;
+        registry.shared_catalog.register_in_process_api(api);
+    }
+}
+
+/// Registers the metrics of the features that a server may lack.
+fn with_optional_metrics(mut state: ApiServerState) -> ApiServerState {
+    let metrics = state.metrics.registry();
+    reload::register(metrics, state.registry.admission.manifest_reloads.iter().cloned());
+    match &state.flow {
+        Some(flow) => flow.register_metrics(metrics),
+        None => state.in_flight.register(metrics),
+    }
+    if let Some(signer) = state.authenticator.tokens.as_ref().and_then(|tokens| tokens.external.as_ref()) {
+        signer.register_metrics(metrics);
+    }
+    if let Some(peers) = &state.peers {
+        peers.register_metrics(metrics);
+    }
+    state
 }
 
 /// Spawns the reconcilers of the mandatory FlowSchemas and the aggregated ClusterRoles.

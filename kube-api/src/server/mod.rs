@@ -24,8 +24,11 @@ mod resource;
 mod respond;
 mod review;
 mod shutdown;
+mod unsafe_delete;
+mod watch_gzip;
 mod websocket;
 mod write;
+mod zpages;
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -36,6 +39,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::BodyExt;
+use kube_api_compat::zpages::ZPages;
 use kube_api_http::body::Body;
 use kube_api_http::user::{InProcessUser, User};
 use tower::Service;
@@ -43,6 +47,7 @@ use tower::Service;
 pub use builder::Builder;
 
 use crate::bootstrap::advertise::EndpointAdvertiser;
+use crate::extension::peer::PeerProxy;
 use crate::net::node::NodeConnector;
 use crate::policy::audit::Auditor;
 use crate::policy::auth::{Authenticator, Authorizer};
@@ -76,6 +81,9 @@ struct ApiServerState {
     advertiser: Option<Arc<EndpointAdvertiser>>,
     /// The control plane components that run in this process.
     local_components: components::InProcessComponentChecks,
+    /// `None` if requests are not forwarded to peer API servers.
+    peers: Option<Arc<PeerProxy>>,
+    zpages: ZPages,
 }
 
 impl AsRef<Registry> for ApiServerState {

@@ -1,6 +1,7 @@
-//! Non-resource endpoints: discovery, OpenAPI, version, health, metrics and JWKS.
+//! Non-resource endpoints: discovery, OpenAPI, version, health, metrics, z-pages and JWKS.
 
 use http::{HeaderValue, Response, StatusCode};
+use kube_api_compat::zpages::ZPage;
 use kube_api_http::body::Body;
 use kube_api_http::format::ResponseFormat;
 use kube_api_http::request::{NegotiatedEncoding, SupportedEncodings, accepts_gzip, preferred_media_type};
@@ -15,6 +16,7 @@ use super::{ApiServerState, respond};
 use crate::catalog::ServedApiCatalog;
 use crate::catalog::discovery;
 use crate::catalog::openapi::Document;
+use crate::policy::auth::ServiceAccountAuthenticator;
 
 /// The media type of aggregated discovery in each format.
 const AGGREGATED_DISCOVERY_TYPES: [(ResponseFormat, &str); 4] = [
@@ -52,8 +54,15 @@ impl ApiServerState {
                 Ok(self.metrics.response())
             }
             ["metrics", "slis"] => Ok(self.health_metrics().await),
-            ["openid", "v1", "jwks"] => Ok(self.jwks()),
-            [".well-known", "openid-configuration"] => Ok(self.openid()),
+            ["statusz"] => Ok(self.zpage(call, ZPage::Statusz)),
+            ["flagz"] => Ok(self.zpage(call, ZPage::Flagz)),
+            ["openid", "v1", "jwks"] => {
+                Ok(self.token_document("application/jwk-set+json", |tokens| Some(tokens.jwks())))
+            }
+            [".well-known", "openid-configuration"] => Ok(self
+                .token_document("application/json", |tokens| {
+                    tokens.openid_configuration(&self.registry.config)
+                })),
             ["openapi", "v2"] => match preferred_media_type(&call.parts.headers, &OPENAPI_V2_TYPES) {
                 Some(0) => Ok(self.respond_with_etag(call, catalog.openapi.v2(), OPENAPI_V2_TYPES[0])),
                 Some(_) => {
@@ -68,7 +77,7 @@ impl ApiServerState {
                     self.respond_with_etag(call, document, OPENAPI_V2_TYPES[0])
                 }))
             }
-            [] => Ok(respond::value(StatusCode::OK, &root_paths(&catalog))),
+            [] => Ok(respond::value(StatusCode::OK, &root_paths(&catalog, self.enabled_zpages()))),
             _ => self.discover(call, &catalog, &parts),
         }
     }
@@ -86,7 +95,12 @@ impl ApiServerState {
         if let Some((format, ty)) =
             is_root.then(|| accepted_aggregated_discovery(call, config.cbor)).flatten()
         {
-            let document = catalog.discovery.aggregated(kinds, &catalog.apis, parts == ["api"], format);
+            let is_core = parts == ["api"];
+            let peers = self.peers.as_ref().filter(|_| !asks_for_local_discovery(call));
+            let merged = peers.and_then(|peers| peers.merged_discovery(catalog, is_core));
+            let merged = merged.map(|merged| Document::encode(&merged, format));
+            let local = || catalog.discovery.aggregated(kinds, &catalog.apis, is_core, format);
+            let document = merged.as_ref().unwrap_or_else(local);
             return Ok(self.respond_with_etag(call, document, ty));
         }
         let accept =
@@ -136,28 +150,22 @@ impl ApiServerState {
         response
     }
 
-    fn jwks(&self) -> Response<Body> {
-        let keys = self.authenticator.tokens.as_ref().map(|tokens| tokens.jwks());
-        cacheable_response(keys, "application/jwk-set+json")
+    /// Serves an OIDC discovery or JWKS document, which token verifiers may cache.
+    fn token_document(
+        &self,
+        ty: &'static str,
+        document: impl FnOnce(&ServiceAccountAuthenticator) -> Option<Value>,
+    ) -> Response<Body> {
+        let Some(tokens) = &self.authenticator.tokens else { return not_found() };
+        let Some(document) = document(tokens) else { return not_found() };
+        let body = Body::from(document.to_string());
+        let mut response = respond::with_content_type(StatusCode::OK, HeaderValue::from_static(ty), body);
+        let cache_control = format!("public, max-age={}", tokens.discovery_max_age().as_secs());
+        if let Ok(cache_control) = HeaderValue::try_from(cache_control) {
+            response.headers_mut().insert(http::header::CACHE_CONTROL, cache_control);
+        }
+        response
     }
-
-    fn openid(&self) -> Response<Body> {
-        let tokens = self.authenticator.tokens.as_ref();
-        cacheable_response(
-            tokens.and_then(|tokens| tokens.openid_configuration(&self.registry.config)),
-            "application/json",
-        )
-    }
-}
-
-/// Serves an OIDC discovery or JWKS document, which token verifiers may cache for an hour.
-fn cacheable_response(document: Option<Value>, ty: &'static str) -> Response<Body> {
-    let Some(document) = document else { return not_found() };
-    let body = Body::from(bytes::Bytes::from(document.to_string()));
-    let mut response = respond::with_content_type(StatusCode::OK, HeaderValue::from_static(ty), body);
-    let cache_control = HeaderValue::from_static("public, max-age=3600");
-    response.headers_mut().insert(http::header::CACHE_CONTROL, cache_control);
-    response
 }
 
 pub(super) fn not_found() -> Response<Body> {
@@ -181,6 +189,12 @@ fn accepted_aggregated_discovery(call: &ApiRequest, cbor: bool) -> Option<(Respo
     })
 }
 
+/// Whether the client wants only this server's resources, without those of its peers.
+fn asks_for_local_discovery(call: &ApiRequest) -> bool {
+    let mut accepted = call.parts.headers.get_all(http::header::ACCEPT).into_iter();
+    accepted.any(|line| line.to_str().is_ok_and(|line| line.contains("profile=nopeer")))
+}
+
 /// Builds the `/version` response. Upstream reports its binary version and the emulated version. Here both
 /// are the emulated version, because Helm charts and clients check the binary version.
 fn version_info(level: Level) -> Value {
@@ -194,10 +208,10 @@ fn version_info(level: Level) -> Value {
     })
 }
 
-fn root_paths(catalog: &ServedApiCatalog) -> Value {
+fn root_paths(catalog: &ServedApiCatalog, zpages: Vec<&'static str>) -> Value {
     let fixed = "/.well-known/openid-configuration /api /api/v1 /apis /healthz /livez /metrics /metrics/slis \
         /openapi/v2 /openapi/v3 /openid/v1/jwks /readyz /version";
-    let mut paths: Vec<String> = fixed.split(' ').map(str::to_owned).collect();
+    let mut paths: Vec<String> = fixed.split(' ').chain(zpages).map(str::to_owned).collect();
     for GroupVersion { group, versions } in catalog.apis.groups(&catalog.kinds) {
         paths.push(format!("/apis/{group}"));
         paths.extend(versions.iter().map(|version| format!("/apis/{group}/{version}")));

@@ -10,7 +10,7 @@ use kube_api_schema::object::meta;
 
 use super::call::ApiRequest;
 use super::input::{delete_options, parse};
-use super::{ApiServerState, respond, write};
+use super::{ApiServerState, respond, unsafe_delete, write};
 use crate::registry::subresource;
 use crate::registry::subresource::SubresourceBody;
 use crate::registry::{PatchType, ResourceRequestContext};
@@ -135,7 +135,10 @@ impl ApiServerState {
         body: Bytes,
     ) -> Result<Response<Body>> {
         let options = delete_options(call, &body)?;
-        let deleted = self.registry.delete(subject, &options).await?;
+        let deleted = match self.is_unsafe_delete(&options) {
+            true => Box::pin(self.unsafe_delete(call, subject, &options)).await?,
+            false => self.registry.delete(subject, &options).await?,
+        };
         // 202 Accepted is only returned to clients that set the legacy `orphanDependents=false`.
         let code = if deleted.is_terminating && options.orphan == Some(false) {
             StatusCode::ACCEPTED
@@ -152,6 +155,10 @@ impl ApiServerState {
         body: Bytes,
     ) -> Result<Response<Body>> {
         let (list, options) = (ListOptions::parse(&call.query(), false)?, delete_options(call, &body)?);
+        if self.is_unsafe_delete(&options) {
+            let detail = "is not allowed with DELETECOLLECTION, try again after removing the option";
+            return Err(unsafe_delete::invalid_option(detail));
+        }
         let page = self.registry.delete_collection(subject, &list, &options).await?;
         self.list_response(call, subject, &page).await
     }

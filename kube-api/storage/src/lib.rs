@@ -5,7 +5,7 @@
 //! - [`encrypt`] wraps a store according to an `EncryptionConfiguration`.
 //! - `keys` builds storage keys, `cache` is the watch cache, and `encode` encodes responses. `survey` checks
 //!   a store before the first write, `level` records its Kubernetes version, `stock` translates to upstream's
-//!   keys and encodings, and `reload` watches configuration files.
+//!   keys and encodings, `reload` watches configuration files, and `grpc` calls plugins.
 
 pub mod encrypt;
 
@@ -18,6 +18,8 @@ pub use kube_api_http::{body, config, request, user};
 pub mod cache;
 #[doc(hidden)]
 pub mod encode;
+#[doc(hidden)]
+pub mod grpc;
 #[doc(hidden)]
 pub mod keys;
 #[doc(hidden)]

@@ -275,11 +275,11 @@ async fn custom_resources_pass_cel_rules_and_mutating_webhooks() {
 }
 
 #[tokio::test]
-async fn mutating_webhook_can_rename_object_but_not_remove_uid() {
+async fn mutating_webhook_can_rename_object_but_neither_see_nor_set_uid() {
     let hooks = FakeWebhookServer::start(|_, _| {
         Some(patch_response(&json!([
             {"op": "replace", "path": "/metadata/name", "value": "other"},
-            {"op": "remove", "path": "/metadata/uid"},
+            {"op": "add", "path": "/metadata/uid", "value": "chosen"},
             {"op": "add", "path": "/metadata/labels", "value": {"a": "b"}},
         ])))
     })
@@ -291,5 +291,27 @@ async fn mutating_webhook_can_rename_object_but_not_remove_uid() {
         (&created["metadata"]["name"], &created["metadata"]["labels"]["a"]),
         (&json!("other"), &json!("b"))
     );
-    assert!(created["metadata"]["uid"].is_string(), "{created}");
+    assert!(created["metadata"]["uid"].as_str().is_some_and(|uid| uid != "chosen"), "{created}");
+    assert!(created["metadata"]["creationTimestamp"].is_string(), "{created}");
+    let seen = hooks.calls.lock().unwrap().last().unwrap().1["object"]["metadata"].clone();
+    assert!(seen["uid"].is_null() && seen["creationTimestamp"].is_null(), "{seen}");
+}
+
+#[tokio::test]
+async fn repeated_owner_references_are_removed_before_and_after_mutation() {
+    let owner = |uid: &str| json!({"apiVersion": "v1", "kind": "Node", "name": uid, "uid": uid});
+    let patch = json!([{"op": "add", "path": "/metadata/ownerReferences/-", "value": owner("b")}]);
+    let hooks = FakeWebhookServer::start(move |_, _| Some(patch_response(&patch))).await;
+    let admin = admin().await;
+    register_webhooks(&admin, "Mutating", vec![hooks.webhook("all", json!({}))]).await;
+    let object = json!({"metadata": {"name": "a", "ownerReferences": [owner("a"), owner("b"), owner("a")]}});
+    let expected = json!([owner("a"), owner("b")]);
+    for written in [admin.post(MAPS, object.clone()).await, admin.put(&format!("{MAPS}/a"), object).await] {
+        assert_eq!(written.ok()["metadata"]["ownerReferences"], expected);
+        assert_eq!(written.headers.get_all("warning").iter().count(), 2, "{written:?}");
+    }
+    assert_eq!(
+        hooks.calls.lock().unwrap().last().unwrap().1["object"]["metadata"]["ownerReferences"],
+        expected
+    );
 }

@@ -51,7 +51,7 @@ struct AdvertiserState {
 
 /// Returns the store without its encryption layer, because master leases are not API objects and are never
 /// encrypted.
-fn unencrypted_store(registry: &Registry) -> &dyn Store {
+pub(crate) fn unencrypted_store(registry: &Registry) -> &dyn Store {
     let store = registry.encrypted.as_ref().map_or(&registry.store, |encrypted| encrypted.inner());
     &**store
 }

@@ -7,7 +7,7 @@ use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::text;
 use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_schema::protobuf;
-use kube_store::{LeaseRequest, LeaseResponse, PutRequest, Store, StoreExt};
+use kube_store::{KeyValue, LeaseRequest, LeaseResponse, PutRequest, Store, StoreExt};
 use serde_json::{Value, json};
 
 use super::plan::ServerAddresses;
@@ -17,32 +17,45 @@ const PREFIX: &str = "/registry/masterleases/";
 /// The TTL of an API server's lease, which keeps it in the `kubernetes` Service's endpoints.
 const TTL: Duration = Duration::from_secs(15);
 
-/// Renews or acquires this server's lease, and returns the addresses of all live servers. Writes nothing
-/// while the lease key is intact.
+/// Renews or acquires this server's lease, and returns the addresses of all live servers.
 pub(super) async fn renew(
     store: &dyn Store,
     own_address: IpAddr,
     lease: &mut Option<i64>,
 ) -> Result<ServerAddresses> {
+    let encode = |generation| encode_lease(own_address, generation);
+    let listed = hold_key(store, PREFIX, &own_address.to_string(), lease, encode).await?;
+    let mut all = addresses(listed.iter().map(|kv| kv.value.as_ref()));
+    all.insert(own_address.to_string());
+    Ok(all)
+}
+
+/// Keeps the key `name` under `prefix` attached to a live lease, and returns the keys that were found under `prefix`.
+/// Writes nothing while the key is intact. `encode` builds the value from its generation.
+pub(crate) async fn hold_key(
+    store: &dyn Store,
+    prefix: &'static str,
+    name: &str,
+    lease: &mut Option<i64>,
+    encode: impl FnOnce(i64) -> Vec<u8>,
+) -> Result<Vec<KeyValue>> {
     let renewed = match *lease {
         Some(id) => store.lease(LeaseRequest::KeepAlive { id }).await.ok().map(|_| id),
         None => None,
     };
     let id = async { if let Some(id) = renewed { Ok(id) } else { grant(store).await } };
-    let list = async { store.list(PREFIX).await.map_err(Error::from) };
+    let list = async { store.list(prefix).await.map_err(Error::from) };
     let (id, listed) = tokio::try_join!(id, list)?;
     *lease = Some(id);
-    let (key, listed) = (format!("{PREFIX}{own_address}"), listed.kvs);
+    let (key, listed) = (format!("{prefix}{name}"), listed.kvs);
     let existing = listed.iter().find(|kv| kv.key == key.as_bytes());
     if existing.is_none_or(|existing| existing.lease != id) {
         let previous = existing.and_then(|existing| decode_lease(&existing.value));
         let previous = previous.and_then(|existing| existing.at("/metadata/generation")?.as_i64());
-        let value = encode_lease(own_address, previous.unwrap_or_default() + 1);
+        let value = encode(previous.unwrap_or_default() + 1);
         store.put_with(PutRequest::new(key, value).with_lease(id)).await?;
     }
-    let mut all = addresses(listed.iter().map(|kv| kv.value.as_ref()));
-    all.insert(own_address.to_string());
-    Ok(all)
+    Ok(listed)
 }
 
 /// Revokes the lease, if any, and returns the addresses of the remaining servers. A key that another process
@@ -79,7 +92,7 @@ fn encode_lease(own_address: IpAddr, generation: i64) -> Vec<u8> {
 }
 
 /// Decodes a lease value. Upstream writes protobuf, or JSON if so configured.
-fn decode_lease(value: &[u8]) -> Option<Value> {
+pub(crate) fn decode_lease(value: &[u8]) -> Option<Value> {
     protobuf::decode(value).ok().or_else(|| serde_json::from_slice(value).ok())
 }
 

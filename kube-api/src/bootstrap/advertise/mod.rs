@@ -13,5 +13,6 @@ mod leases;
 mod plan;
 mod reconciler;
 
-pub(crate) use driver::EndpointAdvertiser;
+pub(crate) use driver::{EndpointAdvertiser, unencrypted_store};
+pub(crate) use leases::{decode_lease, hold_key};
 pub use reconciler::EndpointReconciler;

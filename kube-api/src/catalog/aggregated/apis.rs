@@ -44,6 +44,19 @@ impl AggregatedApi {
         }
     }
 
+    /// Wraps a peer API server, to which requests are proxied in the same way. It is never part of a catalog.
+    pub(crate) fn peer(backend: ApiBackend) -> Self {
+        Self {
+            group: String::new(),
+            version: String::new(),
+            priority: priority::CRD_DEFAULT,
+            is_available: true,
+            is_auto_registered: false,
+            backend,
+            documents: Arc::default(),
+        }
+    }
+
     /// Returns the paths and definitions that this API adds to the OpenAPI v2 document.
     pub(crate) fn openapi_v2(&self) -> Option<&Value> {
         self.documents.openapi.as_ref()

@@ -60,7 +60,12 @@ impl ApiBackend {
 
     /// Fetches a JSON discovery or OpenAPI document from the backend.
     pub(crate) async fn fetch_document(&self, path: &str) -> Result<Value, String> {
-        let result = tokio::time::timeout(FETCH_TIMEOUT, self.fetch_body(path)).await;
+        self.fetch_document_as(path, "application/json").await
+    }
+
+    /// Fetches a document in the JSON media type `accept`.
+    pub(crate) async fn fetch_document_as(&self, path: &str, accept: &str) -> Result<Value, String> {
+        let result = tokio::time::timeout(FETCH_TIMEOUT, self.fetch_body(path, accept)).await;
         let (status, body) = result.map_err(|_| "context deadline exceeded".to_owned())??;
         if !status.is_success() {
             return Err(format!("bad status from {path}: {}", status.as_u16()));
@@ -68,8 +73,8 @@ impl ApiBackend {
         serde_json::from_slice(&body).map_err(|error| format!("{path}: {error}"))
     }
 
-    async fn fetch_body(&self, path: &str) -> Result<(StatusCode, Bytes), String> {
-        let request = Request::get(path).header(ACCEPT, "application/json");
+    async fn fetch_body(&self, path: &str, accept: &str) -> Result<(StatusCode, Bytes), String> {
+        let request = Request::get(path).header(ACCEPT, accept);
         match self {
             Self::InProcess(service) => {
                 let user = aggregator_user();

@@ -73,6 +73,8 @@ impl ServiceReference {
 #[derive(Debug)]
 pub(crate) struct RemoteBackend {
     pub(crate) reference: ServiceReference,
+    /// The address to dial instead of the Service's.
+    fixed_address: Option<SocketAddr>,
     tls: Result<Arc<ClientConfig>, String>,
     dial_context: Arc<ExtensionServerDialer>,
     pool: Arc<ConnectionPool<OutgoingBody>>,
@@ -87,7 +89,18 @@ impl RemoteBackend {
             None => tls,
         };
         let pool = Arc::new(ConnectionPool::new(MAX_IDLE_CONNECTIONS));
-        Self { reference: ServiceReference::new(spec), tls, dial_context, pool }
+        Self { reference: ServiceReference::new(spec), fixed_address: None, tls, dial_context, pool }
+    }
+
+    /// Returns a client for one server that presents the same Service's certificate.
+    pub(crate) fn at_address(&self, address: SocketAddr) -> Self {
+        Self {
+            reference: self.reference.clone(),
+            fixed_address: Some(address),
+            tls: self.tls.clone(),
+            dial_context: Arc::clone(&self.dial_context),
+            pool: Arc::new(ConnectionPool::new(MAX_IDLE_CONNECTIONS)),
+        }
     }
 
     /// Proxies a request and returns the response. `identity` holds the user's `X-Remote-*` headers, and
@@ -119,13 +132,13 @@ impl RemoteBackend {
     ) -> Result<Response<Incoming>, NodeError> {
         let broken = |source| NodeError::Broken { node: target.clone(), source };
         let dial = || self.dial_with_timeout(target);
-        let (response, mut connection) = self.pool.send(request, dial, broken).await?;
+        let (response, mut connection) = self.pool.send(&(), request, dial, broken).await?;
         // The connection becomes ready once the response has been read. An aborted or upgraded connection
         // never does, so it is not pooled.
         let pool = Arc::clone(&self.pool);
         tokio::spawn(async move {
             if connection.ready().await.is_ok() {
-                pool.release(connection);
+                pool.release((), connection);
             }
         });
         Ok(response)
@@ -137,15 +150,22 @@ impl RemoteBackend {
         dialled.map_err(|why| NodeError::Unreachable { node: target.clone(), source: io::Error::other(why) })
     }
 
-    async fn dial(&self, target: &NodeAddress) -> Result<BackendConnection, String> {
+    /// Returns the preferred address, and all addresses to try.
+    async fn resolve(&self) -> Result<(SocketAddr, Vec<SocketAddr>), String> {
+        if let Some(address) = self.fixed_address {
+            return Ok((address, vec![address]));
+        }
         let ServiceReference { namespace, name, port } = &self.reference;
         let reader = self.dial_context.reader.upgrade().ok_or("the server is going")?;
         let (host, port) = resolve_service(&*reader, namespace, name, *port).await?;
         drop(reader);
+        let (first, all) = resolve_proxy_targets(&*self.dial_context.connector, &host).await?;
+        Ok((SocketAddr::new(first, port), all.into_iter().map(|ip| SocketAddr::new(ip, port)).collect()))
+    }
+
+    async fn dial(&self, target: &NodeAddress) -> Result<BackendConnection, String> {
+        let (address, addresses) = self.resolve().await?;
         let connector = &*self.dial_context.connector;
-        let (first, all) = resolve_proxy_targets(connector, &host).await?;
-        let address = SocketAddr::new(first, port);
-        let addresses = all.into_iter().map(|ip| SocketAddr::new(ip, port)).collect();
         let stream = kube_api_dial::connect_with(addresses, |address| connector.dial(address, false)).await;
         let stream = stream.map_err(|error| format!("dial tcp {address}: connect: {error}"))?;
         let name = ServerName::try_from(target.host.clone()).map_err(|error| error.to_string())?;

@@ -53,13 +53,17 @@ impl WatchedObjects {
     /// Adds an object directly, bypassing the watch cache.
     #[cfg(test)]
     pub(crate) fn add(&mut self, kind: (&str, &str), value: Value) {
-        let objects = self.0.iter_mut().find(|(existing, _)| *existing == kind).map(|(_, objects)| objects);
-        let bytes = Bytes::from(value.to_string());
-        let object = LazilyDecodedObject {
-            value: Some(value).into(),
-            ..LazilyDecodedObject::new(VersionedObject::new(bytes.clone(), 0))
-        };
-        objects.expect("the kind is among those").insert(bytes, object);
+        self.insert(kind, value.to_string().into(), value);
+    }
+
+    /// Adds an object that does not come from the watch cache. `key` determines its position in the list.
+    pub(crate) fn insert(&mut self, kind: (&str, &str), key: Bytes, value: Value) {
+        let Some((_, objects)) = self.0.iter_mut().find(|(existing, _)| *existing == kind) else { return };
+        let encoded = VersionedObject::new(value.to_string().into(), 0);
+        objects.insert(
+            key,
+            LazilyDecodedObject { value: Some(value).into(), ..LazilyDecodedObject::new(encoded) },
+        );
     }
 
     fn entries(&self, group: &str, plural: &str) -> impl Iterator<Item = (&Bytes, &LazilyDecodedObject)> {

@@ -30,12 +30,16 @@ const MAX_IDLE_CONNECTIONS: usize = 8;
 const MAX_REDIRECTS: usize = 10;
 
 type OutboundConnection = SendRequest<Full<Bytes>>;
+/// The host and port of the Service's endpoint that was picked for a call, or `None` if any connection will do.
+type PickedEndpoint = Option<(String, u16)>;
 
 /// An HTTP client with a connection pool for one target.
 #[derive(Debug)]
 pub(crate) struct OutboundClient {
     pub(crate) target: OutboundTarget,
-    pool: ConnectionPool<Full<Bytes>>,
+    pool: ConnectionPool<Full<Bytes>, PickedEndpoint>,
+    /// Whether a Service's endpoint is picked for every call, and not only for a new connection.
+    pub(crate) balances_calls: bool,
 }
 
 /// A fully buffered HTTP response.
@@ -48,7 +52,7 @@ pub(crate) struct BufferedResponse {
 
 impl OutboundClient {
     pub(crate) fn new(target: OutboundTarget) -> Self {
-        Self { target, pool: ConnectionPool::new(MAX_IDLE_CONNECTIONS) }
+        Self { target, pool: ConnectionPool::new(MAX_IDLE_CONNECTIONS), balances_calls: false }
     }
 
     /// POSTs a JSON body. Error messages follow the format of Go's HTTP client.
@@ -156,17 +160,30 @@ impl OutboundClient {
         lookup: &dyn Lookup,
         request: request::Builder,
         body: Bytes,
-    ) -> Result<(Response<Incoming>, OutboundConnection), String> {
+    ) -> Result<(Response<Incoming>, (PickedEndpoint, OutboundConnection)), String> {
         let mut request = request.header(HOST, self.target.authority());
         if let Some(authorization) = &self.target.authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
         let request = request.body(Full::new(body)).map_err(|error| error.to_string())?;
-        self.pool.send(request, || self.dial(lookup), |error| error.to_string()).await
+        let is_balanced = self.balances_calls && self.target.is_service() && lookup.dials_endpoints();
+        let endpoint = if is_balanced { Some(self.target.dial_address(lookup).await?) } else { None };
+        let dial = || self.dial(lookup, endpoint.clone());
+        let (response, connection) =
+            self.pool.send(&endpoint, request, dial, |error| error.to_string()).await?;
+        Ok((response, (endpoint, connection)))
     }
 
-    async fn dial(&self, lookup: &dyn Lookup) -> Result<OutboundConnection, String> {
-        let mut stream = self.open_stream(lookup).await?;
+    async fn dial(
+        &self,
+        lookup: &dyn Lookup,
+        endpoint: PickedEndpoint,
+    ) -> Result<OutboundConnection, String> {
+        let (host, port) = match endpoint {
+            Some(endpoint) => endpoint,
+            None => self.target.dial_address(lookup).await?,
+        };
+        let mut stream = self.open_stream(&host, port).await?;
         if let Some(tls) = &self.target.tls {
             let name = ServerName::try_from(self.target.host.clone()).map_err(|error| error.to_string())?;
             let connected = tokio_rustls::TlsConnector::from(Arc::clone(tls)).connect(name, stream).await;
@@ -180,16 +197,15 @@ impl OutboundClient {
         Ok(sender)
     }
 
-    async fn open_stream(&self, lookup: &dyn Lookup) -> Result<Box<dyn EgressStream>, String> {
-        let (host, port) = self.target.dial_address(lookup).await?;
+    async fn open_stream(&self, host: &str, port: u16) -> Result<Box<dyn EgressStream>, String> {
         let text = |error: std::io::Error| error.to_string();
         if !self.target.is_service()
             && self.target.tls.is_some()
-            && let Some(tunnel) = egress::tunnel(&host, port)
+            && let Some(tunnel) = egress::tunnel(host, port)
         {
             return tunnel.await.map_err(text);
         }
-        let addresses = kube_api_dial::host_network::lookup(&host, port).await.map_err(text)?;
+        let addresses = kube_api_dial::host_network::lookup(host, port).await.map_err(text)?;
         let stream = self.connect(addresses).await?;
         Ok(Box::new(stream))
     }
@@ -210,13 +226,13 @@ impl OutboundClient {
     async fn read_response(
         &self,
         response: Response<Incoming>,
-        connection: OutboundConnection,
+        (endpoint, connection): (PickedEndpoint, OutboundConnection),
     ) -> Result<BufferedResponse, String> {
         let status = response.status();
         let location = response.headers().get(LOCATION).and_then(|to| to.to_str().ok()).map(str::to_owned);
         let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
         let body = body.map_err(|error| error.to_string())?.to_bytes();
-        self.pool.release(connection);
+        self.pool.release(endpoint, connection);
         Ok(BufferedResponse { status, body, location })
     }
 }

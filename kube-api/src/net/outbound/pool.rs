@@ -1,4 +1,4 @@
-//! A pool of idle HTTP/1 connections to one server.
+//! A pool of idle HTTP/1 connections to one server or Service.
 
 use std::time::Duration;
 
@@ -9,15 +9,18 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The maximum number of idle connections to all destinations of one pool.
+const MAX_TOTAL_IDLE: usize = 256;
 
-/// The idle HTTP/1 connections to one server, for request bodies of type `B`.
+/// Idle HTTP/1 connections for request bodies of type `B`. A connection is reused only for its destination `K`.
 #[derive(Debug)]
-pub(crate) struct ConnectionPool<B> {
-    idle: Mutex<Vec<(Instant, SendRequest<B>)>>,
+pub(crate) struct ConnectionPool<B, K = ()> {
+    idle: Mutex<Vec<(Instant, K, SendRequest<B>)>>,
+    /// The maximum number of idle connections to one destination.
     max_idle: usize,
 }
 
-impl<B: Body + 'static> ConnectionPool<B> {
+impl<B: Body + 'static, K: PartialEq> ConnectionPool<B, K> {
     pub(crate) fn new(max_idle: usize) -> Self {
         Self { idle: Mutex::default(), max_idle }
     }
@@ -26,12 +29,13 @@ impl<B: Body + 'static> ConnectionPool<B> {
     /// [releases](Self::release) the connection once the response body has been read.
     pub(crate) async fn send<E, F: Future<Output = Result<SendRequest<B>, E>>>(
         &self,
+        destination: &K,
         mut request: Request<B>,
         dial: impl FnOnce() -> F,
         map_error: impl FnOnce(hyper::Error) -> E,
     ) -> Result<(Response<Incoming>, SendRequest<B>), E> {
         // A pooled connection may have closed while idle. The request is then unsent and safe to retry.
-        while let Some(mut connection) = self.take() {
+        while let Some(mut connection) = self.take(destination) {
             match connection.try_send_request(request).await {
                 Ok(response) => return Ok((response, connection)),
                 Err(mut error) => match error.take_message() {
@@ -46,16 +50,42 @@ impl<B: Body + 'static> ConnectionPool<B> {
     }
 
     /// Keeps a connection for reuse, unless the pool is full.
-    pub(crate) fn release(&self, connection: SendRequest<B>) {
+    pub(crate) fn release(&self, destination: K, connection: SendRequest<B>) {
         let mut idle = self.idle.lock();
-        if idle.len() < self.max_idle {
-            idle.push((Instant::now(), connection));
+        let existing = idle.iter().filter(|(_, other, _)| *other == destination).count();
+        if existing < self.max_idle && idle.len() < MAX_TOTAL_IDLE {
+            idle.push((Instant::now(), destination, connection));
         }
     }
 
-    fn take(&self) -> Option<SendRequest<B>> {
+    fn take(&self, destination: &K) -> Option<SendRequest<B>> {
         let mut idle = self.idle.lock();
-        idle.retain(|(since, connection)| since.elapsed() < IDLE_TIMEOUT && connection.is_ready());
-        idle.pop().map(|(_, connection)| connection)
+        idle.retain(|(since, _, connection)| since.elapsed() < IDLE_TIMEOUT && connection.is_ready());
+        let at = idle.iter().rposition(|(_, other, _)| other == destination)?;
+        Some(idle.remove(at).2)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use http_body_util::Empty;
+    use hyper_util::rt::TokioIo;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn pooled_connection_is_reused_only_for_its_destination() {
+        let (stream, _server) = tokio::io::duplex(64);
+        let (mut connection, driver) =
+            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
+        tokio::spawn(driver);
+        connection.ready().await.unwrap();
+        let pool = ConnectionPool::<Empty<Bytes>, &str>::new(1);
+        pool.release("a", connection);
+        assert_eq!(
+            ["b", "a", "a"].map(|destination| pool.take(&destination).is_some()),
+            [false, true, false]
+        );
     }
 }

@@ -1,71 +1,63 @@
 //! The admission chain, and the setup of its dynamic plugins: webhooks and admission policies.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use kube_api_kinds::admission_context;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
+use kube_api_schema::gates::BehaviorGate;
+use kube_api_storage::reload::ConfigReloadMetrics;
 use serde_json::Value;
 
 use super::policy::{self, MutatingAdmissionPolicyPlugin, PolicySource, ValidatingAdmissionPolicyPlugin};
+use super::source::SourceFactory;
 use super::timing::{AdmissionPhase, AdmissionTimings};
 use super::webhook::{self, MutatingAdmissionWebhookPlugin, ValidatingAdmissionWebhookPlugin, WebhookSource};
 use super::{Admission, CONNECT, Review, WebhookVisibleMetadata, operation_name};
 use crate::catalog::ApiStateReader;
-use crate::catalog::view::StaticGroupResource;
+use crate::catalog::view::{StaticGroupResource, WatchedObjects};
 use crate::policy::auth::Authorizer;
-
-/// The kinds that configure dynamic admission.
-const CONFIGURATION_KINDS: [&[StaticGroupResource]; 4] =
-    [policy::MUTATING, webhook::MUTATING, policy::VALIDATING, webhook::VALIDATING];
 
 /// Appends the webhook and policy plugins to the chain, after the built-in plugins and in upstream's order.
 ///
 /// # Errors
-/// Fails if the webhook and policy configurations cannot be read.
+/// Fails if the webhook and policy configurations cannot be read, or a manifest is invalid.
 pub(crate) async fn add_dynamic_plugins(
     chain: &mut AdmissionChain,
     reader: &ApiStateReader,
     authorizer: &Arc<dyn Authorizer>,
+    directories: &BTreeMap<String, PathBuf>,
 ) -> Result<()> {
-    // Checks the watch caches first, because waiting for the compiled webhooks and policies would hang
-    // forever if the store is unavailable.
-    for kinds in CONFIGURATION_KINDS {
-        for name in kinds {
-            if let Some((cache, _)) = reader.watch_source(*name) {
-                cache.wait_ready().await?;
-            }
-        }
-    }
+    let mut sources = SourceFactory { reader, directories, reloads: Vec::new() };
     let authorizer = || Arc::clone(authorizer);
-    let [
-        mutating_policy_metrics,
-        mutating_webhook_metrics,
-        validating_policy_metrics,
-        validating_webhook_metrics,
-    ] = std::array::from_fn(|_| chain.timings.metrics.clone());
-    let view =
-        reader.view(policy::MUTATING, move |all| policy::compile_mutating(all, &mutating_policy_metrics));
-    let mutating_policies = MutatingAdmissionPolicyPlugin(PolicySource { view, authorizer: authorizer() });
-    let hooks = reader.view(webhook::MUTATING, move |all| {
-        webhook::compile_webhooks(all, webhook::MUTATING[0], &mutating_webhook_metrics)
-    });
+    let balances_calls = reader.has_gate(BehaviorGate::WebhookRoundTripLoadBalancing);
+    let webhooks = |kind: StaticGroupResource| {
+        let metrics = chain.timings.metrics.clone();
+        move |all: &WatchedObjects| webhook::compile_webhooks(all, kind, &metrics, balances_calls)
+    };
+    let [mutating_webhooks, validating_webhooks] =
+        [webhook::MUTATING[0], webhook::VALIDATING[0]].map(webhooks);
+
+    let metrics = chain.timings.metrics.clone();
+    let compile = move |all: &WatchedObjects| policy::compile_mutating(all, &metrics);
+    let policies = sources.start("MutatingAdmissionPolicy", policy::MUTATING, compile).await?;
+    let mutating_policies =
+        MutatingAdmissionPolicyPlugin(PolicySource { policies, authorizer: authorizer() });
+    let hooks = sources.start("MutatingAdmissionWebhook", webhook::MUTATING, mutating_webhooks).await?;
     let mutating = MutatingAdmissionWebhookPlugin(WebhookSource { hooks, authorizer: authorizer() });
-    let view = reader
-        .view(policy::VALIDATING, move |all| policy::compile_validating(all, &validating_policy_metrics));
+
+    let metrics = chain.timings.metrics.clone();
+    let compile = move |all: &WatchedObjects| policy::compile_validating(all, &metrics);
+    let policies = sources.start("ValidatingAdmissionPolicy", policy::VALIDATING, compile).await?;
     let validating_policies =
-        ValidatingAdmissionPolicyPlugin(PolicySource { view, authorizer: authorizer() });
-    let hooks = reader.view(webhook::VALIDATING, move |all| {
-        webhook::compile_webhooks(all, webhook::VALIDATING[0], &validating_webhook_metrics)
-    });
+        ValidatingAdmissionPolicyPlugin(PolicySource { policies, authorizer: authorizer() });
+    let hooks = sources.start("ValidatingAdmissionWebhook", webhook::VALIDATING, validating_webhooks).await?;
     let validating = ValidatingAdmissionWebhookPlugin(WebhookSource { hooks, authorizer: authorizer() });
-    // Wait for the initial lists, so that a restarted server enforces existing webhooks and policies from its
-    // first request.
-    mutating_policies.0.view.ready().await;
-    mutating.0.hooks.ready().await;
-    validating_policies.0.view.ready().await;
-    validating.0.hooks.ready().await;
+
+    chain.manifest_reloads = sources.reloads;
     let plugins: [Arc<dyn Admission>; 4] = [
         Arc::new(mutating_policies),
         Arc::new(mutating),
@@ -86,11 +78,18 @@ pub(crate) struct AdmissionChain {
     /// Whether ResourceQuotas are enforced.
     pub(crate) has_quotas: bool,
     pub(crate) timings: AdmissionTimings,
+    pub(crate) manifest_reloads: Vec<Arc<ConfigReloadMetrics>>,
 }
 
 impl AdmissionChain {
     pub(crate) fn new(plugins: Vec<Arc<dyn Admission>>) -> Self {
-        Self { plugins, dynamic_plugins: 0..0, has_quotas: true, timings: AdmissionTimings::default() }
+        Self {
+            plugins,
+            dynamic_plugins: 0..0,
+            has_quotas: true,
+            timings: AdmissionTimings::default(),
+            manifest_reloads: Vec::new(),
+        }
     }
 
     /// Returns the plugins that handle a request, with their indexes.
@@ -260,7 +259,7 @@ mod tests {
         let authorizer: Arc<dyn Authorizer> = Arc::new(SystemAuthorizer);
         let started = tokio::time::timeout(
             Duration::from_secs(60),
-            add_dynamic_plugins(&mut chain, &reader, &authorizer),
+            add_dynamic_plugins(&mut chain, &reader, &authorizer, &BTreeMap::new()),
         )
         .await;
         assert!(matches!(started, Ok(Err(crate::Error::Unavailable(_)))), "{started:?}");

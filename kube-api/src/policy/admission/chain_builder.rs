@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use kube_api_http::config::Config;
 use kube_api_schema::error::{Error, Result};
+use kube_api_schema::gates::BehaviorGate;
 
 use super::admin_access::DeviceAdminAccess;
 use super::certificate::{CertificateSubjectRestriction, ConditionTimes};
@@ -12,6 +13,7 @@ use super::claim_status::ClaimStatusRights;
 use super::default_class;
 use super::external_ips::ServiceExternalIps;
 use super::limit_range::LimitRanger;
+use super::manifests::ReservedNames;
 use super::namespace::NamespaceLifecycle;
 use super::node_taint::TaintNodesByCondition;
 use super::pod_certificate::PodCertificateSigning;
@@ -28,7 +30,7 @@ use super::taint_time::DeviceTaintTimes;
 use super::topology_labels::PodTopologyLabels;
 use super::{Admission, AdmissionChain, AdmissionConfig, chain, optional, pod_resize};
 use crate::catalog::ApiStateReader;
-use crate::policy::auth::Authorizer;
+use crate::policy::auth::{Authorizer, ServiceAccountTokens};
 
 type SharedAdmissionPlugin = Arc<dyn Admission>;
 
@@ -48,13 +50,16 @@ pub(crate) struct AdmissionChainBuilder {
 impl AdmissionChainBuilder {
     /// Returns the plugins that depend only on configuration, in upstream's order. They also see the server's
     /// own bootstrap writes.
-    pub(crate) fn static_plugins(&self, server: &Config) -> Vec<SharedAdmissionPlugin> {
+    pub(crate) fn static_plugins(
+        &self,
+        server: &Config,
+        tokens: &ServiceAccountTokens,
+    ) -> Vec<SharedAdmissionPlugin> {
+        let issues_tokens = server.service_account_key.is_some() || tokens.signing_endpoint.is_some();
         let builtin: [SharedAdmissionPlugin; _] = [
             Arc::new(NamespaceLifecycle),
             Arc::new(LimitRanger),
-            Arc::new(ServiceAccount {
-                has_tokens: server.service_account_key.is_some() && !self.is_default_account_optional,
-            }),
+            Arc::new(ServiceAccount { has_tokens: issues_tokens && !self.is_default_account_optional }),
             Arc::new(TaintNodesByCondition),
             Arc::new(Priority),
             Arc::new(DefaultTolerationSeconds([
@@ -93,10 +98,17 @@ impl AdmissionChainBuilder {
             Arc::new(ServiceExternalIps(Arc::clone(authorizer))),
             Arc::new(ConditionTimes(reader.config.clock)),
             Arc::new(PodCertificateSigning(Arc::clone(authorizer), reader.config.clock)),
-            Arc::new(ClaimStatusRights(Arc::clone(authorizer))),
         ];
-        chain.plugins.splice(..0, early.into_iter().chain(signer::plugins(authorizer)));
-        chain::add_dynamic_plugins(chain, reader, authorizer).await?;
+        let gated: [(BehaviorGate, SharedAdmissionPlugin); _] = [
+            (
+                BehaviorGate::DRAResourceClaimGranularStatusAuthorization,
+                Arc::new(ClaimStatusRights(Arc::clone(authorizer))),
+            ),
+            (BehaviorGate::ManifestBasedAdmissionControlConfig, Arc::new(ReservedNames)),
+        ];
+        let enabled = gated.into_iter().filter_map(|(gate, plugin)| reader.has_gate(gate).then_some(plugin));
+        chain.plugins.splice(..0, early.into_iter().chain(enabled).chain(signer::plugins(authorizer)));
+        chain::add_dynamic_plugins(chain, reader, authorizer, &self.config.static_manifests).await?;
         for (before, plugin) in self.inserted_plugins {
             let at = plugin_index(&chain.plugins, &before)?;
             chain.plugins.insert(at, plugin);

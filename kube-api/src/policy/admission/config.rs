@@ -1,5 +1,8 @@
 //! Admission plugin configuration.
 
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
 use kube_api_schema::error::{Error, Result};
 
 use super::optional;
@@ -14,6 +17,13 @@ const DEFAULT_PLUGINS: &str = "CertificateApproval CertificateSigning Certificat
 /// The upstream plugins that are disabled by default and not implemented here.
 const UNIMPLEMENTED_PLUGINS: &str = "AlwaysAdmit AlwaysDeny EventRateLimit ImagePolicyWebhook NamespaceAutoProvision NamespaceExists \
     OwnerReferencesPermissionEnforcement PodNodeSelector PodTolerationRestriction";
+/// The plugins that take webhooks or policies from manifest files.
+const MANIFEST_PLUGINS: [&str; 4] = [
+    "MutatingAdmissionPolicy",
+    "MutatingAdmissionWebhook",
+    "ValidatingAdmissionPolicy",
+    "ValidatingAdmissionWebhook",
+];
 
 /// Selects and configures the admission plugins, by their upstream names.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,21 +41,34 @@ pub struct AdmissionConfig {
     pub not_ready_seconds: i64,
     /// The default `tolerationSeconds` of pods for the `unreachable` node taint. Default: 300.
     pub unreachable_seconds: i64,
+    /// The absolute path of a directory with YAML or JSON manifests (`staticManifestsDir`), for each of
+    /// `MutatingAdmissionPolicy`, `MutatingAdmissionWebhook`, `ValidatingAdmissionPolicy` and
+    /// `ValidatingAdmissionWebhook`. They are reloaded when they change, run before those in the API, and also apply to
+    /// changes of those. Their names end with `.static.k8s.io`, and they can use neither Services nor parameters. Needs
+    /// Kubernetes 1.37, or 1.36 with the gate `ManifestBasedAdmissionControlConfig`. Default: none.
+    pub static_manifests: BTreeMap<String, PathBuf>,
 }
 
 impl Default for AdmissionConfig {
     fn default() -> Self {
-        let (enable, disable) = Default::default();
-        Self { enable, disable, allow_privileged: true, not_ready_seconds: 300, unreachable_seconds: 300 }
+        let (enable, disable, static_manifests) = Default::default();
+        Self {
+            enable,
+            disable,
+            allow_privileged: true,
+            not_ready_seconds: 300,
+            unreachable_seconds: 300,
+            static_manifests,
+        }
     }
 }
 
 impl AdmissionConfig {
-    /// Validates the plugin names in `enable` and `disable`.
+    /// Validates the plugin names in `enable`, `disable` and `static_manifests`.
     ///
     /// # Errors
-    /// Returns [`Error::BadRequest`] naming a plugin that is unknown, not implemented, or both enabled and
-    /// disabled.
+    /// Returns [`Error::BadRequest`] naming a plugin that is unknown, not implemented, both enabled and
+    /// disabled, or cannot use its manifest directory.
     pub fn validate(&self) -> Result<()> {
         let is_listed = |names: &str, name: &str| names.split_whitespace().any(|known| known == name);
         for name in self.enable.iter().chain(&self.disable) {
@@ -61,6 +84,18 @@ impl AdmissionConfig {
                 _ => continue,
             };
             return Err(Error::bad_request(format!("admission plugin {name:?} {problem}")));
+        }
+        for (name, directory) in &self.static_manifests {
+            if !MANIFEST_PLUGINS.contains(&name.as_str()) || self.is_disabled(name) {
+                return Err(Error::bad_request(format!(
+                    "admission plugin {name:?} is disabled or takes no manifests"
+                )));
+            }
+            if !directory.is_absolute() {
+                return Err(Error::bad_request(format!(
+                    "staticManifestsDir of {name}: the path must be absolute"
+                )));
+            }
         }
         Ok(())
     }

@@ -1,8 +1,8 @@
 //! The differences between the object that webhooks and policies see and the one that built-in plugins see.
 //!
 //! `managedFields` is stored separately as text, and is inserted only for webhooks and policies. A generated
-//! name is hidden from mutating ones, because upstream generates names after mutation and a webhook that
-//! assigns names expects an empty one.
+//! name, the UID and the creation time of a new object are hidden from mutating ones, because upstream sets them
+//! after mutation, and webhooks take their absence to mean that the object is new.
 
 use kube_api_kinds::apply::{take_client_managed_fields, with_managed_fields};
 use kube_api_kinds::lookup::Lookup;
@@ -11,6 +11,8 @@ use kube_api_schema::object::{clear_meta, meta, set_meta};
 use serde_json::Value;
 
 use super::{Admission, Review};
+
+const SET_AFTER_MUTATION: [&str; 2] = ["uid", "creationTimestamp"];
 
 #[derive(Debug, Default)]
 pub(crate) struct WebhookVisibleMetadata<'s> {
@@ -35,11 +37,16 @@ impl WebhookVisibleMetadata<'_> {
             clear_meta(&mut visible, "name");
         }
         let is_new = old.is_none() && review.subresource.is_empty();
+        let hidden: &[&str] = if is_new { &SET_AFTER_MUTATION } else { &[] };
+        hidden.iter().for_each(|key| clear_meta(&mut visible, key));
         let name = &if is_new { meta(&visible, "name") } else { review.name }.to_owned();
         plugin.admit(&Review { name, ..*review }, &mut visible, old.as_ref(), lookup).await?;
         self.is_name_generated &= meta(&visible, "name").is_empty();
         if self.is_name_generated {
             set_meta(&mut visible, "name", meta(object, "name").to_owned());
+        }
+        for key in hidden {
+            set_meta(&mut visible, key, meta(object, key).to_owned());
         }
         self.take_managed_fields(&mut visible);
         *object = visible;

@@ -1,7 +1,7 @@
 //! Admission control: the checks on a write between authorization and validation.
 //!
 //! A chain of [`Admission`] plugins: each may mutate the new object, then, once it is complete, each may reject it.
-//! Those configured by API objects come last: mutating policies and webhooks, then validating policies and webhooks. If
+//! Those configured by API objects or manifest files come last: mutating policies and webhooks, then validating policies and webhooks. If
 //! one of them mutates the object, all plugins are reinvoked once.
 
 mod admin_access;
@@ -16,6 +16,7 @@ mod expression;
 mod external_ips;
 mod external_view;
 mod limit_range;
+mod manifests;
 mod matched;
 mod matching;
 mod metrics;
@@ -37,6 +38,7 @@ mod requester;
 mod runtime_class;
 mod service_account;
 mod signer;
+mod source;
 mod taint_time;
 mod timing;
 mod tolerations;

@@ -61,7 +61,7 @@ fn items<'v>(value: &'v Value, key: &str) -> impl Iterator<Item = (usize, &'v Va
 }
 
 /// Returns the errors in the CEL expressions of a webhook configuration or an admission policy.
-fn expression_errors(object: &Value) -> Vec<FieldError> {
+pub(super) fn expression_errors(object: &Value) -> Vec<FieldError> {
     let mut errors = Vec::new();
     let webhook_environment = environment(false);
     for (index, webhook) in items(object, "webhooks") {

@@ -53,7 +53,7 @@ impl Authenticator {
         }
         token_authenticators.extend(custom);
         token_authenticators.extend(file.map(AuthenticationFile::into_authenticator));
-        let tokens = ServiceAccountAuthenticator::new(&reader.config, service_accounts)?;
+        let tokens = ServiceAccountAuthenticator::start(&reader.config, service_accounts).await?;
         Ok(Self {
             tokens,
             headers,

@@ -55,11 +55,22 @@ pub struct ServiceAccountTokens {
     pub extended: bool,
     /// The HTTPS URL at which the public keys (JWKS) are published. Default: this server's advertised address.
     pub jwks_uri: Option<String>,
+    /// The Unix socket of an external signer (upstream's `ExternalJWTSigner` gRPC service): a path, or `@name` for an
+    /// abstract socket. It signs all new tokens, and limits their lifetime. Other keys still verify tokens. The server
+    /// waits up to a minute for it at startup. Default: none.
+    pub signing_endpoint: Option<String>,
 }
 
 impl Default for ServiceAccountTokens {
     fn default() -> Self {
         let longest = Duration::from_secs(1 << 32);
-        Self { keys: Vec::new(), issuers: Vec::new(), longest, extended: true, jwks_uri: None }
+        Self {
+            keys: Vec::new(),
+            issuers: Vec::new(),
+            longest,
+            extended: true,
+            jwks_uri: None,
+            signing_endpoint: None,
+        }
     }
 }

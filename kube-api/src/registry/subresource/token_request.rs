@@ -19,10 +19,8 @@ use crate::registry::{ExpectedBodyKind, Registry, ResourceRequestContext};
 const DEFAULT_TTL: i64 = 3600;
 const MIN_TTL: i64 = 600;
 const MAX_TTL: i64 = 1 << 32;
-/// The `expirationSeconds` of an automatically mounted pod token, and its extended lifetime, since the client
-/// may never reload it.
+/// The `expirationSeconds` of an automatically mounted pod token.
 const AUTOMOUNT_TTL: i64 = 3607;
-const EXTENDED_TTL: i64 = 365 * 24 * 3600;
 
 pub(super) async fn issue(
     registry: &Registry,
@@ -33,8 +31,7 @@ pub(super) async fn issue(
     options: &WriteOptions,
 ) -> Result<SubresourceResponse> {
     let unavailable = || Error::Unavailable("this server has no key to sign tokens".to_owned());
-    let tokens = authenticator.tokens.as_ref().ok_or_else(unavailable)?;
-    let signer = tokens.signer.as_ref().ok_or_else(unavailable)?;
+    let tokens = authenticator.tokens.as_ref().filter(|tokens| tokens.can_sign()).ok_or_else(unavailable)?;
     let account = registry.get(subject).await?.value(&subject.kind)?;
     let uid = meta(&account, "uid");
     check_uid(subject, meta(&request, "uid"), uid)?;
@@ -72,7 +69,7 @@ pub(super) async fn issue(
         jti: registry.uid(),
         kubernetes,
     };
-    let token = signer.sign(&claims).map_err(Error::internal)?;
+    let token = tokens.sign(&claims).await?;
     admission_context::annotate(
         "authentication.kubernetes.io/issued-credential-id".to_owned(),
         format!("JTI={}", claims.jti),
@@ -143,7 +140,7 @@ fn actual_lifetime(request: &Value, seconds: i64, tokens: &ServiceAccountAuthent
     let is_pod_bound = text(request, "/spec/boundObjectRef/kind") == "Pod";
     let is_extended =
         tokens.settings.extended && is_pod_bound && is_for_api_server && seconds == AUTOMOUNT_TTL;
-    if is_extended { EXTENDED_TTL } else { seconds }
+    if is_extended { tokens.extended_lifetime().as_secs().cast_signed() } else { seconds }
 }
 
 /// Turns the `TokenRequest` into the response by setting its status.

@@ -1,7 +1,7 @@
 //! The impersonation filter.
 
-use kube_api_schema::Level;
 use kube_api_schema::error::Result;
+use kube_api_schema::gates::BehaviorGate::ConstrainedImpersonation;
 
 use super::context::take;
 use super::{ApiServerState, IncomingRequest};
@@ -11,7 +11,7 @@ pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest
     let headers = &mut incoming.parts.headers;
     if headers.keys().any(|name| name.as_str().starts_with("impersonate-")) {
         let caller = take(&mut incoming.user)?;
-        let info = incoming.info.as_ref().ok().filter(|_| server.registry.level() >= Level::V1_36);
+        let info = incoming.info.as_ref().ok().filter(|_| server.registry.has_gate(ConstrainedImpersonation));
         let request = info.map(|info| AuthorizationRequest {
             fields: incoming.fields.clone(),
             ..AuthorizationRequest::new(Attributes { user: caller.clone(), info: info.clone() })

@@ -1,4 +1,4 @@
-//! Routes a request to a kubelet, an aggregated API server or the local handlers.
+//! Routes a request to a kubelet, an aggregated API server, a peer or the local handlers.
 
 use std::sync::Arc;
 
@@ -9,10 +9,12 @@ use http_body_util::{BodyExt, Limited};
 use kube_api_http::body::Body;
 use kube_api_http::request::{NegotiatedEncoding, SupportedEncodings, Verb};
 use kube_api_schema::error::{Error, Result};
+use kube_api_schema::gates::BehaviorGate;
 
 use super::{ApiRequest, ApiServerState, IncomingRequest, RequestBody, timed_out};
+use crate::extension::peer::PEER_PROXIED;
 use crate::server::websocket::{self, WATCHES, WebSocketUpgrade};
-use crate::server::{heavy, node};
+use crate::server::{heavy, node, watch_gzip};
 
 impl ApiServerState {
     pub(super) async fn route(
@@ -32,11 +34,18 @@ impl ApiServerState {
             return Box::pin(self.node_request(call, body)).await;
         }
         if let Some(api) = self.registry.catalog().apis.for_request(&call.info).cloned() {
-            // Forward the audit ID, so that both servers' audit events can be correlated.
-            if let Ok(id) = HeaderValue::from_str(&record.audit_id) {
-                call.parts.headers.insert("audit-id", id);
-            }
+            forward_audit_id(&mut call, &record.audit_id);
             return Box::pin(self.proxy_to_aggregated(&api, call, body, (permit, seat))).await;
+        }
+        if let Some(peers) = &self.peers
+            && let Some(peer) = peers.peer_for(&self.registry, &call.info, &call.parts.headers)
+        {
+            let info = call.info.clone();
+            call.parts.headers.insert(PEER_PROXIED, HeaderValue::from_static("true"));
+            forward_audit_id(&mut call, &record.audit_id);
+            let response = Box::pin(self.proxy_to_aggregated(&peer, call, body, (permit, seat))).await?;
+            peers.record_request(&info, response.status());
+            return Ok(response);
         }
         let bytes = self.read_body(&call, body).await?;
         record.trail.record_request_body(&call.parts, &bytes).await;
@@ -63,8 +72,17 @@ impl ApiServerState {
         let response = self.shutdown.end_if_shut_down(self.dispatch(&mut call, Bytes::new()).await?);
         Ok(match socket.filter(|_| response.status().is_success()) {
             Some(socket) => socket.send(response.into_body().into_data_stream().map(|Ok(event)| event)),
+            None if response.status().is_success() && self.compresses_watch(&call) => {
+                watch_gzip::compress(response)
+            }
             None => response,
         })
+    }
+
+    fn compresses_watch(&self, call: &ApiRequest) -> bool {
+        call.accept.gzip
+            && self.registry.has_gate(BehaviorGate::WatchListCompression)
+            && ["sendInitialEvents", "allowWatchBookmarks"].iter().all(|name| call.query().flag(name))
     }
 
     /// Dispatches a request with a timeout: the server's, or the client's `timeout` parameter if that is shorter.
@@ -94,5 +112,12 @@ impl ApiServerState {
             let too_large = error.is::<http_body_util::LengthLimitError>();
             if too_large { Error::TooLarge(limit) } else { Error::bad_request(error) }
         })
+    }
+}
+
+/// Passes the audit ID on, so that both servers' audit events can be correlated.
+fn forward_audit_id(call: &mut ApiRequest, id: &str) {
+    if let Ok(id) = HeaderValue::from_str(id) {
+        call.parts.headers.insert("audit-id", id);
     }
 }

@@ -138,6 +138,16 @@ impl Encryption {
     pub fn health(&self) -> Option<bool> {
         self.rules().health()
     }
+
+    /// Like [`health`](Self::health), but asks the KMS plugins now.
+    #[doc(hidden)]
+    pub async fn probe_health(&self) -> Option<bool> {
+        let rules = self.rules();
+        for provider in rules.kms_providers() {
+            provider.check_health().await;
+        }
+        rules.health()
+    }
 }
 
 impl EncryptionState {

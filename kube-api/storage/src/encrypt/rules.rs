@@ -68,8 +68,11 @@ impl EncryptionRules {
 
     /// Returns whether every KMS provider is healthy, or `None` if there are none.
     pub(super) fn health(&self) -> Option<bool> {
-        let services = self.0.values().flat_map(|chain| &chain.0).filter_map(|provider| provider.kms());
-        services.map(KmsProvider::is_healthy).reduce(|a, b| a && b)
+        self.kms_providers().into_iter().map(KmsProvider::is_healthy).reduce(|a, b| a && b)
+    }
+
+    pub(super) fn kms_providers(&self) -> Vec<&KmsProvider> {
+        self.0.values().flat_map(|chain| &chain.0).filter_map(|provider| provider.kms()).collect()
     }
 }
 

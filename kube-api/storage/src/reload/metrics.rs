@@ -19,6 +19,8 @@ const STATUS: [&str; 2] = ["success", "failure"];
 #[derive(Debug)]
 pub struct ConfigReloadMetrics {
     subject: &'static str,
+    /// The `plugin` label, which tells several configurations with one subject apart.
+    plugin: Option<&'static str>,
     counts: [AtomicU64; 2],
     /// The Unix time of the last success and the last failure, or 0 for never.
     last_timestamps: [AtomicI64; 2],
@@ -33,10 +35,20 @@ impl ConfigReloadMetrics {
     pub fn new(subject: &'static str, text: &[u8]) -> Self {
         Self {
             subject,
+            plugin: None,
             counts: Default::default(),
             last_timestamps: Default::default(),
             hash: hash(text).into(),
         }
+    }
+
+    #[must_use]
+    pub fn of_plugin(self, plugin: &'static str) -> Self {
+        Self { plugin: Some(plugin), ..self }
+    }
+
+    fn labels<'l>(&self, label: (&'l str, &'l str)) -> Vec<(&'l str, &'l str)> {
+        std::iter::once(label).chain(self.plugin.map(|plugin| ("plugin", plugin))).collect()
     }
 
     pub(super) fn subject(&self) -> &'static str {
@@ -61,32 +73,47 @@ impl ConfigReloadMetrics {
 
 /// Registers the reload metrics of the given files.
 pub fn register(registry: &mut Registry, files: impl IntoIterator<Item = Arc<ConfigReloadMetrics>>) {
-    for file in files {
-        registry.register_collector(Box::new(ConfigReloadCollector(file)));
+    let files: Vec<_> = files.into_iter().collect();
+    for same_subject in files.chunk_by(|a, b| a.subject == b.subject) {
+        registry.register_collector(Box::new(ConfigReloadCollector(same_subject.to_vec())));
     }
 }
 
+/// Encodes the metrics of the configurations with one subject.
 #[derive(Debug)]
-struct ConfigReloadCollector(Arc<ConfigReloadMetrics>);
+struct ConfigReloadCollector(Vec<Arc<ConfigReloadMetrics>>);
 
 impl Collector for ConfigReloadCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
-        let ConfigReloadMetrics { subject, counts, last_timestamps: last, hash } = &*self.0;
+        let subject = self.0.first().map_or("", |file| file.subject);
         let name = |name: &str| format!("apiserver_{subject}_config_controller_{name}");
         let names = ["automatic_reloads", "automatic_reload_last_timestamp_seconds", "last_config_info"];
         let [reloads, timestamps, info] = names.map(name);
+        let by_status = || {
+            let statuses = self.0.iter().flat_map(|file| [(file, 0), (file, 1)]);
+            statuses.map(|(file, at): (&Arc<ConfigReloadMetrics>, usize)| {
+                (Arc::clone(file), at, file.labels(("status", STATUS[at])))
+            })
+        };
         let help = "Total number of automatic reloads of a configuration file split by status";
         let mut family = encoder.encode_descriptor(&reloads, help, None, MetricType::Counter)?;
-        for (status, count) in STATUS.iter().zip(counts) {
-            ConstCounter::new(count.load(Relaxed)).encode(family.encode_family(&[("status", *status)])?)?;
+        for (file, at, labels) in by_status() {
+            ConstCounter::new(file.counts[at].load(Relaxed)).encode(family.encode_family(&labels)?)?;
         }
         let help = "Timestamp of the last automatic reload of a configuration file split by status";
         let mut family = encoder.encode_descriptor(&timestamps, help, None, MetricType::Gauge)?;
-        for (status, at) in STATUS.iter().zip(last).filter(|(_, at)| at.load(Relaxed) > 0) {
-            ConstGauge::new(at.load(Relaxed)).encode(family.encode_family(&[("status", *status)])?)?;
+        for (file, at, labels) in
+            by_status().filter(|(file, at, _)| file.last_timestamps[*at].load(Relaxed) > 0)
+        {
+            ConstGauge::new(file.last_timestamps[at].load(Relaxed)).encode(family.encode_family(&labels)?)?;
         }
         let help = "Information about the last applied configuration with hash as label";
         let mut family = encoder.encode_descriptor(&info, help, None, MetricType::Gauge)?;
-        ConstGauge::new(1i64).encode(family.encode_family(&[("hash", hash.lock().as_str())])?)
+        for file in &self.0 {
+            let hash = file.hash.lock().clone();
+            let labels = file.labels(("hash", hash.as_str()));
+            ConstGauge::new(1i64).encode(family.encode_family(&labels)?)?;
+        }
+        Ok(())
     }
 }

@@ -10,6 +10,7 @@ use crate::raw::{TestResponse, collect};
 
 mod accounts;
 mod bootstrap_and_static;
+mod external_signer;
 mod logs;
 mod loopback;
 mod providers;

@@ -21,8 +21,9 @@ use tokio::time::Instant;
 use super::AdmissionMetrics;
 use super::expression::{CelInputs, MatchConditions, environment};
 use super::matching::{AdmissionAttributes, MatchedApiVersion, RequestMatcher};
+use super::source::AdmissionSource;
 use super::webhook::GROUP;
-use crate::catalog::view::{MaterializedView, StaticGroupResource, WatchedObjects};
+use crate::catalog::view::{StaticGroupResource, WatchedObjects};
 use crate::policy::auth::Authorizer;
 
 use mutation::CompiledPolicyMutations;
@@ -64,7 +65,7 @@ struct PolicyBinding {
 /// The compiled policies and the authorizer, as used by both the validating and the mutating policy plugin.
 #[derive(Debug)]
 pub(super) struct PolicySource<R> {
-    pub(super) view: MaterializedView<Vec<CompiledPolicy<R>>>,
+    pub(super) policies: AdmissionSource<CompiledPolicy<R>>,
     pub(super) authorizer: Arc<dyn Authorizer>,
 }
 

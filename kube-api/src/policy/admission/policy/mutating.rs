@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 
 use super::super::expression::{COST_BUDGET, CelInputs, evaluate_with_authorizer};
 use super::super::matching::{AdmissionAttributes, MatchedApiVersion};
-use super::super::webhook::is_exempt;
 use super::super::{Admission, Review, operation_name};
 use super::mutation::CompiledPolicyMutations;
 use super::{CompiledPolicy, PolicyBinding, PolicySource};
@@ -28,7 +27,7 @@ impl Admission for MutatingAdmissionPolicyPlugin {
     }
 
     fn handles(&self, review: &Review<'_>) -> bool {
-        !self.0.view.get().is_empty() && !is_exempt(review)
+        !self.0.policies.for_request(review).is_empty()
     }
 
     async fn admit(
@@ -38,7 +37,7 @@ impl Admission for MutatingAdmissionPolicyPlugin {
         old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
-        let policies = self.0.view.get();
+        let policies = self.0.policies.for_request(review);
         admission_context::with_reinvocation(|round| round.begin(PLUGIN_NAME, object));
         for policy in policies.iter() {
             let attrs = AdmissionAttributes {

@@ -12,7 +12,6 @@ use tokio::time::Instant;
 
 use super::super::expression::{COST_BUDGET, CelInputs, evaluate_with_authorizer};
 use super::super::matching::AdmissionAttributes;
-use super::super::webhook::is_exempt;
 use super::super::{Admission, CONNECT, Review, operation_name};
 use super::validation::{CompiledPolicyValidations, ValidationFailure};
 use super::{CompiledPolicy, PolicyBinding, PolicySource};
@@ -29,7 +28,7 @@ impl Admission for ValidatingAdmissionPolicyPlugin {
     }
 
     fn handles(&self, review: &Review<'_>) -> bool {
-        !self.0.view.get().is_empty() && !is_exempt(review)
+        !self.0.policies.for_request(review).is_empty()
     }
 
     async fn validate(
@@ -60,7 +59,7 @@ impl ValidatingAdmissionPolicyPlugin {
     /// denial.
     async fn validate_all(&self, attrs: &AdmissionAttributes<'_>) -> Result<()> {
         let mut result = Ok(());
-        for policy in self.0.view.get().iter() {
+        for policy in self.0.policies.for_request(attrs.review).iter() {
             result = result.and(self.validate_policy(policy, attrs).await);
         }
         result

@@ -2,8 +2,8 @@
 //!
 //! The [`AdmissionWebhooks`] are recompiled whenever a webhook configuration changes. The [`mutating`]
 //! webhooks are called sequentially, in the order of their configurations' names, and the [`validating`] ones
-//! in parallel. Writes to webhook configurations and admission policies bypass all webhooks, so that a
-//! lockout can always be undone.
+//! in parallel. Writes to webhook configurations and admission policies bypass all webhooks
+//! but those from manifests, so that a lockout can always be undone.
 
 mod call;
 mod metrics;
@@ -23,7 +23,8 @@ use tokio::time::Instant;
 use super::AdmissionMetrics;
 use super::expression::{CelInputs, MatchConditions, environment};
 use super::matching::{AdmissionAttributes, MatchedApiVersion, RequestMatcher};
-use crate::catalog::view::{MaterializedView, StaticGroupResource, WatchedObjects};
+use super::source::AdmissionSource;
+use crate::catalog::view::{StaticGroupResource, WatchedObjects};
 use crate::net::outbound::{OutboundClient, OutboundTarget};
 use crate::policy::auth::Authorizer;
 
@@ -66,6 +67,7 @@ pub(super) fn compile_webhooks(
     objects: &WatchedObjects,
     kind: StaticGroupResource,
     metrics: &AdmissionMetrics,
+    balances_calls: bool,
 ) -> AdmissionWebhooks {
     let ty = if kind == MUTATING[0] { "admit" } else { "validating" };
     let configurations = objects.list(kind.0, kind.1);
@@ -74,7 +76,11 @@ pub(super) fn compile_webhooks(
         webhooks
             .map(|webhook| AdmissionWebhook::new(meta(configuration, "name"), webhook, ty, metrics.clone()))
     });
-    webhooks.collect()
+    let mut webhooks: AdmissionWebhooks = webhooks.collect();
+    for client in webhooks.iter_mut().filter_map(|webhook| webhook.client.as_mut().ok()) {
+        client.balances_calls = balances_calls;
+    }
+    webhooks
 }
 
 impl AdmissionWebhook {
@@ -127,11 +133,11 @@ impl AdmissionWebhook {
 /// The compiled webhooks and the authorizer, as used by both the mutating and the validating webhook plugin.
 #[derive(Debug)]
 pub(super) struct WebhookSource {
-    pub(super) hooks: MaterializedView<AdmissionWebhooks>,
+    pub(super) hooks: AdmissionSource<AdmissionWebhook>,
     pub(super) authorizer: Arc<dyn Authorizer>,
 }
 
-/// Whether the request writes admission configuration, which is exempt from webhooks and policies.
+/// Whether the request writes admission configuration, which is exempt from the webhooks and policies in the API.
 pub(super) fn is_exempt(review: &super::Review<'_>) -> bool {
     const EXEMPT_RESOURCES: [&str; 6] = [
         "mutatingadmissionpolicies",

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::super::matching::{AdmissionAttributes, MatchedApiVersion};
 use super::super::{Admission, Review, operation_name};
 use super::call::WebhookError;
-use super::{AdmissionWebhook, WebhookSource, is_exempt};
+use super::{AdmissionWebhook, WebhookSource};
 
 const AUDIT_ANNOTATION_PREFIX: &str = "mutation.webhook.admission.k8s.io/";
 const PLUGIN_NAME: &str = "MutatingAdmissionWebhook";
@@ -27,7 +27,7 @@ impl Admission for MutatingAdmissionWebhookPlugin {
     }
 
     fn handles(&self, review: &Review<'_>) -> bool {
-        !self.0.hooks.get().is_empty() && !is_exempt(review)
+        !self.0.hooks.for_request(review).is_empty()
     }
 
     async fn admit(
@@ -37,7 +37,7 @@ impl Admission for MutatingAdmissionWebhookPlugin {
         old: Option<&Value>,
         lookup: &dyn Lookup,
     ) -> Result<()> {
-        let hooks = self.0.hooks.get();
+        let hooks = self.0.hooks.for_request(review);
         admission_context::with_reinvocation(|round| round.begin(PLUGIN_NAME, object));
         for (index, hook) in hooks.iter().enumerate() {
             let attrs = AdmissionAttributes {
@@ -107,7 +107,7 @@ impl Admission for MutatingAdmissionWebhookPlugin {
 
 impl MutatingAdmissionWebhookPlugin {
     async fn call_without_mutation(&self, attrs: &AdmissionAttributes<'_>) -> Result<()> {
-        for (index, hook) in self.0.hooks.get().iter().enumerate() {
+        for (index, hook) in self.0.hooks.for_request(attrs.review).iter().enumerate() {
             if let Some(matched) = hook.should_call(attrs, &*self.0.authorizer).await?
                 && call_and_patch(hook, &matched, attrs, index).await?.is_some()
             {

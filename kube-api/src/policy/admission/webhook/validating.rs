@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::super::matching::{AdmissionAttributes, MatchedApiVersion};
 use super::super::{Admission, Review, operation_name};
 use super::call::WebhookError;
-use super::{AdmissionWebhook, WebhookSource, is_exempt};
+use super::{AdmissionWebhook, WebhookSource};
 
 const AUDIT_ANNOTATION_PREFIX: &str = "validating.webhook.admission.k8s.io/";
 
@@ -25,7 +25,7 @@ impl Admission for ValidatingAdmissionWebhookPlugin {
     }
 
     fn handles(&self, review: &Review<'_>) -> bool {
-        !self.0.hooks.get().is_empty() && !is_exempt(review)
+        !self.0.hooks.for_request(review).is_empty()
     }
 
     async fn validate(
@@ -53,7 +53,7 @@ impl Admission for ValidatingAdmissionWebhookPlugin {
 
 impl ValidatingAdmissionWebhookPlugin {
     async fn call_all(&self, attrs: &AdmissionAttributes<'_>) -> Result<()> {
-        let hooks = self.0.hooks.get();
+        let hooks = self.0.hooks.for_request(attrs.review);
         let mut matching = Vec::new();
         for hook in hooks.iter() {
             if let Some(matched) = hook.should_call(attrs, &*self.0.authorizer).await? {

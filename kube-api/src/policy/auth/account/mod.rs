@@ -2,10 +2,13 @@
 
 mod bound;
 mod discovery;
+mod external;
 mod legacy;
 mod signature_cache;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use kube_api_http::config::Config;
 use kube_api_http::user::User;
@@ -14,15 +17,20 @@ use kube_api_schema::error::{Error, Result};
 
 use super::{ServiceAccountTokens, TokenOwner};
 use crate::policy::auth::AuthnStorage;
+use external::ExternalSigner;
 
 /// The allowed clock skew, in seconds.
 const CLOCK_SKEW_SECONDS: i64 = 60;
+/// The extended lifetime of an automatically mounted pod token, whose client may never reload it.
+const EXTENDED_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Verifies service account tokens against the trusted keys, and holds the signer for new tokens.
 #[derive(Debug)]
 pub(crate) struct ServiceAccountAuthenticator {
-    /// The signer for new tokens, if this server issues them.
-    pub(crate) signer: Option<Signer>,
+    /// The signer for new tokens, if this server has a private key.
+    signer: Option<Signer>,
+    /// The external signer, which takes precedence over `signer`.
+    pub(crate) external: Option<Arc<ExternalSigner>>,
     keys: Vec<PublicKey>,
     signature_cache: signature_cache::SignatureCache,
     issuers: Vec<String>,
@@ -46,8 +54,30 @@ impl From<TokenOwner> for AuthenticatedToken {
 }
 
 impl ServiceAccountAuthenticator {
-    /// Creates the authenticator, or returns `None` if no key is configured.
-    pub(crate) fn new(config: &Config, settings: ServiceAccountTokens) -> Result<Option<Self>> {
+    /// Creates the authenticator and connects to the external signer. Returns `None` if there is neither a key nor
+    /// such a signer.
+    pub(crate) async fn start(config: &Config, mut settings: ServiceAccountTokens) -> Result<Option<Self>> {
+        let Some(socket) = settings.signing_endpoint.clone() else {
+            return Self::new(config, settings, None);
+        };
+        let failed =
+            |error: String| Error::Unavailable(format!("external token signer at {socket}: {error}"));
+        let external = ExternalSigner::start(&socket, &config.issuer).await.map_err(failed)?;
+        let (longest, supported) = (settings.longest, external.max_lifetime);
+        if longest > supported && longest != ServiceAccountTokens::default().longest {
+            return Err(failed(format!(
+                "it supports tokens for {supported:?}, less than the maximum of {longest:?}"
+            )));
+        }
+        settings.longest = longest.min(supported);
+        Self::new(config, settings, Some(external))
+    }
+
+    fn new(
+        config: &Config,
+        settings: ServiceAccountTokens,
+        external: Option<Arc<ExternalSigner>>,
+    ) -> Result<Option<Self>> {
         let key = config.service_account_key.as_deref();
         let signer = key.map(|pem| Signer::from_pem(pem, &config.issuer)).transpose();
         let signer = signer.map_err(Error::internal)?;
@@ -67,14 +97,45 @@ impl ServiceAccountAuthenticator {
         keys.extend(signing_public_key);
         let issuers = [std::slice::from_ref(&config.issuer), &settings.issuers].concat();
         let audiences = config.audiences.clone();
-        Ok((!keys.is_empty()).then_some(Self {
+        Ok((!keys.is_empty() || external.is_some()).then_some(Self {
             signer,
+            external,
             keys,
             signature_cache: Default::default(),
             issuers,
             audiences,
             settings,
         }))
+    }
+
+    pub(crate) fn can_sign(&self) -> bool {
+        self.signer.is_some() || self.external.is_some()
+    }
+
+    pub(crate) async fn sign(&self, claims: &Claims) -> Result<String> {
+        match (&self.external, &self.signer) {
+            (Some(external), _) => external
+                .sign(claims)
+                .await
+                .map_err(|error| Error::internal(format!("failed to generate token: {error}"))),
+            (None, Some(signer)) => signer.sign(claims).map_err(Error::internal),
+            (None, None) => Err(Error::internal(TokenError::Sign)),
+        }
+    }
+
+    /// Returns the extended lifetime of automatically mounted tokens, as far as the signer supports it.
+    pub(crate) fn extended_lifetime(&self) -> Duration {
+        self.external
+            .as_ref()
+            .map_or(EXTENDED_LIFETIME, |external| external.max_lifetime.min(EXTENDED_LIFETIME))
+    }
+
+    async fn has_valid_signature(&self, token: &str, parsed: &UnverifiedToken<'_>) -> bool {
+        if self.signature_cache.check(token, || self.keys.iter().any(|key| parsed.is_signed_by(key))) {
+            return true;
+        }
+        let Some(external) = &self.external else { return false };
+        Box::pin(external.verify(token, parsed)).await
     }
 
     /// Authenticates a token. Returns `None` if it is not a service account token.
@@ -90,7 +151,7 @@ impl ServiceAccountAuthenticator {
         if !is_legacy && !self.issuers.contains(&issuer) {
             return Ok(Ok(None));
         }
-        if !self.signature_cache.check(token, || self.keys.iter().any(|key| signed.is_signed_by(key))) {
+        if !self.has_valid_signature(token, &signed).await {
             return Ok(Err(TokenError::Signature));
         }
         if is_legacy {
@@ -179,7 +240,7 @@ mod tests {
     fn tokens() -> ServiceAccountAuthenticator {
         let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem();
         let config = Config { service_account_key: Some(key), ..Config::default() };
-        ServiceAccountAuthenticator::new(&config, ServiceAccountTokens::default()).unwrap().unwrap()
+        ServiceAccountAuthenticator::new(&config, ServiceAccountTokens::default(), None).unwrap().unwrap()
     }
 
     #[test]
@@ -214,10 +275,10 @@ mod tests {
             ..ServiceAccountTokens::default()
         };
         let config = Config { service_account_key: Some(new.serialize_pem()), ..Config::default() };
-        let tokens = ServiceAccountAuthenticator::new(&config, settings).unwrap().unwrap();
+        let tokens = ServiceAccountAuthenticator::new(&config, settings, None).unwrap().unwrap();
         assert_eq!((tokens.keys.len(), tokens.issuers.len()), (2, 2));
         assert!(
-            ServiceAccountAuthenticator::new(&Config::default(), ServiceAccountTokens::default())
+            ServiceAccountAuthenticator::new(&Config::default(), ServiceAccountTokens::default(), None)
                 .unwrap()
                 .is_none()
         );

@@ -1,18 +1,12 @@
 //! A gRPC client for the KMS v2 plugin API (`v2.KeyManagementService`) on a Unix socket.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::time::Duration;
 
-use http::uri::PathAndQuery;
-use hyper_util::rt::TokioIo;
 use prost::Message;
-use tokio::net::UnixStream;
-use tonic::client::Grpc;
-use tonic::transport::{Channel, Endpoint, Uri};
-use tonic_prost::ProstCodec;
 
 use super::object::EncryptedObject;
+use crate::grpc::UnixGrpcClient;
 
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct StatusRequest {}
@@ -63,12 +57,9 @@ pub(super) struct DecryptResponse {
     pub(super) plaintext: Vec<u8>,
 }
 
-/// A client for a KMS plugin. It connects lazily, and reconnects when the connection is lost.
+/// A client for a KMS plugin.
 #[derive(Debug)]
-pub(super) struct KmsClient {
-    channel: Channel,
-    timeout: Duration,
-}
+pub(super) struct KmsClient(UnixGrpcClient);
 
 fn uid() -> String {
     uuid::Uuid::new_v4().to_string()
@@ -79,26 +70,18 @@ impl KmsClient {
     pub(super) fn new(endpoint: &str, timeout: Duration) -> Result<Self, String> {
         let path =
             endpoint.strip_prefix("unix://").ok_or_else(|| format!("invalid endpoint {endpoint:?}"))?;
-        let socket = match path.strip_prefix("/@") {
-            Some(name) => PathBuf::from(format!("\0{name}")),
-            None => PathBuf::from(path),
-        };
-        let connector = tower::service_fn(move |_: Uri| {
-            let socket = socket.clone();
-            async move { UnixStream::connect(socket).await.map(TokioIo::new) }
-        });
-        let channel = Endpoint::from_static("http://localhost").connect_with_connector_lazy(connector);
-        Ok(Self { channel, timeout })
+        let socket = path.strip_prefix('/').filter(|name| name.starts_with('@')).unwrap_or(path);
+        Ok(Self(UnixGrpcClient::new(socket, timeout)))
     }
 
     pub(super) async fn status(&self) -> Result<StatusResponse, String> {
-        self.call("/v2.KeyManagementService/Status", StatusRequest {}).await
+        Ok(self.0.call("/v2.KeyManagementService/Status", StatusRequest {}).await?)
     }
 
     /// Asks the KMS plugin to encrypt a DEK seed. The result is stored with each encrypted value.
     pub(super) async fn encrypt(&self, seed: &[u8]) -> Result<EncryptedObject, String> {
         let request = EncryptRequest { plaintext: seed.to_vec(), uid: uid() };
-        let response: EncryptResponse = self.call("/v2.KeyManagementService/Encrypt", request).await?;
+        let response: EncryptResponse = self.0.call("/v2.KeyManagementService/Encrypt", request).await?;
         Ok(EncryptedObject {
             data: Vec::new(),
             key_id: response.key_id,
@@ -116,26 +99,7 @@ impl KmsClient {
             key_id: object.key_id.clone(),
             annotations: object.annotations.clone(),
         };
-        let response: DecryptResponse = self.call("/v2.KeyManagementService/Decrypt", request).await?;
+        let response: DecryptResponse = self.0.call("/v2.KeyManagementService/Decrypt", request).await?;
         Ok(response.plaintext)
-    }
-
-    async fn call<Q, A>(&self, method: &'static str, request: Q) -> Result<A, String>
-    where
-        Q: Message + Default + 'static,
-        A: Message + Default + 'static,
-    {
-        let mut client = Grpc::new(self.channel.clone());
-        let codec = ProstCodec::<Q, A>::default();
-        let pending = tokio::time::timeout(self.timeout, async {
-            client.ready().await.map_err(|error| tonic::Status::unavailable(error.to_string()))?;
-            client.unary(tonic::Request::new(request), PathAndQuery::from_static(method), codec).await
-        });
-        let deadline_exceeded = || tonic::Status::deadline_exceeded("context deadline exceeded");
-        let response = pending.await.unwrap_or_else(|_| Err(deadline_exceeded()));
-        let failed = |status: tonic::Status| {
-            format!("rpc error: code = {:?} desc = {}", status.code(), status.message())
-        };
-        response.map(tonic::Response::into_inner).map_err(failed)
     }
 }

@@ -86,7 +86,7 @@ impl KmsProvider {
     }
 
     /// Probes the KMS plugin and updates its health. Returns the delay until the next probe.
-    async fn check_health(&self) -> Duration {
+    pub(in crate::encrypt) async fn check_health(&self) -> Duration {
         let probed = self.probe().await;
         self.is_healthy.store(probed.is_ok(), Ordering::Relaxed);
         match probed {

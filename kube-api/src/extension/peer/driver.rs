@@ -1,0 +1,120 @@
+//! Publishes this server's address to its peers, and follows their addresses and resources.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures::future::join_all;
+use kube_api_schema::error::Result;
+use kube_api_schema::object::text;
+use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_schema::protobuf;
+use serde_json::json;
+use sha2::{Digest, Sha256};
+
+use super::discovery::{self, PeerResource};
+use super::{Peer, PeerProxy};
+use crate::bootstrap::advertise::{decode_lease, hold_key, unencrypted_store};
+use crate::catalog::ServedApiCatalog;
+use crate::catalog::aggregated::remote::RemoteBackend;
+use crate::catalog::aggregated::{AggregatedApi, ApiBackend};
+use crate::registry::Registry;
+
+/// The key prefix of the servers' addresses, as upstream. It is outside the API, so no client can redirect requests.
+const PREFIX: &str = "/registry/peerserverleases/";
+/// The interval of renewals and discovery requests. Both together must fit into the lease's 15 s.
+const SYNC_INTERVAL: Duration = Duration::from_secs(5);
+/// Asks for a peer's own resources, without those of its peers.
+const ACCEPT: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList;profile=nopeer";
+
+/// Keeps a [`PeerProxy`] up to date.
+#[derive(Debug)]
+pub(super) struct PeerSync {
+    pub(super) proxy: Arc<PeerProxy>,
+    pub(super) own_address: SocketAddr,
+    /// A client with the TLS settings for all peers.
+    pub(super) client: RemoteBackend,
+    pub(super) lease: Option<i64>,
+}
+
+impl PeerSync {
+    pub(super) async fn run(mut self, registry: Weak<Registry>) {
+        loop {
+            tokio::time::sleep(SYNC_INTERVAL).await;
+            let Some(registry) = registry.upgrade() else { return };
+            self.sync(&registry).await;
+        }
+    }
+
+    pub(super) async fn sync(&mut self, registry: &Registry) {
+        let addresses = match self.renew(registry).await {
+            Ok(addresses) => addresses,
+            Err(error) => return tracing::warn!(%error, "failed to list peer API servers"),
+        };
+        let (before, catalog, this) = (self.proxy.peers(), registry.catalog(), &*self);
+        let peers = addresses.into_iter().map(|address| {
+            let before = before.iter().find(|peer| peer.address == address).cloned();
+            refresh(before.unwrap_or_else(|| this.new_peer(address)), &catalog)
+        });
+        let peers = join_all(peers.collect::<Vec<_>>()).await;
+        *self.proxy.peers.write() = Arc::new(peers);
+    }
+
+    /// Renews this server's lease, and returns the addresses of the other live servers.
+    async fn renew(&mut self, registry: &Registry) -> Result<Vec<SocketAddr>> {
+        let own = self.own_address;
+        let name = format!("apiserver-{}", hex::encode(&Sha256::digest(own.to_string())[..13]));
+        let encode = |generation| encode_lease(&name, own, generation);
+        let leases = hold_key(unencrypted_store(registry), PREFIX, &name, &mut self.lease, encode).await?;
+        Ok(leases
+            .iter()
+            .filter_map(|lease| lease_address(&lease.value))
+            .filter(|address| *address != own)
+            .collect())
+    }
+
+    fn new_peer(&self, address: SocketAddr) -> Peer {
+        let backend = ApiBackend::Remote(Arc::new(self.client.at_address(address)));
+        Peer { address, api: Arc::new(AggregatedApi::peer(backend)), resources: Vec::new() }
+    }
+}
+
+/// Fetches the resources that only the peer serves. An unreachable peer keeps those it had, so that requests for them
+/// get 503 and not 404, which controllers would take for a deletion.
+async fn refresh(peer: Peer, local: &ServedApiCatalog) -> Peer {
+    let backend = &peer.api.backend;
+    let fetched = tokio::try_join!(
+        backend.fetch_document_as("/api", ACCEPT),
+        backend.fetch_document_as("/apis", ACCEPT)
+    );
+    let is_missing = |resource: &PeerResource| {
+        local.kinds.find(&resource.group, &resource.version, resource.plural()).is_none()
+            && local.apis.find(&resource.group, &resource.version).is_none()
+    };
+    match fetched {
+        Ok((core, groups)) => {
+            let resources =
+                [core, groups].iter().flat_map(discovery::builtin_resources).filter(is_missing).collect();
+            Peer { resources, ..peer }
+        }
+        Err(error) => {
+            tracing::warn!(peer = %peer.address, error, "discovery of a peer API server failed");
+            peer
+        }
+    }
+}
+
+fn encode_lease(name: &str, address: SocketAddr, generation: i64) -> Vec<u8> {
+    let object = json!({
+        "kind": "Endpoints", "apiVersion": "v1",
+        "metadata": {"generation": generation, "labels": {"apiserverIdentity": name}},
+        "subsets": [{"addresses": [{"ip": address.ip().to_string()}], "ports": [{"port": address.port()}]}],
+    });
+    protobuf::encode(&object).unwrap_or_else(|| object.to_string().into_bytes())
+}
+
+fn lease_address(value: &[u8]) -> Option<SocketAddr> {
+    let lease = decode_lease(value)?;
+    let port = lease.at("/subsets/0/ports/0/port")?.as_u64()?.try_into().ok()?;
+    Some(SocketAddr::new(text(&lease, "/subsets/0/addresses/0/ip").parse().ok()?, port))
+}

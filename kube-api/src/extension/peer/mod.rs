@@ -1,0 +1,142 @@
+//! The peer proxy: forwards a request for a resource that this server lacks to another API server on the same store.
+//!
+//! Servers differ while a cluster's version is raised, or in their `--runtime-config`. Each publishes its address in
+//! the store and reads the others' discovery documents ([`driver`]). Aggregated discovery lists the resources of all of
+//! them ([`discovery`]). A peer is called like an aggregated API server, with the proxy client certificate.
+
+mod config;
+mod discovery;
+mod driver;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use http::{HeaderMap, HeaderName, StatusCode};
+use kube_api_http::request::RequestInfo;
+use kube_api_pki::pki::Identity;
+use kube_api_schema::error::{Error, Result};
+use kube_api_schema::gates::BehaviorGate;
+use parking_lot::RwLock;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use serde_json::{Value, json};
+
+use crate::catalog::ServedApiCatalog;
+use crate::catalog::aggregated::AggregatedApi;
+use crate::catalog::aggregated::remote::{ExtensionServerDialer, RemoteBackend};
+use crate::net::node::DirectConnector;
+use crate::net::outbound::bundle_verifier;
+use crate::net::serve::IdentityFiles;
+use crate::registry::Registry;
+use discovery::PeerResource;
+use driver::PeerSync;
+
+pub use config::PeerProxyConfig;
+
+/// Marks a forwarded request, which is never forwarded again.
+pub(crate) const PEER_PROXIED: HeaderName = HeaderName::from_static("x-kubernetes-peer-proxied");
+
+/// The other API servers, and the resources that only they serve.
+#[derive(Debug, Default)]
+pub(crate) struct PeerProxy {
+    peers: RwLock<Arc<Vec<Peer>>>,
+    requests: Family<[(&'static str, String); 4], Counter>,
+}
+
+#[derive(Debug, Clone)]
+struct Peer {
+    address: SocketAddr,
+    api: Arc<AggregatedApi>,
+    resources: Vec<PeerResource>,
+}
+
+impl PeerProxy {
+    /// Finds the peers, and follows them until the registry is dropped.
+    pub(crate) async fn start(
+        registry: &Arc<Registry>,
+        config: PeerProxyConfig,
+        (identity, identity_files): (Option<Identity>, Option<Arc<IdentityFiles>>),
+    ) -> Result<Arc<Self>> {
+        let invalid = |reason: &str| Error::bad_request(format!("peer proxy: {reason}"));
+        if !registry.has_gate(BehaviorGate::UnknownVersionInteroperabilityProxy) {
+            return Err(invalid("the feature gate UnknownVersionInteroperabilityProxy is disabled"));
+        }
+        if config.ca_pem.is_empty() || (identity.is_none() && identity_files.is_none()) {
+            return Err(invalid("the peers' CA and a proxy client certificate are required"));
+        }
+        let ca_bundle = STANDARD.encode(&config.ca_pem);
+        bundle_verifier(&ca_bundle).map_err(|error| invalid(&error))?;
+        let (reader, connector) = (Arc::downgrade(&registry.reader), Arc::new(DirectConnector));
+        let dialer = ExtensionServerDialer { reader, connector, identity, identity_files };
+        let spec = json!({"service": {"namespace": "default", "name": "kubernetes"}, "caBundle": ca_bundle});
+        let advertised = SocketAddr::new(registry.config.advertise_address, registry.config.advertise_port);
+        let proxy = Arc::<Self>::default();
+        let mut sync = PeerSync {
+            proxy: Arc::clone(&proxy),
+            own_address: config.advertise_address.unwrap_or(advertised),
+            client: RemoteBackend::new(&spec, Arc::new(dialer)),
+            lease: None,
+        };
+        sync.sync(registry).await;
+        tokio::spawn(sync.run(Arc::downgrade(registry)));
+        Ok(proxy)
+    }
+
+    fn peers(&self) -> Arc<Vec<Peer>> {
+        Arc::clone(&self.peers.read())
+    }
+
+    /// Picks a peer that serves the requested resource, unless this server does.
+    pub(crate) fn peer_for(
+        &self,
+        registry: &Registry,
+        info: &RequestInfo,
+        headers: &HeaderMap,
+    ) -> Option<Arc<AggregatedApi>> {
+        let is_local = || registry.catalog().kinds.find(&info.group, &info.version, &info.resource).is_some();
+        if !info.is_resource || is_local() || headers.contains_key(PEER_PROXIED) {
+            return None;
+        }
+        let is_requested = |it: &PeerResource| {
+            it.group == info.group && it.version == info.version && it.plural() == info.resource
+        };
+        let peers = self.peers();
+        let capable = peers.iter().filter(|peer| peer.resources.iter().any(is_requested));
+        capable.min_by_key(|_| registry.random_below(u64::MAX)).map(|peer| Arc::clone(&peer.api))
+    }
+
+    /// Returns the aggregated discovery of `/api` or `/apis` with the peers' resources, or `None` if they add none.
+    pub(crate) fn merged_discovery(&self, local: &ServedApiCatalog, is_core: bool) -> Option<Value> {
+        let peers = self.peers();
+        let resources = peers.iter().flat_map(|peer| &peer.resources);
+        let resources: Vec<_> = resources.filter(|resource| resource.group.is_empty() == is_core).collect();
+        resources.first()?;
+        let mut document =
+            crate::catalog::discovery::aggregated_with_apis(&local.kinds, &local.apis, is_core);
+        for resource in resources {
+            discovery::merge(&mut document, resource);
+        }
+        Some(document)
+    }
+
+    /// Counts a forwarded request. Its resource is one that a peer lists, so the labels are bounded.
+    pub(crate) fn record_request(&self, info: &RequestInfo, code: StatusCode) {
+        let labels = [
+            ("code", code.as_str()),
+            ("group", info.group.as_str()),
+            ("version", info.version.as_str()),
+            ("resource", info.resource.as_str()),
+        ];
+        self.requests.get_or_create(&labels.map(|(name, value)| (name, value.to_owned()))).inc();
+    }
+
+    pub(crate) fn register_metrics(&self, registry: &mut prometheus_client::registry::Registry) {
+        registry.register(
+            "apiserver_rerouted_request",
+            "Requests forwarded to a peer API server",
+            self.requests.clone(),
+        );
+    }
+}

@@ -1,0 +1,62 @@
+//! Deletes an object that cannot be decrypted or decoded.
+
+use bytes::Bytes;
+use kube_api_http::request::DeleteOptions;
+use kube_api_schema::error::{Error, Result};
+use kube_api_schema::field::FieldError;
+use kube_api_schema::status;
+use kube_api_storage::keys;
+use kube_api_storage::stored::StoredObject;
+use kube_store::{RangeRequest, Revision};
+
+use super::{ExpectedBodyKind, Registry, ResourceRequestContext, WriteResult};
+
+impl Registry {
+    /// Removes an unreadable object from the store, without admission, finalizers or a grace period. Refuses an
+    /// object that can be read.
+    pub(crate) async fn delete_unreadable(
+        &self,
+        subject: &ResourceRequestContext,
+        dry_run: bool,
+    ) -> Result<WriteResult> {
+        // The revision is read first, so that a repair at any later time makes the deletion fail.
+        let revision = self.stored_revision(subject).await?;
+        if !self.is_unreadable(subject).await? {
+            let detail = "is exclusively used to delete corrupt object(s), try again by removing this option";
+            let error = FieldError::invalid(DeleteOptions::IGNORE_READ_ERRORS, true, detail);
+            ExpectedBodyKind::for_kind(&subject.kind).fail_if_invalid(&subject.name, vec![error])?;
+        }
+        if !dry_run {
+            let stored =
+                StoredObject { bytes: Bytes::new(), revision, lease: 0, is_cached: false, converted: None };
+            self.remove(subject, &stored, None).await?.ok_or_else(|| Error::modified(subject.target()))?;
+            let (object, namespace) = (subject.target(), &subject.namespace);
+            tracing::warn!(%object, namespace, user = subject.user.name, "deleted an unreadable object");
+        }
+        Ok(WriteResult::new(status::success(&subject.target(), "").to_string().into(), 0))
+    }
+
+    async fn stored_revision(&self, subject: &ResourceRequestContext) -> Result<Revision> {
+        let key = keys::key(&subject.kind, &subject.namespace, &subject.name);
+        let found = self.store.range(RangeRequest::key(key).keys_only()).await?;
+        found.kvs.first().map(|kv| kv.mod_revision).ok_or_else(|| Error::NotFound(subject.target()))
+    }
+
+    /// Whether the stored object is corrupt. Fails while a KMS plugin is unavailable, because intact objects cannot
+    /// be decrypted then either.
+    async fn is_unreadable(&self, subject: &ResourceRequestContext) -> Result<bool> {
+        if let Some(store) = &self.encrypted
+            && store.encryption().probe_health().await == Some(false)
+        {
+            return Err(Error::Unavailable(
+                "cannot tell whether the object is corrupt: a KMS provider is unhealthy".to_owned(),
+            ));
+        }
+        match self.find(&subject.kind, &subject.namespace, &subject.name).await {
+            Ok(Some(stored)) => Ok(stored.live(&subject.kind).is_err()),
+            Ok(None) => Err(Error::NotFound(subject.target())),
+            Err(Error::Unreadable(_)) => Ok(true),
+            Err(error) => Err(error),
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! The `/statusz` and `/flagz` endpoints.
+
+use http::{HeaderValue, Response, StatusCode};
+use kube_api_compat::zpages::{Flags, ZPage, ZPages};
+use kube_api_http::body::Body;
+use kube_api_http::config::Config;
+use kube_api_schema::gates::BehaviorGate;
+
+use super::ApiServerState;
+use super::call::ApiRequest;
+use super::non_resource::not_found;
+
+const PAGES: [(ZPage, &str, BehaviorGate); 2] = [
+    (ZPage::Flagz, "/flagz", BehaviorGate::ComponentFlagz),
+    (ZPage::Statusz, "/statusz", BehaviorGate::ComponentStatusz),
+];
+
+/// Describes an API server that starts now.
+pub(super) fn describe(config: &Config, flags: Flags) -> ZPages {
+    ZPages {
+        component: "kube-apiserver",
+        started: config.clock.now(),
+        version: config.feature_gates.level().version().to_owned(),
+        paths: &["/flagz", "/healthz", "/livez", "/metrics", "/readyz", "/version"],
+        flags,
+    }
+}
+
+impl ApiServerState {
+    /// Returns the paths of the pages whose feature gate is enabled.
+    pub(super) fn enabled_zpages(&self) -> Vec<&'static str> {
+        PAGES
+            .into_iter()
+            .filter(|(.., gate)| self.registry.has_gate(*gate))
+            .map(|(_, path, _)| path)
+            .collect()
+    }
+
+    pub(super) fn zpage(&self, call: &ApiRequest, page: ZPage) -> Response<Body> {
+        let is_enabled = PAGES.iter().any(|(gated, _, gate)| *gated == page && self.registry.has_gate(*gate));
+        let accept = call.parts.headers.get(http::header::ACCEPT).and_then(|accept| accept.to_str().ok());
+        let rendered = self.zpages.render(page, accept.unwrap_or_default(), self.registry.config.clock.now());
+        let Some(rendered) = rendered.filter(|_| is_enabled) else { return not_found() };
+        let mut response = Response::new(Body::from(rendered.body));
+        *response.status_mut() = StatusCode::from_u16(rendered.code).unwrap_or_default();
+        for (name, value) in rendered.headers {
+            response.headers_mut().insert(name, HeaderValue::from_static(value));
+        }
+        response
+    }
+}

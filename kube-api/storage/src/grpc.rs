@@ -1,0 +1,76 @@
+//! A client for unary gRPC calls to a plugin on a Unix socket.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use http::uri::PathAndQuery;
+use hyper_util::rt::TokioIo;
+use prost::Message;
+use tokio::net::UnixStream;
+use tonic::Status;
+use tonic::client::Grpc;
+use tonic::transport::{Channel, Endpoint, Uri};
+use tonic_prost::ProstCodec;
+
+/// A gRPC client that connects lazily, and reconnects when the connection is lost.
+#[derive(Debug)]
+pub struct UnixGrpcClient {
+    channel: Channel,
+    timeout: Duration,
+}
+
+/// A failed gRPC call.
+#[derive(Debug)]
+pub struct GrpcError {
+    /// The name of the status code, such as `Unavailable`.
+    pub code: String,
+    message: String,
+}
+
+impl UnixGrpcClient {
+    /// Creates a client for the socket at `path`, or for the abstract socket `@name`.
+    pub fn new(path: &str, timeout: Duration) -> Self {
+        let socket =
+            PathBuf::from(path.strip_prefix('@').map_or_else(|| path.to_owned(), |name| format!("\0{name}")));
+        let connector = tower::service_fn(move |_: Uri| {
+            let socket = socket.clone();
+            async move { UnixStream::connect(socket).await.map(TokioIo::new) }
+        });
+        let channel = Endpoint::from_static("http://localhost").connect_with_connector_lazy(connector);
+        Self { channel, timeout }
+    }
+
+    /// Calls `method`, a path such as `/v2.KeyManagementService/Status`.
+    pub async fn call<Q, A>(&self, method: &'static str, request: Q) -> Result<A, GrpcError>
+    where
+        Q: Message + Default + 'static,
+        A: Message + Default + 'static,
+    {
+        let mut client = Grpc::new(self.channel.clone());
+        let codec = ProstCodec::<Q, A>::default();
+        let pending = tokio::time::timeout(self.timeout, async {
+            client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
+            client.unary(tonic::Request::new(request), PathAndQuery::from_static(method), codec).await
+        });
+        let response =
+            pending.await.unwrap_or_else(|_| Err(Status::deadline_exceeded("context deadline exceeded")));
+        let failed = |status: Status| GrpcError {
+            code: format!("{:?}", status.code()),
+            message: status.message().to_owned(),
+        };
+        response.map(tonic::Response::into_inner).map_err(failed)
+    }
+}
+
+impl fmt::Display for GrpcError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "rpc error: code = {} desc = {}", self.code, self.message)
+    }
+}
+
+impl From<GrpcError> for String {
+    fn from(error: GrpcError) -> Self {
+        error.to_string()
+    }
+}

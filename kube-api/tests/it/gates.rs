@@ -1,0 +1,61 @@
+//! Feature gates that change behavior and guard no field.
+
+use std::io::Read;
+use std::sync::Arc;
+
+use http::Request;
+use http_body_util::Full;
+use kube_api::{ApiServer, Config, Level, User};
+use kube_store::MemoryStore;
+use serde_json::json;
+
+use crate::raw::{AdminFixture, collect};
+
+async fn start(level: Level, gates: &[(&str, bool)]) -> kube_api::Result<AdminFixture> {
+    let mut config = Config::default();
+    gates.iter().try_for_each(|(name, is_on)| config.feature_gates.set(name, *is_on))?;
+    let server = ApiServer::builder(Arc::new(MemoryStore::new())).config(config).level(level).build().await?;
+    Ok(AdminFixture { service: server.as_user(User::admin()), server })
+}
+
+#[tokio::test]
+async fn strict_ip_validation_follows_its_feature_gate() {
+    let endpoints = json!({"metadata": {"name": "a"}, "subsets": [{"addresses": [{"ip": "10.01.2.3"}]}]});
+    for (level, setting, code) in [
+        (Level::V1_35, None, 201),
+        (Level::V1_35, Some(true), 422),
+        (Level::V1_36, None, 422),
+        (Level::V1_36, Some(false), 201),
+    ] {
+        let gate = setting.map(|is_on| ("StrictIPCIDRValidation", is_on));
+        let admin = start(level, gate.as_slice()).await.unwrap();
+        let response = admin.post("/api/v1/namespaces/default/endpoints", endpoints.clone()).await;
+        assert_eq!(response.code, code, "{level} {setting:?}: {response:?}");
+    }
+}
+
+#[tokio::test]
+async fn locked_or_absent_feature_gate_is_refused() {
+    assert!(start(Level::V1_37, &[("RelaxedServiceNameValidation", false)]).await.is_err());
+    assert!(start(Level::V1_36, &[("WatchListCompression", true)]).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_watch_lists_are_compressed() {
+    let list = "&sendInitialEvents=true&allowWatchBookmarks=true&resourceVersionMatch=NotOlderThan";
+    for (level, query, is_compressed) in
+        [(Level::V1_37, list, true), (Level::V1_37, "", false), (Level::V1_36, list, false)]
+    {
+        let admin = start(level, &[]).await.unwrap();
+        let request = Request::get(format!("/api/v1/namespaces?watch=true&timeoutSeconds=1{query}"));
+        let request = request.header("accept-encoding", "gzip").body(Full::default()).unwrap();
+        let response = collect(admin.send(request).await).await;
+        assert_eq!(response.headers.contains_key("content-encoding"), is_compressed, "{level} {query}");
+        if is_compressed {
+            let mut events = String::new();
+            flate2::read::GzDecoder::new(&response.bytes[..]).read_to_string(&mut events).unwrap();
+            assert!(events.contains("kube-system") && events.contains("initial-events-end"), "{events}");
+            assert!(response.bytes.len() < events.len());
+        }
+    }
+}
