@@ -19,7 +19,9 @@ use serde_json::Value;
 
 use super::call::{ApiRequest, RequestBody};
 use super::{ApiServerState, respond};
-use crate::net::node::{NodeAddress, NodeBody, NodeError, asks_for_upgrade, forward};
+use crate::net::node::{
+    KubeletAcceptsWebSockets, NodeAddress, NodeBody, NodeError, asks_for_upgrade, forward,
+};
 use crate::policy::admission::AuditAnnotations;
 
 use super::websocket::{self, WebSocketUpgrade};
@@ -120,6 +122,9 @@ impl ApiServerState {
             .node_connector
             .as_deref()
             .ok_or_else(|| Error::Unavailable("this server has no way to reach kubelets".to_owned()))?;
+        if declares_feature(&node, "ExtendWebSocketsToKubelet") {
+            parts.extensions.insert(KubeletAcceptsWebSockets);
+        }
         let request = Request::from_parts(parts, body);
         let kubelet = kubelet_address(&node, node_name, &self.registry.config.node_address_types)?;
         let response = forward(connector, &kubelet, &path, request).await.map_err(map_node_error)?;
@@ -165,6 +170,11 @@ async fn kubelet_error(response: Response<NodeBody>) -> Error {
         StatusCode::INTERNAL_SERVER_ERROR => Error::Internal(message),
         _ => Error::Internal(format!("the kubelet responded with {status}: {message}")),
     }
+}
+
+fn declares_feature(node: &Value, feature: &str) -> bool {
+    let declared = node.at("/status/declaredFeatures").and_then(Value::as_array);
+    declared.is_some_and(|declared| declared.iter().any(|name| name == feature))
 }
 
 /// Returns the address of a node's kubelet.

@@ -24,7 +24,8 @@ use crate::{
 const MAX_IMAGES: usize = 50;
 
 /// The features that this kubelet declares to the scheduler and the API server, sorted.
-const DECLARED_FEATURES: [&str; 3] = [
+const DECLARED_FEATURES: [&str; 4] = [
+    "ExtendWebSocketsToKubelet",
     "InPlacePodLevelResourcesVerticalScaling",
     "InPlacePodVerticalScalingInitContainers",
     "RestartAllContainersOnContainerExits",

@@ -44,8 +44,9 @@
 //! - the request has no body;
 //! - the client offers a subprotocol that the endpoint supports. For exec and attach, that is any Kubernetes
 //!   channel protocol over a WebSocket, or `v4.channel.k8s.io` over SPDY. For port forwarding, it is
-//!   `portforward.k8s.io` over SPDY, or a v4 channel protocol over a WebSocket with `port` parameters. The
-//!   first supported offer wins. A WebSocket that offers none gets binary channels.
+//!   `portforward.k8s.io` over SPDY, `SPDY/3.1+portforward.k8s.io` over a WebSocket that tunnels it, or a v4
+//!   channel protocol over a WebSocket with `port` parameters. The first supported offer wins. A WebSocket
+//!   that offers none gets binary channels.
 //!
 //! Any other response to an upgrade request closes the connection, so data that follows the request is never
 //! parsed. A WebSocket message above 32 MiB ends its session, as upstream.

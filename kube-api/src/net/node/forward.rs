@@ -17,6 +17,10 @@ use super::{Connection, NodeAddress, NodeConnector, NodeError, tunnel};
 /// The streaming body of a kubelet's response.
 pub type NodeBody = UnsyncBoxBody<Bytes, hyper::Error>;
 
+/// A request extension for a kubelet that declares `ExtendWebSocketsToKubelet`, and so unwraps tunneled SPDY itself.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct KubeletAcceptsWebSockets;
+
 /// Proxies `request` to `path` (path and query) on the kubelet at `node`, and returns the response. The
 /// caller must have authorized the request; its credentials are not forwarded. See [the module's
 /// documentation](super) for upgrades and redirects.
@@ -35,6 +39,10 @@ where
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
     let upgrade = ProtocolUpgrade::from_request(&request).map_err(|why| NodeError::Upgrade { why })?;
+    let upgrade = match request.extensions().get::<KubeletAcceptsWebSockets>() {
+        Some(_) => upgrade.map(ProtocolUpgrade::without_tunnel),
+        None => upgrade,
+    };
     let client = hyper::upgrade::on(&mut request);
     let path: PathAndQuery = path.parse().map_err(|_| NodeError::Path { path: path.into() })?;
     let connection = connector

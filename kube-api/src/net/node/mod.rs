@@ -4,7 +4,8 @@
 //!
 //! An upgrade request, to WebSocket or SPDY/3.1 only, becomes an opaque byte stream once the kubelet has responded with
 //! 101 and the same protocol. A WebSocket that offers `SPDY/3.1+NAME.k8s.io`, as kubectl does for port-forward, is
-//! terminated here: its messages tunnel SPDY, which is what the kubelet speaks. Any other response closes the caller's
+//! terminated here, and the kubelet gets the SPDY in its messages; the API server passes it through to a node that
+//! declares `ExtendWebSocketsToKubelet`. Any other response closes the caller's
 //! connection, so that nothing pipelined behind the request can reach the kubelet: a kubelet's error is returned with
 //! its message, and any other response becomes an error.
 //!
@@ -32,7 +33,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 pub(crate) use address_filter::{is_allowed_proxy_target, resolve_proxy_target, resolve_proxy_targets};
 pub(crate) use direct::DirectConnector;
-pub(crate) use forward::strip_identity_headers;
+pub(crate) use forward::{KubeletAcceptsWebSockets, strip_identity_headers};
 pub use forward::{NodeBody, forward};
 pub(crate) use proxy::{proxy_request, proxy_request_with};
 pub use tls::TlsConnector;

@@ -203,3 +203,16 @@ async fn unreachable_kubelet_error_includes_address() {
     let error = forward(&RefusingConnector, &node, "/pods", request).await.err().unwrap();
     assert_eq!(error.to_string(), "error dialing backend: [::1]:10250: connection refused");
 }
+
+#[tokio::test]
+async fn websocket_tunnel_is_passed_to_kubelet_that_accepts_it() {
+    let kubelet = FakeKubelet::default();
+    let mut request =
+        "ws://x/portForward/a/b".into_client_request().unwrap().map(|()| Full::<bytes::Bytes>::default());
+    request.headers_mut().insert("sec-websocket-protocol", "SPDY/3.1+portforward.k8s.io".parse().unwrap());
+    request.extensions_mut().insert(KubeletAcceptsWebSockets);
+    let node = NodeAddress { name: "n".into(), host: "192.0.2.1".into(), port: 10250 };
+    drop(forward(&kubelet, &node, "/portForward/a/b", request).await);
+    let heads = kubelet.heads.lock().unwrap().join("");
+    assert!(heads.starts_with("GET ") && heads.contains("SPDY/3.1+portforward.k8s.io"), "{heads}");
+}

@@ -99,8 +99,8 @@ impl ProtocolUpgrade {
         })
     }
 
-    /// Turns a SPDY-over-WebSocket tunnel into a plain WebSocket upgrade, for a backend other than a kubelet,
-    /// which handles the client's WebSocket itself.
+    /// Turns a SPDY-over-WebSocket tunnel into a plain WebSocket upgrade, for a backend
+    /// that handles the client's WebSocket itself.
     pub(super) fn without_tunnel(self) -> Self {
         match self {
             Self::Tunnel(_) => Self::Passthrough(WEBSOCKET),

@@ -2,6 +2,7 @@
 
 mod pairs;
 mod spdy;
+mod tunnel;
 mod websocket;
 
 use std::fmt::Display;
@@ -20,7 +21,11 @@ use super::upgrade::{self, Subprotocol, UpgradeProtocol};
 use crate::seam::{DuplexStream, PodRef, Runtime, SandboxFilter, SandboxId, SandboxState};
 use crate::{Error, Result};
 
-const SUBPROTOCOLS: [Subprotocol; 4] = [
+/// The WebSocket subprotocol whose messages carry a SPDY session, which kubectl uses.
+const SPDY_TUNNEL: &str = "SPDY/3.1+portforward.k8s.io";
+
+const SUBPROTOCOLS: [Subprotocol; 5] = [
+    (UpgradeProtocol::WebSocket, SPDY_TUNNEL),
     (UpgradeProtocol::Spdy, "portforward.k8s.io"),
     (UpgradeProtocol::WebSocket, "v4.channel.k8s.io"),
     (UpgradeProtocol::WebSocket, "v4.base64.channel.k8s.io"),
@@ -56,6 +61,9 @@ pub(super) fn start(
             Some((protocol, ports)) => upgrade::into_websocket(upgrade)
                 .await
                 .map(|socket| websocket::serve(socket, protocol, target, ports).boxed()),
+            None if name == SPDY_TUNNEL => {
+                upgrade::into_websocket(upgrade).await.map(|socket| tunnel::serve(socket, target).boxed())
+            }
             None => upgrade
                 .await
                 .map(|connection| spdy::serve(Session::server(TokioIo::new(connection)), target).boxed()),

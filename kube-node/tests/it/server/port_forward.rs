@@ -122,3 +122,31 @@ async fn port_forward_over_websocket_accepts_default_and_base64_protocols() {
         }
     }
 }
+
+#[tokio::test]
+async fn port_forward_accepts_spdy_tunneled_through_websocket() {
+    let node = KubeletFixture::start(Script::default()).await;
+    let client =
+        node.open_websocket("/portForward/default/web", "SPDY/3.1+portforward.k8s.io").await.unwrap();
+    assert_eq!(client.protocol, "SPDY/3.1+portforward.k8s.io");
+    let ((mut sink, mut messages), (near, far)) = (client.socket.split(), tokio::io::duplex(4096));
+    let (reader, mut writer) = tokio::io::split(far);
+    tokio::spawn(async move {
+        let mut chunks = tokio_util::io::ReaderStream::new(reader);
+        while let Some(Ok(chunk)) = chunks.next().await {
+            sink.send(Message::Binary(chunk)).await.unwrap();
+        }
+    });
+    tokio::spawn(async move {
+        while let Some(Ok(Message::Binary(data))) = messages.next().await {
+            writer.write_all(&data).await.unwrap();
+        }
+    });
+    let session = Session::client(near);
+    let (errors, data) = with_timeout(open_streams(&session, 0, 8080)).await;
+    let (reader, writer) = data.split();
+    writer.write("hello").await.unwrap();
+    writer.finish().await.unwrap();
+    assert!(read_to_string(reader).await.ends_with("hello"));
+    assert_eq!(read_to_string(errors).await, "");
+}
