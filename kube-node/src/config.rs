@@ -42,6 +42,8 @@ pub struct Config {
     /// The directory that the [`KubeletServer`](crate::KubeletServer) serves at `/logs/`; usually `/var/log`.
     /// Default: none.
     pub system_log_dir: Option<PathBuf>,
+    /// Whether `/logs/?query=` also serves the systemd journal, through `journalctl`. Default: false.
+    pub system_log_query: bool,
     /// The size in bytes above which a container's log is rotated. Default: 10 MiB.
     pub container_log_max_size: u64,
     /// The maximum number of log files per container, including the current one. Must be at least 2. Default: 5.
@@ -195,6 +197,7 @@ impl Default for Config {
             log_dir: PathBuf::from("/var/log/pods"),
             container_log_links: None,
             system_log_dir: None,
+            system_log_query: false,
             container_log_max_size: 10 << 20,
             container_log_max_files: 5,
             container_log_check: Duration::from_secs(10),

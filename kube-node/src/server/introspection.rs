@@ -42,6 +42,7 @@ pub(super) fn configz(config: &Config) -> Value {
         "port": config.kubelet_port, "staticPodPath": config.static_pod_path, "podLogsDir": config.log_dir,
         "authentication": {"anonymous": {"enabled": false}, "webhook": {"enabled": config.webhook_auth}},
         "authorization": {"mode": mode}, "enableSystemLogHandler": config.system_log_dir.is_some(),
+        "enableSystemLogQuery": config.system_log_query,
         "clusterDNS": config.cluster_dns, "clusterDomain": config.cluster_domain, "resolvConf": config.resolv_conf,
         "maxPods": config.max_pods, "systemReserved": reserved, "seccompDefault": config.seccomp_default,
         "allowedUnsafeSysctls": config.allowed_unsafe_sysctls,

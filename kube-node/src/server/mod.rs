@@ -13,6 +13,7 @@
 //! | `/metrics/cadvisor`, `/metrics`, `/metrics/probes` | container, kubelet and probe metrics for monitoring |
 //! | `/pods`, `/runningpods`, `/configz` | the kubelet's and the runtime's pods as a `PodList`, and the configuration as a `KubeletConfiguration` |
 //! | `/logs/` | the files in [`Config::system_log_dir`]; symlinks that lead outside it are not followed |
+//! | `/logs/?query=SERVICE` | with [`Config::system_log_query`], a service's journal or log file; takes `sinceTime`, `untilTime`, `tailLines`, `boot` and `pattern` |
 //!
 //! # Authentication and authorization
 //! The caller terminates TLS and inserts a [`Peer`] request extension for each client whose certificate it
@@ -246,12 +247,10 @@ impl KubeletServer {
             KubeletRoute::Configz => {
                 kubelet.map_or_else(not_found, |kubelet| Ok(json(&introspection::configz(&kubelet.config))))
             }
-            KubeletRoute::SystemLogs(path) => {
-                match kubelet.and_then(|kubelet| kubelet.config.system_log_dir.as_ref()) {
-                    Some(dir) => system_logs::handle(dir, &path).await,
-                    None => not_found(),
-                }
-            }
+            KubeletRoute::SystemLogs(path, parameters) => match kubelet {
+                Some(kubelet) => system_logs::handle(&kubelet.config, &path, &parameters).await,
+                None => not_found(),
+            },
             KubeletRoute::Volume(name, create) => match kubelet.and_then(|kubelet| kubelet.local.as_ref()) {
                 Some(local) => volumes::handle(local, name, create).await,
                 None => not_found(),

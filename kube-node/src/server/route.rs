@@ -17,8 +17,8 @@ pub(super) enum KubeletRoute {
     Pods,
     RunningPods,
     Configz,
-    /// A path under the node's system log directory.
-    SystemLogs(String),
+    /// A path under the node's system log directory, and the parameters of a log query.
+    SystemLogs(String, Vec<(String, String)>),
     /// Creates a local volume with the given parameters, or deletes it if there are none.
     Volume(String, Option<Vec<(String, String)>>),
 }
@@ -56,7 +56,7 @@ impl KubeletRoute {
             Self::Stats(_) => ("get", &["metrics"]),
             Self::Pods | Self::RunningPods => ("get", &["pods", "proxy"]),
             Self::Configz => ("get", &["configz", "proxy"]),
-            Self::SystemLogs(_) => ("get", &["log"]),
+            Self::SystemLogs(..) => ("get", &["log"]),
             Self::Volume(_, Some(_)) => ("update", &["proxy"]),
             Self::Volume(_, None) => ("delete", &["proxy"]),
         };
@@ -73,7 +73,8 @@ impl KubeletRoute {
             (["runningpods"] | ["runningpods", ""], &Method::GET) => Ok(Self::RunningPods),
             (["configz"], &Method::GET) => Ok(Self::Configz),
             (["logs", path @ ..], &Method::GET) => {
-                url::path_unescape(&path.join("/")).map(Self::SystemLogs).ok_or(StatusCode::NOT_FOUND)
+                let path = url::path_unescape(&path.join("/")).ok_or(StatusCode::NOT_FOUND)?;
+                Ok(Self::SystemLogs(path, parameters))
             }
             (["volumes", name @ ..], &Method::PUT | &Method::DELETE) => parse_names(name)
                 .map(|[name]| Self::Volume(name, (method == Method::PUT).then_some(parameters))),

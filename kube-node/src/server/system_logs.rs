@@ -1,4 +1,7 @@
-//! The `/logs/` endpoint, which serves the node's system log directory read-only.
+//! The `/logs/` endpoint, which serves the node's system log directory read-only, and queries of the journal.
+
+mod journal;
+mod query;
 
 use std::fmt::Write;
 use std::fs::File;
@@ -6,41 +9,81 @@ use std::io::{self, ErrorKind};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
-use futures::StreamExt;
+use bytes::Bytes;
+use futures::{StreamExt, stream::BoxStream};
 use http::header::{CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use http::{Response, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use rustix::fs::{Mode, OFlags};
+use tokio::io::AsyncRead;
 use tokio_util::io::ReaderStream;
 
+use self::query::{LogQuery, LogSource};
 use super::{Body, text};
 use crate::volumes::blocking;
-use crate::{Error, Result};
+use crate::{Config, Error, Result};
 
 /// The maximum number of entries in a directory listing.
 const MAX_LISTING_ENTRIES: usize = 10_000;
+
+const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
+
+type Chunks = BoxStream<'static, Bytes>;
 
 enum LogDirEntry {
     File(File),
     Listing(String),
 }
 
-pub(super) async fn handle(root: &Path, path: &str) -> Result<Response<Body>> {
-    let (root, path) = (root.to_owned(), path.to_owned());
-    let find = move || open_beneath(&root, &path).map_err(|_| Error::not_found("log", path));
-    let (content_type, mut response) = match blocking(find).await? {
-        LogDirEntry::Listing(page) => ("text/html; charset=utf-8", text(StatusCode::OK, &page)),
-        LogDirEntry::File(file) => {
-            let chunks = ReaderStream::new(tokio::fs::File::from_std(file));
-            let chunks =
-                chunks.scan((), |(), chunk| std::future::ready(chunk.ok().map(|data| Ok(Frame::data(data)))));
-            ("text/plain; charset=utf-8", Response::new(StreamBody::new(chunks).boxed_unsync()))
+pub(super) async fn handle(
+    config: &Config,
+    path: &str,
+    parameters: &[(String, String)],
+) -> Result<Response<Body>> {
+    let Some(root) = &config.system_log_dir else { return Ok(text(StatusCode::NOT_FOUND, "Not Found")) };
+    if !config.system_log_query {
+        return serve_path(root, path).await;
+    }
+    let query = LogQuery::parse(parameters)?;
+    match query.source() {
+        Err(message) => Ok(text(StatusCode::NOT_ACCEPTABLE, &message)),
+        Ok(LogSource::RequestPath) => serve_path(root, path).await,
+        Ok(LogSource::File(file)) => serve_path(root, file).await,
+        Ok(LogSource::Services(services)) => {
+            let logs = journal::service_logs(Path::new("journalctl"), root, services, &query).await;
+            Ok(respond(PLAIN_TEXT, logs))
         }
-    };
+    }
+}
+
+async fn serve_path(root: &Path, path: &str) -> Result<Response<Body>> {
+    Ok(match open(root, path).await? {
+        LogDirEntry::Listing(page) => respond("text/html; charset=utf-8", one_chunk(page)),
+        LogDirEntry::File(file) => respond(PLAIN_TEXT, read_chunks(tokio::fs::File::from_std(file))),
+    })
+}
+
+async fn open(root: &Path, path: &str) -> Result<LogDirEntry> {
+    let (root, path) = (root.to_owned(), path.to_owned());
+    blocking(move || open_beneath(&root, &path).map_err(|_| Error::not_found("log", path))).await
+}
+
+fn respond(content_type: &'static str, chunks: Chunks) -> Response<Body> {
+    let mut response =
+        Response::new(StreamBody::new(chunks.map(|data| Ok(Frame::data(data)))).boxed_unsync());
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    Ok(response)
+    response
+}
+
+fn one_chunk(text: String) -> Chunks {
+    futures::stream::iter([Bytes::from(text)]).boxed()
+}
+
+/// Reads until the end or the first error.
+fn read_chunks(reader: impl AsyncRead + Send + 'static) -> Chunks {
+    ReaderStream::new(reader).scan((), |(), chunk| std::future::ready(chunk.ok())).boxed()
 }
 
 /// Opens `path` under `root`. Pods that mount the directory can plant symlinks in it, so the check uses the
@@ -88,6 +131,21 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    async fn log_query_is_served_only_if_enabled() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::write(dir.path().join("a.log"), "said").unwrap();
+        for (system_log_query, file, status, start) in
+            [(true, "/a.log", 200, "said"), (false, "/a.log", 200, "<!doctype"), (true, "a;b", 406, "query")]
+        {
+            let config =
+                Config { system_log_dir: Some(dir.path().into()), system_log_query, ..Config::default() };
+            let response = handle(&config, "", &[("query".into(), file.into())]).await.unwrap();
+            assert_eq!(response.status(), status);
+            assert!(response.into_body().collect().await.unwrap().to_bytes().starts_with(start.as_bytes()));
+        }
+    }
+
+    #[tokio::test]
     async fn system_logs_serve_nothing_outside_log_dir() {
         let dir = tempfile::tempdir().unwrap();
         let (logs, secret) = (dir.path().join("log"), dir.path().join("secret"));
@@ -98,7 +156,7 @@ mod tests {
         symlink(&secret, logs.join("outside")).unwrap();
         rustix::fs::mkfifoat(rustix::fs::CWD, logs.join("fifo"), Mode::RWXU).unwrap();
         let get = async |path: &str| {
-            let body = handle(&logs, path).await.ok()?.into_body().collect().await.unwrap().to_bytes();
+            let body = serve_path(&logs, path).await.ok()?.into_body().collect().await.unwrap().to_bytes();
             String::from_utf8(body.to_vec()).ok()
         };
         assert_eq!(get("inside").await.as_deref(), Some("said"));

@@ -39,6 +39,7 @@ pub(super) struct KubeletConfiguration {
     pub(super) cpu_manager_reconcile_period: DurationField,
     pub(super) enable_server: Option<bool>,
     pub(super) enable_system_log_handler: Option<bool>,
+    pub(super) enable_system_log_query: bool,
     pub(super) enforce_node_allocatable: Option<Vec<String>>,
     pub(super) eviction_hard: Option<StringMap>,
     pub(super) eviction_max_pod_grace_period: u32,

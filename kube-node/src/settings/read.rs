@@ -137,6 +137,12 @@ impl Settings {
         config.container_log_links =
             (config.log_dir.as_os_str() == "/var/log/pods").then(|| "/var/log/containers".into());
         config.system_log_dir = document.enable_system_log_handler.unwrap_or(true).then(|| "/var/log".into());
+        config.system_log_query = document.enable_system_log_query;
+        if config.system_log_query && config.system_log_dir.is_none() {
+            return Err(invalid(
+                "invalid configuration: enableSystemLogHandler is required for enableSystemLogQuery",
+            ));
+        }
         let size = document.container_log_max_size.as_deref().filter(|size| !size.is_empty());
         let size = size.map(|size| quantities::parse_quantity("containerLogMaxSize", size)).transpose()?;
         set_if_some(&mut config.container_log_max_size, size.map(i64::unsigned_abs));

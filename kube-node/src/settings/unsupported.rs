@@ -12,7 +12,6 @@ const IGNORED_FIELDS: &[(&str, &str)] = &[
     ("enableContentionProfiling", PROFILING),
     ("enableDebugFlagsHandler", PROFILING),
     ("enableProfilingHandler", PROFILING),
-    ("enableSystemLogQuery", "/logs serves files, not the journal"),
     ("eventBurst", CLIENT),
     ("eventRecordQPS", CLIENT),
     ("evictionMinimumReclaim", "pods are evicted one at a time until no threshold is met"),

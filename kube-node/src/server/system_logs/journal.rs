@@ -1,0 +1,119 @@
+//! Reads the logs of services from the systemd journal, or from the files of those that it does not know.
+
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use futures::StreamExt;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
+use tokio::process::{Child, Command};
+use tokio::time::{sleep, timeout};
+
+use super::query::LogQuery;
+use super::{Chunks, LogDirEntry, one_chunk, open, read_chunks};
+
+/// The time after which `journalctl` is killed, as upstream.
+const JOURNAL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Returns the logs of `services`. Problems are reported in the text, as upstream does.
+pub(super) async fn service_logs(
+    journalctl: &Path,
+    root: &Path,
+    services: &[String],
+    query: &LogQuery,
+) -> Chunks {
+    let units = timeout(JOURNAL_TIMEOUT, journal_units(journalctl, services))
+        .await
+        .ok()
+        .flatten()
+        .unwrap_or_default();
+    let others: Vec<&str> =
+        services.iter().filter(|service| !units.contains(service)).map(String::as_str).collect();
+    let mut parts = Vec::new();
+    if !units.is_empty() {
+        let unavailable = || one_chunk("\nerror: journal output not available\n".to_owned());
+        parts.push(read_journal(journalctl, &units, query).unwrap_or_else(unavailable));
+    }
+    if query.has_filter() && !others.is_empty() {
+        parts.push(one_chunk(format!(
+            "\noptions present and query resolved to log files for [{}]\ntry without specifying options\n",
+            others.join(" ")
+        )));
+    } else {
+        for service in others {
+            parts.push(read_log_file(root, service).await);
+        }
+    }
+    futures::stream::iter(parts).flatten().boxed()
+}
+
+/// Returns those of `services` that have entries in the journal, or `None` if there is no `journalctl`.
+async fn journal_units(journalctl: &Path, services: &[String]) -> Option<Vec<String>> {
+    let mut child = spawn(journalctl, ["--field=_SYSTEMD_UNIT".to_owned()])?;
+    let (mut lines, mut units) = (BufReader::new(child.stdout.take()?).lines(), Vec::new());
+    while let Ok(Some(unit)) = lines.next_line().await {
+        let is_named =
+            |service: &&String| unit == **service || unit.strip_suffix(".service") == Some(service.as_str());
+        units.extend(services.iter().filter(is_named).cloned());
+    }
+    Some(units)
+}
+
+fn read_journal(journalctl: &Path, units: &[String], query: &LogQuery) -> Option<Chunks> {
+    let format = ["--utc", "--no-pager", "--output=short-precise"].map(str::to_owned);
+    let units = units.iter().map(|unit| format!("--unit={unit}"));
+    let mut child = spawn(journalctl, format.into_iter().chain(units).chain(query.journal_arguments()))?;
+    let output = AsyncReadExt::chain(child.stdout.take()?, child.stderr.take()?);
+    // The stream owns the process, which is killed at the timeout or when the client disconnects.
+    let deadline = async move {
+        sleep(JOURNAL_TIMEOUT).await;
+        drop(child);
+    };
+    Some(read_chunks(output).take_until(deadline).boxed())
+}
+
+fn spawn(program: &Path, arguments: impl IntoIterator<Item = String>) -> Option<Child> {
+    let mut command = Command::new(program);
+    command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command.kill_on_drop(true).spawn().ok()
+}
+
+async fn read_log_file(root: &Path, service: &str) -> Chunks {
+    for path in [service.to_owned(), format!("{service}.log"), format!("{service}/{service}.log")] {
+        if let Ok(LogDirEntry::File(file)) = open(root, &path).await {
+            return read_chunks(tokio::fs::File::from_std(file));
+        }
+    }
+    one_chunk(format!("\nlog not found for {service}\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    async fn text(chunks: Chunks) -> String {
+        String::from_utf8(chunks.collect::<Vec<_>>().await.concat()).unwrap()
+    }
+
+    #[tokio::test]
+    async fn service_outside_journal_is_read_from_its_log_file() {
+        let root = tempfile::tempdir().unwrap();
+        std::fs::create_dir(root.path().join("b")).unwrap();
+        std::fs::write(root.path().join("a.log"), "one ").unwrap();
+        std::fs::write(root.path().join("b/b.log"), "two").unwrap();
+        let (missing, services) = (root.path().join("journalctl"), ["a", "b", "c"].map(str::to_owned));
+        let logs = async |query: &str| {
+            text(service_logs(&missing, root.path(), &services, &LogQuery::from_text(query).unwrap()).await)
+                .await
+        };
+        assert_eq!(logs("").await, "one two\nlog not found for c\n");
+        assert!(logs("tailLines=1").await.contains("resolved to log files for [a b c]"));
+    }
+
+    #[tokio::test]
+    async fn journal_is_read_with_units_and_filter() {
+        let query = LogQuery::from_text("tailLines=3").unwrap();
+        let printed = text(read_journal(Path::new("echo"), &["a".to_owned()], &query).unwrap()).await;
+        assert_eq!(printed, "--utc --no-pager --output=short-precise --unit=a --lines=3\n");
+    }
+}
