@@ -115,7 +115,7 @@
 //!   compressed while it is idle. `pod` holds the workers' decision logic as pure functions.
 //! - `devices` allocates devices from device plugins, and `claims` prepares ResourceClaims with DRA drivers.
 //!   `plugins` discovers both kinds of plugin, and `podresources` serves the PodResources API to monitoring
-//!   agents.
+//!   agents. `podsapi` serves the node's pods to them.
 //! - `volumes`, `env`, `dns` and `objects` prepare a container's volumes, environment and DNS, and
 //!   [`VolumeFolders`] holds the node's local persistent volumes. `probe` runs container probes. [`log`]
 //!   reads container logs, and `container_files` removes them.
@@ -152,6 +152,7 @@ mod packed;
 mod plugins;
 mod pod;
 mod podresources;
+mod podsapi;
 mod probe;
 mod resource_managers;
 mod rpc;
@@ -182,6 +183,8 @@ pub use resource_managers::{
     CpuManagerPolicy, MemoryManagerPolicy, MemoryReservationPolicy, ResourcePolicies, SwapBehavior,
     TopologyManagerPolicy, TopologyManagerScope,
 };
+#[doc(hidden)]
+pub use podsapi::ProtobufEncoder;
 pub use server::KubeletServer;
 pub use settings::Settings;
 pub use volumes::{LocalVolumes, VolumeFolders};

@@ -264,6 +264,9 @@ impl PodDispatcher {
             Some(Ok(uid)) => {
                 self.workers.remove(&uid);
                 self.context.stages.remove(&uid);
+                if let Some(registry) = &self.context.pod_registry {
+                    registry.remove(&uid);
+                }
                 self.deleted.remove(&uid);
                 self.context.devices.release(&uid);
                 self.context.claims.retain(|other| other != uid);

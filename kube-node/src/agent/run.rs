@@ -37,6 +37,7 @@ use crate::{
     plugins::{PluginHandler, PluginWatcher},
     pod::status::PodStatusContext,
     podresources,
+    podsapi::{self, PodRegistry, ProtobufEncoder},
     resource_managers::{self, ResourceManager},
     seam::{Runtime, ShutdownSource, StoragePlugin},
     server::{AllowedClients, KubeletServer},
@@ -70,6 +71,9 @@ pub struct Kubelet {
     static_pods: Vec<Arc<Pod>>,
     /// The source of node shutdown notifications.
     shutdown_source: Option<Arc<dyn ShutdownSource>>,
+    /// The pods for the Pods API, if it is served.
+    pod_registry: Option<Arc<PodRegistry>>,
+    emulated_minor: watch::Sender<Option<u32>>,
     claims: Arc<DraManager>,
     resource_manager: Arc<ResourceManager>,
     metrics: KubeletMetrics,
@@ -118,6 +122,8 @@ impl Kubelet {
             attached: AttachedVolumes::default(),
             static_pods: Vec::new(),
             shutdown_source: None,
+            pod_registry: None,
+            emulated_minor: watch::Sender::default(),
             claims,
             resource_manager,
             metrics: KubeletMetrics::default(),
@@ -150,6 +156,15 @@ impl Kubelet {
     pub fn with_local_volumes(self, volumes: LocalVolumes) -> Self {
         self.plugins.add(Arc::new(volumes.clone()));
         Self { local: Some(volumes), ..self }
+    }
+
+    /// Serves the gRPC Pods API, unless the node is simulated. The caller supplies the encoder, whose schemas
+    /// belong to the API server.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_pods_api(self, encoder: ProtobufEncoder) -> Self {
+        let is_real = self.config.files == PodFilesMode::Write;
+        Self { pod_registry: is_real.then(|| Arc::new(PodRegistry::new(encoder))), ..self }
     }
 
     /// Returns a watch channel that reports whether the node is registered and Ready.
@@ -197,6 +212,7 @@ impl Kubelet {
             shutting_down: closing.clone(),
             attached: self.attached.clone(),
             ready: self.ready.clone(),
+            emulated_minor: self.emulated_minor.clone(),
             reconnected: self.reconnected.clone(),
         };
         let pods = async {
@@ -258,8 +274,8 @@ impl Kubelet {
         together!(cgroup_sync, pinning, unstaging, mirroring, rotating);
     }
 
-    /// Serves plugin registration for device plugins, DRA drivers and CSI drivers, and the PodResources API.
-    /// Disabled on a simulated node. Never returns.
+    /// Serves plugin registration for device plugins, DRA drivers and CSI drivers, and the PodResources and
+    /// Pods APIs. Disabled on a simulated node. Never returns.
     async fn serve_plugins(&self, devices: &Arc<DeviceManager>) {
         if self.config.files == PodFilesMode::Skip || sockets::are_in_use(&self.config.root_dir).await {
             std::future::pending::<()>().await;
@@ -279,7 +295,10 @@ impl Kubelet {
             claims,
             resource_manager: Arc::clone(&self.resource_manager),
         };
+        let pods_api =
+            self.pod_registry.clone().map(|pods| podsapi::serve(root, pods, self.emulated_minor.subscribe()));
         tokio::join!(
+            futures::future::OptionFuture::from(pods_api),
             devices.serve(),
             registry.run(),
             csi_node,
@@ -391,6 +410,7 @@ impl Kubelet {
             devices,
             shutting_down: closing,
             stages: PodTerminationTracker::default(),
+            pod_registry: self.pod_registry.clone(),
             metrics: self.metrics.clone(),
             model: CompressionDictionary::default(),
             claims: Arc::clone(&self.claims),

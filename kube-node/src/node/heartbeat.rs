@@ -56,6 +56,8 @@ pub(crate) struct NodeStatusUpdater {
     pub(crate) attached: AttachedVolumes,
     /// Becomes true once the node is registered and Ready.
     pub(crate) ready: watch::Sender<bool>,
+    /// The API server's minor version, once it is known, if the kubelet [follows it](Config::reports_server_version).
+    pub(crate) emulated_minor: watch::Sender<Option<u32>>,
     /// Signaled when the node reaches the API server again after an outage, or when its Node object has
     /// disappeared.
     pub(crate) reconnected: watch::Sender<()>,
@@ -212,7 +214,7 @@ impl NodeStatusUpdater {
         if let Some(info) = status.node_info.as_mut().filter(|_| self.config.reports_server_version) {
             info.kubelet_version = match old.node_info.as_ref().filter(|_| !is_due) {
                 Some(previous) => previous.kubelet_version.clone(),
-                None => self.with_timeout(self.client.apiserver_version()).await?.git_version,
+                None => self.server_version().await?,
             };
         }
         (status.runtime_handlers, status.features) = (old.runtime_handlers.clone(), old.features.clone());
@@ -248,6 +250,12 @@ impl NodeStatusUpdater {
         self.record_status_events(&old, &status);
         *reported = Some(ReportedStatus { status, digest: NodeDigest::of(&stored) });
         Ok(measured.is_ready())
+    }
+
+    async fn server_version(&self) -> Result<String> {
+        let version = self.with_timeout(self.client.apiserver_version()).await?;
+        self.emulated_minor.send_replace(version.minor.parse().ok());
+        Ok(version.git_version)
     }
 
     async fn with_timeout<T, E: Into<crate::Error>>(

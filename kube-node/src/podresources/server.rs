@@ -1,6 +1,6 @@
 //! The PodResources gRPC server.
 
-use std::{path::Path, time::Duration};
+use std::path::Path;
 
 use hyper::body::Incoming;
 use tonic::{Status, body::Body};
@@ -9,35 +9,12 @@ use super::{
     messages::{Empty, GetPodResourcesRequest},
     responses::PodResourcesProviders,
 };
-use crate::{Error, Result, rpc, volumes::blocking};
-
-/// The delay between attempts to bind the socket.
-const LISTEN_RETRY_DELAY: Duration = Duration::from_secs(10);
+use crate::rpc;
 
 /// Serves the PodResources API on its socket under the kubelet's `root` directory. Never returns.
 pub(crate) async fn serve(root: &Path, sources: PodResourcesProviders) {
-    loop {
-        match listen(root).await {
-            Ok(listener) => {
-                let sources = sources.clone();
-                rpc::serve(listener, move |request| handle_request(sources.clone(), request)).await;
-            }
-            Err(error) => tracing::warn!(%error, "failed to serve the PodResources API"),
-        }
-        // Retry binding the socket, because the failure may be temporary, such as a full disk.
-        tokio::time::sleep(LISTEN_RETRY_DELAY).await;
-    }
-}
-
-async fn listen(root: &Path) -> Result<tokio::net::UnixListener> {
-    let dir = root.join("pod-resources");
-    let dir_to_create = dir.clone();
-    let create_dir = move || {
-        std::fs::create_dir_all(&dir_to_create)
-            .map_err(Error::io(format!("create {}", dir_to_create.display())))
-    };
-    blocking(create_dir).await?;
-    rpc::listen(&dir.join("kubelet.sock"))
+    let handler = move |request| handle_request(sources.clone(), request);
+    rpc::serve_at(&root.join("pod-resources/kubelet.sock"), handler).await;
 }
 
 async fn handle_request(

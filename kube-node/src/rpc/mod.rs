@@ -7,4 +7,4 @@ mod client;
 mod server;
 
 pub(crate) use client::{PluginConnection, ReconnectingClient};
-pub(crate) use server::{listen, serve, unary};
+pub(crate) use server::{listen, serve, serve_at, unary};

@@ -8,12 +8,14 @@ use tokio::{net::UnixListener, task::JoinSet};
 use tonic::{Request, Response, Status, body::Body};
 use tonic_prost::ProstCodec;
 
-use crate::{Error, Result};
+use crate::{Error, Result, volumes::blocking};
 
 /// The maximum number of concurrent connections per server. Further clients wait.
 const MAX_CONNECTIONS: usize = 256;
 /// The number of received bytes buffered for each connection.
 const BUFFER_SIZE: usize = 32 << 10;
+/// The delay between attempts to bind a socket.
+const LISTEN_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Binds a Unix socket, replacing any stale socket file from an earlier kubelet.
 pub(crate) fn listen(socket: &Path) -> Result<UnixListener> {
@@ -23,6 +25,26 @@ pub(crate) fn listen(socket: &Path) -> Result<UnixListener> {
         _ => {}
     }
     UnixListener::bind(socket).map_err(Error::io(context()))
+}
+
+/// Serves `handler` on a socket, creating its directory. Never returns.
+pub(crate) async fn serve_at<F>(
+    socket: &Path,
+    handler: impl Fn(http::Request<Incoming>) -> F + Clone + Send + 'static,
+) where
+    F: Future<Output = http::Response<Body>> + Send + 'static,
+{
+    loop {
+        let dir = socket.parent().unwrap_or(socket).to_owned();
+        let create_dir =
+            move || std::fs::create_dir_all(&dir).map_err(Error::io(format!("create {}", dir.display())));
+        match blocking(create_dir).await.and_then(|()| listen(socket)) {
+            Ok(listener) => return serve(listener, handler).await,
+            Err(error) => tracing::warn!(socket = %socket.display(), %error, "failed to serve a gRPC API"),
+        }
+        // The failure may be temporary, such as a full disk.
+        tokio::time::sleep(LISTEN_RETRY_DELAY).await;
+    }
 }
 
 /// Accepts connections and passes their requests to `handler`. Never returns.

@@ -82,6 +82,8 @@ pub(crate) struct PodWorkerContext {
     /// Whether the node is shutting down.
     pub(crate) shutting_down: watch::Receiver<bool>,
     pub(crate) stages: PodTerminationTracker,
+    /// The pods for the Pods API, if it is served.
+    pub(crate) pod_registry: Option<Arc<crate::podsapi::PodRegistry>>,
     pub(crate) metrics: crate::metrics::KubeletMetrics,
     pub(crate) model: CompressionDictionary,
     pub(crate) claims: Arc<DraManager>,

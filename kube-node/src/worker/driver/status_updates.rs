@@ -63,6 +63,9 @@ impl PodWorker {
     ) -> bool {
         self.unreported_since = None;
         self.set_status(new_status);
+        if let Some(registry) = &self.context.pod_registry {
+            registry.publish(&self.pod);
+        }
         // A static pod without a mirror pod has no object to patch, and its name may belong to another pod.
         let lacks_mirror = is_static(&self.pod) && self.pod.metadata.resource_version.is_none();
         if self.status_in_flight

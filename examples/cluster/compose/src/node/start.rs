@@ -49,7 +49,8 @@ impl ComponentAssembler {
         let Node { runtime, config, storage, listener, hooks, .. } = node;
         let (client, hooks) = (self.clients.kubelet(&config.node_name), hooks.into_inner());
         let kubelet = Kubelet::new(client, runtime, storage, self.clock, config)
-            .map_err(Error::for_component("kubelet"))?;
+            .map_err(Error::for_component("kubelet"))?
+            .with_pods_api(kube_api_schema::protobuf::encode);
         let kubelet = hooks
             .kubelet
             .into_iter()
