@@ -85,8 +85,6 @@
 //! # Limits
 //! - The supported volumes are those populated from API objects, `emptyDir`, `hostPath`, `image`, `nfs`,
 //!   `csi` and PVCs. Any other type, such as an inline `iscsi` volume, keeps the pod from starting.
-//! - A `podCertificate` key must be of type `ECDSAP256`, `ECDSAP384` or `ED25519`. A pod that requests
-//!   another type does not start.
 //! - If the driver's CSIDriver object requires attachment, a volume is mounted only after the Node status
 //!   lists it as in use and attached. Without a CSIDriver object, the kubelet does not wait.
 //! - In-place resize of CPU and memory works if the runtime supports it ([`seam::Runtime::update_container`]).

@@ -3,6 +3,9 @@
 //!
 //! Private keys exist only in memory and in the volume, so a restarted kubelet requests new certificates.
 
+mod key;
+mod rsa;
+
 use std::{collections::HashMap, time::Duration};
 
 use jiff::{SignedDuration, Timestamp};
@@ -11,9 +14,10 @@ use k8s_openapi::api::core::v1::{Node, Pod, PodCertificateProjection, ServiceAcc
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, PostParams};
 use kube::{Client, ResourceExt};
 use parking_lot::Mutex;
-use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 use serde_json::{Value, json};
 
+use self::key::GeneratedKey;
+use super::blocking;
 use super::trust_bundle::{certificates, pem};
 use crate::{Clock, Error, Result, pod::spec::pod_ref};
 
@@ -125,7 +129,10 @@ impl PodCertificateManager {
 
     /// Creates a PodCertificateRequest, and returns its name and the private key.
     async fn create_request(&self, pod: &Pod, source: &PodCertificateProjection) -> Result<(String, String)> {
-        let (key, stub) = generate_key(&source.key_type)?;
+        // Generating an RSA key takes about a second of CPU.
+        let key_type = source.key_type.clone();
+        let GeneratedKey { pkcs8, stub } = blocking(move || key::generate(&key_type)).await?;
+        let key = pem("PRIVATE KEY", &pkcs8);
         let (reference, spec) = (pod_ref(pod), pod.spec.as_ref());
         let node = spec.and_then(|spec| spec.node_name.as_deref()).unwrap_or_default();
         let account = spec.and_then(|spec| spec.service_account_name.as_deref()).unwrap_or("default");
@@ -167,35 +174,5 @@ impl PodCertificateState {
         let description =
             format!("PodCertificateRequest {name} is {condition}: reason={reason:?} message={message:?}");
         self.denial = Some((description, now + RETRY_DELAY));
-    }
-}
-
-/// Generates a private key (PEM) and a stub PKCS #10 request (DER) that contains only the public key.
-fn generate_key(key_type: &str) -> Result<(String, Vec<u8>)> {
-    let algorithm = match key_type {
-        "ECDSAP256" => &rcgen::PKCS_ECDSA_P256_SHA256,
-        "ECDSAP384" => &rcgen::PKCS_ECDSA_P384_SHA384,
-        "ED25519" => &rcgen::PKCS_ED25519,
-        other => {
-            return Err(Error::Invalid(format!(
-                "keyType {other} is not supported: use ECDSAP256, ECDSAP384 or ED25519"
-            )));
-        }
-    };
-    let failed = |error: rcgen::Error| Error::Failed(format!("failed to generate a key: {error}"));
-    let (key, mut params) = (KeyPair::generate_for(algorithm).map_err(failed)?, CertificateParams::default());
-    params.distinguished_name = DistinguishedName::new();
-    let stub = params.serialize_request(&key).map_err(failed)?.der().to_vec();
-    Ok((pem("PRIVATE KEY", &to_pkcs8_v1(key.serialize_der())), stub))
-}
-
-/// Converts a key to PKCS #8 v1, which OpenSSL and Java can read. `ring` writes Ed25519 keys as v2, with the
-/// public key after the seed.
-fn to_pkcs8_v1(key: Vec<u8>) -> Vec<u8> {
-    match key.get(2..48) {
-        Some([0x02, 0x01, 0x01, algorithm_and_seed @ ..]) => {
-            [&[0x30, 0x2e, 0x02, 0x01, 0x00], algorithm_and_seed].concat()
-        }
-        _ => key,
     }
 }

@@ -113,7 +113,7 @@ async fn pod_certificate_errors_report_denial_and_unsupported_key_type() {
     let volumes = node.volumes(Vec::new());
     let error =
         async |key_type| mount(&volumes, &pod_with_certificate(key_type)).await.unwrap_err().to_string();
-    assert!(error("RSA4096").await.contains("keyType RSA4096 is not supported"));
+    assert!(error("RSA1024").await.contains("keyType RSA1024 is not supported"));
     error("ED25519").await;
     node.sign("Denied", "");
     for _ in 0..2 {

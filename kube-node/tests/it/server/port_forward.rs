@@ -147,6 +147,6 @@ async fn port_forward_accepts_spdy_tunneled_through_websocket() {
     let (reader, writer) = data.split();
     writer.write("hello").await.unwrap();
     writer.finish().await.unwrap();
-    assert!(read_to_string(reader).await.ends_with("hello"));
+    assert_eq!(read_to_string(reader).await, "hello");
     assert_eq!(read_to_string(errors).await, "");
 }
