@@ -75,6 +75,8 @@
 //! its deletion, updates are held back for half a second unless an error occurs. A pod that starts quickly
 //! therefore never appears as `ContainerCreating`, and costs one write instead of two.
 //!
+//! The Node status is checked every [`Config::status_check`], and restored if another client has changed it.
+//!
 //! # Graceful node shutdown
 //! A node shutdown kills the pods, unless [`Config::shutdown_grace`] gives them a grace period and the
 //! kubelet has a shutdown source ([`Kubelet::with_shutdown_source`]): either the application's own trigger
