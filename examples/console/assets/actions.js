@@ -1,6 +1,7 @@
 // Scale, restart, cordon and delete, each after a confirmation.
 import { call } from "./api.js";
 import { h, reason } from "./dom.js";
+import { may } from "./permissions.js";
 import { listHref, nameOf, WORKLOADS } from "./routes.js";
 
 /** @typedef {import("./object.js").Subject} Subject */
@@ -47,26 +48,30 @@ function confirm({ page, target, shown }, verb, effect, action, ...fields) {
 }
 
 /**
- * The buttons that apply to an object.
+ * The buttons that apply to an object, and that the user may use.
  * @param {Subject} subject
  */
-export function actions(subject) {
+export async function actions(subject) {
   const { target, shown } = subject;
+  const [mayScale, mayPatch, mayDelete] = await Promise.all([may("patch", target, "scale"), may("patch", target), may("delete", target)]);
   const button = (/** @type {Parameters<typeof confirm> extends [unknown, ...infer Rest] ? Rest : never} */ ...rest) => {
     return h("button", { className: rest[0] === "Delete" ? "bad" : "", onclick: () => confirm(subject, ...rest) }, rest[0]);
   };
   const count = h("input", { type: "number", min: "0", required: true, value: String(shown.replicas ?? "") });
   const cordon = () => ({ cordon: !shown.cordoned });
   const offered = [
-    target.scalable &&
+    mayScale &&
+      target.scalable &&
       button("Scale", "Pods are added or terminated.", () => ({ scale: count.valueAsNumber }), h("label", {}, "Replicas ", count)),
-    WORKLOADS.some((kind) => nameOf(kind) === nameOf(target)) &&
+    mayPatch &&
+      WORKLOADS.some((kind) => nameOf(kind) === nameOf(target)) &&
       button("Restart", "A rollout replaces its pods.", () => ({ restart: new Date().toISOString() })),
-    nameOf(target) === "nodes" &&
+    mayPatch &&
+      nameOf(target) === "nodes" &&
       (shown.cordoned
         ? button("Uncordon", "Pods are scheduled to it again.", cordon)
         : button("Cordon", "It gets no new pods; those on it stay.", cordon)),
-    button("Delete", "What it owns is deleted too. This cannot be undone.", () => ({ delete: null })),
+    mayDelete && button("Delete", "What it owns is deleted too. This cannot be undone.", () => ({ delete: null })),
   ];
   return offered.flatMap((button) => button || []);
 }

@@ -1,5 +1,5 @@
 // Calls to the console's server, and the banner that tells when they do not get through.
-import { find, reason, sleep } from "./dom.js";
+import { every, find, reason, sleep } from "./dom.js";
 
 /** Two heartbeats and a little. */
 const SILENCE = 25000;
@@ -45,6 +45,45 @@ async function post(name, input, signal) {
  */
 export const call = async (name, input, signal) => (await post(name, input, signal)).json();
 
+/**
+ * Repeats a call until the page is left.
+ * @template T
+ * @param {string} name
+ * @param {() => unknown} input
+ * @param {AbortSignal} signal
+ * @param {(answer: T) => unknown} take
+ * @param {(refusal: string) => void} refused
+ * @returns {() => Promise<void>} Calls it at once.
+ */
+export function poll(name, input, signal, take, refused) {
+  let latest = 0;
+  const ask = async () => {
+    const turn = ++latest;
+    try {
+      /** @type {T} */ const answer = await call(name, input(), signal);
+      showConnection("");
+      if (turn === latest) await take(answer);
+    } catch (error) {
+      if (error instanceof Refusal) refused(error.message);
+      else if (!signal.aborted) showConnection(reason(error));
+    }
+  };
+  every(3000, signal, ask);
+  return ask;
+}
+
+/**
+ * Opens a WebSocket. Its query and subprotocols carry what a POST has in its body and headers.
+ * @param {string} name
+ * @param {unknown} input
+ */
+export function connect(name, input) {
+  const url = new URL(`api/${name}?${encodeURIComponent(JSON.stringify(input))}`, location.href.replace(/^http/, "ws"));
+  const bytes = new TextEncoder().encode(localStorage.getItem("token") ?? "");
+  const token = Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
+  return Object.assign(new WebSocket(url, ["console", `token.${token}`]), { binaryType: "arraybuffer" });
+}
+
 /** @param {string} why Empty when the connection is back. */
 export function showConnection(why) {
   const text = why && `Connection lost: ${why}. Reconnecting…`;
@@ -59,7 +98,7 @@ export function showConnection(why) {
  * @param {AbortController} stop
  * @param {(message: T) => void} take
  */
-async function read(name, input, stop, take) {
+export async function read(name, input, stop, take) {
   const { body } = await post(name, input, stop.signal);
   const reader = body?.pipeThrough(new TextDecoderStream()).getReader();
   for (let rest = ""; ; ) {

@@ -12,6 +12,39 @@ export function h(tag, properties, ...children) {
   return element;
 }
 
+/**
+ * Gives `parent` these children, but keeps the nodes that have not changed, with their focus and selection. The
+ * children must have no event handlers.
+ * @param {Node} parent
+ * @param {Node[]} children
+ */
+export function update(parent, ...children) {
+  children.forEach((fresh, at) => {
+    const old = parent.childNodes[at];
+    if (!old) parent.appendChild(fresh);
+    else if (old.cloneNode().isEqualNode(fresh.cloneNode())) update(old, ...fresh.childNodes);
+    else old.replaceWith(fresh);
+  });
+  while (parent.childNodes.length > children.length) parent.lastChild?.remove();
+}
+
+/**
+ * @param {string} className
+ * @param {(Node | string)[]} children
+ */
+export const span = (className, ...children) => h("span", { className }, ...children);
+
+/**
+ * A short table whose last column wraps.
+ * @param {string[]} headings
+ * @param {(Node | string)[][]} rows
+ */
+export function plainTable(headings, rows) {
+  const head = h("tr", {}, ...headings.map((name) => h("th", { scope: "col" }, name)));
+  const lines = rows.map((cells) => h("tr", {}, ...cells.map((cell) => h("td", {}, cell))));
+  return h("table", { className: "wrap" }, h("thead", {}, head), h("tbody", {}, ...lines));
+}
+
 /** @param {string} selector */
 export function find(selector) {
   const element = document.querySelector(selector);
@@ -54,14 +87,16 @@ export function sleep(milliseconds, signal) {
 }
 
 /**
- * Runs `work` now and again after each pause, until the page is left.
+ * Runs `work` now and again after each pause, until the page is left. Slow work gets longer pauses.
  * @param {number} pause
  * @param {AbortSignal} signal
  * @param {() => unknown} work
  */
 export async function every(pause, signal, work) {
-  for (; !signal.aborted; await sleep(pause, signal)) {
+  while (!signal.aborted) {
+    const began = performance.now();
     if (!document.hidden) await work();
+    await sleep(Math.max(pause, 4 * (performance.now() - began)), signal);
   }
 }
 

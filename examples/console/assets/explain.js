@@ -16,7 +16,7 @@ const VERDICTS = [
 /** @param {import("./object.js").Subject} subject */
 export function pending({ page, target }) {
   const summary = h("div", { ariaLive: "polite" });
-  /** @type {Table<Verdict>} */ const table = new Table("The scheduler's verdict on each node", "No node was tried.");
+  /** @type {Table<Verdict>} */ const table = new Table("The scheduler's verdict on each node", { empty: "No node was tried." });
   const ask = async () => {
     summary.replaceChildren(h("p", { className: "dim" }, "Reading nodes and pods…"));
     try {

@@ -30,7 +30,7 @@ export function replicas(row) {
 export function health(row) {
   if (row.table.source.group === "apps") {
     const { ready, wanted, updated } = replicas(row);
-    if (updated < wanted) return { tone: "warn", text: `rolling out: ${updated} of ${wanted} updated` };
+    if (ready >= wanted && updated < wanted) return { tone: "warn", text: `rolling out: ${updated} of ${wanted} updated` };
     return { tone: ready >= wanted ? "good" : ready ? "warn" : "bad", text: `${ready} of ${wanted} ready` };
   }
   const text = cell(row, "Status");

@@ -50,9 +50,10 @@ export function watch(sources, signal, show) {
     tables[message.table].take(message);
     changed();
   };
-  follow("watch", sources, signal, take, (refused) => {
-    for (const table of tables.keys()) take({ table, refused });
-  });
+  if (sources.length)
+    follow("watch", sources, signal, take, (refused) => {
+      for (const table of tables.keys()) take({ table, refused });
+    });
   every(5000, signal, changed);
   return changed;
 }
@@ -92,3 +93,6 @@ export function duration(seconds) {
   const [unit, size] = Object.entries(UNITS).find(([, size]) => seconds >= 2 * size) ?? ["s", 1];
   return `${Math.max(0, Math.floor(seconds / size))}${unit}`;
 }
+
+/** @param {string} time In RFC 3339, or empty. */
+export const since = (time) => (Date.parse(time) ? duration((Date.now() - Date.parse(time)) / 1000) : "");

@@ -1,89 +1,84 @@
 // The page of one object.
 import { actions } from "./actions.js";
-import { call, Refusal, showConnection } from "./api.js";
-import { every, failure, h, reason, sleep } from "./dom.js";
+import { call } from "./api.js";
+import { failure, h, sleep, span } from "./dom.js";
+import { yaml } from "./editor.js";
 import { pending } from "./explain.js";
 import { logs } from "./logs.js";
 import { list } from "./pages.js";
-import { EVENTS, listHref, nameOf, objectHref, PODS } from "./routes.js";
-import { Table } from "./table.js";
-
-/** @typedef {{yaml: string, hidden: boolean, uid: string, containers: string[], unscheduled: boolean, cordoned: boolean, replicas: number | null, selector: string}} Shown */
-/** @typedef {import("./routes.js").Page} Page */
-/** @typedef {{page: Page, target: import("./routes.js").Kind & {namespace: string, name: string}, shown: Shown}} Subject */
-
-/** @param {Subject} subject */
-function yaml({ page, target, shown }) {
-  const [text, note] = [h("pre", { tabIndex: 0, ariaLabel: "YAML" }, shown.yaml), h("p", { className: "bad" })];
-  let reveal = false;
-  const read = async () => {
-    try {
-      const { yaml } = /** @type {Shown} */ (await call("object", { target, reveal }, page.signal));
-      if (text.textContent !== yaml) text.textContent = yaml;
-      note.textContent = "";
-      showConnection("");
-    } catch (error) {
-      if (error instanceof Refusal) note.textContent = error.message;
-      else if (!page.signal.aborted) showConnection(reason(error));
-    }
-  };
-  const toggle = h("button", {}, "Show values");
-  toggle.onclick = () => {
-    reveal = !reveal;
-    toggle.textContent = reveal ? "Hide values" : "Show values";
-    read();
-  };
-  page.main.append(...(shown.hidden ? [h("p", {}, toggle)] : []), note, text);
-  every(2000, page.signal, read);
-}
+import { may } from "./permissions.js";
+import { EVENTS, listHref, NODES, nameOf, objectHref, PODS } from "./routes.js";
+import { summary } from "./summary.js";
+import { terminal } from "./terminal.js";
 
 /**
- * The tabs that apply; the first is the default.
- * @param {Subject} subject
- * @returns {[string, (subject: Subject) => void][]}
+ * @typedef {object} Shown
+ * @property {string} yaml
+ * @property {boolean} hidden Whether a Secret's values are left out.
+ * @property {string} uid
+ * @property {{name: string, role: string, running: boolean}[]} containers
+ * @property {string | null} defaultContainer
+ * @property {boolean} unscheduled
+ * @property {boolean} cordoned
+ * @property {number | null} replicas
+ * @property {string} selector
  */
-function tabs({ page, target, shown }) {
-  const pods =
+/** @typedef {import("./routes.js").Page} Page */
+/** @typedef {import("./routes.js").Kind & {namespace: string, name: string}} Target */
+/** @typedef {{page: Page, target: Target, shown: Shown, rest: string[]}} Subject `rest` is the address after the tab. */
+
+/**
+ * The tabs that apply and that the user may open; the first is the default.
+ * @param {Subject} subject
+ */
+async function tabs({ page, target, shown }) {
+  const scope =
     nameOf(target) === "nodes" ? { fields: `spec.nodeName=${target.name}` } : { namespace: target.namespace, labels: shown.selector };
   // Events of a node name it where others have the UID.
   const about = `involvedObject.kind=${target.kind},involvedObject.name=${target.name.replace(/[\\,=]/g, "\\$&")}`;
-  /** @type {[unknown, string, (subject: Subject) => void][]} */
-  const all = [
-    [shown.unscheduled, "Why pending", pending],
-    [pods.fields || pods.labels, "Pods", () => list(page, { ...PODS, ...pods }, new Table("Pods"))],
-    [shown.containers.length && !shown.unscheduled, "Logs", logs],
-    [true, "YAML", yaml],
-    [true, "Events", () => list(page, { ...EVENTS, namespace: target.namespace, fields: about }, new Table("Events"))],
+  const [pods, events] = [
+    { ...PODS, ...scope },
+    { ...EVENTS, namespace: target.namespace, fields: about },
   ];
-  return all.filter(([applies]) => applies).map(([, name, show]) => [name, show]);
+  const hasContainers = shown.containers.length && !shown.unscheduled;
+  /** @type {[unknown, string, (subject: Subject) => unknown][]} */
+  const all = [
+    [true, "Summary", summary],
+    [shown.unscheduled && Promise.all([may("list", NODES), may("list", PODS)]).then((it) => it.every(Boolean)), "Why pending", pending],
+    [(scope.fields || scope.labels) && may("list", pods), "Pods", () => list(page, pods)],
+    [hasContainers && may("get", target, "log"), "Logs", logs],
+    [hasContainers && page.hasTerminal && may("create", target, "exec"), "Terminal", terminal],
+    [true, "YAML", yaml],
+    [may("list", events), "Events", () => list(page, events)],
+  ];
+  const applies = await Promise.all(all.map(([applies]) => applies));
+  return all.filter((_, at) => applies[at]).map(([, name, show]) => ({ name, show }));
 }
 
 /**
  * @param {Page} page
- * @param {Subject["target"]} target
- * @param {string | undefined} wanted The tab.
+ * @param {Target} target
+ * @param {string[]} address The tab, and its arguments.
  */
-export async function object(page, target, wanted) {
+export async function object(page, target, [wanted, ...rest]) {
   const kind = h("a", { href: listHref(target) }, target.kind);
-  const bar = h(
-    "div",
-    { className: "bar" },
-    h("h1", {}, kind, h("span", { className: "dim" }, ` ${target.namespace && `${target.namespace}/`}`), target.name),
-  );
+  const bar = h("div", { className: "bar" }, h("h1", {}, kind, span("dim", ` ${target.namespace && `${target.namespace}/`}`), target.name));
   const note = h("div");
   page.main.append(bar, note);
   for (; !page.signal.aborted; await sleep(2000, page.signal)) {
     /** @type {Shown | void} */
     const shown = await call("object", { target }, page.signal).catch((error) => note.replaceChildren(failure(error)));
-    if (!shown || page.signal.aborted) continue;
-    const subject = { page, target, shown };
-    const all = tabs(subject);
-    const [chosen, show] = all.find(([name]) => name === wanted) ?? all[0];
-    const links = all.map(([name]) =>
-      h("a", { href: objectHref(target, target, name), ariaCurrent: name === chosen ? "page" : null }, name),
+    if (!shown) continue;
+    const subject = { page, target, shown, rest };
+    const [all, buttons] = await Promise.all([tabs(subject), actions(subject)]);
+    if (page.signal.aborted) return;
+    const chosen = all.find(({ name }) => name === wanted) ?? all[0];
+    const links = all.map(({ name }, at) =>
+      h("a", { href: objectHref(target, target, name), title: `Key: ${at + 1}`, ariaCurrent: name === chosen.name ? "page" : null }, name),
     );
-    bar.append(...actions(subject));
+    bar.append(...buttons);
     note.replaceWith(h("div", { className: "tabs" }, ...links));
-    return show(subject);
+    await chosen.show(subject);
+    return;
   }
 }

@@ -1,165 +1,145 @@
 // The pages that list.
-import { call } from "./api.js";
-import { every, h, meter } from "./dom.js";
-import { health, replicas, toneOf } from "./health.js";
-import { cell, duration, rowsOf, secondsAgo, stateOf, watch } from "./live.js";
-import { CLAIMS, EVENTS, href, JOBS, listHref, NODES, nameOf, objectHref, PODS, WORKLOADS, within } from "./routes.js";
+import { column, defaultColumns, eventColumns, KIND, NAME, namespaceColumn } from "./columns.js";
+import { h, meter, span, update } from "./dom.js";
+import { Findings, isProblem, TONES } from "./findings.js";
+import { health, replicas } from "./health.js";
+import { cell, rowsOf, stateOf, watch } from "./live.js";
+import { listable, requireList } from "./permissions.js";
+import { CLAIMS, EVENTS, href, INGRESSES, JOBS, listHref, NODES, nameOf, PODS, SERVICES, WORKLOADS, within } from "./routes.js";
 import { Table } from "./table.js";
+import { collect, usageColumn } from "./usage.js";
 
 /** @typedef {import("./routes.js").Page} Page */
+/** @typedef {import("./live.js").Live} Live */
 /** @typedef {import("./live.js").Row} Row */
 /** @typedef {import("./table.js").Column<Row>} Column */
 
-/** @type {Column} */
-const NAME = { name: "Name", text: (row) => row.name, show: (row) => h("a", { href: objectHref(row.table.source, row) }, row.name) };
-/** @type {Column} */
-const NAMESPACE = { name: "Namespace", text: (row) => row.namespace };
-/** @type {Column} */
-const KIND = { name: "Kind", text: (row) => row.table.source.kind };
+const USAGE = [usageColumn("cpu"), usageColumn("memory")];
+/** The overview follows each Service and Ingress to its pods, unless there are more than this. */
+const MAX_TRACED = 64;
+const CARDS = [
+  { title: "Nodes", link: href("nodes"), kinds: [NODES] },
+  { title: "Workloads", link: href("workloads"), kinds: [...WORKLOADS, JOBS] },
+  { title: "Pods", link: listHref(PODS), kinds: [PODS] },
+  { title: "Services", link: listHref(SERVICES), kinds: [SERVICES] },
+  { title: "Ingresses", link: listHref(INGRESSES), kinds: [INGRESSES] },
+  { title: "PVCs", link: listHref(CLAIMS), kinds: [CLAIMS] },
+];
+
+/** @param {import("./routes.js").Kind} kind */
+const isTraced = (kind) => [SERVICES, INGRESSES].map(nameOf).includes(nameOf(kind));
 
 /**
- * A column of the API server's Table.
- * @param {string} name
- * @returns {Column}
+ * A kind's plural with its capitals, such as `NetworkPolicies`.
+ * @param {import("./routes.js").Kind} kind
  */
-function column(name) {
-  if (name === "Name") return NAME;
-  if (name === "Age" || name === "Last Seen")
-    return { name, text: (row) => duration(secondsAgo(row, name)), rank: (row) => secondsAgo(row, name) };
-  // The time since the last restart would not advance.
-  const text = (/** @type {Row} */ row) => (name === "Restarts" ? cell(row, name).split(" ")[0] : cell(row, name));
-  const isStatus = (/** @type {Row} */ row) => !row.table.source.group && name === (row.table.source.kind === "Event" ? "Type" : "Status");
-  return { name, text, show: (row) => h("span", { className: isStatus(row) ? toneOf(text(row)) : "" }, text(row)) };
-}
-
-/**
- * The object that an event is about, linked if its kind is known.
- * @param {Page} page
- * @returns {Column}
- */
-function involved(page) {
-  const show = (/** @type {Row} */ row) => {
-    const [[name, object], text] = [cell(row, "Object").split("/"), cell(row, "Object")];
-    const kind = page.kinds.find(({ kind }) => kind.toLowerCase() === name);
-    return kind && object
-      ? h("a", { href: objectHref(kind, { namespace: kind.namespaced ? row.namespace : "", name: object }) }, text)
-      : h("span", {}, text);
-  };
-  return { ...column("Object"), show };
-}
-
-/**
- * The columns that kubectl shows, and the node of a pod.
- * @param {Page} page
- * @param {import("./live.js").Live} live
- */
-function columnsOf(page, { columns, source }) {
-  const shown = columns.filter(({ name, priority }) => !priority || (source.kind === "Pod" && name === "Node"));
-  const all = shown.map(({ name }) => (source.kind === "Event" && name === "Object" ? involved(page) : column(name)));
-  if (source.namespaced && !source.namespace) all.splice(1, 0, NAMESPACE);
-  return all;
+function titleOf({ kind, resource }) {
+  const stem = kind.slice(0, -1);
+  return resource.startsWith(stem.toLowerCase()) ? stem + resource.slice(stem.length) : kind;
 }
 
 /**
  * A live table of any kind.
  * @param {Page} page
  * @param {import("./live.js").Source} source
- * @param {Table<Row>} table
+ * @param {"h1" | "h2"} level
  */
-export function list(page, source, table = new Table(nameOf(source), "None.", "h1")) {
-  page.main.append(table.element);
-  watch([source], page.signal, ([live]) => table.set(columnsOf(page, live), rowsOf(live), live.state));
-}
-
-/**
- * @param {string} title
- * @param {string} link
- * @param {import("./live.js").Live[]} tables
- */
-function card(title, link, ...tables) {
-  const rows = rowsOf(...tables);
-  const ill = rows.filter((row) => health(row).tone !== "good").length;
-  const verdict = stateOf(...tables)
-    ? h("span", { className: "dim" }, "unknown")
-    : h("span", { className: ill ? "warn" : "good" }, ill ? `${ill} unhealthy` : "all healthy");
-  return h("a", { href: link }, title, h("b", {}, rows.length.toLocaleString("en")), verdict);
-}
-
-/** @param {Page} page */
-export function overview(page) {
-  const cards = h("div", { className: "cards" });
-  /** @type {Table<Row>[]} */
-  const [ill, warnings] = [new Table("Unhealthy", "Everything is healthy."), new Table("Warning events")];
-  page.main.append(h("h1", {}, "Overview"), cards, ill.element, warnings.element);
-  /** @type {Column} */
-  const problem = {
-    name: "Problem",
-    text: (row) => health(row).text,
-    show: (row) => h("span", { className: health(row).tone }, health(row).text),
+export async function list(page, source, level = "h2") {
+  const title = titleOf(source);
+  await requireList(title, source);
+  const [isEvents, isPods] = [EVENTS, PODS].map((kind) => nameOf(kind) === nameOf(source));
+  /** @type {Table<Row>} */ const table = new Table(title, { level, wrap: isEvents });
+  const findings = new Findings(page.signal);
+  const hasUsage = isPods && (await collect(page, source, () => findings.onchange()));
+  /** @param {Live} live */
+  const columns = (live) => {
+    if (isEvents) return eventColumns(page, source);
+    if (isPods) return [...defaultColumns(live), ...(hasUsage ? USAGE : []), column("Node")];
+    return [...defaultColumns(live), ...(isTraced(source) ? [problemColumn(findings)] : [])];
   };
-  const sources = [NODES, PODS, CLAIMS, JOBS, ...WORKLOADS].map((kind) => within(page, kind));
-  watch([{ ...within(page, EVENTS), fields: "type=Warning" }, ...sources], page.signal, ([events, ...all]) => {
-    const [nodes, pods, claims, ...workloads] = all;
-    const fresh = [
-      card("Nodes", href("nodes"), nodes),
-      card("Workloads", href("workloads"), ...workloads),
-      card("Pods", listHref(PODS), pods),
-      card("PVCs", listHref(CLAIMS), claims),
-    ];
-    if (!cards.children.length) cards.append(...fresh);
-    else for (const [at, card] of fresh.entries()) cards.children[at].replaceChildren(...card.childNodes);
-    ill.set(
-      [KIND, NAME, NAMESPACE, problem, column("Age")],
-      rowsOf(...all).filter((row) => health(row).tone !== "good"),
-      stateOf(...all),
-    );
-    warnings.set(
-      columnsOf(page, events).filter(({ name }) => name !== "Type"),
-      rowsOf(events),
-      events.state,
-    );
-  });
+  page.main.append(table.element);
+  findings.onchange = watch([source], page.signal, ([live]) => table.set(columns(live), rowsOf(live), live.state));
 }
 
-/** @typedef {Record<string, Record<string, number | null> | undefined>} Usage */
-
 /**
- * @param {string} name
- * @param {Usage} usage
+ * @param {Findings} findings
  * @returns {Column}
  */
-function share(name, usage) {
-  const rank = (/** @type {Row} */ row) => usage[row.name]?.[name.toLowerCase()] ?? -1;
-  const text = (/** @type {Row} */ row) => (rank(row) < 0 ? "no metrics" : `${rank(row)} %`);
-  const show = (/** @type {Row} */ row) =>
-    rank(row) < 0 ? h("span", { className: "dim" }, text(row)) : meter(rank(row), text(row), rank(row) < 90 ? "good" : "bad");
-  return { name, rank, text, show, extra: 10 };
+function problemColumn(findings) {
+  const { name, text } = findings.column("Problem", () => "");
+  return { name, text, show: (row) => span(TONES[findings.request(row)?.severity ?? "info"], text(row)) };
+}
+
+/**
+ * @param {typeof CARDS[0]} card
+ * @param {Live[]} all
+ * @param {(row: Row) => boolean | undefined} isUnhealthy Undefined while it is not known.
+ */
+function card({ title, link, kinds }, all, isUnhealthy) {
+  const tables = all.filter(({ source }) => kinds.some((kind) => nameOf(kind) === nameOf(source)));
+  const verdicts = rowsOf(...tables).map(isUnhealthy);
+  const unhealthy = verdicts.filter(Boolean).length;
+  let verdict = span(verdicts.length ? "good" : "dim", verdicts.length ? "all healthy" : "none");
+  if (stateOf(...tables) || verdicts.includes(undefined)) verdict = span("dim", "not checked");
+  if (unhealthy) verdict = span("warn", `${unhealthy} unhealthy`);
+  return tables.length ? [h("a", { href: link }, title, h("b", {}, verdicts.length.toLocaleString("en")), verdict)] : [];
 }
 
 /** @param {Page} page */
-export function nodes(page) {
-  /** @type {Table<Row>} */ const table = new Table("Nodes", "None.", "h1");
-  /** @type {Usage} */ let usage = {};
+export async function overview(page) {
+  const [cards, findings] = [h("div", { className: "cards" }), new Findings(page.signal)];
+  /** @type {Table<Row>[]} */
+  const [unhealthy, warnings] = [
+    new Table("Unhealthy", { empty: "Nothing is known to be unhealthy.", wrap: true }),
+    new Table("Warning events", { wrap: true }),
+  ];
+  page.main.append(h("h1", {}, "Overview"));
+  const [sources, events] = await Promise.all([
+    requireList("workloads, pods or Services", ...CARDS.flatMap(({ kinds }) => kinds.map((kind) => within(page, kind)))),
+    listable([{ ...within(page, EVENTS), fields: "type=Warning" }]),
+  ]);
+  page.main.append(cards, unhealthy.element, ...(events.length ? [warnings.element] : []));
+  /** @type {Column} */
+  const kind = { ...KIND, show: (row) => span(TONES[findings.request(row)?.severity === "error" ? "error" : "warning"], KIND.text(row)) };
+  const columns = [kind, NAME, ...namespaceColumn(page), findings.column("Why", (row) => health(row).text)];
+  findings.onchange = watch([...sources, ...events], page.signal, (tables) => {
+    const [all, [live]] = [tables.slice(0, sources.length), tables.slice(sources.length)];
+    const mayTrace = rowsOf(...all.filter(({ source }) => isTraced(source))).length <= MAX_TRACED;
+    const isUnhealthy = (/** @type {Row} */ row) => {
+      if (!isTraced(row.table.source)) return health(row).tone !== "good";
+      const finding = mayTrace ? findings.request(row) : undefined;
+      return finding ? isProblem(finding) : undefined;
+    };
+    update(cards, ...CARDS.flatMap((it) => card(it, all, isUnhealthy)));
+    unhealthy.set(columns, rowsOf(...all).filter(isUnhealthy), stateOf(...all));
+    if (live) warnings.set(eventColumns(page, live.source), rowsOf(live), live.state);
+  });
+}
+
+/** @param {Page} page */
+export async function nodes(page) {
+  /** @type {Table<Row>} */ const table = new Table("Nodes", { level: "h1" });
+  await requireList("nodes", NODES);
+  const running = await listable([{ ...PODS, fields: "status.phase!=Succeeded,status.phase!=Failed" }]);
+  let hasUsage = false;
   page.main.append(table.element);
-  const changed = watch([NODES, { ...PODS, fields: "status.phase!=Succeeded,status.phase!=Failed" }], page.signal, ([nodes, pods]) => {
+  const changed = watch([NODES, ...running], page.signal, ([nodes, ...pods]) => {
     /** @type {Map<string, number>} */ const counts = new Map();
-    for (const node of rowsOf(pods).map((pod) => cell(pod, "Node"))) counts.set(node, (counts.get(node) ?? 0) + 1);
-    const count = { name: "Pods", text: (/** @type {Row} */ row) => (pods.state ? "" : String(counts.get(row.name) ?? 0)) };
-    table.set(
-      [NAME, column("Status"), count, share("CPU", usage), share("Memory", usage), ...["Roles", "Version", "Age"].map(column)],
-      rowsOf(nodes),
-      nodes.state,
-    );
+    for (const node of rowsOf(...pods).map((pod) => cell(pod, "Node"))) counts.set(node, (counts.get(node) ?? 0) + 1);
+    const count = pods.map(({ state }) => ({
+      name: "Pods",
+      text: (/** @type {Row} */ row) => (state ? "" : String(counts.get(row.name) ?? 0)),
+    }));
+    const columns = [NAME, column("Status"), ...count, ...(hasUsage ? USAGE : []), ...["Roles", "Version", "Age"].map(column)];
+    table.set(columns, rowsOf(nodes), nodes.state);
   });
-  every(15000, page.signal, async () => {
-    usage = await call("usage", {}, page.signal).catch(() => ({}));
-    changed();
-  });
+  hasUsage = await collect(page, NODES, changed);
 }
 
 /** @param {Page} page */
-export function workloads(page) {
-  /** @type {Table<Row>} */ const table = new Table("Workloads", "None.", "h1");
+export async function workloads(page) {
+  /** @type {Table<Row>} */ const table = new Table("Workloads", { level: "h1" });
+  const sources = await requireList("workloads", ...WORKLOADS.map((kind) => within(page, kind)));
   page.main.append(table.element);
   const rank = (/** @type {Row} */ row) => {
     const { ready, updated, wanted } = replicas(row);
@@ -169,23 +149,18 @@ export function workloads(page) {
   const rollout = {
     name: "Rollout",
     rank,
-    extra: 10,
+    extra: 68,
     text: (row) => health(row).text,
     show: (row) => meter(rank(row), health(row).text, health(row).tone),
   };
-  watch(
-    WORKLOADS.map((kind) => within(page, kind)),
-    page.signal,
-    (all) => {
-      table.set([NAME, NAMESPACE, KIND, rollout, column("Age"), column("Images")], rowsOf(...all), stateOf(...all));
-    },
-  );
+  const columns = [NAME, ...namespaceColumn(page), KIND, rollout, column("Age"), column("Images")];
+  watch(sources, page.signal, (all) => table.set(columns, rowsOf(...all), stateOf(...all)));
 }
 
 /** @param {Page} page */
-export function kinds(page) {
-  const rows = page.kinds.map((kind) => ({ ...kind, key: nameOf(kind) }));
-  /** @type {Table<typeof rows[0]>} */ const table = new Table("All kinds", "None.", "h1");
+export async function kinds(page) {
+  const rows = await listable(page.kinds.map((kind) => ({ ...within(page, kind), key: nameOf(kind) })));
+  /** @type {Table<typeof rows[0]>} */ const table = new Table("All kinds", { level: "h1" });
   page.main.append(table.element);
   table.set(
     [

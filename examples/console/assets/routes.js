@@ -1,7 +1,9 @@
 // Kinds, and the addresses of their pages.
 
 /** @typedef {{group: string, version: string, resource: string, kind: string, namespaced: boolean, scalable?: boolean}} Kind */
-/** @typedef {{kinds: Kind[], title: string, namespace: string, signal: AbortSignal, main: HTMLElement}} Page */
+/** @typedef {{kinds: Kind[], title: string, home: string, hasEditor: boolean, hasTerminal: boolean}} Cluster */
+/** @typedef {Cluster & {namespace: string, signal: AbortSignal, main: HTMLElement}} Page */
+/** @typedef {{group: string, kind: string, namespace: string, name: string}} Link */
 
 /**
  * @param {string} group
@@ -17,6 +19,11 @@ export const NODES = v1("", "nodes", "Node", false);
 export const EVENTS = v1("", "events", "Event");
 export const CLAIMS = v1("", "persistentvolumeclaims", "PersistentVolumeClaim");
 export const NAMESPACES = v1("", "namespaces", "Namespace", false);
+export const SERVICES = v1("", "services", "Service");
+export const CONFIG_MAPS = v1("", "configmaps", "ConfigMap");
+export const SECRETS = v1("", "secrets", "Secret");
+export const INGRESSES = v1("networking.k8s.io", "ingresses", "Ingress");
+export const CRON_JOBS = v1("batch", "cronjobs", "CronJob");
 export const JOBS = v1("batch", "jobs", "Job");
 export const POLICIES = v1("networking.k8s.io", "networkpolicies", "NetworkPolicy");
 export const WORKLOADS = [
@@ -50,3 +57,13 @@ export const objectHref = (kind, { namespace, name }, ...tab) => href("object", 
  * @param {Kind} kind
  */
 export const within = (page, kind) => ({ ...kind, namespace: kind.namespaced ? page.namespace : "" });
+
+/**
+ * The object that a link refers to, if the cluster serves its kind.
+ * @param {Page} page
+ * @param {Link} link
+ */
+export function resolve(page, { group, kind, namespace, name }) {
+  const found = page.kinds.find((it) => it.group === group && it.kind === kind);
+  return found && { ...found, namespace: found.namespaced ? namespace : "", name };
+}

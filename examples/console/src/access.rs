@@ -48,18 +48,33 @@ impl Access {
     }
 
     pub(crate) fn check_api_request(&self, host: &Authority, headers: &HeaderMap) -> Result<()> {
-        let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
-        let origin = text(header::ORIGIN).and_then(|origin| origin.split_once("://"));
-        if origin.is_none_or(|(_, authority)| host != authority) {
-            return Err(ConsoleError::Forbidden("this Origin is not allowed"));
-        }
-        let Some(token) = &self.token else { return Ok(()) };
-        let presented = text(header::AUTHORIZATION).and_then(|value| value.strip_prefix("Bearer "));
-        match presented.is_some_and(|presented| {
-            !presented.is_empty() && presented.as_bytes().ct_eq(token.as_bytes()).into()
-        }) {
-            true => Ok(()),
-            false => Err(ConsoleError::Token),
-        }
+        check_origin(host, headers)?;
+        let presented = text(headers, header::AUTHORIZATION).strip_prefix("Bearer ");
+        self.token.as_deref().map_or(Ok(()), |token| check_token(presented, token))
     }
+
+    /// Checks a WebSocket handshake. A browser cannot add headers to it, and URLs get logged, so the token comes
+    /// as the subprotocol `token.HEX`.
+    pub(crate) fn check_handshake(&self, host: &Authority, headers: &HeaderMap) -> Result<()> {
+        check_origin(host, headers)?;
+        let mut offered = text(headers, header::SEC_WEBSOCKET_PROTOCOL).split(',');
+        let presented = offered.find_map(|it| it.trim().strip_prefix("token."));
+        self.token.as_deref().map_or(Ok(()), |token| check_token(presented, &hex::encode(token)))
+    }
+}
+
+fn check_origin(host: &Authority, headers: &HeaderMap) -> Result<()> {
+    match text(headers, header::ORIGIN).split_once("://") {
+        Some((_, authority)) if host == authority => Ok(()),
+        _ => Err(ConsoleError::Forbidden("this Origin is not allowed")),
+    }
+}
+
+fn check_token(presented: Option<&str>, expected: &str) -> Result<()> {
+    let is_valid = |it: &str| !it.is_empty() && bool::from(it.as_bytes().ct_eq(expected.as_bytes()));
+    if presented.is_some_and(is_valid) { Ok(()) } else { Err(ConsoleError::Token) }
+}
+
+fn text(headers: &HeaderMap, name: header::HeaderName) -> &str {
+    headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }

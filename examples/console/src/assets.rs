@@ -10,23 +10,38 @@ const ASSETS: &[(&str, &str)] = assets![
     "style.css",
     "actions.js",
     "api.js",
+    "columns.js",
     "dom.js",
+    "editor.js",
     "explain.js",
+    "findings.js",
     "health.js",
     "live.js",
     "logs.js",
+    "machines.js",
     "main.js",
+    "menu.js",
     "object.js",
     "pages.js",
+    "permissions.js",
     "routes.js",
-    "table.js"
+    "summary.js",
+    "table.js",
+    "terminal.js",
+    "usage.js",
+    "vendor/LICENSE.txt",
+    "vendor/addon-fit.mjs",
+    "vendor/xterm.css",
+    "vendor/xterm.mjs"
 ];
 
-const MEDIA_TYPES: [(&str, &str); 4] = [
+const MEDIA_TYPES: [(&str, &str); 6] = [
     (".html", "text/html; charset=utf-8"),
     (".css", "text/css; charset=utf-8"),
     (".js", "text/javascript; charset=utf-8"),
+    (".mjs", "text/javascript; charset=utf-8"),
     (".svg", "image/svg+xml"),
+    (".txt", "text/plain; charset=utf-8"),
 ];
 
 /// Returns the media type and content of the static file at `path`.

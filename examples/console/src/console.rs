@@ -10,15 +10,16 @@ use http::{HeaderValue, Method, Request, Response, header};
 use http_body_util::{BodyExt, Full, Limited, combinators::UnsyncBoxBody};
 use kube::Client;
 use serde_json::json;
+use tokio::sync::Semaphore;
 
 use crate::error::{ConsoleError, Result, invalid};
-use crate::{Access, assets, calls};
+use crate::{Access, assets, calls, terminal};
 
 /// The body of the console's responses.
 pub type Body = UnsyncBoxBody<Bytes, Infallible>;
 
-/// The maximum body size of an API request, in bytes.
-const MAX_REQUEST_BYTES: usize = 16 << 10;
+/// The maximum body size of an API request, in bytes. An edit holds its object twice.
+const MAX_REQUEST_BYTES: usize = 8 << 20;
 const HEADERS: [(header::HeaderName, &str); 4] = [
     (
         header::CONTENT_SECURITY_POLICY,
@@ -34,9 +35,12 @@ const HEADERS: [(header::HeaderName, &str); 4] = [
 /// prefix that is stripped.
 #[derive(Clone)]
 pub struct Console {
-    client: Client,
+    pub(crate) client: Client,
     access: Arc<Access>,
-    title: Arc<str>,
+    pub(crate) title: Arc<str>,
+    pub(crate) has_editor: bool,
+    /// The permits for open terminals, if terminals are enabled.
+    pub(crate) terminals: Option<Arc<Semaphore>>,
 }
 
 impl std::fmt::Debug for Console {
@@ -49,7 +53,7 @@ impl Console {
     /// Creates a console that acts as `client`. This is cheap, so a platform can create one per request with
     /// that user's client.
     pub fn new(client: Client, access: Access) -> Self {
-        Self { client, access: Arc::new(access), title: "".into() }
+        Self { client, access: Arc::new(access), title: "".into(), has_editor: false, terminals: None }
     }
 
     /// Sets the cluster name shown in the page header and in confirmation dialogs.
@@ -58,22 +62,42 @@ impl Console {
         Self { title: title.into(), ..self }
     }
 
-    async fn handle<B>(self, request: Request<B>) -> Result<(&'static str, Body)>
+    /// Lets users edit objects as YAML, as far as the client may update them.
+    #[must_use]
+    pub fn with_editor(self) -> Self {
+        Self { has_editor: true, ..self }
+    }
+
+    /// Lets users open terminals in containers, as far as the client may exec. This console and its clones run at
+    /// most 32 at once, each as a Tokio task.
+    ///
+    /// The server must allow HTTP/1.1 upgrades: axum does, and hyper does after `with_upgrades`.
+    #[must_use]
+    pub fn with_terminal(self) -> Self {
+        Self { terminals: Some(Arc::new(Semaphore::new(terminal::MAX_TERMINALS))), ..self }
+    }
+
+    async fn handle<B>(self, request: Request<B>) -> Result<Response<Body>>
     where
         B: http_body::Body<Error: Into<tower::BoxError>>,
     {
         let (head, body) = request.into_parts();
         let host = self.access.check_host(&head.uri, &head.headers)?;
+        if head.method == Method::GET && head.uri.path() == "/api/terminal" {
+            self.access.check_handshake(&host, &head.headers)?;
+            return terminal::accept(self.client, head, self.terminals.ok_or(ConsoleError::NotFound)?);
+        }
         match (head.method, head.uri.path().strip_prefix("/api/")) {
             (Method::POST, Some(name)) => {
                 self.access.check_api_request(&host, &head.headers)?;
                 let input =
                     Limited::new(body, MAX_REQUEST_BYTES).collect().await.map_err(invalid)?.to_bytes();
-                calls::call(self.client, &self.title, name, &input).await
+                let (content_type, body) = calls::call(&self, name, &input).await?;
+                Ok(respond(content_type, body))
             }
             (Method::GET | Method::HEAD, None) => {
                 let (content_type, content) = assets::find(head.uri.path()).ok_or(ConsoleError::NotFound)?;
-                Ok((content_type, full_body(content)))
+                Ok(respond(content_type, full_body(content)))
             }
             _ => Err(ConsoleError::NotFound),
         }
@@ -94,16 +118,18 @@ where
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let result = self.clone().handle(request);
-        Box::pin(async move { Ok(respond(result.await)) })
+        Box::pin(async move { Ok(result.await.unwrap_or_else(|error| refuse(&error))) })
     }
 }
 
-fn respond(result: Result<(&'static str, Body)>) -> Response<Body> {
-    let status = result.as_ref().map_or_else(ConsoleError::status, |_| http::StatusCode::OK);
-    let (content_type, body) = result
-        .unwrap_or_else(|error| (calls::JSON, full_body(json!({"error": error.to_string()}).to_string())));
+fn refuse(error: &ConsoleError) -> Response<Body> {
+    let mut response = respond(calls::JSON, full_body(json!({"error": error.to_string()}).to_string()));
+    *response.status_mut() = error.status();
+    response
+}
+
+fn respond(content_type: &'static str, body: Body) -> Response<Body> {
     let mut response = Response::new(body);
-    *response.status_mut() = status;
     let headers = HEADERS.into_iter().chain([(header::CONTENT_TYPE, content_type)]);
     response.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
     response

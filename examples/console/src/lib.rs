@@ -1,6 +1,7 @@
 //! A live web view of any Kubernetes cluster: [`Console`] is a [`tower::Service`] over a [`kube::Client`].
 //!
-//! The console does not open a listener, keep state, create or edit objects, or open shells.
+//! It explains why an object is not healthy and why a Service does not answer. It does not open a listener, keep
+//! state or create objects.
 //!
 //! ```
 //! use kube_console::{Access, Console};
@@ -17,11 +18,12 @@
 //! ```
 //!
 //! # Rules
-//! - All requests use the client's own permissions. The only writes are scale, restart, cordon, uncordon and
-//!   delete, each conditional on the UID that the user saw.
-//! - Every request needs an allowed `Host`. API requests also need the token and the page's own
+//! - All requests use the client's own permissions. The writes are scale, restart, cordon, uncordon and
+//!   delete, each conditional on the UID that the user saw. Editing and terminals are off until
+//!   [`Console::with_editor`] and [`Console::with_terminal`].
+//! - Every request needs an allowed `Host`. API requests and WebSockets also need the token and the page's own
 //!   `Origin`. See [`Access`].
-//! - Cluster data is rendered as text, under a Content Security Policy that forbids inline scripts.
+//! - Cluster data is rendered as text, under a Content Security Policy that forbids inline scripts and styles.
 //! - A Secret's values and annotations are not sent to the browser until the user asks for them.
 //! - Pending pods are explained by `kube-sched` with the default profile, whichever scheduler the cluster
 //!   runs. Connectivity is evaluated by `kube-netproxy` from NetworkPolicies alone, whichever plugin enforces
@@ -31,6 +33,8 @@
 //! |---|---|
 //! | `console`, `access` | routing and access control |
 //! | `calls` | the page's JSON API at `POST api/NAME`; not a public API |
+//! | `diagnosis`, `summary` | pure functions from an object and its related objects to findings and a page |
+//! | `edit`, `terminal` | merging and comparing edits; the WebSocket relay to `pods/exec` |
 //! | `target`, `feed` | Kubernetes API paths and paginated lists; streaming responses |
 //! | `assets/` | the page: ES modules with JSDoc types, served without a build step |
 
@@ -38,9 +42,13 @@ mod access;
 mod assets;
 mod calls;
 mod console;
+mod diagnosis;
+mod edit;
 mod error;
 mod feed;
+mod summary;
 mod target;
+mod terminal;
 
 pub use access::Access;
 pub use console::{Body, Console};

@@ -9,6 +9,7 @@ use serde_json::Value;
 use crate::error::{ConsoleError, Result, invalid};
 
 pub(crate) const JSON: &str = "application/json";
+pub(crate) const FIELD_MANAGER: &str = "kube-console";
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b':');
 /// The `limit` of each page of a list.
 const PAGE_SIZE: &str = "500";

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::error::{Result, invalid};
-use crate::target::{ResourceRef, fetch, with_json_body};
+use crate::target::{FIELD_MANAGER, ResourceRef, fetch, with_json_body};
 
 #[derive(Deserialize)]
 pub(super) struct ActionRequest {
@@ -47,7 +47,7 @@ pub(super) async fn perform(
             ("", (Method::DELETE, json!({"preconditions": {"uid": uid}, "propagationPolicy": "Background"})))
         }
     };
-    let manager = if method == Method::PATCH { "kube-console" } else { "" };
+    let manager = if method == Method::PATCH { FIELD_MANAGER } else { "" };
     let request = target.object()?.request(subresource, &[("fieldManager", manager)])?;
     fetch(client, with_json_body(request, method, &body)).await.map(|_| json!({}))
 }

@@ -1,4 +1,4 @@
-//! Discovers the resource kinds that can be listed.
+//! Discovers the resource kinds that can be listed, and reports the console's settings.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,13 +8,15 @@ use http::Request;
 use kube::Client;
 use serde_json::{Value, json};
 
+use crate::Console;
 use crate::error::{Result, invalid};
 use crate::target::{fetch, items, text};
 
 /// The discovery timeout per API group version, so that a hung aggregated API server hides only its own kinds.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) async fn discover(client: &Client, title: &str) -> Result<Value> {
+pub(super) async fn discover(console: &Console) -> Result<Value> {
+    let client = &console.client;
     let groups = get(client, "/apis".to_owned()).await?;
     let versions = items(&groups["groups"]).iter().flat_map(|group| items(&group["versions"]));
     let paths: Vec<_> = versions.map(|version| format!("/apis/{}", text(&version["groupVersion"]))).collect();
@@ -28,7 +30,10 @@ pub(super) async fn discover(client: &Client, title: &str) -> Result<Value> {
             kinds.entry((kind["group"].to_string(), kind["resource"].to_string())).or_insert(kind);
         }
     }
-    Ok(json!({"title": title, "kinds": Vec::from_iter(kinds.into_values())}))
+    Ok(
+        json!({"title": &*console.title, "kinds": Vec::from_iter(kinds.into_values()), "home": client.default_namespace(),
+        "hasEditor": console.has_editor, "hasTerminal": console.terminals.is_some()}),
+    )
 }
 
 async fn get(client: &Client, path: String) -> Result<Value> {

@@ -1,39 +1,43 @@
 //! The JSON API that the console's page calls.
 
 mod act;
+mod allowed;
+mod edit;
+mod health;
 mod kinds;
 mod logs;
 mod object;
 mod pending;
 mod reach;
+mod summary;
 mod usage;
 mod watch;
 
-use kube::Client;
 use serde::de::DeserializeOwned;
 
-use crate::console::{Body, full_body};
+use crate::console::{Body, Console, full_body};
 use crate::error::{ConsoleError, Result, invalid};
 pub(crate) use crate::target::JSON;
 
 const NDJSON: &str = "application/x-ndjson";
 
 /// Dispatches an API request by name, and returns the response's media type and body.
-pub(crate) async fn call(
-    client: Client,
-    title: &str,
-    name: &str,
-    input: &[u8],
-) -> Result<(&'static str, Body)> {
+pub(crate) async fn call(console: &Console, name: &str, input: &[u8]) -> Result<(&'static str, Body)> {
+    let client = &console.client;
     let response = match name {
-        "watch" => return Ok((NDJSON, watch::watch(client, parse_input(input)?))),
-        "logs" => return Ok((NDJSON, logs::follow(client, parse_input(input)?))),
-        "kinds" => kinds::discover(&client, title).await,
-        "object" => object::show(&client, parse_input(input)?).await,
-        "usage" => usage::node_utilization(&client).await,
-        "pending" => pending::explain(&client, parse_input(input)?).await,
-        "reach" => reach::decide(&client, parse_input(input)?).await,
-        "act" => act::perform(&client, parse_input(input)?).await,
+        "watch" => return Ok((NDJSON, watch::watch(client.clone(), parse_input(input)?))),
+        "logs" => return Ok((NDJSON, logs::stream(client.clone(), parse_input(input)?))),
+        "kinds" => kinds::discover(console).await,
+        "allowed" => allowed::review(client, parse_input(input)?).await,
+        "object" => object::show(client, parse_input(input)?).await,
+        "summary" => summary::summary(client, parse_input(input)?).await,
+        "findings" => summary::findings(client, parse_input(input)?).await,
+        "usage" => usage::samples(client, parse_input(input)?).await,
+        "health" => health::machines(client).await,
+        "pending" => pending::explain(client, parse_input(input)?).await,
+        "reach" => reach::decide(client, parse_input(input)?).await,
+        "act" => act::perform(client, parse_input(input)?).await,
+        "edit" if console.has_editor => edit::update(client, parse_input(input)?).await,
         _ => Err(ConsoleError::NotFound),
     };
     Ok((JSON, full_body(response?.to_string())))

@@ -4,8 +4,11 @@ use kube::Client;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::error::{Result, invalid};
-use crate::target::{ResourceRef, items, text};
+use crate::diagnosis::Container;
+use crate::diagnosis::object::selector_string;
+use crate::edit::to_yaml;
+use crate::error::Result;
+use crate::target::{ResourceRef, text};
 
 #[derive(Deserialize)]
 pub(super) struct ObjectRequest {
@@ -17,20 +20,19 @@ pub(super) struct ObjectRequest {
 
 pub(super) async fn show(client: &Client, ObjectRequest { target, reveal }: ObjectRequest) -> Result<Value> {
     let mut object: Value = target.get(client).await?;
-    if let Some(metadata) = object["metadata"].as_object_mut() {
-        metadata.remove("managedFields");
-    }
     let hidden = !reveal && target.group.is_empty() && object["kind"] == "Secret";
     if hidden {
         redact_secret(&mut object);
     }
     let (spec, is_pod) = (&object["spec"], target.group.is_empty() && object["kind"] == "Pod");
-    let containers = ["containers", "initContainers", "ephemeralContainers"].map(|list| items(&spec[list]));
-    let containers: Vec<_> =
-        containers.into_iter().flatten().filter(|_| is_pod).map(|it| &it["name"]).collect();
+    let containers = if is_pod { Container::all(&object) } else { Vec::new() };
+    let describe =
+        |it: &Container<'_>| json!({"name": it.name(), "role": it.noun(), "running": it.is_running()});
     Ok(json!({
-        "yaml": serde_saphyr::to_string(&object).map_err(invalid)?, "hidden": hidden, "uid": text(&object["metadata"]["uid"]),
-        "containers": containers, "unscheduled": is_pod && spec["nodeName"].is_null(), "cordoned": spec["unschedulable"] == true,
+        "yaml": to_yaml(object.clone())?, "hidden": hidden, "uid": text(&object["metadata"]["uid"]),
+        "containers": Vec::from_iter(containers.iter().map(describe)),
+        "defaultContainer": object["metadata"]["annotations"]["kubectl.kubernetes.io/default-container"],
+        "unscheduled": is_pod && spec["nodeName"].is_null(), "cordoned": spec["unschedulable"] == true,
         "replicas": spec["replicas"].as_u64(), "selector": selector_string(&spec["selector"]),
     }))
 }
@@ -42,20 +44,4 @@ fn redact_secret(secret: &mut Value) {
         let values = secret.pointer_mut(pointer).and_then(Value::as_object_mut);
         values.into_iter().flatten().for_each(|(_, value)| *value = "(hidden)".into());
     }
-}
-
-/// Formats a workload's or Service's pod selector as a `labelSelector` query string.
-fn selector_string(selector: &Value) -> String {
-    let labels = selector.get("matchLabels").unwrap_or(selector).as_object().into_iter().flatten();
-    let labels = labels.filter_map(|(key, value)| Some(format!("{key}={}", value.as_str()?)));
-    let expressions = items(&selector["matchExpressions"]).iter().map(|it| {
-        let (key, values) =
-            (text(&it["key"]), Vec::from_iter(items(&it["values"]).iter().map(text)).join(","));
-        match text(&it["operator"]) {
-            "Exists" => key.to_owned(),
-            "DoesNotExist" => format!("!{key}"),
-            operator => format!("{key} {} ({values})", operator.to_lowercase()),
-        }
-    });
-    Vec::from_iter(labels.chain(expressions)).join(",")
 }

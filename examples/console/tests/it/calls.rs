@@ -86,3 +86,16 @@ spec: {podSelector: {matchLabels: {app: db}}, ingress: [{from: [{podSelector: {m
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn findings_follow_related_objects() {
+    let service = "---\n{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 80}]}}";
+    let (cluster, console) =
+        cluster(&(pod("web", "volumes: [{name: v, configMap: {name: gone}}]") + service)).await;
+    cluster.wait_for::<Pod>("web", |pod| json!(pod)["spec"]["nodeName"].is_string()).await.unwrap();
+    let targets = json!([core_target("services", "web"), core_target("pods", "absent")]);
+    let findings = call(&console, "findings", targets).await;
+    let expected = r#"0 of 1 pod ready, because ConfigMap "gone", which volume "v" needs, does not exist."#;
+    assert_eq!((&findings[0]["text"], &findings[1]), (&json!(expected), &Value::Null));
+    assert_eq!(findings[0]["object"]["kind"], "Pod");
+}

@@ -3,6 +3,8 @@
 
 mod access;
 mod calls;
+mod edit;
+mod terminal;
 
 use http::Request;
 use http_body_util::BodyExt;
@@ -14,7 +16,7 @@ use tower::ServiceExt;
 async fn cluster(manifests: &str) -> (TestCluster, Console) {
     let cluster = TestCluster::builder().nodes(2).start().await.expect("a cluster");
     cluster.apply(manifests).await.expect("valid manifests");
-    let console = Console::new(cluster.client(), Access::token("t"));
+    let console = Console::new(cluster.client(), Access::token("t")).with_editor().with_terminal();
     (cluster, console)
 }
 
@@ -47,4 +49,13 @@ async fn next_message(stream: &mut Body) -> Value {
 
 fn core_target(resource: &str, name: &str) -> Value {
     json!({"version": "v1", "resource": resource, "namespace": "default", "name": name})
+}
+
+/// Replaces or removes a header.
+fn with_header<B>(mut request: Request<B>, name: &'static str, value: Option<&str>) -> Request<B> {
+    request.headers_mut().remove(name);
+    if let Some(value) = value {
+        request.headers_mut().insert(name, value.parse().expect("a header value"));
+    }
+    request
 }

@@ -39,7 +39,10 @@ impl ConsoleCommand {
         let config = client::config(kubeconfig).await?;
         let title = format!("{context} at {}", config.cluster_url.to_string().trim_end_matches('/'));
         let (token, port) = (uuid::Uuid::new_v4().simple().to_string(), self.port.unwrap_or(0));
-        let console = Console::new(reach::client(config)?, Access::token(&token)).titled(&title);
+        let console = Console::new(reach::client(config)?, Access::token(&token))
+            .titled(&title)
+            .with_editor()
+            .with_terminal();
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
         let listener = listener.map_err(|error| format!("listen on 127.0.0.1:{port}: {error}"))?;
         Progress::new().say(&format!(
@@ -69,7 +72,8 @@ async fn serve(listener: TcpListener, console: Console) {
             accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
                 Ok((stream, _)) => {
                     let (stream, service) = (TokioIo::new(stream), TowerToHyperService::new(console.clone()));
-                    connections.spawn(http1::Builder::new().timer(TokioTimer::new()).serve_connection(stream, service));
+                    let connection = http1::Builder::new().timer(TokioTimer::new()).serve_connection(stream, service);
+                    connections.spawn(connection.with_upgrades());
                 }
                 Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
             },

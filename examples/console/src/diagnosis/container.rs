@@ -1,0 +1,233 @@
+//! Diagnoses one container of a pod.
+
+use serde_json::Value;
+
+use super::finding::LogRef;
+use super::object::{counted, explanation, is_before, last_seen};
+use super::{Finding, Link, Observed, references};
+use crate::target::{items, text};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    Init,
+    Sidecar,
+    App,
+    Ephemeral,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Container<'a> {
+    pod: &'a Value,
+    pub(crate) role: Role,
+    pub(crate) spec: &'a Value,
+    /// Null until the kubelet reports one.
+    pub(crate) status: &'a Value,
+}
+
+impl<'a> Container<'a> {
+    /// Returns a pod's containers in the order in which they start.
+    pub(crate) fn all(pod: &'a Value) -> Vec<Self> {
+        let lists = [
+            (Role::Init, "initContainers", "initContainerStatuses"),
+            (Role::App, "containers", "containerStatuses"),
+            (Role::Ephemeral, "ephemeralContainers", "ephemeralContainerStatuses"),
+        ];
+        let mut all = Vec::new();
+        for (role, specs, statuses) in lists {
+            all.extend(items(&pod["spec"][specs]).iter().map(|spec| {
+                let status = items(&pod["status"][statuses]).iter().find(|it| it["name"] == spec["name"]);
+                let is_sidecar = role == Role::Init && spec["restartPolicy"] == "Always";
+                let role = if is_sidecar { Role::Sidecar } else { role };
+                Self { pod, role, spec, status: status.unwrap_or(&Value::Null) }
+            }));
+        }
+        all
+    }
+
+    pub(crate) fn name(&self) -> &'a str {
+        text(&self.spec["name"])
+    }
+
+    pub(crate) fn noun(&self) -> &'static str {
+        match self.role {
+            Role::Init => "init container",
+            Role::Sidecar => "sidecar",
+            Role::App => "container",
+            Role::Ephemeral => "ephemeral container",
+        }
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        self.status["state"]["running"].is_object()
+    }
+
+    pub(crate) fn restarts(&self) -> u64 {
+        self.status["restartCount"].as_u64().unwrap_or(0)
+    }
+
+    /// Returns the most recent terminated state.
+    pub(crate) fn last_exit(&self) -> Option<&'a Value> {
+        self.status["state"].get("terminated").or(self.status["lastState"].get("terminated"))
+    }
+
+    /// Returns why the container cannot start or stay up.
+    pub(super) fn failure(&self, observed: &Observed) -> Option<Finding> {
+        let state = &self.status["state"];
+        if let Some(exit) = state.get("terminated") {
+            let runs_once = self.role != Role::App || self.pod["spec"]["restartPolicy"] != "Always";
+            // A sidecar is stopped when its pod finishes.
+            let is_stopped = self.role == Role::Sidecar && self.pod["status"]["phase"] == "Failed";
+            let has_completed = exit["exitCode"] == 0 && runs_once && self.role != Role::Sidecar;
+            return (!is_stopped && !has_completed).then(|| self.crash(exit, observed));
+        }
+        let (waiting, title) = (state.get("waiting")?, self.title());
+        let cannot_start = || Finding::error(format!("{title} cannot start")).detail(explanation(waiting));
+        match text(&waiting["reason"]) {
+            "" | "ContainerCreating" | "PodInitializing" => None,
+            "CrashLoopBackOff" | "RunContainerError" => {
+                Some(self.last_exit().map_or_else(cannot_start, |exit| self.crash(exit, observed)))
+            }
+            "ErrImagePull" | "ImagePullBackOff" | "ErrImageNeverPull" | "InvalidImageName" => {
+                Some(self.pull_failure(waiting, observed))
+            }
+            "CreateContainerConfigError" => {
+                let environment = references::of_environment(self.spec);
+                references::first_broken(self.pod, &environment, observed).or_else(|| Some(cannot_start()))
+            }
+            _ => Some(cannot_start()),
+        }
+    }
+
+    /// Returns why a running container holds up its pod's readiness.
+    pub(super) fn unreadiness(&self, observed: &Observed) -> Option<Finding> {
+        if !self.is_running() || (self.status["ready"] == true && self.role != Role::Init) {
+            return None;
+        }
+        let (title, started) = (self.title(), text(&self.status["state"]["running"]["startedAt"]));
+        let is_starting = self.status["started"] == false && self.spec["startupProbe"].is_object();
+        let probe = if is_starting { "Startup" } else { "Readiness" };
+        let failure = self.probe_failure(probe, observed).filter(|(time, _)| !is_before(time, started));
+        let probe = probe.to_lowercase();
+        let finding = match (self.role, failure, self.last_exit()) {
+            (_, Some((_, message)), _) => Finding::error(format!("{title} fails its {probe} probe"))
+                .detail(message)
+                .remedy("Compare the probe's port and path with what the program serves."),
+            (_, None, Some(exit)) if exit["exitCode"] != 0 => return Some(self.crash(exit, observed)),
+            (Role::Init, ..) => Finding::warning(format!("{title} has not finished yet")),
+            _ => Finding::warning(format!("{title} has not passed its {probe} probe yet")),
+        };
+        Some(self.with_log(finding, None))
+    }
+
+    /// Returns a note on the last restart of a container that runs now.
+    pub(super) fn restart_note(&self) -> Option<Finding> {
+        let exit = self.last_exit().filter(|_| self.is_running())?;
+        let (title, restarts) = (self.title(), counted(self.restarts(), "restart"));
+        let text =
+            format!("the pod is ready, but {title} had {restarts}, the last after {}", describe_exit(exit));
+        Some(self.with_log(Finding::info(text), Some(exit)))
+    }
+
+    fn crash(&self, exit: &Value, observed: &Observed) -> Finding {
+        let (title, code, reason) = (self.title(), &exit["exitCode"], text(&exit["reason"]));
+        let restarts = match self.restarts() {
+            0 => String::new(),
+            count => format!(" ({})", counted(count, "restart")),
+        };
+        let finding = if reason == "OOMKilled" {
+            let limit = self.spec["resources"]["limits"]["memory"].as_str();
+            let limit = limit.map(|limit| format!(" at its limit of {limit}")).unwrap_or_default();
+            Finding::error(format!("{title} ran out of memory{limit} and was killed{restarts}"))
+                .remedy("Raise the memory limit, or make the program use less.")
+        } else if matches!(reason, "StartError" | "ContainerCannotRun") {
+            let finding = Finding::error(format!("{title} cannot start")).detail(explanation(exit));
+            return finding.remedy("Check the container's command and mounts against its image.");
+        } else if let Some((probe, message)) = self.fatal_probe(exit, observed) {
+            Finding::error(format!("{title} was killed for failing its {probe} probe{restarts}"))
+                .detail(message)
+                .remedy(
+                    "Check the probe's port and path, or give a slow start more time with a startup probe.",
+                )
+        } else if *code == 0 {
+            Finding::error(format!("{title} exits with code 0, but is expected to keep running{restarts}"))
+                .remedy("Run the program in the foreground, or use a Job for work that ends.")
+        } else {
+            Finding::error(format!("{title} failed with {}{restarts}", describe_exit(exit)))
+                .detail(text(&exit["message"]))
+        };
+        self.with_log(finding, Some(exit))
+    }
+
+    /// Returns the probe that ended this instance, and its message. Events are rate limited, so an exit by a
+    /// signal also counts if the last probe failure on record is older.
+    fn fatal_probe<'o>(&self, exit: &Value, observed: &'o Observed) -> Option<(String, &'o str)> {
+        let is_signaled = exit["exitCode"] == 137 || exit["exitCode"] == 143;
+        let kill = self.events(observed).into_iter().find(|it| it["reason"] == "Killing")?;
+        let is_current = is_signaled || !is_before(last_seen(kill), text(&exit["startedAt"]));
+        let killed =
+            |probe: &&str| text(&kill["message"]).contains(&format!("{} probe", probe.to_lowercase()));
+        let probe = ["Liveness", "Startup"].into_iter().find(killed).filter(|_| is_current)?;
+        Some((probe.to_lowercase(), self.probe_failure(probe, observed).map_or("", |(_, message)| message)))
+    }
+
+    /// Returns the time and message of a probe's last failure.
+    fn probe_failure<'o>(&self, probe: &str, observed: &'o Observed) -> Option<(&'o str, &'o str)> {
+        let prefix = format!("{probe} probe ");
+        self.events(observed).into_iter().filter(|it| it["reason"] == "Unhealthy").find_map(|event| {
+            let message = text(&event["message"]).strip_prefix(&prefix)?;
+            Some((last_seen(event), message.strip_prefix("failed:").unwrap_or(message)))
+        })
+    }
+
+    fn pull_failure(&self, waiting: &Value, observed: &Observed) -> Finding {
+        let image = text(&self.spec["image"]);
+        // During a back-off, only an Event still has the registry's answer.
+        let prefix = format!("Failed to pull image {image:?}: ");
+        let answer =
+            self.events(observed).into_iter().find_map(|it| text(&it["message"]).strip_prefix(&prefix));
+        let finding = Finding::error(format!("image {image:?} of {} cannot be pulled", self.title()))
+            .detail(answer.unwrap_or(explanation(waiting)));
+        let secrets = references::of_pull_secrets(&self.pod["spec"]);
+        match references::first_broken(self.pod, &secrets, observed) {
+            Some(secret) => Finding::error(format!("{}, and {}", secret.text, finding.text))
+                .remedy("Create the pull Secret in the pod's namespace, and check the image's name."),
+            None => finding.remedy(
+                "Check the image's name and tag, the pull Secret, and that the node reaches the registry.",
+            ),
+        }
+    }
+
+    fn events<'o>(&self, observed: &'o Observed) -> Vec<&'o Value> {
+        let suffix = format!("{{{}}}", self.name());
+        let mut events = observed.events(self.pod);
+        events.retain(|event| text(&event["involvedObject"]["fieldPath"]).ends_with(&suffix));
+        events
+    }
+
+    /// Points to the log of the instance that ended with `exit`, or else of the current one. While a container
+    /// waits for its restart, the kubelet serves the last instance's log as the current one.
+    fn with_log(&self, finding: Finding, exit: Option<&Value>) -> Finding {
+        let log = LogRef { container: self.name().into(), previous: exit.is_some() && self.is_running() };
+        Finding { log: Some(log), ..finding }.about(Link::to(self.pod))
+    }
+
+    fn title(&self) -> String {
+        format!("{} {:?}", self.noun(), self.name())
+    }
+}
+
+/// Describes a terminated state, such as `exit code 137 (OOMKilled)`.
+pub(crate) fn describe_exit(exit: &Value) -> String {
+    let code = exit["exitCode"].as_i64().unwrap_or_default();
+    let meaning = match (text(&exit["reason"]), code) {
+        ("" | "Error", 126) => "not executable",
+        ("" | "Error", 127) => "command not found",
+        ("" | "Error", 134) => "SIGABRT",
+        ("" | "Error", 137) => "SIGKILL",
+        ("" | "Error", 139) => "SIGSEGV",
+        ("" | "Error", 143) => "SIGTERM",
+        ("" | "Error" | "Completed", _) => return format!("exit code {code}"),
+        (reason, _) => reason,
+    };
+    format!("exit code {code} ({meaning})")
+}

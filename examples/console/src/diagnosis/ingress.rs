@@ -1,0 +1,251 @@
+//! Follows an Ingress, or a Gateway API route, to its Services.
+
+use http::Uri;
+use serde_json::Value;
+
+use super::kind::{GATEWAY, INGRESS_CLASS, SECRET, SERVICE};
+use super::object::{explanation, is_before, last_seen, name, namespace, plain};
+use super::policy::Client;
+use super::trace::unreadable;
+use super::{Finding, Link, Lookup, Observed, Route, Severity, TraceOptions, service};
+use crate::target::{items, text};
+
+/// One path of an Ingress, or its default backend.
+pub(crate) struct Rule<'a> {
+    host: &'a str,
+    /// Null for the default backend.
+    path: &'a Value,
+    pub(crate) backend: &'a Value,
+}
+
+impl<'a> Rule<'a> {
+    pub(crate) fn all(ingress: &'a Value) -> Vec<Self> {
+        let paths = items(&ingress["spec"]["rules"]).iter().flat_map(|rule| {
+            let host = text(&rule["host"]);
+            items(&rule["http"]["paths"]).iter().map(move |path| Self {
+                host,
+                path,
+                backend: &path["backend"],
+            })
+        });
+        let default = ingress["spec"].get("defaultBackend").map(|backend| Self {
+            host: "",
+            path: &Value::Null,
+            backend,
+        });
+        paths.chain(default).collect()
+    }
+
+    fn title(&self) -> String {
+        match (self.path.is_null(), self.host) {
+            (true, _) => "Default backend".into(),
+            (false, "") => format!("*{}", text(&self.path["path"])),
+            (false, host) => format!("{host}{}", text(&self.path["path"])),
+        }
+    }
+
+    /// Returns the rule's precedence for a request, or `None` if it does not match.
+    fn precedence(&self, host: &str, path: &str) -> Option<impl Ord + use<>> {
+        let host_rank = match self.host.strip_prefix("*.") {
+            Some(domain) => host.split_once('.').is_some_and(|(_, rest)| rest == domain).then_some(1)?,
+            None if self.host.is_empty() => 0,
+            None => (self.host == host).then_some(2)?,
+        };
+        let (own, is_exact) = (text(&self.path["path"]), self.path["pathType"] == "Exact");
+        let matches = match text(&self.path["pathType"]) {
+            "Exact" => path == own,
+            "Prefix" => path
+                .strip_prefix(own.trim_end_matches('/'))
+                .is_some_and(|it| it.is_empty() || it.starts_with('/')),
+            _ => path.starts_with(own),
+        };
+        matches.then_some((host_rank, own.len(), is_exact))
+    }
+}
+
+pub(super) fn trace(ingress: &Value, options: &TraceOptions, observed: &Observed) -> Vec<Route> {
+    let rules = matching_rules(ingress, options.url.trim());
+    let entry = Route::follow("Entry".into(), |route| {
+        route.check("Class", class(ingress, observed))?;
+        route.check("Controller", controller(ingress, observed))?;
+        for entry in items(&ingress["spec"]["tls"]) {
+            route.check("TLS", certificate(namespace(ingress), entry, observed))?;
+        }
+        route.check("Route", Finding::clone(rules.as_ref().err()?))
+    });
+    let client = Client::named(&options.from).unwrap_or_else(|| Client::Proxy(service::addresses(ingress)));
+    let follow = |rule: Rule<'_>| {
+        Route::follow(rule.title(), |route| {
+            let Some(backend) = rule.backend.get("service") else {
+                return route
+                    .check("Backend", Finding::info("a backend that is not a Service is not checked"));
+            };
+            let port = backend["port"].get("number").unwrap_or(&backend["port"]["name"]);
+            follow_service(
+                route,
+                &Link::new(SERVICE, namespace(ingress), text(&backend["name"])),
+                port,
+                &client,
+                observed,
+            )
+        })
+    };
+    [entry].into_iter().chain(rules.unwrap_or_default().into_iter().map(follow)).collect()
+}
+
+pub(super) fn trace_gateway_route(object: &Value, options: &TraceOptions, observed: &Observed) -> Vec<Route> {
+    let entry = Route::follow("Entry".into(), |route| {
+        let mut parents = items(&object["spec"]["parentRefs"]).iter();
+        parents.try_for_each(|parent| route.check("Gateway", gateway(object, parent, observed)))
+    });
+    let client = Client::named(&options.from).unwrap_or(Client::Any);
+    let backends = items(&object["spec"]["rules"]).iter().flat_map(|rule| items(&rule["backendRefs"]));
+    let follow = |backend: &Value| {
+        let scope = backend["namespace"].as_str().unwrap_or(namespace(object));
+        let link = Link::new(SERVICE, scope, text(&backend["name"]));
+        let title = format!("{}:{}", link.name, backend["port"]);
+        Route::follow(title, |route| follow_service(route, &link, &backend["port"], &client, observed))
+    };
+    let services = backends.filter(|it| matches!(text(&it["kind"]), "" | "Service"));
+    [entry].into_iter().chain(services.map(follow)).collect()
+}
+
+/// Returns the rule that serves `url`, or all rules if it is empty.
+fn matching_rules<'a>(ingress: &'a Value, url: &str) -> Result<Vec<Rule<'a>>, Box<Finding>> {
+    let rules = Rule::all(ingress);
+    if url.is_empty() {
+        return Ok(rules);
+    }
+    let absolute = if url.contains("://") { url.to_owned() } else { format!("http://{url}") };
+    let uri: Uri =
+        absolute.parse().map_err(|_| Finding::warning(format!("{url:?} is not a URL with a host")))?;
+    let (host, path) = (uri.host().unwrap_or_default().to_ascii_lowercase(), uri.path());
+    let matching = rules.into_iter().filter_map(|rule| Some((rule.precedence(&host, path)?, rule)));
+    match matching.max_by(|(a, _), (b, _)| a.cmp(b)) {
+        Some((_, rule)) => Ok(vec![rule]),
+        None => Err(Finding::error(format!("no rule matches host {host:?} and path {path:?}")).into()),
+    }
+}
+
+fn follow_service(
+    route: &mut Route,
+    link: &Link,
+    port: &Value,
+    client: &Client<'_>,
+    observed: &Observed,
+) -> Option<()> {
+    let title = format!("Service {:?}", link.name);
+    let service = match observed.get(SERVICE, &link.namespace, &link.name) {
+        Lookup::Found(service) => service,
+        Lookup::Unknown => return route.check("Service", unreadable(&title)),
+        Lookup::Missing => {
+            let finding = Finding::error(format!("{title} does not exist in namespace {:?}", link.namespace));
+            return route
+                .check("Service", finding.remedy("Create the Service, or correct the backend's name."));
+        }
+    };
+    let ports = items(&service["spec"]["ports"]);
+    let found = ports.iter().find(|it| it["port"] == *port || it["name"] == *port);
+    let finding = match found.is_some() || service["spec"]["externalName"].is_string() {
+        true => Finding::ok(format!("{title} has port {}", plain(port))),
+        false => {
+            let numbers = Vec::from_iter(ports.iter().map(|it| it["port"].to_string())).join(", ");
+            Finding::error(format!("{title} has no port {port}, only [{numbers}]"))
+                .remedy("A backend names the Service's port, not its target port.")
+        }
+    };
+    route.check("Service", finding.about(link.clone()))?;
+    service::follow_port(route, service, found.unwrap_or(&Value::Null), client, observed)
+}
+
+fn class(ingress: &Value, observed: &Observed) -> Finding {
+    let annotated = ingress["metadata"]["annotations"]["kubernetes.io/ingress.class"].as_str();
+    let class_name = ingress["spec"]["ingressClassName"].as_str().or(annotated).unwrap_or_default();
+    let Some(classes) = observed.list(INGRESS_CLASS, "") else { return unreadable("IngressClasses") };
+    let is_default =
+        |it: &Value| it["metadata"]["annotations"]["ingressclass.kubernetes.io/is-default-class"] == "true";
+    if let Some(class) =
+        classes.iter().find(|it| name(it) == class_name || (class_name.is_empty() && is_default(it)))
+    {
+        let text = format!("class {:?} is served by {}", name(class), text(&class["spec"]["controller"]));
+        return Finding::ok(text).about(Link::to(class));
+    }
+    let problem = match class_name {
+        "" => "the Ingress has no class, and no IngressClass is the default".to_owned(),
+        _ => format!("IngressClass {class_name:?} does not exist"),
+    };
+    let known = Vec::from_iter(classes.iter().map(name)).join(", ");
+    // Some controllers serve Ingresses without a matching class, and then publish an address.
+    let severity = if service::addresses(ingress).is_empty() { Severity::Error } else { Severity::Info };
+    Finding::new(
+        severity,
+        format!("{problem} (the cluster has: {})", if known.is_empty() { "none" } else { &known }),
+    )
+    .remedy("Set ingressClassName to a class that exists, or install an ingress controller.")
+}
+
+fn controller(ingress: &Value, observed: &Observed) -> Finding {
+    // A warning from before the last edit may be about something that has been corrected.
+    let edits = items(&ingress["metadata"]["managedFields"]).iter().filter(|it| it["subresource"].is_null());
+    let edited = edits.map(|it| text(&it["time"])).max().unwrap_or_default();
+    let is_current_warning = |it: &&Value| it["type"] == "Warning" && !is_before(last_seen(it), edited);
+    if let Some(event) = observed.events(ingress).into_iter().find(is_current_warning) {
+        return Finding::warning("the ingress controller has reported a problem").detail(explanation(event));
+    }
+    match service::addresses(ingress)[..] {
+        [] => Finding::warning("no ingress controller has published an address for it")
+            .remedy("Check that the controller of its class runs."),
+        ref all => Finding::ok(format!("it is served at {}", all.join(", "))),
+    }
+}
+
+fn certificate(namespace: &str, entry: &Value, observed: &Observed) -> Finding {
+    let Some(secret_name) = entry["secretName"].as_str() else {
+        return Finding::ok("it uses the controller's default certificate");
+    };
+    let title = format!("TLS Secret {secret_name:?}");
+    match observed.get(SECRET, namespace, secret_name) {
+        Lookup::Unknown => unreadable(&title),
+        Lookup::Missing => {
+            Finding::error(format!("{title} does not exist, so clients get no matching certificate"))
+                .remedy("Create the Secret in the Ingress's namespace, or check the issuer that should.")
+        }
+        Lookup::Found(secret) => {
+            let missing =
+                ["tls.crt", "tls.key"].into_iter().find(|key| text(&secret["data"][key]).is_empty());
+            let lacks = |key| Finding::error(format!("{title} has no {key}"));
+            missing
+                .map_or_else(|| Finding::ok(format!("{title} has a certificate and a key")), lacks)
+                .about(Link::to(secret))
+        }
+    }
+}
+
+fn gateway(route: &Value, parent: &Value, observed: &Observed) -> Finding {
+    let (scope, kind) = (parent["namespace"].as_str().unwrap_or(namespace(route)), text(&parent["kind"]));
+    let link = Link::new(GATEWAY, scope, text(&parent["name"]));
+    let title = format!("Gateway {:?}", link.name);
+    let gateway = match observed.get(GATEWAY, scope, &link.name) {
+        _ if !matches!(kind, "" | "Gateway") => {
+            return Finding::info(format!("a parent of kind {kind} is not checked"));
+        }
+        Lookup::Missing => return Finding::error(format!("{title} does not exist in namespace {scope:?}")),
+        gateway => gateway.found().unwrap_or(&Value::Null),
+    };
+    let is_this =
+        |it: &&Value| ["name", "sectionName"].into_iter().all(|key| it["parentRef"][key] == parent[key]);
+    let status = items(&route["status"]["parents"]).iter().find(is_this);
+    let is_positive = |it: &&Value| matches!(text(&it["type"]), "Accepted" | "Programmed" | "ResolvedRefs");
+    let conditions = [&gateway["status"], status.unwrap_or(&Value::Null)].map(|it| items(&it["conditions"]));
+    let finding = match conditions.into_iter().flatten().filter(is_positive).find(|it| it["status"] != "True")
+    {
+        Some(failed) => {
+            Finding::error(format!("{title} does not serve the route")).detail(explanation(failed))
+        }
+        None if status.is_none() => {
+            Finding::warning(format!("the controller of {title} has not accepted the route yet"))
+        }
+        None => Finding::ok(format!("{title} has accepted the route")),
+    };
+    finding.about(link)
+}

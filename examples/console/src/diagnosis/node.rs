@@ -1,0 +1,38 @@
+//! Diagnoses a node from its conditions.
+
+use serde_json::Value;
+
+use super::Finding;
+use super::object::{condition, explanation, is_true, name};
+
+/// The conditions that are faults when true, each with its meaning and remedy.
+const FAULTS: [(&str, &str, &str); 4] = [
+    ("NetworkUnavailable", "has no pod network", "Check the network plugin on the node."),
+    ("DiskPressure", "is low on disk space and evicts pods", "Free disk space or inodes on the node."),
+    (
+        "MemoryPressure",
+        "is low on memory and evicts pods",
+        "Set memory requests that match what the pods use.",
+    ),
+    ("PIDPressure", "is low on process IDs and evicts pods", "Find the pod that starts too many processes."),
+];
+
+pub(super) fn diagnose(node: &Value) -> Finding {
+    let (title, ready) = (format!("node {:?}", name(node)), condition(node, "Ready"));
+    match ready["status"].as_str() {
+        Some("True") => {}
+        Some("False") => return Finding::error(format!("{title} is not ready")).detail(explanation(ready)),
+        status => {
+            let state = if status.is_some() { "has stopped reporting" } else { "has never reported" };
+            return Finding::error(format!("{title} {state} its status"))
+                .remedy("Check that the machine and its kubelet run, and that they reach the API server.");
+        }
+    }
+    if let Some((_, meaning, remedy)) = FAULTS.into_iter().find(|(type_, ..)| is_true(node, type_)) {
+        return Finding::error(format!("{title} {meaning}")).remedy(remedy);
+    }
+    match node["spec"]["unschedulable"] == true {
+        true => Finding::warning(format!("{title} is cordoned, so it gets no new pods")),
+        false => Finding::ok("the node is ready"),
+    }
+}

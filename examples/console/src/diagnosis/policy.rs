@@ -1,0 +1,196 @@
+//! Checks whether NetworkPolicies let a client reach a Service's pods.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use kube_netproxy::Protocol;
+use kube_netproxy::policy::{Decision, Flow, Policies};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::kind::{NAMESPACE, NETWORK_POLICY, POD};
+use super::object::name;
+use super::service::declared_ports;
+use super::trace::unreadable;
+use super::{Finding, Link, Lookup, Observed, Severity};
+use crate::target::{items, text};
+
+pub(super) enum Client<'a> {
+    Any,
+    /// `NAMESPACE/POD`, a pod in the Service's namespace, or an IP address.
+    Named(&'a str),
+    /// An ingress controller that publishes these addresses.
+    Proxy(Vec<&'a str>),
+}
+
+impl<'a> Client<'a> {
+    pub(super) fn named(name: &'a str) -> Option<Self> {
+        Some(name.trim()).filter(|name| !name.is_empty()).map(Self::Named)
+    }
+}
+
+/// A ready pod, and the port to which the Service forwards.
+pub(super) struct Backend<'a> {
+    pub(super) pod: &'a Value,
+    pub(super) protocol: &'a str,
+    pub(super) port: u16,
+}
+
+pub(super) fn check(
+    namespace: &str,
+    backends: &[Backend<'_>],
+    client: &Client<'_>,
+    observed: &Observed,
+) -> Finding {
+    let mut model = PolicyModel { policies: Policies::default(), observed, knows_labels: true };
+    model.policies.restrict_egress_to_node();
+    let Some(policies) = model.load_namespace(namespace) else { return unreadable("NetworkPolicies") };
+    backends.iter().for_each(|backend| model.load_pod(backend.pod));
+    let findings: Vec<_> = match client {
+        Client::Named(name) => match model.load_client(name, namespace) {
+            Ok(from) => backends.iter().map(|backend| model.for_client(name, &from, backend)).collect(),
+            Err(finding) => return *finding,
+        },
+        _ => backends.iter().map(|backend| model.for_any_client(policies, backend, client)).collect(),
+    };
+    let is_partial = findings.iter().any(|it| it.severity != Severity::Error);
+    match super::finding::worst(findings) {
+        Some(denied) if denied.severity == Severity::Error && is_partial => {
+            denied.with_severity(Severity::Warning)
+        }
+        worst => worst.unwrap_or_else(|| Finding::ok("there is no pod to check")),
+    }
+}
+
+struct PolicyModel<'a> {
+    policies: Policies,
+    observed: &'a Observed,
+    /// Whether the labels of all loaded namespaces could be read.
+    knows_labels: bool,
+}
+
+impl<'a> PolicyModel<'a> {
+    /// Loads a namespace's labels and policies, and returns the policies.
+    fn load_namespace(&mut self, namespace: &str) -> Option<&'a [Value]> {
+        let found = self.observed.get(NAMESPACE, "", namespace).found();
+        let by_name =
+            json!({"metadata": {"name": namespace, "labels": {"kubernetes.io/metadata.name": namespace}}});
+        self.knows_labels &= found.is_some();
+        self.policies.set_namespace(&decode(found.unwrap_or(&by_name))?);
+        let policies = self.observed.list(NETWORK_POLICY, namespace)?;
+        policies.iter().filter_map(decode).for_each(|policy| self.policies.set_policy(&policy));
+        Some(policies)
+    }
+
+    fn load_pod(&mut self, pod: &Value) {
+        if let Some(pod) = decode(pod) {
+            self.policies.set_pod(&pod);
+        }
+    }
+
+    /// Returns the client's addresses, or why they are unknown.
+    fn load_client(&mut self, client: &str, namespace: &str) -> Result<Vec<IpAddr>, Box<Finding>> {
+        if let Ok(address) = client.parse() {
+            return Ok(vec![address]);
+        }
+        let (namespace, name) = client.split_once('/').unwrap_or((namespace, client));
+        let pod = match self.observed.get(POD, namespace, name) {
+            Lookup::Found(pod) => pod,
+            Lookup::Missing => {
+                return Err(Finding::warning(format!("client pod {namespace}/{name} does not exist")).into());
+            }
+            Lookup::Unknown => return Err(unreadable("the client pod").into()),
+        };
+        self.load_pod(pod);
+        self.load_namespace(namespace).ok_or_else(|| unreadable("the client's NetworkPolicies"))?;
+        Ok(pod_ips(pod))
+    }
+
+    fn for_client(&self, client: &str, from: &[IpAddr], backend: &Backend<'_>) -> Finding {
+        let pair =
+            |to: IpAddr| Some(flow(*from.iter().find(|it| it.is_ipv4() == to.is_ipv4())?, to, backend));
+        let Some(flow) = pod_ips(backend.pod).into_iter().find_map(pair) else {
+            return Finding::warning(format!("client {client} has no address in the pods' IP family"));
+        };
+        let (verdict, target) = (self.policies.decide(&flow), describe(backend));
+        let (direction, policies) = match (&verdict.egress, &verdict.ingress) {
+            (Decision::Denied { policies }, _) => ("egress", policies),
+            (_, Decision::Denied { policies }) => ("ingress", policies),
+            _ => {
+                return Finding::ok(format!("NetworkPolicies allow {client} to reach port {}", backend.port));
+            }
+        };
+        let text = format!(
+            "no {direction} rule of NetworkPolicy {} allows {client} to reach {target}",
+            policies.join(", ")
+        );
+        let finding = match self.knows_labels {
+            true => Finding::error(text),
+            false => Finding::warning(format!("{text}, unless by namespace labels, which cannot be read")),
+        };
+        about_policy(
+            finding.remedy("Add a rule for this client and the pod's port, not the Service's."),
+            policies,
+        )
+    }
+
+    fn for_any_client(&self, all: &[Value], backend: &Backend<'_>, client: &Client<'_>) -> Finding {
+        let (open, node) =
+            (Finding::ok("no NetworkPolicy restricts its clients"), &backend.pod["status"]["hostIP"]);
+        let Some(&to) = pod_ips(backend.pod).first() else { return open };
+        let anywhere: IpAddr =
+            if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+        let Decision::Denied { policies } = self.policies.decide(&flow(anywhere, to, backend)).ingress else {
+            return open;
+        };
+        if matches!(client, Client::Proxy(addresses) if addresses.len() == 1 && *node == addresses[0]) {
+            return Finding::ok(
+                "the ingress controller is on the pods' own node, which NetworkPolicies exempt",
+            );
+        }
+        let selects = |policy: &&Value| policies.iter().any(|it| it.split('/').nth(1) == Some(name(policy)));
+        let mut rules = all.iter().filter(selects).flat_map(|policy| items(&policy["spec"]["ingress"]));
+        let (names, target) = (policies.join(", "), describe(backend));
+        let finding = match rules.any(|rule| covers_port(rule, backend)) {
+            true => Finding::info(format!("NetworkPolicy {names} allows only some clients")),
+            false => Finding::error(format!("NetworkPolicy {names} allows no client to reach {target}"))
+                .remedy("Add an ingress rule for the pod's port, not the Service's."),
+        };
+        about_policy(finding, &policies)
+    }
+}
+
+fn covers_port(rule: &Value, backend: &Backend<'_>) -> bool {
+    let number = u64::from(backend.port);
+    let covers = |entry: &Value| match &entry["port"] {
+        _ if entry["protocol"].as_str().unwrap_or("TCP") != backend.protocol => false,
+        Value::Null => true,
+        Value::String(name) => {
+            declared_ports(backend.pod).any(|it| it["name"] == *name && it["containerPort"] == number)
+        }
+        first => (first.as_u64()..=entry["endPort"].as_u64().or(first.as_u64())).contains(&Some(number)),
+    };
+    items(&rule["ports"]).is_empty() || items(&rule["ports"]).iter().any(covers)
+}
+
+fn about_policy(finding: Finding, policies: &[std::sync::Arc<str>]) -> Finding {
+    match policies.first().and_then(|it| it.split_once('/')) {
+        Some((namespace, name)) => finding.about(Link::new(NETWORK_POLICY, namespace, name)),
+        None => finding,
+    }
+}
+
+fn flow(from: IpAddr, to: IpAddr, backend: &Backend<'_>) -> Flow {
+    Flow::new(from, to, Protocol::parse(Some(backend.protocol)).unwrap_or(Protocol::Tcp), backend.port)
+}
+
+fn describe(backend: &Backend<'_>) -> String {
+    format!("port {}/{} of pod {:?}", backend.port, backend.protocol, name(backend.pod))
+}
+
+fn pod_ips(pod: &Value) -> Vec<IpAddr> {
+    items(&pod["status"]["podIPs"]).iter().filter_map(|it| text(&it["ip"]).parse().ok()).collect()
+}
+
+fn decode<T: DeserializeOwned>(object: &Value) -> Option<T> {
+    T::deserialize(object).ok()
+}

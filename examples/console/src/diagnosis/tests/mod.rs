@@ -1,0 +1,131 @@
+//! Table tests. Each row is a merge patch on a healthy cluster, and the finding that it must cause.
+
+mod objects;
+mod pods;
+mod routes;
+
+use kube_api_values::selector::LabelSelector;
+use serde_json::{Value, json};
+
+use super::*;
+
+/// Objects by `KIND/NAME`, all in the namespace `shop`. A patch may add `forbidden`, a list of kinds that cannot
+/// be read, and `events`, a list of `[KIND/NAME, REASON, MESSAGE]`, oldest first.
+const HEALTHY: &str = "
+Node/n1: {status: {conditions: [{type: Ready, status: 'True'}]}}
+Namespace/shop: {}
+ConfigMap/settings: {data: {mode: fast}}
+Secret/tls: {data: {tls.crt: a, tls.key: a}}
+StorageClass/local: {provisioner: example.com/disk}
+PersistentVolumeClaim/data: {spec: {storageClassName: local, volumeName: pv}, status: {phase: Bound}}
+Pod/web:
+  metadata: {labels: {app: web}, ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: web-1, uid: u}]}
+  spec:
+    nodeName: n1
+    restartPolicy: Always
+    containers: [{name: app, image: web, ports: [{name: http, containerPort: 8080}], resources: {limits: {memory: 64Mi}}}]
+  status:
+    phase: Running
+    hostIP: 192.0.2.1
+    podIPs: [{ip: 10.0.0.1}]
+    conditions: [{type: Ready, status: 'True'}]
+    containerStatuses: [{name: app, ready: true, state: {running: {}}}]
+Pod/client:
+  metadata: {labels: {app: client}}
+  status: {phase: Running, podIPs: [{ip: 10.0.0.2}]}
+Deployment/web:
+  apiVersion: apps/v1
+  spec: {replicas: 1, selector: {matchLabels: {app: web}}, template: {metadata: {labels: {app: web}}}}
+  status: {replicas: 1, readyReplicas: 1, updatedReplicas: 1}
+ReplicaSet/web-1:
+  apiVersion: apps/v1
+  metadata: {labels: {app: web}, ownerReferences: [{apiVersion: apps/v1, kind: Deployment, name: web}]}
+Service/web: {spec: {selector: {app: web}, ports: [{name: web, port: 80, targetPort: http}]}}
+EndpointSlice/web-1:
+  metadata: {labels: {kubernetes.io/service-name: web}}
+  ports: [{name: web, port: 8080}]
+  endpoints: [{conditions: {ready: true}}]
+IngressClass/main: {spec: {controller: example.com/ingress}}
+Ingress/web:
+  apiVersion: networking.k8s.io/v1
+  spec:
+    ingressClassName: main
+    tls: [{secretName: tls}]
+    rules: [{host: '*.shop.example', http: {paths: [{path: /api, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}}]
+  status: {loadBalancer: {ingress: [{ip: 192.0.2.9}]}}
+";
+
+/// Runs `compute` on the object `target` of the patched cluster, answering its queries as the driver does.
+fn evaluate<T>(target: &str, patch: &str, compute: impl Fn(&Value, &Observed) -> T) -> T {
+    let mut cluster: Value = serde_saphyr::from_str(HEALTHY).unwrap();
+    json_patch::merge(&mut cluster, &serde_saphyr::from_str::<Value>(&format!("{{{patch}}}")).expect(patch));
+    for (key, object) in cluster.as_object_mut().unwrap() {
+        let Some((kind, name)) = key.split_once('/') else { continue };
+        json_patch::merge(object, &json!({"kind": kind, "metadata": {"name": name, "namespace": "shop"}}));
+    }
+    let mut observed = Observed::default();
+    loop {
+        let result = compute(&cluster[target], &observed);
+        let queries = observed.take_unanswered();
+        if queries.is_empty() {
+            return result;
+        }
+        for query in queries {
+            observed.insert(query.clone(), answer(&cluster, &query));
+        }
+    }
+}
+
+fn answer(cluster: &Value, query: &Query) -> Option<Vec<Value>> {
+    if items(&cluster["forbidden"]).contains(&query.kind.name.into()) {
+        return None;
+    }
+    if query.kind == kind::EVENT {
+        let about = query.fields.replace("involvedObject.kind=", "").replace(",involvedObject.name=", "/");
+        let event = |(at, it): (usize, &Value)| {
+            json!({"type": "Warning", "reason": it[1], "message": it[2], "lastTimestamp": format!("2026-01-01T00:00:0{at}Z"),
+                "involvedObject": {"fieldPath": "spec.containers{app}"}})
+        };
+        return Some(
+            items(&cluster["events"]).iter().filter(|it| it[0] == about).enumerate().map(event).collect(),
+        );
+    }
+    let selector = LabelSelector::parse(&query.labels).unwrap();
+    let matches = |it: &&Value| {
+        it["kind"] == query.kind.name
+            && (query.name.is_empty() || object::name(it) == query.name)
+            && selector.matches_object(&it["metadata"]["labels"])
+    };
+    Some(cluster.as_object().unwrap().values().filter(matches).cloned().collect())
+}
+
+/// Checks that the finding, written as `SEVERITY: TEXT`, starts with `expected`.
+#[track_caller]
+fn check(target: &str, patch: &str, expected: &str) -> Finding {
+    let finding = evaluate(target, patch, diagnose).expect("a finding");
+    assert_starts_with(&finding, expected, patch);
+    finding
+}
+
+#[track_caller]
+fn assert_starts_with(finding: &Finding, expected: &str, patch: &str) {
+    let actual = format!("{:?}: {}", finding.severity, finding.text);
+    assert!(actual.starts_with(expected), "{patch}\n  actual: {actual}\nexpected: {expected}");
+}
+
+/// Returns a patch that makes the pod unready, with these fields in its spec and status.
+fn unready(spec: &str, status: &str) -> String {
+    format!("Pod/web: {{spec: {{{spec}}}, status: {{conditions: [], {status}}}}}")
+}
+
+/// Returns a patch that gives the unready pod's container these status fields.
+fn with_status(fields: &str) -> String {
+    unready("", &format!("containerStatuses: [{{name: app, {fields}}}]"))
+}
+
+/// Returns the status fields of a container that waits for its fourth start.
+fn crashed(exit: &str) -> String {
+    format!(
+        "restartCount: 3, state: {{waiting: {{reason: CrashLoopBackOff}}}}, lastState: {{terminated: {{{exit}}}}}"
+    )
+}
