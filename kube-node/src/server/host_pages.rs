@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use http::{Response, StatusCode};
+use http::{HeaderMap, HeaderValue, Response, StatusCode};
+use kube_api_compat::zpages::{ZPage, ZPages};
 
 use super::{Body, KubeletServer, json, text};
 
@@ -14,6 +15,8 @@ pub struct HostPages {
     pub health: Option<Arc<dyn Fn() -> serde_json::Value + Send + Sync>>,
     /// Returns Prometheus text that is appended to `/metrics`.
     pub metrics: Option<fn() -> String>,
+    /// The content of `/statusz` and `/flagz`. Without it, those paths are not found.
+    pub zpages: Option<Arc<ZPages>>,
 }
 
 impl std::fmt::Debug for HostPages {
@@ -36,5 +39,31 @@ impl KubeletServer {
     #[must_use]
     pub fn with_host_pages(self, host_pages: HostPages) -> Self {
         Self { host_pages, ..self }
+    }
+
+    pub(super) fn zpage(&self, page: ZPage, headers: &HeaderMap) -> Response<Body> {
+        let accept = headers.get(http::header::ACCEPT).and_then(|accept| accept.to_str().ok());
+        let pages = self.host_pages.zpages.as_ref();
+        let rendered =
+            pages.and_then(|pages| pages.render(page, accept.unwrap_or_default(), self.clock.now()));
+        let Some(rendered) = rendered else { return text(StatusCode::NOT_FOUND, "Not Found") };
+        let mut response = text(StatusCode::from_u16(rendered.code).unwrap_or_default(), &rendered.body);
+        for (name, value) in rendered.headers {
+            response.headers_mut().insert(name, HeaderValue::from_static(value));
+        }
+        response
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::route::KubeletRoute;
+
+    #[test]
+    fn zpages_need_their_own_node_subresources() {
+        for (path, subresource) in [("/statusz", "statusz"), ("/flagz", "configz")] {
+            let route = KubeletRoute::parse(&http::Method::GET, &path.parse().unwrap()).unwrap();
+            assert_eq!(route.access().subresources, [subresource]);
+        }
     }
 }

@@ -26,6 +26,7 @@
 //! |---|---|---|
 //! | `/metrics…`, `/stats/…`, `/logs/…` | `get` | `metrics`, `stats`, `log` |
 //! | `/pods`, `/runningpods`, `/configz` | `get` | `pods`, `configz`, or `proxy` |
+//! | `/statusz`, `/flagz` | `get` | `statusz`, `configz` |
 //! | `/containerLogs/…` | `get` | `proxy` |
 //! | `/exec/…`, `/attach/…`, `/portForward/…` | `create`, also for a WebSocket's GET | `proxy` |
 //!
@@ -226,6 +227,7 @@ impl KubeletServer {
         let result = match route {
             KubeletRoute::Health => return text(StatusCode::OK, "ok"),
             KubeletRoute::MachineHealth => return self.host_pages.health(),
+            KubeletRoute::ZPage(page) => return self.zpage(page, &parts.headers),
             KubeletRoute::Logs(target, parameters) => {
                 let pod = kubelet.map(|kubelet| kubelet.pods.find(&target.namespace, &target.pod));
                 logs::handle(&*self.runtime, &target, pod, &parameters, self.clock.now()).await

@@ -1,5 +1,6 @@
 use http::{Method, StatusCode, Uri};
 use kube_api_compat::url;
+use kube_api_compat::zpages::ZPage;
 
 use super::stats::StatsEndpoint;
 use crate::seam::ExecRequest;
@@ -17,6 +18,7 @@ pub(super) enum KubeletRoute {
     Pods,
     RunningPods,
     Configz,
+    ZPage(ZPage),
     /// A path under the node's system log directory, and the parameters of a log query.
     SystemLogs(String, Vec<(String, String)>),
     /// Creates a local volume with the given parameters, or deletes it if there are none.
@@ -56,6 +58,8 @@ impl KubeletRoute {
             Self::Stats(_) => ("get", &["metrics"]),
             Self::Pods | Self::RunningPods => ("get", &["pods", "proxy"]),
             Self::Configz => ("get", &["configz", "proxy"]),
+            Self::ZPage(ZPage::Flagz) => ("get", &["configz"]),
+            Self::ZPage(ZPage::Statusz) => ("get", &["statusz"]),
             Self::SystemLogs(..) => ("get", &["log"]),
             Self::Volume(_, Some(_)) => ("update", &["proxy"]),
             Self::Volume(_, None) => ("delete", &["proxy"]),
@@ -72,6 +76,8 @@ impl KubeletRoute {
             (["pods"] | ["pods", ""], &Method::GET) => Ok(Self::Pods),
             (["runningpods"] | ["runningpods", ""], &Method::GET) => Ok(Self::RunningPods),
             (["configz"], &Method::GET) => Ok(Self::Configz),
+            (["statusz"], &Method::GET) => Ok(Self::ZPage(ZPage::Statusz)),
+            (["flagz"], &Method::GET) => Ok(Self::ZPage(ZPage::Flagz)),
             (["logs", path @ ..], &Method::GET) => {
                 let path = url::path_unescape(&path.join("/")).ok_or(StatusCode::NOT_FOUND)?;
                 Ok(Self::SystemLogs(path, parameters))

@@ -24,5 +24,5 @@ pub(super) fn serve(
     };
     let endpoint = Endpoint { address: (Ipv4Addr::LOCALHOST, port).into(), identity: None };
     let supervisor = assembly.supervisor();
-    supervisor.spawn_infallible(role, health.serve_if_free(endpoint, supervisor.shutdown()));
+    supervisor.spawn_infallible(role, health.serve_component(role, endpoint, supervisor.shutdown()));
 }

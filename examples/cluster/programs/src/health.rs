@@ -1,6 +1,8 @@
-//! Serves a component's `/healthz`, `/livez`, `/readyz`, `/metrics` and `/configz` over TLS.
+//! Serves a component's `/healthz`, `/livez`, `/readyz`, `/metrics`, `/configz`, `/statusz` and `/flagz` over TLS.
 
 mod delegated_auth;
+#[doc(hidden)]
+pub mod zpages;
 
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
@@ -14,6 +16,7 @@ use kube_api::pki::{Identity, Pki};
 use kube_api::serve::{
     METRICS_CONTENT_TYPE, ServeConfig, TlsLimits, metrics_text, process_metrics_text, serve,
 };
+use kube_api_compat::zpages::ZPages;
 use kube_cluster_compose::Failure;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -106,6 +109,23 @@ impl Health {
         limits: &TlsLimits,
         shutdown: CancellationToken,
     ) -> Result<(), Failure> {
+        self.listen(zpages::of_program(), endpoint, limits, shutdown).await
+    }
+
+    /// Like `serve_if_free`, for one of several components in this process.
+    #[doc(hidden)]
+    pub async fn serve_component(self, name: &str, endpoint: Endpoint, shutdown: CancellationToken) {
+        let served = self.listen(zpages::of_component(name), endpoint, &TlsLimits::default(), shutdown).await;
+        served.unwrap_or_else(warn_not_serving);
+    }
+
+    async fn listen(
+        self,
+        pages: Option<Arc<ZPages>>,
+        endpoint: Endpoint,
+        limits: &TlsLimits,
+        shutdown: CancellationToken,
+    ) -> Result<(), Failure> {
         if endpoint.address.port() == 0 {
             return Ok(());
         }
@@ -116,8 +136,8 @@ impl Health {
         let authority = self.gate.as_ref().and_then(|gate| gate.client_ca.as_ref()).unwrap_or(&serving_ca);
         let tls = limits.config(&identity, authority)?;
         let service = tower::service_fn(move |request: Request<hyper::body::Incoming>| {
-            let health = self.clone();
-            async move { Ok::<_, Infallible>(health.handle(&request).await) }
+            let (health, pages) = (self.clone(), pages.clone());
+            async move { Ok::<_, Infallible>(health.handle(&request, pages.as_deref()).await) }
         });
         serve(listener, tls, service, ServeConfig::default(), shutdown).await;
         Ok(())
@@ -128,8 +148,14 @@ impl Health {
         self.serve(endpoint, shutdown).await.unwrap_or_else(warn_not_serving);
     }
 
-    async fn handle<B>(&self, request: &Request<B>) -> Response<Full<Bytes>> {
+    async fn handle<B>(&self, request: &Request<B>, pages: Option<&ZPages>) -> Response<Full<Bytes>> {
         let (status, content_type, text) = self.route(request).await;
+        // Only an authorized request gets as far as 404.
+        if status == StatusCode::NOT_FOUND
+            && let Some(page) = zpages::respond(pages, request)
+        {
+            return page.map(Full::from);
+        }
         let mut response = Response::new(Full::from(text));
         *response.status_mut() = status;
         let headers = response.headers_mut();
@@ -240,9 +266,10 @@ mod tests {
         let synced = Check::new("sync", move || seen.load(Ordering::Relaxed));
         let config = Some("{\"componentconfig\":{}}".into());
         let health = Health { ready: vec![synced], metrics: Arc::new(registry), config, gate: None };
+        let pages = zpages::of_component("kube-scheduler");
         let send = async |method: Method, path: &str| {
             let request = Request::builder().method(method).uri(path).body(()).expect("a request");
-            let response = health.handle(&request).await;
+            let response = health.handle(&request, pages.as_deref()).await;
             let status = response.status().as_u16();
             let content_type =
                 response.headers()[http::header::CONTENT_TYPE].to_str().expect("text").to_owned();
@@ -262,7 +289,8 @@ mod tests {
         assert_eq!(send(Method::GET, "/readyz").await, ok);
         assert!(send(Method::GET, "/metrics").await.1.contains("things_total 1"));
         assert_eq!(send(Method::GET, "/configz").await, (200, "{\"componentconfig\":{}}".to_owned()));
-        assert_eq!(send(Method::GET, "/statusz").await, (404, "404 page not found\n".to_owned()));
+        assert!(send(Method::GET, "/statusz").await.1.contains("kube-scheduler statusz"));
+        assert_eq!(send(Method::GET, "/other").await, (404, "404 page not found\n".to_owned()));
         assert_eq!(send(Method::POST, "/healthz").await.0, 405);
     }
 }

@@ -143,10 +143,8 @@ pub async fn serve_kubelet_at(
     shutdown: CancellationToken,
 ) -> Result<impl Future<Output = ()> + Send + use<>, Failure> {
     let (listener, tls) = kubelet_listener(cert_source, ca_pem, address).await?;
-    let pages =
-        kube_node::server::HostPages { health: None, metrics: Some(kube_api::serve::process_metrics_text) };
     Ok(kubelets::serve_tls(
-        agent.server(AllowedClients::default()).with_host_pages(pages),
+        agent.server(AllowedClients::default()).with_host_pages(kubelet_pages()),
         listener,
         tls,
         shutdown,
@@ -171,4 +169,14 @@ pub async fn kubelet_listener(
 #[doc(hidden)]
 pub async fn bind(address: SocketAddr) -> Result<TcpListener, Failure> {
     Ok(TcpListener::bind(address).await.map_err(|error| format!("port {}: {error}", address.port()))?)
+}
+
+/// Returns what a process adds to the API of its kubelet.
+pub(crate) fn kubelet_pages() -> kube_node::server::HostPages {
+    let zpages = crate::health::zpages::of_component("kubelet");
+    kube_node::server::HostPages {
+        health: None,
+        metrics: Some(kube_api::serve::process_metrics_text),
+        zpages,
+    }
 }

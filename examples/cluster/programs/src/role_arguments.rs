@@ -9,6 +9,7 @@ use ipnet::IpNet;
 use kube_cluster_compose::Failure;
 
 use crate::binaries::{kube_apiserver, kube_controller_manager, kubelet};
+use crate::health::zpages;
 use crate::stock_flags::{IgnoredFlag, cause, nearest};
 use crate::{home, scheduler, serving_flags, stock_flags};
 
@@ -117,15 +118,19 @@ impl ComponentFlagSet {
     pub fn file<'a>(&self, argument: &'a str) -> Option<&'a Path> {
         let (command, (_, value)) = ((self.command)(&[]), argument.split_once('=')?);
         let arg = command.get_arguments().find(|arg| arg.get_long() == Some(name(argument)))?;
-        (arg.get_value_names()?.first()? == "FILE" && !matches!(value, "" | "-")).then(|| Path::new(value))
+        // `-` is a standard stream, and `@name` an abstract socket.
+        let is_path = !matches!(value, "" | "-") && !value.starts_with('@');
+        (arg.get_value_names()?.first()? == "FILE" && is_path).then(|| Path::new(value))
     }
 
     /// Parses the arguments and warns about those that have no effect.
     pub fn read<F: FromArgMatches>(&self, arguments: &[String]) -> Result<F, Failure> {
         let (ignored, given) =
             ((self.ignored)(), arguments.iter().map(String::as_str).filter(|argument| !argument.is_empty()));
-        let matches = (self.command)(&ignored).try_get_matches_from([self.name].into_iter().chain(given));
+        let command = (self.command)(&ignored);
+        let matches = command.clone().try_get_matches_from([self.name].into_iter().chain(given));
         let matches = matches.map_err(|error| format!("--{}-arg: {}", self.name, cause(&error)))?;
+        zpages::record(self.name, &command, &matches);
         stock_flags::warn_ignored(&ignored, &matches);
         Ok(F::from_arg_matches(&matches)?)
     }

@@ -51,7 +51,9 @@ pub fn command<F: CommandFactory>(ignored: &[IgnoredFlag]) -> Command {
 /// # Errors
 /// Returns clap's errors, including the one for `--help`.
 pub fn read<F: CommandFactory + FromArgMatches>(ignored: &[IgnoredFlag]) -> Result<F, clap::Error> {
-    let mut matches = with_own_log(command::<F>(ignored)).try_get_matches()?;
+    let command = with_own_log(command::<F>(ignored));
+    let mut matches = command.clone().try_get_matches()?;
+    crate::health::zpages::record_program(&command, &matches);
     let log =
         LogFlags { log_level: matches.remove_one(LOG_LEVEL), log_format: matches.remove_one(LOGGING_FORMAT) };
     LOG_FLAGS.get_or_init(|| log);
@@ -106,7 +108,7 @@ pub fn gates(
         };
         if known.contains(&name) {
             gates.insert(name.to_owned(), on);
-        } else {
+        } else if kube_api_compat::zpages::ZPage::of_gate(name).is_none() {
             eprintln!("note: the feature gate {name} has no effect");
         }
     }

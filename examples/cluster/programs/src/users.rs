@@ -25,6 +25,10 @@ pub struct UserFlags {
     /// Keys that service account tokens may be signed with, PEM [default: the signing key].
     #[arg(long, value_name = "FILE")]
     service_account_key_file: Vec<PathBuf>,
+    /// The Unix socket of an external signer of service account tokens, or @name for an abstract socket. Key files
+    /// then only verify tokens.
+    #[arg(long, value_name = "FILE")]
+    service_account_signing_endpoint: Option<String>,
     /// The JWKS URI in the discovery document [default: this server].
     #[arg(long, value_name = "URL")]
     service_account_jwks_uri: Option<String>,
@@ -108,6 +112,10 @@ impl UserFlags {
         self.service_account_issuer.first().cloned().unwrap_or_default()
     }
 
+    pub(crate) fn has_external_signer(&self) -> bool {
+        self.service_account_signing_endpoint.as_ref().is_some_and(|socket| !socket.is_empty())
+    }
+
     /// Returns the accepted token audiences, which default to the issuers.
     pub fn audiences(&self) -> Vec<String> {
         let given = !self.api_audiences.is_empty();
@@ -151,6 +159,8 @@ impl UserFlags {
             self.service_account_key_file.iter().map(|path| read(path)).collect::<Result<_, _>>()?;
         accounts.issuers = self.service_account_issuer.iter().skip(1).cloned().collect();
         accounts.jwks_uri.clone_from(&self.service_account_jwks_uri);
+        accounts.signing_endpoint =
+            self.service_account_signing_endpoint.clone().filter(|_| self.has_external_signer());
         accounts.extended = self.service_account_extend_token_expiration;
         if let Some(max_expiration) = self.service_account_max_token_expiration {
             let max_expiration = Duration::try_from(max_expiration)?;

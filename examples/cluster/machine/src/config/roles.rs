@@ -187,7 +187,12 @@ impl MachineConfig {
         let options = self.api_server_options()?;
         let builder = async || {
             let builder = kube_api::ApiServer::builder(std::sync::Arc::new(kube_store::MemoryStore::new()));
-            options.apply(builder.config(options.config()?)).await.map(|applied| applied.builder)
+            // `peer-ca-file` needs a proxy client certificate, but this server has no peer to present it to.
+            let unused = kube_api::pki::Identity { cert_pem: String::new(), key_pem: String::new() };
+            options
+                .apply(builder.proxy_client(unused).config(options.config()?))
+                .await
+                .map(|applied| applied.builder)
         };
         let latest = builder().await?;
         if !self.roles.kube_apiserver_arg.is_empty() && latest.build().await.is_err() {

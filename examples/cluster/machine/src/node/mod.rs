@@ -65,7 +65,9 @@ pub(crate) async fn start(
     let node = dns::add(node, machine, other_nodes, progress).await?;
     let (config, board) = (machine.clone(), machine.health.clone());
     let health = Arc::new(move || serde_json::json!(board.announced()));
-    let node = node.host_pages(HostPages { health: Some(health), metrics: Some(process_metrics_text) });
+    let zpages = kube_cluster_programs::health::zpages::of_component("kubelet");
+    let node =
+        node.host_pages(HostPages { health: Some(health), metrics: Some(process_metrics_text), zpages });
     let mut node = listen(node, machine, assembly, &role).await?.configure_agent(move |agent| {
         let agent =
             host_setup::with_graceful_shutdown(agent.with_local_volumes(storage::local(&config)), &config);

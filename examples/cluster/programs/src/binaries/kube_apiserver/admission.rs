@@ -28,7 +28,8 @@ pub(crate) struct AdmissionFlags {
     /// Admission plugins to turn off.
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     disable_admission_plugins: Vec<String>,
-    /// Path to an AdmissionConfiguration file. Only the PodSecurity plugin can be configured.
+    /// Path to an AdmissionConfiguration file. It configures PodSecurity, and the staticManifestsDir of the
+    /// webhook and policy plugins.
     #[arg(long, value_name = "FILE")]
     admission_control_config_file: Option<PathBuf>,
 }
@@ -64,6 +65,17 @@ struct PodSecurityExemptions {
     namespaces: Vec<String>,
 }
 
+/// The configuration of a webhook or policy plugin. Other fields, such as the webhooks' `kubeConfigFile`, are refused.
+#[derive(Deserialize, Default)]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+struct ManifestsConfiguration {
+    #[serde(rename = "apiVersion")]
+    _api_version: String,
+    #[serde(rename = "kind")]
+    _kind: String,
+    static_manifests_dir: PathBuf,
+}
+
 fn read<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, Failure> {
     let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
     let text = std::fs::read(path).map(kube_api_compat::text::to_utf8).map_err(|error| with_path(&error))?;
@@ -72,7 +84,39 @@ fn read<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, Failure> {
 }
 
 impl AdmissionFlags {
-    pub(crate) fn config(&self) -> AdmissionConfig {
+    /// Returns the settings from the flags and the admission configuration file.
+    ///
+    /// # Errors
+    /// Fails if the file is invalid or has a setting that is not supported, because ignoring that would allow what
+    /// the setting forbids.
+    pub(crate) fn config(&self) -> Result<(AdmissionConfig, PodSecurityConfig), Failure> {
+        let (mut config, mut standards) = (self.flag_config(), PodSecurityConfig::default());
+        let Some(path) = &self.admission_control_config_file else { return Ok((config, standards)) };
+        for plugin in read::<AdmissionConfiguration>(path)?.plugins {
+            match plugin.name.as_str() {
+                "PodSecurity" => standards = plugin.parse::<PodSecurityConfiguration>(path)?.into_config(),
+                "MutatingAdmissionPolicy"
+                | "MutatingAdmissionWebhook"
+                | "ValidatingAdmissionPolicy"
+                | "ValidatingAdmissionWebhook" => {
+                    let directory = plugin.parse::<ManifestsConfiguration>(path)?.static_manifests_dir;
+                    if !directory.as_os_str().is_empty() {
+                        config.static_manifests.insert(plugin.name.clone(), directory);
+                    }
+                }
+                name => {
+                    return Err(format!(
+                        "{}: there is no configuration of the plugin {name}",
+                        path.display()
+                    )
+                    .into());
+                }
+            }
+        }
+        Ok((config, standards))
+    }
+
+    fn flag_config(&self) -> AdmissionConfig {
         let mut config = AdmissionConfig::default();
         config.enable.clone_from(&self.enable_admission_plugins);
         config.disable.clone_from(&self.disable_admission_plugins);
@@ -81,34 +125,67 @@ impl AdmissionFlags {
         config.unreachable_seconds = self.default_unreachable_toleration_seconds;
         config
     }
+}
 
-    /// Returns the PodSecurity defaults and exemptions from the admission configuration file.
-    ///
-    /// # Errors
-    /// Fails if the file is invalid or configures any other plugin, because ignoring that would allow what
-    /// the plugin forbids.
-    pub(crate) fn pod_security(&self) -> Result<PodSecurityConfig, Failure> {
-        let mut standards = PodSecurityConfig::default();
-        let Some(path) = &self.admission_control_config_file else { return Ok(standards) };
-        for PluginConfiguration { name, path: plugin_path, configuration } in
-            read::<AdmissionConfiguration>(path)?.plugins
-        {
-            if name != "PodSecurity" {
-                return Err(
-                    format!("{}: there is no configuration of the plugin {name}", path.display()).into()
-                );
-            }
-            // As upstream, a plugin's `path` is relative to the admission configuration file.
-            let plugin_config: PodSecurityConfiguration = match configuration {
-                Some(inline) => serde_json::from_value(inline)?,
-                None => read(&path.parent().unwrap_or(Path::new("")).join(plugin_path))?,
-            };
-            let label = |(mode, level)| (format!("pod-security.kubernetes.io/{mode}"), level);
-            standards.defaults = plugin_config.defaults.into_iter().map(label).collect();
-            standards.exempt_namespaces = plugin_config.exemptions.namespaces;
-            standards.exempt_users = plugin_config.exemptions.usernames;
-            standards.exempt_runtime_classes = plugin_config.exemptions.runtime_classes;
+impl PluginConfiguration {
+    /// Parses the inline configuration, or the file at `path`, which is relative to the admission configuration `file`.
+    fn parse<T: serde::de::DeserializeOwned>(&self, file: &Path) -> Result<T, Failure> {
+        match &self.configuration {
+            Some(inline) => Ok(T::deserialize(inline)
+                .map_err(|error| format!("{}: {}: {error}", file.display(), self.name))?),
+            None => read(&file.parent().unwrap_or(Path::new("")).join(&self.path)),
         }
-        Ok(standards)
+    }
+}
+
+impl PodSecurityConfiguration {
+    fn into_config(self) -> PodSecurityConfig {
+        let mut standards = PodSecurityConfig::default();
+        let label = |(mode, level)| (format!("pod-security.kubernetes.io/{mode}"), level);
+        standards.defaults = self.defaults.into_iter().map(label).collect();
+        standards.exempt_namespaces = self.exemptions.namespaces;
+        standards.exempt_users = self.exemptions.usernames;
+        standards.exempt_runtime_classes = self.exemptions.runtime_classes;
+        standards
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+    use serde_json::json;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct TestFlags {
+        #[command(flatten)]
+        admission: AdmissionFlags,
+    }
+
+    fn config(name: &str, configuration: &Value) -> Result<AdmissionConfig, Failure> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(
+            &file,
+            json!({"plugins": [{"name": name, "configuration": configuration}]}).to_string(),
+        )
+        .unwrap();
+        let flag = format!("--admission-control-config-file={}", file.path().display());
+        Ok(TestFlags::parse_from(["x", &flag]).admission.config()?.0)
+    }
+
+    #[test]
+    fn admission_configuration_takes_manifest_directories_and_refuses_other_settings() {
+        let (name, kind) = ("ValidatingAdmissionWebhook", "WebhookAdmissionConfiguration");
+        let manifests =
+            json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": kind, "staticManifestsDir": "/a"});
+        assert_eq!(config(name, &manifests).unwrap().static_manifests[name], Path::new("/a"));
+        assert!(
+            config(name, &json!({"kubeConfigFile": "/a"}))
+                .unwrap_err()
+                .to_string()
+                .contains("kubeConfigFile")
+        );
+        assert!(config("EventRateLimit", &manifests).is_err());
     }
 }

@@ -21,7 +21,7 @@ pub(crate) struct ApiEnablementFlags {
     /// Turns APIs on or off: storagemigration.k8s.io/v1beta1=true, batch/v1/cronjobs=false, api/alpha=false.
     #[arg(long, value_delimiter = ',', value_name = "SETTINGS")]
     runtime_config: Vec<String>,
-    /// Feature gates for alpha and beta fields, such as ContainerStopSignals=true; CBORServingAndStorage=true
+    /// Feature gates, such as ContainerStopSignals=true or StrictIPCIDRValidation=false; CBORServingAndStorage=true
     /// serves CBOR. Alpha and beta resources need only --runtime-config.
     #[arg(long, value_delimiter = ',', value_name = "GATES")]
     feature_gates: Vec<String>,

@@ -128,12 +128,14 @@ impl ApiServerFlags {
         let ([service_cidr] | [service_cidr, _]) = self.service_cluster_ip_range[..] else {
             return Err("--service-cluster-ip-range must not contain more than two entries".into());
         };
+        let needs_key =
+            self.service_account_signing_key_file.is_some() || !self.options.users.has_external_signer();
         Ok(Config {
             service_cidr,
             secondary_service_cidr: self.service_cluster_ip_range.get(1).copied(),
             advertise_address: self.advertise_address.unwrap_or_else(host::node_ip),
             advertise_port: self.secure_port,
-            service_account_key: Some(self.signing_key()?),
+            service_account_key: needs_key.then(|| self.signing_key()).transpose()?,
             ..self.options.config()?
         })
     }

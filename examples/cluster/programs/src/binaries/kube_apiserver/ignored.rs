@@ -35,15 +35,11 @@ pub(crate) const FLAGS: &[IgnoredFlag] = &[
     ("lease-reuse-duration-seconds", "events from the same minute share a lease"),
     ("livez-grace-period", "/livez passes from startup"),
     ("max-connection-bytes-per-sec", "connections are not throttled"),
-    ("peer-advertise-ip", PEERS),
-    ("peer-advertise-port", PEERS),
-    ("peer-ca-file", PEERS),
     ("permit-address-sharing", "SO_REUSEADDR is always set"),
     ("permit-port-sharing", "SO_REUSEPORT is not supported"),
     ("profiling", PROFILING),
     ("runtime-config-emulation-forward-compatible", VERSION),
     ("service-account-lookup", "a token's service account, pod and Secret are always looked up"),
-    ("service-account-signing-endpoint", "tokens are signed with --service-account-signing-key-file"),
     ("show-hidden-metrics-for-version", METRICS),
     ("shutdown-send-retry-after", "requests are served until shutdown"),
     ("shutdown-watch-termination-grace-period", "watches are closed at shutdown"),
@@ -60,6 +56,5 @@ pub(crate) const FLAGS: &[IgnoredFlag] = &[
 const HEALTH: &str = "the etcd health check timeout is fixed";
 const LEADERS: &str = "coordinated leader election is not supported";
 const METRICS: &str = "the set of metrics is fixed";
-const PEERS: &str = "requests are not proxied to peer API servers";
 const PROFILING: &str = "profiling endpoints are not served";
 const VERSION: &str = "only the APIs of the emulated version are served";

@@ -7,6 +7,7 @@ mod features;
 mod flags;
 mod ignored;
 mod options;
+mod peers;
 #[doc(hidden)]
 pub mod simulation;
 

@@ -14,9 +14,11 @@ use kube_cluster_compose::Failure;
 
 use super::admission::AdmissionFlags;
 use super::features::ApiEnablementFlags;
+use super::peers::PeerFlags;
 use crate::audit_flags::AuditFlags;
 use crate::authorizers::AuthorizationFlags;
 use crate::encryption::EncryptionFlags;
+use crate::health::zpages;
 use crate::users::UserFlags;
 
 #[derive(Parser)]
@@ -35,7 +37,7 @@ pub struct ApiServerOptions {
     #[arg(long, default_value = "1h", value_parser = duration::parse_setting, value_name = "DURATION")]
     event_ttl: SignedDuration,
     #[command(flatten)]
-    users: UserFlags,
+    pub(super) users: UserFlags,
     #[command(flatten)]
     authorization_flags: AuthorizationFlags,
     #[command(flatten)]
@@ -68,6 +70,8 @@ pub struct ApiServerOptions {
     pub(super) kubelet_preferred_address_types: Vec<String>,
     #[command(flatten)]
     encryption: EncryptionFlags,
+    #[command(flatten)]
+    peers: PeerFlags,
     /// Serve metrics.k8s.io from the kubelets' metrics, unless an APIService names another server.
     #[arg(long)]
     pub(super) builtin_metrics: bool,
@@ -104,6 +108,7 @@ impl ApiServerOptions {
 
     /// Applies the remaining flags to the builder.
     pub async fn apply(&self, builder: Builder) -> Result<AppliedOptions, Failure> {
+        let builder = builder.flags(zpages::flags("kube-apiserver"));
         let mut builder = self.encryption.apply(self.features.apply(builder)).await?;
         if self.enable_priority_and_fairness {
             builder = builder.priority_and_fairness();
@@ -112,8 +117,8 @@ impl ApiServerOptions {
         if let Some((policy, sink)) = &audit {
             builder = builder.audit(policy.clone(), Arc::clone(sink));
         }
-        builder =
-            builder.pod_security(self.admission.pod_security()?).admission_config(self.admission.config());
+        let (admission, pod_security) = self.admission.config()?;
+        builder = self.peers.apply(builder)?.pod_security(pod_security).admission_config(admission);
         let (builder, steps) = self.authorization_flags.apply(builder)?;
         let builder = builder.authentication(self.users.authentication(&steps)?);
         Ok(AppliedOptions { builder, authorization_steps: steps, audit: audit.map(|(_, sink)| sink) })

@@ -1,4 +1,4 @@
-//! Serves `/healthz` and `/livez` for load balancers, and `/metrics`, `/proxyMode` and `/configz`, over plain
+//! Serves `/healthz` and `/livez` for load balancers, and `/metrics`, `/proxyMode`, `/configz` and z-pages, over plain
 //! HTTP like upstream.
 
 use std::convert::Infallible;
@@ -12,6 +12,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use jiff::Timestamp;
 use kube_api::serve::{METRICS_CONTENT_TYPE, metrics_text, process_metrics_text};
+use kube_api_compat::zpages::ZPages;
 use kube_cluster_compose::Failure;
 use kube_netproxy::{Mode, ProxySyncStatus, Settings};
 use prometheus_client::metrics::counter::Counter;
@@ -21,6 +22,8 @@ use serde_json::json;
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
+
+use crate::health::zpages;
 
 type StatusCodeCounters = Family<[(&'static str, &'static str); 1], Counter>;
 
@@ -82,17 +85,18 @@ impl HealthAndMetricsServers {
 
     /// Serves until `shutdown`. Returns only if a listener fails and `bindAddressHardFail` is set.
     pub async fn run(self, shutdown: CancellationToken) -> Failure {
-        let serve = async |address, handler| match listen(address, self.state.clone(), handler).await {
-            Err(error) if !self.hard_fail => {
-                tracing::error!(%error, "failed to serve kube-proxy's health or metrics");
-                Ok(())
-            }
-            result => result,
-        };
+        let serve =
+            async |address, handler, pages| match listen(address, self.state.clone(), handler, pages).await {
+                Err(error) if !self.hard_fail => {
+                    tracing::error!(%error, "failed to serve kube-proxy's health or metrics");
+                    Ok(())
+                }
+                result => result,
+            };
         let both = async {
             tokio::try_join!(
-                serve(self.health, HealthHandlerState::handle_health),
-                serve(self.metrics, HealthHandlerState::handle_metrics)
+                serve(self.health, HealthHandlerState::handle_health, None),
+                serve(self.metrics, HealthHandlerState::handle_metrics, zpages::of_component("kube-proxy"))
             )
         };
         match shutdown.run_until_cancelled(both).await {
@@ -106,6 +110,7 @@ async fn listen(
     address: SocketAddr,
     state: Arc<HealthHandlerState>,
     handler: fn(&HealthHandlerState, &str) -> TextResponse,
+    pages: Option<Arc<ZPages>>,
 ) -> Result<(), Failure> {
     if address.port() == 0 {
         return Ok(());
@@ -119,10 +124,11 @@ async fn listen(
             tokio::time::sleep(HEADER_READ_TIMEOUT / 100).await;
             continue;
         };
-        let state = state.clone();
+        let (state, pages) = (state.clone(), pages.clone());
         tokio::spawn(async move {
             let service = service_fn(|request: Request<hyper::body::Incoming>| {
-                let response = respond(handler(&state, request.uri().path()));
+                let page = zpages::respond(pages.as_deref(), &request);
+                let response = page.unwrap_or_else(|| respond(handler(&state, request.uri().path())));
                 async move { Ok::<_, Infallible>(response) }
             });
             let mut server = http1::Builder::new();

@@ -49,6 +49,7 @@ pub(crate) async fn listen(
     supervisor: &TaskSupervisor,
 ) -> Result<Node, Failure> {
     let Some(address) = settings.address else { return Ok(node) };
+    let node = node.host_pages(crate::node_role::kubelet_pages());
     let ca = read_required(settings.client_ca_file.as_deref(), "--client-ca-file")?;
     let (cert, key) = (settings.tls_cert_file.as_deref(), settings.tls_private_key_file.as_deref());
     if cert.or(key).is_some() || !settings.rotate_server_certificates {
