@@ -50,7 +50,7 @@ fn label_of(options: &SELinuxOptions) -> Label {
 
 /// The property in which two pods differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Property {
+pub(crate) enum Property {
     ChangePolicy,
     Label,
 }
@@ -85,7 +85,7 @@ impl Property {
 
 /// A problem to report on a pod.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Finding {
+pub(crate) enum Finding {
     /// The pod's containers mount the volume with different labels.
     MultipleLabels { pod: Key, volume: String },
     /// The first pod conflicts with the second. Each comes with its value of the property.

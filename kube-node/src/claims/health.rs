@@ -16,7 +16,7 @@ use super::{
     checkpoint::PreparedDevice,
     messages::{DeviceHealth, DeviceIdentifier, NodeWatchResourcesResponse},
 };
-use crate::{plugins::Empty, rpc::ReconnectingClient};
+use crate::rpc::ReconnectingClient;
 
 /// The delay before a stream that has ended is opened again.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
@@ -131,7 +131,7 @@ async fn follow(
     changed: &watch::Sender<()>,
 ) -> Result<(), Status> {
     let connection = peer.connection().await.map_err(|error| Status::unavailable(error.to_string()))?;
-    let mut stream = connection.stream::<_, NodeWatchResourcesResponse>(method, Empty {}).await?;
+    let mut stream = connection.stream::<_, NodeWatchResourcesResponse>(method, ()).await?;
     loop {
         let expiry = reports.lock().next_expiry().unwrap_or_else(|| Instant::now() + MAX_TIMEOUT);
         let devices = match tokio::time::timeout_at(expiry, stream.message()).await {

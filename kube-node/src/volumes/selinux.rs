@@ -67,8 +67,8 @@ impl VolumeManager {
         let Some(bound) = csi_volume.bound.filter(|bound| !bound.is_block()) else { return Ok(None) };
         let Some(file_label) = self.selinux.file_label().await else { return Ok(None) };
         let pod = csi_volume.pod_volume.pod;
-        let policy =
-            spec_of(pod).security_context.as_ref().and_then(|it| it.se_linux_change_policy.as_deref());
+        let spec = spec_of(pod);
+        let policy = spec.security_context.as_ref().and_then(|it| it.se_linux_change_policy.as_deref());
         let is_exclusive =
             bound.spec.access_modes.as_ref().is_some_and(|modes| *modes == ["ReadWriteOncePod"]);
         let applies = csi_volume.policy.0.se_linux_mount == Some(true)
