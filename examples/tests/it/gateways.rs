@@ -1,6 +1,7 @@
 //! Tests the Gateway API against an API server, with the ingress proxy's bundled CRDs and only the RBAC
 //! permissions that `cluster` grants the proxy.
 
+mod crds;
 mod tenants;
 
 use std::convert::Infallible;
