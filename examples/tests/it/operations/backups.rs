@@ -97,3 +97,21 @@ async fn restore_of_joined_machine_starts_and_lists_local_volumes() {
     machine.start("--node-name new").await;
     assert!(machine.kubectl("get nodes -l from=backup -o wide").unwrap().contains("192.0.2.10"));
 }
+
+#[tokio::test]
+async fn backup_to_another_disk_succeeds_while_data_disk_is_full() {
+    let Some(mut machine) = MachineFixture::new().await else { return };
+    machine.start("").await;
+    machine.stop().await;
+    let script = format!(
+        "mkdir full && mount -t tmpfs -o size=16m,mode=700 tmpfs full && cp -a data/. full && ! cat /dev/zero > full/filler \
+         && {} backup ./saved --data-dir full",
+        env!("CARGO_BIN_EXE_cluster")
+    );
+    assert!(
+        machine
+            .shell(&format!("unshare --mount sh -c '{script}'"))
+            .unwrap()
+            .contains("is written and verified")
+    );
+}
