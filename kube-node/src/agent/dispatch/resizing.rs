@@ -58,17 +58,21 @@ impl PodDispatcher {
 
     /// Retries all pending resizes, because resources may have been freed.
     pub(super) fn retry_pending_resizes(&mut self) {
-        if !self.allocations.has_pending_resizes() {
-            return;
-        }
+        // An accepted resize may lower one resource as it raises another, and so make room for an earlier one.
+        while self.allocations.has_pending_resizes() && self.retry_each_pending_resize() {}
+    }
+
+    /// Retries each pending resize once, and returns whether any was accepted.
+    fn retry_each_pending_resize(&mut self) -> bool {
         let waiting = self.table.matching(|pod| self.allocations.is_resize_pending(&pod.pod_ref.uid));
         let mut waiting: Vec<_> = waiting.iter().map(CompressiblePod::get).collect();
         self.allocations.sort_pending(&mut waiting);
-        for pod in waiting {
-            if self.admit_resize(&pod) {
-                self.notify_worker(&pod);
+        for pod in &waiting {
+            if self.admit_resize(pod) {
+                self.notify_worker(pod);
             }
         }
+        waiting.iter().any(|pod| !self.allocations.is_resize_pending(&uid_of(pod)))
     }
 
     fn admit_resize(&mut self, pod: &Arc<Pod>) -> bool {

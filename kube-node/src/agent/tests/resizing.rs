@@ -209,3 +209,28 @@ async fn pod_status_has_totals_of_containers() {
         json!({"requests": {"cpu": "105m", "memory": "20Mi"}, "limits": {"cpu": "1100m"}})
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn accepted_resize_makes_room_for_earlier_deferred_one() {
+    let (cluster, config) = KubeletFixture::with_one_cpu();
+    cluster.start_with(config, Vec::new());
+    let requests = |cpu: &str, memory: &str| json!({"requests": {"cpu": cpu, "memory": memory}});
+    for (name, cpu, memory) in [("a", "100m", "1Mi"), ("b", "800m", "1Mi"), ("c", "1m", "900Mi")] {
+        let containers = json!([{"name": "c", "image": "web", "resources": requests(cpu, memory)}]);
+        cluster.api.put("pods", pod(name, "Always", containers));
+        cluster.wait_for_pod(name, "running", |pod| phase(pod) == "Running").await;
+    }
+    for (name, cpu, memory) in [("a", "500m", "1Mi"), ("b", "100m", "500Mi")] {
+        cluster.api.update_pod_spec(name, |spec| spec["containers"][0]["resources"] = requests(cpu, memory));
+        cluster
+            .wait_for_pod(name, "deferred", |pod| condition(pod, "PodResizePending")["reason"] == "Deferred")
+            .await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    let deleted = cluster.api.history("a").len();
+    cluster.api.delete("c", 0);
+    cluster.wait_for_pod("a", "resized", |pod| pod["status"]["allocatedResources"]["cpu"] == "500m").await;
+    assert!(
+        cluster.api.history("a")[deleted..].iter().all(|pod| condition(pod, "PodResizePending").is_null())
+    );
+}
