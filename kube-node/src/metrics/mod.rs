@@ -60,6 +60,8 @@ struct MetricsState {
     series: BTreeMap<(KubeletMetric, &'static str), Histogram>,
     probes: probes::ProbeMetrics,
     resource_managers: resource_managers::ResourceManagerMetrics,
+    /// The number of container exits by container type, exit code and reason.
+    terminations: BTreeMap<(&'static str, i32, &'static str), u64>,
     last_relist: Option<Instant>,
 }
 
@@ -122,6 +124,16 @@ impl KubeletMetrics {
         self.0.lock().probes.record(probe, success, duration);
     }
 
+    /// Counts the exit of a container.
+    pub(crate) fn record_termination(
+        &self,
+        container_type: &'static str,
+        exit_code: i32,
+        reason: &'static str,
+    ) {
+        *self.0.lock().terminations.entry((container_type, exit_code, reason)).or_default() += 1;
+    }
+
     /// Renders the body of `/metrics/probes`.
     pub(crate) fn render_probes(&self) -> String {
         self.0.lock().probes.render()
@@ -140,6 +152,13 @@ impl KubeletMetrics {
                     _ => text.sample(labels, series.count()),
                 }
             }
+        }
+        text.family("kubelet_terminated_containers_total", MetricType::Counter, "[ALPHA] Container exits");
+        for (&(kind, code, reason), count) in &state.terminations {
+            text.sample(
+                &[("container_type", kind), ("exit_code", &code.to_string()), ("reason", reason)],
+                count,
+            );
         }
         state.resource_managers.render(&mut text);
         // The configuration error metric is always 0, because a kubelet with an invalid configuration does

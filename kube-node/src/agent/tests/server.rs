@@ -88,3 +88,24 @@ async fn stats_summary_and_resource_metrics_report_pod_usage() {
     let (_, metrics) = get(&server, "/metrics/resource").await;
     assert!(metrics.contains("\ncontainer_cpu_usage_seconds_total{container=\"c\",pod=\"web\""), "{metrics}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn metrics_count_each_container_termination_once() {
+    let cluster = KubeletFixture::new();
+    cluster.runtime.script(
+        "crash",
+        Script { run_for: Some(Duration::from_secs(1)), exit_code: 139, ..Script::default() },
+    );
+    let config = Config { node_name: "n1".to_owned(), files: PodFilesMode::Skip, ..Config::default() };
+    let runtime: Arc<dyn Runtime> = Arc::new(cluster.runtime.clone());
+    let agent =
+        Kubelet::new(cluster.api.client(), runtime, Vec::new(), cluster.clock, config).expect("an agent");
+    let server = agent.server(AllowedClients::default());
+    tokio::spawn(agent.run(cluster.shutdown.child_token()));
+    cluster.api.put("pods", pod("p", "Never", json!([{"name": "c", "image": "crash"}])));
+    tokio::time::sleep(Duration::from_secs(100)).await;
+    let (_, metrics) = get(&server, "/metrics").await;
+    let line =
+        r#"kubelet_terminated_containers_total{container_type="container",exit_code="139",reason="Error"} 1"#;
+    assert!(metrics.lines().any(|found| found == line), "{metrics}");
+}

@@ -5,7 +5,12 @@ use std::{collections::BTreeMap, time::Duration};
 use super::PodWorker;
 use crate::{
     Result, container_files, log,
-    pod::{names, observed::ObservedPod, resize::adopted_resources, spec::pod_ref},
+    pod::{
+        names,
+        observed::ObservedPod,
+        resize::adopted_resources,
+        spec::{ContainerKind, pod_ref},
+    },
     seam::{ContainerFilter, ContainerState, ContainerStatus, SandboxFilter},
     volumes::{PodDirs, blocking},
 };
@@ -20,6 +25,7 @@ impl PodWorker {
         loop {
             match self.observe().await {
                 Ok(observed) => {
+                    self.count_terminations(&observed);
                     let has_changed = std::mem::replace(&mut self.observed, observed) != self.observed;
                     self.memory.has_observed = true;
                     self.restore_restart_counts();
@@ -30,6 +36,22 @@ impl PodWorker {
                 }
             }
             tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+
+    /// Counts the containers that have exited since the previous observation.
+    fn count_terminations(&self, observed: &ObservedPod) {
+        let is_exited = |c: &&ContainerStatus| c.state == ContainerState::Exited;
+        for exited in observed.containers().iter().filter(is_exited).filter(|_| self.memory.has_observed) {
+            if self.observed.containers().iter().filter(is_exited).any(|known| known.id == exited.id) {
+                continue;
+            }
+            let kind = match self.containers.iter().find(|c| c.name() == exited.name).map(|c| c.kind) {
+                Some(ContainerKind::Init | ContainerKind::Sidecar) => "init_container",
+                Some(ContainerKind::Ephemeral) => "ephemeral_container",
+                _ => "container",
+            };
+            self.context.metrics.record_termination(kind, exited.exit_code, exited.reason.as_str());
         }
     }
 
