@@ -318,7 +318,12 @@ fn allocator_uses_only_newest_pool_generation() {
     for slice in ["s3", "s1"] {
         devices.remove_slice(slice);
     }
-    assert_eq!(describe_allocation(&devices, &some), "r=old2", "a generation that a driver has set back");
+    devices.upsert_slice(&from_value(part("s1", 1, 2, "old1")).unwrap());
+    assert_eq!(
+        describe_allocation(&devices, &all),
+        "r=old1 r=old2",
+        "a generation that a driver has set back"
+    );
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Tests for the DRA fields that are on by default from 1.36.
 
-use kube_api_schema::Level::{V1_35, V1_36};
+use kube_api_schema::Level::V1_36;
 use serde_json::{Value, json};
 
 use super::levels::{assert_errors, check, check_update, kind, new_object, pod};
@@ -74,9 +74,6 @@ fn device_class_names_an_extended_resource() {
     ] {
         check_at_1_36("deviceclasses", &json!({"extendedResourceName": name}), expected);
     }
-    let kind = kind(V1_35, "deviceclasses");
-    let class = new_object(kind, "a", &json!({"extendedResourceName": "example.com/gpu"}));
-    assert!(class["spec"]["extendedResourceName"].is_null(), "{class}");
 }
 
 #[test]
@@ -92,6 +89,6 @@ fn request_mappings_refer_to_container_requests() {
         let mapping = json!({"containerName": container, "resourceName": resource, "requestName": "r"});
         let claim = json!({"resourceClaimName": "claim", "requestMappings": [mapping]});
         let patch = json!({"status": {"extendedResourceClaimStatus": claim}});
-        check_update(("pods", status), &stored, &patch, ["", expected]);
+        check_update(("pods", status), &stored, &patch, [expected; 2]);
     }
 }
