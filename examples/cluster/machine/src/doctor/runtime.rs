@@ -8,7 +8,8 @@ use kube_node::shim::node;
 use rustix::io::Errno;
 use rustix::thread::{CapabilitySet, capabilities};
 
-use super::{CheckSeverity, PreflightCheckResult, disk, kernel};
+use super::{PreflightCheckResult, disk, kernel};
+use crate::health::Severity;
 use crate::rootless::{self, Limitation};
 use crate::{MachineConfig, Runtime};
 
@@ -27,7 +28,7 @@ const REQUIRED_CAPABILITIES: CapabilitySet = CapabilitySet::SYS_ADMIN
 /// Fails with the causes and remedies if this process cannot run pods with their files in `dir`.
 pub(crate) fn check_host(dir: &Path) -> Result<(), Failure> {
     let findings = kernel::version().into_iter().chain(probe(dir)).chain(kernel::cgroups());
-    let failures = findings.filter(|finding| finding.level == CheckSeverity::Failure);
+    let failures = findings.filter(|finding| finding.level == Some(Severity::Error));
     let texts = Vec::from_iter(failures.map(|finding| format!("{} ({})", finding.message, finding.remedy)));
     if texts.is_empty() {
         Ok(())
