@@ -10,6 +10,8 @@ use super::trace::unreadable;
 use super::{Finding, Link, Lookup, Observed, Route, Severity, TraceOptions, service};
 use crate::target::{items, text};
 
+const TLS_TYPE: &str = "kubernetes.io/tls";
+
 /// One path of an Ingress, or its default backend.
 pub(crate) struct Rule<'a> {
     host: &'a str,
@@ -189,7 +191,12 @@ fn controller(ingress: &Value, observed: &Observed) -> Finding {
     let edits = items(&ingress["metadata"]["managedFields"]).iter().filter(|it| it["subresource"].is_null());
     let edited = edits.map(|it| text(&it["time"])).max().unwrap_or_default();
     let is_current_warning = |it: &&Value| it["type"] == "Warning" && !is_before(last_seen(it), edited);
-    if let Some(event) = observed.events(ingress).into_iter().find(is_current_warning) {
+    // Events outlive their cause, so Services and TLS Secrets are judged by their own steps.
+    let is_checked =
+        |it: &Value| it["reason"] == "ServiceNotFound" || text(&it["message"]).contains(TLS_TYPE);
+    if let Some(event) =
+        observed.events(ingress).into_iter().filter(is_current_warning).find(|it| !is_checked(it))
+    {
         return Finding::warning("the ingress controller has reported a problem").detail(explanation(event));
     }
     match service::addresses(ingress)[..] {
@@ -209,6 +216,10 @@ fn certificate(namespace: &str, entry: &Value, observed: &Observed) -> Finding {
         Lookup::Missing => {
             Finding::error(format!("{title} does not exist, so clients get no matching certificate"))
                 .remedy("Create the Secret in the Ingress's namespace, or check the issuer that should.")
+        }
+        Lookup::Found(secret) if secret["type"] != TLS_TYPE => {
+            Finding::warning(format!("{title} is not of type {TLS_TYPE}, which controllers may require"))
+                .about(Link::to(secret))
         }
         Lookup::Found(secret) => {
             let missing =

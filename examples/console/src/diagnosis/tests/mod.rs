@@ -15,7 +15,7 @@ const HEALTHY: &str = "
 Node/n1: {status: {conditions: [{type: Ready, status: 'True'}]}}
 Namespace/shop: {}
 ConfigMap/settings: {data: {mode: fast}}
-Secret/tls: {data: {tls.crt: a, tls.key: a}}
+Secret/tls: {type: kubernetes.io/tls, data: {tls.crt: a, tls.key: a}}
 StorageClass/local: {provisioner: example.com/disk}
 PersistentVolumeClaim/data: {spec: {storageClassName: local, volumeName: pv}, status: {phase: Bound}}
 Pod/web:

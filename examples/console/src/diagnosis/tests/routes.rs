@@ -107,6 +107,8 @@ fn ingress_trace_names_first_broken_link() {
             "events: [[Ingress/web, HostConflict, taken]]",
             "Warning: the ingress controller has reported a problem: taken",
         ),
+        ("events: [[Ingress/web, ServiceNotFound, earlier]]", HOLDS),
+        ("Secret/tls: {type: Opaque}", r#"Warning: TLS Secret "tls" is not of type"#),
         ("Secret/tls: null", r#"Error: TLS Secret "tls" does not exist"#),
         ("Secret/tls: {data: {tls.key: ''}}", r#"Error: TLS Secret "tls" has no tls.key"#),
         ("Secret/tls: null, forbidden: [Secret]", "Info: no link is known to be broken"),
