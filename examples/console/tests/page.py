@@ -2,6 +2,7 @@
 
 import json
 import os
+import pathlib
 import re
 import signal
 import subprocess
@@ -27,7 +28,8 @@ class Page(unittest.TestCase):
     @classmethod
     def setUpClass(cls) -> None:
         options = Options()
-        options.arguments.extend(["--headless", "--no-sandbox", "--no-proxy-server", "--disable-dev-shm-usage", "--window-size=1280,900"])
+        options.arguments.extend(["--headless", "--no-sandbox", "--no-proxy-server", "--disable-dev-shm-usage", "--window-size=1366,900"])
+        options.add_experimental_option("prefs", {"download.default_directory": os.environ["DOWNLOADS"]})
         cls.browser = WebDriver(service=Service("/usr/bin/chromedriver"), options=options)
         cls.addClassCleanup(cls.browser.quit)
         cls.browser.get(LINK)
@@ -37,8 +39,8 @@ class Page(unittest.TestCase):
         log = self.browser.execute("getLog", {"type": "browser"})["value"]
         self.assertEqual([line for line in log if line["source"] != "network"], [])
 
-    def open(self, route: str, expected: str) -> str:
-        self.browser.get(f"{LINK.split('#')[0]}#/{route}")
+    def open(self, route: str, expected: str, link: str = LINK) -> str:
+        self.browser.get(f"{link.split('#')[0]}#/{route}")
         return self.see(expected)
 
     def see(self, expected: str, within: str = "body") -> str:
@@ -60,7 +62,7 @@ class Page(unittest.TestCase):
         self.browser.save_screenshot(f"{os.environ['SCREENSHOTS']}/{name}.png")
 
     def test_overview_in_both_themes(self) -> None:
-        self.open("", r"(?s)Pod mailer-\S+ shop (Error|CrashLoopBackOff).*Pod report shop Pending.*FailedScheduling")
+        self.open("", r"(?s)Pod mailer-\S+ shop Container .mailer. failed.*Service cart shop Selector.*FailedScheduling")
         self.assertNotIn("token", self.browser.current_url)
         colours = set()
         for name in ("overview", "overview-dark"):
@@ -80,7 +82,7 @@ class Page(unittest.TestCase):
             self.assertEqual(kubectl("get", "node/fake-0", "-o=jsonpath={.spec.unschedulable}"), expected)
 
     def test_scale_restart_and_a_delete_that_is_cancelled(self) -> None:
-        self.open("object/deployments.apps/shop/web", "Running")
+        self.open("object/deployments.apps/shop/web/Pods", "Running")
         self.click("Delete")
         self.screenshot("confirmation")
         self.press(Keys.ENTER)
@@ -95,12 +97,12 @@ class Page(unittest.TestCase):
 
     def test_a_custom_resource_comes_and_is_deleted_by_keyboard(self) -> None:
         self.open("kinds", "API version")
-        self.press("/", "offer", *[Keys.TAB] * 4, Keys.ENTER)
+        self.press("/", "offer", Keys.ENTER)
         self.see("None")
         kubectl("create", "-f-", given={"apiVersion": "shop.example/v1", "kind": "Offer", "metadata": {"name": "sale"}, "slogan": MARKUP})
         self.see(f"sale shop {MARKUP}")
-        self.press("/", *[Keys.TAB] * 4, Keys.ENTER)
-        self.see("slogan:")
+        self.press("/", Keys.DOWN, Keys.ENTER)
+        self.see("Summary")
         self.press(Keys.TAB, Keys.TAB, Keys.ENTER, Keys.TAB, Keys.ENTER)
         self.see("None")
         self.assertEqual(kubectl("get", "offers", "-o=name"), "")
@@ -110,15 +112,70 @@ class Page(unittest.TestCase):
         self.open("object/pods/shop/db/Events", "Started")
         lines = self.open("object/pods/shop/db/Logs", f"(?s)Following.*{MARKUP}").count("\n")
         self.see(f"(.*\n){{{lines + 1}}}")
+        self.press("/", "<IMG")
+        self.assertEqual(self.see(r"\A[^\n]+\Z", "pre"), MARKUP)
         self.screenshot("logs")
+        self.click("Download")
+        file, end = pathlib.Path(os.environ["DOWNLOADS"], "db_db.log"), time.monotonic() + 60
+        while not (file.exists() and file.stat().st_size) and time.monotonic() < end:
+            time.sleep(0.1)
+        self.assertRegex(file.read_text(), f"^{MARKUP}\n.")
+
+    def test_a_failing_init_container_and_a_missing_config_map_are_named(self) -> None:
+        self.open("object/pods/shop/orders", 'Init container "migrate" failed with exit code 3')
+        self.screenshot("summary")
+        self.press("2")
+        self.see("no such table: orders")
+        self.open("object/pods/shop/search", 'ConfigMap "search", which volume "config" needs, does not exist')
+
+    def test_an_ingress_is_followed_to_its_broken_link(self) -> None:
+        self.open("object/ingresses.networking.k8s.io/shop/shop", 'Selector app=webshop of Service "cart" matches no pod')
+        self.screenshot("ingress")
+        self.browser.find_element("name", "url").send_keys("shop.example/about", Keys.ENTER)
+        self.see(r"Every link to its backends holds")
+
+    def test_a_terminal_runs_a_shell(self) -> None:
+        self.open("object/pods/shop/db/Terminal", "Running sh")
+        self.press(f"echo '{MARKUP}' $HOSTNAME", Keys.ENTER)
+        self.see(f"{MARKUP} db")
+        self.screenshot("terminal")
+        self.press("exit", Keys.ENTER)
+        self.see("The process has ended")
+
+    def test_an_edit_is_reviewed_and_a_conflict_is_shown(self) -> None:
+        self.open("object/configmaps/shop/settings/YAML", "EUR")
+        self.click("Edit")
+        self.see("Review")
+        self.press(Keys.DOWN, Keys.DOWN, Keys.END, "O", Keys.CONTROL + Keys.ENTER)
+        self.see(r"-  currency: EUR\n\+  currency: EURO")
+        kubectl("patch", "configmap/settings", "-p", json.dumps({"data": {"currency": MARKUP, "added": "meanwhile"}}))
+        self.click("Save")
+        self.see(f'data.currency "{MARKUP}" "EURO"')
+        self.screenshot("conflict")
+        self.click("Overwrite")
+        self.see("Edit")
+        self.assertEqual(kubectl("get", "configmap/settings", "-o=jsonpath={.data.currency} {.data.added}"), "EURO meanwhile")
+
+    def test_a_viewer_of_one_namespace_is_offered_only_what_is_allowed(self) -> None:
+        link = os.environ["VIEWER_LINK"]
+        self.browser.get(link)
+        self.assertNotRegex(self.see("(?s)All kinds.*Pod report The pod cannot be scheduled"), "orbidden|Nodes|Secrets")
+        self.screenshot("viewer")
+        self.assertNotRegex(self.open("object/pods/shop/db/YAML", "apiVersion", link), "orbidden|Terminal|Delete|Edit")
+        self.open("health", "which you may not list", link)
+
+    def test_the_health_of_the_cluster_and_the_usage_of_a_pod(self) -> None:
+        self.open("health", r"control plane .* live")
+        self.screenshot("health")
+        self.open("object/pods/shop/db", r"Memory \d+ MiB")
 
     def test_a_secret_is_hidden(self) -> None:
-        self.assertNotRegex(self.open("object/secrets/shop/db", r"password: .?\(hidden"), "ZXhhbXBsZQ|example")
+        self.assertNotRegex(self.open("object/secrets/shop/db/YAML", r"password: .?\(hidden"), "ZXhhbXBsZQ|example")
         self.click("Show values")
         self.see("ZXhhbXBsZQ")
 
     def test_why_a_pod_is_pending(self) -> None:
-        self.open("object/pods/shop/report", r"0/4 nodes are available(?s:.*)NodeResourcesFit Insufficient cpu")
+        self.open("object/pods/shop/report/Why pending", r"0/4 nodes are available(?s:.*)NodeResourcesFit Insufficient cpu")
         self.screenshot("pending")
 
     def test_which_policy_decides(self) -> None:
@@ -144,10 +201,10 @@ class Page(unittest.TestCase):
         kubectl("create", "-f-", given={"apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": {"name": "many"}, "spec": many})
         kubectl("wait", "rs/many", f"--for=jsonpath={{.status.replicas}}={count}", "--timeout=300s")
         began = time.monotonic()
-        self.open("object/replicasets.apps/shop/many", f"Pods\n{count}\n")
+        self.open("object/replicasets.apps/shop/many/Pods", f"Pods\n{count}\n")
         print(f"{count} pods shown after {time.monotonic() - began:.1f} s")
         self.assertLess(len(self.browser.find_elements("tag name", "tr")), 100)
-        self.press("/", *[Keys.TAB] * 7, Keys.END)
+        self.press("/", Keys.DOWN, Keys.END)
         self.assertEqual(self.browser.switch_to.active_element.get_attribute("aria-rowindex"), str(count + 1))
         self.screenshot("many")
 

@@ -11,7 +11,7 @@ spec:
   selector: {matchLabels: {app: web}}
   template:
     metadata: {labels: {app: web}}
-    spec: {terminationGracePeriodSeconds: 1, containers: [{name: web, image: localhost/demo}]}
+    spec: {terminationGracePeriodSeconds: 1, containers: [{name: web, image: localhost/demo, ports: [{name: http, containerPort: 80}]}]}
 ---
 apiVersion: v1
 kind: Pod
@@ -65,3 +65,51 @@ spec:
     storage: true
     schema: {openAPIV3Schema: {type: object, properties: {slogan: {type: string}}}}
     additionalPrinterColumns: [{name: Slogan, type: string, jsonPath: .slogan}]
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: orders, namespace: shop}
+spec:
+  nodeSelector: {disk: ssd}
+  initContainers: [{name: migrate, image: localhost/demo, command: [sh, -c, 'echo "no such table: orders"; exit 3']}]
+  containers: [{name: orders, image: localhost/demo}]
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: search, namespace: shop}
+spec:
+  nodeSelector: {disk: ssd}
+  containers: [{name: search, image: localhost/demo, volumeMounts: [{name: config, mountPath: /config}]}]
+  volumes: [{name: config, configMap: {name: search}}]
+---
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: settings, namespace: shop}
+data: {currency: EUR, slogan: "<img id=injected src=x>"}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: web, namespace: shop}
+spec: {selector: {app: web}, ports: [{port: 80, targetPort: http}]}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: cart, namespace: shop}
+spec: {selector: {app: webshop}, ports: [{port: 80}]}
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: {name: shop, namespace: shop}
+spec:
+  rules:
+  - host: shop.example
+    http:
+      paths:
+      - {path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}
+      - {path: /cart, pathType: Prefix, backend: {service: {name: cart, port: {number: 80}}}}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: viewer, namespace: shop}
+subjects: [{kind: ServiceAccount, name: default, namespace: shop}]
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: view}
