@@ -82,7 +82,7 @@ async fn decode_memory_limit_rejects_million_containers_in_every_format() {
 async fn validation_error_list_is_truncated() {
     let admin = admin().await;
     admin.client().await;
-    let owners = repeated_array(r#"{"controller":true}"#, 20_000);
+    let owners = Value::from_iter((0..20_000).map(|n| json!({"controller": true, "name": n.to_string()})));
     let owned = format!(r#"{{"metadata":{{"name":"p","ownerReferences":{owners}}}}}"#);
     for body in [pod(&repeated_array("{}", 20_000)), owned] {
         let response = admin.call(Method::POST, PODS, JSON, body).await;

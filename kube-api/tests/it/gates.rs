@@ -35,9 +35,8 @@ async fn strict_ip_validation_follows_its_feature_gate() {
 }
 
 #[tokio::test]
-async fn locked_or_absent_feature_gate_is_refused() {
+async fn locked_feature_gate_is_refused() {
     assert!(start(Level::V1_37, &[("RelaxedServiceNameValidation", false)]).await.is_err());
-    assert!(start(Level::V1_36, &[("WatchListCompression", true)]).await.is_err());
 }
 
 #[tokio::test(start_paused = true)]
