@@ -18,10 +18,10 @@ const PAGES: [(ZPage, &str, BehaviorGate); 2] = [
 /// Describes an API server that starts now.
 pub(super) fn describe(config: &Config, flags: Flags) -> ZPages {
     ZPages {
-        component: "kube-apiserver",
+        component: "apiserver",
         started: config.clock.now(),
         version: config.feature_gates.level().version().to_owned(),
-        paths: &["/flagz", "/healthz", "/livez", "/metrics", "/readyz", "/version"],
+        paths: &["/flagz", "/healthz", "/livez", "/metrics", "/readyz", "/statusz", "/version"],
         flags,
     }
 }
