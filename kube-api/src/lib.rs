@@ -87,6 +87,8 @@
 //!   as a TokenReview, have no `managedFields`.
 //! - In-process admission plugins see a new object with its UID, its creation time and the name generated from
 //!   `generateName`. Mutating webhooks and policies see none of these, as upstream.
+//! - On an update, mutating webhooks and policies see the stored UID, creation time and resourceVersion even if the
+//!   client omitted them. They also see the name label of a Namespace whose name is generated.
 //! - Review requests, such as a TokenReview, reach no webhook in any version; upstream's do before 1.37.
 //! - A compressed watch list has only its initial events compressed.
 //! - A pod that can be deleted immediately is removed in one write, so watchers see no intermediate version
@@ -105,7 +107,7 @@
 //! Every write takes the same steps, whichever subresource it targets: the body must be of the kind that the URL names
 //! (and need not say so) and match that kind's [`schema`], defaults are applied, [`admission`] may mutate it, fields of
 //! disabled [`FeatureGates`] are dropped, and fields that the write may not touch are reset. Then the object is
-//! validated, admission may reject it, cluster IPs and node ports are allocated, and it is stored unless a concurrent
+//! validated, cluster IPs and node ports are allocated, admission may reject it, and it is stored unless a concurrent
 //! write came first. So stored objects have the types that clients expect, zero values are omitted or written as
 //! upstream does, and equivalent bodies yield the same object: an edit that only changes the spelling replaces no pod.
 //!

@@ -139,25 +139,29 @@ impl Registry {
         let mut warnings = self.disabled_fields.apply(&kind.schema, &mut object, None);
         kind.prepare_create(&mut object);
         ExpectedBodyKind::for_kind(kind).validate(&subject.name, || kind.validate(&object))?;
-        self.admission.validate(&*self.reader, &review, Some(&object), None, &context).await?;
-        // Upstream checks this in its storage, which a dry run such as `kubectl diff` does not reach.
-        if !options.dry_run
-            && meta(&object, "resourceVersion").parse::<u64>().is_ok_and(|version| version > 0)
-        {
-            return Err(Error::bad_request("resourceVersion should not be set on objects to be created"));
-        }
-        clear_meta(&mut object, "resourceVersion");
-        warnings.extend(kind.warnings(&object));
-        warnings.extend(self.admission.warnings(&*self.reader, &review, &object, None).await?);
+        // Validating admission sees a Service with its cluster IPs and node ports, as upstream.
         let allocations = self.allocate(subject, &mut object, None, options.dry_run).await?;
-        let admitted = AdmittedWrite {
-            stored: None,
-            old: None,
-            new: object,
-            managed_fields: &context.managed_fields,
-            dry_run: options.dry_run,
+        let written = async {
+            self.admission.validate(&*self.reader, &review, Some(&object), None, &context).await?;
+            // Upstream checks this in its storage, which a dry run such as `kubectl diff` does not reach.
+            if !options.dry_run
+                && meta(&object, "resourceVersion").parse::<u64>().is_ok_and(|version| version > 0)
+            {
+                return Err(Error::bad_request("resourceVersion should not be set on objects to be created"));
+            }
+            clear_meta(&mut object, "resourceVersion");
+            warnings.extend(kind.warnings(&object));
+            warnings.extend(self.admission.warnings(&*self.reader, &review, &object, None).await?);
+            let admitted = AdmittedWrite {
+                stored: None,
+                old: None,
+                new: object,
+                managed_fields: &context.managed_fields,
+                dry_run: options.dry_run,
+            };
+            self.commit(subject, admitted).await
         };
-        match allocations.rollback_unless_written(self.commit(subject, admitted).await).await? {
+        match allocations.rollback_unless_written(written.await).await? {
             Some(written) => Ok(WriteResult { created: true, ..written }.with_warnings(warnings)),
             None => Err(Error::AlreadyExists(subject.target())),
         }

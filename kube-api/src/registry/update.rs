@@ -155,21 +155,19 @@ impl Registry {
         part.prepare(kind, &mut object, &current);
         ExpectedBodyKind::for_kind(kind)
             .validate(&subject.name, || part.validate(kind, &object, &current))?;
-        self.admission.validate(&*self.reader, &review, Some(&object), Some(&current), &context).await?;
-        warnings.extend(self.admission.warnings(&*self.reader, &review, &object, Some(&current)).await?);
-        if part == ResourceOrSubresource::MainResource {
-            warnings.extend(kind.warnings(&object));
-        }
-        let dry_run = options.dry_run;
-        let allocations = self.allocate(subject, &mut object, Some(&current), dry_run).await?;
-        let decided = AdmittedWrite {
-            stored: Some(stored),
-            old: Some(current),
-            new: object,
-            managed_fields: &context.managed_fields,
-            dry_run,
+        // Validating admission sees a Service with its cluster IPs and node ports, as upstream.
+        let allocations = self.allocate(subject, &mut object, Some(&current), options.dry_run).await?;
+        let written = async {
+            self.admission.validate(&*self.reader, &review, Some(&object), Some(&current), &context).await?;
+            warnings.extend(self.admission.warnings(&*self.reader, &review, &object, Some(&current)).await?);
+            if part == ResourceOrSubresource::MainResource {
+                warnings.extend(kind.warnings(&object));
+            }
+            let (stored, old, dry_run) = (Some(stored), Some(current), options.dry_run);
+            let managed_fields = &context.managed_fields;
+            self.commit(subject, AdmittedWrite { stored, old, new: object, managed_fields, dry_run }).await
         };
-        let written = allocations.rollback_unless_written(self.commit(subject, decided).await).await?;
+        let written = allocations.rollback_unless_written(written.await).await?;
         Ok(written.map(|written| written.with_warnings(warnings)))
     }
 }

@@ -298,6 +298,21 @@ async fn mutating_webhook_can_rename_object_but_neither_see_nor_set_uid() {
 }
 
 #[tokio::test]
+async fn validating_webhook_sees_service_allocations_and_denial_releases_them() {
+    let hooks =
+        FakeWebhookServer::start(|_, request| Some(json!({"allowed": request["name"] != "denied"}))).await;
+    let rule = json!({"apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps", "services"], "operations": ["CREATE"]});
+    let (admin, services) = (admin().await, "/api/v1/namespaces/default/services");
+    register_webhooks(&admin, "Validating", vec![hooks.webhook("all", json!({"rules": [rule]}))]).await;
+    let denied =
+        json!({"metadata": {"name": "denied"}, "spec": {"type": "NodePort", "ports": [{"port": 80}]}});
+    assert_eq!(admin.post(services, denied).await.code, 400);
+    let spec = hooks.calls.lock().unwrap().last().unwrap().1["object"]["spec"].clone();
+    assert!(spec["clusterIP"].is_string() && spec["ports"][0]["nodePort"].is_u64(), "{spec}");
+    admin.post(services, json!({"metadata": {"name": "allowed"}, "spec": spec})).await.ok();
+}
+
+#[tokio::test]
 async fn repeated_owner_references_are_removed_before_and_after_mutation() {
     let owner = |uid: &str| json!({"apiVersion": "v1", "kind": "Node", "name": uid, "uid": uid});
     let patch = json!([{"op": "add", "path": "/metadata/ownerReferences/-", "value": owner("b")}]);

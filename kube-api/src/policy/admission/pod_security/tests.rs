@@ -157,7 +157,12 @@ fn pod_security_stricter_enforce_level_warns_about_existing_pods() {
     let pods = ["b", "a", "c"].map(|name| json!({"metadata": {"name": name}, "spec": {"hostPID": true}}));
     let step = PodSecurity(PodSecurityConfig::default());
     assert_eq!(
-        step.violating_pod_warnings("n", standard(PodSecurityLevel::Baseline, standard::LATEST), pods.iter()),
+        step.violating_pod_warnings(
+            "n",
+            standard(PodSecurityLevel::Baseline, standard::LATEST),
+            kube_api_schema::Level::default(),
+            pods.iter()
+        ),
         [
             "existing pods in namespace \"n\" violate the new PodSecurity enforce level \"baseline:latest\"",
             "a (and 2 other pods): host namespaces",
