@@ -102,7 +102,7 @@ fn peak_memory(pod: &[Assignment]) -> Vec<MemoryBlock> {
     sets.into_iter().map(block).collect()
 }
 
-/// What is left for a pod's next container.
+/// Tracks the CPUs, memory and devices that are left for a pod's next container.
 struct Planner<'a> {
     layout: &'a Layout,
     free_cpus: CpuSet,

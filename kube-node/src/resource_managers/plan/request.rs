@@ -1,4 +1,4 @@
-//! What a pod's containers request from the CPU, memory and device managers.
+//! The requests of a pod's containers to the CPU, memory and device managers.
 
 use std::collections::BTreeMap;
 
