@@ -98,11 +98,11 @@ pub(crate) async fn run(
     let ended = supervisor
         .shutdown()
         .run_until_cancelled_owned(async {
-            match start(&supervisor, &mut progress).await {
+            match Box::pin(start(&supervisor, &mut progress)).await {
                 Ok(running) => {
                     systemd::notify("READY=1");
                     stop_message = Some(running.stop_message.clone());
-                    wait_for_restart(&running).await
+                    Box::pin(wait_for_restart(&running)).await
                 }
                 Err(error) => error,
             }
