@@ -79,7 +79,7 @@ async fn bundle_has_status_settings_and_logs_but_no_secrets() {
     fs::write(machine.path("data/logs/kube-system_etcd-n_1/etcd/0.log"), log).unwrap();
     fs::write(machine.path("data/logs/default_web_1/web/0.log"), "planted-workload").unwrap();
 
-    assert!(doctor(&machine, "--bundle out.tar.gz").contains("wrote out.tar.gz"));
+    assert!(doctor(&machine, "--bundle out.tar.gz").contains("out.tar.gz; look through it"));
     let text = machine.shell("tar -xzOf out.tar.gz").unwrap();
     for expected in ["harmless", "\"sizeBytes\"", "service-cidr", "oidc-username-prefix", "config.yaml:2"] {
         assert!(text.contains(expected), "{expected} is missing from\n{text}");

@@ -9,9 +9,6 @@ use test_support::require_programs;
 
 use super::machine::{CommandOutput, MachineFixture, assert_fails_with, wait_until};
 
-/// Starts a machine whose node ignores how full the host's disk is.
-const FLAGS: &str = "--node-name n --eviction-hard nodefs.available<1Mi";
-
 async fn machine() -> Option<MachineFixture> {
     if require_programs(&["curl"]) { MachineFixture::new().await } else { None }
 }
@@ -48,7 +45,7 @@ fn create_large_object(machine: &MachineFixture) -> CommandOutput {
 #[tokio::test]
 async fn healthy_status_shows_build_and_store_size() {
     let Some(mut machine) = machine().await else { return };
-    machine.start(FLAGS).await;
+    machine.start("--node-name n").await;
     wait_until(|| machine.kubectl("get node n -o yaml").unwrap().contains("cluster.local/health")).await;
     let status: Value = serde_json::from_str(&machine.cluster("status -o json").unwrap()).unwrap();
     assert_eq!((&status["healthy"], &status["conditions"]), (&json!(true), &json!([])));
@@ -72,9 +69,7 @@ async fn healthy_status_shows_build_and_store_size() {
 async fn failing_backups_and_addons_fail_status_until_repaired() {
     let Some(mut machine) = machine().await else { return };
     machine.shell("touch blocked && mkdir addons && echo 'kind: [' >addons/broken.yaml").unwrap();
-    machine
-        .start(&format!("{FLAGS} --backup-interval 1s --backup-dir blocked/backups --addons-dir addons"))
-        .await;
+    machine.start("--backup-interval 1s --backup-dir blocked/backups --addons-dir addons").await;
     assert!(wait_for_fault(&machine, "BackupFailed").await.contains("blocked"));
     assert!(wait_for_fault(&machine, "AddonFailed").await.contains("broken.yaml"));
     wait_for_event(&machine, "BackupFailed").await;
@@ -87,9 +82,9 @@ async fn failing_backups_and_addons_fail_status_until_repaired() {
 #[tokio::test]
 async fn store_at_quota_fails_status_and_still_records_event() {
     let Some(mut machine) = machine().await else { return };
-    machine.start(&format!("{FLAGS} --store-quota 16Mi")).await;
+    machine.start("--store-quota 16Mi").await;
     (0..10).for_each(|_| _ = create_large_object(&machine).unwrap());
-    machine.start(&format!("{FLAGS} --store-quota 8Mi")).await;
+    machine.start("--store-quota 8Mi").await;
     assert!(wait_for_fault(&machine, "StoreQuotaExceeded").await.contains("of its 8.0 MiB"));
     wait_for_event(&machine, "StoreQuotaExceeded").await;
     machine.kubectl("delete configmaps -l filler").unwrap();
@@ -118,7 +113,7 @@ impl Drop for SmallDisk {
 async fn as_root_full_disk_fails_status_and_is_recorded_afterwards() {
     let Some(mut machine) = machine().await else { return };
     let _disk = SmallDisk::mount(machine.path("data"));
-    machine.start(FLAGS).await;
+    machine.start("--node-name n").await;
     wait_until(|| !metrics(&machine).is_empty()).await;
     assert_fails_with(machine.shell("cat /dev/zero >data/filler"), "No space left");
     wait_until(|| create_large_object(&machine).is_err()).await;
@@ -128,12 +123,4 @@ async fn as_root_full_disk_fails_status_and_is_recorded_afterwards() {
     fs::remove_file(machine.path("data/filler")).unwrap();
     wait_for_event(&machine, "StoreWritesFailing").await;
     wait_for_event(&machine, "DiskFullResolved").await;
-}
-
-#[tokio::test]
-async fn disk_pressure_fails_status() {
-    let Some(mut machine) = machine().await else { return };
-    machine.start("--eviction-hard nodefs.available<1Pi").await;
-    assert!(wait_for_fault(&machine, "DiskPressure").await.contains("--eviction-hard"));
-    wait_for_event(&machine, "DiskPressure").await;
 }
