@@ -1,4 +1,5 @@
-//! An ingress controller for Kubernetes Ingresses and Gateways: proxies external HTTP and HTTPS traffic to Services.
+//! An ingress controller for Kubernetes Ingresses and Gateways: proxies external HTTP, TLS, TCP and UDP traffic to
+//! Services.
 //!
 //! [`Routes`] maps a request to a backend, as a pure function of the API objects. [`IngressProxy`] watches a cluster to
 //! keep the routes up to date, serves HTTP/1.1, HTTP/2 and TLS on listeners that the caller opened, and publishes its

@@ -14,7 +14,7 @@ use super::objects::{GatewayApiSpec, GatewaySpec, ListenerSetSpec, ParentReferen
 use super::plan::{GatewayDesiredState, GatewayReconcileInput};
 use super::route::GatewayRoute;
 use super::status::{Condition, ControllerEntries, StatusUpdate};
-use super::table::{host_key, intersect_hostnames};
+use super::table::{RulesByListenerHostname, host_key, intersect_hostnames};
 use crate::ownership::HostClaim;
 
 const MAX_PARENTS: usize = 32;
@@ -91,14 +91,7 @@ fn attach_to_gateway(
             }
             continue;
         }
-        let mut hosts: Vec<_> = route
-            .hostnames
-            .iter()
-            .filter_map(|host| intersect_hostnames(&listener.host, &host_key(host)))
-            .collect();
-        if route.hostnames.is_empty() {
-            hosts.push(listener.host.clone());
-        }
+        let hosts = served_hosts(route, &listener.host);
         if hosts.is_empty() {
             rejection = ("NoMatchingListenerHostname", "no listener matches the route's hostnames");
             continue;
@@ -116,20 +109,36 @@ fn attach_to_gateway(
             .flat_map(|listener_key| hosts.iter().map(move |host| (listener_key, host)))
         {
             plan.claims.extend(listener_key.gateway.is_none().then(|| HostClaim::new(host, &claimant)));
-            let table = plan.tables.table_mut(listener_key, namespace);
-            for rule in &compiled.rules {
-                match route.is_http() {
-                    true => {
-                        table.add(&listener.host, host, rule.precedence(created, route.name()), rule.clone())
-                    }
-                    false => table.stream_listener(&listener.host).add(host, &rule.action),
-                }
-            }
+            add_rules(plan.tables.table_mut(listener_key, namespace), &listener.host, host, route, compiled);
         }
     }
     if attached {
         Condition::new_true("Accepted")
     } else {
         Condition::new_false("Accepted", rejection.0, rejection.1)
+    }
+}
+
+/// Returns the hostnames that a route has in common with a listener.
+fn served_hosts(route: &GatewayRoute, listener: &str) -> Vec<String> {
+    if route.hostnames.is_empty() {
+        return vec![listener.to_owned()];
+    }
+    route.hostnames.iter().filter_map(|host| intersect_hostnames(listener, &host_key(host))).collect()
+}
+
+fn add_rules(
+    table: &mut RulesByListenerHostname,
+    listener: &str,
+    host: &str,
+    route: &GatewayRoute,
+    compiled: &CompiledRoute,
+) {
+    let created = route.metadata.creation_timestamp.as_ref().map(|time| time.0);
+    for rule in &compiled.rules {
+        match route.is_http() {
+            true => table.add(listener, host, rule.precedence(created, route.name()), rule.clone()),
+            false => table.stream_listener(listener).add(host, &rule.action),
+        }
     }
 }
