@@ -29,3 +29,19 @@ pub use condition::set_build;
 pub(crate) use condition::{Condition, MachineHealth, Severity, build, printable};
 pub(crate) use monitor::monitor;
 pub(crate) use reason::Reason;
+
+#[cfg(test)]
+mod tests {
+    use crate::MachineConfig;
+
+    #[tokio::test]
+    async fn status_of_empty_directory_fails_in_spawned_task() {
+        fn require_send(_: impl Send) {}
+        let dir = tempfile::tempdir().unwrap();
+        let (path, machine) = (dir.path().to_owned(), MachineConfig::new(dir.path()));
+        require_send(crate::doctor(machine.clone()));
+        require_send(crate::run(machine, Default::default()));
+        let status = tokio::spawn(async move { crate::admin::status(&path).await });
+        assert!(status.await.unwrap().unwrap_err().to_string().contains("(ProcessStopped)"));
+    }
+}
