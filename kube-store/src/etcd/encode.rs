@@ -214,7 +214,7 @@ pub(super) fn error(status: &Status, requested: Revision, lease: i64) -> Error {
 }
 
 /// Describes a gRPC status and its causes. Its own `Display` includes a debug dump of them.
-fn describe_status(status: &Status) -> String {
+pub(super) fn describe_status(status: &Status) -> String {
     let message =
         Some(status.message()).filter(|text| !text.is_empty()).unwrap_or(status.code().description());
     match std::error::Error::source(status).map(kube_store_diagnostics::error_chain) {
@@ -240,6 +240,6 @@ fn invalid_argument_error(status: &Status) -> Error {
         () if message_has("too large") => InvalidRequest::TooLarge { found: 0, limit: 0 }.into(),
         () if message_has("value is provided") => InvalidRequest::ValueProvided.into(),
         () if message_has("lease is provided") => InvalidRequest::LeaseProvided.into(),
-        () => Error::Unavailable { reason: status.to_string() },
+        () => Error::Unavailable { reason: describe_status(status) },
     }
 }

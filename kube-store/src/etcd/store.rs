@@ -117,7 +117,7 @@ impl EtcdStore {
     async fn open_watch(&self, request: &WatchRequest, member: &MemberChannel) -> Result<OpenedWatch> {
         let lost = |status: Status| self.handle_member_error(&status, member);
         let (sender, receiver) = mpsc::unbounded_channel();
-        sender.send(encode::watch_request(request)).map_err(unavailable)?;
+        sender.send(encode::watch_request(request)).map_err(|_| Error::closed())?;
         let mut client = WatchClient::new(member.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
         let mut requests = Request::new(UnboundedReceiverStream::new(receiver));
         // Require a leader, because a partitioned member would silently deliver no events.
@@ -157,7 +157,7 @@ impl EtcdStore {
         if should_fail_over(status) {
             self.router.fail_over(member);
         }
-        unavailable(status)
+        unavailable(status.clone())
     }
 }
 
@@ -165,8 +165,8 @@ impl EtcdStore {
 type OpenedWatch =
     (mpsc::UnboundedSender<pb::WatchRequest>, Streaming<pb::WatchResponse>, pb::ResponseHeader);
 
-fn unavailable(error: impl std::fmt::Display) -> Error {
-    Error::Unavailable { reason: error.to_string() }
+fn unavailable(status: Status) -> Error {
+    Error::Unavailable { reason: encode::describe_status(&status) }
 }
 
 fn cancelled(response: &pb::WatchResponse) -> Error {

@@ -7,6 +7,7 @@ use kube::Client;
 use kube_cluster_compose::Failure;
 use kube_ctrl::leader;
 use kube_ctrl::leader::LeaderConfig;
+use kube_ctrl_informer::leader::LeadershipEnd;
 use tokio_util::sync::CancellationToken;
 
 use crate::logging::{LogFlags, LogSetup};
@@ -153,7 +154,10 @@ where
     let lost =
         leader::run(client, config, shutdown.clone(), |token| async { result = role(token).await }).await?;
     match result {
-        Ok(()) if !shutdown.is_cancelled() => Err(format!("leader election ended: {lost:?}").into()),
+        Ok(()) if !shutdown.is_cancelled() => Err(match lost {
+            LeadershipEnd::Lost => "leader election lost: the Lease could not be renewed in time".into(),
+            _ => "the leader's work has ended unexpectedly".into(),
+        }),
         result => result,
     }
 }

@@ -48,8 +48,9 @@ pub(crate) async fn take(
     }
     let name = BackupFileName::of(&backup, reason);
     let file = file.unwrap_or_else(|| backup_dir.join(name.to_string()));
-    let snapshot = create_temp_file(&staging::directory(dir, &file, name.encrypted))?;
-    save_snapshot(dir, &snapshot).await?;
+    let staging_dir = staging::directory(dir, &file, name.encrypted);
+    let snapshot = create_temp_file(&staging_dir)?;
+    save_snapshot(dir, &snapshot).await.map_err(|error| staging::with_remedy(error, &staging_dir))?;
     let _activity = Activity::start("compressing and verifying the backup");
     let file =
         tokio::task::spawn_blocking(move || backup.write(snapshot.path(), &file).map(|_| file)).await??;

@@ -2,10 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
+use kube_cluster_compose::Failure;
+
 /// A snapshot can be several times larger than the store's files, whose values are compressed.
 const SNAPSHOT_FACTOR: u64 = 4;
 /// The space that a running store needs for its next log segments.
 const RESERVE_BYTES: u64 = 128 << 20;
+/// A disk with less free space counts as full.
+const FULL_BYTES: u64 = 1 << 20;
 
 /// Returns the data directory if its disk has room. Otherwise returns the directory of the backup `file` or, since
 /// the snapshot is plaintext, the temporary directory for an encrypted backup.
@@ -16,6 +20,17 @@ pub(super) fn directory(data_dir: &Path, file: &Path, is_encrypted: bool) -> Pat
     };
     let is_short = needs_other_disk(store_bytes(data_dir), free_bytes(data_dir), free_bytes(&other));
     if is_short { other } else { data_dir.to_owned() }
+}
+
+/// Adds the remedy to an error from writing the snapshot, if the disk of `dir` is full.
+pub(super) fn with_remedy(error: Failure, dir: &Path) -> Failure {
+    match free_bytes(dir) < FULL_BYTES {
+        true => {
+            format!("{error}; the disk of {} is full: free space, or back up to another disk", dir.display())
+                .into()
+        }
+        false => error,
+    }
 }
 
 fn needs_other_disk(store_bytes: u64, free: u64, other_free: u64) -> bool {

@@ -10,7 +10,7 @@ use crate::maintenance::state::{self, DataDirState};
 
 /// The entries that identify a data directory. They are deleted last, so that an interrupted deletion can be repeated.
 const MARKERS: [&str; 3] = ["kubelet", "lock", state::FILE];
-const ENTRIES: [&str; 36] = [
+const ENTRIES: [&str; 41] = [
     "addons",
     "addons.json",
     "admin.kubeconfig",
@@ -22,9 +22,12 @@ const ENTRIES: [&str; 36] = [
     "control-plane.wish",
     "controller-manager.kubeconfig",
     "cri.sock",
+    "downloads",
     "etcd",
     "former-join.json",
+    "health.sock",
     "images",
+    "images.json",
     "images.sock",
     "joined.json",
     "kube-proxy.kubeconfig",
@@ -37,6 +40,7 @@ const ENTRIES: [&str; 36] = [
     "node.json",
     "pki",
     "ranges.json",
+    "records",
     "registries.yaml",
     "rocksdb",
     "rootless",
@@ -45,6 +49,7 @@ const ENTRIES: [&str; 36] = [
     "scheduler.kubeconfig",
     "settings.json",
     "store",
+    "tmp",
     "version",
     "volumes",
 ];
