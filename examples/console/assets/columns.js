@@ -1,6 +1,6 @@
 // The columns of tables whose rows come from the API server.
 import { h, span } from "./dom.js";
-import { toneOf } from "./health.js";
+import { health } from "./health.js";
 import { cell, duration, secondsAgo } from "./live.js";
 import { objectHref } from "./routes.js";
 
@@ -32,7 +32,7 @@ export function column(name) {
   // The time since the last restart would not advance.
   const text = (/** @type {Row} */ row) => (name === "Restarts" ? cell(row, name).split(" ")[0] : cell(row, name));
   const isStatus = (/** @type {Row} */ row) => name === "Status" && ["", "batch"].includes(row.table.source.group);
-  return { name, text, show: (row) => span(isStatus(row) ? toneOf(text(row)) : "", text(row)) };
+  return { name, text, show: (row) => span(isStatus(row) ? health(row).tone : "", text(row)) };
 }
 
 /**

@@ -78,7 +78,7 @@ class LogView {
     for (const _ of this.lines.splice(0, this.lines.length - MAX_LINES).filter(matches)) element.firstChild?.remove();
     const mark = (/** @type {string} */ part, /** @type {number} */ at) => (at % 2 ? h("mark", {}, part) : part);
     element.append(...fresh.filter(matches).map((line) => h("div", {}, ...(pattern ? line.split(pattern).map(mark) : [line]))));
-    this.count.textContent = `${pattern ? `${element.children.length} of ` : ""}${this.lines.length} lines`;
+    this.count.textContent = `${pattern ? `${element.children.length} of ` : ""}${this.lines.length} ${this.lines.length === 1 ? "line" : "lines"}`;
     if (isAtEnd) element.scrollTop = element.scrollHeight;
   }
 }

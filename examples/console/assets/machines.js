@@ -1,13 +1,13 @@
 // The cluster's own health, as its machines report it.
-import { poll } from "./api.js";
-import { failure, h, plainTable, span, update } from "./dom.js";
+import { call, poll } from "./api.js";
+import { every, failure, h, plainTable, span, update } from "./dom.js";
 import { since } from "./live.js";
 import { may } from "./permissions.js";
-import { NODES, objectHref } from "./routes.js";
+import { href, NODES, objectHref } from "./routes.js";
 import { Table } from "./table.js";
 
 /** @typedef {{part: string, severity: string, reason: string, cause: string, remedy: string, since: string}} Problem */
-/** @typedef {{name: string, controlPlane: boolean, source: "live" | "stored" | null, build: string, kubelet: string, problems: Problem[]}} Machine */
+/** @typedef {{name: string, source: "live" | "stored" | null, build: string, kubelet: string, problems: Problem[]}} Machine */
 
 const MAX_PROBLEMS = 200;
 const SOURCES = { live: "live", stored: "last stored", none: "Node conditions only" };
@@ -24,7 +24,6 @@ const stateOf = ({ problems }) => problems.map(({ reason }) => reason).join(", "
 /** @type {import("./table.js").Column<Machine & {key: string}>[]} */
 const COLUMNS = [
   { name: "Node", text: (row) => row.name, show: link },
-  { name: "Role", text: (row) => (row.controlPlane ? "control plane" : "worker") },
   { name: "Health", text: stateOf, show: (row) => span(toneOf(row.problems), stateOf(row)) },
   { name: "Build", text: (row) => row.build },
   { name: "Kubelet", text: (row) => row.kubelet },
@@ -51,6 +50,22 @@ function problemTable(machines) {
     return [link(machine), problem.part, span(toneOf([problem]), problem.reason), since(problem.since), explanation];
   });
   return rows.length ? [h("section", {}, plainTable(["Node", "Part", "Problem", "Since", "Cause and remedy"], rows))] : [];
+}
+
+/**
+ * The overview's line on the cluster's own problems. It is empty while there are none.
+ * @param {import("./routes.js").Page} page
+ */
+export function healthNotice(page) {
+  const notice = h("div", { className: "contents" });
+  every(30000, page.signal, async () => {
+    /** @type {Machine[]} */ const machines = (await may("list", NODES)) ? await call("health", {}, page.signal).catch(() => []) : [];
+    const problems = machines.flatMap((machine) => machine.problems).filter(({ part }) => part !== "node");
+    const reasons = [...new Set(problems.map(({ reason }) => reason))].slice(0, 5).join(", ");
+    const line = h("p", {}, `The cluster reports ${reasons}. `, h("a", { href: href("health") }, "Causes and remedies"));
+    update(notice, ...(problems.length ? [h("div", { className: `verdict ${toneOf(problems)}` }, line)] : []));
+  });
+  return notice;
 }
 
 /** @param {import("./routes.js").Page} page */

@@ -40,14 +40,13 @@ async function tabs({ page, target, shown }) {
     { ...PODS, ...scope },
     { ...EVENTS, namespace: target.namespace, fields: about },
   ];
-  const hasContainers = shown.containers.length && !shown.unscheduled;
   /** @type {[unknown, string, (subject: Subject) => unknown][]} */
   const all = [
     [true, "Summary", summary],
     [shown.unscheduled && Promise.all([may("list", NODES), may("list", PODS)]).then((it) => it.every(Boolean)), "Why pending", pending],
     [(scope.fields || scope.labels) && may("list", pods), "Pods", () => list(page, pods)],
-    [hasContainers && may("get", target, "log"), "Logs", logs],
-    [hasContainers && page.hasTerminal && may("create", target, "exec"), "Terminal", terminal],
+    [shown.containers.length && !shown.unscheduled && may("get", target, "log"), "Logs", logs],
+    [shown.containers.some(({ running }) => running) && page.hasTerminal && may("create", target, "exec"), "Terminal", terminal],
     [true, "YAML", yaml],
     [may("list", events), "Events", () => list(page, events)],
   ];

@@ -4,6 +4,7 @@ import { h, meter, span, update } from "./dom.js";
 import { Findings, isProblem, TONES } from "./findings.js";
 import { health, replicas } from "./health.js";
 import { cell, rowsOf, stateOf, watch } from "./live.js";
+import { healthNotice } from "./machines.js";
 import { listable, requireList } from "./permissions.js";
 import { CLAIMS, EVENTS, href, INGRESSES, JOBS, listHref, NODES, nameOf, PODS, SERVICES, WORKLOADS, within } from "./routes.js";
 import { Table } from "./table.js";
@@ -98,9 +99,12 @@ export async function overview(page) {
     requireList("workloads, pods or Services", ...CARDS.flatMap(({ kinds }) => kinds.map((kind) => within(page, kind)))),
     listable([{ ...within(page, EVENTS), fields: "type=Warning" }]),
   ]);
-  page.main.append(cards, unhealthy.element, ...(events.length ? [warnings.element] : []));
+  page.main.append(healthNotice(page), cards, unhealthy.element, ...(events.length ? [warnings.element] : []));
   /** @type {Column} */
-  const kind = { ...KIND, show: (row) => span(TONES[findings.request(row)?.severity === "error" ? "error" : "warning"], KIND.text(row)) };
+  const kind = {
+    ...KIND,
+    show: (row) => span("", span(findings.request(row)?.severity === "error" ? "bad" : "warn", "● "), KIND.text(row)),
+  };
   const columns = [kind, NAME, ...namespaceColumn(page), findings.column("Why", (row) => health(row).text)];
   findings.onchange = watch([...sources, ...events], page.signal, (tables) => {
     const [all, [live]] = [tables.slice(0, sources.length), tables.slice(sources.length)];

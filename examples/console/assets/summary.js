@@ -30,6 +30,7 @@ import { charts, collect } from "./usage.js";
 const MARKS = { ok: "✓", info: "?", warning: "!", error: "✗" };
 /** Conditions that are faults when they are true. */
 const NEGATIVE = /Pressure$|Unavailable$|Fail|Error$|^DisruptionTarget$|Remaining$/;
+const POSITIVE = /Ready|^Available$|^Progressing$|^Initialized$|^PodScheduled$|^Accepted$|^Programmed$|^Established$/;
 const TIME = /^\d{4}-\d\d-\d\dT[\d:]+Z$/;
 
 /**
@@ -79,7 +80,8 @@ async function routeSteps({ page }, { title, steps }) {
 async function details({ page, target }, { facts, labels, limits, relations }) {
   const entry = (/** @type {string} */ title, /** @type {(Node | string)[]} */ ...content) => [h("dt", {}, title), h("dd", {}, ...content)];
   const fields = facts.flatMap(([title, text]) => entry(title, TIME.test(text) ? h("span", { title: text }, `${since(text)} ago`) : text));
-  if (labels) fields.push(...entry("Labels", ...Object.entries(labels).map((label) => span("", label.join("=")))));
+  if (labels)
+    fields.push(...entry("Labels", h("div", { className: "labels" }, ...Object.entries(labels).map((label) => span("", label.join("="))))));
   const related = relations.map(async ({ title, links, more }) =>
     entry(title, ...(await Promise.all(links.map((link) => linkTo(page, link)))), ...(more ? [span("dim", "and more")] : [])),
   );
@@ -106,8 +108,8 @@ function containerRow({ name, role, image, state, ready, restarts, exit, request
 /** @param {Summary} summary */
 function tables({ containers, conditions, events }) {
   const conditionRows = conditions.map(({ type, status, reason, message, since: time }) => {
-    const isExpected = status === (NEGATIVE.test(type) ? "False" : "True") || reason === "PodCompleted";
-    return [type, span(isExpected ? "" : "warn", status), since(time), reason, message];
+    const isFault = status === "True" ? NEGATIVE.test(type) : POSITIVE.test(type) && reason !== "PodCompleted";
+    return [type, span(isFault ? "warn" : "", status), since(time), reason, message];
   });
   const eventRows = events.map(({ type, reason, message, count, at }) => [reasonOf(type, reason), since(at), String(count), message]);
   /** @type {[string[], (Node | string)[][]][]} */
@@ -126,8 +128,8 @@ function tables({ containers, conditions, events }) {
  * @param {() => unknown} submitted
  */
 function traceForm({ target }, trace, submitted) {
-  const from = h("input", { name: "from", size: 30, placeholder: "any, namespace/pod or an IP address", spellcheck: false });
-  const url = h("input", { name: "url", size: 26, placeholder: "any", spellcheck: false });
+  const from = h("input", { name: "from", size: 26, placeholder: "namespace/pod or outside IP", spellcheck: false });
+  const url = h("input", { name: "url", size: 26, placeholder: "host/path", spellcheck: false });
   const onsubmit = (/** @type {Event} */ event) => {
     event.preventDefault();
     Object.assign(trace, { from: from.value, url: url.value });
@@ -149,8 +151,10 @@ function traceForm({ target }, trace, submitted) {
 export function summary(subject) {
   const { page, target } = subject;
   const [top, body, trace] = [h("div", { ariaLive: "polite" }), h("div", { className: "contents" }), { from: "", url: "" }];
+  /** @type {Summary | undefined} */ let last;
   /** @param {Summary} summary */
   const draw = async (summary) => {
+    last = summary;
     const routes = summary.routes.map((route) => routeSteps(subject, route));
     const [banner, ...blocks] = await Promise.all([
       summary.finding && verdict(subject, summary.finding),
@@ -162,11 +166,11 @@ export function summary(subject) {
     update(body, ...blocks, ...tables(summary));
   };
   const refused = (/** @type {string} */ message) => {
-    top.hidden = false;
+    [last, top.hidden] = [undefined, false];
     update(top, failure(message));
   };
   const refresh = poll("summary", () => ({ target, trace }), page.signal, draw, refused);
   const form = traceForm(subject, trace, refresh);
   page.main.append(top, form, body);
-  if (["pods", "nodes"].includes(nameOf(target))) collect(page, target, () => {});
+  if (["pods", "nodes"].includes(nameOf(target))) collect(page, target, () => last && draw(last));
 }

@@ -11,27 +11,26 @@ const [STDIN, STATUS, RESIZE] = [0, 3, 4];
 const SHELLS = [["bash"], ["sh"]];
 
 /**
- * xterm.js writes style elements and style attributes, which the Content Security Policy forbids. It gets a document whose
- * elements pass that CSS to the CSS object model instead, so that the policy can stay strict.
+ * xterm.js writes style elements and style attributes, which the Content Security Policy forbids. Until the page is left, new
+ * elements pass that CSS to the CSS object model instead, so that the policy can stay strict. The option `documentOverride`
+ * would be narrower, but xterm.js 6.0.0 ignores it for its rows and its scroll bar.
  * @param {AbortSignal} signal
  */
-function documentWithoutInlineStyles(signal) {
-  const createElement = (/** @type {string} */ tag) => {
-    const element = document.createElement(tag === "style" ? "template" : tag);
+function redirectInlineStyles(signal) {
+  const create = document.createElement.bind(document);
+  document.createElement = (/** @type {string} */ tag) => {
+    const element = create(tag === "style" ? "template" : tag);
     const setAttribute = element.setAttribute.bind(element);
     element.setAttribute = (name, value) =>
       name === "style" ? Object.assign(element.style, { cssText: value }) : setAttribute(name, value);
     if (tag !== "style") return element;
     const sheet = new CSSStyleSheet();
     document.adoptedStyleSheets = [...document.adoptedStyleSheets, sheet];
-    signal.addEventListener("abort", () => (document.adoptedStyleSheets = document.adoptedStyleSheets.filter((it) => it !== sheet)));
     return Object.defineProperty(element, "textContent", { set: (css) => sheet.replaceSync(css) });
   };
-  return new Proxy(document, {
-    get(target, name) {
-      const value = Reflect.get(target, name);
-      return name === "createElement" ? createElement : typeof value === "function" ? value.bind(target) : value;
-    },
+  signal.addEventListener("abort", () => {
+    Reflect.deleteProperty(document, "createElement");
+    document.adoptedStyleSheets = [];
   });
 }
 
@@ -42,10 +41,10 @@ function documentWithoutInlineStyles(signal) {
 async function openScreen(parent, signal) {
   const [{ Terminal }, { FitAddon }] = await Promise.all([import("./vendor/xterm.mjs"), import("./vendor/addon-fit.mjs")]);
   signal.throwIfAborted();
-  const documentOverride = documentWithoutInlineStyles(signal);
+  redirectInlineStyles(signal);
   // A process may print links, which stay text.
   const linkHandler = { activate() {} };
-  const screen = new Terminal({ documentOverride, linkHandler, fontFamily: "ui-monospace, monospace", fontSize: 13, scrollback: 5000 });
+  const screen = new Terminal({ linkHandler, fontFamily: "ui-monospace, monospace", fontSize: 13, scrollback: 5000 });
   const fit = new FitAddon();
   screen.loadAddon(fit);
   screen.open(parent);

@@ -68,8 +68,8 @@ function svg(tag, attributes, ...children) {
  */
 function chart(samples, resource, limit = 0) {
   const peak = Math.max(FLOOR[resource], ...samples.map(({ used }) => used[resource]));
-  const hasLine = limit > 0 && limit < 4 * peak;
-  const y = (/** @type {number} */ amount) => (100 - (85 * amount) / Math.max(peak, hasLine ? limit : 0) - 4).toFixed(1);
+  const hasLine = limit > 0 && limit < 10 * peak;
+  const y = (/** @type {number} */ amount) => (96 - (88 * amount) / (hasLine ? Math.max(peak, limit) : 1.5 * peak)).toFixed(1);
   const times = samples.map(({ at }) => Date.parse(at));
   const x = (/** @type {number} */ at) => ((100 * (times[at] - times[0])) / (times[times.length - 1] - times[0] || 1)).toFixed(1);
   const points = samples.map(({ used }, at) => `${x(at)},${y(used[resource])}`);
@@ -96,7 +96,7 @@ export function charts(object, limits) {
   return /** @type {Resource[]} */ (["cpu", "memory"]).map((resource) => {
     const limit = last.allocatable?.[resource] ?? limits[resource];
     const used = `${format(resource, last.used[resource])}${limit ? ` of ${format(resource, limit)}` : ""}`;
-    const period = span("dim", seconds ? `last ${duration(seconds)}` : "");
+    const period = span("dim", seconds ? `last ${duration(seconds)}` : "first sample");
     const caption = h("figcaption", { className: "bar" }, span("", span("dim", `${NAMES[resource]} `), used), period);
     return h("figure", {}, caption, chart(samples, resource, limit));
   });

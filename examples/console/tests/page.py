@@ -136,7 +136,7 @@ class Page(unittest.TestCase):
 
     def test_a_terminal_runs_a_shell(self) -> None:
         self.open("object/pods/shop/db/Terminal", "Running sh")
-        self.press(f"echo '{MARKUP}' $HOSTNAME", Keys.ENTER)
+        self.press(f"echo '{MARKUP}' $ORANGE$HOSTNAME", Keys.ENTER)
         self.see(f"{MARKUP} db")
         self.screenshot("terminal")
         self.press("exit", Keys.ENTER)
@@ -165,7 +165,7 @@ class Page(unittest.TestCase):
         self.open("health", "which you may not list", link)
 
     def test_the_health_of_the_cluster_and_the_usage_of_a_pod(self) -> None:
-        self.open("health", r"control plane .* live")
+        self.open("health", r"v1\.\S+ live")
         self.screenshot("health")
         self.open("object/pods/shop/db", r"Memory \d+ MiB")
 

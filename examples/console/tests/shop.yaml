@@ -22,7 +22,11 @@ metadata:
   annotations: {note: "<img id=injected src=x>"}
 spec:
   nodeSelector: {disk: ssd}
-  containers: [{name: db, image: localhost/demo, command: [sh, -c, 'echo "<img id=injected src=x>"; tick']}]
+  containers:
+  - name: db
+    image: localhost/demo
+    command: [sh, -c, 'echo "<img id=injected src=x>"; tick']
+    env: [{name: ORANGE, value: "\e[38;2;255;120;0m"}]
 ---
 apiVersion: v1
 kind: Pod

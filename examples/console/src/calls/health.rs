@@ -12,7 +12,7 @@ use crate::error::Result;
 use crate::target::{ResourceRef, fetch, items, text};
 
 const ANNOTATION: &str = "cluster.local/health";
-/// In a larger cluster, only control plane machines are asked directly.
+/// The most machines that are asked directly. The control plane and the oldest nodes come first.
 const MAX_ASKED: usize = 20;
 const TIMEOUT: Duration = Duration::from_secs(3);
 const PRESSURES: [&str; 3] = ["DiskPressure", "MemoryPressure", "PIDPressure"];
@@ -28,13 +28,13 @@ pub(super) async fn machines(client: &Client) -> Result<Value> {
         nodes.push(node);
     };
     ResourceRef::of::<Node>().each(client, keep).await?;
-    let is_small = nodes.len() <= MAX_ASKED;
-    let read = |node: Value| async move {
-        let is_asked = stored_report(&node).is_some() && (is_small || is_control_plane(&node));
+    nodes.sort_by_cached_key(|node| (!is_control_plane(node), plain(&node["metadata"]["creationTimestamp"])));
+    let read = |(rank, node): (usize, Value)| async move {
+        let is_asked = rank < MAX_ASKED && stored_report(&node).is_some();
         let live = if is_asked { live_report(client, name(&node)).await } else { None };
         describe(&node, live)
     };
-    Ok(stream::iter(nodes).map(read).buffered(MAX_ASKED).collect::<Vec<_>>().await.into())
+    Ok(stream::iter(nodes).enumerate().map(read).buffered(MAX_ASKED).collect::<Vec<_>>().await.into())
 }
 
 /// Asks the machine itself, since its annotation goes stale when the store refuses writes.
@@ -71,7 +71,7 @@ fn describe(node: &Value, live: Option<Value>) -> Value {
             problems.extend(PRESSURES.into_iter().filter(|it| is_true(node, it)).map(|it| from_node(it, it)))
         }
     }
-    json!({"name": name(node), "controlPlane": is_control_plane(node), "source": report.as_ref().map(|_| source),
+    json!({"name": name(node), "source": report.as_ref().map(|_| source),
         "build": report.as_ref().map_or("", |it| text(&it["build"])), "problems": problems,
         "kubelet": text(&node["status"]["nodeInfo"]["kubeletVersion"])})
 }

@@ -12,7 +12,7 @@ use crate::summary::summarize;
 use crate::target::{JSON, ResourceRef, text};
 
 /// The most API requests for one call. Further objects stay unknown.
-const MAX_QUERIES: usize = 256;
+const MAX_QUERIES: usize = 512;
 const MAX_TARGETS: usize = 32;
 const CONCURRENCY: usize = 8;
 

@@ -96,7 +96,8 @@ impl Observed {
             [&Value::Null, &meta["uid"], &meta["name"], &meta["annotations"]["kubernetes.io/config.mirror"]];
         let is_current = |event: &&Value| uids.contains(&&event["involvedObject"]["uid"]);
         let mut events = Vec::from_iter(all.unwrap_or_default().iter().filter(is_current));
-        events.sort_by(|a, b| last_seen(b).cmp(last_seen(a)));
+        // Names end in the time of creation, which orders the Events of one second.
+        events.sort_by_key(|&event| std::cmp::Reverse((last_seen(event), name(event))));
         events
     }
 

@@ -97,10 +97,10 @@ fn unscheduled(pod: &Value, observed: &Observed) -> Finding {
         return Finding::warning(format!("scheduler {scheduler:?} has not placed the pod yet"))
             .remedy("If this lasts, check that a scheduler of that name runs.");
     }
-    // The rest of the message is about preemption, and repeats the counts.
+    // The rest of the message is about attempts to make room, and repeats the counts.
     let message = explanation(scheduled);
-    let message = message.split_once(" preemption: ").map_or(message, |(nodes, _)| nodes);
-    Finding::error("the pod cannot be scheduled").detail(message)
+    let end = [" no new claims to deallocate", " preemption: "].into_iter().find_map(|it| message.find(it));
+    Finding::error("the pod cannot be scheduled").detail(&message[..end.unwrap_or(message.len())])
 }
 
 fn claim_failure(pod: &Value, observed: &Observed) -> Option<Finding> {

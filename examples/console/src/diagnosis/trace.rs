@@ -8,7 +8,7 @@ use super::{Finding, Severity};
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct TraceOptions {
-    /// The client: `NAMESPACE/POD`, a pod in the Service's namespace, or an IP address.
+    /// The client: `NAMESPACE/POD`, a pod in the Service's namespace, or an IP address outside the pod network.
     pub(crate) from: String,
     /// The URL, which selects one rule of an Ingress.
     pub(crate) url: String,

@@ -146,7 +146,7 @@ fn pod_diagnosis_explains_image_pulls_and_probes() {
 
 #[test]
 fn pod_diagnosis_explains_scheduling() {
-    let refused = "conditions: [{type: PodScheduled, status: 'False', message: '0/1 nodes are available. preemption: no'}]";
+    let refused = "conditions: [{type: PodScheduled, status: 'False', message: '0/1 nodes are available. no new claims to deallocate, preemption: no'}]";
     let claim = |name: &str| format!("volumes: [{{name: v, persistentVolumeClaim: {{claimName: {name}}}}}]");
     let no_class = "PersistentVolumeClaim/new: {spec: {storageClassName: gone}}";
     for (spec, conditions, expected) in [
@@ -166,7 +166,7 @@ fn pod_diagnosis_explains_scheduling() {
     ] {
         let patch =
             format!("Pod/web: {{spec: {{nodeName: null, {spec}}}, status: {{{conditions}}}}}, {no_class}");
-        assert!(!check("Pod/web", &patch, expected).text.contains("preemption"));
+        assert!(!check("Pod/web", &patch, expected).text.contains("deallocate"));
     }
 }
 
