@@ -23,6 +23,9 @@ const SIGKILL: i32 = 9;
 /// The time to wait for a process to exit after SIGKILL. A process that takes longer is stuck in the kernel,
 /// which is reported as an error.
 const KILL_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often, and at which interval, a pod's limits are retried while the kernel releases removed cgroups.
+const CGROUP_RELEASE_POLLS: usize = 40;
+const CGROUP_RELEASE_INTERVAL: Duration = Duration::from_millis(50);
 
 impl EmbeddedRuntime {
     pub(super) async fn create_container_inner(
@@ -158,6 +161,14 @@ impl EmbeddedRuntime {
         // Remove the cgroups of exited containers first, because cgroup v1 rejects a CPU quota below that of
         // a child cgroup, even an empty one.
         exited_cgroups.iter().for_each(|group| _ = self.inner.hierarchies.remove(group));
+        // The kernel forgets a removed cgroup only some tens of milliseconds later.
+        let may_be_early = !exited_cgroups.is_empty() && !self.inner.hierarchies.is_unified();
+        for _ in 0..if may_be_early { CGROUP_RELEASE_POLLS } else { 0 } {
+            if self.apply_cgroup_limits(group.clone(), resources).await.is_ok() {
+                return Ok(());
+            }
+            tokio::time::sleep(CGROUP_RELEASE_INTERVAL).await;
+        }
         self.apply_cgroup_limits(group, resources).await
     }
 

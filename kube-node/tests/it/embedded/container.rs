@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kube_node::network::{NetworkConfig, RoutedNetwork};
 use kube_node::runtime::embedded::{EmbeddedConfig, EmbeddedRuntime};
-use kube_node::seam::{ContainerReason, ContainerState, Mount, NamespaceMode, Runtime};
+use kube_node::seam::{ContainerReason, ContainerState, Mount, NamespaceMode, Resources, Runtime};
 
 use super::node::{NodeFixture, shell_container, skip};
 
@@ -64,6 +64,21 @@ async fn as_root_container_over_memory_limit_is_oom_killed() {
     let id = node.run(&pod, config).await;
     let status = node.wait_for_exit(&id).await;
     assert_eq!((status.exit_code, status.reason), (137, ContainerReason::OomKilled));
+    node.finish().await;
+}
+
+#[tokio::test]
+async fn as_root_pod_cpu_limit_is_lowered_below_that_of_exited_container() {
+    if skip() {
+        return;
+    }
+    let node = NodeFixture::start().await;
+    let pod = node.sandbox("web").await;
+    let quota = |quota| Resources { cpu_quota: Some(quota), ..Resources::default() };
+    let mut config = shell_container("c", "true");
+    config.linux.resources = quota(50_000);
+    node.wait_for_exit(&node.run(&pod, config).await).await;
+    node.runtime.update_sandbox(&pod.0, &quota(10_000)).await.unwrap();
     node.finish().await;
 }
 
