@@ -17,7 +17,7 @@ const ALL_ACCESS_MODES_SINCE: u32 = 37;
 /// The label of container files if the host's policy names none.
 const DEFAULT_FILE_LABEL: &str = "system_u:object_r:container_file_t:s0";
 
-/// What the node's host and API server mean for SELinux mounts.
+/// The host's SELinux configuration and the cluster's version, which decide how volumes are labelled.
 #[derive(Debug, Default)]
 pub(super) struct SeLinuxHost {
     /// The policy's label for container files, or `None` if SELinux is disabled.

@@ -252,6 +252,9 @@ impl FakeApi {
                 }
                 reply(StatusCode::OK, &changed)
             }
+            (Method::PUT, Some(_)) if target.resource == "csinodes" => {
+                reply(StatusCode::OK, &self.commit(target.key(), Some(sent)))
+            }
             (Method::DELETE, Some(_)) => reply(StatusCode::OK, &self.commit(target.key(), None)),
             _ => failure(404, "NotFound"),
         }
