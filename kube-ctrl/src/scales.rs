@@ -33,7 +33,7 @@ impl ScaleSubresourceError {
 }
 
 fn failed(error: impl ToString) -> ScaleSubresourceError {
-    ScaleSubresourceError::Failed(error.to_string())
+    ScaleSubresourceError::Failed(kube_store_diagnostics::plain_message(&error.to_string()).into_owned())
 }
 
 impl ScaleClient {

@@ -51,8 +51,7 @@ fn error_message(error: &Error) -> String {
     {
         return status.message.clone();
     }
-    let causes = std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
-    causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+    kube_store_diagnostics::error_chain(error)
 }
 
 /// Runs the binding cycle for pods of one profile.
