@@ -18,12 +18,13 @@ pub(super) enum EmptyDirMedium {
 }
 
 impl EmptyDirMedium {
-    /// Parses a medium such as `HugePages-2Mi`. Plain `HugePages` means the single page size that the pod's
+    /// Parses a medium such as `HugePages-2Mi`. Plain `HugePages` means the single page size that the pod or its
     /// containers request.
     pub(super) fn huge_pages(medium: &str, pod: &Pod) -> Result<Self> {
         let all = spec::containers(pod);
-        let requests =
-            all.iter().filter_map(|container| container.spec.resources.as_ref()?.requests.as_ref());
+        let pod_level = pod.spec.iter().flat_map(|spec| &spec.resources);
+        let resources = all.iter().flat_map(|container| &container.spec.resources).chain(pod_level);
+        let requests = resources.filter_map(|resources| resources.requests.as_ref());
         let mut sizes: Vec<&str> = requests
             .flat_map(|list| list.keys())
             .filter_map(|name| name.strip_prefix("hugepages-"))
@@ -80,5 +81,23 @@ impl EmptyDirMedium {
             }
         };
         try_mount().map_err(Error::io(format!("mount {fs_type} on {}", path.display())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn huge_pages_medium_takes_its_size_from_pod_level_requests() {
+        let spec =
+            json!({"containers": [{"name": "c"}], "resources": {"requests": {"hugepages-2Mi": "4Mi"}}});
+        let pod: Pod = from_value(json!({"metadata": {}, "spec": spec})).unwrap();
+        assert_eq!(
+            EmptyDirMedium::huge_pages("HugePages", &pod).unwrap(),
+            EmptyDirMedium::HugePages("2Mi".into())
+        );
     }
 }
