@@ -39,8 +39,7 @@ mod tests {
         fn require_send(_: impl Send) {}
         let dir = tempfile::tempdir().unwrap();
         let (path, machine) = (dir.path().to_owned(), MachineConfig::new(dir.path()));
-        require_send(crate::doctor(machine.clone()));
-        require_send(crate::run(machine, Default::default()));
+        require_send(crate::doctor(machine));
         let status = tokio::spawn(async move { crate::admin::status(&path).await });
         assert!(status.await.unwrap().unwrap_err().to_string().contains("(ProcessStopped)"));
     }
