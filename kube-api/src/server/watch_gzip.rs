@@ -4,11 +4,8 @@
 //! about 300 kB, between two chunks. Only the initial events are compressed. Later ones are framed as stored blocks,
 //! because compressing each for every watcher would cost far more than sending it.
 
-use std::io::Write;
-
 use bytes::Bytes;
-use flate2::write::DeflateEncoder;
-use flate2::{Compression, Crc};
+use flate2::{Compress, Compression, Crc, FlushCompress};
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
 use http::header::{CONTENT_ENCODING, VARY};
@@ -54,7 +51,10 @@ impl WatchEncoder {
     async fn next_chunk(mut self) -> (Bytes, Option<Self>) {
         let mut chunk = std::mem::take(&mut self.prefix);
         let batch = self.initial_batch();
-        if batch.len() >= MIN_COMPRESSED_BYTES && deflate(&batch, &mut chunk).is_ok() {
+        if batch.len() >= MIN_COMPRESSED_BYTES
+            && let Some(blocks) = deflate(&batch)
+        {
+            chunk.extend(blocks);
             self.checksum.update(&batch);
             return (chunk.into(), Some(self));
         }
@@ -82,13 +82,12 @@ impl WatchEncoder {
     }
 }
 
-/// Appends compressed blocks that end with a [`SYNC_BLOCK`].
-fn deflate(data: &[u8], chunk: &mut Vec<u8>) -> std::io::Result<()> {
-    let mut encoder = DeflateEncoder::new(Vec::new(), Compression::fast());
-    encoder.write_all(data)?;
-    encoder.flush()?;
-    chunk.extend_from_slice(encoder.get_ref());
-    Ok(())
+/// Returns compressed blocks that end with a [`SYNC_BLOCK`], or `None` if they are no smaller than the data.
+fn deflate(data: &[u8]) -> Option<Vec<u8>> {
+    // A flush is complete only if it leaves room in the output. `flate2`'s writer does not ensure that.
+    let mut blocks = Vec::with_capacity(data.len());
+    Compress::new(Compression::fast(), false).compress_vec(data, &mut blocks, FlushCompress::Sync).ok()?;
+    (blocks.len() < data.len()).then_some(blocks)
 }
 
 /// Appends uncompressed blocks that end with a [`SYNC_BLOCK`].
@@ -106,6 +105,8 @@ fn store(data: &[u8], chunk: &mut Vec<u8>) {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write;
+
     use flate2::write::GzDecoder;
 
     use super::*;
