@@ -37,7 +37,7 @@ function verdict(machines) {
   if (machines.some(({ source }) => source)) {
     return h("div", { className: `verdict ${toneOf(problems)}` }, h("p", {}, problems.length ? count : "No machine reports a problem."));
   }
-  const text = "No node runs the cluster binary, so the store, backups and certificates are unknown. Only Node conditions are shown.";
+  const text = "Stock clusters and older releases say nothing about their store, backups or certificates. Only Node conditions are shown.";
   return h("div", { className: "verdict dim" }, h("p", {}, "This cluster does not report its own health."), h("p", {}, text));
 }
 

@@ -82,7 +82,7 @@ function card({ title, link, kinds }, all, isUnhealthy) {
   const unhealthy = verdicts.filter(Boolean).length;
   let verdict = span(verdicts.length ? "good" : "dim", verdicts.length ? "all healthy" : "none");
   if (stateOf(...tables) || verdicts.includes(undefined)) verdict = span("dim", "not checked");
-  if (unhealthy) verdict = span("warn", `${unhealthy} unhealthy`);
+  if (unhealthy) verdict = span("warn", `${unhealthy.toLocaleString("en")} unhealthy`);
   return tables.length ? [h("a", { href: link }, title, h("b", {}, verdicts.length.toLocaleString("en")), verdict)] : [];
 }
 
