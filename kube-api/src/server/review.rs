@@ -1,5 +1,7 @@
 //! The review APIs: TokenReview, SelfSubjectReview, SelfSubjectRulesReview and the SubjectAccessReview variants.
 
+mod validation;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -154,6 +156,8 @@ impl AccessReview<'_> {
             let detail = "at least one of user or group must be specified";
             errors.push(FieldError::invalid("spec.user", "", detail));
         }
+        errors.extend(resource.into_iter().flat_map(validation::selector_errors));
+        errors.extend(validation::metadata_error(&self.object["metadata"]));
         if self.kind.kind == "LocalSubjectAccessReview" {
             let namespace = text(self.object, "/spec/resourceAttributes/namespace");
             if resource.is_some() && namespace != self.namespace {
