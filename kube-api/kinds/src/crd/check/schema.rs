@@ -10,11 +10,22 @@ use crate::crd::pruning::META_FIELDS;
 use crate::crd::rules;
 use crate::crd::structural_schema::TYPES;
 
-/// Whether a schema sets `keyword`. An empty value counts as unset, except for `default`.
+/// The keywords that count as set even if their value is empty.
+const SET_WHEN_EMPTY: [&str; 7] = [
+    "$ref",
+    "additionalItems",
+    "default",
+    "example",
+    "externalDocs",
+    "x-kubernetes-list-type",
+    "x-kubernetes-map-type",
+];
+
+/// Whether a schema sets `keyword`. An empty value counts as unset, except for [`SET_WHEN_EMPTY`].
 pub(super) fn has_keyword(schema: &Value, keyword: &str) -> bool {
     schema.get(keyword).is_some_and(|value| match value {
         Value::Null => false,
-        _ if keyword == "default" => true,
+        _ if SET_WHEN_EMPTY.contains(&keyword) => true,
         Value::Bool(is) => *is,
         Value::String(text) => !text.is_empty(),
         Value::Array(items) => !items.is_empty(),
@@ -170,7 +181,9 @@ fn validate_supported_keywords(
     if has_keyword(schema, "default") && !context.no_defaults_reason.is_empty() {
         forbid("default", format!("must not be set{}", context.no_defaults_reason));
     }
-    for keyword in ["id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref"] {
+    for keyword in
+        ["id", "$schema", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref"]
+    {
         if has_keyword(schema, keyword) {
             forbid(keyword, format!("{keyword} is not supported"));
         }
@@ -199,7 +212,7 @@ fn validate_list_and_map_types(schema: &Value, path: &str, errors: &mut Vec<Fiel
         [(MAP, "object", &["atomic", "granular"][..]), (LIST, "array", &["atomic", "set", "map"][..])]
     {
         let given = text(schema, &format!("/{keyword}"));
-        if given.is_empty() {
+        if !has_keyword(schema, keyword) {
             continue;
         }
         let (field_path, detail) =

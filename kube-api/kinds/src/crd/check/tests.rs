@@ -104,3 +104,11 @@ fn empty_string_counts_as_default_for_list_map_key() {
     let list = json!({"type": "array", "items": item, "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"]});
     assert_errors(&definition(object(list)), &[]);
 }
+
+#[test]
+fn crd_schema_rejects_unsupported_and_empty_keywords() {
+    for (keyword, value) in [("$schema", "a"), ("$ref", ""), ("x-kubernetes-map-type", "")] {
+        let errors = validate(&definition(object(json!({"type": "object", keyword: value}))));
+        assert!(errors.iter().any(|error| error.path.ends_with(keyword)), "{keyword}: {errors:?}");
+    }
+}

@@ -39,11 +39,8 @@ fn default(job: &mut Value) {
     // With `backoffLimitPerIndex` there is no overall backoff limit. With a `podFailurePolicy`, pods are
     // replaced only once they have failed.
     set_default(spec, "backoffLimit", if has_per_index_limit { i32::MAX } else { 6 });
-    set_default(
-        spec,
-        "podReplacementPolicy",
-        if has_failure_policy { "Failed" } else { "TerminatingOrFailed" },
-    );
+    let replacement = if has_failure_policy { "Failed" } else { "TerminatingOrFailed" };
+    spec.entry("podReplacementPolicy").or_insert_with(|| replacement.into());
     // A new Job without a selector copies its pod template's labels later, after the generated labels are
     // added to the template.
     if spec.contains_key("selector") {

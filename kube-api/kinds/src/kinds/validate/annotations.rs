@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kube_api_schema::field::FieldError;
 use serde_json::{Map, Value, json};
 
-use super::{ErrorList, FieldPath, JsonLookupExt, SPEC, each, formats, has, items, text};
+use super::{ErrorList, FieldPath, JsonLookupExt, each, formats, has, items, text};
 
 /// The prefix of AppArmor profile annotations; the container's name follows it.
 pub(in crate::kinds) const APP_ARMOR_ANNOTATION_PREFIX: &str =
@@ -27,7 +27,7 @@ pub(super) fn validate_pod_annotations(errors: &mut ErrorList, pod: &Value, path
     let mut containers = None;
     for (key, value) in pod.at("/metadata/annotations").and_then(Value::as_object).into_iter().flatten() {
         let value = value.as_str().unwrap_or_default();
-        if key == DELETION_COST_ANNOTATION && value.parse::<i32>().is_err() {
+        if key == DELETION_COST_ANNOTATION && !is_deletion_cost(value) {
             errors.add(FieldError::invalid(path.key(key), value, "must be a 32bit integer"));
         }
         let detail = "must set spec.nodeName if mirror pod annotation is set";
@@ -53,6 +53,11 @@ pub(super) fn validate_pod_annotations(errors: &mut ErrorList, pod: &Value, path
     }
 }
 
+/// Whether `value` is a 32-bit integer without a plus sign or leading zeros.
+fn is_deletion_cost(value: &str) -> bool {
+    value == "0" || (value.parse::<i32>().is_ok() && !value.starts_with(['+', '0']))
+}
+
 /// Returns the names of all containers of a pod.
 fn container_names(pod: &Value) -> BTreeSet<&str> {
     let spec = pod.get("spec").unwrap_or(&Value::Null);
@@ -63,8 +68,8 @@ fn container_names(pod: &Value) -> BTreeSet<&str> {
         .collect()
 }
 
-/// Validates that a new pod's deprecated seccomp and AppArmor annotations match the corresponding fields.
-pub(super) fn validate_annotations_match_fields(errors: &mut ErrorList, pod: &Value, _: &FieldPath<'_>) {
+/// Validates that the deprecated seccomp and AppArmor annotations of a new pod or a template match its fields.
+pub(super) fn validate_annotations_match_fields(errors: &mut ErrorList, pod: &Value, path: &FieldPath<'_>) {
     let is_profile = |key: &String| {
         key == POD_SECCOMP_ANNOTATION
             || key.starts_with(SECCOMP_ANNOTATION_PREFIX)
@@ -76,7 +81,7 @@ pub(super) fn validate_annotations_match_fields(errors: &mut ErrorList, pod: &Va
         return;
     };
     let spec = pod.get("spec").unwrap_or(&Value::Null);
-    let context = "securityContext";
+    let (context, spec_path) = ("securityContext", path.child("spec"));
     let pod_context = spec.get(context).unwrap_or(&Value::Null);
     let get_annotation = |key: &str| annotations.get(key).and_then(Value::as_str);
     let mut compare = |annotation: Option<&str>,
@@ -93,11 +98,11 @@ pub(super) fn validate_annotations_match_fields(errors: &mut ErrorList, pod: &Va
     compare(
         get_annotation(POD_SECCOMP_ANNOTATION),
         pod_context.get("seccompProfile"),
-        (*SPEC, "seccompProfile"),
+        (spec_path, "seccompProfile"),
         &PROFILE_TYPES[0],
     );
     for list in CONTAINER_LISTS {
-        for (path, container) in each(spec, SPEC, list) {
+        for (path, container) in each(spec, &spec_path, list) {
             let name = text(container, "name");
             let own = |field: &str| container.at(&format!("/{context}/{field}"));
             let annotation = |prefix: &str| get_annotation(&format!("{prefix}{name}"));

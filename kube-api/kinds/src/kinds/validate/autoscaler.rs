@@ -153,7 +153,7 @@ fn validate_metric(errors: &mut ErrorList, metric: &Value, path: &FieldPath<'_>)
 /// kind in the core group.
 fn validate_target_group(errors: &mut ErrorList, target: &Value, path: &FieldPath<'_>) {
     let version = text(target, "apiVersion");
-    let holds = target["kind"] == "ReplicationController" || version.contains('/');
+    let holds = target["kind"] == "ReplicationController" || version.find('/').is_some_and(|at| at > 0);
     errors.ensure(&path.child("apiVersion"), version, holds, "apiVersion must specify API group");
 }
 

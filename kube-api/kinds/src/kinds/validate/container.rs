@@ -161,7 +161,9 @@ fn validate_init_container(
     path: &FieldPath<'_>,
     pod: &ContainerValidationContext<'_>,
 ) {
-    restart::validate_init_restart_rules(errors, container, path);
+    restart::validate_restart_rules(errors, container, path);
+    // Init containers start one after the other, so their host ports are compared only within a container.
+    pod_spec::validate_host_ports(errors, std::slice::from_ref(container), &path.without_subscript());
     if text(container, "restartPolicy") == "Always" {
         return probe::validate_hooks_and_probes(errors, container, path, pod.grace_period);
     }

@@ -45,6 +45,13 @@ const DEVICES: &[FieldRule] = &[
     ("constraints", MaxItems(32)),
     ("constraints[]|config[].requests", Unique("")),
     ("constraints[]", When(|it| !has(it, "distinctAttribute"), &[("matchAttribute", Required(""))])),
+    (
+        "constraints[]",
+        When(
+            |it| has(it, "matchAttribute"),
+            &[("distinctAttribute", Invalid("may not be set with matchAttribute"))],
+        ),
+    ),
     ("constraints[].matchAttribute|distinctAttribute", With(validate_attribute_name)),
     ("", Include(CONFIG)),
 ];

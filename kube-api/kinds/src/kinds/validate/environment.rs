@@ -79,7 +79,7 @@ fn validate_env_from(errors: &mut ErrorList, source: &Value, path: &FieldPath<'_
         source_count += 1;
         let path = path.child(key);
         if errors.required(reference, &path, "name") {
-            errors.check_format(&path, "name", text(reference, "name"), names::dns1123_subdomain);
+            errors.check_format(&path, "name", text(reference, "name"), name_prefix_errors);
         }
     }
     // Upstream reports this environment variable error on the list's field path, without the item's index.
@@ -112,5 +112,13 @@ pub(super) fn validate_file_key_ref_volumes(
             ),
             None => errors.add(FieldError::not_found(path, name)),
         }
+    }
+}
+
+/// Validates the name of an `envFrom` source. Upstream checks it as a name prefix, which may end in a dash.
+fn name_prefix_errors(name: &str) -> Vec<String> {
+    match name.strip_suffix('-').filter(|stem| !stem.is_empty()) {
+        Some(stem) => names::dns1123_subdomain(&format!("{stem}a")),
+        None => names::dns1123_subdomain(name),
     }
 }

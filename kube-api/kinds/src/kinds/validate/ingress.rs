@@ -166,7 +166,7 @@ fn validate_parameters_scope(errors: &mut ErrorList, parameters: &Value, path: &
         ("Namespace", "") => {
             errors.add(FieldError::required(path, "`parameters.scope` is set to 'Namespace'"));
         }
-        ("Cluster", namespace) if !namespace.is_empty() => {
+        ("Cluster", _) if parameters.get("namespace").is_some() => {
             errors.add(FieldError::forbidden(path, "`parameters.scope` is set to 'Cluster'"));
         }
         _ => {}

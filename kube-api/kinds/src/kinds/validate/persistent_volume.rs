@@ -20,6 +20,7 @@ pub(super) const PERSISTENT_VOLUME: &[FieldRule] = &[
     ("spec.persistentVolumeReclaimPolicy", OneOfIfSet(&["Delete", "Recycle", "Retain"])),
     ("spec.nodeAffinity", With(validate_node_affinity)),
     ("spec", With(validate_source)),
+    ("", With(validate_iscsi_interface_name)),
     ("spec.storageClassName", Format(names::dns1123_subdomain)),
     ("spec.volumeMode", OneOfIfSet(pvc::VOLUME_MODES)),
     ("spec", With(validate_attributes_class)),
@@ -52,6 +53,11 @@ const ONLY_FILESYSTEM: FieldConstraint =
 pub(super) fn validate_quantity(errors: &mut ErrorList, size: &Value, path: &FieldPath<'_>) {
     let bytes = pvc::parse_quantity(Some(size)).map_or(0, Quantity::value);
     errors.ensure(path, bytes, bytes >= 0, "must be a valid resource quantity");
+}
+
+fn validate_iscsi_interface_name(errors: &mut ErrorList, volume: &Value, path: &FieldPath<'_>) {
+    let (name, path) = (text(&volume["metadata"], "name"), path.child("spec.iscsi.targetportal"));
+    volume_source::validate_iscsi_interface_name(errors, &volume["spec"], name, &path);
 }
 
 fn validate_capacity(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {

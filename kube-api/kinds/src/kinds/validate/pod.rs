@@ -7,7 +7,8 @@ use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
 use super::annotations::{
-    validate_annotations_match_fields, validate_annotations_update, validate_pod_annotations,
+    MIRROR_POD_ANNOTATION, validate_annotations_match_fields, validate_annotations_update,
+    validate_pod_annotations,
 };
 use super::check::FieldConstraint::{
     Forbidden, Format, InRange, MaxBytes, OneOf, OneOfIfSet, Required, StrictFormat, Update, When, With,
@@ -17,7 +18,7 @@ use super::label_keys::validate_label_keys;
 use super::requirements::{
     ResourceRequirementsLevel, validate_pod_resource_consistency, validate_resource_requirements,
 };
-use super::volume::validate_volumes;
+use super::volume::{validate_ephemeral_claim_names, validate_volumes};
 use super::{
     CompiledFieldRules, ErrorList, FieldConstraint, FieldPath, FieldRule, JsonLookupExt, SPEC, affinity,
     classes, each, formats, has, is_new, is_true, names, number, pod_spec, pod_update, security, text,
@@ -28,6 +29,14 @@ use crate::kinds::metadata;
 pub(super) const POD: &[FieldRule] = &[
     ("", With(validate_pod)),
     ("spec.volumes[].image.reference", Required("")),
+    ("", With(validate_ephemeral_claim_names)),
+    (
+        "",
+        When(
+            is_mirror_pod,
+            &[("spec.resourceClaims", Forbidden("static pods do not support resource claims"))],
+        ),
+    ),
     ("", When(is_new, ON_CREATE)),
     ("metadata.annotations", Update(validate_annotations_update)),
     ("", Update(pod_update::pod_update)),
@@ -89,6 +98,10 @@ static CLASSES: LazyLock<CompiledFieldRules> = LazyLock::new(|| {
     ])
 });
 
+fn is_mirror_pod(pod: &Value) -> bool {
+    has(&pod["metadata"]["annotations"], MIRROR_POD_ANNOTATION)
+}
+
 fn validate_pod(errors: &mut ErrorList, object: &Value, path: &FieldPath<'_>) {
     validate_pod_annotations(errors, object, &path.child("metadata.annotations"));
     match object.field("spec") {
@@ -125,6 +138,7 @@ pub(super) fn validate_pod_template(
         ),
         None => errors.add(FieldError::required(path.child("spec.containers"), "")),
     }
+    validate_annotations_match_fields(errors, template, path);
     if has(&template["spec"], "ephemeralContainers") {
         let detail = "ephemeral containers not allowed in pod template";
         errors.add(FieldError::forbidden(path.child("spec.ephemeralContainers"), detail));

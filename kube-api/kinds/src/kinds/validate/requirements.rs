@@ -96,8 +96,8 @@ fn validate_resource(
     if amount.is_fractional() && is_integer_resource(name) {
         errors.add(FieldError::invalid(path, amount.to_string(), "must be an integer"));
     }
-    let page = name.strip_prefix("hugepages-").and_then(|size| size.parse::<Quantity>().ok());
-    if page.is_some_and(|page| page.nanos() <= 0 || amount.nanos() % page.nanos() != 0) {
+    let page = name.strip_prefix("hugepages-").map(|size| size.parse().map_or(0, Quantity::nanos));
+    if page.is_some_and(|page| page <= 0 || amount.nanos() % page != 0) {
         let detail = format!("{amount} is not positive integer multiple of {name}");
         errors.add(FieldError::invalid(path, amount.to_string(), detail));
     }

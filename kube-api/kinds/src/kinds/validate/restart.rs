@@ -20,21 +20,16 @@ pub(super) fn validate_restart_rules(errors: &mut ErrorList, container: &Value, 
         errors.add(FieldError::too_long(path.child(RULES), MAX_RULES));
     }
     for (path, rule) in each(container, path, RULES) {
+        errors.required(rule, &path, "action");
         let at = path.child("exitCodes");
         match rule.field("exitCodes") {
             None => errors.add(FieldError::required(at, "must be specified")),
             Some(codes) => {
-                errors.one_of_if_set(codes, &at, "operator", &["In", "NotIn"]);
+                errors.check_supported(&at.child("operator"), text(codes, "operator"), &["In", "NotIn"]);
                 if items(codes, "values").len() > MAX_EXIT_CODES {
                     errors.add(FieldError::too_long(at.child("values"), MAX_EXIT_CODES));
                 }
             }
         }
-    }
-}
-
-pub(super) fn validate_init_restart_rules(errors: &mut ErrorList, container: &Value, path: &FieldPath<'_>) {
-    if !text(container, "restartPolicy").is_empty() {
-        validate_restart_rules(errors, container, path);
     }
 }

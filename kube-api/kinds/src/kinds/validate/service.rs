@@ -42,11 +42,43 @@ fn validate_service(object: &Value) -> Vec<FieldError> {
     errors.one_of(spec, SPEC, "type", TYPES);
     validate_node_ports(&mut errors, spec, ty);
     validate_load_balancer_fields(&mut errors, spec);
+    validate_topology_annotations(&mut errors, &object["metadata"]["annotations"]);
+    validate_source_ranges_annotation(&mut errors, &object["metadata"]["annotations"], spec);
     validate_external_traffic_policy(&mut errors, spec);
     errors.one_of_if_set(spec, SPEC, "internalTrafficPolicy", TRAFFIC_POLICIES);
     let distributions = &["PreferClose", "PreferSameZone", "PreferSameNode"];
     errors.one_of_if_set(spec, SPEC, "trafficDistribution", distributions);
     errors.0
+}
+
+/// Validates that the topology mode annotation agrees with the deprecated one that it replaces.
+fn validate_topology_annotations(errors: &mut ErrorList, annotations: &Value) {
+    const MODE: &str = "service.kubernetes.io/topology-mode";
+    const HINTS: &str = "service.kubernetes.io/topology-aware-hints";
+    if has(annotations, MODE) && has(annotations, HINTS) && annotations[MODE] != annotations[HINTS] {
+        let detail = format!("must match annotations[{HINTS}] when both are specified");
+        errors.add(FieldError::invalid(
+            format!("metadata.annotations[{MODE}]"),
+            text(annotations, MODE),
+            detail,
+        ));
+    }
+}
+
+/// Validates the annotation that stands in for an empty `loadBalancerSourceRanges`.
+fn validate_source_ranges_annotation(errors: &mut ErrorList, annotations: &Value, spec: &Value) {
+    const RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
+    if !has(annotations, RANGES) || !items(spec, "loadBalancerSourceRanges").is_empty() {
+        return;
+    }
+    let (path, ranges) =
+        (FieldPath::new("metadata.annotations").key(RANGES), text(annotations, RANGES).trim());
+    if !service_needs::is_load_balancer(spec) {
+        errors.add(FieldError::forbidden(path, "may only be used when `type` is 'LoadBalancer'"));
+    }
+    for range in ranges.split(',').map(str::trim).filter(|_| !ranges.is_empty()) {
+        errors.add_invalid(&path, range, formats::cidr(range));
+    }
 }
 
 /// Validates the fields that only a `LoadBalancer` Service may set.

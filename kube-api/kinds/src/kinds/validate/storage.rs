@@ -7,8 +7,8 @@ use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
 use super::check::FieldConstraint::{
-    AtLeast, ForbidChange, Forbidden, Immutable, InRange, Include, MaxBytes, NotNegative, OneOf, OneOfIfSet,
-    ReportAs, Required, RequiredFormat, StrictFormat, Unique, Update, When, With,
+    AtLeast, ForbidChange, Forbidden, Immutable, InRange, Include, Invalid, MaxBytes, NotNegative, OneOf,
+    OneOfIfSet, ReportAs, Required, RequiredFormat, StrictFormat, Unique, Update, When, With,
 };
 use super::{
     ErrorList, FieldConstraint, FieldPath, FieldRule, each, formats, has, items, label_selector, names,
@@ -49,9 +49,16 @@ pub(super) const CSI_DRIVER: &[FieldRule] = &[
     ("spec.tokenRequests[].expirationSeconds", Include(volume::TOKEN_EXPIRATION_SECONDS)),
     ("spec.volumeLifecycleModes[]", With(validate_lifecycle_mode)),
     ("spec.nodeAllocatableUpdatePeriodSeconds", AtLeast(10, "must be greater than or equal to 10 seconds")),
+    (
+        "spec",
+        When(|spec| !has(spec, "tokenRequests"), &[("serviceAccountTokenInSecrets", NO_TOKEN_REQUESTS)]),
+    ),
     ("spec.attachRequired", ReportAs("attachedRequired", &Immutable)),
     ("spec.volumeLifecycleModes", Immutable),
 ];
+
+const NO_TOKEN_REQUESTS: FieldConstraint =
+    Invalid("serviceAccountTokenInSecrets is set but no tokenRequests are specified");
 
 pub(super) const CSI_NODE: &[FieldRule] = &[
     ("spec.drivers[].name", DRIVER_NAME),

@@ -9,8 +9,8 @@ use serde_json::Value;
 use super::check::FieldConstraint::{AtLeast, AtMost, When};
 use super::downward::{VOLUME_FIELDS, validate_field_ref, validate_resource_field_ref};
 use super::{
-    CompiledFieldRules, ErrorList, FieldPath, FieldRule, JsonLookupExt, each, formats, items, names,
-    pod_certificate, text, trust_bundle, volume_source,
+    CompiledFieldRules, ErrorList, FieldPath, FieldRule, JsonLookupExt, SPEC, each, formats, has, items,
+    names, pod_certificate, text, trust_bundle, volume_source,
 };
 
 /// Validates the volumes of a pod spec, and returns the valid ones by name.
@@ -28,6 +28,7 @@ pub(super) fn validate_volumes<'v>(
             volume.as_object().into_iter().flat_map(serde_json::Map::keys).filter(|key| *key != "name");
         let only = fields.next().filter(|_| fields.next().is_none());
         volume_source::validate_pod_volume_source(errors, volume, &path, only.map(String::as_str));
+        volume_source::validate_iscsi_interface_name(errors, volume, name, &path.child("name"));
         if errors.required(volume, &path, "name") {
             errors.check_format(&path, "name", name, names::dns1123_label);
         }
@@ -39,6 +40,35 @@ pub(super) fn validate_volumes<'v>(
         }
     }
     usable
+}
+
+/// Validates the names of the PVCs that a pod's ephemeral volumes get, `<pod>-<volume>`. No other volume of the
+/// pod may refer to one of them.
+pub(super) fn validate_ephemeral_claim_names(errors: &mut ErrorList, pod: &Value, _: &FieldPath<'_>) {
+    let (pod_name, volumes) = (text(&pod["metadata"], "name"), || each(&pod["spec"], SPEC, "volumes"));
+    let mut created = BTreeSet::new();
+    for (path, volume) in volumes().filter(|(_, volume)| has(volume, "ephemeral") && !pod_name.is_empty()) {
+        let name = text(volume, "name");
+        let claim = format!("{pod_name}-{name}");
+        for message in names::dns1123_subdomain(&claim) {
+            errors.add(FieldError::invalid(
+                path.child("name"),
+                name,
+                format!("PVC name {claim:?}: {message}"),
+            ));
+        }
+        created.insert(claim);
+    }
+    for (path, volume) in volumes() {
+        let claim = text(&volume["persistentVolumeClaim"], "claimName");
+        let detail = "must not reference a PVC that gets created for an ephemeral volume";
+        errors.ensure(
+            &path.child("persistentVolumeClaim.claimName"),
+            claim,
+            !created.contains(claim),
+            detail,
+        );
+    }
 }
 
 pub(super) fn validate_file_mode(errors: &mut ErrorList, mode: &Value, path: &FieldPath<'_>) {

@@ -6,7 +6,7 @@ use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
 use super::check::FieldConstraint::{
-    Forbidden, Format, InRange, Include, Invalid, OneOfIfSet, ReportAs, Required, RequiredFormat,
+    Forbidden, Format, InRange, Include, Invalid, MaxBytes, OneOfIfSet, ReportAs, Required, RequiredFormat,
     StrictFormat, When, With,
 };
 use super::{
@@ -39,12 +39,12 @@ const SOURCES: &[VolumeSourceRules] = &[
     ("rbd", &[("monitors|image", REQUIRED)], NO_EXTRA_RULES),
     ("cinder", &[("volumeID", REQUIRED)], WITH_SECRET),
     ("cephfs", &[("monitors", REQUIRED)], NO_EXTRA_RULES),
-    ("quobyte", &[("registry", Required(HOST_PORT_PAIRS_MESSAGE)), ("registry", Format(validate_host_port_pairs)), ("volume", REQUIRED)], NO_EXTRA_RULES),
+    ("quobyte", &[("registry", Required(HOST_PORT_PAIRS_MESSAGE)), ("registry", Format(validate_host_port_pairs)), ("tenant", MaxBytes(64)), ("volume", REQUIRED)], NO_EXTRA_RULES),
     ("downwardAPI", &[MODE, ("", With(volume::validate_downward_api_volume))], NO_EXTRA_RULES),
     ("fc", FIBRE_CHANNEL, NO_EXTRA_RULES),
-    ("flexVolume", &[("driver", REQUIRED)], NO_EXTRA_RULES),
+    ("flexVolume", &[("driver", REQUIRED), ("options[]", With(validate_flex_option))], NO_EXTRA_RULES),
     ("configMap", &[("name", REQUIRED), MODE, ("items[]", With(volume::validate_key_to_path))], NO_EXTRA_RULES),
-    ("azureFile", &[("secretName|shareName", REQUIRED)], NO_EXTRA_RULES),
+    ("azureFile", &[("secretName|shareName", REQUIRED), ("secretNamespace", When(Value::is_string, &[("", REQUIRED)]))], NO_EXTRA_RULES),
     ("vsphereVolume", &[("volumePath", REQUIRED)], NO_EXTRA_RULES),
     ("photonPersistentDisk", &[("pdID", REQUIRED)], NO_EXTRA_RULES),
     ("portworxVolume", &[("volumeID", REQUIRED)], NO_EXTRA_RULES),
@@ -78,7 +78,7 @@ const ISCSI: &[FieldRule] = &[
         "",
         When(
             |it| is_true(it, "chapAuthDiscovery") || is_true(it, "chapAuthSession"),
-            &[("secretRef", REQUIRED)],
+            &[("secretRef", When(Value::is_null, &[("", REQUIRED)]))],
         ),
     ),
     ("initiatorName", ReportAs("initiatorname", &StrictFormat(validate_iscsi_name))),
@@ -164,10 +164,50 @@ fn is_negative(amount: &Value) -> bool {
 }
 
 fn validate_iscsi_name(name: &str) -> Vec<String> {
-    formats::error_unless(
-        matches!(name.get(..3), Some("iqn" | "eui" | "naa")),
-        "must be valid format starting with iqn, eui, or naa",
-    )
+    let is_id = |digits: usize| {
+        name.get(4..).is_some_and(|id| id.len() == digits && id.bytes().all(|b| b.is_ascii_alphanumeric()))
+    };
+    let is_valid = match name.get(..3) {
+        Some("iqn") => is_iscsi_qualified_name(name),
+        Some("eui") => is_id(16),
+        Some("naa") => is_id(32),
+        _ => return vec!["must be valid format starting with iqn, eui, or naa".to_owned()],
+    };
+    formats::error_unless(is_valid, "must be valid format")
+}
+
+/// Whether `name` has the form `iqn.YYYY-MM.AUTHORITY:TARGET`.
+fn is_iscsi_qualified_name(name: &str) -> bool {
+    let parts = name.strip_prefix("iqn.").and_then(|rest| rest.split_once('.'));
+    let Some((date, rest)) = parts else { return false };
+    let (authority, target) = rest.split_once(':').unwrap_or_default();
+    date.bytes().map(|b| if b.is_ascii_digit() { b'0' } else { b }).eq("0000-00".bytes())
+        && !authority.is_empty()
+        && authority.bytes().all(|b| b.is_ascii_alphanumeric() || b"-.".contains(&b))
+        && !target.is_empty()
+        && !target.contains(|c: char| c.is_ascii_whitespace() || ",;*&$|".contains(c))
+}
+
+/// Validates the length of the iSCSI interface name that a volume with an `initiatorName` gets on its node.
+pub(super) fn validate_iscsi_interface_name(
+    errors: &mut ErrorList,
+    volume: &Value,
+    name: &str,
+    path: &FieldPath<'_>,
+) {
+    let source = &volume["iscsi"];
+    let is_valid = !has(source, "initiatorName") || name.len() + text(source, "targetPortal").len() < 64;
+    let detail = "Total length of <volume name>:<iscsi.targetPortal> must be under 64 characters if \
+        iscsi.initiatorName is specified.";
+    errors.ensure(path, name, is_valid, detail);
+}
+
+fn validate_flex_option(errors: &mut ErrorList, _: &Value, path: &FieldPath<'_>) {
+    let key = path.map_key();
+    let domain = key.split('/').next().unwrap_or(key).to_lowercase();
+    let is_reserved =
+        domain.rsplit('.').take(2).eq(["io", "k8s"]) || domain.rsplit('.').take(2).eq(["io", "kubernetes"]);
+    errors.ensure(path, key, !is_reserved, "kubernetes.io and k8s.io namespaces are reserved");
 }
 
 fn validate_host_port_pairs(list: &str) -> Vec<String> {

@@ -7,7 +7,9 @@
 //! - `name!`: descends into the field, creating an empty object if it is absent,
 //! - `name[]`: descends into each item of the list,
 //! - `(field=value)`: continues only if the field has this value; `(field=)` only if it is unset,
-//! - the last name: the field that is defaulted if it is missing, null or empty, and with `~=` also if it is zero.
+//! - the last name: the field that is defaulted if it is missing or null, and with `~=` also if it is `0` or `""`.
+//!   The schema has already dropped the empty strings that Go omits. One that remains in a pointer field was set
+//!   by the client, and is left to validation.
 //!
 //! `{a,b}.rest` expands to one rule for each name.
 
@@ -147,7 +149,7 @@ impl DefaultingRule {
 fn set_if_unset(rule: &FieldDefault, map: &mut Map<String, Value>) {
     let unset = match map.get(map_key(&rule.field)) {
         None | Some(Value::Null) => true,
-        Some(Value::String(text)) => text.is_empty(),
+        Some(Value::String(text)) => rule.zero_is_unset && text.is_empty(),
         Some(Value::Number(n)) => rule.zero_is_unset && n.as_i64() == Some(0),
         _ => false,
     };

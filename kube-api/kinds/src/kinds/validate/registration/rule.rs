@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kube_api_schema::field::FieldError;
 use serde_json::Value;
 
-use crate::kinds::validate::{ErrorList, FieldPath, each, items, names, text};
+use crate::kinds::validate::{ErrorList, FieldPath, each, items, names};
 
 const OPERATIONS: &[&str] = &["*", "CONNECT", "CREATE", "DELETE", "UPDATE"];
 const SCOPES: &[&str] = &["*", "Cluster", "Namespaced"];
@@ -27,10 +27,7 @@ pub(super) fn validate_rule_with_operations(errors: &mut ErrorList, rule: &Value
         errors.add(FieldError::required(path, ""));
     }
     validate_rule_resources(errors, rule, path);
-    let scope = text(rule, "scope");
-    if !scope.is_empty() && !SCOPES.contains(&scope) {
-        errors.add(FieldError::not_supported(path.child("scope"), scope, SCOPES));
-    }
+    errors.one_of_if_set(rule, path, "scope", SCOPES);
 }
 
 /// Validates a policy's `NamedRuleWithOperations`, which can also list `resourceNames`.
