@@ -56,8 +56,8 @@ pub struct Config {
     pub trusted_proxies: Vec<IpNet>,
     /// Maximum concurrent connections, including WebSockets. At the limit the oldest ones are closed as soon as
     /// they are idle, and further ones wait for that. Each needs up to two file descriptors. Half of them may belong to
-    /// TCPRoutes and TLSRoutes, and there may be a quarter as many UDP flows; one port gets half of either. Default:
-    /// 16,384.
+    /// TCPRoutes and TLSRoutes, and there may be a quarter as many UDP flows; one port gets half of what the
+    /// others leave of either. Default: 16,384.
     pub connections: usize,
     /// Maximum size of a request head (request line and headers), in bytes. Default: 64 KiB.
     pub head_bytes: usize,

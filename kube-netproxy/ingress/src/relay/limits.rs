@@ -4,35 +4,43 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// A limit for all sockets together, of which one socket may take half.
-#[derive(Debug, Clone)]
+/// A limit for all sockets together. A socket gets a permit only while it holds fewer than are free, so one
+/// alone gets half. With a fixed half each, two busy sockets would lock out the Gateways of all other namespaces.
+#[derive(Debug)]
 pub(crate) struct RelayLimits {
     total: Arc<Semaphore>,
-    socket: Arc<Semaphore>,
-    per_socket: usize,
+    /// Each of this socket's permits has a clone.
+    socket: Arc<()>,
 }
 
-/// A share of both limits, which is released on drop.
-pub(super) type RelayPermit = [OwnedSemaphorePermit; 2];
+/// A share of the limit, which is released on drop.
+pub(super) struct RelayPermit {
+    _total: OwnedSemaphorePermit,
+    _socket: Arc<()>,
+}
 
 impl RelayLimits {
     pub(crate) fn new(total: usize) -> Self {
-        let total = total.clamp(1, Semaphore::MAX_PERMITS);
-        let per_socket = total.div_ceil(2);
         Self {
-            total: Arc::new(Semaphore::new(total)),
-            socket: Arc::new(Semaphore::new(per_socket)),
-            per_socket,
+            total: Arc::new(Semaphore::new(total.clamp(1, Semaphore::MAX_PERMITS))),
+            socket: Arc::default(),
         }
     }
 
     /// Returns the limits for another socket.
     pub(crate) fn for_socket(&self) -> Self {
-        Self { socket: Arc::new(Semaphore::new(self.per_socket)), ..self.clone() }
+        Self { total: self.total.clone(), socket: Arc::default() }
     }
 
     pub(super) fn try_acquire(&self) -> Option<RelayPermit> {
-        Some([self.socket.clone().try_acquire_owned().ok()?, self.total.clone().try_acquire_owned().ok()?])
+        let held = Arc::strong_count(&self.socket) - 1;
+        if held >= self.total.available_permits() {
+            return None;
+        }
+        Some(RelayPermit {
+            _total: self.total.clone().try_acquire_owned().ok()?,
+            _socket: self.socket.clone(),
+        })
     }
 }
 
@@ -41,13 +49,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_socket_takes_at_most_half_of_relay_limit() {
-        let all = RelayLimits::new(4);
+    fn busy_sockets_leave_part_of_relay_limit_to_others() {
+        let all = RelayLimits::new(16);
         let sockets = [all.for_socket(), all.for_socket(), all.for_socket()];
-        let held =
-            sockets.each_ref().map(|socket| std::iter::from_fn(|| socket.try_acquire()).collect::<Vec<_>>());
-        assert_eq!(held.each_ref().map(Vec::len), [2, 2, 0]);
+        let take_all = |socket: &RelayLimits| std::iter::from_fn(|| socket.try_acquire()).collect::<Vec<_>>();
+        let held = sockets.each_ref().map(take_all);
+        assert_eq!(held.each_ref().map(Vec::len), [8, 4, 2]);
         drop(held);
-        assert!(sockets[2].try_acquire().is_some());
+        assert_eq!(take_all(&sockets[2]).len(), 8);
     }
 }

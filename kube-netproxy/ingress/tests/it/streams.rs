@@ -182,3 +182,21 @@ async fn udp_route_keeps_flows_and_serves_new_clients_at_limit() {
     };
     timeout(DEADLINE, clients).await.unwrap();
 }
+
+#[tokio::test]
+async fn idle_udp_flow_is_replaced() {
+    let backend = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let mut fixture = StreamFixture::new("UDP", "UDPRoute", backend.local_addr().unwrap());
+    fixture.config.udp_idle_timeout = Duration::from_millis(10);
+    let (socket, client) = (fixture.start().await, UdpSocket::bind("127.0.0.1:0").await.unwrap());
+    let flow_after_pause = async || {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        client.send_to(b"ping", socket).await.unwrap();
+        backend.recv_from(&mut [0; 8]).await.unwrap().1
+    };
+    let replaced = async {
+        let first = flow_after_pause().await;
+        while flow_after_pause().await == first {}
+    };
+    timeout(DEADLINE, replaced).await.expect("a flow from another port");
+}
