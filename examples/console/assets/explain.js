@@ -73,13 +73,15 @@ export function reach(page) {
   const onsubmit = async (/** @type {Event} */ event) => {
     event.preventDefault();
     try {
-      /** @type {{allowed: boolean, sides: Parameters<typeof side>[0][]}} */
-      const { allowed, sides } = await call(
+      /** @type {{allowed: boolean, sides: Parameters<typeof side>[0][], notes: string[]}} */
+      const { allowed, sides, notes } = await call(
         "reach",
         { from: from.value, to: to.value, port: port.valueAsNumber, protocol: protocol.value },
         page.signal,
       );
-      answer.replaceChildren(h("h2", { className: allowed ? "good" : "bad" }, allowed ? "Allowed" : "Denied"), ...sides.map(side));
+      const [tone, verdict] = allowed ? ["good", "Allowed"] : ["bad", "Denied"];
+      const heading = notes.length ? h("h2", { className: "warn" }, `${verdict}, by what you may read`) : h("h2", { className: tone }, verdict);
+      answer.replaceChildren(heading, ...sides.map(side), ...notes.map((note) => h("p", { className: "warn" }, note)));
     } catch (error) {
       answer.replaceChildren(failure(error));
     }

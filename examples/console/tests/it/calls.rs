@@ -88,6 +88,42 @@ spec: {podSelector: {matchLabels: {app: db}}, ingress: [{from: [{podSelector: {m
 }
 
 #[tokio::test(start_paused = true)]
+async fn connectivity_check_serves_user_of_one_namespace() {
+    let role = "---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: dev}
+rules: [{apiGroups: ['', networking.k8s.io], resources: [pods, networkpolicies], verbs: [get, list]}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: dev}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: dev}
+subjects: [{kind: ServiceAccount, name: dev, namespace: default}]";
+    let (cluster, _) = cluster(&(pod("web", "") + &pod("db", "") + role)).await;
+    let console = Console::new(cluster.service_account_client("default", "dev"), Access::token("t"));
+    let web = cluster.wait_ready::<Pod>("web").await.unwrap().status.unwrap().pod_ip.unwrap();
+    cluster.wait_ready::<Pod>("db").await.unwrap();
+    let query = |from: &str| json!({"from": from, "to": "db", "port": 80, "protocol": "TCP"});
+    let by_name = "kubernetes.io/metadata.name";
+    for (label, from, allowed, notes) in [
+        (by_name, "web", true, 0),
+        (by_name, &web, true, 0),
+        (by_name, "192.0.2.1", false, 1),
+        ("team", "web", false, 1),
+    ] {
+        let policy = json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "db"},
+            "spec": {"podSelector": {}, "ingress": [{"from": [{"namespaceSelector": {"matchLabels": {label: "default"}}}]}]}});
+        cluster.apply(&policy.to_string()).await.unwrap();
+        let response = call(&console, "reach", query(from)).await;
+        let answer = (response["allowed"].as_bool(), response["notes"].as_array().map(Vec::len));
+        assert_eq!(answer, (Some(allowed), Some(notes)), "{label} {from}: {response}");
+    }
+    let expected = "the answer depends on pods in the namespace other, which you may not read";
+    assert_eq!(call(&console, "reach", query("other/web")).await["error"], expected);
+}
+
+#[tokio::test(start_paused = true)]
 async fn findings_follow_related_objects() {
     let service = "---\n{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 80}]}}";
     let (cluster, console) =
