@@ -1,9 +1,14 @@
 //! Tests of volumes across pod lifecycles and kubelet restarts.
 
+use std::path::Path;
+
 use kube_node_seam::testing::FakeStorage;
 
 use super::*;
-use crate::Capacity;
+use crate::{
+    Capacity, Error, Result,
+    seam::{PublishVolume, VolumeRef, VolumeStats},
+};
 
 /// Creates a fixture with a bound PVC named `data`, a fake storage driver and a temporary directory.
 fn cluster() -> (KubeletFixture, Arc<FakeStorage>, tempfile::TempDir) {
@@ -97,6 +102,40 @@ async fn volume_is_staged_only_when_in_use_and_attached() {
     cluster.api.put("nodes", attached);
     cluster.wait_for_pod("a", "ready", is_ready).await;
     assert_eq!(driver.staged(), ["v1"]);
+}
+
+/// A driver that fails as a mount does on a node that cannot attach another volume.
+struct FullNodeStorage;
+
+#[async_trait::async_trait]
+impl StoragePlugin for FullNodeStorage {
+    fn name(&self) -> &'static str {
+        "fake.example"
+    }
+
+    async fn publish(&self, _: &PublishVolume) -> Result<()> {
+        Err(Error::Unavailable { what: "volume attachment capacity", reason: "no free slot".to_owned() })
+    }
+
+    async fn unpublish(&self, _: &VolumeRef, _: &Path) -> Result<()> {
+        Ok(())
+    }
+
+    async fn stats(&self, _: &VolumeRef, _: &Path) -> Result<VolumeStats> {
+        Err(Error::Unsupported("volume stats"))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn pod_beyond_volume_attachment_limit_fails_and_releases_its_volume() {
+    let (cluster, _, dir) = cluster();
+    cluster.start_with(config(&dir), vec![Arc::new(FullNodeStorage)]);
+    cluster.api.put("pods", pod_with_pvc("a"));
+    let failed = cluster.wait_for_pod("a", "rejected", |pod| phase(pod) == "Failed").await;
+    assert_eq!(failed["status"]["reason"], "VolumeAttachmentLimitExceeded");
+    assert!(failed["status"]["message"].as_str().unwrap().ends_with("no free slot"), "{failed:#}");
+    assert_eq!(cluster.containers().await, []);
+    eventually("released", || crate::volumes::in_use(&config(&dir).root_dir).is_ok_and(|all| all.is_empty())).await;
 }
 
 /// Downward API volumes follow changes to the pod while it runs.
