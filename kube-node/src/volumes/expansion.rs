@@ -150,8 +150,10 @@ fn is_infeasible(bound: &BoundClaim, error: &Error) -> bool {
     let requests = bound.claim.spec.as_ref().and_then(|spec| spec.resources.as_ref()?.requests.as_ref());
     let [requested, attempted] =
         [requests, bound.spec.capacity.as_ref()].map(|all| all?.get("storage").map(quantity::value));
+    // The capacity of a `local` PV is the administrator's choice, and usually exceeds the request.
+    let has_requested_less = bound.spec.local.is_none() && requested < attempted;
     matches!(error, Error::Invalid(_))
-        || (matches!(error, Error::Failed(_) | Error::Conflict(_)) && requested < attempted)
+        || (matches!(error, Error::Failed(_) | Error::Conflict(_)) && has_requested_less)
 }
 
 /// Builds the PVC status patch for the result of an expansion attempt.

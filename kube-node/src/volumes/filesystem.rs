@@ -1,6 +1,8 @@
 //! Mounts and formats filesystems with the host's util-linux and `mkfs` binaries, as upstream does.
 
-use std::{ffi::OsStr, io::ErrorKind, path::Path, process::Output, time::Duration};
+use std::{
+    ffi::OsStr, io::ErrorKind, os::unix::fs::MetadataExt, path::Path, process::Output, time::Duration,
+};
 
 use kube_node_host::safe_dir::{DirEntryState, SafeDir};
 use tokio::process::Command;
@@ -111,6 +113,7 @@ pub(super) async fn format(device: &Path, fs_type: &str) -> Result<()> {
 
 /// Grows the filesystem on `device`, which is mounted at `mounted`, to the size of the device.
 pub(super) async fn grow(device: &Path, mounted: &Path) -> Result<()> {
+    ensure_mounted_from(device, mounted).await?;
     match disk_format(device).await?.as_deref().unwrap_or_default() {
         "xfs" => run("xfs_growfs", &[], &[mounted.as_os_str()]).await.map(drop),
         "ext3" | "ext4" => run("resize2fs", &[], &[device.as_os_str()]).await.map(drop),
@@ -118,6 +121,16 @@ pub(super) async fn grow(device: &Path, mounted: &Path) -> Result<()> {
             "cannot grow a file system of type {other:?}, only ext4, ext3 or xfs"
         ))),
     }
+}
+
+/// Fails unless `mounted` is on `device`. A path such as `/dev/disk/by-label/data` can come to name another disk
+/// after it was mounted, and `resize2fs` would then resize that one.
+async fn ensure_mounted_from(device: &Path, mounted: &Path) -> Result<()> {
+    let number = tokio::fs::metadata(device).await.map_err(io("look at", device))?.rdev();
+    if tokio::fs::metadata(mounted).await.map_err(io("look at", mounted))?.dev() == number {
+        return Ok(());
+    }
+    Err(Error::Conflict(format!("{} is not the device that the volume is mounted from", device.display())))
 }
 
 /// Returns the mount options, with `extra` appended if `enabled`.

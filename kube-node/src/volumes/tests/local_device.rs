@@ -1,8 +1,17 @@
 //! Tests of `local` PersistentVolumes on block devices.
 
-use super::super::filesystem::run;
+use super::super::filesystem::{grow, run};
 use super::persistent::pod_with_pvc;
 use super::*;
+
+#[tokio::test]
+async fn device_that_is_not_the_mounted_one_is_not_grown() {
+    let dir = tempfile::tempdir().unwrap();
+    let other = dir.path().join("other-disk");
+    std::fs::write(&other, "").unwrap();
+    let error = grow(&other, dir.path()).await.unwrap_err();
+    assert!(error.to_string().contains("is not the device that the volume is mounted from"), "{error}");
+}
 
 #[tokio::test]
 async fn as_root_local_volume_grows_with_its_device() {
@@ -51,6 +60,7 @@ async fn as_root_local_volume_grows_with_its_device() {
         assert!(
             status["conditions"][0]["type"] == "NodeResizeError" && status["capacity"]["storage"] == "32Mi"
         );
+        assert_eq!(mount(&volumes, &pod).await.unwrap().events.len(), 1, "a failed expansion is retried");
     }
     volumes.unmount("uid-a").await.unwrap();
 }
