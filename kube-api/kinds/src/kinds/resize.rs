@@ -6,6 +6,7 @@ use kube_api_schema::object::text;
 use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
+use super::rules::{pod_resources, qos_class};
 use super::{Kind, semantic};
 
 /// The container lists whose containers can be resized.
@@ -29,6 +30,8 @@ pub(super) fn resized_spec(level: Level, new: &Value, old: &Value) -> Value {
     if let (Value::Object(spec), true) = (&mut spec, level >= Level::V1_36) {
         match new.at("/spec/resources") {
             Some(pod_resources) => spec.insert("resources".to_owned(), pod_resources.clone()),
+            // An older client omits the field.
+            None if level >= Level::V1_37 => None,
             None => spec.remove("resources"),
         };
     }
@@ -48,6 +51,9 @@ pub(super) fn resized_spec(level: Level, new: &Value, old: &Value) -> Value {
                 };
             }
         }
+    }
+    if level >= Level::V1_37 {
+        pod_resources::default_after_admission(&mut spec);
     }
     spec
 }
@@ -73,7 +79,7 @@ pub(super) fn validate(
     if !reason.is_empty() {
         return vec![FieldError::forbidden("", reason)];
     }
-    let (after, before) = (compute_qos_class(kind, new), compute_qos_class(kind, old));
+    let (after, before) = (qos_class(&new["spec"]), qos_class(&old["spec"]));
     if after != before {
         let detail = "Pod QOS Class may not change as a result of resizing";
         errors.push(FieldError::invalid("spec", before, detail));
@@ -87,13 +93,6 @@ pub(super) fn validate(
         validate_resource_changes(kind.level(), new, old)
     }));
     errors
-}
-
-/// Returns the QoS class that a new pod with this spec would get.
-fn compute_qos_class(kind: &Kind, pod: &Value) -> String {
-    let mut fresh = pod.clone();
-    kind.prepare_create(&mut fresh);
-    text(&fresh, "/status/qosClass").to_owned()
 }
 
 fn validate_resource_changes(level: Level, new: &Value, old: &Value) -> Vec<FieldError> {

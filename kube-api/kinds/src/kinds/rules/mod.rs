@@ -11,6 +11,7 @@ mod image_reference;
 mod label_keys;
 mod lifecycle;
 mod pod;
+pub(super) mod pod_resources;
 mod service;
 mod small_strategies;
 mod stored_pod_spec;

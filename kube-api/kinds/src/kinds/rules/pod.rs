@@ -8,11 +8,10 @@ use serde_json::{Value, json};
 
 use super::defaults::DefaultingRules;
 use super::image_reference::is_latest;
-use super::{BuiltinStrategy, app_armor, cleanup, label_keys, list, warnings};
+use super::{BuiltinStrategy, app_armor, cleanup, label_keys, list, pod_resources, warnings};
 use kube_api_schema::Level;
 use kube_api_schema::pointer::JsonLookupExt;
 use kube_api_values::quantity::Quantity;
-use kube_api_values::totals::{is_shared, of_containers};
 
 static POD_SPEC_DEFAULTS: LazyLock<DefaultingRules> =
     LazyLock::new(|| DefaultingRules::from_table(Level::default(), "PodSpec"));
@@ -22,7 +21,7 @@ pub(super) const CONTAINER_LISTS: [&str; 3] = ["initContainers", "containers", "
 
 pub(super) fn rules() -> BuiltinStrategy {
     BuiltinStrategy {
-        set_defaults: default,
+        set_defaults: default_with_pod_resources,
         on_create: prepare_create,
         pod_pointer: "/spec",
         on_status_update: keep_qos_class,
@@ -50,7 +49,14 @@ pub(super) fn keep_qos_class(new: &mut Value, old: &Value) {
     }
 }
 
-fn default(pod: &mut Value) {
+fn default_with_pod_resources(pod: &mut Value) {
+    default(pod);
+    if let Some(spec) = pod.get_mut("spec") {
+        pod_resources::default_on_decode(spec);
+    }
+}
+
+pub(super) fn default(pod: &mut Value) {
     super::sync_singular_and_plural(pod.get_mut("status"), ("podIP", "podIPs"), Some("ip"));
     let Some(spec) = pod.get_mut("spec") else { return };
     default_spec(spec);
@@ -69,39 +75,6 @@ fn default(pod: &mut Value) {
             }
         }
     }
-    if spec.field("resources").is_some() {
-        default_pod_level_resources(spec);
-    }
-}
-
-/// Defaults the pod-level resources: hugepage limits from the containers' totals, and requests from the
-/// containers' totals or else from the pod-level limits.
-fn default_pod_level_resources(spec: &mut Value) {
-    let (container_requests, container_limits) =
-        (of_containers(spec, "requests"), of_containers(spec, "limits"));
-    let Some(Value::Object(resources)) = spec.get_mut("resources") else { return };
-    let given = |list: &str| resources.get(list).and_then(Value::as_object).cloned().unwrap_or_default();
-    let (mut limits, mut requests) = (given("limits"), given("requests"));
-    if limits.is_empty() && requests.is_empty() {
-        return;
-    }
-    let is_hugepages = |name: &str| name.starts_with("hugepages-");
-    for (name, amount) in container_limits.into_iter().filter(|(name, _)| is_hugepages(name)) {
-        limits.entry(name).or_insert_with(|| amount.to_string().into());
-    }
-    if limits.is_empty() {
-        return;
-    }
-    for (name, amount) in
-        container_requests.into_iter().filter(|(name, _)| is_shared(name) && !is_hugepages(name))
-    {
-        requests.entry(name).or_insert_with(|| amount.to_string().into());
-    }
-    for (name, amount) in limits.iter().filter(|(name, _)| is_shared(name)) {
-        requests.entry(name.clone()).or_insert_with(|| amount.clone());
-    }
-    resources.insert("limits".to_owned(), limits.into());
-    resources.insert("requests".to_owned(), requests.into());
 }
 
 /// Iterates mutably over the items of the list field `key`.
@@ -174,7 +147,7 @@ fn default_host_ports(container: &mut Value) {
 
 /// Prepares a new pod: merges label keys into its selectors and sets the phase `Pending`. A pod with
 /// scheduling gates gets the `SchedulingGated` condition here, because schedulers ignore it.
-fn prepare_create(pod: &mut Value) {
+pub(super) fn prepare_create(pod: &mut Value) {
     label_keys::merge_into_selectors(pod);
     app_armor::fields_from_annotations(pod);
     let class = qos_class(pod.field("spec").unwrap_or(&Value::Null));
@@ -197,7 +170,7 @@ pub(in crate::kinds) fn qos_class(spec: &Value) -> &'static str {
     let (mut requests, mut limits) = (BTreeMap::new(), BTreeMap::new());
     let mut guaranteed = true;
     // Pod-level resources, if set, determine the class instead of the containers' resources.
-    let pod_level = spec.field("resources").map(|_| spec);
+    let pod_level = pod_resources::is_set(spec).then_some(spec);
     let containers = list(spec, "/containers").iter().chain(list(spec, "/initContainers"));
     for holder in pod_level.into_iter().chain(containers.filter(|_| pod_level.is_none())) {
         add_cpu_and_memory(&mut requests, holder.at("/resources/requests"));

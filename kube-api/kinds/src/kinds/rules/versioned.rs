@@ -3,7 +3,7 @@
 use kube_api_schema::Level;
 use serde_json::Value;
 
-use super::{BuiltinStrategy, list, pod, restore, warnings};
+use super::{BuiltinStrategy, list, pod, pod_resources, restore, warnings};
 
 pub(super) fn with_version_changes(
     level: Level,
@@ -13,9 +13,13 @@ pub(super) fn with_version_changes(
 ) -> BuiltinStrategy {
     match (group, kind) {
         ("", "Service") if level >= Level::V1_36 => BuiltinStrategy { warnings: service_warnings, ..rules },
-        ("", "Pod") if level >= Level::V1_37 => {
-            BuiltinStrategy { on_status_update: prepare_pod_status, ..rules }
-        }
+        ("", "Pod") if level >= Level::V1_37 => BuiltinStrategy {
+            set_defaults: pod::default,
+            on_create: prepare_pod,
+            on_update: pod_resources::keep_if_omitted,
+            on_status_update: prepare_pod_status,
+            ..rules
+        },
         _ => rules,
     }
 }
@@ -28,6 +32,13 @@ fn service_warnings(service: &Value) -> Vec<String> {
         );
     }
     found
+}
+
+fn prepare_pod(new: &mut Value) {
+    if let Some(spec) = new.get_mut("spec") {
+        pod_resources::default_after_admission(spec);
+    }
+    pod::prepare_create(new);
 }
 
 /// Keeps a pod's resource claim statuses if an older client omits them; the claims would otherwise never be
