@@ -43,6 +43,14 @@ pub(super) fn stale_budget_error(name: &str) -> Error {
     disruption_error(format!("The disruption budget {name} is still being processed by the server."), 10)
 }
 
+/// Returns the 403 for a PDB with an invalid status. Its cause tells it apart from a denial by an authorizer.
+fn invalid_budget_error(name: &str, detail: &str, cause: &str) -> Error {
+    let mut status = Error::forbidden(Target::new("policy", "poddisruptionbudget", name), detail).status();
+    let message = format!("The disruption budget {name} does not allow evicting pods currently: {cause}");
+    status["details"]["causes"] = json!([{"reason": "DisruptionBudget", "message": message}]);
+    Error::Refused(Box::new(status))
+}
+
 /// Returns the PDB with `disruptionsAllowed` decremented and `pod` recorded in `disruptedPods`.
 pub(super) fn check_and_decrement(budget: &Value, pod: &str, now: &str) -> Result<Value> {
     let name = meta(budget, "name");
@@ -50,16 +58,17 @@ pub(super) fn check_and_decrement(budget: &Value, pod: &str, now: &str) -> Resul
     let allowed = status_int(budget, "disruptionsAllowed");
     let disrupted_pods =
         budget.at("/status/disruptedPods").and_then(Value::as_object).map_or(0, |map| map.len());
-    let target = || Target::new("policy", "poddisruptionbudget", name);
     if status_int(budget, "observedGeneration") < generation {
         return Err(stale_budget_error(name));
     }
     if allowed < 0 {
-        return Err(Error::forbidden(target(), "pdb disruptions allowed is negative"));
+        let detail = "pdb disruptions allowed is negative";
+        return Err(invalid_budget_error(name, detail, detail));
     }
     if disrupted_pods > MAX_DISRUPTED_PODS {
         let detail = "DisruptedPods map too big - too many evictions not confirmed by PDB controller";
-        return Err(Error::forbidden(target(), detail));
+        let cause = "too many pending evictions not confirmed by PDB controller";
+        return Err(invalid_budget_error(name, detail, cause));
     }
     if allowed == 0 {
         return Err(disruption_error(rejection_message(budget, name), 0));
@@ -169,6 +178,14 @@ mod tests {
             json!({"observedGeneration": 2, "currentHealthy": 3, "desiredHealthy": 2}),
             "The disruption budget b does not allow evicting pods currently",
         );
+    }
+
+    #[test]
+    fn invalid_pdb_status_is_forbidden_with_cause() {
+        let status = json!({"observedGeneration": 2, "disruptionsAllowed": -1});
+        let error = check_and_decrement(&budget(status), "p", "now").unwrap_err();
+        assert_eq!((error.code().as_u16(), error.reason()), (403, "Forbidden"));
+        assert_eq!(error.status()["details"]["causes"][0]["reason"], "DisruptionBudget");
     }
 
     #[test]
