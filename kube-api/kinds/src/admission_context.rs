@@ -94,6 +94,19 @@ pub fn annotate(key: String, value: String) {
     });
 }
 
+/// Adds an item to an audit annotation that holds a JSON array, unless the array has it already.
+#[doc(hidden)]
+pub fn annotate_item(key: &str, item: Value) {
+    with_context(|context| {
+        let earlier = context.annotations.0.get(key).and_then(|text| serde_json::from_str(text).ok());
+        let mut items: Vec<Value> = earlier.unwrap_or_default();
+        if !items.contains(&item) && context.has_room(items.len(), item.to_string().len()) {
+            items.push(item);
+            context.annotations.0.insert(key.to_owned(), Value::Array(items).to_string());
+        }
+    });
+}
+
 /// Records the request's options, for webhooks and admission policies.
 pub fn set_options(options: impl IntoIterator<Item = (&'static str, Option<Value>)>) {
     let present = options.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?)));

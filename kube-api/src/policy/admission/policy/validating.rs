@@ -168,13 +168,13 @@ fn apply_validation_actions(
                 policy.name, binding.name, failure.message
             )),
             _ => {
-                let value = json!([{
+                let value = json!({
                     "message": failure.message, "policy": policy.name, "binding": binding.name,
                     "expressionIndex": failure.index, "validationActions": binding.actions,
-                }]);
-                admission_context::annotate(
-                    "validation.policy.admission.k8s.io/validation_failure".to_owned(),
-                    value.to_string(),
+                });
+                admission_context::annotate_item(
+                    "validation.policy.admission.k8s.io/validation_failure",
+                    value,
                 );
             }
         }
@@ -217,4 +217,17 @@ fn denial(
     status["code"] = code.into();
     status["details"]["causes"] = json!([{"message": message}]);
     Error::Refused(Box::new(status))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn audit_annotation_lists_each_failure_once() {
+        let record =
+            async { ["a", "b", "a"].map(|name| admission_context::annotate_item("key", json!(name))) };
+        let (_, context) = admission_context::collect_during(record).await;
+        assert_eq!(context.annotations.0["key"], r#"["a","b"]"#);
+    }
 }
