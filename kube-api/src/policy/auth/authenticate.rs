@@ -75,7 +75,8 @@ impl Authenticator {
         if let Some(certificate) = parts.extensions.get::<ClientCertificate>() {
             let mut user =
                 User::new(certificate.common_name.clone(), certificate.organizations.iter().cloned());
-            if let Some(CertificateInfo { id, .. }) = parts.extensions.get() {
+            if let Some(CertificateInfo { id, uid, .. }) = parts.extensions.get() {
+                user.uid = uid.clone().ok_or(Error::Unauthorized)?;
                 user.extra
                     .insert("authentication.kubernetes.io/credential-id".to_owned(), vec![id.to_string()]);
             }
