@@ -63,16 +63,15 @@ fn status(view: &StatefulSetReconcileInput, spec: &StatefulSetSpec, now: Timesta
         current_revision: Some(versions.current),
         update_revision: Some(versions.update),
     };
-    complete_rolling_update(spec, &mut status);
+    complete_update(spec, &mut status);
     status
 }
 
 /// Promotes the update revision to the current revision once every pod is updated and ready.
-fn complete_rolling_update(spec: &StatefulSetSpec, status: &mut StatefulSetStatus) {
-    let on_delete = spec.update_strategy.as_ref().and_then(|strategy| strategy.type_.as_deref());
+fn complete_update(spec: &StatefulSetSpec, status: &mut StatefulSetStatus) {
     let replicas = spec.replicas.unwrap_or(1);
     let counts = [status.updated_replicas.unwrap_or(0), status.ready_replicas.unwrap_or(0), status.replicas];
-    if on_delete != Some("OnDelete") && counts == [replicas; 3] {
+    if counts == [replicas; 3] {
         status.current_replicas = status.updated_replicas;
         status.current_revision.clone_from(&status.update_revision);
     }

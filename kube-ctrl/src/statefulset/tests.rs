@@ -228,3 +228,15 @@ fn statefulset_metrics_report_unavailable_and_max_unavailable() {
     let labels = ["ns", "db", "OrderedReady"];
     assert!(found.iter().all(|tally| tally.labels.iter().map(|(_, word)| word).eq(labels)), "{found:?}");
 }
+
+#[test]
+fn on_delete_statefulset_promotes_revision_once_all_pods_are_updated() {
+    for (last, expected) in [("old", "old"), ("new", "new")] {
+        let pods = vec![pod(0, "new", 'r'), pod(1, "new", 'r'), pod(2, last, 'r')];
+        let report =
+            status::report(&view(json!({"updateStrategy": {"type": "OnDelete"}}), pods), &Ok(()), now());
+        let [Action::UpdateStatus(object)] = &report.actions[..] else { panic!("no status") };
+        let set = object.get::<StatefulSet>().unwrap();
+        assert_eq!(set.status.as_ref().unwrap().current_revision.as_deref(), Some(expected));
+    }
+}
