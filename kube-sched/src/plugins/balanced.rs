@@ -11,7 +11,8 @@ use crate::framework::{Cycle, MAX_NODE_SCORE, NodeScore, Plugin, PluginArgs, Res
 use crate::plugins::args::{decode, errors_to_result};
 use crate::snapshot::{NodeId, Snapshot};
 
-/// Prefers nodes whose utilization is balanced across resources.
+/// Prefers nodes whose utilization the pod makes more balanced across resources. Before 1.36, prefers those that
+/// are most balanced with the pod.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(default)]
 pub struct NodeResourcesBalancedAllocation {
@@ -100,17 +101,30 @@ fn std_deviation(usage: impl Iterator<Item = (i64, i64)> + Clone) -> f64 {
     }
 }
 
+/// Scores the balance of a node's utilization, from 50 to 100.
+#[expect(
+    clippy::cast_possible_truncation,
+    clippy::cast_precision_loss,
+    reason = "the result is between 0 and 100"
+)]
+fn balance(usage: impl Iterator<Item = (i64, i64)> + Clone) -> i64 {
+    ((1.0 - std_deviation(usage)) * MAX_NODE_SCORE as f64) as i64
+}
+
 impl NodeScore for BalancedAllocationScorer<'_> {
-    #[expect(
-        clippy::cast_possible_truncation,
-        clippy::cast_precision_loss,
-        reason = "the result is between 0 and 100"
-    )]
     fn score(&mut self, nodes: &[NodeId], scores: &mut [i64]) {
+        const HALF: i64 = MAX_NODE_SCORE / 2;
         for (node, score) in nodes.iter().zip(scores) {
             let view = self.snapshot.view(*node);
-            let usage = self.resources.iter().map(|resource| resource.usage_on(view, false));
-            *score = ((1.0 - std_deviation(usage)) * MAX_NODE_SCORE as f64) as i64;
+            *score = balance(self.resources.iter().map(|resource| resource.usage_on(view, false)));
+            if self.snapshot.is_at_least(36) {
+                let before = balance(self.resources.iter().map(|resource| {
+                    let (requested, capacity) = resource.usage_on(view, false);
+                    (requested - resource.pod_request(), capacity)
+                }));
+                // An unchanged balance scores 75, and the range stays 50 to 100.
+                *score = HALF + (HALF + *score - before) / 2;
+            }
         }
     }
 

@@ -208,7 +208,7 @@ fn least_allocated_prefers_free_nodes_and_balanced_allocation_even_usage() {
     };
     let nodes = || vec![sized("a", "4", "10"), sized("b", "8", "10"), sized("c", "2", "5")];
     check_score("NodeResourcesFit", nodes(), requests("2", "5"), Some(&[50, 62, 0]));
-    check_score("NodeResourcesBalancedAllocation", nodes(), requests("2", "5"), Some(&[100, 87, 100]));
+    check_score("NodeResourcesBalancedAllocation", nodes(), requests("2", "5"), Some(&[75, 68, 75]));
     check_score("NodeResourcesBalancedAllocation", nodes(), json!({}), None);
 }
 
@@ -216,8 +216,9 @@ fn least_allocated_prefers_free_nodes_and_balanced_allocation_even_usage() {
 fn balanced_allocation_supports_extended_resources() {
     let args = json!({"resources": [{"name": "cpu"}, {"name": "example.com/gpu"}]});
     let plugin = Registry::default().build("NodeResourcesBalancedAllocation", &args).unwrap();
-    let score = |requests: Value| {
+    let score = |minor: u32, requests: Value| {
         let mut snapshot = Snapshot::new();
+        snapshot.set_minor_version(minor);
         let id = snapshot.upsert_node(Arc::new(node("n", json!({}))));
         let containers = json!([{"name": "c", "resources": {"requests": requests}}]);
         let pod = pod("p", json!({"containers": containers}));
@@ -230,9 +231,10 @@ fn balanced_allocation_supports_extended_resources() {
         })
     };
     // The pod requests half of the node's CPUs, first with half of its GPUs and then with all of them.
-    assert_eq!(score(json!({"cpu": "2", "example.com/gpu": "1"})), Some(100));
-    assert_eq!(score(json!({"cpu": "2", "example.com/gpu": "2"})), Some(75));
-    assert_eq!(score(json!({"memory": "8Gi"})), None, "memory is none of them");
+    assert_eq!(score(35, json!({"cpu": "2", "example.com/gpu": "1"})), Some(100));
+    assert_eq!(score(35, json!({"cpu": "2", "example.com/gpu": "2"})), Some(75));
+    assert_eq!(score(36, json!({"cpu": "2", "example.com/gpu": "2"})), Some(62));
+    assert_eq!(score(36, json!({"memory": "8Gi"})), None, "memory is none of them");
 }
 
 #[test]
