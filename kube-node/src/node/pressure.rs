@@ -186,7 +186,7 @@ impl EvictionSoft {
     pub fn new(thresholds: &str, grace_periods: &str) -> Result<Self> {
         let thresholds: EvictionHard = thresholds.parse()?;
         let mut periods = [None; 6];
-        for part in grace_periods.split(',').filter(|part| !part.is_empty()) {
+        for part in entries(grace_periods) {
             let read = part.split_once('=').and_then(|(signal, time)| {
                 let signal = SIGNALS.iter().position(|known| *known == signal)?;
                 Some((signal, kube_api_compat::duration::parse_unsigned(time).ok()?))
@@ -219,12 +219,25 @@ impl EvictionSoft {
     }
 }
 
+/// Splits a list of settings by signal. As upstream, those of `containerfs` are ignored: that filesystem has the
+/// thresholds of the one that it is part of.
+fn entries(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').filter(|entry| {
+        let signal = entry.split(['<', '=']).next();
+        let is_ignored = matches!(signal, Some("containerfs.available" | "containerfs.inodesFree"));
+        if is_ignored {
+            tracing::warn!(%entry, "ignoring an eviction setting for containerfs");
+        }
+        !entry.is_empty() && !is_ignored
+    })
+}
+
 impl FromStr for EvictionHard {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
         let mut thresholds = [None; 6];
-        for part in text.split(',').filter(|part| !part.is_empty()) {
+        for part in entries(text) {
             let invalid = |reason: &str| Error::Invalid(format!("eviction threshold {part:?}: {reason}"));
             let (signal, value) =
                 part.split_once('<').ok_or_else(|| invalid("needs the form SIGNAL<VALUE"))?;
@@ -243,6 +256,14 @@ mod tests {
     use super::*;
 
     const FULLY_AVAILABLE: Availability = Availability { available: 1 << 40, capacity: 1 << 40 };
+
+    #[test]
+    fn containerfs_thresholds_are_ignored() {
+        let parse = |text: &str| text.parse::<EvictionHard>().unwrap();
+        assert_eq!(parse("containerfs.available<9%,nodefs.available<5%"), parse("nodefs.available<5%"));
+        let soft = EvictionSoft::new("containerfs.inodesFree<9%", "containerfs.inodesFree=1m");
+        assert_eq!(soft.unwrap(), EvictionSoft::default());
+    }
 
     #[test]
     fn default_eviction_thresholds_match_upstream() {

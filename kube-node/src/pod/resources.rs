@@ -235,7 +235,7 @@ pub(crate) fn pod_request(pod: &Pod, name: &str, read: fn(&Quantity) -> i64) -> 
 
 /// Sums a resource over the app containers and sidecars, or returns the peak during initialization if that is
 /// higher.
-fn aggregate(pod: &Pod, amount_of: impl Fn(&Container) -> i64) -> i64 {
+pub(crate) fn aggregate(pod: &Pod, amount_of: impl Fn(&Container) -> i64) -> i64 {
     let mut sum = kube_api_values::totals::PodResourceTotal::default();
     if let Some(spec) = &pod.spec {
         for init in spec.init_containers.iter().flatten() {

@@ -145,15 +145,21 @@ pub(super) fn storage_limit_violation(candidate: &EvictionCandidate) -> Option<S
         }
     }
     // As upstream, containers without a limit count towards the pod's usage but add nothing to its limit.
-    let limits = spec.containers.iter().filter_map(ephemeral_storage_limit).map(quantity::value);
-    let sum = Some(limits.fold(0, i64::saturating_add)).filter(|sum| *sum > 0);
+    let limit_of = |container: &Container| ephemeral_storage_limit(container).map_or(0, quantity::value);
+    let sum = Some(resources::aggregate(&candidate.pod, limit_of)).filter(|sum| *sum > 0);
     let pod_usage = used.ephemeral_storage.map_or(0, |disk| disk.used_bytes);
     if let Some(sum) = sum.map(quantity::from_bytes).filter(|sum| exceeds(pod_usage, sum)) {
         let text = "Pod ephemeral local storage usage exceeds the total limit of containers";
         return Some(format!("{text} {}. ", sum.0));
     }
     let exceeded = used.containers.iter().find_map(|stats| {
-        let container = spec.containers.iter().find(|container| container.name == stats.name)?;
+        let sidecars = spec
+            .init_containers
+            .iter()
+            .flatten()
+            .filter(|init| init.restart_policy.as_deref() == Some("Always"));
+        let container =
+            spec.containers.iter().chain(sidecars).find(|container| container.name == stats.name)?;
         let limit = ephemeral_storage_limit(container)?;
         exceeds(total_used_bytes([stats.rootfs, stats.logs]), limit).then_some((&stats.name, limit))
     });

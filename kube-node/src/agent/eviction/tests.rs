@@ -178,7 +178,18 @@ async fn disk_pressure_evicts_pod_with_highest_disk_usage() {
 async fn pod_exceeding_local_storage_limit_is_evicted() {
     let scratch = |limit: &str| json!({"volumes": [{"name": "scratch", "emptyDir": {"sizeLimit": limit}}]});
     let limited = |limit: &str| json!({"containers": [{"name": "c", "resources": {"limits": {"ephemeral-storage": limit}}}]});
+    let with_sidecar = |app: &str, sidecar: &str| {
+        let mut spec = json!({"containers": limited(app)["containers"], "initContainers": limited(sidecar)["containers"]});
+        spec["containers"][0]["name"] = "app".into();
+        spec["initContainers"][0]["restartPolicy"] = "Always".into();
+        spec
+    };
     for (spec, expected) in [
+        (with_sidecar("10Mi", "20Mi"), None),
+        (
+            with_sidecar("20Mi", "10Mi"),
+            Some("Container c exceeded its local ephemeral storage limit \"10Mi\". "),
+        ),
         (scratch("20Mi"), None),
         (scratch("10Mi"), Some("Usage of EmptyDir volume \"scratch\" exceeds the limit \"10Mi\". ")),
         (limited("20Mi"), None),
