@@ -40,7 +40,7 @@ pub(crate) fn compute(
         true => readiness_gates_condition(input, old),
     };
     let computed = [
-        simple_condition("PodReadyToStartContainers", input.observed.ready_sandbox().is_some()),
+        sandbox_condition(input),
         initialized(input, phase, init),
         ready,
         containers_ready,
@@ -74,6 +74,21 @@ fn transient_conditions(
         active(RESIZE_CONDITIONS[1], error.as_ref().map(|_| "Error"), error)
     });
     disruption.into_iter().chain(pending).chain(in_progress)
+}
+
+fn sandbox_condition(input: &PodSyncInput<'_>) -> ComputedPodCondition {
+    let kind = "PodReadyToStartContainers";
+    let message = match (input.observed.sandbox(), input.observed.ready_sandbox()) {
+        (_, Some(_)) => return simple_condition(kind, true),
+        (Some(_), None) => "pod sandbox is not ready",
+        (None, None) => "no pod sandbox exists",
+    };
+    ComputedPodCondition {
+        kind,
+        status: false,
+        reason: Some("PodSandboxNotReady"),
+        message: Some(message.to_owned()),
+    }
 }
 
 fn restart_all_condition(input: &PodSyncInput<'_>) -> Option<ComputedPodCondition> {

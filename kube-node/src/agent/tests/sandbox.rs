@@ -92,3 +92,16 @@ async fn pod_in_sandbox_backoff_is_deleted_immediately() {
     assert!(cluster.sandboxes().await.is_empty());
     assert_eq!(created_at.lock().len(), before);
 }
+
+#[tokio::test(start_paused = true)]
+async fn pod_without_sandbox_says_why_it_cannot_start_containers() {
+    let cluster = KubeletFixture::new();
+    cluster.start();
+    let mut object = pod("p", "Always", json!([{"name": "c", "image": "web"}]));
+    object["spec"]["volumes"] = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "absent"}}]);
+    object["spec"]["containers"][0]["volumeMounts"] = json!([{"name": "v", "mountPath": "/v"}]);
+    cluster.api.put("pods", object);
+    let explains =
+        |p: &Value| condition(p, "PodReadyToStartContainers")["message"] == "no pod sandbox exists";
+    cluster.wait_for_pod("p", "an explanation", explains).await;
+}
