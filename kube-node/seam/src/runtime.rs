@@ -1,6 +1,6 @@
 //! The container runtime interface.
 
-use std::{sync::Arc, time::Duration};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use futures::stream::BoxStream;
@@ -125,6 +125,13 @@ pub trait Runtime: Send + Sync {
     async fn reopen_log(&self, id: &ContainerId) -> Result<()> {
         let _ = id;
         Err(Error::Unsupported("log rotation"))
+    }
+
+    /// Writes a checkpoint of a running container to the tar archive `location`, and leaves the container running.
+    /// A zero `timeout` stands for the runtime's own. Default: `Unsupported`.
+    async fn checkpoint_container(&self, id: &ContainerId, location: &Path, timeout: Duration) -> Result<()> {
+        let _ = (id, location, timeout);
+        Err(Error::Unsupported("checkpointing a container with this runtime"))
     }
 
     /// Runs a command with streaming I/O in a container; fails with `Conflict` if the container is not

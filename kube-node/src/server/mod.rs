@@ -8,6 +8,7 @@
 //! | `/exec/NAMESPACE/POD/CONTAINER` | runs a command, over SPDY or a WebSocket |
 //! | `/attach/NAMESPACE/POD/CONTAINER` | attaches to the main process's streams, over SPDY or a WebSocket |
 //! | `/portForward/NAMESPACE/POD` | forwards ports on the pod's loopback interface, over SPDY or a WebSocket |
+//! | `/checkpoint/NAMESPACE/POD/CONTAINER` | on POST, has the runtime write a checkpoint to `checkpoints` in [`Config::root_dir`]; takes `timeout` in seconds |
 //! | `/stats/summary` | resource usage of the node, pods, containers and volumes; only CPU and memory with `only_cpu_and_memory=true` |
 //! | `/metrics/resource` | CPU and memory usage of the node, pods and containers as Prometheus metrics, used for autoscaling |
 //! | `/metrics/cadvisor`, `/metrics`, `/metrics/probes` | container, kubelet and probe metrics for monitoring |
@@ -27,6 +28,7 @@
 //! | `/metrics…`, `/stats/…`, `/logs/…` | `get` | `metrics`, `stats`, `log` |
 //! | `/pods`, `/runningpods`, `/configz` | `get` | `pods`, `configz`, or `proxy` |
 //! | `/statusz`, `/flagz` | `get` | `statusz`, `configz` |
+//! | `/checkpoint/…` | `create` | `checkpoint` |
 //! | `/containerLogs/…` | `get` | `proxy` |
 //! | `/exec/…`, `/attach/…`, `/portForward/…` | `create`, also for a WebSocket's GET | `proxy` |
 //!
@@ -56,6 +58,7 @@
 mod attach;
 mod auth;
 mod channel;
+mod checkpoint;
 mod exec;
 mod find;
 mod forward;
@@ -251,6 +254,12 @@ impl KubeletServer {
             }
             KubeletRoute::SystemLogs(path, parameters) => match kubelet {
                 Some(kubelet) => system_logs::handle(&kubelet.config, &path, &parameters).await,
+                None => not_found(),
+            },
+            KubeletRoute::Checkpoint(target, parameters) => match kubelet {
+                Some(kubelet) => {
+                    checkpoint::handle(&self, &kubelet.config.root_dir, &target, &parameters).await
+                }
                 None => not_found(),
             },
             KubeletRoute::Volume(name, create) => match kubelet.and_then(|kubelet| kubelet.local.as_ref()) {

@@ -14,6 +14,7 @@ pub(super) enum KubeletRoute {
     /// An exec request, or an attach request if the command is empty.
     Exec(ContainerPathParams, ExecRequest),
     PortForward(PodPathParams, Vec<(String, String)>),
+    Checkpoint(ContainerPathParams, Vec<(String, String)>),
     Stats(StatsEndpoint),
     Pods,
     RunningPods,
@@ -52,6 +53,7 @@ impl KubeletRoute {
         let (verb, subresources): (_, &[_]) = match self {
             // Require `create` even for a WebSocket GET, so that read-only access never grants a shell.
             Self::Exec(..) | Self::PortForward(..) => ("create", &["proxy"]),
+            Self::Checkpoint(..) => ("create", &["checkpoint"]),
             Self::Logs(..) => ("get", &["proxy"]),
             Self::Health | Self::MachineHealth => ("get", &["healthz", "proxy"]),
             Self::Stats(StatsEndpoint::Summary(_)) => ("get", &["stats"]),
@@ -103,7 +105,10 @@ impl KubeletRoute {
             (["portForward", target @ ..], &Method::GET | &Method::POST) => {
                 Ok(Self::PortForward(PodPathParams::parse(target)?, parameters))
             }
-            (["healthz" | "containerLogs" | "exec" | "attach" | "portForward", ..], _) => {
+            (["checkpoint", target @ ..], &Method::POST) => {
+                Ok(Self::Checkpoint(ContainerPathParams::parse(target)?, parameters))
+            }
+            (["healthz" | "checkpoint" | "containerLogs" | "exec" | "attach" | "portForward", ..], _) => {
                 Err(StatusCode::METHOD_NOT_ALLOWED)
             }
             (path, method) => match StatsEndpoint::parse(path, &parameters) {
@@ -223,6 +228,7 @@ mod tests {
             ("POST", "/portForward/a/b/c", StatusCode::NOT_FOUND),
             ("PUT", "/portForward/a/b", StatusCode::METHOD_NOT_ALLOWED),
             ("GET", "/metrics/resource", StatusCode::OK),
+            ("GET", "/checkpoint/a/b/c", StatusCode::METHOD_NOT_ALLOWED),
             ("GET", "/metrics/other", StatusCode::NOT_FOUND),
             ("PUT", "/stats/summary", StatusCode::METHOD_NOT_ALLOWED),
         ];

@@ -1,6 +1,6 @@
 //! Implements the `Runtime` trait over CRI.
 
-use std::{sync::Arc, time::Duration};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use cri_client::{streaming, v1};
@@ -173,6 +173,15 @@ impl Runtime for CriRuntime {
             Ok(_) => Ok(()),
             Err(error) => Err(self.classify_error(id, error, is_running).await),
         }
+    }
+
+    async fn checkpoint_container(&self, id: &ContainerId, location: &Path, timeout: Duration) -> Result<()> {
+        let request = v1::CheckpointContainerRequest {
+            container_id: id.0.clone(),
+            location: location.to_string_lossy().into_owned(),
+            timeout: ceil_seconds(timeout),
+        };
+        self.client().checkpoint_container(request).await.map(drop).map_err(object_error("container", &id.0))
     }
 
     async fn exec(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession> {

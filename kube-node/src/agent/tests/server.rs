@@ -12,7 +12,10 @@ async fn get_logs(server: &KubeletServer, path: &str) -> (StatusCode, String) {
 }
 
 async fn get(server: &KubeletServer, path: &str) -> (StatusCode, String) {
-    let mut request = Request::get(path).body(()).expect("a request");
+    send(server, Request::get(path).body(()).expect("a request")).await
+}
+
+async fn send(server: &KubeletServer, mut request: Request<()>) -> (StatusCode, String) {
     let groups = vec!["system:masters".to_owned()];
     request.extensions_mut().insert(Peer { user: "admin".to_owned(), groups });
     let response = server.clone().oneshot(request).await.expect("an answer");
@@ -108,4 +111,27 @@ async fn metrics_count_each_container_termination_once() {
     let line =
         r#"kubelet_terminated_containers_total{container_type="container",exit_code="139",reason="Error"} 1"#;
     assert!(metrics.lines().any(|found| found == line), "{metrics}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn checkpoint_endpoint_explains_its_failures() {
+    let (cluster, dir) = (KubeletFixture::new(), tempfile::tempdir().expect("a directory"));
+    let (node_name, root_dir) = ("n1".to_owned(), dir.path().to_owned());
+    let config = Config { node_name, root_dir, files: PodFilesMode::Skip, ..Config::default() };
+    let runtime: Arc<dyn Runtime> = Arc::new(cluster.runtime.clone());
+    let agent =
+        Kubelet::new(cluster.api.client(), runtime, Vec::new(), cluster.clock, config).expect("an agent");
+    let server = agent.server(AllowedClients::default());
+    tokio::spawn(agent.run(cluster.shutdown.child_token()));
+    cluster.api.put("pods", pod("web", "Always", json!([{"name": "c", "image": "web"}])));
+    cluster.wait_for_pod("web", "ready", |p| condition(p, "Ready")["status"] == "True").await;
+    for (path, status, cause) in [
+        ("web/c?timeout=5", StatusCode::INTERNAL_SERVER_ERROR, "with this runtime is not supported"),
+        ("web/c?timeout=soon", StatusCode::BAD_REQUEST, "timeout"),
+        ("web/none", StatusCode::NOT_FOUND, "not found"),
+    ] {
+        let request = Request::post(format!("/checkpoint/default/{path}")).body(()).expect("a request");
+        let response = send(&server, request).await;
+        assert!(response.0 == status && response.1.contains(cause), "{path}: {response:?}");
+    }
 }
