@@ -93,6 +93,16 @@ pub fn serve_tls(
     tls: Arc<rustls::ServerConfig>,
     shutdown: CancellationToken,
 ) -> impl Future<Output = ()> + Send {
+    serve_tls_with(server, listener, tls, ServeConfig::default(), shutdown)
+}
+
+pub(crate) fn serve_tls_with(
+    server: KubeletServer,
+    listener: TcpListener,
+    tls: Arc<rustls::ServerConfig>,
+    config: ServeConfig,
+    shutdown: CancellationToken,
+) -> impl Future<Output = ()> + Send {
     let service = server.map_request(|mut request: Request<_>| {
         if let Some(certificate) = request.extensions_mut().remove::<ClientCertificate>() {
             let peer = Peer { user: certificate.common_name, groups: certificate.organizations };
@@ -100,7 +110,7 @@ pub fn serve_tls(
         }
         request
     });
-    serve(listener, tls, service, ServeConfig::default(), shutdown)
+    serve(listener, tls, service, config, shutdown)
 }
 
 /// Returns the API server's identity towards an in-process kubelet, where there is no client certificate.

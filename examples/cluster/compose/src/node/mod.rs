@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use kube_api::serve::ServeConfig;
 use kube_netproxy::{Dataplane, Proxy};
 use kube_node::runtime::fake::FakeRuntime;
 use kube_node::seam::{Runtime, StoragePlugin};
@@ -55,6 +56,7 @@ struct NodeStartupHooks {
     kubelet: Vec<KubeletCustomizer>,
     api_server_ready: Option<BoxFuture<'static, ()>>,
     host_pages: kube_node::server::HostPages,
+    serve_config: ServeConfig,
 }
 
 impl Node {
@@ -175,6 +177,13 @@ impl Node {
     /// Serves the kubelet API (logs, exec, stats) over TLS, for an API server in another process.
     pub fn listen(self, listener: TcpListener, tls: Arc<rustls::ServerConfig>) -> Self {
         Self { listener: Some((listener, tls)), ..self }
+    }
+
+    /// Sets the connection limits and the reloadable TLS configuration of the listener of [`Node::listen`].
+    #[doc(hidden)]
+    pub fn serve_config(mut self, config: ServeConfig) -> Self {
+        self.hooks.get_mut().serve_config = config;
+        self
     }
 
     /// Adds the surrounding program's content to the kubelet API.

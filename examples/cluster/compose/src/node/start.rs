@@ -74,7 +74,13 @@ impl ComponentAssembler {
             self.supervisor.spawn(name, run_after(before_network.clone(), run, stop.clone()));
         }
         if let Some((listener, tls)) = listener {
-            let served = kubelets::serve_tls(running.server.clone(), listener, tls, stop.clone());
+            let served = kubelets::serve_tls_with(
+                running.server.clone(),
+                listener,
+                tls,
+                hooks.serve_config,
+                stop.clone(),
+            );
             self.supervisor.spawn_infallible("kubelet server", served);
         }
         self.supervisor.spawn("kubelet", run_after(before_kubelet, kubelet.run(stop.clone()).map(Ok), stop));

@@ -3,13 +3,14 @@
 use std::path::Path;
 
 use kube::Client;
-use kube_api::pki::Identity;
+use kube_api::serve::{ServeConfig, TlsFiles};
 use kube_cluster_compose::{Failure, Node, TaskSupervisor};
 use kube_node::Settings;
 use kube_node::identity::{IdentityConfig, ServingIdentity};
 
+use super::client_ca;
 use super::flags::KubeletFlags;
-use crate::node_role::{ServingCertSource, kubelet_listener};
+use crate::node_role::bind;
 use crate::{client, node_identity};
 
 /// Returns the node name, node IPs and directory for the kubelet's certificates.
@@ -40,7 +41,7 @@ pub(crate) async fn client(
     Ok(client)
 }
 
-/// Starts the kubelet API listener, unless the settings disable it.
+/// Starts the kubelet API listener, unless the settings disable it. Its certificate files are reloaded when they change.
 pub(crate) async fn listen(
     flags: &KubeletFlags,
     settings: &Settings,
@@ -50,22 +51,22 @@ pub(crate) async fn listen(
 ) -> Result<Node, Failure> {
     let Some(address) = settings.address else { return Ok(node) };
     let node = node.host_pages(crate::node_role::kubelet_pages());
-    let ca = read_required(settings.client_ca_file.as_deref(), "--client-ca-file")?;
+    let ca = required(settings.client_ca_file.as_deref(), "--client-ca-file")?;
     let (cert, key) = (settings.tls_cert_file.as_deref(), settings.tls_private_key_file.as_deref());
-    if cert.or(key).is_some() || !settings.rotate_server_certificates {
-        let cert_pem = read_required(cert, "--tls-cert-file or --rotate-server-certificates")?;
-        let identity = Identity { cert_pem, key_pem: read_required(key, "--tls-private-key-file")? };
-        let (listener, tls) = kubelet_listener(ServingCertSource::Always(&identity), &ca, address).await?;
-        return Ok(node.listen(listener, tls));
-    }
-    let serving = ServingIdentity::open(&identity_config(flags, settings))?;
-    let (listener, tls) = kubelet_listener(ServingCertSource::Newest(&serving), &ca, address).await?;
-    supervisor.spawn_infallible("serving certificate", serving.run(client, supervisor.shutdown()));
-    Ok(node.listen(listener, tls))
+    let mut config = ServeConfig::default();
+    let tls = if cert.or(key).is_some() || !settings.rotate_server_certificates {
+        let cert = required(cert, "--tls-cert-file or --rotate-server-certificates")?;
+        TlsFiles::new(cert, required(key, "--tls-private-key-file")?, ca).follow(&mut config)?
+    } else {
+        let serving = ServingIdentity::open(&identity_config(flags, settings))?;
+        let tls = client_ca::follow(ca, serving.resolver(), &mut config)?;
+        supervisor.spawn_infallible("serving certificate", serving.run(client, supervisor.shutdown()));
+        tls
+    };
+    Ok(node.listen(bind(address).await?, tls).serve_config(config))
 }
 
-/// Reads a file that must be set by `flag` or by the config file.
-fn read_required(file: Option<&Path>, flag: &str) -> Result<String, Failure> {
-    let file = file.ok_or_else(|| format!("the kubelet API needs {flag}"))?;
-    Ok(kube_api_compat::text::read(file).map_err(|error| format!("open {}: {error}", file.display()))?)
+/// Returns the path of a file that must be set by `flag` or by the config file.
+fn required<'p>(file: Option<&'p Path>, flag: &str) -> Result<&'p Path, Failure> {
+    Ok(file.ok_or_else(|| format!("the kubelet API needs {flag}"))?)
 }

@@ -1,5 +1,6 @@
 //! The standalone `kubelet` binary, which works with any Kubernetes API server.
 
+mod client_ca;
 mod fields;
 mod flags;
 mod identity;

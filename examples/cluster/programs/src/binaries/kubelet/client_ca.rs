@@ -1,0 +1,71 @@
+//! Reloads the client CA of a kubelet whose serving certificate comes from rotation instead of a file.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kube_api::serve::{ServeConfig, tls_config_with};
+use kube_cluster_compose::Failure;
+use rustls::ServerConfig;
+use rustls::server::ResolvesServerCert;
+use tokio::sync::watch;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Returns the initial TLS configuration, and makes `config` follow the CA file. An invalid file changes nothing.
+pub(super) fn follow(
+    path: &Path,
+    resolver: Arc<dyn ResolvesServerCert>,
+    config: &mut ServeConfig,
+) -> Result<Arc<ServerConfig>, Failure> {
+    let load = move |pem: Result<String, String>| {
+        tls_config_with(Arc::clone(&resolver), &pem?).map_err(|error| error.to_string())
+    };
+    let (path, mut previous) = (path.to_owned(), read(path));
+    let tls = load(previous.clone())?;
+    let (sender, receiver) = watch::channel(Arc::clone(&tls));
+    config.tls = Some(receiver);
+    tokio::spawn(async move {
+        while tokio::time::timeout(POLL_INTERVAL, sender.closed()).await.is_err() {
+            let pem = read(&path);
+            if pem != previous {
+                match load(pem.clone()) {
+                    Ok(tls) => _ = sender.send_replace(tls),
+                    Err(error) => {
+                        tracing::error!(%error, "client CA reload failed, keeping the previous one")
+                    }
+                }
+                previous = pem;
+            }
+        }
+    });
+    Ok(tls)
+}
+
+fn read(path: &Path) -> Result<String, String> {
+    kube_api_compat::text::read(path).map_err(|error| format!("open {}: {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use kube_api::pki::Pki;
+    use rustls::server::ResolvesServerCertUsingSni;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn client_ca_is_reloaded_unless_invalid() {
+        let dir = tempfile::tempdir().unwrap();
+        let ca = |name: &str| {
+            Pki::open(dir.path().join(name), jiff::Timestamp::now()).unwrap().ca_pem().to_owned()
+        };
+        let (path, mut config) = (dir.path().join("ca.crt"), ServeConfig::default());
+        std::fs::write(&path, ca("old")).unwrap();
+        let first = follow(&path, Arc::new(ResolvesServerCertUsingSni::new()), &mut config).unwrap();
+        for (pem, is_kept) in [(String::new(), true), (ca("new"), false)] {
+            std::fs::write(&path, pem).unwrap();
+            tokio::time::sleep(3 * POLL_INTERVAL).await;
+            assert_eq!(Arc::ptr_eq(&config.tls.as_ref().unwrap().borrow(), &first), is_kept);
+        }
+    }
+}
