@@ -11,6 +11,8 @@ const TIMEOUT_FIELDS: [(&str, &str, &str); 4] = [
     ("udpTimeout", "UDPTimeout", "nf_conntrack_udp_timeout"),
     ("udpStreamTimeout", "UDPStreamTimeout", "nf_conntrack_udp_timeout_stream"),
 ];
+/// The cap on the entries derived from the number of cores, which bounds the table's memory.
+const MAX_SCALED_ENTRIES: u64 = 1 << 20;
 const SECTION: &str = "KubeProxyConntrackConfiguration";
 
 /// The conntrack settings of a configuration. Omitted or zero values leave the host's settings unchanged.
@@ -48,8 +50,9 @@ impl ConntrackSettings {
     /// Returns the sysctls under `/proc/sys/net/netfilter` and their values, for a host with `cores` CPU cores.
     #[must_use]
     pub fn parameters(&self, cores: u64) -> Vec<(&'static str, u64)> {
-        let max_entries = (self.per_core > 0)
-            .then(|| ("nf_conntrack_max", self.per_core.saturating_mul(cores).max(self.least)));
+        let max_entries = (self.per_core > 0).then(|| {
+            ("nf_conntrack_max", self.per_core.saturating_mul(cores).min(MAX_SCALED_ENTRIES).max(self.least))
+        });
         self.fixed.iter().copied().filter(|(_, value)| *value > 0).chain(max_entries).collect()
     }
 }

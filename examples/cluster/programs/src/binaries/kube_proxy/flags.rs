@@ -174,7 +174,7 @@ mod tests {
         assert_eq!(tracking("").parameters(8), []);
         assert_eq!(tracking("--conntrack-max-per-core 0 --conntrack-udp-timeout 0").parameters(8), []);
         let limits = tracking("--conntrack-max-per-core 100 --conntrack-min 300");
-        assert_eq!([2, 8].map(|cores| limits.parameters(cores)[0].1), [300, 800]);
+        assert_eq!([2, 8, 20_000].map(|cores| limits.parameters(cores)[0].1), [300, 800, 1 << 20]);
         let dir = tempfile::tempdir().expect("a folder");
         crate::binaries::kube_proxy::conntrack::set_sysctls(
             &tracking("--conntrack-udp-timeout 1h0m5s"),
