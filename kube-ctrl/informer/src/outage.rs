@@ -21,7 +21,8 @@ pub fn record<T>(outage: &mut Outage, action: &str, result: &Result<T, impl Erro
 /// Records a failed attempt at `action`.
 pub fn record_failure(outage: &mut Outage, action: &str, error: &(dyn Error + 'static)) {
     match shared_action(error) {
-        Some(shared) => outage.unreachable(shared, &error_chain(error)),
+        // The error names the request, because only one API may be unavailable, such as an aggregated one.
+        Some(shared) => outage.unreachable(shared, &format!("{action}: {}", error_chain(error))),
         None => outage.failed(action, &error_chain(error)),
     }
 }

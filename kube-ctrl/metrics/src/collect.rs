@@ -75,7 +75,10 @@ impl ScrapeOutages {
         let (mut earlier, mut batches) = (std::mem::take(&mut self.nodes), Vec::new());
         for (name, scraped) in scrapes {
             let known = earlier.remove(&name).or_else(|| scraped.is_ok().then(Outage::default));
-            let Some(mut outage) = known else { continue };
+            let Some(mut outage) = known else {
+                tracing::debug!(node = name, error = scraped.err(), "node has never had metrics");
+                continue;
+            };
             match scraped {
                 Ok(batch) => {
                     outage.recovered();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -14,8 +15,6 @@ use crate::plain_message;
 const GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// The grace period for a server that has never answered, and may still be starting.
 const STARTUP_GRACE_PERIOD: Duration = Duration::from_secs(60);
-/// Failures that are further apart are unrelated.
-const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Phase {
@@ -34,19 +33,27 @@ static REPORTS: Mutex<BTreeMap<ReportKey, Weak<Report>>> = Mutex::new(BTreeMap::
 struct Report {
     key: ReportKey,
     since: Instant,
+    /// Whether one of the loops has succeeded, and logged the end.
+    has_ended: AtomicBool,
+}
+
+/// One loop's failures at one action since its last success.
+#[derive(Debug)]
+struct Failures {
+    since: Instant,
+    report: Option<Arc<Report>>,
 }
 
 /// Tracks the failures of one retry loop. It logs a warning once they have lasted 10 s, and an informational line
 /// at the next success. Every failure is logged at debug level.
 ///
 /// An action is a phrase such as "reach the API server". Loops that fail at the same action share their lines,
-/// so that an outage is not logged for each of a hundred watches.
+/// so that an outage is not logged for each of a hundred watches. A loop must have a fixed set of actions.
 #[derive(Debug, Default)]
 pub struct Outage {
     has_succeeded: bool,
-    /// The times of the first and the latest failure since the last success.
-    failures: Option<[Instant; 2]>,
-    report: Option<Arc<Report>>,
+    /// By action, so that a warning about one fault does not hide another that follows it.
+    failures: BTreeMap<String, Failures>,
 }
 
 impl Outage {
@@ -63,7 +70,7 @@ impl Outage {
 
     /// Records a success.
     pub fn recovered(&mut self) {
-        if let Some(report) = self.end() {
+        for report in self.end() {
             let outage = Duration::from_secs(report.since.elapsed().as_secs());
             tracing::info!(?outage, "able to {} again", report.key.1);
         }
@@ -82,35 +89,49 @@ impl Outage {
     /// Records a failure, and returns the phase to log if no loop has logged it yet.
     fn advance(&mut self, action: &str, may_be_starting: bool) -> Option<Phase> {
         let now = Instant::now();
-        let related = self.failures.filter(|[_, latest]| now - *latest <= MAX_RETRY_INTERVAL);
-        let since = related.map_or(now, |[first, _]| first);
-        self.failures = Some([since, now]);
-        let phase = match now - since {
+        let first = || Failures { since: now, report: None };
+        let failures = self.failures.entry(action.to_owned()).or_insert_with(first);
+        // The log says that the outage is over, so failures that go on are a new one.
+        if failures.report.as_ref().is_some_and(|report| report.has_ended()) {
+            *failures = first();
+        }
+        let phase = match now - failures.since {
             lasted if may_be_starting && lasted < STARTUP_GRACE_PERIOD => Phase::Starting,
             lasted if lasted < GRACE_PERIOD => return None,
             _ => Phase::Failing,
         };
-        if self.report.as_ref().is_some_and(|report| report.key.0 >= phase) {
+        if failures.report.as_ref().is_some_and(|report| report.key.0 >= phase) {
             return None;
         }
-        let (key, mut reports) = ((phase, action.to_owned()), REPORTS.lock());
-        reports.retain(|_, report| report.strong_count() > 0);
-        let shared = reports.get(&key).and_then(Weak::upgrade);
-        let is_new = shared.is_none();
-        let report = shared.unwrap_or_else(|| Arc::new(Report { key: key.clone(), since }));
-        reports.insert(key, Arc::downgrade(&report));
-        self.report = Some(report);
+        let (report, is_new) = Report::share((phase, action.to_owned()), failures.since);
+        failures.report = Some(report);
         is_new.then_some(phase)
     }
 
-    /// Records a success, and returns the warning that it ends, unless another loop has ended that.
-    fn end(&mut self) -> Option<Arc<Report>> {
-        (self.has_succeeded, self.failures) = (true, None);
-        let report = self.report.take().filter(|report| report.key.0 == Phase::Failing)?;
+    /// Records a success, and returns the warnings that it ends, unless another loop has ended them.
+    fn end(&mut self) -> Vec<Arc<Report>> {
+        self.has_succeeded = true;
+        let reports = std::mem::take(&mut self.failures).into_values().filter_map(|failures| failures.report);
+        let warnings = reports.filter(|report| report.key.0 == Phase::Failing);
+        warnings.filter(|report| !report.has_ended.swap(true, Ordering::Relaxed)).collect()
+    }
+}
+
+impl Report {
+    /// Returns the report that is in effect for `key`, and whether this call has created it.
+    fn share(key: ReportKey, since: Instant) -> (Arc<Self>, bool) {
         let mut reports = REPORTS.lock();
-        reports.get(&report.key).filter(|current| current.as_ptr() == Arc::as_ptr(&report))?;
-        reports.remove(&report.key);
-        Some(report)
+        reports.retain(|_, report| report.upgrade().is_some_and(|report| !report.has_ended()));
+        if let Some(report) = reports.get(&key).and_then(Weak::upgrade) {
+            return (report, false);
+        }
+        let report = Arc::new(Self { key: key.clone(), since, has_ended: AtomicBool::new(false) });
+        reports.insert(key, Arc::downgrade(&report));
+        (report, true)
+    }
+
+    fn has_ended(&self) -> bool {
+        self.has_ended.load(Ordering::Relaxed)
     }
 }
 
@@ -132,7 +153,7 @@ mod tests {
     }
 
     fn recovery_lines(loops: &mut [Outage]) -> usize {
-        loops.iter_mut().filter_map(Outage::end).count()
+        loops.iter_mut().flat_map(Outage::end).count()
     }
 
     #[tokio::test(start_paused = true)]
@@ -151,8 +172,28 @@ mod tests {
         assert_eq!(fail(&mut loops, "b", 50).await, [(0, Phase::Starting)]);
         assert_eq!(recovery_lines(&mut loops), 0);
         assert_eq!(fail(&mut loops, "b", 9).await, []);
-        tokio::time::sleep(MAX_RETRY_INTERVAL).await;
+        assert_eq!(recovery_lines(&mut loops), 0);
         assert_eq!(fail(&mut loops, "b", 9).await, []);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn fault_that_outlasts_or_follows_outage_is_logged() {
+        let mut loops: [Outage; 2] = Default::default();
+        recovery_lines(&mut loops);
+        assert_eq!(fail(&mut loops, "d", 20).await, [(10, Phase::Failing)]);
+        assert_eq!(recovery_lines(&mut loops[..1]), 1);
+        assert_eq!(fail(&mut loops[1..], "d", 20).await, [(10, Phase::Failing)]);
+        assert_eq!(fail(&mut loops[1..], "e", 20).await, [(10, Phase::Failing)]);
+        assert_eq!(fail(&mut loops[1..], "d", 20).await, []);
+        assert_eq!(recovery_lines(&mut loops), 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn outage_with_rare_retries_is_logged() {
+        let mut outage = Outage::default();
+        assert_eq!(outage.advance("f", false), None);
+        tokio::time::sleep(Duration::from_secs(900)).await;
+        assert_eq!(outage.advance("f", false), Some(Phase::Failing));
     }
 
     #[tokio::test(start_paused = true)]
