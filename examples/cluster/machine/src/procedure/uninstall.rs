@@ -67,10 +67,14 @@ impl UninstallProcedure {
         let role =
             PersistedJoinState::read(dir).map(|records| records.role).map_err(|error| error.to_string());
         let (entries, machine) = (files::list(dir)?.own, self.machine()?);
+        let scope = match role {
+            Ok(MachineRole::First) => "This ends the cluster, also for any nodes that have joined it. It",
+            _ => "This",
+        };
         let steps = plan(role, entries.clone(), self.force)?;
         if !self.dry_run {
             confirm(format!(
-                "This stops all pods here, and deletes the store, keys, volumes, images and backups in {}:\n  {}",
+                "{scope} stops all pods here, and deletes the store, keys, volumes, images and backups in {}:\n  {}",
                 dir.display(),
                 entries.join(" ")
             ))

@@ -1,4 +1,4 @@
-//! Renders and parses the systemd unit file. Performs no I/O.
+//! Renders and parses the systemd unit file.
 
 use std::path::{Path, PathBuf};
 
@@ -44,7 +44,11 @@ WantedBy=multi-user.target
 
 /// Parses the `ExecStart` arguments of a unit that [`render`] produced.
 pub(super) fn parse_arguments(unit: &str) -> Vec<String> {
-    let line = setting(unit, "ExecStart=").replace("$$", "$");
+    split_words(&setting(unit, "ExecStart=").replace("$$", "$")).split_off(1)
+}
+
+/// Splits a setting's value into at least one word, and reverses [`quote`].
+fn split_words(line: &str) -> Vec<String> {
     let (mut words, mut chars, mut is_quoted) = (vec![String::new()], line.chars(), false);
     while let (Some(next), Some(word)) = (chars.next(), words.last_mut()) {
         match next {
@@ -54,7 +58,7 @@ pub(super) fn parse_arguments(unit: &str) -> Vec<String> {
             other => word.push(other),
         }
     }
-    words.split_off(1)
+    words
 }
 
 pub(super) fn working_directory(unit: &str) -> PathBuf {
@@ -65,9 +69,10 @@ fn setting(unit: &str, prefix: &str) -> String {
     unit.lines().find_map(|line| line.strip_prefix(prefix)).unwrap_or_default().replace("%%", "%")
 }
 
-/// Returns whether a unit uses the data directory `data_dir`.
+/// Returns whether a unit uses the data directory `data_dir`, under any of its paths.
 pub(super) fn uses_data_dir(unit: &str, data_dir: &Path) -> bool {
-    unit.lines().any(|line| line == requires_mounts_line(data_dir))
+    let resolve = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    resolve(Path::new(&split_words(&setting(unit, "RequiresMountsFor=")).concat())) == resolve(data_dir)
 }
 
 /// Returns the `RequiresMountsFor=` line. With its disk unmounted, the data directory would look like that of
@@ -122,6 +127,15 @@ mod tests {
         assert!(
             uses_data_dir(&unit, Path::new("/srv/my $tate")) && !uses_data_dir(&unit, Path::new("/srv/my"))
         );
+    }
+
+    #[test]
+    fn systemd_unit_data_dir_matches_through_link_and_trailing_slash() {
+        let dir = tempfile::tempdir().unwrap();
+        std::os::unix::fs::symlink(".", dir.path().join("link")).unwrap();
+        let unit = render("/bin/cluster", &[], Path::new("/"), dir.path());
+        assert!(["", "link"].iter().all(|name| uses_data_dir(&unit, &dir.path().join(name))));
+        assert!(!uses_data_dir(&unit, &dir.path().join("other")));
     }
 
     #[test]
