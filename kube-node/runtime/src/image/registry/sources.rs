@@ -78,7 +78,8 @@ impl EndpointErrors {
     ) -> Result<Option<T>, RegistryError> {
         match result {
             Ok(value) => {
-                for (endpoint, fault) in &self.0 {
+                // A mirror that lacks an image is normal.
+                for (endpoint, fault) in self.0.iter().filter(|(_, fault)| !matches!(fault, RegistryError::NotFound)) {
                     tracing::info!(endpoint, ?fault, "registry endpoint failed, using the next one");
                 }
                 Ok(Some(value))
