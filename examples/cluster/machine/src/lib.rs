@@ -77,7 +77,7 @@ pub use doctor::{DoctorOptions, doctor, doctor_with};
 pub use ha::CertificateKey;
 #[doc(hidden)]
 pub use health::set_build;
-pub use join::{JoinRequest, has_joined, join};
+pub use join::{JoinRequest, has_joined, join, saved_log_flags};
 pub use lifecycle::{main, main_with};
 pub use ranges::ClusterCidrs;
 pub use settings::{BuiltinComponent, ClusterSettings};

@@ -6,6 +6,7 @@ use std::io::IsTerminal;
 use std::sync::OnceLock;
 
 use clap::{Args, ValueEnum};
+use serde::{Deserialize, Serialize};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -18,7 +19,8 @@ use crate::{activity, role_logs};
 static ACTIVE: OnceLock<LogFlags> = OnceLock::new();
 
 /// The log's level and format.
-#[derive(Args, Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Args, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct LogFlags {
     /// The least severe messages to log, also in the control plane's static pods [default: what RUST_LOG says, or info].
@@ -30,7 +32,8 @@ pub struct LogFlags {
 }
 
 /// The severity of a log message.
-#[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum LogLevel {
     /// Failures that need an operator.
@@ -46,7 +49,8 @@ pub enum LogLevel {
 }
 
 /// The format of log lines.
-#[derive(ValueEnum, Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(ValueEnum, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum LogFormat {
     /// The time, level, module, message and fields.
@@ -76,6 +80,13 @@ impl LogFlags {
         ACTIVE.get().copied()
     }
 
+    /// Takes the flags that are not set from `other`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn or(self, other: Self) -> Self {
+        Self { log_level: self.log_level.or(other.log_level), log_format: self.log_format.or(other.log_format) }
+    }
+
     /// Returns the arguments that give a control plane component the same level and format.
     #[doc(hidden)]
     pub fn arguments_for(self, component: &str) -> Vec<String> {
@@ -95,7 +106,7 @@ impl LogFlags {
 
 /// How a process logs.
 #[doc(hidden)]
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogSetup<'a> {
     flags: LogFlags,
     /// A level from another flag than `--log-level`, such as `--v`.

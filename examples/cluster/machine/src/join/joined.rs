@@ -7,6 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use kube::Client;
 use kube::config::Kubeconfig;
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::logging::LogFlags;
 use kube_cluster_programs::{client, json_file};
 use kube_node::identity::ClusterInfo;
 use serde::{Deserialize, Serialize};
@@ -40,9 +41,17 @@ pub(crate) struct JoinRecord {
     node: NodeConfig,
     #[serde(default, rename = "options")]
     roles: ComponentOptions,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    log: Option<LogFlags>,
     pub(crate) settings: PublishedSettings,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) departure: Option<LeaveMarker>,
+}
+
+/// Returns the log flags of a joined machine's last start. An unreadable record is left for the start to report.
+#[doc(hidden)]
+pub fn saved_log_flags(data_dir: &Path) -> LogFlags {
+    JoinRecord::read(data_dir).ok().flatten().and_then(|joined| joined.log).unwrap_or_default()
 }
 
 impl JoinRecord {
@@ -57,17 +66,19 @@ impl JoinRecord {
             node_name,
             node,
             roles,
+            log: None,
             settings,
             departure: None,
         }
         .with_settings(machine)
     }
 
-    /// Merges in the node and component settings that `machine` sets.
+    /// Merges in the node and component settings that `machine` sets, and this process's log flags.
     fn with_settings(self, machine: &MachineConfig) -> Self {
         Self {
             node: NodeConfig { name: None, ..machine.node.or(self.node) },
             roles: machine.roles.or(self.roles),
+            log: LogFlags::active().filter(|log| *log != LogFlags::default()).or(self.log),
             ..self
         }
     }
@@ -178,6 +189,16 @@ mod tests {
             PublishedSettings::new(&machine, machine.cluster.clone(), Default::default()),
             joined.settings
         );
+    }
+
+    #[test]
+    fn join_log_flags_persist_across_start_without_them() {
+        let (dir, mut record) = (tempfile::tempdir().unwrap(), json!(JoinRecord::example()));
+        assert_eq!(saved_log_flags(dir.path()), LogFlags::default());
+        record["log"] = json!({"logFormat": "json"});
+        let joined: JoinRecord = serde_json::from_value(record).unwrap();
+        joined.updated_from(&MachineConfig::example(|_| {})).unwrap().write(dir.path()).unwrap();
+        assert_eq!(saved_log_flags(dir.path()).arguments_for("etcd"), ["--log-format=json"]);
     }
 
     #[test]

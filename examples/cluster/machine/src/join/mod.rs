@@ -25,6 +25,7 @@ use crate::maintenance::state::DataDirState;
 use crate::procedure::join::JoinOutcome;
 use crate::{MachineConfig, encryption, maintenance, pki, procedure, start};
 
+pub use joined::saved_log_flags;
 pub(crate) use ca_rotation::wait_for_ca_change;
 pub(crate) use discover::ADVICE;
 pub(crate) use former::{FORMER_JOIN_FILE, save_former_settings, with_former_settings};

@@ -10,10 +10,12 @@ use kube_cluster_compose::Failure;
 use kube_cluster_compose::volumes;
 use kube_node::network::mesh::Mode;
 use kube_node::{PodFilesMode, Settings};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::fields::KubeletConfigOverrides;
 use super::ignored;
+use crate::logging::{LogFlags, LogSetup};
 use crate::node_role::{CniFlags, ImageFlags};
 use crate::{host, stock_flags};
 
@@ -88,16 +90,21 @@ impl KubeletFlags {
     }
 
     /// Returns the `tracing` log level for `-v`.
-    pub(crate) fn log_level(&self) -> Option<&'static str> {
-        stock_flags::level(self.v)
+    pub(super) fn config_document(&self) -> Result<Value, Failure> {
+        let empty = || json!({"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"});
+        self.config.as_deref().map_or_else(|| Ok(empty()), read_config_file)
+    }
+
+    /// Takes the verbosity and the format out of the config file's `logging`. The flags override them.
+    pub(super) fn log_setup(&self, document: &mut Value) -> LogSetup<'static> {
+        let verbosity = take_logging_field::<u32>(document, "verbosity").filter(|verbosity| *verbosity > 0);
+        let verbosity = self.v.or(verbosity.map(|verbosity| u8::try_from(verbosity).unwrap_or(u8::MAX)));
+        let configured = LogFlags { log_level: None, log_format: take_logging_field(document, "format") };
+        LogSetup::server(stock_flags::log_flags().or(configured)).or_level(stock_flags::level(verbosity))
     }
 
     /// Returns the settings from the config file, overridden by the flags.
-    pub(crate) fn settings(&self) -> Result<Settings, Failure> {
-        let mut document = match &self.config {
-            Some(path) => read_config_file(path)?,
-            None => json!({"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}),
-        };
+    pub(crate) fn settings(&self, mut document: Value) -> Result<Settings, Failure> {
         self.fields.write(&mut document);
         let mut settings = Settings::from_yaml(&document.to_string())
             .map_err(|error| self.with_source_line(&error.to_string()))?;
@@ -145,6 +152,14 @@ impl KubeletFlags {
     }
 }
 
+/// Removes a field of `logging` if it is valid. Any other stays, to be reported as having no effect.
+fn take_logging_field<T: DeserializeOwned>(document: &mut Value, name: &str) -> Option<T> {
+    let logging = document.get_mut("logging")?.as_object_mut()?;
+    let value = serde_json::from_value(logging.get(name)?.clone()).ok()?;
+    logging.remove(name);
+    Some(value)
+}
+
 pub(super) fn read_config_file(path: &Path) -> Result<Value, Failure> {
     let text =
         kube_api_compat::text::read(path).map_err(|error| format!("open {}: {error}", path.display()))?;
@@ -165,7 +180,19 @@ mod tests {
     fn settings(given: &str) -> Result<Settings, String> {
         let given = ["kubelet", "--kubeconfig", "/k"].into_iter().chain(given.split_whitespace());
         let flags = KubeletFlags::try_parse_from(given).map_err(|error| error.to_string())?;
-        flags.settings().map_err(|error| error.to_string())
+        flags.config_document().and_then(|document| flags.settings(document)).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn kubelet_config_file_sets_log_format_and_verbosity_unless_flag_does() {
+        let json = LogFlags { log_level: None, log_format: Some(crate::logging::LogFormat::Json) };
+        for (given, level) in [("--fake-runtime", "debug"), ("--v=2", "info")] {
+            let flags = KubeletFlags::try_parse_from(["kubelet", "--kubeconfig", "/k", given]).unwrap();
+            let mut document = flags.config_document().unwrap();
+            document["logging"] = json!({"format": "json", "verbosity": 4});
+            assert_eq!(flags.log_setup(&mut document), LogSetup::server(json).or_level(Some(level)));
+            assert_eq!(flags.settings(document).unwrap().ignored(), []);
+        }
     }
 
     #[test]

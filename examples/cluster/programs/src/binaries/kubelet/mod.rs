@@ -34,8 +34,10 @@ pub fn main() -> ExitCode {
         Ok(flags) => flags,
         Err(error) => return crate::stock_flags::ended(&error),
     };
-    roles::main_logging(flags.log_level(), |shutdown| async move {
-        let mut settings = flags.settings()?;
+    let mut document = flags.config_document();
+    let log = flags.log_setup(document.as_mut().unwrap_or(&mut serde_json::Value::Null));
+    roles::server_main(log, |shutdown| async move {
+        let mut settings = flags.settings(document?)?;
         settings.agent.static_pod_validator = Some(pod_validation::validate);
         settings.agent.credential_providers = flags.images.credential_providers()?;
         for (field, reason) in settings.ignored() {

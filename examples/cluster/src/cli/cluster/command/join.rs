@@ -10,7 +10,7 @@ use kube_cluster_machine::{
     self as machine, CertificateKey, CustomBackends, JoinRequest, MachineConfig, NodeConfig, Runtime,
 };
 use kube_cluster_programs::host;
-use kube_cluster_programs::logging::LogFlags;
+use kube_cluster_programs::logging::{LogFlags, LogSetup};
 use kube_cluster_programs::node_role::{CniFlags, ImageFlags};
 use kube_node::adapter::cri::CgroupDriver;
 use kube_node::identity::{BootstrapToken, KeyHash};
@@ -82,7 +82,7 @@ pub(super) struct JoinFlags {
     #[command(flatten)]
     maintenance: MaintenanceFlags,
     #[command(flatten)]
-    pub(super) log: LogFlags,
+    log: LogFlags,
     #[command(flatten)]
     cluster: ClusterFlags,
 }
@@ -93,13 +93,19 @@ impl JoinFlags {
         backends: CustomBackends,
         shutdown: CancellationToken,
     ) -> Result<(), Failure> {
-        let has_log_flags = self.log != LogFlags::default();
         let (config, mut request) = self.into_config();
         let args =
             Vec::from_iter(std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()));
         request.restart_arguments =
-            restart_args_without_token(&args, &config.data_dir, has_log_flags || !config.explicit.is_empty());
+            restart_args_without_token(&args, &config.data_dir, !config.explicit.is_empty());
         machine::join(assign!(config; backends), request, shutdown).await
+    }
+
+    pub(super) fn log_setup(&self) -> LogSetup<'static> {
+        match self.dry_run {
+            true => LogSetup::command(),
+            false => LogSetup::server(self.log.or(machine::saved_log_flags(&self.data_dir))),
+        }
     }
 
     /// Returns whether `--dry-run` or `--force` is set. Both apply to one invocation only, and must not be
@@ -137,7 +143,7 @@ fn restart_args_without_token(
         .filter(|flags| flags.iter().any(|word| word.starts_with("--token")))?;
     let is_kept = |name: &str| {
         has_explicit_settings
-            && (CLUSTER_WIDE_FLAGS.contains(&name) || ["config", "log-level", "log-format"].contains(&name))
+            && (CLUSTER_WIDE_FLAGS.contains(&name) || name == "config")
     };
     let kept =
         merge::select_flags(&Flags::command().arg(clap::Arg::new("config").long("config")), flags, is_kept);

@@ -141,7 +141,7 @@ impl Command {
         match &self.subcommand {
             None if self.flags.clean || self.flags.certificates_only => LogSetup::command(),
             None => LogSetup::server(self.flags.log),
-            Some(ClusterSubcommand::Join(flags)) => LogSetup::server(flags.log),
+            Some(ClusterSubcommand::Join(flags)) => flags.log_setup(),
             Some(ClusterSubcommand::Runtime(_) | ClusterSubcommand::CsiDriver(_)) => {
                 LogSetup::server(LogFlags::default())
             }
