@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use futures::future::BoxFuture;
-use http::{Request, Response};
-use kube_api::serve::record_client_request;
+use futures::future::{FutureExt, Join, Map, Ready, join, ready};
+use http::{Method, Request, Response};
+use kube_api::serve::ClientRequestRecorder;
 use tokio::time::Instant;
 use tower::Service;
 
@@ -14,36 +14,48 @@ use tower::Service;
 #[derive(Clone, Debug)]
 pub struct MeasuredService<S> {
     inner: S,
-    host: Arc<str>,
+    recorder: Arc<ClientRequestRecorder>,
 }
+
+/// A request whose response has not arrived.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct PendingRequest {
+    recorder: Arc<ClientRequestRecorder>,
+    method: Method,
+    started: Instant,
+}
+
+type RecordFn<T> = fn((T, PendingRequest)) -> T;
 
 impl<S> MeasuredService<S> {
     /// Wraps `inner`, whose requests get `host` as their label.
     pub fn new(inner: S, host: &str) -> Self {
-        Self { inner, host: host.into() }
+        Self { inner, recorder: Arc::new(ClientRequestRecorder::new(host)) }
     }
 }
 
 impl<S, In, Out> Service<Request<In>> for MeasuredService<S>
 where
-    S: Service<Request<In>, Response = Response<Out>, Future: Send + 'static>,
+    S: Service<Request<In>, Response = Response<Out>>,
 {
     type Response = S::Response;
     type Error = S::Error;
-    type Future = BoxFuture<'static, Result<S::Response, S::Error>>;
+    // An `async` block would have to be boxed, which is an allocation per request.
+    type Future = Map<Join<S::Future, Ready<PendingRequest>>, RecordFn<Result<S::Response, S::Error>>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         self.inner.poll_ready(context)
     }
 
     fn call(&mut self, request: Request<In>) -> Self::Future {
-        let (method, host, started) = (request.method().clone(), Arc::clone(&self.host), Instant::now());
-        let response = self.inner.call(request);
-        Box::pin(async move {
-            let response = response.await;
+        let (recorder, method) = (Arc::clone(&self.recorder), request.method().clone());
+        let pending = PendingRequest { recorder, method, started: Instant::now() };
+        let record: RecordFn<Result<S::Response, S::Error>> = |(response, pending)| {
             let status = response.as_ref().ok().map(Response::status);
-            record_client_request((method.as_str(), &host), started.elapsed(), status);
+            pending.recorder.record(&pending.method, pending.started.elapsed(), status);
             response
-        })
+        };
+        join(self.inner.call(request), ready(pending)).map(record)
     }
 }

@@ -42,7 +42,7 @@ pub mod wrap;
 pub use assembly::ComponentAssembler;
 pub use builder::{Builder, StartingCluster};
 #[doc(hidden)]
-pub use client_metrics::MeasuredService;
+pub use client_metrics::{MeasuredService, PendingRequest};
 pub use cluster::Cluster;
 pub use dns::{ClusterDnsServer, DNS_ADDRESS_INDEX, nth_address};
 pub use error::{Error, Failure, Result, explained};

@@ -2,10 +2,10 @@
 //! metrics, so each of several servers in one process reports the calls of all.
 
 use std::io;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 
-use http::StatusCode;
+use http::{Method, StatusCode};
 use kube_api_storage::metrics::family::BoundedFamily;
 use kube_api_storage::metrics::histogram::{AtomicHistogram, MICROSECOND_SCALE, UNIT_SCALE};
 use prometheus_client::collector::Collector;
@@ -32,6 +32,10 @@ const SIZE_BUCKETS: &[f64] = &[
 /// The OIDs of the signature algorithms SHA-1 with RSA and ECDSA with SHA-1.
 const SHA1_SIGNATURE_OIDS: [&[u8]; 2] =
     [&[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x01, 0x05], &[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04, 0x01]];
+
+/// The methods and status codes whose series a [`ClientRequestRecorder`] caches.
+const CACHED_METHODS: [&str; 5] = ["GET", "PUT", "PATCH", "POST", "DELETE"];
+const CACHED_CODES: [u16; 4] = [200, 201, 404, 409];
 
 struct ClientMetrics {
     requests: BoundedFamily<3, Counter>,
@@ -91,11 +95,44 @@ pub(super) fn record_request(
 }
 
 /// Records the outcome and latency of a request. `status` is `None` if no response arrived.
-#[doc(hidden)]
-pub fn record_client_request((method, host): (&str, &str), elapsed: Duration, status: Option<StatusCode>) {
+fn record_client_request((method, host): (&str, &str), elapsed: Duration, status: Option<StatusCode>) {
     let code = status.as_ref().map_or("<error>", StatusCode::as_str);
     METRICS.requests.with_label_values([code, method, host]).inc();
     METRICS.durations.with_label_values([method, host]).observe(elapsed.as_secs_f64());
+}
+
+/// Records one client's requests. It caches the common series, so that recording takes no lock and does not allocate.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct ClientRequestRecorder {
+    host: String,
+    methods: [MethodSeries; CACHED_METHODS.len()],
+}
+
+#[derive(Debug, Default)]
+struct MethodSeries {
+    duration: OnceLock<Arc<AtomicHistogram>>,
+    requests: [OnceLock<Arc<Counter>>; CACHED_CODES.len()],
+}
+
+impl ClientRequestRecorder {
+    /// Creates a recorder whose series have the label `host`.
+    pub fn new(host: &str) -> Self {
+        Self { host: host.to_owned(), methods: Default::default() }
+    }
+
+    /// Records the outcome and latency of a request. `status` is `None` if no response arrived.
+    pub fn record(&self, method: &Method, elapsed: Duration, status: Option<StatusCode>) {
+        let (method, host) = (method.as_str(), self.host.as_str());
+        let row = CACHED_METHODS.iter().position(|cached| *cached == method);
+        let column = status.and_then(|status| CACHED_CODES.iter().position(|code| status == *code));
+        let (Some(row), Some(column), Some(status)) = (row, column, status) else {
+            return record_client_request((method, host), elapsed, status);
+        };
+        let MethodSeries { duration, requests } = &self.methods[row];
+        requests[column].get_or_init(|| METRICS.requests.with_label_values([status.as_str(), method, host])).inc();
+        duration.get_or_init(|| METRICS.durations.with_label_values([method, host])).observe(elapsed.as_secs_f64());
+    }
 }
 
 /// Counts a TLS failure caused by a deprecated kind of certificate: one without SANs, or one signed with SHA-1.
@@ -161,6 +198,18 @@ mod tests {
     use rustls::pki_types::ServerName;
 
     use super::*;
+
+    #[test]
+    fn client_requests_are_counted_with_and_without_cached_series() {
+        let recorder = ClientRequestRecorder::new("recorder.test");
+        let requests = [(Method::GET, 200), (Method::GET, 404), (Method::PUT, 200), (Method::GET, 503), (Method::HEAD, 200)];
+        for (method, code) in requests {
+            let status = StatusCode::from_u16(code).unwrap();
+            (0..2).for_each(|_| recorder.record(&method, Duration::ZERO, Some(status)));
+            let series = METRICS.requests.with_label_values([status.as_str(), method.as_str(), "recorder.test"]);
+            assert_eq!(series.get(), 2, "{method} {code}");
+        }
+    }
 
     #[test]
     fn metrics_count_missing_san_and_sha1_certificates() {

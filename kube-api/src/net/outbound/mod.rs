@@ -18,7 +18,7 @@ mod tls;
 
 pub(crate) use client::OutboundClient;
 pub(crate) use kubeconfig::KubeconfigMode;
-pub use metrics::record_client_request;
+pub use metrics::ClientRequestRecorder;
 pub(crate) use metrics::{RestClientCollector, WebhookCertificateCollector};
 pub(crate) use pool::ConnectionPool;
 pub(crate) use service::resolve_service;

@@ -44,7 +44,7 @@ use tower::util::BoxCloneSyncService;
 use tower::{Service, ServiceExt};
 
 #[doc(hidden)]
-pub use crate::net::outbound::record_client_request;
+pub use crate::net::outbound::ClientRequestRecorder;
 pub use certificate::ClientCertificate;
 pub(crate) use certificate::{CertificateInfo, FrontProxyCertificate};
 pub(crate) use client_auth::RejectedCertificate;
