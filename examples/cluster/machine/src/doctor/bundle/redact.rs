@@ -102,18 +102,22 @@ impl Redactor {
         shown.join(" ")
     }
 
+    /// Finds all secrets before it replaces any, because replacing one could hide the rest of another that overlaps it.
     pub(super) fn redact(&self, text: &str) -> String {
-        let mut text = text.to_owned();
-        // Longer secrets go first, since one may contain another.
-        let mut known = Vec::from_iter(self.known.iter().filter(|secret| text.contains(secret.as_str())));
-        known.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
-        for form in self.forms.iter().chain([&self.assignment]) {
-            text = form.replace_all(&text, format!("${{1}}{REDACTED}")).into_owned();
+        let forms = self.forms.iter().chain([&self.assignment]).flat_map(|form| form.captures_iter(text));
+        let by_form = forms.filter_map(|found| Some(found.get(1)?.end()..found.get(0)?.end()));
+        let known = self.known.iter().filter(|secret| text.contains(secret.as_str()));
+        let known = known.flat_map(|secret| text.match_indices(secret.as_str()));
+        let mut secrets = Vec::from_iter(by_form.chain(known.map(|(at, secret)| at..at + secret.len())));
+        secrets.sort_by_key(|secret| secret.start);
+        let (mut redacted, mut done) = (String::new(), 0);
+        for secret in secrets {
+            if secret.start >= done {
+                redacted.extend([&text[done..secret.start], REDACTED]);
+            }
+            done = done.max(secret.end);
         }
-        for secret in known {
-            text = text.replace(secret.as_str(), REDACTED);
-        }
-        text
+        redacted + &text[done..]
     }
 }
 
@@ -151,6 +155,16 @@ mod tests {
             "node-name: visible\nconfigs: {a: {auth: {password: \"correct horse\"}}}\ntoken: hunter22",
         );
         assert_eq!(redactor.redact("visible correct horse, hunter22"), "visible <redacted>, <redacted>");
+    }
+
+    #[test]
+    fn known_secret_that_partly_has_form_of_credential_is_redacted_whole() {
+        for secret in ["first'second", "first!0123456789abcdef0123456789abcdef!last"] {
+            let mut redactor = Redactor::new().unwrap();
+            redactor.learn(secret);
+            let redacted = redactor.redact(&format!("password={secret}\nsent {secret} twice"));
+            assert_eq!(redacted, "password=<redacted>\nsent <redacted> twice");
+        }
     }
 
     #[test]
