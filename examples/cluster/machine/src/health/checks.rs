@@ -21,6 +21,8 @@ const MIN_FREE_INODES: u64 = 16;
 const BACKUP_DELAY: SignedDuration = SignedDuration::from_mins(15);
 /// A component that keeps crashing counts as recovered once it has run for this long.
 const STABLE_RUN: SignedDuration = SignedDuration::from_secs(60);
+/// An exit after a run of this length, as at a reboot, is no crash loop. The kubelet resets its back-off then too.
+const LONG_RUN: SignedDuration = SignedDuration::from_mins(10);
 
 /// Returns all conditions that follow from `facts`, causes before their consequences.
 pub(crate) fn machine(facts: &MachineFacts) -> Vec<Condition> {
@@ -136,7 +138,12 @@ fn crash(container: &Value, now: Timestamp) -> Option<String> {
     let exit = [&container["state"]["terminated"], &container["lastState"]["terminated"]];
     let exit = exit.into_iter().find(|exit| exit.is_object())?;
     let (code, restarts) = (exit["exitCode"].as_i64()?, container["restartCount"].as_u64()?);
-    let finished = exit["finishedAt"].as_str().and_then(|time| time.parse::<Timestamp>().ok());
+    // A container that could not be started has the epoch as its start time.
+    let time = |field: &str| exit[field].as_str()?.parse::<Timestamp>().ok().filter(|time| time.as_second() > 0);
+    let finished = time("finishedAt");
+    if time("startedAt").is_some_and(|started| finished.unwrap_or(now).duration_since(started) >= LONG_RUN) {
+        return None;
+    }
     let is_recent = finished.is_some_and(|time| now.duration_since(time) < STABLE_RUN);
     // After a reboot, a component may exit a few times until the API server is up.
     let is_crashing = if container["ready"] == true { is_recent && restarts >= 5 } else { restarts >= 2 };

@@ -68,7 +68,8 @@ reasons! {
     ApiServerNotReady: "api-server", Error, 60, "see `kubectl get --raw '/readyz?verbose'` and the API server's log";
     CredentialsRejected: "api-server", Error, 10,
         "check the clock; on a worker, stop `cluster` and run what `cluster token create --print-join-command` prints on a control plane node";
-    ComponentCrashing: "control-plane", Error, 30, "see its log under DATA_DIR/logs, and check the flags that it was given";
+    // The grace period outlasts the minute for which a component that has recovered still counts as crashing.
+    ComponentCrashing: "control-plane", Error, 120, "see its log under DATA_DIR/logs, and check the flags that it was given";
     VersionSkew: "control-plane", Error, 90,
         "run the same build on all control plane nodes, and restart `cluster` on those with the older version";
     BuildSkew: "control-plane", Warning, 3600, "finish the upgrade: `cluster service install` with the new binary on each";
