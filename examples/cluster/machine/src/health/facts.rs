@@ -10,6 +10,8 @@ use kube_cluster_compose::certificates::CertificateFile;
 use serde::Serialize;
 use serde_json::Value;
 
+use super::MachineHealth;
+
 /// The facts about one machine. A part that the machine does not have is `None`.
 #[derive(Debug, Default)]
 pub(crate) struct MachineFacts {
@@ -83,11 +85,13 @@ pub(crate) enum MemberState {
     Unreachable,
 }
 
-/// The facts that the API gives. All but `node` are gathered only on a control plane node.
+/// The facts that the API gives. All but `node` and `published` are gathered only on a control plane node.
 #[derive(Debug, Default)]
 pub(crate) struct ApiFacts {
     /// The `status` of the machine's Node, or `None` if there is no such Node.
     pub(crate) node: Option<Value>,
+    /// The health in the Node's annotation.
+    pub(crate) published: Option<MachineHealth>,
     /// The API server's readiness checks that fail.
     pub(crate) failed_checks: Vec<String>,
     /// The container statuses of this machine's control plane pods.

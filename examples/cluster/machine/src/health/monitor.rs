@@ -36,7 +36,10 @@ async fn follow(machine: &MachineConfig, client: Client, metrics: &HealthMetrics
         board.announce(tracker.announced());
         transitions.iter().for_each(log);
         publisher.enqueue(transitions);
-        if let Err(error) = observe::within(POLL_INTERVAL, publisher.publish(&board.announced())).await {
+        let (health, published) = (board.announced(), facts.api.and_then(|api| api.ok()?.published));
+        if let Err(error) =
+            observe::within(POLL_INTERVAL, publisher.publish(&health, published.as_ref())).await
+        {
             tracing::debug!(%error, "failed to publish the machine's health, retrying");
         }
         drop(timeout(POLL_INTERVAL, board.changed()).await);

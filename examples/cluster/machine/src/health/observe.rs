@@ -151,7 +151,9 @@ async fn member(entry: &Value, status: &Value, peers: Option<&EtcdMembershipClie
 async fn api(machine: &MachineConfig, client: &Client, members: &[MemberFacts]) -> Result<ApiFacts, Failure> {
     let (dir, name) = (&machine.data_dir, machine.node_name());
     let node = objects::all::<Node>(client).get_opt(&name).await?;
-    let mut facts = ApiFacts { node: node.map(|mut node| node.data["status"].take()), ..ApiFacts::default() };
+    let published = node.as_ref().and_then(|node| MachineHealth::of_node(&node.metadata));
+    let mut facts =
+        ApiFacts { node: node.map(|mut node| node.data["status"].take()), published, ..ApiFacts::default() };
     if is_control_plane(dir) {
         let checks = get(client, "/readyz").await?;
         let checks = String::from_utf8_lossy(&checks).into_owned();

@@ -32,9 +32,13 @@ impl HealthPublisher {
         self.pending.drain(..self.pending.len().saturating_sub(MAX_PENDING_EVENTS));
     }
 
-    /// Writes the annotation if it differs, and the pending Events. Whatever fails is left for the next call.
-    pub(super) async fn publish(&mut self, health: &MachineHealth) -> Result<(), Failure> {
-        let annotated = self.annotate(health).await;
+    /// Writes the annotation if it differs from `published`, and the pending Events. Whatever fails is left for the next call.
+    pub(super) async fn publish(
+        &mut self,
+        health: &MachineHealth,
+        published: Option<&MachineHealth>,
+    ) -> Result<(), Failure> {
+        let annotated = if published == Some(health) { Ok(()) } else { self.annotate(health).await };
         while let Some(transition) = self.pending.front() {
             let event = self.event(transition);
             objects::create(&objects::namespaced::<Event>(&self.client, "default"), event).await?;
@@ -44,13 +48,9 @@ impl HealthPublisher {
     }
 
     async fn annotate(&self, health: &MachineHealth) -> Result<(), Failure> {
-        let nodes = objects::all::<Node>(&self.client);
-        let stored = nodes.get_metadata(&self.node).await?;
-        if MachineHealth::of_node(&stored.metadata).as_ref() != Some(health) {
-            let annotations = json!({MachineHealth::ANNOTATION: serde_json::to_string(health)?});
-            let patch = Patch::Merge(json!({"metadata": {"annotations": annotations}}));
-            nodes.patch(&self.node, &PatchParams::default(), &patch).await?;
-        }
+        let annotations = json!({MachineHealth::ANNOTATION: serde_json::to_string(health)?});
+        let patch = Patch::Merge(json!({"metadata": {"annotations": annotations}}));
+        objects::all::<Node>(&self.client).patch(&self.node, &PatchParams::default(), &patch).await?;
         Ok(())
     }
 
