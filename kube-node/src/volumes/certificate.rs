@@ -55,6 +55,9 @@ impl std::fmt::Debug for PodCertificateCredential {
 #[derive(Clone, Default)]
 struct PodCertificateState {
     issued: Option<PodCertificateCredential>,
+    /// The key of a request that could not be created. The retry reuses it, because an RSA key takes about a
+    /// second of CPU.
+    unused_key: Option<GeneratedKey>,
     /// The name and private key of the pending PodCertificateRequest.
     pending: Option<(String, String)>,
     /// Why the last request was denied or failed, and when to retry.
@@ -107,8 +110,10 @@ impl PodCertificateManager {
         state.denial.take_if(|(_, until)| *until <= self.clock.now());
         let mut delays = &[0][..];
         if state.pending.is_none() && state.denial.is_none() {
-            (state.pending, delays) =
-                (Some(self.create_request(pod, source).await?), &INITIAL_POLL_DELAYS_MS[..]);
+            let key = state.key_for_request(&source.key_type).await?;
+            let name = self.create_request(pod, source, key.stub).await?;
+            (state.pending, state.unused_key) = (Some((name, pem("PRIVATE KEY", &key.pkcs8))), None);
+            delays = &INITIAL_POLL_DELAYS_MS[..];
         }
         for delay in delays {
             let Some((name, _)) = &state.pending else { break };
@@ -127,12 +132,8 @@ impl PodCertificateManager {
         Api::namespaced_with(self.client.clone(), &pod_ref(pod).namespace, &ApiResource::from_gvk(&kind))
     }
 
-    /// Creates a PodCertificateRequest, and returns its name and the private key.
-    async fn create_request(&self, pod: &Pod, source: &PodCertificateProjection) -> Result<(String, String)> {
-        // Generating an RSA key takes about a second of CPU.
-        let key_type = source.key_type.clone();
-        let GeneratedKey { pkcs8, stub } = blocking(move || key::generate(&key_type)).await?;
-        let key = pem("PRIVATE KEY", &pkcs8);
+    /// Creates a PodCertificateRequest, and returns its name.
+    async fn create_request(&self, pod: &Pod, source: &PodCertificateProjection, stub: Vec<u8>) -> Result<String> {
         let (reference, spec) = (pod_ref(pod), pod.spec.as_ref());
         let node = spec.and_then(|spec| spec.node_name.as_deref()).unwrap_or_default();
         let account = spec.and_then(|spec| spec.service_account_name.as_deref()).unwrap_or("default");
@@ -146,7 +147,7 @@ impl PodCertificateManager {
                 "nodeName": node, "nodeUID": node_uid, "maxExpirationSeconds": source.max_expiration_seconds,
                 "stubPKCS10Request": ByteString(stub), "unverifiedUserAnnotations": source.user_annotations}});
         let request = serde_json::from_value(request).map_err(kube::Error::SerdeError)?;
-        Ok((self.requests_api(pod).create(&PostParams::default(), &request).await?.name_any(), key))
+        Ok(self.requests_api(pod).create(&PostParams::default(), &request).await?.name_any())
     }
 
     /// Drops the cached credentials of a pod.
@@ -156,6 +157,16 @@ impl PodCertificateManager {
 }
 
 impl PodCertificateState {
+    /// Returns the unused key, which is generated if there is none.
+    async fn key_for_request(&mut self, key_type: &str) -> Result<GeneratedKey> {
+        let key_type = key_type.to_owned();
+        let key = match self.unused_key.take() {
+            Some(key) => key,
+            None => blocking(move || key::generate(&key_type)).await?,
+        };
+        Ok(self.unused_key.insert(key).clone())
+    }
+
     /// Updates a `podCertificate` projection's state from the status of its pending PodCertificateRequest.
     fn apply_status(&mut self, status: &Value, now: Timestamp) {
         let mut conditions = status["conditions"].as_array().into_iter().flatten();

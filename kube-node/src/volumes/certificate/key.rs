@@ -15,6 +15,7 @@ const ECDSA_WITH_SHA512: &[u64] = &[1, 2, 840, 10_045, 4, 3, 4];
 const SECP521R1: &[u64] = &[1, 3, 132, 0, 35];
 
 /// A new key, in DER.
+#[derive(Clone)]
 pub(super) struct GeneratedKey {
     pub(super) pkcs8: Vec<u8>,
     /// A PKCS #10 request that contains only the public key.

@@ -121,3 +121,15 @@ async fn pod_certificate_errors_report_denial_and_unsupported_key_type() {
     }
     assert_eq!(node.api.all("podcertificaterequests").len(), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn pod_certificate_key_is_reused_after_failed_request() {
+    let node = VolumeFixture::with_identities();
+    let volumes = node.volumes(Vec::new());
+    let mut pod = pod_with_certificate("ED25519");
+    pod.spec.get_or_insert_default().service_account_name = Some("missing".to_owned());
+    mount(&volumes, &pod).await.unwrap_err();
+    // Generating a key of this type would fail.
+    mount(&volumes, &pod_with_certificate("RSA1024")).await.unwrap_err();
+    assert_eq!(node.api.all("podcertificaterequests").len(), 1);
+}
