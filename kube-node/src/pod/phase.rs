@@ -147,6 +147,11 @@ fn init_phase(input: &PodSyncInput<'_>) -> Option<PodPhase> {
             Some(c) if c.state == ContainerState::Exited && !container.restarts_after(c.exit_code) => {
                 return Some(PodPhase::Failed);
             }
+            None if lost_exit_code(input, container)
+                .is_some_and(|code| code != 0 && !container.restarts_after(code)) =>
+            {
+                return Some(PodPhase::Failed);
+            }
             _ => return Some(if has_run { PodPhase::Running } else { PodPhase::Pending }),
         }
     }

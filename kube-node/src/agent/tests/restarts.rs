@@ -112,3 +112,21 @@ async fn malformed_image_is_reported_as_invalid_image_name() {
         .wait_for_pod("p", "invalid", |pod| first(pod)["state"]["waiting"]["reason"] == "InvalidImageName")
         .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn init_container_lost_by_runtime_follows_restart_policy() {
+    for (policy, expected, instances) in [("OnFailure", "Pending", 1), ("Never", "Failed", 0)] {
+        let cluster = KubeletFixture::new();
+        cluster.runtime.script("endless", Script::default());
+        let mut object = pod("p", policy, json!([{"name": "c", "image": "web"}]));
+        object["spec"]["initContainers"] = json!([{"name": "init", "image": "endless"}]);
+        cluster.api.put("pods", object);
+        cluster.start();
+        sleep(Duration::from_secs(5)).await;
+        let id = cluster.containers().await.remove(0).id;
+        cluster.runtime.remove_container(&id).await.expect("a container");
+        sleep(Duration::from_secs(70)).await;
+        let pod = cluster.api.get("pods", "default", "p").expect("the pod");
+        assert_eq!((phase(&pod), cluster.containers().await.len()), (expected, instances));
+    }
+}
