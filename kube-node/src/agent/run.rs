@@ -409,6 +409,7 @@ impl Kubelet {
             pressures,
             devices,
             shutting_down: closing,
+            emulated_minor: self.emulated_minor.subscribe(),
             stages: PodTerminationTracker::default(),
             pod_registry: self.pod_registry.clone(),
             metrics: self.metrics.clone(),

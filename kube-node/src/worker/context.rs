@@ -81,6 +81,8 @@ pub(crate) struct PodWorkerContext {
     pub(crate) devices: Arc<DeviceManager>,
     /// Whether the node is shutting down.
     pub(crate) shutting_down: watch::Receiver<bool>,
+    /// The API server's minor version, if the kubelet follows it.
+    pub(crate) emulated_minor: watch::Receiver<Option<u32>>,
     pub(crate) stages: PodTerminationTracker,
     /// The pods for the Pods API, if it is served.
     pub(crate) pod_registry: Option<Arc<crate::podsapi::PodRegistry>>,

@@ -76,6 +76,8 @@ pub(crate) struct PodWorker {
     report_base_version: Option<String>,
     /// The newer fields that the last status update had.
     reported_newer_fields: status::NewerStatusFields,
+    /// The API server's minor version at the last sync.
+    emulated_minor: Option<u32>,
     report_after: Option<Timestamp>,
     ops: JoinSet<(Option<PodOperationKey>, PodOperationResult)>,
     starts: BTreeMap<String, tokio::task::AbortHandle>,
@@ -127,6 +129,7 @@ impl PodWorker {
             status_in_flight: false,
             report_base_version: None,
             reported_newer_fields: status::NewerStatusFields::default(),
+            emulated_minor: None,
             report_after: None,
             ops: JoinSet::new(),
             starts: BTreeMap::new(),
@@ -269,6 +272,7 @@ impl PodWorker {
     fn sync(&mut self) -> Instant {
         let now = self.context.clock.now();
         self.handle_clock_step();
+        self.handle_version_change();
         self.check_deadline(now);
         let subject = self.subject();
         self.probes.sync(&subject, &self.observed, &mut self.memory);

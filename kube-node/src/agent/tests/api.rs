@@ -23,6 +23,7 @@ struct FakeApiServerState {
     log: Vec<(&'static str, ObjectKey, Value)>,
     /// The number of service account tokens issued.
     tokens: usize,
+    is_upgraded: bool,
 }
 
 #[derive(Clone)]
@@ -34,7 +35,7 @@ pub(crate) struct FakeApi {
     pub(crate) patch_delay: Duration,
     /// The delay before each watch event is sent.
     pub(crate) watch_delay: Duration,
-    /// Status fields that are dropped from patches.
+    /// Status fields that are dropped from patches, until [`Self::upgrade`].
     pub(crate) dropped_status_fields: &'static [&'static str],
     /// Holding this lock for writing simulates an outage: all requests block.
     pub(crate) outage: Arc<tokio::sync::RwLock<()>>,
@@ -122,6 +123,17 @@ impl FakeApi {
             dropped_status_fields: &[],
             outage: Arc::default(),
         }
+    }
+
+    /// Raises the server's version from 1.35 to 1.36.
+    pub(crate) fn upgrade(&self) {
+        self.state.lock().is_upgraded = true;
+    }
+
+    fn version(&self) -> Value {
+        let minor = if self.state.lock().is_upgraded { "36" } else { "35" };
+        json!({"major": "1", "minor": minor, "gitVersion": format!("v1.{minor}.0"), "gitCommit": "",
+            "gitTreeState": "", "buildDate": "", "goVersion": "", "compiler": "", "platform": ""})
     }
 
     pub(crate) fn client(&self) -> kube::Client {
@@ -230,6 +242,9 @@ impl FakeApi {
     async fn handle(&self, request: Request<kube::client::Body>) -> Response<FakeResponseBody> {
         drop(self.outage.read().await);
         let (parts, body) = request.into_parts();
+        if parts.uri.path() == "/version" {
+            return reply(StatusCode::OK, &self.version());
+        }
         let target = ParsedRequestUri::parse(&parts.uri);
         let bytes = body.collect().await.map(|b| b.to_bytes()).unwrap_or_default();
         let sent: Value = serde_json::from_slice(&bytes).unwrap_or_default();
@@ -243,7 +258,7 @@ impl FakeApi {
             (Method::POST, _) => self.create(&target, sent),
             (Method::PATCH, Some(mut object)) => {
                 merge(&mut object, sent);
-                if let Some(status) = object.get_mut("status").and_then(Value::as_object_mut) {
+                if let Some(status) = object.get_mut("status").and_then(Value::as_object_mut) && !self.state.lock().is_upgraded {
                     status.retain(|field, _| !self.dropped_status_fields.contains(&field.as_str()));
                 }
                 let changed = self.commit(target.key(), Some(object));

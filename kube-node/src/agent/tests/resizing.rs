@@ -131,15 +131,17 @@ async fn resize_updates_pod_level_resources() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn status_fields_dropped_by_api_server_are_not_resent() {
+async fn status_fields_dropped_by_api_server_are_resent_only_after_upgrade() {
     let (mut cluster, config) = KubeletFixture::with_one_cpu();
     cluster.api.dropped_status_fields = &["resources", "allocatedResources"];
-    cluster.start_with(config, Vec::new());
+    cluster.start_with(Config { reports_server_version: true, ..config }, Vec::new());
     let mut object = pod("web", "Always", json!([{"name": "c", "image": "web"}]));
     object["spec"]["resources"] = cpu_resources("100m");
     cluster.api.put("pods", object);
     tokio::time::sleep(Duration::from_secs(120)).await;
     assert_eq!(cluster.api.history("web").len(), 2);
+    cluster.api.upgrade();
+    cluster.wait_for_pod("web", "reported", |pod| pod["status"]["allocatedResources"]["cpu"] == "100m").await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -54,6 +54,14 @@ impl PodWorker {
         (is_busy && (desired != DesiredPodState::Run || !has_ended)).then_some(until)
     }
 
+    /// Reports the fields that the API server dropped again once its version has changed.
+    pub(super) fn handle_version_change(&mut self) {
+        let minor = *self.context.emulated_minor.borrow();
+        if std::mem::replace(&mut self.emulated_minor, minor) != minor {
+            self.memory.dropped_fields = NewerStatusFields::default();
+        }
+    }
+
     /// Sets the pod's status and sends it if it has changed. Returns `true` if the API server already has it.
     pub(super) fn report_status(
         &mut self,
