@@ -48,16 +48,10 @@ pub(crate) fn apply_limits(dns: &mut DnsConfig) -> Vec<String> {
 /// configuration.
 pub(crate) fn pod_dns(pod: &Pod, config: &Config, host: &DnsConfig) -> DnsConfig {
     let spec = spec_of(pod);
-    let cluster_first = match spec.dns_policy.as_deref() {
-        Some("None") => None,
-        Some("Default") => Some(false),
-        Some("ClusterFirstWithHostNet") => Some(true),
-        _ => Some(!host_network(pod)),
-    };
-    let mut dns = match cluster_first {
-        None => DnsConfig::default(),
-        Some(true) if !config.cluster_dns.is_empty() => cluster_dns(pod, config, host),
-        Some(_) => host.clone(),
+    let mut dns = match spec.dns_policy.as_deref() {
+        Some("None") => DnsConfig::default(),
+        _ if is_cluster_first(pod) && !config.cluster_dns.is_empty() => cluster_dns(pod, config, host),
+        _ => host.clone(),
     };
     if let Some(custom) = &spec.dns_config {
         let mut seen: BTreeSet<String> = dns.servers.iter().cloned().collect();
@@ -73,6 +67,15 @@ pub(crate) fn pod_dns(pod: &Pod, config: &Config, host: &DnsConfig) -> DnsConfig
         }
     }
     dns
+}
+
+/// Returns whether a pod's `dnsPolicy` asks for the cluster's DNS server.
+pub(crate) fn is_cluster_first(pod: &Pod) -> bool {
+    match spec_of(pod).dns_policy.as_deref() {
+        Some("None" | "Default") => false,
+        Some("ClusterFirstWithHostNet") => true,
+        _ => !host_network(pod),
+    }
 }
 
 fn cluster_dns(pod: &Pod, config: &Config, host: &DnsConfig) -> DnsConfig {

@@ -39,23 +39,32 @@ struct CgroupReconciler<'a> {
 pub(crate) async fn run_reconciler(context: &PodWorkerContext, table: &PodTable, capacity: Capacity) {
     let Some(tree) = open_cgroup_tree(context).await else { return };
     set_oom_score_adj(context.config.oom_score_adj);
-    let (reconciler, mut last_error) = (CgroupReconciler { context, table, tree, capacity }, None);
+    let (reconciler, mut last_outcome) = (CgroupReconciler { context, table, tree, capacity }, None);
     loop {
-        let current_error = reconciler.reconcile_node_cgroups().await.err().map(|error| error.to_string());
-        if let Some(error) = current_error.as_ref().filter(|_| current_error != last_error) {
-            tracing::warn!(error, "failed to update the node's cgroups");
-            let text = format!("Failed to update Node Allocatable Limits: {error}");
-            context.events.node(
-                &context.config.node_name,
-                Level::Warning,
-                "FailedNodeAllocatableEnforcement",
-                text,
-            );
+        let outcome = reconciler.reconcile_node_cgroups().await.map_err(|error| error.to_string());
+        if last_outcome.as_ref() != Some(&outcome) {
+            record_enforcement(context, last_outcome.insert(outcome));
         }
-        last_error = current_error;
         reconciler.reconcile_pod_cgroups().await;
         reconciler.update_weights_until(Instant::now() + context.config.relist).await;
     }
+}
+
+/// Records the outcome of applying the node allocatable limits as an event.
+fn record_enforcement(context: &PodWorkerContext, outcome: &Result<(), String>) {
+    let (level, reason, message) = match outcome {
+        Ok(()) => (
+            Level::Normal,
+            "NodeAllocatableEnforced",
+            "Updated Node Allocatable limit across pods".to_owned(),
+        ),
+        Err(error) => {
+            tracing::warn!(error, "failed to update the node's cgroups");
+            let message = format!("Failed to update Node Allocatable Limits: {error}");
+            (Level::Warning, "FailedNodeAllocatableEnforcement", message)
+        }
+    };
+    context.events.node(&context.config.node_name, level, reason, message);
 }
 
 async fn open_cgroup_tree(context: &PodWorkerContext) -> Option<CgroupTree> {

@@ -18,7 +18,7 @@ pub(crate) use machine::{
     Availability, MachineInfo, disk_availability, image_fs_availability, pid_availability,
     read_eviction_signals,
 };
-pub(crate) use object::{allocatable, allocatable_amounts, labels};
+pub(crate) use object::{allocatable, allocatable_amounts, labels, network_error};
 pub(crate) use pressure::SIGNALS;
 pub use pressure::{EvictionHard, EvictionSoft};
 pub(crate) use pressure::{MetEvictionThreshold, SignalObservations};

@@ -288,12 +288,17 @@ fn conditions(inputs: &NodeStatusInputs, old: &NodeStatus, now: Timestamp) -> Ve
     conditions
 }
 
+/// Describes why the runtime's network is not ready.
+pub(crate) fn network_error(RuntimeInfo { reason, message, .. }: &RuntimeInfo) -> String {
+    format!("container runtime network not ready: NetworkReady=false reason:{reason} message:{message}")
+}
+
 fn readiness(inputs: &NodeStatusInputs) -> (bool, &'static str, String) {
     let runtime = &inputs.runtime;
     let detail = format!("reason:{} message:{}", runtime.reason, runtime.message);
     let runtime_error = match (runtime.ready, runtime.network_ready) {
         (true, true) => None,
-        (true, false) => Some(format!("container runtime network not ready: NetworkReady=false {detail}")),
+        (true, false) => Some(network_error(runtime)),
         (false, _) => Some(format!("container runtime not ready: RuntimeReady=false {detail}")),
     };
     let shutdown_error = inputs.shutting_down.then(|| "node is shutting down".to_owned());

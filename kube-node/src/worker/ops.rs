@@ -10,9 +10,11 @@ use kube::Api;
 
 use super::{PodWorkerContext, claims, hooks, report, resize, start};
 use crate::{
-    Error, Result, container_files,
+    Error, PodFilesMode, Result, container_files,
+    dns::is_cluster_first,
     events::Level,
     metrics::KubeletMetric,
+    node::network_error,
     pod::{
         config::sandbox_config,
         isolation::check_pod,
@@ -21,7 +23,7 @@ use crate::{
         plan::PodAction,
         resize::{PodLevelResources, pod_level_resources},
         security::has_user_namespace,
-        spec::{PodContainer, pod_ref},
+        spec::{PodContainer, full_name, host_network, pod_ref},
     },
     seam::{ContainerId, SandboxConfig, SandboxId, SandboxStatus},
     volumes::MountedVolumes,
@@ -114,7 +116,7 @@ impl PodSnapshot {
 
     /// Returns the pod's IPs: the sandbox's, or the node's for a `hostNetwork` pod.
     pub(super) fn ips(&self) -> Vec<std::net::IpAddr> {
-        match crate::pod::spec::host_network(&self.pod) {
+        match host_network(&self.pod) {
             true => self.context.facts.node_ips.clone(),
             false => self.sandbox.as_ref().map(|s| s.ips.clone()).unwrap_or_default(),
         }
@@ -221,12 +223,35 @@ async fn run_sandbox(snapshot: &PodSnapshot, attempt: u32) -> Result<()> {
         snapshot.context.events.pod(&snapshot.pod, None, Level::Normal, "SandboxChanged", text);
     }
     count_user_namespaced(snapshot, KubeletMetric::UserNamespaced);
+    warn_missing_cluster_dns(snapshot);
     let created = create_sandbox(snapshot, attempt).await;
     if let Err(error) = &created {
         count_user_namespaced(snapshot, KubeletMetric::UserNamespacedErrors);
-        snapshot.warn("FailedCreatePodSandBox", format!("Failed to create pod sandbox: {error}"));
+        warn_sandbox_failed(snapshot, error).await;
     }
     created.map(|_| ())
+}
+
+async fn warn_sandbox_failed(snapshot: &PodSnapshot, error: &Error) {
+    match snapshot.context.runtime.info().await {
+        Ok(info) if info.ready && !info.network_ready && !host_network(&snapshot.pod) => {
+            snapshot.warn("NetworkNotReady", format!("network is not ready: {}", network_error(&info)));
+        }
+        _ => snapshot.warn("FailedCreatePodSandBox", format!("Failed to create pod sandbox: {error}")),
+    }
+}
+
+/// Warns if the pod asks for cluster DNS and the node has none. Simulated pods resolve no names.
+fn warn_missing_cluster_dns(snapshot: &PodSnapshot) {
+    const MESSAGE: &str = "kubelet does not have ClusterDNS IP configured and cannot create Pod using \
+        \"ClusterFirst\" policy. Falling back to \"Default\" policy.";
+    let PodWorkerContext { config, events, .. } = &*snapshot.context;
+    if config.files == PodFilesMode::Write && config.cluster_dns.is_empty() && is_cluster_first(&snapshot.pod)
+    {
+        events.node(&config.node_name, Level::Warning, "MissingClusterDNS", MESSAGE.to_owned());
+        snapshot
+            .warn("MissingClusterDNS", format!("pod: {:?}. {MESSAGE}", full_name(&pod_ref(&snapshot.pod))));
+    }
 }
 
 fn count_user_namespaced(snapshot: &PodSnapshot, metric: KubeletMetric) {

@@ -105,3 +105,38 @@ async fn pod_without_sandbox_says_why_it_cannot_start_containers() {
         |p: &Value| condition(p, "PodReadyToStartContainers")["message"] == "no pod sandbox exists";
     cluster.wait_for_pod("p", "an explanation", explains).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn sandbox_failure_without_network_is_recorded_as_network_not_ready() {
+    let mut cluster = KubeletFixture::new();
+    // The pod CIDR has room for only one pod.
+    cluster.runtime = FakeRuntime::new(cluster.clock, vec!["10.1.0.0/30".parse().expect("a range")]);
+    cluster.runtime.forget_pod_cidrs();
+    cluster.start();
+    for name in ["first", "second"] {
+        cluster.api.put("pods", pod(name, "Always", json!([{"name": "c", "image": "web"}])));
+    }
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert_eq!(
+        ["NetworkNotReady", "FailedCreatePodSandBox"].map(|reason| cluster.api.event_count(reason)),
+        [1, 0]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn missing_cluster_dns_is_recorded_for_pod_and_node() {
+    for (policy, server, expected) in
+        [("ClusterFirst", "", 2), ("ClusterFirst", "10.96.0.10", 0), ("Default", "", 0)]
+    {
+        let (cluster, dir) = (KubeletFixture::new(), tempfile::tempdir().expect("a directory"));
+        let (root_dir, log_dir) = (dir.path().join("root"), dir.path().join("logs"));
+        let cluster_dns = server.parse().into_iter().collect();
+        cluster.start_with(Config { root_dir, log_dir, cluster_dns, ..Config::default() }, Vec::new());
+        let mut object = pod("web", "Always", json!([{"name": "c", "image": "web"}]));
+        object["spec"]["dnsPolicy"] = json!(policy);
+        cluster.api.put("pods", object);
+        cluster.wait_for_pod("web", "running", |pod| phase(pod) == "Running").await;
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        assert_eq!(cluster.api.event_count("MissingClusterDNS"), expected, "{policy} {server}");
+    }
+}
