@@ -11,6 +11,9 @@ use kube_store::{RangeRequest, Revision};
 
 use super::{ExpectedBodyKind, Registry, ResourceRequestContext, WriteResult};
 
+/// The gRPC codes with which a call to a KMS plugin fails without a verdict on the data.
+const TRANSIENT_KMS_CODES: [&str; 5] = ["Aborted", "Cancelled", "DeadlineExceeded", "ResourceExhausted", "Unavailable"];
+
 impl Registry {
     /// Removes an unreadable object from the store, without admission, finalizers or a grace period. Refuses an
     /// object that can be read.
@@ -42,21 +45,25 @@ impl Registry {
         found.kvs.first().map(|kv| kv.mod_revision).ok_or_else(|| Error::NotFound(subject.target()))
     }
 
-    /// Whether the stored object is corrupt. Fails while a KMS plugin is unavailable, because intact objects cannot
-    /// be decrypted then either.
+    /// Whether the stored object is corrupt. Fails if a KMS plugin is unavailable, because intact objects cannot be
+    /// decrypted then either.
     async fn is_unreadable(&self, subject: &ResourceRequestContext) -> Result<bool> {
-        if let Some(store) = &self.encrypted
-            && store.encryption().probe_health().await == Some(false)
-        {
-            return Err(Error::Unavailable(
-                "cannot tell whether the object is corrupt: a KMS provider is unhealthy".to_owned(),
-            ));
-        }
         match self.find(&subject.kind, &subject.namespace, &subject.name).await {
             Ok(Some(stored)) => Ok(stored.live(&subject.kind).is_err()),
             Ok(None) => Err(Error::NotFound(subject.target())),
+            Err(Error::Unreadable(reason)) if self.is_kms_outage(&reason).await => Err(Error::Unavailable(
+                format!("cannot tell whether the object is corrupt while a KMS provider is unavailable: {reason}"),
+            )),
             Err(Error::Unreadable(_)) => Ok(true),
             Err(error) => Err(error),
         }
+    }
+
+    /// Whether a KMS outage may explain a failed read. The probe alone does not tell, because a plugin can report
+    /// itself healthy while its calls time out or are throttled.
+    async fn is_kms_outage(&self, reason: &str) -> bool {
+        let Some(store) = &self.encrypted else { return false };
+        TRANSIENT_KMS_CODES.iter().any(|code| reason.contains(&format!("rpc error: code = {code} ")))
+            || store.encryption().probe_health().await == Some(false)
     }
 }

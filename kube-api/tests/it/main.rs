@@ -24,6 +24,7 @@ mod foreign;
 mod formats;
 mod front_proxy;
 mod gates;
+mod grpc;
 mod hooks;
 mod identity;
 mod kubectl;

@@ -1,11 +1,13 @@
 //! Deleting objects that cannot be decrypted or decoded.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use kube_api::auth::AuthorizationMode::Rbac;
 use kube_api::encrypt::Encryption;
 use kube_api::{ApiServer, Level};
 use kube_store::{MemoryStore, StoreExt};
+use prost::Message;
+use prost::encoding::string;
 use serde_json::{Value, json};
 
 use crate::authorization::{admin, caller, grant};
@@ -13,17 +15,22 @@ use crate::authorization::{admin, caller, grant};
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 const OPTION: &str = "ignoreStoreReadErrorWithClusterBreakingPotential";
 
-/// Starts a server with the Secrets `intact`, `lost-key` and `garbled`.
-async fn start(level: Level) -> ApiServer {
-    let (store, file) = (Arc::new(MemoryStore::new()), tempfile::NamedTempFile::new().unwrap());
-    let keys = json!({"keys": [{"name": "one", "secret": "YWJjZGVmZ2hpamtsbW5vcHFyc3R1dnd4eXoxMjM0NTY="}]});
-    let resources = json!([{"resources": ["secrets"], "providers": [{"aesgcm": keys}, {"identity": {}}]}]);
+async fn start_encrypted(store: &Arc<MemoryStore>, level: Level, provider: &Value) -> ApiServer {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let resources = json!([{"resources": ["secrets"], "providers": [provider, {"identity": {}}]}]);
     let config = json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration", "resources": resources});
     std::fs::write(&file, config.to_string()).unwrap();
-    let builder = ApiServer::builder(Arc::clone(&store) as Arc<dyn kube_store::Store>)
+    let builder = ApiServer::builder(Arc::clone(store) as Arc<dyn kube_store::Store>)
         .level(level)
         .authorization([Rbac]);
-    let server = builder.encryption(Encryption::open(file.path()).await.unwrap()).build().await.unwrap();
+    builder.encryption(Encryption::open(file.path()).await.unwrap()).build().await.unwrap()
+}
+
+/// Starts a server with the Secrets `intact`, `lost-key` and `garbled`.
+async fn start(level: Level) -> ApiServer {
+    let store = Arc::new(MemoryStore::new());
+    let keys = json!({"keys": [{"name": "one", "secret": "YWJjZGVmZ2hpamtsbW5vcHFyc3R1dnd4eXoxMjM0NTY="}]});
+    let server = start_encrypted(&store, level, &json!({"aesgcm": keys})).await;
     admin(&server).send("POST", SECRETS, json!({"metadata": {"name": "intact"}})).await.ok();
     for (name, value) in
         [("lost-key", "k8s:enc:aesgcm:v1:two:0123456789abcdef"), ("garbled", "{\"metadata\":")]
@@ -64,4 +71,41 @@ async fn unreadable_object_is_deleted_only_with_option_and_verb() {
 #[tokio::test]
 async fn unsafe_delete_option_is_ignored_before_1_37() {
     assert_eq!(delete(&start(Level::V1_36).await, "admin", "lost-key", json!({OPTION: true})).await, 500);
+}
+
+/// Answers as a KMS plugin with this health, whose every `Decrypt` call fails with this code.
+fn failing_kms((health, code): (&str, u16), method: &str, request: &[u8]) -> crate::grpc::Reply {
+    let (mut message, fields) = match method.trim_start_matches("/v2.KeyManagementService/") {
+        "Status" => (Vec::new(), vec![(1, "v2"), (2, health), (3, "key")]),
+        "Encrypt" => (Vec::<u8>::decode(request).unwrap().encode_to_vec(), vec![(2, "key")]),
+        _ => return Err(code),
+    };
+    for (tag, value) in fields {
+        string::encode(tag, &value.to_owned(), &mut message);
+    }
+    Ok(message)
+}
+
+#[tokio::test]
+async fn unsafe_delete_is_refused_during_kms_outage() {
+    let (unknown, deadline_exceeded, unavailable) = (2, 4, 14);
+    let (dir, state) = (tempfile::tempdir().unwrap(), Arc::new(Mutex::new(("ok", unavailable))));
+    let (socket, plugin) = (dir.path().join("kms"), Arc::clone(&state));
+    crate::grpc::serve(&socket, move |method, request| failing_kms(*plugin.lock().unwrap(), method, request));
+    let endpoint = format!("unix://{}", socket.display());
+    let kms = json!({"kms": {"apiVersion": "v2", "name": "a", "endpoint": endpoint, "timeout": "60s"}});
+    // Only the server that writes an object can read it without calling the plugin.
+    let store = Arc::new(MemoryStore::new());
+    let writer = start_encrypted(&store, Level::V1_37, &kms).await;
+    let other = start_encrypted(&store, Level::V1_37, &kms).await;
+    admin(&writer).send("POST", SECRETS, json!({"metadata": {"name": "a"}})).await.ok();
+    for (plugin, code) in [
+        (("ok", unavailable), 503),
+        (("ok", deadline_exceeded), 503),
+        (("down", unknown), 503),
+        (("ok", unknown), 200),
+    ] {
+        *state.lock().unwrap() = plugin;
+        assert_eq!(delete(&other, "admin", "a", json!({OPTION: true})).await, code, "{plugin:?}");
+    }
 }

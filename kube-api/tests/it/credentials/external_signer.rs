@@ -1,16 +1,10 @@
 //! Service account tokens from a fake external signer on a Unix socket.
 
-use std::convert::Infallible;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Request, Response};
-use http_body_util::{BodyExt, Full};
-use hyper::body::Incoming;
-use hyper_util::rt::{TokioExecutor, TokioIo};
 use kube_api::auth::Authentication;
 use kube_api::{ApiServer, User};
 use kube_store::MemoryStore;
@@ -66,30 +60,9 @@ impl FakeSigner {
     }
 }
 
-async fn handle(
-    request: Request<Incoming>,
-    signer: Arc<Mutex<FakeSigner>>,
-) -> Result<Response<impl http_body::Body<Data = Bytes, Error = Infallible>>, Infallible> {
-    let (head, body) = request.into_parts();
-    let body = body.collect().await.unwrap().to_bytes();
-    let message = signer.lock().unwrap().respond(head.uri.path(), &body[5..]);
-    let length = u32::try_from(message.len()).unwrap().to_be_bytes();
-    let trailers = HeaderMap::from_iter([("grpc-status".parse().unwrap(), HeaderValue::from_static("0"))]);
-    let body = Full::new(Bytes::from([&[0][..], &length, &message].concat()));
-    let body = body.with_trailers(std::future::ready(Some(Ok(trailers))));
-    Ok(Response::builder().header("content-type", "application/grpc").body(body).unwrap())
-}
-
 async fn start(socket: &Path, signer: &Arc<Mutex<FakeSigner>>) -> kube_api::Result<AdminFixture> {
-    let (listener, signer) = (tokio::net::UnixListener::bind(socket).unwrap(), Arc::clone(signer));
-    tokio::spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            let signer = Arc::clone(&signer);
-            let handler = hyper::service::service_fn(move |request| handle(request, Arc::clone(&signer)));
-            let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
-            tokio::spawn(server.serve_connection(TokioIo::new(stream), handler));
-        }
-    });
+    let signer = Arc::clone(signer);
+    crate::grpc::serve(socket, move |method, request| Ok(signer.lock().unwrap().respond(method, request)));
     let mut authentication = Authentication::default();
     authentication.service_accounts.signing_endpoint = Some(socket.display().to_string());
     let server =
