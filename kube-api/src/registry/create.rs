@@ -1,5 +1,7 @@
 //! The `create` verb.
 
+use std::pin::pin;
+
 use kube_api_http::request::WriteOptions;
 use kube_api_kinds::admission_context;
 use kube_api_schema::budget;
@@ -142,7 +144,15 @@ impl Registry {
         // Validating admission sees a Service with its cluster IPs and node ports, as upstream.
         let allocations = self.allocate(subject, &mut object, None, options.dry_run).await?;
         let written = async {
-            self.admission.validate(&*self.reader, &review, Some(&object), None, &context).await?;
+            allocations
+                .rollback_if_cancelled(pin!(self.admission.validate(
+                    &*self.reader,
+                    &review,
+                    Some(&object),
+                    None,
+                    &context
+                )))
+                .await?;
             // Upstream checks this in its storage, which a dry run such as `kubectl diff` does not reach.
             if !options.dry_run
                 && meta(&object, "resourceVersion").parse::<u64>().is_ok_and(|version| version > 0)
@@ -160,8 +170,9 @@ impl Registry {
                 dry_run: options.dry_run,
             };
             self.commit(subject, admitted).await
-        };
-        match allocations.rollback_unless_written(written.await).await? {
+        }
+        .await;
+        match allocations.rollback_unless_written(written).await? {
             Some(written) => Ok(WriteResult { created: true, ..written }.with_warnings(warnings)),
             None => Err(Error::AlreadyExists(subject.target())),
         }

@@ -31,7 +31,7 @@ mod write_result;
 
 use std::collections::HashSet;
 use std::ops::Deref;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -82,6 +82,8 @@ pub(crate) struct Registry {
     pub(crate) crd_revision: watch::Sender<Revision>,
     /// The UIDs of the CRDs whose custom resources are being deleted.
     pub(crate) finalizing_crds: Mutex<HashSet<String>>,
+    /// A handle for work that outlives a request. It is set by [`Registry::into_shared`].
+    this: Weak<Self>,
     _stop: DropGuard,
 }
 
@@ -129,11 +131,16 @@ impl Registry {
             frames: Arc::default(),
             crd_revision: watch::Sender::default(),
             finalizing_crds: Mutex::default(),
+            this: Weak::new(),
             _stop: reader.stop.clone().drop_guard(),
             reader,
             encrypted: None,
             admission: AdmissionChain::new(admission),
         }
+    }
+
+    pub(crate) fn into_shared(self) -> Arc<Self> {
+        Arc::new_cyclic(|this| Self { this: Weak::clone(this), ..self })
     }
 
     /// Waits, with a timeout, until a just-written CRD is established or rejected. Returns immediately for

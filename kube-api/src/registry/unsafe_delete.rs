@@ -12,7 +12,8 @@ use kube_store::{RangeRequest, Revision};
 use super::{ExpectedBodyKind, Registry, ResourceRequestContext, WriteResult};
 
 /// The gRPC codes with which a call to a KMS plugin fails without a verdict on the data.
-const TRANSIENT_KMS_CODES: [&str; 5] = ["Aborted", "Cancelled", "DeadlineExceeded", "ResourceExhausted", "Unavailable"];
+const TRANSIENT_KMS_CODES: [&str; 5] =
+    ["Aborted", "Cancelled", "DeadlineExceeded", "ResourceExhausted", "Unavailable"];
 
 impl Registry {
     /// Removes an unreadable object from the store, without admission, finalizers or a grace period. Refuses an
@@ -51,9 +52,11 @@ impl Registry {
         match self.find(&subject.kind, &subject.namespace, &subject.name).await {
             Ok(Some(stored)) => Ok(stored.live(&subject.kind).is_err()),
             Ok(None) => Err(Error::NotFound(subject.target())),
-            Err(Error::Unreadable(reason)) if self.is_kms_outage(&reason).await => Err(Error::Unavailable(
-                format!("cannot tell whether the object is corrupt while a KMS provider is unavailable: {reason}"),
-            )),
+            Err(Error::Unreadable(reason)) if self.is_kms_outage(&reason).await => {
+                Err(Error::Unavailable(format!(
+                    "cannot tell whether the object is corrupt while a KMS provider is unavailable: {reason}"
+                )))
+            }
             Err(Error::Unreadable(_)) => Ok(true),
             Err(error) => Err(error),
         }

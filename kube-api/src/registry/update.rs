@@ -1,5 +1,7 @@
 //! The read, modify, validate and compare-and-swap loop behind updates, patches and subresource writes.
 
+use std::pin::pin;
+
 use kube_api_http::request::WriteOptions;
 use kube_api_kinds::apply::{LiveObject, ignore_timestamp_only_change};
 use kube_api_kinds::kinds::ResourceOrSubresource;
@@ -132,14 +134,8 @@ impl Registry {
         let managers = match decided {
             Some(decided) => ignore_timestamp_only_change(decided, owners.clone(), (&current, &object)),
             None => {
-                self.updated_managed_fields(
-                    subject,
-                    part,
-                    options,
-                    (owners.clone(), given),
-                    (&current, &object),
-                )
-                .await
+                let (owners, objects) = ((owners.clone(), given), (&current, &object));
+                self.updated_managed_fields(subject, part, options, owners, objects).await
             }
         };
         check_proposed(&object, &managers, Some(stored))?;
@@ -158,16 +154,25 @@ impl Registry {
         // Validating admission sees a Service with its cluster IPs and node ports, as upstream.
         let allocations = self.allocate(subject, &mut object, Some(&current), options.dry_run).await?;
         let written = async {
-            self.admission.validate(&*self.reader, &review, Some(&object), Some(&current), &context).await?;
-            warnings.extend(self.admission.warnings(&*self.reader, &review, &object, Some(&current)).await?);
+            let (reader, old) = (&*self.reader, Some(&current));
+            allocations
+                .rollback_if_cancelled(pin!(self.admission.validate(
+                    reader,
+                    &review,
+                    Some(&object),
+                    old,
+                    &context
+                )))
+                .await?;
+            warnings.extend(self.admission.warnings(reader, &review, &object, old).await?);
             if part == ResourceOrSubresource::MainResource {
                 warnings.extend(kind.warnings(&object));
             }
             let (stored, old, dry_run) = (Some(stored), Some(current), options.dry_run);
             let managed_fields = &context.managed_fields;
             self.commit(subject, AdmittedWrite { stored, old, new: object, managed_fields, dry_run }).await
-        };
-        let written = allocations.rollback_unless_written(written.await).await?;
-        Ok(written.map(|written| written.with_warnings(warnings)))
+        }
+        .await;
+        Ok(allocations.rollback_unless_written(written).await?.map(|written| written.with_warnings(warnings)))
     }
 }

@@ -486,7 +486,7 @@ impl Builder {
         let authorizer = timed_phase("authorization", authorizer).await?;
         timed_phase("admission", self.admission.complete(chain, reader, &authorizer)).await?;
         let aggregator = has_rbac.then(|| ClusterRoleAggregator::new(&registry));
-        let registry = Arc::new(registry);
+        let registry = registry.into_shared();
         timed_phase("definitions", crate::extension::crd::start(&registry)).await?;
         register_in_process_apis(&registry, self.apis).await;
         advertiser.iter().for_each(|advertiser| advertiser.spawn_reconcile_loop(&registry));

@@ -313,6 +313,40 @@ async fn validating_webhook_sees_service_allocations_and_denial_releases_them() 
 }
 
 #[tokio::test]
+async fn request_cancelled_in_validating_webhook_releases_service_allocations() {
+    let hooks =
+        FakeWebhookServer::start(|_, request| (request["name"] != "slow").then(|| json!({"allowed": true})))
+            .await;
+    let rule = json!({"apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps", "services"], "operations": ["CREATE"]});
+    let (admin, services) = (admin().await, "/api/v1/namespaces/default/services");
+    register_webhooks(
+        &admin,
+        "Validating",
+        vec![hooks.webhook("all", json!({"rules": [rule], "timeoutSeconds": 30}))],
+    )
+    .await;
+    let (deadline, pause) = (Deadline::start(), std::time::Duration::from_millis(5));
+    let seen_address = async {
+        loop {
+            let last =
+                hooks.calls.lock().unwrap().last().map(|call| call.1["object"]["spec"]["clusterIP"].clone());
+            match last {
+                Some(Value::String(address)) => break address,
+                _ => deadline.sleep(pause).await,
+            }
+        }
+    };
+    let slow = json!({"metadata": {"name": "slow"}, "spec": {"ports": [{"port": 80}]}});
+    let address = tokio::select! {
+        response = admin.post(services, slow) => panic!("{response:?}"),
+        address = seen_address => address,
+    };
+    while admin.get(&format!("/apis/networking.k8s.io/v1/ipaddresses/{address}")).await.code != 404 {
+        deadline.sleep(pause).await;
+    }
+}
+
+#[tokio::test]
 async fn repeated_owner_references_are_removed_before_and_after_mutation() {
     let owner = |uid: &str| json!({"apiVersion": "v1", "kind": "Node", "name": uid, "uid": uid});
     let patch = json!([{"op": "add", "path": "/metadata/ownerReferences/-", "value": owner("b")}]);

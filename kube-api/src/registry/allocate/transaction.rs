@@ -1,10 +1,12 @@
 //! Allocates ClusterIPs and NodePorts before a Service write, and releases them afterwards.
 
 use std::collections::BTreeSet;
+use std::pin::Pin;
 
 use kube_api_http::user::User;
 use kube_api_schema::error::Result;
 use serde_json::Value;
+use tokio::runtime::Handle;
 
 use super::allocation::ServiceIpOrPort;
 use super::families;
@@ -52,7 +54,33 @@ impl Registry {
     }
 }
 
+/// Releases a transaction's allocations in the background if it is dropped while it holds one.
+struct RollbackOnDrop<'t>(Option<&'t AllocationTxn<'t>>);
+
+impl Drop for RollbackOnDrop<'_> {
+    fn drop(&mut self) {
+        if let Some(txn) = self.0.filter(|txn| !txn.allocated.is_empty())
+            && let Some(registry) = txn.registry.this.upgrade()
+            && let Ok(runtime) = Handle::try_current()
+        {
+            let (subject, dry_run, allocated) = (txn.subject.clone(), txn.dry_run, txn.allocated.clone());
+            runtime.spawn(async move {
+                AllocationTxn { registry: &registry, subject: &subject, dry_run, allocated }.rollback().await;
+            });
+        }
+    }
+}
+
 impl AllocationTxn<'_> {
+    /// Awaits a step before the write, and releases all allocations if the request is cancelled meanwhile, as when
+    /// a client gives up on a slow webhook. The write itself is no such step, since it may still take effect.
+    pub(crate) async fn rollback_if_cancelled<F: Future>(&self, step: Pin<&mut F>) -> F::Output {
+        let mut guard = RollbackOnDrop(Some(self));
+        let output = step.await;
+        guard.0.take();
+        output
+    }
+
     /// Releases all allocations unless the write succeeded.
     pub(crate) async fn rollback_unless_written<T>(self, written: Result<Option<T>>) -> Result<Option<T>> {
         if !matches!(written, Ok(Some(_))) {
