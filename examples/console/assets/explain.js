@@ -80,7 +80,7 @@ export function reach(page) {
         page.signal,
       );
       const [tone, verdict] = allowed ? ["good", "Allowed"] : ["bad", "Denied"];
-      const heading = notes.length ? h("h2", { className: "warn" }, `${verdict}, by what you may read`) : h("h2", { className: tone }, verdict);
+      const heading = h("h2", { className: notes.length ? "warn" : tone }, notes.length ? `${verdict}, by what you may read` : verdict);
       answer.replaceChildren(heading, ...sides.map(side), ...notes.map((note) => h("p", { className: "warn" }, note)));
     } catch (error) {
       answer.replaceChildren(failure(error));

@@ -243,8 +243,10 @@ fn gateway(route: &Value, parent: &Value, observed: &Observed) -> Finding {
         Lookup::Missing => return Finding::error(format!("{title} does not exist in namespace {scope:?}")),
         gateway => gateway.found().unwrap_or(&Value::Null),
     };
-    let is_this =
-        |it: &&Value| ["name", "sectionName"].into_iter().all(|key| it["parentRef"][key] == parent[key]);
+    let is_this = |it: &&Value| {
+        it["parentRef"]["namespace"].as_str().unwrap_or(namespace(route)) == scope
+            && ["name", "sectionName"].into_iter().all(|key| it["parentRef"][key] == parent[key])
+    };
     let status = items(&route["status"]["parents"]).iter().find(is_this);
     let is_positive = |it: &&Value| matches!(text(&it["type"]), "Accepted" | "Programmed" | "ResolvedRefs");
     let conditions = [&gateway["status"], status.unwrap_or(&Value::Null)].map(|it| items(&it["conditions"]));

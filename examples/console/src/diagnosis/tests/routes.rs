@@ -152,7 +152,8 @@ fn gateway_route_trace_checks_parents_and_backends() {
         let conditions = json!([{"type": "Accepted", "status": accepted, "reason": "NotAllowedByListeners"}]);
         let route = json!({"apiVersion": "gateway.networking.k8s.io/v1",
             "spec": {"parentRefs": [{"name": "g"}], "rules": [{"backendRefs": [{"name": "web", "port": port}]}]},
-            "status": {"parents": [{"parentRef": {"name": "g"}, "conditions": conditions}]}});
+            "status": {"parents": [{"parentRef": {"name": "g", "namespace": "other"}},
+                {"parentRef": {"name": "g"}, "conditions": conditions}]}});
         check("HTTPRoute/r", &format!("HTTPRoute/r: {route}, {others}"), expected);
     }
 }
