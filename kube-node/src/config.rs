@@ -57,6 +57,11 @@ pub struct Config {
     pub image_gc_low_percent: u8,
     /// The minimum age of an image before it can be garbage collected. Default: 2 min.
     pub image_gc_min_age: Duration,
+    /// How long an image may stay unused before it is removed even if the disk has room. The time starts anew with
+    /// the kubelet. Must exceed `image_gc_min_age`. Default: no limit.
+    pub image_gc_max_age: Option<Duration>,
+    /// The longest delay before a crashing container is restarted, from 1 s to 5 min. Default: 5 min.
+    pub max_container_restart_period: Duration,
     /// The interval between image garbage collection checks. Default: 5 min.
     pub image_gc_check: Duration,
     /// Whether volumes and pod files are written to disk. Default: [`PodFilesMode::Write`].
@@ -204,6 +209,8 @@ impl Default for Config {
             image_gc_high_percent: 85,
             image_gc_low_percent: 80,
             image_gc_min_age: Duration::from_secs(120),
+            image_gc_max_age: None,
+            max_container_restart_period: Duration::from_secs(300),
             image_gc_check: Duration::from_secs(300),
             files: PodFilesMode::Write,
             node_ips: vec![IpAddr::from([127, 0, 0, 1])],
@@ -268,6 +275,12 @@ impl Config {
         }
         if self.image_gc_low_percent >= self.image_gc_high_percent || self.image_gc_high_percent > 100 {
             return invalid("image_gc_low_percent, image_gc_high_percent: must rise and not exceed 100");
+        }
+        if self.image_gc_max_age.is_some_and(|age| age <= self.image_gc_min_age) {
+            return invalid("image_gc_max_age: must exceed image_gc_min_age");
+        }
+        if !(Duration::from_secs(1)..=Duration::from_secs(300)).contains(&self.max_container_restart_period) {
+            return invalid("max_container_restart_period: must be between 1 s and 5 min");
         }
         if self.container_log_max_files < 2 {
             return invalid("container_log_max_files: must be at least 2");

@@ -1,6 +1,8 @@
 //! Exponential backoff for container restarts and image pulls: 10 s, doubling up to 300 s, and reset after
 //! 600 s without a failure.
 
+use std::time::Duration;
+
 use jiff::{SignedDuration, Timestamp};
 
 const INITIAL_DELAY: SignedDuration = SignedDuration::from_secs(10);
@@ -31,6 +33,11 @@ impl Backoff {
             Some(entry) => (entry.delay * 2).min(MAX_DELAY),
         };
         Self { delay, updated: now }
+    }
+
+    /// Limits the delay to `max`.
+    pub(crate) fn at_most(self, max: Duration) -> Self {
+        Self { delay: self.delay.min(max.try_into().unwrap_or(MAX_DELAY)), ..self }
     }
 }
 

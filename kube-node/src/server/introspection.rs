@@ -58,6 +58,9 @@ pub(super) fn configz(config: &Config) -> Value {
         "nodeStatusUpdateFrequency": time(config.status_check), "nodeStatusReportFrequency": time(config.status_report),
         "nodeLeaseDurationSeconds": config.lease_duration.as_secs(),
     }});
+    page["kubeletconfig"]["imageMaximumGCAge"] = time(config.image_gc_max_age.unwrap_or_default()).into();
+    page["kubeletconfig"]["crashLoopBackOff"] =
+        json!({"maxContainerRestartPeriod": time(config.max_container_restart_period)});
     config.resource_policies.write_fields(&mut page["kubeletconfig"]);
     page
 }

@@ -37,6 +37,7 @@ pub(super) struct KubeletConfiguration {
     pub(super) cpu_manager_policy: String,
     pub(super) cpu_manager_policy_options: StringMap,
     pub(super) cpu_manager_reconcile_period: DurationField,
+    pub(super) crash_loop_back_off: CrashLoopBackOffConfig,
     pub(super) enable_server: Option<bool>,
     pub(super) enable_system_log_handler: Option<bool>,
     pub(super) enable_system_log_query: bool,
@@ -52,6 +53,8 @@ pub(super) struct KubeletConfiguration {
     pub(super) image_gc_high: Option<u8>,
     #[serde(rename = "imageGCLowThresholdPercent")]
     pub(super) image_gc_low: Option<u8>,
+    #[serde(rename = "imageMaximumGCAge")]
+    pub(super) image_maximum_age: DurationField,
     #[serde(rename = "imageMinimumGCAge")]
     pub(super) image_minimum_age: DurationField,
     #[serde(rename = "imagePullCredentialsVerificationPolicy")]
@@ -139,6 +142,12 @@ pub(super) struct KubeletX509Authentication {
 pub(super) struct ShutdownGracePeriodByPodPriority {
     pub(super) priority: i32,
     pub(super) shutdown_grace_period_seconds: u64,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub(super) struct CrashLoopBackOffConfig {
+    pub(super) max_container_restart_period: DurationField,
 }
 
 /// A duration in Go's notation. An absent or zero value selects the default.

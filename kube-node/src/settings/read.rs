@@ -106,7 +106,13 @@ impl Settings {
             config.lease_duration = Duration::from_secs(document.node_lease_duration_seconds.into());
             config.lease_renew = config.lease_duration / 4;
         }
-        let fields: [(&mut Duration, DurationField, &str); 6] = [
+        config.image_gc_max_age = document.image_maximum_age.non_zero("imageMaximumGCAge")?;
+        let fields: [(&mut Duration, DurationField, &str); 7] = [
+            (
+                &mut config.max_container_restart_period,
+                document.crash_loop_back_off.max_container_restart_period,
+                "crashLoopBackOff.maxContainerRestartPeriod",
+            ),
             (&mut config.status_report, document.node_status_report_frequency, "nodeStatusReportFrequency"),
             (&mut config.relist, document.sync_frequency, "syncFrequency"),
             (&mut config.file_check, document.file_check_frequency, "fileCheckFrequency"),

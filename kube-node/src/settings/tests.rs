@@ -169,3 +169,11 @@ fn kubelet_config_rejects_unsupported_values_by_field_name() {
     }
     assert_eq!(read("maxPod: 7").unwrap().ignored(), [("maxPod".to_owned(), "there is no such field")]);
 }
+
+#[test]
+fn kubelet_config_sets_maximum_image_age_and_restart_period() {
+    let config =
+        read("imageMaximumGCAge: 1h\ncrashLoopBackOff: {maxContainerRestartPeriod: 2s}").unwrap().agent;
+    assert_eq!(config.image_gc_max_age, Some(Duration::from_secs(3600)));
+    assert_eq!(config.max_container_restart_period, Duration::from_secs(2));
+}

@@ -385,7 +385,8 @@ impl PodWorker {
         let has_ended =
             |c: &ContainerStatus| c.state == ContainerState::Exited && !self.memory.replaced.contains(&c.id);
         if self.observed.latest(name).is_some_and(has_ended) {
-            let next = Backoff::next(self.memory.crash_backoffs.get(name), now);
+            let max = self.context.config.max_container_restart_period;
+            let next = Backoff::next(self.memory.crash_backoffs.get(name), now).at_most(max);
             self.memory.crash_backoffs.insert(name.to_owned(), next);
         }
         self.memory.start_failures.remove(name);

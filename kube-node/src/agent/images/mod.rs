@@ -67,6 +67,7 @@ impl ImageGcManager {
             requests.close();
             std::future::pending::<()>().await;
         }
+        let started = self.clock.now();
         self.check_disk().await;
         // Treat images that predate this process as old. Otherwise, for the first minutes after a restart,
         // pods would be evicted instead of images being removed.
@@ -83,6 +84,9 @@ impl ImageGcManager {
                 let _gone = done.send(());
             }
             tokio::time::sleep_until(next).await;
+            if let Err(error) = self.remove_expired(started).await {
+                tracing::warn!(%error, "failed to remove expired images");
+            }
             self.check_disk().await;
         }
     }
@@ -110,6 +114,23 @@ impl ImageGcManager {
             self.emit_warning("FreeDiskSpaceFailed", text);
         }
         Ok(())
+    }
+
+    /// Removes the images that have been unused for the maximum age. Their use before `started` is unknown, so that
+    /// time does not count.
+    async fn remove_expired(&mut self, started: Timestamp) -> Result<()> {
+        let Some(max_age) = self.config.image_gc_max_age else { return Ok(()) };
+        let max_age = SignedDuration::try_from(max_age).unwrap_or(SignedDuration::MAX);
+        let ((images, now), service) = (self.detect_images().await?, self.runtime.images());
+        let mut result = Ok(());
+        for image in removable_images(&images, &self.records, now, max_age) {
+            let last_used = self.records.get(&image.id).and_then(|record| record.last_used);
+            if now.duration_since(last_used.unwrap_or(started)) > max_age {
+                tracing::info!(id = image.id, names = ?image.repo_tags, "removing an expired image");
+                result = result.and(service.remove(&image.id).await);
+            }
+        }
+        result
     }
 
     /// Lists the images and updates their usage records. Also returns the timestamp recorded for images in use.

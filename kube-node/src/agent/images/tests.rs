@@ -113,3 +113,22 @@ async fn image_gc_never_removes_image_in_use() {
     node.collector.remove_unused(u64::MAX).await.unwrap();
     assert_eq!(node.remaining_images().await, ["used:latest"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn image_gc_removes_images_unused_for_maximum_age() {
+    let mut node = ImageGcFixture::new();
+    node.collector.config =
+        Arc::new(Config { image_gc_max_age: Some(Duration::from_secs(500)), ..Config::default() });
+    node.pull(&["used", "unused"]).await;
+    node.create_container("used").await;
+    node.run_gc(0).await;
+    // The images predate the kubelet.
+    node.collector.records.values_mut().for_each(|record| record.first_detected = Timestamp::UNIX_EPOCH);
+    let started = node.collector.clock.now();
+    for remaining in [2, 1] {
+        node.run_gc(0).await;
+        node.collector.remove_expired(started).await.unwrap();
+        assert_eq!(node.remaining_images().await.len(), remaining);
+    }
+    assert_eq!(node.remaining_images().await, ["used:latest"]);
+}

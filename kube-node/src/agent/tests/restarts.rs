@@ -130,3 +130,16 @@ async fn init_container_lost_by_runtime_follows_restart_policy() {
         assert_eq!((phase(&pod), cluster.containers().await.len()), (expected, instances));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn max_container_restart_period_caps_backoff() {
+    let cluster = KubeletFixture::new();
+    cluster.runtime.script("app", crashing());
+    cluster.api.put("pods", pod("p", "Always", json!([{"name": "c", "image": "app"}])));
+    let max_container_restart_period = Duration::from_secs(2);
+    let config = Config { files: PodFilesMode::Skip, max_container_restart_period, ..Config::default() };
+    cluster.start_with(config, Vec::new());
+    let started = Instant::now();
+    cluster.wait_for_pod("p", "six restarts", |p| first(p)["restartCount"].as_i64() >= Some(6)).await;
+    assert!(started.elapsed() < Duration::from_secs(60), "{:?}", started.elapsed());
+}
