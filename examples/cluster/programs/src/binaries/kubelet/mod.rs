@@ -51,6 +51,7 @@ async fn run(flags: &KubeletFlags, settings: Settings, shutdown: CancellationTok
     // Simulated nodes store nothing and take no lock, so many can share one root directory.
     let _root_dir_lock = (!flags.fake_runtime).then(|| StateDir::open(&flags.root_dir)).transpose()?;
     let supervisor = TaskSupervisor::new(&shutdown);
+    supervisor.spawn_until_shutdown("systemd watchdog", crate::systemd::feed_watchdog());
     let client = identity::client(flags, &settings, &supervisor).await?;
     let node = Node::with_config(runtime::open(flags, &settings, &supervisor).await?, settings.agent.clone());
     let node = network::mesh(flags, &settings, &client).await?.into_iter().fold(node, Node::routes);
