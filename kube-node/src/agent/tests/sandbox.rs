@@ -72,6 +72,9 @@ async fn failed_sandbox_creation_is_retried_every_ten_seconds() {
     cluster.api.put("pods", pod("second", "Always", json!([{"name": "c", "image": "web"}])));
     tokio::time::sleep(Duration::from_secs(65)).await;
     assert_eq!(cluster.api.event_count("FailedCreatePodSandBox"), 7, "at 0, 10, 20, 30, 40, 50 and 60 s");
+    let explains =
+        |p: &Value| condition(p, "PodReadyToStartContainers")["message"] == "no pod sandbox exists";
+    cluster.wait_for_pod("second", "an explanation", explains).await;
     cluster.api.delete("first", 0);
     let freed = tokio::time::Instant::now();
     cluster.wait_for_pod("second", "ready", |p| condition(p, "Ready")["status"] == "True").await;
@@ -91,19 +94,6 @@ async fn pod_in_sandbox_backoff_is_deleted_immediately() {
     assert_eq!(cluster.api.get("pods", "default", "web"), None);
     assert!(cluster.sandboxes().await.is_empty());
     assert_eq!(created_at.lock().len(), before);
-}
-
-#[tokio::test(start_paused = true)]
-async fn pod_without_sandbox_says_why_it_cannot_start_containers() {
-    let cluster = KubeletFixture::new();
-    cluster.start();
-    let mut object = pod("p", "Always", json!([{"name": "c", "image": "web"}]));
-    object["spec"]["volumes"] = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "absent"}}]);
-    object["spec"]["containers"][0]["volumeMounts"] = json!([{"name": "v", "mountPath": "/v"}]);
-    cluster.api.put("pods", object);
-    let explains =
-        |p: &Value| condition(p, "PodReadyToStartContainers")["message"] == "no pod sandbox exists";
-    cluster.wait_for_pod("p", "an explanation", explains).await;
 }
 
 #[tokio::test(start_paused = true)]
