@@ -119,7 +119,7 @@ fn validate_rule_fields(rule: &Value, schema: &Value, at: &str) -> Vec<FieldErro
         errors.push(FieldError::required(format!("{at}.message"), detail));
     }
     let reason = text(rule, "/reason");
-    if !reason.is_empty() && !REASONS.contains(&reason) {
+    if rule["reason"].is_string() && !REASONS.contains(&reason) {
         errors.push(FieldError::not_supported(format!("{at}.reason"), reason, &REASONS));
     }
     let field = text(rule, "/fieldPath");

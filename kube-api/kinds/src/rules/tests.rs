@@ -69,6 +69,7 @@ fn cel_invalid_or_expensive_rules_fail_to_compile() {
         ),
         (json!({"rule": "self.x > 1", "fieldPath": ".z"}), "must be a valid path"),
         (json!({"rule": "self.x > 1", "reason": "No"}), "Unsupported value: \"No\""),
+        (json!({"rule": "self.x > 1", "reason": ""}), "Unsupported value: \"\""),
         (
             json!({"rule": "self.x > 1", "optionalOldSelf": true}),
             "may not be set if oldSelf is not used in rule",

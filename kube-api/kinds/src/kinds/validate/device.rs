@@ -52,6 +52,7 @@ const DEVICES: &[FieldRule] = &[
             &[("distinctAttribute", Invalid("may not be set with matchAttribute"))],
         ),
     ),
+    ("constraints[].distinctAttribute", When(Value::is_string, &[("", Required(""))])),
     ("constraints[].matchAttribute|distinctAttribute", With(validate_attribute_name)),
     ("", Include(CONFIG)),
 ];

@@ -7,7 +7,7 @@ use kube_api_schema::field::FieldError;
 use serde_json::{Map, Value};
 
 use super::check::FieldConstraint::{
-    AtLeast, Immutable, NotNegative, Object, Required, Satisfies, Since, Update, When, With,
+    AtLeast, Immutable, NotNegative, Object, Required, Since, Update, When, With,
 };
 use super::{ErrorList, FieldPath, FieldRule, JsonLookupExt, formats, is_true, names, text};
 
@@ -24,7 +24,6 @@ pub(super) const LEASE: &[FieldRule] = &[
 ];
 pub(super) const CONTROLLER_REVISION: &[FieldRule] = &[
     ("data", When(Value::is_null, &[("", Required("data is mandatory"))])),
-    ("data", Satisfies(Value::is_object, "data must be a valid JSON object")),
     ("data", Immutable),
     ("revision", NotNegative),
 ];
