@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use regex::Regex;
+use regex::{Captures, Regex};
 
 const REDACTED: &str = "<redacted>";
 /// The lengths of known secrets that are searched for. Shorter ones would match ordinary words, and longer ones are
@@ -58,7 +58,7 @@ impl Redactor {
 
     /// Remembers the values that a configuration assigns to names such as `token` and `password`.
     pub(super) fn learn_from(&mut self, configuration: &str) {
-        let found = self.assignment.captures_iter(configuration).map(|found| found[2].to_owned());
+        let found = self.assignments(configuration).map(|found| found[2].to_owned());
         for value in Vec::from_iter(found) {
             self.learn(&value);
             // The value may be followed by a comment, or by other entries of a flow mapping.
@@ -104,7 +104,7 @@ impl Redactor {
 
     /// Finds all secrets before it replaces any, because replacing one could hide the rest of another that overlaps it.
     pub(super) fn redact(&self, text: &str) -> String {
-        let forms = self.forms.iter().chain([&self.assignment]).flat_map(|form| form.captures_iter(text));
+        let forms = self.forms.iter().flat_map(|form| form.captures_iter(text)).chain(self.assignments(text));
         let by_form = forms.filter_map(|found| Some(found.get(1)?.end()..found.get(0)?.end()));
         let known = self.known.iter().filter(|secret| text.contains(secret.as_str()));
         let known = known.flat_map(|secret| text.match_indices(secret.as_str()));
@@ -119,6 +119,13 @@ impl Redactor {
         }
         redacted + &text[done..]
     }
+
+    /// Also searches within each value, because an unquoted value may run into the name of the next assignment.
+    fn assignments<'t>(&self, text: &'t str) -> impl Iterator<Item = Captures<'t>> {
+        std::iter::successors(self.assignment.captures(text), move |found| {
+            self.assignment.captures_at(text, found.get(2)?.start())
+        })
+    }
 }
 
 #[cfg(test)]
@@ -130,6 +137,7 @@ mod tests {
         let redactor = Redactor::new().unwrap();
         for line in [
             "password: hidden",
+            r#"token=a password="hidden""#,
             r#"{"clientSecret":"a hidden b","n":1}"#,
             r#"body=\"token\": \"hidden\""#,
             "AWS_SECRET_ACCESS_KEY=hidden",
