@@ -105,8 +105,12 @@ impl Reporter {
             Err(error) if is_retryable(error) => WriteOutcome::TransientError,
             Err(_) => WriteOutcome::PermanentError,
         };
-        if let Err(error) = result {
-            tracing::warn!(%error, pod = %write.key(), ?attempt, "failed to update pod status");
+        match result {
+            Ok(()) => {}
+            Err(kube::Error::Api(status)) if status.code == 404 => {
+                tracing::debug!(pod = %write.key(), "object deleted before its status update");
+            }
+            Err(error) => tracing::warn!(%error, pod = %write.key(), ?attempt, "failed to update pod status"),
         }
         self.outbox.finished(write.key(), attempt);
         if let (WriteOutcome::Done, ApiWrite::Eviction { victim, by, node }) = (attempt, &write) {

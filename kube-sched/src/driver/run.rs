@@ -384,8 +384,8 @@ impl<'a> SchedulingLoop<'a> {
             Err(BindFailure { error: Error::Gone(_), .. }) => {
                 tracing::debug!(pod = %pod.key, "pod deleted before binding");
             }
-            Err(BindFailure { error, reason, message }) => {
-                tracing::warn!(pod = %pod.key, %node, %error, "pod binding failed");
+            Err(BindFailure { reason, message, .. }) => {
+                tracing::warn!(pod = %pod.key, %node, error = message, "pod binding failed");
                 self.report_failure(pod, reason, message, NominatedNodeUpdate::Keep);
             }
         }
