@@ -48,8 +48,9 @@ impl Admission for ClaimStatusRights {
         for driver in changed_drivers(new, old) {
             if !self.is_authorized(review, prefixes, "driver", (review.namespace, driver)).await {
                 let detail = format!(
-                    "changing status.devices requires {}update on resourceclaims/driver {driver:?}",
-                    prefixes[0]
+                    "changing status.devices requires {verb}update on resourceclaims/driver {driver:?}: User {:?} cannot {verb}update it",
+                    review.user.name,
+                    verb = prefixes[0]
                 );
                 return Err(review.invalid(FieldError::forbidden("status.devices", detail)));
             }
