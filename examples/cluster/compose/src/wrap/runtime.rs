@@ -1,3 +1,4 @@
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,6 +31,7 @@ wrapper! {
         fn remove_container(&self, id: &ContainerId) -> Result<()>;
         fn containers(&self, filter: &ContainerFilter) -> Result<Vec<ContainerStatus>>;
         fn reopen_log(&self, id: &ContainerId) -> Result<()>;
+        fn checkpoint_container(&self, id: &ContainerId, location: &Path, timeout: Duration) -> Result<()>;
         fn exec(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession>;
         fn exec_sync(&self, id: &ContainerId, command: &[String], timeout: Duration) -> Result<ExecOutput>;
         fn attach(&self, id: &ContainerId, request: ExecRequest) -> Result<ExecSession>;
