@@ -65,7 +65,10 @@ fn find_or_push<'l>(items: &'l mut Value, key: &str, item: Value) -> Option<&'l 
 mod tests {
     use super::*;
 
-    fn document(groups: &[(&str, &[(&str, &[&str])])]) -> Value {
+    /// A version and its resources.
+    type Version<'a> = (&'a str, &'a [&'a str]);
+
+    fn document(groups: &[(&str, &[Version<'_>])]) -> Value {
         let version = |(version, plurals): &(&str, &[&str])| {
             let resources: Vec<_> = plurals.iter().map(|plural| json!({"resource": plural})).collect();
             json!({"version": version, "resources": resources, "freshness": "Current"})

@@ -73,7 +73,9 @@ mod tests {
                 let oid = rcgen::DnType::CustomDnType(vec![1, 3, 6, 1, 4, 1, 57683, 2]);
                 params.distinguished_name.push(oid, uid);
             }
-            let certificate = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+            let certificate = params
+                .self_signed(&rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+                .unwrap();
             assert_eq!(CertificateInfo::from_der(certificate.der()).unwrap().uid.as_deref(), expected);
         }
     }
