@@ -179,12 +179,12 @@ pub use kube_node_seam as seam;
 pub use kube_node_seam::testing;
 pub use kube_node_seam::{Error, Result};
 pub use node::{EvictionHard, EvictionSoft};
+#[doc(hidden)]
+pub use podsapi::ProtobufEncoder;
 pub use resource_managers::{
     CpuManagerPolicy, MemoryManagerPolicy, MemoryReservationPolicy, ResourcePolicies, SwapBehavior,
     TopologyManagerPolicy, TopologyManagerScope,
 };
-#[doc(hidden)]
-pub use podsapi::ProtobufEncoder;
 pub use server::KubeletServer;
 pub use settings::Settings;
 pub use volumes::{LocalVolumes, VolumeFolders};

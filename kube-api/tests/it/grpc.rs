@@ -32,7 +32,9 @@ async fn handle(
     let (head, body) = request.into_parts();
     let body = body.collect().await.unwrap().to_bytes();
     let (frame, code) = match respond(head.uri.path(), &body[5..]) {
-        Ok(message) => ([&[0][..], &u32::try_from(message.len()).unwrap().to_be_bytes(), &message].concat(), 0),
+        Ok(message) => {
+            ([&[0][..], &u32::try_from(message.len()).unwrap().to_be_bytes(), &message].concat(), 0)
+        }
         Err(code) => (Vec::new(), code),
     };
     let trailers = HeaderMap::from_iter([("grpc-status".parse().unwrap(), HeaderValue::from(code))]);

@@ -133,7 +133,12 @@ impl PodCertificateManager {
     }
 
     /// Creates a PodCertificateRequest, and returns its name.
-    async fn create_request(&self, pod: &Pod, source: &PodCertificateProjection, stub: Vec<u8>) -> Result<String> {
+    async fn create_request(
+        &self,
+        pod: &Pod,
+        source: &PodCertificateProjection,
+        stub: Vec<u8>,
+    ) -> Result<String> {
         let (reference, spec) = (pod_ref(pod), pod.spec.as_ref());
         let node = spec.and_then(|spec| spec.node_name.as_deref()).unwrap_or_default();
         let account = spec.and_then(|spec| spec.service_account_name.as_deref()).unwrap_or("default");

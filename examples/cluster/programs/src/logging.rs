@@ -84,7 +84,10 @@ impl LogFlags {
     #[doc(hidden)]
     #[must_use]
     pub fn or(self, other: Self) -> Self {
-        Self { log_level: self.log_level.or(other.log_level), log_format: self.log_format.or(other.log_format) }
+        Self {
+            log_level: self.log_level.or(other.log_level),
+            log_format: self.log_format.or(other.log_format),
+        }
     }
 
     /// Returns the arguments that give a control plane component the same level and format.

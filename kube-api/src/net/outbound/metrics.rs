@@ -130,8 +130,12 @@ impl ClientRequestRecorder {
             return record_client_request((method, host), elapsed, status);
         };
         let MethodSeries { duration, requests } = &self.methods[row];
-        requests[column].get_or_init(|| METRICS.requests.with_label_values([status.as_str(), method, host])).inc();
-        duration.get_or_init(|| METRICS.durations.with_label_values([method, host])).observe(elapsed.as_secs_f64());
+        requests[column]
+            .get_or_init(|| METRICS.requests.with_label_values([status.as_str(), method, host]))
+            .inc();
+        duration
+            .get_or_init(|| METRICS.durations.with_label_values([method, host]))
+            .observe(elapsed.as_secs_f64());
     }
 }
 
@@ -202,11 +206,18 @@ mod tests {
     #[test]
     fn client_requests_are_counted_with_and_without_cached_series() {
         let recorder = ClientRequestRecorder::new("recorder.test");
-        let requests = [(Method::GET, 200), (Method::GET, 404), (Method::PUT, 200), (Method::GET, 503), (Method::HEAD, 200)];
+        let requests = [
+            (Method::GET, 200),
+            (Method::GET, 404),
+            (Method::PUT, 200),
+            (Method::GET, 503),
+            (Method::HEAD, 200),
+        ];
         for (method, code) in requests {
             let status = StatusCode::from_u16(code).unwrap();
             (0..2).for_each(|_| recorder.record(&method, Duration::ZERO, Some(status)));
-            let series = METRICS.requests.with_label_values([status.as_str(), method.as_str(), "recorder.test"]);
+            let series =
+                METRICS.requests.with_label_values([status.as_str(), method.as_str(), "recorder.test"]);
             assert_eq!(series.get(), 2, "{method} {code}");
         }
     }

@@ -258,7 +258,9 @@ impl FakeApi {
             (Method::POST, _) => self.create(&target, sent),
             (Method::PATCH, Some(mut object)) => {
                 merge(&mut object, sent);
-                if let Some(status) = object.get_mut("status").and_then(Value::as_object_mut) && !self.state.lock().is_upgraded {
+                if let Some(status) = object.get_mut("status").and_then(Value::as_object_mut)
+                    && !self.state.lock().is_upgraded
+                {
                     status.retain(|field, _| !self.dropped_status_fields.contains(&field.as_str()));
                 }
                 let changed = self.commit(target.key(), Some(object));

@@ -139,7 +139,8 @@ fn crash(container: &Value, now: Timestamp) -> Option<String> {
     let exit = exit.into_iter().find(|exit| exit.is_object())?;
     let (code, restarts) = (exit["exitCode"].as_i64()?, container["restartCount"].as_u64()?);
     // A container that could not be started has the epoch as its start time.
-    let time = |field: &str| exit[field].as_str()?.parse::<Timestamp>().ok().filter(|time| time.as_second() > 0);
+    let time =
+        |field: &str| exit[field].as_str()?.parse::<Timestamp>().ok().filter(|time| time.as_second() > 0);
     let finished = time("finishedAt");
     if time("startedAt").is_some_and(|started| finished.unwrap_or(now).duration_since(started) >= LONG_RUN) {
         return None;

@@ -25,11 +25,11 @@ use crate::maintenance::state::DataDirState;
 use crate::procedure::join::JoinOutcome;
 use crate::{MachineConfig, encryption, maintenance, pki, procedure, start};
 
-pub use joined::saved_log_flags;
 pub(crate) use ca_rotation::wait_for_ca_change;
 pub(crate) use discover::ADVICE;
 pub(crate) use former::{FORMER_JOIN_FILE, save_former_settings, with_former_settings};
 pub(crate) use joined::JoinRecord;
+pub use joined::saved_log_flags;
 pub(crate) use rbac::{APPROVER, BOOTSTRAPPERS, allow_joining, publish_cluster_info};
 pub(crate) use role::{LeaveMarker, MachineRole, PersistedJoinState, refuse_joined};
 

@@ -79,7 +79,9 @@ impl EndpointErrors {
         match result {
             Ok(value) => {
                 // A mirror that lacks an image is normal.
-                for (endpoint, fault) in self.0.iter().filter(|(_, fault)| !matches!(fault, RegistryError::NotFound)) {
+                for (endpoint, fault) in
+                    self.0.iter().filter(|(_, fault)| !matches!(fault, RegistryError::NotFound))
+                {
                     tracing::info!(endpoint, ?fault, "registry endpoint failed, using the next one");
                 }
                 Ok(Some(value))

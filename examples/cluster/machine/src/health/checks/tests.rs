@@ -100,9 +100,11 @@ fn component_crashes_until_it_runs_stably() {
 
 #[test]
 fn exit_after_long_run_is_no_crash_loop() {
-    for (started, is_crashing) in [(hours_ago(5), false), (hours_ago(0), true), (Timestamp::UNIX_EPOCH, true)] {
+    for (started, is_crashing) in [(hours_ago(5), false), (hours_ago(0), true), (Timestamp::UNIX_EPOCH, true)]
+    {
         let exit = json!({"exitCode": 255, "startedAt": started.to_string(), "finishedAt": NOW});
-        let container = json!({"name": "etcd", "ready": false, "restartCount": 9, "lastState": {"terminated": exit}});
+        let container =
+            json!({"name": "etcd", "ready": false, "restartCount": 9, "lastState": {"terminated": exit}});
         assert_eq!(crash(&container, hours_ago(0)).is_some(), is_crashing, "{container}");
     }
 }

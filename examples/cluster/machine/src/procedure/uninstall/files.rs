@@ -117,7 +117,8 @@ pub(super) fn delete(dir: &Path, mounts: &[u8]) -> Result<Vec<String>, Failure> 
         .into());
     }
     let targets = paths.iter().filter(|path| path.is_symlink()).filter_map(|link| link.canonicalize().ok());
-    others.extend(targets.filter(|target| !target.starts_with(dir)).map(|target| target.display().to_string()));
+    others
+        .extend(targets.filter(|target| !target.starts_with(dir)).map(|target| target.display().to_string()));
     paths.iter().try_for_each(|path| remove(path))?;
     // The directory stays if it has other files, or is a mount point itself.
     let _ = fs::remove_dir(dir);
@@ -125,7 +126,8 @@ pub(super) fn delete(dir: &Path, mounts: &[u8]) -> Result<Vec<String>, Failure> 
 }
 
 fn remove(path: &Path) -> Result<(), Failure> {
-    let removed = if path.symlink_metadata()?.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
+    let removed =
+        if path.symlink_metadata()?.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
     removed.map_err(|error| {
         let remedy = match error.kind() {
             ErrorKind::PermissionDenied => {
@@ -160,7 +162,9 @@ mod tests {
 
     #[test]
     fn uninstall_deletes_only_generated_names_with_known_prefix() {
-        assert!(["left-a1B2c3", ".partial-000000", "replaced-20260102T030405Z-a1B2c3"].into_iter().all(is_own));
+        assert!(
+            ["left-a1B2c3", ".partial-000000", "replaced-20260102T030405Z-a1B2c3"].into_iter().all(is_own)
+        );
         assert!(!["left-", "left-overs", "left-ov.txt", "replaced-drives", "leftä"].into_iter().any(is_own));
     }
 

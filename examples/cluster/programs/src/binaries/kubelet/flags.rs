@@ -180,7 +180,10 @@ mod tests {
     fn settings(given: &str) -> Result<Settings, String> {
         let given = ["kubelet", "--kubeconfig", "/k"].into_iter().chain(given.split_whitespace());
         let flags = KubeletFlags::try_parse_from(given).map_err(|error| error.to_string())?;
-        flags.config_document().and_then(|document| flags.settings(document)).map_err(|error| error.to_string())
+        flags
+            .config_document()
+            .and_then(|document| flags.settings(document))
+            .map_err(|error| error.to_string())
     }
 
     #[test]

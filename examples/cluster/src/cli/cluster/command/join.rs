@@ -141,10 +141,8 @@ fn restart_args_without_token(
     let flags = args
         .strip_prefix(&["join".to_owned()])
         .filter(|flags| flags.iter().any(|word| word.starts_with("--token")))?;
-    let is_kept = |name: &str| {
-        has_explicit_settings
-            && (CLUSTER_WIDE_FLAGS.contains(&name) || name == "config")
-    };
+    let is_kept =
+        |name: &str| has_explicit_settings && (CLUSTER_WIDE_FLAGS.contains(&name) || name == "config");
     let kept =
         merge::select_flags(&Flags::command().arg(clap::Arg::new("config").long("config")), flags, is_kept);
     Some(
