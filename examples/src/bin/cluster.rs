@@ -1,4 +1,4 @@
-//! Runs a complete Kubernetes cluster in one process: `cargo run --release --bin cluster`.
+//! Runs a complete Kubernetes cluster in one process: `cargo run --bin cluster`.
 
 use std::process::ExitCode;
 

@@ -49,6 +49,9 @@ async fn start(
     progress: &mut Progress,
 ) -> Result<RunningMachine, Failure> {
     progress.say(&summary::greeting(&machine));
+    if cfg!(debug_assertions) {
+        progress.say(&summary::unoptimized_notice(std::env::var("CARGO_MANIFEST_DIR").ok().as_deref()));
+    }
     let store = match machine.control_plane.static_pods {
         true => None,
         false => {

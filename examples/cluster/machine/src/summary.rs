@@ -87,3 +87,12 @@ fn format_names(names: &BTreeSet<String>, more: usize) -> String {
         _ => shown.join(", "),
     }
 }
+
+/// Returns the warning that an unoptimized build prints at startup. `package` is the directory of the package that `cargo run` runs.
+pub(super) fn unoptimized_notice(package: Option<&str>) -> String {
+    let remedy = match package {
+        Some(package) => format!("cargo install --locked --path {package}"),
+        None => "cargo build --release".to_owned(),
+    };
+    format!("This build is unoptimized, and slow. For real use: {remedy}")
+}
