@@ -49,9 +49,8 @@ impl EmbeddedRuntimeInner {
             shm: self.shm_source(&sandbox.record),
             storage: mount_inputs(record, &sandbox.record, &dir),
         };
-        let mut spec = spec::build(&inputs).map_err(failed)?;
+        let (mut spec, hooks) = spec::build_with_edits(&inputs, cdi_edits).map_err(failed)?;
         record.config.mounts.iter().try_for_each(check_propagation)?;
-        let hooks = spec::cdi::inject(&mut spec, cdi_edits).map_err(failed)?;
         if let Some(namespace) = UserNamespace::current() {
             unprivileged::adapt(&mut spec, namespace).map_err(failed)?;
         }

@@ -1,6 +1,6 @@
 //! Converts a container's config to the OCI runtime spec that its shim reads.
 
-pub(super) mod cdi;
+mod cdi;
 mod devices;
 mod mounts;
 #[cfg(test)]
@@ -11,12 +11,13 @@ use std::path::{Path, PathBuf};
 use kube_node_host::cgroup::resources::limits;
 use kube_node_host::oci;
 use kube_node_host::oci::{
-    Capabilities, Linux, Namespace, NamespaceKind, Process, Propagation, Root, Seccomp, Spec, User,
+    Capabilities, Hooks, Linux, Namespace, NamespaceKind, Process, Propagation, Root, Seccomp, Spec, User,
 };
 use kube_node_seam::{ContainerConfig, ContainerSecurity, IdRange, MountPropagation, NamespaceMode};
 
 use super::identity::ResolvedContainerUser;
 use super::{capability, seccomp};
+use crate::cdi::ContainerEdits;
 use crate::image::ImageConfig;
 
 pub(super) use mounts::OciMountInputs;
@@ -51,8 +52,24 @@ impl OciSpecInputs<'_> {
     }
 }
 
-/// Builds the OCI runtime spec. An error is a user-facing message about a config that cannot be satisfied.
-pub(super) fn build(inputs: &OciSpecInputs<'_>) -> Result<Spec, String> {
+/// Builds the OCI runtime spec with the edits of CDI devices, and returns their hooks separately. An error is a
+/// user-facing message about a config that cannot be satisfied.
+pub(super) fn build_with_edits(inputs: &OciSpecInputs<'_>, edits: ContainerEdits) -> Result<(Spec, Hooks), String> {
+    let mut spec = build(inputs)?;
+    let hooks = cdi::inject(&mut spec, edits)?;
+    add_default_home(&mut spec.process.env, &inputs.identity.home);
+    Ok((spec, hooks))
+}
+
+/// Appends `HOME` if it is missing or empty. runc does so after all edits, so that it is the last variable.
+fn add_default_home(env: &mut Vec<String>, home: &str) {
+    env.retain(|entry| entry != "HOME=");
+    if !env.iter().any(|entry| entry.starts_with("HOME=")) {
+        env.push(format!("HOME={home}"));
+    }
+}
+
+fn build(inputs: &OciSpecInputs<'_>) -> Result<Spec, String> {
     let security = &inputs.config.linux.security;
     inputs.storage.users.map_or(Ok(()), |users| validate_user_namespace(inputs, users))?;
     Ok(Spec {
@@ -133,9 +150,6 @@ fn environment(inputs: &OciSpecInputs<'_>) -> Vec<String> {
     let mut env: Vec<(&str, &str)> = Vec::new();
     for (name, value) in defaults.chain(variables(inputs.config, inputs.image)) {
         set_variable(&mut env, name, value);
-    }
-    if !env.iter().any(|(name, value)| *name == "HOME" && !value.is_empty()) {
-        set_variable(&mut env, "HOME", &inputs.identity.home);
     }
     env.into_iter().map(|(name, value)| format!("{name}={value}")).collect()
 }

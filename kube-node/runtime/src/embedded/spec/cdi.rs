@@ -8,7 +8,7 @@ use crate::cdi::{CdiHook, CdiMount, ContainerEdits, DeviceNode};
 
 /// Applies CDI container edits to the spec, as other runtimes do, and returns the hooks separately. The edits
 /// override the container's own settings.
-pub(in crate::embedded) fn inject(spec: &mut Spec, edits: ContainerEdits) -> Result<Hooks, String> {
+pub(super) fn inject(spec: &mut Spec, edits: ContainerEdits) -> Result<Hooks, String> {
     for entry in edits.env {
         let Some((name, _)) = entry.split_once('=').filter(|(name, _)| !name.is_empty()) else {
             return Err(format!("CDI: invalid environment variable {entry:?}"));

@@ -44,9 +44,23 @@ fn container_command_overrides_image_entrypoint() {
 fn container_env_overrides_image_env() {
     let image = ImageConfig { env: vec!["A=1".into(), "B=2".into()], ..ImageConfig::default() };
     let config = ContainerConfig { envs: vec![("B".into(), "3=4".into())], ..ContainerConfig::default() };
+    let env = environment(&inputs(&config, &image, &ResolvedContainerUser::default()));
+    assert_eq!(env, [&format!("PATH={DEFAULT_PATH}"), "HOSTNAME=web-1", "A=1", "B=3=4"]);
+}
+
+#[test]
+fn default_home_follows_cdi_variables() {
+    let image = ImageConfig { cmd: vec!["env".into()], ..ImageConfig::default() };
     let identity = ResolvedContainerUser { home: "/srv".into(), ..ResolvedContainerUser::default() };
-    let env = environment(&inputs(&config, &image, &identity));
-    assert_eq!(env, [&format!("PATH={DEFAULT_PATH}"), "HOSTNAME=web-1", "A=1", "B=3=4", "HOME=/srv"]);
+    for (home, expected) in
+        [(None, ["GPU=0", "HOME=/srv"]), (Some(""), ["GPU=0", "HOME=/srv"]), (Some("/a"), ["HOME=/a", "GPU=0"])]
+    {
+        let envs = Vec::from_iter(home.map(|home| ("HOME".to_owned(), home.to_owned())));
+        let config = ContainerConfig { envs, ..ContainerConfig::default() };
+        let edits = ContainerEdits { env: vec!["GPU=0".into()], ..ContainerEdits::default() };
+        let (spec, _) = build_with_edits(&inputs(&config, &image, &identity), edits).unwrap();
+        assert_eq!(spec.process.env[2..], expected, "{home:?}");
+    }
 }
 
 #[test]
