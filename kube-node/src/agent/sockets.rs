@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use tokio::net::UnixStream;
+use crate::rpc;
 
 const SOCKETS: [&str; 2] = ["device-plugins/kubelet.sock", "pod-resources/kubelet.sock"];
 
@@ -10,7 +10,7 @@ const SOCKETS: [&str; 2] = ["device-plugins/kubelet.sock", "pod-resources/kubele
 /// disconnect that kubelet's device plugins.
 pub(super) async fn are_in_use(root: &Path) -> bool {
     for socket in SOCKETS.map(|socket| root.join(socket)) {
-        if UnixStream::connect(&socket).await.is_ok() {
+        if rpc::connect(&socket).await.is_ok() {
             tracing::warn!(socket = %socket.display(), "another kubelet serves this socket; this node gets no device plugins or DRA drivers");
             return true;
         }

@@ -4,7 +4,6 @@ use std::{path::Path, time::Duration};
 
 use http::uri::PathAndQuery;
 use hyper_util::rt::TokioIo;
-use tokio::net::UnixStream;
 use tonic::{
     Request, Status, Streaming,
     client::Grpc,
@@ -16,7 +15,7 @@ use super::messages::{
     AllocateResponse, ContainerAllocateResponse, ContainerDeviceIds, ContainerPreferredAllocationRequest,
     DeviceIds, DevicePluginOptions, Empty, ListAndWatchResponse, PreferredAllocationRequest,
 };
-use crate::{Error, Result};
+use crate::{Error, Result, rpc};
 
 /// The timeout for connecting to a device plugin and for each unary call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -34,7 +33,7 @@ impl DevicePluginClient {
         let path = socket.to_owned();
         let connector = tower::service_fn(move |_: Uri| {
             let path = path.clone();
-            async move { UnixStream::connect(path).await.map(TokioIo::new) }
+            async move { rpc::connect(&path).await.map(TokioIo::new) }
         });
         let endpoint = Endpoint::from_static("http://localhost").connect_timeout(CALL_TIMEOUT);
         let channel = endpoint.connect_with_connector(connector).await.map_err(|error| {

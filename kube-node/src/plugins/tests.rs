@@ -112,3 +112,16 @@ async fn rejected_plugin_is_notified_of_reason() {
     }
     assert!(registrations.lock().unwrap().is_empty());
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn plugin_registers_below_root_dir_too_long_for_socket_address() {
+    let (dir, registrations) = (tempfile::tempdir().unwrap(), CallLog::default());
+    let root = dir.path().join("long".repeat(30));
+    let socket = root.join("plugins_registry/gpu.example.com-0bf9762a-6fac-4a0e-8be2-8ce0d1e69d58-reg.sock");
+    std::fs::create_dir_all(socket.parent().unwrap()).unwrap();
+    let _plugin = serve_plugin(&socket, "DRAPlugin", "gpu", &CallLog::default());
+    let handler: Arc<dyn PluginHandler> = Arc::new(RecordingHandler(Arc::clone(&registrations)));
+    let _watcher = AbortOnDropHandle::new(tokio::spawn(PluginWatcher::new(&root, [("DRAPlugin", handler)]).run()));
+    wait_for_calls(&registrations, &["+gpu"]).await;
+}

@@ -11,7 +11,7 @@ use http::uri::PathAndQuery;
 use hyper::body::Incoming;
 use hyper::client::conn::http2::{SendRequest, handshake};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use tokio::{net::UnixStream, sync::watch};
+use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Streaming, body::Body, client::Grpc, transport::Uri};
 use tonic_prost::ProstCodec;
@@ -35,7 +35,7 @@ impl PluginConnection {
     /// Connects to a Unix socket. Dropping the returned handle closes the connection, and the handle resolves
     /// when the connection has closed.
     pub(crate) async fn connect(socket: &Path) -> Result<(Self, AbortOnDropHandle<()>)> {
-        let stream = UnixStream::connect(socket).await.map_err(|error| unavailable(socket, &error))?;
+        let stream = super::connect(socket).await.map_err(|error| unavailable(socket, &error))?;
         let opened = handshake(TokioExecutor::new(), TokioIo::new(stream)).await;
         let (sender, connection) = opened.map_err(|error| unavailable(socket, &error))?;
         let connection = tokio::spawn(async move { drop(connection.await) });

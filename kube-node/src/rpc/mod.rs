@@ -5,6 +5,8 @@
 mod authority;
 mod client;
 mod server;
+mod socket_path;
 
 pub(crate) use client::{PluginConnection, ReconnectingClient};
 pub(crate) use server::{listen, serve, serve_at, unary};
+pub(crate) use socket_path::{ShortSocketPath, connect};

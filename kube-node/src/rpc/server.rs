@@ -8,6 +8,7 @@ use tokio::{net::UnixListener, task::JoinSet};
 use tonic::{Request, Response, Status, body::Body};
 use tonic_prost::ProstCodec;
 
+use super::ShortSocketPath;
 use crate::{Error, Result, volumes::blocking};
 
 /// The maximum number of concurrent connections per server. Further clients wait.
@@ -24,7 +25,7 @@ pub(crate) fn listen(socket: &Path) -> Result<UnixListener> {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(Error::io(context())(error)),
         _ => {}
     }
-    UnixListener::bind(socket).map_err(Error::io(context()))
+    ShortSocketPath::new(socket).and_then(|short| UnixListener::bind(short.as_path())).map_err(Error::io(context()))
 }
 
 /// Serves `handler` on a socket, creating its directory. Never returns.

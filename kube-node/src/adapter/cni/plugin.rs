@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::wire::{CniError, CniRequest, CniResponse, MAX_MESSAGE_BYTES, code, with_short_socket_path};
+use super::wire::{CniError, CniRequest, CniResponse, MAX_MESSAGE_BYTES, code};
+use crate::rpc::ShortSocketPath;
 
 const SUPPORTED_VERSIONS: [&str; 5] = ["0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0"];
 /// Timeout for the server's response; shorter than the kubelet's timeout for creating a sandbox.
@@ -70,7 +71,7 @@ fn handle_invocation(request: &mut CniRequest, stdin: impl Read) -> CniResponse 
     let code = if command == "STATUS" { code::UNAVAILABLE } else { code::TRY_AGAIN };
     let server_down =
         |error| CniError::new(code, format!("the node's network does not answer at {socket}: {error}"));
-    match with_short_socket_path(Path::new(socket), |path| UnixStream::connect(path)) {
+    match ShortSocketPath::new(Path::new(socket)).and_then(|short| UnixStream::connect(short.as_path())) {
         Ok(server) => send_request(&server, request).map_err(server_down)?,
         Err(_) if command == "DEL" && request.config["delWithoutServer"] == true => Ok(Value::Null),
         Err(error) => Err(server_down(error)),

@@ -16,7 +16,8 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinSet;
 
-use super::wire::{CniError, CniRequest, CniResponse, MAX_MESSAGE_BYTES, code, with_short_socket_path};
+use super::wire::{CniError, CniRequest, CniResponse, MAX_MESSAGE_BYTES, code};
+use crate::rpc::ShortSocketPath;
 use crate::seam::{NetworkPlugin, PodNetwork, SandboxConfig};
 use crate::{Error, Result};
 
@@ -59,7 +60,7 @@ impl CniServer {
             let listener = UnixListener::bind(path)?;
             std::fs::set_permissions(path, Permissions::from_mode(0o600)).map(|()| listener)
         };
-        let listener = with_short_socket_path(socket, bind)
+        let listener = ShortSocketPath::new(socket).and_then(|short| bind(short.as_path()))
             .map_err(Error::io(format!("listen on {}", socket.display())))?;
         Ok(Box::pin(self.clone().accept(listener)))
     }

@@ -2,10 +2,6 @@
 //! [`CniResponse`].
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io;
-use std::os::fd::AsRawFd;
-use std::path::{Path, PathBuf};
 
 use cni_client::{AddResult, Address, Interface};
 use serde::{Deserialize, Serialize};
@@ -156,14 +152,4 @@ fn port_mapping(port: &Value) -> Option<PortMapping> {
         host_port: number("hostPort")?,
         host_ip: text("hostIP").map(str::parse).transpose().ok()?,
     })
-}
-
-/// Calls `operation` with a path to the socket that fits in a socket address, however long the directory's path is.
-pub(super) fn with_short_socket_path<T>(
-    socket: &Path,
-    operation: impl FnOnce(&Path) -> io::Result<T>,
-) -> io::Result<T> {
-    let (dir, name) = socket.parent().zip(socket.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
-    let dir = File::open(dir)?;
-    operation(&PathBuf::from(format!("/proc/self/fd/{}", dir.as_raw_fd())).join(name))
 }
