@@ -7,7 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::Level;
-use kube_api_schema::error::Result;
+use kube_api_schema::error::{Error, Result};
 use kube_api_schema::field::FieldError;
 use kube_api_schema::object::{list, text};
 use kube_api_schema::pointer::JsonLookupExt;
@@ -39,18 +39,19 @@ impl Admission for ClaimStatusRights {
         let changes_binding = ["/status/allocation", "/status/reservedFor"]
             .iter()
             .any(|pointer| new.at(pointer) != old.at(pointer));
-        if changes_binding && !self.is_authorized(review, &[""], "binding", ("", "")).await {
-            let detail = "changing status.allocation or status.reservedFor requires permission to update resourceclaims/binding";
+        if changes_binding && let Some(denial) = self.denial(review, &[""], "binding", ("", "")).await {
+            let detail = format!(
+                "changing status.allocation or status.reservedFor requires resource=\"resourceclaims/binding\", verb=\"update\" permission: {denial}"
+            );
             return Err(review.invalid(FieldError::forbidden("status.allocation", detail)));
         }
         let is_local = associated_node(review.user).is_some_and(|node| is_allocated_on_node(new, node));
         let prefixes = &["associated-node:", "arbitrary-node:"][usize::from(!is_local)..];
         for driver in changed_drivers(new, old) {
-            if !self.is_authorized(review, prefixes, "driver", (review.namespace, driver)).await {
+            if let Some(denial) = self.denial(review, prefixes, "driver", (review.namespace, driver)).await {
+                let verbs = prefixes.join("update ");
                 let detail = format!(
-                    "changing status.devices requires {verb}update on resourceclaims/driver {driver:?}: User {:?} cannot {verb}update it",
-                    review.user.name,
-                    verb = prefixes[0]
+                    "changing status.devices requires resource=\"resourceclaims/driver\", verb=\"[{verbs}update]\" permission: {denial}"
                 );
                 return Err(review.invalid(FieldError::forbidden("status.devices", detail)));
             }
@@ -60,30 +61,28 @@ impl Admission for ClaimStatusRights {
 }
 
 impl ClaimStatusRights {
-    /// Whether the user may `update` or `patch` the subresource. Either verb is enough, because admission
-    /// cannot tell the two apart and they are equally powerful.
-    async fn is_authorized(
+    /// Returns the first denial, unless the user may `update` or `patch` the subresource. Either verb is enough,
+    /// because admission cannot tell the two apart and they are equally powerful.
+    async fn denial(
         &self,
         review: &Review<'_>,
         prefixes: &[&str],
         subresource: &str,
         (namespace, name): (&str, &str),
-    ) -> bool {
+    ) -> Option<Error> {
+        let mut first = None;
         for prefix in prefixes {
             for verb in ["update", "patch"].map(|verb| format!("{prefix}{verb}")) {
-                let attributes = AuthorizationRequest::of_resource(
-                    review.user,
-                    &verb,
-                    [GROUP, "resourceclaims", subresource],
-                    namespace,
-                    name,
-                );
-                if self.0.judge(&attributes).await.is_allowed() {
-                    return true;
+                let resource = [GROUP, "resourceclaims", subresource];
+                let request = AuthorizationRequest::of_resource(review.user, &verb, resource, namespace, name);
+                let verdict = self.0.judge(&request).await;
+                if verdict.is_allowed() {
+                    return None;
                 }
+                first.get_or_insert_with(|| request.attributes.forbidden_error(verdict.reason()));
             }
         }
-        false
+        first
     }
 }
 

@@ -72,7 +72,7 @@ async fn dra_driver_may_update_only_own_device_status() {
     assert_rejected(
         &driver.send("PATCH", &status, device_status("b.example")).await,
         422,
-        "resourceclaims/driver",
+        r#"verb="[arbitrary-node:update]" permission: resourceclaims.resource.k8s.io "b.example" is forbidden"#,
     );
     driver.send("PATCH", &status, device_status("a.example")).await.ok();
 }
