@@ -17,6 +17,7 @@ use crate::{
         spec::{PodContainer, full_name, pod_ref},
     },
     seam::{ContainerId, ContainerState},
+    volumes::{MountedVolumes, is_attachment_limit_exceeded},
     worker::{ops::PodOperationResult, start::ContainerStartError},
 };
 
@@ -61,61 +62,70 @@ impl PodWorker {
         }
         let now = self.context.clock.now();
         match outcome {
-            PodOperationResult::Mounted(Ok(mounted)) => {
+            PodOperationResult::Mounted(result) => self.on_mounted(result, now),
+            PodOperationResult::Unmounted(Ok(())) => self.memory.volumes = VolumeMountState::Unmounted,
+            PodOperationResult::Unmounted(Err(error)) => self.on_volumes_failed(&error, now),
+            PodOperationResult::SandboxCreated(Err(error)) => self.on_sandbox_failed(&error, now),
+            PodOperationResult::SandboxTornDown(Err(error)) => self.on_teardown_failed(&error, now),
+            PodOperationResult::Started(name, result) => self.on_container_started(&name, result, now),
+            PodOperationResult::Resized(applied, result) => self.on_resized(applied, result, now),
+            PodOperationResult::Stopped(id, Err(error)) => self.on_stop_failed(id, &error, now),
+            PodOperationResult::Removed(id, Err(error)) => self.on_remove_failed(id, &error, now),
+            PodOperationResult::Deleted(result) => self.on_deleted(result, now),
+            PodOperationResult::Reported(result) => self.on_status_reported(result, now),
+            PodOperationResult::PreStopFinished
+            | PodOperationResult::SandboxCreated(Ok(()))
+            | PodOperationResult::SandboxTornDown(Ok(()))
+            | PodOperationResult::Stopped(_, Ok(()))
+            | PodOperationResult::Removed(_, Ok(())) => {}
+        }
+    }
+
+    fn on_mounted(&mut self, result: Result<MountedVolumes>, now: Timestamp) {
+        match result {
+            Ok(mounted) => {
                 self.mounted = Arc::new(mounted);
                 self.memory.volumes = VolumeMountState::Mounted;
                 self.memory.mount_retry = None;
             }
-            PodOperationResult::Unmounted(Ok(())) => self.memory.volumes = VolumeMountState::Unmounted,
-            PodOperationResult::Mounted(Err(error))
-                if crate::volumes::is_attachment_limit_exceeded(&error) =>
-            {
+            Err(error) if is_attachment_limit_exceeded(&error) => {
                 let message = "Node has reached its volume attachment limit, rejecting pod";
                 self.reject("VolumeAttachmentLimitExceeded", format!("{message}: {error}"));
             }
-            PodOperationResult::Mounted(Err(error)) | PodOperationResult::Unmounted(Err(error)) => {
-                tracing::debug!(pod = %pod_ref(&self.pod), %error, "volumes");
-                self.volumes_outdated = true;
-                self.memory.mount_retry = Some(now + RETRY_DELAY);
-            }
-            PodOperationResult::SandboxCreated(result) => {
-                if let Err(error) = result {
-                    self.on_sandbox_failed(&error, now);
-                }
-            }
-            PodOperationResult::SandboxTornDown(result) => {
-                if let Err(error) = result {
-                    tracing::warn!(pod = %pod_ref(&self.pod), %error, "sandbox");
-                    self.warn_kill_failed(&error);
-                    self.retry_after.insert(PodOperationKey::Sandbox, now + RETRY_DELAY);
-                }
-            }
-            PodOperationResult::Started(name, result) => self.on_container_started(&name, result, now),
-            PodOperationResult::PreStopFinished => {}
-            PodOperationResult::Resized(applied, result) => self.on_resized(applied, result, now),
-            PodOperationResult::Stopped(id, result) => {
-                if let Err(error) = result {
-                    tracing::warn!(pod = %pod_ref(&self.pod), %id, %error, "cannot stop a container");
-                    self.warn_kill_failed(&error);
-                    self.memory.stopping.remove(&id);
-                    self.retry_after.insert(PodOperationKey::Stop(id), now + RETRY_DELAY);
-                }
-            }
-            PodOperationResult::Removed(id, result) => {
-                if let Err(error) = result {
-                    tracing::warn!(pod = %pod_ref(&self.pod), %id, %error, "failed to remove a container");
-                    self.retry_after.insert(PodOperationKey::Remove(id), now + RETRY_DELAY);
-                }
-            }
-            PodOperationResult::Deleted(result) => {
-                // The pod watch should report the deletion. If it does not, the delete request is sent again.
-                let retry_delay = if result.is_ok() { RETRY_DELAY * 5 } else { RETRY_DELAY };
-                self.retry_after.insert(PodOperationKey::Delete, now + retry_delay);
-                if let Err(error) = result {
-                    tracing::warn!(pod = %pod_ref(&self.pod), %error, "cannot delete the pod");
-                }
-            }
-            PodOperationResult::Reported(result) => self.on_status_reported(result, now),
+            Err(error) => self.on_volumes_failed(&error, now),
+        }
+    }
+
+    fn on_volumes_failed(&mut self, error: &Error, now: Timestamp) {
+        tracing::debug!(pod = %pod_ref(&self.pod), %error, "volumes");
+        self.volumes_outdated = true;
+        self.memory.mount_retry = Some(now + RETRY_DELAY);
+    }
+
+    fn on_teardown_failed(&mut self, error: &Error, now: Timestamp) {
+        tracing::warn!(pod = %pod_ref(&self.pod), %error, "sandbox");
+        self.warn_kill_failed(error);
+        self.retry_after.insert(PodOperationKey::Sandbox, now + RETRY_DELAY);
+    }
+
+    fn on_stop_failed(&mut self, id: ContainerId, error: &Error, now: Timestamp) {
+        tracing::warn!(pod = %pod_ref(&self.pod), %id, %error, "cannot stop a container");
+        self.warn_kill_failed(error);
+        self.memory.stopping.remove(&id);
+        self.retry_after.insert(PodOperationKey::Stop(id), now + RETRY_DELAY);
+    }
+
+    fn on_remove_failed(&mut self, id: ContainerId, error: &Error, now: Timestamp) {
+        tracing::warn!(pod = %pod_ref(&self.pod), %id, %error, "failed to remove a container");
+        self.retry_after.insert(PodOperationKey::Remove(id), now + RETRY_DELAY);
+    }
+
+    fn on_deleted(&mut self, result: Result<()>, now: Timestamp) {
+        // The pod watch should report the deletion. If it does not, the delete request is sent again.
+        let retry_delay = if result.is_ok() { RETRY_DELAY * 5 } else { RETRY_DELAY };
+        self.retry_after.insert(PodOperationKey::Delete, now + retry_delay);
+        if let Err(error) = result {
+            tracing::warn!(pod = %pod_ref(&self.pod), %error, "cannot delete the pod");
         }
     }
 
