@@ -99,7 +99,7 @@ fn resolve_env_from(
         if let Some(reference) = &source.secret_ref {
             match context.secrets.get(&reference.name).cloned().flatten() {
                 Some(secret) => {
-                    secret.data.into_iter().flatten().for_each(|(k, v)| add(&k, lossy_string(v.0)))
+                    secret.data.into_iter().flatten().for_each(|(k, v)| add(&k, decode_value(&v.0)))
                 }
                 None if reference.optional == Some(true) => {}
                 None => return Err(not_found_error("secret", &reference.name)),
@@ -114,8 +114,16 @@ fn not_found_error(kind: &str, name: &str) -> Error {
     Error::Invalid(format!("{kind} \"{name}\" not found"))
 }
 
-fn lossy_string(bytes: Vec<u8>) -> String {
-    String::from_utf8_lossy(&bytes).into_owned()
+/// Decodes a variable's value, replacing each invalid byte with U+FFFD. A container under containerd or CRI-O sees
+/// the same, because an OCI runtime reads the environment from JSON. `from_utf8_lossy` would replace a truncated
+/// sequence as a whole.
+pub(crate) fn decode_value(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        text.push_str(chunk.valid());
+        text.extend(chunk.invalid().iter().map(|_| char::REPLACEMENT_CHARACTER));
+    }
+    text
 }
 
 /// Resolves one `valueFrom` source. Returns `None` if an optional reference is missing.
@@ -151,7 +159,7 @@ fn resolve_value_from(
     if let Some(r) = &source.secret_key_ref {
         let secret = context.secrets.get(&r.name).cloned().flatten();
         return match secret.map(|s| s.data.unwrap_or_default().remove(&r.key)) {
-            Some(Some(value)) => Ok(Some(lossy_string(value.0))),
+            Some(Some(value)) => Ok(Some(decode_value(&value.0))),
             _ if r.optional == Some(true) => Ok(None),
             None => Err(not_found_error("secret", &r.name)),
             Some(None) => {

@@ -36,7 +36,7 @@ fn read(volume: &Path, path: &Path) -> io::Result<String> {
     let size = usize::try_from(rustix::fs::fstat(volume.open_path(path)?)?.st_size).unwrap_or(usize::MAX);
     let data = if size <= MAX_FILE_BYTES { volume.read(path, size)? } else { None };
     let data = data.ok_or_else(|| io::Error::other("not a regular file of at most 1 MiB"))?;
-    Ok(String::from_utf8_lossy(&data).into_owned())
+    Ok(super::decode_value(&data))
 }
 
 /// Returns the value that a `fileKeyRef` selects, or `None` if an optional key is missing.

@@ -12,12 +12,13 @@ use prost::Message;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::{Code, Request, Response, Status};
 
-use super::CriService;
+use super::{CriService, binary_env};
 use crate::Error;
 
 /// The maximum request size in bytes, the same as in the kubelet and containerd.
 const MAX_REQUEST_BYTES: usize = 16 << 20;
 
+const CREATE_CONTAINER_PATH: &str = "/runtime.v1.RuntimeService/CreateContainer";
 const EVENTS_PATH: &str = "/runtime.v1.RuntimeService/GetContainerEvents";
 
 /// RPCs that run to completion even if the client cancels. Cancelling them could leave a half-created sandbox
@@ -104,6 +105,7 @@ impl CriService {
         if path == EVENTS_PATH {
             return Ok(self.events().map_ok(|event| event.encode_to_vec().into()).map_err(status).boxed());
         }
+        let message = if path == CREATE_CONTAINER_PATH { binary_env::sanitize(message) } else { message };
         let is_uncancellable = path.rsplit('/').next().is_some_and(|name| UNCANCELLABLE_RPCS.contains(&name));
         let reply = async move {
             let reply = unary(&self, &path, message).await;

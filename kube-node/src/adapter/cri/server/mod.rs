@@ -9,6 +9,7 @@
 //! | `lookup`, `locks` | look up objects by ID or prefix; serialize mutations per pod |
 
 mod admit;
+mod binary_env;
 mod containers;
 mod events;
 mod grpc;
