@@ -102,6 +102,8 @@ pub struct Config {
     /// Whether the OOM killer kills only the process that it selects, as it always does with cgroup v1,
     /// instead of the whole container. Default: false.
     pub single_process_oom_kill: bool,
+    /// The CFS period over which CPU limits are enforced, from 1 ms to 1 s. Default: 100 ms.
+    pub cpu_cfs_quota_period: Duration,
     /// With cgroup v2, the point between a container's memory request and limit at which it is throttled
     /// (`memory.high`). Must be above 0 and at most 1. Default: none, which disables throttling.
     pub memory_throttling_factor: Option<f64>,
@@ -228,6 +230,7 @@ impl Default for Config {
             cgroup_root: "/".to_owned(),
             pod_pids_limit: None,
             single_process_oom_kill: false,
+            cpu_cfs_quota_period: Duration::from_millis(100),
             memory_throttling_factor: None,
             resource_policies: ResourcePolicies::default(),
             oom_score_adj: Some(-999),
@@ -293,6 +296,16 @@ impl Config {
         if !self.root_dir.is_absolute() || !(self.log_dir.is_absolute() || has_no_logs) {
             return invalid("root_dir, log_dir: must be absolute");
         }
+        self.validate_cgroups()?;
+        self.resource_policies.validate(self.reserved)?;
+        self.image_verification.validate()
+    }
+
+    fn validate_cgroups(&self) -> Result<()> {
+        let invalid = |text: &str| Err(Error::Invalid(text.to_owned()));
+        if !(Duration::from_millis(1)..=Duration::from_secs(1)).contains(&self.cpu_cfs_quota_period) {
+            return invalid("cpu_cfs_quota_period: must be between 1 ms and 1 s");
+        }
         if !self.cgroup_root.starts_with('/') || self.cgroup_root.split('/').any(|part| part == "..") {
             return invalid("cgroup_root: must be absolute");
         }
@@ -302,8 +315,7 @@ impl Config {
         if self.oom_score_adj.is_some_and(|score| !(-1000..=1000).contains(&score)) {
             return invalid("oom_score_adj: must be between -1000 and 1000");
         }
-        self.resource_policies.validate(self.reserved)?;
-        self.image_verification.validate()
+        Ok(())
     }
 
     /// Prefixes a cgroup path such as `/kubepods` with the node's `cgroup_root`.

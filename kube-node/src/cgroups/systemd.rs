@@ -6,6 +6,7 @@ use kube_node_host::cgroup::shares_to_weight;
 use zbus::{Connection, Proxy, Variant};
 
 use super::memory::{MEMORY_LOW, MEMORY_MIN, SWAP_MAX};
+use crate::pod::resources::DEFAULT_CFS_PERIOD;
 use crate::seam::Resources;
 use crate::{Error, Result};
 
@@ -70,7 +71,7 @@ fn unit_properties(resources: &Resources, unified: bool) -> Vec<(&'static str, u
     // systemd stores the quota in whole percents of a CPU. Round up, so that it is not below the containers'
     // quotas.
     let per_second = |quota: i64| match u64::try_from(quota) {
-        Ok(quota) => (quota.saturating_mul(1_000_000) / resources.cpu_period.unwrap_or(100_000).max(1))
+        Ok(quota) => (quota.saturating_mul(1_000_000) / resources.cpu_period.unwrap_or(DEFAULT_CFS_PERIOD).max(1))
             .next_multiple_of(10_000),
         Err(_) => u64::MAX,
     };
@@ -79,6 +80,8 @@ fn unit_properties(resources: &Resources, unified: bool) -> Vec<(&'static str, u
     let all = [
         if unified { ("CPUWeight", shares.map(shares_to_weight)) } else { ("CPUShares", shares) },
         ("CPUQuotaPerSecUSec", resources.cpu_quota.map(per_second)),
+        // The default is left out, because systemd knows this property only from version 242.
+        ("CPUQuotaPeriodUSec", resources.cpu_period.filter(|period| *period != DEFAULT_CFS_PERIOD)),
         (if unified { "MemoryMax" } else { "MemoryLimit" }, memory),
         ("MemorySwapMax", setting(SWAP_MAX).or(memory.filter(|_| unified).map(|_| 0))),
         ("MemoryMin", setting(MEMORY_MIN)),
@@ -111,6 +114,8 @@ mod tests {
             [("CPUShares", 1024), quota, ("MemoryLimit", 4096), tasks]
         );
         assert_eq!(unit_properties(&Resources::default(), true), []);
+        let short = Resources { cpu_quota: Some(5000), cpu_period: Some(10_000), ..Resources::default() };
+        assert_eq!(unit_properties(&short, true), [("CPUQuotaPerSecUSec", 500_000), ("CPUQuotaPeriodUSec", 10_000)]);
         let unified =
             [(SWAP_MAX, "max"), (MEMORY_LOW, "5")].map(|(file, value)| (file.into(), value.into())).into();
         let swapping = Resources { memory_limit: Some(9), unified, ..Resources::default() };

@@ -11,7 +11,7 @@ use super::{
     conditions::RESIZE_CONDITIONS,
     plan::PodSyncInput,
     quantity,
-    resources::millicpu_to_shares,
+    resources::{DEFAULT_CFS_PERIOD, millicpu_to_quota, millicpu_to_shares},
     spec::{ContainerKind, PodContainer},
 };
 use crate::seam::{ContainerId, ContainerState, ContainerStatus, Resources};
@@ -377,9 +377,6 @@ fn without_inherited(pod: &Pod, own: &ResourceRequirements, mut found: Resources
     found
 }
 
-/// The smallest CPU limit that a cgroup accepts, in millicores.
-const MIN_CPU_LIMIT_MILLIS: i64 = 10;
-
 fn merge_runtime_resources(mut reported: ResourceRequirements, found: &Resources) -> ResourceRequirements {
     let share = CpuMemoryResources::from_requirements(Some(&reported));
     let mut set = |limit: bool, name: &str, amount: Quantity| {
@@ -389,10 +386,9 @@ fn merge_runtime_resources(mut reported: ResourceRequirements, found: &Resources
     if let Some(bytes) = found.memory_limit.filter(|bytes| *bytes > 0 && *bytes != share.memory[1]) {
         set(true, "memory", quantity::from_bytes(bytes));
     }
-    let period = i64::try_from(found.cpu_period.unwrap_or(100_000)).unwrap_or(i64::MAX).max(1);
-    let millis = found.cpu_quota.filter(|quota| *quota > 0).map(|quota| quota.saturating_mul(1000) / period);
-    if let Some(millis) = millis.filter(|millis| *millis != share.cpu[1].max(MIN_CPU_LIMIT_MILLIS)) {
-        set(true, "cpu", quantity::from_millis(millis));
+    let period = found.cpu_period.unwrap_or(DEFAULT_CFS_PERIOD).max(1);
+    if let Some(quota) = found.cpu_quota.filter(|quota| *quota > 0 && *quota != millicpu_to_quota(share.cpu[1], period)) {
+        set(true, "cpu", quantity::from_millis(quota.saturating_mul(1000) / period.cast_signed()));
     }
     if let Some(found) = found.cpu_shares.filter(|found| *found != millicpu_to_shares(share.cpu[0])) {
         let millis = i64::try_from((found * 1000).div_ceil(1024)).unwrap_or(i64::MAX);

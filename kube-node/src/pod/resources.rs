@@ -1,6 +1,6 @@
 //! Derives a pod's QoS class, cgroup settings and total resources from its requests and limits.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use k8s_openapi::{
     api::core::v1::{Container, Pod, ResourceRequirements},
@@ -9,6 +9,9 @@ use k8s_openapi::{
 
 use super::{pressure::is_critical, quantity};
 use crate::seam::Resources;
+
+/// The kernel's default CFS period, in microseconds.
+pub(crate) const DEFAULT_CFS_PERIOD: u64 = 100_000;
 
 type ResourceList = BTreeMap<String, Quantity>;
 
@@ -92,37 +95,61 @@ pub(crate) fn millicpu_to_shares(cpu_millis: i64) -> u64 {
     u64::try_from(cpu_millis.saturating_mul(1024) / 1000).unwrap_or(0).clamp(2, 262_144)
 }
 
-/// Converts millicores to a CFS quota in microseconds per 100 ms period.
-fn millicpu_to_quota(cpu_millis: i64) -> i64 {
-    cpu_millis.saturating_mul(100).max(1000)
+/// Converts millicores to a CFS quota per `period`, both in microseconds. The kernel accepts no less than 1 ms.
+pub(crate) fn millicpu_to_quota(cpu_millis: i64, period: u64) -> i64 {
+    (cpu_millis.saturating_mul(period.cast_signed()) / 1000).max(1000)
+}
+
+/// Returns the CFS quota and period that enforce a CPU limit, in otherwise empty settings.
+fn cfs_bandwidth(cpu_millis: Option<i64>, period: u64) -> Resources {
+    Resources {
+        cpu_quota: cpu_millis.map(|millis| millicpu_to_quota(millis, period)),
+        cpu_period: cpu_millis.map(|_| period),
+        ..Resources::default()
+    }
+}
+
+/// Restates the CPU limit of a container's settings, or else of the pod's, for the node's CFS period.
+pub(crate) fn with_cfs_period(
+    resources: Resources,
+    pod: &Pod,
+    container: Option<&Container>,
+    period: Duration,
+) -> Resources {
+    let limit = match container {
+        Some(container) => container_limit(pod, container, "cpu", quantity::millis),
+        None => pod_limit(pod, "cpu", quantity::millis),
+    };
+    let Resources { cpu_quota, cpu_period, .. } =
+        cfs_bandwidth(limit, u64::try_from(period.as_micros()).unwrap_or(DEFAULT_CFS_PERIOD));
+    Resources { cpu_quota, cpu_period, ..resources }
+}
+
+/// Returns a container's limit. A container without its own gets the pod-level one, so that applications that size
+/// themselves by their cgroup see a limit.
+fn container_limit(pod: &Pod, container: &Container, name: &str, read: fn(&Quantity) -> i64) -> Option<i64> {
+    [container.resources.as_ref(), pod.spec.as_ref().and_then(|spec| spec.resources.as_ref())]
+        .into_iter()
+        .find_map(|resources| amount(resources.and_then(limits), name).map(read).filter(|v| *v > 0))
 }
 
 /// Computes a container's cgroup settings. `memory_capacity` is the node's memory in bytes.
 pub(crate) fn container_resources(pod: &Pod, container: &Container, memory_capacity: i64) -> Resources {
     let resources = container.resources.clone().unwrap_or_default();
     let pod_level = pod.spec.as_ref().and_then(|spec| spec.resources.as_ref()).and_then(limits);
-    // A container without its own limit gets the pod-level one, so that applications that size themselves by
-    // their cgroup see a limit.
-    let limit = |name, read: fn(&Quantity) -> i64| {
-        [limits(&resources), pod_level]
-            .into_iter()
-            .find_map(|list| amount(list, name).map(read).filter(|v| *v > 0))
-    };
-    let cpu_limit = limit("cpu", quantity::millis);
+    let cpu_limit = container_limit(pod, container, "cpu", quantity::millis);
     let cpu_request = amount(requests(&resources), "cpu").map(quantity::millis).or(cpu_limit).unwrap_or(0);
-    let memory_limit = limit("memory", quantity::value);
+    let memory_limit = container_limit(pod, container, "memory", quantity::value);
     let huge = pod_level.into_iter().chain(limits(&resources)).flatten();
     let huge = huge.filter_map(|(k, v)| {
         Some((k.strip_prefix("hugepages-")?.to_owned(), u64::try_from(quantity::value(v)).ok()?))
     });
     Resources {
         cpu_shares: Some(millicpu_to_shares(cpu_request)),
-        cpu_quota: cpu_limit.map(millicpu_to_quota),
-        cpu_period: cpu_limit.map(|_| 100_000),
         memory_limit,
         oom_score_adj: Some(oom_score_adj(pod, container, memory_capacity)),
         hugepage_limits: huge.collect(),
-        ..Resources::default()
+        ..cfs_bandwidth(cpu_limit, DEFAULT_CFS_PERIOD)
     }
 }
 
@@ -182,10 +209,8 @@ pub(crate) fn pod_resources(pod: &Pod) -> Resources {
     let cpu = pod_limit(pod, "cpu", quantity::millis);
     Resources {
         cpu_shares: Some(millicpu_to_shares(pod_request(pod, "cpu", quantity::millis))),
-        cpu_quota: cpu.map(millicpu_to_quota),
-        cpu_period: cpu.map(|_| 100_000),
         memory_limit: pod_limit(pod, "memory", quantity::value),
-        ..Resources::default()
+        ..cfs_bandwidth(cpu, DEFAULT_CFS_PERIOD)
     }
 }
 
@@ -195,10 +220,8 @@ pub(crate) fn overhead_resources(pod: &Pod) -> Resources {
     let cpu = some("cpu", quantity::millis);
     Resources {
         cpu_shares: cpu.map(millicpu_to_shares),
-        cpu_quota: cpu.map(millicpu_to_quota),
-        cpu_period: cpu.map(|_| 100_000),
         memory_limit: some("memory", quantity::value),
-        ..Resources::default()
+        ..cfs_bandwidth(cpu, DEFAULT_CFS_PERIOD)
     }
 }
 

@@ -61,6 +61,7 @@ pub(super) fn configz(config: &Config) -> Value {
     page["kubeletconfig"]["imageMaximumGCAge"] = time(config.image_gc_max_age.unwrap_or_default()).into();
     page["kubeletconfig"]["crashLoopBackOff"] =
         json!({"maxContainerRestartPeriod": time(config.max_container_restart_period)});
+    page["kubeletconfig"]["cpuCFSQuotaPeriod"] = time(config.cpu_cfs_quota_period).into();
     config.resource_policies.write_fields(&mut page["kubeletconfig"]);
     page
 }

@@ -34,6 +34,8 @@ pub(super) struct KubeletConfiguration {
     pub(super) container_log_max_size: Option<String>,
     pub(super) container_log_monitor_interval: DurationField,
     pub(super) container_runtime_endpoint: String,
+    #[serde(rename = "cpuCFSQuotaPeriod")]
+    pub(super) cpu_cfs_quota_period: DurationField,
     pub(super) cpu_manager_policy: String,
     pub(super) cpu_manager_policy_options: StringMap,
     pub(super) cpu_manager_reconcile_period: DurationField,

@@ -144,6 +144,7 @@ fn kubelet_config_rejects_unsupported_values_by_field_name() {
         ("memorySwap: {swapBehavior: UnlimitedSwap}", "memorySwap"),
         ("cpuCFSQuota: false", "cpuCFSQuota: false is not supported"),
         ("enforceNodeAllocatable: [pods, kube-reserved]", "enforceNodeAllocatable"),
+        ("cpuCFSQuotaPeriod: 2s", "cpu_cfs_quota_period: must be between 1 ms and 1 s"),
         ("cgroupRoot: a", "cgroup_root"),
         ("staticPodURL: http://x", "static pods are read only from a directory"),
         ("registerNode: false", "registerNode"),

@@ -81,7 +81,6 @@ pub(super) fn is_restricted(name: &str) -> bool {
 fn supported_values(name: &str) -> Option<(Vec<Value>, &'static str)> {
     let (values, reason) = match name {
         "cpuCFSQuota" => (json!([true]), "CPU limits are always enforced"),
-        "cpuCFSQuotaPeriod" => (json!(["100ms"]), "the CFS period is the kernel's default"),
         "enableControllerAttachDetach" => {
             (json!([true]), "volumes are attached by the attach/detach controller")
         }

@@ -9,7 +9,7 @@ use super::PodWorkerContext;
 use crate::cgroups::{SWAP_MAX, container_protection, pod_settings, swap_limit};
 use crate::host_memory::HostMemory;
 use crate::node::allocatable_amounts;
-use crate::pod::resources::{container_resources, memory_high, pod_request, pod_resources};
+use crate::pod::resources::{container_resources, memory_high, pod_request, pod_resources, with_cfs_period};
 use crate::pod::stored::CompressiblePod;
 use crate::pod::{quantity, spec::pod_ref};
 use crate::seam::{Isolation, Resources};
@@ -61,7 +61,7 @@ impl PodWorkerContext {
 
     /// Returns the CPU weight and limits of the pod-level cgroup.
     pub(crate) fn pod_resources(&self, pod: &Pod) -> Resources {
-        let own = pod_resources(pod);
+        let own = with_cfs_period(pod_resources(pod), pod, None, self.config.cpu_cfs_quota_period);
         let is_exclusive = self.resource_manager.has_exclusive_cpus(&pod_ref(pod).uid);
         let huge_pages = huge_page_requests(pod).into_iter();
         Resources {
@@ -77,7 +77,8 @@ impl PodWorkerContext {
 
     /// Returns a container's cgroup settings, except for its cpuset.
     pub(super) async fn container_resources(&self, pod: &Pod, container: &Container) -> Result<Resources> {
-        let mut resources = container_resources(pod, container, self.capacity.memory_bytes);
+        let own = container_resources(pod, container, self.capacity.memory_bytes);
+        let mut resources = with_cfs_period(own, pod, Some(container), self.config.cpu_cfs_quota_period);
         if !self.resource_manager.assignment(&pod_ref(pod).uid, &container.name).cpus.is_empty() {
             resources.cpu_quota = Some(-1);
         }

@@ -236,3 +236,19 @@ async fn accepted_resize_makes_room_for_earlier_deferred_one() {
         cluster.api.history("a")[deleted..].iter().all(|pod| condition(pod, "PodResizePending").is_null())
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn cpu_limit_uses_configured_cfs_period() {
+    let (cluster, config) = KubeletFixture::with_one_cpu();
+    let document = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\ncpuCFSQuotaPeriod: 10ms";
+    let cpu_cfs_quota_period = crate::Settings::from_yaml(document).unwrap().agent.cpu_cfs_quota_period;
+    cluster.start_with(Config { cpu_cfs_quota_period, ..config }, Vec::new());
+    cluster.api.put("pods", pod_with_cpu("web", "500m"));
+    // The status keeps the limit of the spec where the kernel's minimum quota applies.
+    for (cpu, quota) in [("500m", 5000), ("50m", 1000)] {
+        cluster.resize("web", cpu);
+        cluster.wait_for_pod("web", cpu, is_resized_to(cpu)).await;
+        let resources = cluster.resources().await;
+        assert_eq!((resources.cpu_quota, resources.cpu_period), (Some(quota), Some(10_000)));
+    }
+}
