@@ -2,9 +2,12 @@
 
 mod sorter;
 
+use std::sync::Arc;
+
 use k8s_openapi::api::core::v1::{ObjectReference, Pod, PodSpec};
 use kube::Client;
 use kube_ctrl_informer::events::{self, EventRecord};
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::Clock;
@@ -22,6 +25,7 @@ pub(crate) struct KubeletEventRecorder {
     /// Present only while time is paused.
     sorter: Option<EventSorter>,
     host: String,
+    node_uid: Arc<Mutex<Option<String>>>,
 }
 
 impl KubeletEventRecorder {
@@ -34,7 +38,7 @@ impl KubeletEventRecorder {
     ) -> (Self, impl Future<Output = ()> + Send + 'static) {
         let (recorder, writer) = events::Recorder::new(client, clock);
         let sorter = Clock::is_paused().then(|| EventSorter::spawn(recorder.clone()));
-        (Self { recorder, sorter, host }, writer.run(shutdown))
+        (Self { recorder, sorter, host, node_uid: Arc::default() }, writer.run(shutdown))
     }
 
     /// Records an event for a pod or one of its containers.
@@ -49,12 +53,18 @@ impl KubeletEventRecorder {
         self.send(reference(pod, container), level, reason, message);
     }
 
-    /// Records an event for the node. As upstream, the reference uses the node's name as its UID.
+    /// Sets the UID that later events for the node refer to.
+    pub(crate) fn set_node_uid(&self, uid: Option<String>) {
+        *self.node_uid.lock() = uid;
+    }
+
+    /// Records an event for the node. Until the Node is registered, its name stands in for its UID, which
+    /// `kubectl describe node` also searches for.
     pub(crate) fn node(&self, name: &str, level: Level, reason: &'static str, message: String) {
         let regarding = ObjectReference {
             kind: Some("Node".to_owned()),
             name: Some(name.to_owned()),
-            uid: Some(name.to_owned()),
+            uid: Some(self.node_uid.lock().clone().unwrap_or_else(|| name.to_owned())),
             ..ObjectReference::default()
         };
         self.send(regarding, level, reason, message);

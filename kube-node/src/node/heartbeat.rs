@@ -147,6 +147,7 @@ impl NodeStatusUpdater {
                 node
             }
         };
+        self.events.set_node_uid(node.metadata.uid.clone());
         let digest = NodeDigest::of(&node);
         Ok((ReportedStatus { status: node.status.unwrap_or_default(), digest }, true))
     }

@@ -103,7 +103,7 @@ async fn pull(
     let credentials = credential::for_image(snapshot, image).await;
     let report =
         |progress| emit(Level::Normal, "PullProgress", format!("Pulling image {image:?}: {progress}"));
-    let fetched = Box::pin(pull_with_intent(&*images, &snapshot.context.pulls, image, &credentials));
+    let fetched = Box::pin(pull_with_intent(&*images, &snapshot.context.pulls, image, &credentials.found));
     match snapshot.context.metrics.instrument_operation("pull_image", with_progress(fetched, report)).await {
         Ok(status) => {
             let millis = i64::try_from(start.elapsed().as_millis()).unwrap_or(i64::MAX);
@@ -116,6 +116,7 @@ async fn pull(
             Ok(status)
         }
         Err(error) => {
+            credential::warn_of_missing_secrets(snapshot, &credentials.missing_secrets);
             emit(Level::Warning, "Failed", format!("Failed to pull image {image:?}: {error}"));
             Err(ContainerStartError::image("ErrImagePull", error, image))
         }

@@ -64,3 +64,12 @@ async fn node_changes_are_recorded_as_events() {
         assert_eq!(cluster.api.event_count(reason), 1, "{reason}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn node_events_refer_to_uid_of_registered_node() {
+    let cluster = KubeletFixture::new();
+    cluster.start();
+    sleep(Duration::from_secs(1)).await;
+    let ready = cluster.api.all("events").into_iter().find(|event| event["reason"] == "NodeReady").unwrap();
+    assert_eq!(ready["involvedObject"]["uid"], cluster.node()["metadata"]["uid"].as_str().unwrap());
+}

@@ -28,7 +28,7 @@ pub(super) async fn is_allowed(snapshot: &PodSnapshot, name: &str, image: &Image
     if record.fingerprints.is_empty() {
         return false;
     }
-    let credentials = credential::for_image(snapshot, name).await;
+    let credentials = credential::for_image(snapshot, name).await.found;
     credentials
         .iter()
         .flat_map(|found| &found.fingerprints)

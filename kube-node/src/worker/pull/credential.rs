@@ -51,30 +51,48 @@ impl PullCredential {
     }
 }
 
-/// Returns the credentials for an image: those from the pod's `imagePullSecrets`, best match first, then those
-/// from the node's Docker configuration and from credential provider plugins.
-pub(super) async fn for_image(snapshot: &PodSnapshot, image: &str) -> Vec<PullCredential> {
-    let mut credentials = keyring::matching(&pull_secrets(snapshot).await, image);
-    credentials.extend(docker_config::credentials(&snapshot.context.config, image).await);
-    credentials.extend(Box::pin(plugins::credentials(snapshot, image)).await);
-    credentials
+/// The Kubernetes minor version from which missing pull Secrets are reported only if a pull fails.
+const REPORTS_AFTER_FAILURE_SINCE: u32 = 37;
+
+/// The credentials that a pod has for an image.
+pub(super) struct ImageCredentials {
+    pub(super) found: Vec<PullCredential>,
+    /// The names of the missing pull Secrets that have not been reported yet.
+    pub(super) missing_secrets: Vec<String>,
 }
 
-async fn pull_secrets(snapshot: &PodSnapshot) -> Vec<Secret> {
+/// Returns the credentials for an image: those from the pod's `imagePullSecrets`, best match first, then those
+/// from the node's Docker configuration and from credential provider plugins.
+pub(super) async fn for_image(snapshot: &PodSnapshot, image: &str) -> ImageCredentials {
+    let (secrets, mut missing_secrets) = pull_secrets(snapshot).await;
+    if snapshot.context.emulated_minor.borrow().is_some_and(|minor| minor < REPORTS_AFTER_FAILURE_SINCE) {
+        warn_of_missing_secrets(snapshot, &std::mem::take(&mut missing_secrets));
+    }
+    let mut found = keyring::matching(&secrets, image);
+    found.extend(docker_config::credentials(&snapshot.context.config, image).await);
+    found.extend(Box::pin(plugins::credentials(snapshot, image)).await);
+    ImageCredentials { found, missing_secrets }
+}
+
+/// Returns the pod's pull Secrets, and the names of those that cannot be read.
+async fn pull_secrets(snapshot: &PodSnapshot) -> (Vec<Secret>, Vec<String>) {
     let namespace = pod_ref(&snapshot.pod).namespace;
     let (spec, mut secrets, mut missing) = (spec_of(&snapshot.pod), Vec::new(), Vec::new());
     for reference in spec.image_pull_secrets.iter().flatten() {
         match snapshot.context.objects.secret(&namespace, &reference.name).await {
             Ok(Some(secret)) => secrets.push(secret),
-            Ok(None) | Err(_) => missing.push(reference.name.as_str()),
+            Ok(None) | Err(_) => missing.push(reference.name.clone()),
         }
     }
-    if !missing.is_empty() {
-        let names = missing.join(", ");
+    (secrets, missing)
+}
+
+pub(super) fn warn_of_missing_secrets(snapshot: &PodSnapshot, names: &[String]) {
+    if !names.is_empty() {
+        let names = names.join(", ");
         let text = format!(
             "Unable to retrieve some image pull secrets ({names}); attempting to pull the image may not succeed."
         );
         snapshot.warn("FailedToRetrieveImagePullSecret", text);
     }
-    secrets
 }
