@@ -37,6 +37,12 @@ pub trait ImageService: Send + Sync {
         Ok(None)
     }
 
+    /// Returns a directory on the file system that holds writable layers (`containerfs`), if they are not kept with
+    /// the images. The default is `None`.
+    async fn container_filesystem(&self) -> Result<Option<PathBuf>> {
+        Ok(None)
+    }
+
     /// Frees data that no image or container needs, such as the layers of a failed pull. Called when disk
     /// space is low. The default does nothing.
     async fn prune(&self) -> Result<()> {

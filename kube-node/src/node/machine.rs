@@ -61,6 +61,14 @@ pub(crate) struct Availability {
     pub(crate) capacity: u64,
 }
 
+impl Availability {
+    /// Returns whether two measurements are of one filesystem. They are compared by capacity and free space,
+    /// because device numbers differ between the subvolumes of one Btrfs pool.
+    pub(crate) fn is_same_filesystem(self, other: Self) -> bool {
+        self.capacity == other.capacity && self.available.abs_diff(other.available) <= self.capacity / 100
+    }
+}
+
 /// Returns the host's available and total memory, in bytes.
 fn memory_availability() -> Availability {
     let bytes = |name| meminfo(name).and_then(|bytes| u64::try_from(bytes).ok()).unwrap_or_default();
@@ -83,6 +91,13 @@ pub(crate) async fn image_fs_availability(images: &dyn ImageService, root: &Path
     let (reported, root) = (reported.ok().and_then(Result::ok).flatten(), root.to_owned());
     let measure = move || disk_availability(&reported.filter(|path| path.exists()).unwrap_or(root));
     tokio::task::spawn_blocking(measure).await.unwrap_or_default()
+}
+
+/// Returns the available bytes and inodes of the filesystem with the writable layers, if the runtime keeps them
+/// apart from its images.
+pub(crate) async fn container_fs_availability(images: &dyn ImageService) -> Option<[Availability; 2]> {
+    let path = tokio::time::timeout(IMAGE_FS_TIMEOUT, images.container_filesystem()).await.ok()?.ok()??;
+    tokio::task::spawn_blocking(move || path.exists().then(|| disk_availability(&path))).await.ok()?
 }
 
 /// Reads the host's eviction signals. `root` identifies `nodefs`.

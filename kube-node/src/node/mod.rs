@@ -15,7 +15,7 @@ mod tests;
 
 pub(crate) use heartbeat::NodeStatusUpdater;
 pub(crate) use machine::{
-    Availability, MachineInfo, disk_availability, image_fs_availability, pid_availability,
+    Availability, MachineInfo, container_fs_availability, disk_availability, image_fs_availability, pid_availability,
     read_eviction_signals,
 };
 pub(crate) use object::{allocatable, allocatable_amounts, labels, network_error};

@@ -49,8 +49,16 @@ pub(super) struct DiskStats {
     pub(super) disk: [Availability; 2],
     /// The image filesystem, if it was measured separately.
     pub(super) image_disk: Option<[Availability; 2]>,
+    /// The filesystem of the writable layers, if it is not the image filesystem.
+    pub(super) container_disk: Option<[Availability; 2]>,
     pub(super) images: FsUsage,
     pub(super) pods: HashMap<String, Arc<PodDiskUsage>>,
+}
+
+impl DiskStats {
+    fn container_fs(&self) -> [Availability; 2] {
+        self.container_disk.or(self.image_disk).unwrap_or(self.disk)
+    }
 }
 
 impl SummaryInputs {
@@ -89,7 +97,8 @@ impl SummaryInputs {
             node.network = self.proc_files.network(self.at);
             node.fs = Some(node_fs);
             let image_fs = self.fs_stats(&details.image_disk.unwrap_or(details.disk), Some(images));
-            node.runtime = Some(RuntimeStats { image_fs, container_fs: node_fs });
+            let container_fs = self.fs_stats(&details.container_fs(), None);
+            node.runtime = Some(RuntimeStats { image_fs, container_fs });
             node.rlimit = self.proc_files.rlimit(self.at);
         }
         node
@@ -177,7 +186,7 @@ impl SummaryInputs {
         if let Some(details) = &self.disk_stats {
             let logs = details.pods.get(&info.pod.uid).and_then(|pod| pod.logs.get(&info.name));
             let written = DirUsage { bytes: stats.fs_used, files: 0 };
-            container.rootfs = Some(self.fs_stats(&details.disk, Some(written)));
+            container.rootfs = Some(self.fs_stats(&details.container_fs(), Some(written)));
             container.logs = Some(self.fs_stats(&details.disk, Some(logs.copied().unwrap_or_default())));
         }
         container

@@ -16,7 +16,7 @@ use super::summary::Summary;
 use crate::agent::PodTable;
 use crate::cgroups::KUBEPODS;
 use crate::config::{Config, PodFilesMode};
-use crate::node::image_fs_availability;
+use crate::node::{container_fs_availability, image_fs_availability};
 use crate::pod::{resources::cgroup_parent, spec::host_network};
 use crate::seam::{ContainerFilter, ContainerStats, Runtime};
 use crate::{Clock, Error, Result};
@@ -119,7 +119,8 @@ impl StatsCollector {
             PodFilesMode::Skip => HashMap::new(),
         };
         let image_disk = Some(image_fs_availability(&*self.runtime.images(), &config.root_dir).await);
-        Ok(DiskStats { disk, image_disk, images, pods })
+        let container_disk = container_fs_availability(&*self.runtime.images()).await;
+        Ok(DiskStats { disk, image_disk, container_disk, images, pods })
     }
 
     async fn pod_disk_usage(

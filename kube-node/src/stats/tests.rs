@@ -66,6 +66,7 @@ fn details(name: &str, volume: DirUsage) -> DiskStats {
     DiskStats {
         disk: left,
         image_disk: None,
+        container_disk: None,
         images,
         pods: HashMap::from([("u1".to_owned(), Arc::new(on_disk))]),
     }

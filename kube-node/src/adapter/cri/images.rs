@@ -58,6 +58,16 @@ impl ImageService for CriRuntime {
 
     async fn filesystem(&self) -> Result<Option<PathBuf>> {
         let response = self.client().image_fs_info(v1::ImageFsInfoRequest {}).await.map_err(rpc_error)?;
-        Ok(response.image_filesystems.into_iter().find_map(|fs| fs.fs_id).map(|id| id.mountpoint.into()))
+        Ok(mountpoint(response.image_filesystems))
     }
+
+    async fn container_filesystem(&self) -> Result<Option<PathBuf>> {
+        let response = self.client().image_fs_info(v1::ImageFsInfoRequest {}).await.map_err(rpc_error)?;
+        let images = mountpoint(response.image_filesystems);
+        Ok(mountpoint(response.container_filesystems).filter(|path| Some(path) != images.as_ref()))
+    }
+}
+
+fn mountpoint(filesystems: Vec<v1::FilesystemUsage>) -> Option<PathBuf> {
+    filesystems.into_iter().find_map(|fs| fs.fs_id).map(|id| id.mountpoint.into())
 }

@@ -131,7 +131,11 @@ impl EvictionManager {
         let available = self.readings.read_signals().await;
         let (pressures, starved) = state.thresholds.evaluate(&self.config, &available, self.clock.now());
         self.pressures.send_if_modified(|current| std::mem::replace(current, pressures) != pressures);
-        starved
+        let mut starved = starved?;
+        if starved.resource.is_on_disk() && self.readings.has_layers_on_node_fs().await {
+            starved.filesystem = starved.filesystem.with_layers_on_node_fs();
+        }
+        Some(starved)
     }
 
     async fn forget_cleaned_up(&self, state: &mut EvictionState, now: Timestamp) {
@@ -151,8 +155,10 @@ impl EvictionManager {
         if !starved.resource.is_on_disk() {
             return Some(starved);
         }
-        self.remove_dead_containers().await;
-        if starved.filesystem != EvictionFilesystem::Node {
+        if starved.filesystem != EvictionFilesystem::ImagesOnly {
+            self.remove_dead_containers().await;
+        }
+        if starved.filesystem.holds_images() {
             self.images.delete_unused_images().await;
         }
         tokio::time::sleep(RECLAIM_SETTLE_DELAY).await;

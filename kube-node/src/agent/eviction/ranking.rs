@@ -29,9 +29,10 @@ fn disk_usage(pod: &summary::PodSummary, filesystem: EvictionFilesystem, amount:
     let total = pod.ephemeral_storage.map_or(0, amount);
     let layers = pod.containers.iter().filter_map(|container| container.rootfs).map(amount).sum();
     match filesystem {
-        EvictionFilesystem::Shared => total,
+        EvictionFilesystem::Shared | EvictionFilesystem::NodeWithLayers => total,
         EvictionFilesystem::Node => total.saturating_sub(layers),
         EvictionFilesystem::Image => layers,
+        EvictionFilesystem::ImagesOnly => 0,
     }
 }
 

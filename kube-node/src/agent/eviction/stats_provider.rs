@@ -10,7 +10,7 @@ use crate::{
     agent::PodTable,
     cgroups,
     config::Config,
-    node::{SignalObservations, image_fs_availability, read_eviction_signals},
+    node::{SignalObservations, container_fs_availability, disk_availability, image_fs_availability, read_eviction_signals},
     seam::{ContainerId, Runtime},
     stats::{
         StatsCollector, StatsScope,
@@ -23,6 +23,9 @@ use crate::{
 pub(in crate::agent) trait EvictionStatsProvider: Send + Sync {
     /// Returns the available amount and capacity for each eviction signal.
     async fn read_signals(&self) -> SignalObservations;
+
+    /// Returns whether the runtime keeps writable layers on nodefs instead of with its images.
+    async fn has_layers_on_node_fs(&self) -> bool;
 
     /// Returns pod usage, with the level of detail needed to rank pods by `resource`.
     async fn usage(&self, resource: EvictionResource) -> Result<Summary>;
@@ -73,6 +76,13 @@ impl EvictionStatsProvider for HostStatsProvider {
         };
         // Signals that cannot be read do not trigger evictions.
         tokio::task::spawn_blocking(read).await.unwrap_or_default()
+    }
+
+    async fn has_layers_on_node_fs(&self) -> bool {
+        let Some([layers, _]) = container_fs_availability(&*self.runtime.images()).await else { return false };
+        let root = self.config.root_dir.clone();
+        let node_fs = tokio::task::spawn_blocking(move || disk_availability(&root)).await;
+        node_fs.is_ok_and(|[bytes, _]| bytes.is_same_filesystem(layers))
     }
 
     async fn usage(&self, resource: EvictionResource) -> Result<Summary> {

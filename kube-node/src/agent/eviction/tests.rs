@@ -1,3 +1,5 @@
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use serde_json::{Value, from_value, json};
@@ -12,14 +14,18 @@ use crate::{
     worker::PodTerminationStage,
 };
 
-/// A stats provider whose signals and pod usage are set by the test.
+/// A stats provider whose signals, pod usage and location of writable layers are set by the test.
 #[derive(Clone, Default)]
-struct FakeStatsProvider(Arc<Mutex<(SignalObservations, Summary)>>);
+struct FakeStatsProvider(Arc<Mutex<(SignalObservations, Summary)>>, Arc<AtomicBool>);
 
 #[async_trait]
 impl EvictionStatsProvider for FakeStatsProvider {
     async fn read_signals(&self) -> SignalObservations {
         self.0.lock().0
+    }
+
+    async fn has_layers_on_node_fs(&self) -> bool {
+        self.1.load(Ordering::Relaxed)
     }
 
     async fn usage(&self, _: EvictionResource) -> Result<Summary> {
@@ -268,4 +274,20 @@ async fn disk_pressure_evicts_terminating_pod() {
     node.evictor.table.insert("large", Arc::new(large));
     node.fill_disk();
     assert_eq!(node.evicted().await, ["large"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn writable_layers_count_toward_nodefs_if_image_filesystem_is_split() {
+    const NODE_FS: usize = 1;
+    const IMAGE_FS: usize = 3;
+    for (is_split, signal, victim) in
+        [(false, NODE_FS, "idle"), (false, IMAGE_FS, "writer"), (true, NODE_FS, "writer"), (true, IMAGE_FS, "idle")]
+    {
+        let mut node = EvictionFixture::new();
+        node.add_pod("idle", json!({"priority": 0}), 0, 0);
+        node.add_pod("writer", json!({"priority": 1}), 0, 100);
+        node.stats.1.store(is_split, Ordering::Relaxed);
+        node.stats.0.lock().0[signal].available = 50 << 20;
+        assert_eq!(node.evicted().await, [victim], "{is_split} {signal}");
+    }
 }

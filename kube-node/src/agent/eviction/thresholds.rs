@@ -59,21 +59,33 @@ pub(super) enum EvictionFilesystem {
     Node,
     /// imagefs, which holds images and writable layers.
     Image,
+    /// nodefs, which also holds the writable layers because the image filesystem is split.
+    NodeWithLayers,
+    /// imagefs, which holds nothing but images because it is split.
+    ImagesOnly,
 }
 
 impl EvictionFilesystem {
-    /// Returns the filesystem that a signal refers to. A shared filesystem is detected by equal capacity and
-    /// free space, because device numbers differ between the subvolumes of one Btrfs pool.
+    /// Returns the filesystem that a signal refers to.
     fn from_signal(signal: usize, [_, node, _, image, ..]: &SignalObservations) -> Self {
         match signal {
-            _ if node.capacity == image.capacity
-                && node.available.abs_diff(image.available) <= node.capacity / 100 =>
-            {
-                Self::Shared
-            }
+            _ if node.is_same_filesystem(*image) => Self::Shared,
             3 | 4 => Self::Image,
             _ => Self::Node,
         }
+    }
+
+    /// Returns this filesystem's role on a node that keeps the writable layers on nodefs.
+    pub(super) fn with_layers_on_node_fs(self) -> Self {
+        match self {
+            Self::Node => Self::NodeWithLayers,
+            Self::Image => Self::ImagesOnly,
+            other => other,
+        }
+    }
+
+    pub(super) fn holds_images(self) -> bool {
+        matches!(self, Self::Shared | Self::Image | Self::ImagesOnly)
     }
 }
 
