@@ -2,6 +2,7 @@
 
 mod probes;
 mod resource_managers;
+mod selinux;
 mod volumes;
 
 use std::collections::BTreeMap;
@@ -14,6 +15,7 @@ use tokio::time::Instant;
 
 pub(crate) use probes::ProbeLabels;
 pub(crate) use resource_managers::{CpuPools, ResourceCounter};
+pub(crate) use selinux::{SeLinuxMetric, SeLinuxProblem, SeLinuxVolume};
 pub(crate) use volumes::VolumeMetrics;
 
 /// A kubelet metric. Each has at most one label.

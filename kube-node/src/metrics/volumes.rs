@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Volume;
 use kube_store_prometheus::{Histogram, MetricType, TextEncoder};
-use parking_lot::Mutex;
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::time::Instant;
+
+use super::selinux::SeLinuxMetrics;
 
 /// Upstream's bucket bounds, in seconds.
 const BUCKETS: &[f64] = &[0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 15.0, 25.0, 50.0, 120.0, 300.0, 600.0];
@@ -23,6 +25,7 @@ struct VolumeMetricsState {
     pods: BTreeMap<String, BTreeMap<String, VolumeState>>,
     /// The durations by operation, plugin and status.
     operations: BTreeMap<[&'static str; 3], Histogram>,
+    selinux: SeLinuxMetrics,
 }
 
 #[derive(Debug)]
@@ -57,6 +60,7 @@ impl VolumeMetrics {
         let started = Instant::now();
         let result = unmount.await;
         let mut state = self.0.lock();
+        state.selinux.remove_user(pod_uid);
         let Some(volumes) = state.pods.remove(pod_uid) else { return result };
         for volume in volumes.values() {
             state.observe("volume_unmount", volume.plugin, started, &result);
@@ -67,10 +71,15 @@ impl VolumeMetrics {
         result
     }
 
+    pub(crate) fn selinux(&self) -> MappedMutexGuard<'_, SeLinuxMetrics> {
+        MutexGuard::map(self.0.lock(), |state| &mut state.selinux)
+    }
+
     pub(crate) fn render(&self) -> String {
         let (state, mut text) = (self.0.lock(), TextEncoder::default());
         state.render_operations(&mut text);
         state.render_volumes(&mut text);
+        state.selinux.render(&mut text);
         text.finish()
     }
 }

@@ -123,7 +123,7 @@ pub(crate) struct VolumeManager {
     pub(super) reservation_locks: KeyedLocks<String>,
     /// Set once the kubelet's root directory has been restricted to its owner.
     root_restricted: OnceCell<()>,
-    metrics: VolumeMetrics,
+    pub(super) metrics: VolumeMetrics,
 }
 
 pub(super) fn io(action: &str, path: &Path) -> impl FnOnce(std::io::Error) -> Error {

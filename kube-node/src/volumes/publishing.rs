@@ -144,9 +144,7 @@ impl VolumeManager {
     ) -> Result<PublishVolume> {
         let mut request = base_publish_request(csi_volume, setup)?;
         let is_exclusive = request.options.access_mode == AccessMode::ReadWriteOncePod;
-        let label = self.selinux_mount_label(csi_volume).await?;
-        let label =
-            self.drivers.reserve(&csi_volume.vol_data, &request.target_path, is_exclusive, label).await?;
+        let label = self.reserve_with_label(csi_volume, &request.target_path, is_exclusive).await?;
         request.mount_flags.extend((!label.is_empty()).then(|| format!("context=\"{label}\"")));
         if csi_volume.bound.is_some() {
             if csi_volume.policy.requires_attach() {

@@ -8,12 +8,16 @@ use kube_ctrl_informer::ServerVersionCache;
 use kube_node_host::kernel;
 use tokio::sync::OnceCell;
 
-use super::{manager::VolumeManager, publishing::CsiPodVolume};
-use crate::{Error, Result, pod::spec::spec_of};
+use super::{claim::BoundClaim, manager::VolumeManager, publishing::CsiPodVolume};
+use crate::metrics::{SeLinuxMetric, SeLinuxProblem, SeLinuxVolume};
+use crate::pod::spec::{pod_ref, spec_of};
+use crate::{Error, Result};
 
 /// The Kubernetes minor version from which volumes of all access modes are mounted with a label, and not only
 /// `ReadWriteOncePod` volumes.
 const ALL_ACCESS_MODES_SINCE: u32 = 37;
+/// The start of the error for a volume that is in use with another label.
+pub(super) const LABEL_CONFLICT: &str = "conflicting SELinux labels";
 /// The label of container files if the host's policy names none.
 const DEFAULT_FILE_LABEL: &str = "system_u:object_r:container_file_t:s0";
 
@@ -60,27 +64,76 @@ pub(super) async fn read_file_label(dir: &Path) -> Option<String> {
     setting(tokio::fs::read_to_string(dir.join(policy).join("contexts/lxc_contexts")).await.ok()?, "file")
 }
 
+/// The SELinux label that a pod asks for on a volume.
+struct RequestedLabel {
+    volume: SeLinuxVolume,
+    /// Empty if the volume's files are to be relabelled instead.
+    label: String,
+    /// Whether volumes of this access mode are mounted with their label.
+    is_enforced: bool,
+}
+
 impl VolumeManager {
-    /// Returns the label to mount a volume with: empty if its files are to be relabelled instead, and `None`
-    /// if labels do not apply to it.
-    pub(super) async fn selinux_mount_label(&self, csi_volume: &CsiPodVolume<'_>) -> Result<Option<String>> {
+    /// Records that a pod uses a volume, and returns the label to mount it with, which may be empty.
+    pub(super) async fn reserve_with_label(
+        &self,
+        csi_volume: &CsiPodVolume<'_>,
+        target: &Path,
+        is_exclusive: bool,
+    ) -> Result<String> {
+        let requested = self.requested_label(csi_volume).await?;
+        let label = requested.as_ref().map(|it| if it.is_enforced { it.label.clone() } else { String::new() });
+        let reserved = self.drivers.reserve(&csi_volume.vol_data, target, is_exclusive, label).await;
+        let Some(RequestedLabel { volume, label, .. }) = requested else { return reserved };
+        match &reserved {
+            Ok(_) => self.metrics.selinux().add_user(&volume, &pod_ref(csi_volume.pod_volume.pod).uid, &label),
+            Err(Error::Conflict(message)) if message.starts_with(LABEL_CONFLICT) => {
+                self.metrics.selinux().count(SeLinuxMetric::Error(SeLinuxProblem::VolumeMismatch), &volume);
+            }
+            Err(_) => {}
+        }
+        reserved
+    }
+
+    /// Returns `None` if labels do not apply to the volume.
+    async fn requested_label(&self, csi_volume: &CsiPodVolume<'_>) -> Result<Option<RequestedLabel>> {
         let Some(bound) = csi_volume.bound.filter(|bound| !bound.is_block()) else { return Ok(None) };
         let Some(file_label) = self.selinux.file_label().await else { return Ok(None) };
-        let pod = csi_volume.pod_volume.pod;
-        let spec = spec_of(pod);
-        let policy = spec.security_context.as_ref().and_then(|it| it.se_linux_change_policy.as_deref());
-        let is_exclusive =
-            bound.spec.access_modes.as_ref().is_some_and(|modes| *modes == ["ReadWriteOncePod"]);
-        let applies = csi_volume.policy.0.se_linux_mount == Some(true)
-            && policy != Some("Recursive")
-            && !has_context_option(bound.mount_options())
-            && (is_exclusive || self.selinux.version.minor(&self.client).await? >= ALL_ACCESS_MODES_SINCE);
-        if applies {
-            volume_label(pod, csi_volume.pod_volume.name, file_label).map(Some)
-        } else {
-            Ok(Some(String::new()))
+        let volume = SeLinuxVolume {
+            driver: csi_volume.source.driver.clone(),
+            handle: csi_volume.source.volume_handle.clone(),
+            access_mode: widest_access_mode(bound),
+        };
+        if !allows_context_mount(csi_volume, bound) {
+            return Ok(Some(RequestedLabel { volume, label: String::new(), is_enforced: false }));
         }
+        let is_enforced =
+            volume.access_mode == "RWOP" || self.selinux.version.minor(&self.client).await? >= ALL_ACCESS_MODES_SINCE;
+        let label = volume_label(csi_volume.pod_volume.pod, csi_volume.pod_volume.name, file_label);
+        let label = label.or_else(|(problem, message)| {
+            let metric = if is_enforced { SeLinuxMetric::Error(problem) } else { SeLinuxMetric::Warning(problem) };
+            self.metrics.selinux().count(metric, &volume);
+            if is_enforced { Err(Error::Invalid(message)) } else { Ok(String::new()) }
+        })?;
+        Ok(Some(RequestedLabel { volume, label, is_enforced }))
     }
+}
+
+/// Returns whether the driver, the pod and the PV's mount options all allow a mount with a label.
+fn allows_context_mount(csi_volume: &CsiPodVolume<'_>, bound: &BoundClaim) -> bool {
+    let spec = spec_of(csi_volume.pod_volume.pod);
+    let policy = spec.security_context.as_ref().and_then(|it| it.se_linux_change_policy.as_deref());
+    csi_volume.policy.0.se_linux_mount == Some(true)
+        && policy != Some("Recursive")
+        && !has_context_option(bound.mount_options())
+}
+
+fn widest_access_mode(bound: &BoundClaim) -> &'static str {
+    let has = |name: &str| bound.spec.access_modes.iter().flatten().any(|mode| mode == name);
+    [("ReadWriteMany", "RWX"), ("ReadOnlyMany", "ROX"), ("ReadWriteOnce", "RWO"), ("ReadWriteOncePod", "RWOP")]
+        .into_iter()
+        .find_map(|(name, short)| has(name).then_some(short))
+        .unwrap_or_default()
 }
 
 pub(super) fn has_context_option(options: &[String]) -> bool {
@@ -89,7 +142,7 @@ pub(super) fn has_context_option(options: &[String]) -> bool {
 
 /// Returns the file label on which the containers that mount `volume` agree. It is empty if they set no level,
 /// because the runtime then picks one.
-fn volume_label(pod: &Pod, volume: &str, file_label: &str) -> Result<String> {
+fn volume_label(pod: &Pod, volume: &str, file_label: &str) -> Result<String, (SeLinuxProblem, String)> {
     let spec = spec_of(pod);
     let regular = spec.containers.iter().chain(spec.init_containers.iter().flatten());
     let ephemeral =
@@ -103,15 +156,14 @@ fn volume_label(pod: &Pod, volume: &str, file_label: &str) -> Result<String> {
         .map(|options| with_options(file_label, options).unwrap_or_default())
         .collect();
     if labels.len() > 1 {
-        return Err(Error::Invalid(format!(
-            "volume {volume} is used with more than one SELinux label: {labels:?}"
-        )));
+        let message = format!("volume {volume} is used with more than one SELinux label: {labels:?}");
+        return Err((SeLinuxProblem::PodMismatch, message));
     }
     let label = labels.into_iter().next().unwrap_or_default();
     // The label is quoted in the mount options, so that no character may end the quotes.
     match label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.,:-".contains(&byte)) {
         true => Ok(label),
-        false => Err(Error::Invalid(format!("{label:?} is not a valid SELinux label"))),
+        false => Err((SeLinuxProblem::InvalidLabel, format!("{label:?} is not a valid SELinux label"))),
     }
 }
 
