@@ -77,8 +77,7 @@
 //! # Differences from upstream
 //! The default profile has the features that Kubernetes v1.37 enables by default. Those that need an API field have
 //! no effect if the server drops the field; the others [follow the server's version](Snapshot::set_minor_version).
-//! `bindingTimeout` counts from the start of each binding attempt, not from the allocation. `NodeResourcesFit` does not
-//! score extended resources that come from DRA devices.
+//! `bindingTimeout` counts from the start of each binding attempt, not from the allocation.
 //!
 //! Decisions, scores and messages were compared with kube-scheduler v1.35 on random clusters (`sim sched-peer`). These
 //! differences are intentional, or remain because they only arise in hand-crafted states:

@@ -72,7 +72,7 @@ impl Score for NodeResourcesBalancedAllocation {
     /// all land on the same node.
     fn compile<'a>(&'a self, cycle: &Cycle<'a>, _feasible: &[NodeId]) -> Option<Box<dyn NodeScore + 'a>> {
         let measured = |resource: &'a ResourceWeight| {
-            ScoredResource::new(&resource.name, cycle.pod, cycle.pod.requests.base)
+            ScoredResource::new(&resource.name, cycle, cycle.pod.requests.base)
         };
         let resources: Vec<_> = self.resources.iter().filter_map(measured).collect();
         let has_requests = resources.iter().any(|resource| resource.pod_request() != 0);
@@ -129,6 +129,6 @@ impl NodeScore for BalancedAllocationScorer<'_> {
     }
 
     fn reach(&self) -> ResultDependencies {
-        ResultDependencies::Node
+        ScoredResource::dependencies(self.resources.iter())
     }
 }

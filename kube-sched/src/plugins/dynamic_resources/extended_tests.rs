@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 use super::DynamicResources;
 use super::extended::ExtendedResourceClaim;
 use super::tests::{binding, cluster, decide, outcome};
-use crate::framework::{Profile, Reserve};
+use crate::framework::{Cycle, Profile, Reserve, ResultDependencies, Score};
+use crate::plugins::{NodeResourcesFit, ResourceWeight};
 use crate::pod::PodInfo;
 use crate::schedule::EquivalenceCache;
 use crate::snapshot::{Snapshot, device_claim};
@@ -115,4 +116,30 @@ fn stale_extended_resource_claim_is_deleted_only_if_pod_owns_it() {
         let decision = decide(&snapshot, &pod);
         assert_eq!((decision.node(), decision.deallocation.is_some()), (None, is_owned));
     }
+}
+
+#[test]
+fn extended_resource_is_scored_by_allocated_devices_of_its_class() {
+    let mut snapshot = cluster();
+    let selectors = json!([{"cel": {"expression": "device.driver == 'many.example.com'"}}]);
+    let spec = json!({"extendedResourceName": GPU, "selectors": selectors});
+    snapshot.devices_mut().upsert_class(parse(json!({"metadata": {"name": "many"}, "spec": spec})));
+    for (node, count) in [("a", 4), ("b", 2)] {
+        let devices: Vec<_> = (0..count).map(|index| json!({"name": format!("gpu-{index}")})).collect();
+        let pool = json!({"name": node, "generation": 1, "resourceSliceCount": 1});
+        let spec = json!({"driver": "many.example.com", "nodeName": node, "pool": pool, "devices": devices});
+        snapshot.devices_mut().upsert_slice(&parse(json!({"metadata": {"name": format!("many-{node}")}, "spec": spec})));
+    }
+    let resources = vec![ResourceWeight { name: GPU.into(), weight: 1 }];
+    let plugin = NodeResourcesFit { resources, ..NodeResourcesFit::default() };
+    let scores = |snapshot: &Snapshot| {
+        let (pod, nodes) = (pod("p", GPU, 1), ["a", "b"].map(|name| snapshot.node(name).unwrap().id()));
+        let (mut scorer, mut scores) = (Score::compile(&plugin, &Cycle { snapshot, pod: &pod }, &nodes).unwrap(), [0; 2]);
+        scorer.score(&nodes, &mut scores);
+        assert_eq!(scorer.reach(), ResultDependencies::Cluster);
+        scores
+    };
+    assert_eq!(scores(&snapshot), [75, 50]);
+    DynamicResources::default().reserve(&mut snapshot, &binding(&pod("q", GPU, 2), "a")).unwrap();
+    assert_eq!(scores(&snapshot), [25, 50]);
 }

@@ -6,6 +6,7 @@
 mod allocate;
 mod args;
 mod claims;
+mod class_usage;
 #[cfg(feature = "driver")]
 mod conditions;
 mod extended;
@@ -28,6 +29,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use args::DeviceFeatures;
+pub(crate) use class_usage::ClassDevices;
 pub use selector::{
     BuiltinSelectors, DeviceSelector, MAX_SELECTOR_COST, MAX_SELECTOR_LENGTH, SelectorCompiler,
 };

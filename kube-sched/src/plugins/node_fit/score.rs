@@ -17,7 +17,7 @@ impl Score for NodeResourcesFit {
     fn compile<'a>(&'a self, cycle: &Cycle<'a>, _feasible: &[NodeId]) -> Option<Box<dyn NodeScore + 'a>> {
         let requests = scoring_requests(cycle.pod);
         let measured = self.resources.iter().filter_map(|resource| {
-            Some((resource.weight, ScoredResource::new(&resource.name, cycle.pod, requests)?))
+            Some((resource.weight, ScoredResource::new(&resource.name, cycle, requests)?))
         });
         let resources = measured.collect();
         Some(Box::new(ResourceAllocationScorer {
@@ -50,6 +50,6 @@ impl NodeScore for ResourceAllocationScorer<'_> {
     }
 
     fn reach(&self) -> ResultDependencies {
-        ResultDependencies::Node
+        ScoredResource::dependencies(self.resources.iter().map(|(_, resource)| resource))
     }
 }

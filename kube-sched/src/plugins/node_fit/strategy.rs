@@ -2,8 +2,8 @@
 
 use serde::Deserialize;
 
-use crate::framework::MAX_NODE_SCORE;
-use crate::pod::PodInfo;
+use crate::framework::{Cycle, MAX_NODE_SCORE, ResultDependencies};
+use crate::plugins::dynamic_resources::ClassDevices;
 use crate::resources::Amounts;
 use crate::snapshot::NodeView;
 
@@ -87,48 +87,63 @@ pub(crate) fn interpolate(shape: &[(i64, i64)], at: i64) -> i64 {
 }
 
 /// A scored resource and the pod's request for it, resolved once per pod.
-#[derive(Debug, Clone, Copy)]
 pub(crate) enum ScoredResource<'a> {
     Cpu(i64),
     Memory(i64),
     Ephemeral(i64),
-    Extended(&'a str, i64),
+    /// The devices count on nodes that do not advertise the resource.
+    Extended(&'a str, i64, Option<ClassDevices<'a>>),
 }
 
 impl<'a> ScoredResource<'a> {
     /// Resolves a resource by name, taking CPU and memory requests from `base`. Returns `None` for an
     /// extended resource that the pod does not request.
-    pub(crate) fn new(name: &'a str, pod: &PodInfo, base: Amounts) -> Option<Self> {
+    pub(crate) fn new(name: &'a str, cycle: &Cycle<'a>, base: Amounts) -> Option<Self> {
+        let pod = cycle.pod;
         Some(match name {
             "cpu" => Self::Cpu(base.milli_cpu),
             "memory" => Self::Memory(base.memory),
             "ephemeral-storage" => Self::Ephemeral(pod.requests.base.ephemeral_storage),
-            name => Self::Extended(name, Some(pod.requests.get(name)).filter(|amount| *amount != 0)?),
+            name => Self::Extended(name, Some(pod.requests.get(name)).filter(|amount| *amount != 0)?, ClassDevices::of_resource(cycle.snapshot, name)),
         })
     }
 
     /// The amount that the pod requests.
-    pub(crate) fn pod_request(self) -> i64 {
-        match self {
+    pub(crate) fn pod_request(&self) -> i64 {
+        match *self {
             Self::Cpu(amount)
             | Self::Memory(amount)
             | Self::Ephemeral(amount)
-            | Self::Extended(_, amount) => amount,
+            | Self::Extended(_, amount, _) => amount,
         }
     }
 
     /// Returns the node's requested amount including the pod, and its allocatable amount.
-    pub(crate) fn usage_on(self, node: NodeView<'_>, use_nonzero: bool) -> (i64, i64) {
+    pub(crate) fn usage_on(&self, node: NodeView<'_>, use_nonzero: bool) -> (i64, i64) {
         let used = if use_nonzero { node.nonzero_requested() } else { node.requested() };
         let total = node.allocatable();
-        match self {
+        match *self {
             Self::Cpu(amount) => (used.milli_cpu + amount, total.milli_cpu),
             Self::Memory(amount) => (used.memory + amount, total.memory),
             Self::Ephemeral(amount) => (node.requested().ephemeral_storage + amount, total.ephemeral_storage),
-            Self::Extended(name, amount) => {
-                let (total, used) = node.extended(name);
+            Self::Extended(name, amount, ref devices) => {
+                let advertised = node.extended(name);
+                let devices = devices.as_ref().filter(|_| advertised.0 == 0);
+                let (total, used) = devices.and_then(|devices| devices.count_on(node.info()?)).unwrap_or(advertised);
                 (used + amount, total)
             }
+        }
+    }
+
+    /// Returns what a score over these resources depends on. Devices are allocated without a change to any node.
+    pub(crate) fn dependencies<'r>(mut resources: impl Iterator<Item = &'r Self>) -> ResultDependencies
+    where
+        'a: 'r,
+    {
+        if resources.any(|resource| matches!(resource, Self::Extended(_, _, Some(_)))) {
+            ResultDependencies::Cluster
+        } else {
+            ResultDependencies::Node
         }
     }
 }
