@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 use kube::Client;
-use kube_ctrl_informer::seed_for;
+use kube_ctrl_informer::{Pacer, seed_for};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -84,6 +84,8 @@ pub struct Proxy {
 
 /// How long startup waits for the ServiceCIDRs. A proxy without permission to list them runs without them.
 const SERVICE_CIDR_SYNC_TIMEOUT: Duration = Duration::from_secs(2);
+/// The longest interval between two syncs that sustained changes cause.
+const MAX_SYNC_PAUSE: Duration = Duration::from_secs(1);
 
 impl fmt::Debug for Proxy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -187,16 +189,18 @@ impl Proxy {
         let mut tracker = ChangeTracker::new(self.config.clone(), self.metrics.clone());
         // The next sync runs immediately after a quiet period, and otherwise once `min_sync_period` has passed.
         let (mut dirty, mut next_sync) = (true, Instant::now());
-        let dataplane = self.dataplane.clone();
+        let (dataplane, mut pacer) = (self.dataplane.clone(), Pacer::new(MAX_SYNC_PAUSE));
         loop {
             let waiting = dirty && feed.has_synced() && node.has_synced();
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => return Ok(()),
                 () = tokio::time::sleep_until(next_sync), if waiting => {
-                    let done = self.sync(&mut tracker).await?;
-                    dirty = !done;
-                    next_sync = Instant::now() + if done { self.config.min_sync_period } else { self.config.retry_period };
+                    // The initial sync is not paced: its duration says nothing about the cost of a change.
+                    let started = self.status.borrow().ready.then(Instant::now);
+                    dirty = !self.sync(&mut tracker).await?;
+                    let pause = started.map(|started| pacer.pause_after(started.elapsed())).unwrap_or_default();
+                    next_sync = Instant::now() + if dirty { self.config.retry_period } else { pause.max(self.config.min_sync_period) };
                 }
                 more = feed.next(&mut tracker) => {
                     if !more {

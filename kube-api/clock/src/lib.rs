@@ -4,8 +4,11 @@
 //! `kube-api`, `kube-ctrl-informer` and `kube-node` re-export [`Clock`].
 
 mod clock;
+mod pacer;
 
 pub use clock::Clock;
+#[doc(hidden)]
+pub use pacer::Pacer;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -108,6 +108,8 @@ pub use informer::{Cached, Change, IndexFn, Informer, revision_of};
 pub use key::Key;
 pub use kube_api_clock::Clock;
 #[doc(hidden)]
+pub use kube_api_clock::Pacer;
+#[doc(hidden)]
 pub use server_version::ServerVersionCache;
 pub use source::{Source, seed_for};
 pub use text::{JsonProjection, ObjectIdentity};

@@ -10,9 +10,10 @@ use futures::future::{BoxFuture, OptionFuture};
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 use kube_ctrl_informer::events::Recorder;
-use kube_ctrl_informer::{Clock, Source, seed_for};
+use kube_ctrl_informer::{Clock, Pacer, Source, seed_for};
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::config_map::ConfigMapData;
@@ -25,6 +26,8 @@ use crate::{Error, Result};
 
 /// How long readiness waits for the ConfigMaps, which an older control plane may not permit the server to read.
 const SETTINGS_TIMEOUT: Duration = Duration::from_secs(2);
+/// The longest delay of an endpoint's records that sustained changes cause.
+const MAX_REFRESH_PAUSE: Duration = Duration::from_millis(500);
 
 /// The cluster DNS server.
 #[doc(alias("CoreDNS", "kube-dns"))]
@@ -227,8 +230,23 @@ impl Dns {
         let (records, seed) = (&self.resolver.records, self.resolver.random.lock().get_seed());
         let (mut feed, mut serial) =
             (ServiceWatcher::new(&self.client, ServiceWatchScope::Everything, seed), 0);
-        while feed.next(&mut LockedRecords(records)).await {
-            has_records.send_if_modified(|synced| feed.has_synced() && !std::mem::replace(synced, true));
+        let (mut pacer, mut next_refresh) = (Pacer::new(MAX_REFRESH_PAUSE), Instant::now());
+        loop {
+            let is_outdated = !records.read().outdated.is_empty();
+            let is_synced = feed.has_synced() && !is_outdated;
+            has_records.send_if_modified(|synced| is_synced && !std::mem::replace(synced, true));
+            let mut sink = LockedRecords(records);
+            tokio::select! {
+                biased;
+                () = sleep_until(next_refresh), if is_outdated && feed.has_synced() => {
+                    let started = Instant::now();
+                    records.write().refresh_outdated();
+                    next_refresh = Instant::now() + pacer.pause_after(started.elapsed());
+                }
+                more = feed.next(&mut sink) => if !more {
+                    return;
+                },
+            }
             if std::mem::replace(&mut serial, records.read().serial) != serial {
                 self.resolver.changed.notify_one();
             }

@@ -1,6 +1,6 @@
 //! The cluster's DNS records, and lookups in them.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::IpAddr;
 
 use hickory_proto::rr::rdata::{A, AAAA, CNAME, NS, PTR, SOA, SRV, TXT};
@@ -55,6 +55,8 @@ pub struct Records {
     services: HashMap<String, Service>,
     slices: HashMap<String, BTreeMap<String, EndpointSlice>>,
     slice_owners: HashMap<String, String>,
+    /// The Services whose entries do not reflect their EndpointSlices yet.
+    pub(super) outdated: BTreeSet<String>,
     pub(super) entries: HashMap<String, ServiceDnsEntry>,
     namespaces: HashMap<String, usize>,
     reverse: HashMap<IpAddr, BTreeSet<PtrTarget>>,
@@ -73,6 +75,7 @@ impl Records {
             services: HashMap::new(),
             slices: HashMap::new(),
             slice_owners: HashMap::new(),
+            outdated: BTreeSet::new(),
             entries: HashMap::new(),
             namespaces: HashMap::new(),
             reverse: HashMap::new(),
@@ -94,23 +97,38 @@ impl Records {
 
     /// Adds or updates an EndpointSlice.
     pub fn set_slice(&mut self, slice: EndpointSlice) {
+        self.stage_slice(slice);
+        self.refresh_outdated();
+    }
+
+    /// Removes an EndpointSlice, by `namespace/name`.
+    pub fn remove_slice(&mut self, name: &str) {
+        self.stage_slice_removal(name);
+        self.refresh_outdated();
+    }
+
+    /// Rebuilds the entries of the Services with staged changes, each once however many of its slices changed.
+    pub(super) fn refresh_outdated(&mut self) {
+        std::mem::take(&mut self.outdated).iter().for_each(|name| self.refresh(name));
+    }
+
+    pub(super) fn stage_slice(&mut self, slice: EndpointSlice) {
         let name = key(&slice.metadata);
         let owner =
             slice.metadata.labels.as_ref().and_then(|labels| labels.get("kubernetes.io/service-name"));
         let owner =
             owner.map(|owner| format!("{}/{owner}", slice.metadata.namespace.as_deref().unwrap_or_default()));
         if self.slice_owners.get(&name) != owner.as_ref() {
-            self.remove_slice(&name);
+            self.stage_slice_removal(&name);
         }
         if let Some(owner) = owner {
             self.slice_owners.insert(name.clone(), owner.clone());
             self.slices.entry(owner.clone()).or_default().insert(name, slice);
-            self.refresh(&owner);
+            self.outdated.insert(owner);
         }
     }
 
-    /// Removes an EndpointSlice, by `namespace/name`.
-    pub fn remove_slice(&mut self, name: &str) {
+    pub(super) fn stage_slice_removal(&mut self, name: &str) {
         let Some(owner) = self.slice_owners.remove(name) else { return };
         if let Some(slices) = self.slices.get_mut(&owner) {
             slices.remove(name);
@@ -118,7 +136,7 @@ impl Records {
                 self.slices.remove(&owner);
             }
         }
-        self.refresh(&owner);
+        self.outdated.insert(owner);
     }
 
     fn refresh(&mut self, name: &str) {
@@ -299,7 +317,7 @@ impl Records {
         entry: &ServiceDnsEntry,
         is_match: &dyn Fn(&SrvPort) -> bool,
     ) -> Answer {
-        let (mut answers, mut additionals) = (Vec::new(), Vec::new());
+        let (mut answers, mut additionals, mut seen_hosts) = (Vec::new(), Vec::new(), HashSet::new());
         let ports = || entry.ports.iter().filter(|port| is_match(port));
         let weight = u16::try_from(100 / ports().count().clamp(1, 100)).unwrap_or(1);
         for port in ports() {
@@ -311,11 +329,8 @@ impl Records {
                 ),
             };
             let Ok(target) = target else { continue };
-            for address in addresses {
-                let record = self.record(&target, address_rdata(address));
-                if !additionals.contains(&record) {
-                    additionals.push(record);
-                }
+            if seen_hosts.insert(&port.host) {
+                additionals.extend(addresses.into_iter().map(|ip| self.record(&target, address_rdata(ip))));
             }
             answers.push(self.record(name, RData::SRV(SRV::new(0, weight, port.number, target))));
         }
@@ -392,6 +407,7 @@ pub(super) fn address_rdata(address: IpAddr) -> RData {
     }
 }
 
+/// Changes of EndpointSlices take effect with [`Records::refresh_outdated`].
 impl ServiceSink for Records {
     fn set_service(&mut self, service: Service) {
         Self::set_service(self, service);
@@ -407,16 +423,16 @@ impl ServiceSink for Records {
     }
 
     fn set_slice(&mut self, slice: EndpointSlice) {
-        Self::set_slice(self, slice);
+        self.stage_slice(slice);
     }
 
     fn remove_slice(&mut self, name: &str) {
-        Self::remove_slice(self, name);
+        self.stage_slice_removal(name);
     }
 
     fn retain_slices(&mut self, names: &BTreeSet<String>) {
         let stale: Vec<_> = self.slice_owners.keys().filter(|name| !names.contains(*name)).cloned().collect();
-        stale.iter().for_each(|name| self.remove_slice(name));
+        stale.iter().for_each(|name| self.stage_slice_removal(name));
     }
 }
 

@@ -40,11 +40,11 @@ impl ServiceSink for LockedRecords<'_> {
     }
 
     fn set_slice(&mut self, slice: EndpointSlice) {
-        self.0.write().set_slice(slice);
+        self.0.write().stage_slice(slice);
     }
 
     fn remove_slice(&mut self, name: &str) {
-        self.0.write().remove_slice(name);
+        self.0.write().stage_slice_removal(name);
     }
 
     fn retain_slices(&mut self, names: &BTreeSet<String>) {

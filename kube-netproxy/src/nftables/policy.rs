@@ -34,6 +34,8 @@ const ICMPV6: u8 = 58;
 const ESTABLISHED_OR_RELATED: u32 = 0b110;
 /// Number of unreferenced chains and sets at which the table is rebuilt.
 const MAX_STALE_OBJECTS: usize = 256;
+/// Number of rules by which the unreferenced chains may exceed the others before the table is rebuilt.
+const MAX_EXCESS_STALE_RULES: usize = 1024;
 
 /// The cached contents of the policy table of one IP family.
 #[derive(Debug, Default)]
@@ -89,6 +91,16 @@ impl PolicyTableContents {
         self.senders.is_empty() && self.receivers.is_empty()
     }
 
+    /// Whether so much of this table is unused in `new` that it should be rebuilt. Rules count too, since each
+    /// change of a pod's policies leaves a chain with the rules of all of them behind.
+    fn is_mostly_stale(&self, new: &Self) -> bool {
+        let chains = || self.chains.iter().filter(|(name, _)| !new.chains.contains_key(*name));
+        let sets = self.sets.keys().filter(|name| !new.sets.contains_key(*name));
+        let stale_rules: usize = chains().map(|(_, (_, rules))| rules.len()).sum();
+        let rules: usize = new.chains.values().map(|(_, rules)| rules.len()).sum();
+        chains().count() + sets.count() >= MAX_STALE_OBJECTS || stale_rules > rules + MAX_EXCESS_STALE_RULES
+    }
+
     fn pods(&self) -> BTreeSet<IpAddr> {
         self.senders.keys().chain(self.receivers.keys()).copied().collect()
     }
@@ -108,12 +120,8 @@ impl PolicyTable {
             return ElementChangeCount::default();
         }
         let mut writer = TableWriter { batch, family, table: POLICY_TABLE };
-        let stale = |old: &PolicyTableContents| {
-            let chains = old.chains.keys().filter(|name| !new.chains.contains_key(*name)).count();
-            chains + old.sets.keys().filter(|name| !new.sets.contains_key(*name)).count()
-        };
         let is_reusable = |old: &PolicyTableContents| {
-            !old.is_empty() && old.egress_to_node == new.egress_to_node && stale(old) < MAX_STALE_OBJECTS
+            !old.is_empty() && old.egress_to_node == new.egress_to_node && !old.is_mostly_stale(&new)
         };
         let old = self.snapshot.take().filter(|old| !new.is_empty() && is_reusable(old));
         let Some(old) = old else {
@@ -291,5 +299,25 @@ impl<'a> ElementsBySet<'a> {
 
     fn count(&self) -> usize {
         self.0.values().map(|elements| elements.count).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn table(chains: &[(&str, usize)]) -> PolicyTableContents {
+        let rule = AllowRule { policy: "p".into(), peers: Peers::Anybody, ports: None };
+        let chain = |(name, rules): &(&str, usize)| {
+            (name.to_string(), (AddressField::Source, vec![rule.clone(); *rules].into()))
+        };
+        PolicyTableContents { chains: chains.iter().map(chain).collect(), ..Default::default() }
+    }
+
+    #[test]
+    fn policy_table_is_rebuilt_when_most_rules_are_stale() {
+        let new = table(&[("c", 2002)]);
+        assert!(!table(&[("b", 2001)]).is_mostly_stale(&new));
+        assert!(table(&[("a", 2000), ("b", 2001)]).is_mostly_stale(&new));
     }
 }

@@ -1,6 +1,6 @@
 //! Compiles NetworkPolicies into the rules for one node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -22,9 +22,14 @@ impl Policies {
             return rules;
         }
         rules.egress_to_node = self.egress_to_node;
+        // Replicas have the same rules, which are compiled once.
+        let mut compiled = HashMap::new();
         for (name, pod) in self.pods.iter().filter(|(_, pod)| pod.node == node) {
             for direction in [PolicyDirection::Ingress, PolicyDirection::Egress] {
-                let Some(allowances) = self.allowances(pod, direction, &mut rules.groups) else { continue };
+                let allowances = compiled
+                    .entry((direction, &pod.namespace, &pod.labels, &pod.ports))
+                    .or_insert_with(|| self.allowances(pod, direction, &mut rules.groups));
+                let Some(allowances) = allowances else { continue };
                 let pods = match direction {
                     PolicyDirection::Ingress => &mut rules.ingress,
                     PolicyDirection::Egress => &mut rules.egress,

@@ -13,7 +13,7 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::{Api, Client};
-use kube_ctrl_informer::{Event, Source, Versioned, decode, seed_for};
+use kube_ctrl_informer::{Event, Pacer, Source, Versioned, decode, seed_for};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -29,7 +29,8 @@ use crate::{Dataplane, Error, Result};
 pub struct EnforcerConfig {
     /// Name of the node on which policies are enforced.
     pub node_name: String,
-    /// Minimum interval between two rule syncs; changes in between are batched. Default: 10 ms.
+    /// Minimum interval between two rule syncs; changes in between are batched. Sustained
+    /// changes that are expensive to sync stretch it to a second, except for new pods. Default: 10 ms.
     pub min_sync_period: Duration,
     /// Delay before a failed sync is retried. Default: 1 s.
     pub retry_period: Duration,
@@ -55,6 +56,8 @@ impl Default for EnforcerConfig {
 const ADMISSION_QUEUE_SIZE: usize = 256;
 /// How long the initial sync waits for EndpointSlices, which the client may lack permission to list.
 const SLICE_SYNC_TIMEOUT: Duration = Duration::from_secs(2);
+/// The longest interval between two syncs that sustained changes cause.
+const MAX_SYNC_PAUSE: Duration = Duration::from_secs(1);
 
 /// Enforces a cluster's NetworkPolicies for the pods of one node.
 pub struct Enforcer {
@@ -139,7 +142,7 @@ impl Enforcer {
         let mut events = self.events();
         let mut state = EnforcerState::default();
         let (mut dirty, mut next_sync) = (true, Instant::now());
-        let dataplane = self.dataplane.clone();
+        let (dataplane, mut pacer) = (self.dataplane.clone(), Pacer::new(MAX_SYNC_PAUSE));
         match dataplane.honours_egress_to_node() {
             true => state.policies.restrict_egress_to_node(),
             false => tracing::warn!(
@@ -153,8 +156,10 @@ impl Enforcer {
                 () = shutdown.cancelled() => return Ok(()),
                 () = tokio::time::sleep_until(next_sync), if synced && dirty => {
                     self.process_deletions(&mut state).await;
+                    let started = Instant::now();
                     dirty = !self.apply(&mut state).await? || !state.deleted.is_empty();
-                    next_sync = Instant::now() + if dirty { self.config.retry_period } else { self.config.min_sync_period };
+                    let pause = pacer.pause_after(started.elapsed()).max(self.config.min_sync_period);
+                    next_sync = Instant::now() + if dirty { self.config.retry_period } else { pause };
                 }
                 Some((pod, done)) = self.admissions.recv() => {
                     state.policies.admit(pod, &self.config.node_name);

@@ -16,7 +16,7 @@ use super::rule::{Labels, ParsedPolicy, ParsedRule};
 use crate::compile::key;
 
 /// The traffic direction that a policy applies to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum PolicyDirection {
     Ingress,
     Egress,

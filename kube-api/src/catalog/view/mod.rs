@@ -4,7 +4,7 @@
 //! Code that runs on every request must not read the store or block. A materialized view follows the watch
 //! caches of its kinds and is recomputed when an object changes, and readers share the latest result. A burst
 //! of changes causes one recomputation. Recomputation is throttled to a small fraction of the time, however
-//! large the input, so a view can lag by a few times the duration of one recomputation.
+//! large the input, so a view can lag by a quarter of a second, or by a few times the duration of one recomputation.
 
 mod objects;
 mod reflector;
@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
+use kube_api_clock::Pacer;
 use kube_api_http::request::{ListOptions, QueryParams};
 use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
@@ -33,8 +34,10 @@ use crate::catalog::ApiStateReader;
 /// The API group and plural resource name of a kind.
 pub(crate) type StaticGroupResource = (&'static str, &'static str);
 
-/// The pause after recomputing a materialized view, as a multiple of the time that it took.
+/// The shortest pause after recomputing a materialized view, as a multiple of the time that it took.
 const PAUSE_FACTOR: u32 = 4;
+/// The longest pause that sustained changes cause, unless [`PAUSE_FACTOR`] asks for more.
+const MAX_PAUSE: Duration = Duration::from_millis(250);
 /// The idle time after which a materialized view drops its decoded objects, as a multiple of the duration of
 /// its last recomputation. Decoding them again then also takes only a small fraction of the time.
 const IDLE_FACTOR: u32 = 50;
@@ -180,7 +183,7 @@ async fn compile_loop<T>(
     compile: impl Fn(&WatchedObjects) -> T,
     sender: watch::Sender<MaterializedViewState<T>>,
 ) {
-    let mut took = None;
+    let (mut took, mut pacer) = (None, Pacer::new(MAX_PAUSE));
     while let Some(first) = next_event(&mut events, &mut objects, took.take()).await {
         let mut pending = Some(first);
         while let Some((kind, event)) = pending {
@@ -196,7 +199,8 @@ async fn compile_loop<T>(
         }
         let started = tokio::time::Instant::now();
         sender.send_replace(MaterializedViewState { value: Arc::new(compile(&objects)), is_ready: true });
-        tokio::time::sleep(*took.insert(started.elapsed()) * PAUSE_FACTOR).await;
+        let took = *took.insert(started.elapsed());
+        tokio::time::sleep(pacer.pause_after(took).max(took * PAUSE_FACTOR)).await;
     }
 }
 

@@ -10,9 +10,10 @@ use futures::future::OptionFuture;
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::api::networking::v1::Ingress;
 use kube::Resource;
-use kube_ctrl_informer::Key;
+use kube_ctrl_informer::{Key, Pacer};
 use serde_json::json;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use super::IngressProxy;
 use crate::Peers;
@@ -33,6 +34,8 @@ use crate::writer::ApiWriter;
 
 /// Debounce delay: changes within this time are handled in one rebuild.
 const DEBOUNCE: Duration = Duration::from_millis(10);
+/// The longest interval between two rebuilds that sustained changes cause.
+const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// Delay before a failed write is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
@@ -80,11 +83,14 @@ impl IngressProxy {
             awaits_secrets: false,
             gateway_listeners,
         };
-        let mut peers_rx = self.peers.clone();
+        let (mut peers_rx, mut pacer) = (self.peers.clone(), Pacer::new(MAX_PAUSE));
         loop {
+            let started = self.ready.borrow().then(Instant::now);
             let peers = peers_rx.as_mut().map(|peers| peers.borrow_and_update().clone());
             let ingresses = served_ingresses(&state.ingresses.list(), &state.classes.list(), &self.config);
             let (plan, problems) = this.install_routes(&ingresses, peers.as_ref(), changed).await;
+            let pause = started.map(|started| pacer.pause_after(started.elapsed())).unwrap_or_default();
+            let next_rebuild = Instant::now() + pause;
             if !this.awaits_secrets {
                 server.forwarder.loaded.send_replace(true);
                 self.ready.send_replace(true);
@@ -106,7 +112,7 @@ impl IngressProxy {
                 Some(Ok(())) = OptionFuture::from(peers_rx.as_mut().map(|peers| peers.changed())) => {}
                 () = tokio::time::sleep(if succeeded { REPORT_INTERVAL } else { RETRY_DELAY }) => {}
             }
-            tokio::time::sleep(DEBOUNCE).await;
+            tokio::time::sleep_until(next_rebuild.max(Instant::now() + DEBOUNCE)).await;
         }
     }
 }
