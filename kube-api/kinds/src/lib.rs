@@ -23,6 +23,8 @@ pub mod apply;
 #[doc(hidden)]
 pub mod crd;
 mod rules;
+#[doc(hidden)]
+pub mod shared_map;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -16,10 +16,10 @@ mod resource;
 mod shared;
 pub(crate) mod view;
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use kube_api_kinds::kinds::{Kind, Kinds};
+use kube_api_kinds::shared_map::SharedMap;
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::cache::WatchCache;
 
@@ -27,7 +27,7 @@ use crate::catalog::aggregated::AggregatedApis;
 use crate::catalog::openapi::OpenApi;
 
 pub(crate) use reader::{ApiStateReader, validate_field_selector};
-pub(crate) use shared::SharedCatalog;
+pub(crate) use shared::{CrdKindsChange, SharedCatalog};
 
 use discovery_cache::DiscoveryCache;
 use resource::{StorageResourceKey, StoredResource, storage_resource_key};
@@ -41,7 +41,7 @@ pub(crate) struct ServedApiCatalog {
     pub(crate) discovery: DiscoveryCache,
     /// The aggregated APIs.
     pub(crate) apis: AggregatedApis,
-    resources: HashMap<StorageResourceKey, StoredResource>,
+    resources: SharedMap<StorageResourceKey, StoredResource>,
 }
 
 impl ServedApiCatalog {
@@ -66,13 +66,13 @@ impl ServedApiCatalog {
     /// Iterates over all watch caches, each with its group and plural resource name.
     pub(crate) fn caches(&self) -> impl Iterator<Item = (&str, &str, &WatchCache)> {
         let caches =
-            self.resources.values().map(|resource| (&resource.cache.kind().storage, &resource.cache));
+            self.resources.entries().map(|(_, resource)| (&resource.cache.kind().storage, &resource.cache));
         caches.map(|(storage, cache)| (&*storage.group, &*storage.plural, cache))
     }
 
     /// Terminates all open watches, in every API version.
     pub(crate) fn terminate_watches(&self) {
-        for resource in self.resources.values() {
+        for (_, resource) in self.resources.entries() {
             resource.cache.terminate_watchers();
             resource.converted.terminate_watches();
         }

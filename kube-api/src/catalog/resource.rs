@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use kube_api_kinds::kinds::{Kind, Kinds};
+use kube_api_kinds::kinds::Kind;
 use kube_api_storage::cache::WatchCache;
 
 use super::converted::ConvertedWatchCaches;
@@ -52,14 +52,12 @@ impl StoredResource {
     }
 }
 
-/// Groups the non-virtual kinds by storage resource. Includes the storage versions in `stored`, even if they
-/// are not served.
-pub(super) fn group_by_storage_resource(
-    kinds: &Kinds,
-    stored: &[Arc<Kind>],
+/// Groups the non-virtual kinds by storage resource. A kind that occurs twice counts once.
+pub(super) fn group_by_storage_resource<'a>(
+    kinds: impl Iterator<Item = &'a Arc<Kind>>,
 ) -> HashMap<StorageResourceKey, Vec<Arc<Kind>>> {
     let mut by_resource: HashMap<StorageResourceKey, Vec<Arc<Kind>>> = HashMap::new();
-    for kind in kinds.iter().chain(stored).filter(|kind| !kind.is_virtual) {
+    for kind in kinds.filter(|kind| !kind.is_virtual) {
         let versions = by_resource.entry(storage_resource_key(kind)).or_default();
         if !versions.iter().any(|existing| Arc::ptr_eq(existing, kind)) {
             versions.push(Arc::clone(kind));

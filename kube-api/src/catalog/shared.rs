@@ -1,10 +1,14 @@
 //! Holds the catalog of APIs that a running API server serves, and replaces it when they change.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use kube_api_http::config::Config;
+use kube_api_kinds::crd::crd_kinds::CrdKinds;
+use kube_api_kinds::crd::definition::version_priority;
 use kube_api_kinds::kinds::{Kind, Kinds};
+use kube_api_kinds::shared_map::SharedMap;
 use kube_api_storage::cache::{WatchCache, kind_for_cache};
 use kube_api_storage::keys;
 use kube_store::Store;
@@ -15,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use super::ServedApiCatalog;
 use super::converted::ConvertedWatchCaches;
 use super::discovery_cache::DiscoveryCache;
-use super::resource::{StorageResourceKey, StoredResource, group_by_storage_resource};
+use super::resource::{StorageResourceKey, StoredResource, group_by_storage_resource, storage_resource_key};
 use crate::catalog::aggregated::{AggregatedApi, AggregatedApis};
 use crate::catalog::openapi::OpenApi;
 
@@ -36,30 +40,42 @@ pub(crate) struct SharedCatalog {
 struct CatalogSources {
     /// The kinds that the server was started with or was given later, excluding those of CRDs.
     builtin: Kinds,
-    /// The kinds defined by CRDs, in discovery order.
-    crd_kinds: Vec<Arc<Kind>>,
-    /// The storage versions of the kinds defined by CRDs.
-    crd_storage_kinds: Vec<Arc<Kind>>,
+    /// The kinds of each CRD, by its key in the store.
+    crds: BTreeMap<Bytes, Arc<CrdKinds>>,
     /// The aggregated APIs served by in-process services.
     in_process: Vec<Arc<AggregatedApi>>,
     /// The aggregated APIs behind Services, which take precedence over in-process APIs.
     remote: Vec<Arc<AggregatedApi>>,
 }
 
+/// A CRD's key in the store and its new kinds, or `None` if it was deleted.
+pub(crate) type CrdKindsChange = (Bytes, Option<Arc<CrdKinds>>);
+
+type StoredResources = SharedMap<StorageResourceKey, StoredResource>;
+
+fn discovery_order(kind: &Kind) -> impl Ord + use<> {
+    (kind.group.clone(), version_priority(&kind.version), kind.plural.clone())
+}
+
 impl CatalogSources {
-    /// Returns all served kinds.
-    fn kinds(&self) -> Kinds {
-        Kinds::new(
-            self.builtin
-                .iter()
-                .chain(self.crd_kinds.iter().filter(|kind| self.is_conflict_free(kind)))
-                .cloned(),
-        )
+    /// Returns the served kinds of these CRDs in discovery order, and their storage versions.
+    fn crd_kinds<'a>(&self, crds: impl Iterator<Item = &'a Arc<CrdKinds>>) -> [Vec<Arc<Kind>>; 2] {
+        let (mut served, mut stored) = (Vec::new(), Vec::new());
+        for crd in crds {
+            served.extend(crd.served.iter().filter(|kind| self.is_conflict_free(kind)).cloned());
+            stored.extend(crd.storage.iter().filter(|kind| self.is_conflict_free(kind)).cloned());
+        }
+        served.sort_by_cached_key(|kind| discovery_order(kind));
+        [served, stored]
     }
 
-    /// Returns the storage versions of the CRDs that are served.
-    fn crd_storage_kinds(&self) -> Vec<Arc<Kind>> {
-        self.crd_storage_kinds.iter().filter(|kind| self.is_conflict_free(kind)).cloned().collect()
+    fn aggregated_apis(&self) -> AggregatedApis {
+        // A fallback gives way to a Service for any version of its group, or clients would prefer its newer version.
+        let is_replaced = |api: &AggregatedApi| {
+            !api.is_auto_registered && self.remote.iter().any(|remote| remote.group == api.group)
+        };
+        let in_process = self.in_process.iter().filter(|api| !is_replaced(api));
+        AggregatedApis::new(self.remote.iter().chain(in_process))
     }
 
     /// Whether no built-in kind has the same name or storage resource. A CRD must not replace a built-in
@@ -86,7 +102,7 @@ impl SharedCatalog {
             openapi: OpenApi::new(Arc::default()),
             discovery: DiscoveryCache::default(),
             apis: AggregatedApis::default(),
-            resources: HashMap::new(),
+            resources: SharedMap::default(),
         };
         let (current, sources) = (RwLock::new(Arc::new(empty)), Mutex::default());
         let shared = Self { current, sources, changes: watch::Sender::default(), store, config, stop };
@@ -134,26 +150,56 @@ impl SharedCatalog {
         true
     }
 
-    /// Replaces the set of kinds defined by CRDs. `stored` holds their storage versions.
-    pub(crate) fn set_crd_kinds(&self, defined: Vec<Arc<Kind>>, stored: Vec<Arc<Kind>>) {
-        let is_same = |a: &[Arc<Kind>], b: &[Arc<Kind>]| {
-            a.len() == b.len() && a.iter().zip(b).all(|(a, b)| Arc::ptr_eq(a, b))
-        };
+    /// Replaces the kinds of some CRDs. The new catalog shares everything else with the current one, so that
+    /// installing a CRD costs about the same however many there are.
+    pub(crate) fn update_crd_kinds(&self, changes: &[CrdKindsChange]) {
         let mut sources = self.sources.lock();
-        if !is_same(&sources.crd_kinds, &defined) || !is_same(&sources.crd_storage_kinds, &stored) {
-            (sources.crd_kinds, sources.crd_storage_kinds) = (defined, stored);
-            self.rebuild(&sources);
+        let replace = |(key, new): &CrdKindsChange| match new {
+            Some(new) => sources.crds.insert(key.clone(), Arc::clone(new)),
+            None => sources.crds.remove(key),
+        };
+        let replaced: Vec<_> = changes.iter().filter_map(replace).collect();
+        let removed = sources.crd_kinds(replaced.iter()).concat();
+        let [served, stored] = sources.crd_kinds(changes.iter().filter_map(|(_, new)| new.as_ref()));
+        if removed.is_empty() && served.is_empty() && stored.is_empty() {
+            return;
         }
+        let before = self.current();
+        let (mut kinds, mut resources) = (Kinds::clone(&before.kinds), before.resources.clone());
+        removed.iter().for_each(|kind| kinds.remove(kind));
+        let first_crd = sources.builtin.iter().count();
+        served.iter().for_each(|kind| kinds.insert_sorted(Arc::clone(kind), first_crd, discovery_order));
+        let obsolete: HashSet<_> = removed.iter().map(|kind| storage_resource_key(kind)).collect();
+        obsolete.iter().for_each(|key| resources.set(key.clone(), None));
+        self.add_resources(served.iter().chain(&stored), &before, &mut resources);
+        self.publish(&sources, kinds, resources, obsolete.iter());
     }
 
     /// Builds and publishes a new catalog. The caller holds the lock on the sources, which serializes updates.
     fn rebuild(&self, sources: &CatalogSources) {
-        let before = self.current();
-        let after = Arc::new(self.build_catalog(sources, &before));
+        let (before, mut resources) = (self.current(), SharedMap::default());
+        let [served, stored] = sources.crd_kinds(sources.crds.values());
+        let kinds = Kinds::new(sources.builtin.iter().cloned().chain(served));
+        self.add_resources(kinds.iter().chain(&stored), &before, &mut resources);
+        self.publish(sources, kinds, resources, before.resources.entries().map(|(key, _)| key));
+    }
+
+    /// Replaces the current catalog, and stops the watch caches that the `changed` resources no longer use.
+    fn publish<'a>(
+        &self,
+        sources: &CatalogSources,
+        kinds: Kinds,
+        resources: StoredResources,
+        changed: impl Iterator<Item = &'a StorageResourceKey>,
+    ) {
+        let (before, kinds, apis) = (self.current(), Arc::new(kinds), sources.aggregated_apis());
+        let openapi = before.openapi.updated(Arc::clone(&kinds), apis.iter());
+        let after =
+            Arc::new(ServedApiCatalog { kinds, openapi, discovery: DiscoveryCache::default(), apis, resources });
         *self.current.write() = Arc::clone(&after);
         self.changes.send_replace(());
-        for (key, resource) in &before.resources {
-            let next = after.resources.get(key);
+        for key in changed {
+            let (Some(resource), next) = (before.resources.get(key), after.resources.get(key)) else { continue };
             if !next.is_some_and(|next| next.cache.ptr_eq(&resource.cache)) {
                 resource.cache.stop();
             }
@@ -163,23 +209,16 @@ impl SharedCatalog {
         }
     }
 
-    fn build_catalog(&self, sources: &CatalogSources, before: &ServedApiCatalog) -> ServedApiCatalog {
-        let kinds = Arc::new(sources.kinds());
-        let resources = group_by_storage_resource(&kinds, &sources.crd_storage_kinds())
-            .into_iter()
-            .filter_map(|(key, versions)| {
-                let resource = self.build_resource(versions, before.resources.get(&key))?;
-                Some((key, resource))
-            });
-        let resources: HashMap<StorageResourceKey, StoredResource> = resources.collect();
-        // A fallback gives way to a Service for any version of its group, or clients would prefer its newer version.
-        let is_replaced = |api: &AggregatedApi| {
-            !api.is_auto_registered && sources.remote.iter().any(|remote| remote.group == api.group)
-        };
-        let in_process = sources.in_process.iter().filter(|api| !is_replaced(api));
-        let apis = AggregatedApis::new(sources.remote.iter().chain(in_process));
-        let openapi = before.openapi.updated(Arc::clone(&kinds), apis.iter());
-        ServedApiCatalog { kinds, openapi, discovery: DiscoveryCache::default(), apis, resources }
+    fn add_resources<'a>(
+        &self,
+        kinds: impl Iterator<Item = &'a Arc<Kind>>,
+        before: &ServedApiCatalog,
+        resources: &mut StoredResources,
+    ) {
+        for (key, versions) in group_by_storage_resource(kinds) {
+            let resource = self.build_resource(versions, before.resources.get(&key));
+            resources.set(key, resource);
+        }
     }
 
     fn build_resource(

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use kube_api_schema::Level;
 
 use super::{Kind, builtin_kinds};
+use crate::shared_map::SharedMap;
 
 /// An API group with its served versions.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,13 +21,38 @@ pub struct GroupVersion {
 #[derive(Debug, Clone, Default)]
 pub struct Kinds {
     kinds: Vec<Arc<Kind>>,
-    by_plural: KindIndicesByName,
-    by_kind: KindIndicesByName,
+    by_plural: KindsByName,
+    by_kind: KindsByName,
 }
 
-/// Maps a name to the indices of the kinds with that name, across groups and versions. Every request looks up
-/// a kind, and this needs no allocated key.
-type KindIndicesByName = HashMap<String, Vec<usize>>;
+/// Maps a name to the kinds with that name, across groups and versions. Every request looks up a kind, and
+/// this needs no allocated key.
+#[derive(Debug, Clone, Default)]
+struct KindsByName(SharedMap<String, Vec<Arc<Kind>>>);
+
+impl KindsByName {
+    fn all(&self, name: &str) -> &[Arc<Kind>] {
+        self.0.get(name).map(Vec::as_slice).unwrap_or_default()
+    }
+
+    fn find(&self, group: &str, version: &str, name: &str) -> Option<&Arc<Kind>> {
+        self.all(name).iter().find(|row| is_same_group(&row.group, group) && row.version == version)
+    }
+
+    /// Replaces `old` with `new` in the same position. Without `old`, appends `new`.
+    fn replace(&mut self, name: &str, old: Option<&Arc<Kind>>, new: Option<&Arc<Kind>>) {
+        let mut rows = self.all(name).to_vec();
+        match old.and_then(|old| position_of(&rows, old)) {
+            Some(at) => drop(rows.splice(at..=at, new.cloned())),
+            None => rows.extend(new.cloned()),
+        }
+        self.0.set(name.to_owned(), Some(rows).filter(|rows| !rows.is_empty()));
+    }
+}
+
+fn position_of(rows: &[Arc<Kind>], row: &Arc<Kind>) -> Option<usize> {
+    rows.iter().position(|other| Arc::ptr_eq(other, row))
+}
 
 impl Kinds {
     /// Creates a table from kinds in discovery order. A later kind replaces an earlier one with the same
@@ -40,19 +66,38 @@ impl Kinds {
     }
 
     fn insert(&mut self, row: Arc<Kind>) {
-        let existing = self.position(&self.by_plural, &row.group, &row.version, &row.plural);
-        if let Some(old) = existing.and_then(|at| self.kinds.get_mut(at)) {
-            *old = row;
-            return;
+        let Some(old) = self.find(&row.group, &row.version, &row.plural).cloned() else {
+            return self.insert_at(self.kinds.len(), row);
+        };
+        self.by_plural.replace(&row.plural, Some(&old), Some(&row));
+        self.by_kind.replace(&old.kind, Some(&old), None);
+        self.by_kind.replace(&row.kind, None, Some(&row));
+        if let Some(at) = position_of(&self.kinds, &old) {
+            self.kinds[at] = row;
         }
-        self.by_plural.entry(row.plural.to_string()).or_default().push(self.kinds.len());
-        self.by_kind.entry(row.kind.to_string()).or_default().push(self.kinds.len());
-        self.kinds.push(row);
     }
 
-    fn position(&self, index: &KindIndicesByName, group: &str, version: &str, name: &str) -> Option<usize> {
-        let is_match = |row: &Arc<Kind>| is_same_group(&row.group, group) && row.version == version;
-        index.get(name)?.iter().copied().find(|at| self.kinds.get(*at).is_some_and(is_match))
+    fn insert_at(&mut self, at: usize, row: Arc<Kind>) {
+        self.by_plural.replace(&row.plural, None, Some(&row));
+        self.by_kind.replace(&row.kind, None, Some(&row));
+        self.kinds.insert(at, row);
+    }
+
+    /// Adds a new kind to those from position `first` on, which are sorted by `key`. The versions of a
+    /// resource must be added in discovery order.
+    #[doc(hidden)]
+    pub fn insert_sorted<K: Ord>(&mut self, row: Arc<Kind>, first: usize, key: impl Fn(&Kind) -> K) {
+        let (first, own) = (first.min(self.kinds.len()), key(&row));
+        self.insert_at(first + self.kinds[first..].partition_point(|other| key(other) < own), row);
+    }
+
+    /// Removes this very kind, if the table has it.
+    #[doc(hidden)]
+    pub fn remove(&mut self, row: &Arc<Kind>) {
+        let Some(at) = position_of(&self.kinds, row) else { return };
+        self.kinds.remove(at);
+        self.by_plural.replace(&row.plural, Some(row), None);
+        self.by_kind.replace(&row.kind, Some(row), None);
     }
 
     /// Returns the built-in kinds of the default Kubernetes version (the default [`Level`]).
@@ -75,19 +120,18 @@ impl Kinds {
 
     /// Looks up a kind by group, version and resource name.
     pub fn find(&self, group: &str, version: &str, plural: &str) -> Option<&Arc<Kind>> {
-        self.kinds.get(self.position(&self.by_plural, group, version, plural)?)
+        self.by_plural.find(group, version, plural)
     }
 
     /// Looks up a kind by group and resource name, in the first version that the table has.
     #[doc(hidden)]
     pub fn find_any_version(&self, group: &str, plural: &str) -> Option<&Arc<Kind>> {
-        let rows = self.by_plural.get(plural)?.iter().filter_map(|at| self.kinds.get(*at));
-        rows.into_iter().find(|row| is_same_group(&row.group, group))
+        self.by_plural.all(plural).iter().find(|row| is_same_group(&row.group, group))
     }
 
     /// Looks up a kind by group, version and kind name.
     pub fn by_kind(&self, group: &str, version: &str, kind: &str) -> Option<&Arc<Kind>> {
-        self.kinds.get(self.position(&self.by_kind, group, version, kind)?)
+        self.by_kind.find(group, version, kind)
     }
 
     /// Looks up a kind by an object's `apiVersion` and `kind`.
@@ -108,13 +152,14 @@ impl Kinds {
 
     /// Returns all API groups except the core group, in discovery order.
     pub fn groups(&self) -> Vec<GroupVersion> {
-        let mut groups: Vec<GroupVersion> = Vec::new();
+        let (mut groups, mut positions) = (Vec::new(), HashMap::new());
         for row in self.kinds.iter().filter(|row| !row.group.is_empty()) {
-            let version = row.version.to_string();
-            match groups.iter_mut().find(|g| g.group == row.group) {
-                Some(existing) if existing.versions.contains(&version) => {}
-                Some(existing) => existing.versions.push(version),
-                None => groups.push(GroupVersion { group: row.group.to_string(), versions: vec![version] }),
+            let at = *positions.entry(&row.group).or_insert_with(|| {
+                groups.push(GroupVersion { group: row.group.to_string(), versions: Vec::new() });
+                groups.len() - 1
+            });
+            if !groups[at].versions.iter().any(|version| *version == row.version) {
+                groups[at].versions.push(row.version.to_string());
             }
         }
         groups

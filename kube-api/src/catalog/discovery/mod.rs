@@ -1,6 +1,8 @@
 //! API discovery: `/api`, `/apis`, the resources of one group version, and aggregated discovery. Everything is derived
 //! from [`Kinds`]; the caller caches the responses for as long as that table lives.
 
+use std::collections::HashMap;
+
 use kube_api_kinds::kinds::{GroupVersion, Kind, Kinds, Scope, Subresource};
 use serde_json::{Value, json};
 
@@ -139,17 +141,22 @@ pub(crate) fn aggregated_with_apis(kinds: &Kinds, apis: &AggregatedApis, core: b
     } else {
         apis.groups(kinds)
     };
-    let items: Vec<Value> = groups.iter().map(|group| aggregated_group(kinds, apis, group)).collect();
+    let mut by_group: HashMap<&str, Vec<&Kind>> = HashMap::new();
+    kinds.iter().for_each(|kind| by_group.entry(&kind.group).or_default().push(kind));
+    let item = |group: &GroupVersion| {
+        aggregated_group(by_group.get(group.group.as_str()).map(Vec::as_slice).unwrap_or_default(), apis, group)
+    };
+    let items: Vec<Value> = groups.iter().map(item).collect();
     json!({"kind": "APIGroupDiscoveryList", "apiVersion": "apidiscovery.k8s.io/v2", "metadata": {}, "items": items})
 }
 
-fn aggregated_group(kinds: &Kinds, apis: &AggregatedApis, group: &GroupVersion) -> Value {
+fn aggregated_group(kinds: &[&Kind], apis: &AggregatedApis, group: &GroupVersion) -> Value {
     let version = |version: &String| {
         if let Some(entry) = apis.discovery(&group.group, version) {
             return entry;
         }
         let mut resources: Vec<Value> =
-            kinds.of_version(&group.group, version).map(|k| aggregated_kind(k)).collect();
+            kinds.iter().filter(|kind| kind.version == *version).map(|kind| aggregated_kind(kind)).collect();
         resources.sort_by(|a, b| a["resource"].as_str().cmp(&b["resource"].as_str()));
         json!({"version": version, "resources": resources, "freshness": "Current"})
     };

@@ -47,11 +47,15 @@ pub struct OpenApi {
     index: OnceLock<Bytes>,
     v2: OnceLock<Document>,
     v2_protobuf: OnceLock<Document>,
-    /// The v3 documents by group version path, such as `api/v1` or `apis/apps/v1`.
-    v3: BTreeMap<String, Arc<GroupVersionSpec>>,
+    v3: OnceLock<Arc<GroupVersionSpecs>>,
+    /// The v3 documents that were last requested before the kinds changed. Unchanged ones are reused.
+    previous_v3: Arc<GroupVersionSpecs>,
     /// The aggregated APIs, whose documents are merged in.
     aggregated_apis: Vec<Arc<AggregatedApi>>,
 }
+
+/// The v3 documents by group version path, such as `api/v1` or `apis/apps/v1`.
+type GroupVersionSpecs = BTreeMap<String, Arc<GroupVersionSpec>>;
 
 /// The kinds of one group version and their lazily built OpenAPI v3 document.
 #[derive(Debug, Default)]
@@ -65,22 +69,13 @@ struct GroupVersionSpec {
 impl OpenApi {
     /// Creates the OpenAPI documents for these kinds. Cheap, because documents are built lazily.
     pub fn new(kinds: Arc<Kinds>) -> Self {
-        let mut specs: BTreeMap<String, GroupVersionSpec> = BTreeMap::new();
-        let level = kinds.level().unwrap_or_default();
-        for kind in kinds.iter() {
-            specs
-                .entry(group_version_path(kind))
-                .or_insert_with(|| GroupVersionSpec { level, ..GroupVersionSpec::default() })
-                .kinds
-                .push(Arc::clone(kind));
-        }
-        let v3 = specs.into_iter().map(|(place, kinds)| (place, Arc::new(kinds))).collect();
         Self {
             kinds,
             index: OnceLock::new(),
             v2: OnceLock::new(),
             v2_protobuf: OnceLock::new(),
-            v3,
+            v3: OnceLock::new(),
+            previous_v3: Arc::default(),
             aggregated_apis: Vec::new(),
         }
     }
@@ -91,13 +86,24 @@ impl OpenApi {
         kinds: Arc<Kinds>,
         aggregated_apis: impl Iterator<Item = &'a Arc<AggregatedApi>>,
     ) -> Self {
-        let mut new = Self { aggregated_apis: aggregated_apis.cloned().collect(), ..Self::new(kinds) };
-        for (name, spec) in &mut new.v3 {
-            if let Some(previous) = self.v3.get(name).filter(|previous| previous.is_same(spec)) {
-                *spec = Arc::clone(previous);
+        let previous_v3 = Arc::clone(self.v3.get().unwrap_or(&self.previous_v3));
+        Self { aggregated_apis: aggregated_apis.cloned().collect(), previous_v3, ..Self::new(kinds) }
+    }
+
+    fn specs(&self) -> &GroupVersionSpecs {
+        self.v3.get_or_init(|| {
+            let mut specs: BTreeMap<String, GroupVersionSpec> = BTreeMap::new();
+            let level = self.kinds.level().unwrap_or_default();
+            for kind in self.kinds.iter() {
+                let empty = || GroupVersionSpec { level, ..GroupVersionSpec::default() };
+                specs.entry(group_version_path(kind)).or_insert_with(empty).kinds.push(Arc::clone(kind));
             }
-        }
-        new
+            let reuse = |(name, spec): (String, GroupVersionSpec)| {
+                let previous = self.previous_v3.get(&name).filter(|previous| previous.is_same(&spec));
+                (name, previous.cloned().unwrap_or_else(|| Arc::new(spec)))
+            };
+            Arc::new(specs.into_iter().map(reuse).collect())
+        })
     }
 
     /// Returns the `/openapi/v3` index, which links to the document of each group version.
@@ -107,7 +113,7 @@ impl OpenApi {
                 let url = format!("/openapi/v3/{name}?hash={}", place.hash());
                 (name.clone(), json!({"serverRelativeURL": url}))
             };
-            let mut paths: Map<String, Value> = self.v3.iter().map(entry).collect();
+            let mut paths: Map<String, Value> = self.specs().iter().map(entry).collect();
             paths.extend(self.aggregated_apis.iter().filter_map(|api| api.openapi_v3()));
             Bytes::from(json!({"paths": paths}).to_string())
         };
@@ -117,7 +123,7 @@ impl OpenApi {
     /// Returns the v3 document of a group version path, such as `api/v1` or `apis/apps/v1`, or `None` if that
     /// version is not served.
     pub fn v3(&self, group_version: &str) -> Option<&Document> {
-        let group_version = self.v3.get(group_version)?;
+        let group_version = self.specs().get(group_version)?;
         Some(group_version.document.get_or_init(|| {
             let kinds: Vec<&Kind> = group_version.kinds.iter().map(Arc::as_ref).collect();
             let bytes = build_document(OpenApiVersion::V3, group_version.level, &kinds).to_string().into();
@@ -130,7 +136,7 @@ impl OpenApi {
         self.v2.get_or_init(|| {
             let kinds: Vec<&Kind> = self.kinds.iter().map(Arc::as_ref).collect();
             let mut hasher = Sha256::new();
-            self.v3.values().for_each(|spec| hasher.update(spec.hash()));
+            self.specs().values().for_each(|spec| hasher.update(spec.hash()));
             let mut value =
                 build_document(OpenApiVersion::V2, self.kinds.level().unwrap_or_default(), &kinds);
             for portion in self.aggregated_apis.iter().filter_map(|api| api.openapi_v2()) {

@@ -5,6 +5,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use futures::future::join_all;
+use kube_api_clock::Pacer;
 use kube_api_http::request::DeleteOptions;
 use kube_api_http::user::User;
 use kube_api_kinds::apply::LiveObject;
@@ -13,6 +14,7 @@ use kube_api_schema::decode::Decoded;
 use kube_api_schema::error::{Error, Result};
 use serde_json::{Value, json};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::api_service::{AUTOMANAGED_LABEL, ApiServiceInfo};
 use super::{GROUP, PLURAL, status};
@@ -25,6 +27,8 @@ use crate::registry::{Registry, ResourceRequestContext};
 
 /// The delay before retrying a failed write.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The longest interval between two passes that sustained changes cause.
+const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 /// The desired state of a local `APIService`.
 #[derive(Debug, Clone, PartialEq)]
@@ -51,18 +55,18 @@ pub(super) async fn run(
     mut existing: MaterializedView<Vec<ApiServiceInfo>>,
     mut changes: watch::Receiver<()>,
 ) {
-    let (mut synced, mut is_first) = (HashSet::new(), true);
+    let (mut synced, mut is_first, mut pacer) = (HashSet::new(), true, Pacer::new(MAX_PAUSE));
     loop {
         let Some(registry) = registry.upgrade() else { return };
-        let actions =
-            plan_actions(&desired_api_services(&registry.catalog()), &existing.get(), &synced, is_first);
+        let (started, desired) = (Instant::now(), desired_api_services(&registry.catalog()));
+        let actions = plan_actions(&desired, &existing.get(), &synced, is_first);
+        let pause = pacer.pause_after(started.elapsed());
         let writes = actions.iter().map(|(name, action)| apply_action(&registry, name, action));
         let failed: HashSet<String> = join_all(writes).await.into_iter().flatten().collect();
-        let done =
-            desired_api_services(&registry.catalog()).into_keys().filter(|name| !failed.contains(name));
-        synced.extend(done);
+        synced.extend(desired.into_keys().filter(|name| !failed.contains(name)));
         is_first &= !failed.is_empty();
         drop(registry);
+        tokio::time::sleep(pause).await;
         let delay = if failed.is_empty() { Duration::MAX } else { RETRY_DELAY };
         let is_running = tokio::select! {
             is_running = existing.changed() => is_running,
@@ -77,7 +81,8 @@ pub(super) async fn run(
 
 /// Returns the desired `APIService` of every locally served group version, by name.
 fn desired_api_services(catalog: &ServedApiCatalog) -> BTreeMap<String, DesiredApiService> {
-    let local = catalog.kinds.iter().map(|kind| {
+    let mut seen = HashSet::new();
+    let local = catalog.kinds.iter().filter(|kind| seen.insert((&kind.group, &kind.version))).map(|kind| {
         let builtin = priority::builtin(&kind.group, &kind.version);
         (
             kind.group.as_ref(),
@@ -117,9 +122,9 @@ fn plan_actions(
     synced: &HashSet<String>,
     is_first: bool,
 ) -> Vec<(String, ApiServiceSyncAction)> {
-    let is_missing = |name: &String| !existing.iter().any(|api_service| api_service.name == *name);
+    let names: HashSet<&String> = existing.iter().map(|api_service| &api_service.name).collect();
     let missing = desired.iter().filter(|(name, api_service)| {
-        is_missing(name) && (api_service.sync_always || !synced.contains(*name))
+        !names.contains(*name) && (api_service.sync_always || !synced.contains(*name))
     });
     let create =
         missing.map(|(name, api_service)| (name.clone(), ApiServiceSyncAction::Create(api_service.clone())));

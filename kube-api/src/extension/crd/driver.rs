@@ -9,21 +9,18 @@ use futures::FutureExt;
 use kube_api_http::request::{ListOptions, QueryParams};
 use kube_api_http::user::User;
 use kube_api_kinds::apply::LiveObject;
-use kube_api_kinds::crd::crd_kinds::{CrdKinds, build_kinds, kinds_fingerprint};
-use kube_api_kinds::crd::definition::{is_condition_true, version_priority};
 use kube_api_kinds::crd::names::UsedCrdNames;
 use kube_api_kinds::crd::{GROUP, PLURAL, conditions};
 use kube_api_kinds::kinds::{Kind, ResourceOrSubresource};
-use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
-use kube_api_schema::nesting;
-use kube_api_schema::object::{is_deleting, meta};
-use kube_api_schema::pointer::JsonLookupExt;
+use kube_api_schema::object::meta;
 use kube_api_storage::cache::{CacheEntry, CacheWatcher, CachedList, ObjectFilter, WatchCache, WatchStart};
 use kube_store_diagnostics::Outage;
 use serde_json::Value;
 
+use super::cached::CachedCrd;
 use super::cleanup;
+use crate::catalog::CrdKindsChange;
 use crate::registry::server_write_options;
 use crate::registry::{Registry, ResourceRequestContext, SubmittedObject};
 
@@ -42,12 +39,10 @@ pub(crate) async fn start(registry: &Arc<Registry>) -> Result<()> {
     let (cache, filter) = controller.watch_source(registry)?;
     cache.wait_for_own_writes().await?;
     let entries = cache.list(&filter, 0).entries;
-    if !entries.is_empty() {
-        controller.update_cache(&entries).await;
-        // Startup serves the CRDs' kinds but defers their status updates, because an admission webhook for
-        // those updates may run in this same cluster.
-        controller.publish_kinds(registry);
-    }
+    // Startup serves the CRDs' kinds but defers their status updates, because an admission webhook for those
+    // updates may run in this same cluster.
+    let changes = controller.update_cache(&entries).await;
+    registry.shared_catalog.update_crd_kinds(&changes);
     tokio::spawn(controller.run(Arc::downgrade(registry)));
     Ok(())
 }
@@ -57,16 +52,6 @@ pub(crate) async fn start(registry: &Arc<Registry>) -> Result<()> {
 struct CrdController {
     kind: Arc<Kind>,
     crds: BTreeMap<Bytes, CachedCrd>,
-}
-
-/// A CRD without its large schemas, and the kinds that it serves.
-#[derive(Debug)]
-struct CachedCrd {
-    /// The watch cache entry that the CRD was parsed from.
-    entry: Weak<CacheEntry>,
-    summary: Value,
-    basis: Value,
-    rows: Arc<CrdKinds>,
 }
 
 impl CrdController {
@@ -127,8 +112,8 @@ impl CrdController {
     async fn reconcile(&mut self, registry: &Arc<Registry>) -> Result<()> {
         let (cache, filter) = self.watch_source(registry)?;
         let CachedList { revision, entries, .. } = cache.list(&filter, 0);
-        self.update_cache(&entries).await;
-        self.publish_kinds(registry);
+        let changes = self.update_cache(&entries).await;
+        registry.shared_catalog.update_crd_kinds(&changes);
         let (mut has_written, mut outcome) = (false, Ok(()));
         for updated in self.status_updates(&registry.config.clock.rfc3339()) {
             match self.write_status(registry, &updated).await {
@@ -137,7 +122,7 @@ impl CrdController {
                 Err(error) => outcome = Err(error),
             }
         }
-        for cached in self.crds.values().filter(|cached| is_deleting(&cached.summary)) {
+        for cached in self.crds.values().filter(|cached| cached.is_deleting) {
             cleanup::spawn(
                 registry,
                 self.status_subject(meta(&cached.summary, "name")),
@@ -155,50 +140,52 @@ impl CrdController {
         outcome
     }
 
-    async fn update_cache(&mut self, entries: &[Arc<CacheEntry>]) {
-        let mut before = std::mem::take(&mut self.crds);
-        for entry in entries {
-            let cached = before.remove(&entry.key);
-            let is_same = cached.as_ref().is_some_and(|cached| cached.entry.as_ptr() == Arc::as_ptr(entry));
-            let next = match cached {
-                Some(cached) if is_same => cached,
-                cached => match CachedCrd::parse(self.kind.level(), entry, cached) {
-                    Ok(next) => next,
-                    Err(error) => {
-                        tracing::error!(key = ?entry.key, %error, "skipping malformed CRD");
-                        continue;
+    /// Brings the cached CRDs in line with `entries`, which are sorted by key, and returns the changed kinds.
+    async fn update_cache(&mut self, entries: &[Arc<CacheEntry>]) -> Vec<CrdKindsChange> {
+        let (outdated, changed) = self.compare(entries);
+        let mut before: BTreeMap<_, _> = outdated.iter().filter_map(|key| self.crds.remove_entry(key)).collect();
+        let mut changes = Vec::new();
+        for entry in changed {
+            match CachedCrd::parse(self.kind.level(), entry, before.get(&entry.key)) {
+                Ok(next) => {
+                    if before.remove(&entry.key).is_none_or(|old| !Arc::ptr_eq(&old.rows, &next.rows)) {
+                        changes.push((entry.key.clone(), Some(Arc::clone(&next.rows))));
                     }
-                },
-            };
-            self.crds.insert(entry.key.clone(), next);
-            if !is_same {
-                // Parsing a CRD is slow, so let other tasks run.
-                tokio::task::yield_now().await;
+                    self.crds.insert(entry.key.clone(), next);
+                }
+                Err(error) => tracing::error!(key = ?entry.key, %error, "skipping malformed CRD"),
             }
+            // Parsing a CRD is slow, so let other tasks run.
+            tokio::task::yield_now().await;
         }
+        changes.extend(before.into_keys().map(|key| (key, None)));
+        changes
     }
 
-    fn publish_kinds(&self, registry: &Registry) {
-        let rows = || self.crds.values().map(|cached| &cached.rows);
-        let mut served: Vec<Arc<Kind>> = rows().flat_map(|rows| &rows.served).cloned().collect();
-        served.sort_by_cached_key(|row| {
-            (row.group.clone(), version_priority(&row.version), row.plural.clone())
-        });
-        registry
-            .shared_catalog
-            .set_crd_kinds(served, rows().filter_map(|rows| rows.storage.clone()).collect());
+    /// Returns the keys of the cached CRDs that were changed or deleted, and the entries that are new or changed.
+    fn compare<'e>(&self, entries: &'e [Arc<CacheEntry>]) -> (Vec<Bytes>, Vec<&'e Arc<CacheEntry>>) {
+        let (mut outdated, mut changed, mut cached) = (Vec::new(), Vec::new(), self.crds.iter().peekable());
+        for entry in entries {
+            while let Some((key, _)) =
+                cached.next_if(|(key, crd)| !crd.is_parsed_from(entry) && **key <= entry.key)
+            {
+                outdated.push(key.clone());
+            }
+            if cached.next_if(|(_, crd)| crd.is_parsed_from(entry)).is_none() {
+                changed.push(entry);
+            }
+        }
+        outdated.extend(cached.map(|(key, _)| key.clone()));
+        (outdated, changed)
     }
 
     /// Returns the CRDs whose status needs an update, with the new status set.
     fn status_updates(&self, now: &str) -> Vec<Value> {
         let mut updated: BTreeMap<&Bytes, Value> = BTreeMap::new();
-        for (key, cached) in
-            self.crds.iter().filter(|(_, cached)| conditions::needs_status_update(&cached.summary))
-        {
-            let group = cached.summary.at("/spec/group");
+        for (key, cached) in self.crds.iter().filter(|(_, cached)| cached.is_pending) {
+            let rivals = self.crds.iter().filter(|(_, other)| cached.may_conflict_with(other));
             // Include the names accepted in this pass, so that two CRDs created together cannot get the same name.
-            let all = self.crds.iter().map(|(key, cached)| updated.get(key).unwrap_or(&cached.summary));
-            let claims = UsedCrdNames::from_crds(all.filter(|other| other.at("/spec/group") == group));
+            let claims = UsedCrdNames::from_crds(rivals.map(|(key, other)| updated.get(key).unwrap_or(&other.summary)));
             let mut crd = cached.summary.clone();
             conditions::reconcile_status(&mut crd, &claims, now);
             if crd["status"] != cached.summary["status"] {
@@ -230,25 +217,6 @@ impl CrdController {
     }
 }
 
-impl CachedCrd {
-    /// Parses a CRD, and reuses the previously built kinds if their inputs are unchanged.
-    fn parse(level: Level, entry: &Arc<CacheEntry>, before: Option<Self>) -> Result<Self> {
-        let mut crd = nesting::parse(&entry.bytes()).map_err(Error::internal)?;
-        let basis = kinds_fingerprint(&crd);
-        let rows = match before {
-            Some(before) if before.basis == basis => before.rows,
-            _ if is_condition_true(&crd, "Established") => {
-                Arc::new(build_kinds(level, &crd, super::conversion::webhook))
-            }
-            _ => Arc::default(),
-        };
-        if let Some(spec) = crd.get_mut("spec").and_then(Value::as_object_mut) {
-            spec.remove("versions");
-        }
-        Ok(Self { entry: Arc::downgrade(entry), summary: crd, basis, rows })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use kube_api_kinds::kinds::Kinds;
@@ -265,5 +233,19 @@ mod tests {
         // Counts parsed CRDs by counting yields, because `update_cache` yields after each CRD that it parses.
         let mut parses = |entries: &[_]| controller.update_cache(entries).now_or_never().is_none();
         assert_eq!([parses(&first), parses(&first), parses(&at(3))], [true, false, true]);
+    }
+
+    #[tokio::test]
+    async fn only_changed_crds_reach_catalog() {
+        let kind = Kinds::builtin().find(GROUP, "v1", PLURAL).unwrap().clone();
+        let stored = Bytes::from(r#"{"metadata":{"name":"as.example.com"}}"#);
+        let entry = |key: &'static str| Arc::new(CacheEntry::new(&kind, key.into(), stored.clone(), 2).unwrap());
+        let [a, b, c, d] = ["/a", "/b", "/c", "/d"].map(entry);
+        let mut controller = CrdController { kind: kind.clone(), crds: BTreeMap::new() };
+        assert_eq!(controller.update_cache(&[a.clone(), c, d]).await.len(), 3);
+        let changes = controller.update_cache(&[a, b, entry("/d")]).await;
+        let changes: Vec<_> = changes.into_iter().map(|(key, kinds)| (key, kinds.is_some())).collect();
+        assert_eq!(changes, [(Bytes::from("/b"), true), (Bytes::from("/c"), false)]);
+        assert_eq!(Vec::from_iter(controller.crds.keys()), ["/a", "/b", "/d"]);
     }
 }

@@ -4,6 +4,7 @@
 //! The response to a CRD write is sent only once the CRD is served or rejected, so clients need not wait for
 //! the `Established` condition.
 
+mod cached;
 mod cleanup;
 mod conversion;
 mod driver;
