@@ -1,5 +1,6 @@
 //! Finds the pods that back a Service, and their ports.
 
+use crate::label_index::{self, BY_SELECTOR};
 use crate::pods::{self, Pod};
 use crate::runner::{Change, Informer, Key, Kind};
 use k8s_openapi::api::core::v1::{Service, ServicePort};
@@ -7,26 +8,24 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::ObjectMeta;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::time::Duration;
 
 /// The label on the `EndpointSlice`s and `Endpoints` of a headless Service.
 pub(crate) const HEADLESS_LABEL: &str = "service.kubernetes.io/headless";
 
-/// The name of the index of pods by each of their labels, and of Services by one label of their selector.
-const BY_LABEL: &str = "label";
+/// Returns the pause between two writes of a Service's endpoints: 1 ms for each, up to `limit` of them. The
+/// API server and every proxy process all endpoints for each write, so their load then stays the same at any size.
+pub(crate) fn write_interval(endpoints: usize, limit: usize) -> Duration {
+    Duration::from_millis(endpoints.min(limit) as u64)
+}
 
 /// Registers the informer indexes that this module needs.
 pub(crate) fn add_indexes(services: &Informer<Service>, pods: &Informer<Pod>) {
-    services
-        .index(BY_LABEL, |service| label_index_keys(&service.metadata, selector(service)).take(1).collect());
-    pods.index(BY_LABEL, |pod| label_index_keys(&pod.metadata, pod.metadata.labels.as_ref()).collect());
-}
-
-fn label_index_keys(
-    meta: &ObjectMeta,
-    labels: Option<&BTreeMap<String, String>>,
-) -> impl Iterator<Item = String> {
-    let namespace = meta.namespace.as_deref().unwrap_or_default();
-    labels.into_iter().flatten().map(move |(key, value)| [namespace, " ", key, "=", value].concat())
+    services.index(BY_SELECTOR, |service| {
+        let keys = |labels| label_index::selector_keys(&service.metadata, Some(labels));
+        selector(service).map(keys).unwrap_or_default()
+    });
+    label_index::index_labels(pods);
 }
 
 /// Returns a Service's selector, or `None` if it is empty or the Service is of type `ExternalName`.
@@ -56,8 +55,8 @@ pub(crate) fn publishes_not_ready(service: &Service) -> bool {
 
 /// Returns the non-terminal pods with an IP that a Service selects, sorted by name.
 pub(crate) fn selected_pods(informer: &Informer<Pod>, service: &Service) -> Vec<std::sync::Arc<Pod>> {
-    let mut found =
-        informer.by_rarest(BY_LABEL, &Vec::from_iter(label_index_keys(&service.metadata, selector(service))));
+    let namespace = service.metadata.namespace.as_deref().unwrap_or_default();
+    let mut found = label_index::with_labels(informer, namespace, selector(service));
     found
         .retain(|pod| selects(service, &pod.metadata) && !pods::is_terminal(pod) && !pod_ips(pod).is_empty());
     found
@@ -120,8 +119,7 @@ pub(crate) fn affected_services(services: &Informer<Service>, change: &Change<Po
 pub(crate) fn services_selecting<K: Kind>(services: &Informer<Service>, change: &Change<K>) -> Vec<Key> {
     let mut keys = Vec::new();
     for pod in change.versions().map(|pod| pod.meta()) {
-        let candidates = label_index_keys(pod, pod.labels.as_ref())
-            .flat_map(|index_key| services.by_index(BY_LABEL, &index_key));
+        let candidates = label_index::selecting(services, pod).into_iter();
         keys.extend(candidates.filter(|service| selects(service, pod)).map(|service| Key::of(&*service)));
     }
     keys.sort();

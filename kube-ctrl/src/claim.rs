@@ -1,13 +1,14 @@
 //! Adopts and releases an owner's dependents by label selector, like upstream's `ControllerRefManager`.
 
 use crate::Result;
+use crate::label_index::{self, BY_SELECTOR, Labels};
 use crate::runner::{
     Action, Change, Informer, Informers, Key, Kind, Patch, Target, controller_of, controller_reference,
 };
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
 use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::api::core::v1::ReplicationController;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, OwnerReference};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, OwnerReference};
 use kube_ctrl_informer::Field;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -16,17 +17,25 @@ use std::sync::Arc;
 /// The name of the index of objects by their controller ownerReference.
 pub(crate) const BY_CONTROLLER: &str = "controller";
 
-/// Returns an object's index key: its controller's UID, or a per-namespace key if it is an orphan.
+/// Returns an object's index keys: its controller's UID or, for an orphan, its namespace and labels.
 pub(crate) fn controller_index_keys<K: Kind>(object: &K) -> Vec<String> {
-    vec![match controller_of(object) {
-        Some(owner) => owner.uid.clone(),
-        None => orphan_index_key(object.meta().namespace.as_deref().unwrap_or_default()),
-    }]
+    match controller_of(object) {
+        Some(owner) => vec![owner.uid.clone()],
+        None => orphan_index_keys(object.meta(), object.meta().labels.as_ref()),
+    }
 }
 
-/// Returns the index key of the orphans in a namespace.
-pub(crate) fn orphan_index_key(namespace: &str) -> String {
-    format!("orphans in {namespace}")
+/// Returns the index keys that every orphan with these labels in the namespace of `meta` has.
+fn orphan_index_keys(meta: &ObjectMeta, labels: Option<&Labels>) -> Vec<String> {
+    let all = format!("orphans in {}", meta.namespace.as_deref().unwrap_or_default());
+    label_index::label_keys(&all, labels).chain([all.clone()]).collect()
+}
+
+fn selector_index_keys<O: WorkloadWithSelector>(owner: &O) -> Vec<String> {
+    let keys = |selector: Cow<'_, LabelSelector>| {
+        label_index::selector_keys(owner.meta(), selector.match_labels.as_ref())
+    };
+    owner.selector().map(keys).unwrap_or_default()
 }
 
 /// A workload that selects the objects it controls by label.
@@ -110,7 +119,9 @@ pub(crate) fn affected_owners<O: WorkloadWithSelector, K: Kind>(
             Some(owner) if owner.kind == O::kind(&()) => keys.push(Key::new(namespace, &owner.name)),
             Some(_) => {}
             None => {
-                let all = owners.in_namespace(namespace);
+                // The index is built at the first orphan, since many clusters have none.
+                owners.index(BY_SELECTOR, selector_index_keys);
+                let all = label_index::selecting(owners, meta);
                 let adopters = all.iter().filter(|owner| owner_matcher(owner.as_ref())(meta.labels.as_ref()));
                 keys.extend(adopters.map(|owner| Key::of(owner.as_ref())));
             }
@@ -154,8 +165,8 @@ impl<K: Kind> ClaimedObjects<K> {
     ) -> Result<Self> {
         let meta = owner.meta();
         let mut candidates = objects.by_index(BY_CONTROLLER, meta.uid.as_deref().unwrap_or_default());
-        let namespace = meta.namespace.as_deref().unwrap_or_default();
-        candidates.extend(objects.by_index(BY_CONTROLLER, &orphan_index_key(namespace)));
+        let labels = owner.selector().and_then(|selector| selector.match_labels.clone());
+        candidates.extend(objects.by_rarest(BY_CONTROLLER, &orphan_index_keys(meta, labels.as_ref())));
         candidates.retain(|object| filter(object));
         let mut claim = Self::classify(owner, candidates);
         // A deletion may have orphaned the dependents on purpose.

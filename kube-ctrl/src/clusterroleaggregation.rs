@@ -9,8 +9,11 @@ use crate::runner::{Action, Informer, Informers, Key, Plan, Reconcile, Wiring};
 use jiff::Timestamp;
 use k8s_openapi::api::rbac::v1::{ClusterRole, PolicyRule};
 use kube::core::{Selector, SelectorExt};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
+
+/// The name and only key of the index of ClusterRoles that have an `aggregationRule`.
+const AGGREGATED: &str = "aggregated";
 
 /// The controller `clusterrole-aggregation-controller`: a ClusterRole with an `aggregationRule` gets the rules of all
 /// ClusterRoles that it selects.
@@ -22,7 +25,9 @@ pub struct ClusterRoleAggregationController {
 impl ClusterRoleAggregationController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
-        Self { roles: informers.get() }
+        let roles: Informer<ClusterRole> = informers.get();
+        roles.index(AGGREGATED, |role| role.aggregation_rule.iter().map(|_| AGGREGATED.to_owned()).collect());
+        Self { roles }
     }
 }
 
@@ -38,10 +43,23 @@ fn normalize_rule(rule: &PolicyRule) -> PolicyRule {
     }
 }
 
+/// Returns a rule's lists in a form that can be hashed.
+fn rule_key(rule: &PolicyRule) -> [Vec<String>; 5] {
+    let PolicyRule { api_groups, non_resource_urls, resource_names, resources, verbs } = rule.clone();
+    [api_groups, non_resource_urls, resource_names, resources, Some(verbs)].map(Option::unwrap_or_default)
+}
+
+/// Whether a change of `other` can affect the rules of the aggregated `role`.
+fn is_affected_by(role: &ClusterRole, other: &ClusterRole) -> bool {
+    let mut selectors = role.aggregation_rule.iter().flat_map(|rule| rule.cluster_role_selectors.iter().flatten());
+    role.metadata.name == other.metadata.name
+        || selectors.any(|selector| crate::claim::selector_matches(selector, other.metadata.labels.as_ref()))
+}
+
 /// Returns the aggregated rules of a ClusterRole, or `None` if it has no `aggregationRule`.
 fn aggregated_rules(role: &ClusterRole, all: &[Arc<ClusterRole>]) -> Option<Vec<PolicyRule>> {
     let selectors = role.aggregation_rule.as_ref()?.cluster_role_selectors.as_deref().unwrap_or_default();
-    let mut rules: Vec<PolicyRule> = Vec::new();
+    let (mut rules, mut seen) = (Vec::new(), HashSet::new());
     let none = BTreeMap::new();
     // An empty selector matches every ClusterRole, and an invalid one matches none.
     for selector in selectors.iter().filter_map(|selector| Selector::try_from(selector.clone()).ok()) {
@@ -52,7 +70,7 @@ fn aggregated_rules(role: &ClusterRole, all: &[Arc<ClusterRole>]) -> Option<Vec<
         for rule in
             all.iter().filter(selected).flat_map(|other| other.rules.iter().flatten()).map(normalize_rule)
         {
-            if !rules.contains(&rule) {
+            if seen.insert(rule_key(&rule)) {
                 rules.push(rule);
             }
         }
@@ -70,9 +88,9 @@ impl Reconcile for ClusterRoleAggregationController {
 
     fn wire(&self, wiring: &Wiring) {
         let roles = self.roles.clone();
-        wiring.watch::<ClusterRole>(move |_| {
-            let all = roles.list();
-            let aggregated = all.iter().filter(|role| role.aggregation_rule.is_some());
+        wiring.watch::<ClusterRole>(move |change| {
+            let all = roles.by_index(AGGREGATED, AGGREGATED);
+            let aggregated = all.iter().filter(|role| change.versions().any(|other| is_affected_by(role, other)));
             aggregated.map(|role| Key::of(role.as_ref())).collect()
         });
     }
@@ -86,8 +104,9 @@ impl Reconcile for ClusterRoleAggregationController {
     fn plan(&self, (role, rules): &Self::View, _: Timestamp) -> Plan {
         // Compare normalized rules in any order: the API server may also aggregate roles, and the two writers
         // must not overwrite each other in a loop.
-        let current: Vec<PolicyRule> = role.rules.iter().flatten().map(normalize_rule).collect();
-        if current.len() == rules.len() && rules.iter().all(|rule| current.contains(rule)) {
+        let current = role.rules.as_deref().unwrap_or_default();
+        let keys = |rules: &[PolicyRule]| rules.iter().map(rule_key).collect::<HashSet<_>>();
+        if current.len() == rules.len() && keys(current) == keys(rules) {
             return Plan::nothing();
         }
         Plan::of(vec![Action::Update(

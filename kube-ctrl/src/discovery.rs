@@ -24,10 +24,10 @@ impl DiscoveredResource {
         verbs.iter().all(|verb| self.verbs.iter().any(|supported| supported == verb))
     }
 
-    /// Whether both describe the same resource. Verbs are ignored, because a CRD that is being deleted serves
+    /// Returns what identifies the resource. Verbs are left out, because a CRD that is being deleted serves
     /// fewer.
-    pub(crate) fn is_same(&self, other: &Self) -> bool {
-        self.resource == other.resource && self.namespaced == other.namespaced
+    pub(crate) fn identity(&self) -> (&ApiResource, bool) {
+        (&self.resource, self.namespaced)
     }
 
     /// Formats the resource as `plural.group`, as used in status messages.
@@ -149,6 +149,7 @@ mod tests {
             .collect();
         assert_eq!(names, [("pods", "v1"), ("rules", "v1"), ("scrapes", "v1alpha1")]);
         let terminating = DiscoveredResource { verbs: Vec::new(), ..found.resources[1].clone() };
-        assert!(terminating.is_same(&found.resources[1]) && !terminating.is_same(&found.resources[2]));
+        assert_eq!(terminating.identity(), found.resources[1].identity());
+        assert_ne!(terminating.identity(), found.resources[2].identity());
     }
 }

@@ -129,6 +129,7 @@ mod discovery;
 mod discovery_cache;
 mod error;
 mod int_or_percent;
+mod label_index;
 mod manager;
 mod pods;
 mod recent_kinds;

@@ -11,7 +11,7 @@ use ipnet::{IpAddrRange, IpNet, Ipv4AddrRange, Ipv6AddrRange};
 use k8s_openapi::api::core::v1::{LoadBalancerIngress, LoadBalancerStatus, Node, Service};
 use parking_lot::Mutex;
 use sharing::{AddressUse, requested_ip};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -135,9 +135,8 @@ impl LocalBalancers {
 
     fn allocate(&self, service: &Service) -> Result<IpAddr, CloudError> {
         let (service_uid, all, mut assigned) = (uid(service), self.services.list(), self.assigned.lock());
-        assigned.retain(|uid, _| {
-            *uid == service_uid || all.iter().any(|known| known.metadata.uid.as_ref() == Some(uid))
-        });
+        let existing: HashSet<_> = all.iter().filter_map(|known| known.metadata.uid.as_ref()).collect();
+        assigned.retain(|uid, _| *uid == service_uid || existing.contains(uid));
         let users = AddressUsers::of(all.iter().filter(|other| uid(other) != service_uid), &assigned);
         let previous = assigned.get(&service_uid).map(|assignment| assignment.address);
         let (desired, current) = (AddressUse::of(service), previous.into_iter().chain(ingress_ips(service)));

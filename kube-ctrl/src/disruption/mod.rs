@@ -9,6 +9,7 @@ mod stale;
 mod tests;
 
 use crate::Result;
+use crate::label_index::{self, BY_SELECTOR, Labels};
 use crate::pods::Pod;
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, Wiring};
 use jiff::Timestamp;
@@ -47,12 +48,19 @@ const POD_KEY_PREFIX: char = '/';
 impl DisruptionController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
+        let (budgets, pods): (Informer<PodDisruptionBudget>, Informer<Pod>) = (informers.get(), informers.get());
+        budgets.index(BY_SELECTOR, |budget| label_index::selector_keys(&budget.metadata, match_labels(budget)));
+        label_index::index_labels(&pods);
         Self {
-            budgets: informers.get(),
-            pods: informers.get(),
+            budgets,
+            pods,
             owners: scale::ControllerFinder::new(informers),
         }
     }
+}
+
+fn match_labels(budget: &PodDisruptionBudget) -> Option<&Labels> {
+    budget.spec.as_ref()?.selector.as_ref()?.match_labels.as_ref()
 }
 
 /// Whether a PDB selects a pod. An absent selector matches no pod, and an empty selector matches all.
@@ -62,9 +70,9 @@ fn selects(budget: &PodDisruptionBudget, pod: &Pod) -> bool {
 }
 
 fn affected_keys(budgets: &Informer<PodDisruptionBudget>, change: &Change<Pod>) -> Vec<Key> {
-    let Some(pod) = change.latest() else { return Vec::new() };
-    let all = budgets.in_namespace(pod.metadata.namespace.as_deref().unwrap_or_default());
-    let affected = all.iter().filter(|budget| change.versions().any(|pod| selects(budget, pod)));
+    let affected = change.versions().flat_map(|pod| {
+        label_index::selecting(budgets, &pod.metadata).into_iter().filter(move |budget| selects(budget, pod))
+    });
     let pod_key =
         change.new.as_ref().filter(|pod| stale::disruption_target_since(pod).is_some()).map(|pod| {
             let Key { namespace, name } = Key::of(pod.as_ref());
@@ -96,7 +104,7 @@ impl Reconcile for DisruptionController {
                 .map(DisruptionBudgetReconcileInput));
         }
         let Some(budget) = self.budgets.get(key) else { return Ok(None) };
-        let mut pods = self.pods.in_namespace(&key.namespace);
+        let mut pods = label_index::with_labels(&self.pods, &key.namespace, match_labels(&budget));
         pods.retain(|pod| selects(&budget, pod));
         let scale = if plan::needs_controller_scale(&budget) {
             self.owners.expected_scale(&pods).await

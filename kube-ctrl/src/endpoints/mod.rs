@@ -16,6 +16,7 @@ use crate::{Result, backends};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Endpoints, Service};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The `endpoint-controller` as the controller manager runs it, on the cache of pods with only the fields
 /// that controllers read.
@@ -78,5 +79,12 @@ impl Reconcile for EndpointsReconciler {
 
     fn plan(&self, view: &EndpointsReconcileInput, _: Timestamp) -> Plan {
         plan::plan(view)
+    }
+
+    fn cooldown(&self, view: &EndpointsReconcileInput) -> Duration {
+        match view {
+            EndpointsReconcileInput::Service(_, pods, _) => backends::write_interval(pods.len(), plan::MAX_ADDRESSES),
+            EndpointsReconcileInput::Orphaned(_) => Duration::ZERO,
+        }
     }
 }

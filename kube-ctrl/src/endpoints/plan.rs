@@ -16,7 +16,7 @@ const MANAGED_BY: &str = "endpoints.kubernetes.io/managed-by";
 const MANAGER: &str = "endpoint-controller";
 const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";
 /// The maximum number of addresses in an Endpoints object.
-const MAX_ADDRESSES: usize = 1000;
+pub(super) const MAX_ADDRESSES: usize = 1000;
 
 pub(super) fn plan(view: &EndpointsReconcileInput) -> Plan {
     let (service, pods, current) = match view {
@@ -63,9 +63,8 @@ pub(super) fn is_managed(endpoints: &Endpoints) -> bool {
 }
 
 fn is_up_to_date(current: &Endpoints, desired: &Endpoints) -> bool {
-    let subsets = |endpoints: &Endpoints| endpoints.subsets.clone().unwrap_or_default();
     let annotations = |endpoints: &Endpoints| endpoints.metadata.annotations.clone().unwrap_or_default();
-    subsets(current) == subsets(desired)
+    current.subsets.as_deref().unwrap_or_default() == desired.subsets.as_deref().unwrap_or_default()
         && current.metadata.labels == desired.metadata.labels
         && annotations(current) == annotations(desired)
 }
@@ -115,7 +114,7 @@ fn subsets(service: &Service, selected: &[Arc<Pod>]) -> Vec<EndpointSubset> {
 }
 
 fn sort(addresses: &mut [EndpointAddress]) {
-    addresses.sort_by_key(|address| {
+    addresses.sort_by_cached_key(|address| {
         (address.ip.parse::<IpAddr>().ok(), address.target_ref.as_ref().and_then(|target| target.uid.clone()))
     });
 }

@@ -15,6 +15,7 @@ use k8s_openapi::api::core::v1::{Node, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The label that names an EndpointSlice's Service.
 pub(crate) const SERVICE_NAME: &str = "kubernetes.io/service-name";
@@ -23,6 +24,9 @@ pub(crate) const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
 
 /// The default maximum number of endpoints per EndpointSlice.
 pub(crate) const DEFAULT_MAX_ENDPOINTS_PER_SLICE: usize = 100;
+
+/// The number of endpoints from which the pause between writes stops growing, since traffic follows the slices.
+const MAX_PACED_ENDPOINTS: usize = 250;
 
 const BY_SERVICE: &str = "service";
 
@@ -137,6 +141,10 @@ impl Reconcile for EndpointSliceController {
 
     fn plan(&self, view: &EndpointSliceReconcileInput, _: Timestamp) -> Plan {
         plan::plan(view)
+    }
+
+    fn cooldown(&self, view: &EndpointSliceReconcileInput) -> Duration {
+        backends::write_interval(view.pods.len(), MAX_PACED_ENDPOINTS)
     }
 
     fn count(

@@ -132,7 +132,7 @@ fn plan_port_group(
     }
     let mut unplaced: Vec<Endpoint> = group.endpoints.into_values().collect();
     // New endpoints go first to slices that must be updated anyway.
-    filled.sort_by_key(|(slice, endpoints)| slice.endpoints.items() == *endpoints);
+    filled.sort_by_cached_key(|(slice, endpoints)| slice.endpoints.items() == *endpoints);
     for (slice, endpoints) in &mut filled {
         let is_changed = slice.endpoints.items() != *endpoints;
         let free = view.max_endpoints_per_slice.saturating_sub(endpoints.len());
@@ -275,11 +275,12 @@ fn update(
     ports: Vec<EndpointPort>,
 ) -> Option<Action> {
     let labels = Some(labels(&view.service));
-    let is_up_to_date =
-        slice.endpoints.items() == endpoints && has_ports(slice, &ports) && slice.metadata.labels == labels;
+    if slice.endpoints.items() == endpoints && has_ports(slice, &ports) && slice.metadata.labels == labels {
+        return None;
+    }
     let mut updated = EndpointSlice { endpoints: Field::of(endpoints), ports: Some(ports), ..slice.clone() };
     updated.metadata.labels = labels;
-    (!is_up_to_date).then(|| Action::Update(updated.into()))
+    Some(Action::Update(updated.into()))
 }
 
 fn delete(slice: &Arc<EndpointSlice>) -> Action {

@@ -9,7 +9,7 @@ use crate::{Error, Result};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::api::PartialObjectMeta;
 use parking_lot::{Mutex, RwLock};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -149,20 +149,21 @@ impl DependencyGraph {
         };
         let desired: Vec<&DiscoveredResource> =
             found.resources.iter().filter(|found| collectable(found)).collect();
+        let served: HashSet<_> = desired.iter().map(|resource| resource.identity()).collect();
         let mut monitors = self.monitors.write();
         // Keep watching all resources after a partial discovery failure, since the failed API group may still
         // exist.
         monitors.retain(|monitor| {
-            let keep = !complete || desired.iter().any(|resource| resource.is_same(&monitor.resource));
+            let keep = !complete || served.contains(&monitor.resource.identity());
             if !keep {
                 monitor.stop.cancel();
             }
             keep
         });
-        for resource in desired {
-            if !monitors.iter().any(|monitor| monitor.resource.is_same(resource)) {
-                monitors.push(self.start_monitor(resource.clone(), informers, queue, (tasks, shutdown)));
-            }
+        let monitored: HashSet<_> = monitors.iter().map(|monitor| monitor.resource.identity()).collect();
+        let new: Vec<_> = desired.into_iter().filter(|resource| !monitored.contains(&resource.identity())).collect();
+        for resource in new {
+            monitors.push(self.start_monitor(resource.clone(), informers, queue, (tasks, shutdown)));
         }
         Ok(())
     }

@@ -21,6 +21,7 @@ mod tests;
 
 pub use config::AutoscalingConfig;
 
+use crate::label_index::{self, Labels};
 use crate::metrics::MetricSample;
 use crate::pods::Pod;
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Wiring};
@@ -29,7 +30,7 @@ use crate::{Clock, Config, Error, Result};
 use jiff::Timestamp;
 use k8s_openapi::api::autoscaling::v2::{HorizontalPodAutoscaler, HorizontalPodAutoscalerSpec};
 use kube::api::ApiResource;
-use kube_api_values::selector::LabelSelector;
+use kube_api_values::selector::{LabelSelector, Operator};
 use kube_ctrl_informer::Field;
 use limits::ScalingHistory;
 use parking_lot::Mutex;
@@ -108,6 +109,7 @@ fn is_paused(hpa: &HorizontalPodAutoscaler, target: &ScaleTarget) -> bool {
 impl HorizontalPodAutoscalerController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>, config: &Config) -> Self {
+        label_index::index_labels(&informers.get::<Pod>());
         Self {
             informers: informers.clone(),
             hpas: informers.get(),
@@ -158,7 +160,7 @@ impl HorizontalPodAutoscalerController {
         let selects = |by: &LabelSelector, pod: &Pod| {
             by.matches(|key| pod.metadata.labels.as_ref()?.get(key).map(String::as_str))
         };
-        let mut pods = self.pods.in_namespace(&key.namespace);
+        let mut pods = label_index::with_labels(&self.pods, &key.namespace, Some(&required_labels(&selector)));
         pods.retain(|pod| selects(&selector, pod));
         let mut states = self.states.lock();
         states.entry(key.clone()).or_default().selector = Some(selector);
@@ -233,6 +235,12 @@ impl HorizontalPodAutoscalerController {
 /// Whether a change should enqueue the HPA. A status-only update waits for the next sync period.
 fn is_spec_change(change: &Change<HorizontalPodAutoscaler>) -> bool {
     change.old.as_ref().zip(change.new.as_ref()).is_none_or(|(old, new)| old.spec != new.spec)
+}
+
+/// Returns the labels that every object that matches `selector` has.
+fn required_labels(selector: &LabelSelector) -> Labels {
+    let exact = selector.requirements.iter().filter(|term| term.operator == Operator::In && term.values.len() == 1);
+    exact.filter_map(|term| Some((term.key.clone(), term.values.first()?.clone()))).collect()
 }
 
 impl Reconcile for HorizontalPodAutoscalerController {

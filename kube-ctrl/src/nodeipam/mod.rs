@@ -3,6 +3,7 @@
 mod pool;
 #[cfg(test)]
 mod tests;
+mod usage;
 
 pub use pool::Pool;
 
@@ -15,10 +16,12 @@ use crate::{Config, Result};
 use ipnet::IpNet;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, NodeSpec};
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use usage::{FreeSubnet, PoolUsage};
 
 /// The retry interval for a node when no pod CIDR is available.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
@@ -31,16 +34,19 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 pub struct NodeIpamController {
     nodes: Informer<Node>,
     pools: Vec<Pool>,
-    /// The Service CIDRs, which no pod CIDR may overlap.
-    reserved: Vec<IpNet>,
+    usage: Mutex<PoolUsage>,
+    /// The nodes whose pod CIDRs may differ from those in `usage`.
+    outdated: Arc<Mutex<BTreeSet<Key>>>,
+    /// The node of the last allocation. The cache may have its CIDRs before the change handler has run.
+    last_allocated: Mutex<Option<Key>>,
     metrics: Metrics,
 }
 
-/// A node without a pod CIDR, and the allocated CIDRs.
+/// A node without a pod CIDR, and the first free subnet of each pool.
 #[derive(Debug)]
 pub struct NodeIpamReconcileInput {
     node: Arc<Node>,
-    allocated: BTreeSet<IpNet>,
+    free: Vec<Option<FreeSubnet>>,
 }
 
 #[doc(hidden)]
@@ -50,7 +56,7 @@ pub use self::NodeIpamReconcileInput as View;
 impl NodeIpamController {
     /// Creates a controller that allocates pod CIDRs from a pool.
     pub fn new(informers: &Arc<Informers>, pool: Pool) -> Self {
-        Self { nodes: informers.get(), pools: vec![pool], reserved: Vec::new(), metrics: Metrics::default() }
+        Self::with_pools(informers, vec![pool], &Config { service_cidrs: Vec::new(), ..Config::default() }, Metrics::default())
     }
 
     /// Creates a controller with one pool per IP family that excludes the Service CIDRs, and records
@@ -61,17 +67,34 @@ impl NodeIpamController {
         config: &Config,
         metrics: Metrics,
     ) -> Self {
-        Self { nodes: informers.get(), pools, reserved: config.service_cidrs.clone(), metrics }
+        let (nodes, outdated) = (informers.get::<Node>(), Arc::<Mutex<BTreeSet<Key>>>::default());
+        let changed = outdated.clone();
+        nodes.on_change(move |change| {
+            if cidr_changes(change).iter().any(|cidrs| !cidrs.is_empty()) {
+                changed.lock().extend(change.latest().map(|node| Key::of(node.as_ref())));
+            }
+        });
+        let existing = nodes.list();
+        outdated.lock().extend(existing.iter().map(|node| Key::of(node.as_ref())));
+        let usage = Mutex::new(PoolUsage::new(&pools, &config.service_cidrs));
+        Self { nodes, pools, usage, outdated, last_allocated: Mutex::default(), metrics }
     }
 
-    /// Returns the pod CIDRs of all nodes, and the Service CIDRs.
-    fn allocated_cidrs(&self) -> BTreeSet<IpNet> {
-        let decoded = self.nodes.list();
-        let decoded = decoded.iter().flat_map(|node| pod_cidrs(node.spec.as_ref()));
+    /// Returns the usage of the pools according to the cached nodes.
+    fn current_usage(&self) -> MutexGuard<'_, PoolUsage> {
+        let mut usage = self.usage.lock();
+        let decoded = |key: &Key| self.nodes.get(key).map(|node| pod_cidrs(node.spec.as_ref())).unwrap_or_default();
+        let outdated = std::mem::take(&mut *self.outdated.lock());
+        for key in outdated.into_iter().chain(self.last_allocated.lock().clone()) {
+            usage.set(key.clone(), decoded(&key));
+        }
         // A Node that fails to decode still holds its pod CIDRs.
-        let undecodable = self.nodes.unreadable();
-        let undecodable = undecodable.iter().flat_map(|node| pod_cidrs(Some(&node.part("spec"))));
-        decoded.chain(undecodable).chain(self.reserved.clone()).collect()
+        for node in self.nodes.unreadable() {
+            let key = Key::from(&node.metadata);
+            usage.set(key.clone(), [decoded(&key), pod_cidrs(Some(&node.part("spec")))].concat());
+            self.outdated.lock().insert(key);
+        }
+        usage
     }
 }
 
@@ -112,7 +135,7 @@ impl Reconcile for NodeIpamController {
             ];
             for (metric, cidrs) in names.into_iter().zip(cidr_changes(change)) {
                 pools.iter().for_each(|pool| {
-                    metrics.record(pool_sample(pool, metric, pool.overlapping_subnets(&cidrs).len() as f64))
+                    metrics.record(pool_sample(pool, metric, cidrs.iter().map(|cidr| pool.overlapping(cidr).len()).sum::<usize>() as f64))
                 });
             }
         });
@@ -122,13 +145,15 @@ impl Reconcile for NodeIpamController {
         let needs_cidr = |node: &Arc<Node>| {
             pod_cidrs(node.spec.as_ref()).is_empty() && node.metadata.deletion_timestamp.is_none()
         };
+        let free = self.current_usage().first_free();
         let Some(node) = self.nodes.get(key).filter(needs_cidr) else { return Ok(None) };
-        Ok(Some(NodeIpamReconcileInput { node, allocated: self.allocated_cidrs() }))
+        *self.last_allocated.lock() = Some(key.clone());
+        Ok(Some(NodeIpamReconcileInput { node, free }))
     }
 
     fn plan(&self, view: &NodeIpamReconcileInput, _: Timestamp) -> Plan {
         let node = view.node.as_ref();
-        let free = self.pools.iter().map(|pool| Some(pool.first_free(&view.allocated)?.1.to_string()));
+        let free = view.free.iter().map(|free| free.map(|free| free.cidr.to_string()));
         // Allocate CIDRs for all IP families or for none, because `podCIDRs` is immutable.
         match free.collect::<Option<Vec<_>>>() {
             Some(cidrs) => {
@@ -153,22 +178,21 @@ impl Reconcile for NodeIpamController {
         view: &NodeIpamReconcileInput,
         reconciliation: &ReconcileSummary<'_>,
     ) -> Vec<MetricSample> {
-        let tries = |pool: &Pool| {
-            let (tries, _) = pool.first_free(&view.allocated).filter(|_| reconciliation.outcome.is_ok())?;
+        let tries = |(pool, free): (&Pool, &Option<FreeSubnet>)| {
+            let tries = free.filter(|_| reconciliation.outcome.is_ok())?.index;
             Some(pool_sample(pool, "node_ipam_controller_cidrset_allocation_tries_per_request", tries.into()))
         };
-        self.pools.iter().filter_map(tries).collect()
+        self.pools.iter().zip(&view.free).filter_map(tries).collect()
     }
 
     fn measure(&self) -> Vec<MetricSample> {
-        let allocated = self.allocated_cidrs();
-        let gauges = |pool: &Pool| {
-            let (used, size) = (pool.overlapping_subnets(&allocated).len() as f64, f64::from(pool.size()));
+        let gauges = |(pool, used): (&Pool, usize)| {
+            let (used, size) = (used as f64, f64::from(pool.size()));
             [
                 pool_sample(pool, "node_ipam_controller_cirdset_max_cidrs", size),
                 pool_sample(pool, "node_ipam_controller_cidrset_usage_cidrs", used / size),
             ]
         };
-        self.pools.iter().flat_map(gauges).collect()
+        self.current_usage().taken().flat_map(gauges).collect()
     }
 }

@@ -4,6 +4,8 @@ use crate::{Config, Error, Result};
 use ipnet::IpNet;
 use std::collections::BTreeSet;
 use std::fmt;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::ops::Range;
 
 /// An IPv4 or IPv6 CIDR, divided into equal subnets.
 #[doc(alias = "CidrSet")]
@@ -50,12 +52,14 @@ impl Pool {
             .ok_or(Error::Config("two cluster CIDRs have the same IP family"))
     }
 
-    /// Returns the index and CIDR of the lowest subnet that overlaps no allocated CIDR of any size.
-    pub(super) fn first_free(&self, allocated: &BTreeSet<IpNet>) -> Option<(u32, IpNet)> {
-        let used = self.overlapping_subnets(allocated);
-        (0..)
-            .zip(self.cluster_cidr.subnets(self.node_prefix_len).ok()?)
-            .find(|(_, network)| !used.contains(network))
+    /// Returns the subnet with this index.
+    pub(super) fn subnet(&self, index: u32) -> Option<IpNet> {
+        let bits = to_bits(self.cluster_cidr.addr()) + u128::from(index).checked_shl(self.host_bits()).unwrap_or(0);
+        let address = match self.cluster_cidr {
+            IpNet::V4(_) => Ipv4Addr::from_bits(bits.try_into().ok()?).into(),
+            IpNet::V6(_) => Ipv6Addr::from_bits(bits).into(),
+        };
+        IpNet::new(address, self.node_prefix_len).ok()
     }
 
     /// Returns the number of subnets in the pool.
@@ -63,19 +67,27 @@ impl Pool {
         1 << (self.node_prefix_len - self.cluster_cidr.prefix_len())
     }
 
-    /// Returns the pool's subnets that overlap any of these CIDRs.
-    pub(super) fn overlapping_subnets<'a>(
-        &self,
-        allocated: impl IntoIterator<Item = &'a IpNet>,
-    ) -> BTreeSet<IpNet> {
-        let within = allocated
-            .into_iter()
-            .map(|other| if other.contains(&self.cluster_cidr) { &self.cluster_cidr } else { other });
-        let subnets_of = |other: &IpNet| {
-            IpNet::new(other.addr(), other.prefix_len().min(self.node_prefix_len))?
-                .trunc()
-                .subnets(self.node_prefix_len)
+    /// Returns the indexes of the subnets that overlap a CIDR of any size.
+    pub(super) fn overlapping(&self, cidr: &IpNet) -> Range<u32> {
+        let index = |address| {
+            let offset = to_bits(address) - to_bits(self.cluster_cidr.addr());
+            offset.checked_shr(self.host_bits()).unwrap_or(0) as u32
         };
-        within.filter(|other| self.cluster_cidr.contains(*other)).flat_map(subnets_of).flatten().collect()
+        match () {
+            () if cidr.contains(&self.cluster_cidr) => 0..self.size(),
+            () if self.cluster_cidr.contains(cidr) => index(cidr.network())..index(cidr.broadcast()) + 1,
+            () => 0..0,
+        }
+    }
+
+    fn host_bits(&self) -> u32 {
+        (self.cluster_cidr.max_prefix_len() - self.node_prefix_len).into()
+    }
+}
+
+fn to_bits(address: IpAddr) -> u128 {
+    match address {
+        IpAddr::V4(address) => address.to_bits().into(),
+        IpAddr::V6(address) => address.to_bits(),
     }
 }

@@ -1,6 +1,7 @@
 use super::{NodeIpamController, NodeIpamReconcileInput, Pool};
 use crate::runner::{Action, Informers, Reconcile};
 use crate::{Config, Metrics};
+use k8s_openapi::api::core::v1::Node;
 use serde_json::json;
 
 /// Asserts the pod CIDRs allocated to a node, given the CIDRs of other nodes and the Service CIDR `10.96.0.0/23`.
@@ -15,7 +16,7 @@ fn check(cidr: &str, others: &[&str], expected: &[&str]) {
         Metrics::default(),
     );
     ipam.nodes.apply(serde_json::from_value(json!({"spec": {"podCIDRs": others}})).unwrap());
-    let view = NodeIpamReconcileInput { node: Default::default(), allocated: ipam.allocated_cidrs() };
+    let view = NodeIpamReconcileInput { node: Default::default(), free: ipam.current_usage().first_free() };
     match &ipam.plan(&view, jiff::Timestamp::MIN).actions[..] {
         [Action::Patch(patch)] => {
             assert_eq!(patch.body["spec"], json!({"podCIDR": expected[0], "podCIDRs": expected}))
@@ -34,6 +35,21 @@ async fn node_ipam_allocates_lowest_non_overlapping_cidrs() {
     check("10.96.0.0/16", &[], &["10.96.2.0/24"]);
     check("fd00::/48,10.0.0.0/16", &["fd00:0::/64"], &["fd00:0:0:1::/64", "10.0.0.0/24"]);
     check("10.0.0.0/16, fd00::/64", &["fd00::/64"], &[]);
+}
+
+#[tokio::test]
+async fn node_ipam_reuses_cidr_once_no_node_overlaps_it() {
+    let ipam = NodeIpamController::new(&Informers::unresponsive(), Pool::parse("10.0.0.0/16", 24).unwrap());
+    let first_free = || ipam.current_usage().first_free()[0].unwrap().cidr.to_string();
+    let nodes = [("a", "10.0.0.0/23"), ("b", "10.0.1.0/24")].map(|(name, cidr)| {
+        serde_json::from_value::<Node>(json!({"metadata": {"name": name}, "spec": {"podCIDR": cidr}})).unwrap()
+    });
+    nodes.iter().for_each(|node| ipam.nodes.apply(node.clone()));
+    assert_eq!(first_free(), "10.0.2.0/24");
+    ipam.nodes.remove(&nodes[1]);
+    assert_eq!(first_free(), "10.0.2.0/24");
+    ipam.nodes.remove(&nodes[0]);
+    assert_eq!(first_free(), "10.0.0.0/24");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Matches PVs to PVCs.
 
 use crate::storage::{claim_of, class_of, requested_class, requested_size, size};
-use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, PersistentVolumeSpec};
 use kube::core::{Selector, SelectorExt};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,7 +35,8 @@ pub(super) fn mismatch(volume: &PersistentVolume, claim: &PersistentVolumeClaim)
 
 /// Returns why a PV cannot be bound to a PVC, ignoring their StorageClasses, as for a pre-bound PV.
 fn spec_mismatch(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Option<String> {
-    let (offered, requested) = (volume.spec.clone().unwrap_or_default(), claim.spec.as_ref());
+    let empty = PersistentVolumeSpec::default();
+    let (offered, requested) = (volume.spec.as_ref().unwrap_or(&empty), claim.spec.as_ref());
     let attributes = |name: Option<&String>| name.cloned().unwrap_or_default();
     let modes = requested.and_then(|spec| spec.access_modes.as_deref()).unwrap_or_default();
     let has = |mode: &String| offered.access_modes.iter().flatten().any(|offered| offered == mode);

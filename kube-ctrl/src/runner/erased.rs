@@ -1,5 +1,7 @@
 //! Controllers as trait objects, so that the runner is compiled once instead of once per controller.
 
+use std::time::Duration;
+
 use futures::future::BoxFuture;
 use jiff::Timestamp;
 
@@ -20,6 +22,7 @@ pub(crate) trait DynController: Send + Sync {
 pub(crate) trait DynObservedState: Send + Sync {
     fn plan(&self, now: Timestamp) -> Plan;
     fn report(&self, outcome: &Result<()>, now: Timestamp) -> Plan;
+    fn cooldown(&self) -> Duration;
     fn count(&self, summary: &ReconcileSummary<'_>) -> Vec<MetricSample>;
 }
 
@@ -56,6 +59,10 @@ impl<R: Reconcile> DynObservedState for (&R, R::View) {
 
     fn report(&self, outcome: &Result<()>, now: Timestamp) -> Plan {
         self.0.report(&self.1, outcome, now)
+    }
+
+    fn cooldown(&self) -> Duration {
+        self.0.cooldown(&self.1)
     }
 
     fn count(&self, summary: &ReconcileSummary<'_>) -> Vec<MetricSample> {

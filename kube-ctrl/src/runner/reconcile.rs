@@ -44,6 +44,12 @@ pub trait Reconcile: Send + Sync + 'static {
         Plan::nothing()
     }
 
+    /// Returns how long the key is left alone after a reconciliation that had actions. If one change rewrites
+    /// many objects' worth of data, a pause in proportion lets the changes that follow share one write.
+    fn cooldown(&self, _view: &Self::View) -> Duration {
+        Duration::ZERO
+    }
+
     /// Returns the samples to record for one reconciliation, under the names in [`metrics`](crate::metrics). They are
     /// recorded once the actions of `report` are done.
     fn count(&self, _view: &Self::View, _look: &ReconcileSummary<'_>) -> Vec<MetricSample> {

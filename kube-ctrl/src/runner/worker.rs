@@ -71,26 +71,22 @@ impl DynWorker {
     /// Reconciles keys until the queue closes or until `shutdown`, which interrupts the current key.
     pub(crate) async fn run(self: Arc<Self>, shutdown: CancellationToken) {
         while let Some(key) = self.queue.next().await {
-            let (started, mut busy) = (Instant::now(), Duration::ZERO);
+            let (started, mut cost) = (Instant::now(), ReconcileCost::default());
             let result = tokio::select! {
                 () = shutdown.cancelled() => return,
-                result = tokio::time::timeout(RECONCILE_TIMEOUT, self.reconcile(&key, &mut busy)) => result,
+                result = tokio::time::timeout(RECONCILE_TIMEOUT, self.reconcile(&key, &mut cost)) => result,
             };
             match result {
                 Ok(outcome) => self.handle_result(&key, outcome),
                 Err(_) => self.queue.add_rate_limited(key.clone()),
             }
-            let cooldown = if busy < COOLDOWN_THRESHOLD {
-                Duration::ZERO
-            } else {
-                (busy * COOLDOWN_FACTOR).min(MAX_COOLDOWN)
-            };
-            self.queue.done_with_cooldown(&key, cooldown.saturating_sub(started.elapsed()));
+            self.queue.done_with_cooldown(&key, cost.cooldown().saturating_sub(started.elapsed()));
         }
     }
 
-    /// Reconciles a key once, and adds to `busy` the time for which observing and planning occupied the thread.
-    async fn reconcile(&self, key: &Key, busy: &mut Duration) -> Result<Option<Duration>> {
+    /// Reconciles a key once, and records its cost.
+    async fn reconcile(&self, key: &Key, cost: &mut ReconcileCost) -> Result<Option<Duration>> {
+        let ReconcileCost { busy, requested_cooldown } = cost;
         let (started, step) = (Instant::now(), self.clock.step());
         let Some(view) = timed(self.controller.observe(key), busy).await? else { return Ok(None) };
         let plan = timed(async { view.plan(self.clock.now()) }, busy).await;
@@ -98,6 +94,9 @@ impl DynWorker {
             // The wall clock jumped during the reconcile, so the observed timestamps cannot be compared with
             // the current time. Requeue the key.
             return Ok(Some(Duration::ZERO));
+        }
+        if !plan.actions.is_empty() {
+            *requested_cooldown = view.cooldown();
         }
         let steps = ActionCounts::from_actions(&plan.actions);
         let outcome = self.executor.run(plan.actions).await;
@@ -132,6 +131,21 @@ impl DynWorker {
                 self.queue.add_rate_limited(key.clone());
             }
         }
+    }
+}
+
+#[derive(Default)]
+struct ReconcileCost {
+    /// The time for which observing and planning occupied the thread.
+    busy: Duration,
+    /// See [`Reconcile::cooldown`].
+    requested_cooldown: Duration,
+}
+
+impl ReconcileCost {
+    fn cooldown(&self) -> Duration {
+        let busy = if self.busy < COOLDOWN_THRESHOLD { Duration::ZERO } else { self.busy };
+        (busy * COOLDOWN_FACTOR).min(MAX_COOLDOWN).max(self.requested_cooldown)
     }
 }
 
