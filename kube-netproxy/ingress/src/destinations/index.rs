@@ -97,12 +97,12 @@ pub(super) fn is_manually_managed(slice: &EndpointSlice) -> bool {
     manager.is_none_or(|manager| manager != "endpointslice-controller.k8s.io")
 }
 
-pub(super) fn endpoint_ips(slice: &EndpointSlice) -> impl Iterator<Item = IpAddr> {
+pub(crate) fn endpoint_ips(slice: &EndpointSlice) -> impl Iterator<Item = IpAddr> {
     slice.endpoints.items().iter().filter_map(|endpoint| endpoint.addresses.first()?.parse().ok())
 }
 
 /// Returns a Service's cluster IPs, external IPs and load balancer IPs.
-fn service_ips(service: &Service) -> impl Iterator<Item = IpAddr> {
+pub(crate) fn service_ips(service: &Service) -> impl Iterator<Item = IpAddr> {
     let spec_ips =
         service.spec.iter().flat_map(|spec| spec.cluster_ips.iter().chain(&spec.external_ips).flatten());
     let balancer = service.status.as_ref().and_then(|status| status.load_balancer.as_ref()?.ingress.as_ref());

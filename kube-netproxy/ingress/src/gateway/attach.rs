@@ -22,12 +22,12 @@ const MAX_PARENTS: usize = 32;
 /// Adds a route's rules to the listeners that it attaches to, and returns the route's status update.
 pub(super) fn attach_route(
     route: &GatewayRoute,
+    compiled: &CompiledRoute,
     managed: &mut [ManagedGateway<'_>],
     policies: &mut BackendTlsPolicies<'_>,
     input: &GatewayReconcileInput<'_>,
     plan: &mut GatewayDesiredState,
 ) -> Option<StatusUpdate> {
-    let compiled = CompiledRoute::new(route, policies, input);
     let context = input.condition_context(route.metadata.generation);
     let mut parents =
         ControllerEntries::new(&route.status["parents"], "parentRef", input.controller, context);
@@ -35,7 +35,7 @@ pub(super) fn attach_route(
         let parent: ParentReference = serde_json::from_value(reference.clone()).unwrap_or_default();
         let key = parent.object.gateway_api_key(GatewaySpec::KIND, route.namespace());
         let attachment = match managed.iter().position(|managed| Some(&managed.key) == key.as_ref()) {
-            Some(index) => attach_to_gateway(route, &parent, &mut managed[index], input, &compiled, plan),
+            Some(index) => attach_to_gateway(route, &parent, &mut managed[index], input, compiled, plan),
             None if is_managed_listener_set(&parent, route, managed, input) => {
                 Condition::new_false("Accepted", "UnsupportedValue", UNSUPPORTED)
             }

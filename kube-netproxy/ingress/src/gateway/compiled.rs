@@ -1,6 +1,7 @@
 //! Compiles a route into rules.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use k8s_openapi::api::networking::v1::{IngressServiceBackend, ServiceBackendPort};
@@ -31,16 +32,18 @@ pub(super) struct CompiledRoute {
 }
 
 impl CompiledRoute {
+    /// Compiles a route. `own_sockets` are the addresses that lead to this controller's Gateways.
     pub(super) fn new(
         route: &GatewayRoute,
         policies: &BackendTlsPolicies<'_>,
+        own_sockets: &HashSet<SocketAddr>,
         input: &GatewayReconcileInput<'_>,
     ) -> Self {
         let (mut rules, mut dropped, mut resolved) = (Vec::new(), Vec::new(), None::<Condition>);
         let mut services = BTreeSet::new();
         for (index, rule_spec) in route.rules.iter().enumerate() {
             let mut resolve = |reference: &BackendRef| {
-                let found = resolve_backend(route, reference, policies, input);
+                let found = resolve_backend(route, reference, policies, own_sockets, input);
                 let (service, backend) =
                     found.map_err(|condition| _ = resolved.get_or_insert(condition)).ok()?;
                 services.insert(service);
@@ -84,6 +87,7 @@ fn resolve_backend(
     route: &GatewayRoute,
     reference: &BackendRef,
     policies: &BackendTlsPolicies<'_>,
+    own_sockets: &HashSet<SocketAddr>,
     input: &GatewayReconcileInput<'_>,
 ) -> Result<(Key, Backend), Condition> {
     let unresolved = |reason, message| Condition::new_false("ResolvedRefs", reason, message);
@@ -111,11 +115,13 @@ fn resolve_backend(
     if !route.is_http() && port.is_none() {
         return Err(unresolved("BackendNotFound", format!("Service {key} has no such {protocol} port")));
     }
-    // Such a route could lead back to itself, and nothing in a stream or datagram would end the loop.
-    if !route.is_http() && GatewayService::is_managed_by(&service, input.controller) {
-        return Err(unresolved("InvalidKind", format!("Service {key} belongs to a Gateway")));
-    }
     let mut backend = Backend::from_port(namespace, &service_backend, port, &slices);
+    // Such a route could lead back to itself, and nothing in a stream or datagram would end the loop.
+    let leads_to_gateway = GatewayService::is_managed_by(&service, input.controller)
+        || backend.endpoints.iter().any(|endpoint| own_sockets.contains(endpoint));
+    if !route.is_http() && leads_to_gateway {
+        return Err(unresolved("InvalidKind", format!("Service {key} leads to a Gateway")));
+    }
     backend.http2 |= route.is_grpc();
     policies.apply(&key, port.and_then(|port| port.name.as_deref()), &mut backend);
     Ok((key, backend))

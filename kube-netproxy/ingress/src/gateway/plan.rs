@@ -1,6 +1,6 @@
 //! Computes routing tables and status updates from the Gateway API objects, as a pure function.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -11,6 +11,7 @@ use rustls::sign::CertifiedKey;
 use super::attach::attach_route;
 use super::backend_tls::{BackendTlsPolicies, BackendTlsPolicy};
 use super::class::{class_status, is_supported};
+use super::compiled::CompiledRoute;
 use super::listener_set::{self, ListenerSet};
 use super::managed::ManagedGateway;
 use super::objects::{GatewayApiObject, GatewayClassSpec, GatewaySpec, ReferenceGrantSpec};
@@ -87,8 +88,11 @@ pub(crate) fn build_plan(input: &GatewayReconcileInput<'_>) -> GatewayDesiredSta
     let mut routes: Vec<_> = input.routes.iter().collect();
     routes.sort_by_key(|route| (route.metadata.creation_timestamp.clone(), route.name()));
     let mut policies = BackendTlsPolicies::new(input);
+    let services = managed.iter().filter_map(|managed| managed.service.as_ref());
+    let own_sockets: HashSet<_> = services.flat_map(GatewayService::socket_addresses).collect();
     for route in routes {
-        let status = attach_route(route, &mut managed, &mut policies, input, &mut plan);
+        let compiled = CompiledRoute::new(route, &policies, &own_sockets, input);
+        let status = attach_route(route, &compiled, &mut managed, &mut policies, input, &mut plan);
         plan.statuses.extend(status);
     }
     plan.statuses.extend(policies.statuses(input));

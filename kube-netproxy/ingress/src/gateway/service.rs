@@ -2,7 +2,7 @@
 //! at this proxy.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Service;
@@ -16,6 +16,7 @@ use super::objects::{GROUP, GatewayApiObject, GatewaySpec, Infrastructure};
 use super::table::ListenerKey;
 use crate::ServiceWithSlices;
 use crate::certificates::HostCertificates;
+use crate::destinations::{endpoint_ips, service_ips};
 
 /// The annotation on a Gateway's Service that names the controller.
 const CONTROLLER_ANNOTATION: &str = "cluster.local/gateway-controller";
@@ -81,6 +82,18 @@ impl GatewayService {
         let ingresses =
             service.and_then(|service| service.status.as_ref()?.load_balancer.as_ref()?.ingress.as_ref());
         ingresses.into_iter().flatten().filter_map(|ingress| ingress.ip.as_ref()?.parse().ok()).collect()
+    }
+
+    /// Returns the addresses that lead to the Gateway's listeners: the Service's own, and the sockets and node
+    /// ports on the nodes.
+    pub(super) fn socket_addresses(&self) -> Vec<SocketAddr> {
+        let (Some(service), Some(slice)) = (&self.current.0, self.slice()) else { return Vec::new() };
+        let ports = || service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
+        let targets = slice.ports.iter().flatten().filter_map(|port| port.port);
+        let on_nodes: Vec<_> = targets.chain(ports().filter_map(|port| port.node_port)).collect();
+        let own = service_ips(service).flat_map(|ip| ports().map(move |port| (ip, port.port)));
+        let nodes = endpoint_ips(slice).flat_map(|ip| on_nodes.iter().map(move |port| (ip, *port)));
+        own.chain(nodes).filter_map(|(ip, port)| Some(SocketAddr::new(ip, port.try_into().ok()?))).collect()
     }
 
     fn slice(&self) -> Option<&EndpointSlice> {

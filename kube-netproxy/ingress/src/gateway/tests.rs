@@ -40,7 +40,9 @@ fn find_service(namespace: &str, name: &str) -> ServiceWithSlices {
     let ports =
         |http: u16| json!([{"name": "http", "port": http}, {"name": "dns", "port": 53, "protocol": "UDP"}]);
     let service = json!({"metadata": {"name": name, "namespace": namespace}, "spec": {"ports": ports(80)}});
-    let slice = json!({"metadata": {"name": name}, "addressType": "IPv4", "ports": ports(8080), "endpoints": [{"addresses": ["10.0.0.1"]}]});
+    // The Service `loop` has the same endpoint as those of the Gateways.
+    let ip = if name == "loop" || name.starts_with("gateway-") { "192.0.2.1" } else { "10.0.0.1" };
+    let slice = json!({"metadata": {"name": name}, "addressType": "IPv4", "ports": ports(8080), "endpoints": [{"addresses": [ip]}]});
     ((name != "missing").then(|| Arc::new(from_json(&service))), vec![Arc::new(from_json(&slice))])
 }
 

@@ -32,21 +32,16 @@ pub(super) async fn reconcile(assembly: &ComponentAssembler, install: bool) {
         assembly.reconcile("the Gateway API", install_gateway_api).await;
     } else {
         assembly
-            .reconcile_once("the Gateway API", |admin| async move { upgrade_crds(&admin).await.map(drop) })
+            .reconcile_once("the Gateway API", |admin| async move { upgrade_crds(&admin).await.1 })
             .await;
     }
 }
 
 /// Creates the missing CRDs and the GatewayClass. A rejected object does not block the others.
 async fn install_gateway_api(admin: Client) -> Result<(), Failure> {
-    let (crds, mut result) = (objects::all::<CustomResourceDefinition>(&admin), Ok(()));
-    match upgrade_crds(&admin).await {
-        Ok(missing) => {
-            for definition in missing {
-                result = result.and(create_crd(&crds, definition).await);
-            }
-        }
-        Err(error) => result = Err(error),
+    let (crds, (missing, mut result)) = (objects::all::<CustomResourceDefinition>(&admin), upgrade_crds(&admin).await);
+    for definition in missing {
+        result = result.and(create_crd(&crds, definition).await);
     }
     let kind = GroupVersionKind::gvk("gateway.networking.k8s.io", "v1", "GatewayClass");
     let classes = Api::all_with(admin.clone(), &ApiResource::from_gvk_with_plural(&kind, "gatewayclasses"));
@@ -61,33 +56,39 @@ async fn create_crd(crds: &Api<DynamicObject>, definition: Value) -> Result<(), 
     Ok(())
 }
 
-/// Upgrades the stored CRDs that an earlier release installed, and returns those to create.
+/// Upgrades the stored CRDs that an earlier release installed, and returns those to create, and the first
+/// failure. A refused upgrade does not block the others.
 ///
 /// None are to be created beside a release of the Gateway API: they might store a version that its other
 /// channel lacks, which could then no longer be applied.
-async fn upgrade_crds(admin: &Client) -> Result<Vec<Value>, Failure> {
+async fn upgrade_crds(admin: &Client) -> (Vec<Value>, Result<(), Failure>) {
     let crds = objects::all::<CustomResourceDefinition>(admin);
-    let (mut missing, mut has_upstream_gateways) = (Vec::new(), false);
+    let (mut missing, mut has_upstream_gateways, mut result) = (Vec::new(), false, Ok(()));
     for definition in gateway_definitions() {
         let name = definition["metadata"]["name"].as_str().unwrap_or_default();
-        let Some(stored) = crds.get_opt(name).await? else {
-            missing.push(definition);
-            continue;
+        let stored = match crds.get_opt(name).await {
+            Ok(Some(stored)) => stored,
+            Ok(None) => {
+                missing.push(definition);
+                continue;
+            }
+            Err(error) => return (Vec::new(), result.and(Err(error.into()))),
         };
         match origin(&stored, &definition) {
-            Origin::Current => release_managed_fields(&crds, &stored).await?,
-            Origin::Outdated => {
-                let mut patch = definition.clone();
-                // The precondition protects a CRD that the user has applied in the meantime.
-                patch["metadata"]["resourceVersion"] = json!(stored.resource_version());
-                let upgraded = crds.patch(name, &PatchParams::default(), &Patch::Merge(&patch)).await?;
-                release_managed_fields(&crds, &upgraded).await?;
-            }
+            Origin::Current => result = result.and(release_managed_fields(&crds, &stored).await),
+            Origin::Outdated => result = result.and(upgrade_crd(&crds, &stored, definition).await),
             Origin::Upstream => has_upstream_gateways |= name.starts_with("gateways."),
             Origin::Other => {}
         }
     }
-    Ok(if has_upstream_gateways { Vec::new() } else { missing })
+    (if has_upstream_gateways { Vec::new() } else { missing }, result)
+}
+
+async fn upgrade_crd(crds: &Api<DynamicObject>, stored: &DynamicObject, mut patch: Value) -> Result<(), Failure> {
+    // The precondition protects a CRD that the user has applied in the meantime.
+    patch["metadata"]["resourceVersion"] = json!(stored.resource_version());
+    let upgraded = crds.patch(&stored.name_any(), &PatchParams::default(), &Patch::Merge(&patch)).await?;
+    release_managed_fields(crds, &upgraded).await
 }
 
 fn origin(stored: &DynamicObject, bundled: &Value) -> Origin {
@@ -132,6 +133,21 @@ fn kept_fields() -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn refused_gateway_crd_upgrade_does_not_block_others() {
+        let approval = gateway_definitions()[0]["metadata"]["annotations"][API_APPROVED_ANNOTATION].clone();
+        let outdated = json!({"metadata": {"name": "a", "annotations": {API_APPROVED_ANNOTATION: approval}}});
+        let (patches, received) = std::sync::mpsc::channel();
+        let refuse_patches = tower::service_fn(move |request: http::Request<kube::client::Body>| {
+            let is_patch = request.method() == http::Method::PATCH;
+            patches.send(is_patch).unwrap();
+            let response = http::Response::builder().status(if is_patch { 422 } else { 200 });
+            std::future::ready(response.body(kube::client::Body::from(outdated.to_string().into_bytes())))
+        });
+        assert!(upgrade_crds(&Client::new(refuse_patches, "default")).await.1.is_err());
+        assert_eq!(received.try_iter().filter(|is_patch| *is_patch).count(), gateway_definitions().len());
+    }
 
     #[test]
     fn only_bundled_gateway_crds_of_lower_revision_are_outdated() {

@@ -94,3 +94,13 @@ fn tls_listener_never_uses_shared_socket() {
     fixture.apply_statuses();
     assert_eq!(fixture.conditions("g", "/listeners/0/conditions")[0], "Accepted=False PortUnavailable");
 }
+
+#[test]
+fn stream_route_to_socket_of_gateway_is_refused() {
+    for (kind, listener_protocol, protocol) in
+        [("TCPRoute", "TCP", SocketProtocol::Tcp), ("UDPRoute", "UDP", SocketProtocol::Udp)]
+    {
+        let objects = [gateway(json!([listener(listener_protocol, None, None)])), stream_route(kind, "loop", &[])];
+        assert_eq!(destination(&GatewayFixture::new(objects).plan_with(true), protocol, ""), "nowhere");
+    }
+}
