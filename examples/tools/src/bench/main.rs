@@ -5,6 +5,7 @@
 mod api;
 mod cluster;
 mod ctrl;
+mod growth;
 mod ingress;
 mod measurement;
 mod memory;
@@ -68,6 +69,9 @@ enum BenchSubcommand {
     /// Benchmark the control plane with thousands of simulated nodes of 30 pods each; with --peer-bin,
     /// compare with upstream's. Requires root, and `cluster` next to this binary.
     Scale(scale::ScaleBenchOptions),
+    /// Create N and 10 N objects of each kind in a new `cluster`, and print the ratios of its CPU time and
+    /// memory; above 13, something grows faster than the work. Requires root.
+    Growth(growth::GrowthBenchOptions),
     /// Benchmark `TestCluster`: its startup time, compared with upstream's kube-apiserver if --peer-bin is
     /// set, and the memory of 100 clusters in one process.
     TestCluster,
@@ -93,6 +97,7 @@ fn main() -> ExitCode {
             BenchSubcommand::Node(options) => node::run(flags.peer_bin.as_deref(), options).await?,
             BenchSubcommand::Cluster => cluster::run().await?,
             BenchSubcommand::Scale(options) => scale::run(flags.peer_bin, options).await?,
+            BenchSubcommand::Growth(options) => return growth::run(options).await,
             BenchSubcommand::TestCluster => api::test_clusters::run(flags.peer_bin.as_deref()).await?,
         };
         print(&figures)

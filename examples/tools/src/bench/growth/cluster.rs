@@ -1,0 +1,94 @@
+//! A `cluster` process whose CPU time and memory are measured.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use examples::client;
+use kube::Client;
+use tokio::process::{Child, Command};
+use tokio::time::{Instant, sleep};
+
+use crate::Failure;
+use crate::store::machine;
+
+/// Leaves room for thousands of nodes and Services, and disables what depends on the machine's disk.
+const FLAGS: [&str; 4] = [
+    "--cluster-cidr=10.0.0.0/11",
+    "--service-cidr=10.96.0.0/16",
+    "--eviction-hard=memory.available<100Mi",
+    "--image-gc-high-threshold=100",
+];
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+/// The cluster is idle if it uses less than `IDLE_CPU` seconds in this time, which exceeds its longest batching delay.
+const IDLE_WINDOW: Duration = Duration::from_millis(1100);
+const IDLE_CPU: f64 = 0.03;
+/// The number of windows after which a cluster that is still busy is measured anyway.
+const MAX_WINDOWS: usize = 30;
+
+/// CPU time in seconds, and anonymous resident memory in MiB.
+#[derive(Clone, Copy)]
+pub(super) struct Usage {
+    pub(super) cpu: f64,
+    pub(super) memory: f64,
+}
+
+pub(super) struct MeasuredCluster {
+    program: PathBuf,
+    child: Child,
+    dir: tempfile::TempDir,
+}
+
+impl MeasuredCluster {
+    /// Starts a cluster with its demo in the calling thread's network namespace.
+    pub(super) fn spawn(program: &Path, flags: &[String]) -> Result<Self, Failure> {
+        let (dir, mut command) = (tempfile::tempdir()?, Command::new(program));
+        let log = std::fs::File::create(dir.path().join("log"))?;
+        command.args(FLAGS).args(flags).arg("--data-dir").arg(dir.path().join("data"));
+        command.stdout(log.try_clone()?).stderr(log).kill_on_drop(true);
+        let child = command.spawn().map_err(|error| format!("{}: {error}", program.display()))?;
+        Ok(Self { program: program.to_owned(), child, dir })
+    }
+
+    /// Waits until the demo answers, and returns an administrator's client.
+    pub(super) async fn wait_until_serving(&mut self) -> Result<Client, Failure> {
+        let deadline = Instant::now() + START_TIMEOUT;
+        loop {
+            let log = std::fs::read_to_string(self.dir.path().join("log"))?;
+            if log.contains("Ctrl-C") {
+                return client::from_kubeconfig(&self.dir.path().join("data/admin.kubeconfig")).await;
+            }
+            if self.child.try_wait()?.is_some() || Instant::now() > deadline {
+                return Err(format!("the cluster does not start:\n{log}").into());
+            }
+            sleep(Duration::from_millis(50)).await;
+        }
+    }
+
+    /// Waits until the cluster has finished its work, and returns its usage so far.
+    pub(super) async fn usage_when_idle(&self) -> Result<Usage, Failure> {
+        let pid = self.child.id().ok_or("the cluster has ended")?;
+        let mut cpu = machine::cpu_seconds(pid)?;
+        for _ in 0..MAX_WINDOWS {
+            sleep(IDLE_WINDOW).await;
+            let before = std::mem::replace(&mut cpu, machine::cpu_seconds(pid)?);
+            if cpu - before < IDLE_CPU {
+                break;
+            }
+        }
+        Ok(Usage { cpu, memory: machine::memory(pid, "RssAnon")? })
+    }
+
+    /// Ends the cluster, and removes its containers and network rules.
+    pub(super) async fn remove(mut self) -> Result<(), Failure> {
+        if self.child.try_wait()?.is_none() {
+            self.child.kill().await?;
+        }
+        let mut command = Command::new(&self.program);
+        let done =
+            command.arg("--clean").arg("--data-dir").arg(self.dir.path().join("data")).output().await?;
+        match done.status.success() {
+            true => Ok(()),
+            false => Err(format!("cluster --clean failed: {}", String::from_utf8_lossy(&done.stderr)).into()),
+        }
+    }
+}
