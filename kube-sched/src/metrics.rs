@@ -10,7 +10,8 @@ use prometheus_client::encoding::{EncodeLabelValue, LabelValueEncoder};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+use kube_store_prometheus::SharedHistogram as Histogram;
+use prometheus_client::metrics::histogram::exponential_buckets;
 use prometheus_client::registry::{Metric, Registry};
 
 use crate::framework::{Code, Verdict};
@@ -70,6 +71,7 @@ struct MetricFamilies {
     preemption_attempts: Counter,
     preemption_victims: Histogram,
     tasks: Family<MetricLabelSet<1>, Gauge>,
+    informer_versions: Family<MetricLabelSet<4>, Gauge>,
     alpha: AlphaMetrics,
 }
 
@@ -124,6 +126,7 @@ impl Default for MetricFamilies {
             preemption_attempts: Counter::default(),
             preemption_victims: Histogram::new(exponential_buckets(1.0, 2.0, 7)),
             tasks: Family::default(),
+            informer_versions: Family::default(),
             alpha: AlphaMetrics::default(),
         }
     }
@@ -132,6 +135,8 @@ impl Default for MetricFamilies {
 impl Metrics {
     /// Registers all scheduler metrics. Counters get the suffix `_total` when they are encoded.
     pub fn register(&self, registry: &mut Registry) {
+        let help = "The resource version that an informer has reached";
+        registry.register("informer_store_resource_version", help, self.0.informer_versions.clone());
         let (registry, all) = (registry.sub_registry_with_prefix("scheduler"), &*self.0);
         let mut add = MetricRegistrar(registry);
         add.add("schedule_attempts", "Attempts to schedule pods, by result", &all.attempts);
@@ -164,6 +169,15 @@ impl Metrics {
         add.add("preemption_victims", "Victims of a preemption", &all.preemption_victims);
         add.add("goroutines", "Tasks under way, by what they do", &all.tasks);
         all.alpha.register(&mut add);
+    }
+
+    /// Returns the gauge for the resource version of the watch of an API path, such as `/apis/apps/v1/replicasets`.
+    pub(crate) fn informer_version(&self, path: &'static str) -> Gauge {
+        let mut parts = path.rsplit('/');
+        let [resource, version, group] = std::array::from_fn(|_| parts.next().unwrap_or_default());
+        let group = if group == "api" { "" } else { group };
+        let all = [("name", "kube-scheduler"), ("group", group), ("version", version), ("resource", resource)];
+        self.0.informer_versions.get_or_create(&labels(all)).clone()
     }
 
     /// Interns a profile name as a label value. There are few profiles, so a linear search suffices.

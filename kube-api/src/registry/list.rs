@@ -1,6 +1,7 @@
 //! The `list` verb and pagination.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use kube_api_http::body::Body;
@@ -13,6 +14,7 @@ use kube_api_storage::cache::{CacheEntry, CachedList, ObjectFilter};
 use kube_api_storage::keys;
 use kube_store::{Revision, StoreExt};
 use serde_json::json;
+use tokio::time::Instant;
 
 use super::continue_token::ContinueToken;
 use super::{Registry, ResourceRequestContext};
@@ -77,6 +79,9 @@ impl Registry {
         }
         let CachedList { revision, entries, remaining: rest, .. } = cache.list(&filter, options.limit);
         cache.ensure_running()?;
+        let stored = self.cache(&subject.kind)?;
+        stored.activity().cache_lists.fetch_add(1, Relaxed);
+        stored.activity().returned_from_cache.fetch_add(entries.len() as u64, Relaxed);
         Ok(build_page(&filter, revision, entries, rest).into_served_version(&subject.kind))
     }
 
@@ -98,6 +103,26 @@ impl Registry {
         after: Option<Bytes>,
         limit: usize,
     ) -> Result<ListPage> {
+        let (started, mut fetched) = (Instant::now(), 0);
+        let page = self.scan(filter, revision, after, limit, &mut fetched).await?;
+        if let Ok(cache) = self.cache(&filter.kind) {
+            let activity = cache.activity();
+            activity.store_lists.observe(started.elapsed().as_secs_f64());
+            activity.fetched_from_store.fetch_add(fetched, Relaxed);
+            activity.returned_from_store.fetch_add(page.entries.len() as u64, Relaxed);
+        }
+        Ok(page)
+    }
+
+    /// Fills a page from the store, and counts the objects that it reads in `fetched`.
+    async fn scan(
+        &self,
+        filter: &ObjectFilter,
+        revision: Revision,
+        after: Option<Bytes>,
+        limit: usize,
+        fetched: &mut u64,
+    ) -> Result<ListPage> {
         let (mut after, mut entries) = (after, Vec::new());
         let max_items = if limit == 0 { usize::MAX } else { limit };
         // Avoid converting more objects than the limit requires.
@@ -112,6 +137,7 @@ impl Registry {
             let mut range = range.map_err(map_compacted_error)?;
             let mut rest = usize::try_from(range.count).unwrap_or(usize::MAX).saturating_sub(range.kvs.len());
             after = range.kvs.last().map(|kv| kv.key.clone());
+            *fetched += range.kvs.len() as u64;
             range.kvs.retain(|kv| may_match(&kv.value));
             rest += range.kvs.len();
             for entry in self.decode_list_entries(&filter.kind, range.kvs).await? {

@@ -11,6 +11,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 use super::call::{ApiRequest, timed_out};
+use crate::policy::audit::LatencyTracker;
 use crate::registry::Registry;
 
 /// The object size in bytes from which a request counts as CPU-heavy. Decoding, updating, validating and
@@ -54,10 +55,10 @@ impl CpuHeavyRequestPool {
     ) -> Result<T> {
         let permit = tokio::time::timeout(timeout, Arc::clone(&self.0).acquire_owned()).await;
         let permit = permit.map_err(|_| timed_out())?.map_err(Error::internal)?;
-        let runtime = Handle::current();
+        let (runtime, tracker) = (Handle::current(), LatencyTracker::current());
         let done = tokio::task::spawn_blocking(move || {
             let _permit = permit;
-            runtime.block_on(work)
+            runtime.block_on(LatencyTracker::scope(tracker, work))
         });
         done.await.map_err(Error::internal)?
     }

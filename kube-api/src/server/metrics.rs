@@ -4,6 +4,7 @@
 //! Upstream's `workqueue_*` metrics are absent, because the API server has no work queues.
 
 mod build_info;
+mod cache_activity;
 mod requests;
 mod storage;
 mod store;
@@ -16,10 +17,11 @@ use http::{HeaderValue, Method, Response};
 use kube_api_http::body::Body;
 use kube_api_http::request::{RequestInfo, Verb};
 use kube_api_kinds::kinds::Kinds;
+use kube_store_prometheus::MetricsPage;
 use prometheus_client::registry::Registry;
 
 use crate::net::outbound;
-use crate::net::serve::{METRICS_CONTENT_TYPE, metrics_text, process_metrics_text};
+use crate::net::serve::{metrics_text, process_metrics_text};
 use requests::RequestMetrics;
 
 pub(crate) use requests::{RequestOutcome, ResponseMetricsRecorder};
@@ -109,6 +111,7 @@ impl ApiServerMetrics {
         metrics.registry.register_collector(Box::new(build_info::BuildInfoCollector(objects.level())));
         metrics.registry.register_collector(Box::new(objects.admission.timings.metrics.clone()));
         metrics.registry.register_collector(Box::new(outbound::WebhookCertificateCollector));
+        metrics.registry.register_collector(Box::new(crate::policy::auth::JwtMetricsCollector));
         metrics
     }
 
@@ -152,13 +155,13 @@ impl ApiServerMetrics {
         calls.retain(should_keep);
     }
 
-    pub(crate) fn response(&self) -> Response<Body> {
+    /// Renders the metrics in the format that this `Accept` header prefers.
+    pub(crate) fn response(&self, accept: Option<&HeaderValue>) -> Response<Body> {
         self.prune_deleted_crd_series();
-        let mut response =
-            Response::new(Body::from(process_metrics_text() + metrics_text(&self.registry).as_str()));
-        response
-            .headers_mut()
-            .insert(http::header::CONTENT_TYPE, HeaderValue::from_static(METRICS_CONTENT_TYPE));
+        let accept = accept.and_then(|accept| accept.to_str().ok()).unwrap_or_default();
+        let page = MetricsPage::render(accept, || process_metrics_text() + metrics_text(&self.registry).as_str());
+        let mut response = Response::new(Body::from(bytes::Bytes::from(page.body)));
+        response.headers_mut().insert(http::header::CONTENT_TYPE, HeaderValue::from_static(page.content_type));
         response
     }
 }

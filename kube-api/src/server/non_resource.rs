@@ -8,6 +8,7 @@ use kube_api_http::request::{NegotiatedEncoding, SupportedEncodings, accepts_gzi
 use kube_api_kinds::kinds::GroupVersion;
 use kube_api_schema::Level;
 use kube_api_schema::error::{Error, Result};
+use kube_api_schema::gates::BehaviorGate;
 use kube_api_storage::encode;
 use serde_json::{Value, json};
 
@@ -51,7 +52,8 @@ impl ApiServerState {
                 // The call updates the store's size. A store that hangs must not hide the other metrics.
                 let status = self.registry.store.status();
                 drop(tokio::time::timeout(std::time::Duration::from_secs(1), status).await);
-                Ok(self.metrics.response())
+                let has_protobuf = self.registry.has_gate(BehaviorGate::NativeHistograms);
+                Ok(self.metrics.response(call.parts.headers.get(http::header::ACCEPT).filter(|_| has_protobuf)))
             }
             ["metrics", "slis"] => Ok(self.health_metrics().await),
             ["statusz"] => Ok(self.zpage(call, ZPage::Statusz)),

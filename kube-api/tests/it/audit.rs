@@ -245,3 +245,36 @@ async fn audit_webhook_receives_event_lists() {
     admin.get(CONFIG_MAPS).await.ok();
     assert_eq!(hooks.count("audit"), 2, "the answer waits for it");
 }
+
+/// A token authenticator that takes as many milliseconds as the token says.
+#[derive(Debug)]
+struct SlowAuthenticator;
+
+#[async_trait]
+impl kube_api::auth::TokenAuthenticator for SlowAuthenticator {
+    async fn authenticate(
+        &self,
+        token: &str,
+        _: &[String],
+    ) -> Result<Option<kube_api::auth::TokenOwner>, kube_api::token::TokenError> {
+        tokio::time::sleep(std::time::Duration::from_millis(token.parse().unwrap())).await;
+        Ok(Some(kube_api::auth::TokenOwner::new(User::admin())))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn audit_annotates_the_latency_of_slow_requests() {
+    let (sink, mut authentication) = (Arc::new(MemorySink::default()), kube_api::auth::Authentication::default());
+    authentication.tokens.push(Arc::new(SlowAuthenticator));
+    let builder = ApiServer::builder(Arc::new(MemoryStore::new())).authentication(authentication);
+    let server = builder.audit(Policy::everything(Level::Metadata), sink.clone()).build().await.unwrap();
+    let admin = AdminFixture { service: server.as_user(User::admin()), server };
+    for (token, expected) in [("Bearer 400", None), ("Bearer 1500", Some("1.5s"))] {
+        assert_eq!(external_get(&admin, CONFIG_MAPS, &[("authorization", token)]).await.code, 200);
+        let event = sink.take().pop().unwrap();
+        for layer in ["authentication", "total"] {
+            let found = event.annotations.get(&format!("apiserver.latency.k8s.io/{layer}"));
+            assert_eq!(found.map(String::as_str), expected, "{layer}");
+        }
+    }
+}

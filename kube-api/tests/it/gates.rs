@@ -58,3 +58,38 @@ async fn only_watch_lists_are_compressed() {
         }
     }
 }
+
+#[tokio::test]
+async fn metrics_are_protobuf_only_with_native_histograms() {
+    let protobuf = "application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited";
+    for (level, setting, is_protobuf) in
+        [(Level::V1_36, None, false), (Level::V1_37, None, true), (Level::V1_37, Some(false), false)]
+    {
+        let admin = start(level, setting.map(|is_on| ("NativeHistograms", is_on)).as_slice()).await.unwrap();
+        let request = Request::get("/metrics").header("accept", protobuf).body(Full::default()).unwrap();
+        let response = collect(admin.send(request).await).await;
+        let content_type = response.headers["content-type"].to_str().unwrap();
+        assert_eq!(content_type.contains("protobuf"), is_protobuf, "{level} {setting:?}");
+    }
+}
+
+#[tokio::test]
+async fn metrics_count_lists_and_end_histograms_with_infinity() {
+    let admin = start(Level::V1_37, &[]).await.unwrap();
+    let path = "/api/v1/namespaces/default/podtemplates";
+    let template = json!({"spec": {"containers": [{"name": "a", "image": "i"}]}});
+    admin.post(path, json!({"metadata": {"name": "a"}, "template": template})).await.ok();
+    let version = admin.get(path).await.ok()["metadata"]["resourceVersion"].as_str().unwrap().to_owned();
+    admin.get(&format!("{path}?resourceVersion={version}&resourceVersionMatch=Exact")).await.ok();
+    let text = String::from_utf8(admin.get("/metrics").await.bytes.to_vec()).unwrap();
+    let of = r#"group="",resource="podtemplates""#;
+    for line in [
+        format!(r#"apiserver_storage_list_returned_objects_total{{{of},storage="watchcache"}} 1"#),
+        format!(r#"apiserver_storage_list_fetched_objects_total{{{of},storage="etcd"}} 1"#),
+        format!(r#"apiserver_storage_list_duration_seconds_bucket{{le="+Inf",{of},streamed="false"}} 1"#),
+        format!(r#"apiserver_watch_events_dispatch_duration_seconds_count{{{of},stage="total"}} 1"#),
+        format!("apiserver_watch_cache_initialization_duration_seconds_count{{{of}}} 1"),
+    ] {
+        assert!(text.lines().any(|found| found == line), "{line}\n{text}");
+    }
+}

@@ -177,6 +177,12 @@ impl<K: Cached> Informer<K> {
         self.cache.wait_until(|progress| *progress != CacheSyncStatus::Waiting).await;
     }
 
+    /// Returns the revision that the watch has reached, and the time that the handlers took per batch of changes.
+    #[doc(hidden)]
+    pub fn metrics(&self) -> (u64, &kube_store_prometheus::Histogram) {
+        (self.cache.state.read().revision, &self.cache.handler_latency)
+    }
+
     /// Resyncs the informer: calls every handler with every cached object, as if each had just changed.
     pub fn resync(&self) {
         self.cache.resync();

@@ -6,6 +6,7 @@
 //! | `workqueue_depth` | `name` | keys waiting in a work queue |
 //! | `workqueue_queue_duration_seconds`, `workqueue_work_duration_seconds` | `name` | time that keys spend queued, and being processed |
 //! | `workqueue_unfinished_work_seconds`, `workqueue_longest_running_processor_seconds` | `name` | total and longest duration of the reconciles in progress |
+//! | `informer_store_resource_version`, `informer_processing_latency_seconds` | `name`, `group`, `version`, `resource` | the revision that a cache has reached, and the time that its handlers take |
 //! | `job_controller_job_syncs_total`, `…_job_sync_duration_seconds` | `completion_mode`, `result`, `action` | syncs of Jobs |
 //! | `job_controller_jobs_finished_total`, `…_job_pods_finished_total` | `completion_mode`, `result`; of jobs also `reason` | finished Jobs and pods |
 //! | `job_controller_job_pods_creation_total` | `reason`, `status` | pods created for Jobs |
@@ -38,6 +39,7 @@
 //! | `horizontal_pod_autoscaler_controller_num_horizontal_pod_autoscalers` | | number of HPAs |
 
 mod gauges;
+mod informers;
 mod object_counts;
 mod queues;
 mod samples;
@@ -51,6 +53,7 @@ pub use self::MetricSample as Tally;
 use crate::runner::{Informers, Queue};
 pub(crate) use gauges::GaugeSource;
 use gauges::GaugeSources;
+pub(crate) use informers::{InformerMetrics, InformerMetricsSource};
 use object_counts::ObjectCountGauges;
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
@@ -77,6 +80,7 @@ struct ControllerMetricsState {
     samples: ControllerMetrics,
     running: Family<[(&'static str, &'static str); 2], Gauge>,
     object_counts: Mutex<Option<ObjectCountGauges>>,
+    informers: Mutex<InformerMetrics>,
     gauge_sources: GaugeSources,
 }
 
@@ -120,9 +124,10 @@ impl Metrics {
         self.0.gauge_sources.add(source);
     }
 
-    /// Enables the object count gauges for these informer caches.
+    /// Enables the object count gauges and the informer metrics for these informer caches.
     pub(crate) fn count_objects(&self, informers: &Informers) {
         *self.0.object_counts.lock() = Some(ObjectCountGauges::new(informers));
+        *self.0.informers.lock() = informers.metrics();
     }
 }
 
@@ -130,6 +135,7 @@ impl Collector for ScrapeCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         self.0.0.queues.encode(&mut encoder)?;
         self.0.0.gauge_sources.encode(&mut encoder)?;
+        self.0.0.informers.lock().encode(&mut encoder)?;
         match &*self.0.0.object_counts.lock() {
             Some(counts) => counts.encode(&mut encoder),
             None => Ok(()),

@@ -81,3 +81,21 @@ fn gauge_source_is_scraped_until_dropped() {
     drop(source);
     assert_eq!(read(), [""; 0]);
 }
+
+#[tokio::test]
+async fn informer_metrics_report_revision_and_handler_latency() {
+    use k8s_openapi::api::core::v1::Node;
+    let unused = tower::service_fn(|_: http::Request<kube::client::Body>| {
+        std::future::pending::<Result<http::Response<kube::client::Body>, std::io::Error>>()
+    });
+    let informers = crate::runner::Informers::new(kube::Client::new(unused, "default"), 1);
+    let node: Node = serde_json::from_str(r#"{"metadata": {"name": "a", "resourceVersion": "6"}}"#).unwrap();
+    informers.get::<Node>().replace(vec![node], 7);
+    let (metrics, mut registry, mut text) = (Metrics::default(), Registry::default(), String::new());
+    metrics.register(&mut registry);
+    metrics.count_objects(&informers);
+    encode(&mut text, &registry).unwrap();
+    let labels = r#"{name="kube-controller-manager",group="",version="v1",resource="nodes"}"#;
+    assert!(text.contains(&format!("informer_store_resource_version{labels} 7")), "{text}");
+    assert!(text.contains(&format!("informer_processing_latency_seconds_count{labels} 1")), "{text}");
+}

@@ -4,12 +4,14 @@ use super::{Informer, Kind, MetadataCache, Object, Target, lean};
 use crate::Result;
 use crate::discovery::DiscoveryResult;
 use crate::discovery_cache::DiscoveryCache;
+use crate::metrics::{InformerMetrics, InformerMetricsSource};
 use crate::pods::Pod;
 use futures::future::{BoxFuture, FutureExt};
 use kube::api::{ApiResource, DynamicObject, PartialObjectMeta};
 use kube::{Client, Resource};
 use kube_ctrl_informer::ServerVersionCache;
 use kube_ctrl_informer::{ReadError, Source};
+use kube_store_prometheus::Histogram;
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::any::{Any, TypeId};
@@ -68,6 +70,7 @@ trait DynInformer: Send + Sync {
     fn settled(&self) -> BoxFuture<'_, ()>;
     fn synced(&self) -> BoxFuture<'_, ()>;
     fn resync(&self);
+    fn metrics(&self) -> (u64, &Histogram);
     fn cached_json(&self, target: &Target) -> Option<Value>;
     fn as_metadata_cache(&self) -> Arc<dyn MetadataCache>;
 }
@@ -117,6 +120,10 @@ impl<K: Kind> DynInformer for Informer<K> {
         Informer::resync(self);
     }
 
+    fn metrics(&self) -> (u64, &Histogram) {
+        Informer::metrics(self)
+    }
+
     fn cached_json(&self, target: &Target) -> Option<Value> {
         let object = self.get(&target.key)?;
         let uid_matches = target.uid.is_empty() || object.meta().uid.as_deref() == Some(&target.uid);
@@ -129,6 +136,12 @@ impl<K: Kind> DynInformer for Informer<K> {
 
     fn as_metadata_cache(&self) -> Arc<dyn MetadataCache> {
         Arc::new(self.clone())
+    }
+}
+
+impl InformerMetricsSource for Arc<dyn DynInformer> {
+    fn read(&self) -> (u64, &Histogram) {
+        self.metrics()
     }
 }
 
@@ -223,6 +236,15 @@ impl Informers {
     /// must check for the sync themselves.
     pub(crate) fn skip_sync_wait<K: Kind>(&self) {
         self.optional.lock().insert(TypeId::of::<K>());
+    }
+
+    /// Returns the metrics of the informers that exist now, one per kind.
+    pub(crate) fn metrics(&self) -> InformerMetrics {
+        let state = self.shared.lock();
+        let mut all = Vec::from_iter(state.erased.values().filter_map(|informers| informers.first().cloned()));
+        all.sort_by_cached_key(|informer| informer.path());
+        let source = |informer: Arc<dyn DynInformer>| (informer.kind(), Box::new(informer) as Box<dyn InformerMetricsSource>);
+        InformerMetrics(all.into_iter().map(source).collect())
     }
 
     /// Returns the informer for a kind if it has already been requested.

@@ -239,10 +239,7 @@ impl KubeletServer {
                 let pod = kubelet.and_then(|kubelet| kubelet.pods.find(&target.namespace, &target.pod));
                 exec::handle(&*self.runtime, &target, pod, request, parts).await
             }
-            KubeletRoute::Stats(page) => {
-                let metrics = kubelet.map(|kubelet| kubelet.metrics.clone()).unwrap_or_default();
-                stats::handle(page, &self.stats, &*self.runtime, &metrics, &self.node_metrics(page)).await
-            }
+            KubeletRoute::Stats(page) => self.stats_page(page, &parts.headers).await,
             KubeletRoute::Pods => {
                 kubelet.map_or_else(not_found, |kubelet| Ok(json(&introspection::pods(&kubelet.pods))))
             }

@@ -1,12 +1,11 @@
-use http::header::{CONTENT_TYPE, HeaderValue};
-use http::{Response, StatusCode};
+use http::header::{ACCEPT, CONTENT_TYPE, HeaderValue};
+use http::{HeaderMap, Response};
+use http_body_util::{BodyExt, Full};
+use kube_store_prometheus::MetricsPage;
 
-use super::{Body, text};
-use crate::metrics::KubeletMetrics;
-use crate::seam::{ContainerFilter, Runtime};
-use crate::stats::{
-    CONTENT_TYPE as METRICS, StatsCollector, StatsScope, cadvisor_metrics, kubelet_metrics, resource_metrics,
-};
+use super::{Body, KubeletServer};
+use crate::seam::ContainerFilter;
+use crate::stats::{StatsScope, cadvisor_metrics, kubelet_metrics, resource_metrics};
 use crate::{Error, Result};
 
 /// The stats and metrics endpoints of the kubelet.
@@ -40,35 +39,38 @@ impl StatsEndpoint {
     }
 }
 
-pub(super) async fn handle(
-    page: StatsEndpoint,
-    stats: &StatsCollector,
-    runtime: &dyn Runtime,
-    metrics: &KubeletMetrics,
-    node_metrics: &str,
-) -> Result<Response<Body>> {
-    let (content_type, page) = match page {
-        StatsEndpoint::Kubelet => {
-            let summary = stats.summary(StatsScope::All).await?;
-            (
-                METRICS,
-                kubelet_metrics(&summary, &runtime.containers(&ContainerFilter::default()).await?)
-                    + &metrics.render(),
-            )
-        }
-        StatsEndpoint::Probes => (METRICS, metrics.render_probes()),
-        StatsEndpoint::Cadvisor => (METRICS, cadvisor_metrics(&stats.summary(StatsScope::All).await?)),
-        StatsEndpoint::Resource => {
-            let summary = stats.summary(StatsScope::CpuAndMemory).await;
-            let summary = summary.inspect_err(|error| tracing::warn!(%error, "failed to collect node stats"));
-            (METRICS, resource_metrics(summary.as_ref().ok()))
-        }
-        StatsEndpoint::Summary(detail) => {
-            let summary = serde_json::to_string_pretty(&stats.summary(detail).await?);
-            ("application/json", summary.map_err(|error| Error::Failed(error.to_string()))?)
-        }
-    };
-    let mut response = text(StatusCode::OK, &(page + node_metrics));
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
-    Ok(response)
+impl KubeletServer {
+    pub(super) async fn stats_page(&self, page: StatsEndpoint, headers: &HeaderMap) -> Result<Response<Body>> {
+        let metrics = self.kubelet.as_ref().map(|kubelet| kubelet.metrics.clone()).unwrap_or_default();
+        let has_protobuf = self.host_pages.zpages.as_ref().is_none_or(|it| it.flags.has_native_histograms());
+        let accept = headers.get(ACCEPT).and_then(|accept| accept.to_str().ok()).filter(|_| has_protobuf);
+        let render = |text: &dyn Fn() -> String| {
+            MetricsPage::render(accept.unwrap_or_default(), || text() + &self.node_metrics(page))
+        };
+        let MetricsPage { content_type, body } = match page {
+            StatsEndpoint::Kubelet => {
+                let summary = self.stats.summary(StatsScope::All).await?;
+                let containers = self.runtime.containers(&ContainerFilter::default()).await?;
+                render(&|| kubelet_metrics(&summary, &containers) + &metrics.render())
+            }
+            StatsEndpoint::Probes => render(&|| metrics.render_probes()),
+            StatsEndpoint::Cadvisor => {
+                let summary = self.stats.summary(StatsScope::All).await?;
+                render(&|| cadvisor_metrics(&summary))
+            }
+            StatsEndpoint::Resource => {
+                let summary = self.stats.summary(StatsScope::CpuAndMemory).await;
+                let summary = summary.inspect_err(|error| tracing::warn!(%error, "failed to collect node stats"));
+                render(&|| resource_metrics(summary.as_ref().ok()))
+            }
+            StatsEndpoint::Summary(detail) => {
+                let body = serde_json::to_vec_pretty(&self.stats.summary(detail).await?);
+                let body = body.map_err(|error| Error::Failed(error.to_string()))?;
+                MetricsPage { content_type: "application/json", body }
+            }
+        };
+        let mut response = Response::new(Full::from(body).boxed_unsync());
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+        Ok(response)
+    }
 }

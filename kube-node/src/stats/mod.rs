@@ -26,5 +26,4 @@ mod tests;
 
 pub(crate) use cadvisor::cadvisor_metrics;
 pub(crate) use collect::{StatsCollector, StatsScope};
-pub(crate) use kube_store_prometheus::CONTENT_TYPE;
 pub(crate) use prometheus::{kubelet_metrics, resource_metrics};

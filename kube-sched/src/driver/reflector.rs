@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use kube::Client;
-use kube_ctrl_informer::{Event, Key, Source};
+use kube_ctrl_informer::{Event, Key, Source, Versioned};
+use prometheus_client::metrics::gauge::Gauge;
 use tokio::sync::mpsc;
 
 use super::watches::{DecodedObject, WatchedChange, WatchedKind, WatchedResource};
@@ -28,6 +29,8 @@ pub(super) struct Reflector {
     keys: HashSet<String>,
     /// The keys seen so far in the current list; `None` when no list is in progress.
     listed: Option<HashSet<String>>,
+    /// The resource version that the watch has reached.
+    version: Gauge,
 }
 
 /// The scheduling loop dropped its receiver.
@@ -43,7 +46,11 @@ impl Reflector {
         seed: u64,
     ) -> Self {
         let source = Source::new(client.clone(), resource.path, seed);
-        Self { client, source, resource, changes, keys: HashSet::new(), listed: None }
+        Self { client, source, resource, changes, keys: HashSet::new(), listed: None, version: Gauge::default() }
+    }
+
+    pub(super) fn with_version_gauge(self, version: Gauge) -> Self {
+        Self { version, ..self }
     }
 
     /// Runs until the receiver is dropped.
@@ -83,6 +90,7 @@ impl Reflector {
     }
 
     async fn handle_event(&mut self, event: Event<DecodedObject>) -> Result<(), ChannelClosed> {
+        self.record_version(&event);
         match event {
             Event::Begun => self.listed = Some(HashSet::new()),
             Event::Applied(DecodedObject { key, observed, .. }) => {
@@ -104,6 +112,18 @@ impl Reflector {
             _ => {}
         }
         Ok(())
+    }
+
+    fn record_version(&self, event: &Event<DecodedObject>) {
+        let version = match event {
+            Event::Applied(object) if self.listed.is_none() => object.version(),
+            Event::Deleted(metadata) => metadata.resource_version.as_deref(),
+            Event::Listed(version) | Event::Passed(version) => Some(version.as_str()),
+            _ => None,
+        };
+        if let Some(version) = version.and_then(|version| version.parse::<i64>().ok()) {
+            self.version.set(version);
+        }
     }
 
     fn record_key(&mut self, key: String) {

@@ -140,7 +140,7 @@ impl<'a> SchedulingLoop<'a> {
         let client = scheduler.client.0.clone();
         Self {
             core: SchedulerCore::new(&scheduler.config),
-            watches: ResourceWatches::start(&client, &mut Rng::with_seed(scheduler.config.seed)),
+            watches: ResourceWatches::start(&client, &scheduler.config.metrics, &mut Rng::with_seed(scheduler.config.seed)),
             client,
             max_bindings: scheduler.config.max_bindings,
             bindings: JoinSet::new(),

@@ -243,11 +243,12 @@ pub(super) struct ResourceWatches {
 impl ResourceWatches {
     /// Starts a reflector for each resource, which retries on failure. Objects are decoded in the reflectors'
     /// tasks, so the scheduling loop only applies them.
-    pub(super) fn start(client: &Client, rng: &mut Rng) -> Self {
+    pub(super) fn start(client: &Client, metrics: &crate::Metrics, rng: &mut Rng) -> Self {
         let (sender, changes) = mpsc::channel(CHANNEL_CAPACITY);
         let mut tasks = JoinSet::new();
         for resource in WATCHED_RESOURCES {
-            tasks.spawn(Reflector::new(client.clone(), resource, sender.clone(), rng.u64(..)).run());
+            let reflector = Reflector::new(client.clone(), resource, sender.clone(), rng.u64(..));
+            tasks.spawn(reflector.with_version_gauge(metrics.informer_version(resource.path)).run());
         }
         tasks.spawn(super::server_version::follow(client.clone(), sender));
         Self { changes, _tasks: tasks }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::metrics::histogram::Histogram;
+use kube_store_prometheus::SharedHistogram as Histogram;
 
 use super::{
     MetricLabel, MetricLabelSet, MetricRegistrar, Metrics, extension_point_histogram, labels,

@@ -66,6 +66,11 @@ impl TextEncoder {
             self.line("_bucket", &[labels, &[("le", bound.as_str())]].concat(), &cumulative);
             count = cumulative;
         }
+        let mut cumulative = count;
+        for (index, more) in histogram.native.exposed() {
+            cumulative += more;
+            self.line("_bucket", &[labels, &[("le", index.to_string().as_str())]].concat(), &cumulative);
+        }
         self.line("_sum", labels, &histogram.sum());
         self.line("_count", labels, &count);
     }

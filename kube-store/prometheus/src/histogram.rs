@@ -1,8 +1,14 @@
-//! A lock-free histogram.
+//! A histogram with classic and native buckets.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+
+use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet};
+use prometheus_client::metrics::{MetricType, TypedMetric};
+
+use crate::NativeBuckets;
 
 /// The default Prometheus bucket bounds, in seconds.
 pub const DEFAULT_BUCKETS: &[f64] = &[0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
@@ -15,6 +21,7 @@ pub struct Histogram {
     counts: Box<[AtomicU64]>,
     /// The sum in billionths, because atomic addition needs an integer.
     sum: AtomicU64,
+    pub(crate) native: NativeBuckets,
 }
 
 impl Histogram {
@@ -27,7 +34,7 @@ impl Histogram {
     pub fn new(bounds: impl Into<Cow<'static, [f64]>>) -> Self {
         let bounds = bounds.into();
         let counts = (0..=bounds.len()).map(|_| AtomicU64::new(0)).collect();
-        Self { bounds, counts, sum: AtomicU64::new(0) }
+        Self { bounds, counts, sum: AtomicU64::new(0), native: NativeBuckets::default() }
     }
 
     /// Records a duration, in seconds.
@@ -48,6 +55,7 @@ impl Histogram {
             count.fetch_add(1, Ordering::Relaxed);
         }
         self.sum.fetch_add(billionths, Ordering::Relaxed);
+        self.native.observe(value);
     }
 
     /// Iterates over each bucket's upper bound and cumulative count, ending with infinity.
@@ -67,6 +75,50 @@ impl Histogram {
     /// Returns the sum of all observations.
     pub fn sum(&self) -> f64 {
         Duration::from_nanos(self.sum.load(Ordering::Relaxed)).as_secs_f64()
+    }
+}
+
+impl EncodeMetric for Histogram {
+    fn encode(&self, mut encoder: MetricEncoder<'_>) -> std::fmt::Result {
+        let bounds = self.bounds.iter().copied().chain([f64::INFINITY]);
+        let mut buckets = Vec::from_iter(bounds.zip(self.counts.iter().map(|n| n.load(Ordering::Relaxed))));
+        let count = buckets.iter().map(|(_, count)| count).sum();
+        buckets.extend(self.native.exposed());
+        encoder.encode_histogram::<NoLabelSet>(self.sum(), count, &buckets, None)
+    }
+
+    fn metric_type(&self) -> MetricType {
+        MetricType::Histogram
+    }
+}
+
+/// A [`Histogram`] for a `prometheus-client` registry or family. Clones share the counts.
+#[derive(Debug, Clone)]
+pub struct SharedHistogram(Arc<Histogram>);
+
+impl SharedHistogram {
+    /// Creates a histogram with these upper bounds, in ascending order.
+    pub fn new(bounds: impl IntoIterator<Item = f64>) -> Self {
+        Self(Arc::new(Histogram::new(Vec::from_iter(bounds))))
+    }
+
+    /// Records an observation. A negative one counts as zero.
+    pub fn observe(&self, value: f64) {
+        self.0.add(value, (value * 1e9).round() as u64);
+    }
+}
+
+impl TypedMetric for SharedHistogram {
+    const TYPE: MetricType = MetricType::Histogram;
+}
+
+impl EncodeMetric for SharedHistogram {
+    fn encode(&self, encoder: MetricEncoder<'_>) -> std::fmt::Result {
+        self.0.encode(encoder)
+    }
+
+    fn metric_type(&self) -> MetricType {
+        Self::TYPE
     }
 }
 

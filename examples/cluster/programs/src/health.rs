@@ -1,6 +1,7 @@
 //! Serves a component's `/healthz`, `/livez`, `/readyz`, `/metrics`, `/configz`, `/statusz` and `/flagz` over TLS.
 
 mod delegated_auth;
+pub(crate) mod metrics;
 #[doc(hidden)]
 pub mod zpages;
 
@@ -13,9 +14,7 @@ use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::Full;
 use kube_api::pki::{Identity, Pki};
-use kube_api::serve::{
-    METRICS_CONTENT_TYPE, ServeConfig, TlsLimits, metrics_text, process_metrics_text, serve,
-};
+use kube_api::serve::{ServeConfig, TlsLimits, serve};
 use kube_api_compat::zpages::ZPages;
 use kube_cluster_compose::Failure;
 use prometheus_client::metrics::family::Family;
@@ -149,14 +148,19 @@ impl Health {
     }
 
     async fn handle<B>(&self, request: &Request<B>, pages: Option<&ZPages>) -> Response<Full<Bytes>> {
-        let (status, content_type, text) = self.route(request).await;
+        let (mut status, mut content_type, text) = self.route(request).await;
+        let mut body = text.into_bytes();
         // Only an authorized request gets as far as 404.
-        if status == StatusCode::NOT_FOUND
-            && let Some(page) = zpages::respond(pages, request)
-        {
-            return page.map(Full::from);
+        if status == StatusCode::NOT_FOUND {
+            if let Some(page) = zpages::respond(pages, request) {
+                return page.map(Full::from);
+            }
+            if request.uri().path() == "/metrics" {
+                let page = metrics::render(&self.metrics, pages, request);
+                (status, content_type, body) = (StatusCode::OK, page.content_type, page.body);
+            }
         }
-        let mut response = Response::new(Full::from(text));
+        let mut response = Response::new(Full::from(body));
         *response.status_mut() = status;
         let headers = response.headers_mut();
         for (name, value) in [
@@ -189,11 +193,6 @@ impl Health {
             return (status, TEXT, text);
         }
         match (path, &self.config) {
-            ("/metrics", _) => (
-                StatusCode::OK,
-                METRICS_CONTENT_TYPE,
-                metrics_text(&self.metrics) + process_metrics_text().as_str(),
-            ),
             ("/configz", Some(config)) => (StatusCode::OK, JSON, config.to_string()),
             _ => (StatusCode::NOT_FOUND, TEXT, "404 page not found\n".to_owned()),
         }

@@ -18,6 +18,20 @@ impl Flags {
         let settings = settings.filter_map(|setting| setting.split_once('='));
         settings.filter(|(_, value)| value.starts_with(['f', 'F', '0'])).map(|(gate, _)| gate)
     }
+
+    /// Adds a gate that a configuration file turns off to `--feature-gates`.
+    pub fn disable_gate(&mut self, gate: &str) {
+        if !self.disabled_gates().any(|disabled| disabled == gate) {
+            let list = self.0.entry("feature-gates".to_owned()).or_default();
+            let separator = if list.is_empty() { "" } else { "," };
+            list.extend([separator, gate, "=false"]);
+        }
+    }
+
+    /// Whether the component serves native histograms, and so its metrics as protobuf.
+    pub fn has_native_histograms(&self) -> bool {
+        !self.disabled_gates().any(|gate| gate == "NativeHistograms")
+    }
 }
 
 impl FromIterator<(String, String)> for Flags {

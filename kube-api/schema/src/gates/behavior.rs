@@ -30,6 +30,7 @@ behavior_gates! {
     ManifestBasedAdmissionControlConfig: [Absent, Off, On],
     MutablePodResourcesForSuspendedJobs: [Off, On, On],
     MutableSchedulingDirectivesForSuspendedJobs: [Off, On, On],
+    NativeHistograms: [Absent, Off, On],
     RelaxedServiceNameValidation: [Off, On, Ga],
     RestartAllContainersOnContainerExits: [Off, On, On],
     StrictIPCIDRValidation: [Off, On, On],

@@ -39,6 +39,7 @@ mod backend;
 mod delivery;
 mod dropped;
 mod event;
+mod latency;
 mod log;
 mod memory;
 mod metrics;
@@ -63,4 +64,5 @@ pub use policy::{Policy, PolicyError};
 pub use sink::{AuditError, AuditSink};
 pub use webhook::{WebhookConfig, webhook};
 
+pub(crate) use latency::{LatencyTracker, Layer};
 pub(crate) use trail::{AuditContext, Auditor};

@@ -16,7 +16,7 @@ use tokio::runtime::Handle;
 
 use super::metrics::AuditMetrics;
 use super::policy::RequestAuditConfig;
-use super::{AuditSink, Event, Level, Policy, ResponseStatus, Stage};
+use super::{AuditSink, Event, LatencyTracker, Level, Policy, ResponseStatus, Stage};
 use crate::policy::admission::AuditAnnotations;
 use crate::policy::auth::{AuthorizationRequest, AuthorizationResult};
 
@@ -51,6 +51,7 @@ struct AuditedRequestState {
     config: RequestAuditConfig,
     /// Whether the request was authenticated.
     is_authenticated: bool,
+    latency: Option<Arc<LatencyTracker>>,
 }
 
 impl Auditor {
@@ -94,6 +95,7 @@ impl Auditor {
             event,
             config,
             is_authenticated: user.is_ok(),
+            latency: LatencyTracker::current(),
         });
         if user.is_err() {
             // An unauthenticated request gets its response immediately, so it has no separate
@@ -120,6 +122,9 @@ impl AuditedRequestState {
             Stage::RequestReceived => event.request_received_timestamp,
             _ => self.auditor.clock.now(),
         };
+        if let Some(latency) = self.latency.as_ref().filter(|_| stage == Stage::ResponseComplete) {
+            event.annotations.extend(latency.annotations());
+        }
         self.auditor.metrics.events.inc();
         self.auditor.sink.record(event).await
     }

@@ -91,5 +91,6 @@ pub(crate) use account::ServiceAccountAuthenticator;
 pub(crate) use authenticate::{Authenticator, AuthnStorage};
 pub(crate) use impersonate::{associated_node, impersonate};
 pub(crate) use node::{VertexType, node_identity, visit_pod_references};
+pub(crate) use oidc::JwtMetricsCollector;
 pub(crate) use start::start;
 pub(crate) use step::has_mode;

@@ -7,6 +7,7 @@ use kube_api_schema::error::{Error, Result};
 use kube_api_storage::encode;
 
 use super::{ApiServerState, RequestAuditMetricsInfo};
+use crate::policy::audit::Layer;
 use crate::server::metrics;
 use crate::server::{inflight, respond};
 
@@ -27,6 +28,7 @@ impl ApiServerState {
         let is_terminated = result.as_ref().is_err_and(is_terminated_by_server);
         let response = result.unwrap_or_else(|error| self.error_response(&error, record.accept.as_ref()));
         let is_long_running = record.request_info.as_ref().is_some_and(inflight::is_long_running);
+        Layer::QueueWait.record(record.queue_wait);
         let mut response = std::mem::take(&mut record.trail).record_response(response, is_long_running).await;
         if record.method == http::Method::HEAD {
             *response.body_mut() = Body::empty();

@@ -5,11 +5,13 @@ use kube_api_schema::gates::BehaviorGate::ConstrainedImpersonation;
 
 use super::context::take;
 use super::{ApiServerState, IncomingRequest};
+use crate::policy::audit::Layer;
 use crate::policy::auth::{Attributes, AuthorizationRequest, impersonate};
 
 pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest<'_>) -> Result<()> {
     let headers = &mut incoming.parts.headers;
     if headers.keys().any(|name| name.as_str().starts_with("impersonate-")) {
+        let _timer = Layer::Impersonation.start();
         let caller = take(&mut incoming.user)?;
         let info = incoming.info.as_ref().ok().filter(|_| server.registry.has_gate(ConstrainedImpersonation));
         let request = info.map(|info| AuthorizationRequest {

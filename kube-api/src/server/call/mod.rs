@@ -24,6 +24,7 @@ use kube_api_http::user::User;
 use kube_api_schema::error::{Error, Result};
 
 use super::{ApiServerState, ResponseFuture};
+use crate::policy::audit::{LatencyTracker, Layer};
 use context::{IncomingRequest, RequestAuditMetricsInfo};
 use unread::UnreadBody;
 
@@ -55,7 +56,8 @@ impl ApiServerState {
     /// Handles one request. An async function is compiled in the crate that polls it, so boxing it in this
     /// non-generic function compiles it only once.
     pub(super) fn handle_request(self: Arc<Self>, request: Request<RequestBody>) -> ResponseFuture {
-        Box::pin(async move {
+        let tracker = self.audit.as_ref().map(|_| LatencyTracker::new());
+        Box::pin(LatencyTracker::scope(tracker, async move {
             let (parts, body) = request.into_parts();
             let (body, unread) = UnreadBody::track(&parts, body);
             let mut record = RequestAuditMetricsInfo::new(&self, &parts);
@@ -65,7 +67,7 @@ impl ApiServerState {
                 unread.drain_or_close(&mut response).await;
             }
             Ok(response)
-        })
+        }))
     }
 
     async fn run_filters(
@@ -73,11 +75,15 @@ impl ApiServerState {
         mut incoming: IncomingRequest<'_>,
         body: RequestBody,
     ) -> Result<Response<Body>> {
+        let timer = Layer::Authentication.start();
         authenticate::step(self, &mut incoming).await?;
+        drop(timer);
         audit::step(self, &mut incoming).await?;
         impersonate::step(self, &mut incoming).await?;
         queue::step(self, &mut incoming).await?;
+        let timer = Layer::Authorization.start();
         authorize::step(self, &mut incoming).await?;
+        drop(timer);
         self.route(incoming, body).await
     }
 }

@@ -57,9 +57,9 @@ const COUNTERS: [WatchCacheMetricDef<u64>; 5] = [
 ];
 
 /// A resource's group, plural and watch cache.
-type WatchCacheWithResource<'c> = (&'c str, &'c str, &'c WatchCache);
+pub(super) type WatchCacheWithResource<'c> = (&'c str, &'c str, &'c WatchCache);
 
-fn labels<'c>((group, plural, _): &WatchCacheWithResource<'c>) -> [(&'static str, &'c str); 2] {
+pub(super) fn labels<'c>((group, plural, _): &WatchCacheWithResource<'c>) -> [(&'static str, &'c str); 2] {
     [("group", *group), ("resource", *plural)]
 }
 
@@ -95,6 +95,7 @@ impl Collector for StorageMetricsCollector {
         let family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
         ConstGauge::new(saturating_i64(self.0.frames.bytes())).encode(family)?;
         encode_cache_waits(&mut encoder, &all)?;
+        super::cache_activity::encode(&mut encoder, &all)?;
         self.encode_unavailable_apiservices(&mut encoder)
     }
 }

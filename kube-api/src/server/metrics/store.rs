@@ -19,6 +19,8 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use tokio::time::Instant;
 
+use crate::policy::audit::Layer;
+
 /// A store wrapper that records request metrics.
 #[derive(Debug)]
 pub(crate) struct InstrumentedStore {
@@ -80,9 +82,11 @@ impl StoreMetrics {
     ) -> Result<T> {
         let started = Instant::now();
         let result = call.await;
+        let elapsed = started.elapsed();
+        Layer::Store.record(elapsed);
         let calls = self.for_resource(resource_of_key(key));
         if let Some(call) = calls.get(operation) {
-            call.durations.observe(started.elapsed().as_secs_f64());
+            call.durations.observe(elapsed.as_secs_f64());
             call.errors.fetch_add(u64::from(result.is_err()), Relaxed);
         }
         result

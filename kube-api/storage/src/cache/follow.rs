@@ -4,6 +4,7 @@
 mod tests;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use futures::{StreamExt, TryFutureExt};
@@ -56,7 +57,7 @@ impl WatchCacheInner {
         *last_resumed = revision;
         let (stream, start_revision) = match resumed {
             Some(stream) => (stream, revision),
-            None => self.relist().await?,
+            None => self.timed_relist().await?,
         };
         outage.recovered();
         *self.progress.lock() = Some(stream.progress());
@@ -97,6 +98,16 @@ impl WatchCacheInner {
             Err(error @ Error::Unavailable(_)) => Err(error),
             _ => Ok(None),
         }
+    }
+
+    async fn timed_relist(&self) -> Result<(WatchStream, Revision)> {
+        let started = Instant::now();
+        let result = self.relist().await;
+        match result {
+            Ok(_) => self.activity.initializations.observe(started.elapsed().as_secs_f64()),
+            Err(_) => _ = self.activity.initialization_errors.fetch_add(1, Relaxed),
+        }
+        result
     }
 
     /// Relists all objects, and returns a new watch and the revision of the list.
@@ -143,6 +154,7 @@ impl WatchCacheInner {
     }
 
     fn apply_response(&self, response: WatchResponse, is_bookmark_due: &mut bool) -> Result<()> {
+        let (received, events) = (Instant::now(), response.events.len());
         let mut state = self.state.lock();
         for event in response.events {
             self.undecodable.lock().remove(&event.kv.key);
@@ -164,6 +176,9 @@ impl WatchCacheInner {
         let revision = state.revision;
         drop(state);
         self.publish_revision(revision);
+        let elapsed = received.elapsed().as_secs_f64();
+        (0..events).for_each(|_| self.activity.dispatches.observe(elapsed));
+        self.activity.bookmarks.fetch_add(u64::from(events == 0), Relaxed);
         Ok(())
     }
 
@@ -172,6 +187,7 @@ impl WatchCacheInner {
         if let Err(error) = &entry {
             tracing::error!(?key, %error, "failed to decode stored object");
             self.undecodable.lock().insert(key);
+            self.activity.decode_errors.fetch_add(1, Relaxed);
         }
         entry.ok()
     }

@@ -14,6 +14,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::WatchCacheActivity;
 use super::broadcast_queue::WatchQueueLimits;
 use super::converted::ConversionSource;
 use super::entry::CacheEntry;
@@ -61,6 +62,7 @@ pub(super) struct WatchCacheInner {
     queue_limits: WatchQueueLimits,
     pub(super) bookmark_interval: Duration,
     read_wait_seconds: AtomicHistogram,
+    pub(super) activity: WatchCacheActivity,
 }
 
 /// The result of [`WatchCache::list`].
@@ -210,6 +212,11 @@ impl WatchCache {
         (self.0.state.lock().queued_bytes(), &self.0.read_wait_seconds)
     }
 
+    /// Returns the metrics of the cache's store watch and of its resource's lists.
+    pub fn activity(&self) -> &WatchCacheActivity {
+        &self.0.activity
+    }
+
     /// Terminates all watches.
     pub fn terminate_watchers(&self) {
         self.0.state.lock().terminate_watchers();
@@ -250,6 +257,7 @@ impl WatchCacheInner {
             queue_limits: WatchQueueLimits { changes: config.watch_queue, bytes: config.watch_queue_bytes },
             bookmark_interval: config.bookmark_interval,
             read_wait_seconds: AtomicHistogram::new(READ_WAIT_BUCKETS, MICROSECOND_SCALE),
+            activity: WatchCacheActivity::default(),
         }
     }
 

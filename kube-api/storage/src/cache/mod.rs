@@ -15,6 +15,7 @@
 //! readers. If conversion needs a converter such as a webhook, each version has its own cache, which watches
 //! the cache of the storage version (`converted`).
 
+mod activity;
 mod broadcast_queue;
 mod cache_kind;
 mod change;
@@ -40,6 +41,7 @@ mod weak_entries;
 #[cfg(test)]
 mod tests;
 
+pub use activity::WatchCacheActivity;
 pub use cache_kind::{cache_field_name, kind_for_cache};
 pub use change::{SharedWatchEvent, WatchEventType};
 pub use entry::CacheEntry;

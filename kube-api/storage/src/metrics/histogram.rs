@@ -1,7 +1,8 @@
-//! Lock-free histograms, and their standard buckets.
+//! Histograms for the request path, and their standard buckets.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use kube_store_prometheus::NativeBuckets;
 use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
 
@@ -45,12 +46,13 @@ pub struct AtomicHistogram {
     counts: Box<[AtomicU64]>,
     sum: AtomicU64,
     scale: f64,
+    native: NativeBuckets,
 }
 
 impl AtomicHistogram {
     pub fn new(bounds: &'static [f64], scale: f64) -> Self {
         let counts = std::iter::repeat_with(AtomicU64::default).take(bounds.len() + 1).collect();
-        Self { bounds, counts, sum: AtomicU64::default(), scale }
+        Self { bounds, counts, sum: AtomicU64::default(), scale, native: NativeBuckets::default() }
     }
 
     #[expect(
@@ -64,6 +66,7 @@ impl AtomicHistogram {
             count.fetch_add(1, Relaxed);
         }
         self.sum.fetch_add((value * self.scale) as u64, Relaxed);
+        self.native.observe(value);
     }
 
     /// Merges histograms that all use the watch event size buckets.
@@ -74,6 +77,7 @@ impl AtomicHistogram {
                 count.fetch_add(more.load(Relaxed), Relaxed);
             }
             sum.sum.fetch_add(histogram.sum.load(Relaxed), Relaxed);
+            sum.native.merge(&histogram.native);
         }
         sum
     }
@@ -86,10 +90,11 @@ impl AtomicHistogram {
 impl EncodeMetric for AtomicHistogram {
     #[expect(clippy::cast_precision_loss, reason = "sums are read as approximate")]
     fn encode(&self, mut encoder: MetricEncoder<'_>) -> std::fmt::Result {
-        let bounds = self.bounds.iter().copied().chain([f64::MAX]);
-        let buckets: Vec<(f64, u64)> =
+        let bounds = self.bounds.iter().copied().chain([f64::INFINITY]);
+        let mut buckets: Vec<(f64, u64)> =
             bounds.zip(&self.counts).map(|(bound, count)| (bound, count.load(Relaxed))).collect();
         let count = buckets.iter().map(|(_, count)| count).sum();
+        buckets.extend(self.native.exposed());
         let sum = self.sum.load(Relaxed) as f64 / self.scale;
         encoder.encode_histogram::<NoLabelSet>(sum, count, &buckets, None)
     }

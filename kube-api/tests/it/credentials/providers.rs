@@ -208,3 +208,26 @@ async fn oidc_cached_keys_survive_provider_outage_but_not_key_removal() {
         deadline.sleep(Duration::from_millis(5)).await;
     }
 }
+
+#[tokio::test]
+async fn oidc_metrics_count_results_and_key_fetches() {
+    let key = key();
+    let provider = provider(&key).await;
+    let server = server_trusting(&provider, json!({})).await;
+    let signer = Signer::from_pem(&key, provider.url.as_str()).unwrap();
+    for name in ["ann", "ann", "eve"] {
+        whoami(&server, &signer.sign(&claims(name, &["kubernetes"])).unwrap()).await;
+    }
+    let admin = crate::raw::AdminFixture { service: server.as_user(kube_api::User::admin()), server };
+    let text = String::from_utf8(admin.get("/metrics").await.bytes.to_vec()).unwrap();
+    let digest = ring::digest::digest(&ring::digest::SHA256, provider.url.as_bytes());
+    let issuer = format!("jwt_issuer_hash=\"sha256:{}\"", hex::encode(digest));
+    for series in [
+        format!("latency_seconds_count{{result=\"success\",{issuer}}} 2"),
+        format!("latency_seconds_count{{result=\"failure\",{issuer}}} 1"),
+        format!("jwks_fetch_last_timestamp_seconds{{result=\"success\",{issuer}}} "),
+        format!("jwks_fetch_last_key_set_info{{{issuer},hash=\"sha256:"),
+    ] {
+        assert!(text.contains(&format!("apiserver_authentication_jwt_authenticator_{series}")), "{series}\n{text}");
+    }
+}

@@ -1,12 +1,17 @@
 //! The type-erased state that all clones of an informer share.
 
+use kube_store_prometheus::Histogram;
 use parking_lot::RwLock;
 use std::sync::Arc;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::object::{CachedObject, ErasedChange};
 use super::state::CacheState;
 use crate::UndecodableObject;
+
+/// Upstream's buckets for the time that the handlers take, in seconds.
+const HANDLER_BUCKETS: &[f64] = &[0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
 
 type ChangeHandler = Box<dyn Fn(&ErasedChange) + Send + Sync>;
 type UndecodableObjectHandler = Box<dyn Fn(&UndecodableObject, bool) + Send + Sync>;
@@ -16,6 +21,7 @@ pub(super) struct SharedInformerCache {
     pub(super) handlers: RwLock<Vec<ChangeHandler>>,
     pub(super) unreadable_handlers: RwLock<Vec<UndecodableObjectHandler>>,
     pub(super) progress: watch::Sender<CacheSyncStatus>,
+    pub(super) handler_latency: Histogram,
 }
 
 /// The sync status of the initial list.
@@ -34,6 +40,7 @@ impl SharedInformerCache {
             handlers: RwLock::default(),
             unreadable_handlers: RwLock::default(),
             progress: watch::channel(CacheSyncStatus::Waiting).0,
+            handler_latency: Histogram::new(HANDLER_BUCKETS),
         })
     }
 
@@ -61,8 +68,12 @@ impl SharedInformerCache {
     }
 
     pub(super) fn publish(&self, changes: &[ErasedChange]) {
-        let handlers = self.handlers.read();
+        if changes.is_empty() {
+            return;
+        }
+        let (handlers, started) = (self.handlers.read(), Instant::now());
         changes.iter().for_each(|change| handlers.iter().for_each(|handler| handler(change)));
+        self.handler_latency.observe_duration(started.elapsed());
     }
 
     pub(super) fn publish_unreadable(&self, objects: &[Arc<UndecodableObject>], deleted: bool) {

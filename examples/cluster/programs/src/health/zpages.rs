@@ -40,6 +40,12 @@ pub(crate) fn record(component: &str, command: &Command, matches: &ArgMatches) {
     FLAGS.lock().unwrap_or_else(PoisonError::into_inner).insert(component.to_owned(), flags);
 }
 
+/// Records that a component's configuration turns a feature gate off.
+pub(crate) fn record_disabled_gate(component: &str, gate: &str) {
+    let mut flags = FLAGS.lock().unwrap_or_else(PoisonError::into_inner);
+    flags.entry(component.to_owned()).or_default().disable_gate(gate);
+}
+
 pub(crate) fn flags(component: &str) -> Flags {
     FLAGS.lock().unwrap_or_else(PoisonError::into_inner).get(component).cloned().unwrap_or_default()
 }

@@ -7,6 +7,7 @@ use kube_api_schema::error::Error;
 use super::AdmissionWebhook;
 use super::call::WebhookError;
 use super::review::AdmissionResponse;
+use crate::policy::audit::Layer;
 
 /// The cap on the status code label. A webhook may return any number, so higher codes are recorded as this value.
 const MAX_CODE_LABEL: u16 = 600;
@@ -19,6 +20,8 @@ impl AdmissionWebhook {
         elapsed: Duration,
         result: &Result<AdmissionResponse, WebhookError>,
     ) {
+        let layer = if self.metric_type == "admit" { Layer::MutatingWebhook } else { Layer::ValidatingWebhook };
+        layer.record(elapsed);
         let (error, code) = match result {
             Ok(_) => (None, 200),
             Err(WebhookError::CallFailed(_)) => (Some("calling_webhook_error"), 503),

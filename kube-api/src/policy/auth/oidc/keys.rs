@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::Instant;
 
+use super::metrics::IssuerMetrics;
 use crate::net::outbound::{OutboundClient, OutboundTarget};
 
 /// The timeout for fetching one document from a provider.
@@ -30,6 +31,7 @@ pub(super) struct RemoteKeySet {
     cached: Mutex<CachedKeys>,
     /// Held during a fetch, so that concurrent requests wait and reuse its result.
     refresh_lock: Arc<tokio::sync::Mutex<()>>,
+    pub(super) metrics: Arc<IssuerMetrics>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -58,8 +60,9 @@ impl CachedKeys {
 impl RemoteKeySet {
     /// Creates an empty key set. The `discovery` URL may differ from the issuer's default.
     pub(super) fn new(issuer: &str, discovery: OutboundTarget) -> Arc<Self> {
+        let metrics = IssuerMetrics::of(issuer);
         let (issuer, discovery) = (issuer.to_owned(), OutboundClient::new(discovery));
-        Arc::new(Self { issuer, discovery, cached: Mutex::default(), refresh_lock: Arc::default() })
+        Arc::new(Self { issuer, discovery, cached: Mutex::default(), refresh_lock: Arc::default(), metrics })
     }
 
     /// Returns an issuer's default discovery URL.
@@ -110,6 +113,7 @@ impl RemoteKeySet {
 
     async fn refresh(&self, before: CachedKeys) -> CachedKeys {
         let (fetched, last_attempt) = (self.fetch().await, Some(Instant::now()));
+        self.metrics.record_fetch(&fetched);
         let cached = match fetched {
             Ok(keys) => CachedKeys { keys, fetched_at: last_attempt, last_attempt, last_error: None },
             Err(reason) => {
@@ -127,7 +131,9 @@ impl RemoteKeySet {
             return Err(format!("the document is that of another issuer than {:?}", self.issuer));
         }
         let keys = OutboundClient::new(self.target_for(text(&document, "/jwks_uri"))?);
-        let keys = keys.fetch_json(FETCH_TIMEOUT).await?;
+        let document = keys.fetch(FETCH_TIMEOUT).await?;
+        let keys: Value = serde_json::from_slice(&document).map_err(|_| "the key set is not JSON")?;
+        self.metrics.record_key_set(&document);
         let keys = keys.get("keys").and_then(Value::as_array).into_iter().flatten().take(MAX_KEYS);
         Ok(keys.filter_map(PublicKey::from_jwk).collect())
     }

@@ -8,6 +8,7 @@ mod distributed;
 mod file;
 mod keys;
 mod mapping;
+mod metrics;
 mod validation;
 
 #[cfg(test)]
@@ -22,6 +23,7 @@ use kube_api_pki::token::{Audiences, TokenError, UnverifiedToken};
 use serde_json::{Map, Value};
 
 pub use classic::ClassicProvider;
+pub(crate) use metrics::JwtMetricsCollector;
 
 use super::configuration::{ConfigurationError, parse_config};
 use super::{Anonymous, TokenAuthenticator, TokenOwner};
@@ -175,6 +177,9 @@ impl TokenAuthenticator for OidcUsers {
         let Some(provider) = self.0.iter().find(|provider| provider.issuer == issuer) else {
             return Ok(None);
         };
-        provider.authenticate(&signed).await.map(|user| Some(TokenOwner::new(user)))
+        let started = tokio::time::Instant::now();
+        let result = provider.authenticate(&signed).await;
+        provider.keys.metrics.record_authentication(&result, started.elapsed());
+        result.map(|user| Some(TokenOwner::new(user)))
     }
 }

@@ -6,12 +6,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use http_body_util::Full;
 use http::{Request, Response, StatusCode};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use jiff::Timestamp;
-use kube_api::serve::{METRICS_CONTENT_TYPE, metrics_text, process_metrics_text};
 use kube_api_compat::zpages::ZPages;
 use kube_cluster_compose::Failure;
 use kube_netproxy::{Mode, ProxySyncStatus, Settings};
@@ -23,7 +24,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::health::zpages;
+use crate::health::{metrics, zpages};
 
 type StatusCodeCounters = Family<[(&'static str, &'static str); 1], Counter>;
 
@@ -127,7 +128,7 @@ async fn listen(
         let (state, pages) = (state.clone(), pages.clone());
         tokio::spawn(async move {
             let service = service_fn(|request: Request<hyper::body::Incoming>| {
-                let page = zpages::respond(pages.as_deref(), &request);
+                let page = pages.as_deref().and_then(|pages| state.handle_page(pages, &request));
                 let response = page.unwrap_or_else(|| respond(handler(&state, request.uri().path())));
                 async move { Ok::<_, Infallible>(response) }
             });
@@ -143,8 +144,8 @@ async fn listen(
     }
 }
 
-fn respond((status, content_type, text): TextResponse) -> Response<String> {
-    let mut response = Response::new(text);
+fn respond((status, content_type, body): (StatusCode, &'static str, impl Into<Bytes>)) -> Response<Full<Bytes>> {
+    let mut response = Response::new(Full::new(body.into()));
     *response.status_mut() = status;
     let headers = response.headers_mut();
     headers.insert(http::header::CONTENT_TYPE, http::HeaderValue::from_static(content_type));
@@ -181,16 +182,20 @@ impl HealthHandlerState {
         (code, JSON, text.to_string())
     }
 
+    /// Answers the requests to the metrics port that depend on the `Accept` header.
+    fn handle_page<B>(&self, pages: &ZPages, request: &Request<B>) -> Option<Response<Full<Bytes>>> {
+        if request.uri().path() != "/metrics" {
+            return zpages::respond(Some(pages), request).map(|page| page.map(Full::from));
+        }
+        let page = metrics::render(&self.registry, Some(pages), request);
+        Some(respond((StatusCode::OK, page.content_type, page.body)))
+    }
+
     fn handle_metrics(&self, path: &str) -> TextResponse {
         match path {
             "/healthz" => (StatusCode::OK, TEXT, "ok".into()),
             "/proxyMode" => (StatusCode::OK, TEXT, self.mode.into()),
             "/configz" => (StatusCode::OK, JSON, self.config.clone()),
-            "/metrics" => (
-                StatusCode::OK,
-                METRICS_CONTENT_TYPE,
-                metrics_text(&self.registry) + process_metrics_text().as_str(),
-            ),
             _ => not_found(),
         }
     }
