@@ -171,6 +171,14 @@ impl Builder {
         self
     }
 
+    /// Tells `observer` the Kubernetes version before the first request is served.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn on_level(mut self, observer: impl Fn(Level) + Send + Sync + 'static) -> Self {
+        self.level_settings.observer = Box::new(observer);
+        self
+    }
+
     /// Configures authentication. Default: [`Authentication::default`].
     #[must_use]
     pub fn authentication(mut self, authentication: Authentication) -> Self {
@@ -436,6 +444,7 @@ impl Builder {
         };
         survey.check(&*self.store).await?;
         record.raise(&*self.store, level).await?;
+        (self.level_settings.observer)(level);
         Ok((kinds, keys.is_some()))
     }
 

@@ -12,6 +12,8 @@ pub(super) struct EmulatedVersionSettings {
     pub(super) level: Option<Level>,
     pub(super) initial: Level,
     pub(super) kinds: Box<dyn Fn(Level) -> Result<Arc<Kinds>> + Send + Sync>,
+    /// Called with the version once the store has recorded it.
+    pub(super) observer: Box<dyn Fn(Level) + Send + Sync>,
 }
 
 impl Default for EmulatedVersionSettings {
@@ -20,6 +22,7 @@ impl Default for EmulatedVersionSettings {
             level: None,
             initial: Level::default(),
             kinds: Box::new(|level| Ok(Arc::clone(Kinds::at(level)))),
+            observer: Box::new(|_| {}),
         }
     }
 }

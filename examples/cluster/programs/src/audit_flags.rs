@@ -7,7 +7,7 @@ use clap::Args;
 use jiff::SignedDuration;
 use kube_api::audit::{
     AuditDeliveryConfig, AuditSink, DeliveryMode, LogConfig, LogFormat, Policy, Throttle, Truncation,
-    WebhookConfig, log, webhook,
+    VersionedLogDefaults, WebhookConfig, log, webhook,
 };
 use kube_api_compat::duration;
 use kube_cluster_compose::Failure;
@@ -31,14 +31,16 @@ pub struct AuditFlags {
     /// Audit log format: json (one JSON event per line) or legacy (one short text line).
     #[arg(long, default_value = "json", value_name = "FORMAT")]
     audit_log_format: LogFormat,
-    /// Days to retain old audit log files; 0 for no limit.
-    #[arg(long, default_value_t = 0, value_name = "DAYS")]
-    audit_log_maxage: u32,
-    /// Number of old audit log files to retain; 0 for no limit.
-    #[arg(long, default_value_t = 0, value_name = "NUMBER")]
-    audit_log_maxbackup: usize,
-    /// Size in megabytes at which the audit log is rotated; 0 means 100 megabytes.
-    #[arg(long, default_value_t = 0, value_name = "MEGABYTES")]
+    /// Days to retain old audit log files; 0 for no limit [default: from Kubernetes 1.36 on, 366 for files rotated
+    /// since then].
+    #[arg(long, value_name = "DAYS")]
+    audit_log_maxage: Option<u32>,
+    /// Number of old audit log files to retain; 0 for no limit [default: from Kubernetes 1.36 on, 100 of the files
+    /// rotated since then].
+    #[arg(long, value_name = "NUMBER")]
+    audit_log_maxbackup: Option<usize>,
+    /// Size in megabytes at which the audit log is rotated; 0 means never, or 100 in Kubernetes 1.35.
+    #[arg(long, default_value_t = 100, value_name = "MEGABYTES")]
     audit_log_maxsize: u64,
     /// Compress old log files.
     #[arg(long)]
@@ -118,11 +120,24 @@ delivery!(WebhookDelivery, "webhook");
 
 impl AuditFlags {
     /// Opens the audit policy and its sinks. Returns `None` if there is no policy or no backend. Must be
-    /// called within a tokio runtime.
+    /// called within a tokio runtime. The log has the defaults of Kubernetes 1.35, and keeps all rotated files.
     ///
     /// # Errors
     /// Fails if a file cannot be read or written, or if its contents are invalid.
     pub fn open(&self) -> Result<Option<AuditPolicyAndSink>, Failure> {
+        self.open_with(&self.versioned_defaults())
+    }
+
+    /// Returns what the flags mean from Kubernetes 1.36 on.
+    pub(crate) fn versioned_defaults(&self) -> VersionedLogDefaults {
+        let mut defaults = VersionedLogDefaults::default();
+        defaults.max_age_days = self.audit_log_maxage.map_or(366, |_| 0);
+        defaults.max_backups = self.audit_log_maxbackup.map_or(100, |_| 0);
+        defaults.never_rotates = self.audit_log_maxsize == 0;
+        defaults
+    }
+
+    pub(crate) fn open_with(&self, defaults: &VersionedLogDefaults) -> Result<Option<AuditPolicyAndSink>, Failure> {
         let Some(path) = &self.audit_policy_file else { return Ok(None) };
         let policy_error =
             |error: &dyn std::fmt::Display| format!("loading audit policy file: {}: {error}", path.display());
@@ -130,7 +145,9 @@ impl AuditFlags {
         let policy = Policy::from_yaml(&text).map_err(|error| policy_error(&error))?;
         let mut sinks: Vec<Arc<dyn AuditSink>> = Vec::new();
         if let Some(path) = &self.audit_log_path {
-            sinks.push(log(self.log_config(path)).map_err(|error| format!("{}: {error}", path.display()))?);
+            let mut config = self.log_config(path);
+            config.versioned = defaults.clone();
+            sinks.push(log(config).map_err(|error| format!("{}: {error}", path.display()))?);
         }
         if let Some(path) = &self.audit_webhook_config_file {
             let mut config = WebhookConfig::new(path);
@@ -144,8 +161,8 @@ impl AuditFlags {
     fn log_config(&self, path: &std::path::Path) -> LogConfig {
         let mut config = LogConfig::new(path);
         config.format = self.audit_log_format;
-        config.max_age_days = self.audit_log_maxage;
-        config.max_backups = self.audit_log_maxbackup;
+        config.max_age_days = self.audit_log_maxage.unwrap_or_default();
+        config.max_backups = self.audit_log_maxbackup.unwrap_or_default();
         if self.audit_log_maxsize > 0 {
             config.max_bytes = self.audit_log_maxsize.saturating_mul(1024 * 1024);
         }
@@ -194,6 +211,13 @@ mod tests {
             (DeliveryMode::Batch, 7, 5 << 20)
         );
         assert!(flags.open().expect("it can be written").is_some() && log.exists());
+        let versioned = |more: &[&str]| {
+            let defaults = read(more).expect("flags").versioned_defaults();
+            (defaults.max_age_days, defaults.max_backups, defaults.never_rotates)
+        };
+        assert_eq!(versioned(&[]), (366, 100, false));
+        let zeros = ["--audit-log-maxage=0", "--audit-log-maxbackup=0", "--audit-log-maxsize=0"];
+        assert_eq!(versioned(&zeros), (0, 0, true));
         let wrong =
             read(&["--audit-log-mode=batch", "--audit-log-batch-buffer-size=0"]).expect("flags").open();
         assert!(wrong.expect_err("no buffer").to_string().contains("buffer size"));

@@ -229,7 +229,7 @@ fn check_response(name: &str, checks: &[Check], verbose: bool) -> TextResponse {
 impl Endpoint {
     /// Returns the serving certificate, and a placeholder client CA for the TLS configuration that has signed
     /// no client certificates.
-    fn identity(&self) -> Result<(Identity, String), Failure> {
+    pub(crate) fn identity(&self) -> Result<(Identity, String), Failure> {
         if let Some((cert, key)) = &self.identity {
             let read = |path: &PathBuf| {
                 kube_api_compat::text::read(path).map_err(|error| format!("{}: {error}", path.display()))

@@ -24,6 +24,9 @@ pub enum TlsError {
     /// The front proxy CA and the client CA overlap, so any client could pose as a front proxy.
     #[error("the front proxy CA must differ from the client CA")]
     SharedAuthority,
+    /// None of the allowed key exchange mechanisms is implemented.
+    #[error("none of the allowed TLS curves is supported; allow X25519 (29), P-256 (23) or P-384 (24)")]
+    NoCurve,
     /// The certificate, its key and the client CA do not form a valid configuration.
     #[error("the certificate, its key and the client CA do not form a valid TLS configuration")]
     Mismatch(#[source] Box<dyn std::error::Error + Send + Sync>),
@@ -40,7 +43,7 @@ pub fn tls_config(identity: &Identity, client_ca_pem: &str) -> Result<Arc<rustls
 
 static TLS13_ONLY: &[&SupportedProtocolVersion] = &[&TLS13];
 
-/// The TLS versions and cipher suites that clients may use.
+/// The TLS versions, cipher suites and key exchange mechanisms that clients may use.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct TlsLimits {
@@ -49,6 +52,9 @@ pub struct TlsLimits {
     /// The allowed TLS 1.2 cipher suites, by IANA name (`TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256`). Default:
     /// empty, which allows all secure suites. Insecure suites are never used.
     pub cipher_suites: Vec<String>,
+    /// The allowed key exchange mechanisms, by IANA number, in any order. X25519 (29), P-256 (23) and P-384 (24) are
+    /// implemented, and one of them must be allowed. Default: empty, which allows all three.
+    pub curves: Vec<u16>,
 }
 
 impl TlsLimits {
@@ -99,6 +105,10 @@ fn build_server_config(
         Arc::new(OptionalClientVerifier(verifier(self::certificates(client_ca_pem, "the client CA")?)?));
     let mut provider = crypto_provider();
     provider.cipher_suites.retain(|suite| limits.allows_suite(suite));
+    provider.kx_groups.retain(|group| limits.curves.is_empty() || limits.curves.contains(&u16::from(group.name())));
+    if provider.kx_groups.is_empty() {
+        return Err(TlsError::NoCurve);
+    }
     let provider = Arc::new(provider);
     let builder =
         rustls::ServerConfig::builder_with_provider(provider).with_protocol_versions(limits.versions());

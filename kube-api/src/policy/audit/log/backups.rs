@@ -53,6 +53,19 @@ impl LogBackupNaming {
         time.to_zoned(jiff::tz::TimeZone::UTC).ok().map(|time| time.timestamp())
     }
 
+    /// Returns the time of the last file that the default limits spare. That is the `newest` one when they first
+    /// apply, and is kept in a hidden file beside the log. Without a readable record, every file so far is spared.
+    fn spared_until(&self, newest: Timestamp) -> Timestamp {
+        let record = self.dir.join(format!(".{}{}.kept-until", self.stem, self.extension));
+        let recorded = fs::read_to_string(&record).ok().and_then(|text| text.trim().parse::<Timestamp>().ok());
+        recorded.unwrap_or_else(|| {
+            if let Err(error) = fs::write(&record, format!("{newest}\n")) {
+                tracing::warn!(path = %record.display(), %error, "the default limits on audit logs cannot apply");
+            }
+            newest
+        })
+    }
+
     /// Lists all rotated files, newest first.
     fn list(&self) -> io::Result<Vec<(Timestamp, PathBuf)>> {
         let entries = fs::read_dir(&self.dir)?.filter_map(Result::ok);
@@ -113,10 +126,19 @@ impl Drop for LogBackups {
 }
 
 fn tidy(names: &LogBackupNaming, config: &LogConfig, now: Timestamp) -> io::Result<()> {
-    let oldest = now.checked_sub(SignedDuration::from_hours(24 * i64::from(config.max_age_days)));
-    let oldest = oldest.ok().filter(|_| config.max_age_days > 0).unwrap_or(Timestamp::MIN);
-    for (index, (time, path)) in names.list()?.into_iter().enumerate() {
-        if time < oldest || (config.max_backups > 0 && index >= config.max_backups) {
+    let exceeds = |max_backups: usize, max_age_days: u32, index: usize, time: Timestamp| {
+        let max_age = SignedDuration::from_hours(24 * i64::from(max_age_days));
+        (max_age_days > 0 && now.duration_since(time) > max_age) || (max_backups > 0 && index >= max_backups)
+    };
+    let (all, defaults) = (names.list()?, &config.versioned);
+    let spared_until = match all.first() {
+        Some((newest, _)) if defaults.limits_retention() => names.spared_until(*newest),
+        _ => Timestamp::MAX,
+    };
+    for (index, (time, path)) in all.into_iter().enumerate() {
+        if exceeds(config.max_backups, config.max_age_days, index, time)
+            || (time > spared_until && exceeds(defaults.max_backups, defaults.max_age_days, index, time))
+        {
             fs::remove_file(&path)?;
         } else if config.compress && path.extension().is_none_or(|extension| extension != "gz") {
             compress(&path)?;
@@ -133,4 +155,32 @@ fn compress(path: &Path) -> io::Result<()> {
     io::copy(&mut File::open(path)?, &mut encoder)?;
     encoder.finish()?.sync_all()?;
     fs::remove_file(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use kube_api_schema::Level;
+
+    use super::*;
+
+    #[test]
+    fn default_audit_log_retention_follows_the_version_and_spares_earlier_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut config = LogConfig::new(dir.path().join("audit.log"));
+        (config.versioned.max_backups, config.versioned.max_age_days) = (2, 30);
+        let names = LogBackupNaming::new(&config.path);
+        let day = |day: i64| Timestamp::from_second(day * 86_400).unwrap();
+        let rotate_on = |days: &[i64]| {
+            for at in days {
+                fs::write(names.path_for(day(*at)), "").unwrap();
+                tidy(&names, &config, day(*at)).unwrap();
+            }
+            Vec::from_iter(names.list().unwrap().iter().map(|(time, _)| time.as_second() / 86_400))
+        };
+        config.versioned.set_level(Level::V1_35);
+        assert_eq!(rotate_on(&[1, 2, 100]), [100, 2, 1]);
+        config.versioned.set_level(Level::V1_36);
+        assert_eq!(rotate_on(&[101, 102, 103, 104]), [104, 103, 101, 100, 2, 1]);
+        assert_eq!(rotate_on(&[200]), [200, 101, 100, 2, 1]);
+    }
 }

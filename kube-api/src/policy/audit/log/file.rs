@@ -52,6 +52,7 @@ impl Write for RotatingLogFile {
         let new_size = self.size.saturating_add(text.len() as u64);
         if self.size > 0
             && new_size > self.config.max_bytes
+            && !self.config.versioned.disables_rotation()
             && let Err(error) = self.rotate()
         {
             // Keep writing if rotation fails, since an oversized log is better than lost events.
@@ -89,6 +90,20 @@ mod tests {
             (name, text)
         };
         std::fs::read_dir(dir).unwrap().map(read).collect()
+    }
+
+    #[test]
+    fn audit_log_rotation_can_be_disabled_from_1_36() {
+        for (level, count) in [(kube_api_schema::Level::V1_35, 2), (kube_api_schema::Level::V1_36, 1)] {
+            let dir = tempfile::tempdir().unwrap();
+            let mut config = LogConfig { max_bytes: 5, ..LogConfig::new(dir.path().join("audit.log")) };
+            config.versioned.never_rotates = true;
+            let mut log = RotatingLogFile::open(&config).unwrap();
+            config.versioned.set_level(level);
+            ["one\n", "two\n"].iter().for_each(|text| log.write_all(text.as_bytes()).unwrap());
+            drop(log);
+            assert_eq!(files(dir.path()).len(), count, "{level}");
+        }
     }
 
     #[test]

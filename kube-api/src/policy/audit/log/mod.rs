@@ -1,6 +1,7 @@
 //! The audit log backend, which writes to a file or to standard output.
 
 mod backups;
+mod defaults;
 mod file;
 mod legacy;
 
@@ -16,6 +17,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::backend::{AuditBackend, BackendSink};
 use super::{AuditDeliveryConfig, AuditSink, Event};
+#[doc(hidden)]
+pub use defaults::VersionedLogDefaults;
 use file::RotatingLogFile;
 
 /// The audit log format, as in upstream's `--audit-log-format`.
@@ -70,6 +73,8 @@ pub struct LogConfig {
     pub compress: bool,
     /// The delivery mode and batching. Default: [`AuditDeliveryConfig::to_log`].
     pub delivery: AuditDeliveryConfig,
+    #[doc(hidden)]
+    pub versioned: VersionedLogDefaults,
 }
 
 impl LogConfig {
@@ -83,6 +88,7 @@ impl LogConfig {
             max_age_days: 0,
             compress: false,
             delivery: AuditDeliveryConfig::to_log(),
+            versioned: VersionedLogDefaults::default(),
         }
     }
 }

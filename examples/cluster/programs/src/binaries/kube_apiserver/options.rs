@@ -113,7 +113,9 @@ impl ApiServerOptions {
         if self.enable_priority_and_fairness {
             builder = builder.priority_and_fairness();
         }
-        let audit = self.audit.open()?;
+        let log_defaults = self.audit.versioned_defaults();
+        let audit = self.audit.open_with(&log_defaults)?;
+        builder = builder.on_level(move |level| log_defaults.set_level(level));
         if let Some((policy, sink)) = &audit {
             builder = builder.audit(policy.clone(), Arc::clone(sink));
         }
