@@ -8,7 +8,7 @@ use kube_api_http::body::Body;
 use kube_api_http::format::ResponseFormat;
 use kube_api_http::request::{NegotiatedEncoding, ObjectRepresentation};
 use kube_api_kinds::kinds::Kind;
-use kube_api_kinds::table::{IncludeObject, partial_list, partial_object, row, table};
+use kube_api_kinds::table::{EffectiveDefaultClass, IncludeObject, partial_list, partial_object, row, table};
 use kube_api_schema::nesting;
 use kube_api_storage::cache::SharedWatchEvent;
 use kube_api_storage::encode;
@@ -88,6 +88,8 @@ impl ResponseRenderer {
         }
         let (form, include, now) = (self.form, self.include, self.clock.now());
         let heading = self.list_header(kind, page);
+        let objects = page.entries.iter().filter_map(|entry| nesting::parse(&entry.bytes()).ok());
+        let default_class = EffectiveDefaultClass::among(kind, objects);
         let (kind, beta) = (Arc::clone(kind), self.beta);
         let render = move |object: Value| {
             let mut rendered = match form {
@@ -95,6 +97,7 @@ impl ResponseRenderer {
                 ObjectRepresentation::Metadata => partial_object(&object),
                 ObjectRepresentation::Table => row(&kind, &object, include, now),
             };
+            default_class.iter().for_each(|class| class.unmark_other(&mut rendered));
             if beta {
                 convert_to_v1beta1(&mut rendered);
             }

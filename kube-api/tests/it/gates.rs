@@ -93,3 +93,36 @@ async fn metrics_count_lists_and_end_histograms_with_infinity() {
         assert!(text.lines().any(|found| found == line), "{line}\n{text}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_the_effective_default_storage_class_is_marked_from_1_37() {
+    let path = "/apis/storage.k8s.io/v1/storageclasses";
+    for (level, expected) in [(Level::V1_36, "b (default)"), (Level::V1_37, "b")] {
+        let admin = start(level, &[]).await.unwrap();
+        for name in ["b", "a"] {
+            let annotations = json!({"storageclass.kubernetes.io/is-default-class": "true"});
+            admin.post(path, json!({"metadata": {"name": name, "annotations": annotations}, "provisioner": "p"})).await.ok();
+        }
+        let request = Request::get(path).header("accept", "application/json;as=Table;v=v1;g=meta.k8s.io");
+        let table = collect(admin.send(request.body(Full::default()).unwrap()).await).await.ok();
+        assert_eq!([0, 1].map(|at| table["rows"][at]["cells"][0].clone()), ["a (default)", expected]);
+    }
+}
+
+#[tokio::test]
+async fn claim_template_keeps_a_cross_namespace_source_for_validation() {
+    let admin = start(Level::V1_37, &[]).await.unwrap();
+    let claim = json!({"metadata": {"name": "a"}, "spec": {
+        "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}},
+        "dataSourceRef": {"kind": "PersistentVolumeClaim", "name": "b", "namespace": "Bad!"},
+    }});
+    let labels = json!({"a": "b"});
+    let set = json!({"metadata": {"name": "a"}, "spec": {
+        "selector": {"matchLabels": labels}, "volumeClaimTemplates": [claim],
+        "template": {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "a", "image": "i"}]}},
+    }});
+    let (code, _, message) = admin.post("/apis/apps/v1/namespaces/default/statefulsets", set).await.status();
+    assert!(code == 422 && message.contains("dataSourceRef.namespace"), "{message}");
+    let created = admin.post("/api/v1/namespaces/default/persistentvolumeclaims", claim).await.ok();
+    assert!(created["spec"]["dataSourceRef"].is_null());
+}

@@ -481,7 +481,16 @@ impl SchedulerCore {
         }
         let reason = if failed { "SchedulerError" } else { UNSCHEDULABLE };
         let deallocation = decision.deallocation.clone();
-        SchedulingFailure { pod, message: decision.message(), reason, nomination, victims, deallocation }
+        let mut message = decision.message();
+        if let NominatedNodeUpdate::Node(node) = &nomination
+            && self.snapshot.is_at_least(37)
+        {
+            let (separator, count) = (if decision.post_filter.is_empty() { "" } else { "," }, victims.len());
+            message = format!(
+                "{message}{separator} preemption: found a potential placement for pod on node {node}, preempting {count} victims"
+            );
+        }
+        SchedulingFailure { pod, message, reason, nomination, victims, deallocation }
     }
 
     /// Returns the plugins whose queueing hints can requeue the pod. With no nodes at all, these are

@@ -391,7 +391,5 @@ pub(super) fn subjects(object: &Value, kind: &str) -> Value {
 }
 
 pub(super) fn storage_class_name(object: &Value) -> Value {
-    let default = object.at("/metadata/annotations/storageclass.kubernetes.io~1is-default-class");
-    let suffix = if default.is_some_and(|d| d == "true") { " (default)" } else { "" };
-    format!("{}{suffix}", text(object, "/metadata/name")).into()
+    super::default_class::marked_name(object).into()
 }

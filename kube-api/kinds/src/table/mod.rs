@@ -5,6 +5,7 @@ mod age;
 mod autoscaler;
 mod cell_format;
 mod cells;
+mod default_class;
 mod extensions;
 mod output;
 mod pod;
@@ -19,4 +20,4 @@ pub use output::{IncludeObject, partial_list, partial_object, table};
 pub use printer::{Column, Printer};
 
 #[doc(hidden)]
-pub use output::row;
+pub use {default_class::EffectiveDefaultClass, output::row};

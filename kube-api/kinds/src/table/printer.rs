@@ -78,6 +78,8 @@ pub struct Printer {
     cells: Vec<CellSource>,
     /// Whether objects are converted to the storage version before their cells are computed.
     pub(super) uses_storage_version: bool,
+    /// Whether a list marks only one of several default classes.
+    pub(super) marks_effective_default: bool,
     /// Computes the `conditions` of an object's table row.
     pub(super) conditions: fn(&Value) -> Option<Value>,
 }
@@ -108,7 +110,8 @@ impl Printer {
         let headings = versioned::columns_for(level, kind).or_else(|| cells::columns_for(group, kind));
         let printer = headings.map_or_else(Self::default, |headings| Self::from_specs(&headings));
         let conditions = if (group, kind) == ("", "Pod") { pod::row_conditions } else { printer.conditions };
-        Self { uses_storage_version: true, conditions, ..printer }
+        let marks_effective_default = level >= Level::V1_37 && (group, kind) == ("storage.k8s.io", "StorageClass");
+        Self { uses_storage_version: true, marks_effective_default, conditions, ..printer }
     }
 
     fn from_specs(headings: &[ColumnSpec]) -> Self {
@@ -123,6 +126,7 @@ impl Printer {
             columns: headings.iter().map(column).collect(),
             cells: headings.iter().map(|(.., cell)| cell.clone()).collect(),
             uses_storage_version: false,
+            marks_effective_default: false,
             conditions: |_| None,
         }
     }

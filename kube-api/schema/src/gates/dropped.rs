@@ -140,7 +140,8 @@ impl<'s> GatedFieldFinder<'s> {
             }
         }
         self.visiting.push(&definition.name);
-        for property in &definition.properties {
+        // As upstream, a StatefulSet's claim templates are validated whole. Fields are dropped from the claims.
+        for property in definition.properties.iter().filter(|it| it.name != "volumeClaimTemplates") {
             self.visit_child(Some(property.name.clone()), &property.schema.ty);
         }
         self.visiting.pop();

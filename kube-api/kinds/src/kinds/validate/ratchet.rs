@@ -7,6 +7,7 @@
 
 use std::collections::HashMap;
 
+use kube_api_schema::Level;
 use kube_api_schema::field::{FieldError, FieldErrorKind};
 use serde_json::Value;
 
@@ -29,7 +30,11 @@ impl Kind {
             (object, errors)
         };
         let ((new, new_errors), (old, old_errors)) = (default_and_validate(new), default_and_validate(old));
-        subtract_existing_errors((&new, new_errors), (&old, old_errors))
+        let mut errors = subtract_existing_errors((&new, new_errors), (&old, old_errors));
+        if self.level() >= Level::V1_37 {
+            super::security::allow_existing_sys_admin(&mut errors, &old);
+        }
+        errors
     }
 }
 
@@ -101,6 +106,28 @@ mod tests {
             "volumes": [{"name": "v", "hostPath": {"path": "/a", "type": "Odd"}}],
         });
         json!({"metadata": {"name": "p", "namespace": "n", "resourceVersion": "1", "finalizers": ["a/b"]}, "spec": spec})
+    }
+
+    #[test]
+    fn update_may_forbid_escalation_beside_existing_sys_admin_from_1_37() {
+        let template = |capability: &str, escalation: Value| {
+            let mut context = json!({"capabilities": {"add": [capability]}});
+            if !escalation.is_null() {
+                context["allowPrivilegeEscalation"] = escalation;
+            }
+            let spec = json!({"containers": [{"name": "a", "image": "i", "securityContext": context}]});
+            json!({"metadata": {"name": "a", "namespace": "n"}, "template": {"spec": spec}})
+        };
+        for (level, old, is_valid) in [
+            (Level::V1_37, template("CAP_SYS_ADMIN", Value::Null), true),
+            (Level::V1_36, template("CAP_SYS_ADMIN", Value::Null), false),
+            (Level::V1_37, template("CAP_SYS_ADMIN", true.into()), false),
+            (Level::V1_37, template("CHOWN", false.into()), false),
+        ] {
+            let kind = Kinds::at(level).find("", "v1", "podtemplates").unwrap();
+            let errors = kind.validate_with_ratcheting(&template("CAP_SYS_ADMIN", false.into()), &old);
+            assert_eq!(errors.is_empty(), is_valid, "{level} {old}: {errors:?}");
+        }
     }
 
     #[track_caller]

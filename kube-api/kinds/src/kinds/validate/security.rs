@@ -87,8 +87,27 @@ pub(super) fn validate_container_security_context(
     if is_true(context, "privileged") {
         reject("`privileged` to true");
     }
+    added_sys_admin(context).for_each(|_| reject(SYS_ADMIN));
+}
+
+const SYS_ADMIN: &str = "`capabilities.Add` CAP_SYS_ADMIN";
+
+fn added_sys_admin(context: &Value) -> impl Iterator<Item = &Value> {
     let added = context.at("/capabilities/add").and_then(Value::as_array).into_iter().flatten();
-    added.filter(|name| *name == "CAP_SYS_ADMIN").for_each(|_| reject("`capabilities.Add` CAP_SYS_ADMIN"));
+    added.filter(|name| *name == "CAP_SYS_ADMIN")
+}
+
+/// Drops the errors about `CAP_SYS_ADMIN` from those of an update, if a container of the old pod or pod template had
+/// that capability without explicitly allowing privilege escalation.
+pub(super) fn allow_existing_sys_admin(errors: &mut Vec<FieldError>, old: &Value) {
+    let specs = ["/spec", "/template/spec", "/spec/template/spec", "/spec/jobTemplate/spec/template/spec"];
+    let lists = specs.into_iter().filter_map(|spec| old.pointer(spec)).flat_map(|spec| {
+        ["containers", "initContainers", "ephemeralContainers"].map(|list| spec[list].as_array())
+    });
+    let mut contexts = lists.flatten().flatten().map(|container| &container["securityContext"]);
+    if contexts.any(|it| !is_true(it, "allowPrivilegeEscalation") && added_sys_admin(it).next().is_some()) {
+        errors.retain(|error| !error.detail.ends_with(SYS_ADMIN));
+    }
 }
 
 /// The fields of a container's `SecurityContext`, in upstream's order.
