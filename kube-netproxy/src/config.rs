@@ -35,6 +35,8 @@ pub struct Config {
     /// CIDRs of the local addresses that serve node ports; empty means all. Loopback addresses are always excluded.
     /// Default: empty.
     pub node_port_addresses: Vec<IpNet>,
+    /// Whether the `externalIPs` of Services are left unserved. Default: false.
+    pub ignores_external_ips: bool,
     /// Minimum interval between two rule syncs; changes in between are batched. A change after a quiet period is
     /// applied immediately. Default: 10 ms.
     pub min_sync_period: Duration,
@@ -54,6 +56,7 @@ impl Default for Config {
             masquerade_all: false,
             masquerade_bit: 14,
             node_port_addresses: Vec::new(),
+            ignores_external_ips: false,
             min_sync_period: Duration::from_millis(10),
             retry_period: Duration::from_secs(1),
         }

@@ -79,9 +79,10 @@ impl Registry {
         }
         let CachedList { revision, entries, remaining: rest, .. } = cache.list(&filter, options.limit);
         cache.ensure_running()?;
-        let stored = self.cache(&subject.kind)?;
-        stored.activity().cache_lists.fetch_add(1, Relaxed);
-        stored.activity().returned_from_cache.fetch_add(entries.len() as u64, Relaxed);
+        if let Some(stored) = self.catalog().cache(&subject.kind) {
+            stored.activity().cache_lists.fetch_add(1, Relaxed);
+            stored.activity().returned_from_cache.fetch_add(entries.len() as u64, Relaxed);
+        }
         Ok(build_page(&filter, revision, entries, rest).into_served_version(&subject.kind))
     }
 

@@ -92,6 +92,7 @@ struct PortCompiler<'a> {
     affinity: Option<u32>,
     masquerade: Masquerade,
     ingress: Vec<IpAddr>,
+    external_ips: &'a [String],
     /// The source ranges allowed to use the load balancer IPs; empty allows all sources.
     source_ranges: Vec<IpNet>,
 }
@@ -123,6 +124,11 @@ impl<'a> PortCompiler<'a> {
             masquerade: if config.masquerade_all { Masquerade::Always } else { Masquerade::Outside },
             source_ranges: allowed_source_ranges(spec, &ingress, family, config),
             ingress,
+            external_ips: spec
+                .external_ips
+                .as_deref()
+                .filter(|_| !config.ignores_external_ips)
+                .unwrap_or_default(),
         }
     }
 
@@ -137,7 +143,7 @@ impl<'a> PortCompiler<'a> {
         for address in &self.ingress {
             self.add_load_balancer_ip(*address, &outside, out);
         }
-        let external = self.spec.external_ips.iter().flatten().filter_map(|address| address.parse().ok());
+        let external = self.external_ips.iter().filter_map(|address| address.parse().ok());
         let external: Vec<_> = external.filter(|address| Family::of(*address) == self.family).collect();
         for address in &external {
             self.add(Destination::Address(*address), self.port.port, outside.clone(), out);

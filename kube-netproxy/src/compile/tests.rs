@@ -144,6 +144,21 @@ fn external_ip_and_node_port_traffic_is_masqueraded() {
 }
 
 #[test]
+fn external_ips_can_be_left_unserved() {
+    let service = |spec| {
+        let service = json!({"metadata": {"name": "web", "namespace": "default"}, "spec": spec});
+        serde_json::from_value::<k8s_openapi::api::core::v1::Service>(service).unwrap()
+    };
+    let plain = service(json!({"clusterIP": "10.96.0.1", "ports": [{"port": 80}]}));
+    let external =
+        service(json!({"clusterIP": "10.96.0.1", "ports": [{"port": 80}], "externalIPs": ["192.0.2.1"]}));
+    for ignores_external_ips in [false, true] {
+        let config = Config { ignores_external_ips, ..config() };
+        assert_eq!(compile([&plain], [], &config) == compile([&external], [], &config), ignores_external_ips);
+    }
+}
+
+#[test]
 fn local_traffic_policy_uses_only_local_endpoints() {
     let node_port = json!([{"name": "http", "port": 80, "nodePort": 30080}]);
     let external = http(json!({"externalTrafficPolicy": "Local", "ports": node_port}));

@@ -137,7 +137,10 @@ impl AuditFlags {
         defaults
     }
 
-    pub(crate) fn open_with(&self, defaults: &VersionedLogDefaults) -> Result<Option<AuditPolicyAndSink>, Failure> {
+    pub(crate) fn open_with(
+        &self,
+        defaults: &VersionedLogDefaults,
+    ) -> Result<Option<AuditPolicyAndSink>, Failure> {
         let Some(path) = &self.audit_policy_file else { return Ok(None) };
         let policy_error =
             |error: &dyn std::fmt::Display| format!("loading audit policy file: {}: {error}", path.display());

@@ -13,6 +13,7 @@ pub mod audit_flags;
 pub mod authorizers;
 pub mod binaries;
 pub mod client;
+mod component_gates;
 #[doc(hidden)]
 pub mod corruption;
 pub mod demo;

@@ -35,6 +35,15 @@ pub struct ProxyOptions {
     pub healthz_bind_address: SocketAddr,
     #[arg(long, default_value = "127.0.0.1:10249")]
     pub metrics_bind_address: SocketAddr,
+    #[arg(long, value_delimiter = ',')]
+    feature_gates: Vec<String>,
+}
+
+impl ProxyOptions {
+    /// Checks the feature gates, and returns whether they turn `externalIPs` off.
+    pub fn ignores_external_ips(&self) -> Result<bool, Failure> {
+        crate::component_gates::proxy_ignores_external_ips(&self.feature_gates)
+    }
 }
 
 pub const API_SERVER: ComponentFlagSet = ComponentFlagSet {

@@ -95,6 +95,16 @@ pub fn gates(
     list: &[String],
     known: &[&str],
 ) -> Result<BTreeMap<String, bool>, kube_cluster_compose::Failure> {
+    let mut gates = parse_gates(list)?;
+    for (name, _) in gates.extract_if(.., |name, _| !known.contains(&name.as_str())) {
+        if kube_api_compat::zpages::ZPage::of_gate(&name).is_none() {
+            eprintln!("note: the feature gate {name} has no effect");
+        }
+    }
+    Ok(gates)
+}
+
+pub(crate) fn parse_gates(list: &[String]) -> Result<BTreeMap<String, bool>, kube_cluster_compose::Failure> {
     let mut gates = BTreeMap::new();
     for item in list.iter().filter(|item| !item.is_empty()) {
         let (name, value) = item.split_once('=').ok_or_else(|| format!("missing bool value for {item}"))?;
@@ -106,11 +116,7 @@ pub fn gates(
                 return Err(format!("invalid value of {name}={value}, err: {cause}").into());
             }
         };
-        if known.contains(&name) {
-            gates.insert(name.to_owned(), on);
-        } else if kube_api_compat::zpages::ZPage::of_gate(name).is_none() {
-            eprintln!("note: the feature gate {name} has no effect");
-        }
+        gates.insert(name.to_owned(), on);
     }
     Ok(gates)
 }

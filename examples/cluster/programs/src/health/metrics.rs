@@ -10,5 +10,7 @@ use prometheus_client::registry::Registry;
 pub(crate) fn render<B>(registry: &Registry, pages: Option<&ZPages>, request: &Request<B>) -> MetricsPage {
     let accept = request.headers().get(http::header::ACCEPT).and_then(|accept| accept.to_str().ok());
     let accept = accept.filter(|_| pages.is_none_or(|pages| pages.flags.has_native_histograms()));
-    MetricsPage::render(accept.unwrap_or_default(), || metrics_text(registry) + process_metrics_text().as_str())
+    MetricsPage::render(accept.unwrap_or_default(), || {
+        metrics_text(registry) + process_metrics_text().as_str()
+    })
 }

@@ -5,16 +5,19 @@ use std::collections::BTreeMap;
 use kube_cluster_compose::Failure;
 use serde_json::{Value, json};
 
-/// The supported upstream feature gates, which are off by default.
-const SUPPORTED_GATES: [&str; 2] = ["DRADeviceTaints", "DRAPartitionableDevices"];
+use crate::component_gates::Component;
 
-/// The supported feature gates that were set on the command line.
+const FILTER_TIMEOUT: &str = "DRASchedulerFilterTimeout";
+
+/// The DRA feature gates that were set on the command line.
 #[derive(Debug, Clone, Default)]
 pub(super) struct SchedulerFeatureGates(BTreeMap<String, bool>);
 
 impl SchedulerFeatureGates {
     pub(super) fn parse(list: &[String]) -> Result<Self, Failure> {
-        crate::stock_flags::gates(list, &SUPPORTED_GATES).map(Self)
+        let mut gates = Component::Scheduler.gates(list)?;
+        gates.retain(|name, _| name.starts_with("DRA"));
+        Ok(Self(gates))
     }
 
     /// Returns the `DynamicResources` plugin args with the feature gates added.
@@ -27,7 +30,11 @@ impl SchedulerFeatureGates {
             args = json!({});
         }
         if let Some(fields) = args.as_object_mut() {
-            fields.insert("featureGates".to_owned(), json!(self.0));
+            let mut gates = self.0.clone();
+            if gates.remove(FILTER_TIMEOUT) == Some(false) {
+                fields.insert("filterTimeout".to_owned(), json!("0s"));
+            }
+            fields.insert("featureGates".to_owned(), json!(gates));
         }
         args
     }
@@ -57,5 +64,7 @@ mod tests {
         let args = json!({"filterTimeout": "5s"});
         assert_eq!(SchedulerFeatureGates::default().add_to_args(&args), args);
         assert_eq!(gates.add_to_args(&args)["filterTimeout"], "5s");
+        let gates = SchedulerFeatureGates::parse(&[format!("{FILTER_TIMEOUT}=false")]).unwrap();
+        assert_eq!(gates.add_to_args(&args), json!({"filterTimeout": "0s", "featureGates": {}}));
     }
 }

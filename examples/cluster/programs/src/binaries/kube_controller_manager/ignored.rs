@@ -60,7 +60,6 @@ const CONTROLLER_FLAGS: &[IgnoredFlag] = &[
     ("pv-recycler-minimum-timeout-nfs", RECYCLERS),
     ("pv-recycler-timeout-increment-hostpath", RECYCLERS),
     ("controller-start-interval", "each controller starts when its caches have synced"),
-    ("feature-gates", "controllers act on the fields that the API server keeps"),
 ];
 
 const CLOUDS: &str = "cloud providers are handled by cloud-controller-manager";

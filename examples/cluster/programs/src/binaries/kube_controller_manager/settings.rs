@@ -10,6 +10,7 @@ use kube_ctrl::horizontalpodautoscaler::AutoscalingConfig;
 use kube_ctrl::nodelifecycle::EvictionRates;
 
 use super::volumes::VolumeFlags;
+use crate::component_gates::Component;
 
 #[derive(clap::Args)]
 #[doc(hidden)]
@@ -73,6 +74,9 @@ pub struct ControllerTuningFlags {
     /// deleted after a second such period.
     #[arg(long, default_value = "8760h", value_parser = duration::parse_unsigned, value_name = "DURATION")]
     legacy_service_account_token_clean_up_period: Duration,
+    /// Feature gates, as `Name=false`.
+    #[arg(long, value_delimiter = ',', value_name = "NAME=BOOL")]
+    feature_gates: Vec<String>,
     #[command(flatten)]
     volumes: VolumeFlags,
     #[command(flatten)]
@@ -115,6 +119,7 @@ impl ControllerTuningFlags {
         if self.node_cidr_mask_size.is_some() && self.cluster_cidr.contains(',') {
             return Err("usage of --node-cidr-mask-size is not allowed with dual-stack clusters".into());
         }
+        Component::ControllerManager.gates(&self.feature_gates)?;
         let switches = [
             (self.allocate_node_cidrs, "-node-ipam-controller"),
             (self.enable_garbage_collector, "-garbage-collector-controller"),

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::conntrack::ConntrackFlags;
 use super::ignored;
-use crate::stock_flags;
+use crate::{component_gates, stock_flags};
 
 /// Forwards Service traffic to endpoints.
 #[derive(Parser)]
@@ -90,6 +90,9 @@ struct ConfigFileFlags {
     /// The proxy is unhealthy when changes are pending for twice this period [default: 30s].
     #[arg(long, value_name = "DURATION")]
     iptables_sync_period: Option<String>,
+    /// Feature gates, such as AllowServiceExternalIPs=false.
+    #[arg(long, value_delimiter = ',', value_name = "NAME=BOOL")]
+    feature_gates: Vec<String>,
     #[command(flatten)]
     tracking: ConntrackFlags,
 }
@@ -116,6 +119,12 @@ impl KubeProxyFlags {
             None => self.document.to_json(),
         };
         let mut settings = Settings::from_yaml(&text)?;
+        let configz: serde_json::Value = serde_json::from_str(&settings.to_configz())?;
+        let gates = match self.config {
+            Some(_) => component_gates::settings_in(&configz["kubeproxy.config.k8s.io"]),
+            None => self.document.feature_gates.clone(),
+        };
+        settings.proxy.ignores_external_ips = component_gates::proxy_ignores_external_ips(&gates)?;
         if let Some(name) = &self.hostname_override {
             let name = name.trim().to_lowercase();
             if name.is_empty() {

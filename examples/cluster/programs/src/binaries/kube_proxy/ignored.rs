@@ -5,7 +5,6 @@ use crate::stock_flags::IgnoredFlag;
 /// The ignored flags, each with a reason.
 pub(crate) const FLAGS: &[IgnoredFlag] = &[
     ("config-sync-period", "changes are watched, without a periodic resync"),
-    ("feature-gates", "there are no feature gates"),
     ("healthz-port", PORT),
     (
         "iptables-localhost-nodeports",

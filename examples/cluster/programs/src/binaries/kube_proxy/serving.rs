@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::Full;
 use http::{Request, Response, StatusCode};
+use http_body_util::Full;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -144,7 +144,9 @@ async fn listen(
     }
 }
 
-fn respond((status, content_type, body): (StatusCode, &'static str, impl Into<Bytes>)) -> Response<Full<Bytes>> {
+fn respond(
+    (status, content_type, body): (StatusCode, &'static str, impl Into<Bytes>),
+) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(body.into()));
     *response.status_mut() = status;
     let headers = response.headers_mut();

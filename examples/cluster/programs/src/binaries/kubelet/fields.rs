@@ -127,7 +127,7 @@ const CONFIG_FLAGS: &[KubeletConfigFlag] = &[
     ),
     ("fail-cgroupv1", "failCgroupV1", Bool, ""),
     ("fail-swap-on", "failSwapOn", Bool, "Refuse to start on a host with swap."),
-    ("feature-gates", "featureGates", Pairs('='), ""),
+    ("feature-gates", "featureGates", Pairs('='), "Feature gates, as Name=false."),
     ("file-check-frequency", "fileCheckFrequency", Text, ""),
     ("hairpin-mode", "hairpinMode", Text, ""),
     ("healthz-bind-address", "healthzBindAddress", Text, ""),
@@ -282,7 +282,13 @@ impl KubeletConfigOverrides {
                 }
                 field = &mut field[name];
             }
-            *field = value.clone();
+            match (field, value) {
+                // As upstream, the flag's gates are added to the file's.
+                (Value::Object(gates), Value::Object(more)) if *path == "featureGates" => {
+                    gates.extend(more.clone())
+                }
+                (field, _) => *field = value.clone(),
+            }
         }
     }
 }

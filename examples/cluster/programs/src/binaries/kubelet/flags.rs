@@ -106,6 +106,7 @@ impl KubeletFlags {
     /// Returns the settings from the config file, overridden by the flags.
     pub(crate) fn settings(&self, mut document: Value) -> Result<Settings, Failure> {
         self.fields.write(&mut document);
+        crate::component_gates::apply_to_kubelet(&mut document)?;
         let mut settings = Settings::from_yaml(&document.to_string())
             .map_err(|error| self.with_source_line(&error.to_string()))?;
         let kubelet = &mut settings.agent;
