@@ -32,9 +32,15 @@ pub(super) fn parse(call: &ApiRequest, body: &Bytes) -> Result<Decoded> {
 /// Decodes the body of an update, leaving `managedFields` unparsed. A body with duplicate keys is decoded in
 /// full, to determine which value wins.
 pub(super) fn parse_update(call: &ApiRequest, body: &Bytes) -> Result<SubmittedObject> {
-    let is_json = MediaType::from_content_type(call.content_type()) == Some(MediaType::Json);
-    match is_json.then(|| decode::decode_splitting_managed_fields(body)) {
-        Some(Ok((object, given))) if object.duplicates.is_empty() => {
+    let split = match MediaType::from_content_type(call.content_type()) {
+        Some(MediaType::Json) => decode::decode_splitting_managed_fields(body).ok(),
+        Some(MediaType::Protobuf) if call.offer.protobuf => {
+            decode::decode_protobuf_splitting_managed_fields(body)
+        }
+        _ => None,
+    };
+    match split {
+        Some((object, given)) if object.duplicates.is_empty() => {
             Ok(SubmittedObject { client_managed_fields: given, ..object.into() })
         }
         _ => parse(call, body).map(SubmittedObject::from),

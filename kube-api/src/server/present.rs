@@ -12,7 +12,7 @@ use kube_api_kinds::table::{EffectiveDefaultClass, IncludeObject, partial_list, 
 use kube_api_schema::nesting;
 use kube_api_storage::cache::SharedWatchEvent;
 use kube_api_storage::encode;
-use kube_api_storage::encode::{ListEnvelope, WatchFrameCache};
+use kube_api_storage::encode::{ListEnvelope, ProtobufWatchEncoder, WatchFrameCache};
 use kube_store::Revision;
 use serde_json::{Value, json};
 
@@ -29,6 +29,8 @@ pub(crate) struct ResponseRenderer {
     include: IncludeObject,
     /// Whether this watch has already sent the Table's column definitions.
     has_sent_columns: bool,
+    /// Created for the first event that a protobuf watch encodes itself.
+    protobuf: Option<Box<ProtobufWatchEncoder>>,
 }
 
 impl ResponseRenderer {
@@ -40,6 +42,7 @@ impl ResponseRenderer {
             clock,
             include,
             has_sent_columns: false,
+            protobuf: None,
         }
     }
 
@@ -139,6 +142,14 @@ impl ResponseRenderer {
         }
         let (form, live) = ((self.form, self.format), live.filter(|_| !self.beta));
         let mut encode = || {
+            if form.1 == ResponseFormat::Protobuf {
+                let encoder = self.protobuf_encoder(kind)?;
+                return if live.is_some() {
+                    encoder.encode_live(event)
+                } else {
+                    encoder.encode_initial(event)
+                };
+            }
             let value = nesting::parse(&entry.bytes()).ok()?;
             form.1.encode_watch_event(change.name(), &self.render_object(kind, value))
         };
@@ -148,6 +159,13 @@ impl ResponseRenderer {
             Some(frames) if form.0 != ObjectRepresentation::Table => frames.get(entry, change, form, encode),
             _ => encode(),
         }
+    }
+
+    fn protobuf_encoder(&mut self, kind: &Kind) -> Option<&mut ProtobufWatchEncoder> {
+        if self.protobuf.is_none() {
+            self.protobuf = ProtobufWatchEncoder::new(kind, self.form).map(Box::new);
+        }
+        self.protobuf.as_deref_mut()
     }
 
     /// Builds a bookmark: an empty object with only a resourceVersion.

@@ -187,6 +187,21 @@ async fn protobuf_watch_frames_are_length_prefixed_and_shared_by_watchers() {
 }
 
 #[tokio::test]
+async fn protobuf_update_keeps_or_replaces_managed_fields() {
+    let admin = admin().await;
+    create_config_maps(&admin, 1).await;
+    let target = format!("{MAPS}/map-0?fieldManager=editor");
+    let put = async |map: &Value| {
+        let body = kube_api_schema::protobuf::encode(map).unwrap();
+        admin.call(Method::PUT, &target, PROTOBUF, body).await.ok()
+    };
+    let mut map = admin.get(&target).await.ok();
+    assert_eq!(put(&map).await, map);
+    map["metadata"]["managedFields"][0]["manager"] = "renamed".into();
+    assert_eq!(put(&map).await["metadata"]["managedFields"], map["metadata"]["managedFields"]);
+}
+
+#[tokio::test]
 async fn custom_resources_do_not_support_protobuf() {
     let admin = server_with_widget_crd().await;
     let created = admin.post(WIDGETS, widget("a", json!({"color": "red"}))).await.ok();

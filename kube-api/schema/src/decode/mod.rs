@@ -14,6 +14,7 @@ mod yaml;
 mod tests;
 
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use crate::budget;
 
@@ -86,6 +87,15 @@ fn decode_strictly(body: &[u8], media: MediaType, received: usize) -> Result<Dec
         MediaType::Cbor => cbor::decode(body),
     };
     budget::with_decode_budget(received, decode).unwrap_or(Err(DecodeError::TooLarge))
+}
+
+/// Decodes an object in protobuf, returning its `managedFields` separately as raw JSON. Returns `None` if the
+/// body has none, or needs [`decode`] for another reason.
+#[doc(hidden)]
+pub fn decode_protobuf_splitting_managed_fields(body: &[u8]) -> Option<(Decoded, Option<Box<RawValue>>)> {
+    let decode = || crate::protobuf::decode_splitting_managed_fields(body);
+    let (value, managed_fields) = budget::with_decode_budget(body.len(), decode).ok()??;
+    Some((Decoded { value, duplicates: Vec::new() }, Some(managed_fields)))
 }
 
 /// Decodes a YAML body that is often JSON, such as that of a server-side apply. The JSON parser needs a

@@ -3,14 +3,18 @@
 
 use serde_json::{Map, Value};
 
-use super::wire::{ReverseWriter, WireReader, WireValue};
+use super::wire::{ReverseWriter, WireBuffer, WireReader, WireValue, delimited_length};
 use super::{read, table, write};
 
 pub(super) const MAGIC: &[u8] = b"k8s\0";
 const MISSING_MAGIC: &str =
     "provided data does not appear to be a protobuf message, expected prefix [107 56 115 0]";
 /// The maximum nesting depth of messages.
-const MAX_DEPTH: usize = 128;
+pub(super) const MAX_DEPTH: usize = 128;
+/// The number of the envelope's field that holds the object.
+pub(super) const OBJECT_FIELD: u32 = 2;
+/// The envelope fields that follow the object: `contentEncoding` and `contentType`, both always empty.
+pub(super) const SUFFIX: &[u8] = &[0x1a, 0, 0x22, 0];
 
 /// Encodes an object with its envelope. Returns `None` if its kind has no protobuf message.
 pub fn encode(object: &Value) -> Option<Vec<u8>> {
@@ -19,35 +23,20 @@ pub fn encode(object: &Value) -> Option<Vec<u8>> {
     let (version, kind) = (text("apiVersion"), text("kind"));
     let message = table::message_for_kind(version, kind)?;
     let mut out = ReverseWriter::default();
-    write_suffix(&mut out);
-    out.nested(2, |out| write::encode_message(out, message, map));
-    write_prefix(&mut out, version, kind);
+    out.raw(SUFFIX);
+    out.nested(OBJECT_FIELD, |out| write::encode_message(out, message, map));
+    out.raw(&prefix(version, kind));
     Some(out.finish())
 }
 
-/// Writes the envelope fields that follow the object: `contentEncoding` and `contentType`, both always empty.
-pub(super) fn write_suffix(out: &mut ReverseWriter) {
-    out.string(4, "");
-    out.string(3, "");
-}
-
-/// Writes the parts that precede the object: the magic prefix and the `TypeMeta`.
-pub(super) fn write_prefix(out: &mut ReverseWriter, version: &str, kind: &str) {
-    out.nested(1, |out| {
-        out.string(2, kind);
-        out.string(1, version);
-    });
-    out.raw(MAGIC);
-}
-
-/// Encodes a length-prefixed watch frame from an event type and an already encoded object.
-pub fn encode_watch_event(name: &str, object: &[u8]) -> Vec<u8> {
-    let mut out = ReverseWriter::default();
-    out.nested(2, |out| out.bytes(1, object));
-    out.string(1, name);
-    let event = out.finish();
-    let length = u32::try_from(event.len()).unwrap_or(u32::MAX);
-    [&length.to_be_bytes(), event.as_slice()].concat()
+/// Encodes the parts that precede the object: the magic prefix and the `TypeMeta`.
+pub(super) fn prefix(version: &str, kind: &str) -> Vec<u8> {
+    let mut out = Vec::with_capacity(64);
+    out.extend_from_slice(MAGIC);
+    out.put_header(1, delimited_length(version.len()) + delimited_length(kind.len()));
+    out.put_bytes(1, version.as_bytes());
+    out.put_bytes(2, kind.as_bytes());
+    out
 }
 
 /// Decodes an enveloped protobuf object into JSON.

@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value};
 
+use super::item::ProtobufItemEncoder;
 use super::table::{self, MessageDescriptor, ProtobufFieldType};
 use super::wire::ReverseWriter;
 use super::{envelope, write};
@@ -15,12 +16,12 @@ const ITEMS: u32 = 2;
 #[expect(missing_debug_implementations, reason = "not a public API")]
 pub struct ProtobufListEncoder {
     list_message: &'static MessageDescriptor,
-    item: &'static MessageDescriptor,
+    pub item: ProtobufItemEncoder,
 }
 
 impl ProtobufListEncoder {
     /// The encoded bytes that follow the last item of a protobuf list.
-    pub const TAIL: &'static [u8] = &[0x1a, 0, 0x22, 0];
+    pub const TAIL: &'static [u8] = envelope::SUFFIX;
 
     /// Creates an encoder for a list with the non-item fields `fields`. Returns `None` if its kind has no
     /// protobuf message.
@@ -29,15 +30,7 @@ impl ProtobufListEncoder {
         let list_message = table::message_for_kind(version, kind)?;
         let ProtobufFieldType::List(item) = &list_message.field(ITEMS)?.ty else { return None };
         let ProtobufFieldType::Message(item) = **item else { return None };
-        Some(Self { list_message, item })
-    }
-
-    /// Encodes one item, including its tag and length prefix.
-    pub fn encode_item(self, object: &Value) -> Vec<u8> {
-        let empty = Map::new();
-        let mut out = ReverseWriter::default();
-        out.nested(ITEMS, |out| write::encode_message(out, self.item, object.as_object().unwrap_or(&empty)));
-        out.finish()
+        Some(Self { list_message, item: ProtobufItemEncoder(item) })
     }
 
     /// Encodes the bytes that precede the items, whose combined size is `items` bytes.
@@ -45,10 +38,10 @@ impl ProtobufListEncoder {
         let (version, kind) = type_meta(fields);
         let empty = Map::new();
         let mut out = ReverseWriter::default();
-        out.nested_with_extra_len(2, items, |out| {
+        out.nested_with_extra_len(envelope::OBJECT_FIELD, items, |out| {
             write::encode_message(out, self.list_message, fields.as_object().unwrap_or(&empty));
         });
-        envelope::write_prefix(&mut out, version, kind);
+        out.raw(&envelope::prefix(version, kind));
         out.finish()
     }
 }

@@ -5,12 +5,17 @@
 //! zero-value handling. The output matches upstream's API server byte for byte, and decoding yields the JSON
 //! that the same client would have sent. The table covers all supported Kubernetes versions: fields that it
 //! lacks are dropped here, and fields that one version lacks are dropped by that version's schema.
+//!
+//! Stored objects are encoded straight from their JSON text (`item`, `transcode`), with the same result.
 
 mod envelope;
+mod item;
 mod list;
+mod managed_fields;
 mod read;
 mod special;
 mod table;
+mod transcode;
 mod unknown;
 mod wire;
 mod write;
@@ -20,8 +25,10 @@ mod tests;
 #[cfg(test)]
 mod upstream_tests;
 
-pub use envelope::{ApiVersionAliasFn, decode, decode_as, encode, encode_watch_event};
+pub use envelope::{ApiVersionAliasFn, decode, decode_as, encode};
+pub use item::{ProtobufEventEncoder, ProtobufItemEncoder, encode_stored, encode_watch_event};
 pub use list::ProtobufListEncoder;
+pub(crate) use managed_fields::decode_splitting_managed_fields;
 pub use unknown::{unknown_field, unknown_json_field};
 
 /// Returns whether this kind has a protobuf message.

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::ops::RangeInclusive;
 use std::sync::{LazyLock, OnceLock};
 
+use super::transcode::MessageLayout;
 use crate::Level;
 
 const TABLE_SOURCE: &str = include_str!("../../schemas/protobuf.txt");
@@ -17,6 +18,7 @@ pub(super) struct MessageDescriptor {
     is_kind: bool,
     field_specs: &'static str,
     fields: OnceLock<Vec<FieldDescriptor>>,
+    layout: OnceLock<Option<Box<MessageLayout>>>,
 }
 
 /// The descriptor of one protobuf field.
@@ -112,6 +114,7 @@ fn parse_message(package: &'static str, line: &'static str) -> MessageDescriptor
         is_kind: kind.is_some(),
         field_specs,
         fields: OnceLock::new(),
+        layout: OnceLock::new(),
     }
 }
 
@@ -133,6 +136,11 @@ pub(super) fn message_for_kind(api_version: &str, kind: &str) -> Option<&'static
     own.or_else(meta).filter(|message| message.is_kind)
 }
 
+#[cfg(test)]
+pub(super) fn all_messages() -> &'static [MessageDescriptor] {
+    &TABLE.messages
+}
+
 /// Returns the `DeleteOptions` message, which is valid in every API group.
 pub(super) fn delete_options() -> Option<&'static MessageDescriptor> {
     find_message(META_PACKAGE, "DeleteOptions")
@@ -148,6 +156,11 @@ impl MessageDescriptor {
         self.fields.get_or_init(|| {
             self.field_specs.split_whitespace().filter_map(|word| field(self.package, word)).collect()
         })
+    }
+
+    /// Returns the transcoder's lookup tables, or `None` if it cannot handle this message.
+    pub(super) fn layout(&'static self) -> Option<&'static MessageLayout> {
+        self.layout.get_or_init(|| MessageLayout::new(self).map(Box::new)).as_deref()
     }
 
     /// Returns the field with the given number.

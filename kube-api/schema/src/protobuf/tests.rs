@@ -58,7 +58,10 @@ fn protobuf_streamed_list_matches_whole_list_encoding() {
     let items = [item("a"), item("b")];
     let mut list = json!({"apiVersion": "v1", "kind": "ConfigMapList", "metadata": {"resourceVersion": "7"}});
     let by_item = ProtobufListEncoder::new(&list).expect("it has a message");
-    let parts: Vec<u8> = items.iter().flat_map(|object| by_item.encode_item(object)).collect();
+    let parts: Vec<u8> = items
+        .iter()
+        .flat_map(|object| by_item.item.encode(object.to_string().as_bytes()).expect("it is JSON"))
+        .collect();
     let head = by_item.encode_head(&list, parts.len() as u64);
     list["items"] = json!(items);
     assert_eq!(
@@ -121,7 +124,41 @@ fn protobuf_rejects_malformed_bodies_and_unknown_kinds() {
     assert!(encode(&json!({"apiVersion": "example.com/v1", "kind": "Pod"})).is_none());
 }
 
+fn managed_config_map(entries: &Value) -> Vec<u8> {
+    let metadata = json!({"name": "a", "labels": {"b": "c"}, "managedFields": entries});
+    encode(&json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"k": "v"}}))
+        .unwrap()
+}
+
+fn managed_fields_entries() -> Value {
+    let (time, fields) = ("2026-01-02T03:04:05Z", json!({"f:data": {".": {}, "f:k": {}}}));
+    json!([
+        {"apiVersion": "v1", "fieldsType": "FieldsV1", "fieldsV1": fields, "manager": "a", "time": time},
+        {"fieldsV1": {}, "operation": "Update", "subresource": "status"},
+    ])
+}
+
+#[test]
+fn protobuf_managed_fields_are_split_off_as_stored_text() {
+    let entries = managed_fields_entries();
+    let (_, text) = decode_splitting_managed_fields(&managed_config_map(&entries)).unwrap();
+    assert_eq!(text.get(), entries.to_string());
+    for unusual in [json!([]), json!([{}]), json!([{"fieldsV1": 1}]), json!(vec![&entries[1]; 65])] {
+        assert!(decode_splitting_managed_fields(&managed_config_map(&unusual)).is_none(), "{unusual}");
+    }
+}
+
 proptest! {
+    #[test]
+    fn protobuf_split_managed_fields_match_general_decoder(at in any::<prop::sample::Index>(), byte in any::<u8>()) {
+        let mut body = managed_config_map(&managed_fields_entries());
+        *at.get_mut(&mut body) = byte;
+        if let Some((mut object, text)) = decode_splitting_managed_fields(&body) {
+            object["metadata"]["managedFields"] = serde_json::from_str(text.get()).unwrap();
+            prop_assert_eq!(Ok(object), decode(&body));
+        }
+    }
+
     #[test]
     fn protobuf_decode_never_panics_on_arbitrary_bytes(raw in proptest::collection::vec(any::<u8>(), 0..120)) {
         let _ = decode(&envelope("v1", "Pod", &raw));

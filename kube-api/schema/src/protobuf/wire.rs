@@ -74,7 +74,7 @@ impl ReverseWriter {
     }
 
     pub(super) fn varint(&mut self, number: u64) {
-        let groups = (u64::BITS - (number | 1).leading_zeros()).div_ceil(7);
+        let groups = varint_length(number);
         for group in (0..groups).rev() {
             let more = if group + 1 < groups { 0x80 } else { 0 };
             self.0.push((number >> (7 * group)) as u8 & 0x7f | more);
@@ -125,6 +125,56 @@ impl ReverseWriter {
         self.0.reverse();
         self.0
     }
+}
+
+/// Appends fields front to back, for callers that know each length in advance.
+pub(super) trait WireBuffer {
+    fn put_varint(&mut self, number: u64);
+
+    fn put_number(&mut self, field: u32, number: u64);
+
+    /// Writes the tag and the length of a length-delimited field.
+    fn put_header(&mut self, field: u32, length: usize);
+
+    fn put_bytes(&mut self, field: u32, bytes: &[u8]);
+}
+
+impl WireBuffer for Vec<u8> {
+    #[inline]
+    fn put_varint(&mut self, mut number: u64) {
+        while number >= 0x80 {
+            self.push(number as u8 | 0x80);
+            number >>= 7;
+        }
+        self.push(number as u8);
+    }
+
+    #[inline]
+    fn put_number(&mut self, field: u32, number: u64) {
+        self.put_varint(u64::from(field << 3));
+        self.put_varint(number);
+    }
+
+    #[inline]
+    fn put_header(&mut self, field: u32, length: usize) {
+        self.put_varint(u64::from(field << 3 | 2));
+        self.put_varint(length as u64);
+    }
+
+    #[inline]
+    fn put_bytes(&mut self, field: u32, bytes: &[u8]) {
+        self.put_header(field, bytes.len());
+        self.extend_from_slice(bytes);
+    }
+}
+
+pub(super) fn varint_length(number: u64) -> usize {
+    (u64::BITS - (number | 1).leading_zeros()).div_ceil(7) as usize
+}
+
+/// Returns the size of a length-delimited field with `length` bytes of content and a number below 16.
+pub(super) fn delimited_length(length: usize) -> usize {
+    1 + varint_length(length as u64) + length
 }
 
 #[cfg(test)]

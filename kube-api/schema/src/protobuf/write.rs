@@ -15,14 +15,14 @@ pub(super) fn encode_message(out: &mut ReverseWriter, message: &MessageDescripto
             (FieldPresence::Inline, ProtobufFieldType::Message(inner)) => {
                 out.nested(field.number, |out| self::encode_message(out, inner, map));
             }
-            _ => encode_field(out, field, map.get(field.name).filter(|value| !value.is_null())),
+            _ => encode_field(out, field, map.get(field.name)),
         }
     }
 }
 
 /// Encodes one field, including all elements of a list or map.
-fn encode_field(out: &mut ReverseWriter, field: &FieldDescriptor, value: Option<&Value>) {
-    match (&field.ty, value) {
+pub(super) fn encode_field(out: &mut ReverseWriter, field: &FieldDescriptor, value: Option<&Value>) {
+    match (&field.ty, value.filter(|value| !value.is_null())) {
         (ProtobufFieldType::List(item), value) => {
             for value in value.and_then(Value::as_array).into_iter().flatten().rev() {
                 encode_value(out, field.number, item, value);

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use serde_json::{Map, Value};
 
 use super::selectable::SelectableAttributes;
-use crate::encode::ProtobufLengths;
+use crate::encode::ProtobufCache;
 
 /// One revision of one cached object, with its selectable labels and fields.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub struct CacheEntry {
     index: SelectableAttributes,
     /// This object in other API versions, converted on demand.
     other_versions: Mutex<Vec<(String, Arc<Self>)>>,
-    pub(crate) lengths: ProtobufLengths,
+    pub(crate) protobuf: ProtobufCache,
 }
 
 #[derive(Debug)]
@@ -50,7 +50,7 @@ impl CacheEntry {
     }
 
     fn from_data(key: Bytes, data: CachedObjectData, index: SelectableAttributes) -> Self {
-        Self { key, data, index, other_versions: Mutex::default(), lengths: ProtobufLengths::default() }
+        Self { key, data, index, other_versions: Mutex::default(), protobuf: ProtobufCache::default() }
     }
 
     /// Returns a compressed copy of the cache entry, or `None` if the object is not similar enough to others
@@ -62,7 +62,10 @@ impl CacheEntry {
             object.revision,
             object.length(),
         );
-        Some(Self::from_data(self.key.clone(), data, self.index.clone()))
+        Some(Self {
+            protobuf: self.protobuf.clone(),
+            ..Self::from_data(self.key.clone(), data, self.index.clone())
+        })
     }
 
     /// Returns the object. A compressed entry is decompressed on every call.

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kube_api_schema::chunked::ChunkedList;
 use kube_api_schema::nesting;
-use kube_api_schema::protobuf;
 use serde_json::{Map, Value};
 
 use super::ResponseFormat;
@@ -13,12 +12,6 @@ use super::format::CBOR_MAGIC;
 use crate::cache::CacheEntry;
 use kube_api_http::body::Body;
 use kube_api_http::request::ObjectRepresentation;
-
-/// The number of objects whose encoded size is computed before yielding to other tasks.
-const YIELD_INTERVAL: usize = 64;
-/// The byte limit for list items that were encoded to compute the list's size, and are kept for the response.
-/// Fits a page of 500 pods.
-const MAX_REUSED_BYTES: u64 = 4 << 20;
 
 /// The parts of a list response other than its items.
 #[derive(Debug)]
@@ -30,7 +23,8 @@ pub struct ListEnvelope {
     pub items_field: &'static str,
 }
 
-/// Encodes one page of a list in `format`. `to_item` converts an object into a list item.
+/// Encodes one page of a list in `format`. `to_item` converts an object into a list item, except
+/// in protobuf, where the list's kind determines the items.
 pub async fn encode_list(
     format: ResponseFormat,
     header: ListEnvelope,
@@ -38,7 +32,7 @@ pub async fn encode_list(
     to_item: impl Fn(Value) -> Value + Send + 'static,
 ) -> Body {
     if format == ResponseFormat::Protobuf {
-        return protobuf_list(&header, entries, to_item).await;
+        return super::protobuf::encode_list(&header, entries).await;
     }
     let count = entries.len();
     let items = entries.into_iter().map(move |entry| parse_entry(&entry).map(&to_item).unwrap_or_default());
@@ -64,36 +58,6 @@ pub async fn encode_list(
 /// Parses a cached object, which is known to be valid JSON.
 fn parse_entry(entry: &CacheEntry) -> Option<Value> {
     nesting::parse(&entry.bytes()).ok()
-}
-
-async fn protobuf_list(
-    header: &ListEnvelope,
-    entries: Vec<Arc<CacheEntry>>,
-    to_item: impl Fn(Value) -> Value + Send + 'static,
-) -> Body {
-    let Some(list) = protobuf::ProtobufListEncoder::new(&header.fields) else { return Body::empty() };
-    let item = move |entry: &CacheEntry| {
-        parse_entry(entry).map(|object| list.encode_item(&to_item(object))).unwrap_or_default()
-    };
-    let (mut length, mut kept) = (0, Vec::new());
-    for (at, entry) in entries.iter().enumerate() {
-        let mut encoded = None;
-        length += entry.lengths.get_or_measure(header.form, || encoded.insert(item(entry)).len());
-        if length <= MAX_REUSED_BYTES {
-            kept.push(encoded);
-        }
-        if at % YIELD_INTERVAL == YIELD_INTERVAL - 1 {
-            tokio::task::yield_now().await;
-        }
-    }
-    let head = list.encode_head(&header.fields, length);
-    let size = (head.len() + protobuf::ProtobufListEncoder::TAIL.len()) as u64 + length;
-    let mut kept = kept.into_iter();
-    let items = entries
-        .into_iter()
-        .map(move |entry| Bytes::from(kept.next().flatten().unwrap_or_else(|| item(&entry))));
-    let tail = Bytes::from_static(protobuf::ProtobufListEncoder::TAIL);
-    Body::lazy(ChunkedList::with_separator(head, b"", items, tail), Some(size))
 }
 
 /// Encodes the YAML fields that come before and after the items, since keys are sorted by name.

@@ -2,11 +2,12 @@
 //!
 //! JSON passes through unchanged. Ordinary responses are re-encoded as a whole ([`encode_response`]), lists
 //! item by item as the client reads (`list`), and watch events once for all watchers of the same format
-//! ([`WatchFrameCache`]).
+//! ([`WatchFrameCache`]). Protobuf is written straight from the JSON text, and cached compactly (`protobuf`).
 
+mod delta;
 mod frames;
-mod lengths;
 mod list;
+mod protobuf;
 mod response;
 
 #[cfg(test)]
@@ -14,6 +15,7 @@ mod tests;
 
 pub use frames::WatchFrameCache;
 use kube_api_http::format::{self, ResponseFormat};
-pub(crate) use lengths::ProtobufLengths;
 pub use list::{ListEnvelope, encode_list};
+pub(crate) use protobuf::ProtobufCache;
+pub use protobuf::ProtobufWatchEncoder;
 pub use response::encode_response;

@@ -1,8 +1,9 @@
 //! Re-encodes responses that consist of a single document.
 
+use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response};
-use kube_api_schema::nesting;
+use kube_api_schema::{nesting, protobuf};
 
 use super::ResponseFormat;
 use kube_api_http::body::Body;
@@ -20,13 +21,18 @@ pub fn encode_response(format: ResponseFormat, response: Response<Body>) -> Resp
         Ok(chunks) => chunks.collect(),
         Err(stream) => return Response::from_parts(parts, stream),
     };
-    let value = match chunks.as_slice() {
-        [whole] => nesting::parse(whole),
-        chunks => nesting::parse(&chunks.concat()),
+    let encoded = match chunks.as_slice() {
+        [whole] => encode_document(format, whole),
+        chunks => encode_document(format, &chunks.concat()),
     };
-    let Some(encoded) = value.ok().and_then(|value| format.encode(&value)) else {
+    let Some(encoded) = encoded else {
         return Response::from_parts(parts, Body::chunks(chunks));
     };
     parts.headers.insert(CONTENT_TYPE, HeaderValue::from_static(format.media_type()));
     Response::from_parts(parts, encoded.into())
+}
+
+fn encode_document(format: ResponseFormat, json: &[u8]) -> Option<Bytes> {
+    let stored = (format == ResponseFormat::Protobuf).then(|| protobuf::encode_stored(json)).flatten();
+    stored.map(Bytes::from).or_else(|| format.encode(&nesting::parse(json).ok()?))
 }

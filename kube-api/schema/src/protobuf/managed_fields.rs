@@ -1,0 +1,92 @@
+//! Decodes an object without parsing its `managedFields`, which most clients send back unchanged.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use serde_json::value::{RawValue, to_raw_value};
+use serde_json::{Map, Value};
+
+use super::envelope::{MAGIC, MAX_DEPTH, ProtobufEnvelope, parse_envelope};
+use super::read::decode_message;
+use super::special::first_field_bytes;
+use super::table::{self, MessageDescriptor, ProtobufFieldType};
+use super::wire::{WireReader, WireValue};
+
+/// The field numbers of `metadata`, `metadata.managedFields` and an entry's `fieldsV1`.
+const METADATA: u32 = 1;
+const MANAGED_FIELDS: u32 = 17;
+const FIELDS_V1: u32 = 7;
+/// An object with more entries goes to the general decoder, which charges them to the memory budget.
+const MAX_ENTRIES: usize = 64;
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum EntryMember<'b> {
+    Decoded(Value),
+    Raw(&'b RawValue),
+}
+
+/// Decodes an enveloped object, and returns its `managedFields` separately as JSON text. Returns `None` if it has
+/// none, is malformed, or has its fields in an unusual order; [`decode`](super::decode) handles those.
+pub(crate) fn decode_splitting_managed_fields(body: &[u8]) -> Option<(Value, Box<RawValue>)> {
+    let ProtobufEnvelope { version, kind, raw } = parse_envelope(body.strip_prefix(MAGIC)?)?;
+    let (message, mut rest) = (table::message_for_kind(version, kind)?, WireReader(raw));
+    let (METADATA, WireValue::Bytes(metadata)) = rest.next()?? else { return None };
+    let meta_message = field_message(message, METADATA).filter(|message| message.name() == "ObjectMeta")?;
+    let (metadata, entries) = split_before(metadata, MANAGED_FIELDS)?;
+    let managed_fields = entries_to_json(entries, field_message(meta_message, MANAGED_FIELDS)?)?;
+    let mut object = decode_map(rest.0, message)?;
+    if object.insert("metadata".to_owned(), decode_map(metadata, meta_message)?.into()).is_some() {
+        return None;
+    }
+    object.insert("apiVersion".to_owned(), version.into());
+    object.insert("kind".to_owned(), kind.into());
+    Some((object.into(), managed_fields))
+}
+
+fn entries_to_json(entries: &[u8], message: &MessageDescriptor) -> Option<Box<RawValue>> {
+    let decode = |(at, field)| match field {
+        Some((MANAGED_FIELDS, WireValue::Bytes(entry))) if at < MAX_ENTRIES => decode_entry(entry, message),
+        _ => None,
+    };
+    to_raw_value(&WireReader(entries).enumerate().map(decode).collect::<Option<Vec<_>>>()?).ok()
+}
+
+fn decode_entry<'b>(
+    entry: &'b [u8],
+    message: &MessageDescriptor,
+) -> Option<BTreeMap<String, EntryMember<'b>>> {
+    let (before, rest) = split_before(entry, FIELDS_V1)?;
+    let mut after = WireReader(rest);
+    let (_, WireValue::Bytes(fields)) = after.next()?? else { return None };
+    let fields = first_field_bytes(fields).filter(|json| json.starts_with(b"{"))?;
+    let members = decode_map(&[before, after.0].concat(), message)?.into_iter();
+    let mut members = BTreeMap::from_iter(members.map(|(name, value)| (name, EntryMember::Decoded(value))));
+    let fields = EntryMember::Raw(serde_json::from_slice(fields).ok()?);
+    members.insert("fieldsV1".to_owned(), fields).is_none().then_some(members)
+}
+
+fn decode_map(bytes: &[u8], message: &MessageDescriptor) -> Option<Map<String, Value>> {
+    let mut map = Map::new();
+    decode_message(bytes, message, &mut map, MAX_DEPTH - 1).map(|()| map)
+}
+
+/// Splits a message before the first field with this number.
+fn split_before(message: &[u8], number: u32) -> Option<(&[u8], &[u8])> {
+    let mut reader = WireReader(message);
+    loop {
+        let at = message.len() - reader.0.len();
+        if reader.next()??.0 == number {
+            return message.split_at_checked(at);
+        }
+    }
+}
+
+/// Returns the message type of a field, or of its elements.
+fn field_message(message: &MessageDescriptor, number: u32) -> Option<&'static MessageDescriptor> {
+    let ty = match &message.field(number)?.ty {
+        ProtobufFieldType::List(item) => item,
+        ty => ty,
+    };
+    if let ProtobufFieldType::Message(message) = ty { Some(message) } else { None }
+}

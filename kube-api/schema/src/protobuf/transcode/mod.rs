@@ -1,0 +1,208 @@
+//! Converts JSON text to protobuf in one pass, without building a [`Value`](serde_json::Value).
+//!
+//! The transcoder handles compact JSON with the expected types, which is what the store holds. A field with
+//! anything else is parsed and passed to the general encoder in `write`, so the output is always the same as
+//! that encoder's.
+
+mod layout;
+mod memo;
+mod scalar;
+mod scanner;
+
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+use std::cell::RefCell;
+
+pub(super) use self::layout::MessageLayout;
+use self::layout::PresentFields;
+use self::memo::{Member, MemberMemo, MemberPath};
+pub(super) use self::scanner::JsonScanner;
+use super::table::{FieldDescriptor, MessageDescriptor, ProtobufFieldType};
+use super::wire::{ReverseWriter, WireBuffer};
+use super::write;
+
+/// Messages that are nested more deeply go to the general encoder, which bounds the recursion.
+const MAX_DEPTH: u8 = 32;
+
+thread_local! {
+    /// A memo per request would start empty for every single object, and occupy memory for every open watch.
+    static MEMO: RefCell<MemberMemo> = RefCell::default();
+}
+
+/// Appends a JSON object to `out` as the field `number` of type `message`. Returns `None`, and leaves `out`
+/// unchanged, if the text is malformed or needs the general encoder as a whole.
+pub(super) fn transcode(
+    out: &mut Vec<u8>,
+    number: u32,
+    message: &'static MessageDescriptor,
+    json: &[u8],
+) -> Option<()> {
+    let start = out.len();
+    let result = MEMO.with_borrow_mut(|memo| {
+        let mut transcoder = Transcoder { json: JsonScanner::new(json), memo };
+        let buffers = Buffers { out, scratch: &mut Vec::with_capacity(json.len()) };
+        transcoder.root(number, message, buffers)
+    });
+    if result.is_none() {
+        out.truncate(start);
+    }
+    result
+}
+
+struct Transcoder<'a> {
+    json: JsonScanner<'a>,
+    memo: &'a mut MemberMemo,
+}
+
+/// JSON members are sorted by name and protobuf fields by number, so a message collects its fields at the end of
+/// `scratch` and then copies them to `out` in order. The two buffers swap roles at each nesting level, which
+/// saves copying the result back.
+struct Buffers<'a> {
+    out: &'a mut Vec<u8>,
+    scratch: &'a mut Vec<u8>,
+}
+
+impl Buffers<'_> {
+    fn reborrow(&mut self) -> Buffers<'_> {
+        Buffers { out: self.out, scratch: self.scratch }
+    }
+
+    fn swapped(&mut self) -> Buffers<'_> {
+        Buffers { out: self.scratch, scratch: self.out }
+    }
+}
+
+impl Transcoder<'_> {
+    fn root(&mut self, number: u32, message: &'static MessageDescriptor, buffers: Buffers<'_>) -> Option<()> {
+        let layout = message.layout()?;
+        self.message(number, layout, MemberPath::ROOT, buffers)?;
+        (layout.is_metadata_only || self.json.rest().is_empty()).then_some(())
+    }
+
+    fn message(
+        &mut self,
+        number: u32,
+        layout: &'static MessageLayout,
+        path: MemberPath,
+        mut buffers: Buffers<'_>,
+    ) -> Option<()> {
+        let (start, mut present, mut position) = (buffers.scratch.len(), PresentFields::default(), path);
+        let mut has_more = self.json.open(*b"{}").filter(|_| path.depth < MAX_DEPTH)?;
+        while has_more {
+            let (json, from) = (self.json.rest(), buffers.scratch.len());
+            let index = if let Some(member) = self.memo.get(position, layout, json) {
+                buffers.scratch.extend_from_slice(member.encoded);
+                has_more = self.json.advance(member.json.len())?.ends_with(b",");
+                member.index
+            } else {
+                let index = self.member(layout, path, buffers.swapped())?;
+                has_more = self.json.next(b'}')?;
+                let (json, encoded) = (self.json.consumed_of(json), buffers.scratch.get(from..)?);
+                self.memo.insert(position, layout, Member { json, index, encoded });
+                index
+            };
+            position = index.map_or(position.next(), |index| path.after(index));
+            if let Some(index) = index {
+                present.insert(index, from..buffers.scratch.len())?;
+                has_more &= !(layout.is_metadata_only && path.depth == 0);
+            }
+        }
+        layout.write(number, &mut present, &mut buffers)?;
+        buffers.scratch.truncate(start);
+        Some(())
+    }
+
+    /// Writes the next member of an object, and returns the index of its field if the message has one.
+    #[inline(never)]
+    fn member(
+        &mut self,
+        layout: &MessageLayout,
+        path: MemberPath,
+        buffers: Buffers<'_>,
+    ) -> Option<Option<usize>> {
+        let Some((index, field)) = layout.find(&self.json.key()?) else {
+            return self.json.skip().map(|()| None);
+        };
+        if self.json.literal(b"null").is_some() {
+            buffers.out.extend_from_slice(layout.absent(index..index + 1));
+        } else {
+            self.field(field, path.inside(index), buffers)?;
+        }
+        Some(Some(index))
+    }
+
+    fn field(&mut self, field: &FieldDescriptor, path: MemberPath, mut buffers: Buffers<'_>) -> Option<()> {
+        let (json, start, scratch_start) = (self.json.rest(), buffers.out.len(), buffers.scratch.len());
+        self.value(field.number, &field.ty, path, buffers.reborrow()).or_else(|| {
+            self.json = JsonScanner::new(json);
+            buffers.out.truncate(start);
+            buffers.scratch.truncate(scratch_start);
+            self.general_field(field, buffers.out)
+        })
+    }
+
+    #[cold]
+    fn general_field(&mut self, field: &FieldDescriptor, out: &mut Vec<u8>) -> Option<()> {
+        #[cfg(test)]
+        tests::GENERAL_FIELDS.set(tests::GENERAL_FIELDS.get() + 1);
+        let (value, mut writer) = (self.json.parse()?, ReverseWriter::default());
+        write::encode_field(&mut writer, field, Some(&value));
+        out.extend(writer.finish());
+        Some(())
+    }
+
+    #[inline]
+    fn value(
+        &mut self,
+        number: u32,
+        ty: &ProtobufFieldType,
+        path: MemberPath,
+        buffers: Buffers<'_>,
+    ) -> Option<()> {
+        match ty {
+            ProtobufFieldType::Message(message) => self.message(number, message.layout()?, path, buffers),
+            ProtobufFieldType::List(item) => self.list(number, item, path, buffers),
+            ProtobufFieldType::Map(item) => self.map(number, item, path, buffers),
+            _ => scalar::transcode(&mut self.json, number, ty, buffers.out),
+        }
+    }
+
+    fn list(
+        &mut self,
+        number: u32,
+        item: &ProtobufFieldType,
+        mut path: MemberPath,
+        mut buffers: Buffers<'_>,
+    ) -> Option<()> {
+        let mut has_more = self.json.open(*b"[]")?;
+        while has_more {
+            self.value(number, item, path, buffers.reborrow())?;
+            (has_more, path) = (self.json.next(b']')?, path.next());
+        }
+        Some(())
+    }
+
+    /// Writes a map, provided that its keys are sorted and unique.
+    fn map(
+        &mut self,
+        number: u32,
+        item: &ProtobufFieldType,
+        mut path: MemberPath,
+        mut buffers: Buffers<'_>,
+    ) -> Option<()> {
+        let (start, mut previous) = (buffers.scratch.len(), None::<Cow<'_, [u8]>>);
+        let mut has_more = self.json.open(*b"{}")?;
+        while has_more {
+            let key =
+                self.json.key().filter(|key| previous.as_ref().is_none_or(|previous| previous < key))?;
+            buffers.scratch.put_bytes(1, &key);
+            self.value(2, item, path, buffers.swapped())?;
+            buffers.out.put_bytes(number, buffers.scratch.get(start..)?);
+            buffers.scratch.truncate(start);
+            (has_more, path, previous) = (self.json.next(b'}')?, path.next(), Some(key));
+        }
+        Some(())
+    }
+}
