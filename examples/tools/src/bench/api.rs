@@ -7,6 +7,7 @@ mod lists;
 mod objects;
 mod programs;
 mod protobuf;
+mod protobuf_lists;
 mod starts;
 mod store_latency;
 pub(crate) mod test_clusters;
@@ -25,8 +26,8 @@ pub(crate) use in_process::run;
 /// The options for benchmarking API servers that run as separate processes.
 #[derive(clap::Args)]
 pub(crate) struct ApiBenchOptions {
-    /// Run only this workload (objects, list, watch, step, delay, start, protobuf or crds). Applies with
-    /// --peer-bin or --store.
+    /// Run only this workload (objects, list, watch, step, delay, start, protobuf, protobuf-list or crds).
+    /// Applies with --peer-bin or --store.
     #[arg(long, value_name = "NAME")]
     workload: Option<String>,
     /// The store binary for our API server, which then runs as a separate process: `kube-store` or `etcd`
@@ -104,6 +105,8 @@ async fn run_all(
     run_if_selected(&mut results, "delay", store_latency::StoreLatencyWorkload, programs, options).await?;
     run_if_selected(&mut results, "start", starts::StartupWorkload, programs, options).await?;
     run_if_selected(&mut results, "protobuf", protobuf::ProtobufWorkload, programs, options).await?;
+    run_if_selected(&mut results, "protobuf-list", protobuf_lists::ProtobufListWorkload, programs, options)
+        .await?;
     run_if_selected(&mut results, "crds", crds::CrdWorkload, programs, options).await?;
     if results.is_empty() { Err("there is no workload of that name".into()) } else { Ok(results) }
 }

@@ -10,7 +10,7 @@ use crate::Failure;
 use crate::store::compare::{OptimizationGoal, Workload};
 use crate::store::machine;
 
-const COUNT: usize = 10_000;
+pub(super) const COUNT: usize = 10_000;
 const LISTS: usize = 4;
 const CLIENTS: usize = 16;
 
@@ -29,14 +29,7 @@ impl Workload<ApiServerBinary> for ListWorkload {
         let server = ApiServerProcess::start(program).await?;
         objects::create_service_account(&server).await?;
         let before = machine::memory(server.pid(), "VmRSS")?;
-        let worker = async |(worker, mut connection): (usize, Http1Connection)| {
-            for n in (worker..COUNT).step_by(CLIENTS) {
-                connection.call(Method::POST, PODS, "json", objects::pod(&format!("pod-{n}"))).await?;
-            }
-            Ok::<_, Failure>(())
-        };
-        let connections = server.client.connect_many(CLIENTS).await?;
-        futures::future::try_join_all(connections.into_iter().enumerate().map(worker)).await?;
+        create_pods(&server).await?;
         let connection = server.client.connect().await?;
         Ok((server, connection, before))
     }
@@ -60,4 +53,16 @@ impl Workload<ApiServerBinary> for ListWorkload {
             100.0 * grown / size,
         ])
     }
+}
+
+pub(super) async fn create_pods(server: &ApiServerProcess) -> Result<(), Failure> {
+    let worker = async |(worker, mut connection): (usize, Http1Connection)| {
+        for n in (worker..COUNT).step_by(CLIENTS) {
+            connection.call(Method::POST, PODS, "json", objects::pod(&format!("pod-{n}"))).await?;
+        }
+        Ok::<_, Failure>(())
+    };
+    let connections = server.client.connect_many(CLIENTS).await?;
+    futures::future::try_join_all(connections.into_iter().enumerate().map(worker)).await?;
+    Ok(())
 }
