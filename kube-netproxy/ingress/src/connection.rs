@@ -10,6 +10,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use http::Request;
 use http_body::Body;
 use hyper::body::Incoming;
@@ -126,10 +128,12 @@ impl ClientConnection {
             }
         });
         let mut connection = pin!(http.serve_connection_with_upgrades(TokioIo::new(stream), service));
+        // The set polls its future only when that future was woken, and not at every event of the connection.
+        let mut closing = FuturesUnordered::from_iter([self.shutdown_or_idle()]);
         tokio::select! {
             biased;
             done = connection.as_mut() => return done,
-            () = self.shutdown_or_idle() => {}
+            _ = closing.next() => {}
         }
         connection.as_mut().graceful_shutdown();
         connection.await

@@ -31,7 +31,7 @@ pub(crate) fn request_host<B>(request: &Request<B>) -> HeaderValue {
 }
 
 /// Returns the options listed in the `Connection` header.
-fn connection_options(headers: &HeaderMap) -> impl Iterator<Item = &str> {
+pub(crate) fn connection_options(headers: &HeaderMap) -> impl Iterator<Item = &str> {
     let lines = headers.get_all(CONNECTION).iter().filter_map(|line| line.to_str().ok());
     lines.flat_map(|line| line.split(',')).map(str::trim)
 }

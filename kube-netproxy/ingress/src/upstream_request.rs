@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use http::header::{CONNECTION, HOST, HeaderValue, UPGRADE};
-use http::{Method, Request, Response, StatusCode, request};
+use http::{Method, Request, StatusCode, request};
 use http_body::Body;
 use http_body_util::{BodyExt, Either, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
@@ -19,7 +19,7 @@ use crate::client_info::ClientConnectionState;
 use crate::forward::{ProxyResponse, text_response};
 use crate::gateway::{HeaderEdits, MirrorSender, TeeBody};
 use crate::headers::{convert_http_version, requested_upgrade, set_forwarding_headers, strip_hop_by_hop};
-use crate::upstream::{UpstreamBody, tunnel};
+use crate::upstream::{UpstreamBody, UpstreamResponse, tunnel};
 
 /// The settings for proxying one request to a backend.
 pub(crate) struct UpstreamRequest<'a> {
@@ -68,8 +68,8 @@ impl UpstreamRequest<'_> {
         }
         let (body, progress) = tee_body(body, self.mirrors);
         let (body, exceeded) = limit_body(body, self.body_limit);
-        let request = Request::from_parts(head, body);
-        let mut pending = pin!(self.client_info.pool.send_to(backend, self.sticky.flatten(), request));
+        let mut request = Request::from_parts(head, body);
+        let mut pending = pin!(self.client_info.pool.send_to(backend, self.sticky.flatten(), &mut request));
         loop {
             match timeout(self.response_timeout, pending.as_mut()).await {
                 Ok(Some((mut response, endpoint))) => {
@@ -135,7 +135,7 @@ fn tee_body(body: Incoming, mirrors: Vec<MirrorSender>) -> (UpstreamBody, Option
 }
 
 fn finish_response(
-    mut response: Response<Incoming>,
+    mut response: UpstreamResponse,
     client: Option<OnUpgrade>,
     client_info: &Arc<ClientConnectionState>,
 ) -> ProxyResponse {
@@ -146,14 +146,18 @@ fn finish_response(
         strip_hop_by_hop(response.headers_mut());
         return response.map(Either::Left);
     }
-    let Some(client) = client else {
+    let endpoint = match response.body_mut() {
+        Either::Left(http1) => http1.take_upgraded(),
+        Either::Right(_) => None,
+    };
+    let Some((client, (endpoint, received))) = client.zip(endpoint) else {
         return text_response(
             StatusCode::BAD_GATEWAY,
             "the service switched protocols without an upgrade request",
         );
     };
     // The tunnel holds the connection's state, so that it keeps counting toward the limit.
-    let (endpoint, counted) = (hyper::upgrade::on(&mut response), client_info.clone());
-    tokio::spawn(tunnel(client, endpoint).map(move |()| drop(counted)));
+    let counted = client_info.clone();
+    tokio::spawn(tunnel(client, endpoint, received).map(move |()| drop(counted)));
     response.map(|_| Either::Right(Full::default()))
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use http::header::{CONTENT_LENGTH, EXPECT, HOST, SET_COOKIE, WWW_AUTHENTICATE};
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, Uri};
 use hyper::body::Incoming;
 use k8s_openapi::api::networking::v1::Ingress;
 
@@ -15,7 +15,7 @@ use crate::forward::{ProxyResponse, text_response};
 use crate::headers::{convert_http_version, set_forwarding_headers, strip_hop_by_hop};
 use crate::problems::WarningEvent;
 use crate::tuning::{NginxTemplate, TemplateVariables, redirect_response};
-use crate::upstream::UpstreamBody;
+use crate::upstream::{UpstreamBody, UpstreamResponse};
 
 const AUTH_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -124,7 +124,7 @@ impl ExternalAuth {
         visitor: &ClientConnectionState,
         host_header: &HeaderValue,
         variables: &TemplateVariables<'_>,
-    ) -> Option<Response<Incoming>> {
+    ) -> Option<UpstreamResponse> {
         let url: Uri = self.url.expand(variables).parse().ok()?;
         let (mut head, ()) = Request::new(()).into_parts();
         (head.method, head.uri, head.headers) = (self.method.clone(), url.clone(), variables.headers.clone());

@@ -17,5 +17,5 @@ mod tests;
 pub(crate) use caches::DestinationInformers;
 pub(crate) use checker::{BackendAddressAuthorizer, BackendAddressDenied};
 pub(crate) use external_name::{ExternalHost, external_name_backend};
-pub(crate) use named::{CheckedBackend, NamedDestination};
 pub(crate) use index::{endpoint_ips, service_ips};
+pub(crate) use named::{CheckedBackend, NamedDestination};

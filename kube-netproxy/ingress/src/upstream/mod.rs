@@ -5,7 +5,6 @@
 //! thread's pool (`pool`), and keeps its body until an endpoint has accepted it (`send`).
 
 mod body;
-mod early_response;
 mod http1;
 mod pool;
 mod send;
@@ -14,9 +13,9 @@ mod tls;
 mod tunnel;
 mod validation;
 
-use http::{Request, Response};
+use http::Response;
+use http_body_util::Either;
 use hyper::body::Incoming;
-use hyper::client::conn::TrySendError;
 
 pub(crate) use body::UpstreamBody;
 pub(crate) use pool::ConnectionPool;
@@ -26,5 +25,7 @@ pub(crate) use validation::{CaBundle, ServerValidation, TrustedCas};
 
 /// A type-erased error from a connection or a body.
 pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
-/// A response, or an error that returns the request if none of it was written.
-type UpstreamSendResult = Result<Response<Incoming>, Box<TrySendError<Request<UpstreamBody>>>>;
+/// The body of a response from an HTTP/1.1 or an HTTP/2 endpoint.
+pub(crate) type ResponseBody = Either<http1::Http1Body, Incoming>;
+/// An endpoint's response.
+pub(crate) type UpstreamResponse = Response<ResponseBody>;

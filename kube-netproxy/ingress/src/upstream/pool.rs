@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::Request;
+use http_body_util::Either;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use kube_api_dial::host_network;
@@ -14,8 +15,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::http1::Http1Connection;
-use super::{BoxError, ServerValidation, UpstreamBody, UpstreamSendResult, tls};
+use super::http1::{Http1Body, Http1Connection, Http1Error};
+use super::{BoxError, ServerValidation, UpstreamBody, UpstreamResponse, tls};
 
 /// Maximum number of idle connections per endpoint.
 const MAX_IDLE_PER_ENDPOINT: usize = 256;
@@ -34,9 +35,16 @@ pub(super) struct ConnectionPoolKey {
 
 /// An HTTP/1.1 or HTTP/2 connection to an endpoint.
 pub(super) enum PooledConnection {
-    Http1(Http1Connection),
+    Http1(Box<Http1Connection>),
     /// An HTTP/2 connection, which concurrent requests share.
     Http2(http2::SendRequest<UpstreamBody>),
+}
+
+/// A request that got no response.
+pub(super) struct SendError {
+    pub(super) cause: BoxError,
+    /// Whether the request is intact, and safe to send on another connection.
+    pub(super) can_retry: bool,
 }
 
 /// A pool of reusable upstream connections, each with the number of periodic idle checks since its last use.
@@ -70,7 +78,7 @@ impl ConnectionPool {
             .find_map(|(mut connection, _)| connection.is_open().then_some(connection))
     }
 
-    fn put(&self, key: ConnectionPoolKey, connection: PooledConnection) {
+    pub(super) fn put(&self, key: ConnectionPoolKey, connection: PooledConnection) {
         let mut idle = self.idle.lock();
         let idle = idle.entry(key).or_default();
         if idle.len() < MAX_IDLE_PER_ENDPOINT {
@@ -98,7 +106,7 @@ impl ConnectionPool {
         is_http2: bool,
     ) -> Result<PooledConnection, BoxError> {
         if !is_http2 {
-            return Ok(PooledConnection::Http1(Http1Connection::handshake(stream).await?));
+            return Ok(PooledConnection::Http1(Box::new(Http1Connection::new(Box::new(stream)))));
         }
         let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
         tokio::spawn(connection);
@@ -111,32 +119,37 @@ impl ConnectionPool {
         self: &Arc<Self>,
         key: ConnectionPoolKey,
         connection: PooledConnection,
-        request: Request<UpstreamBody>,
-    ) -> UpstreamSendResult {
+        request: &mut Request<UpstreamBody>,
+    ) -> Result<UpstreamResponse, SendError> {
+        let is_replayable = is_replayable(request);
         match connection {
-            PooledConnection::Http1(mut http1) => {
-                http1.send(request).await.inspect(|_| self.release(key, http1))
-            }
-            PooledConnection::Http2(mut sender) => {
-                let response = sender.try_send_request(request);
-                self.put(key, PooledConnection::Http2(sender));
-                response.await.map_err(Box::new)
-            }
+            PooledConnection::Http1(mut connection) => match connection.send(request).await {
+                Ok(head) => Ok(head.map(|()| Either::Left(Http1Body::new(connection, self.clone(), key)))),
+                Err(error) => {
+                    let can_retry = is_replayable && matches!(error, Http1Error::Io(_));
+                    Err(SendError { cause: error.into(), can_retry })
+                }
+            },
+            // Boxed so that this large future does not inflate the future of HTTP/1.1 requests.
+            PooledConnection::Http2(sender) => Box::pin(self.send_http2(key, sender, request)).await,
         }
     }
 
-    /// Returns an HTTP/1.1 connection to the pool. A small response is complete with its head; only a larger
-    /// body needs a task to drive the connection.
-    fn release(self: &Arc<Self>, key: ConnectionPoolKey, mut http1: Http1Connection) {
-        if http1.is_idle() {
-            return self.put(key, PooledConnection::Http1(http1));
-        }
-        let pool = self.clone();
-        tokio::spawn(async move {
-            if http1.finish().await {
-                pool.put(key, PooledConnection::Http1(http1));
-            }
-        });
+    async fn send_http2(
+        &self,
+        key: ConnectionPoolKey,
+        mut sender: http2::SendRequest<UpstreamBody>,
+        request: &mut Request<UpstreamBody>,
+    ) -> Result<UpstreamResponse, SendError> {
+        let copy = is_replayable(request).then(|| clone_head(request));
+        let response = sender.try_send_request(std::mem::take(request));
+        self.put(key, PooledConnection::Http2(sender));
+        response.await.map(|response| response.map(Either::Right)).map_err(|mut error| {
+            let retry = error.take_message().or(copy);
+            let can_retry = retry.is_some();
+            *request = retry.unwrap_or_default();
+            SendError { cause: error.into_error().into(), can_retry }
+        })
     }
 
     /// Drops connections that the endpoint has closed or that have been idle for too long.
@@ -149,6 +162,19 @@ impl ConnectionPool {
             !idle.is_empty()
         });
     }
+}
+
+/// Whether a request is safe to retry even if the endpoint has received it: idempotent and without a body.
+fn is_replayable(request: &Request<UpstreamBody>) -> bool {
+    request.method().is_idempotent() && request.body().0.is_none()
+}
+
+fn clone_head(request: &Request<UpstreamBody>) -> Request<UpstreamBody> {
+    let mut copy = Request::new(UpstreamBody::default());
+    *copy.method_mut() = request.method().clone();
+    *copy.uri_mut() = request.uri().clone();
+    *copy.headers_mut() = request.headers().clone();
+    copy
 }
 
 pub(super) async fn dial(endpoint: SocketAddr, limit: Duration) -> Result<TcpStream, BoxError> {

@@ -4,24 +4,23 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{Request, Response};
-use hyper::body::Incoming;
+use http::Request;
 
 use super::pool::{ConnectionPoolKey, PooledConnection};
-use super::{ConnectionPool, UpstreamBody};
+use super::{ConnectionPool, UpstreamBody, UpstreamResponse};
 use crate::Backend;
 
 impl ConnectionPool {
     /// Sends a request to the first endpoint, in round-robin order, that accepts a connection.
     ///
     /// An endpoint may close a pooled connection just as a request is sent. The request is then retried once
-    /// on a new connection, if none of it was written or if it is idempotent and has no body.
+    /// on a new connection, if it is idempotent and has no body, or if HTTP/2 has not sent any of it.
     pub(crate) async fn send(
         self: &Arc<Self>,
         backend: &Backend,
-        request: Request<UpstreamBody>,
-    ) -> Option<Response<Incoming>> {
-        self.send_to(backend, None, request).await.map(|(response, _)| response)
+        mut request: Request<UpstreamBody>,
+    ) -> Option<UpstreamResponse> {
+        self.send_to(backend, None, &mut request).await.map(|(response, _)| response)
     }
 
     /// Sends a request like [`send`](Self::send), but tries the endpoint at index `first` first. Also returns
@@ -30,8 +29,8 @@ impl ConnectionPool {
         self: &Arc<Self>,
         backend: &Backend,
         first: Option<usize>,
-        mut request: Request<UpstreamBody>,
-    ) -> Option<(Response<Incoming>, SocketAddr)> {
+        request: &mut Request<UpstreamBody>,
+    ) -> Option<(UpstreamResponse, SocketAddr)> {
         let peer = |endpoint| ConnectionPoolKey {
             endpoint,
             is_http2: backend.http2,
@@ -41,21 +40,21 @@ impl ConnectionPool {
         let mut peers = backend.endpoints_from(first).map(peer).peekable();
         let first = peers.peek()?;
         if let Some(pooled) = self.take(first) {
-            let retry = clone_for_retry(&request);
             match self.send_on(first.clone(), pooled, request).await {
                 Ok(response) => return Some((response, first.endpoint)),
-                Err(mut error) => {
-                    tracing::debug!(endpoint = %first.endpoint, error = %error.error(), "request on pooled connection failed");
-                    request = error.take_message().or(retry)?;
+                Err(error) => {
+                    tracing::debug!(endpoint = %first.endpoint, error = %error.cause, "request on pooled connection failed");
+                    if !error.can_retry {
+                        return None;
+                    }
                 }
             }
         }
         // Boxed so that the large connect future does not inflate the future of every request.
         let (peer, connection) = Box::pin(self.connect_any(peers.collect(), backend.connect_timeout)).await?;
         let (endpoint, response) = (peer.endpoint, self.send_on(peer, connection, request).await);
-        let response = response.inspect_err(
-            |error| tracing::debug!(%endpoint, error = %error.error(), "upstream request failed"),
-        );
+        let response = response
+            .inspect_err(|error| tracing::debug!(%endpoint, error = %error.cause, "upstream request failed"));
         Some((response.ok()?, endpoint))
     }
 
@@ -74,15 +73,4 @@ impl ConnectionPool {
         }
         None
     }
-}
-
-/// Clones a request that is safe to retry: idempotent and without a body.
-fn clone_for_retry(request: &Request<UpstreamBody>) -> Option<Request<UpstreamBody>> {
-    (request.method().is_idempotent() && request.body().0.is_none()).then(|| {
-        let mut copy = Request::new(UpstreamBody::default());
-        *copy.method_mut() = request.method().clone();
-        *copy.uri_mut() = request.uri().clone();
-        *copy.headers_mut() = request.headers().clone();
-        copy
-    })
 }

@@ -100,7 +100,8 @@ fn stream_route_to_socket_of_gateway_is_refused() {
     for (kind, listener_protocol, protocol) in
         [("TCPRoute", "TCP", SocketProtocol::Tcp), ("UDPRoute", "UDP", SocketProtocol::Udp)]
     {
-        let objects = [gateway(json!([listener(listener_protocol, None, None)])), stream_route(kind, "loop", &[])];
+        let objects =
+            [gateway(json!([listener(listener_protocol, None, None)])), stream_route(kind, "loop", &[])];
         assert_eq!(destination(&GatewayFixture::new(objects).plan_with(true), protocol, ""), "nowhere");
     }
 }
