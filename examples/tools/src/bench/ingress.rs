@@ -2,6 +2,7 @@
 //! network namespace. Only the proxy's CPU time counts, because the clients and the backend cost the same for
 //! both.
 
+mod certificate;
 mod in_process;
 mod nginx;
 mod relay;
@@ -14,25 +15,27 @@ use std::time::Duration;
 use super::Measurement;
 use super::netproxy::netns::NetNamespace;
 use crate::Failure;
+use certificate::ServerCertificate;
 use in_process::{InProcessProxy, ThreadingModel};
-use traffic::send_requests;
+use traffic::ClientProtocol;
 
 const REQUESTS_PER_ROUND: usize = 20_000;
 /// The number of rounds, after one warm-up round. The proxies take turns and the median is reported.
 const ROUNDS: usize = 9;
 /// The address used by all sockets, because endpoints must not be loopback addresses.
 const ADDRESS: [u8; 4] = [192, 0, 2, 7];
+const HOST: &str = "a.test";
 
 /// A reverse proxy under test.
 trait ProxyUnderTest {
-    /// Returns the address that clients connect to.
-    fn address(&self) -> SocketAddr;
+    /// Returns the address that clients of a protocol connect to.
+    fn address(&self, protocol: &ClientProtocol) -> SocketAddr;
     /// Returns the CPU time that the proxy has used so far.
     fn cpu_time(&self) -> Result<Duration, Failure>;
 }
 
 /// Measures requests per CPU second for a single thread, thread-per-core, a work-stealing runtime and a plain
-/// TCP relay.
+/// TCP relay, and for the first two also over TLS, with HTTP/1.1 and HTTP/2.
 ///
 /// # Errors
 /// Fails if this process cannot create network namespaces or a response is wrong.
@@ -43,38 +46,56 @@ pub(crate) async fn run(peer_bin: Option<&Path>) -> Result<Vec<Measurement>, Fai
     let netns = NetNamespace::new()?;
     netns.sh(&format!("ip address add {}/32 dev lo", std::net::Ipv4Addr::from(ADDRESS)))?;
     let server = netns.run(traffic::serve)??;
-    let client = in_process::cluster(server).await?;
+    let certificate = ServerCertificate::generate()?;
+    let client = in_process::cluster(server, &certificate).await?;
     let single = InProcessProxy::start(&netns, client.clone(), ThreadingModel::Single).await?;
     let relay = relay::TcpRelay::start(&netns, server).await?;
     let ours = InProcessProxy::start(&netns, client.clone(), ThreadingModel::PerCore).await?;
     let shared = InProcessProxy::start(&netns, client, ThreadingModel::WorkStealing).await?;
     let nginx = match peer_bin {
-        Some(dir) => Some(nginx::Nginx::start(&netns, &dir.join("nginx"), server).await?),
+        Some(dir) => Some(nginx::Nginx::start(&netns, &dir.join("nginx"), server, &certificate).await?),
         None => None,
     };
-    let mut proxies: Vec<(&dyn ProxyUnderTest, Vec<f64>)> =
-        [&single as &dyn ProxyUnderTest, &ours, &shared, &relay].map(|proxy| (proxy, Vec::new())).into();
-    proxies.extend(nginx.as_ref().map(|nginx| (nginx as &dyn ProxyUnderTest, Vec::new())));
-    for round in 0..=ROUNDS {
-        for (proxy, samples) in &mut proxies {
-            samples.extend(Some(measure(&netns, *proxy)?).filter(|_| round > 0));
-        }
+    let proxies: [(&str, &dyn ProxyUnderTest); 4] =
+        [("on-one-thread-", &single), ("", &ours), ("on-shared-threads-", &shared), ("bare-relay-", &relay)];
+    let mut figures = compare(&netns, &ClientProtocol::Http1, &proxies, nginx.as_ref())?;
+    let https = ClientProtocol::Https(certificate.client_config("http/1.1")?);
+    for protocol in [https, ClientProtocol::Http2(certificate.client_config("h2")?)] {
+        figures.extend(compare(&netns, &protocol, &proxies[..2], nginx.as_ref())?);
     }
-    let mut medians = proxies.into_iter().map(|(_, samples)| super::netproxy::median(samples));
-    let names = ["on-one-thread-", "", "on-shared-threads-", "bare-relay-"]
-        .map(|variant| format!("ingress/{variant}requests-per-core"));
-    let figures: Vec<_> =
-        names.into_iter().zip(&mut medians).map(|(name, ours)| Measurement::new(name, ours)).collect();
-    let peer = medians.next();
-    Ok(figures
-        .into_iter()
-        .map(|figure| peer.iter().fold(figure, |figure, peer| figure.with_peer(*peer)))
-        .collect())
+    Ok(figures)
 }
 
-fn measure(netns: &NetNamespace, proxy: &dyn ProxyUnderTest) -> Result<f64, Failure> {
-    let (address, before) = (proxy.address(), proxy.cpu_time()?);
-    netns.run(move || send_requests(address, REQUESTS_PER_ROUND))??;
+fn compare(
+    netns: &NetNamespace,
+    protocol: &ClientProtocol,
+    ours: &[(&str, &dyn ProxyUnderTest)],
+    nginx: Option<&nginx::Nginx>,
+) -> Result<Vec<Measurement>, Failure> {
+    let mut proxies: Vec<_> = ours.iter().map(|(_, proxy)| (*proxy, Vec::new())).collect();
+    proxies.extend(nginx.map(|nginx| (nginx as &dyn ProxyUnderTest, Vec::new())));
+    for round in 0..=ROUNDS {
+        for (proxy, samples) in &mut proxies {
+            samples.extend(Some(measure(netns, protocol, *proxy)?).filter(|_| round > 0));
+        }
+    }
+    let medians: Vec<_> = proxies.into_iter().map(|(_, samples)| super::netproxy::median(samples)).collect();
+    let (prefix, peer) = (protocol.prefix(), medians.get(ours.len()).copied());
+    let figures = ours.iter().zip(medians).map(|((variant, _), ours)| Measurement {
+        name: format!("ingress/{prefix}{variant}requests-per-core"),
+        ours,
+        peer,
+    });
+    Ok(figures.collect())
+}
+
+fn measure(
+    netns: &NetNamespace,
+    protocol: &ClientProtocol,
+    proxy: &dyn ProxyUnderTest,
+) -> Result<f64, Failure> {
+    let (address, protocol, before) = (proxy.address(protocol), protocol.clone(), proxy.cpu_time()?);
+    netns.run(move || protocol.send_requests(address, REQUESTS_PER_ROUND))??;
     Ok(REQUESTS_PER_ROUND as f64 / proxy.cpu_time()?.saturating_sub(before).as_secs_f64())
 }
 

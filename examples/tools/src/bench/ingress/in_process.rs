@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use examples::cores::PerCoreRuntimes;
-use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::core::v1::{Secret, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::Ingress;
 use kube::api::PostParams;
@@ -17,7 +17,7 @@ use serde_json::{from_value, json};
 use tokio::runtime::{Builder, Runtime};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::{ADDRESS, ProxyUnderTest, cpu_time_of_threads};
+use super::{ADDRESS, ClientProtocol, HOST, ProxyUnderTest, ServerCertificate, cpu_time_of_threads};
 use crate::Failure;
 use crate::netproxy::netns::NetNamespace;
 
@@ -45,7 +45,8 @@ impl ThreadingModel {
 
 /// Our Ingress proxy running in this process. It stops on drop.
 pub(super) struct InProcessProxy {
-    address: SocketAddr,
+    http: SocketAddr,
+    https: SocketAddr,
     threads: ThreadingModel,
     _stop: DropGuard,
     runtime: Option<Runtime>,
@@ -76,20 +77,20 @@ impl InProcessProxy {
         let shared_runtime = runtime.as_ref().map(|runtime| runtime.handle().clone());
         let accept_runtime =
             runtimes.first().cloned().or(shared_runtime).ok_or("a machine without processors")?;
-        let (listener, shutdown) =
-            (netns.run(|| TcpListener::bind(SocketAddr::from((ADDRESS, 0))))??, CancellationToken::new());
-        listener.set_nonblocking(true)?;
-        let (address, stop) = (listener.local_addr()?, shutdown.clone());
+        let (http_listener, https_listener) = (netns.run(listen)??, netns.run(listen)??);
+        let (http, https) = (http_listener.local_addr()?, https_listener.local_addr()?);
+        let shutdown = CancellationToken::new();
+        let stop = shutdown.clone();
         let config = Config { classless: true, access_log: false, ..Config::default() };
         let proxy = IngressProxy::new(client, config)?.with_runtimes(runtimes);
         let mut ready = proxy.ready();
         accept_runtime.spawn(async move {
-            let listener = tokio::net::TcpListener::from_std(listener)?;
-            proxy.run(Some(listener), None, stop).await;
+            let [http, https] = [http_listener, https_listener].map(tokio::net::TcpListener::from_std);
+            proxy.run(Some(http?), Some(https?), stop).await;
             Ok::<_, std::io::Error>(())
         });
         ready.wait_for(|ready| *ready).await?;
-        Ok(Self { address, threads, _stop: shutdown.drop_guard(), runtime, _cores: cores })
+        Ok(Self { http, https, threads, _stop: shutdown.drop_guard(), runtime, _cores: cores })
     }
 }
 
@@ -100,10 +101,19 @@ impl Drop for InProcessProxy {
     }
 }
 
+fn listen() -> std::io::Result<TcpListener> {
+    let listener = TcpListener::bind(SocketAddr::from((ADDRESS, 0)))?;
+    listener.set_nonblocking(true)?;
+    Ok(listener)
+}
+
 /// Starts an API server with one Ingress that routes to `server`.
-pub(super) async fn cluster(server: SocketAddr) -> Result<Client, Failure> {
+pub(super) async fn cluster(server: SocketAddr, certificate: &ServerCertificate) -> Result<Client, Failure> {
     let api = ApiServer::builder(Arc::new(MemoryStore::new())).build().await?;
     let client = Client::new(api.as_user(User::admin()), "default");
+    let secret: Secret = from_value(json!({"metadata": {"name": "web"}, "type": "kubernetes.io/tls",
+        "stringData": {"tls.crt": certificate.cert_pem, "tls.key": certificate.key_pem}}))?;
+    Api::default_namespaced(client.clone()).create(&PostParams::default(), &secret).await?;
     create_ingress(&client, server).await?;
     Ok(client)
 }
@@ -119,14 +129,15 @@ async fn create_ingress(client: &Client, server: SocketAddr) -> Result<(), Failu
     let backend = json!({"service": {"name": "web", "port": {"number": 80}}});
     let path = json!({"path": "/", "pathType": "Prefix", "backend": backend});
     let ingress: Ingress = from_value(json!({"metadata": {"name": "web"},
-        "spec": {"rules": [{"host": "a.test", "http": {"paths": [path]}}]}}))?;
+        "spec": {"tls": [{"hosts": [HOST], "secretName": "web"}],
+            "rules": [{"host": HOST, "http": {"paths": [path]}}]}}))?;
     Api::default_namespaced(client.clone()).create(&PostParams::default(), &ingress).await?;
     Ok(())
 }
 
 impl ProxyUnderTest for InProcessProxy {
-    fn address(&self) -> SocketAddr {
-        self.address
+    fn address(&self, protocol: &ClientProtocol) -> SocketAddr {
+        if protocol.is_encrypted() { self.https } else { self.http }
     }
 
     fn cpu_time(&self) -> Result<Duration, Failure> {

@@ -7,14 +7,15 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use super::{ADDRESS, ProxyUnderTest, thread_cpu_time};
+use super::{ADDRESS, ClientProtocol, HOST, ProxyUnderTest, ServerCertificate, thread_cpu_time};
 use crate::Failure;
 use crate::netproxy::netns::NetNamespace;
 
 /// An nginx process with one worker, keepalive and no access log, to match our proxy. It is killed on drop.
 pub(super) struct Nginx {
     child: Child,
-    address: SocketAddr,
+    http: SocketAddr,
+    https: SocketAddr,
     _dir: TempDir,
 }
 
@@ -23,19 +24,24 @@ impl Nginx {
         netns: &NetNamespace,
         program: &Path,
         server: SocketAddr,
+        certificate: &ServerCertificate,
     ) -> Result<Self, Failure> {
         let dir = tempfile::tempdir()?;
-        // Only picks a free port, because nginx binds its socket itself.
-        let address = netns.run(|| TcpListener::bind(SocketAddr::from((ADDRESS, 0)))?.local_addr())??;
-        std::fs::write(dir.path().join("nginx.conf"), config(address, server))?;
+        // Only picks free ports, because nginx binds its sockets itself.
+        let [http, https] =
+            netns.run(|| [0, 0].map(|port| TcpListener::bind(SocketAddr::from((ADDRESS, port)))))?;
+        let (http, https) = (http?.local_addr()?, https?.local_addr()?);
+        std::fs::write(dir.path().join("nginx.conf"), config(http, https, server))?;
+        std::fs::write(dir.path().join("tls.crt"), &certificate.cert_pem)?;
+        std::fs::write(dir.path().join("tls.key"), &certificate.key_pem)?;
         let mut command = Command::new(program);
         command.arg("-p").arg(dir.path()).args(["-c", "nginx.conf", "-e", "error.log"]);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         let child = netns.run(move || command.spawn())?;
         let child = child.map_err(|error| format!("{}: {error}", program.display()))?;
-        let nginx = Self { child, address, _dir: dir };
+        let nginx = Self { child, http, https, _dir: dir };
         for _ in 0..500 {
-            if netns.run(move || TcpStream::connect(address).is_ok())? {
+            if netns.run(move || TcpStream::connect(https).is_ok())? {
                 return Ok(nginx);
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -44,7 +50,7 @@ impl Nginx {
     }
 }
 
-fn config(address: SocketAddr, server: SocketAddr) -> String {
+fn config(http: SocketAddr, https: SocketAddr, server: SocketAddr) -> String {
     let temp_paths =
         ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|name| format!("{name}_temp_path {name};"));
     format!(
@@ -54,7 +60,8 @@ http {{
     access_log off; keepalive_requests 1000000000; {}
     upstream web {{ server {server}; keepalive 64; keepalive_requests 1000000000; }}
     server {{
-        listen {address}; server_name a.test;
+        listen {http}; listen {https} ssl http2; server_name {HOST};
+        ssl_certificate tls.crt; ssl_certificate_key tls.key; ssl_protocols TLSv1.3;
         location / {{
             proxy_pass http://web; proxy_http_version 1.1;
             proxy_set_header Connection \"\"; proxy_set_header Host $host; proxy_set_header X-Real-IP $remote_addr;
@@ -69,8 +76,8 @@ http {{
 }
 
 impl ProxyUnderTest for Nginx {
-    fn address(&self) -> SocketAddr {
-        self.address
+    fn address(&self, protocol: &ClientProtocol) -> SocketAddr {
+        if protocol.is_encrypted() { self.https } else { self.http }
     }
 
     fn cpu_time(&self) -> Result<Duration, Failure> {

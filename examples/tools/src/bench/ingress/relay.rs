@@ -6,7 +6,7 @@ use std::time::Duration;
 use examples::cores::PerCoreRuntimes;
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{ADDRESS, ProxyUnderTest, cpu_time_of_threads};
+use super::{ADDRESS, ClientProtocol, ProxyUnderTest, cpu_time_of_threads};
 use crate::Failure;
 use crate::netproxy::netns::NetNamespace;
 
@@ -41,7 +41,7 @@ async fn copy(mut client: TcpStream, server: SocketAddr) -> std::io::Result<()> 
 }
 
 impl ProxyUnderTest for TcpRelay {
-    fn address(&self) -> SocketAddr {
+    fn address(&self, _: &ClientProtocol) -> SocketAddr {
         self.address
     }
 
