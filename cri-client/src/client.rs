@@ -4,11 +4,12 @@ use std::time::Duration;
 use futures::{Stream, StreamExt};
 use hyper_util::rt::TokioIo;
 use tokio::net::UnixStream;
+use tonic::metadata::MetadataMap;
 use tonic::transport::{Channel, Endpoint, Uri};
 
 use crate::v1::image_service_client::ImageServiceClient;
 use crate::v1::runtime_service_client::RuntimeServiceClient;
-use crate::{Config, Error, Result, v1};
+use crate::{CallObserver, Config, Error, ObserveCall, Result, v1};
 
 /// A CRI connection to a container runtime. Clones share the connection, calls run concurrently, and the next call
 /// reconnects after a connection loss.
@@ -21,6 +22,7 @@ pub struct Client {
     runtime: RuntimeServiceClient<Channel>,
     images: ImageServiceClient<Channel>,
     config: Config,
+    observe: Option<ObserveCall>,
 }
 
 /// A stream of container events, which ends when the runtime closes it.
@@ -50,7 +52,28 @@ impl Client {
             runtime: RuntimeServiceClient::new(channel.clone()).max_decoding_message_size(limit),
             images: ImageServiceClient::new(channel).max_decoding_message_size(limit),
             config,
+            observe: None,
         }
+    }
+
+    /// Returns this client with an observer for its unary calls, unless it has one.
+    #[must_use]
+    pub fn with_default_observer(self, observe: ObserveCall) -> Self {
+        Self { observe: self.observe.or(Some(observe)), ..self }
+    }
+
+    /// Starts observing a call, given the client's field for its service and the name of its request type.
+    fn start_observer(
+        &self,
+        service: &str,
+        request: &'static str,
+        metadata: &mut MetadataMap,
+    ) -> Option<Box<dyn CallObserver>> {
+        let service =
+            if service == "images" { "runtime.v1.ImageService" } else { "runtime.v1.RuntimeService" };
+        let observer = self.observe?(service, request.trim_end_matches("Request"))?;
+        observer.add_metadata(metadata);
+        Some(observer)
     }
 
     /// Subscribes to container events (`GetContainerEvents`).
@@ -63,7 +86,7 @@ impl Client {
         let after = self.config.request_timeout;
         let failed = move |status: tonic::Status| Error::from_status(RPC, after, &status);
         let call = self.runtime.clone();
-        let stream = call_with_timeout(RPC, after, async move {
+        let stream = call_with_timeout(RPC, after, None, async move {
             { call }.get_container_events(v1::GetEventsRequest {}).await
         });
         Ok(map_stream(stream.await?, failed))
@@ -93,10 +116,16 @@ fn unix_connector(
 async fn call_with_timeout<T>(
     rpc: &'static str,
     deadline: Duration,
+    observer: Option<Box<dyn CallObserver>>,
     call: impl Future<Output = std::result::Result<tonic::Response<T>, tonic::Status>>,
 ) -> Result<T> {
     match tokio::time::timeout(deadline, call).await {
         Ok(response) => {
+            match (observer, &response) {
+                (Some(observer), Ok(_)) => observer.finish(tonic::Code::Ok, ""),
+                (Some(observer), Err(status)) => observer.finish(status.code(), status.message()),
+                (None, _) => {}
+            }
             response.map(tonic::Response::into_inner).map_err(|s| Error::from_status(rpc, deadline, &s))
         }
         Err(_) => Err(Error::Deadline { rpc, after: deadline }),
@@ -116,7 +145,9 @@ macro_rules! rpcs {
                     let mut service = self.$service.clone();
                     let mut message = tonic::Request::new(request);
                     message.set_timeout(deadline);
-                    call_with_timeout(stringify!($name), deadline, service.$name(message)).await
+                    let metadata = message.metadata_mut();
+                    let observer = self.start_observer(stringify!($service), stringify!($request), metadata);
+                    call_with_timeout(stringify!($name), deadline, observer, service.$name(message)).await
                 }
             )*
         }

@@ -25,6 +25,7 @@
 //!
 //! - [`Client`]: the connection and its RPCs (`client.rs`); [`Config`]: timeouts and size limits.
 //! - [`Error`]: the error type, with variants grouped by how the caller can react.
+//! - [`CallObserver`]: adds metadata to calls and sees their status, for tracing.
 //! - [`streaming`]: stdin, stdout, stderr, resize and exit status over a WebSocket; port-forward over SPDY, whose
 //!   client and server are in [`streaming::spdy`].
 //! - [`v1`]: the generated messages; with the feature `server` also the traits that a runtime implements.
@@ -35,6 +36,7 @@ mod client;
 mod config;
 mod error;
 mod r#gen;
+mod observer;
 mod redact;
 pub mod streaming;
 
@@ -42,6 +44,7 @@ pub use client::{Client, Events};
 pub use config::Config;
 pub use error::{Error, Result};
 pub use r#gen::runtime_v1 as v1;
+pub use observer::{CallObserver, ObserveCall};
 
 // Dependencies whose types appear in the API.
 pub use {bytes, futures, tonic};

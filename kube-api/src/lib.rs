@@ -35,6 +35,8 @@
 //! - Authentication: client certificates, service account tokens, and whatever else [`auth::Authentication`] enables:
 //!   bootstrap tokens, OpenID Connect providers and token webhooks.
 //! - Audit logging, controlled by an audit policy: see [`audit`].
+//! - Traces for an OpenTelemetry collector ([`Builder::tracing`]), an identity Lease ([`Builder::identity_lease`]), and
+//!   outbound connections through proxies such as Konnectivity ([`egress`]).
 //! - Encryption at rest, with local keys or a KMS provider: [`encrypt`].
 //! - API Priority and Fairness (flow schemas and priority levels), once [`Builder::priority_and_fairness`] enables it.
 //! - Several API servers on one store, each an endpoint of the `kubernetes` Service: see [`EndpointReconciler`].
@@ -63,7 +65,7 @@
 //! - A watch can start from the events of the last five to ten minutes, within [`Config::watch_ring_bytes`]. Watches
 //!   survive a lost connection to the store, unless it has compacted their revision meanwhile or is restored from a
 //!   backup.
-//! - API servers have no identity Lease. A `Scale` has no table output, and `meta.k8s.io/v1beta1` is offered
+//! - A `Scale` has no table output, and `meta.k8s.io/v1beta1` is offered
 //!   as JSON and YAML only.
 //! - A URL has at most 65,534 bytes, and an HTTP/1.1 request at most 2,000 headers. An object nests at most 120 levels deep, including its `managedFields`,
 //!   which record a field 5 levels below its actual depth. A deeper object is rejected with 400, unless it is
@@ -156,8 +158,9 @@ pub use kube_api_schema::{decode, field, patch, schema, selector};
 pub use kube_api_storage::encrypt;
 #[doc(hidden)]
 pub use kube_api_storage::stock::peek;
+pub use kube_api_trace::TracingConfig;
 pub use kube_api_values::quantity;
-pub use net::{node, serve};
+pub use net::{egress, node, serve};
 pub use policy::{admission, audit, auth};
 pub use server::{ApiServer, AsUser, Builder, ResponseFuture};
 

@@ -64,6 +64,8 @@ pub struct Config {
     pub max_container_restart_period: Duration,
     /// The interval between image garbage collection checks. Default: 5 min.
     pub image_gc_check: Duration,
+    /// Where to export traces of pod syncs, CRI calls and API requests. Default: no tracing.
+    pub tracing: Option<crate::TracingConfig>,
     /// Whether volumes and pod files are written to disk. Default: [`PodFilesMode::Write`].
     pub files: PodFilesMode,
     /// The node's IP addresses, primary first. Default: `127.0.0.1`.
@@ -197,6 +199,7 @@ impl Default for Config {
             node_name: "localhost".to_owned(),
             root_dir: PathBuf::from("/var/lib/kubelet"),
             static_pod_path: None,
+            tracing: None,
             static_pod_validator: None,
             credential_providers: Default::default(),
             image_verification: Default::default(),
@@ -261,6 +264,9 @@ impl Config {
         let invalid = |text: &str| Err(Error::Invalid(text.to_owned()));
         if self.node_name.is_empty() {
             return invalid("node_name: must not be empty");
+        }
+        if let Some(Err(error)) = self.tracing.as_ref().map(crate::TracingConfig::validate) {
+            return invalid(&format!("tracing.{error}"));
         }
         if self.node_ips.is_empty() {
             return invalid("node_ips: at least one address is needed");

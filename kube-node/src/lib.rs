@@ -172,6 +172,7 @@ pub use self::PodFilesMode as Files;
 pub use agent::{Kubelet, ShutdownGrace, ShutdownSwitch};
 pub use config::{Capacity, Config, PodFilesMode, PodValidator};
 pub use kube_api_clock::Clock;
+pub use kube_api_trace::TracingConfig;
 #[cfg(feature = "embedded")]
 pub use kube_node_runtime::{network, shim};
 pub use kube_node_seam as seam;

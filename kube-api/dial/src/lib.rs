@@ -19,11 +19,13 @@
 //! | item | purpose |
 //! |---|---|
 //! | [`connect`] | a TCP connection to the first address of a host that answers (Happy Eyeballs) |
+//! | [`Dialer`] | a replaceable function that opens connections |
 //! | [`Proxies`] | selects the proxy for a host, if any |
 //! | [`Proxy`] | one proxy (`http`, `https`, `socks5`), and tunnels through it |
 //! | [`Stream`] | a direct or proxied connection; also usable with hyper's pooling client |
 //! | [`Verifier`] | verifies servers' and clients' certificates for rustls |
 
+mod dialer;
 mod ecdsa;
 mod happy_eyeballs;
 #[doc(hidden)]
@@ -36,10 +38,13 @@ mod stream;
 mod trust_store;
 mod verifier;
 
+pub use dialer::Dialer;
 pub use happy_eyeballs::{connect, connect_with};
 pub use kube_store_jwt::crypto_provider;
 pub use proxies::Proxies;
 pub use proxy::Proxy;
+#[doc(hidden)]
+pub use proxy::http_connect;
 pub use stream::Stream;
 pub use verifier::Verifier;
 

@@ -104,23 +104,32 @@ impl Proxy {
 
     async fn send_connect(&self, stream: &mut Stream, host: &str, port: u16) -> io::Result<()> {
         let target = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
-        let target: http::uri::Authority = target.parse().map_err(io::Error::other)?;
-        let mut request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n").into_bytes();
-        if let Some(value) = self.authorization() {
-            request.extend([b"Proxy-Authorization: ", value.as_bytes(), b"\r\n"].concat());
-        }
-        request.extend(b"\r\n");
-        stream.write_all(&request).await?;
-        stream.flush().await?;
-        let status = read_response_status(stream).await?;
-        match status.is_success() {
-            true => Ok(()),
-            false => Err(io::Error::other(format!("CONNECT {target}: {status}"))),
-        }
+        http_connect(stream, &target, self.authorization()).await
     }
 
     fn wrap_error(&self, error: &io::Error) -> io::Error {
         io::Error::new(error.kind(), format!("proxyconnect {self}: {error}"))
+    }
+}
+
+/// Turns a connection to an HTTP proxy into a tunnel to `target`, which is `HOST:PORT`.
+pub async fn http_connect(
+    stream: &mut Stream,
+    target: &str,
+    authorization: Option<HeaderValue>,
+) -> io::Result<()> {
+    let target: http::uri::Authority = target.parse().map_err(io::Error::other)?;
+    let mut request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n").into_bytes();
+    if let Some(value) = authorization {
+        request.extend([b"Proxy-Authorization: ", value.as_bytes(), b"\r\n"].concat());
+    }
+    request.extend(b"\r\n");
+    stream.write_all(&request).await?;
+    stream.flush().await?;
+    let status = read_response_status(stream).await?;
+    match status.is_success() {
+        true => Ok(()),
+        false => Err(io::Error::other(format!("CONNECT {target}: {status}"))),
     }
 }
 

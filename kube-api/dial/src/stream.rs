@@ -26,6 +26,21 @@ pub struct Stream {
 }
 
 impl Stream {
+    /// Wraps an open connection of any kind.
+    pub fn new(io: impl AsyncRead + AsyncWrite + Send + Sync + Unpin + 'static) -> Self {
+        Self { io: Box::new(io), is_forwarding: false }
+    }
+
+    /// Connects to the Unix socket at `path`, or to the abstract socket `@name`.
+    ///
+    /// # Errors
+    /// Fails if nothing listens there; the error names the socket.
+    pub async fn connect_unix(path: &str) -> io::Result<Self> {
+        let socket = path.strip_prefix('@').map_or_else(|| path.to_owned(), |name| format!("\0{name}"));
+        let stream = tokio::net::UnixStream::connect(socket).await;
+        stream.map(Self::new).map_err(|error| io::Error::new(error.kind(), format!("{path}: {error}")))
+    }
+
     /// Opens a direct TCP connection like [`connect`](crate::connect). It has no timeout.
     ///
     /// # Errors
@@ -33,7 +48,7 @@ impl Stream {
     pub async fn connect(host: &str, port: u16) -> io::Result<Self> {
         let stream =
             host_network::connect(host_network::lookup(host.trim_matches(['[', ']']), port).await?).await?;
-        Ok(Self { io: Box::new(stream), is_forwarding: false })
+        Ok(Self::new(stream))
     }
 
     /// Performs a TLS handshake with the server `host` over this connection.
@@ -45,7 +60,7 @@ impl Stream {
         let name =
             ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(io::Error::other)?;
         let stream = TlsConnector::from(config).connect(name, self.io).await?;
-        Ok(Self { io: Box::new(stream), is_forwarding: false })
+        Ok(Self::new(stream))
     }
 
     pub(crate) fn forwarding(self) -> Self {

@@ -3,6 +3,7 @@
 pub(crate) mod advertise;
 mod aggregator;
 pub(crate) mod flow;
+pub(crate) mod identity;
 mod roles;
 
 use std::sync::Arc;

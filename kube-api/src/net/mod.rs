@@ -1,5 +1,6 @@
 //! Networking: the HTTPS listener, connections to kubelets, and outbound calls to webhooks.
 
+pub mod egress;
 pub mod node;
 pub(crate) mod outbound;
 pub mod serve;

@@ -18,6 +18,7 @@ use kube_api_storage::reload;
 use kube_api_storage::reload::{ConfigReloadMetrics, WatchedConfigFile};
 use kube_api_storage::stock::{self, StoreTranslation, UpstreamKeyTranslation, UpstreamValueTranslation};
 use kube_api_storage::survey::StartupStoreScan;
+use kube_api_trace::TracingConfig;
 use kube_store::Store;
 use tokio::sync::watch;
 use tower::Service;
@@ -25,6 +26,7 @@ use tower::util::BoxCloneSyncService;
 
 use super::components::InProcessComponentChecks;
 use super::heavy::CpuHeavyRequestPool;
+use super::identity::IdentitySettings;
 use super::inflight::InFlightLimiter;
 use super::level::EmulatedVersionSettings;
 use super::shutdown::ShutdownState;
@@ -72,6 +74,7 @@ pub struct Builder {
     endpoints: EndpointReconciler,
     peer_proxy: Option<PeerProxyConfig>,
     flags: Flags,
+    identity: IdentitySettings,
 }
 
 impl Builder {
@@ -99,6 +102,7 @@ impl Builder {
             endpoints: EndpointReconciler::default(),
             peer_proxy: None,
             flags: Flags::default(),
+            identity: IdentitySettings::default(),
         }
     }
 
@@ -380,7 +384,26 @@ impl Builder {
     #[doc(alias = "mixed_version_proxy")]
     #[must_use]
     pub fn peer_proxy(mut self, config: PeerProxyConfig) -> Self {
+        self.identity.peer_address = config.advertise_address;
         self.peer_proxy = Some(config);
+        self
+    }
+
+    /// Keeps a Lease in `kube-system` whose name is derived from `hostname`, renews it every 10 s, and deletes those of
+    /// other API servers an hour or two after their last renewal. Default: no Lease.
+    #[doc(alias = "APIServerIdentity")]
+    #[must_use]
+    pub fn identity_lease(mut self, hostname: impl Into<String>) -> Self {
+        self.identity.hostname = Some(hostname.into());
+        self
+    }
+
+    /// Exports traces of requests to an OpenTelemetry collector. Only members of `system:masters` and
+    /// `system:monitoring` can continue a trace of their own. Default: no tracing.
+    #[doc(alias = "APIServerTracing")]
+    #[must_use]
+    pub fn tracing(mut self, config: TracingConfig) -> Self {
+        self.identity.tracing = Some(config);
         self
     }
 
@@ -510,6 +533,8 @@ impl Builder {
         let auditing = |(policy, sink)| Arc::new(Auditor::new(policy, sink, clock, metrics.registry()));
         let audit = self.audit.map(auditing);
         let state = ApiServerState {
+            tracer: self.identity.tracer(&registry)?,
+            identity_lease: self.identity.start_lease(&registry),
             zpages: zpages::describe(&registry.config, self.flags),
             registry,
             authenticator,
@@ -525,9 +550,7 @@ impl Builder {
             local_components: self.local_components,
             peers,
         };
-        let inner = Arc::new(with_optional_metrics(state));
-        spawn_reconcilers(&inner, aggregator);
-        Ok(ApiServer(inner))
+        Ok(spawn_reconcilers(ApiServer(Arc::new(with_optional_metrics(state))), aggregator))
     }
 }
 
@@ -542,6 +565,7 @@ async fn register_in_process_apis(registry: &Registry, apis: Vec<(String, String
 fn with_optional_metrics(mut state: ApiServerState) -> ApiServerState {
     let metrics = state.metrics.registry();
     reload::register(metrics, state.registry.admission.manifest_reloads.iter().cloned());
+    crate::net::egress::register_metrics(metrics);
     match &state.flow {
         Some(flow) => flow.register_metrics(metrics),
         None => state.in_flight.register(metrics),
@@ -556,11 +580,13 @@ fn with_optional_metrics(mut state: ApiServerState) -> ApiServerState {
 }
 
 /// Spawns the reconcilers of the mandatory FlowSchemas and the aggregated ClusterRoles.
-fn spawn_reconcilers(inner: &Arc<ApiServerState>, aggregator: Option<ClusterRoleAggregator>) {
+fn spawn_reconcilers(server: ApiServer, aggregator: Option<ClusterRoleAggregator>) -> ApiServer {
+    let inner = &server.0;
     if let Some(flow) = &inner.flow {
         tokio::spawn(bootstrap::flow::FlowControlConfigController::new(flow).run(Arc::downgrade(inner)));
     }
     if let Some(aggregator) = aggregator {
         tokio::spawn(aggregator.run(Arc::downgrade(inner)));
     }
+    server
 }

@@ -10,6 +10,7 @@ mod cost;
 mod egress;
 mod health;
 mod heavy;
+mod identity;
 mod inflight;
 mod input;
 mod kinds;
@@ -42,11 +43,13 @@ use http_body_util::BodyExt;
 use kube_api_compat::zpages::ZPages;
 use kube_api_http::body::Body;
 use kube_api_http::user::{InProcessUser, User};
+use kube_api_trace::Tracer;
 use tower::Service;
 
 pub use builder::Builder;
 
 use crate::bootstrap::advertise::EndpointAdvertiser;
+use crate::bootstrap::identity::IdentityLease;
 use crate::extension::peer::PeerProxy;
 use crate::net::node::NodeConnector;
 use crate::policy::audit::Auditor;
@@ -84,6 +87,8 @@ struct ApiServerState {
     /// `None` if requests are not forwarded to peer API servers.
     peers: Option<Arc<PeerProxy>>,
     zpages: ZPages,
+    identity_lease: Option<Arc<IdentityLease>>,
+    tracer: Tracer,
 }
 
 impl AsRef<Registry> for ApiServerState {

@@ -38,7 +38,8 @@ impl ShutdownState {
 
 impl ApiServer {
     /// Starts a graceful shutdown. `/readyz` fails and this server leaves the endpoints of the `kubernetes`
-    /// Service, so that new traffic goes elsewhere. Requests are served as usual for `delay`, and then
+    /// Service, so that new traffic goes elsewhere. Its identity Lease is deleted.
+    /// Requests are served as usual for `delay`, and then
     /// watches and followed logs end. Afterwards the caller should stop listening and let in-flight requests
     /// finish.
     pub async fn drain(&self, delay: Duration) {
@@ -46,6 +47,9 @@ impl ApiServer {
         let withdrawn = async {
             if let Some(advertiser) = &self.0.advertiser {
                 advertiser.withdraw(&self.0.registry).await;
+            }
+            if let Some(lease) = &self.0.identity_lease {
+                lease.release(&self.0.registry).await;
             }
         };
         tokio::join!(tokio::time::sleep(delay), withdrawn);

@@ -1,9 +1,11 @@
-//! A client for unary gRPC calls to a plugin on a Unix socket.
+//! A client for gRPC calls to a plugin on a Unix socket.
 
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use futures::stream::BoxStream;
+use futures::{StreamExt, TryStreamExt};
 use http::uri::PathAndQuery;
 use hyper_util::rt::TokioIo;
 use prost::Message;
@@ -55,11 +57,30 @@ impl UnixGrpcClient {
         });
         let response =
             pending.await.unwrap_or_else(|_| Err(Status::deadline_exceeded("context deadline exceeded")));
-        let failed = |status: Status| GrpcError {
-            code: format!("{:?}", status.code()),
-            message: status.message().to_owned(),
-        };
-        response.map(tonic::Response::into_inner).map_err(failed)
+        Ok(response?.into_inner())
+    }
+
+    /// Starts a bidirectional stream, to which the timeout does not apply. Dropping both directions cancels it.
+    pub async fn stream<Q, A>(
+        self,
+        method: &'static str,
+        requests: futures::channel::mpsc::Receiver<Q>,
+    ) -> Result<BoxStream<'static, Result<A, GrpcError>>, GrpcError>
+    where
+        Q: Message + 'static,
+        A: Message + Default + 'static,
+    {
+        let mut client = Grpc::new(self.channel);
+        client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
+        let (request, path) = (tonic::Request::new(requests), PathAndQuery::from_static(method));
+        let responses = client.streaming(request, path, ProstCodec::<Q, A>::default()).await?;
+        Ok(responses.into_inner().map_err(GrpcError::from).boxed())
+    }
+}
+
+impl From<Status> for GrpcError {
+    fn from(status: Status) -> Self {
+        Self { code: format!("{:?}", status.code()), message: status.message().to_owned() }
     }
 }
 

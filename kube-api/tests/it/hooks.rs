@@ -30,6 +30,8 @@ pub(crate) struct FakeWebhookServer {
     pub(crate) calls: Arc<Mutex<RecordedWebhookCalls>>,
     /// The complete request bodies received.
     pub(crate) bodies: Arc<Mutex<Vec<Value>>>,
+    /// The headers of each call.
+    pub(crate) headers: Arc<Mutex<Vec<http::HeaderMap>>>,
 }
 
 impl FakeWebhookServer {
@@ -47,21 +49,25 @@ impl FakeWebhookServer {
         let (calls, script): (Arc<Mutex<Vec<_>>>, Arc<FakeWebhookHandler>) =
             (Arc::default(), Arc::new(script));
         let (seen, bodies) = (Arc::clone(&calls), Arc::<Mutex<Vec<Value>>>::default());
-        let sent = Arc::clone(&bodies);
+        let (sent, headers) = (Arc::clone(&bodies), Arc::<Mutex<Vec<http::HeaderMap>>>::default());
+        let heads = Arc::clone(&headers);
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let (tls, seen, script) = (tls.clone(), Arc::clone(&seen), Arc::clone(&script));
-                let sent = Arc::clone(&sent);
+                let (sent, heads) = (Arc::clone(&sent), Arc::clone(&heads));
                 tokio::spawn(async move {
                     let Ok(stream) = tls.accept(stream).await else { return };
-                    let answer = service_fn(|request| handle_request(request, (&seen, &sent), &*script));
+                    let answer = service_fn(|request: Request<_>| {
+                        heads.lock().unwrap().push(request.headers().clone());
+                        handle_request(request, (&seen, &sent), &*script)
+                    });
                     let _ = hyper::server::conn::http1::Builder::new()
                         .serve_connection(TokioIo::new(stream), answer)
                         .await;
                 });
             }
         });
-        Self { port, ca: STANDARD.encode(pki.ca_pem()), calls, bodies }
+        Self { port, ca: STANDARD.encode(pki.ca_pem()), calls, bodies, headers }
     }
 
     /// Returns the configuration of a webhook at `path` for ConfigMap creates and updates. `more` overrides

@@ -34,6 +34,7 @@ mod session;
 mod stats;
 #[cfg(test)]
 mod tests;
+mod trace;
 mod watch;
 
 pub use config::{CgroupDriver, CriConfig};

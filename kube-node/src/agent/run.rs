@@ -6,6 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
+use kube_api_trace::{Process, Tracer};
 use kube_ctrl_informer::{Event, Source, seed_for};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
@@ -77,6 +78,7 @@ pub struct Kubelet {
     claims: Arc<DraManager>,
     resource_manager: Arc<ResourceManager>,
     metrics: KubeletMetrics,
+    pub(super) tracer: Tracer,
 }
 
 /// State shared between the kubelet's components.
@@ -91,6 +93,13 @@ impl std::fmt::Debug for Kubelet {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Kubelet").field("config", &self.config).finish_non_exhaustive()
     }
+}
+
+fn new_tracer(config: &Config, clock: Clock) -> Result<Tracer> {
+    let Some(tracing) = &config.tracing else { return Ok(Tracer::default()) };
+    let mut process = Process::new("kubelet", clock);
+    process.attributes.push(("host.name", config.node_name.clone()));
+    Tracer::new(tracing, process).map_err(|error| crate::Error::Invalid(format!("tracing.{error}")))
 }
 
 impl Kubelet {
@@ -110,6 +119,7 @@ impl Kubelet {
         let claims = Arc::new(DraManager::open(client.clone(), root)?);
         let (ready, _) = watch::channel(false);
         Ok(Self {
+            tracer: new_tracer(&config, clock)?,
             client,
             runtime,
             plugins: StoragePlugins::new(plugins),
@@ -174,7 +184,8 @@ impl Kubelet {
 
     /// Returns the kubelet's HTTP server for this node's pods, which serves the clients in `allowed`.
     pub fn server(&self, allowed: AllowedClients) -> KubeletServer {
-        let server = KubeletServer::new(Arc::clone(&self.runtime), self.clock, allowed);
+        let server = KubeletServer::new(Arc::clone(&self.runtime), self.clock, allowed)
+            .with_tracer(self.tracer.clone());
         let storage = (self.plugins.clone(), self.local.clone());
         server.with_kubelet(
             self.table.clone(),
@@ -230,7 +241,7 @@ impl Kubelet {
             let dispatcher = PodDispatcher::new(Arc::clone(&context), table, mirrors.clone(), unclaimed);
             let housekeeping = self.run_housekeeping(&context, mirrors, &machine, &shutdown);
             let (images, requests) = ImageReclaimer::new();
-            let image_gc = shutdown.run_until_cancelled(collector.run(requests));
+            let image_gc = shutdown.run_until_cancelled(collector.run(requests, &self.tracer));
             let (evictions_tx, evictions_rx) = mpsc::channel(eviction::QUEUE_CAPACITY);
             let node_shutdown = self.shutdown_manager(&context, evictions_tx.clone(), shutting_down_tx);
             let node_shutdown = shutdown.run_until_cancelled(node_shutdown.run());
@@ -242,6 +253,7 @@ impl Kubelet {
             together!(pods, housekeeping, image_gc, node_shutdown, evicting, serving);
         };
         together!(write_events, heartbeat.run(shutdown.clone()), pods);
+        self.tracer.flush().await;
     }
 
     async fn read_machine(&self) -> MachineInfo {
@@ -388,6 +400,7 @@ impl Kubelet {
         let objects =
             ReferencedObjectManager::new(self.client.clone(), &self.config.node_name, shutdown.clone());
         PodWorkerContext {
+            tracer: self.tracer.clone(),
             client: self.client.clone(),
             runtime: Arc::clone(&self.runtime),
             clock: self.clock,

@@ -72,6 +72,7 @@ mod route;
 mod stats;
 mod streaming;
 mod system_logs;
+mod trace;
 mod upgrade;
 mod volumes;
 
@@ -86,6 +87,7 @@ use http::request::Parts;
 use http::{Request, Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
+use kube_api_trace::Tracer;
 use tower::Service;
 
 use crate::agent::PodTable;
@@ -146,6 +148,7 @@ pub struct KubeletServer {
     kubelet: Option<Arc<KubeletState>>,
     stats: Arc<StatsCollector>,
     host_pages: HostPages,
+    tracer: Tracer,
 }
 
 /// The pods, configuration, metrics, delegated auth and local volumes that the server has only when it
@@ -177,7 +180,12 @@ impl KubeletServer {
             kubelet: None,
             stats,
             host_pages: HostPages::default(),
+            tracer: Tracer::default(),
         }
+    }
+
+    pub(crate) fn with_tracer(self, tracer: Tracer) -> Self {
+        Self { tracer, ..self }
     }
 
     /// Gives the server access to the kubelet's pods, configuration and metrics.
@@ -226,6 +234,13 @@ impl KubeletServer {
         if let Some(denial) = self.check_access(&parts, route.access()).await {
             return denial;
         }
+        let span = trace::start(&self.tracer, &parts);
+        let response = span.clone().instrument(self.dispatch(route, parts)).await;
+        span.record_http_status(response.status());
+        response
+    }
+
+    async fn dispatch(self, route: KubeletRoute, parts: Parts) -> Response<Body> {
         let (kubelet, not_found) = (self.kubelet.as_deref(), || Ok(text(StatusCode::NOT_FOUND, "Not Found")));
         let result = match route {
             KubeletRoute::Health => return text(StatusCode::OK, "ok"),

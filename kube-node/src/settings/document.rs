@@ -102,6 +102,7 @@ pub(super) struct KubeletConfiguration {
     pub(super) topology_manager_policy: String,
     pub(super) topology_manager_policy_options: StringMap,
     pub(super) topology_manager_scope: String,
+    pub(super) tracing: Option<crate::TracingConfig>,
     /// All other `KubeletConfiguration` fields, which this kubelet ignores or supports with only one value.
     #[serde(flatten)]
     pub(super) rest: BTreeMap<String, Value>,

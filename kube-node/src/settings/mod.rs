@@ -22,7 +22,7 @@ use crate::{Config, Error, Result, adapter::cri::CgroupDriver};
 /// The settings of a kubelet and its process, from a `KubeletConfiguration` of `kubelet.config.k8s.io/v1beta1`.
 ///
 /// Ignored fields are [listed with their reasons](Settings::ignored). They include anonymous access,
-/// `AlwaysAllow`, the review cache TTLs, feature gates, logging, profiling, tracing, client and image pull
+/// `AlwaysAllow`, the review cache TTLs, feature gates, logging, profiling, client and image pull
 /// rate limits, health ports and system cgroups.
 ///
 /// A setting is rejected if it demands a restriction or a feature that this kubelet does not implement.
@@ -100,6 +100,7 @@ impl Settings {
         settings.read_image_verification(&document)?;
         settings.read_evictions(&document)?;
         settings.agent.shutdown_grace = read::shutdown_grace(&document)?;
+        settings.agent.tracing = document.tracing;
         settings.agent.validate()?;
         Ok(settings)
     }

@@ -69,6 +69,7 @@ pub(crate) struct PodWorkerContext {
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) config: Arc<Config>,
     pub(crate) clock: Clock,
+    pub(crate) tracer: kube_api_trace::Tracer,
     pub(crate) events: KubeletEventRecorder,
     pub(crate) objects: ReferencedObjectManager,
     pub(crate) volumes: VolumeManager,

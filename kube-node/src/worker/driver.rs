@@ -6,6 +6,7 @@ mod outcome;
 mod resize_events;
 mod stage;
 mod status_updates;
+mod trace;
 mod updates;
 
 use std::{
@@ -100,6 +101,7 @@ pub(crate) struct PodWorker {
     admission_pending: bool,
     /// The sum of all wall clock jumps when the retry times were computed, used to detect a later jump.
     clock_step: SignedDuration,
+    sync_span: trace::SyncSpan,
 }
 
 /// The admission state of a pod when its worker starts.
@@ -145,6 +147,7 @@ impl PodWorker {
             stage: None,
             admission_pending: false,
             clock_step: context.clock.step(),
+            sync_span: trace::SyncSpan::default(),
             context,
         };
         worker.memory.pod_level_resources = crate::pod::resize::initial_pod_level_resources(&worker.pod);
@@ -226,6 +229,7 @@ impl PodWorker {
             let has_changed = next != WakeupAction::Sync && Box::pin(self.observe_with_retry()).await;
             if has_changed || next != WakeupAction::Observe {
                 wake = self.sync();
+                self.close_sync_span_if_idle();
                 self.record_sync_metrics(start, &mut first_seen);
             }
             if self.done {
@@ -279,6 +283,7 @@ impl PodWorker {
         let desired = desired_state(&self.input(now), self.deleted_at, self.terminating_since);
         self.memory.is_stopping |=
             desired != DesiredPodState::Run || is_terminal_phase(target_phase(&self.input(now)));
+        self.open_sync_span(desired);
         self.track_resize(now);
         let input = self.input(now);
         let planned = plan(&input, desired);
@@ -436,8 +441,9 @@ impl PodWorker {
             PodAction::Start { name, .. } => Some(name.clone()),
             _ => None,
         };
-        let subject = subject.clone();
-        let handle = self.ops.spawn(async move { (Some(busy), perform(subject, action).await) });
+        let (subject, span) = (subject.clone(), self.sync_span.get());
+        let handle =
+            self.ops.spawn(span.instrument(async move { (Some(busy), perform(subject, action).await) }));
         if let Some(name) = name {
             self.starts.insert(name, handle);
         }

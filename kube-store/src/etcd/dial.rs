@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+use kube_api_dial::Dialer;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::net::UnixStream;
@@ -18,6 +19,7 @@ pub(crate) struct DialTarget {
     /// Whether the address, including the port, is a Unix socket path, as in etcd.
     is_unix_socket: bool,
     tls: Option<(TlsConnector, ServerName<'static>)>,
+    dialer: Option<Dialer>,
 }
 
 impl DialTarget {
@@ -37,7 +39,12 @@ impl DialTarget {
             ("https" | "unixs", None) => return Err(invalid_url("no TLS certificates configured")),
             _ => return Err(invalid_url("expected http, https, unix or unixs")),
         };
-        Ok(Self { address, is_unix_socket: scheme.starts_with("unix"), tls })
+        Ok(Self { address, is_unix_socket: scheme.starts_with("unix"), tls, dialer: None })
+    }
+
+    #[cfg(feature = "etcd")]
+    pub(crate) fn with_dialer(self, dialer: Option<Dialer>) -> Self {
+        Self { dialer, ..self }
     }
 
     /// Returns the HTTP authority for requests to this endpoint.
@@ -47,9 +54,13 @@ impl DialTarget {
 
     /// Opens a connection, including the TLS handshake if configured.
     pub(crate) async fn connect(self) -> io::Result<Box<dyn AsyncByteStream>> {
-        let stream: Box<dyn AsyncByteStream> = match self.is_unix_socket {
-            true => Box::new(UnixStream::connect(&self.address).await?),
-            false => Box::new(kube_api_dial::connect(&self.address).await?),
+        let stream: Box<dyn AsyncByteStream> = match &self.dialer {
+            _ if self.is_unix_socket => Box::new(UnixStream::connect(&self.address).await?),
+            None => Box::new(kube_api_dial::connect(&self.address).await?),
+            Some(dialer) => {
+                let (host, port) = self.address.rsplit_once(':').ok_or(io::ErrorKind::InvalidInput)?;
+                Box::new(dialer.dial(host, port.parse().map_err(io::Error::other)?).await?)
+            }
         };
         Ok(match self.tls {
             None => stream,

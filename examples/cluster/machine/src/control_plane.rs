@@ -169,8 +169,11 @@ async fn listen(
     pki::reload_api_server_certificate(pki, &mut config)?;
     let (listener, supervisor) =
         (bind(wildcard_address(machine.control_plane.secure_port)).await?, assembly.supervisor());
-    supervisor
-        .spawn_infallible("kube-apiserver", serve(listener, tls, api.clone(), config, supervisor.shutdown()));
+    let (serving, api) = (serve(listener, tls, api.clone(), config, supervisor.shutdown()), api.clone());
+    supervisor.spawn_infallible("kube-apiserver", async move {
+        serving.await;
+        api.flush_traces().await;
+    });
     pki::write_admin(machine, pki)
 }
 

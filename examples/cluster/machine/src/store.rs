@@ -2,6 +2,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kube_cluster_compose::Failure;
+use kube_cluster_programs::binaries::kube_apiserver::install_egress_selector;
 use kube_cluster_programs::corruption;
 use kube_cluster_programs::etcd_member::MAX_REQUEST_BYTES;
 use kube_cluster_programs::progress::Progress;
@@ -76,7 +77,11 @@ async fn open_built_in(machine: &MachineConfig) -> Result<(Arc<dyn Backend>, Str
             (Arc::new(store), dir.display().to_string())
         }
         Store::Etcd(urls) => {
-            (machine.control_plane.etcd.open(urls).await?, format!("etcd at {}", urls.join(", ")))
+            let dialer = install_egress_selector(machine.roles.egress_selector_file())?;
+            (
+                machine.control_plane.etcd.with_dialer(dialer).open(urls).await?,
+                format!("etcd at {}", urls.join(", ")),
+            )
         }
         Store::RocksDb => rocksdb(&machine.data_dir.join("rocksdb"), config).await?,
     })

@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use jiff::SignedDuration;
 use kube_api_compat::duration;
+use kube_api_dial::Dialer;
 use kube_cluster_compose::Failure;
 use kube_store::{EtcdConfig, EtcdStore, RangeRequest, RootedStore, Store};
 use kube_store_diagnostics::Outage;
@@ -40,6 +41,8 @@ pub struct EtcdFlags {
     /// The interval between etcd compactions; 0s disables compaction by this server.
     #[arg(long, default_value = "5m", value_parser = duration::parse_setting, value_name = "DURATION")]
     etcd_compaction_interval: SignedDuration,
+    #[arg(skip)]
+    dialer: Option<Dialer>,
 }
 
 impl Default for EtcdFlags {
@@ -50,6 +53,7 @@ impl Default for EtcdFlags {
             etcd_keyfile: None,
             etcd_prefix: DEFAULT_PREFIX.into(),
             etcd_compaction_interval: SignedDuration::from_mins(5),
+            dialer: None,
         }
     }
 }
@@ -59,8 +63,16 @@ fn read(path: &Path) -> Result<String, Failure> {
 }
 
 impl EtcdFlags {
+    /// Returns these flags with the dialer of an egress proxy.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_dialer(&self, dialer: Option<Dialer>) -> Self {
+        Self { dialer, ..self.clone() }
+    }
+
     fn config(&self, urls: &[String]) -> Result<EtcdConfig, Failure> {
         let mut config = EtcdConfig::new(urls);
+        config.dialer.clone_from(&self.dialer);
         config.ca_pem = self.etcd_cafile.as_deref().map(read).transpose()?;
         if let Some((certificate, key)) = self.etcd_certfile.as_deref().zip(self.etcd_keyfile.as_deref()) {
             config.identity_pem = Some((read(certificate)?, read(key)?));

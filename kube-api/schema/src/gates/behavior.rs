@@ -20,6 +20,7 @@ macro_rules! behavior_gates {
 }
 
 behavior_gates! {
+    APIServerIdentity: [On, On, On],
     AllowUnsafeMalformedObjectDeletion: [Off, Off, On],
     ComponentFlagz: [Off, On, On],
     ComponentStatusz: [Off, On, On],

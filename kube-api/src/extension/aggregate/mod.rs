@@ -38,7 +38,8 @@ pub(crate) use trust::ClusterAuthenticationInfo;
 
 use crate::catalog::aggregated::remote::ExtensionServerDialer;
 use crate::catalog::view::StaticGroupResource;
-use crate::net::node::{DirectConnector, NodeConnector};
+use crate::net::egress::EgressType;
+use crate::net::node::{NodeConnector, TcpConnector};
 use crate::registry::Registry;
 use api_service::ApiServiceInfo;
 use routes::AggregatedApiRoutes;
@@ -62,7 +63,7 @@ pub(crate) async fn start(
         return Ok(());
     }
     let api_services = registry.synced_view(KINDS, ApiServiceInfo::list).await?;
-    let connector = connector.unwrap_or_else(|| Arc::new(DirectConnector));
+    let connector = connector.unwrap_or_else(|| Arc::new(TcpConnector(EgressType::Cluster)));
     let mut routes = AggregatedApiRoutes::new(
         ExtensionServerDialer {
             reader: Arc::downgrade(&registry.reader),

@@ -26,7 +26,8 @@ use serde_json::{Value, json};
 use crate::catalog::ServedApiCatalog;
 use crate::catalog::aggregated::AggregatedApi;
 use crate::catalog::aggregated::remote::{ExtensionServerDialer, RemoteBackend};
-use crate::net::node::DirectConnector;
+use crate::net::egress::EgressType;
+use crate::net::node::TcpConnector;
 use crate::net::outbound::bundle_verifier;
 use crate::net::serve::IdentityFiles;
 use crate::registry::Registry;
@@ -68,7 +69,8 @@ impl PeerProxy {
         }
         let ca_bundle = STANDARD.encode(&config.ca_pem);
         bundle_verifier(&ca_bundle).map_err(|error| invalid(&error))?;
-        let (reader, connector) = (Arc::downgrade(&registry.reader), Arc::new(DirectConnector));
+        let (reader, connector) =
+            (Arc::downgrade(&registry.reader), Arc::new(TcpConnector(EgressType::ControlPlane)));
         let dialer = ExtensionServerDialer { reader, connector, identity, identity_files };
         let spec = json!({"service": {"namespace": "default", "name": "kubernetes"}, "caBundle": ca_bundle});
         let advertised = SocketAddr::new(registry.config.advertise_address, registry.config.advertise_port);

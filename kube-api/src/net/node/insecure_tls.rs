@@ -3,16 +3,12 @@
 
 use std::net::IpAddr;
 
-use kube_api_dial::Verifier;
-use rustls::pki_types::ServerName;
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
+use kube_api_dial::{Stream, Verifier};
 
 use crate::net::outbound::client_config_with_verifier;
 
 /// Performs a TLS handshake without verifying the server's certificate.
-pub(super) async fn connect(stream: TcpStream, address: IpAddr) -> std::io::Result<TlsStream<TcpStream>> {
+pub(super) async fn connect(stream: Stream, address: IpAddr) -> std::io::Result<Stream> {
     let config = client_config_with_verifier(Verifier::insecure(), None).map_err(std::io::Error::other)?;
-    TlsConnector::from(config).connect(ServerName::IpAddress(address.into()), stream).await
+    stream.secure(&address.to_string(), config).await
 }

@@ -16,11 +16,11 @@
 //! different on the API server's host than in the cluster.
 
 mod address_filter;
-mod direct;
 mod forward;
 mod insecure_tls;
 mod proxy;
 pub(crate) mod relay;
+mod tcp;
 mod tls;
 mod tunnel;
 mod upgrade;
@@ -32,10 +32,10 @@ use async_trait::async_trait;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 pub(crate) use address_filter::{is_allowed_proxy_target, resolve_proxy_target, resolve_proxy_targets};
-pub(crate) use direct::DirectConnector;
 pub(crate) use forward::{KubeletAcceptsWebSockets, strip_identity_headers};
 pub use forward::{NodeBody, forward};
 pub(crate) use proxy::{proxy_request, proxy_request_with};
+pub(crate) use tcp::TcpConnector;
 pub use tls::TlsConnector;
 pub(crate) use upgrade::{TOKEN as TOKEN_PROTOCOL, is_asked as asks_for_upgrade, strip_token_subprotocol};
 

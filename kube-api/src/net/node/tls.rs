@@ -9,7 +9,8 @@ use kube_api_pki::pki::Identity;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 
-use super::{Connection, DirectConnector, NodeAddress, NodeConnector};
+use super::{Connection, NodeAddress, NodeConnector, TcpConnector};
+use crate::net::egress::EgressType;
 use crate::net::serve::{IdentityFiles, TlsError};
 
 /// The timeout for the TCP connection and TLS handshake with a kubelet.
@@ -64,13 +65,13 @@ impl NodeConnector for TlsConnector {
     async fn connect(&self, node: &NodeAddress) -> std::io::Result<Box<dyn Connection>> {
         let dialled = async {
             let name = ServerName::try_from(node.host.clone()).map_err(std::io::Error::other)?;
-            let stream = kube_api_dial::connect((node.host.as_str(), node.port)).await?;
+            let stream = TcpConnector(EgressType::Cluster).open(&node.host, node.port).await?;
             self.tls.connect(name, stream).await
         };
         Ok(Box::new(tokio::time::timeout(CONNECT_TIMEOUT, dialled).await??))
     }
 
     async fn dial(&self, address: SocketAddr, tls: bool) -> std::io::Result<Box<dyn Connection>> {
-        DirectConnector.dial(address, tls).await
+        TcpConnector(EgressType::Cluster).dial(address, tls).await
     }
 }

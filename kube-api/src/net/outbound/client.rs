@@ -12,6 +12,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use kube_api_kinds::lookup::Lookup;
+use kube_api_trace::Span;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
@@ -22,6 +23,7 @@ use super::metrics;
 use super::pool::ConnectionPool;
 use super::static_url::EmptyObjectLookup;
 use super::target::OutboundTarget;
+use crate::net::egress::EgressType;
 
 /// The maximum size of a response body, in bytes.
 const MAX_RESPONSE_BYTES: usize = 3 * 1024 * 1024;
@@ -165,12 +167,18 @@ impl OutboundClient {
         if let Some(authorization) = &self.target.authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
-        let request = request.body(Full::new(body)).map_err(|error| error.to_string())?;
+        let mut request = request.body(Full::new(body)).map_err(|error| error.to_string())?;
+        let span = Span::client(format_args!("HTTP {}", request.method()))
+            .with("http.request.method", request.method())
+            .with("server.address", &self.target.host)
+            .with("url.path", request.uri().path());
+        span.inject(request.headers_mut());
         let is_balanced = self.balances_calls && self.target.is_service() && lookup.dials_endpoints();
         let endpoint = if is_balanced { Some(self.target.dial_address(lookup).await?) } else { None };
         let dial = || self.dial(lookup, endpoint.clone());
-        let (response, connection) =
-            self.pool.send(&endpoint, request, dial, |error| error.to_string()).await?;
+        let sent = self.pool.send(&endpoint, request, dial, |error| error.to_string()).await;
+        let (response, connection) = sent.inspect_err(|error| span.record_error(error))?;
+        span.record_http_status(response.status());
         Ok((response, (endpoint, connection)))
     }
 
@@ -199,6 +207,16 @@ impl OutboundClient {
 
     async fn open_stream(&self, host: &str, port: u16) -> Result<Box<dyn EgressStream>, String> {
         let text = |error: std::io::Error| error.to_string();
+        if let Some(dialer) = self.target.egress.and_then(EgressType::dialer) {
+            // The proxy resolves host names, so only an IP address can be checked here.
+            let is_admin_configured = self.target.is_admin_configured();
+            if let Some(reason) =
+                host.parse().ok().and_then(|ip| blocked_address_reason(ip, is_admin_configured))
+            {
+                return Err(format!("dial tcp {host}: {reason}"));
+            }
+            return Ok(Box::new(dialer.dial(host, port).await.map_err(text)?));
+        }
         if !self.target.is_service()
             && self.target.tls.is_some()
             && let Some(tunnel) = egress::tunnel(host, port)

@@ -10,6 +10,7 @@ use rustls::ClientConfig;
 use serde_json::Value;
 
 use super::tls::{bundle_verifier, client_config_with_verifier};
+use crate::net::egress::EgressType;
 
 /// The destination, TLS settings and credentials of an outbound call, as in a webhook's `clientConfig`.
 #[derive(Debug, Clone)]
@@ -28,6 +29,8 @@ pub(crate) struct OutboundTarget {
     pub(super) authorization: Option<HeaderValue>,
     /// Whether the host came from a remote server's response rather than from an administrator.
     is_untrusted_host: bool,
+    /// The network whose egress proxy is used, or `None` to bypass the egress selector.
+    pub(super) egress: Option<EgressType>,
 }
 
 impl OutboundTarget {
@@ -51,6 +54,7 @@ impl OutboundTarget {
                 tls: Some(tls),
                 authorization: None,
                 is_untrusted_host: false,
+                egress: Some(EgressType::Cluster),
             });
         }
         let url = config.get("url").and_then(Value::as_str).unwrap_or_default();
@@ -75,14 +79,28 @@ impl OutboundTarget {
         }
         let path = parsed.path_and_query().map(ToString::to_string).unwrap_or_default();
         let (url, port) = (url.to_owned(), parsed.port_u16().unwrap_or(default_port));
-        Ok(Self { url, host, port, path, service: None, tls, authorization: None, is_untrusted_host: false })
+        Ok(Self {
+            url,
+            host,
+            port,
+            path,
+            service: None,
+            tls,
+            authorization: None,
+            is_untrusted_host: false,
+            egress: Some(EgressType::ControlPlane),
+        })
     }
 
     /// Creates a target for an HTTPS URL that this target's server returned. The new target counts as
     /// administrator-configured only if this one does and the host is the same.
     pub(crate) fn for_referenced_url(&self, url: &str) -> Result<Self, String> {
         let target = Self::parse_url(url, self.tls.clone())?;
-        Ok(Self { is_untrusted_host: self.is_untrusted_host || target.host != self.host, ..target })
+        Ok(Self {
+            is_untrusted_host: self.is_untrusted_host || target.host != self.host,
+            egress: self.egress,
+            ..target
+        })
     }
 
     /// Resolves a redirect's `Location`. The result keeps the Service and the credentials only if the host
@@ -123,6 +141,11 @@ impl OutboundTarget {
         let host = if self.host.contains(':') { format!("[{}]", self.host) } else { self.host.clone() };
         let default_port = if self.tls.is_some() { 443 } else { 80 };
         if self.port == default_port { host } else { format!("{host}:{}", self.port) }
+    }
+
+    /// Sets the network whose egress proxy is used.
+    pub(crate) fn with_egress(self, egress: Option<EgressType>) -> Self {
+        Self { egress, ..self }
     }
 
     pub(super) fn path_or_root(&self) -> &str {

@@ -1,4 +1,4 @@
-//! Parses configuration files of the API group `apiserver.config.k8s.io`.
+//! Parses configuration files of the API groups `apiserver.config.k8s.io` and `apiserver.k8s.io`.
 
 use kube_api_compat::yaml::Document;
 use kube_api_schema::field::FieldError;
@@ -6,7 +6,7 @@ use kube_api_schema::object::text;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-/// An error in an authentication or authorization configuration.
+/// An error in a configuration file of the API server.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigurationError {
@@ -33,15 +33,17 @@ fn listed(errors: &[FieldError]) -> String {
 
 const VERSIONS: [&str; 3] =
     ["apiserver.config.k8s.io/v1", "apiserver.config.k8s.io/v1beta1", "apiserver.config.k8s.io/v1alpha1"];
+const EGRESS_VERSIONS: [&str; 2] = ["apiserver.k8s.io/v1beta1", "apiserver.k8s.io/v1alpha1"];
 
 /// Parses a configuration file of the given kind. Unknown fields are rejected, so that mistakes are not
 /// silently ignored.
-pub(super) fn parse_config<T: DeserializeOwned>(yaml: &str, kind: &str) -> Result<T, ConfigurationError> {
+pub(crate) fn parse_config<T: DeserializeOwned>(yaml: &str, kind: &str) -> Result<T, ConfigurationError> {
     let shape = |error: &dyn std::fmt::Display| ConfigurationError::Shape(format!("{kind}: {error}"));
     let document = Document::parse(yaml).and_then(Document::strict).map_err(|error| shape(&error))?;
     let value: Value = document.decode().map_err(|error| shape(&error))?;
     let (found, version) = (text(&value, "/kind"), text(&value, "/apiVersion"));
-    if found != kind || !VERSIONS.contains(&version) {
+    let versions = if kind == "EgressSelectorConfiguration" { &EGRESS_VERSIONS[..] } else { &VERSIONS[..] };
+    if found != kind || !versions.contains(&version) {
         return Err(shape(&format!("no kind {found:?} is registered for version {version:?}")));
     }
     document.without(&["kind", "apiVersion"]).decode().map_err(|error| shape(&error))

@@ -89,6 +89,7 @@ pub use webhook::{
 
 pub(crate) use account::ServiceAccountAuthenticator;
 pub(crate) use authenticate::{Authenticator, AuthnStorage};
+pub(crate) use configuration::parse_config;
 pub(crate) use impersonate::{associated_node, impersonate};
 pub(crate) use node::{VertexType, node_identity, visit_pod_references};
 pub(crate) use oidc::JwtMetricsCollector;

@@ -9,6 +9,7 @@ use kube_api_http::request::{QueryParams, RequestInfo, Verb};
 use kube_api_http::user::User;
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::selector::FieldSelector;
+use kube_api_trace::Span;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
@@ -42,6 +43,7 @@ pub(super) struct RequestAuditMetricsInfo {
     pub(super) is_dry_run: bool,
     pub(super) request_info: Option<RequestInfo>,
     pub(super) trail: AuditContext,
+    pub(super) span: Span,
     pub(super) flow_schema: Option<Arc<CompiledFlowSchema>>,
     /// The time spent waiting for APF seats.
     pub(super) queue_wait: Duration,
@@ -75,6 +77,7 @@ impl RequestAuditMetricsInfo {
             is_dry_run: parts.uri.query().is_some_and(|query| query.contains("dryRun=All")),
             request_info: None,
             trail: AuditContext::default(),
+            span: Span::default(),
             flow_schema: None,
             queue_wait: Duration::ZERO,
         }

@@ -34,6 +34,10 @@ impl ApiServerState {
             *response.body_mut() = Body::empty();
         }
         add_common_headers(response.headers_mut(), &record);
+        if record.span.is_recording() {
+            record.span.record_http_status(response.status());
+            response = response.map(|body| body.with_guard(Some(std::mem::take(&mut record.span))));
+        }
         let RequestAuditMetricsInfo {
             request_info: label,
             method,

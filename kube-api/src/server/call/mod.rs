@@ -10,6 +10,7 @@ mod finish;
 mod impersonate;
 mod queue;
 mod route;
+mod trace;
 mod unread;
 
 use std::sync::Arc;
@@ -22,6 +23,7 @@ use kube_api_http::body::Body;
 use kube_api_http::request::{NegotiatedEncoding, QueryParams, RequestInfo, SupportedEncodings};
 use kube_api_http::user::User;
 use kube_api_schema::error::{Error, Result};
+use kube_api_trace::Span;
 
 use super::{ApiServerState, ResponseFuture};
 use crate::policy::audit::{LatencyTracker, Layer};
@@ -78,13 +80,17 @@ impl ApiServerState {
         let timer = Layer::Authentication.start();
         authenticate::step(self, &mut incoming).await?;
         drop(timer);
-        audit::step(self, &mut incoming).await?;
-        impersonate::step(self, &mut incoming).await?;
-        queue::step(self, &mut incoming).await?;
-        let timer = Layer::Authorization.start();
-        authorize::step(self, &mut incoming).await?;
-        drop(timer);
-        self.route(incoming, body).await
+        let span = trace::start(self, &mut incoming);
+        let authenticated = std::pin::pin!(async move {
+            Span::child("audit").instrument(audit::step(self, &mut incoming)).await?;
+            Span::child("impersonation").instrument(impersonate::step(self, &mut incoming)).await?;
+            Span::child("priorityandfairness").instrument(queue::step(self, &mut incoming)).await?;
+            let timer = Layer::Authorization.start();
+            Span::child("authorization").instrument(authorize::step(self, &mut incoming)).await?;
+            drop(timer);
+            self.route(incoming, body).await
+        });
+        span.instrument(authenticated).await
     }
 }
 

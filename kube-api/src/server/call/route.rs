@@ -11,7 +11,7 @@ use kube_api_http::request::{NegotiatedEncoding, SupportedEncodings, Verb};
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::gates::BehaviorGate;
 
-use super::{ApiRequest, ApiServerState, IncomingRequest, RequestBody, timed_out};
+use super::{ApiRequest, ApiServerState, IncomingRequest, RequestBody, timed_out, trace};
 use crate::extension::peer::PEER_PROXIED;
 use crate::server::websocket::{self, WATCHES, WebSocketUpgrade};
 use crate::server::{heavy, node, watch_gzip};
@@ -34,7 +34,7 @@ impl ApiServerState {
             return Box::pin(self.node_request(call, body)).await;
         }
         if let Some(api) = self.registry.catalog().apis.for_request(&call.info).cloned() {
-            forward_audit_id(&mut call, &record.audit_id);
+            forward_correlation_ids(&mut call, &record.audit_id);
             return Box::pin(self.proxy_to_aggregated(&api, call, body, (permit, seat))).await;
         }
         if let Some(peers) = &self.peers
@@ -42,7 +42,7 @@ impl ApiServerState {
         {
             let info = call.info.clone();
             call.parts.headers.insert(PEER_PROXIED, HeaderValue::from_static("true"));
-            forward_audit_id(&mut call, &record.audit_id);
+            forward_correlation_ids(&mut call, &record.audit_id);
             let response = Box::pin(self.proxy_to_aggregated(&peer, call, body, (permit, seat))).await?;
             peers.record_request(&info, response.status());
             return Ok(response);
@@ -53,15 +53,16 @@ impl ApiServerState {
             // A watch holds its APF seats only until it has started.
             return Box::pin(self.begin_watch(call)).await;
         }
+        let span = trace::handler_span(&call, &record.audit_id);
         let response = if heavy::is_heavy(&self.registry, &call, bytes.len()) {
             let (this, timeout) = (Arc::clone(self), self.registry.config.request_timeout);
-            Box::pin(
-                self.heavy_pool
-                    .run(timeout, async move { this.dispatch_with_timeout(&mut call, bytes).await }),
-            )
+            Box::pin(self.heavy_pool.run(
+                timeout,
+                span.instrument(async move { this.dispatch_with_timeout(&mut call, bytes).await }),
+            ))
             .await?
         } else {
-            self.dispatch_with_timeout(&mut call, bytes).await?
+            span.instrument(std::pin::pin!(self.dispatch_with_timeout(&mut call, bytes))).await?
         };
         Ok(response.map(|body| body.with_permit(permit).with_guard(seat)))
     }
@@ -115,8 +116,9 @@ impl ApiServerState {
     }
 }
 
-/// Passes the audit ID on, so that both servers' audit events can be correlated.
-fn forward_audit_id(call: &mut ApiRequest, id: &str) {
+/// Passes the audit ID and the trace context on, so that both servers' records can be correlated.
+fn forward_correlation_ids(call: &mut ApiRequest, id: &str) {
+    kube_api_trace::Span::current().inject(&mut call.parts.headers);
     if let Ok(id) = HeaderValue::from_str(id) {
         call.parts.headers.insert("audit-id", id);
     }

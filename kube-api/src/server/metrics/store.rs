@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use async_trait::async_trait;
 use bytes::Bytes;
 use kube_api_storage::metrics::histogram::{AtomicHistogram, MICROSECOND_SCALE, REQUEST_DURATION_BUCKETS};
+use kube_api_trace::Span;
 use kube_store::{
     KeyRange, LeaseRequest, LeaseResponse, Op, RangeRequest, RangeResponse, Result, Revision, Store,
     StoreStatus, TxnRequest, TxnResponse, WatchRequest, WatchStream,
@@ -52,6 +53,22 @@ fn resource_of_key(key: &[u8]) -> &str {
     rest.and_then(|rest| rest.get(..end(rest)?)).unwrap_or("other")
 }
 
+/// Starts the span of a store request, for the operations that have one upstream.
+fn store_span(key: &[u8], operation: usize) -> Span {
+    let span = match OPERATIONS.get(operation).copied() {
+        Some("list") => Span::child("List(recursive=true) etcd3"),
+        Some("create") => Span::child("Create etcd3"),
+        Some("update") => Span::child("GuaranteedUpdate etcd3"),
+        _ => return Span::current(),
+    };
+    if !span.is_recording() {
+        return span;
+    }
+    let (group, resource) = resource_of_key(key).split_once('/').unwrap_or_default();
+    let group = if group == "core" { "" } else { group };
+    span.with("key", String::from_utf8_lossy(key)).with("group", group).with("resource", resource)
+}
+
 impl StoreMetrics {
     fn for_resource(&self, resource: &str) -> Arc<PerResourceStoreMetrics> {
         if let Some(calls) = self.0.read().get(resource) {
@@ -81,7 +98,7 @@ impl StoreMetrics {
         call: impl Future<Output = Result<T>>,
     ) -> Result<T> {
         let started = Instant::now();
-        let result = call.await;
+        let result = store_span(key, operation).instrument(call).await;
         let elapsed = started.elapsed();
         Layer::Store.record(elapsed);
         let calls = self.for_resource(resource_of_key(key));

@@ -61,6 +61,7 @@ impl CriRuntime {
     }
 
     async fn list_and_watch(client: Client) -> Result<Self> {
+        let client = client.with_default_observer(super::trace::observe);
         // Take the initial list before any subscriber exists, so that every later change is delivered as an event.
         let initial = RuntimeSnapshot::fetch(&client).await.map_err(rpc_error)?;
         let (events, _) = broadcast::channel(EVENT_CHANNEL_CAPACITY);

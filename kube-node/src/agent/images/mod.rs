@@ -7,6 +7,7 @@ mod tests;
 use std::{collections::BTreeMap, sync::Arc};
 
 use jiff::{SignedDuration, Timestamp};
+use kube_api_trace::Tracer;
 use tokio::sync::{mpsc, oneshot};
 
 use self::policy::{ImageRecord, bytes_to_free, is_used, removable_images};
@@ -18,6 +19,8 @@ use crate::{
     node::{Availability, image_fs_availability},
     seam::{ContainerFilter, ImageStatus, Runtime},
 };
+
+const GC_SPAN: &str = "Images/GarbageCollect";
 
 /// The node's image garbage collector.
 pub(super) struct ImageGcManager {
@@ -62,13 +65,13 @@ impl ImageReclaimer {
 
 impl ImageGcManager {
     /// Checks disk usage periodically and serves reclaim requests. Never returns.
-    pub(super) async fn run(mut self, mut requests: ImageReclaimReceiver) {
+    pub(super) async fn run(mut self, mut requests: ImageReclaimReceiver, tracer: &Tracer) {
         if self.config.files == PodFilesMode::Skip {
             requests.close();
             std::future::pending::<()>().await;
         }
         let started = self.clock.now();
-        self.check_disk().await;
+        tracer.start(GC_SPAN).instrument(self.check_disk()).await;
         // Treat images that predate this process as old. Otherwise, for the first minutes after a restart,
         // pods would be evicted instead of images being removed.
         self.records.values_mut().for_each(|record| record.first_detected = Timestamp::UNIX_EPOCH);
@@ -87,7 +90,7 @@ impl ImageGcManager {
             if let Err(error) = self.remove_expired(started).await {
                 tracing::warn!(%error, "failed to remove expired images");
             }
-            self.check_disk().await;
+            tracer.start(GC_SPAN).instrument(self.check_disk()).await;
         }
     }
 

@@ -24,6 +24,7 @@ mod server;
 mod sidecars;
 mod static_pods;
 mod status_updates;
+mod traces;
 mod volumes;
 
 use std::{sync::Arc, time::Duration};
@@ -301,14 +302,17 @@ async fn preloading_image_ends_image_pull_backoff() {
 
 #[tokio::test(start_paused = true)]
 async fn missing_image_pull_secret_emits_event_after_failed_pull_or_before_1_37() {
-    for (is_1_35, fails, expected) in [(true, false, 1), (true, true, 1), (false, false, 0), (false, true, 1)] {
+    for (is_1_35, fails, expected) in [(true, false, 1), (true, true, 1), (false, false, 0), (false, true, 1)]
+    {
         let cluster = KubeletFixture::new();
         let pull_error = fails.then(|| "denied".to_owned());
         cluster.runtime.script("web:1", Script { pull_error, ..Script::default() });
-        let config = Config { files: PodFilesMode::Skip, reports_server_version: is_1_35, ..Config::default() };
+        let config =
+            Config { files: PodFilesMode::Skip, reports_server_version: is_1_35, ..Config::default() };
         cluster.start_with(config, Vec::new());
         tokio::time::sleep(Duration::from_secs(1)).await;
-        let mut object = pod("p", "Always", json!([{"name": "c", "image": "web:1", "imagePullPolicy": "Always"}]));
+        let mut object =
+            pod("p", "Always", json!([{"name": "c", "image": "web:1", "imagePullPolicy": "Always"}]));
         object["spec"]["imagePullSecrets"] = json!([{"name": "gone"}]);
         cluster.api.put("pods", object);
         tokio::time::sleep(Duration::from_secs(5)).await;

@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use h2::{RecvStream, SendStream};
 use http_body::Frame;
 use http_body_util::BodyExt;
+use kube_api_trace::Span;
 use prost::Message;
 use tonic::Status;
 use tonic::body::Body;
@@ -38,7 +39,21 @@ impl MemberChannel {
         path: &'static str,
         message: Bytes,
     ) -> Result<A, Status> {
-        let (head, mut body) = self.send(request_head(path), message).await?.into_parts();
+        let (mut head, (service, method)) =
+            (request_head(path), path[1..].split_once('/').unwrap_or_default());
+        let span = Span::grpc_client(service, method);
+        span.inject(head.headers_mut());
+        let result = self.exchange(head, message).await;
+        match &result {
+            Ok(_) => span.record_grpc_status(0, ""),
+            Err(status) => span.record_grpc_status(status.code().into(), status.message()),
+        }
+        decode_grpc_message(result?)
+    }
+
+    /// Sends one message and returns the chunks of the response.
+    async fn exchange(self, head: Request<()>, message: Bytes) -> Result<Vec<Bytes>, Status> {
+        let (head, mut body) = self.send(head, message).await?.into_parts();
         let (mut data, mut trailers) = (Vec::new(), head.headers);
         while !trailers.contains_key(&GRPC_STATUS)
             && let Some(frame) = body.frame().await
@@ -49,7 +64,7 @@ impl MemberChannel {
             }
         }
         if trailers.get(&GRPC_STATUS).is_some_and(|code| code == "0") {
-            return decode_grpc_message(data);
+            return Ok(data);
         }
         let other =
             || Status::unavailable(format!("unexpected non-gRPC response with HTTP status {}", head.status));

@@ -23,6 +23,8 @@ pub struct EtcdConfig {
     pub identity_pem: Option<(String, String)>,
     /// Timeout for connecting to a member before the next one is tried. Default: 3 s.
     pub connect_timeout: Duration,
+    /// Opens the TCP connections, for example through a proxy. Default: they are direct.
+    pub dialer: Option<kube_api_dial::Dialer>,
 }
 
 impl EtcdConfig {
@@ -33,6 +35,7 @@ impl EtcdConfig {
             ca_pem: None,
             identity_pem: None,
             connect_timeout: Duration::from_secs(3),
+            dialer: None,
         }
     }
 

@@ -29,7 +29,9 @@ pub(super) struct Dialer {
 impl Dialer {
     pub(super) fn new(config: &EtcdConfig) -> Result<Self> {
         let tls = config.tls()?;
-        let target = |url: &String| Ok((url.clone(), DialTarget::new(url, tls.clone())?));
+        let target = |url: &String| {
+            Ok((url.clone(), DialTarget::new(url, tls.clone())?.with_dialer(config.dialer.clone())))
+        };
         let targets: Arc<[_]> = config.endpoints.iter().map(target).collect::<Result<_>>()?;
         let unavailable = |reason| Error::Unavailable { reason };
         let (url, first) =

@@ -119,6 +119,11 @@ impl ComponentOptions {
         self.kube_apiserver_arg.iter().any(|argument| role::name(argument) == "encryption-provider-config")
     }
 
+    pub(crate) fn egress_selector_file(&self) -> Option<&std::path::Path> {
+        let is_selector = |argument: &&String| role::name(argument) == "egress-selector-config-file";
+        API_SERVER.file(self.kube_apiserver_arg.iter().rfind(is_selector)?)
+    }
+
     pub(crate) fn scheduler(&self) -> Result<scheduler::SchedulerFlags, Failure> {
         SCHEDULER.read(&self.kube_scheduler_arg)
     }

@@ -38,6 +38,7 @@ const MAX_BATCH_BYTES: usize = 1024 * 1024;
 /// Converts custom resources between versions by calling the CRD's conversion webhook.
 #[derive(Debug)]
 pub(super) struct WebhookConverter {
+    crd_name: String,
     schemas: VersionSchemas,
     /// The `ConversionReview` version sent to the webhook: `v1` or `v1beta1`.
     review_version: Option<&'static str>,
@@ -61,6 +62,7 @@ impl WebhookConverter {
             |version: &Value| ["v1", "v1beta1"].into_iter().find(|supported| version == supported);
         let config = conversion.at("/webhook/clientConfig").unwrap_or(&Value::Null);
         Some(Self {
+            crd_name: text(crd, "/metadata/name").to_owned(),
             schemas: schemas.clone(),
             review_version: versions.find_map(supported),
             client: OutboundTarget::new(&without_blank_ca_bundle(config)).map(OutboundClient::new),
@@ -106,7 +108,12 @@ impl WebhookConverter {
         let client = self.client.as_ref().map_err(Clone::clone)?;
         let uid = uuid::Uuid::new_v4().to_string();
         let request = review::encode_request(review, &uid, version, objects);
-        let response = client.post(lookup, request.into(), TIMEOUT).await?;
+        let span = kube_api_trace::Span::child("Call conversion webhook")
+            .with("custom-resource-definition", &self.crd_name)
+            .with("desired-api-version", version)
+            .with_number("object-count", objects.len().try_into().unwrap_or_default())
+            .with("UID", &uid);
+        let response = span.instrument(client.post(lookup, request.into(), TIMEOUT)).await?;
         review::status_error(response.status).map_or(Ok(()), Err)?;
         review::decode_response(review, &uid, &response.body)
     }

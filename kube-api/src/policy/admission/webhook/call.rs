@@ -3,6 +3,7 @@
 use http::StatusCode;
 use kube_api_kinds::admission_context;
 use kube_api_schema::error::Error;
+use kube_api_trace::Span;
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -75,7 +76,17 @@ impl AdmissionWebhook {
         let uid = uuid::Uuid::new_v4().to_string();
         let admission_review =
             review::build_request(version, &uid, admission_request(attrs, matched), object, old);
-        let reply = client.post(attrs.lookup, admission_review.to_string().into(), self.timeout).await;
+        let kind = attrs.review.kind;
+        let span = Span::child(if mutating { "Call mutating webhook" } else { "Call validating webhook" })
+            .with("configuration", &self.configuration)
+            .with("webhook", &self.name)
+            .with("resource", format_args!("{}/{}, Resource={}", kind.group, kind.version, kind.plural))
+            .with("subresource", attrs.review.subresource)
+            .with("operation", attrs.operation.0)
+            .with("UID", &uid);
+        let reply = span
+            .instrument(client.post(attrs.lookup, admission_review.to_string().into(), self.timeout))
+            .await;
         let reply = reply.map_err(|error| format!("failed to call webhook: {error}"))?;
         // The body of an error response is untrusted, so it is left out of the message.
         if !matches!(reply.status, StatusCode::OK | StatusCode::CREATED | StatusCode::ACCEPTED) {

@@ -27,6 +27,7 @@ pub(crate) use metrics::JwtMetricsCollector;
 
 use super::configuration::{ConfigurationError, parse_config};
 use super::{Anonymous, TokenAuthenticator, TokenOwner};
+use crate::net::egress::EgressType;
 use crate::net::outbound::{OutboundTarget, client_config};
 use file::{AnonymousAuthConfig, AuthenticationConfigFile};
 use keys::RemoteKeySet;
@@ -113,7 +114,11 @@ impl OidcProvider {
         let default_url = || RemoteKeySet::discovery_url(&issuer.url);
         let discovery_url =
             issuer.discovery_url.clone().filter(|url| !url.is_empty()).unwrap_or_else(default_url);
-        let keys = RemoteKeySet::new(&issuer.url, OutboundTarget::from_url(&discovery_url, tls)?);
+        let keys = RemoteKeySet::new(
+            &issuer.url,
+            OutboundTarget::from_url(&discovery_url, tls)?
+                .with_egress(EgressType::parse(&issuer.egress_selector_type)),
+        );
         let distributed_issuers = distributed::IssuerKeySets::default();
         Ok(Self {
             issuer: issuer.url,

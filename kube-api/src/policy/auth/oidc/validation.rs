@@ -12,6 +12,7 @@ use super::file::{
     JwtIssuerConfig, PrefixedClaimOrExpression, UserValidationRule,
 };
 use super::mapping::{CLAIMS_ENV, ClaimMapper, CompiledValidationRule, USER_ENV, UserAttributeSource};
+use crate::net::egress::EgressType;
 use crate::net::outbound::client_config;
 
 type FieldErrors = Vec<FieldError>;
@@ -97,10 +98,17 @@ fn validate_issuer(
     {
         errors.push(FieldError::invalid(format!("{path}.certificateAuthority"), "<omitted>", error));
     }
-    if !issuer.egress_selector_type.is_empty() {
-        let detail = "this server has no egress selectors";
-        errors.push(FieldError::forbidden(format!("{path}.egressSelectorType"), detail));
-    }
+    errors.extend(validate_egress(&issuer.egress_selector_type, path));
+}
+
+fn validate_egress(name: &str, path: &str) -> Option<FieldError> {
+    let detail = match EgressType::parse(name) {
+        None if name.is_empty() => return None,
+        None | Some(EgressType::Etcd) => "egress selector must be either controlplane or cluster",
+        Some(network) if network.is_configured() => return None,
+        Some(_) => "the egress selector configuration has no such selection",
+    };
+    Some(FieldError::invalid(format!("{path}.egressSelectorType"), name, detail))
 }
 
 fn validate_url(url: &str, path: &str, errors: &mut FieldErrors) {

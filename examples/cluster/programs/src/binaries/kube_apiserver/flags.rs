@@ -106,7 +106,7 @@ pub(crate) struct ApiServerFlags {
     v: Option<u8>,
 }
 
-fn read(path: &Path) -> Result<String, Failure> {
+pub(super) fn read(path: &Path) -> Result<String, Failure> {
     kube_api_compat::text::read(path).map_err(|error| format!("{}: {error}", path.display()).into())
 }
 
@@ -156,10 +156,13 @@ impl ApiServerFlags {
 
     /// Opens the store that the flags select and returns an API server builder for it.
     pub(crate) async fn builder(&self) -> Result<kube_api::Builder, Failure> {
+        let etcd = self.etcd.with_dialer(super::install_egress_selector(
+            self.options.egress_selector_config_file.as_deref(),
+        )?);
         let (store, stock_prefix) = match self.etcd_servers.as_slice() {
             [] => (Arc::new(MemoryStore::new()) as Arc<dyn Store>, None),
-            urls if self.wait_for_etcd => (self.etcd.open_with_quorum(urls).await?, None),
-            urls => self.etcd.open_any(urls).await?,
+            urls if self.wait_for_etcd => (etcd.open_with_quorum(urls).await?, None),
+            urls => etcd.open_any(urls).await?,
         };
         Ok(stock_prefix
             .into_iter()

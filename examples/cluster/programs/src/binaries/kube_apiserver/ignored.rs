@@ -19,7 +19,6 @@ pub(crate) const FLAGS: &[IgnoredFlag] = &[
     ("delete-collection-workers", "collections are deleted as fast as the store writes"),
     ("disable-http2-serving", "HTTP/1.1 and HTTP/2 are always both served"),
     ("disabled-metrics", METRICS),
-    ("egress-selector-config-file", "egress connections are always direct"),
     ("emulation-forward-compatible", VERSION),
     ("enable-garbage-collector", "garbage collection finalizers are always enabled"),
     ("enable-logs-handler", "host log files are not served"),
@@ -48,7 +47,6 @@ pub(crate) const FLAGS: &[IgnoredFlag] = &[
     ("storage-media-type", "objects are stored as JSON"),
     ("strict-transport-security-directives", "HSTS headers are not sent"),
     ("tls-sni-cert-key", "SNI certificates are not supported"),
-    ("tracing-config-file", "tracing is not supported"),
     ("watch-cache", "the watch cache is always enabled"),
     ("watch-cache-sizes", "the watch cache has the same limit in bytes for every resource"),
 ];

@@ -2,6 +2,7 @@
 
 mod admission;
 mod certificate;
+mod egress;
 mod endpoints;
 mod features;
 mod flags;
@@ -26,6 +27,8 @@ use tokio_util::sync::CancellationToken;
 use crate::{authorizers, roles};
 use flags::ApiServerFlags;
 
+#[doc(hidden)]
+pub use egress::install_egress_selector;
 #[doc(hidden)]
 pub use features::emulated_version;
 pub(crate) use ignored::FLAGS as IGNORED;
@@ -86,11 +89,12 @@ async fn run(flags: ApiServerFlags, shutdown: CancellationToken) -> Result<(), F
         tls,
         api.clone(),
         config,
-        drain_on_shutdown(api, flags.shutdown_delay_duration, shutdown),
+        drain_on_shutdown(api.clone(), flags.shutdown_delay_duration, shutdown),
     )
     .await;
     if let Some(sink) = audit {
         sink.flush().await;
     }
+    api.flush_traces().await;
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! The API server flags that are independent of listeners and storage. `cluster` passes them through.
 
 use std::ops::RangeInclusive;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use clap::{ArgAction, Parser};
 use jiff::SignedDuration;
 use kube_api::audit::AuditSink;
 use kube_api::auth::AuthorizationStep;
-use kube_api::{Builder, Config};
+use kube_api::{ApiServer, Builder, Config};
 use kube_api_compat::duration;
 use kube_cluster_compose::Failure;
 
@@ -72,6 +73,12 @@ pub struct ApiServerOptions {
     encryption: EncryptionFlags,
     #[command(flatten)]
     peers: PeerFlags,
+    /// An EgressSelectorConfiguration, which names proxies for connections to the cluster, the control plane and etcd.
+    #[arg(long, value_name = "FILE")]
+    pub(super) egress_selector_config_file: Option<PathBuf>,
+    /// A TracingConfiguration, which enables the export of traces to an OpenTelemetry collector.
+    #[arg(long, value_name = "FILE")]
+    tracing_config_file: Option<PathBuf>,
     /// Serve metrics.k8s.io from the kubelets' metrics, unless an APIService names another server.
     #[arg(long)]
     pub(super) builtin_metrics: bool,
@@ -108,7 +115,13 @@ impl ApiServerOptions {
 
     /// Applies the remaining flags to the builder.
     pub async fn apply(&self, builder: Builder) -> Result<AppliedOptions, Failure> {
-        let builder = builder.flags(zpages::flags("kube-apiserver"));
+        super::install_egress_selector(self.egress_selector_config_file.as_deref())?;
+        let mut builder =
+            builder.flags(zpages::flags("kube-apiserver")).identity_lease(crate::host::host_name());
+        if let Some(file) = &self.tracing_config_file {
+            let config = ApiServer::parse_tracing_config(&super::flags::read(file)?);
+            builder = builder.tracing(config.map_err(|error| format!("{}: {error}", file.display()))?);
+        }
         let mut builder = self.encryption.apply(self.features.apply(builder)).await?;
         if self.enable_priority_and_fairness {
             builder = builder.priority_and_fairness();

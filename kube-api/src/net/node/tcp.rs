@@ -2,27 +2,37 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use tokio::net::TcpStream;
+use kube_api_dial::Stream;
 
 use super::{Connection, NodeAddress, NodeConnector, insecure_tls};
+use crate::net::egress::EgressType;
 
 /// The timeout for connecting to a pod or Service. It is short because a client is waiting for the result.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A connector that dials pods and Services over TCP, but cannot connect to kubelets.
+/// A connector that dials pods and Services over TCP, through the egress proxy of a network if it has one.
+/// It cannot connect to kubelets.
 #[derive(Debug)]
-pub(crate) struct DirectConnector;
+pub(crate) struct TcpConnector(pub(crate) EgressType);
+
+impl TcpConnector {
+    pub(super) async fn open(&self, host: &str, port: u16) -> std::io::Result<Stream> {
+        match self.0.dialer() {
+            Some(dialer) => dialer.dial(host, port).await,
+            None => kube_api_dial::connect((host, port)).await.map(Stream::new),
+        }
+    }
+}
 
 #[async_trait]
-impl NodeConnector for DirectConnector {
+impl NodeConnector for TcpConnector {
     async fn connect(&self, node: &NodeAddress) -> std::io::Result<Box<dyn Connection>> {
         Err(std::io::Error::other(format!("no node connector is configured to reach the kubelet at {node}")))
     }
 
     async fn dial(&self, address: SocketAddr, tls: bool) -> std::io::Result<Box<dyn Connection>> {
         let dialled = async {
-            let stream = TcpStream::connect(address).await?;
-            stream.set_nodelay(true)?;
+            let stream = self.open(&address.ip().to_string(), address.port()).await?;
             if !tls {
                 return Ok::<Box<dyn Connection>, std::io::Error>(Box::new(stream));
             }

@@ -1,0 +1,155 @@
+//! The Lease by which an API server announces itself in `kube-system`, and the removal of expired ones.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
+use kube_api_http::request::DeleteOptions;
+use kube_api_kinds::lookup::Lookup;
+use kube_api_schema::error::Result;
+use kube_api_schema::gates::BehaviorGate;
+use kube_api_schema::object::{meta, text};
+use kube_store_diagnostics::Outage;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout};
+
+use super::{create_or_update, subject};
+use crate::registry::Registry;
+
+const GROUP: &str = "coordination.k8s.io";
+const NAMESPACE: &str = "kube-system";
+const IDENTITY_LABEL: &str = "apiserver.kubernetes.io/identity";
+const COMPONENT: &str = "kube-apiserver";
+const LEASE_SECONDS: i64 = 3600;
+const RENEW_INTERVAL: Duration = Duration::from_secs(10);
+const GC_INTERVAL: Duration = Duration::from_secs(3600);
+/// How long a shutdown waits for the Lease's deletion.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// This server's identity Lease.
+#[derive(Debug)]
+pub(crate) struct IdentityLease {
+    /// The Lease without its renewal time, or `None` once it is released. Locked during a write.
+    desired: Mutex<Option<Value>>,
+}
+
+impl IdentityLease {
+    /// Keeps the Lease renewed in the background, unless the gate is off or Leases are not served.
+    pub(crate) fn start(registry: &Arc<Registry>, hostname: &str, peer_address: &str) -> Option<Arc<Self>> {
+        registry
+            .kind(GROUP, "v1", "leases")
+            .ok()
+            .filter(|_| registry.has_gate(BehaviorGate::APIServerIdentity))?;
+        let name = server_id(hostname);
+        let mut desired = json!({
+            "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
+            "metadata": {"name": name, "labels": {IDENTITY_LABEL: COMPONENT, "kubernetes.io/hostname": hostname}},
+            "spec": {"holderIdentity": format!("{name}_{}", registry.uid()), "leaseDurationSeconds": LEASE_SECONDS},
+        });
+        if registry.has_gate(BehaviorGate::UnknownVersionInteroperabilityProxy) {
+            desired["metadata"]["annotations"] =
+                json!({"kubernetes.io/peer-advertise-address": peer_address});
+        }
+        let lease = Arc::new(Self { desired: Mutex::new(Some(desired)) });
+        tokio::spawn(Arc::clone(&lease).run(Arc::downgrade(registry)));
+        Some(lease)
+    }
+
+    /// Deletes the Lease and stops renewing it. If that fails, it expires.
+    pub(crate) async fn release(&self, registry: &Registry) {
+        let release = async {
+            let Some(own) = self.desired.lock().await.take() else { return Ok(()) };
+            // A successor on the same host may have taken the Lease over.
+            let holder = |lease: &Value| lease["spec"]["holderIdentity"].clone();
+            match registry.get_cached(GROUP, "leases", NAMESPACE, meta(&own, "name")).await? {
+                Some(current) if holder(&current) == holder(&own) => {
+                    delete_unchanged(registry, &current).await
+                }
+                _ => Ok(()),
+            }
+        };
+        if let Ok(Err(error)) = timeout(RELEASE_TIMEOUT, release).await {
+            tracing::warn!(%error, "failed to delete the identity Lease");
+        }
+    }
+
+    async fn run(self: Arc<Self>, registry: Weak<Registry>) {
+        let (mut outage, mut next_gc) = (Outage::default(), Instant::now());
+        while let Some(registry) = registry.upgrade() {
+            match self.renew(&registry).await {
+                Ok(()) => outage.recovered(),
+                Err(error) => outage.failed("renew the identity Lease", &error),
+            }
+            if next_gc <= Instant::now() {
+                match delete_expired(&registry).await {
+                    Ok(()) => next_gc = Instant::now() + GC_INTERVAL,
+                    Err(error) => tracing::debug!(%error, "failed to delete expired identity Leases"),
+                }
+            }
+            drop(registry);
+            tokio::time::sleep(RENEW_INTERVAL).await;
+        }
+    }
+
+    async fn renew(&self, registry: &Registry) -> Result<()> {
+        let guard = self.desired.lock().await;
+        let Some(desired) = guard.as_ref() else { return Ok(()) };
+        let now = format!("{:.6}", registry.config.clock.now());
+        let subject = subject(registry, "leases", NAMESPACE, desired)?;
+        create_or_update(registry, &subject, |current| renewed(current, desired, &now)).await.map(drop)
+    }
+}
+
+/// Returns the ID of the API server on a host, as upstream computes it.
+pub(crate) fn server_id(hostname: &str) -> String {
+    let mut hash = Sha256::new();
+    for part in [hostname, COMPONENT] {
+        hash.update(u16::try_from(part.len()).unwrap_or(u16::MAX).to_be_bytes());
+        hash.update(part);
+    }
+    let bits = hash.finalize().iter().take(16).fold(0_u128, |bits, byte| (bits << 8) | u128::from(*byte));
+    let base32_digit =
+        |at: u32| char::from(b"abcdefghijklmnopqrstuvwxyz234567"[((bits << (5 * at)) >> 123) as usize]);
+    format!("apiserver-{}", (0..26).map(base32_digit).collect::<String>())
+}
+
+/// Returns the Lease after a renewal. Labels and annotations of others are kept.
+fn renewed(current: &Value, desired: &Value, now: &str) -> Value {
+    let mut lease = if current.is_null() { desired.clone() } else { current.clone() };
+    for field in ["labels", "annotations"] {
+        for (key, value) in desired["metadata"][field].as_object().into_iter().flatten() {
+            lease["metadata"][field][key] = value.clone();
+        }
+    }
+    lease["spec"] = desired["spec"].clone();
+    lease["spec"]["renewTime"] = now.into();
+    lease
+}
+
+async fn delete_expired(registry: &Registry) -> Result<()> {
+    let now = registry.config.clock.now();
+    for lease in Lookup::list(&*registry.reader, GROUP, "leases", NAMESPACE).await? {
+        if lease["metadata"]["labels"][IDENTITY_LABEL] == COMPONENT && is_expired(&lease, now) {
+            delete_unchanged(registry, &lease).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether a Lease has run out, or lacks the fields that every API server writes.
+fn is_expired(lease: &Value, now: Timestamp) -> bool {
+    let renewed = text(lease, "/spec/renewTime").parse::<Timestamp>().ok();
+    let duration = lease["spec"]["leaseDurationSeconds"].as_i64().map(SignedDuration::from_secs);
+    renewed.zip(duration).is_none_or(|(renewed, duration)| now.duration_since(renewed) > duration)
+}
+
+/// Deletes a Lease unless it has been renewed since it was read.
+async fn delete_unchanged(registry: &Registry, lease: &Value) -> Result<()> {
+    let options = DeleteOptions {
+        version: Some(meta(lease, "resourceVersion").to_owned()),
+        ..DeleteOptions::default()
+    };
+    registry.delete(&subject(registry, "leases", NAMESPACE, lease)?, &options).await.map(drop)
+}

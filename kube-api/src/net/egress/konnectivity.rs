@@ -1,0 +1,135 @@
+//! A client for Konnectivity's `ProxyService`. Each tunnel has its own connection, so a slow one delays no other.
+
+use std::io;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use futures::channel::mpsc;
+use futures::stream::BoxStream;
+use futures::{SinkExt, StreamExt};
+use kube_api_dial::Stream;
+use kube_api_storage::grpc::{GrpcError, UnixGrpcClient};
+use prost::Message;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+
+/// The maximum size of an outgoing packet's data, and of the buffer in each direction, in bytes.
+const CHUNK_SIZE: usize = 32 << 10;
+/// How long the proxy may take to confirm that a tunnel is closed.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+const DIAL_REQ: i32 = 0;
+const CLOSE_REQ: i32 = 2;
+const CLOSE_RSP: i32 = 3;
+const DATA: i32 = 4;
+
+/// A type, and the one payload that belongs to it.
+#[derive(Message)]
+struct Packet {
+    #[prost(int32, tag = "1")]
+    kind: i32,
+    #[prost(message, optional, tag = "2")]
+    dial_request: Option<DialRequest>,
+    #[prost(message, optional, tag = "3")]
+    dial_response: Option<DialResponse>,
+    #[prost(message, optional, tag = "4")]
+    data: Option<Data>,
+    #[prost(message, optional, tag = "5")]
+    close_request: Option<CloseRequest>,
+}
+
+#[derive(Message)]
+struct DialRequest {
+    #[prost(string, tag = "1")]
+    protocol: String,
+    #[prost(string, tag = "2")]
+    address: String,
+    /// Identifies the dial among those of all the proxy's clients.
+    #[prost(int64, tag = "3")]
+    random: i64,
+}
+
+#[derive(Message)]
+struct DialResponse {
+    #[prost(string, tag = "1")]
+    error: String,
+    #[prost(int64, tag = "2")]
+    connect_id: i64,
+}
+
+#[derive(Message)]
+struct Data {
+    #[prost(int64, tag = "1")]
+    connect_id: i64,
+    #[prost(bytes = "bytes", tag = "3")]
+    data: Bytes,
+}
+
+#[derive(Message)]
+struct CloseRequest {
+    #[prost(int64, tag = "1")]
+    connect_id: i64,
+}
+
+struct Tunnel {
+    connect_id: i64,
+    outgoing: mpsc::Sender<Packet>,
+    incoming: BoxStream<'static, Result<Packet, GrpcError>>,
+}
+
+/// Opens a tunnel to `address` through the proxy server at `socket`.
+pub(super) async fn dial(socket: &str, address: &str) -> io::Result<Stream> {
+    let failed = |error: GrpcError| io::Error::other(error.to_string());
+    let random = (uuid::Uuid::new_v4().as_u64_pair().1 >> 1).cast_signed();
+    let request = DialRequest { protocol: "tcp".to_owned(), address: address.to_owned(), random };
+    let request = Packet { kind: DIAL_REQ, dial_request: Some(request), ..Packet::default() };
+    // The proxy sends its response headers only after the first packet.
+    let (mut outgoing, packets) = mpsc::channel(1);
+    outgoing.try_send(request).map_err(|error| io::Error::other(error.into_send_error()))?;
+    let client = UnixGrpcClient::new(socket, Duration::MAX);
+    let mut incoming = client.stream::<_, Packet>("/ProxyService/Proxy", packets).await.map_err(failed)?;
+    let response = incoming.next().await.transpose().map_err(failed)?.and_then(|packet| packet.dial_response);
+    let DialResponse { error, connect_id } =
+        response.ok_or_else(|| io::Error::other("the proxy closed the dial"))?;
+    if !error.is_empty() {
+        return Err(io::Error::other(error));
+    }
+    let (near, far) = tokio::io::duplex(CHUNK_SIZE);
+    tokio::spawn(Tunnel { connect_id, outgoing, incoming }.relay(far));
+    Ok(Stream::new(near))
+}
+
+impl Tunnel {
+    /// Relays data until either side closes. The protocol has no half-close.
+    async fn relay(self, stream: DuplexStream) {
+        let Self { connect_id, mut outgoing, mut incoming } = self;
+        let (mut reader, mut writer) = tokio::io::split(stream);
+        let up = async {
+            let mut buffer = BytesMut::with_capacity(CHUNK_SIZE);
+            while reader.read_buf(&mut buffer).await.is_ok_and(|read| read > 0) {
+                let data = Some(Data { connect_id, data: buffer.split().freeze() });
+                // After a failed send, `down` still delivers what has arrived, and then ends the tunnel.
+                let _closed = outgoing.send(Packet { kind: DATA, data, ..Packet::default() }).await;
+                buffer.reserve(CHUNK_SIZE);
+            }
+            let close = Packet {
+                kind: CLOSE_REQ,
+                close_request: Some(CloseRequest { connect_id }),
+                ..Packet::default()
+            };
+            let _closed = tokio::time::timeout(CLOSE_TIMEOUT, outgoing.send(close)).await;
+            tokio::time::sleep(CLOSE_TIMEOUT).await;
+        };
+        let down = async {
+            while let Some(Ok(packet)) = incoming.next().await
+                && packet.kind != CLOSE_RSP
+            {
+                // After a failed write, `up` still sends what has been written, and then ends the tunnel.
+                let _closed = writer.write_all(&packet.data.unwrap_or_default().data).await;
+            }
+        };
+        tokio::select! {
+            () = up => {}
+            () = down => {}
+        }
+    }
+}

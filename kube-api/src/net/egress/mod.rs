@@ -1,0 +1,15 @@
+//! Egress selectors: the proxies, such as Konnectivity, through which the API server reaches other networks.
+//!
+//! [`EgressSelector::from_yaml`] reads an `EgressSelectorConfiguration`, and [`EgressSelector::install`] applies it to
+//! every API server in the process.
+
+mod config;
+mod konnectivity;
+mod proxy;
+mod selector;
+
+pub use kube_api_dial::Dialer;
+pub use selector::{EgressSelector, EgressType};
+
+pub(crate) use config::EgressSelectorFile;
+pub(crate) use proxy::register_metrics;

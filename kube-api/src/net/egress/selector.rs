@@ -1,0 +1,60 @@
+//! Selects the proxy for a network.
+
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+
+use kube_api_dial::Dialer;
+
+/// The selector belongs to the process, like the proxy from `HTTPS_PROXY`. Webhook clients and node connectors are
+/// built without a server, and one that missed a per-server setting would silently bypass the proxy.
+static INSTALLED: OnceLock<EgressSelector> = OnceLock::new();
+
+/// Whether this process has an egress selector.
+pub(super) fn is_installed() -> bool {
+    INSTALLED.get().is_some()
+}
+
+/// A network that the API server connects to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum EgressType {
+    /// Webhooks at a URL, peer API servers and the trace collector.
+    ControlPlane,
+    /// Kubelets, pods, and webhooks and aggregated API servers behind a Service.
+    Cluster,
+    /// The store. The caller passes this dialer to its etcd client.
+    Etcd,
+}
+
+/// The proxy for each configured network. The default has none.
+#[derive(Debug, Default)]
+pub struct EgressSelector(pub(super) BTreeMap<EgressType, Option<Dialer>>);
+
+impl EgressSelector {
+    /// Makes all API servers in this process use this selector. Only the first call takes effect. It must precede
+    /// the parsing of an authentication configuration that has an `egressSelectorType`.
+    pub fn install(self) {
+        INSTALLED.get_or_init(|| self);
+    }
+}
+
+impl EgressType {
+    /// Returns the dialer of this network's proxy in the installed selector, or `None` if connections are direct.
+    pub fn dialer(self) -> Option<&'static Dialer> {
+        INSTALLED.get()?.0.get(&self)?.as_ref()
+    }
+
+    /// Whether the installed selector names this network, even if only as `Direct`.
+    pub(crate) fn is_configured(self) -> bool {
+        INSTALLED.get().is_some_and(|selector| selector.0.contains_key(&self))
+    }
+
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        match name {
+            "controlplane" => Some(Self::ControlPlane),
+            "cluster" => Some(Self::Cluster),
+            "etcd" => Some(Self::Etcd),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! How a server presents itself to operators: its identity Lease and its traces.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use kube_api_schema::error::{Error, Result};
+use kube_api_trace::{Process, Tracer, TracingConfig};
+
+use super::ApiServer;
+use crate::bootstrap::identity::{IdentityLease, server_id};
+use crate::net::egress::EgressType;
+use crate::policy::auth::{ConfigurationError, parse_config};
+use crate::registry::Registry;
+
+/// The builder's settings for the identity Lease and for tracing.
+#[derive(Debug, Default)]
+pub(super) struct IdentitySettings {
+    pub(super) hostname: Option<String>,
+    /// The address for peers, if it is not the advertised one.
+    pub(super) peer_address: Option<SocketAddr>,
+    pub(super) tracing: Option<TracingConfig>,
+}
+
+impl IdentitySettings {
+    pub(super) fn start_lease(&self, registry: &Arc<Registry>) -> Option<Arc<IdentityLease>> {
+        let advertised = SocketAddr::new(registry.config.advertise_address, registry.config.advertise_port);
+        IdentityLease::start(
+            registry,
+            self.hostname.as_ref()?,
+            &self.peer_address.unwrap_or(advertised).to_string(),
+        )
+    }
+
+    pub(super) fn tracer(&self, registry: &Registry) -> Result<Tracer> {
+        let Some(config) = &self.tracing else { return Ok(Tracer::default()) };
+        let mut process = Process::new("apiserver", registry.config.clock);
+        process
+            .attributes
+            .extend(self.hostname.as_ref().map(|host| ("service.instance.id", server_id(host))));
+        process.seed = registry.random_below(u64::MAX);
+        process.dialer = EgressType::ControlPlane.dialer().cloned().unwrap_or_default();
+        Tracer::new(config, process).map_err(|error| Error::bad_request(format!("tracing: {error}")))
+    }
+}
+
+impl ApiServer {
+    /// Parses a `TracingConfiguration` file for [`Builder::tracing`](crate::Builder::tracing).
+    ///
+    /// # Errors
+    /// Fails if the file is of another kind, or has an unknown or invalid field.
+    pub fn parse_tracing_config(yaml: &str) -> std::result::Result<TracingConfig, ConfigurationError> {
+        let config: TracingConfig = parse_config(yaml, "TracingConfiguration")?;
+        config.validate().map_err(|error| ConfigurationError::Shape(error.to_string()))?;
+        Ok(config)
+    }
+
+    /// Sends the finished spans to the trace collector now, as before the process exits. Gives up after 10 s.
+    pub async fn flush_traces(&self) {
+        self.0.tracer.flush().await;
+    }
+}
