@@ -35,7 +35,7 @@ pub struct Config {
     /// support it. Default never.
     pub lease_checkpoints: Option<Duration>,
     /// Whether values are compressed in memory by a [`ValueCompressor`](crate::ValueCompressor), 256 revisions after they were written.
-    /// This costs a few microseconds per write, the same per value when a store is opened, and about one per read. The
+    /// This costs a few microseconds per write and about one per read. Loaded values are compressed in the background. The
     /// quota, the data on disk and all responses are unaffected, except that a watcher overtaken by a compaction at
     /// exactly its next revision gets no previous values for that revision, as in etcd. Default `false`.
     #[doc(alias = "compress")]

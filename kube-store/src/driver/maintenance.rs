@@ -1,12 +1,13 @@
-//! The background task for lease expiry, lease checkpoints, auto-compaction and watch progress notifications.
-//! It sets no timer while none of these can become due, so tests with a paused clock see only their own
-//! timers.
+//! The background task for lease expiry, lease checkpoints, auto-compaction, watch progress notifications and
+//! the compression of loaded values. It sets no timer while none of these can become due, so tests with a
+//! paused clock see only their own timers.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -17,7 +18,7 @@ use crate::{AutoCompaction, Revision};
 
 /// Runs the maintenance loop until the store is dropped or `stop` is cancelled.
 pub(super) async fn run(shared: Weak<MvccDriverState>, wake: Arc<Notify>, stop: CancellationToken) {
-    let mut task = MaintenanceTask::default();
+    let mut task = MaintenanceTask { unpacked_from: Some(Bytes::new()), ..MaintenanceTask::default() };
     loop {
         let next = match shared.upgrade() {
             Some(shared) => task.tick(&shared, Instant::now()).await,
@@ -45,6 +46,10 @@ pub(super) fn exceeds_retention(state: &MvccState, keep: u64) -> bool {
 
 /// The maximum number of leases checkpointed in one write.
 const CHECKPOINT_BATCH_SIZE: usize = 1000;
+/// The number of loaded values that are compressed under one lock, and the pause after each batch. Compression
+/// takes longer than loading, so it runs after the store has opened, on about a quarter of a core.
+const PACK_BATCH_SIZE: usize = 256;
+const PACK_PAUSE: Duration = Duration::from_millis(4);
 
 #[derive(Default)]
 struct MaintenanceTask {
@@ -53,6 +58,8 @@ struct MaintenanceTask {
     next_sample: Option<Instant>,
     next_progress: Option<Instant>,
     next_checkpoint: Option<Instant>,
+    /// The key at which the compression of loaded values continues, or `None` once it is complete.
+    unpacked_from: Option<Bytes>,
 }
 
 impl MaintenanceTask {
@@ -69,7 +76,13 @@ impl MaintenanceTask {
         };
         let progress = self.notify_progress(shared, now);
         let checkpoint = self.checkpoint_leases(shared, now).await;
-        [lease, compaction, progress, checkpoint].into_iter().flatten().min()
+        [lease, compaction, progress, checkpoint, self.pack_loaded(shared)].into_iter().flatten().min()
+    }
+
+    fn pack_loaded(&mut self, shared: &MvccDriverState) -> Option<Instant> {
+        let from = self.unpacked_from.take().filter(|_| shared.config.pack)?;
+        self.unpacked_from = shared.state.write().pack_loaded(from, PACK_BATCH_SIZE);
+        self.unpacked_from.is_some().then(|| Instant::now() + PACK_PAUSE)
     }
 
     async fn compact_by_age(
@@ -199,5 +212,27 @@ async fn expire_leases(shared: &MvccDriverState, now: Instant) -> Option<Instant
             tracing::warn!(lease = id, %error, "failed to revoke expired lease");
             return None;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::driver::MvccDriver;
+    use crate::{Config, PutRequest, StoreExt, TxnRequest};
+
+    #[tokio::test(start_paused = true)]
+    async fn loaded_values_are_compressed_after_store_opens() {
+        let (mut state, value) = (MvccState::new(false), Bytes::from("value ".repeat(100)));
+        for number in 0..1000 {
+            state.apply(TxnRequest::of([PutRequest::new(format!("/{number}"), value.clone()).into()])).unwrap();
+        }
+        state.publish(Revision::MAX);
+        let store = MvccDriver::start(state, Config { pack: true, ..Config::default() });
+        let read = async || store.get("/700").await.unwrap().unwrap().value;
+        assert_eq!(read().await.as_ptr(), value.as_ptr(), "the value is not compressed yet");
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let unpacked = read().await;
+        assert!(unpacked == value && unpacked.as_ptr() != value.as_ptr());
     }
 }

@@ -81,10 +81,7 @@ impl MvccDriver {
         Ok(driver)
     }
 
-    fn with_journal(mut state: MvccState, config: Config, journal: Option<Arc<GroupCommitter>>) -> Self {
-        if config.pack {
-            state.pack_all();
-        }
+    fn with_journal(state: MvccState, config: Config, journal: Option<Arc<GroupCommitter>>) -> Self {
         let rng = config.seed.map_or_else(fastrand::Rng::new, fastrand::Rng::with_seed);
         let shared = Arc::new(MvccDriverState {
             state: RwLock::new(state),

@@ -1,14 +1,20 @@
 //! Rebuilds the MVCC state from a storage engine.
 
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+
 use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::history::KeyHistory;
-use super::log::{EventLog, EventLogEntry};
+use super::log::EventLog;
 use super::version::StoredKeyVersion;
 use super::{MvccChange, MvccState};
 use crate::engine::{Engine, has_prefix};
 use crate::{Error, Event, EventKind, KeyValue, Result, Revision};
+
+/// The minimum number of keys that are worth a thread for sorting.
+const MIN_KEYS_PER_THREAD: usize = 16_384;
 
 impl MvccState {
     /// The sorted key prefixes of the MVCC data in an engine. A Raft member stores its own records under
@@ -50,10 +56,9 @@ impl MvccState {
 #[derive(Debug)]
 pub(crate) struct StateLoader {
     state: MvccState,
-    /// The versions older than the event log, in load order.
-    base: Vec<KeyValue>,
-    /// The locations of all versions, in load order.
-    locations: Vec<VersionLocation>,
+    /// The histories in the order of their first versions, and each key's position among them.
+    histories: Vec<(Bytes, KeyHistory)>,
+    positions: HashMap<Bytes, usize>,
     /// The revision being loaded, and its events so far.
     revision: Revision,
     events: Vec<Event>,
@@ -61,19 +66,11 @@ pub(crate) struct StateLoader {
     now: Instant,
 }
 
-/// The location of a loaded version: in the event log or, for an older revision, in `base`.
-#[derive(Debug, Clone, Copy)]
-struct VersionLocation {
-    revision: Revision,
-    index: usize,
-    sub: u32,
-}
-
 impl StateLoader {
     /// Creates an empty loader. Lease TTLs restart at `now`.
     pub(crate) fn new(now: Instant) -> Self {
-        let (base, locations, events) = (Vec::new(), Vec::new(), Vec::new());
-        Self { state: MvccState::new(true), base, locations, revision: 0, events, has_format: false, now }
+        let (histories, positions, events) = Default::default();
+        Self { state: MvccState::new(true), histories, positions, revision: 0, events, has_format: false, now }
     }
 
     /// Adds the next persisted change.
@@ -82,7 +79,7 @@ impl StateLoader {
         match change {
             MvccChange::Format => self.has_format = true,
             MvccChange::Grant { id, ttl, left } => state.leases.insert(id, ttl, left, self.now),
-            MvccChange::Compact { .. } if !self.locations.is_empty() => {
+            MvccChange::Compact { .. } if !self.histories.is_empty() => {
                 return Err(Error::corrupt("compaction record follows the key revisions"));
             }
             MvccChange::Compact { revision } => {
@@ -97,11 +94,10 @@ impl StateLoader {
         Ok(())
     }
 
-    fn add_version(&mut self, sub: u32, kv: KeyValue) -> Result<()> {
+    fn add_version(&mut self, sub: u32, mut kv: KeyValue) -> Result<()> {
         let revision = kv.mod_revision;
         if revision < self.state.log.first() {
-            self.locations.push(VersionLocation { revision, index: self.base.len(), sub });
-            self.base.push(kv);
+            self.push_history(sub, kv);
             return Ok(());
         }
         if revision != self.revision {
@@ -117,10 +113,31 @@ impl StateLoader {
                 )));
             }
         }
-        self.locations.push(VersionLocation { revision, index: self.events.len(), sub });
         let kind = if kv.version > 0 { EventKind::Put } else { EventKind::Delete };
-        self.events.push(Event { kind, kv, prev: None });
+        let prev = self.push_history(sub, kv.clone()).and_then(|(key, history)| {
+            // All versions of a key share its allocation.
+            kv.key = key.clone();
+            history.version_with_prev(revision, sub)?.0.map(|prev| prev.kv(key))
+        });
+        self.events.push(Event { kind, kv, prev });
         Ok(())
+    }
+
+    /// Appends a version to its key's history. Returns the key and the history if there are earlier versions.
+    fn push_history(&mut self, sub: u32, kv: KeyValue) -> Option<(&Bytes, &KeyHistory)> {
+        let (key, version) = StoredKeyVersion::new(kv, sub);
+        match self.positions.entry(key) {
+            Entry::Occupied(known) => {
+                let (key, history) = self.histories.get_mut(*known.get())?;
+                history.push(version);
+                Some((&*key, &*history))
+            }
+            Entry::Vacant(new) => {
+                self.histories.push((new.key().clone(), KeyHistory::new(version)));
+                new.insert(self.histories.len() - 1);
+                None
+            }
+        }
     }
 
     /// Adds an empty log entry for the compaction revision if it has no events. A snapshot has none if that
@@ -138,72 +155,22 @@ impl StateLoader {
         }
     }
 
-    fn kv_at(&self, location: VersionLocation) -> Option<&KeyValue> {
-        if location.revision < self.state.log.first() {
-            return self.base.get(location.index);
-        }
-        let EventLogEntry::Events(events) = self.state.log.get(location.revision)? else { return None };
-        events.get(location.index).map(|event| &event.kv)
-    }
-
-    /// Sets an event's previous value and makes it share the key's allocation. Returns the key and the version.
-    fn link(
-        &mut self,
-        location: VersionLocation,
-        key: Option<&Bytes>,
-        prev: Option<&StoredKeyVersion>,
-    ) -> Option<(Bytes, StoredKeyVersion)> {
-        let in_log = location.revision >= self.state.log.first();
-        let kv = if in_log {
-            let event = self.state.log.events_mut(location.revision)?.get_mut(location.index)?;
-            event.prev = prev.zip(key).map(|(prev, key)| prev.kv(key));
-            &mut event.kv
-        } else {
-            self.base.get_mut(location.index)?
-        };
-        if let Some(key) = key {
-            kv.key = key.clone();
-        }
-        let kv = if in_log { kv.clone() } else { std::mem::take(kv) };
-        Some(StoredKeyVersion::new(kv, location.sub))
-    }
-
-    /// Builds the key index. Every recorded location is valid.
+    /// Builds the key index, updates the totals and the leases, and drops compacted versions that were not
+    /// deleted yet.
     fn build_index(&mut self) {
-        let mut locations = std::mem::take(&mut self.locations);
-        locations.sort_by(|a, b| self.kv_at(*a).map(|kv| &kv.key).cmp(&self.kv_at(*b).map(|kv| &kv.key)));
-        let mut all: Vec<(Bytes, KeyHistory)> = Vec::new();
-        for location in locations {
-            let same =
-                all.last_mut().filter(|(key, _)| self.kv_at(location).is_some_and(|kv| kv.key == *key));
-            if let Some((key, history)) = same {
-                let version = self.link(location, Some(key), history.current());
-                version.into_iter().for_each(|(_, version)| history.push(version));
-                continue;
+        self.positions = HashMap::new();
+        let (mut histories, state) = (std::mem::take(&mut self.histories), &mut self.state);
+        sort_by_key(&mut histories);
+        histories.retain_mut(|(key, history)| {
+            state.bytes += history.versions().map(|version| version.cost(key)).sum::<u64>();
+            let is_removed = history.first_revision() <= state.compacted && state.prune_history(key, history);
+            if let Some(version) = history.current() {
+                state.keys += 1;
+                state.leases.reattach(key, 0, version.lease);
             }
-            self.finish_key(&mut all);
-            if let Some((key, version)) = self.link(location, None, None) {
-                all.push((key, KeyHistory::new(version)));
-            }
-        }
-        self.finish_key(&mut all);
-        self.state.index = all.into_iter().collect();
-    }
-
-    /// Finishes the last key once all its versions are loaded: updates the totals and its lease, and drops
-    /// compacted versions that were not deleted yet.
-    fn finish_key(&mut self, all: &mut Vec<(Bytes, KeyHistory)>) {
-        let Some((key, history)) = all.last_mut() else { return };
-        let state = &mut self.state;
-        state.bytes += history.versions().map(|version| version.cost(key)).sum::<u64>();
-        let is_removed = history.first_revision() <= state.compacted && state.prune_history(key, history);
-        if let Some(version) = history.current() {
-            state.keys += 1;
-            state.leases.reattach(key, 0, version.lease);
-        }
-        if is_removed {
-            all.pop();
-        }
+            !is_removed
+        });
+        state.index = histories.into_iter().collect();
     }
 
     /// Returns the loaded state.
@@ -220,5 +187,36 @@ impl StateLoader {
             state.queue_change(MvccChange::Format);
         }
         Ok(state)
+    }
+}
+
+/// Sorts distinct keys, on several threads if there are many.
+fn sort_by_key<T: Send>(entries: &mut [(Bytes, T)]) {
+    let by_key = |a: &(Bytes, T), b: &(Bytes, T)| a.0.cmp(&b.0);
+    if entries.len() >= 2 * MIN_KEYS_PER_THREAD {
+        let threads = std::thread::available_parallelism().map_or(1, usize::from);
+        let length = entries.len().div_ceil(threads).max(MIN_KEYS_PER_THREAD);
+        std::thread::scope(|scope| {
+            for part in entries.chunks_mut(length) {
+                scope.spawn(move || part.sort_unstable_by(by_key));
+            }
+        });
+    }
+    // The stable sort only merges parts that are already sorted.
+    entries.sort_by(by_key);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parallel_sort_orders_all_keys() {
+        let numbers = 0..u32::try_from(2 * MIN_KEYS_PER_THREAD + 7).unwrap();
+        let sorted: Vec<_> = numbers.map(|n| (Bytes::copy_from_slice(&n.to_be_bytes()), n)).collect();
+        let mut entries = sorted.clone();
+        fastrand::Rng::with_seed(1).shuffle(&mut entries);
+        sort_by_key(&mut entries);
+        assert!(entries == sorted);
     }
 }

@@ -60,14 +60,6 @@ impl EventLog {
         self.entries.get(usize::try_from(revision - self.first).ok()?)
     }
 
-    /// Returns a revision's events, unless they are compacted or reduced to keys.
-    pub(super) fn events_mut(&mut self, revision: Revision) -> Option<&mut [Event]> {
-        match self.entries.get_mut(usize::try_from(revision - self.first).ok()?)? {
-            EventLogEntry::Events(events) => Some(events),
-            EventLogEntry::Keys(_) => None,
-        }
-    }
-
     /// Reduces the oldest full entry to its keys if its revision is before `end`, and returns its events.
     pub(super) fn reduce_to_keys(&mut self, end: Revision) -> Option<Box<[Event]>> {
         let is_due = self.first + (self.reduced as Revision) < end;

@@ -2,6 +2,7 @@
 //! reconstructed from the keys' histories, whose values are compressed.
 
 use std::borrow::Cow;
+use std::ops::Bound;
 
 use bytes::Bytes;
 
@@ -16,31 +17,38 @@ const UNPACKED_REVISIONS: Revision = 256;
 const MAX_PACKED_PER_REVISION: usize = 256;
 
 impl MvccState {
-    /// Compresses up to `budget` revisions that are old enough.
-    pub(crate) fn pack(&mut self, budget: usize) {
-        self.pack_before(self.visible - UNPACKED_REVISIONS, budget);
+    /// Compresses up to `budget` revisions that are old enough. Returns whether none is left.
+    pub(crate) fn pack(&mut self, budget: usize) -> bool {
+        self.pack_before(self.visible - UNPACKED_REVISIONS, budget)
     }
 
-    /// Compresses all eligible revisions after loading.
-    pub(crate) fn pack_all(&mut self) {
-        // Only a key's oldest version can predate the event log.
-        for (key, history) in &mut self.index {
+    /// Compresses up to `budget` revisions or keys of a loaded state. Start with an empty `from`, and pass each
+    /// result to the next call, until it is `None`.
+    pub(crate) fn pack_loaded(&mut self, from: Bytes, budget: usize) -> Option<Bytes> {
+        // The event log goes first, because a compaction may drop its entries but keep their versions.
+        if !self.pack(budget) {
+            return Some(from);
+        }
+        let mut histories = self.index.range_mut((Bound::Included(from), Bound::Unbounded));
+        for (key, history) in histories.by_ref().take(budget) {
+            // Only a key's oldest version can predate the event log.
             if history.first_revision() < self.log.first() {
                 history.pack(key, 0, 0, &mut self.packer);
             }
         }
-        self.pack(usize::MAX);
+        histories.next().map(|(key, _)| key.clone())
     }
 
-    pub(super) fn pack_before(&mut self, end: Revision, budget: usize) {
+    pub(super) fn pack_before(&mut self, end: Revision, budget: usize) -> bool {
         for _ in 0..budget {
-            let Some(events) = self.log.reduce_to_keys(end) else { return };
+            let Some(events) = self.log.reduce_to_keys(end) else { return true };
             for (Event { kv, .. }, sub) in events.iter().zip(0..).take(MAX_PACKED_PER_REVISION) {
                 if let Some(history) = self.index.get_mut(&kv.key) {
                     history.pack(&kv.key, kv.mod_revision, sub, &mut self.packer);
                 }
             }
         }
+        false
     }
 
     /// Whether `revision` changed any key in `range`.

@@ -1,5 +1,6 @@
 //! Tests of in-memory value compression.
 
+use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::super::{MvccState, StateLoader};
@@ -64,7 +65,7 @@ fn compression_shrinks_similar_values_in_memory() {
 }
 
 #[test]
-fn versions_older_than_event_log_are_compressed_on_load() {
+fn versions_older_than_event_log_are_compressed_in_steps_after_load() {
     let mut state = MvccState::new(false);
     for number in 0..100 {
         state
@@ -75,7 +76,8 @@ fn versions_older_than_event_log_are_compressed_on_load() {
     state.compact(state.head).unwrap();
     state.sweep(usize::MAX);
     let mut loaded = reloaded(&state);
-    loaded.pack_all();
+    let steps = std::iter::successors(Some(Bytes::new()), |from| loaded.pack_loaded(from.clone(), 10));
+    assert_eq!(steps.count(), 10);
     assert!(pack(&mut loaded) < 5000);
     assert_same(&loaded, &reloaded(&state));
 }
