@@ -135,6 +135,7 @@ impl WatchCacheInner {
         let entries = self.convert_uncached(source, initial).await?;
         let revision = watcher.revision.max(1);
         self.state.lock().reset(revision, entries);
+        self.state.lock().pack_listed(usize::MAX);
         self.publish_revision(revision);
         self.convert_changes(source, watcher).await
     }

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use super::change::ObjectChange;
 use super::entry::CacheEntry;
+use super::fill::{PACK_BATCH_SIZE, pack_timer};
 use super::handle::WatchCacheInner;
 
 /// The initial and maximum backoff before reconnecting to the store.
@@ -120,12 +121,9 @@ impl WatchCacheInner {
         if range.revision < stream.revision() {
             stream = self.store.watch(self.watch_request().from_revision(range.revision + 1)).await?;
         }
-        self.undecodable.lock().clear();
-        let entries: Vec<Arc<CacheEntry>> =
-            range.kvs.into_iter().filter_map(|kv| self.decode_entry(kv)).collect();
         // Some stores report revision 0 when empty, but revision 0 means that the cache is not ready, so use
         // at least 1.
-        self.state.lock().reset(range.revision.max(1), entries);
+        self.fill(range.revision.max(1), range.kvs).await?;
         Ok((stream, range.revision))
     }
 
@@ -133,6 +131,7 @@ impl WatchCacheInner {
         let mut bookmarks = tokio::time::interval(self.bookmark_interval);
         let progress = stream.progress();
         let mut is_bookmark_due = false;
+        let (mut packing, mut is_packed) = (pack_timer(), self.state.lock().pack_listed(PACK_BATCH_SIZE));
         loop {
             tokio::select! {
                 response = stream.next() => match response {
@@ -144,6 +143,7 @@ impl WatchCacheInner {
                     }
                     None => return Ok(()),
                 },
+                _ = packing.tick(), if !is_packed => is_packed = self.state.lock().pack_listed(PACK_BATCH_SIZE),
                 _ = bookmarks.tick() => {
                     is_bookmark_due = true;
                     self.state.lock().evict_old_changes(Instant::now());
@@ -182,7 +182,7 @@ impl WatchCacheInner {
         Ok(())
     }
 
-    fn decode_entry(&self, KeyValue { key, value, mod_revision, .. }: KeyValue) -> Option<Arc<CacheEntry>> {
+    pub(super) fn decode_entry(&self, KeyValue { key, value, mod_revision, .. }: KeyValue) -> Option<Arc<CacheEntry>> {
         let entry = CacheEntry::new(&self.kind, key.clone(), value, mod_revision).map(Arc::new);
         if let Err(error) = &entry {
             tracing::error!(?key, %error, "failed to decode stored object");

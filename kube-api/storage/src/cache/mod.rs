@@ -25,6 +25,7 @@ mod dispatcher;
 mod entry;
 mod extract;
 mod field_index;
+mod fill;
 mod filter;
 mod follow;
 mod handle;

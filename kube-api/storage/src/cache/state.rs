@@ -61,6 +61,8 @@ pub(crate) struct WatchCacheState {
     /// The compressor for objects whose last change has been evicted from the history. `None` if compression
     /// is disabled.
     packer: Option<ValueCompressor>,
+    /// The revision of the last list, and the key from which its objects are still to be compressed.
+    unpacked: Option<(Revision, Bytes)>,
     pub(super) history: ChangeHistory,
     pub(super) weak_entries: WeakCacheEntries,
     dispatcher: WatchDispatcher,
@@ -99,13 +101,33 @@ impl WatchCacheState {
         (self.totals, self.fields) = Default::default();
         let kept =
             entries.into_iter().inspect(|entry| self.totals.add(entry)).filter(|_| !self.is_history_only);
-        let mut packed = |entry: &CacheEntry| entry.packed(self.packer.as_mut()?).map(Arc::new);
-        self.objects = kept.map(|entry| (entry.key.clone(), packed(&entry).unwrap_or(entry))).collect();
+        self.objects = kept.map(|entry| (entry.key.clone(), entry)).collect();
+        self.unpacked = Some((revision, Bytes::new()));
         self.terminate_watchers();
         self.counts.lists += 1;
         (self.revision, self.history) = (revision, ChangeHistory::starting_after(revision));
         self.pending_writes.advance_to(revision);
         self.mark_connected();
+    }
+
+    /// Resets a history-only cache, which needs only the totals of a list and so decodes nothing.
+    pub(super) fn reset_to_totals(&mut self, revision: Revision, objects: Vec<KeyValue>) {
+        self.reset(revision, []);
+        self.totals = CachedObjectTotals::of_stored(objects);
+    }
+
+    /// Compresses up to `budget` objects of the last list. Returns whether none is left.
+    pub(super) fn pack_listed(&mut self, budget: usize) -> bool {
+        let (Some(packer), Some((listed, from))) = (&mut self.packer, self.unpacked.take()) else { return true };
+        let mut objects = self.objects.range_mut(from..);
+        // An object that has changed since the list is compressed when its change leaves the history.
+        for (_, entry) in objects.by_ref().take(budget).filter(|(_, entry)| entry.revision() <= listed) {
+            if let Some(packed) = entry.packed(packer) {
+                *entry = Arc::new(packed);
+            }
+        }
+        self.unpacked = objects.next().map(|(key, _)| (listed, key.clone()));
+        self.unpacked.is_none()
     }
 
     /// Marks the store's watch as disconnected, so the cache may become arbitrarily stale. Returns whether it

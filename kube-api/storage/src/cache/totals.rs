@@ -1,5 +1,7 @@
 //! Running totals over the objects of a resource.
 
+use kube_api_schema::chunked::ChunkedListItem;
+use kube_api_schema::versioned_object::VersionedObject;
 use kube_store::{KeyValue, Revision};
 
 use super::entry::CacheEntry;
@@ -14,10 +16,23 @@ pub(super) struct CachedObjectTotals {
 }
 
 impl CachedObjectTotals {
+    /// Returns the totals of objects that are served as they are stored.
+    pub(super) fn of_stored(objects: Vec<KeyValue>) -> Self {
+        let mut totals = Self::default();
+        for KeyValue { value, mod_revision, .. } in objects {
+            totals.count(VersionedObject::new(value, mod_revision).length(), mod_revision);
+        }
+        totals
+    }
+
     pub(super) fn add(&mut self, entry: &CacheEntry) {
+        self.count(entry.length(), entry.revision());
+    }
+
+    fn count(&mut self, length: usize, revision: Revision) {
         self.objects += 1;
-        self.bytes += entry.length();
-        self.revision_sum = self.revision_sum.wrapping_add(entry.revision());
+        self.bytes += length;
+        self.revision_sum = self.revision_sum.wrapping_add(revision);
     }
 
     pub(super) fn remove(&mut self, entry: &CacheEntry) {

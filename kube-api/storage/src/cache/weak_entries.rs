@@ -32,17 +32,19 @@ impl WeakCacheEntries {
 
 impl WatchCache {
     /// Returns a shared entry for a key-value pair from the store, or `None` if it cannot be decoded.
-    pub fn intern_entry(
-        &self,
-        KeyValue { key, value, mod_revision, .. }: KeyValue,
-    ) -> Option<Arc<CacheEntry>> {
+    pub fn intern_entry(&self, kv: KeyValue) -> Option<Arc<CacheEntry>> {
         let cached = {
             let state = self.0.state.lock();
-            let kept = state.get(&key).filter(|kept| kept.revision() == mod_revision).cloned();
-            kept.or_else(|| state.weak_entries.0.get(&mod_revision)?.upgrade())
+            let kept = state.get(&kv.key).filter(|kept| kept.revision() == kv.mod_revision).cloned();
+            kept.or_else(|| state.weak_entries.0.get(&kv.mod_revision)?.upgrade())
         };
-        cached.filter(|cached| cached.key == key && cached.object().stored == value).or_else(|| {
-            let entry = Arc::new(CacheEntry::new(self.kind(), key, value, mod_revision).ok()?);
+        cached.filter(|cached| cached.key == kv.key && cached.object().stored == kv.value).or_else(|| {
+            // A history-only cache does not decode its list, so a corrupt object is reported when first read.
+            let entry = if self.is_history_only() && !self.0.undecodable.lock().contains(&kv.key) {
+                self.0.decode_entry(kv)?
+            } else {
+                Arc::new(CacheEntry::new(self.kind(), kv.key, kv.value, kv.mod_revision).ok()?)
+            };
             self.0.state.lock().weak_entries.add(&entry);
             Some(entry)
         })

@@ -62,7 +62,10 @@ impl EncryptionRules {
         let mut parts = std::str::from_utf8(key).ok()?.strip_prefix("/registry/")?.split('/');
         let (group, plural) = (parts.next()?, parts.next()?);
         let group = if group == "core" { "" } else { group };
-        let rule = |group: &str, plural: &str| self.0.get(&(group.to_owned(), plural.to_owned()));
+        // There are few rules, and a hash lookup would allocate its key for every stored object.
+        let rule = |group: &str, plural: &str| {
+            self.0.iter().find(|(pattern, _)| pattern.0 == group && pattern.1 == plural).map(|(_, chain)| chain)
+        };
         rule(group, plural).or_else(|| rule(group, "*")).or_else(|| rule("*", "*"))
     }
 
