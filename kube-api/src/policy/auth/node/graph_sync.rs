@@ -27,6 +27,10 @@ const WATCHED_KINDS: [(StaticGroupResource, &str); 5] = [
 /// The time that an authorization check waits for the graph to catch up. A kubelet learns of a pod at the
 /// same time as the graph, and may act first.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(100);
+/// The time that an authorization check waits for the graph's initial lists, during which a denial would be wrong.
+const INITIAL_SYNC_TIMEOUT: Duration = Duration::from_secs(10);
+/// The number of listed objects that are decoded before yielding to other tasks.
+const YIELD_INTERVAL: usize = 128;
 
 /// The node authorizer's graph, continuously updated from the watch caches.
 #[derive(Debug)]
@@ -37,6 +41,8 @@ pub(super) struct SyncedGraph {
     hasher: RandomState,
     /// Notified after every change to the graph.
     changed: watch::Sender<()>,
+    /// The kinds whose initial list is not in the graph yet.
+    unlisted: watch::Sender<Vec<&'static str>>,
 }
 
 impl SyncedGraph {
@@ -47,24 +53,26 @@ impl SyncedGraph {
             fingerprints: Mutex::default(),
             hasher: RandomState::new(),
             changed: watch::Sender::new(()),
+            unlisted: watch::Sender::default(),
         });
         let events = WATCHED_KINDS.into_iter().filter_map(|(kind, query)| {
             let (cache, filter) = reader.filtered_watch_source(kind, "", query)?;
             let prefix = filter.prefix.clone();
+            synced.unlisted.send_modify(|unlisted| unlisted.push(kind.1));
             Some(follow(cache, filter).map(move |event| (kind.1, prefix.clone(), event)).boxed())
         });
         let (mut events, stop) = (stream::select_all(events.collect::<Vec<_>>()), reader.stop.clone());
         let shared = Arc::clone(&synced);
         let task = async move {
             while let Some((plural, prefix, event)) = events.next().await {
-                shared.apply_event(plural, &prefix, event);
+                shared.apply_event(plural, &prefix, event).await;
             }
         };
         tokio::spawn(async move { stop.run_until_cancelled(task).await });
         synced
     }
 
-    fn apply_event(&self, plural: &str, prefix: &Bytes, event: ReflectorEvent) {
+    async fn apply_event(&self, plural: &str, prefix: &Bytes, event: ReflectorEvent) {
         let put = |entry: &CacheEntry| {
             let fact = decode_edges(plural, &entry.object().stored).unwrap_or_else(|error| {
                 tracing::error!(key = ?entry.key, %error, "node authorizer failed to decode stored object, granting no access through it");
@@ -87,7 +95,13 @@ impl SyncedGraph {
                     .iter()
                     .filter(|key| is_deleted(key))
                     .for_each(|key| self.graph.write().set(key, None));
-                entries.iter().for_each(|entry| put(entry));
+                for (at, entry) in entries.iter().enumerate() {
+                    put(entry);
+                    if (at + 1).is_multiple_of(YIELD_INTERVAL) {
+                        tokio::task::yield_now().await;
+                    }
+                }
+                self.unlisted.send_modify(|unlisted| unlisted.retain(|other| *other != plural));
             }
         }
         self.changed.send_replace(());
@@ -101,7 +115,12 @@ impl SyncedGraph {
 
     /// Whether an object is related to a node, waiting briefly for the graph to catch up.
     pub(super) async fn wait_for_path(&self, node: &str, object: &NodeGraphVertex) -> bool {
-        let mut changed = self.changed.subscribe();
+        if self.graph.read().has_path(node, object) {
+            return true;
+        }
+        let (mut unlisted, mut changed) = (self.unlisted.subscribe(), self.changed.subscribe());
+        // After a timeout, the incomplete graph decides.
+        let _ = tokio::time::timeout(INITIAL_SYNC_TIMEOUT, unlisted.wait_for(Vec::is_empty)).await;
         let reached = async {
             while !self.graph.read().has_path(node, object) {
                 if changed.changed().await.is_err() {
@@ -111,5 +130,35 @@ impl SyncedGraph {
             true
         };
         tokio::time::timeout(CATCH_UP_TIMEOUT, reached).await.unwrap_or(false)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kube_api_kinds::kinds::Kinds;
+
+    use super::super::VertexType;
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn node_authorizer_waits_for_initial_list_of_pods() {
+        let synced = SyncedGraph {
+            graph: RwLock::default(),
+            fingerprints: Mutex::default(),
+            hasher: RandomState::new(),
+            changed: watch::Sender::new(()),
+            unlisted: watch::Sender::new(vec!["pods"]),
+        };
+        let pod = r#"{"metadata":{"namespace":"n","name":"p"},"spec":{"nodeName":"one"}}"#;
+        let kind = Kinds::builtin().find("", "v1", "pods").unwrap();
+        let entry = Arc::new(CacheEntry::new(kind, "/pods/p".into(), pod.into(), 2).unwrap());
+        let list = async {
+            tokio::time::sleep(10 * CATCH_UP_TIMEOUT).await;
+            synced.apply_event("pods", &"/pods/".into(), ReflectorEvent::Replace(vec![entry])).await;
+        };
+        let vertex = NodeGraphVertex::new(VertexType::Pod, "n", "p");
+        let (own, other, ()) =
+            tokio::join!(synced.wait_for_path("one", &vertex), synced.wait_for_path("two", &vertex), list);
+        assert!(own && !other && synced.unlisted.borrow().is_empty());
     }
 }
