@@ -142,6 +142,11 @@ impl Cluster {
     /// # Errors
     /// Returns an error if the scheduler's configuration is invalid.
     pub async fn start_scheduler(&self, config: kube_sched::Config) -> Result<watch::Receiver<bool>> {
+        let ready = self.spawn_scheduler(config)?;
+        self.wait_until_ready("kube-scheduler", ready.clone()).await.map(|()| ready)
+    }
+
+    pub(crate) fn spawn_scheduler(&self, config: kube_sched::Config) -> Result<watch::Receiver<bool>> {
         const NAME: &str = "kube-scheduler";
         let config = kube_sched::Config {
             clock: self.assembly.clock,
@@ -153,7 +158,7 @@ impl Cluster {
         let ready = scheduler.ready();
         self.roles.scheduler.mark_started(ready.clone());
         self.assembly.supervisor.spawn_infallible(NAME, scheduler.run(self.assembly.supervisor.shutdown()));
-        self.wait_until_ready(NAME, ready.clone()).await.map(|()| ready)
+        Ok(ready)
     }
 
     /// Starts a node. Cancelling the returned token stops the node's kubelet and network components, but

@@ -77,6 +77,7 @@ pub(crate) async fn start(
     progress.ready("kube-apiserver", &machine.server());
 
     install_objects(machine, &control_plane.assembly).await;
+    startup.spawn_scheduler()?;
     start_controllers(&mut startup, &control_plane, progress).await?;
     if let Some(ready) = startup.start_scheduler().await? {
         health_endpoint::serve(

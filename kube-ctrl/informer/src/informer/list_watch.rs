@@ -8,6 +8,11 @@ use crate::reflector::{RawEvent, Reflector};
 use futures::future::BoxFuture;
 use std::ops::Range;
 use std::sync::Arc;
+use tokio::runtime::{Handle, RuntimeFlavor};
+
+/// The number of objects from which a list is applied on a blocking thread. Indexing 150,000 pods and calling
+/// their handlers takes seconds, and an API server may share the runtime.
+const MIN_BLOCKING_LIST_LEN: usize = 2_000;
 
 impl SharedInformerCache {
     pub(super) fn run(self: &Arc<Self>, source: Source, read: DecodeFn) -> BoxFuture<'_, ()> {
@@ -27,12 +32,28 @@ impl SharedInformerCache {
                 (RawEvent::Listed(version), list) => {
                     let Some(mut list) = list.take() else { continue };
                     list.drain_to(0, &mut reflector).await;
-                    self.apply_list(list.items, &list.unreadable, revision(Some(&version)));
+                    self.finish_list(list, revision(Some(&version))).await;
                 }
                 (RawEvent::Bookmark(version), _) => self.progress(revision(Some(&version))),
                 // Keep the cached objects: a starting API server may not serve all its kinds yet.
                 (RawEvent::Absent, _) => self.mark_absent(),
             }
+        }
+    }
+
+    async fn finish_list(self: &Arc<Self>, list: PendingList, revision: u64) {
+        let (cache, PendingList { items, unreadable, .. }) = (Arc::clone(self), list);
+        // A current-thread runtime stays deterministic.
+        let is_blocking = items.len() >= MIN_BLOCKING_LIST_LEN
+            && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;
+        let apply = move || cache.apply_list(items, &unreadable, revision);
+        if !is_blocking {
+            return apply();
+        }
+        if let Err(error) = tokio::task::spawn_blocking(apply).await
+            && error.is_panic()
+        {
+            std::panic::resume_unwind(error.into_panic());
         }
     }
 

@@ -26,6 +26,8 @@ use crate::{Cluster, ClusterDnsServer, ComponentAssembler, Error, Node, Result, 
 pub struct StartingCluster {
     cluster: Cluster,
     remaining: Builder,
+    /// The readiness of a scheduler that runs but has not been waited for.
+    spawned_scheduler: Option<watch::Receiver<bool>>,
 }
 
 impl StartingCluster {
@@ -76,7 +78,7 @@ impl StartingCluster {
         if let Some(store) = builder.store.take().filter(|_| !interval.is_zero()) {
             cluster.assembly.supervisor.spawn_until_shutdown("compaction", compaction::run(store, interval));
         }
-        Ok(Self { cluster, remaining: builder })
+        Ok(Self { cluster, remaining: builder, spawned_scheduler: None })
     }
 
     /// Returns the partially started cluster.
@@ -115,10 +117,22 @@ impl StartingCluster {
     /// # Errors
     /// Returns an error if the scheduler's configuration is invalid.
     pub async fn start_scheduler(&mut self) -> Result<Option<watch::Receiver<bool>>> {
-        if replace(&mut self.remaining.no_scheduler, true) {
-            return Ok(None);
+        self.spawn_scheduler()?;
+        let Some(ready) = self.spawned_scheduler.take() else { return Ok(None) };
+        self.cluster.wait_until_ready("kube-scheduler", ready.clone()).await.map(|()| Some(ready))
+    }
+
+    /// Starts the scheduler without waiting, so that it lists while other components start.
+    /// [`StartingCluster::start_scheduler`] then only waits for it.
+    ///
+    /// # Errors
+    /// Returns an error if the scheduler's configuration is invalid.
+    #[doc(hidden)]
+    pub fn spawn_scheduler(&mut self) -> Result<()> {
+        if !replace(&mut self.remaining.no_scheduler, true) {
+            self.spawned_scheduler = Some(self.cluster.spawn_scheduler(take(&mut self.remaining.scheduler))?);
         }
-        self.cluster.start_scheduler(take(&mut self.remaining.scheduler)).await.map(Some)
+        Ok(())
     }
 
     /// Starts all remaining components.
@@ -128,7 +142,7 @@ impl StartingCluster {
     pub async fn finish(mut self) -> Result<Cluster> {
         self.start_controllers(|manager| manager).await?;
         self.start_scheduler().await?;
-        let Self { cluster, remaining: mut builder } = self;
+        let Self { cluster, remaining: mut builder, .. } = self;
         let simulated = (1..=builder.simulated_node_count).map(|n| {
             Node::numbered(n, node::numbered_name(n), Arc::new(node::fake_runtime(cluster.clock())))
         });
