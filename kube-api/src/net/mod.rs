@@ -4,3 +4,4 @@ pub mod egress;
 pub mod node;
 pub(crate) mod outbound;
 pub mod serve;
+pub(crate) mod turnstile;

@@ -21,8 +21,10 @@ use super::client_auth::{self, AcceptedTls};
 use super::in_flight::InFlightRequest;
 use super::limiter::{ConnectionPermit, ConnectionState};
 use super::long_url::UriTooLongResponder;
+use super::pacing::ResponsePacer;
 use super::stall::Http2StreamExecutor;
 use super::{BoxError, CertificateInfo, ClientCertificate, FrontProxyCertificate, ServeConfig};
+use crate::net::turnstile::Turnstile;
 
 /// A type-erased service, so that the HTTP and TLS code is compiled once here rather than for each service type.
 pub(super) type BoxedService =
@@ -35,6 +37,7 @@ pub(super) struct ConnectionServer {
     pub(super) service: BoxedService,
     pub(super) config: ServeConfig,
     pub(super) shutdown: CancellationToken,
+    pub(super) large_responses: Arc<Turnstile>,
 }
 
 /// Builds the HTTP server with its protocol limits. The h2 crate itself counts abusive frames (rapid resets,
@@ -120,10 +123,11 @@ impl ConnectionServer {
                 None => {}
             }
             let (mut service, in_flight) = (self.service.clone(), InFlightRequest::begin(state));
+            let pacer = ResponsePacer::new(Arc::clone(&self.large_responses));
             async move {
                 std::future::poll_fn(|cx| service.poll_ready(cx)).await?;
                 let response = service.call(request).await?;
-                Ok::<_, Infallible>(response.map(|body| in_flight.track_body(body)))
+                Ok::<_, Infallible>(response.map(|body| in_flight.track_body(body, pacer)))
             }
         });
         let protocol = stream.get_ref().1.alpn_protocol().map(<[u8]>::to_vec);

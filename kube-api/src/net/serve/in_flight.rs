@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
@@ -11,6 +11,7 @@ use http_body_util::combinators::UnsyncBoxBody;
 use super::BoxError;
 use super::coalesce::ChunkCoalescer;
 use super::limiter::ConnectionState;
+use super::pacing::ResponsePacer;
 use super::stall::ResponseReadProgress;
 
 /// A guard that marks a connection as active while a request is in flight.
@@ -28,7 +29,7 @@ impl InFlightRequest {
     }
 
     /// Wraps the response body, which takes over tracking the request.
-    pub(super) fn track_body(mut self, body: UnsyncBoxBody<Bytes, BoxError>) -> ActivityTrackingBody {
+    pub(super) fn track_body(mut self, body: UnsyncBoxBody<Bytes, BoxError>, pacer: ResponsePacer) -> ActivityTrackingBody {
         self.has_response = true;
         self.connection.response_started();
         let is_finite = body.size_hint().upper().is_some();
@@ -38,7 +39,7 @@ impl InFlightRequest {
         if let Some(progress) = &progress {
             progress.record_chunk();
         }
-        ActivityTrackingBody { progress, is_finite, body, coalescer: ChunkCoalescer::new(), request: self }
+        ActivityTrackingBody { progress, is_finite, body, coalescer: ChunkCoalescer::new(), pacer, request: self }
     }
 
     fn set_active(&mut self, is_active: bool) {
@@ -66,6 +67,7 @@ impl Drop for InFlightRequest {
 pub(super) struct ActivityTrackingBody {
     body: UnsyncBoxBody<Bytes, BoxError>,
     coalescer: ChunkCoalescer<BoxError>,
+    pacer: ResponsePacer,
     request: InFlightRequest,
     is_finite: bool,
     progress: Option<Arc<ResponseReadProgress>>,
@@ -84,7 +86,11 @@ impl Body for ActivityTrackingBody {
             return this.coalescer.poll(&mut this.body, cx);
         }
         this.request.set_active(true);
+        ready!(this.pacer.poll_ready(cx));
         let polled = Pin::new(&mut this.body).poll_frame(cx);
+        if let Poll::Ready(Some(Ok(frame))) = &polled {
+            this.pacer.record_sent(frame.data_ref().map_or(0, Bytes::len));
+        }
         if polled.is_ready() {
             this.request.set_active(false);
             if let Some(progress) = &this.progress {

@@ -9,6 +9,9 @@
 //! the connection limit of [`ServeConfig`] an idle connection is closed to make room for the next client. A watch or an
 //! exec session is an active request for as long as it lasts. An upgraded connection (an exec session) no longer counts
 //! toward the limit.
+//!
+//! New connections and large responses take turns with the other work of the runtime, so that thousands of
+//! reconnecting nodes, or many lists, do not delay the small requests of connected clients.
 
 mod certificate;
 mod client_auth;
@@ -22,6 +25,7 @@ mod identity_files;
 mod in_flight;
 mod limiter;
 mod long_url;
+mod pacing;
 mod process_metrics;
 mod stall;
 mod tls;
@@ -57,10 +61,14 @@ pub use identity_files::IdentityFiles;
 pub use process_metrics::process_metrics_text;
 pub use tls::{TlsError, TlsLimits, tls_config, tls_config_with};
 
+use crate::net::turnstile::Turnstile;
 use connection::ConnectionServer;
 use limiter::ConnectionLimiter;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// The number of connections accepted per round of the run queue. Their TLS handshakes take about 10 ms.
+const CONNECTIONS_PER_ROUND: usize = 32;
 
 /// Serves `service` on `listener` over TLS until `shutdown` is cancelled, then gives in-flight requests a
 /// grace period to finish.
@@ -81,7 +89,8 @@ where
         service.map_response(|response| response.map(|body| body.map_err(Into::into).boxed_unsync()));
     let service = BoxCloneSyncService::new(service);
     let http = connection::http(&config);
-    boxed_accept_loop(listener, ConnectionServer { tls, http, service, config, shutdown })
+    let large_responses = Arc::new(Turnstile::new(std::thread::available_parallelism().map_or(1, usize::from)));
+    boxed_accept_loop(listener, ConnectionServer { tls, http, service, config, shutdown, large_responses })
 }
 
 /// Separate from the generic `serve`, so that the accept loop is compiled in this crate rather than in each
@@ -101,7 +110,10 @@ async fn accept_loop(listener: TcpListener, server: Arc<ConnectionServer>) {
     let tasks = TaskTracker::new();
     let accepting = async {
         let mut refusing = false;
-        loop {
+        for in_round in (1..=CONNECTIONS_PER_ROUND).cycle() {
+            if in_round == CONNECTIONS_PER_ROUND {
+                tokio::task::yield_now().await;
+            }
             let (stream, peer) = accept(&listener, &limiter).await;
             let Some(permit) = limiter.acquire(peer.ip()).await else {
                 if !std::mem::replace(&mut refusing, true) {

@@ -8,9 +8,12 @@ use kube_api_http::request::{QueryParams, RequestInfo, Verb};
 use kube_api_http::user::User;
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::cache::WatchCacheStats;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
 
 use super::level::PriorityLevels;
 use super::metrics::FlowMetricsCollector;
+use super::nodes::{NodeRequest, NodeRequestPacer};
 use super::plan::{CompiledFlowConfig, CompiledFlowSchema};
 use super::reconcile::PendingFlowWrite;
 use super::seat::SeatGuard;
@@ -34,6 +37,7 @@ const BYTES_PER_SEAT: usize = 100_000;
 pub(crate) struct FlowController {
     pub(crate) view: MaterializedView<CompiledFlowConfig>,
     queue_timeout: Duration,
+    nodes: NodeRequestPacer,
 }
 
 impl FlowController {
@@ -68,7 +72,7 @@ impl FlowController {
         }
         let stop = reader.stop.clone();
         tokio::spawn(async move { stop.run_until_cancelled(rebalance_loop(levels)).await });
-        Ok(Self { view, queue_timeout: MAX_QUEUE_WAIT.min(*request_timeout / 4) })
+        Ok(Self { view, queue_timeout: MAX_QUEUE_WAIT.min(*request_timeout / 4), nodes: NodeRequestPacer::new() })
     }
 
     /// Registers the APF metrics.
@@ -81,7 +85,7 @@ impl FlowController {
         self.view.get().matching_schema(user, info).cloned()
     }
 
-    /// Waits for the seats that a request needs.
+    /// Waits for the seats that a request needs. A Lease renewal may get a spare seat instead.
     ///
     /// # Errors
     /// Fails if the priority level is overloaded and the client should retry later.
@@ -91,7 +95,21 @@ impl FlowController {
         reader: &ApiStateReader,
         (user, info): (&User, &RequestInfo),
         query: &str,
-    ) -> Result<SeatGuard> {
+    ) -> Result<(Option<OwnedSemaphorePermit>, Option<SeatGuard>)> {
+        let mut timeout = self.queue_timeout;
+        if let Some(request) = NodeRequest::classify(user, info, query) {
+            if request == NodeRequest::LeaseRenewal
+                && let Some(spare) = self.nodes.spare_lease_seat(schema)
+            {
+                return Ok((Some(spare), None));
+            }
+            let deadline = Instant::now() + timeout;
+            if tokio::time::timeout_at(deadline, self.nodes.wait(request, &schema.level)).await.is_err() {
+                schema.metrics.rejected("time-out");
+                return Err(Error::Overloaded { retry_after: 1 });
+            }
+            timeout = deadline.saturating_duration_since(Instant::now());
+        }
         let seats =
             estimate_seats(reader, info, query).min(schema.level.allocation().max_request_seats).max(1);
         let is_read_only = match &info.verb {
@@ -100,8 +118,8 @@ impl FlowController {
             _ => false,
         };
         let seats_and_flow = (seats, schema.flow_hash(user, info));
-        let acquired = schema.level.acquire(schema, seats_and_flow, !is_read_only, self.queue_timeout).await;
-        acquired.map_err(|retry_after| Error::Overloaded { retry_after })
+        let acquired = schema.level.acquire(schema, seats_and_flow, !is_read_only, timeout).await;
+        acquired.map(|seats| (None, Some(seats))).map_err(|retry_after| Error::Overloaded { retry_after })
     }
 }
 

@@ -185,6 +185,11 @@ impl PriorityLevel {
         *self.allocation.lock()
     }
 
+    /// Returns the number of queued requests.
+    pub(super) fn backlog(&self) -> u32 {
+        self.queues.lock().waiting
+    }
+
     fn claim(&self, now: Instant) -> PriorityLevelSeatDemand {
         let demand = self.queues.lock().demand.take(now);
         let mut allocation = self.allocation.lock();

@@ -9,6 +9,7 @@
 //! writes to stored objects. All three are pure, and [`driver`] runs them.
 //!
 //! Unlike upstream, a write holds no extra seats for notifying watchers, because that costs almost nothing here.
+//! Also unlike upstream, [`nodes`] puts the Lease renewals of kubelets before their lists and watches.
 
 mod borrow;
 mod defaults;
@@ -16,6 +17,7 @@ mod demand;
 mod driver;
 mod level;
 mod metrics;
+mod nodes;
 mod plan;
 mod queues;
 pub(crate) mod reconcile;

@@ -12,6 +12,7 @@ use super::borrow::{PriorityLevelSeatDemand, allocate_seats};
 use super::defaults::defaults;
 use super::demand::SeatDemandStats;
 use super::level::PriorityLevels;
+use super::nodes::{NodeRequest, NodeRequestPacer};
 use super::plan::CompiledFlowConfig;
 use super::queues::{ExecutingRequest, QueueDecision, QueueSet, QueueSetLimits};
 use super::reconcile::{FlowObjectChange, pending_writes, with_dangling_condition};
@@ -240,4 +241,47 @@ async fn apf_releases_seat_on_drop() {
     drop(third);
     drop(second);
     enter().await.unwrap();
+}
+
+#[test]
+fn apf_classifies_node_requests_for_pacing() {
+    let (node, other) = (User::new("system:node:a", ["system:nodes"]), User::new("system:node:a", ["people"]));
+    let lease = |name: &str| format!("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}");
+    for (method, target, expected) in [
+        ("PUT", &*lease("a"), Some(NodeRequest::LeaseRenewal)),
+        ("GET", &*lease("a"), Some(NodeRequest::LeaseRenewal)),
+        ("PUT", &*lease("b"), None),
+        ("GET", "/api/v1/pods", Some(NodeRequest::Resync)),
+        ("GET", "/api/v1/pods?watch=1&sendInitialEvents=true", Some(NodeRequest::Resync)),
+        ("GET", "/api/v1/pods?watch=1&resourceVersion=7", Some(NodeRequest::Read)),
+        ("PATCH", "/api/v1/nodes/a/status", None),
+    ] {
+        let (info, query) = (info(method, target), target.split_once('?').unwrap_or_default().1);
+        let found = [&node, &other].map(|user| NodeRequest::classify(user, &info, query));
+        assert_eq!(found, [expected, None], "{method} {target}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn apf_backlog_delays_node_resyncs_but_not_lease_renewals() {
+    let (plan, pacer) = (CompiledFlowConfig::new(&objects(&[]), &PriorityLevels::new(1)), NodeRequestPacer::new());
+    let schema = plan.schemas.iter().find(|schema| schema.name == "system-node-high").unwrap();
+    let time_for_ten = async |request| {
+        let started = Instant::now();
+        futures::future::join_all((0..10).map(|_| pacer.wait(request, &schema.level))).await;
+        started.elapsed()
+    };
+    assert!(time_for_ten(NodeRequest::Resync).await.is_zero() && pacer.spare_lease_seat(schema).is_none());
+    let (mut running, mut queued) = (Vec::new(), Vec::new());
+    while schema.level.backlog() == 0 {
+        let mut request = Box::pin(schema.level.acquire(schema, (1, 0), true, Duration::from_secs(15)));
+        match futures::poll!(request.as_mut()) {
+            std::task::Poll::Ready(seat) => running.push(seat.unwrap()),
+            std::task::Poll::Pending => queued.push(request),
+        }
+    }
+    let spare: Vec<_> = std::iter::from_fn(|| pacer.spare_lease_seat(schema)).take(1000).collect();
+    assert_eq!(spare.len(), 64);
+    assert!(time_for_ten(NodeRequest::Read).await.is_zero());
+    assert!((400..1000).contains(&time_for_ten(NodeRequest::Resync).await.as_millis()));
 }

@@ -21,7 +21,7 @@ pub(super) async fn step(server: &ApiServerState, incoming: &mut IncomingRequest
             record.flow_schema = flow.matching_schema(user, info);
             let Some(schema) = &record.flow_schema else { return Ok(()) };
             let (arrived, query) = (Instant::now(), parts.uri.query().unwrap_or_default());
-            permits.1 = Some(flow.acquire(schema, &server.registry, (user, info), query).await?);
+            *permits = flow.acquire(schema, &server.registry, (user, info), query).await?;
             record.queue_wait = arrived.elapsed();
         }
     }
