@@ -2,6 +2,7 @@
 
 mod client;
 mod control_plane;
+mod encoding;
 mod faults;
 mod harness;
 mod load;
@@ -10,6 +11,7 @@ mod objects;
 mod observer;
 mod phases;
 mod plot;
+mod pod_lifecycle;
 mod reflector;
 mod stats;
 mod upstream;
@@ -33,6 +35,9 @@ pub(crate) struct ScaleBenchOptions {
     /// Make one in N nodes watch all Services and EndpointSlices, as kube-proxy does.
     #[arg(long, default_value = "100", value_name = "N")]
     proxy_every: std::num::NonZeroUsize,
+    /// The requests that the simulated nodes send.
+    #[arg(long, value_enum, default_value = "kubelet")]
+    load: NodeLoad,
     /// Skip the fault phases (50 concurrent lists, a control plane restart and node loss), which never run
     /// for upstream's control plane.
     #[arg(long)]
@@ -43,6 +48,15 @@ pub(crate) struct ScaleBenchOptions {
     /// Plot the results to this SVG file.
     #[arg(long, value_name = "FILE")]
     plot: Option<PathBuf>,
+}
+
+/// The requests of a simulated node.
+#[derive(clap::ValueEnum, Clone, Copy, PartialEq, Eq)]
+enum NodeLoad {
+    /// Protobuf, and the status updates and Events with which a kubelet starts and stops a pod.
+    Kubelet,
+    /// JSON, and one status update and one Event per pod.
+    Light,
 }
 
 /// Runs a cluster of each size. Measurement names start with the size.

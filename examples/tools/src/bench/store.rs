@@ -9,7 +9,7 @@ mod starts;
 mod syncs;
 mod txns;
 mod watches;
-mod wire;
+pub(crate) mod wire;
 
 use std::path::Path;
 

@@ -18,16 +18,15 @@ use tokio::time::{Instant, sleep};
 use tokio_rustls::TlsConnector;
 
 use super::control_plane::PORT;
+use super::encoding::Encoding;
 use super::stats::ClientStats;
 use crate::Failure;
-
-pub(super) const JSON: &str = "application/json";
 
 pub(super) struct TimedResponse {
     status: StatusCode,
     pub(super) body: Bytes,
-    /// The duration of the successful attempt.
-    latency: Duration,
+    /// The start of the successful attempt.
+    started: Instant,
 }
 
 pub(super) struct SimulatedClient {
@@ -35,17 +34,23 @@ pub(super) struct SimulatedClient {
     tls: TlsConnector,
     sender: tokio::sync::Mutex<Option<SendRequest<Full<Bytes>>>>,
     jitter: RefCell<fastrand::Rng>,
+    pub(super) encoding: Encoding,
     pub(super) stats: Rc<ClientStats>,
 }
 
 impl SimulatedClient {
     /// Creates a client whose loopback source address is derived from `number`.
-    pub(super) fn new(number: usize, mut tls: rustls::ClientConfig, stats: Rc<ClientStats>) -> Rc<Self> {
+    pub(super) fn new(
+        number: usize,
+        mut tls: rustls::ClientConfig,
+        encoding: Encoding,
+        stats: Rc<ClientStats>,
+    ) -> Rc<Self> {
         tls.alpn_protocols = vec![b"h2".to_vec()];
         let [.., high, low] = number.to_be_bytes();
         let (source_ip, jitter) =
             (Ipv4Addr::new(127, 1, high, low), fastrand::Rng::with_seed(number as u64).into());
-        Rc::new(Self { source_ip, tls: Arc::new(tls).into(), sender: None.into(), jitter, stats })
+        Rc::new(Self { source_ip, tls: Arc::new(tls).into(), sender: None.into(), jitter, encoding, stats })
     }
 
     async fn sender(&self) -> Result<SendRequest<Full<Bytes>>, Failure> {
@@ -68,12 +73,17 @@ impl SimulatedClient {
         &self,
         method: &Method,
         path: &str,
-        accept: &str,
+        accept: Encoding,
         body: Bytes,
     ) -> Result<Response<Incoming>, Failure> {
-        let content = if method == Method::PATCH { "application/strategic-merge-patch+json" } else { JSON };
+        let content = if method == Method::PATCH {
+            "application/strategic-merge-patch+json"
+        } else {
+            self.encoding.media_type()
+        };
         let request = Request::builder().method(method).uri(format!("https://localhost{path}"));
-        let request = request.header(header::CONTENT_TYPE, content).header(header::ACCEPT, accept);
+        let request =
+            request.header(header::CONTENT_TYPE, content).header(header::ACCEPT, accept.media_type());
         let response = self.sender().await?.send_request(request.body(Full::new(body))?).await?;
         if response.status() == StatusCode::TOO_MANY_REQUESTS || response.status().is_server_error() {
             self.stats.rejected.update(|count| count + 1);
@@ -91,15 +101,11 @@ impl SimulatedClient {
     pub(super) async fn send_with_retry(&self, method: &Method, path: &str, body: Bytes) -> TimedResponse {
         loop {
             let started = Instant::now();
-            if let Ok(response) = self.send(method, path, JSON, body.clone()).await
+            if let Ok(response) = self.send(method, path, self.encoding, body.clone()).await
                 && let (head, body) = response.into_parts()
                 && let Ok(body) = body.collect().await
             {
-                return TimedResponse {
-                    status: head.status,
-                    body: body.to_bytes(),
-                    latency: started.elapsed(),
-                };
+                return TimedResponse { status: head.status, body: body.to_bytes(), started };
             }
             self.back_off().await;
         }
@@ -107,9 +113,10 @@ impl SimulatedClient {
 
     /// Writes one object. Returns `None` if it is gone, conflicts, or is no longer accessible to this client.
     pub(super) async fn write(&self, method: Method, path: &str, body: &Value) -> Option<Bytes> {
-        let TimedResponse { status, body: response, latency } =
-            self.send_with_retry(&method, path, body.to_string().into()).await;
-        self.stats.request_latencies.borrow_mut().push(latency);
+        let encoding = if method == Method::PATCH { Encoding::Json } else { self.encoding };
+        let TimedResponse { status, body: response, started } =
+            self.send_with_retry(&method, path, encoding.encode(body)).await;
+        self.stats.record_latency(started);
         if !status.is_success() && ![403, 404, 409].contains(&status.as_u16()) {
             let message = format!("{method} {path}: {}", String::from_utf8_lossy(&response));
             self.stats.fatal_error.borrow_mut().get_or_insert(message);
@@ -118,7 +125,7 @@ impl SimulatedClient {
     }
 
     /// Reads and discards a list response, and returns its size in bytes.
-    pub(super) async fn drain(&self, path: &str, accept: &str) -> Result<usize, Failure> {
+    pub(super) async fn drain(&self, path: &str, accept: Encoding) -> Result<usize, Failure> {
         let response = self.send(&Method::GET, path, accept, Bytes::new()).await?;
         let (status, mut body, mut size) = (response.status(), response.into_body(), 0);
         while let Some(frame) = body.frame().await {

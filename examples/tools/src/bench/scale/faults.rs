@@ -5,11 +5,15 @@ use std::rc::Rc;
 use futures::future::join_all;
 use http::Method;
 use serde_json::json;
+use tokio::runtime::Builder;
+use tokio::time::Instant;
 
-use super::client::{JSON, SimulatedClient};
+use super::client::SimulatedClient;
+use super::encoding::Encoding;
 use super::harness::{FIRST_NON_NODE_CLIENT, ScaleHarness};
 use super::objects::node_name;
 use super::observer::ObservedPodsAndNodes;
+use super::stats::ClientStats;
 use crate::Failure;
 
 const LISTERS: usize = 50;
@@ -24,25 +28,39 @@ pub(super) async fn list_storm(harness: &mut ScaleHarness) -> Result<(), Failure
         .admin
         .write(Method::POST, "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", &binding)
         .await;
-    let links = (0..LISTERS).map(|number| {
-        harness.new_client(FIRST_NON_NODE_CLIENT + 10 + number, &format!("lister-{number}"), "listers")
-    });
-    let list = async |link: Rc<SimulatedClient>| {
-        while link.drain("/api/v1/pods", JSON).await.is_err() {
-            link.back_off().await;
-        }
-    };
-    let lists =
-        tokio::task::spawn_local(join_all(links.collect::<Result<Vec<_>, _>>()?.into_iter().map(list)));
+    let identity = |number| harness.control_plane.identity(&format!("lister-{number}"), "listers");
+    let identities = (0..LISTERS).map(identity).collect::<Result<Vec<_>, _>>()?;
+    // On the nodes' thread, reading the lists would delay their requests and count as the server's latency.
+    let lists = std::thread::spawn(move || list_concurrently(identities));
     harness.wait_until("50 lists", |_| lists.is_finished()).await?;
+    let rejected = lists.join().map_err(|_| "the listers' thread panicked")??;
+    harness.admin.stats.rejected.update(|count| count + rejected);
     harness.end_phase("list-storm").map(drop)
 }
 
-/// Kills and restarts the control plane, so that all nodes reconnect at once.
+/// Lists all pods once per identity, and returns the number of rejected requests. Blocks.
+fn list_concurrently(identities: Vec<rustls::ClientConfig>) -> std::io::Result<usize> {
+    let stats = Rc::<ClientStats>::default();
+    let list = async |(tls, number): (rustls::ClientConfig, usize)| {
+        let client = SimulatedClient::new(number, tls, Encoding::Json, Rc::clone(&stats));
+        while client.drain("/api/v1/pods", Encoding::Json).await.is_err() {
+            client.back_off().await;
+        }
+    };
+    let lists = join_all(identities.into_iter().zip(FIRST_NON_NODE_CLIENT + 10..).map(list));
+    Builder::new_current_thread().enable_all().build()?.block_on(lists);
+    Ok(stats.rejected.get())
+}
+
+/// Kills and restarts the control plane, so that all nodes reconnect at once. The phase `outage` lasts until the
+/// API server is ready, and the phase `restart` from then on.
 pub(super) async fn restart(harness: &mut ScaleHarness) -> Result<(), Failure> {
     harness.control_plane.crash().await?;
     harness.api_ready().await?;
-    harness.record("restart-api-ready-s", harness.elapsed());
+    harness.admin.stats.ready_at.set(Some(Instant::now()));
+    let outage = harness.elapsed();
+    harness.record("restart-api-ready-s", outage);
+    harness.end_phase("outage")?;
     let (app, running) = (harness.apps.last().ok_or("no Deployment")?, running(&harness.observed.borrow()));
     let (path, replicas) = (app.path(), app.replicas);
     // Scaling up by one pod shows that the controllers, scheduler and nodes have recovered.
@@ -50,7 +68,7 @@ pub(super) async fn restart(harness: &mut ScaleHarness) -> Result<(), Failure> {
         harness.admin.write(Method::PATCH, &path, &json!({"spec": {"replicas": replicas + more}})).await;
         harness.wait_until("a pod after the restart", |state| self::running(state) == running + more).await?;
     }
-    harness.record("restart-scaled-s", harness.elapsed());
+    harness.record("restart-scaled-s", outage + harness.elapsed());
     let end = harness.elapsed() + POST_RESTART_SECONDS;
     while harness.elapsed() < end {
         harness.pause("the aftermath").await?;

@@ -8,14 +8,15 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::ScaleBenchOptions;
-use super::client::{JSON, SimulatedClient};
+use super::client::SimulatedClient;
 use super::control_plane::ControlPlaneProcesses;
+use super::encoding::Encoding;
 use super::load::{self, LoadTestDeployment};
 use super::node::HollowKubelet;
 use super::objects::node_name;
 use super::observer::{self, ObservedPodsAndNodes};
 use super::stats::{ClientStats, p99};
+use super::{NodeLoad, ScaleBenchOptions};
 use crate::Failure;
 use crate::measurement::Measurement;
 
@@ -49,6 +50,7 @@ impl ScaleHarness {
             Ok::<_, Failure>(SimulatedClient::new(
                 FIRST_NON_NODE_CLIENT + number,
                 control_plane.identity("admin", "system:masters")?,
+                Encoding::Json,
                 Rc::clone(&stats),
             ))
         };
@@ -75,27 +77,17 @@ impl ScaleHarness {
         Ok(harness)
     }
 
-    pub(super) fn new_client(
-        &self,
-        number: usize,
-        user: &str,
-        group: &str,
-    ) -> Result<Rc<SimulatedClient>, Failure> {
-        Ok(SimulatedClient::new(
-            number,
-            self.control_plane.identity(user, group)?,
-            Rc::clone(&self.admin.stats),
-        ))
-    }
-
     pub(super) fn start_node(&self, number: usize) -> Result<(Rc<HollowKubelet>, JoinSet<()>), Failure> {
-        let client =
-            self.new_client(number, &format!("system:node:{}", node_name(number)), "system:nodes")?;
-        Ok(HollowKubelet::start(number, client, &self.observed, number % self.options.proxy_every == 0))
+        let ScaleBenchOptions { load, proxy_every, .. } = self.options;
+        let tls =
+            self.control_plane.identity(&format!("system:node:{}", node_name(number)), "system:nodes")?;
+        let encoding = if load == NodeLoad::Kubelet { Encoding::Protobuf } else { Encoding::Json };
+        let client = SimulatedClient::new(number, tls, encoding, Rc::clone(&self.admin.stats));
+        Ok(HollowKubelet::start(number, client, &self.observed, load, number % proxy_every == 0))
     }
 
     pub(super) async fn api_ready(&mut self) -> Result<(), Failure> {
-        while self.admin.drain("/readyz", JSON).await.is_err() {
+        while self.admin.drain("/readyz", Encoding::Json).await.is_err() {
             self.pause("the API server").await?;
         }
         Ok(())

@@ -1,19 +1,22 @@
-//! A hollow kubelet. For each pod it requests a token, watches the ConfigMap and Secret, patches the status
-//! and sends an Event. It renews its Lease every 10 s and reports its status every 5 minutes.
+//! A hollow kubelet. For each pod it watches the ConfigMap and Secret, and sends the requests of
+//! `pod_lifecycle`. It renews its Lease every 10 s and reports its status every 5 minutes.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures::StreamExt;
 use http::Method;
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
+use super::NodeLoad;
 use super::client::SimulatedClient;
 use super::objects::{self, PartialObject};
 use super::observer::ObservedPodsAndNodes;
+use super::pod_lifecycle::{self, PodRequest};
 use super::reflector::{Reflector, ReflectorEvent};
 use super::stats::WatchDeliveryChecker;
 
@@ -24,6 +27,7 @@ const STATUS_REPORT_INTERVAL: Duration = Duration::from_secs(300);
 pub(super) struct HollowKubelet {
     number: usize,
     name: String,
+    load: NodeLoad,
     client: Rc<SimulatedClient>,
     observed: Rc<RefCell<ObservedPodsAndNodes>>,
     /// The node's pods, by UID.
@@ -38,6 +42,7 @@ pub(super) struct TrackedPod {
     pub(super) is_long_running: bool,
     /// The revision of the last status write. Older events are stale.
     written: u64,
+    is_deleted: bool,
     address: u8,
     _watches: JoinSet<()>,
 }
@@ -48,12 +53,14 @@ impl HollowKubelet {
         number: usize,
         client: Rc<SimulatedClient>,
         observed: &Rc<RefCell<ObservedPodsAndNodes>>,
+        load: NodeLoad,
         has_proxy: bool,
     ) -> (Rc<Self>, JoinSet<()>) {
         let (name, observed) = (objects::node_name(number), Rc::clone(observed));
         let node = Rc::new(Self {
             number,
             name,
+            load,
             client,
             observed,
             pods: RefCell::default(),
@@ -78,23 +85,25 @@ impl HollowKubelet {
             .client
             .send_with_retry(&Method::GET, &format!("/api/v1/nodes/{}", self.name), Default::default())
             .await;
-        let uid = decode(&node.body).metadata.uid;
+        let uid = self.client.encoding.object(&node.body).metadata.uid;
         // Spreads renewals over the period, as with nodes that started at different times.
         let mut next =
             Instant::now() + LEASE_RENEW_INTERVAL.mul_f64((self.number * 37 % 1000) as f64 / 1000.0);
         self.client.write(Method::POST, LEASES, &objects::lease(&self.name, &uid, None)).await;
         let (mut renewed, mut revision) = (Instant::now(), None);
         loop {
+            let started = Instant::now();
             // A kubelet abandons an attempt after the renewal period, regardless of `Retry-After`.
             match timeout(LEASE_RENEW_INTERVAL, self.renew_once(&uid, &mut revision)).await {
                 Ok(true) => {
-                    let gap = std::mem::replace(&mut renewed, Instant::now()).elapsed();
+                    let gap =
+                        self.client.stats.time_available(std::mem::replace(&mut renewed, Instant::now()));
                     self.client.stats.lease_gap.update(|longest| longest.max(gap));
                     sleep_until(next).await;
                     next = Instant::now() + LEASE_RENEW_INTERVAL;
                 }
                 Ok(false) => self.client.back_off().await,
-                Err(_) => self.client.stats.request_latencies.borrow_mut().push(LEASE_RENEW_INTERVAL),
+                Err(_) => self.client.stats.record_latency(started),
             }
         }
     }
@@ -103,11 +112,11 @@ impl HollowKubelet {
         let path = format!("{LEASES}/{}", self.name);
         if revision.is_none() {
             let lease = self.client.send_with_retry(&Method::GET, &path, Default::default()).await;
-            *revision = Some(decode(&lease.body).metadata.revision());
+            *revision = Some(self.client.encoding.object(&lease.body).metadata.revision());
         }
         let renewed =
             self.client.write(Method::PUT, &path, &objects::lease(&self.name, uid, *revision)).await;
-        *revision = renewed.map(|lease| decode(&lease).metadata.revision());
+        *revision = renewed.map(|lease| self.client.encoding.object(&lease).metadata.revision());
         revision.is_some()
     }
 
@@ -141,7 +150,9 @@ impl HollowKubelet {
                 ReflectorEvent::Listed(all, revision) => {
                     self.watch_checker.borrow_mut().record_list(revision);
                     self.pods.borrow_mut().retain(|uid, _| all.iter().any(|pod| pod.metadata.uid == *uid));
-                    futures::future::join_all(all.iter().map(|pod| self.sync(pod))).await;
+                    // A kubelet sends one status update at a time.
+                    let limit = (self.load == NodeLoad::Kubelet).then_some(1);
+                    futures::stream::iter(&all).for_each_concurrent(limit, |pod| self.sync(pod)).await;
                 }
                 ReflectorEvent::Applied(pod) => {
                     self.watch_checker.borrow_mut().record_event(pod.metadata.revision());
@@ -153,38 +164,43 @@ impl HollowKubelet {
     }
 
     async fn sync(&self, pod: &PartialObject) {
+        let Some((is_new, address)) = self.track_pod(pod) else { return };
+        for request in pod_lifecycle::requests(self.load, pod, is_new) {
+            self.send(request, pod, address).await;
+        }
+    }
+
+    async fn send(&self, request: PodRequest, pod: &PartialObject, address: u8) {
         let (namespace, uid) = (format!("/api/v1/namespaces/{}", pod.metadata.namespace), &pod.metadata.uid);
-        let path = format!("{namespace}/pods/{}", pod.metadata.name);
-        let (written, address) = self.track_pod(pod);
-        if pod.metadata.deletion_timestamp.is_some() {
-            self.client
-                .write(
-                    Method::DELETE,
-                    &path,
-                    &json!({"gracePeriodSeconds": 0, "preconditions": {"uid": uid}}),
-                )
-                .await;
-        } else if !pod.is_ready() && !pod.has_succeeded() && pod.metadata.revision() >= written {
-            if written == 0 {
-                self.client
-                    .write(
-                        Method::POST,
-                        &format!("{namespace}/serviceaccounts/default/token"),
-                        &objects::token_request(pod),
-                    )
-                    .await;
+        let (path, [.., high, low]) =
+            (format!("{namespace}/pods/{}", pod.metadata.name), self.number.to_be_bytes());
+        let (method, path, body) = match request {
+            PodRequest::Get => {
+                self.client.send_with_retry(&Method::GET, &path, Default::default()).await;
+                return;
             }
-            let [.., high, low] = self.number.to_be_bytes();
-            let status = objects::pod_status(pod, &format!("10.{high}.{low}.{address}"));
-            if let Some(response) = self.client.write(Method::PATCH, &format!("{path}/status"), &status).await
-            {
-                self.record_write(uid, decode(&response).metadata.revision());
+            PodRequest::Token => (
+                Method::POST,
+                format!("{namespace}/serviceaccounts/default/token"),
+                objects::token_request(pod),
+            ),
+            PodRequest::Status(state) => {
+                let status = objects::pod_status(pod, state, &format!("10.{high}.{low}.{address}"));
+                (Method::PATCH, format!("{path}/status"), status)
             }
-            if written == 0 {
-                self.client
-                    .write(Method::POST, &format!("{namespace}/events"), &objects::started_event(pod))
-                    .await;
+            PodRequest::Event(reason) => {
+                (Method::POST, format!("{namespace}/events"), objects::event(pod, reason))
             }
+            PodRequest::Delete => {
+                let options = json!({"apiVersion": "v1", "kind": "DeleteOptions", "gracePeriodSeconds": 0, "preconditions": {"uid": uid}});
+                (Method::DELETE, path, options)
+            }
+        };
+        let response = self.client.write(method, &path, &body).await;
+        if let (PodRequest::Status(_), Some(response), None) =
+            (request, response, &pod.metadata.deletion_timestamp)
+        {
+            self.record_write(uid, self.client.encoding.object(&response).metadata.revision());
         }
     }
 
@@ -194,8 +210,9 @@ impl HollowKubelet {
         self.observed.borrow_mut().watch_checker.written.push(revision);
     }
 
-    /// Tracks a pod. Returns the revision of its last status write and the last octet of its IP.
-    fn track_pod(&self, pod: &PartialObject) -> (u64, u8) {
+    /// Tracks a pod. Returns whether its status has never been written, and the last octet of its IP, or `None`
+    /// if the node has already acted on a later state.
+    fn track_pod(&self, pod: &PartialObject) -> Option<(bool, u8)> {
         let mut pods = self.pods.borrow_mut();
         let address =
             (2..u8::MAX).find(|free| pods.values().all(|tracked| tracked.address != *free)).unwrap_or(1);
@@ -203,12 +220,17 @@ impl HollowKubelet {
             revision: 0,
             is_long_running: pod.metadata.labels.wave != "job",
             written: 0,
+            is_deleted: false,
             address,
             _watches: self.watch_volumes(pod),
         };
         let tracked = pods.entry(pod.metadata.uid.clone()).or_insert_with(new);
         tracked.revision = pod.metadata.revision();
-        (tracked.written, tracked.address)
+        let is_due = match pod.metadata.deletion_timestamp {
+            Some(_) => !std::mem::replace(&mut tracked.is_deleted, true),
+            None => tracked.revision >= tracked.written,
+        };
+        is_due.then_some((tracked.written == 0, tracked.address))
     }
 
     fn watch_volumes(&self, pod: &PartialObject) -> JoinSet<()> {
@@ -227,8 +249,4 @@ impl HollowKubelet {
         }
         watches
     }
-}
-
-fn decode(object: &[u8]) -> PartialObject {
-    serde_json::from_slice(object).unwrap_or_default()
 }

@@ -8,28 +8,28 @@ pub(super) const SIMULATED_LABEL: &str = "example.com/simulated";
 pub(super) const IMAGE: &str = "registry.k8s.io/pause:3.10.1";
 
 /// The fields that the benchmark reads from an object of any kind.
-#[derive(Deserialize, Default)]
+#[derive(Deserialize, Default, PartialEq)]
 #[serde(default)]
 pub(super) struct PartialObject {
     pub(super) metadata: PartialObjectMeta,
     pub(super) spec: PartialPodSpec,
-    status: PartialObjectStatus,
+    pub(super) status: PartialObjectStatus,
     pub(super) endpoints: Option<Vec<serde::de::IgnoredAny>>,
 }
 
-#[derive(Deserialize, Default)]
+#[derive(Deserialize, Default, PartialEq)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct PartialObjectMeta {
     pub(super) name: String,
     pub(super) namespace: String,
     pub(super) uid: String,
-    resource_version: String,
+    pub(super) resource_version: String,
     pub(super) deletion_timestamp: Option<String>,
     pub(super) labels: LoadPodLabels,
     pub(super) r#continue: String,
 }
 
-#[derive(Deserialize, Default)]
+#[derive(Deserialize, Default, PartialEq)]
 #[serde(default)]
 pub(super) struct LoadPodLabels {
     /// The `wave` label, which groups the load test's pods by origin: `first` (initial Deployments), `second`
@@ -37,30 +37,30 @@ pub(super) struct LoadPodLabels {
     pub(super) wave: String,
 }
 
-#[derive(Deserialize, Default)]
+#[derive(Deserialize, Default, PartialEq)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct PartialPodSpec {
     pub(super) node_name: String,
     pub(super) volumes: Vec<PartialPodVolume>,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, PartialEq)]
 pub(super) struct PartialPodVolume {
     /// The volume name: `config-` or `secret-`, followed by the name of the ConfigMap or Secret.
     pub(super) name: String,
 }
 
-#[derive(Deserialize, Default)]
+#[derive(Deserialize, Default, PartialEq)]
 #[serde(default)]
-struct PartialObjectStatus {
-    phase: String,
-    conditions: Vec<PartialStatusCondition>,
+pub(super) struct PartialObjectStatus {
+    pub(super) phase: String,
+    pub(super) conditions: Vec<PartialStatusCondition>,
 }
 
-#[derive(Deserialize)]
-struct PartialStatusCondition {
-    r#type: String,
-    status: String,
+#[derive(Deserialize, PartialEq)]
+pub(super) struct PartialStatusCondition {
+    pub(super) r#type: String,
+    pub(super) status: String,
 }
 
 impl PartialObjectMeta {
@@ -117,9 +117,17 @@ pub(super) fn lease(name: &str, uid: &str, revision: Option<u64>) -> Value {
         "spec": {"holderIdentity": name, "leaseDurationSeconds": 40, "renewTime": now}})
 }
 
-/// Returns the status patch for a running pod, or for a Job's completed pod.
-pub(super) fn pod_status(pod: &PartialObject, address: &str) -> Value {
-    let (now, runs) = (now(), pod.metadata.labels.wave != "job");
+/// The state of a pod's only container.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ContainerState {
+    Creating,
+    Running,
+    Completed,
+}
+
+/// Returns the status patch of a pod whose container is in `state`.
+pub(super) fn pod_status(pod: &PartialObject, state: ContainerState, address: &str) -> Value {
+    let (now, runs) = (now(), state == ContainerState::Running);
     let ready = if runs { "True" } else { "False" };
     let conditions = [
         ("PodReadyToStartContainers", ready),
@@ -128,26 +136,35 @@ pub(super) fn pod_status(pod: &PartialObject, address: &str) -> Value {
         ("ContainersReady", ready),
     ]
     .map(|(name, status)| json!({"type": name, "status": status, "lastTransitionTime": now}));
-    let (phase, state) = match runs {
-        true => ("Running", json!({"running": {"startedAt": now}})),
-        false => (
+    let (phase, detail) = match state {
+        ContainerState::Creating => ("Pending", json!({"waiting": {"reason": "ContainerCreating"}})),
+        ContainerState::Running => ("Running", json!({"running": {"startedAt": now}})),
+        ContainerState::Completed => (
             "Succeeded",
             json!({"terminated": {"exitCode": 0, "reason": "Completed", "startedAt": now, "finishedAt": now}}),
         ),
     };
-    let id = pod.metadata.uid.replace('-', "").repeat(2);
-    let container = json!({"name": "main", "ready": runs, "started": runs, "restartCount": 0, "state": state, "image": IMAGE,
-        "imageID": "registry.k8s.io/pause@sha256:278fb9dbcca9518083ad1e11276933a2e96f23de604a3a08cc3c80002767d24c",
-        "containerID": format!("containerd://{id}")});
-    json!({"status": {"phase": phase, "podIP": address, "podIPs": [{"ip": address}], "startTime": now, "conditions": conditions,
-        "containerStatuses": [container]}})
+    let mut container = json!({"name": "main", "ready": runs, "started": runs, "restartCount": 0, "state": detail, "image": IMAGE, "imageID": ""});
+    let mut status = json!({"phase": phase, "startTime": now, "conditions": conditions});
+    if state != ContainerState::Creating {
+        container["imageID"] =
+            "registry.k8s.io/pause@sha256:278fb9dbcca9518083ad1e11276933a2e96f23de604a3a08cc3c80002767d24c"
+                .into();
+        container["containerID"] =
+            format!("containerd://{}", pod.metadata.uid.replace('-', "").repeat(2)).into();
+        status["podIP"] = address.into();
+        status["podIPs"] = json!([{"ip": address}]);
+    }
+    status["containerStatuses"] = json!([container]);
+    json!({"status": status})
 }
 
-pub(super) fn started_event(pod: &PartialObject) -> Value {
+pub(super) fn event(pod: &PartialObject, reason: &str) -> Value {
     let (PartialObjectMeta { name, namespace, uid, .. }, now) = (&pod.metadata, now());
-    json!({"apiVersion": "v1", "kind": "Event", "metadata": {"name": format!("{name}.started")}, "type": "Normal", "reason": "Started",
+    json!({"apiVersion": "v1", "kind": "Event", "metadata": {"name": format!("{name}.{}", reason.to_lowercase())},
         "involvedObject": {"apiVersion": "v1", "kind": "Pod", "name": name, "namespace": namespace, "uid": uid},
-        "message": "Started container main", "source": {"component": "kubelet", "host": pod.spec.node_name},
+        "type": "Normal", "reason": reason, "message": format!("{reason} container main"),
+        "source": {"component": "kubelet", "host": pod.spec.node_name},
         "firstTimestamp": now, "lastTimestamp": now, "count": 1})
 }
 

@@ -5,7 +5,7 @@ use http::Method;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::client::JSON;
+use super::encoding::Encoding;
 use super::harness::ScaleHarness;
 use super::load::{self, JOB_COMPLETIONS};
 use super::{faults, reflector, verify};
@@ -110,8 +110,7 @@ async fn update(harness: &mut ScaleHarness) -> Result<(), Failure> {
 }
 
 async fn lists(harness: &mut ScaleHarness) -> Result<(), Failure> {
-    for (name, accept) in [("list-json-s", JSON), ("list-protobuf-s", "application/vnd.kubernetes.protobuf")]
-    {
+    for (name, accept) in [("list-json-s", Encoding::Json), ("list-protobuf-s", Encoding::Protobuf)] {
         let started = Instant::now();
         harness.admin.drain("/api/v1/pods", accept).await?;
         harness.record(name, started.elapsed().as_secs_f64());

@@ -6,29 +6,16 @@ use bytes::{Bytes, BytesMut};
 use http::Method;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use serde::Deserialize;
 
-use super::client::{JSON, SimulatedClient};
-use super::objects::{PartialObject, PartialObjectMeta};
+use super::client::SimulatedClient;
+use super::encoding::{ListPage, WatchEvent};
+use super::objects::PartialObject;
 
 pub(super) enum ReflectorEvent {
     /// A full list and its resourceVersion.
     Listed(Vec<PartialObject>, u64),
     Applied(PartialObject),
     Deleted(PartialObject),
-}
-
-#[derive(Deserialize)]
-struct ListPage {
-    metadata: PartialObjectMeta,
-    items: Vec<PartialObject>,
-}
-
-#[derive(Deserialize)]
-struct WatchEvent<'a> {
-    #[serde(rename = "type")]
-    kind: &'a str,
-    object: PartialObject,
 }
 
 pub(super) struct Reflector {
@@ -47,7 +34,7 @@ pub(super) async fn list(client: &SimulatedClient, path: &str) -> (Vec<PartialOb
         let page = client
             .send_with_retry(&Method::GET, &format!("{path}limit=500&continue={token}"), Bytes::new())
             .await;
-        let Ok(ListPage { metadata, items }) = serde_json::from_slice(&page.body) else {
+        let Some(ListPage { metadata, items }) = client.encoding.list_page(&page.body) else {
             // The continue token has expired, or the Node authorizer does not know the pod yet.
             (all, token) = Default::default();
             client.back_off().await;
@@ -86,10 +73,10 @@ impl Reflector {
                 self.revision = Some(revision);
                 return ReflectorEvent::Listed(objects, revision);
             };
-            let line = self.next_line(revision).await;
-            let event = line.as_deref().and_then(|line| serde_json::from_slice::<WatchEvent<'_>>(line).ok());
+            let frame = self.next_frame(revision).await;
+            let event = frame.as_deref().and_then(|frame| self.client.encoding.event(frame));
             let Some(WatchEvent { kind, object }) = event.filter(|event| event.kind != "ERROR") else {
-                self.reset(line.is_some()).await;
+                self.reset(frame.is_some()).await;
                 continue;
             };
             self.revision = Some(object.metadata.revision());
@@ -110,17 +97,18 @@ impl Reflector {
         self.client.back_off().await;
     }
 
-    /// Returns the next event's line, or `None` if the watch has ended or cannot start.
-    async fn next_line(&mut self, revision: u64) -> Option<BytesMut> {
+    /// Returns the next encoded event, or `None` if the watch has ended or cannot start.
+    async fn next_frame(&mut self, revision: u64) -> Option<BytesMut> {
         loop {
-            if let Some(end) = memchr::memchr(b'\n', &self.unread) {
-                return Some(self.unread.split_to(end + 1));
+            if let Some(frame) = self.client.encoding.split_event(&mut self.unread) {
+                return Some(frame);
             }
             if self.stream.is_none() {
                 let path =
                     format!("{}watch=1&allowWatchBookmarks=true&resourceVersion={revision}", self.path);
-                self.stream =
-                    Some(self.client.send(&Method::GET, &path, JSON, Bytes::new()).await.ok()?.into_body());
+                let response =
+                    self.client.send(&Method::GET, &path, self.client.encoding, Bytes::new()).await.ok()?;
+                self.stream = Some(response.into_body());
             }
             self.unread.extend_from_slice(self.stream.as_mut()?.frame().await?.ok()?.data_ref()?);
         }

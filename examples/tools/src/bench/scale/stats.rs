@@ -5,6 +5,8 @@ use std::collections::HashSet;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 /// Statistics shared by all clients and reset after each phase.
 #[derive(Default)]
 pub(super) struct ClientStats {
@@ -18,8 +20,21 @@ pub(super) struct ClientStats {
     pub(super) relists: Cell<usize>,
     /// The longest interval between two renewals of a node's Lease.
     pub(super) lease_gap: Cell<Duration>,
+    /// The time at which the API server became ready after its restart. Never reset.
+    pub(super) ready_at: Cell<Option<Instant>>,
     /// The first unexpected response, which aborts the run.
     pub(super) fatal_error: RefCell<Option<String>>,
+}
+
+impl ClientStats {
+    /// Returns the time since `start`, without the part before the API server became ready after its restart.
+    pub(super) fn time_available(&self, start: Instant) -> Duration {
+        self.ready_at.get().map_or(start, |ready| ready.max(start)).elapsed()
+    }
+
+    pub(super) fn record_latency(&self, start: Instant) {
+        self.request_latencies.borrow_mut().push(self.time_available(start));
+    }
 }
 
 /// Returns the 99th percentile in milliseconds.

@@ -11,7 +11,7 @@ pub(super) struct ProtobufMessageBuilder(Vec<u8>);
 
 /// The value of a protobuf field: a varint or length-delimited bytes.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum ProtobufFieldValue<'a> {
+pub(crate) enum ProtobufFieldValue<'a> {
     Number(i64),
     Bytes(&'a [u8]),
 }
@@ -54,7 +54,7 @@ impl ProtobufMessageBuilder {
 }
 
 /// Calls `visit` with each field of a message.
-pub(super) fn fields<'a>(
+pub(crate) fn fields<'a>(
     mut message: &'a [u8],
     mut visit: impl FnMut(u64, ProtobufFieldValue<'a>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
@@ -101,7 +101,7 @@ pub(super) fn number(message: &[u8], field_number: u64) -> Result<i64, Failure> 
 }
 
 /// Returns a bytes field, or an empty slice if it is absent.
-pub(super) fn bytes(message: &[u8], field_number: u64) -> Result<&[u8], Failure> {
+pub(crate) fn bytes(message: &[u8], field_number: u64) -> Result<&[u8], Failure> {
     let mut found = &[][..];
     fields(message, |field, value| {
         if let (true, ProtobufFieldValue::Bytes(bytes)) = (field == field_number, value) {
