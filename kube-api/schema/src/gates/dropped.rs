@@ -6,6 +6,7 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 use serde_json::Value;
 
+use super::path_tree::PathTree;
 use super::{FeatureGateSpec, FeatureGateState, FeatureGates, GatedField, parse_gates};
 use crate::pointer::JsonLookupExt;
 use crate::schema::{self, Definition, Type};
@@ -17,7 +18,15 @@ pub struct DisabledFieldDropper {
     disabled_gates: Vec<FeatureGateSpec>,
     /// A cache of feature-gated field paths by schema definition name. Filled on the first write of a kind,
     /// so that startup need not parse schemas.
-    gated_fields: RwLock<HashMap<String, Arc<[Vec<GatedFieldPath>]>>>,
+    gated_fields: RwLock<HashMap<String, Arc<GatedFields>>>,
+}
+
+/// The feature-gated fields of one kind.
+#[derive(Debug)]
+struct GatedFields {
+    by_gate: Vec<Vec<GatedFieldPath>>,
+    /// The paths of all gates together, since most objects use none of them.
+    all: PathTree,
 }
 
 /// The path of one feature-gated field in one kind.
@@ -48,7 +57,8 @@ impl DisabledFieldDropper {
     #[doc(hidden)]
     pub fn apply(&self, root: &Definition, new: &mut Value, old: Option<&Value>) -> Vec<String> {
         let mut warnings = Vec::new();
-        for fields in self.gated_fields(root).iter().flat_map(|gates| gates.iter()) {
+        let gated = self.gated_fields(root).filter(|gated| gated.all.matches(new));
+        for fields in gated.iter().flat_map(|gated| &gated.by_gate) {
             let used = |object: &Value| {
                 fields.iter().find(|gated_field| gated_field.is_used_in(object, &gated_field.path))
             };
@@ -61,7 +71,7 @@ impl DisabledFieldDropper {
     }
 
     /// Returns the paths of gated fields in `root`, grouped by gate, or `None` if the schema is not built in.
-    fn gated_fields(&self, root: &Definition) -> Option<Arc<[Vec<GatedFieldPath>]>> {
+    fn gated_fields(&self, root: &Definition) -> Option<Arc<GatedFields>> {
         if let Some(cached) = self.gated_fields.read().get(&root.name) {
             return Some(Arc::clone(cached));
         }
@@ -73,13 +83,20 @@ impl DisabledFieldDropper {
             found: BTreeMap::new(),
         };
         search.visit_definition(&root);
-        let found: Arc<[_]> = search.found.into_values().collect();
+        let mut all = PathTree::default();
+        search.found.values().flatten().for_each(|field| all.insert(field.steps()));
+        let found = Arc::new(GatedFields { by_gate: search.found.into_values().collect(), all });
         self.gated_fields.write().insert(root.name.clone(), Arc::clone(&found));
         Some(found)
     }
 }
 
 impl GatedFieldPath {
+    fn steps(&self) -> impl Iterator<Item = Option<String>> {
+        let names = std::iter::once(self.name).chain(self.holding);
+        self.path.iter().cloned().chain(names.map(|name| Some(name.to_owned())))
+    }
+
     fn warning(&self) -> Option<String> {
         let gate = self.unimplemented_gate?;
         let path = String::from_iter(self.path.iter().flat_map(|step| [step.as_deref().unwrap_or("*"), "."]));

@@ -2,6 +2,7 @@
 
 mod behavior;
 mod dropped;
+mod path_tree;
 #[cfg(test)]
 mod tests;
 
