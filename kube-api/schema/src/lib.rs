@@ -15,6 +15,7 @@ pub mod decode;
 pub mod error;
 pub mod field;
 pub mod gates;
+mod json_writer;
 mod level;
 pub mod patch;
 pub mod schema;
@@ -35,6 +36,8 @@ pub mod object;
 pub mod pointer;
 #[doc(hidden)]
 pub mod protobuf;
+#[doc(hidden)]
+pub mod scanner;
 #[doc(hidden)]
 pub mod status;
 #[doc(hidden)]

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use serde_json::value::RawValue;
 use serde_json::{Result, Value};
 
+use crate::scanner::plain_length;
+
 /// The maximum nesting depth of objects and arrays that `serde_json` parses.
 pub const PARSER_LIMIT: usize = 127;
 
@@ -17,23 +19,41 @@ pub const MAX_DEPTH: usize = 120;
 
 /// Returns the nesting depth of a JSON text, which is 0 for a scalar.
 pub fn depth(json: &[u8]) -> usize {
-    let (mut current, mut deepest, mut bytes) = (0_usize, 0, json.iter());
-    while let Some(byte) = bytes.next() {
+    let (mut current, mut deepest, mut rest) = (0_usize, 0, json);
+    while let Some(byte) = rest.split_off_first() {
         match byte {
             b'{' | b'[' => {
                 current += 1;
                 deepest = deepest.max(current);
             }
             b'}' | b']' => current = current.saturating_sub(1),
-            b'"' => {
-                while bytes.find(|byte| matches!(byte, b'"' | b'\\')) == Some(&b'\\') {
-                    bytes.next();
-                }
-            }
+            b'"' => rest = after_string(rest),
             _ => {}
         }
     }
     deepest
+}
+
+/// Returns the text after the closing quote of a string, given the text after its opening quote.
+fn after_string(mut text: &[u8]) -> &[u8] {
+    loop {
+        text = match text.get(plain_length(text)..).unwrap_or_default() {
+            [] => return &[],
+            [b'"', rest @ ..] => return rest,
+            [b'\\', _, rest @ ..] | [_, rest @ ..] => rest,
+        };
+    }
+}
+
+/// Returns the [`depth`] of a JSON text if it exceeds `limit`.
+pub fn depth_above(json: &[u8], limit: usize) -> Option<usize> {
+    // Every level but the innermost starts with a bracket that is not closed at once. Counting those needs no
+    // knowledge of strings, so it compiles to vector instructions, and most objects have too few to matter.
+    const CHUNK: usize = 224;
+    let opens = |(byte, next): (&u8, &u8)| u8::from((byte | 0x20 == b'{') & (next | 0x20 != b'}'));
+    let chunks = json.chunks(CHUNK).zip(json.get(1..)?.chunks(CHUNK));
+    let counts = chunks.map(|(bytes, next)| usize::from(bytes.iter().zip(next).map(opens).sum::<u8>()));
+    (counts.sum::<usize>() >= limit).then(|| depth(json)).filter(|levels| *levels > limit)
 }
 
 /// Returns the nesting depth of a JSON value, which is 0 for a scalar.
@@ -50,7 +70,10 @@ pub fn value_depth(value: &Value) -> usize {
 ///
 /// Request bodies go through [`crate::decode`] instead, which bounds their memory.
 pub fn parse(json: &[u8]) -> Result<Value> {
-    serde_json::from_slice(json).or_else(|_| parse_members(serde_json::from_slice(json)?, PARSER_LIMIT))
+    // Checking UTF-8 once is cheaper than letting the parser check each string.
+    let parsed =
+        str::from_utf8(json).map_or_else(|_| serde_json::from_slice(json), serde_json::from_str::<Value>);
+    parsed.or_else(|_| parse_members(serde_json::from_slice(json)?, PARSER_LIMIT))
 }
 
 /// Parses each child of a JSON object or array separately, which resets the parser's depth counter. Disabling
@@ -91,6 +114,17 @@ mod tests {
             assert_eq!(value.to_string(), json);
             assert_eq!(serde_json::from_str::<Value>(&json).is_ok(), levels <= PARSER_LIMIT);
         }
+    }
+
+    #[test]
+    fn depth_above_is_exact_at_the_limit() {
+        for levels in [1, 2, MAX_DEPTH, 500] {
+            for json in [nested(levels), format!("{}{}", "[".repeat(levels), "]".repeat(levels))] {
+                let above = [levels - 1, levels].map(|limit| depth_above(json.as_bytes(), limit));
+                assert_eq!(above, [Some(levels), None], "{json}");
+            }
+        }
+        assert_eq!(depth_above(r#"["ü[[[\\","[["]"#.as_bytes(), 1), None);
     }
 
     #[test]

@@ -6,12 +6,13 @@
 
 use bytes::Bytes;
 use kube_store::Revision;
-use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use crate::error::{Error, Result};
+use crate::json_writer::write_field;
 use crate::nesting;
-use crate::pointer::JsonLookupExt;
+use crate::pointer::{JsonLookupExt, map_key};
+use crate::scanner::JsonScanner;
 use crate::versioned_object::VersionedObject;
 
 const METADATA_PREFIX: &[u8] = b"\"metadata\":{";
@@ -47,10 +48,9 @@ pub fn encode_with_managed_fields(object: &Value, managed_fields: &str) -> Resul
 /// unless they come first in the metadata, as [`encode`] writes them.
 pub fn split_managed_fields(stored: &[u8]) -> Option<(Vec<u8>, &str)> {
     let (head, tail) = stored.split_at_checked(metadata_start(stored))?;
-    let rest = tail.strip_prefix(MANAGED_FIELDS_KEY)?;
-    let managed_fields: &RawValue = serde_json::Deserializer::from_slice(rest).into_iter().next()?.ok()?;
-    let rest = rest.get(managed_fields.get().len()..)?;
-    Some(([head, rest.strip_prefix(b",").unwrap_or(rest)].concat(), managed_fields.get()))
+    let mut scanner = JsonScanner::new(tail.strip_prefix(MANAGED_FIELDS_KEY)?);
+    let (managed_fields, rest) = (str::from_utf8(scanner.value_text()?).ok()?, scanner.rest());
+    Some(([head, rest.strip_prefix(b",").unwrap_or(rest)].concat(), managed_fields.trim_start()))
 }
 
 /// Writes the opening brace, `kind`, `apiVersion` and `metadata`.
@@ -99,12 +99,6 @@ fn write_metadata(
     Ok(())
 }
 
-fn write_field(out: &mut Vec<u8>, key: &str, value: &Value) -> serde_json::Result<()> {
-    serde_json::to_writer(&mut *out, key)?;
-    out.push(b':');
-    serde_json::to_writer(out, value)
-}
-
 /// Returns the byte offset of the first field in `metadata`, or 0 if there is no `metadata`.
 pub(crate) fn metadata_start(object: &[u8]) -> usize {
     object
@@ -144,7 +138,11 @@ pub fn resource_version_precondition(object: &Value) -> Option<&str> {
 /// Returns `metadata` for modification, creating it if it is absent.
 pub fn meta_mut(object: &mut Value) -> Option<&mut Map<String, Value>> {
     let map = object.as_object_mut()?;
-    let metadata = map.entry("metadata").or_insert_with(|| Value::Object(Map::new()));
+    // `Map::entry` would allocate the key on every call.
+    if !map.contains_key(map_key("metadata")) {
+        map.insert("metadata".to_owned(), Value::Null);
+    }
+    let metadata = map.get_mut(map_key("metadata"))?;
     if metadata.is_null() {
         *metadata = Value::Object(Map::new());
     }
@@ -173,8 +171,10 @@ pub fn set_meta(object: &mut Value, key: &str, value: impl Into<Value>) {
 
 /// Removes a field of `metadata`.
 pub fn clear_meta(object: &mut Value, key: &str) {
-    if let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) {
-        metadata.remove(key);
+    if let Some(Value::Object(metadata)) =
+        object.as_object_mut().and_then(|map| map.get_mut(map_key("metadata")))
+    {
+        metadata.remove(map_key(key));
     }
 }
 

@@ -25,15 +25,14 @@ impl JsonLookupExt for Value {
         let Some(mut rest) = pointer.strip_prefix('/') else { return self.pointer(pointer) };
         let mut value = self;
         loop {
-            let (key, next) = split_first_segment(rest, b'/');
+            let end = rest.bytes().position(|byte| matches!(byte, b'/' | b'~')).unwrap_or(rest.len());
+            let (key, next) = rest.split_at_checked(end)?;
             value = match value {
-                _ if key.bytes().any(|byte| byte == b'~') => return self.pointer(pointer),
+                _ if next.starts_with('~') => return self.pointer(pointer),
                 Self::Array(items) => items.get(key.parse::<usize>().ok()?),
                 _ => value.field(key),
             }?;
-            if key.len() == rest.len() {
-                return Some(value);
-            }
+            let Some(next) = next.strip_prefix('/') else { return Some(value) };
             rest = next;
         }
     }

@@ -3,7 +3,7 @@
 //! A stored object that clients already cannot decode may still be updated, so that its finalizers can be removed.
 
 use kube_api_schema::error::{Error, Result};
-use kube_api_schema::nesting::{MAX_DEPTH, depth, value_depth};
+use kube_api_schema::nesting::{MAX_DEPTH, depth, depth_above, value_depth};
 use kube_api_storage::stored::StoredObject;
 use serde_json::Value;
 
@@ -19,7 +19,8 @@ pub(super) fn check_proposed(
     managed_fields: &str,
     stored: Option<&StoredObject>,
 ) -> Result<()> {
-    check_depth(value_depth(object).max(ABOVE_MANAGED_FIELDS + depth(managed_fields.as_bytes())), stored)
+    let fields_depth = depth_above(managed_fields.as_bytes(), MAX_DEPTH - ABOVE_MANAGED_FIELDS);
+    check_depth(value_depth(object).max(ABOVE_MANAGED_FIELDS + fields_depth.unwrap_or(0)), stored)
 }
 
 /// Checks that clients can decode the object's final JSON, after defaults, mutation and conversion.
@@ -28,7 +29,7 @@ pub(super) fn check_encoded(json: &[u8], stored: Option<&StoredObject>) -> Resul
         let key = RESERVED_KEY.trim_end_matches(':');
         return Err(Error::bad_request(format!("the object has the reserved key {key}")));
     }
-    check_depth(depth(json), stored)
+    depth_above(json, MAX_DEPTH).map_or(Ok(()), |levels| check_depth(levels, stored))
 }
 
 fn check_depth(levels: usize, stored: Option<&StoredObject>) -> Result<()> {
@@ -45,5 +46,6 @@ fn check_depth(levels: usize, stored: Option<&StoredObject>) -> Result<()> {
 fn has_reserved_key(json: &[u8]) -> bool {
     let follows_brace =
         |text: &str| text.match_indices(RESERVED_KEY).any(|(at, _)| text[..at].ends_with('{'));
-    std::str::from_utf8(json).is_ok_and(|text| text.contains(RESERVED_KEY) && follows_brace(text))
+    // The standard library searches with vector instructions only for up to 32 bytes.
+    std::str::from_utf8(json).is_ok_and(|text| text.contains(&RESERVED_KEY[..32]) && follows_brace(text))
 }

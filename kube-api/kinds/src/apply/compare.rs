@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kube_api_schema::pointer::map_key;
 use serde_json::{Map, Value};
 
 use super::element;
@@ -105,11 +106,11 @@ pub(super) fn compare_maps(
 ) -> FieldChanges {
     let mut builder = FieldChangesBuilder::default();
     for (name, value) in new.into_iter().flatten().filter(|(name, _)| is_tracked(name)) {
-        let before = old.and_then(|map| map.get(name));
+        let before = old.and_then(|map| map.get(map_key(name)));
         builder.add(|| element::field(name), compare(before, Some(value), shape.field(name)));
     }
     for (name, value) in old.into_iter().flatten().filter(|(name, _)| is_tracked(name)) {
-        if !new.is_some_and(|map| map.contains_key(name)) {
+        if !new.is_some_and(|map| map.contains_key(map_key(name))) {
             builder.add(|| element::field(name), compare(Some(value), None, shape.field(name)));
         }
     }

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 
 /// Returns the path element for a field of an object.
 pub(super) fn field(name: &str) -> String {
-    ["f:", name].concat()
+    String::with_capacity(2 + name.len()) + "f:" + name
 }
 
 /// Returns the path element for an item of a `set` list; `None` if the item is not a scalar.

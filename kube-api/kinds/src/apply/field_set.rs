@@ -1,9 +1,9 @@
 //! Field sets, stored as the tree that `fieldsV1` serializes.
 
-use std::fmt;
-
-use serde::de::{Deserialize, Deserializer, IgnoredAny, MapAccess, Visitor};
+use kube_api_schema::nesting::PARSER_LIMIT;
+use kube_api_schema::scanner::JsonScanner;
 use serde::ser::{Serialize, SerializeMap, Serializer};
+use serde_json::Value;
 
 use super::element;
 
@@ -29,6 +29,9 @@ impl FieldSet {
     /// Builds a set from children, which may be unsorted, duplicated or empty.
     pub(super) fn from_children(mut children: Vec<(String, Self)>) -> Self {
         children.retain(|(_, child)| !child.is_empty());
+        if children.is_sorted_by(|(a, _), (b, _)| a < b) {
+            return Self { is_member: false, children };
+        }
         children.sort_by(|(a, _), (b, _)| a.cmp(b));
         children.dedup_by(|(element, more), (previous, child)| {
             let same = element == previous;
@@ -126,45 +129,55 @@ impl Serialize for FieldSet {
     }
 }
 
-impl<'de> Deserialize<'de> for FieldSet {
-    /// Deserializes a subtree. For a whole `fieldsV1` use [`FieldSet::parse`], which excludes the root,
-    /// because no manager owns a whole object.
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(FieldSetVisitor)
-    }
-}
-
 impl FieldSet {
-    /// Parses a `fieldsV1` value.
-    pub(super) fn parse(text: &str) -> serde_json::Result<Self> {
-        let fields: Self = serde_json::from_str(text)?;
-        Ok(Self { is_member: false, ..fields })
+    /// Parses a `fieldsV1` value. The root is not a member, because no manager owns a whole object.
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let scan = |text: &str| {
+            let mut scanner = JsonScanner::new(text.as_bytes());
+            Self::scan(&mut scanner, PARSER_LIMIT).filter(|_| scanner.rest().is_empty())
+        };
+        let without_whitespace = || Some(serde_json::from_str::<Value>(text).ok()?.to_string());
+        let fields = scan(text).or_else(|| scan(&without_whitespace()?))?;
+        Some(Self { is_member: false, ..fields })
+    }
+
+    fn scan(scanner: &mut JsonScanner<'_>, depth: usize) -> Option<Self> {
+        let (mut has_more, depth) = (scanner.open(*b"{}")?, depth.checked_sub(1)?);
+        if !has_more {
+            return Some(Self::member());
+        }
+        let (mut is_member, mut children) = (false, Vec::new());
+        while has_more {
+            let key = scanner.key()?;
+            let is_member_key = *key == *MEMBER_KEY.as_bytes();
+            is_member |= is_member_key;
+            let element = if is_member_key { None } else { Some(String::from_utf8(key.into_owned()).ok()?) };
+            match element.and_then(element::canonical) {
+                Some(element) => children.push((element, Self::scan(scanner, depth)?)),
+                // This also ignores unknown types of path element, which a later version may define.
+                None => _ = scanner.value_text()?,
+            }
+            has_more = scanner.next(b'}')?;
+        }
+        let fields = Self::from_children(children);
+        Some(Self { is_member: is_member || fields.children.is_empty(), ..fields })
     }
 }
 
-struct FieldSetVisitor;
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-impl<'de> Visitor<'de> for FieldSetVisitor {
-    type Value = FieldSet;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a tree of fields")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<FieldSet, A::Error> {
-        let (mut is_member, mut children) = (false, Vec::new());
-        while let Some(element) = entries.next_key::<String>()? {
-            if element == MEMBER_KEY {
-                is_member = true;
-                entries.next_value::<IgnoredAny>()?;
-            } else if let Some(element) = element::canonical(element) {
-                children.push((element, entries.next_value()?));
-            } else {
-                // Ignore unknown types of path element, which a later version may define.
-                entries.next_value::<IgnoredAny>()?;
-            }
+    #[test]
+    fn field_set_parser_accepts_whitespace_and_rejects_other_types() {
+        let compact = r#"{"f:a":{".":{},"k:{\"x\":1}":{}},"f:ü":{}}"#;
+        let unusual = r#"{ "f:\u00fc": {}, "z:new": [1], "f:a": {"k:{\"x\": 1}": { }, ".": {}} }"#;
+        for text in [compact, unusual] {
+            assert_eq!(serde_json::to_string(&FieldSet::parse(text).unwrap()).unwrap(), compact);
         }
-        let fields = FieldSet::from_children(children);
-        Ok(FieldSet { is_member: is_member || fields.children.is_empty(), ..fields })
+        let deep = format!("{}{{}}{}", r#"{"f:a":"#.repeat(100_000), "}".repeat(100_000));
+        for text in [r#"{"f:a":1}"#, "[]", "{}x", "{", deep.as_str()] {
+            assert_eq!(FieldSet::parse(text), None);
+        }
     }
 }

@@ -189,7 +189,7 @@ impl FieldManagers {
             if let Some(time) = &mut entry.time {
                 *time = time.parse::<Timestamp>().ok()?.strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
             }
-            let fields = FieldSet::parse(entry.fields.get()).ok()?;
+            let fields = FieldSet::parse(entry.fields.get())?;
             entry.set_fields(&fields);
             entries.retain(|other| other.identity() != entry.identity());
             entries.push(entry);

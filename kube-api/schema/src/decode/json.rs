@@ -31,8 +31,7 @@ pub fn decode_splitting_managed_fields(body: &[u8]) -> Result<(Decoded, Option<B
 /// Decodes JSON that is embedded in a request body, under the caller's memory budget.
 #[doc(hidden)]
 pub fn decode_embedded_json(json: &[u8]) -> serde_json::Result<Value> {
-    let mut reader = serde_json::Deserializer::from_slice(json);
-    JsonDecodeState::default().deserialize_value(&mut reader).and_then(|value| reader.end().map(|()| value))
+    JsonDecodeState::default().read_document(serde_json::Deserializer::from_slice(json))
 }
 
 fn spend<E: serde::de::Error>(cost: MemoryCost) -> Result<(), E> {
@@ -40,8 +39,11 @@ fn spend<E: serde::de::Error>(cost: MemoryCost) -> Result<(), E> {
 }
 
 fn read(body: &[u8], state: &JsonDecodeState) -> Result<Decoded, DecodeError> {
-    let mut reader = serde_json::Deserializer::from_slice(body);
-    let value = state.deserialize_value(&mut reader).and_then(|value| reader.end().map(|()| value));
+    // Checking UTF-8 once is cheaper than letting the parser check each string.
+    let value = match str::from_utf8(body) {
+        Ok(text) => state.read_document(serde_json::Deserializer::from_str(text)),
+        Err(_) => state.read_document(serde_json::Deserializer::from_slice(body)),
+    };
     let value = value.map_err(|e| DecodeError::Json(go_error_message(&e, body)))?;
     Ok(Decoded { value, duplicates: state.duplicates.take() })
 }
@@ -131,6 +133,13 @@ impl JsonDecodeState {
         deserializer: D,
     ) -> Result<Value, D::Error> {
         JsonValueSeed { state: self, path: None }.deserialize(deserializer)
+    }
+
+    fn read_document<'de>(
+        &self,
+        mut reader: serde_json::Deserializer<impl serde_json::de::Read<'de>>,
+    ) -> serde_json::Result<Value> {
+        self.deserialize_value(&mut reader).and_then(|value| reader.end().map(|()| value))
     }
 
     fn record_duplicate(&self, path: &FieldPathNode<'_>) {

@@ -158,11 +158,15 @@ impl Definition {
         Some((self.properties.get(at)?, self.zero_policy(at)))
     }
 
-    /// Returns how an absent or zero value of the property at index `at` is serialized. Zero values are kept
-    /// if properties were added or removed, as in a modified clone of a definition.
+    /// Returns how an absent or zero value of the property at index `at` is serialized.
     pub(super) fn zero_policy(&self, at: usize) -> ZeroValuePolicy {
-        let is_aligned = self.zeros.len() == self.properties.len();
-        self.zeros.get(at).copied().filter(|_| is_aligned).unwrap_or(ZeroValuePolicy::Kept)
+        self.zero_policies().get(at).copied().unwrap_or(ZeroValuePolicy::Kept)
+    }
+
+    /// Returns the policy of each property, or none if properties were added or removed, as in a modified
+    /// clone of a definition. Zero values are then kept.
+    pub(super) fn zero_policies(&self) -> &[ZeroValuePolicy] {
+        if self.zeros.len() == self.properties.len() { &self.zeros } else { &[] }
     }
 
     /// The Go type name that error messages use: `DeploymentSpec`.

@@ -5,6 +5,7 @@ use serde_json::{Map, Value};
 
 use super::node::{Definition, Type};
 use crate::budget::{MemoryCost, spend};
+use crate::pointer::map_key;
 
 /// How Go's JSON encoder treats a field that is absent or holds its type's zero value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,12 +74,11 @@ pub(super) fn zero_value(ty: &Type) -> Value {
 impl Definition {
     /// Adds the missing fields that Go always serializes, until the [budget](crate::budget) runs out.
     pub(super) fn fill_zero_values(&self, map: &mut Map<String, Value>) {
-        for (at, property) in self.properties.iter().enumerate() {
-            let value = match self.zero_policy(at) {
-                ZeroValuePolicy::Written if !map.contains_key(&property.name) => {
-                    zero_value(&property.schema.ty)
-                }
-                ZeroValuePolicy::Null if !map.contains_key(&property.name) => Value::Null,
+        for (zero, property) in self.zero_policies().iter().zip(&self.properties) {
+            let is_missing = || !map.contains_key(map_key(&property.name));
+            let value = match zero {
+                ZeroValuePolicy::Written if is_missing() => zero_value(&property.schema.ty),
+                ZeroValuePolicy::Null if is_missing() => Value::Null,
                 _ => continue,
             };
             if !spend(MemoryCost::key(map.len(), property.name.len())) {

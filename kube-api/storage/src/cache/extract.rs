@@ -1,128 +1,74 @@
 //! Extracts a few values from a JSON document without building the rest.
 
-use std::fmt;
-
-use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use kube_api_schema::nesting;
+use kube_api_schema::scanner::JsonScanner;
+use serde::de::Error;
 use serde_json::Value;
+
+/// The unmatched suffix of a JSON pointer, with the index of its value in the result.
+type PendingPointer<'p> = (&'p str, usize);
 
 /// Returns the values at the given JSON pointers (RFC 6901, through objects only), with `Null` for missing
 /// ones. Everything else is skipped, because this runs on every change and usually needs only a few fields.
 pub(super) fn extract_values(document: &[u8], pointers: &[&str]) -> serde_json::Result<Vec<Value>> {
-    let mut values = vec![Value::Null; pointers.len()];
+    if let Some(values) = scan_document(document.trim_ascii_end(), pointers) {
+        return Ok(values);
+    }
+    // The document is malformed, or another program has stored it with whitespace.
+    let compact = serde_json::to_vec(&nesting::parse(document)?)?;
+    scan_document(&compact, pointers).ok_or_else(|| Error::custom("a selectable field is nested too deeply"))
+}
+
+fn scan_document(document: &[u8], pointers: &[&str]) -> Option<Vec<Value>> {
+    let (mut scanner, mut values) = (JsonScanner::new(document), vec![Value::Null; pointers.len()]);
     let pending = pointers.iter().enumerate();
-    let pending = pending.filter_map(|(slot, pointer)| Some((pointer.strip_prefix('/')?, slot))).collect();
-    let mut reader = serde_json::Deserializer::from_slice(document);
-    JsonPointerExtractor { pending, values: &mut values }.deserialize(&mut reader)?;
-    reader.end()?;
-    Ok(values)
+    let pending: Vec<_> = pending.filter_map(|(slot, pointer)| Some((pointer.strip_prefix('/')?, slot))).collect();
+    scan_value(&mut scanner, &pending, &mut values)?;
+    scanner.rest().is_empty().then_some(values)
 }
 
-/// The unmatched suffix of each JSON pointer, with the index of its value in the result.
-type UnresolvedJsonPointers<'p> = Vec<(&'p str, usize)>;
-
-struct JsonPointerExtractor<'p, 'v> {
-    pending: UnresolvedJsonPointers<'p>,
-    values: &'v mut [Value],
-}
-
-impl JsonPointerExtractor<'_, '_> {
-    fn put(&mut self, slot: usize, value: Value) {
-        if let Some(target) = self.values.get_mut(slot) {
-            *target = value;
+fn scan_value(scanner: &mut JsonScanner<'_>, pending: &[PendingPointer<'_>], values: &mut [Value]) -> Option<()> {
+    if scanner.rest().first()?.is_ascii_whitespace() {
+        return None;
+    }
+    if pending.is_empty() || !scanner.rest().starts_with(b"{") {
+        return scanner.value_text().map(drop);
+    }
+    let (mut has_more, mut below) = (scanner.open(*b"{}")?, Vec::new());
+    while has_more {
+        let key = scanner.key()?;
+        below.clear();
+        below.extend(pending.iter().filter_map(|(pointer, slot)| Some((strip_segment(pointer, &key)?, *slot))));
+        if below.iter().any(|(rest, _)| rest.is_empty()) {
+            store(scanner.parse()?, &below, values)?;
+        } else {
+            scan_value(scanner, &below, values)?;
         }
+        has_more = scanner.next(b'}')?;
     }
+    Some(())
 }
 
-/// Deserializes a JSON object key, and returns the JSON pointers whose next segment is that key.
-struct JsonPointerKeyMatcher<'a, 'p>(&'a [(&'p str, usize)]);
-
-impl<'de, 'p> DeserializeSeed<'de> for JsonPointerKeyMatcher<'_, 'p> {
-    type Value = UnresolvedJsonPointers<'p>;
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
-        deserializer.deserialize_str(self)
-    }
+/// Returns the rest of a pointer whose first segment is `key`.
+fn strip_segment<'p>(pointer: &'p str, key: &[u8]) -> Option<&'p str> {
+    let rest = match pointer.as_bytes().get(key.len()..)? {
+        [] => "",
+        [b'/', ..] => pointer.get(key.len() + 1..)?,
+        _ => return None,
+    };
+    pointer.as_bytes().starts_with(key).then_some(rest)
 }
 
-impl<'p> Visitor<'_> for JsonPointerKeyMatcher<'_, 'p> {
-    type Value = UnresolvedJsonPointers<'p>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a key")
+fn store(value: Value, pending: &[PendingPointer<'_>], values: &mut [Value]) -> Option<()> {
+    if let [(_, slot)] = pending {
+        *values.get_mut(*slot)? = value;
+        return Some(());
     }
-
-    fn visit_str<E: Error>(self, key: &str) -> Result<Self::Value, E> {
-        let below = |(pointer, slot): &(&'p str, usize)| {
-            let rest = pointer.strip_prefix(key)?;
-            let rest = if rest.is_empty() { rest } else { rest.strip_prefix('/')? };
-            Some((rest, *slot))
-        };
-        Ok(self.0.iter().filter_map(below).collect())
+    for (rest, slot) in pending {
+        let found = if rest.is_empty() { Some(&value) } else { value.pointer(&format!("/{rest}")) };
+        *values.get_mut(*slot)? = found.cloned().unwrap_or_default();
     }
-}
-
-impl<'de> DeserializeSeed<'de> for JsonPointerExtractor<'_, '_> {
-    type Value = ();
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
-        deserializer.deserialize_any(self)
-    }
-}
-
-impl<'de> Visitor<'de> for JsonPointerExtractor<'_, '_> {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a value")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<(), A::Error> {
-        while let Some(pending) = map.next_key_seed(JsonPointerKeyMatcher(&self.pending))? {
-            if pending.is_empty() {
-                map.next_value::<IgnoredAny>()?;
-            } else if let [("", slot)] = pending[..] {
-                self.put(slot, map.next_value()?);
-            } else if pending.iter().any(|(rest, _)| rest.is_empty()) {
-                let value: Value = map.next_value()?;
-                for (rest, slot) in pending {
-                    let pointer = if rest.is_empty() { String::new() } else { format!("/{rest}") };
-                    self.put(slot, value.pointer(&pointer).cloned().unwrap_or_default());
-                }
-            } else {
-                map.next_value_seed(JsonPointerExtractor { pending, values: &mut *self.values })?;
-            }
-        }
-        Ok(())
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<(), A::Error> {
-        while seq.next_element::<IgnoredAny>()?.is_some() {}
-        Ok(())
-    }
-
-    fn visit_unit<E: Error>(self) -> Result<(), E> {
-        Ok(())
-    }
-
-    fn visit_bool<E: Error>(self, _: bool) -> Result<(), E> {
-        Ok(())
-    }
-
-    fn visit_i64<E: Error>(self, _: i64) -> Result<(), E> {
-        Ok(())
-    }
-
-    fn visit_u64<E: Error>(self, _: u64) -> Result<(), E> {
-        Ok(())
-    }
-
-    fn visit_f64<E: Error>(self, _: f64) -> Result<(), E> {
-        Ok(())
-    }
-
-    fn visit_str<E: Error>(self, _: &str) -> Result<(), E> {
-        Ok(())
-    }
+    Some(())
 }
 
 #[cfg(test)]
@@ -150,7 +96,10 @@ mod tests {
         ];
         let expected: Vec<_> =
             pointers.iter().map(|pointer| document.pointer(pointer).cloned().unwrap_or_default()).collect();
-        assert_eq!(extract_values(document.to_string().as_bytes(), &pointers).unwrap(), expected);
+        let spaced = document.to_string().replace(":{", ": {");
+        for text in [format!("{document}"), format!("{document}\n"), format!("{document:#}"), spaced] {
+            assert_eq!(extract_values(text.as_bytes(), &pointers).unwrap(), expected, "{text}");
+        }
     }
 
     #[test]

@@ -7,7 +7,6 @@
 mod layout;
 mod memo;
 mod scalar;
-mod scanner;
 
 #[cfg(test)]
 mod tests;
@@ -18,10 +17,10 @@ use std::cell::RefCell;
 pub(super) use self::layout::MessageLayout;
 use self::layout::PresentFields;
 use self::memo::{Member, MemberMemo, MemberPath};
-pub(super) use self::scanner::JsonScanner;
 use super::table::{FieldDescriptor, MessageDescriptor, ProtobufFieldType};
 use super::wire::{ReverseWriter, WireBuffer};
 use super::write;
+pub(super) use crate::scanner::JsonScanner;
 
 /// Messages that are nested more deeply go to the general encoder, which bounds the recursion.
 const MAX_DEPTH: u8 = 32;

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
 
-use super::scanner::JsonScanner;
+use super::JsonScanner;
 use crate::protobuf::table::ProtobufFieldType;
 use crate::protobuf::wire::{WireBuffer, delimited_length, varint_length};
 

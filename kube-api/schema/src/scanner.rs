@@ -1,5 +1,7 @@
 //! A validating scanner for JSON without whitespace.
 
+mod skip;
+
 use std::borrow::Cow;
 
 use serde::de::DeserializeOwned;
@@ -11,58 +13,59 @@ const MAX_CANONICAL_DEPTH: u8 = 48;
 const MAX_DIGITS: usize = 18;
 
 /// A cursor in JSON text. Methods return `None` for input that is malformed or merely unusual.
-pub(in crate::protobuf) struct JsonScanner<'a>(&'a [u8]);
+#[derive(Debug)]
+pub struct JsonScanner<'a>(&'a [u8]);
 
 impl<'a> JsonScanner<'a> {
-    pub(in crate::protobuf) fn new(json: &'a [u8]) -> Self {
+    pub fn new(json: &'a [u8]) -> Self {
         Self(json)
     }
 
-    pub(super) fn rest(&self) -> &'a [u8] {
+    pub fn rest(&self) -> &'a [u8] {
         self.0
     }
 
     /// Returns the text that was consumed since [`Self::rest`] returned `earlier`.
-    pub(super) fn consumed_of(&self, earlier: &'a [u8]) -> &'a [u8] {
+    pub(crate) fn consumed_of(&self, earlier: &'a [u8]) -> &'a [u8] {
         &earlier[..earlier.len() - self.0.len()]
     }
 
     #[inline]
-    pub(super) fn advance(&mut self, length: usize) -> Option<&'a [u8]> {
+    pub(crate) fn advance(&mut self, length: usize) -> Option<&'a [u8]> {
         self.0.split_off(..length)
     }
 
     /// Consumes `text` if it comes next.
     #[inline]
-    pub(in crate::protobuf) fn literal<const N: usize>(&mut self, text: &[u8; N]) -> Option<()> {
+    pub fn literal<const N: usize>(&mut self, text: &[u8; N]) -> Option<()> {
         self.0 = self.0.split_first_chunk().filter(|(first, _)| *first == text)?.1;
         Some(())
     }
 
     /// Enters an object or array, and returns whether it has any content.
     #[inline]
-    pub(super) fn open(&mut self, [open, close]: [u8; 2]) -> Option<bool> {
+    pub fn open(&mut self, [open, close]: [u8; 2]) -> Option<bool> {
         self.literal(&[open])?;
         Some(self.literal(&[close]).is_none())
     }
 
     /// Consumes the comma or the closing bracket after a value, and returns whether another value follows.
     #[inline]
-    pub(super) fn next(&mut self, close: u8) -> Option<bool> {
+    pub fn next(&mut self, close: u8) -> Option<bool> {
         let byte = *self.0.split_off_first()?;
         (byte == b',' || byte == close).then_some(byte == b',')
     }
 
     /// Consumes a member's name and the colon.
     #[inline(always)]
-    pub(super) fn key(&mut self) -> Option<Cow<'a, [u8]>> {
+    pub fn key(&mut self) -> Option<Cow<'a, [u8]>> {
         let key = self.string()?;
         self.literal(b":").map(|()| key)
     }
 
     /// Consumes a string and returns its unescaped content, which is valid UTF-8.
     #[inline(always)]
-    pub(in crate::protobuf) fn string(&mut self) -> Option<Cow<'a, [u8]>> {
+    pub fn string(&mut self) -> Option<Cow<'a, [u8]>> {
         let content = self.0.strip_prefix(b"\"")?;
         let (plain, rest) = content.split_at_checked(plain_length(content))?;
         let Some(rest) = rest.strip_prefix(b"\"") else {
@@ -72,12 +75,12 @@ impl<'a> JsonScanner<'a> {
         Some(plain.into())
     }
 
-    pub(super) fn boolean(&mut self) -> Option<bool> {
+    pub(crate) fn boolean(&mut self) -> Option<bool> {
         self.literal(b"true").map(|()| true).or_else(|| self.literal(b"false").map(|()| false))
     }
 
     /// Consumes an integer. Consumes nothing if another value comes next.
-    pub(super) fn integer(&mut self) -> Option<i64> {
+    pub(crate) fn integer(&mut self) -> Option<i64> {
         let (sign, text) = self.0.strip_prefix(b"-").map_or((1, self.0), |text| (-1, text));
         let (digits, rest) = text.split_at(text.iter().take_while(|byte| byte.is_ascii_digit()).count());
         let is_canonical = matches!((sign, digits), (1, b"0") | (_, [b'1'..=b'9', ..]));
@@ -89,16 +92,16 @@ impl<'a> JsonScanner<'a> {
     }
 
     /// Consumes any value, with the general parser.
-    pub(super) fn parse(&mut self) -> Option<Value> {
+    pub fn parse(&mut self) -> Option<Value> {
         self.deserialize()
     }
 
-    pub(super) fn skip(&mut self) -> Option<()> {
+    pub(crate) fn skip(&mut self) -> Option<()> {
         if self.0.starts_with(b"\"") { self.string().map(drop) } else { self.parse().map(drop) }
     }
 
     /// Consumes a value and returns its text, provided that parsing and printing it would yield the same text.
-    pub(super) fn canonical_text(&mut self) -> Option<&'a [u8]> {
+    pub(crate) fn canonical_text(&mut self) -> Option<&'a [u8]> {
         let start = self.0;
         self.canonical_value(MAX_CANONICAL_DEPTH)?;
         Some(self.consumed_of(start))
@@ -166,7 +169,7 @@ impl<'a> JsonScanner<'a> {
 
 /// Counts the leading bytes that are ASCII and need no escaping, eight at a time.
 #[inline]
-fn plain_length(text: &[u8]) -> usize {
+pub(crate) fn plain_length(text: &[u8]) -> usize {
     const ONES: u64 = u64::MAX / 255;
     let (words, tail) = text.as_chunks::<8>();
     for (at, word) in words.iter().enumerate() {
