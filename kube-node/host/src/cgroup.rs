@@ -104,13 +104,22 @@ impl CgroupHierarchies {
     /// Creates the cgroup and its parents. On cgroup v2, enables all controllers for the children of each parent.
     pub fn create(&self, group: &str) -> io::Result<()> {
         for root in self.roots() {
+            let is_v1_cpuset = root.join("cpuset.cpus").exists() && root.join("cgroup.clone_children").exists();
+            if !is_v1_cpuset && !self.is_unified() {
+                // The parents need no setup, and usually exist.
+                fs::create_dir_all(cgroup_dir(root, group))?;
+                continue;
+            }
             let mut path = root.to_owned();
             for part in path_components(group) {
                 if self.is_unified() {
                     enable_controllers(&path);
                 }
                 path.push(part);
-                create_cgroup_dir(root, &path)?;
+                create_cgroup_dir(&path)?;
+                if is_v1_cpuset {
+                    copy_cpuset(&path)?;
+                }
             }
         }
         Ok(())
@@ -207,21 +216,18 @@ fn cgroup_dir(root: &Path, group: &str) -> PathBuf {
     path_components(group).fold(root.to_owned(), |path, part| path.join(part))
 }
 
-fn create_cgroup_dir(root: &Path, path: &Path) -> io::Result<()> {
+fn create_cgroup_dir(path: &Path) -> io::Result<()> {
     match fs::create_dir(path) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
-        _ => copy_cpuset(root, path),
+        _ => Ok(()),
     }
 }
 
 /// Copies the parent's cpuset: a new cgroup v1 cpuset is empty and accepts no process until it has CPUs and
 /// memory nodes.
-fn copy_cpuset(root: &Path, path: &Path) -> io::Result<()> {
+fn copy_cpuset(path: &Path) -> io::Result<()> {
     for file in ["cpuset.cpus", "cpuset.mems"] {
         let target = path.join(file);
-        if !root.join(file).exists() || !root.join("cgroup.clone_children").exists() {
-            continue;
-        }
         if fs::read_to_string(&target)?.trim().is_empty()
             && let Some(parent) = path.parent()
         {
@@ -233,8 +239,8 @@ fn copy_cpuset(root: &Path, path: &Path) -> io::Result<()> {
 
 /// Enables every available controller for the children of `path`, skipping controllers that cannot be enabled.
 fn enable_controllers(path: &Path) {
-    let available = fs::read_to_string(path.join("cgroup.controllers")).unwrap_or_default();
-    for controller in available.split_whitespace() {
+    let [available, enabled] = ["cgroup.controllers", "cgroup.subtree_control"].map(|file| fs::read_to_string(path.join(file)).unwrap_or_default());
+    for controller in available.split_whitespace().filter(|name| !enabled.split_whitespace().any(|other| other == *name)) {
         let _refused = fs::write(path.join("cgroup.subtree_control"), format!("+{controller}"));
     }
 }
@@ -294,6 +300,17 @@ mod tests {
         let names: Vec<_> =
             shared.v1_controller_dir_names().map(|(name, dir)| (name, dir.to_str().unwrap())).collect();
         assert_eq!(names, [("cpu", "cpu,cpuacct"), ("cpuacct", "cpu,cpuacct")]);
+    }
+
+    #[test]
+    fn cgroup_v2_creation_enables_only_missing_controllers() {
+        let root = tempfile::tempdir().unwrap();
+        let control = root.path().join("cgroup.subtree_control");
+        fs::write(root.path().join("cgroup.controllers"), "cpu cpuset pids\n").unwrap();
+        fs::write(&control, "cpuset pids\n").unwrap();
+        let unified = CgroupHierarchies { v2: Some(root.path().to_owned()), ..CgroupHierarchies::default() };
+        unified.create("/a").unwrap();
+        assert_eq!(fs::read_to_string(control).unwrap(), "+cpu");
     }
 
     #[test]
