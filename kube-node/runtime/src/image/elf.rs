@@ -2,8 +2,9 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
-use std::fs;
+use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 /// The dynamic linker's default library search path on common distributions.
@@ -30,7 +31,7 @@ pub fn program_files(program: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
     let mut queue = VecDeque::from([program.to_owned()]);
     while let Some(path) = queue.pop_front() {
         let image =
-            ElfFile::parse(fs::read(&path)?).ok_or_else(|| invalid(&path, "not a 64-bit ELF file"))?;
+            ElfFile::parse(File::open(&path)?).ok_or_else(|| invalid(&path, "not a 64-bit ELF file"))?;
         for needed in image.interpreter().into_iter().chain(image.needed()) {
             let inside = find_library(&needed)
                 .ok_or_else(|| invalid(&path, &format!("needs {needed}, which is not installed")))?;
@@ -54,8 +55,9 @@ fn find_library(name: &str) -> Option<PathBuf> {
     LIBRARY_DIRS.iter().map(|dir| Path::new(dir).join(name)).find(|path| path.exists())
 }
 
+/// An ELF file, read on demand because only a few hundred bytes of it matter.
 struct ElfFile {
-    bytes: Vec<u8>,
+    file: File,
     /// The program headers as `(type, file offset, virtual address, file size)`.
     segments: Vec<(u32, u64, u64, u64)>,
 }
@@ -65,11 +67,11 @@ impl ElfFile {
     const DYNAMIC: u32 = 2;
     const INTERPRETER: u32 = 3;
 
-    fn parse(bytes: Vec<u8>) -> Option<Self> {
-        if !bytes.starts_with(&[0x7f, b'E', b'L', b'F', 2, 1]) {
+    fn parse(file: File) -> Option<Self> {
+        let mut elf = Self { file, segments: Vec::new() };
+        if elf.slice(0)? != [0x7f, b'E', b'L', b'F', 2, 1] {
             return None;
         }
-        let mut elf = Self { bytes, segments: Vec::new() };
         let (start, size, count) = (elf.u64(32)?, u64::from(elf.u16(54)?), u64::from(elf.u16(56)?));
         for number in 0..count {
             let at = start.checked_add(size.checked_mul(number)?)?;
@@ -80,8 +82,8 @@ impl ElfFile {
     }
 
     fn slice<const N: usize>(&self, at: u64) -> Option<[u8; N]> {
-        let at = usize::try_from(at).ok()?;
-        self.bytes.get(at..at.checked_add(N)?)?.try_into().ok()
+        let mut bytes = [0; N];
+        self.file.read_exact_at(&mut bytes, at).ok().map(|()| bytes)
     }
 
     fn u16(&self, at: u64) -> Option<u16> {
@@ -97,7 +99,9 @@ impl ElfFile {
     }
 
     fn c_string(&self, at: u64) -> Option<String> {
-        let rest = self.bytes.get(usize::try_from(at).ok()?..)?;
+        let mut buffer = [0; 4096];
+        let length = self.file.read_at(&mut buffer, at).ok()?;
+        let rest = buffer.get(..length)?;
         let end = rest.iter().position(|byte| *byte == 0)?;
         String::from_utf8(rest.get(..end)?.to_vec()).ok()
     }
