@@ -3,6 +3,7 @@
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
+use rustix::buffer::spare_capacity;
 use rustix::io::Errno;
 use rustix::net::netlink::{self, SocketAddrNetlink};
 use rustix::net::{self, AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, sockopt};
@@ -91,12 +92,21 @@ impl NetlinkSocket {
         batch: NetlinkBatch,
         mut on_reply: impl FnMut(NetlinkMessage<'_>),
     ) -> Result<(), NetlinkError> {
-        let ((bytes, last), mut buffer) = (batch.finish(), vec![0; 128 * 1024]);
+        // Zeroing the buffer would take longer than most requests.
+        let ((bytes, last), mut buffer) = (batch.finish(), Vec::with_capacity(128 * 1024));
+        let mut receive = |on_message: &mut dyn FnMut(NetlinkMessage<'_>)| {
+            drain(|| {
+                buffer.clear();
+                net::recv(&self.0, spare_capacity(&mut buffer), RecvFlags::DONTWAIT)?;
+                messages(&buffer).for_each(&mut *on_message);
+                Ok(())
+            })
+        };
         // Discard the replies to an earlier request that failed before it had read them.
-        self.receive(&mut buffer, |_| {})?;
+        receive(&mut |_| {})?;
         self.send(&bytes)?;
         let mut status = RequestStatus { last, ..RequestStatus::default() };
-        let overflowed = self.receive(&mut buffer, |message| match message.kind {
+        let overflowed = receive(&mut |message| match message.kind {
             ERROR | DONE => status.record(message),
             _ => on_reply(message),
         })?;
@@ -109,18 +119,11 @@ impl NetlinkSocket {
         buffer: &mut [u8],
         mut on_message: impl FnMut(NetlinkMessage<'_>),
     ) -> Result<bool, NetlinkError> {
-        let mut overflowed = false;
-        loop {
-            match net::recv(&self.0, &mut *buffer, RecvFlags::DONTWAIT) {
-                Ok((length, _)) => {
-                    messages(buffer.get(..length).unwrap_or_default()).for_each(&mut on_message)
-                }
-                Err(Errno::INTR) => {}
-                Err(Errno::NOBUFS) => overflowed = true,
-                Err(Errno::AGAIN) => return Ok(overflowed),
-                Err(errno) => return Err(NetlinkError::io("receive a netlink message")(errno)),
-            }
-        }
+        drain(|| {
+            let (length, _) = net::recv(&self.0, &mut *buffer, RecvFlags::DONTWAIT)?;
+            messages(buffer.get(..length).unwrap_or_default()).for_each(&mut on_message);
+            Ok(())
+        })
     }
 
     fn send(&self, bytes: &[u8]) -> Result<(), NetlinkError> {
@@ -133,6 +136,19 @@ impl NetlinkSocket {
         net::send(&self.0, bytes, SendFlags::empty())
             .map(drop)
             .map_err(NetlinkError::io("send a netlink message"))
+    }
+}
+
+/// Calls `receive_one` until the queue is empty. Returns whether it had overflowed.
+fn drain(mut receive_one: impl FnMut() -> Result<(), Errno>) -> Result<bool, NetlinkError> {
+    let mut overflowed = false;
+    loop {
+        match receive_one() {
+            Ok(()) | Err(Errno::INTR) => {}
+            Err(Errno::NOBUFS) => overflowed = true,
+            Err(Errno::AGAIN) => return Ok(overflowed),
+            Err(errno) => return Err(NetlinkError::io("receive a netlink message")(errno)),
+        }
     }
 }
 
