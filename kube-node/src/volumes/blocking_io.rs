@@ -1,13 +1,24 @@
 //! Runs filesystem calls that may block for a long time, or forever.
 
-use std::sync::mpsc::{Sender, channel};
+use std::sync::{
+ LazyLock, mpsc::{Sender, channel}};
+
+use tokio::runtime::{Builder, Runtime};
 
 use crate::{Error, Result};
+
+/// The limit of threads, far above normal use because each call on a hung disk occupies one.
+const MAX_THREADS: usize = 4096;
+
+/// A runtime that serves only as a thread pool, since starting one pod takes a dozen calls. It is never dropped.
+static POOL: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
+    Builder::new_current_thread().thread_name("volumes").max_blocking_threads(MAX_THREADS).build()
+});
 
 /// Runs `work` on a detached thread. The thread is never joined, so a hung disk blocks neither a caller that
 /// cancels nor process exit.
 ///
-/// `spawn_blocking` cannot run the work itself, because runtime shutdown waits for its threads. It only waits
+/// The caller's runtime cannot run the work, because its shutdown waits for its threads. It only waits
 /// here until the work finishes or the caller is dropped, which keeps a paused tokio clock from
 /// auto-advancing.
 pub(crate) async fn blocking<T: Send + 'static>(
@@ -15,13 +26,12 @@ pub(crate) async fn blocking<T: Send + 'static>(
 ) -> Result<T> {
     let (sender, receiver) = channel();
     let (working, _waiting) = (NotifyOnDrop(sender.clone()), NotifyOnDrop(sender));
-    let thread = std::thread::Builder::new().name("volumes".to_owned());
-    let started = thread.spawn(move || {
+    let pool = POOL.as_ref().map_err(|error| Error::Unavailable { what: "thread for files", reason: error.to_string() })?;
+    pool.spawn_blocking(move || {
         let result = work();
         // Ignore a failure to send the result, because the caller may have been cancelled.
         let _ = working.0.send(Some(result));
     });
-    started.map_err(Error::io("start a thread"))?;
     let result = tokio::task::spawn_blocking(move || receiver.recv().ok().flatten()).await;
     let broken = || Error::Unavailable { what: "thread for files", reason: "it has ended".to_owned() };
     result.ok().flatten().unwrap_or_else(|| Err(broken()))
