@@ -2,7 +2,7 @@
 //! variables contain secrets.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
@@ -25,6 +25,14 @@ pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     kube_api_compat::file::replace(path, 0o600, content)
 }
 
+/// Replaces a file like [`replace`], but without waiting for the disk, so a power loss may leave it empty. Its
+/// directory must be private.
+pub fn replace_unsynced(path: &Path, content: &[u8]) -> io::Result<()> {
+    let temp = path.with_file_name(format!(".{}.tmp", path.file_name().unwrap_or_default().display()));
+    let written = create_private_file(&temp)?.write_all(content);
+    written.and_then(|()| fs::rename(&temp, path)).inspect_err(|_| _ = fs::remove_file(&temp))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -34,13 +42,15 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (subdir, file) = (dir.path().join("a/b"), dir.path().join("a/b/c.json"));
         fs::create_dir_all(&subdir).unwrap();
-        fs::write(&file, "old").unwrap();
-        fs::write(subdir.join(".c.json.tmp"), "left over").unwrap();
         create_private_dir(&subdir).unwrap();
-        replace(&file, b"new").unwrap();
-        assert_eq!(fs::read(&file).unwrap(), b"new");
-        let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
-        assert_eq!((mode(&subdir), mode(&file)), (0o700, 0o600));
-        assert_eq!(fs::read_dir(&subdir).unwrap().count(), 1);
+        for replace in [replace, replace_unsynced] {
+            fs::write(&file, "old").unwrap();
+            fs::write(subdir.join(".c.json.tmp"), "left over").unwrap();
+            replace(&file, b"new").unwrap();
+            assert_eq!(fs::read(&file).unwrap(), b"new");
+            let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
+            assert_eq!((mode(&subdir), mode(&file)), (0o700, 0o600));
+            assert_eq!(fs::read_dir(&subdir).unwrap().count(), 1);
+        }
     }
 }

@@ -30,7 +30,7 @@ where
     R: FnOnce(CancellationToken) -> F,
     F: Future<Output = Result<(), Failure>>,
 {
-    kube_node::shim::maybe_run();
+    binaries::maybe_run_shim();
     demo::maybe_run();
     if let Some(exit) = cni_plugin::maybe_run().or_else(|| binaries::started_as().map(|program| program())) {
         return exit;

@@ -43,7 +43,7 @@ pub(crate) async fn collect_periodically() -> Infallible {
 }
 
 #[expect(unsafe_code, reason = "the allocator is told by a function of C")]
-fn collect_free_memory() {
+pub(crate) fn collect_free_memory() {
     // SAFETY: `mi_collect` may be called at any time, and does not touch live allocations.
     unsafe { libmimalloc_sys::mi_collect(true) };
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use kube_node_host::mount_table;
 use kube_node_host::oci::{AppArmorProfileName, Seccomp, Spec};
-use kube_node_host::private::{create_private_dir, replace};
+use kube_node_host::private::{create_private_dir, replace_unsynced};
 use kube_node_host::user_namespace::UserNamespace;
 use kube_node_seam::{
     ContainerConfig, ContainerState, ContainerUser, Mount, MountPropagation, NamespaceMode,
@@ -67,7 +67,7 @@ impl EmbeddedRuntimeInner {
             fs::set_permissions(dir.join("upper"), fs::Permissions::from_mode(0o755))?;
             let config = profile
                 .add_to_config(hooks.add_to_config(Seccomp::serialize_config(&spec, filter.as_ref())?)?)?;
-            replace(&dir.join("config.json"), &config)
+            replace_unsynced(&dir.join("config.json"), &config)
         };
         write().map_err(Error::io(format!("create container {}", record.id)))
     }

@@ -17,7 +17,8 @@ pub struct EmbeddedConfig {
     /// The network plugin that sets up pod networking.
     pub network: Arc<dyn NetworkPlugin>,
     /// The binary to run as a pod's shim. It must call [`shim::maybe_run`](crate::shim::maybe_run) first.
-    /// Default: `/proc/self/exe`, the current executable.
+    /// Default: `/proc/self/exe`, the current executable, whose shims are forked from one process and share
+    /// its memory. Any other binary is executed for each pod.
     pub shim_program: PathBuf,
     /// Arguments to pass before the shim's own arguments. Default: none.
     pub shim_args: Vec<String>,
@@ -47,7 +48,7 @@ impl EmbeddedConfig {
         Self {
             data_dir,
             network,
-            shim_program: PathBuf::from("/proc/self/exe"),
+            shim_program: PathBuf::from(crate::shim::CURRENT_EXE),
             shim_args: Vec::new(),
             log_line_bytes: 16 << 10,
             cdi_spec_dirs: ["/etc/cdi", "/var/run/cdi"].map(PathBuf::from).to_vec(),

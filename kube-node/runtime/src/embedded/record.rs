@@ -240,7 +240,12 @@ impl DataDirLayout {
 
     /// Returns the last state that a sandbox's shim saved, or `None` if it is missing or corrupt.
     pub(super) fn load_shim_state(&self, sandbox: &str) -> io::Result<Option<ShimStatus>> {
-        self.read(sandbox, &self.sandbox(sandbox).join("state.json"))
+        let path = self.sandbox(sandbox).join("state.json");
+        // A state without exits is not synced, so a power loss can leave the file empty.
+        if fs::metadata(&path).is_ok_and(|file| file.len() == 0) {
+            return Ok(None);
+        }
+        self.read(sandbox, &path)
     }
 
     fn load<T: DeserializeOwned>(&self, dir: &Path, file: &str) -> io::Result<Vec<(String, Option<T>)>> {
@@ -286,6 +291,16 @@ impl DataDirLayout {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn shim_state_emptied_by_power_loss_is_missing_not_corrupt() {
+        let dir = tempfile::tempdir().unwrap();
+        let layout = DataDirLayout { data: dir.path().to_owned() };
+        create_private_dir(&layout.sandbox("a")).unwrap();
+        fs::write(layout.sandbox("a").join("state.json"), "").unwrap();
+        assert!(layout.load_shim_state("a").unwrap().is_none());
+        assert!(!layout.damaged_dir().exists());
+    }
 
     #[test]
     fn corrupt_state_file_is_moved_aside_and_others_still_load() {

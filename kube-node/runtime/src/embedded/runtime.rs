@@ -27,7 +27,7 @@ use super::config::EmbeddedConfig;
 use super::record::{ContainerRecord, ContainerTermination, DataDirLayout, SandboxRecord};
 use super::{apparmor, capability, session};
 use crate::image::ImageStore;
-use crate::shim::{Request, ShimClient, StartExec};
+use crate::shim::{Request, ShimClient, ShimLauncher, StartExec};
 
 /// The number of events a slow subscriber may lag behind before it is told to relist.
 const EVENT_BACKLOG: usize = 1024;
@@ -57,6 +57,7 @@ pub(super) struct EmbeddedRuntimeInner {
     pub(super) layout: DataDirLayout,
     pub(super) images: ImageStore,
     pub(super) hierarchies: CgroupHierarchies,
+    pub(super) launcher: ShimLauncher,
     pub(super) own_capabilities: u64,
     /// Whether AppArmor profiles can be applied to containers.
     pub(super) apparmor: bool,
@@ -94,6 +95,7 @@ impl EmbeddedRuntime {
             layout,
             images,
             hierarchies,
+            launcher: ShimLauncher::new(&config.shim_program, &config.shim_args),
             own_capabilities: capability::bounding_set(),
             apparmor: tokio::task::spawn_blocking(apparmor::prepare).await.unwrap_or_default(),
             state: Mutex::default(),

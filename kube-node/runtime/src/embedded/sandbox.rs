@@ -19,7 +19,7 @@ use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 use super::handler::HANDLERS;
 use super::record::SandboxRecord;
 use super::runtime::{EmbeddedRuntime, EmbeddedRuntimeInner, SandboxHandle};
-use crate::shim::{self, Request, ShimClient, ShimConfig};
+use crate::shim::{Request, ShimClient, ShimConfig};
 
 /// The time a shim is given to shut down its pod.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -84,7 +84,7 @@ impl EmbeddedRuntime {
             mount_shm(&inner.layout.shm(&record.id), linux.user_namespace)
                 .map_err(Error::io("mount the pod's shared memory"))?;
         }
-        shim::start(&inner.config.shim_program, &inner.config.shim_args, &inner.shim_config(record)).await?;
+        inner.launcher.start(&inner.shim_config(record)).await?;
         let network = if linux.namespaces.network == NamespaceMode::Node {
             None
         } else {

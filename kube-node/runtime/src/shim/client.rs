@@ -1,75 +1,21 @@
 //! The kubelet's client for a pod's shim.
 
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kube_node_host::private::{create_private_file, replace};
 use kube_node_seam::{Error, Result};
-use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::process::{ChildStdout, Command};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-use super::entry::{FAILED_PREFIX, PROGRAM_NAME, READY_LINE, SOCKET_NAME, short_socket_path};
-use super::protocol::{
-    Frame, FrameKind, HEADER_LEN, Reply, Request, ShimConfig, ShimStatus, encode, parse_header,
-};
-use super::seal::ReadOnlyBinary;
+use super::entry::{SOCKET_NAME, short_socket_path};
+use super::protocol::{Frame, FrameKind, HEADER_LEN, Reply, Request, ShimStatus, encode, parse_header};
 
 /// The time after which an unresponsive shim is considered dead. Matches the kubelet's `runtimeRequestTimeout`.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
-
-/// Spawns a shim and waits until it is ready. `program` is the binary to execute, normally `/proc/self/exe`;
-/// `args` precede the config file's path.
-///
-/// # Errors
-/// Returns [`Error::Failed`] with the shim's message if it could not set up the pod, and [`Error::Io`] if it
-/// could not be spawned.
-pub async fn start(program: &Path, args: &[String], config: &ShimConfig) -> Result<ShimClient> {
-    let file = config.dir.join("shim.json");
-    let context = || format!("start the supervisor in {}", config.dir.display());
-    let text = serde_json::to_vec(config).map_err(|error| Error::Invalid(error.to_string()))?;
-    replace(&file, &text).map_err(Error::io(context()))?;
-    let errors = create_private_file(&config.dir.join("shim.log")).map_err(Error::io(context()))?;
-    let sealed = ReadOnlyBinary::new(program).map_err(Error::io(context()))?;
-    let mut command = Command::new(sealed.path());
-    command.arg0(PROGRAM_NAME).args(args).arg(&file).env_clear();
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(errors);
-    let mut child = command.spawn().map_err(Error::io(context()))?;
-    let status = match child.stdout.take() {
-        Some(stdout) => timeout(REQUEST_TIMEOUT, read_startup_status(stdout)).await.unwrap_or_else(|_| {
-            let _ignored = child.start_kill();
-            Some(Some(timeout_message()))
-        }),
-        None => None,
-    };
-    // Reap the shim in the background, so that it does not become a zombie when it exits.
-    tokio::spawn(async move { child.wait().await });
-    match status {
-        Some(None) => Ok(ShimClient::new(&config.dir)),
-        Some(Some(reason)) => Err(Error::Failed(format!("pod supervisor: {reason}"))),
-        None => Err(Error::Failed("pod supervisor: exited early".to_owned())),
-    }
-}
-
-/// Reads the shim's startup status: `Some(None)` if it is ready, `Some(Some(reason))` if it failed, and
-/// `None` if it exited silently.
-async fn read_startup_status(stdout: ChildStdout) -> Option<Option<String>> {
-    let mut lines = BufReader::new(stdout).lines();
-    while let Ok(Some(line)) = lines.next_line().await {
-        if line == READY_LINE {
-            return Some(None);
-        }
-        if let Some(reason) = line.strip_prefix(FAILED_PREFIX) {
-            return Some(Some(reason.to_owned()));
-        }
-    }
-    None
-}
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A client for one shim. Cheap to clone. Each request uses its own connection, so requests never block each
 /// other in the client.
@@ -137,7 +83,7 @@ fn shim_unavailable(error: &dyn std::fmt::Display) -> Error {
     Error::Unavailable { what: "pod supervisor", reason: error.to_string() }
 }
 
-fn timeout_message() -> String {
+pub(super) fn timeout_message() -> String {
     format!("no response within {REQUEST_TIMEOUT:?}")
 }
 

@@ -102,7 +102,7 @@ impl ShimConnection {
 
     /// Reads all available input, and returns `true` if the peer has closed the connection.
     pub(super) fn read_available(&mut self) -> bool {
-        let mut buffer = [0_u8; 16 << 10];
+        let mut buffer = [0_u8; 4 << 10];
         loop {
             if self.input.len() > protocol::MAX_FRAME_BYTES + HEADER_LEN {
                 return false;

@@ -1,6 +1,5 @@
 //! The shim's entry point and its setup before the event loop.
 
-use std::ffi::OsString;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
 use std::os::fd::AsRawFd;
@@ -16,6 +15,7 @@ use rustix::process::{getpid, set_child_subreaper, setsid};
 use rustix::system::sethostname;
 
 use super::container::NodeNamespaces;
+use super::fork_server::{self, FORK_SERVER_NAME};
 use super::pause;
 use super::protocol::ShimConfig;
 use super::server::ShimServer;
@@ -31,26 +31,32 @@ pub(super) const FAILED_PREFIX: &str = "kube-shim: failed: ";
 /// The name of the shim's socket in [`ShimConfig::dir`].
 pub(super) const SOCKET_NAME: &str = "shim.sock";
 
-/// Runs a pod shim and never returns if this process was started as one. Otherwise returns immediately.
+/// Never returns if this process was started as a pod shim or as their fork server. Otherwise returns
+/// immediately.
 ///
 /// Every binary that uses the embedded runtime must call this first in `main`, before starting any thread or
 /// parsing arguments.
 pub fn maybe_run() {
-    let mut args = std::env::args_os();
-    let name = args.next();
-    if name.as_deref() == Some(PROGRAM_NAME.as_ref()) {
-        std::process::exit(run(args.last()));
-    }
+    maybe_run_with(|| {});
 }
 
-fn run(config: Option<OsString>) -> i32 {
-    match config
-        .ok_or_else(|| io::Error::other("no configuration file"))
-        .and_then(|path| prepare(Path::new(&path)))
-    {
+/// Like [`maybe_run`], with a function that makes the global allocator return its free memory to the kernel.
+pub fn maybe_run_with(release_memory: fn()) {
+    let mut args = std::env::args_os();
+    let code = match args.next().as_ref().and_then(|name| name.to_str()) {
+        Some(PROGRAM_NAME) => run(args.last().as_ref().map(Path::new), release_memory),
+        Some(FORK_SERVER_NAME) => fork_server::run(release_memory).map_or(1, |()| 0),
+        _ => return,
+    };
+    std::process::exit(code);
+}
+
+/// Runs a shim, and returns its exit code.
+pub(super) fn run(config: Option<&Path>, release_memory: fn()) -> i32 {
+    match config.ok_or_else(|| io::Error::other("no configuration file")).and_then(prepare) {
         Ok(mut server) => {
             report_status(READY_LINE);
-            server.run();
+            server.run(release_memory);
             0
         }
         Err(error) => {
@@ -71,7 +77,9 @@ fn prepare(path: &Path) -> io::Result<ShimServer> {
     let _session = setsid();
     let _named = rustix::thread::set_name(c"kube-shim");
     set_child_subreaper(Some(getpid()))?;
-    join_cgroup(&config)?;
+    let hierarchies = CgroupHierarchies::detect()?;
+    hierarchies.create(&config.cgroup)?;
+    hierarchies.add_process(&config.cgroup, getpid())?;
     // Make the shim one of the last OOM kill candidates. This needs a privilege that not every host grants.
     let _ignored = fs::write("/proc/self/oom_score_adj", "-998");
     std::env::set_current_dir("/")?;
@@ -81,13 +89,7 @@ fn prepare(path: &Path) -> io::Result<ShimServer> {
     let _stale = fs::remove_file(&socket);
     let listener = UnixListener::bind(&socket)?;
     fs::set_permissions(socket, Permissions::from_mode(0o600))?;
-    ShimServer::new(config, listener, users, NodeNamespaces(node_network))
-}
-
-fn join_cgroup(config: &ShimConfig) -> io::Result<()> {
-    let hierarchies = CgroupHierarchies::detect()?;
-    hierarchies.create(&config.cgroup)?;
-    hierarchies.add_process(&config.cgroup, getpid())
+    ShimServer::new(config, listener, hierarchies, users, NodeNamespaces(node_network))
 }
 
 fn set_up_namespaces(config: &ShimConfig) -> io::Result<Option<UserNamespace>> {

@@ -2,9 +2,9 @@
 //! kubelet restarts.
 //!
 //! Creating a container requires `fork`, which is unsafe in a multithreaded process: a lock held by another
-//! thread stays locked in the child forever. The kubelet therefore never forks. It starts one shim per pod by
-//! re-executing itself under the name [`PROGRAM_NAME`]. [`maybe_run`], called first in `main`, detects that
-//! name and runs the shim before any thread exists.
+//! thread stays locked in the child forever. The kubelet therefore never forks. It re-executes itself as
+//! a fork server, which forks one shim per pod. [`maybe_run`], called first in `main`, detects that from
+//! `argv[0]` and takes over before any thread exists.
 //!
 //! ```
 //! // The first line of `main`:
@@ -20,7 +20,8 @@
 //! | module | purpose |
 //! |---|---|
 //! | `protocol` | requests, replies, events and their framing on the shim's socket |
-//! | `client` | the kubelet's side: [`ShimClient`], and [`start`], which spawns a shim |
+//! | `client`, `launcher` | the kubelet's side: [`ShimClient`], and [`start`], which executes a shim |
+//! | `fork_server` | the process that forks shims, so that they share memory |
 //! | `entry` | shim startup: namespaces, session, cgroup and socket |
 //! | `server` | the shim's event loop |
 //! | `conn` | a client connection, with framing and bounded buffers |
@@ -40,7 +41,9 @@ mod client;
 mod conn;
 mod container;
 mod entry;
+mod fork_server;
 mod forward;
+mod launcher;
 mod log;
 #[doc(hidden)]
 pub mod node;
@@ -60,9 +63,13 @@ pub use self::ShimContainerStatus as ContainerReport;
 #[doc(hidden)]
 #[deprecated(note = "renamed to `ShimStatus`")]
 pub use self::ShimStatus as Report;
-pub use client::{ShimClient, ShimStream, ShimWriter, start};
+pub use client::{ShimClient, ShimStream, ShimWriter};
+#[doc(hidden)]
+pub use entry::maybe_run_with;
 pub use entry::{PROGRAM_NAME, maybe_run};
 pub use kube_node_host::oci;
+pub use launcher::start;
+pub(crate) use launcher::{CURRENT_EXE, ShimLauncher};
 pub use protocol::{
     Event, Exit, Frame, Overlay, Reply, Request, ShimConfig, ShimContainerStatus, ShimStatus, StartContainer,
     StartExec, Streams,

@@ -8,13 +8,15 @@ use std::collections::BTreeMap;
 use std::io;
 use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use kube_node_host::cgroup::CgroupHierarchies;
-use kube_node_host::private::replace;
+use kube_node_host::private::{replace, replace_unsynced};
 use rustix::event::PollFlags;
 use rustix::process::getpid;
 use rustix::termios::{Winsize, tcsetwinsize};
+use tokio::time::Instant;
 
 use super::conn::{ShimConnection, ShimConnectionKind};
 use super::container::NodeNamespaces;
@@ -22,6 +24,10 @@ use super::log::LogStream;
 use super::protocol::{Event, Exit, Frame, FrameKind, Reply, ShimConfig, ShimStatus, Streams, encode};
 use super::task::ShimProcess;
 use super::users::UserNamespace;
+
+/// The time from a request until free memory is released. Requests come in bursts, and most of a shim's life
+/// is spent between them.
+const RELEASE_DELAY: Duration = Duration::from_secs(1);
 
 /// Identifies the owner of a file descriptor in the poll set.
 #[derive(Clone, Copy, Debug)]
@@ -48,12 +54,15 @@ pub(super) struct ShimServer {
     last_id: u64,
     /// Set once shutdown has begun. Lists the connections to reply to when all tasks have exited.
     shutdown: Option<Vec<u64>>,
+    /// When to release the memory that recent requests have used.
+    release_at: Option<Instant>,
 }
 
 impl ShimServer {
     pub(super) fn new(
         config: ShimConfig,
         listener: UnixListener,
+        hierarchies: CgroupHierarchies,
         users: Option<UserNamespace>,
         node: NodeNamespaces,
     ) -> io::Result<Self> {
@@ -62,7 +71,7 @@ impl ShimServer {
         let server = Self {
             config,
             listener,
-            hierarchies: CgroupHierarchies::detect()?,
+            hierarchies,
             users,
             node,
             conns: BTreeMap::new(),
@@ -71,13 +80,14 @@ impl ShimServer {
             report,
             last_id: 0,
             shutdown: None,
+            release_at: None,
         };
         server.save_state()?;
         Ok(server)
     }
 
     /// Runs the event loop until a [`Request::Shutdown`] completes.
-    pub(super) fn run(&mut self) {
+    pub(super) fn run(&mut self, release_memory: fn()) {
         while !self.try_finish_shutdown() {
             for (token, flags) in self.poll_events() {
                 self.handle(token, flags);
@@ -85,6 +95,9 @@ impl ShimServer {
             self.reap();
             self.finish_tasks();
             self.remove_closed_conns();
+            if self.release_at.take_if(|at| *at <= Instant::now()).is_some() {
+                release_memory();
+            }
         }
     }
 
@@ -147,6 +160,7 @@ impl ShimServer {
 
     fn on_frame(&mut self, id: u64, kind: FrameKind, payload: Vec<u8>) {
         if kind == FrameKind::Control {
+            self.release_at = Some(Instant::now() + RELEASE_DELAY);
             match serde_json::from_slice(&payload) {
                 Ok(request) => self.on_request(id, request),
                 Err(error) => self.send_reply(id, &Reply::Failed(format!("malformed request: {error}"))),
@@ -196,16 +210,14 @@ impl ShimServer {
     }
 
     fn on_output(&mut self, id: u64, stream: LogStream) {
-        let mut buffer = [0_u8; 32 << 10];
         let Some(task) = self.tasks.get_mut(&id) else { return };
-        let Some(n) = task.read(stream, &mut buffer) else { return };
-        let data = buffer.get(..n).unwrap_or_default();
+        let Some(data) = task.read(stream) else { return };
         let kind = if stream == LogStream::Stdout { FrameKind::Stdout } else { FrameKind::Stderr };
         let is_attached =
             |streams: &Streams| if stream == LogStream::Stdout { streams.stdout } else { streams.stderr };
         for (conn, _) in task.conns.iter().filter(|(_, streams)| is_attached(streams)) {
             if let Some(conn) = self.conns.get_mut(conn) {
-                conn.send_bytes(&encode(kind, data));
+                conn.send_bytes(&encode(kind, &data));
             }
         }
     }
@@ -234,8 +246,12 @@ impl ShimServer {
         }
     }
 
+    /// Saves the state. Only an exit is synced: no process survives a power loss, so nothing else is needed
+    /// after one.
     fn save_state(&self) -> io::Result<()> {
-        replace(&self.config.dir.join("state.json"), &serde_json::to_vec(&self.report)?)
+        let has_exit = self.report.containers.iter().any(|container| container.exit.is_some());
+        let save = if has_exit { replace } else { replace_unsynced };
+        save(&self.config.dir.join("state.json"), &serde_json::to_vec(&self.report)?)
     }
 }
 

@@ -1,11 +1,12 @@
 //! A process that the shim manages, either a container's init process or an exec, with its stdio streams.
 
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::os::fd::{AsFd, OwnedFd};
 
 use jiff::Timestamp;
-use rustix::io::ioctl_fionbio;
+use rustix::buffer::spare_capacity;
+use rustix::io::{Errno, ioctl_fionbio};
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 use super::conn::BACKPRESSURE_BYTES;
@@ -121,22 +122,22 @@ impl ShimProcess {
     }
 
     /// Reads one buffer of output and writes it to the log. Returns `None` if no data is available.
-    pub(super) fn read(&mut self, stream: LogStream, buffer: &mut [u8]) -> Option<usize> {
+    pub(super) fn read(&mut self, stream: LogStream) -> Option<Vec<u8>> {
         let source = match stream {
             LogStream::Stdout => &mut self.stdout,
             LogStream::Stderr => &mut self.stderr,
         };
-        match source.as_mut()?.read(buffer) {
+        // The buffer is left uninitialized, so that a short line dirties only one page of it.
+        let mut data = Vec::with_capacity(32 << 10);
+        match rustix::io::read(source.as_ref()?, spare_capacity(&mut data)) {
             Ok(n) if n > 0 => {
                 if let Some(log) = &mut self.log {
                     // Ignore log write errors: a full disk loses output, but must not stop the container.
-                    let _lost = log.write(stream, buffer.get(..n).unwrap_or_default(), Timestamp::now());
+                    let _lost = log.write(stream, &data, Timestamp::now());
                 }
-                Some(n)
+                Some(data)
             }
-            Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {
-                None
-            }
+            Err(Errno::AGAIN | Errno::INTR) => None,
             // The output stream has ended: the read returned EOF, or `EIO` from a pty whose slave side was closed.
             _ => {
                 *source = None;

@@ -12,6 +12,7 @@ mod differential;
 mod disk;
 mod dual_stack;
 mod exec;
+mod fork_server;
 mod image_config;
 mod isolation;
 mod mesh;
@@ -26,7 +27,7 @@ mod user_namespaces;
 mod volumes;
 
 /// Not a real test: the other tests start this binary as their pod shim, with this test's name and with
-/// `kube-shim` as `argv[0]`.
+/// the name of the shim or of its fork server as `argv[0]`.
 #[test]
 fn supervisor_entry() {
     kube_node::shim::maybe_run();

@@ -236,7 +236,7 @@ impl Drop for CleanupOnPanic {
     }
 }
 
-fn kill(pid: Pid) {
+pub(crate) fn kill(pid: Pid) {
     let _gone = rustix::process::kill_process(pid, rustix::process::Signal::KILL);
 }
 
@@ -269,14 +269,18 @@ fn node_cgroups(dir: &Path) -> Vec<PathBuf> {
     groups.map(|entry| entry.path()).filter(|path| path.to_string_lossy().contains(&name)).collect()
 }
 
+/// Returns the arguments with which this test binary runs as a shim.
+pub(crate) fn shim_args() -> Vec<String> {
+    ["embedded::supervisor_entry", "--exact", "--nocapture", "--test-threads=1"].map(str::to_owned).to_vec()
+}
+
 async fn open(dir: &Path, host: &TestNetns) -> (EmbeddedRuntime, Arc<RoutedNetwork>) {
     let mut network = NetworkConfig::new(dir.join("network"));
     network.host_netns = Some(host.path.clone());
     let network = Arc::new(RoutedNetwork::open(network).unwrap());
     network.configure(&["10.99.0.0/24".parse().unwrap()]).await.unwrap();
     let mut config = EmbeddedConfig::new(dir.to_owned(), network.clone());
-    let args = ["embedded::supervisor_entry", "--exact", "--nocapture", "--test-threads=1"];
-    config.shim_args = args.map(str::to_owned).to_vec();
+    config.shim_args = shim_args();
     config.cdi_spec_dirs = vec![dir.join("cdi")];
     (EmbeddedRuntime::open(config).await.unwrap(), network)
 }

@@ -27,6 +27,12 @@ const PROGRAMS: [(&str, Program); 5] = [
     ("kube-scheduler", || scheduler::main(Registry::default())),
 ];
 
+/// Calls [`kube_node::shim::maybe_run`], with shims that release the allocator's free memory.
+#[doc(hidden)]
+pub fn maybe_run_shim() {
+    kube_node::shim::maybe_run_with(crate::allocator::collect_free_memory);
+}
+
 /// Returns the names under which the executable is installed.
 pub fn names() -> impl Iterator<Item = &'static str> {
     PROGRAMS.iter().map(|(name, _)| *name)

@@ -4,7 +4,7 @@ use std::os::fd::AsFd;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use super::{PollToken, ShimServer};
+use super::{PollToken, RELEASE_DELAY, ShimServer};
 use crate::shim::conn::{ShimConnection, ShimConnectionKind};
 use crate::shim::log::LogStream;
 use crate::shim::task::ShimProcess;
@@ -24,6 +24,8 @@ impl ShimServer {
         let draining = self.tasks.values().any(|task| task.exit.is_some());
         let timeout = if draining {
             Timespec { tv_sec: 0, tv_nsec: 100_000_000 }
+        } else if self.release_at.is_some() {
+            Timespec { tv_sec: RELEASE_DELAY.as_secs().cast_signed(), tv_nsec: 0 }
         } else {
             Timespec { tv_sec: 30, tv_nsec: 0 }
         };

@@ -28,7 +28,7 @@ pub use options::KubeletOptions;
 /// Runs `kubelet`.
 pub fn main() -> ExitCode {
     // This executable also serves as each pod's shim.
-    kube_node::shim::maybe_run();
+    super::maybe_run_shim();
     demo::maybe_run();
     let flags = match KubeletFlags::read() {
         Ok(flags) => flags,

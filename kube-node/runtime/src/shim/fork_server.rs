@@ -1,0 +1,165 @@
+//! The fork server: a single-threaded process that forks the shims of one kubelet.
+//!
+//! Executing a large position-independent binary takes milliseconds, and its relocations dirty megabytes that
+//! no other process shares. Forked shims share those pages. Linking at a fixed address would avoid them too,
+//! but would cost the API server its address space randomization, and a library cannot choose it.
+//!
+//! The server never reads a pod's configuration, so a shim inherits nothing about other pods. Shims do not
+//! depend on it: it exits with the kubelet, or when it has had no shim for a while, and is started on demand.
+
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io::{self, IoSlice, IoSliceMut, Write};
+use std::mem::MaybeUninit;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::retry_on_intr;
+use rustix::net::{
+    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage,
+    SendFlags, Shutdown, recvmsg, sendmsg, shutdown,
+};
+use rustix::process::{Pid, PidfdFlags, WaitOptions, pidfd_open, wait};
+use rustix::stdio::{dup2_stderr, dup2_stdin, dup2_stdout, stdin};
+
+use super::entry::{self, FAILED_PREFIX, PROGRAM_NAME};
+use super::sys;
+
+/// The `argv[0]` that makes a binary run as the fork server. Its stdin is a `SOCK_SEQPACKET` socket.
+pub(super) const FORK_SERVER_NAME: &str = "kube-fork";
+/// How long the server stays without a shim.
+const IDLE_TIMEOUT: Timespec = Timespec { tv_sec: 10, tv_nsec: 0 };
+const MAX_PATH_BYTES: usize = 4096;
+
+/// A request for one shim.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ForkRequest<'a> {
+    /// The file with the shim's configuration.
+    pub(super) config: &'a Path,
+    pub(super) stdout: BorrowedFd<'a>,
+    pub(super) stderr: BorrowedFd<'a>,
+}
+
+impl ForkRequest<'_> {
+    /// Sends the request without blocking. If this fails, the server forks no shim for it.
+    pub(super) fn send(&self, socket: BorrowedFd<'_>) -> io::Result<()> {
+        let streams = [self.stdout, self.stderr];
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
+        let mut control = SendAncillaryBuffer::new(&mut space);
+        control.push(SendAncillaryMessage::ScmRights(&streams));
+        let data = [IoSlice::new(self.config.as_os_str().as_bytes())];
+        sendmsg(socket, &data, &mut control, SendFlags::NOSIGNAL | SendFlags::DONTWAIT)?;
+        Ok(())
+    }
+
+    /// Turns the forked child into the shim, and returns its exit code.
+    fn run_shim(&self, release_memory: fn()) -> i32 {
+        if let Err(error) = self.replace_descriptors() {
+            self.report_failure(&error);
+            return 1;
+        }
+        // Only `ps` and the cleanup of a rootless node read the command line.
+        let _unchanged = set_command_line(self.config);
+        entry::run(Some(self.config), release_memory)
+    }
+
+    fn replace_descriptors(&self) -> io::Result<()> {
+        dup2_stdin(File::open("/dev/null")?)?;
+        dup2_stdout(self.stdout)?;
+        dup2_stderr(self.stderr)?;
+        sys::close_all_but(stdin())
+    }
+
+    fn report_failure(&self, error: &io::Error) {
+        let stdout = self.stdout.try_clone_to_owned().map(File::from);
+        let _ignored = stdout.and_then(|mut stdout| writeln!(stdout, "{FAILED_PREFIX}fork: {error}"));
+    }
+}
+
+/// Serves requests until the socket is closed.
+pub(super) fn run(release_memory: fn()) -> io::Result<()> {
+    let _named = rustix::thread::set_name(c"kube-fork");
+    let mut shims: Vec<(Pid, OwnedFd)> = Vec::new();
+    loop {
+        let has_request = wait_for_event(&shims)?;
+        while let Ok(Some((exited, _))) = wait(WaitOptions::NOHANG) {
+            shims.retain(|(pid, _)| *pid != exited);
+        }
+        if !has_request {
+            continue;
+        }
+        let mut buffer = [0; MAX_PATH_BYTES];
+        let (config, streams) = receive(&mut buffer)?;
+        let [stdout, stderr] = streams.as_slice() else { return Ok(()) };
+        let request = ForkRequest { config, stdout: stdout.as_fd(), stderr: stderr.as_fd() };
+        match sys::fork(|| std::process::exit(request.run_shim(release_memory))) {
+            // A shim without a pidfd is reaped at the next event.
+            Ok(pid) => shims.extend(pidfd_open(pid, PidfdFlags::empty()).map(|pidfd| (pid, pidfd))),
+            Err(error) => request.report_failure(&error),
+        }
+    }
+}
+
+/// Waits until a shim exits or the socket is readable, and returns whether it is readable.
+fn wait_for_event(shims: &[(Pid, OwnedFd)]) -> io::Result<bool> {
+    let sources = [stdin()].into_iter().chain(shims.iter().map(|(_, pidfd)| pidfd.as_fd()));
+    let mut fds = Vec::from_iter(sources.map(|fd| PollFd::from_borrowed_fd(fd, PollFlags::IN)));
+    if retry_on_intr(|| poll(&mut fds, shims.is_empty().then_some(&IDLE_TIMEOUT)))? == 0 {
+        // Exiting here could lose a request. This way the kubelet's next `send` fails, and a request that has
+        // just arrived is still served.
+        shutdown(stdin(), Shutdown::Read)?;
+    }
+    Ok(fds.first().is_some_and(|socket| !socket.revents().is_empty()))
+}
+
+/// Receives a request's path and descriptors. At the end of the stream there are none.
+fn receive(buffer: &mut [u8]) -> io::Result<(&Path, Vec<OwnedFd>)> {
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
+    let mut control = RecvAncillaryBuffer::new(&mut space);
+    let received = retry_on_intr(|| {
+        recvmsg(stdin(), &mut [IoSliceMut::new(buffer)], &mut control, RecvFlags::CMSG_CLOEXEC)
+    })?;
+    let streams = control.drain().find_map(|message| match message {
+        RecvAncillaryMessage::ScmRights(descriptors) => Some(descriptors.collect()),
+        _ => None,
+    });
+    let path = OsStr::from_bytes(buffer.get(..received.bytes).unwrap_or_default());
+    Ok((Path::new(path), streams.unwrap_or_default()))
+}
+
+/// Overwrites the inherited command line with that of an executed shim, as `setproctitle` does. The server's
+/// last argument reserves the room.
+fn set_command_line(config: &Path) -> io::Result<()> {
+    let (start, room) =
+        argument_area(&fs::read_to_string("/proc/self/stat")?).ok_or(io::ErrorKind::InvalidData)?;
+    let mut line = [PROGRAM_NAME.as_bytes(), config.as_os_str().as_bytes()].join(&0);
+    if line.len() >= room {
+        return Err(io::ErrorKind::ArgumentListTooLong.into());
+    }
+    line.resize(room, 0);
+    File::options().write(true).open("/proc/self/mem")?.write_all_at(&line, start)
+}
+
+/// Returns the address and size of the command line from `arg_start` and `arg_end` in `/proc/PID/stat`.
+fn argument_area(stat: &str) -> Option<(u64, usize)> {
+    let mut fields = stat.rsplit(')').next()?.split_whitespace().skip(45).map(str::parse::<u64>);
+    let (start, end) = (fields.next()?.ok()?, fields.next()?.ok()?);
+    Some((start, end.checked_sub(start)?.try_into().ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn argument_area_holds_the_command_line() {
+        let (start, size) = argument_area(&fs::read_to_string("/proc/self/stat").unwrap()).unwrap();
+        let mut area = vec![0; size];
+        File::open("/proc/self/mem").unwrap().read_exact_at(&mut area, start).unwrap();
+        assert_eq!(area, fs::read("/proc/self/cmdline").unwrap());
+        assert_eq!(argument_area("7 (a) b) S 1 7"), None);
+    }
+}
