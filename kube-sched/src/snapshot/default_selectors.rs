@@ -1,15 +1,15 @@
 //! The selectors of Services and workloads, from which default topology spread constraints are derived.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use super::Snapshot;
 use super::map::CowMap;
+use super::selector_index::SelectorIndex;
 use crate::pod::PodInfo;
 use crate::terms::{
-    HOSTNAME, LabelQuery, NodeInclusionPolicy, SpreadConstraint, TallyKey, ZONE, spread_query,
+    HOSTNAME, LabelQuery, NamespacedLabel, NodeInclusionPolicy, SpreadConstraint, TallyKey, ZONE, spread_query,
 };
 
 /// A kind of object that selects pods.
@@ -39,10 +39,16 @@ impl SelectingKind {
 /// The selectors of Services and of pod controllers.
 #[derive(Debug, Clone, Default)]
 pub(super) struct DefaultSpreadSelectors {
-    services: CowMap<Arc<str>, Arc<BTreeMap<Arc<str>, LabelQuery>>>,
-    controllers: CowMap<(SelectingKind, Arc<str>), LabelQuery>,
+    /// The selectors by kind and `namespace/name`.
+    all: CowMap<(SelectingKind, Arc<str>), LabelQuery>,
+    /// The namespace and selector of each Service.
+    services: SelectorIndex<(Arc<str>, LabelQuery)>,
     /// The total number of stored selectors.
     count: usize,
+}
+
+fn required_labels<'a>(namespace: &'a str, query: &'a LabelQuery) -> impl Iterator<Item = NamespacedLabel<'a>> {
+    query.required_labels().map(move |(key, value)| (Some(namespace), key, value))
 }
 
 impl Snapshot {
@@ -61,27 +67,21 @@ impl Snapshot {
         let Some(query) = LabelQuery::parse(selector).filter(|query| !query.is_empty()) else { return };
         self.default_selectors.count += 1;
         if kind == SelectingKind::Service {
-            let mut services = self.default_selectors.services.remove(namespace).unwrap_or_default();
-            Arc::make_mut(&mut services).insert(name.into(), query);
-            self.default_selectors.services.insert(namespace.into(), services);
-        } else {
-            self.default_selectors.controllers.insert((kind, format!("{namespace}/{name}").into()), query);
+            let service = (namespace.into(), query.clone());
+            self.default_selectors.services.insert(required_labels(namespace, &query), service);
         }
+        self.default_selectors.all.insert((kind, format!("{namespace}/{name}").into()), query);
     }
 
     /// Removes the selector of a Service or workload.
     pub fn remove_selecting(&mut self, kind: SelectingKind, namespace: &str, name: &str) {
-        let removed = if kind == SelectingKind::Service {
-            let Some(mut services) = self.default_selectors.services.remove(namespace) else { return };
-            let removed = Arc::make_mut(&mut services).remove(name).is_some();
-            if !services.is_empty() {
-                self.default_selectors.services.insert(namespace.into(), services);
-            }
-            removed
-        } else {
-            self.default_selectors.controllers.remove(&(kind, format!("{namespace}/{name}").into())).is_some()
-        };
-        self.default_selectors.count -= usize::from(removed);
+        let key = (kind, format!("{namespace}/{name}").into());
+        let Some(query) = self.default_selectors.all.remove(&key) else { return };
+        self.default_selectors.count -= 1;
+        if kind == SelectingKind::Service {
+            let service = (namespace.into(), query);
+            self.default_selectors.services.remove(required_labels(namespace, &service.1), &service);
+        }
     }
 
     /// Returns the conjunction of the selectors of the pod's controller and of the Services that select the pod.
@@ -89,14 +89,14 @@ impl Snapshot {
         if self.default_selectors.count == 0 {
             return None;
         }
-        let services = self.default_selectors.services.get(pod.namespace());
-        let selecting = services.iter().flat_map(|services| services.values());
-        let selecting = selecting.filter(|query| query.matches(pod.labels()));
+        let services = self.default_selectors.services.candidates(pod);
+        let services = services.filter(|(namespace, _)| **namespace == *pod.namespace());
+        let selecting = services.map(|(_, query)| query).filter(|query| query.matches(pod.labels()));
         let owners = pod.template.metadata.owner_references.iter().flatten();
         let controller = owners.into_iter().find(|owner| owner.controller == Some(true)).and_then(|owner| {
             let kind = SelectingKind::from_controller_kind(&owner.kind)?;
             let key = format!("{}/{}", pod.namespace(), owner.name).into();
-            self.default_selectors.controllers.get(&(kind, key))
+            self.default_selectors.all.get(&(kind, key))
         });
         let query = selecting.chain(controller).fold(LabelQuery::default(), LabelQuery::and);
         (!query.is_empty()).then_some(query)

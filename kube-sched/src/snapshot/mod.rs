@@ -18,6 +18,7 @@ mod label_index;
 mod map;
 mod nodes;
 mod pods;
+mod selector_index;
 mod storage;
 mod tallies;
 mod view;

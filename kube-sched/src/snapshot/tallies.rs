@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::column::ChunkedCowVec;
-use super::label_index::label_hash;
+use super::selector_index::SelectorIndex;
 use super::{NodeId, Snapshot};
 use crate::pod::PodInfo;
 use crate::terms::{PodQuery, TallyKey, TopologyCountKind};
@@ -34,10 +34,8 @@ pub(super) struct TopologyDomainPodCounts {
     pub(super) ids: super::map::CowMap<TallyKey, u32>,
     pub(super) all: ChunkedCowVec<Option<Arc<PodDomainCounter>>>,
     free: ChunkedCowVec<u32>,
-    /// The IDs of the pod counters, by the hash of a label that every matching pod has.
-    by_label: super::map::CowMap<u64, Arc<Vec<u32>>>,
-    /// The IDs of the pod counters whose selector requires no specific label.
-    unindexed: Arc<Vec<u32>>,
+    /// The IDs of the pod counters, by their selectors.
+    index: SelectorIndex<u32>,
     /// The number of pod counters whose selector depends on namespace labels.
     namespace_selector_count: usize,
 }
@@ -123,28 +121,10 @@ impl TopologyDomainPodCounts {
         self.all.get(id as usize)?.as_ref()
     }
 
-    fn update_index(&mut self, query: &PodQuery, change: impl FnOnce(&mut Vec<u32>)) {
-        let Some(anchor) = query.index_label() else { return change(Arc::make_mut(&mut self.unindexed)) };
-        let anchor = label_hash(anchor);
-        let mut ids = self.by_label.remove(&anchor).unwrap_or_default();
-        change(Arc::make_mut(&mut ids));
-        if !ids.is_empty() {
-            self.by_label.insert(anchor, ids);
-        }
-    }
-
     /// Returns the pod counters whose selectors may match a pod, without duplicates.
     fn candidates<'a>(&'a self, pod: &'a PodInfo) -> impl Iterator<Item = (u32, &'a Arc<PodDomainCounter>)> {
-        let labels = pod.labels().into_iter().flatten().filter(|_| self.all.len() > 0);
-        let labels = labels.flat_map(|(key, value)| {
-            [Some(pod.namespace()), None].map(|namespace| (namespace, &**key, &**value))
-        });
-        let labelled = labels.flat_map(|label| {
-            let ids = self.by_label.get(&label_hash(label)).map_or(&[][..], |ids| ids);
-            let existing = ids.iter().filter_map(|id| Some((*id, self.get(*id)?)));
-            existing.filter(move |(_, tally)| tally.key.query.index_label() == Some(label))
-        });
-        labelled.chain(self.unindexed.iter().filter_map(|id| Some((*id, self.get(*id)?))))
+        let ids = (self.all.len() > 0).then(|| self.index.candidates(pod));
+        ids.into_iter().flatten().filter_map(|id| Some((*id, self.get(*id)?)))
     }
 }
 
@@ -272,7 +252,7 @@ impl Snapshot {
         let id = self.tallies.free.pop().unwrap_or(fresh);
         *self.tallies.all.make_mut(id as usize) = Some(Arc::new(tally));
         self.tallies.ids.insert(key.clone(), id);
-        self.tallies.update_index(&key.query, |ids| ids.push(id));
+        self.tallies.index.insert(key.query.required_labels(), id);
         self.tallies.namespace_selector_count += usize::from(key.query.has_namespace_selector());
         id
     }
@@ -309,7 +289,7 @@ impl Snapshot {
         let (key, topology) = (slot.key.clone(), slot.topology);
         *self.tallies.all.make_mut(id as usize) = None;
         self.tallies.ids.remove(&key);
-        self.tallies.update_index(&key.query, |ids| ids.retain(|other| *other != id));
+        self.tallies.index.remove(key.query.required_labels(), &id);
         self.tallies.namespace_selector_count -= usize::from(key.query.has_namespace_selector());
         self.tallies.free.push(id);
         self.release_topology(topology);

@@ -47,11 +47,6 @@ pub struct PodQuery {
 }
 
 impl PodQuery {
-    /// Returns one label that every matching pod must have, if the query requires any.
-    pub(crate) fn index_label(&self) -> Option<NamespacedLabel<'_>> {
-        self.required_labels().next()
-    }
-
     /// Returns all labels that every matching pod must have. The same workload often runs in many namespaces,
     /// so each label carries the namespace if its term names only one.
     pub(crate) fn required_labels(&self) -> impl Iterator<Item = NamespacedLabel<'_>> {
