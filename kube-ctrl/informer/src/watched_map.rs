@@ -10,7 +10,7 @@ use kube::Resource;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep_until};
 
-use crate::{Event, Key, Source, decode};
+use crate::{Event, Key, Pacer, Source, decode};
 
 /// A watched map of values derived from a source's objects, keyed by `namespace/name`, or by name if cluster-scoped.
 ///
@@ -25,6 +25,11 @@ pub struct WatchedMap<K, V> {
     /// Whether the initial list has completed. Until then, objects may be missing.
     is_synced: bool,
     has_changed: bool,
+    pacer: Pacer,
+    /// The time at which the caller was last given the values, unless it has asked again since.
+    returned_at: Option<Instant>,
+    /// The time before which no change is reported.
+    paused_until: Instant,
 }
 
 impl<K, V: fmt::Debug> fmt::Debug for WatchedMap<K, V> {
@@ -38,22 +43,44 @@ impl<K: Resource + DeserializeOwned + Send + 'static, V: PartialEq> WatchedMap<K
     /// omitted.
     pub fn of(source: Source, read: fn(&K) -> Option<V>) -> Self {
         let (events, values) = (source.events(decode::<K>), BTreeMap::new());
-        Self { events, read, values, listed: None, is_synced: false, has_changed: false }
+        let (pacer, paused_until) = (Pacer::new(Duration::ZERO), Instant::now());
+        Self {
+            events,
+            read,
+            values,
+            listed: None,
+            is_synced: false,
+            has_changed: false,
+            pacer,
+            returned_at: None,
+            paused_until,
+        }
+    }
+
+    /// Delays changes by up to `max_pause` while the caller spends much of its time processing the values.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn paced(self, max_pause: Duration) -> Self {
+        Self { pacer: Pacer::new(max_pause), ..self }
     }
 
     /// Waits until the map has synced and changed, or until the timeout. Pending changes are applied as one batch.
     /// Cancel safe.
     pub async fn changed(&mut self, timeout: Option<Duration>) -> &BTreeMap<String, V> {
         let began = Instant::now();
+        if let Some(returned_at) = self.returned_at.take() {
+            self.paused_until = began + self.pacer.pause_after(began - returned_at);
+        }
         loop {
-            let due = if self.has_changed { Some(began) } else { timeout.map(|after| began + after) };
+            let changed_at = self.has_changed.then_some(self.paused_until.max(began));
+            let due = changed_at.into_iter().chain(timeout.map(|after| began + after)).min();
             tokio::select! {
                 biased;
                 Some(event) = self.events.next() => self.has_changed |= self.apply(event),
                 () = sleep_until(due.unwrap_or(began)), if self.is_synced && due.is_some() => break,
             }
         }
-        self.has_changed = false;
+        (self.has_changed, self.returned_at) = (false, Some(Instant::now()));
         &self.values
     }
 

@@ -26,6 +26,8 @@ use super::{MeshConfig, Mode, RouteSyncResult, Router};
 use crate::network::family::IpFamily;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// The longest delay of a node's routes while many nodes change.
+const MAX_SYNC_PAUSE: Duration = Duration::from_secs(1);
 
 /// The fields of a Node that the mesh watches.
 #[derive(Clone, Debug, PartialEq)]
@@ -152,7 +154,7 @@ impl Mesh {
             return self.disabled_loop().await;
         }
         let source = Source::all::<Node>(self.client.clone(), seed_for(&self.config.node_name) ^ 6);
-        let mut watched = WatchedMap::of(source, |node: &Node| Some(WatchedNode::of(node)));
+        let mut watched = WatchedMap::of(source, |node: &Node| Some(WatchedNode::of(node))).paced(MAX_SYNC_PAUSE);
         let (mut state, mut resync_at) = (MeshState::default(), Instant::now());
         let mut round = Box::pin(self.probe_round(&state));
         loop {
@@ -268,8 +270,8 @@ fn log_problems(outcome: &SyncOutcome, last: &SyncOutcome) {
     if let Some(error) = failure.filter(|error| Some(error) != last_failure.as_ref()) {
         tracing::warn!(error, "pod route sync failed, retrying");
     }
-    for problem in outcome.plan.unreachable.iter().filter(|problem| !last.plan.unreachable.contains(problem))
-    {
+    let logged = BTreeSet::from_iter(&last.plan.unreachable);
+    for problem in outcome.plan.unreachable.iter().filter(|problem| !logged.contains(problem)) {
         tracing::warn!("pods are unreachable: {problem}");
     }
     if outcome.plan.unreachable.is_empty() && !last.plan.unreachable.is_empty() {
