@@ -51,7 +51,8 @@ fn rule_key(rule: &PolicyRule) -> [Vec<String>; 5] {
 
 /// Whether a change of `other` can affect the rules of the aggregated `role`.
 fn is_affected_by(role: &ClusterRole, other: &ClusterRole) -> bool {
-    let mut selectors = role.aggregation_rule.iter().flat_map(|rule| rule.cluster_role_selectors.iter().flatten());
+    let mut selectors =
+        role.aggregation_rule.iter().flat_map(|rule| rule.cluster_role_selectors.iter().flatten());
     role.metadata.name == other.metadata.name
         || selectors.any(|selector| crate::claim::selector_matches(selector, other.metadata.labels.as_ref()))
 }
@@ -90,7 +91,8 @@ impl Reconcile for ClusterRoleAggregationController {
         let roles = self.roles.clone();
         wiring.watch::<ClusterRole>(move |change| {
             let all = roles.by_index(AGGREGATED, AGGREGATED);
-            let aggregated = all.iter().filter(|role| change.versions().any(|other| is_affected_by(role, other)));
+            let aggregated =
+                all.iter().filter(|role| change.versions().any(|other| is_affected_by(role, other)));
             aggregated.map(|role| Key::of(role.as_ref())).collect()
         });
     }

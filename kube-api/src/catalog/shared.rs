@@ -194,12 +194,19 @@ impl SharedCatalog {
     ) {
         let (before, kinds, apis) = (self.current(), Arc::new(kinds), sources.aggregated_apis());
         let openapi = before.openapi.updated(Arc::clone(&kinds), apis.iter());
-        let after =
-            Arc::new(ServedApiCatalog { kinds, openapi, discovery: DiscoveryCache::default(), apis, resources });
+        let after = Arc::new(ServedApiCatalog {
+            kinds,
+            openapi,
+            discovery: DiscoveryCache::default(),
+            apis,
+            resources,
+        });
         *self.current.write() = Arc::clone(&after);
         self.changes.send_replace(());
         for key in changed {
-            let (Some(resource), next) = (before.resources.get(key), after.resources.get(key)) else { continue };
+            let (Some(resource), next) = (before.resources.get(key), after.resources.get(key)) else {
+                continue;
+            };
             if !next.is_some_and(|next| next.cache.ptr_eq(&resource.cache)) {
                 resource.cache.stop();
             }

@@ -83,7 +83,9 @@ impl Reconcile for EndpointsReconciler {
 
     fn cooldown(&self, view: &EndpointsReconcileInput) -> Duration {
         match view {
-            EndpointsReconcileInput::Service(_, pods, _) => backends::write_interval(pods.len(), plan::MAX_ADDRESSES),
+            EndpointsReconcileInput::Service(_, pods, _) => {
+                backends::write_interval(pods.len(), plan::MAX_ADDRESSES)
+            }
             EndpointsReconcileInput::Orphaned(_) => Duration::ZERO,
         }
     }

@@ -161,7 +161,8 @@ impl DependencyGraph {
             keep
         });
         let monitored: HashSet<_> = monitors.iter().map(|monitor| monitor.resource.identity()).collect();
-        let new: Vec<_> = desired.into_iter().filter(|resource| !monitored.contains(&resource.identity())).collect();
+        let new: Vec<_> =
+            desired.into_iter().filter(|resource| !monitored.contains(&resource.identity())).collect();
         for resource in new {
             monitors.push(self.start_monitor(resource.clone(), informers, queue, (tasks, shutdown)));
         }

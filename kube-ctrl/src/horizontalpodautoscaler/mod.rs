@@ -160,7 +160,8 @@ impl HorizontalPodAutoscalerController {
         let selects = |by: &LabelSelector, pod: &Pod| {
             by.matches(|key| pod.metadata.labels.as_ref()?.get(key).map(String::as_str))
         };
-        let mut pods = label_index::with_labels(&self.pods, &key.namespace, Some(&required_labels(&selector)));
+        let mut pods =
+            label_index::with_labels(&self.pods, &key.namespace, Some(&required_labels(&selector)));
         pods.retain(|pod| selects(&selector, pod));
         let mut states = self.states.lock();
         states.entry(key.clone()).or_default().selector = Some(selector);
@@ -239,7 +240,8 @@ fn is_spec_change(change: &Change<HorizontalPodAutoscaler>) -> bool {
 
 /// Returns the labels that every object that matches `selector` has.
 fn required_labels(selector: &LabelSelector) -> Labels {
-    let exact = selector.requirements.iter().filter(|term| term.operator == Operator::In && term.values.len() == 1);
+    let exact =
+        selector.requirements.iter().filter(|term| term.operator == Operator::In && term.values.len() == 1);
     exact.filter_map(|term| Some((term.key.clone(), term.values.first()?.clone()))).collect()
 }
 

@@ -56,7 +56,12 @@ pub use self::NodeIpamReconcileInput as View;
 impl NodeIpamController {
     /// Creates a controller that allocates pod CIDRs from a pool.
     pub fn new(informers: &Arc<Informers>, pool: Pool) -> Self {
-        Self::with_pools(informers, vec![pool], &Config { service_cidrs: Vec::new(), ..Config::default() }, Metrics::default())
+        Self::with_pools(
+            informers,
+            vec![pool],
+            &Config { service_cidrs: Vec::new(), ..Config::default() },
+            Metrics::default(),
+        )
     }
 
     /// Creates a controller with one pool per IP family that excludes the Service CIDRs, and records
@@ -83,7 +88,8 @@ impl NodeIpamController {
     /// Returns the usage of the pools according to the cached nodes.
     fn current_usage(&self) -> MutexGuard<'_, PoolUsage> {
         let mut usage = self.usage.lock();
-        let decoded = |key: &Key| self.nodes.get(key).map(|node| pod_cidrs(node.spec.as_ref())).unwrap_or_default();
+        let decoded =
+            |key: &Key| self.nodes.get(key).map(|node| pod_cidrs(node.spec.as_ref())).unwrap_or_default();
         let outdated = std::mem::take(&mut *self.outdated.lock());
         for key in outdated.into_iter().chain(self.last_allocated.lock().clone()) {
             usage.set(key.clone(), decoded(&key));
@@ -135,7 +141,11 @@ impl Reconcile for NodeIpamController {
             ];
             for (metric, cidrs) in names.into_iter().zip(cidr_changes(change)) {
                 pools.iter().for_each(|pool| {
-                    metrics.record(pool_sample(pool, metric, cidrs.iter().map(|cidr| pool.overlapping(cidr).len()).sum::<usize>() as f64))
+                    metrics.record(pool_sample(
+                        pool,
+                        metric,
+                        cidrs.iter().map(|cidr| pool.overlapping(cidr).len()).sum::<usize>() as f64,
+                    ))
                 });
             }
         });

@@ -54,7 +54,8 @@ impl Pool {
 
     /// Returns the subnet with this index.
     pub(super) fn subnet(&self, index: u32) -> Option<IpNet> {
-        let bits = to_bits(self.cluster_cidr.addr()) + u128::from(index).checked_shl(self.host_bits()).unwrap_or(0);
+        let bits =
+            to_bits(self.cluster_cidr.addr()) + u128::from(index).checked_shl(self.host_bits()).unwrap_or(0);
         let address = match self.cluster_cidr {
             IpNet::V4(_) => Ipv4Addr::from_bits(bits.try_into().ok()?).into(),
             IpNet::V6(_) => Ipv6Addr::from_bits(bits).into(),

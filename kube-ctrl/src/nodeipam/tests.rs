@@ -42,7 +42,8 @@ async fn node_ipam_reuses_cidr_once_no_node_overlaps_it() {
     let ipam = NodeIpamController::new(&Informers::unresponsive(), Pool::parse("10.0.0.0/16", 24).unwrap());
     let first_free = || ipam.current_usage().first_free()[0].unwrap().cidr.to_string();
     let nodes = [("a", "10.0.0.0/23"), ("b", "10.0.1.0/24")].map(|(name, cidr)| {
-        serde_json::from_value::<Node>(json!({"metadata": {"name": name}, "spec": {"podCIDR": cidr}})).unwrap()
+        serde_json::from_value::<Node>(json!({"metadata": {"name": name}, "spec": {"podCIDR": cidr}}))
+            .unwrap()
     });
     nodes.iter().for_each(|node| ipam.nodes.apply(node.clone()));
     assert_eq!(first_free(), "10.0.2.0/24");

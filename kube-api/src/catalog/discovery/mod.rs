@@ -144,7 +144,11 @@ pub(crate) fn aggregated_with_apis(kinds: &Kinds, apis: &AggregatedApis, core: b
     let mut by_group: HashMap<&str, Vec<&Kind>> = HashMap::new();
     kinds.iter().for_each(|kind| by_group.entry(&kind.group).or_default().push(kind));
     let item = |group: &GroupVersion| {
-        aggregated_group(by_group.get(group.group.as_str()).map(Vec::as_slice).unwrap_or_default(), apis, group)
+        aggregated_group(
+            by_group.get(group.group.as_str()).map(Vec::as_slice).unwrap_or_default(),
+            apis,
+            group,
+        )
     };
     let items: Vec<Value> = groups.iter().map(item).collect();
     json!({"kind": "APIGroupDiscoveryList", "apiVersion": "apidiscovery.k8s.io/v2", "metadata": {}, "items": items})

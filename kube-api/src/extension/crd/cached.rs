@@ -46,7 +46,15 @@ impl CachedCrd {
             spec.remove("versions");
         }
         let (name_hashes, is_pending, is_deleting) = (name_hashes(&crd), is_pending(&crd), is_deleting(&crd));
-        Ok(Self { entry: Arc::downgrade(entry), summary: crd, basis, rows, name_hashes, is_pending, is_deleting })
+        Ok(Self {
+            entry: Arc::downgrade(entry),
+            summary: crd,
+            basis,
+            rows,
+            name_hashes,
+            is_pending,
+            is_deleting,
+        })
     }
 
     pub(super) fn is_parsed_from(&self, entry: &Arc<CacheEntry>) -> bool {
@@ -63,7 +71,8 @@ impl CachedCrd {
 fn name_hashes(crd: &Value) -> Vec<u64> {
     let lists = ["/spec/names", "/status/acceptedNames"].map(|path| crd.at(path).and_then(Value::as_object));
     let fields = lists.into_iter().flatten().flatten().filter(|(field, _)| *field != "categories");
-    let names = fields.flat_map(|(_, value)| value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice));
+    let names =
+        fields.flat_map(|(_, value)| value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice));
     let hash = |name: &str| {
         let mut hasher = DefaultHasher::new();
         (text(crd, "/spec/group"), name).hash(&mut hasher);

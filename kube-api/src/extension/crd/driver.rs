@@ -143,7 +143,8 @@ impl CrdController {
     /// Brings the cached CRDs in line with `entries`, which are sorted by key, and returns the changed kinds.
     async fn update_cache(&mut self, entries: &[Arc<CacheEntry>]) -> Vec<CrdKindsChange> {
         let (outdated, changed) = self.compare(entries);
-        let mut before: BTreeMap<_, _> = outdated.iter().filter_map(|key| self.crds.remove_entry(key)).collect();
+        let mut before: BTreeMap<_, _> =
+            outdated.iter().filter_map(|key| self.crds.remove_entry(key)).collect();
         let mut changes = Vec::new();
         for entry in changed {
             match CachedCrd::parse(self.kind.level(), entry, before.get(&entry.key)) {
@@ -185,7 +186,9 @@ impl CrdController {
         for (key, cached) in self.crds.iter().filter(|(_, cached)| cached.is_pending) {
             let rivals = self.crds.iter().filter(|(_, other)| cached.may_conflict_with(other));
             // Include the names accepted in this pass, so that two CRDs created together cannot get the same name.
-            let claims = UsedCrdNames::from_crds(rivals.map(|(key, other)| updated.get(key).unwrap_or(&other.summary)));
+            let claims = UsedCrdNames::from_crds(
+                rivals.map(|(key, other)| updated.get(key).unwrap_or(&other.summary)),
+            );
             let mut crd = cached.summary.clone();
             conditions::reconcile_status(&mut crd, &claims, now);
             if crd["status"] != cached.summary["status"] {
@@ -239,7 +242,8 @@ mod tests {
     async fn only_changed_crds_reach_catalog() {
         let kind = Kinds::builtin().find(GROUP, "v1", PLURAL).unwrap().clone();
         let stored = Bytes::from(r#"{"metadata":{"name":"as.example.com"}}"#);
-        let entry = |key: &'static str| Arc::new(CacheEntry::new(&kind, key.into(), stored.clone(), 2).unwrap());
+        let entry =
+            |key: &'static str| Arc::new(CacheEntry::new(&kind, key.into(), stored.clone(), 2).unwrap());
         let [a, b, c, d] = ["/a", "/b", "/c", "/d"].map(entry);
         let mut controller = CrdController { kind: kind.clone(), crds: BTreeMap::new() };
         assert_eq!(controller.update_cache(&[a.clone(), c, d]).await.len(), 3);

@@ -31,15 +31,14 @@ pub(super) async fn reconcile(assembly: &ComponentAssembler, install: bool) {
     if install {
         assembly.reconcile("the Gateway API", install_gateway_api).await;
     } else {
-        assembly
-            .reconcile_once("the Gateway API", |admin| async move { upgrade_crds(&admin).await.1 })
-            .await;
+        assembly.reconcile_once("the Gateway API", |admin| async move { upgrade_crds(&admin).await.1 }).await;
     }
 }
 
 /// Creates the missing CRDs and the GatewayClass. A rejected object does not block the others.
 async fn install_gateway_api(admin: Client) -> Result<(), Failure> {
-    let (crds, (missing, mut result)) = (objects::all::<CustomResourceDefinition>(&admin), upgrade_crds(&admin).await);
+    let (crds, (missing, mut result)) =
+        (objects::all::<CustomResourceDefinition>(&admin), upgrade_crds(&admin).await);
     for definition in missing {
         result = result.and(create_crd(&crds, definition).await);
     }
@@ -84,7 +83,11 @@ async fn upgrade_crds(admin: &Client) -> (Vec<Value>, Result<(), Failure>) {
     (if has_upstream_gateways { Vec::new() } else { missing }, result)
 }
 
-async fn upgrade_crd(crds: &Api<DynamicObject>, stored: &DynamicObject, mut patch: Value) -> Result<(), Failure> {
+async fn upgrade_crd(
+    crds: &Api<DynamicObject>,
+    stored: &DynamicObject,
+    mut patch: Value,
+) -> Result<(), Failure> {
     // The precondition protects a CRD that the user has applied in the meantime.
     patch["metadata"]["resourceVersion"] = json!(stored.resource_version());
     let upgraded = crds.patch(&stored.name_any(), &PatchParams::default(), &Patch::Merge(&patch)).await?;

@@ -58,7 +58,7 @@ impl Case {
 fn instantiate(template: &Value, number: usize) -> Result<DynamicObject, Failure> {
     let text = template.to_string().replace("$N", &number.to_string());
     let text = text.replace("$HUNDRED", &(number / 100).to_string());
-    Ok(serde_json::from_str(&text.replace("$IP", &format!("10.31.{}.{}", number / 250, number % 250 + 1)))?)
+    Ok(serde_json::from_str(&text.replace("$IP", &format!("172.16.{}.{}", number / 250, number % 250 + 1)))?)
 }
 
 async fn create_all(client: &Client, templates: &[Value], number: usize) -> Result<(), Failure> {
@@ -88,7 +88,7 @@ mod tests {
         let cases = Case::select(TABLE, &["endpoints".to_owned()]).unwrap();
         let pod = instantiate(&cases[0].each[0], 251).unwrap();
         assert_eq!((cases.len(), pod.name_any()), (1, "p251".to_owned()));
-        assert_eq!([&pod.data["spec"]["nodeName"], &pod.data["status"]["podIP"]], ["n2", "10.31.1.2"]);
+        assert_eq!([&pod.data["spec"]["nodeName"], &pod.data["status"]["podIP"]], ["n2", "172.16.1.2"]);
         assert!(Case::select(TABLE, &["none".to_owned()]).is_err());
     }
 }
