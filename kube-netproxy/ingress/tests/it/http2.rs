@@ -38,6 +38,20 @@ async fn grpc_keeps_authority_and_trailers_on_shared_connection() {
 }
 
 #[tokio::test]
+async fn generated_response_to_http2_head_has_length_but_no_body() {
+    let (_running, client, _listener) = start_with_raw_endpoint(Config::default()).await;
+    let mut client = http2_client(client).await;
+    for (url, status) in [("http://b.test/", 404), ("http://a.test/empty", 503)] {
+        let mut send = |method| client.send_request(Request::builder().method(method).uri(url).body(Full::default()).unwrap());
+        let text = with_timeout(send("GET")).await.unwrap().collect().await.unwrap().to_bytes();
+        let (head, body) = with_timeout(send("HEAD")).await.unwrap().into_parts();
+        assert_eq!(head.status, status);
+        assert_eq!(head.headers["content-length"], text.len().to_string());
+        assert_eq!(body.collect().await.unwrap().to_bytes(), "");
+    }
+}
+
+#[tokio::test]
 async fn http2_cookies_are_joined_for_http1_backend() {
     let (_running, client, listener) = start_with_raw_endpoint(Config::default()).await;
     let request = Request::get("http://a.test/x").header("cookie", "a=1").header("cookie", "b=2");
