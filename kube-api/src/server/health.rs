@@ -15,6 +15,7 @@ const POST_START_HOOKS: &[&str] = &[
     "priority-and-fairness-config-consumer",
     "priority-and-fairness-filter",
     "storage-object-count-tracker-hook",
+    "storage-readiness",
     "start-apiextensions-informers",
     "start-apiextensions-controllers",
     "crd-informer-synced",

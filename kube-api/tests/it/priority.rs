@@ -146,8 +146,13 @@ async fn graceful_shutdown_fails_readyz_and_ends_watches() {
     let admin = server(&Arc::new(MemoryStore::new()), 600).await;
     let ready = admin.get("/readyz?verbose").await;
     let text = String::from_utf8(ready.bytes.to_vec()).unwrap();
-    for name in ["informer-sync", "shutdown", "poststarthook/crd-informer-synced", "autoregister-completion"]
-    {
+    for name in [
+        "informer-sync",
+        "shutdown",
+        "poststarthook/crd-informer-synced",
+        "poststarthook/storage-readiness",
+        "autoregister-completion",
+    ] {
         assert!(text.contains(&format!("[+]{name} ok\n")), "{text}");
     }
     let watch = external_get(&admin, &format!("{SERVICES}?watch=1")).await;
