@@ -2,10 +2,12 @@
 //! test. Those for LimitRanges and the PriorityClass endpoints concern the API server, and are in
 //! `kube-api/tests/it/scheduling.rs`.
 
-use k8s_openapi::api::core::v1::{Node, Pod};
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::{Event, Node, Pod};
 use k8s_openapi::api::scheduling::v1::PriorityClass;
 use kube::Api;
-use kube::api::{DeleteParams, Patch, PatchParams, PostParams};
+use kube::api::{DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use serde_json::{Value, from_value, json};
 
 use crate::cluster::{TestCluster, node_of, scheduled_condition};
@@ -130,6 +132,28 @@ async fn preemption_evicts_lower_priority_pod_with_disruption_condition() {
     let event = cluster.wait_for_event("victim", "Preempted").await;
     let uid = preemptor.metadata.uid.unwrap_or_default();
     assert_eq!(event.message, Some(format!("Preempted by pod {uid} on node n")));
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn failed_scheduling_names_the_nominated_node_from_1_37() {
+    let cluster = TestCluster::start_at(kube_api::Level::V1_37, kube_sched::Config::default()).await;
+    cluster.create_priority_class("high", 1000).await;
+    cluster.ready_node("n", "2").await;
+    cluster.create_with("victim", "2", json!({})).await;
+    cluster.wait_until_bound("victim").await;
+    cluster.create_with_priority("preemptor", "2", "high", 1000).await;
+    let expected =
+        "1 Insufficient cpu. preemption: found a potential placement for pod on node n, preempting 1 victims";
+    let is_expected =
+        |event: &Event| event.message.as_deref().is_some_and(|message| message.ends_with(expected));
+    let events: Api<Event> = Api::default_namespaced(cluster.client.clone());
+    let searching = async {
+        while !events.list(&ListParams::default()).await.expect("a list").iter().any(is_expected) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), searching).await.expect("an event");
     cluster.stop().await;
 }
 

@@ -72,7 +72,7 @@ pub(super) const GATES: &[(&str, &[Component], Effect)] = &[
         r#"{"shutdownGracePeriod": "0s", "shutdownGracePeriodCriticalPods": "0s", "shutdownGracePeriodByPodPriority": null}"#,
     )),
     ("GracefulNodeShutdownBasedOnPodPriority", &[Kubelet], Overrides(r#"{"shutdownGracePeriodByPodPriority": null}"#)),
-    ("HugepageAwareEviction", &[Kubelet], Nothing("it is not implemented")),
+    ("HugepageAwareEviction", &[Kubelet], ALWAYS),
     ("InPlacePodVerticalScalingInitContainers", &[Kubelet], VERSIONED),
     ("KubeletCrashLoopBackOffMax", &[Kubelet], Overrides(r#"{"crashLoopBackOff": null}"#)),
     ("KubeletEnsureSecretPulledImages", &[Kubelet], Overrides(
