@@ -181,7 +181,11 @@ fn privileged(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolation
     })
 }
 
-fn proc_mount(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolation> {
+fn proc_mount(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecurityViolation> {
+    unmasked_proc(pod).filter(|_| !pod.is_user_namespace_exempt(version))
+}
+
+pub(super) fn unmasked_proc(pod: &PodSecurityInput<'_>) -> Option<PodSecurityViolation> {
     let mount = |container: &'_ Value| {
         text(security_context(container), "/procMount").filter(|ty| *ty != "Default").map(str::to_owned)
     };

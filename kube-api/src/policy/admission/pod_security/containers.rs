@@ -26,6 +26,12 @@ impl<'p> PodSecurityInput<'p> {
         self.spec.at("/os/name").is_some_and(|name| name == "windows")
     }
 
+    /// Returns whether this version of the standard relaxes checks because the pod has its own user namespace.
+    pub(super) fn is_user_namespace_exempt(&self, version: u32) -> bool {
+        const SINCE: u32 = 35;
+        version >= SINCE && self.spec["hostUsers"] == false
+    }
+
     /// Returns the names of the containers for which `is_bad` is true.
     pub(super) fn container_names_where(&self, is_bad: impl Fn(&Value) -> bool) -> Vec<&'p str> {
         self.containers

@@ -4,7 +4,7 @@ use kube_api_schema::pointer::JsonLookupExt;
 use serde_json::Value;
 
 use super::PodSecurityViolation;
-use super::baseline::{added_capabilities, is_unconfined, unconfined_seccomp, volumes};
+use super::baseline::{added_capabilities, is_unconfined, unconfined_seccomp, unmasked_proc, volumes};
 use super::containers::{
     PodSecurityInput, describe_names, pluralize, quoted, security_context, sorted_unique, uses,
 };
@@ -24,6 +24,7 @@ pub(super) const CHECKS: &[PodSecurityCheck] = &[
         overrides: "capabilities",
         check_pod: capabilities,
     },
+    PodSecurityCheck { id: "procMount_restricted", since: 35, overrides: "procMount", check_pod: |pod, _| unmasked_proc(pod) },
     PodSecurityCheck {
         id: "restrictedVolumes",
         since: 0,
@@ -120,8 +121,11 @@ fn volume_types(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolati
     })
 }
 
-fn run_as_non_root(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolation> {
+fn run_as_non_root(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecurityViolation> {
     const REASON: &str = "runAsNonRoot != true";
+    if pod.is_user_namespace_exempt(version) {
+        return None;
+    }
     if let Some(setters) = pod.bad_setters(|context| context["runAsNonRoot"] == false) {
         let detail = format!("{setters} must not set securityContext.runAsNonRoot=false");
         return Some(PodSecurityViolation { reason: REASON, detail });
@@ -139,8 +143,8 @@ fn run_as_non_root(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViol
     })
 }
 
-fn run_as_user(pod: &PodSecurityInput<'_>, _: u32) -> Option<PodSecurityViolation> {
-    let setters = pod.bad_setters(|context| context["runAsUser"] == 0)?;
+fn run_as_user(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecurityViolation> {
+    let setters = pod.bad_setters(|context| context["runAsUser"] == 0).filter(|_| !pod.is_user_namespace_exempt(version))?;
     Some(PodSecurityViolation {
         reason: "runAsUser=0",
         detail: format!("{setters} must not set runAsUser=0"),

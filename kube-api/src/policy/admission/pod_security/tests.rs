@@ -185,3 +185,24 @@ fn pod_security_finds_pod_spec_in_every_workload_kind() {
         assert!(object.pointer(pointer).unwrap()["spec"]["dnsPolicy"].is_string(), "{plural}");
     }
 }
+
+#[test]
+fn pod_security_relaxes_checks_for_user_namespaces_from_1_35() {
+    use PodSecurityLevel::{Baseline, Restricted};
+    let context = json!({"allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]},
+        "seccompProfile": {"type": "RuntimeDefault"}, "runAsUser": 0, "procMount": "Unmasked"});
+    let all = ["procMount", "runAsNonRoot != true", "runAsUser=0"];
+    for (level, version, host_users, expected) in [
+        (Baseline, 35, false, &all[..0]),
+        (Baseline, 35, true, &all[..1]),
+        (Baseline, 34, false, &all[..1]),
+        (Restricted, 35, false, &all[..1]),
+        (Restricted, 35, true, &all[..]),
+        (Restricted, 34, false, &all[..]),
+    ] {
+        let pod = json!({"spec": {"hostUsers": host_users, "containers": [{"name": "a", "securityContext": context}]}});
+        let violations = standard(level, version).violations(&PodSecurityInput::new(&pod));
+        let reasons: Vec<_> = violations.iter().map(|violation| violation.reason).collect();
+        assert_eq!(reasons, expected, "{level:?} {version} {host_users}");
+    }
+}
