@@ -52,12 +52,14 @@ fn container_env_overrides_image_env() {
 fn default_home_follows_cdi_variables() {
     let image = ImageConfig { cmd: vec!["env".into()], ..ImageConfig::default() };
     let identity = ResolvedContainerUser { home: "/srv".into(), ..ResolvedContainerUser::default() };
-    for (home, expected) in
-        [(None, ["GPU=0", "HOME=/srv"]), (Some(""), ["GPU=0", "HOME=/srv"]), (Some("/a"), ["HOME=/a", "GPU=0"])]
-    {
+    for (home, expected) in [
+        (None, ["GPU=0", "HOME=/srv"]),
+        (Some(""), ["GPU=0", "HOME=/srv"]),
+        (Some("/a"), ["HOME=/a", "GPU=0"]),
+    ] {
         let envs = Vec::from_iter(home.map(|home| ("HOME".to_owned(), home.to_owned())));
         let config = ContainerConfig { envs, ..ContainerConfig::default() };
-        let edits = ContainerEdits { env: vec!["GPU=0".into()], ..ContainerEdits::default() };
+        let edits: ContainerEdits = serde_json::from_str(r#"{"env": ["GPU=0"]}"#).unwrap();
         let (spec, _) = build_with_edits(&inputs(&config, &image, &identity), edits).unwrap();
         assert_eq!(spec.process.env[2..], expected, "{home:?}");
     }
