@@ -85,8 +85,8 @@
 //! - A client error gets a 400 or 422 with its cause even where upstream returns 500 or gives no cause, and decoding
 //!   errors omit Go's types. A patch with another object's UID is a conflict.
 //! - `HEAD` works wherever `GET` does. A body may omit the name and the kind that its URL gives.
-//! - List items include their `kind`, because they are served as stored. Responses to review requests, such
-//!   as a TokenReview, have no `managedFields`.
+//! - List items include their `kind` unless [`Config::omit_list_item_kinds`] is set. Responses to review requests,
+//!   such as a TokenReview, have no `managedFields`.
 //! - In-process admission plugins see a new object with its UID, its creation time and the name generated from
 //!   `generateName`. Mutating webhooks and policies see none of these, as upstream.
 //! - On an update, mutating webhooks and policies see the stored UID, creation time and resourceVersion even if the

@@ -101,6 +101,9 @@ pub struct Config {
     /// Whether requests and responses may use CBOR, an alpha feature upstream (`CBORServingAndStorage`).
     /// Default: false.
     pub cbor: bool,
+    /// Whether the items in lists of built-in kinds omit `kind` and `apiVersion`, as upstream's do. Custom
+    /// resources, single objects and watch events always have both. Default: false.
+    pub omit_list_item_kinds: bool,
     /// The feature gates, which decide which alpha and beta fields are kept. Default: mostly as upstream; see
     /// [`FeatureGates`].
     pub feature_gates: FeatureGates,
@@ -138,6 +141,7 @@ impl Default for Config {
             dial_endpoints: false,
             webhooks: Webhooks::default(),
             cbor: false,
+            omit_list_item_kinds: false,
             feature_gates: FeatureGates::default(),
             clock: Clock::system(),
             seed: None,

@@ -2,11 +2,12 @@
 
 use std::io::Write;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use kube_store::Revision;
 
 use crate::chunked::{CHUNK_SIZE, ChunkedListItem};
 use crate::object::metadata_start;
+use crate::scanner::JsonScanner;
 
 /// The JSON prefix of the `resourceVersion` field, which is inserted at the start of `metadata`.
 const VERSION_PREFIX: &[u8] = b"\"resourceVersion\":\"";
@@ -55,6 +56,27 @@ impl VersionedObject {
         [head.into(), tail]
     }
 
+    /// Returns the length of the leading `{"kind":"…","apiVersion":"…",` that precedes `metadata`, or 0 if the
+    /// object was stored in another form.
+    pub fn type_meta_length(&self) -> u16 {
+        let mut head = JsonScanner::new(&self.stored);
+        let mut measure = || {
+            head.literal(b"{\"kind\":").and_then(|()| head.string())?;
+            head.literal(b",\"apiVersion\":").and_then(|()| head.string())?;
+            head.literal(b",").filter(|()| head.rest().starts_with(b"\"metadata\":{"))?;
+            u16::try_from(self.stored.len() - head.rest().len()).ok()
+        };
+        measure().unwrap_or(0)
+    }
+
+    /// Converts the object into a list item that omits `omitted` bytes: its [`Self::type_meta_length`], or 0.
+    pub fn into_list_item(mut self, omitted: u16) -> JsonListItem {
+        let omitted = usize::from(omitted).min(self.version_offset);
+        self.stored.advance(omitted);
+        self.version_offset -= omitted;
+        JsonListItem { needs_brace: omitted > 0, rest: self }
+    }
+
     fn write_head(&self, out: &mut Vec<u8>) {
         if self.version_offset > 0 {
             out.extend_from_slice(&self.stored[..self.version_offset]);
@@ -89,6 +111,37 @@ impl ChunkedListItem for VersionedObject {
     }
 }
 
+/// An object in a JSON list, possibly without its `kind` and `apiVersion`.
+#[derive(Debug)]
+pub struct JsonListItem {
+    /// Whether the opening brace was cut off together with those fields.
+    needs_brace: bool,
+    rest: VersionedObject,
+}
+
+impl JsonListItem {
+    /// Returns the length of an item, given the object's length and the bytes that the item omits.
+    pub fn length_of(object_length: usize, omitted: u16) -> usize {
+        object_length - usize::from(omitted.saturating_sub(1))
+    }
+}
+
+impl ChunkedListItem for JsonListItem {
+    fn length(&self) -> usize {
+        usize::from(self.needs_brace) + self.rest.length()
+    }
+
+    fn write(&self, out: &mut Vec<u8>) {
+        out.extend(self.needs_brace.then_some(b'{'));
+        self.rest.write(out);
+    }
+
+    fn split(self, head: &mut Vec<u8>) -> Bytes {
+        head.extend(self.needs_brace.then_some(b'{'));
+        self.rest.split(head)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -105,6 +158,25 @@ mod tests {
         }
         let without = VersionedObject::new("{}".into(), 5);
         assert_eq!((without.length(), without.bytes()), (2, "{}".into()));
+    }
+
+    #[test]
+    fn list_item_omits_only_leading_kind_and_api_version() {
+        for (stored, expected) in [
+            (
+                r#"{"kind":"A","apiVersion":"v1","metadata":{},"a":1}"#,
+                r#"{"metadata":{"resourceVersion":"7"},"a":1}"#,
+            ),
+            (r#"{"metadata":{},"kind":"A"}"#, r#"{"metadata":{"resourceVersion":"7"},"kind":"A"}"#),
+            (r#"{"kind":"A","apiVersion":"v1"}"#, r#"{"kind":"A","apiVersion":"v1"}"#),
+        ] {
+            let object = VersionedObject::new(stored.into(), 7);
+            let (length, omitted) = (object.length(), object.type_meta_length());
+            let (item, mut out) = (object.into_list_item(omitted), Vec::new());
+            item.write(&mut out);
+            assert_eq!(out, expected.as_bytes());
+            assert_eq!([item.length(), JsonListItem::length_of(length, omitted)], [expected.len(); 2]);
+        }
     }
 
     #[test]

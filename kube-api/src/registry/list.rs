@@ -10,6 +10,7 @@ use kube_api_kinds::admission_context;
 use kube_api_kinds::kinds::Kind;
 use kube_api_schema::chunked::ChunkedList;
 use kube_api_schema::error::{Error, Result};
+use kube_api_schema::versioned_object::JsonListItem;
 use kube_api_storage::cache::{CacheEntry, CachedList, ObjectFilter};
 use kube_api_storage::keys;
 use kube_store::{Revision, StoreExt};
@@ -18,6 +19,7 @@ use tokio::time::Instant;
 
 use super::continue_token::ContinueToken;
 use super::{Registry, ResourceRequestContext};
+use crate::server::present::ItemTypeMeta;
 
 /// The number of keys read from the store per batch while filling a filtered page.
 const SCAN_BATCH_SIZE: usize = 500;
@@ -219,10 +221,16 @@ impl ListPage {
     }
 
     /// Returns the response body, which is assembled from the objects' shared bytes while the client reads it.
-    pub(crate) fn body(&self, kind: &Kind) -> Body {
+    pub(crate) fn body(&self, kind: &Kind, type_meta: ItemTypeMeta) -> Body {
+        let omitted = move |entry: &CacheEntry| match type_meta {
+            ItemTypeMeta::Included => 0,
+            ItemTypeMeta::Omitted => entry.type_meta_length,
+        };
         let fields = self.fields(kind);
-        let bytes = self.entries.iter().map(|entry| entry.length()).sum();
-        let items = self.entries.clone().into_iter().map(|entry| entry.object());
+        let bytes =
+            self.entries.iter().map(|entry| JsonListItem::length_of(entry.length(), omitted(entry))).sum();
+        let items =
+            self.entries.clone().into_iter().map(move |entry| entry.object().into_list_item(omitted(&entry)));
         let mut list = ChunkedList::new(&fields, "items", items);
         let size = list.size(self.entries.len(), bytes);
         list.reserve(size);

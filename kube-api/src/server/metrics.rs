@@ -159,9 +159,12 @@ impl ApiServerMetrics {
     pub(crate) fn response(&self, accept: Option<&HeaderValue>) -> Response<Body> {
         self.prune_deleted_crd_series();
         let accept = accept.and_then(|accept| accept.to_str().ok()).unwrap_or_default();
-        let page = MetricsPage::render(accept, || process_metrics_text() + metrics_text(&self.registry).as_str());
+        let page =
+            MetricsPage::render(accept, || process_metrics_text() + metrics_text(&self.registry).as_str());
         let mut response = Response::new(Body::from(bytes::Bytes::from(page.body)));
-        response.headers_mut().insert(http::header::CONTENT_TYPE, HeaderValue::from_static(page.content_type));
+        response
+            .headers_mut()
+            .insert(http::header::CONTENT_TYPE, HeaderValue::from_static(page.content_type));
         response
     }
 }

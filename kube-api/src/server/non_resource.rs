@@ -53,7 +53,9 @@ impl ApiServerState {
                 let status = self.registry.store.status();
                 drop(tokio::time::timeout(std::time::Duration::from_secs(1), status).await);
                 let has_protobuf = self.registry.has_gate(BehaviorGate::NativeHistograms);
-                Ok(self.metrics.response(call.parts.headers.get(http::header::ACCEPT).filter(|_| has_protobuf)))
+                Ok(self
+                    .metrics
+                    .response(call.parts.headers.get(http::header::ACCEPT).filter(|_| has_protobuf)))
             }
             ["metrics", "slis"] => Ok(self.health_metrics().await),
             ["statusz"] => Ok(self.zpage(call, ZPage::Statusz)),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kube_api_clock::Clock;
 use kube_api_http::body::Body;
+use kube_api_http::config::Config;
 use kube_api_http::format::ResponseFormat;
 use kube_api_http::request::{NegotiatedEncoding, ObjectRepresentation};
 use kube_api_kinds::kinds::Kind;
@@ -18,6 +19,22 @@ use serde_json::{Value, json};
 
 use crate::registry::ListPage;
 
+/// Whether the items of a list have `kind` and `apiVersion`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ItemTypeMeta {
+    Included,
+    Omitted,
+}
+
+impl ItemTypeMeta {
+    fn apply(self, mut item: Value) -> Value {
+        if let (Self::Omitted, Some(fields)) = (self, item.as_object_mut()) {
+            fields.retain(|name, _| !matches!(name.as_str(), "kind" | "apiVersion"));
+        }
+        item
+    }
+}
+
 /// Converts objects to the negotiated representation.
 #[derive(Debug)]
 pub(crate) struct ResponseRenderer {
@@ -27,6 +44,7 @@ pub(crate) struct ResponseRenderer {
     beta: bool,
     clock: Clock,
     include: IncludeObject,
+    omit_list_item_kinds: bool,
     /// Whether this watch has already sent the Table's column definitions.
     has_sent_columns: bool,
     /// Created for the first event that a protobuf watch encodes itself.
@@ -34,13 +52,14 @@ pub(crate) struct ResponseRenderer {
 }
 
 impl ResponseRenderer {
-    pub(crate) fn new(accept: &NegotiatedEncoding, include: IncludeObject, clock: Clock) -> Self {
+    pub(crate) fn new(accept: &NegotiatedEncoding, include: IncludeObject, config: &Config) -> Self {
         Self {
             form: accept.form,
             format: accept.format,
             beta: accept.beta,
-            clock,
+            clock: config.clock,
             include,
+            omit_list_item_kinds: config.omit_list_item_kinds,
             has_sent_columns: false,
             protobuf: None,
         }
@@ -76,7 +95,10 @@ impl ResponseRenderer {
         let rendered = match self.form {
             ObjectRepresentation::Object => {
                 let (name, version) = (format!("{}List", kind.kind), kind.api_version());
-                json!({"kind": name, "apiVersion": version, "metadata": metadata, "items": objects})
+                let items = Value::from_iter(
+                    objects.iter().map(|object| self.item_type_meta(kind).apply(object.clone())),
+                );
+                json!({"kind": name, "apiVersion": version, "metadata": metadata, "items": items})
             }
             ObjectRepresentation::Metadata => partial_list(objects, metadata),
             ObjectRepresentation::Table => self.table(kind, objects, metadata),
@@ -86,8 +108,9 @@ impl ResponseRenderer {
 
     /// Renders a list page, encoding it while the client reads it.
     pub(crate) async fn render_page(&mut self, kind: &Arc<Kind>, page: &ListPage) -> Body {
+        let type_meta = self.item_type_meta(kind);
         if self.is_plain() && self.format == ResponseFormat::Json {
-            return page.body(kind);
+            return page.body(kind, type_meta);
         }
         let (form, include, now) = (self.form, self.include, self.clock.now());
         let heading = self.list_header(kind, page);
@@ -96,7 +119,7 @@ impl ResponseRenderer {
         let (kind, beta) = (Arc::clone(kind), self.beta);
         let render = move |object: Value| {
             let mut rendered = match form {
-                ObjectRepresentation::Object => object,
+                ObjectRepresentation::Object => type_meta.apply(object),
                 ObjectRepresentation::Metadata => partial_object(&object),
                 ObjectRepresentation::Table => row(&kind, &object, include, now),
             };
@@ -107,6 +130,15 @@ impl ResponseRenderer {
             rendered
         };
         encode::encode_list(self.format, heading, page.entries.clone(), render).await
+    }
+
+    /// Upstream lists built-in kinds from Go types, whose items have an empty `TypeMeta`. Custom resources keep theirs.
+    fn item_type_meta(&self, kind: &Kind) -> ItemTypeMeta {
+        if self.omit_list_item_kinds && kind.schema.is_builtin() {
+            ItemTypeMeta::Omitted
+        } else {
+            ItemTypeMeta::Included
+        }
     }
 
     fn list_header(&mut self, kind: &Kind, page: &ListPage) -> ListEnvelope {

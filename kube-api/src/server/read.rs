@@ -126,6 +126,6 @@ impl ApiServerState {
         let text = if is_table { call.query().text("includeObject").to_owned() } else { String::new() };
         let include = IncludeObject::from_parameter(&text)
             .ok_or_else(|| Error::bad_request(format!("unrecognized includeObject value: {text:?}")))?;
-        Ok(ResponseRenderer::new(&call.accept, include, self.registry.config.clock))
+        Ok(ResponseRenderer::new(&call.accept, include, &self.registry.config))
     }
 }

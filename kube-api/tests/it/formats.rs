@@ -100,6 +100,35 @@ async fn get_and_list_are_identical_in_every_format() {
 }
 
 #[tokio::test]
+async fn list_items_of_builtin_kinds_omit_their_kind_if_configured() {
+    let config = Config { omit_list_item_kinds: true, cbor: true, ..Config::default() };
+    let admin = AdminFixture::with_config(config).await;
+    create_config_maps(&admin, 3).await;
+    let large = json!({"metadata": {"name": "map-3"}, "data": {"text": "x".repeat(20_000)}});
+    admin.post(MAPS, large).await.ok();
+    admin.post(CRDS, definition()).await.ok();
+    let widget = admin.post(WIDGETS, widget("a", json!({"color": "red"}))).await.ok();
+    let mut maps = Vec::new();
+    for number in 0..4 {
+        maps.push(admin.get(&format!("{MAPS}/map-{number}")).await.ok());
+    }
+    assert_eq!(maps[0]["kind"], "ConfigMap");
+    let maps = without_kinds(json!({"items": maps}));
+    for format in ["application/json", "application/yaml", "application/cbor"] {
+        let list = async |target: &str| decode_response(&get(&admin, target, format).await, format);
+        assert_eq!(
+            list(&format!("{MAPS}?fieldSelector=metadata.name!=kube-root-ca.crt")).await["items"],
+            maps["items"]
+        );
+        assert_eq!(list(WIDGETS).await["items"], json!([widget]), "{format}");
+        let definitions = list(CRDS).await;
+        assert!(definitions["items"][0]["spec"].is_object() && definitions["items"][0].get("kind").is_none());
+    }
+    let metadata = get(&admin, MAPS, &format!("application/json{METADATA}")).await.ok();
+    assert_eq!(metadata["items"][0]["kind"], "PartialObjectMetadata");
+}
+
+#[tokio::test]
 async fn large_protobuf_list_is_gzipped() {
     let admin = admin().await;
     create_config_maps(&admin, 60).await;

@@ -213,6 +213,12 @@ impl SchemaRef {
         Self(DefinitionSource::Builtin(slot))
     }
 
+    /// Whether this is one of upstream's definitions.
+    #[doc(hidden)]
+    pub fn is_builtin(&self) -> bool {
+        matches!(self.0, DefinitionSource::Builtin(_))
+    }
+
     /// Returns the definition, parsing it on first use.
     pub fn get(&self) -> &Definition {
         match &self.0 {

@@ -29,7 +29,11 @@ impl InFlightRequest {
     }
 
     /// Wraps the response body, which takes over tracking the request.
-    pub(super) fn track_body(mut self, body: UnsyncBoxBody<Bytes, BoxError>, pacer: ResponsePacer) -> ActivityTrackingBody {
+    pub(super) fn track_body(
+        mut self,
+        body: UnsyncBoxBody<Bytes, BoxError>,
+        pacer: ResponsePacer,
+    ) -> ActivityTrackingBody {
         self.has_response = true;
         self.connection.response_started();
         let is_finite = body.size_hint().upper().is_some();
@@ -39,7 +43,14 @@ impl InFlightRequest {
         if let Some(progress) = &progress {
             progress.record_chunk();
         }
-        ActivityTrackingBody { progress, is_finite, body, coalescer: ChunkCoalescer::new(), pacer, request: self }
+        ActivityTrackingBody {
+            progress,
+            is_finite,
+            body,
+            coalescer: ChunkCoalescer::new(),
+            pacer,
+            request: self,
+        }
     }
 
     fn set_active(&mut self, is_active: bool) {

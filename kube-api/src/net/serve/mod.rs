@@ -89,7 +89,8 @@ where
         service.map_response(|response| response.map(|body| body.map_err(Into::into).boxed_unsync()));
     let service = BoxCloneSyncService::new(service);
     let http = connection::http(&config);
-    let large_responses = Arc::new(Turnstile::new(std::thread::available_parallelism().map_or(1, usize::from)));
+    let large_responses =
+        Arc::new(Turnstile::new(std::thread::available_parallelism().map_or(1, usize::from)));
     boxed_accept_loop(listener, ConnectionServer { tls, http, service, config, shutdown, large_responses })
 }
 

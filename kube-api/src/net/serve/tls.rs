@@ -105,7 +105,9 @@ fn build_server_config(
         Arc::new(OptionalClientVerifier(verifier(self::certificates(client_ca_pem, "the client CA")?)?));
     let mut provider = crypto_provider();
     provider.cipher_suites.retain(|suite| limits.allows_suite(suite));
-    provider.kx_groups.retain(|group| limits.curves.is_empty() || limits.curves.contains(&u16::from(group.name())));
+    provider
+        .kx_groups
+        .retain(|group| limits.curves.is_empty() || limits.curves.contains(&u16::from(group.name())));
     if provider.kx_groups.is_empty() {
         return Err(TlsError::NoCurve);
     }

@@ -74,7 +74,8 @@ impl ClaimStatusRights {
         for prefix in prefixes {
             for verb in ["update", "patch"].map(|verb| format!("{prefix}{verb}")) {
                 let resource = [GROUP, "resourceclaims", subresource];
-                let request = AuthorizationRequest::of_resource(review.user, &verb, resource, namespace, name);
+                let request =
+                    AuthorizationRequest::of_resource(review.user, &verb, resource, namespace, name);
                 let verdict = self.0.judge(&request).await;
                 if verdict.is_allowed() {
                     return None;

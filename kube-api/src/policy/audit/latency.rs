@@ -29,8 +29,15 @@ pub(crate) enum Layer {
 }
 
 /// The names of the annotations, in the order of the variants of [`Layer`].
-const NAMES: [&str; 7] =
-    ["authentication", "impersonation", "apf-queue-wait", "authorization", "mutating-webhook", "validating-webhook", "etcd"];
+const NAMES: [&str; 7] = [
+    "authentication",
+    "impersonation",
+    "apf-queue-wait",
+    "authorization",
+    "mutating-webhook",
+    "validating-webhook",
+    "etcd",
+];
 
 /// The time that one request has spent in each layer.
 #[derive(Debug)]
@@ -49,7 +56,10 @@ impl LatencyTracker {
     }
 
     /// Runs `work` with `tracker` as the current one.
-    pub(crate) fn scope<F: Future>(tracker: Option<Arc<Self>>, work: F) -> TaskLocalFuture<Option<Arc<Self>>, F> {
+    pub(crate) fn scope<F: Future>(
+        tracker: Option<Arc<Self>>,
+        work: F,
+    ) -> TaskLocalFuture<Option<Arc<Self>>, F> {
         TRACKER.scope(tracker, work)
     }
 

@@ -58,9 +58,9 @@ mod tests;
 pub use self::AuditDeliveryConfig as Delivery;
 pub use delivery::{AuditDeliveryConfig, DeliveryMode, Throttle, Truncation, UnknownDelivery};
 pub use event::{Event, Level, ObjectReference, ResponseStatus, Stage};
-pub use log::{LogConfig, LogFormat, UnknownFormat, log};
 #[doc(hidden)]
 pub use log::VersionedLogDefaults;
+pub use log::{LogConfig, LogFormat, UnknownFormat, log};
 pub use memory::MemorySink;
 pub use policy::{Policy, PolicyError};
 pub use sink::{AuditError, AuditSink};

@@ -72,7 +72,11 @@ impl FlowController {
         }
         let stop = reader.stop.clone();
         tokio::spawn(async move { stop.run_until_cancelled(rebalance_loop(levels)).await });
-        Ok(Self { view, queue_timeout: MAX_QUEUE_WAIT.min(*request_timeout / 4), nodes: NodeRequestPacer::new() })
+        Ok(Self {
+            view,
+            queue_timeout: MAX_QUEUE_WAIT.min(*request_timeout / 4),
+            nodes: NodeRequestPacer::new(),
+        })
     }
 
     /// Registers the APF metrics.

@@ -245,7 +245,8 @@ async fn apf_releases_seat_on_drop() {
 
 #[test]
 fn apf_classifies_node_requests_for_pacing() {
-    let (node, other) = (User::new("system:node:a", ["system:nodes"]), User::new("system:node:a", ["people"]));
+    let (node, other) =
+        (User::new("system:node:a", ["system:nodes"]), User::new("system:node:a", ["people"]));
     let lease = |name: &str| format!("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}");
     for (method, target, expected) in [
         ("PUT", &*lease("a"), Some(NodeRequest::LeaseRenewal)),
@@ -264,7 +265,8 @@ fn apf_classifies_node_requests_for_pacing() {
 
 #[tokio::test(start_paused = true)]
 async fn apf_backlog_delays_node_resyncs_but_not_lease_renewals() {
-    let (plan, pacer) = (CompiledFlowConfig::new(&objects(&[]), &PriorityLevels::new(1)), NodeRequestPacer::new());
+    let (plan, pacer) =
+        (CompiledFlowConfig::new(&objects(&[]), &PriorityLevels::new(1)), NodeRequestPacer::new());
     let schema = plan.schemas.iter().find(|schema| schema.name == "system-node-high").unwrap();
     let time_for_ten = async |request| {
         let started = Instant::now();

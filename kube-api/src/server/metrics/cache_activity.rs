@@ -27,8 +27,16 @@ const COUNTERS: &[(&str, &str, &[CounterSeries])] = &[
         "Failed watch cache initializations",
         &[(&[], |it| it.initialization_errors.load(Relaxed))],
     ),
-    ("apiserver_storage_events_received", "Events received from the store", &[(&[], |it| it.dispatches.count())]),
-    ("etcd_bookmark", "Progress notifications received from the store", &[(&[], |it| it.bookmarks.load(Relaxed))]),
+    (
+        "apiserver_storage_events_received",
+        "Events received from the store",
+        &[(&[], |it| it.dispatches.count())],
+    ),
+    (
+        "etcd_bookmark",
+        "Progress notifications received from the store",
+        &[(&[], |it| it.bookmarks.load(Relaxed))],
+    ),
     (
         "apiserver_storage_decode_errors",
         "Stored objects that could not be decoded",
@@ -75,10 +83,13 @@ const HISTOGRAMS: &[(&str, &str, HistogramSeries)] = &[
 pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, all: &[WatchCacheWithResource<'_>]) -> fmt::Result {
     for &(name, help, series) in COUNTERS {
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-        for (cached, &(extra, read)) in all.iter().flat_map(|cached| series.iter().map(move |it| (cached, it))) {
+        for (cached, &(extra, read)) in
+            all.iter().flat_map(|cached| series.iter().map(move |it| (cached, it)))
+        {
             let count = read(cached.2.activity());
             if count > 0 {
-                ConstCounter::new(count).encode(family.encode_family(&[&labels(cached)[..], extra].concat())?)?;
+                ConstCounter::new(count)
+                    .encode(family.encode_family(&[&labels(cached)[..], extra].concat())?)?;
             }
         }
     }

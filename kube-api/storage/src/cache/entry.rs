@@ -24,6 +24,8 @@ pub struct CacheEntry {
     /// This object in other API versions, converted on demand.
     other_versions: Mutex<Vec<(String, Arc<Self>)>>,
     pub(crate) protobuf: ProtobufCache,
+    /// The object's [`VersionedObject::type_meta_length`], so that a list knows its size without decompressing.
+    pub type_meta_length: u16,
 }
 
 #[derive(Debug)]
@@ -46,11 +48,19 @@ impl CacheEntry {
     }
 
     fn from_object(key: Bytes, object: VersionedObject, index: SelectableAttributes) -> Self {
-        Self::from_data(key, CachedObjectData::Uncompressed(object), index)
+        let type_meta_length = object.type_meta_length();
+        Self { type_meta_length, ..Self::from_data(key, CachedObjectData::Uncompressed(object), index) }
     }
 
     fn from_data(key: Bytes, data: CachedObjectData, index: SelectableAttributes) -> Self {
-        Self { key, data, index, other_versions: Mutex::default(), protobuf: ProtobufCache::default() }
+        Self {
+            key,
+            data,
+            index,
+            other_versions: Mutex::default(),
+            protobuf: ProtobufCache::default(),
+            type_meta_length: 0,
+        }
     }
 
     /// Returns a compressed copy of the cache entry, or `None` if the object is not similar enough to others
@@ -64,6 +74,7 @@ impl CacheEntry {
         );
         Some(Self {
             protobuf: self.protobuf.clone(),
+            type_meta_length: self.type_meta_length,
             ..Self::from_data(self.key.clone(), data, self.index.clone())
         })
     }

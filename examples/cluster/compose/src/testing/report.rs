@@ -24,6 +24,8 @@ pub(super) async fn failure_report(
     let mut events = list(Api::all_with(cluster.admin(), &ApiResource::erase::<Event>(&()))).await;
     events.sort_by_key(|event| text(&event["metadata"]["resourceVersion"]).parse::<u64>().ok());
     let mut pods = list(cluster.dynamic_api(&ApiResource::erase::<Pod>(&()), namespace)).await;
+    // List items may lack their kind.
+    pods.iter_mut().for_each(|pod| (pod["apiVersion"], pod["kind"]) = ("v1".into(), "Pod".into()));
     pods.retain(|pod| {
         !is_ready(pod)
             && pod["status"]["phase"] != "Succeeded"

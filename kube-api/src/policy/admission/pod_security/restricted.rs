@@ -24,7 +24,12 @@ pub(super) const CHECKS: &[PodSecurityCheck] = &[
         overrides: "capabilities",
         check_pod: capabilities,
     },
-    PodSecurityCheck { id: "procMount_restricted", since: 35, overrides: "procMount", check_pod: |pod, _| unmasked_proc(pod) },
+    PodSecurityCheck {
+        id: "procMount_restricted",
+        since: 35,
+        overrides: "procMount",
+        check_pod: |pod, _| unmasked_proc(pod),
+    },
     PodSecurityCheck {
         id: "restrictedVolumes",
         since: 0,
@@ -144,7 +149,9 @@ fn run_as_non_root(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecuri
 }
 
 fn run_as_user(pod: &PodSecurityInput<'_>, version: u32) -> Option<PodSecurityViolation> {
-    let setters = pod.bad_setters(|context| context["runAsUser"] == 0).filter(|_| !pod.is_user_namespace_exempt(version))?;
+    let setters = pod
+        .bad_setters(|context| context["runAsUser"] == 0)
+        .filter(|_| !pod.is_user_namespace_exempt(version))?;
     Some(PodSecurityViolation {
         reason: "runAsUser=0",
         detail: format!("{setters} must not set runAsUser=0"),

@@ -20,7 +20,8 @@ impl AdmissionWebhook {
         elapsed: Duration,
         result: &Result<AdmissionResponse, WebhookError>,
     ) {
-        let layer = if self.metric_type == "admit" { Layer::MutatingWebhook } else { Layer::ValidatingWebhook };
+        let layer =
+            if self.metric_type == "admit" { Layer::MutatingWebhook } else { Layer::ValidatingWebhook };
         layer.record(elapsed);
         let (error, code) = match result {
             Ok(_) => (None, 200),

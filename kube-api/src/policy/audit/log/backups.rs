@@ -57,7 +57,8 @@ impl LogBackupNaming {
     /// apply, and is kept in a hidden file beside the log. Without a readable record, every file so far is spared.
     fn spared_until(&self, newest: Timestamp) -> Timestamp {
         let record = self.dir.join(format!(".{}{}.kept-until", self.stem, self.extension));
-        let recorded = fs::read_to_string(&record).ok().and_then(|text| text.trim().parse::<Timestamp>().ok());
+        let recorded =
+            fs::read_to_string(&record).ok().and_then(|text| text.trim().parse::<Timestamp>().ok());
         recorded.unwrap_or_else(|| {
             if let Err(error) = fs::write(&record, format!("{newest}\n")) {
                 tracing::warn!(path = %record.display(), %error, "the default limits on audit logs cannot apply");

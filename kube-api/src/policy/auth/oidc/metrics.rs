@@ -68,20 +68,26 @@ impl Collector for JwtMetricsCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let all: Vec<_> =
             ISSUERS.lock().iter().filter_map(|(issuer, it)| Some((issuer.clone(), it.upgrade()?))).collect();
-        let by_result = || all.iter().flat_map(|(issuer, it)| [0_usize, 1].map(|at| (issuer.as_str(), it, at)));
+        let by_result =
+            || all.iter().flat_map(|(issuer, it)| [0_usize, 1].map(|at| (issuer.as_str(), it, at)));
 
         let name = "apiserver_authentication_jwt_authenticator_latency_seconds";
-        let mut family = encoder.encode_descriptor(name, "Time to authenticate a JWT", None, MetricType::Histogram)?;
+        let mut family =
+            encoder.encode_descriptor(name, "Time to authenticate a JWT", None, MetricType::Histogram)?;
         for (issuer, metrics, at) in by_result().filter(|(_, it, at)| it.latencies[*at].count() > 0) {
-            metrics.latencies[at].encode(family.encode_family(&[("result", RESULTS[at]), (ISSUER, issuer)])?)?;
+            metrics.latencies[at]
+                .encode(family.encode_family(&[("result", RESULTS[at]), (ISSUER, issuer)])?)?;
         }
         let name = "apiserver_authentication_jwt_authenticator_jwks_fetch_last_timestamp_seconds";
-        let mut family = encoder.encode_descriptor(name, "Time of the last JWKS fetch", None, MetricType::Gauge)?;
+        let mut family =
+            encoder.encode_descriptor(name, "Time of the last JWKS fetch", None, MetricType::Gauge)?;
         for (issuer, metrics, at) in by_result().filter(|(_, it, at)| it.last_fetches[*at].get() > 0) {
-            metrics.last_fetches[at].encode(family.encode_family(&[("result", RESULTS[at]), (ISSUER, issuer)])?)?;
+            metrics.last_fetches[at]
+                .encode(family.encode_family(&[("result", RESULTS[at]), (ISSUER, issuer)])?)?;
         }
         let name = "apiserver_authentication_jwt_authenticator_jwks_fetch_last_key_set_info";
-        let mut family = encoder.encode_descriptor(name, "Hash of the last fetched JWKS", None, MetricType::Gauge)?;
+        let mut family =
+            encoder.encode_descriptor(name, "Hash of the last fetched JWKS", None, MetricType::Gauge)?;
         for (issuer, metrics) in &all {
             let Some(hash) = metrics.key_set_hash.lock().clone() else { continue };
             let labels = [(ISSUER, issuer.as_str()), ("hash", hash.as_str())];

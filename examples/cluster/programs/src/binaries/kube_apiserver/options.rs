@@ -99,6 +99,7 @@ impl ApiServerOptions {
     /// Returns the default config with these flags applied.
     pub fn config(&self) -> Result<Config, Failure> {
         Ok(Config {
+            omit_list_item_kinds: true,
             dial_endpoints: self.enable_aggregator_routing,
             issuer: self.users.issuer(),
             audiences: self.users.audiences(),
