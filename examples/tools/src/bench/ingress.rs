@@ -19,12 +19,18 @@ use certificate::ServerCertificate;
 use in_process::{InProcessProxy, ThreadingModel};
 use traffic::ClientProtocol;
 
-const REQUESTS_PER_ROUND: usize = 20_000;
 /// The number of rounds, after one warm-up round. The proxies take turns and the median is reported.
 const ROUNDS: usize = 9;
 /// The address used by all sockets, because endpoints must not be loopback addresses.
 const ADDRESS: [u8; 4] = [192, 0, 2, 7];
 const HOST: &str = "a.test";
+
+#[derive(clap::Args)]
+pub(crate) struct IngressBenchOptions {
+    /// The number of requests to each proxy in each round.
+    #[arg(long, default_value_t = 20_000, value_name = "N")]
+    requests: usize,
+}
 
 /// A reverse proxy under test.
 trait ProxyUnderTest {
@@ -39,7 +45,10 @@ trait ProxyUnderTest {
 ///
 /// # Errors
 /// Fails if this process cannot create network namespaces or a response is wrong.
-pub(crate) async fn run(peer_bin: Option<&Path>) -> Result<Vec<Measurement>, Failure> {
+pub(crate) async fn run(
+    peer_bin: Option<&Path>,
+    options: &IngressBenchOptions,
+) -> Result<Vec<Measurement>, Failure> {
     if !rustix::process::geteuid().is_root() {
         return Err("network namespaces need root".into());
     }
@@ -58,10 +67,10 @@ pub(crate) async fn run(peer_bin: Option<&Path>) -> Result<Vec<Measurement>, Fai
     };
     let proxies: [(&str, &dyn ProxyUnderTest); 4] =
         [("on-one-thread-", &single), ("", &ours), ("on-shared-threads-", &shared), ("bare-relay-", &relay)];
-    let mut figures = compare(&netns, &ClientProtocol::Http1, &proxies, nginx.as_ref())?;
+    let mut figures = compare(&netns, &ClientProtocol::Http1, &proxies, nginx.as_ref(), options.requests)?;
     let https = ClientProtocol::Https(certificate.client_config("http/1.1")?);
     for protocol in [https, ClientProtocol::Http2(certificate.client_config("h2")?)] {
-        figures.extend(compare(&netns, &protocol, &proxies[..2], nginx.as_ref())?);
+        figures.extend(compare(&netns, &protocol, &proxies[..2], nginx.as_ref(), options.requests)?);
     }
     Ok(figures)
 }
@@ -71,12 +80,13 @@ fn compare(
     protocol: &ClientProtocol,
     ours: &[(&str, &dyn ProxyUnderTest)],
     nginx: Option<&nginx::Nginx>,
+    requests: usize,
 ) -> Result<Vec<Measurement>, Failure> {
     let mut proxies: Vec<_> = ours.iter().map(|(_, proxy)| (*proxy, Vec::new())).collect();
     proxies.extend(nginx.map(|nginx| (nginx as &dyn ProxyUnderTest, Vec::new())));
     for round in 0..=ROUNDS {
         for (proxy, samples) in &mut proxies {
-            samples.extend(Some(measure(netns, protocol, *proxy)?).filter(|_| round > 0));
+            samples.extend(Some(measure(netns, protocol, *proxy, requests)?).filter(|_| round > 0));
         }
     }
     let medians: Vec<_> = proxies.into_iter().map(|(_, samples)| super::netproxy::median(samples)).collect();
@@ -93,10 +103,11 @@ fn measure(
     netns: &NetNamespace,
     protocol: &ClientProtocol,
     proxy: &dyn ProxyUnderTest,
+    requests: usize,
 ) -> Result<f64, Failure> {
     let (address, protocol, before) = (proxy.address(protocol), protocol.clone(), proxy.cpu_time()?);
-    netns.run(move || protocol.send_requests(address, REQUESTS_PER_ROUND))??;
-    Ok(REQUESTS_PER_ROUND as f64 / proxy.cpu_time()?.saturating_sub(before).as_secs_f64())
+    netns.run(move || protocol.send_requests(address, requests))??;
+    Ok(requests as f64 / proxy.cpu_time()?.saturating_sub(before).as_secs_f64())
 }
 
 /// Returns the CPU time of a thread, given as its directory under `/proc`.

@@ -59,7 +59,7 @@ enum BenchSubcommand {
     /// nft; with --peer-bin, also run upstream's kube-proxy on the same objects. Requires root.
     Netproxy(netproxy::NetproxyBenchOptions),
     /// Benchmark small responses through the Ingress proxy; with --peer-bin, compare with nginx. Requires root.
-    Ingress,
+    Ingress(ingress::IngressBenchOptions),
     /// Benchmark our kubelet and runtime: pod startup, memory, idle CPU and leaks; with --peer-bin, compare
     /// with upstream's kubelet and containerd. Requires root, a static busybox, and `cluster` and `kubelet`
     /// next to this binary.
@@ -93,7 +93,7 @@ fn main() -> ExitCode {
             }
             BenchSubcommand::Ctrl(options) => ctrl::run(flags.peer_bin.as_deref(), &options).await?,
             BenchSubcommand::Netproxy(options) => netproxy::run(flags.peer_bin.as_deref(), &options).await?,
-            BenchSubcommand::Ingress => ingress::run(flags.peer_bin.as_deref()).await?,
+            BenchSubcommand::Ingress(options) => ingress::run(flags.peer_bin.as_deref(), &options).await?,
             BenchSubcommand::Node(options) => node::run(flags.peer_bin.as_deref(), options).await?,
             BenchSubcommand::Cluster => cluster::run().await?,
             BenchSubcommand::Scale(options) => scale::run(flags.peer_bin, options).await?,
