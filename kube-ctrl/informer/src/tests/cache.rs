@@ -279,3 +279,18 @@ async fn list_is_decoded_on_configured_runtime() {
     decoders.shutdown_background();
     assert_eq!(informer.get(&key("a")).unwrap().metadata.generate_name.as_deref(), Some("decoder"));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn large_list_is_applied_off_the_informer_task() {
+    let pods: Vec<_> = (0..2000).map(|number| super::pod(&format!("p{number}"), "3")).collect();
+    let (source, _) = source(vec![list("5", "", &pods)]);
+    let (informer, threads) = (Informer::<Pod>::default(), Arc::new(Mutex::new(Vec::new())));
+    let record = Arc::clone(&threads);
+    informer.on_change(move |_| record.lock().push(std::thread::current().id()));
+    tokio::select! {
+        () = informer.follow_text(source, |text| Ok(serde_json::from_str(text)?)) => {}
+        _ = informer.synced() => {}
+    }
+    let threads = threads.lock();
+    assert!(threads.len() == 2000 && !threads.contains(&std::thread::current().id()));
+}
