@@ -22,7 +22,7 @@ use crate::otlp::{EXPORT_PATH, ExportRequest, Resource, ResourceSpans, Scope, Sc
 
 /// The number of spans that may wait. Later ones are dropped.
 pub(crate) const MAX_QUEUED: usize = 2048;
-const MAX_BATCH: usize = 512;
+pub(crate) const MAX_BATCH: usize = 512;
 /// How long a span waits for its batch to fill.
 const BATCH_DELAY: Duration = Duration::from_secs(5);
 pub(crate) const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -32,6 +32,8 @@ pub(crate) struct Exporter {
     address: CollectorAddress,
     dialer: Dialer,
     resource: Resource,
+    /// Runs the exports, because a span may end on a thread without a runtime.
+    runtime: Option<Handle>,
     queue: Mutex<Vec<Span>>,
     batch_is_full: Notify,
     /// Held during an export.
@@ -47,7 +49,8 @@ struct CollectorConnection {
 impl Exporter {
     pub(crate) fn new(address: CollectorAddress, dialer: Dialer, resource: Resource) -> Arc<Self> {
         let (queue, batch_is_full, connection) = Default::default();
-        Arc::new(Self { address, dialer, resource, queue, batch_is_full, connection })
+        let runtime = Handle::try_current().ok();
+        Arc::new(Self { address, dialer, resource, runtime, queue, batch_is_full, connection })
     }
 
     /// Queues a span. The first one in the queue starts the task that empties it, so that an idle process has no timer.
@@ -59,7 +62,7 @@ impl Exporter {
         if earlier + 1 == MAX_BATCH {
             self.batch_is_full.notify_one();
         } else if earlier == 0
-            && let Ok(runtime) = Handle::try_current()
+            && let Some(runtime) = self.runtime.clone().or_else(|| Handle::try_current().ok())
         {
             let this = Arc::clone(self);
             runtime.spawn(async move {

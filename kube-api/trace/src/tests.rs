@@ -1,10 +1,12 @@
+use std::time::Duration;
+
 use http::request::Parts;
 use http::{HeaderMap, Request, StatusCode};
 use kube_api_clock::Clock;
 use tempfile::TempDir;
 
 use crate::config::ALWAYS;
-use crate::exporter::MAX_QUEUED;
+use crate::exporter::{MAX_BATCH, MAX_QUEUED};
 use crate::testing::Collector;
 use crate::{Caller, Process, Span, Tracer};
 
@@ -70,6 +72,18 @@ async fn full_queue_drops_spans() {
     (0..2 * MAX_QUEUED).for_each(|_| drop(tracer.start("root")));
     tracer.flush().await;
     assert_eq!(collector.spans().len(), MAX_QUEUED);
+}
+
+#[tokio::test]
+async fn spans_that_end_outside_the_runtime_are_exported_without_a_flush() {
+    let (tracer, collector, _dir) = start(ALWAYS);
+    std::thread::spawn(move || (0..MAX_BATCH).for_each(|_| drop(tracer.start("root")))).join().unwrap();
+    let exported = async {
+        while collector.spans().len() < MAX_BATCH {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    assert!(tokio::time::timeout(Duration::from_secs(120), exported).await.is_ok());
 }
 
 #[tokio::test]

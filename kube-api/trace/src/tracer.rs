@@ -17,8 +17,8 @@ use crate::{ConfigError, Span, TracingConfig};
 
 /// Starts traces and exports their spans. Cheap to clone. The default tracer is disabled.
 ///
-/// Finished spans are sent within 5 s, by a task on the tokio runtime on which they end. At most 2,048 wait; later
-/// ones are dropped, as are those that the collector does not take.
+/// Finished spans are sent within 5 s, by a task on the tokio runtime in which the tracer was created, or else on the
+/// one in which they end. At most 2,048 wait; later ones are dropped, as are those that the collector does not take.
 #[derive(Debug, Clone, Default)]
 pub struct Tracer(Option<Arc<TracerState>>);
 
