@@ -9,6 +9,7 @@ use kube_api_kinds::lookup::Lookup;
 use kube_api_schema::error::Result;
 use kube_api_schema::gates::BehaviorGate;
 use kube_api_schema::object::{meta, text};
+use kube_api_values::names::label_value;
 use kube_store_diagnostics::Outage;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -21,6 +22,7 @@ use crate::registry::Registry;
 const GROUP: &str = "coordination.k8s.io";
 const NAMESPACE: &str = "kube-system";
 const IDENTITY_LABEL: &str = "apiserver.kubernetes.io/identity";
+const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 const COMPONENT: &str = "kube-apiserver";
 const LEASE_SECONDS: i64 = 3600;
 const RENEW_INTERVAL: Duration = Duration::from_secs(10);
@@ -35,6 +37,15 @@ pub(crate) struct IdentityLease {
     desired: Mutex<Option<Value>>,
 }
 
+/// A write of the identity Lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum LeaseWrite {
+    /// Makes this server the holder.
+    Acquire,
+    /// Keeps the holder. Servers with one host name share a Lease, which stays with the one that started last.
+    Renew,
+}
+
 impl IdentityLease {
     /// Keeps the Lease renewed in the background, unless the gate is off or Leases are not served.
     pub(crate) fn start(registry: &Arc<Registry>, hostname: &str, peer_address: &str) -> Option<Arc<Self>> {
@@ -45,9 +56,12 @@ impl IdentityLease {
         let name = server_id(hostname);
         let mut desired = json!({
             "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
-            "metadata": {"name": name, "labels": {IDENTITY_LABEL: COMPONENT, "kubernetes.io/hostname": hostname}},
+            "metadata": {"name": name, "labels": {IDENTITY_LABEL: COMPONENT}},
             "spec": {"holderIdentity": format!("{name}_{}", registry.uid()), "leaseDurationSeconds": LEASE_SECONDS},
         });
+        if label_value(hostname).is_empty() {
+            desired["metadata"]["labels"][HOSTNAME_LABEL] = hostname.into();
+        }
         if registry.has_gate(BehaviorGate::UnknownVersionInteroperabilityProxy) {
             desired["metadata"]["annotations"] =
                 json!({"kubernetes.io/peer-advertise-address": peer_address});
@@ -77,9 +91,13 @@ impl IdentityLease {
 
     async fn run(self: Arc<Self>, registry: Weak<Registry>) {
         let (mut outage, mut next_gc) = (Outage::default(), Instant::now());
+        let mut write = LeaseWrite::Acquire;
         while let Some(registry) = registry.upgrade() {
-            match self.renew(&registry).await {
-                Ok(()) => outage.recovered(),
+            match self.renew(&registry, write).await {
+                Ok(()) => {
+                    write = LeaseWrite::Renew;
+                    outage.recovered();
+                }
                 Err(error) => outage.failed("renew the identity Lease", &error),
             }
             if next_gc <= Instant::now() {
@@ -93,12 +111,12 @@ impl IdentityLease {
         }
     }
 
-    async fn renew(&self, registry: &Registry) -> Result<()> {
+    async fn renew(&self, registry: &Registry, write: LeaseWrite) -> Result<()> {
         let guard = self.desired.lock().await;
         let Some(desired) = guard.as_ref() else { return Ok(()) };
         let now = format!("{:.6}", registry.config.clock.now());
         let subject = subject(registry, "leases", NAMESPACE, desired)?;
-        create_or_update(registry, &subject, |current| renewed(current, desired, &now)).await.map(drop)
+        create_or_update(registry, &subject, |current| renewed(current, desired, write, &now)).await.map(drop)
     }
 }
 
@@ -116,14 +134,17 @@ pub(crate) fn server_id(hostname: &str) -> String {
 }
 
 /// Returns the Lease after a renewal. Labels and annotations of others are kept.
-fn renewed(current: &Value, desired: &Value, now: &str) -> Value {
+fn renewed(current: &Value, desired: &Value, write: LeaseWrite, now: &str) -> Value {
     let mut lease = if current.is_null() { desired.clone() } else { current.clone() };
     for field in ["labels", "annotations"] {
         for (key, value) in desired["metadata"][field].as_object().into_iter().flatten() {
             lease["metadata"][field][key] = value.clone();
         }
     }
-    lease["spec"] = desired["spec"].clone();
+    if write == LeaseWrite::Acquire {
+        lease["spec"] = desired["spec"].clone();
+    }
+    lease["spec"]["leaseDurationSeconds"] = LEASE_SECONDS.into();
     lease["spec"]["renewTime"] = now.into();
     lease
 }

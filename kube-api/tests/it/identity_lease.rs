@@ -51,6 +51,32 @@ async fn identity_lease_is_renewed_taken_over_and_deleted_at_shutdown() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn shared_identity_lease_stays_with_the_last_server_and_outlives_it() {
+    let store = Arc::new(MemoryStore::new());
+    let (first, second) = (start(&store, Config::default()).await, start(&store, Config::default()).await);
+    let holder = async || leases(&first).await[0]["spec"]["holderIdentity"].clone();
+    let last = holder().await;
+    for _ in 0..40 {
+        sleep(Duration::from_millis(300)).await;
+        assert_eq!(holder().await, last);
+    }
+    second.server.drain(Duration::from_secs(11)).await;
+    assert_ne!(holder().await, last);
+}
+
+#[tokio::test(start_paused = true)]
+async fn identity_lease_omits_a_host_name_that_is_no_label_value() {
+    let builder = ApiServer::builder(Arc::new(MemoryStore::new())).identity_lease("h".repeat(64));
+    let server = builder.build().await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    let leases = leases(&AdminFixture { service: server.as_user(User::admin()), server }).await;
+    assert_eq!(
+        leases[0]["metadata"]["labels"],
+        json!({"apiserver.kubernetes.io/identity": "kube-apiserver"})
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_expired_identity_leases_are_deleted() {
     let clock = Clock::starting_at("2026-01-01T00:00:00Z".parse().unwrap());
     let admin = start(&Arc::new(MemoryStore::new()), Config { clock, ..Config::default() }).await;
