@@ -18,7 +18,7 @@ impl EgressSelector {
     /// Fails if a field is unknown or invalid, or a file is unreadable.
     pub fn from_yaml(yaml: &str) -> Result<Self, ConfigurationError> {
         let file: EgressSelectorFile = parse_config(yaml, "EgressSelectorConfiguration")?;
-        file.load().map_err(|error| ConfigurationError::Fields(vec![error]))
+        file.load(yaml).map_err(|error| ConfigurationError::Fields(vec![error]))
     }
 }
 

@@ -61,9 +61,9 @@ struct TlsConfig {
 }
 
 impl EgressSelectorFile {
-    /// Validates the configuration, and reads the files that it names.
-    pub(crate) fn load(&self) -> Result<EgressSelector, FieldError> {
-        let mut selector = EgressSelector::default();
+    /// Validates the configuration, and reads the files that it names. `source` is its text.
+    pub(crate) fn load(&self, source: &str) -> Result<EgressSelector, FieldError> {
+        let mut selector = EgressSelector { source: source.to_owned(), ..EgressSelector::default() };
         for (index, EgressSelection { name, connection }) in self.egress_selections.iter().enumerate() {
             let path = format!("egressSelections[{index}]");
             let canonical = if name == "master" { "controlplane".to_owned() } else { name.to_lowercase() };
@@ -72,7 +72,7 @@ impl EgressSelectorFile {
                 return Err(FieldError::not_supported(format!("{path}.name"), name.as_str(), &supported));
             };
             let dialer = connection.proxy(&format!("{path}.connection"))?.map(EgressProxy::into_dialer);
-            if selector.0.insert(network, dialer).is_some() {
+            if selector.dialers.insert(network, dialer).is_some() {
                 return Err(FieldError::duplicate(format!("{path}.name"), canonical));
             }
         }

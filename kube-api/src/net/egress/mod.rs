@@ -9,7 +9,7 @@ mod proxy;
 mod selector;
 
 pub use kube_api_dial::Dialer;
-pub use selector::{EgressSelector, EgressType};
+pub use selector::{AlreadyInstalled, EgressSelector, EgressType};
 
 pub(crate) use config::EgressSelectorFile;
 pub(crate) use proxy::register_metrics;

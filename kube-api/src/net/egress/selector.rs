@@ -28,25 +28,39 @@ pub enum EgressType {
 
 /// The proxy for each configured network. The default has none.
 #[derive(Debug, Default)]
-pub struct EgressSelector(pub(super) BTreeMap<EgressType, Option<Dialer>>);
+pub struct EgressSelector {
+    pub(super) dialers: BTreeMap<EgressType, Option<Dialer>>,
+    /// The configuration's text, by which selectors are compared.
+    pub(super) source: String,
+}
+
+/// The error of installing an [`EgressSelector`] in a process that has a different one.
+#[derive(Debug, thiserror::Error)]
+#[error("this process already has a different egress selector")]
+#[non_exhaustive]
+pub struct AlreadyInstalled;
 
 impl EgressSelector {
-    /// Makes all API servers in this process use this selector. Only the first call takes effect. It must precede
-    /// the parsing of an authentication configuration that has an `egressSelectorType`.
-    pub fn install(self) {
-        INSTALLED.get_or_init(|| self);
+    /// Makes all API servers in this process use this selector. Call it before building a server, and before parsing
+    /// an authentication configuration that has an `egressSelectorType`.
+    ///
+    /// # Errors
+    /// Fails if a selector from another configuration is installed, which stays in effect.
+    pub fn install(self) -> Result<(), AlreadyInstalled> {
+        let source = self.source.clone();
+        if INSTALLED.get_or_init(|| self).source == source { Ok(()) } else { Err(AlreadyInstalled) }
     }
 }
 
 impl EgressType {
     /// Returns the dialer of this network's proxy in the installed selector, or `None` if connections are direct.
     pub fn dialer(self) -> Option<&'static Dialer> {
-        INSTALLED.get()?.0.get(&self)?.as_ref()
+        INSTALLED.get()?.dialers.get(&self)?.as_ref()
     }
 
     /// Whether the installed selector names this network, even if only as `Direct`.
     pub(crate) fn is_configured(self) -> bool {
-        INSTALLED.get().is_some_and(|selector| selector.0.contains_key(&self))
+        INSTALLED.get().is_some_and(|selector| selector.dialers.contains_key(&self))
     }
 
     pub(crate) fn parse(name: &str) -> Option<Self> {

@@ -119,7 +119,11 @@ async fn install_proxies(dir: &Path, pki: &Pki) -> [FakeProxy; 2] {
     let selections = selections.map(|(name, protocol, transport)| {
         json!({"name": name, "connection": {"proxyProtocol": protocol, "transport": transport}})
     });
-    parse(&json!(selections)).unwrap().install();
+    for (selections, is_accepted) in
+        [(json!(selections), true), (json!(selections), true), (json!([]), false)]
+    {
+        assert_eq!(parse(&selections).unwrap().install().is_ok(), is_accepted);
+    }
     [control_plane, cluster]
 }
 
