@@ -25,6 +25,8 @@ use usage::{FreeSubnet, PoolUsage};
 
 /// The retry interval for a node when no pod CIDR is available.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+/// The name of the index of nodes by their pod CIDRs.
+const BY_POD_CIDR: &str = "pod-cidr";
 
 /// The controller `cidrAllocator`: sets `spec.podCIDR` and `spec.podCIDRs` on nodes that have none.
 ///
@@ -37,8 +39,6 @@ pub struct NodeIpamController {
     usage: Mutex<PoolUsage>,
     /// The nodes whose pod CIDRs may differ from those in `usage`.
     outdated: Arc<Mutex<BTreeSet<Key>>>,
-    /// The node of the last allocation. The cache may have its CIDRs before the change handler has run.
-    last_allocated: Mutex<Option<Key>>,
     metrics: Metrics,
 }
 
@@ -73,6 +73,9 @@ impl NodeIpamController {
         metrics: Metrics,
     ) -> Self {
         let (nodes, outdated) = (informers.get::<Node>(), Arc::<Mutex<BTreeSet<Key>>>::default());
+        nodes.index(BY_POD_CIDR, |node| {
+            pod_cidrs(node.spec.as_ref()).iter().map(|cidr| cidr.trunc().to_string()).collect()
+        });
         let changed = outdated.clone();
         nodes.on_change(move |change| {
             if cidr_changes(change).iter().any(|cidrs| !cidrs.is_empty()) {
@@ -82,7 +85,21 @@ impl NodeIpamController {
         let existing = nodes.list();
         outdated.lock().extend(existing.iter().map(|node| Key::of(node.as_ref())));
         let usage = Mutex::new(PoolUsage::new(&pools, &config.service_cidrs));
-        Self { nodes, pools, usage, outdated, last_allocated: Mutex::default(), metrics }
+        Self { nodes, pools, usage, outdated, metrics }
+    }
+
+    /// Returns the lowest free subnet of each pool. The cache changes before its handlers run, by a whole list at
+    /// a time, so `usage` alone might offer a subnet that a cached node holds. The index changes with the cache.
+    fn first_free(&self) -> Vec<Option<FreeSubnet>> {
+        let holders_of = |free: &FreeSubnet| self.nodes.by_index(BY_POD_CIDR, &free.cidr.to_string());
+        loop {
+            let free = self.current_usage().first_free();
+            let holders: Vec<_> = free.iter().flatten().flat_map(holders_of).collect();
+            if holders.is_empty() {
+                return free;
+            }
+            self.outdated.lock().extend(holders.iter().map(|node| Key::of(node.as_ref())));
+        }
     }
 
     /// Returns the usage of the pools according to the cached nodes.
@@ -91,7 +108,7 @@ impl NodeIpamController {
         let decoded =
             |key: &Key| self.nodes.get(key).map(|node| pod_cidrs(node.spec.as_ref())).unwrap_or_default();
         let outdated = std::mem::take(&mut *self.outdated.lock());
-        for key in outdated.into_iter().chain(self.last_allocated.lock().clone()) {
+        for key in outdated {
             usage.set(key.clone(), decoded(&key));
         }
         // A Node that fails to decode still holds its pod CIDRs.
@@ -140,13 +157,10 @@ impl Reconcile for NodeIpamController {
                 "node_ipam_controller_cidrset_cidrs_releases",
             ];
             for (metric, cidrs) in names.into_iter().zip(cidr_changes(change)) {
-                pools.iter().for_each(|pool| {
-                    metrics.record(pool_sample(
-                        pool,
-                        metric,
-                        cidrs.iter().map(|cidr| pool.overlapping(cidr).len()).sum::<usize>() as f64,
-                    ))
-                });
+                for pool in &pools {
+                    let subnets: usize = cidrs.iter().map(|cidr| pool.overlapping(cidr).len()).sum();
+                    metrics.record(pool_sample(pool, metric, subnets as f64));
+                }
             }
         });
     }
@@ -155,9 +169,8 @@ impl Reconcile for NodeIpamController {
         let needs_cidr = |node: &Arc<Node>| {
             pod_cidrs(node.spec.as_ref()).is_empty() && node.metadata.deletion_timestamp.is_none()
         };
-        let free = self.current_usage().first_free();
+        let free = self.first_free();
         let Some(node) = self.nodes.get(key).filter(needs_cidr) else { return Ok(None) };
-        *self.last_allocated.lock() = Some(key.clone());
         Ok(Some(NodeIpamReconcileInput { node, free }))
     }
 

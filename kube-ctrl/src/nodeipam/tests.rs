@@ -16,7 +16,7 @@ fn check(cidr: &str, others: &[&str], expected: &[&str]) {
         Metrics::default(),
     );
     ipam.nodes.apply(serde_json::from_value(json!({"spec": {"podCIDRs": others}})).unwrap());
-    let view = NodeIpamReconcileInput { node: Default::default(), free: ipam.current_usage().first_free() };
+    let view = NodeIpamReconcileInput { node: Default::default(), free: ipam.first_free() };
     match &ipam.plan(&view, jiff::Timestamp::MIN).actions[..] {
         [Action::Patch(patch)] => {
             assert_eq!(patch.body["spec"], json!({"podCIDR": expected[0], "podCIDRs": expected}))
@@ -40,7 +40,7 @@ async fn node_ipam_allocates_lowest_non_overlapping_cidrs() {
 #[tokio::test]
 async fn node_ipam_reuses_cidr_once_no_node_overlaps_it() {
     let ipam = NodeIpamController::new(&Informers::unresponsive(), Pool::parse("10.0.0.0/16", 24).unwrap());
-    let first_free = || ipam.current_usage().first_free()[0].unwrap().cidr.to_string();
+    let first_free = || ipam.first_free()[0].unwrap().cidr.to_string();
     let nodes = [("a", "10.0.0.0/23"), ("b", "10.0.1.0/24")].map(|(name, cidr)| {
         serde_json::from_value::<Node>(json!({"metadata": {"name": name}, "spec": {"podCIDR": cidr}}))
             .unwrap()
@@ -51,6 +51,18 @@ async fn node_ipam_reuses_cidr_once_no_node_overlaps_it() {
     assert_eq!(first_free(), "10.0.2.0/24");
     ipam.nodes.remove(&nodes[0]);
     assert_eq!(first_free(), "10.0.0.0/24");
+}
+
+#[tokio::test]
+async fn node_ipam_skips_cidrs_of_relisted_nodes_before_handlers_have_run() {
+    let ipam = NodeIpamController::new(&Informers::unresponsive(), Pool::parse("10.0.0.0/16", 24).unwrap());
+    let nodes = [("a", "10.0.0.0/24"), ("b", "10.0.1.0/24")].map(|(name, cidr)| {
+        serde_json::from_value::<Node>(json!({"metadata": {"name": name}, "spec": {"podCIDR": cidr}})).unwrap()
+    });
+    ipam.nodes.replace(nodes.into(), 1);
+    // This undoes the work of the change handler.
+    ipam.outdated.lock().clear();
+    assert_eq!(ipam.first_free()[0].unwrap().cidr.to_string(), "10.0.2.0/24");
 }
 
 #[test]
