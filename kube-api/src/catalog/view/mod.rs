@@ -4,7 +4,8 @@
 //! Code that runs on every request must not read the store or block. A materialized view follows the watch
 //! caches of its kinds and is recomputed when an object changes, and readers share the latest result. A burst
 //! of changes causes one recomputation. Recomputation is throttled to a small fraction of the time, however
-//! large the input, so a view can lag by a quarter of a second, or by a few times the duration of one recomputation.
+//! large the input, so a view can lag by a few times the duration of one recomputation. A large view can lag by
+//! a quarter of a second under sustained changes.
 
 mod objects;
 mod reflector;
@@ -38,6 +39,9 @@ pub(crate) type StaticGroupResource = (&'static str, &'static str);
 const PAUSE_FACTOR: u32 = 4;
 /// The longest pause that sustained changes cause, unless [`PAUSE_FACTOR`] asks for more.
 const MAX_PAUSE: Duration = Duration::from_millis(250);
+/// Views of fewer objects get only the shortest pause, so that in a small cluster a client can use a RoleBinding
+/// or a webhook right after creating it, however many it has just created.
+const MIN_PACED_OBJECTS: usize = 500;
 /// The idle time after which a materialized view drops its decoded objects, as a multiple of the duration of
 /// its last recomputation. Decoding them again then also takes only a small fraction of the time.
 const IDLE_FACTOR: u32 = 50;
@@ -200,8 +204,15 @@ async fn compile_loop<T>(
         let started = tokio::time::Instant::now();
         sender.send_replace(MaterializedViewState { value: Arc::new(compile(&objects)), is_ready: true });
         let took = *took.insert(started.elapsed());
-        tokio::time::sleep(pacer.pause_after(took).max(took * PAUSE_FACTOR)).await;
+        let pause = pause_after(took, objects.count(), &mut pacer);
+        tokio::time::sleep(pause).await;
     }
+}
+
+/// Returns the pause after a recomputation from this many objects.
+fn pause_after(took: Duration, objects: usize, pacer: &mut Pacer) -> Duration {
+    let shortest = took * PAUSE_FACTOR;
+    if objects < MIN_PACED_OBJECTS { shortest } else { pacer.pause_after(took).max(shortest) }
 }
 
 /// Waits for the next watch event. Drops the decoded objects if the wait is long compared to `took`, the

@@ -71,6 +71,11 @@ impl WatchedObjects {
         kind.into_iter().flat_map(|(_, objects)| objects)
     }
 
+    /// Returns the number of objects of all kinds.
+    pub(super) fn count(&self) -> usize {
+        self.0.iter().map(|(_, objects)| objects.len()).sum()
+    }
+
     /// Applies a watch event.
     pub(super) fn apply(&mut self, kind: StaticGroupResource, event: ReflectorEvent) {
         let Some((_, objects)) = self.0.iter_mut().find(|(existing, _)| *existing == kind) else { return };

@@ -65,6 +65,13 @@ async fn materialized_view_recomputes_once_per_burst_of_changes() {
     assert_eq!(rounds.into_inner(), 1);
 }
 
+#[tokio::test(start_paused = true)]
+async fn materialized_view_of_few_objects_is_not_paced() {
+    let (took, mut pacer) = (Duration::from_millis(10), Pacer::new(MAX_PAUSE));
+    let mut longest = |objects| (0..20).map(|_| pause_after(took, objects, &mut pacer)).max().unwrap();
+    assert_eq!([longest(200), longest(2000)], [took * PAUSE_FACTOR, MAX_PAUSE]);
+}
+
 #[test]
 fn materialized_view_skips_unparsable_objects() {
     let mut objects = WatchedObjects::new(CONFIG_MAP_KINDS);
