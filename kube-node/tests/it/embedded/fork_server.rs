@@ -49,7 +49,8 @@ async fn as_root_forked_shims_share_relocated_pages_but_no_files() {
     let (first, second) = (node.sandbox("first").await.0, node.sandbox("second").await.0);
     let (one, other) = (shim_pid(&node, &first).await, shim_pid(&node, &second).await);
     let server = parent(one);
-    assert_eq!((parent(other), read_proc(server, "comm").trim()), (server, "kube-fork"));
+    assert_eq!(parent(other), server);
+    assert!(read_proc(server, "cmdline").starts_with("kube-fork\0"));
     let shared_dirty = read_proc(other, "smaps_rollup");
     let shared_dirty = shared_dirty.lines().find_map(|line| line.strip_prefix("Shared_Dirty:")).unwrap();
     assert_ne!(shared_dirty.trim(), "0 kB");
