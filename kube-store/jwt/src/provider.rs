@@ -1,10 +1,9 @@
 //! The rustls crypto provider.
 
-use rustls::NamedGroup;
 use rustls::crypto::CryptoProvider;
 
 /// Returns the provider for all TLS connections of these crates: the process's default if one is installed, and
-/// otherwise ring's, with X25519 as the preferred key exchange.
+/// otherwise ring's.
 ///
 /// ring builds with only a C compiler, but has no post-quantum key exchange. To use another provider, call
 /// [`CryptoProvider::install_default`] at the start of `main`. This function never installs one.
@@ -15,9 +14,5 @@ pub fn crypto_provider() -> CryptoProvider {
 // Not `expect`, which would warn with a rustls older than 0.23.48.
 #[allow(deprecated, reason = "a caller that needs post-quantum key exchange installs a provider")]
 fn ring_provider() -> CryptoProvider {
-    let mut provider = rustls::crypto::ring::default_provider();
-    // rustls 0.23.49 prefers P-384, whose key exchange takes twelve million instructions on each side, and costs
-    // the many clients that start with X25519 another round trip.
-    provider.kx_groups.sort_by_key(|group| group.name() == NamedGroup::secp384r1);
-    provider
+    rustls::crypto::ring::default_provider()
 }

@@ -53,8 +53,6 @@ where
     W: Future<Output = Result<(), Failure>>,
 {
     allocator::set_purge_delay();
-    // Otherwise the first `kube::Client` would install rustls's own default. A caller's provider stays.
-    _ = kube_api_dial::crypto_provider().install_default();
     log.install();
     host::raise_open_files();
     reach::proxy::install();
