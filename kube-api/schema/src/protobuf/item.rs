@@ -81,6 +81,12 @@ fn start_watch_event(name: &str, object_length: usize) -> Vec<u8> {
     out
 }
 
+/// Whether a stored object is a Secret. Caches that outlive an object must hold no part of one. That includes its
+/// metadata, where `kubectl apply` leaves a copy of the data.
+pub fn is_stored_secret(json: &[u8]) -> bool {
+    json.starts_with(br#"{"kind":"Secret","#)
+}
+
 /// Encodes a stored object's JSON with its envelope, faster than parsing it for [`encode`](super::encode).
 /// Returns `None` for other documents, which do not start with `kind` and `apiVersion`.
 pub fn encode_stored(json: &[u8]) -> Option<Vec<u8>> {

@@ -26,7 +26,9 @@ mod tests;
 mod upstream_tests;
 
 pub use envelope::{ApiVersionAliasFn, decode, decode_as, encode};
-pub use item::{ProtobufEventEncoder, ProtobufItemEncoder, encode_stored, encode_watch_event};
+pub use item::{
+    ProtobufEventEncoder, ProtobufItemEncoder, encode_stored, encode_watch_event, is_stored_secret,
+};
 pub use list::ProtobufListEncoder;
 pub(crate) use managed_fields::decode_splitting_managed_fields;
 pub use unknown::{unknown_field, unknown_json_field};

@@ -1,7 +1,7 @@
 //! Encodes cached objects as protobuf, for lists and watches.
 //!
 //! A long list or a watch's initial events leave each object's encoding on its cache entry, as a
-//! [`Delta`] of about a tenth of its size. Later lists copy from that, and never read the JSON.
+//! [`Delta`] of about a tenth of its size. Later lists copy from that, and never read the JSON. Secrets get no deltas.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -11,7 +11,9 @@ use kube_api_http::body::Body;
 use kube_api_http::request::ObjectRepresentation;
 use kube_api_kinds::kinds::Kind;
 use kube_api_schema::chunked::{ChunkedList, ChunkedListItem};
-use kube_api_schema::protobuf::{ProtobufEventEncoder, ProtobufItemEncoder, ProtobufListEncoder};
+use kube_api_schema::protobuf::{
+    ProtobufEventEncoder, ProtobufItemEncoder, ProtobufListEncoder, is_stored_secret,
+};
 
 use super::delta::{Delta, DeltaCompressor};
 use super::list::ListEnvelope;
@@ -122,9 +124,11 @@ impl CachedItemEncoder {
         if let Some(delta) = self.follow(entry) {
             return Some(Item::Delta(Arc::clone(delta)));
         }
-        let encoded = self.encoder.encode(&entry.bytes())?;
+        let json = entry.bytes();
+        let encoded = self.encoder.encode(&json)?;
         entry.protobuf.lengths[self.form].store(encoded.len().try_into().ok()?, Ordering::Relaxed);
-        let delta = self.compressor.as_mut().and_then(|compressor| {
+        // A delta's base is a copy of another object, which remains after that object is deleted.
+        let delta = self.compressor.as_mut().filter(|_| !is_stored_secret(&json)).and_then(|compressor| {
             entry.protobuf.deltas[self.form]
                 .get_or_init(|| compressor.compress(&encoded).map(Arc::new))
                 .clone()

@@ -1,7 +1,8 @@
 //! Remembers the members of recent objects, with their encodings.
 //!
 //! Neighbours in a list mostly come from one template, so most of their members have the same text. Comparing
-//! that text is far cheaper than converting it.
+//! that text is far cheaper than converting it. A hit needs the same message and the same text, so a hash
+//! collision is only a miss.
 
 use super::layout::MessageLayout;
 
@@ -102,6 +103,11 @@ impl MemberMemo {
             slot.misses = 0;
             Member { json: text, index: slot.index.map(usize::from), encoded }
         })
+    }
+
+    #[cfg(test)]
+    pub(super) fn contains(&self, text: &str) -> bool {
+        self.0.iter().any(|slot| String::from_utf8_lossy(&slot.bytes).contains(text))
     }
 
     /// Records a miss, and remembers the member unless this position keeps missing.

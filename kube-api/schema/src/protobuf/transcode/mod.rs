@@ -19,7 +19,7 @@ use self::layout::PresentFields;
 use self::memo::{Member, MemberMemo, MemberPath};
 use super::table::{FieldDescriptor, MessageDescriptor, ProtobufFieldType};
 use super::wire::{ReverseWriter, WireBuffer};
-use super::write;
+use super::{is_stored_secret, write};
 pub(super) use crate::scanner::JsonScanner;
 
 /// Messages that are nested more deeply go to the general encoder, which bounds the recursion.
@@ -40,6 +40,7 @@ pub(super) fn transcode(
 ) -> Option<()> {
     let start = out.len();
     let result = MEMO.with_borrow_mut(|memo| {
+        let memo = (!is_stored_secret(json)).then_some(memo);
         let mut transcoder = Transcoder { json: JsonScanner::new(json), memo };
         let buffers = Buffers { out, scratch: &mut Vec::with_capacity(json.len()) };
         transcoder.root(number, message, buffers)
@@ -52,7 +53,7 @@ pub(super) fn transcode(
 
 struct Transcoder<'a> {
     json: JsonScanner<'a>,
-    memo: &'a mut MemberMemo,
+    memo: Option<&'a mut MemberMemo>,
 }
 
 /// JSON members are sorted by name and protobuf fields by number, so a message collects its fields at the end of
@@ -91,15 +92,18 @@ impl Transcoder<'_> {
         let mut has_more = self.json.open(*b"{}").filter(|_| path.depth < MAX_DEPTH)?;
         while has_more {
             let (json, from) = (self.json.rest(), buffers.scratch.len());
-            let index = if let Some(member) = self.memo.get(position, layout, json) {
+            let remembered = self.memo.as_deref_mut().and_then(|memo| memo.get(position, layout, json));
+            let index = if let Some(member) = remembered {
                 buffers.scratch.extend_from_slice(member.encoded);
                 has_more = self.json.advance(member.json.len())?.ends_with(b",");
                 member.index
             } else {
                 let index = self.member(layout, path, buffers.swapped())?;
                 has_more = self.json.next(b'}')?;
-                let (json, encoded) = (self.json.consumed_of(json), buffers.scratch.get(from..)?);
-                self.memo.insert(position, layout, Member { json, index, encoded });
+                if let Some(memo) = &mut self.memo {
+                    let (json, encoded) = (self.json.consumed_of(json), buffers.scratch.get(from..)?);
+                    memo.insert(position, layout, Member { json, index, encoded });
+                }
                 index
             };
             position = index.map_or(position.next(), |index| path.after(index));

@@ -191,6 +191,18 @@ fn transcoder_handles_stored_pod_without_general_encoder() {
 }
 
 #[test]
+fn transcoder_memo_keeps_no_part_of_a_secret() {
+    for (kind, is_kept) in [("Secret", false), ("ConfigMap", true)] {
+        let metadata = json!({"annotations": {"applied": "YWJj"}});
+        let object = json!({"apiVersion": "v1", "kind": kind, "metadata": metadata, "data": {"a": "YWJj"}});
+        for form in [kind, "PartialObjectMetadata"] {
+            check(message_for_kind("v1", form).unwrap(), &crate::object::encode(&object).unwrap());
+            assert_eq!(MEMO.take().contains("YWJj"), is_kept, "{kind} as {form}");
+        }
+    }
+}
+
+#[test]
 fn transcoder_matches_general_encoder_for_deep_nesting() {
     let schema = all_messages().iter().find(|message| message.name() == "JSONSchemaProps").unwrap();
     for levels in [30, 31, 32, 33, 47, 48, 49, 130, 200] {

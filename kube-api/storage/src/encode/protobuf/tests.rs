@@ -77,6 +77,23 @@ async fn protobuf_list_caches_deltas_only_for_many_similar_objects() {
     }
 }
 
+#[tokio::test]
+async fn protobuf_list_caches_no_deltas_for_secrets() {
+    let kind = Kinds::builtin().find("", "v1", "secrets").unwrap();
+    let metadata = json!({"name": "a", "annotations": {"applied": "YWJj".repeat(100)}});
+    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata});
+    let entry =
+        |_| Arc::new(CacheEntry::new(kind, "/a".into(), object::encode(&secret).unwrap(), 1).unwrap());
+    let entries = Vec::from_iter((0..COUNT).map(entry));
+    for (form, list) in FORMS.into_iter().zip(["SecretList", "PartialObjectMetadataList"]) {
+        let header =
+            ListEnvelope { form, fields: json!({"apiVersion": "v1", "kind": list}), items_field: "items" };
+        let body = encode_list(&header, entries.clone()).await.collect().await.unwrap().to_bytes();
+        assert!(body.len() > 400 * COUNT, "{list}");
+    }
+    assert!(entries.iter().flat_map(|entry| &entry.protobuf.deltas).all(|delta| delta.get().is_none()));
+}
+
 #[test]
 fn protobuf_watch_events_are_identical_with_and_without_cached_deltas() {
     let (kind, entries) = (Kinds::builtin().find("", "v1", "configmaps").unwrap(), mixed_config_maps());
