@@ -457,6 +457,9 @@ impl Builder {
         let record = ClusterVersionRecord::read(&*self.store).await?;
         let level = record.choose(self.level_settings.level, self.level_settings.initial);
         self.config.feature_gates = self.config.feature_gates.clone().at(level)?;
+        for gate in self.config.feature_gates.ignored() {
+            tracing::warn!("the feature gate {gate} has no effect: the feature is locked to true in {level}");
+        }
         let (kinds, encryption) = (self.level_settings.kinds(level)?, self.encryption.as_ref());
         let kinds = kinds.with_gates(self.config.feature_gates.behavior());
         let survey = StartupStoreScan {

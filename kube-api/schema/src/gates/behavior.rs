@@ -80,6 +80,10 @@ impl FeatureGates {
     }
 }
 
+pub(super) fn contains(name: &str) -> bool {
+    TABLE.iter().any(|(gate, _)| *gate == name)
+}
+
 pub(super) fn specs(level: Level) -> impl Iterator<Item = FeatureGateSpec> {
     (0..TABLE.len()).map(move |index| spec(level, index))
 }

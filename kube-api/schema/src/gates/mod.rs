@@ -69,18 +69,28 @@ impl FeatureGates {
     /// Applies the explicitly set feature gates to the defaults of another Kubernetes version.
     ///
     /// # Errors
-    /// Returns [`Error::BadRequest`] if a gate that is GA in that version is disabled.
+    /// Returns [`Error::BadRequest`] if a gate that guards fields and is GA in that version is disabled.
     #[doc(hidden)]
     pub fn at(self, level: Level) -> Result<Self> {
-        let is_locked = |gate: &FeatureGateSpec| {
-            gate.state == FeatureGateState::Ga && self.set.get(gate.name) == Some(&false)
-        };
-        match parse_gates(level).into_iter().find(is_locked) {
+        // Earlier releases started with any setting of a behavior gate, so those are only ignored.
+        let refused = self.disabled_locked_gates(level).find(|gate| !behavior::contains(gate.name));
+        match refused {
             Some(FeatureGateSpec { name, .. }) => Err(Error::bad_request(format!(
                 "cannot set feature gate {name} to false, feature is locked to true in {level}"
             ))),
             None => Ok(Self { level, ..self }),
         }
+    }
+
+    /// Returns the gates that are set to false, but stay on because they are GA.
+    #[doc(hidden)]
+    pub fn ignored(&self) -> impl Iterator<Item = &'static str> + '_ {
+        self.disabled_locked_gates(self.level).map(|gate| gate.name)
+    }
+
+    fn disabled_locked_gates(&self, level: Level) -> impl Iterator<Item = FeatureGateSpec> + '_ {
+        let is_locked = |gate: &FeatureGateSpec| gate.state == FeatureGateState::Ga;
+        parse_gates(level).into_iter().filter(is_locked).filter(move |gate| self.set.get(gate.name) == Some(&false))
     }
 
     #[doc(hidden)]
@@ -89,8 +99,11 @@ impl FeatureGates {
     }
 
     fn is_gate_enabled(&self, gate: &FeatureGateSpec) -> bool {
-        let default = matches!(gate.state, FeatureGateState::On | FeatureGateState::Ga);
-        gate.state != FeatureGateState::Absent && self.set.get(gate.name).copied().unwrap_or(default)
+        match gate.state {
+            FeatureGateState::Absent => false,
+            FeatureGateState::Ga => true,
+            state => self.set.get(gate.name).copied().unwrap_or(state == FeatureGateState::On),
+        }
     }
 }
 

@@ -142,7 +142,7 @@ impl ComponentOptions {
         let (options, defaults): (ProxyOptions, _) =
             (PROXY.read(&self.kube_proxy_arg)?, kube_netproxy::Config::default());
         Ok(kube_netproxy::Config {
-            ignores_external_ips: options.ignores_external_ips()?,
+            ignores_external_ips: options.ignores_external_ips(),
             node_port_addresses: options.nodeport_addresses,
             masquerade_all: options.masquerade_all.unwrap_or(defaults.masquerade_all),
             masquerade_bit: options.iptables_masquerade_bit.unwrap_or(defaults.masquerade_bit),

@@ -1,5 +1,5 @@
 //! The feature gates of the controller manager, the scheduler, the kubelet and kube-proxy. [`table`] says what turning
-//! each one off does. Any other gate is accepted with a note, because one list is often given to all components.
+//! each one off does. Any other gate is accepted with a warning, because one list is often given to all components.
 
 mod table;
 
@@ -38,34 +38,42 @@ impl Component {
             .map(|row| row.2)
     }
 
-    /// Parses `Name=bool` settings, and returns those that the component honors.
+    /// Parses `Name=bool` settings, and returns those that the component honors. Each of the others gets a warning,
+    /// even a malformed one, because earlier releases started with any list.
     #[expect(clippy::print_stderr, reason = "logs are not set up yet, and a user should see it in any case")]
-    pub(crate) fn gates(self, list: &[String]) -> Result<BTreeMap<String, bool>, Failure> {
-        let mut honored = BTreeMap::new();
-        for (gate, is_on) in stock_flags::parse_gates(list)? {
-            let cause = match self.effect(&gate) {
-                Some(Effect::Honored | Effect::Overrides(_)) => {
-                    if !is_on {
-                        zpages::record_disabled_gate(self.name(), &gate);
-                    }
-                    honored.insert(gate, is_on);
-                    continue;
-                }
-                Some(Effect::Refused(cause)) if !is_on => {
-                    return Err(
-                        format!("{}: cannot set feature gate {gate} to false: {cause}", self.name()).into()
-                    );
-                }
-                Some(effect @ Effect::Refused(_)) if !table::is_versioned(effect) => continue,
-                Some(Effect::Nothing(cause) | Effect::Refused(cause)) => cause,
-                None if FeatureGates::default().names().any(|name| name == gate) => {
-                    "set it on the API server"
-                }
+    pub(crate) fn gates(self, list: &[String]) -> BTreeMap<String, bool> {
+        let (honored, warnings) = self.partition(list);
+        for warning in warnings {
+            eprintln!("warning: {}: {warning}", self.name());
+        }
+        for (gate, _) in honored.iter().filter(|(_, is_on)| !**is_on) {
+            zpages::record_disabled_gate(self.name(), gate);
+        }
+        honored
+    }
+
+    /// Splits the settings into the honored ones and warnings about the rest.
+    fn partition(self, list: &[String]) -> (BTreeMap<String, bool>, Vec<String>) {
+        let (mut gates, mut warnings) = (BTreeMap::new(), Vec::new());
+        for setting in list {
+            // As upstream, spaces around a name or a value do not count.
+            match stock_flags::parse_gates(&[setting.replace(' ', "")]) {
+                Ok(gate) => gates.extend(gate),
+                Err(error) => warnings.push(format!("a feature gate is ignored: {error}")),
+            }
+        }
+        gates.retain(|gate, is_on| {
+            let cause = match self.effect(gate) {
+                Some(Effect::Honored | Effect::Overrides(_)) => return true,
+                Some(Effect::StaysOn(_)) if *is_on => return false,
+                Some(Effect::Nothing(cause) | Effect::StaysOn(cause)) => cause,
+                None if FeatureGates::default().names().any(|name| name == gate) => "set it on the API server",
                 None => "it switches nothing here",
             };
-            eprintln!("note: the feature gate {gate} has no effect on {}: {cause}", self.name());
-        }
-        Ok(honored)
+            warnings.push(format!("the feature gate {gate} has no effect: {cause}"));
+            false
+        });
+        (gates, warnings)
     }
 }
 
@@ -80,7 +88,7 @@ pub(crate) fn settings_in(document: &Value) -> Vec<String> {
 
 /// Replaces the `featureGates` of a KubeletConfiguration by what they mean for its other fields.
 pub(crate) fn apply_to_kubelet(document: &mut Value) -> Result<(), Failure> {
-    let gates = Component::Kubelet.gates(&settings_in(document))?;
+    let gates = Component::Kubelet.gates(&settings_in(document));
     let Some(fields) = document.as_object_mut() else { return Ok(()) };
     fields.remove("featureGates");
     for (gate, _) in gates.iter().filter(|(_, is_on)| !**is_on) {
@@ -96,8 +104,8 @@ pub(crate) fn apply_to_kubelet(document: &mut Value) -> Result<(), Failure> {
 }
 
 /// Checks kube-proxy's gates, and returns whether they turn `externalIPs` off.
-pub(crate) fn proxy_ignores_external_ips(list: &[String]) -> Result<bool, Failure> {
-    Ok(Component::Proxy.gates(list)?.get("AllowServiceExternalIPs") == Some(&false))
+pub(crate) fn proxy_ignores_external_ips(list: &[String]) -> bool {
+    Component::Proxy.gates(list).get("AllowServiceExternalIPs") == Some(&false)
 }
 
 #[cfg(test)]
@@ -107,23 +115,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn disabled_feature_gate_is_refused_only_by_the_component_that_has_it() {
-        let parse = |component: Component, setting: &str| {
-            component.gates(&[setting.to_owned()]).map_err(|it| it.to_string())
-        };
-        assert_eq!(
-            parse(Component::ControllerManager, "PodDeletionCost=false").unwrap_err(),
-            "kube-controller-manager: cannot set feature gate PodDeletionCost to false: the feature is always on here"
-        );
-        for (component, setting) in [
-            (Component::ControllerManager, "PodDeletionCost=true"),
-            (Component::Kubelet, "PodDeletionCost=false"),
-            (Component::Scheduler, "OpportunisticBatching=false"),
-            (Component::Scheduler, "StorageCapacityScoring=true"),
-            (Component::Proxy, "Unknown=false"),
+    fn feature_gate_that_cannot_be_honored_gets_a_warning() {
+        use Component::{ControllerManager, Kubelet, Proxy, Scheduler};
+        for (component, setting, warning) in [
+            (ControllerManager, "PodDeletionCost=false", "PodDeletionCost has no effect: the feature is always on here"),
+            (Kubelet, "PodDeletionCost=false", "PodDeletionCost has no effect: it switches nothing here"),
+            (Kubelet, "RotateKubeletServerCertificate=false", "leave serverTLSBootstrap out instead"),
+            (Scheduler, "StorageCapacityScoring=true", "follows the cluster's emulated version"),
+            (Proxy, "Unknown", "missing bool value for Unknown"),
         ] {
-            assert_eq!(parse(component, setting), Ok(BTreeMap::new()), "{setting}");
+            let (honored, warnings) = component.partition(&[setting.to_owned(), " ComponentFlagz = false".to_owned()]);
+            assert_eq!(honored, [("ComponentFlagz".to_owned(), false)].into(), "{setting}");
+            assert!(warnings.len() == 1 && warnings[0].ends_with(warning), "{warnings:?}");
         }
+        assert_eq!(ControllerManager.partition(&["PodDeletionCost=true".to_owned()]), (BTreeMap::new(), Vec::new()));
     }
 
     #[test]
@@ -131,10 +136,10 @@ mod tests {
         let overriding = GATES.iter().filter(|row| matches!(row.2, Effect::Overrides(_)));
         let gates = Map::from_iter(overriding.map(|row| (row.0.to_owned(), json!(false))));
         let mut document = json!({"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration",
-            "featureGates": gates, "shutdownGracePeriod": "30s", "serverTLSBootstrap": true});
+            "featureGates": gates, "shutdownGracePeriod": "30s"});
         apply_to_kubelet(&mut document).unwrap();
         let settings = kube_node::Settings::from_yaml(&document.to_string()).unwrap();
-        assert!(settings.agent.shutdown_grace.total().is_zero() && !settings.rotate_server_certificates);
+        assert!(settings.agent.shutdown_grace.total().is_zero());
         assert!(settings.ignored().is_empty(), "{:?}", settings.ignored());
     }
 }

@@ -10,19 +10,19 @@ pub(super) enum Effect {
     Honored,
     /// The kubelet's configuration gets these fields, as a JSON object. `null` removes a field.
     Overrides(&'static str),
-    /// The gate is accepted with a note, because there is nothing for it to change.
+    /// The gate is ignored with a warning, for this reason.
     Nothing(&'static str),
-    /// The component does not start, for this reason.
-    Refused(&'static str),
+    /// The feature stays on. Only turning it off gets a warning, with this reason or advice.
+    StaysOn(&'static str),
 }
 
-use Effect::{Honored, Nothing, Overrides, Refused};
+use Effect::{Honored, Nothing, Overrides, StaysOn};
 
 const ALL: &[Component] = &[ControllerManager, Kubelet, Proxy, Scheduler];
 const INTERNAL: Effect = Nothing("it switches a detail of upstream's implementation");
 const IN_API_SERVER: Effect = Nothing("set it on the API server, which then refuses what needs it");
-const ALWAYS: Effect = Refused("the feature is always on here");
-const VERSIONED: Effect = Refused("the feature follows the cluster's emulated version");
+const ALWAYS: Effect = StaysOn("the feature is always on here");
+const VERSIONED: Effect = Nothing("the feature follows the cluster's emulated version");
 
 #[rustfmt::skip]
 pub(super) const GATES: &[(&str, &[Component], Effect)] = &[
@@ -62,8 +62,8 @@ pub(super) const GATES: &[(&str, &[Component], Effect)] = &[
     ("AllowServiceExternalIPs", &[Proxy], Honored),
     ("NFTablesNetlink", &[Proxy], INTERNAL),
 
-    ("CPUManagerPolicyBetaOptions", &[Kubelet], Refused("leave the options out of cpuManagerPolicyOptions instead")),
-    ("ContainerCheckpoint", &[Kubelet], Refused("withhold the permission to create nodes/checkpoint instead")),
+    ("CPUManagerPolicyBetaOptions", &[Kubelet], StaysOn("leave the options out of cpuManagerPolicyOptions instead")),
+    ("ContainerCheckpoint", &[Kubelet], StaysOn("withhold the permission to create nodes/checkpoint instead")),
     ("CustomCPUCFSQuotaPeriod", &[Kubelet], Overrides(r#"{"cpuCFSQuotaPeriod": null}"#)),
     ("DisableCPUQuotaWithExclusiveCPUs", &[Kubelet], ALWAYS),
     ("DisableNodeKubeProxyVersion", &[Kubelet], ALWAYS),
@@ -83,7 +83,7 @@ pub(super) const GATES: &[(&str, &[Component], Effect)] = &[
     ("KubeletPodResourcesGet", &[Kubelet], ALWAYS),
     ("KubeletPodResourcesListUseActivePods", &[Kubelet], ALWAYS),
     ("KubeletSeparateDiskGC", &[Kubelet], ALWAYS),
-    ("KubeletServiceAccountTokenForCredentialProviders", &[Kubelet], Refused("leave tokenAttributes out of the providers instead")),
+    ("KubeletServiceAccountTokenForCredentialProviders", &[Kubelet], StaysOn("leave tokenAttributes out of the providers instead")),
     ("MemoryQoS", &[Kubelet], Overrides(r#"{"memoryReservationPolicy": null, "memoryThrottlingFactor": null}"#)),
     ("NodeLogQuery", &[Kubelet], Overrides(r#"{"enableSystemLogQuery": null}"#)),
     ("PLEGOnDemandRelist", &[Kubelet], INTERNAL),
@@ -94,12 +94,7 @@ pub(super) const GATES: &[(&str, &[Component], Effect)] = &[
     ("ReloadKubeletClientCAFile", &[Kubelet], ALWAYS),
     ("ReloadKubeletServerCertificateFile", &[Kubelet], ALWAYS),
     ("RestartAllContainersOnContainerExits", &[Kubelet], IN_API_SERVER),
-    ("RotateKubeletServerCertificate", &[Kubelet], Overrides(r#"{"serverTLSBootstrap": null}"#)),
-    ("SELinuxMount", &[Kubelet], Refused("set seLinuxChangePolicy: Recursive in the pods instead")),
-    ("TopologyManagerPolicyBetaOptions", &[Kubelet], Refused("leave the options out of topologyManagerPolicyOptions instead")),
+    ("RotateKubeletServerCertificate", &[Kubelet], StaysOn("leave serverTLSBootstrap out instead")),
+    ("SELinuxMount", &[Kubelet], StaysOn("set seLinuxChangePolicy: Recursive in the pods instead")),
+    ("TopologyManagerPolicyBetaOptions", &[Kubelet], StaysOn("leave the options out of topologyManagerPolicyOptions instead")),
 ];
-
-/// Whether turning the gate on can fail to have an effect, because the emulated version decides.
-pub(super) fn is_versioned(effect: Effect) -> bool {
-    effect == VERSIONED
-}

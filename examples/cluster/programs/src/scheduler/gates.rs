@@ -15,7 +15,9 @@ pub(super) struct SchedulerFeatureGates(BTreeMap<String, bool>);
 
 impl SchedulerFeatureGates {
     pub(super) fn parse(list: &[String]) -> Result<Self, Failure> {
-        let mut gates = Component::Scheduler.gates(list)?;
+        // Unlike the other components, the scheduler has always refused a malformed list.
+        crate::stock_flags::parse_gates(list)?;
+        let mut gates = Component::Scheduler.gates(list);
         gates.retain(|name, _| name.starts_with("DRA"));
         Ok(Self(gates))
     }

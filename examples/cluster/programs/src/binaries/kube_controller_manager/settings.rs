@@ -119,7 +119,7 @@ impl ControllerTuningFlags {
         if self.node_cidr_mask_size.is_some() && self.cluster_cidr.contains(',') {
             return Err("usage of --node-cidr-mask-size is not allowed with dual-stack clusters".into());
         }
-        Component::ControllerManager.gates(&self.feature_gates)?;
+        Component::ControllerManager.gates(&self.feature_gates);
         let switches = [
             (self.allocate_node_cidrs, "-node-ipam-controller"),
             (self.enable_garbage_collector, "-garbage-collector-controller"),
