@@ -39,6 +39,9 @@ pub struct Config {
     pub max_bindings: usize,
     /// Maximum Events waiting to be sent; further Events are dropped, but status updates never are. Default 4,096.
     pub max_reports: usize,
+    /// Whether a pod gets a `status.nominatedNodeName` while its binding waits for a permit, volumes or devices, so that
+    /// an autoscaler keeps the node. Upstream's feature gate `NominatedNodeNameForExpectation`. Default true.
+    pub nominates_waiting_pods: bool,
     /// Seeds the tie-break between nodes with equal scores. Default 0.
     pub seed: u64,
     /// The `reportingInstance` of the Events that this process records. Default `kube-sched`.
@@ -64,6 +67,7 @@ impl Default for Config {
             queue: QueueConfig::default(),
             max_bindings: 256,
             max_reports: 4096,
+            nominates_waiting_pods: true,
             seed: 0,
             reporting_instance: "kube-sched".to_owned(),
             #[cfg(feature = "driver")]

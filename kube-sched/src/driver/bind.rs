@@ -5,6 +5,7 @@ use std::panic::AssertUnwindSafe;
 
 use futures::FutureExt;
 use kube::Client;
+use serde_json::json;
 use tokio::time::Instant;
 
 use super::run::UNSCHEDULABLE;
@@ -14,6 +15,7 @@ use crate::extender::Extender;
 use crate::framework::{Binding, Profile};
 use crate::metrics::{ApiCallType, ERROR, Metrics, SUCCESS};
 use crate::plugins::DefaultBinder;
+use crate::request::UntypedApi;
 
 /// A failed binding: the error, and the reason and message for the `PodScheduled` condition.
 #[derive(Debug)]
@@ -63,6 +65,18 @@ pub(super) struct BindingCycleRunner<'a> {
 }
 
 impl BindingCycleRunner<'_> {
+    /// Publishes the chosen node as the pod's `nominatedNodeName`. It is only a hint, so a failure does not stop the
+    /// binding.
+    pub(super) async fn nominate(&self, &Binding { pod, node, .. }: &Binding<'_>) {
+        let patch = json!({"metadata": {"uid": *pod.uid}, "status": {"nominatedNodeName": node}});
+        let start = Instant::now();
+        let patched = UntypedApi::pods(self.client, pod.namespace()).patch_status(pod.name(), patch).await;
+        self.metrics.record_api_call(ApiCallType::StatusPatch, patched.is_ok(), start.elapsed());
+        if let Err(error) = patched {
+            tracing::warn!(pod = %pod.key, node, %error, "failed to nominate the node of a waiting pod");
+        }
+    }
+
     /// Waits on Permit, then runs the PreBind, Bind and PostBind plugins. A plugin panic fails only this binding.
     pub(super) async fn bind(
         &self,

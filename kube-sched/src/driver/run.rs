@@ -58,6 +58,8 @@ struct BindingResult {
     node: Arc<str>,
     profile: Arc<Profile>,
     started: Instant,
+    /// Whether the pod was nominated to the node while its binding waited.
+    is_nominated: bool,
     result: Result<(), BindFailure>,
 }
 
@@ -114,6 +116,7 @@ struct SchedulingLoop<'a> {
     core: SchedulerCore,
     client: Client,
     max_bindings: usize,
+    nominates_waiting_pods: bool,
     watches: ResourceWatches,
     bindings: JoinSet<BindingResult>,
     reports: mpsc::Sender<(SchedulingEvent, Instant)>,
@@ -143,6 +146,7 @@ impl<'a> SchedulingLoop<'a> {
             watches: ResourceWatches::start(&client, &scheduler.config.metrics, &mut Rng::with_seed(scheduler.config.seed)),
             client,
             max_bindings: scheduler.config.max_bindings,
+            nominates_waiting_pods: scheduler.config.nominates_waiting_pods,
             bindings: JoinSet::new(),
             reports,
             outbox,
@@ -310,6 +314,8 @@ impl<'a> SchedulingLoop<'a> {
     fn bind(&mut self, assumed: AssumedPod, started: Instant) {
         let AssumedPod { queued, node, profile, volumes, devices, waiter } = assumed;
         let devices = devices.map(|plan| self.slices.with_binding_conditions(&plan, &node, self.clock));
+        let waits = waiter.is_some() || devices.is_some() || volumes.as_ref().is_some_and(|plan| !plan.is_empty());
+        let is_nominated = self.nominates_waiting_pods && waits;
         self.outbox.cancel_condition(&queued.pod.key);
         let (client, outbox) = (self.client.clone(), Arc::clone(&self.outbox));
         let (metrics, extenders) = (self.metrics.clone(), Arc::clone(&self.extenders));
@@ -323,8 +329,11 @@ impl<'a> SchedulingLoop<'a> {
                 metrics: &metrics,
                 extenders: &extenders,
             };
+            if is_nominated && queued.pod.nominated_node() != Some(&*node) {
+                binder.nominate(&binding).await;
+            }
             let result = binder.bind(&binding, waiter).await;
-            BindingResult { queued, node, profile, started, result }
+            BindingResult { queued, node, profile, started, is_nominated, result }
         });
     }
 
@@ -362,7 +371,7 @@ impl<'a> SchedulingLoop<'a> {
     }
 
     fn finish_binding(&mut self, bound: Result<BindingResult, tokio::task::JoinError>) {
-        let BindingResult { queued, node, profile, started, result } = match bound {
+        let BindingResult { queued, node, profile, started, is_nominated, result } = match bound {
             Ok(bound) => bound,
             // A join error is not expected: the binding task catches plugin panics and is never aborted.
             Err(error) => return tracing::error!(%error, "pod binding task failed"),
@@ -386,7 +395,12 @@ impl<'a> SchedulingLoop<'a> {
             }
             Err(BindFailure { reason, message, .. }) => {
                 tracing::warn!(pod = %pod.key, %node, error = message, "pod binding failed");
-                self.report_failure(pod, reason, message, NominatedNodeUpdate::Keep);
+                // Updates of an assumed pod are dropped, so this copy lacks the nomination that is to be cleared.
+                let (pod, nomination) = match is_nominated {
+                    true => (Arc::new(pod.nominated_to(&node)), NominatedNodeUpdate::Clear),
+                    false => (pod, NominatedNodeUpdate::Keep),
+                };
+                self.report_failure(pod, reason, message, nomination);
             }
         }
     }

@@ -52,9 +52,19 @@ fn binding_count(api: &FakeApi) -> usize {
 }
 
 fn conditions(api: &FakeApi) -> Vec<String> {
-    let text =
-        |body: Value| body["status"]["conditions"][0]["message"].as_str().unwrap_or_default().to_owned();
-    written(api, "PATCH", "/status").into_iter().map(text).collect()
+    let text = |body: Value| body["status"]["conditions"][0]["message"].as_str().map(str::to_owned);
+    written(api, "PATCH", "/status").into_iter().filter_map(text).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn permit_waiter_is_nominated_until_it_is_rejected() {
+    for (nominates_waiting_pods, expected) in [(true, vec![Value::from("n1"), Value::Null]), (false, Vec::new())] {
+        let api = FakeApi::new(vec![node("n1", "8")], vec![pod("lonely", "1", "default-scheduler")]);
+        run_with(Config { nominates_waiting_pods, ..config() }, &api, |api| !conditions(api).is_empty()).await;
+        let nomination = |body: Value| body["status"].get("nominatedNodeName").cloned();
+        let nominations = written(&api, "PATCH", "/status").into_iter().filter_map(nomination);
+        assert_eq!(Vec::from_iter(nominations.take(2)), expected);
+    }
 }
 
 #[tokio::test(start_paused = true)]

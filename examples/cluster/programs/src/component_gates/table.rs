@@ -53,7 +53,7 @@ pub(super) const GATES: &[(&str, &[Component], Effect)] = &[
     ("DRAPartitionableDevices", &[Scheduler], Honored),
     ("DRASchedulerFilterTimeout", &[Scheduler], Honored),
     ("MatchLabelKeysInPodTopologySpread", &[Scheduler], ALWAYS),
-    ("NominatedNodeNameForExpectation", &[Scheduler], Nothing("only preemption nominates nodes here")),
+    ("NominatedNodeNameForExpectation", &[Scheduler], Honored),
     ("OpportunisticBatching", &[Scheduler], INTERNAL),
     ("SchedulerAsyncPreemption", &[Scheduler], INTERNAL),
     ("SchedulerPopFromBackoffQ", &[Scheduler], INTERNAL),

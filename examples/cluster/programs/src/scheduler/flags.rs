@@ -104,7 +104,8 @@ impl SchedulerFlags {
     /// Returns the settings from `--config`, or from the deprecated flags without it, with the other flags
     /// applied on top.
     pub fn settings(&self, plugins: Registry) -> Result<Settings, Failure> {
-        let registry = self.with_gates(plugins)?;
+        let gates = SchedulerFeatureGates::parse(&self.feature_gates)?;
+        let registry = self.with_gates(plugins, gates.clone());
         let mut settings = match &self.config {
             Some(path) => {
                 let text = kube_api_compat::text::read(path)
@@ -123,20 +124,20 @@ impl SchedulerFlags {
         self.election.apply(&mut settings.leader_election)?;
         let max_unschedulable = self.deprecated.pod_max_in_unschedulable_pods_duration;
         settings.scheduler.queue.max_unschedulable = max_unschedulable.unsigned_abs();
+        settings.scheduler.nominates_waiting_pods = gates.nominates_waiting_pods();
         Ok(settings)
     }
 
     /// Applies the feature gates to the plugin registry.
-    fn with_gates(&self, mut registry: Registry) -> Result<Registry, Failure> {
-        let gates = SchedulerFeatureGates::parse(&self.feature_gates)?;
+    fn with_gates(&self, mut registry: Registry, gates: SchedulerFeatureGates) -> Registry {
         if self.feature_gates.is_empty() {
             // Keeps any `DynamicResources` plugin that the caller registered.
-            return Ok(registry);
+            return registry;
         }
         registry.register(DynamicResources::NAME, move |args| {
             Ok(std::sync::Arc::new(DynamicResources::from_args(&gates.add_to_args(args))?))
         });
-        Ok(registry)
+        registry
     }
 
     /// Creates a client from the configured kubeconfig, or from the in-cluster configuration.

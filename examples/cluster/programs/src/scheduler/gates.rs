@@ -9,7 +9,7 @@ use crate::component_gates::Component;
 
 const FILTER_TIMEOUT: &str = "DRASchedulerFilterTimeout";
 
-/// The DRA feature gates that were set on the command line.
+/// The honored feature gates that were set on the command line.
 #[derive(Debug, Clone, Default)]
 pub(super) struct SchedulerFeatureGates(BTreeMap<String, bool>);
 
@@ -17,22 +17,24 @@ impl SchedulerFeatureGates {
     pub(super) fn parse(list: &[String]) -> Result<Self, Failure> {
         // Unlike the other components, the scheduler has always refused a malformed list.
         crate::stock_flags::parse_gates(list)?;
-        let mut gates = Component::Scheduler.gates(list);
-        gates.retain(|name, _| name.starts_with("DRA"));
-        Ok(Self(gates))
+        Ok(Self(Component::Scheduler.gates(list)))
+    }
+
+    pub(super) fn nominates_waiting_pods(&self) -> bool {
+        self.0.get("NominatedNodeNameForExpectation") != Some(&false)
     }
 
     /// Returns the `DynamicResources` plugin args with the feature gates added.
     pub(super) fn add_to_args(&self, args: &Value) -> Value {
-        let mut args = args.clone();
-        if self.0.is_empty() {
+        let (mut args, mut gates) = (args.clone(), self.0.clone());
+        gates.retain(|name, _| name.starts_with("DRA"));
+        if gates.is_empty() {
             return args;
         }
         if args.is_null() {
             args = json!({});
         }
         if let Some(fields) = args.as_object_mut() {
-            let mut gates = self.0.clone();
             if gates.remove(FILTER_TIMEOUT) == Some(false) {
                 fields.insert("filterTimeout".to_owned(), json!("0s"));
             }
@@ -52,6 +54,8 @@ mod tests {
             |item: &str| SchedulerFeatureGates::parse(&[item.to_owned()]).map_err(|error| error.to_string());
         assert_eq!(parse("DRADeviceTaints=true").unwrap().0, [("DRADeviceTaints".to_owned(), true)].into());
         assert!(parse("SomethingElse=false").unwrap().0.is_empty());
+        let quiet = parse("NominatedNodeNameForExpectation=false").unwrap();
+        assert!(!quiet.nominates_waiting_pods() && quiet.add_to_args(&Value::Null).is_null());
         assert_eq!(parse("A").unwrap_err(), "missing bool value for A");
         assert_eq!(
             parse("A=x").unwrap_err(),
