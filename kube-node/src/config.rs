@@ -44,6 +44,9 @@ pub struct Config {
     pub system_log_dir: Option<PathBuf>,
     /// Whether `/logs/?query=` also serves the systemd journal, through `journalctl`. Default: false.
     pub system_log_query: bool,
+    /// The TLS key exchange mechanisms that the kubelet's API allows, by IANA number. The caller, who builds the TLS
+    /// configuration, applies them. Default: empty, which allows all.
+    pub tls_curves: Vec<u16>,
     /// The size in bytes above which a container's log is rotated. Default: 10 MiB.
     pub container_log_max_size: u64,
     /// The maximum number of log files per container, including the current one. Must be at least 2. Default: 5.
@@ -208,6 +211,7 @@ impl Default for Config {
             container_log_links: None,
             system_log_dir: None,
             system_log_query: false,
+            tls_curves: Vec::new(),
             container_log_max_size: 10 << 20,
             container_log_max_files: 5,
             container_log_check: Duration::from_secs(10),

@@ -43,7 +43,6 @@ const IGNORED_FIELDS: &[(&str, &str)] = &[
     ("streamingConnectionIdleTimeout", "streaming connections have no idle timeout"),
     ("systemCgroups", PROCESS),
     ("tlsCipherSuites", "TLS is 1.2 and 1.3 with rustls' ciphers"),
-    ("tlsCurvePreferences", "TLS uses X25519, P-256 and P-384"),
     ("volumePluginDir", "only CSI, API-backed and local volumes are supported"),
     ("volumeStatsAggPeriod", "volume stats are collected at most once a minute"),
 ];

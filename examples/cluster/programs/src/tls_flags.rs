@@ -34,6 +34,14 @@ impl TlsFlags {
     }
 }
 
+/// Returns the TLS restrictions of a kubelet's API.
+#[doc(hidden)]
+pub fn kubelet_limits(config: &kube_node::Config) -> TlsLimits {
+    let mut limits = TlsLimits::default();
+    limits.curves.clone_from(&config.tls_curves);
+    limits
+}
+
 /// Accepts any `TLS_` name, because upstream's lists also include cipher suites that are unsupported here.
 fn parse_cipher_suite(name: &str) -> Result<String, String> {
     match name.is_empty() || name.starts_with("TLS_") {

@@ -71,7 +71,19 @@ impl TlsLimits {
         let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes())
             .map_err(|_| TlsError::Pem { what: "the serving key" })?;
         let certified = CertifiedKey::from_der(certs, key, &crypto_provider()).map_err(mismatch)?;
-        build_server_config(Arc::new(SingleCertAndKey::from(certified)), client_ca_pem, self)
+        self.config_with(Arc::new(SingleCertAndKey::from(certified)), client_ca_pem)
+    }
+
+    /// Builds a configuration like [`tls_config_with`], restricted to these limits.
+    ///
+    /// # Errors
+    /// Returns [`TlsError`] if the CA is malformed, or none of the allowed curves is implemented.
+    pub fn config_with(
+        &self,
+        certificates: Arc<dyn ResolvesServerCert>,
+        client_ca_pem: &str,
+    ) -> Result<Arc<rustls::ServerConfig>, TlsError> {
+        build_server_config(certificates, client_ca_pem, self)
     }
 
     fn versions(&self) -> &'static [&'static SupportedProtocolVersion] {

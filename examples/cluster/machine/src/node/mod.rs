@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use kube_api::pki::Pki;
-use kube_api::serve::{process_metrics_text, tls_config_with};
+use kube_api::serve::{TlsLimits, process_metrics_text};
 use kube_cluster_compose::{ComponentAssembler, Failure, Node, RunningNode, volumes};
 use kube_cluster_programs::node_role::{bind, wildcard_address};
 use kube_cluster_programs::pod_validation;
@@ -58,7 +58,9 @@ pub(crate) async fn start(
     if is_in_process {
         runtime = in_process::wrap_runtime(runtime, machine);
     }
-    let node = Node::with_config(runtime, kubelet_config(machine, &role)?);
+    let config = kubelet_config(machine, &role)?;
+    let tls_limits = kube_cluster_programs::tls_flags::kubelet_limits(&config);
+    let node = Node::with_config(runtime, config);
     let node =
         policies.into_iter().fold(proxy::add(node, machine, assembly.supervisor())?, Node::network_policies);
     let (node, other_nodes) = mesh::add(node, machine, assembly)?;
@@ -68,7 +70,7 @@ pub(crate) async fn start(
     let zpages = kube_cluster_programs::health::zpages::of_component("kubelet");
     let node =
         node.host_pages(HostPages { health: Some(health), metrics: Some(process_metrics_text), zpages });
-    let mut node = listen(node, machine, assembly, &role).await?.configure_agent(move |agent| {
+    let mut node = listen(node, machine, assembly, &role, &tls_limits).await?.configure_agent(move |agent| {
         let agent =
             host_setup::with_graceful_shutdown(agent.with_local_volumes(storage::local(&config)), &config);
         if is_in_process { in_process::with_component_pods(agent, &config) } else { Ok(agent) }
@@ -159,18 +161,19 @@ async fn listen(
     machine: &MachineConfig,
     assembly: &ComponentAssembler,
     role: &ControlPlaneHosting<'_>,
+    limits: &TlsLimits,
 ) -> Result<Node, Failure> {
     if machine.kubelet_port() == 0 {
         return Ok(node);
     }
     let tls = match role {
-        ControlPlaneHosting::InProcess(pki) | ControlPlaneHosting::StaticPods(pki, _) => tls_config_with(
+        ControlPlaneHosting::InProcess(pki) | ControlPlaneHosting::StaticPods(pki, _) => limits.config_with(
             pki::kubelet_serving(pki, &machine.node_name(), &machine.node_ips())?,
             pki.ca_pem(),
         )?,
         ControlPlaneHosting::Worker { identity, ca_pem } => {
             let (serving, supervisor) = (ServingIdentity::open(identity)?, assembly.supervisor());
-            let tls = tls_config_with(serving.resolver(), ca_pem)?;
+            let tls = limits.config_with(serving.resolver(), ca_pem)?;
             supervisor.spawn_infallible(
                 "serving certificate",
                 serving.run(assembly.admin(), supervisor.shutdown()),

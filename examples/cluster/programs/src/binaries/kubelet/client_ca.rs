@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kube_api::serve::{ServeConfig, tls_config_with};
+use kube_api::serve::{ServeConfig, TlsLimits};
 use kube_cluster_compose::Failure;
 use rustls::ServerConfig;
 use rustls::server::ResolvesServerCert;
@@ -16,10 +16,11 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) fn follow(
     path: &Path,
     resolver: Arc<dyn ResolvesServerCert>,
+    limits: TlsLimits,
     config: &mut ServeConfig,
 ) -> Result<Arc<ServerConfig>, Failure> {
     let load = move |pem: Result<String, String>| {
-        tls_config_with(Arc::clone(&resolver), &pem?).map_err(|error| error.to_string())
+        limits.config_with(Arc::clone(&resolver), &pem?).map_err(|error| error.to_string())
     };
     let (path, mut previous) = (path.to_owned(), read(path));
     let tls = load(previous.clone())?;
@@ -54,18 +55,23 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn client_ca_is_reloaded_unless_invalid() {
+    async fn client_ca_is_reloaded_unless_invalid_and_tls_curves_stay() {
         let dir = tempfile::tempdir().unwrap();
         let ca = |name: &str| {
             Pki::open(dir.path().join(name), jiff::Timestamp::now()).unwrap().ca_pem().to_owned()
         };
         let (path, mut config) = (dir.path().join("ca.crt"), ServeConfig::default());
         std::fs::write(&path, ca("old")).unwrap();
-        let first = follow(&path, Arc::new(ResolvesServerCertUsingSni::new()), &mut config).unwrap();
+        let document = "{apiVersion: kubelet.config.k8s.io/v1beta1, kind: KubeletConfiguration, tlsCurvePreferences: [24]}";
+        let limits = crate::tls_flags::kubelet_limits(&kube_node::Settings::from_yaml(document).unwrap().agent);
+        let first = follow(&path, Arc::new(ResolvesServerCertUsingSni::new()), limits, &mut config).unwrap();
         for (pem, is_kept) in [(String::new(), true), (ca("new"), false)] {
             std::fs::write(&path, pem).unwrap();
             tokio::time::sleep(3 * POLL_INTERVAL).await;
             assert_eq!(Arc::ptr_eq(&config.tls.as_ref().unwrap().borrow(), &first), is_kept);
         }
+        let reloaded = Arc::clone(&config.tls.unwrap().borrow());
+        let groups = reloaded.crypto_provider().kx_groups.iter().map(|group| u16::from(group.name()));
+        assert_eq!(Vec::from_iter(groups), [24]);
     }
 }

@@ -53,13 +53,15 @@ pub(crate) async fn listen(
     let node = node.host_pages(crate::node_role::kubelet_pages());
     let ca = required(settings.client_ca_file.as_deref(), "--client-ca-file")?;
     let (cert, key) = (settings.tls_cert_file.as_deref(), settings.tls_private_key_file.as_deref());
-    let mut config = ServeConfig::default();
+    let (mut config, limits) = (ServeConfig::default(), crate::tls_flags::kubelet_limits(&settings.agent));
     let tls = if cert.or(key).is_some() || !settings.rotate_server_certificates {
         let cert = required(cert, "--tls-cert-file or --rotate-server-certificates")?;
-        TlsFiles::new(cert, required(key, "--tls-private-key-file")?, ca).follow(&mut config)?
+        let mut files = TlsFiles::new(cert, required(key, "--tls-private-key-file")?, ca);
+        files.limits = limits;
+        files.follow(&mut config)?
     } else {
         let serving = ServingIdentity::open(&identity_config(flags, settings))?;
-        let tls = client_ca::follow(ca, serving.resolver(), &mut config)?;
+        let tls = client_ca::follow(ca, serving.resolver(), limits, &mut config)?;
         supervisor.spawn_infallible("serving certificate", serving.run(client, supervisor.shutdown()));
         tls
     };
