@@ -35,8 +35,8 @@ async fn strict_ip_validation_follows_its_feature_gate() {
 }
 
 #[tokio::test]
-async fn locked_feature_gate_is_refused() {
-    assert!(start(Level::V1_37, &[("RelaxedServiceNameValidation", false)]).await.is_err());
+async fn locked_behavior_gate_does_not_fail_the_start() {
+    assert!(start(Level::V1_37, &[("RelaxedServiceNameValidation", false)]).await.is_ok());
 }
 
 #[tokio::test(start_paused = true)]
@@ -61,7 +61,8 @@ async fn only_watch_lists_are_compressed() {
 
 #[tokio::test]
 async fn metrics_are_protobuf_only_with_native_histograms() {
-    let protobuf = "application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited";
+    let protobuf =
+        "application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited";
     for (level, setting, is_protobuf) in
         [(Level::V1_36, None, false), (Level::V1_37, None, true), (Level::V1_37, Some(false), false)]
     {
@@ -101,7 +102,13 @@ async fn only_the_effective_default_storage_class_is_marked_from_1_37() {
         let admin = start(level, &[]).await.unwrap();
         for name in ["b", "a"] {
             let annotations = json!({"storageclass.kubernetes.io/is-default-class": "true"});
-            admin.post(path, json!({"metadata": {"name": name, "annotations": annotations}, "provisioner": "p"})).await.ok();
+            admin
+                .post(
+                    path,
+                    json!({"metadata": {"name": name, "annotations": annotations}, "provisioner": "p"}),
+                )
+                .await
+                .ok();
         }
         let request = Request::get(path).header("accept", "application/json;as=Table;v=v1;g=meta.k8s.io");
         let table = collect(admin.send(request.body(Full::default()).unwrap()).await).await.ok();

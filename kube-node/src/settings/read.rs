@@ -80,7 +80,10 @@ impl Settings {
             Some(document.cgroup_root.clone()).filter(|root| !root.is_empty()),
         );
         config.pod_pids_limit = u32::try_from(document.pod_pids_limit).ok().filter(|limit| *limit > 0);
-        set_if_some(&mut config.cpu_cfs_quota_period, document.cpu_cfs_quota_period.non_zero("cpuCFSQuotaPeriod")?);
+        set_if_some(
+            &mut config.cpu_cfs_quota_period,
+            document.cpu_cfs_quota_period.non_zero("cpuCFSQuotaPeriod")?,
+        );
         config.single_process_oom_kill = document.single_process_oom_kill;
         config.memory_throttling_factor = document.memory_throttling_factor;
         config.oom_score_adj = document.oom_score_adj.or(config.oom_score_adj);

@@ -143,7 +143,11 @@ impl<'a> SchedulingLoop<'a> {
         let client = scheduler.client.0.clone();
         Self {
             core: SchedulerCore::new(&scheduler.config),
-            watches: ResourceWatches::start(&client, &scheduler.config.metrics, &mut Rng::with_seed(scheduler.config.seed)),
+            watches: ResourceWatches::start(
+                &client,
+                &scheduler.config.metrics,
+                &mut Rng::with_seed(scheduler.config.seed),
+            ),
             client,
             max_bindings: scheduler.config.max_bindings,
             nominates_waiting_pods: scheduler.config.nominates_waiting_pods,
@@ -314,7 +318,8 @@ impl<'a> SchedulingLoop<'a> {
     fn bind(&mut self, assumed: AssumedPod, started: Instant) {
         let AssumedPod { queued, node, profile, volumes, devices, waiter } = assumed;
         let devices = devices.map(|plan| self.slices.with_binding_conditions(&plan, &node, self.clock));
-        let waits = waiter.is_some() || devices.is_some() || volumes.as_ref().is_some_and(|plan| !plan.is_empty());
+        let waits =
+            waiter.is_some() || devices.is_some() || volumes.as_ref().is_some_and(|plan| !plan.is_empty());
         let is_nominated = self.nominates_waiting_pods && waits;
         self.outbox.cancel_condition(&queued.pod.key);
         let (client, outbox) = (self.client.clone(), Arc::clone(&self.outbox));

@@ -58,9 +58,12 @@ fn conditions(api: &FakeApi) -> Vec<String> {
 
 #[tokio::test(start_paused = true)]
 async fn permit_waiter_is_nominated_until_it_is_rejected() {
-    for (nominates_waiting_pods, expected) in [(true, vec![Value::from("n1"), Value::Null]), (false, Vec::new())] {
+    for (nominates_waiting_pods, expected) in
+        [(true, vec![Value::from("n1"), Value::Null]), (false, Vec::new())]
+    {
         let api = FakeApi::new(vec![node("n1", "8")], vec![pod("lonely", "1", "default-scheduler")]);
-        run_with(Config { nominates_waiting_pods, ..config() }, &api, |api| !conditions(api).is_empty()).await;
+        run_with(Config { nominates_waiting_pods, ..config() }, &api, |api| !conditions(api).is_empty())
+            .await;
         let nomination = |body: Value| body["status"].get("nominatedNodeName").cloned();
         let nominations = written(&api, "PATCH", "/status").into_iter().filter_map(nomination);
         assert_eq!(Vec::from_iter(nominations.take(2)), expected);

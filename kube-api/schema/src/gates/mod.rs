@@ -69,11 +69,13 @@ impl FeatureGates {
     /// Applies the explicitly set feature gates to the defaults of another Kubernetes version.
     ///
     /// # Errors
-    /// Returns [`Error::BadRequest`] if a gate that guards fields and is GA in that version is disabled.
+    /// Returns [`Error::BadRequest`] if a gate that is GA in that version is disabled, unless it is only
+    /// [ignored](Self::ignored).
     #[doc(hidden)]
     pub fn at(self, level: Level) -> Result<Self> {
-        // Earlier releases started with any setting of a behavior gate, so those are only ignored.
-        let refused = self.disabled_locked_gates(level).find(|gate| !behavior::contains(gate.name));
+        // Earlier releases started with any setting of these gates, so they are only ignored.
+        let is_tolerated = |name| behavior::contains(name) || name == "DRAExtendedResource";
+        let refused = self.disabled_locked_gates(level).find(|gate| !is_tolerated(gate.name));
         match refused {
             Some(FeatureGateSpec { name, .. }) => Err(Error::bad_request(format!(
                 "cannot set feature gate {name} to false, feature is locked to true in {level}"
@@ -90,7 +92,10 @@ impl FeatureGates {
 
     fn disabled_locked_gates(&self, level: Level) -> impl Iterator<Item = FeatureGateSpec> + '_ {
         let is_locked = |gate: &FeatureGateSpec| gate.state == FeatureGateState::Ga;
-        parse_gates(level).into_iter().filter(is_locked).filter(move |gate| self.set.get(gate.name) == Some(&false))
+        parse_gates(level)
+            .into_iter()
+            .filter(is_locked)
+            .filter(move |gate| self.set.get(gate.name) == Some(&false))
     }
 
     #[doc(hidden)]

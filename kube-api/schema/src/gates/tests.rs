@@ -95,11 +95,13 @@ fn unknown_feature_gate_is_rejected() {
 }
 
 #[test]
-fn disabling_a_ga_behavior_gate_is_ignored() {
-    let (name, mut gates) = ("RelaxedServiceNameValidation", FeatureGates::default());
-    gates.set(name, false).unwrap();
-    for (level, is_locked) in [(Level::V1_36, false), (Level::V1_37, true)] {
-        let gates = gates.clone().at(level).unwrap();
-        assert_eq!((gates.is_on(name), gates.ignored().eq([name])), (is_locked, is_locked));
+fn disabling_a_ga_gate_is_ignored_if_earlier_releases_accepted_it() {
+    for name in ["RelaxedServiceNameValidation", "DRAExtendedResource"] {
+        let mut gates = FeatureGates::default();
+        gates.set(name, false).unwrap();
+        for (level, is_locked) in [(Level::V1_36, false), (Level::V1_37, true)] {
+            let gates = gates.clone().at(level).unwrap();
+            assert_eq!((gates.is_on(name), gates.ignored().eq([name])), (is_locked, is_locked), "{name}");
+        }
     }
 }

@@ -67,7 +67,9 @@ impl Component {
                 Some(Effect::Honored | Effect::Overrides(_)) => return true,
                 Some(Effect::StaysOn(_)) if *is_on => return false,
                 Some(Effect::Nothing(cause) | Effect::StaysOn(cause)) => cause,
-                None if FeatureGates::default().names().any(|name| name == gate) => "set it on the API server",
+                None if FeatureGates::default().names().any(|name| name == gate) => {
+                    "set it on the API server"
+                }
                 None => "it switches nothing here",
             };
             warnings.push(format!("the feature gate {gate} has no effect: {cause}"));
@@ -118,17 +120,25 @@ mod tests {
     fn feature_gate_that_cannot_be_honored_gets_a_warning() {
         use Component::{ControllerManager, Kubelet, Proxy, Scheduler};
         for (component, setting, warning) in [
-            (ControllerManager, "PodDeletionCost=false", "PodDeletionCost has no effect: the feature is always on here"),
+            (
+                ControllerManager,
+                "PodDeletionCost=false",
+                "PodDeletionCost has no effect: the feature is always on here",
+            ),
             (Kubelet, "PodDeletionCost=false", "PodDeletionCost has no effect: it switches nothing here"),
             (Kubelet, "RotateKubeletServerCertificate=false", "leave serverTLSBootstrap out instead"),
             (Scheduler, "StorageCapacityScoring=true", "follows the cluster's emulated version"),
             (Proxy, "Unknown", "missing bool value for Unknown"),
         ] {
-            let (honored, warnings) = component.partition(&[setting.to_owned(), " ComponentFlagz = false".to_owned()]);
+            let (honored, warnings) =
+                component.partition(&[setting.to_owned(), " ComponentFlagz = false".to_owned()]);
             assert_eq!(honored, [("ComponentFlagz".to_owned(), false)].into(), "{setting}");
             assert!(warnings.len() == 1 && warnings[0].ends_with(warning), "{warnings:?}");
         }
-        assert_eq!(ControllerManager.partition(&["PodDeletionCost=true".to_owned()]), (BTreeMap::new(), Vec::new()));
+        assert_eq!(
+            ControllerManager.partition(&["PodDeletionCost=true".to_owned()]),
+            (BTreeMap::new(), Vec::new())
+        );
     }
 
     #[test]
