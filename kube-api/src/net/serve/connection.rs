@@ -6,7 +6,9 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{Request, Response};
+use http::header::CONTENT_LENGTH;
+use http::{Method, Request, Response};
+use http_body::Body;
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -126,7 +128,11 @@ impl ConnectionServer {
             let pacer = ResponsePacer::new(Arc::clone(&self.large_responses));
             async move {
                 std::future::poll_fn(|cx| service.poll_ready(cx)).await?;
-                let response = service.call(request).await?;
+                let is_head = request.method() == Method::HEAD;
+                let mut response = service.call(request).await?;
+                if is_head {
+                    drop_body(&mut response);
+                }
                 Ok::<_, Infallible>(response.map(|body| in_flight.track_body(body, pacer)))
             }
         });
@@ -144,6 +150,15 @@ impl ConnectionServer {
         if let Ok(result) = tokio::time::timeout(config.drain, connection).await {
             log_connection_error(peer, result);
         }
+    }
+}
+
+/// Drops the body of a response to `HEAD`, which hyper would send over HTTP/2, and keeps its length.
+fn drop_body(response: &mut Response<UnsyncBoxBody<Bytes, BoxError>>) {
+    let body = std::mem::take(response.body_mut());
+    // An empty body may be one that the service has dropped, so it does not tell the length.
+    if let Some(length) = body.size_hint().exact().filter(|length| *length > 0) {
+        response.headers_mut().entry(CONTENT_LENGTH).or_insert(length.into());
     }
 }
 

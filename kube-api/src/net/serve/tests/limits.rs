@@ -107,6 +107,22 @@ async fn is_closed_by_server(mut stream: impl tokio::io::AsyncRead + Unpin) -> b
 }
 
 #[tokio::test]
+async fn head_response_has_content_length_but_no_body() {
+    let server = ServerFixture::start(ServeConfig::default()).await;
+    let (mut http1, mut http2) = (server.http1().await, server.http2().await);
+    for (path, length) in [("/", Some("1")), ("/long", Some("1048576")), ("/watch", None)] {
+        let head = || Request::head(format!("https://localhost{path}")).body(Empty::new()).unwrap();
+        http1.ready().await.unwrap();
+        for response in [http1.send_request(head()).await.unwrap(), http2.send_request(head()).await.unwrap()] {
+            let (parts, body) = response.into_parts();
+            assert_eq!(parts.headers.get("content-length").map(|value| value.to_str().unwrap()), length);
+            let body = tokio::time::timeout(TEST_TIMEOUT, body.collect()).await.unwrap().unwrap();
+            assert_eq!(body.to_bytes(), "", "{path} over {:?}", parts.version);
+        }
+    }
+}
+
+#[tokio::test]
 async fn security_idle_connections_are_closed_without_blocking_others() {
     let config = ServeConfig {
         max_connections: 12,
