@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::hash::RandomState;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,6 +10,7 @@ use futures::{StreamExt, stream};
 use kube_api_storage::cache::CacheEntry;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::graph::{NodeGraph, NodeGraphVertex, decode_edges, fingerprint};
 use crate::catalog::ApiStateReader;
@@ -27,7 +28,7 @@ const WATCHED_KINDS: [(StaticGroupResource, &str); 5] = [
 /// The time that an authorization check waits for the graph to catch up. A kubelet learns of a pod at the
 /// same time as the graph, and may act first.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(100);
-/// The time that an authorization check waits for the graph's initial lists, during which a denial would be wrong.
+/// The time that authorization checks wait for the graph's initial lists, during which a denial would be wrong.
 const INITIAL_SYNC_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of listed objects that are decoded before yielding to other tasks.
 const YIELD_INTERVAL: usize = 128;
@@ -43,6 +44,8 @@ pub(super) struct SyncedGraph {
     changed: watch::Sender<()>,
     /// The kinds whose initial list is not in the graph yet.
     unlisted: watch::Sender<Vec<&'static str>>,
+    /// The end of the wait for initial lists. All checks share it, since an unreadable kind is never listed.
+    sync_deadline: OnceLock<Instant>,
 }
 
 impl SyncedGraph {
@@ -54,6 +57,7 @@ impl SyncedGraph {
             hasher: RandomState::new(),
             changed: watch::Sender::new(()),
             unlisted: watch::Sender::default(),
+            sync_deadline: OnceLock::new(),
         });
         let events = WATCHED_KINDS.into_iter().filter_map(|(kind, query)| {
             let (cache, filter) = reader.filtered_watch_source(kind, "", query)?;
@@ -119,8 +123,9 @@ impl SyncedGraph {
             return true;
         }
         let (mut unlisted, mut changed) = (self.unlisted.subscribe(), self.changed.subscribe());
+        let deadline = *self.sync_deadline.get_or_init(|| Instant::now() + INITIAL_SYNC_TIMEOUT);
         // After a timeout, the incomplete graph decides.
-        let _ = tokio::time::timeout(INITIAL_SYNC_TIMEOUT, unlisted.wait_for(Vec::is_empty)).await;
+        let _ = tokio::time::timeout_at(deadline, unlisted.wait_for(Vec::is_empty)).await;
         let reached = async {
             while !self.graph.read().has_path(node, object) {
                 if changed.changed().await.is_err() {
@@ -140,15 +145,29 @@ mod tests {
     use super::super::VertexType;
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn node_authorizer_waits_for_initial_list_of_pods() {
-        let synced = SyncedGraph {
+    fn graph_without_pods() -> SyncedGraph {
+        SyncedGraph {
             graph: RwLock::default(),
             fingerprints: Mutex::default(),
             hasher: RandomState::new(),
             changed: watch::Sender::new(()),
             unlisted: watch::Sender::new(vec!["pods"]),
-        };
+            sync_deadline: OnceLock::new(),
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn node_authorizer_waits_only_once_for_kind_that_is_never_listed() {
+        let (synced, started) = (graph_without_pods(), Instant::now());
+        for _ in 0..3 {
+            assert!(!synced.wait_for_path("one", &NodeGraphVertex::new(VertexType::Pod, "n", "p")).await);
+        }
+        assert!((INITIAL_SYNC_TIMEOUT..2 * INITIAL_SYNC_TIMEOUT).contains(&started.elapsed()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn node_authorizer_waits_for_initial_list_of_pods() {
+        let synced = graph_without_pods();
         let pod = r#"{"metadata":{"namespace":"n","name":"p"},"spec":{"nodeName":"one"}}"#;
         let kind = Kinds::builtin().find("", "v1", "pods").unwrap();
         let entry = Arc::new(CacheEntry::new(kind, "/pods/p".into(), pod.into(), 2).unwrap());
