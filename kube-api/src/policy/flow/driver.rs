@@ -9,7 +9,6 @@ use kube_api_http::user::User;
 use kube_api_schema::error::{Error, Result};
 use kube_api_storage::cache::WatchCacheStats;
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::Instant;
 
 use super::level::PriorityLevels;
 use super::metrics::FlowMetricsCollector;
@@ -100,19 +99,18 @@ impl FlowController {
         (user, info): (&User, &RequestInfo),
         query: &str,
     ) -> Result<(Option<OwnedSemaphorePermit>, Option<SeatGuard>)> {
-        let mut timeout = self.queue_timeout;
+        let (timeout, flow) = (self.queue_timeout, schema.flow_hash(user, info));
         if let Some(request) = NodeRequest::classify(user, info, query) {
             if request == NodeRequest::LeaseRenewal
-                && let Some(spare) = self.nodes.spare_lease_seat(schema)
+                && let Some(spare) = self.nodes.spare_lease_seat(schema, &user.name)
             {
                 return Ok((Some(spare), None));
             }
-            let deadline = Instant::now() + timeout;
-            if tokio::time::timeout_at(deadline, self.nodes.wait(request, &schema.level)).await.is_err() {
+            // This wait has its own timeout, or a request would enter the queues with no time left.
+            if tokio::time::timeout(timeout, self.nodes.wait(request, flow, &schema.level)).await.is_err() {
                 schema.metrics.rejected("time-out");
                 return Err(Error::Overloaded { retry_after: 1 });
             }
-            timeout = deadline.saturating_duration_since(Instant::now());
         }
         let seats =
             estimate_seats(reader, info, query).min(schema.level.allocation().max_request_seats).max(1);
@@ -121,8 +119,7 @@ impl FlowController {
             Verb::Http(method) => matches!(method.as_str(), "get" | "head"),
             _ => false,
         };
-        let seats_and_flow = (seats, schema.flow_hash(user, info));
-        let acquired = schema.level.acquire(schema, seats_and_flow, !is_read_only, timeout).await;
+        let acquired = schema.level.acquire(schema, (seats, flow), !is_read_only, timeout).await;
         acquired.map(|seats| (None, Some(seats))).map_err(|retry_after| Error::Overloaded { retry_after })
     }
 }

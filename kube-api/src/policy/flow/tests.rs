@@ -13,7 +13,7 @@ use super::defaults::defaults;
 use super::demand::SeatDemandStats;
 use super::level::PriorityLevels;
 use super::nodes::{NodeRequest, NodeRequestPacer};
-use super::plan::CompiledFlowConfig;
+use super::plan::{CompiledFlowConfig, CompiledFlowSchema};
 use super::queues::{ExecutingRequest, QueueDecision, QueueSet, QueueSetLimits};
 use super::reconcile::{FlowObjectChange, pending_writes, with_dangling_condition};
 use super::retry::RetryAfterTracker;
@@ -263,17 +263,13 @@ fn apf_classifies_node_requests_for_pacing() {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn apf_backlog_delays_node_resyncs_but_not_lease_renewals() {
-    let (plan, pacer) =
-        (CompiledFlowConfig::new(&objects(&[]), &PriorityLevels::new(1)), NodeRequestPacer::new());
-    let schema = plan.schemas.iter().find(|schema| schema.name == "system-node-high").unwrap();
-    let time_for_ten = async |request| {
-        let started = Instant::now();
-        futures::future::join_all((0..10).map(|_| pacer.wait(request, &schema.level))).await;
-        started.elapsed()
-    };
-    assert!(time_for_ten(NodeRequest::Resync).await.is_zero() && pacer.spare_lease_seat(schema).is_none());
+fn node_schema() -> Arc<CompiledFlowSchema> {
+    let plan = CompiledFlowConfig::new(&objects(&[]), &PriorityLevels::new(1));
+    Arc::clone(plan.schemas.iter().find(|schema| schema.name == "system-node-high").unwrap())
+}
+
+/// Occupies all seats of the priority level and queues one request, until the result is dropped.
+async fn backlog(schema: &Arc<CompiledFlowSchema>) -> impl Sized {
     let (mut running, mut queued) = (Vec::new(), Vec::new());
     while schema.level.backlog() == 0 {
         let mut request = Box::pin(schema.level.acquire(schema, (1, 0), true, Duration::from_secs(15)));
@@ -282,8 +278,49 @@ async fn apf_backlog_delays_node_resyncs_but_not_lease_renewals() {
             std::task::Poll::Pending => queued.push(request),
         }
     }
-    let spare: Vec<_> = std::iter::from_fn(|| pacer.spare_lease_seat(schema)).take(1000).collect();
-    assert_eq!(spare.len(), 64);
-    assert!(time_for_ten(NodeRequest::Read).await.is_zero());
-    assert!((400..1000).contains(&time_for_ten(NodeRequest::Resync).await.as_millis()));
+    (running, queued)
+}
+
+#[tokio::test(start_paused = true)]
+async fn apf_backlog_gives_each_node_one_spare_lease_seat() {
+    let (schema, pacer) = (node_schema(), NodeRequestPacer::new());
+    let seat = |user: &str| pacer.spare_lease_seat(&schema, user);
+    assert!(seat("a").is_none());
+    let _backlog = backlog(&schema).await;
+    let held = seat("a").unwrap();
+    assert!(seat("a").is_none());
+    let others: Vec<_> = (0..1000).filter_map(|node| seat(&node.to_string())).collect();
+    assert_eq!(others.len(), 63);
+    drop(held);
+    assert!(seat("a").is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn apf_backlog_delays_node_resyncs_fairly() {
+    let (schema, pacer) = (node_schema(), NodeRequestPacer::new());
+    let millis_for = async |request, flow, count| {
+        let started = Instant::now();
+        futures::future::join_all((0..count).map(|_| pacer.wait(request, flow, &schema.level))).await;
+        started.elapsed().as_millis()
+    };
+    assert_eq!(millis_for(NodeRequest::Resync, 0, 10).await, 0);
+    let _backlog = backlog(&schema).await;
+    assert_eq!(millis_for(NodeRequest::Read, 0, 10).await, 0);
+    let later = async {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        millis_for(NodeRequest::Resync, 1, 1).await
+    };
+    let (greedy, modest) = tokio::join!(millis_for(NodeRequest::Resync, 0, 20), later);
+    assert!((800..2000).contains(&greedy) && modest < 200, "{greedy} {modest}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn apf_node_resyncs_pass_although_each_head_times_out_soon() {
+    let (schema, pacer) = (node_schema(), NodeRequestPacer::new());
+    let (_backlog, mut passed) = (backlog(&schema).await, 0);
+    for flow in 0..100 {
+        let waiting = pacer.wait(NodeRequest::Resync, flow, &schema.level);
+        passed += usize::from(tokio::time::timeout(Duration::from_millis(10), waiting).await.is_ok());
+    }
+    assert!((15..=30).contains(&passed), "{passed}");
 }
