@@ -44,7 +44,7 @@ impl Component {
     pub(crate) fn gates(self, list: &[String]) -> BTreeMap<String, bool> {
         let (honored, warnings) = self.partition(list);
         for warning in warnings {
-            eprintln!("warning: {}: {warning}", self.name());
+            eprintln!("note: {warning}");
         }
         for (gate, _) in honored.iter().filter(|(_, is_on)| !**is_on) {
             zpages::record_disabled_gate(self.name(), gate);
@@ -59,7 +59,7 @@ impl Component {
             // As upstream, spaces around a name or a value do not count.
             match stock_flags::parse_gates(&[setting.replace(' ', "")]) {
                 Ok(gate) => gates.extend(gate),
-                Err(error) => warnings.push(format!("a feature gate is ignored: {error}")),
+                Err(error) => warnings.push(format!("{} ignores a feature gate: {error}", self.name())),
             }
         }
         gates.retain(|gate, is_on| {
@@ -72,7 +72,7 @@ impl Component {
                 }
                 None => "it switches nothing here",
             };
-            warnings.push(format!("the feature gate {gate} has no effect: {cause}"));
+            warnings.push(format!("the feature gate {gate} has no effect on {}: {cause}", self.name()));
             false
         });
         (gates, warnings)
@@ -120,12 +120,12 @@ mod tests {
     fn feature_gate_that_cannot_be_honored_gets_a_warning() {
         use Component::{ControllerManager, Kubelet, Proxy, Scheduler};
         for (component, setting, warning) in [
+            (ControllerManager, "PodDeletionCost=false", "the feature is always on here"),
             (
-                ControllerManager,
+                Kubelet,
                 "PodDeletionCost=false",
-                "PodDeletionCost has no effect: the feature is always on here",
+                "PodDeletionCost has no effect on kubelet: it switches nothing here",
             ),
-            (Kubelet, "PodDeletionCost=false", "PodDeletionCost has no effect: it switches nothing here"),
             (Kubelet, "RotateKubeletServerCertificate=false", "leave serverTLSBootstrap out instead"),
             (Scheduler, "StorageCapacityScoring=true", "follows the cluster's emulated version"),
             (Proxy, "Unknown", "missing bool value for Unknown"),
