@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use kube_node::seam::{ContainerState, Runtime, SandboxId};
 use kube_node::shim::{self, Request, ShimClient, ShimConfig};
-use rustix::process::Pid;
+use rustix::process::{Pid, Signal, kill_process};
 use test_support::Deadline;
 
 use super::node::{NodeFixture, kill, shell_container, shim_args, skip};
@@ -32,12 +32,16 @@ fn open_files(pid: i32) -> BTreeSet<PathBuf> {
     entries.filter_map(|entry| fs::read_link(entry.path()).ok()).collect()
 }
 
-async fn wait_until_reaped(pid: i32) {
+async fn wait_until(condition: impl Fn() -> bool) {
     let deadline = Deadline::start();
-    while Path::new(&format!("/proc/{pid}")).exists() {
+    while !condition() {
         deadline.check();
         tokio::time::sleep(std::time::Duration::from_millis(5)).await;
     }
+}
+
+async fn wait_until_reaped(pid: i32) {
+    wait_until(|| !Path::new(&format!("/proc/{pid}")).exists()).await;
 }
 
 #[tokio::test]
@@ -77,6 +81,30 @@ async fn as_root_killed_fork_server_is_replaced_and_pods_keep_running() {
         assert_eq!(node.output(pod, shell_container("echo", "echo up")).await, ["up"]);
     }
     assert_eq!(node.status(&container).await.state, ContainerState::Running);
+    node.finish().await;
+}
+
+#[tokio::test]
+async fn as_root_fork_server_killed_during_a_request_fails_only_that_attempt() {
+    if skip() {
+        return;
+    }
+    let node = NodeFixture::start().await;
+    let server = parent(shim_pid(&node, &node.sandbox("old").await.0).await);
+    let pid = Pid::from_raw(server).unwrap();
+    kill_process(pid, Signal::STOP).unwrap();
+    wait_until(|| read_proc(server, "status").contains("State:\tT")).await;
+    let kill_after_request = async {
+        // The runtime creates a shim's log and sends the request without yielding in between.
+        let sandboxes = || fs::read_dir(node.dir.path().join("sandboxes")).unwrap().flatten();
+        wait_until(|| sandboxes().filter(|dir| dir.path().join("shim.log").exists()).count() == 2).await;
+        kill(pid);
+    };
+    let pod = node.pod("new");
+    let (attempt, ()) = tokio::join!(node.runtime.run_sandbox(&pod), kill_after_request);
+    let error = attempt.unwrap_err().to_string();
+    assert!(error.ends_with("exited early"), "{error}");
+    node.runtime.run_sandbox(&pod).await.unwrap();
     node.finish().await;
 }
 
