@@ -3,6 +3,7 @@
 //! `f:name` is a field of an object, `k:{"name":"a"}` is the list item with these keys, `v:"a"` is the list
 //! item with this value, and `i:0` is the list item at this index.
 
+use kube_api_schema::decode::decode_embedded_json;
 use kube_api_schema::schema::Schema;
 use serde::Serializer;
 use serde_json::{Map, Value};
@@ -41,7 +42,7 @@ pub(super) fn canonical(element: String) -> Option<String> {
         // Re-encode a key or value that has escapes or spaces, because Go's JSON encoder escapes more
         // characters than necessary.
         "k:" | "v:" if rest.contains(['\\', ' ']) => {
-            serde_json::from_str::<Value>(rest).ok().map(|value| format!("{ty}{value}"))
+            decode_embedded_json(rest.as_bytes()).ok().map(|value| format!("{ty}{value}"))
         }
         "k:" | "v:" => Some(element),
         _ => None,

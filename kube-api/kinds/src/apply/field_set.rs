@@ -1,9 +1,9 @@
 //! Field sets, stored as the tree that `fieldsV1` serializes.
 
+use kube_api_schema::decode::decode_embedded_json;
 use kube_api_schema::nesting::PARSER_LIMIT;
 use kube_api_schema::scanner::JsonScanner;
 use serde::ser::{Serialize, SerializeMap, Serializer};
-use serde_json::Value;
 
 use super::element;
 
@@ -136,7 +136,7 @@ impl FieldSet {
             let mut scanner = JsonScanner::new(text.as_bytes());
             Self::scan(&mut scanner, PARSER_LIMIT).filter(|_| scanner.rest().is_empty())
         };
-        let without_whitespace = || Some(serde_json::from_str::<Value>(text).ok()?.to_string());
+        let without_whitespace = || Some(decode_embedded_json(text.as_bytes()).ok()?.to_string());
         let fields = scan(text).or_else(|| scan(&without_whitespace()?))?;
         Some(Self { is_member: false, ..fields })
     }
@@ -167,6 +167,14 @@ impl FieldSet {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// `serde_json` parses the string under this key as JSON, with a new depth limit each time.
+    #[test]
+    fn field_set_parser_does_not_expand_raw_value_key() {
+        let raw = r#"{"$serde_json::private::RawValue": "{\"f:a\":{}}"}"#;
+        assert_ne!(FieldSet::parse(raw), FieldSet::parse(r#"{"f:a":{}}"#));
+        assert_ne!(element::canonical(format!("k:{raw}")).as_deref(), Some(r#"k:{"f:a":{}}"#));
+    }
 
     #[test]
     fn field_set_parser_accepts_whitespace_and_rejects_other_types() {
