@@ -70,10 +70,15 @@ impl BodyDecoder {
     }
 }
 
-/// Returns the length of a size line, and the size. httparse would read a line without digits as the last chunk.
+/// Returns the length of a size line, and the size. httparse would read a line without digits as the last chunk,
+/// and skip a bare line feed in an extension, where the endpoint may mean the line to end.
 fn parse_chunk_size(input: &[u8]) -> Result<Status<(usize, u64)>, Http1Error> {
-    let parsed =
-        httparse::parse_chunk_size(input).ok().filter(|_| input.first().is_some_and(u8::is_ascii_hexdigit));
+    let is_one_line = |parsed: &Status<(usize, u64)>| match parsed {
+        Status::Complete((length, _)) => !input[..length - 1].contains(&b'\n'),
+        Status::Partial => !input.contains(&b'\n'),
+    };
+    let has_digit = input.first().is_some_and(u8::is_ascii_hexdigit);
+    let parsed = httparse::parse_chunk_size(input).ok().filter(|parsed| has_digit && is_one_line(parsed));
     parsed.ok_or(InvalidResponse("invalid chunk size"))
 }
 

@@ -62,6 +62,7 @@ async fn response_framing_is_independent_of_read_boundaries() {
         (chunked("1;x=y|a|A|0123456789|0||"), "200 a0123456789 reusable"),
         (chunked("1|a|0|sum: 1||"), r#"200 a{"sum": "1"} reusable"#),
         (chunked("1|ab|0||"), "invalid response: a chunk is longer"),
+        (chunked("1;x\ny|a|0||"), "invalid response: invalid chunk size"),
         (chunked("|"), "invalid response: invalid chunk size"),
         (chunked("10000000000000000|"), "invalid response: invalid chunk size"),
         (chunked("1|a|"), "connection failed"),
