@@ -10,7 +10,6 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
-use tokio_rustls::TlsAcceptor;
 
 use crate::Error;
 use crate::gateway::matching_host_keys;
@@ -77,15 +76,6 @@ impl CertificateResolver {
 
     pub(crate) fn replace(&self, source: CertificateSource) {
         *self.source.write() = Some(source);
-    }
-
-    /// Creates a TLS acceptor that terminates TLS with these certificates.
-    pub(crate) fn acceptor(self: &Arc<Self>) -> Result<TlsAcceptor, rustls::Error> {
-        let builder = rustls::ServerConfig::builder_with_provider(Arc::new(crypto_provider()));
-        let builder = builder.with_safe_default_protocol_versions()?;
-        let mut tls = builder.with_no_client_auth().with_cert_resolver(self.clone());
-        tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        Ok(Arc::new(tls).into())
     }
 
     fn find(&self, name: Option<&str>) -> Option<Arc<CertifiedKey>> {

@@ -21,7 +21,6 @@ use hyper_util::server::conn::auto::Builder;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
 use crate::Config;
@@ -30,6 +29,7 @@ use crate::forward::RequestForwarder;
 use crate::gateway::SocketProtocol;
 use crate::relay::TcpRelay;
 use crate::routes::normalize_host;
+use crate::tls_acceptor::TlsAcceptor;
 use crate::upstream::BoxError;
 pub(crate) use limiter::{ConnectionLimiter, ConnectionSlot};
 pub(crate) use origin::ClientOrigin;

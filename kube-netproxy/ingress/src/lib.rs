@@ -130,6 +130,7 @@ mod routes;
 mod secrets;
 #[cfg(test)]
 mod tests;
+mod tls_acceptor;
 mod tuning;
 mod upstream;
 mod upstream_request;

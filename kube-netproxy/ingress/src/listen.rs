@@ -7,7 +7,6 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
-use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -17,6 +16,7 @@ use crate::connection::{ClientConnection, ConnectionLimiter, detect_dead_clients
 use crate::forward::RequestForwarder;
 use crate::gateway::{ListenerKey, SocketProtocol};
 use crate::relay::{RelayLimits, TcpRelay, UdpRelay};
+use crate::tls_acceptor::TlsAcceptor;
 use crate::upstream::ConnectionPool;
 use crate::{Config, Metrics};
 
@@ -61,15 +61,16 @@ impl ProxyServer {
         certificates: &Arc<CertificateResolver>,
         shutdown: CancellationToken,
     ) {
-        let tls =
-            match (listener_key.protocol == SocketProtocol::Tls).then(|| certificates.acceptor()).transpose()
-            {
-                Ok(tls) => tls,
-                Err(error) => {
-                    tracing::error!(%error, "the installed crypto provider cannot serve HTTPS");
-                    return;
-                }
-            };
+        let tls = match (listener_key.protocol == SocketProtocol::Tls)
+            .then(|| TlsAcceptor::new(certificates.clone()))
+            .transpose()
+        {
+            Ok(tls) => tls,
+            Err(error) => {
+                tracing::error!(%error, "the installed crypto provider cannot serve HTTPS");
+                return;
+            }
+        };
         if let Err(error) = detect_dead_clients(&listener, self.forwarder.config.idle_timeout) {
             tracing::warn!(%error, "failed to enable TCP keepalive for the ingress's clients");
         }

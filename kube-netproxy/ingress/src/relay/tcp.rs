@@ -3,11 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::ServerConfig;
 use tokio::io::copy_bidirectional;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::TlsAcceptor;
 use tokio_util::io::InspectReader;
 use tokio_util::sync::CancellationToken;
 
@@ -17,6 +15,7 @@ use super::client_hello::peek_server_name;
 use crate::connection::ClientConnection;
 use crate::gateway::{SocketProtocol, StreamRoute, StreamRule};
 use crate::routes::normalize_host;
+use crate::tls_acceptor::TlsAcceptor;
 use crate::upstream::{BoxError, BoxStream};
 
 /// The state that the relayed connections of one dedicated socket share.
@@ -30,12 +29,7 @@ pub(crate) struct TcpRelay {
 
 impl TcpRelay {
     pub(crate) fn new(limits: RelayLimits, https: Option<&TlsAcceptor>, closed: CancellationToken) -> Self {
-        let without_alpn = |https: &TlsAcceptor| {
-            let mut config = ServerConfig::clone(https.config());
-            config.alpn_protocols.clear();
-            TlsAcceptor::from(Arc::new(config))
-        };
-        Self { limits, tls: https.map(without_alpn), closed }
+        Self { limits, tls: https.map(TlsAcceptor::without_alpn), closed }
     }
 
     /// Serves a connection to its end, or returns it untouched if it belongs to an HTTPS listener.
