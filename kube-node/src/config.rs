@@ -197,6 +197,7 @@ impl Capacity {
 }
 
 impl Default for Config {
+    #[expect(clippy::too_many_lines, reason = "one line for each field")]
     fn default() -> Self {
         Self {
             node_name: "localhost".to_owned(),
