@@ -1,6 +1,5 @@
 //! Relays the connections of TCP and TLS listeners.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::copy_bidirectional;
