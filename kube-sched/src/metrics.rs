@@ -5,12 +5,12 @@ mod alpha;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kube_store_prometheus::SharedHistogram as Histogram;
 use parking_lot::RwLock;
 use prometheus_client::encoding::{EncodeLabelValue, LabelValueEncoder};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
-use kube_store_prometheus::SharedHistogram as Histogram;
 use prometheus_client::metrics::histogram::exponential_buckets;
 use prometheus_client::registry::{Metric, Registry};
 
@@ -176,7 +176,8 @@ impl Metrics {
         let mut parts = path.rsplit('/');
         let [resource, version, group] = std::array::from_fn(|_| parts.next().unwrap_or_default());
         let group = if group == "api" { "" } else { group };
-        let all = [("name", "kube-scheduler"), ("group", group), ("version", version), ("resource", resource)];
+        let all =
+            [("name", "kube-scheduler"), ("group", group), ("version", version), ("resource", resource)];
         self.0.informer_versions.get_or_create(&labels(all)).clone()
     }
 

@@ -3,6 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use kube_api_schema::decode::decode_embedded_json;
 use kube_api_schema::error::{Error, Result};
 use kube_store::Revision;
 use serde_json::{Value, json};
@@ -31,7 +32,7 @@ impl ContinueToken {
             return Err(invalid("too long"));
         }
         let bytes = URL_SAFE_NO_PAD.decode(token).map_err(|e| invalid(&e.to_string()))?;
-        let value: Value = serde_json::from_slice(&bytes).map_err(|e| invalid(&e.to_string()))?;
+        let value = decode_embedded_json(&bytes).map_err(|e| invalid(&e.to_string()))?;
         let text = |key: &str| value.get(key).and_then(Value::as_str).unwrap_or_default();
         if text("v") != "kube-api/v1" {
             return Err(invalid("server does not recognize this encoded version"));
@@ -48,5 +49,19 @@ impl ContinueToken {
             return Err(invalid("invalid encoded start key"));
         }
         Ok(Self { revision, after: Bytes::from([prefix, text("a").as_bytes()].concat()) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `serde_json` would parse the string as JSON, with a new depth limit.
+    #[test]
+    fn token_wrapped_in_serde_reserved_key_is_rejected() {
+        let inner = json!({"v": "kube-api/v1", "rv": 1, "p": "/pods/", "a": "a"}).to_string();
+        let wrapped = json!({"$serde_json::private::RawValue": inner}).to_string();
+        assert!(ContinueToken::decode(&URL_SAFE_NO_PAD.encode(inner), b"/pods/").is_ok());
+        assert!(ContinueToken::decode(&URL_SAFE_NO_PAD.encode(wrapped), b"/pods/").is_err());
     }
 }

@@ -29,7 +29,8 @@ impl InformerMetrics {
         for (kind, informer) in &self.0 {
             encode_value(&mut family, labels(kind), informer.read().0 as f64)?;
         }
-        let (name, help) = ("informer_processing_latency_seconds", "Time that an informer's event handlers take");
+        let (name, help) =
+            ("informer_processing_latency_seconds", "Time that an informer's event handlers take");
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Histogram)?;
         for (kind, informer) in self.0.iter().filter(|(_, informer)| informer.read().1.count() > 0) {
             informer.read().1.encode(family.encode_family(&labels(kind))?)?;
@@ -39,5 +40,10 @@ impl InformerMetrics {
 }
 
 fn labels(kind: &ApiResource) -> [(&str, &str); 4] {
-    [("name", "kube-controller-manager"), ("group", &kind.group), ("version", &kind.version), ("resource", &kind.plural)]
+    [
+        ("name", "kube-controller-manager"),
+        ("group", &kind.group),
+        ("version", &kind.version),
+        ("resource", &kind.plural),
+    ]
 }

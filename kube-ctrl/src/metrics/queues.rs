@@ -2,12 +2,12 @@
 
 use super::{encode_value, gauge_encoder};
 use crate::runner::Queue;
+use kube_store_prometheus::SharedHistogram as Histogram;
 use parking_lot::Mutex;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
-use kube_store_prometheus::SharedHistogram as Histogram;
 use prometheus_client::metrics::histogram::exponential_buckets;
 use prometheus_client::registry::Registry;
 use std::collections::BTreeMap;

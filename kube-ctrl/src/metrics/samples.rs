@@ -1,10 +1,10 @@
 //! The counters and histograms in which controllers record samples.
 
+use kube_store_prometheus::SharedHistogram as Histogram;
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::{Family, MetricConstructor};
 use prometheus_client::metrics::gauge::Gauge;
-use kube_store_prometheus::SharedHistogram as Histogram;
 use prometheus_client::metrics::histogram::exponential_buckets;
 use prometheus_client::registry::Registry;
 use std::collections::BTreeMap;

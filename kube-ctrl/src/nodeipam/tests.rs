@@ -57,7 +57,8 @@ async fn node_ipam_reuses_cidr_once_no_node_overlaps_it() {
 async fn node_ipam_skips_cidrs_of_relisted_nodes_before_handlers_have_run() {
     let ipam = NodeIpamController::new(&Informers::unresponsive(), Pool::parse("10.0.0.0/16", 24).unwrap());
     let nodes = [("a", "10.0.0.0/24"), ("b", "10.0.1.0/24")].map(|(name, cidr)| {
-        serde_json::from_value::<Node>(json!({"metadata": {"name": name}, "spec": {"podCIDR": cidr}})).unwrap()
+        serde_json::from_value::<Node>(json!({"metadata": {"name": name}, "spec": {"podCIDR": cidr}}))
+            .unwrap()
     });
     ipam.nodes.replace(nodes.into(), 1);
     // This undoes the work of the change handler.

@@ -241,9 +241,12 @@ impl Informers {
     /// Returns the metrics of the informers that exist now, one per kind.
     pub(crate) fn metrics(&self) -> InformerMetrics {
         let state = self.shared.lock();
-        let mut all = Vec::from_iter(state.erased.values().filter_map(|informers| informers.first().cloned()));
+        let mut all =
+            Vec::from_iter(state.erased.values().filter_map(|informers| informers.first().cloned()));
         all.sort_by_cached_key(|informer| informer.path());
-        let source = |informer: Arc<dyn DynInformer>| (informer.kind(), Box::new(informer) as Box<dyn InformerMetricsSource>);
+        let source = |informer: Arc<dyn DynInformer>| {
+            (informer.kind(), Box::new(informer) as Box<dyn InformerMetricsSource>)
+        };
         InformerMetrics(all.into_iter().map(source).collect())
     }
 

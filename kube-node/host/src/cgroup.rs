@@ -104,7 +104,8 @@ impl CgroupHierarchies {
     /// Creates the cgroup and its parents. On cgroup v2, enables all controllers for the children of each parent.
     pub fn create(&self, group: &str) -> io::Result<()> {
         for root in self.roots() {
-            let is_v1_cpuset = root.join("cpuset.cpus").exists() && root.join("cgroup.clone_children").exists();
+            let is_v1_cpuset =
+                root.join("cpuset.cpus").exists() && root.join("cgroup.clone_children").exists();
             if !is_v1_cpuset && !self.is_unified() {
                 // The parents need no setup, and usually exist.
                 fs::create_dir_all(cgroup_dir(root, group))?;
@@ -239,8 +240,11 @@ fn copy_cpuset(path: &Path) -> io::Result<()> {
 
 /// Enables every available controller for the children of `path`, skipping controllers that cannot be enabled.
 fn enable_controllers(path: &Path) {
-    let [available, enabled] = ["cgroup.controllers", "cgroup.subtree_control"].map(|file| fs::read_to_string(path.join(file)).unwrap_or_default());
-    for controller in available.split_whitespace().filter(|name| !enabled.split_whitespace().any(|other| other == *name)) {
+    let [available, enabled] = ["cgroup.controllers", "cgroup.subtree_control"]
+        .map(|file| fs::read_to_string(path.join(file)).unwrap_or_default());
+    for controller in
+        available.split_whitespace().filter(|name| !enabled.split_whitespace().any(|other| other == *name))
+    {
         let _refused = fs::write(path.join("cgroup.subtree_control"), format!("+{controller}"));
     }
 }

@@ -71,8 +71,9 @@ fn unit_properties(resources: &Resources, unified: bool) -> Vec<(&'static str, u
     // systemd stores the quota in whole percents of a CPU. Round up, so that it is not below the containers'
     // quotas.
     let per_second = |quota: i64| match u64::try_from(quota) {
-        Ok(quota) => (quota.saturating_mul(1_000_000) / resources.cpu_period.unwrap_or(DEFAULT_CFS_PERIOD).max(1))
-            .next_multiple_of(10_000),
+        Ok(quota) => (quota.saturating_mul(1_000_000)
+            / resources.cpu_period.unwrap_or(DEFAULT_CFS_PERIOD).max(1))
+        .next_multiple_of(10_000),
         Err(_) => u64::MAX,
     };
     let setting =
@@ -115,7 +116,10 @@ mod tests {
         );
         assert_eq!(unit_properties(&Resources::default(), true), []);
         let short = Resources { cpu_quota: Some(5000), cpu_period: Some(10_000), ..Resources::default() };
-        assert_eq!(unit_properties(&short, true), [("CPUQuotaPerSecUSec", 500_000), ("CPUQuotaPeriodUSec", 10_000)]);
+        assert_eq!(
+            unit_properties(&short, true),
+            [("CPUQuotaPerSecUSec", 500_000), ("CPUQuotaPeriodUSec", 10_000)]
+        );
         let unified =
             [(SWAP_MAX, "max"), (MEMORY_LOW, "5")].map(|(file, value)| (file.into(), value.into())).into();
         let swapping = Resources { memory_limit: Some(9), unified, ..Resources::default() };

@@ -15,8 +15,8 @@ mod tests;
 
 pub(crate) use heartbeat::NodeStatusUpdater;
 pub(crate) use machine::{
-    Availability, MachineInfo, container_fs_availability, disk_availability, image_fs_availability, pid_availability,
-    read_eviction_signals,
+    Availability, MachineInfo, container_fs_availability, disk_availability, image_fs_availability,
+    pid_availability, read_eviction_signals,
 };
 pub(crate) use object::{allocatable, allocatable_amounts, labels, network_error};
 pub(crate) use pressure::SIGNALS;

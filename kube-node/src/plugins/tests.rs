@@ -122,6 +122,7 @@ async fn plugin_registers_below_root_dir_too_long_for_socket_address() {
     std::fs::create_dir_all(socket.parent().unwrap()).unwrap();
     let _plugin = serve_plugin(&socket, "DRAPlugin", "gpu", &CallLog::default());
     let handler: Arc<dyn PluginHandler> = Arc::new(RecordingHandler(Arc::clone(&registrations)));
-    let _watcher = AbortOnDropHandle::new(tokio::spawn(PluginWatcher::new(&root, [("DRAPlugin", handler)]).run()));
+    let _watcher =
+        AbortOnDropHandle::new(tokio::spawn(PluginWatcher::new(&root, [("DRAPlugin", handler)]).run()));
     wait_for_calls(&registrations, &["+gpu"]).await;
 }

@@ -387,7 +387,9 @@ fn merge_runtime_resources(mut reported: ResourceRequirements, found: &Resources
         set(true, "memory", quantity::from_bytes(bytes));
     }
     let period = found.cpu_period.unwrap_or(DEFAULT_CFS_PERIOD).max(1);
-    if let Some(quota) = found.cpu_quota.filter(|quota| *quota > 0 && *quota != millicpu_to_quota(share.cpu[1], period)) {
+    if let Some(quota) =
+        found.cpu_quota.filter(|quota| *quota > 0 && *quota != millicpu_to_quota(share.cpu[1], period))
+    {
         set(true, "cpu", quantity::from_millis(quota.saturating_mul(1000) / period.cast_signed()));
     }
     if let Some(found) = found.cpu_shares.filter(|found| *found != millicpu_to_shares(share.cpu[0])) {

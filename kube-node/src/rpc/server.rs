@@ -25,7 +25,9 @@ pub(crate) fn listen(socket: &Path) -> Result<UnixListener> {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(Error::io(context())(error)),
         _ => {}
     }
-    ShortSocketPath::new(socket).and_then(|short| UnixListener::bind(short.as_path())).map_err(Error::io(context()))
+    ShortSocketPath::new(socket)
+        .and_then(|short| UnixListener::bind(short.as_path()))
+        .map_err(Error::io(context()))
 }
 
 /// Serves `handler` on a socket, creating its directory. Never returns.

@@ -112,7 +112,9 @@ impl KubeletRoute {
                 Err(StatusCode::METHOD_NOT_ALLOWED)
             }
             (path, method) => match StatsEndpoint::parse(path, &parameters) {
-                Some(page) if matches!(*method, Method::GET | Method::HEAD | Method::POST) => Ok(Self::Stats(page)),
+                Some(page) if matches!(*method, Method::GET | Method::HEAD | Method::POST) => {
+                    Ok(Self::Stats(page))
+                }
                 Some(_) => Err(StatusCode::METHOD_NOT_ALLOWED),
                 None => Err(StatusCode::NOT_FOUND),
             },

@@ -40,7 +40,11 @@ impl StatsEndpoint {
 }
 
 impl KubeletServer {
-    pub(super) async fn stats_page(&self, page: StatsEndpoint, headers: &HeaderMap) -> Result<Response<Body>> {
+    pub(super) async fn stats_page(
+        &self,
+        page: StatsEndpoint,
+        headers: &HeaderMap,
+    ) -> Result<Response<Body>> {
         let metrics = self.kubelet.as_ref().map(|kubelet| kubelet.metrics.clone()).unwrap_or_default();
         let has_protobuf = self.host_pages.zpages.as_ref().is_none_or(|it| it.flags.has_native_histograms());
         let accept = headers.get(ACCEPT).and_then(|accept| accept.to_str().ok()).filter(|_| has_protobuf);
@@ -60,7 +64,8 @@ impl KubeletServer {
             }
             StatsEndpoint::Resource => {
                 let summary = self.stats.summary(StatsScope::CpuAndMemory).await;
-                let summary = summary.inspect_err(|error| tracing::warn!(%error, "failed to collect node stats"));
+                let summary =
+                    summary.inspect_err(|error| tracing::warn!(%error, "failed to collect node stats"));
                 render(&|| resource_metrics(summary.as_ref().ok()))
             }
             StatsEndpoint::Summary(detail) => {

@@ -1,7 +1,9 @@
 //! Runs filesystem calls that may block for a long time, or forever.
 
 use std::sync::{
- LazyLock, mpsc::{Sender, channel}};
+    LazyLock,
+    mpsc::{Sender, channel},
+};
 
 use tokio::runtime::{Builder, Runtime};
 
@@ -26,7 +28,9 @@ pub(crate) async fn blocking<T: Send + 'static>(
 ) -> Result<T> {
     let (sender, receiver) = channel();
     let (working, _waiting) = (NotifyOnDrop(sender.clone()), NotifyOnDrop(sender));
-    let pool = POOL.as_ref().map_err(|error| Error::Unavailable { what: "thread for files", reason: error.to_string() })?;
+    let pool = POOL
+        .as_ref()
+        .map_err(|error| Error::Unavailable { what: "thread for files", reason: error.to_string() })?;
     pool.spawn_blocking(move || {
         let result = work();
         // Ignore a failure to send the result, because the caller may have been cancelled.

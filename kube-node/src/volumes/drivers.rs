@@ -236,7 +236,9 @@ fn settle_label(root: &Path, volume: &CsiVolumeData, volume_dir: &Path, label: S
     for dir in users.chain(vol_data::staging_path(root, volume).parent().map(Path::to_owned)) {
         if let Some(other) = vol_data::selinux_label(&dir)?.filter(|other| *other != label) {
             let name = volume_dir.file_name().unwrap_or_default().display();
-            return Err(Error::Conflict(format!("{LABEL_CONFLICT} of volume {name}: {other:?} and {label:?}")));
+            return Err(Error::Conflict(format!(
+                "{LABEL_CONFLICT} of volume {name}: {other:?} and {label:?}"
+            )));
         }
     }
     Ok(label)

@@ -82,11 +82,14 @@ impl VolumeManager {
         is_exclusive: bool,
     ) -> Result<String> {
         let requested = self.requested_label(csi_volume).await?;
-        let label = requested.as_ref().map(|it| if it.is_enforced { it.label.clone() } else { String::new() });
+        let label =
+            requested.as_ref().map(|it| if it.is_enforced { it.label.clone() } else { String::new() });
         let reserved = self.drivers.reserve(&csi_volume.vol_data, target, is_exclusive, label).await;
         let Some(RequestedLabel { volume, label, .. }) = requested else { return reserved };
         match &reserved {
-            Ok(_) => self.metrics.selinux().add_user(&volume, &pod_ref(csi_volume.pod_volume.pod).uid, &label),
+            Ok(_) => {
+                self.metrics.selinux().add_user(&volume, &pod_ref(csi_volume.pod_volume.pod).uid, &label)
+            }
             Err(Error::Conflict(message)) if message.starts_with(LABEL_CONFLICT) => {
                 self.metrics.selinux().count(SeLinuxMetric::Error(SeLinuxProblem::VolumeMismatch), &volume);
             }
@@ -107,11 +110,12 @@ impl VolumeManager {
         if !allows_context_mount(csi_volume, bound) {
             return Ok(Some(RequestedLabel { volume, label: String::new(), is_enforced: false }));
         }
-        let is_enforced =
-            volume.access_mode == "RWOP" || self.selinux.version.minor(&self.client).await? >= ALL_ACCESS_MODES_SINCE;
+        let is_enforced = volume.access_mode == "RWOP"
+            || self.selinux.version.minor(&self.client).await? >= ALL_ACCESS_MODES_SINCE;
         let label = volume_label(csi_volume.pod_volume.pod, csi_volume.pod_volume.name, file_label);
         let label = label.or_else(|(problem, message)| {
-            let metric = if is_enforced { SeLinuxMetric::Error(problem) } else { SeLinuxMetric::Warning(problem) };
+            let metric =
+                if is_enforced { SeLinuxMetric::Error(problem) } else { SeLinuxMetric::Warning(problem) };
             self.metrics.selinux().count(metric, &volume);
             if is_enforced { Err(Error::Invalid(message)) } else { Ok(String::new()) }
         })?;
@@ -130,10 +134,15 @@ fn allows_context_mount(csi_volume: &CsiPodVolume<'_>, bound: &BoundClaim) -> bo
 
 fn widest_access_mode(bound: &BoundClaim) -> &'static str {
     let has = |name: &str| bound.spec.access_modes.iter().flatten().any(|mode| mode == name);
-    [("ReadWriteMany", "RWX"), ("ReadOnlyMany", "ROX"), ("ReadWriteOnce", "RWO"), ("ReadWriteOncePod", "RWOP")]
-        .into_iter()
-        .find_map(|(name, short)| has(name).then_some(short))
-        .unwrap_or_default()
+    [
+        ("ReadWriteMany", "RWX"),
+        ("ReadOnlyMany", "ROX"),
+        ("ReadWriteOnce", "RWO"),
+        ("ReadWriteOncePod", "RWOP"),
+    ]
+    .into_iter()
+    .find_map(|(name, short)| has(name).then_some(short))
+    .unwrap_or_default()
 }
 
 pub(super) fn has_context_option(options: &[String]) -> bool {

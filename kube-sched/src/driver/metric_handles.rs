@@ -1,7 +1,7 @@
 //! Cached metric handles for event handling latency and plugin evaluation counts.
 
-use prometheus_client::metrics::counter::Counter;
 use kube_store_prometheus::SharedHistogram as Histogram;
+use prometheus_client::metrics::counter::Counter;
 use tokio::time::Instant;
 
 use crate::framework::{CycleExtensionPoint, Profile};

@@ -46,7 +46,15 @@ impl Reflector {
         seed: u64,
     ) -> Self {
         let source = Source::new(client.clone(), resource.path, seed);
-        Self { client, source, resource, changes, keys: HashSet::new(), listed: None, version: Gauge::default() }
+        Self {
+            client,
+            source,
+            resource,
+            changes,
+            keys: HashSet::new(),
+            listed: None,
+            version: Gauge::default(),
+        }
     }
 
     pub(super) fn with_version_gauge(self, version: Gauge) -> Self {

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use kube_store_prometheus::SharedHistogram as Histogram;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
-use kube_store_prometheus::SharedHistogram as Histogram;
 
 use super::{
     MetricLabel, MetricLabelSet, MetricRegistrar, Metrics, extension_point_histogram, labels,

@@ -9,7 +9,8 @@ use super::map::CowMap;
 use super::selector_index::SelectorIndex;
 use crate::pod::PodInfo;
 use crate::terms::{
-    HOSTNAME, LabelQuery, NamespacedLabel, NodeInclusionPolicy, SpreadConstraint, TallyKey, ZONE, spread_query,
+    HOSTNAME, LabelQuery, NamespacedLabel, NodeInclusionPolicy, SpreadConstraint, TallyKey, ZONE,
+    spread_query,
 };
 
 /// A kind of object that selects pods.
@@ -47,7 +48,10 @@ pub(super) struct DefaultSpreadSelectors {
     count: usize,
 }
 
-fn required_labels<'a>(namespace: &'a str, query: &'a LabelQuery) -> impl Iterator<Item = NamespacedLabel<'a>> {
+fn required_labels<'a>(
+    namespace: &'a str,
+    query: &'a LabelQuery,
+) -> impl Iterator<Item = NamespacedLabel<'a>> {
     query.required_labels().map(move |(key, value)| (Some(namespace), key, value))
 }
 

@@ -14,9 +14,9 @@ mod sample;
 
 pub use encoder::{CONTENT_TYPE, MetricType, TextEncoder};
 pub use histogram::{DEFAULT_BUCKETS, Histogram};
+pub use process::{encode_process_metrics, open_fds};
 #[doc(hidden)]
 pub use {histogram::SharedHistogram, native::NativeBuckets, page::MetricsPage};
-pub use process::{encode_process_metrics, open_fds};
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

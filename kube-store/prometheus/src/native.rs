@@ -87,7 +87,9 @@ mod tests {
     #[test]
     fn native_buckets_include_their_upper_bound() {
         let (buckets, merged) = (NativeBuckets::default(), NativeBuckets::default());
-        [2.0, 1.0, 0.99, 1.01, 0.5, 0.0, -1.0, f64::NAN, f64::INFINITY].into_iter().for_each(|it| buckets.observe(it));
+        [2.0, 1.0, 0.99, 1.01, 0.5, 0.0, -1.0, f64::NAN, f64::INFINITY]
+            .into_iter()
+            .for_each(|it| buckets.observe(it));
         merged.merge(&buckets);
         with_native_buckets(|| {
             let expected = [(ZERO_INDEX, 3), (-8.0, 1), (0.0, 2), (1.0, 1), (8.0, 1), (MAX_INDEX, 1)];

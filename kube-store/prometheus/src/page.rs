@@ -2,7 +2,8 @@
 
 use crate::{CONTENT_TYPE, native, protobuf};
 
-const PROTOBUF: &str = "application/vnd.google.protobuf; proto=io.prometheus.client.MetricFamily; encoding=delimited";
+const PROTOBUF: &str =
+    "application/vnd.google.protobuf; proto=io.prometheus.client.MetricFamily; encoding=delimited";
 
 /// An encoded metrics page.
 #[derive(Debug)]
@@ -17,7 +18,9 @@ impl MetricsPage {
     /// Renders a page as text, or as protobuf with native histograms if the `Accept` header prefers that.
     pub fn render(accept: &str, text: impl FnOnce() -> String) -> Self {
         match prefers_protobuf(accept) {
-            true => Self { content_type: PROTOBUF, body: protobuf::from_text(&native::with_native_buckets(text)) },
+            true => {
+                Self { content_type: PROTOBUF, body: protobuf::from_text(&native::with_native_buckets(text)) }
+            }
             false => Self { content_type: CONTENT_TYPE, body: text().into_bytes() },
         }
     }

@@ -65,7 +65,8 @@ impl Family<'_> {
 fn histogram(series: &[Sample<'_>]) -> Message {
     let buckets = Vec::from_iter(series.iter().filter_map(|it| Some((it.bound?, it.value as u64))));
     let (classic, rest) = buckets.split_at(buckets.iter().take_while(|(bound, _)| bound.is_finite()).count());
-    let native = Vec::from_iter(rest.windows(2).map(|pair| (pair[1].0 as i64, pair[1].1.saturating_sub(pair[0].1))));
+    let native =
+        Vec::from_iter(rest.windows(2).map(|pair| (pair[1].0 as i64, pair[1].1.saturating_sub(pair[0].1))));
     // Both kinds of buckets are read while requests are observed. Prometheus rejects a native histogram whose
     // buckets do not add up to its count, so they determine it.
     let count = match native.is_empty() {

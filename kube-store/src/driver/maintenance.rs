@@ -225,7 +225,9 @@ mod tests {
     async fn loaded_values_are_compressed_after_store_opens() {
         let (mut state, value) = (MvccState::new(false), Bytes::from("value ".repeat(100)));
         for number in 0..1000 {
-            state.apply(TxnRequest::of([PutRequest::new(format!("/{number}"), value.clone()).into()])).unwrap();
+            state
+                .apply(TxnRequest::of([PutRequest::new(format!("/{number}"), value.clone()).into()]))
+                .unwrap();
         }
         state.publish(Revision::MAX);
         let store = MvccDriver::start(state, Config { pack: true, ..Config::default() });

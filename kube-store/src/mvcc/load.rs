@@ -70,7 +70,15 @@ impl StateLoader {
     /// Creates an empty loader. Lease TTLs restart at `now`.
     pub(crate) fn new(now: Instant) -> Self {
         let (histories, positions, events) = Default::default();
-        Self { state: MvccState::new(true), histories, positions, revision: 0, events, has_format: false, now }
+        Self {
+            state: MvccState::new(true),
+            histories,
+            positions,
+            revision: 0,
+            events,
+            has_format: false,
+            now,
+        }
     }
 
     /// Adds the next persisted change.

@@ -104,9 +104,11 @@ async fn offer_load_balancer_ips(
 ) {
     let max_pause = std::time::Duration::from_millis(250);
     let mut services =
-        WatchedMap::of(Source::all::<Service>(client.clone(), seed_for(node)), load_balancer_ips).paced(max_pause);
+        WatchedMap::of(Source::all::<Service>(client.clone(), seed_for(node)), load_balancer_ips)
+            .paced(max_pause);
     let mut slices =
-        WatchedMap::of(Source::all::<EndpointSlice>(client, seed_for(node)), ready_endpoint_nodes).paced(max_pause);
+        WatchedMap::of(Source::all::<EndpointSlice>(client, seed_for(node)), ready_endpoint_nodes)
+            .paced(max_pause);
     let (mut by_service, mut local) = (BTreeMap::new(), BTreeSet::new());
     loop {
         tokio::select! {

@@ -6,7 +6,7 @@
 use kube_api_schema::decode::decode_embedded_json;
 use kube_api_schema::schema::Schema;
 use serde::Serializer;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 /// Returns the path element for a field of an object.
 pub(super) fn field(name: &str) -> String {
@@ -56,8 +56,9 @@ pub(super) fn to_display(element: &str) -> String {
         "f:" => format!(".{rest}"),
         "v:" => format!("[={rest}]"),
         "k:" => {
-            let keys: Map<String, Value> = serde_json::from_str(rest).unwrap_or_default();
-            let keys: Vec<String> = keys.iter().map(|(key, value)| format!("{key}={value}")).collect();
+            let keys = decode_embedded_json(rest.as_bytes()).unwrap_or_default();
+            let keys: Vec<String> =
+                keys.as_object().into_iter().flatten().map(|(key, value)| format!("{key}={value}")).collect();
             format!("[{}]", keys.join(","))
         }
         _ => format!("[{rest}]"),

@@ -4,6 +4,7 @@
 //! who switches back finds the annotation up to date. Both apply only to the field manager `kubectl`: any
 //! other manager name opts out.
 
+use kube_api_schema::decode::decode_embedded_json;
 use kube_api_schema::object::meta_mut;
 use serde_json::Value;
 
@@ -43,7 +44,7 @@ pub(super) fn drop_client_side_conflicts(
 
 /// Returns the fields in the last-applied annotation that are unchanged in the live object.
 fn client_side_applied_fields(live: &Value, scope: &ManagedFieldsScope) -> Option<FieldSet> {
-    let applied: Value = serde_json::from_str(annotation(live)?).ok()?;
+    let applied = decode_embedded_json(annotation(live)?.as_bytes()).ok()?;
     let is_same_version = applied.get("apiVersion") == live.get("apiVersion");
     if !is_same_version || type_check::type_errors(&applied, scope.definition()).is_some() {
         return None;

@@ -1,5 +1,6 @@
 //! kubectl's dialect of JSONPath, as used by a CRD's printer columns.
 
+use kube_api_schema::decode::decode_embedded_json;
 use serde_json::Value;
 
 /// A parsed JSONPath, such as `.spec.containers[0].image`, `.status.conditions[?(@.type=="Ready")].status` or
@@ -153,7 +154,7 @@ fn parse_filter(text: &str, depth: usize) -> Option<JsonPathStep> {
     let right = text.get(at + operator.len()..)?.trim();
     let right = match unquote(right) {
         Some(text) => text.into(),
-        None => serde_json::from_str(right).ok()?,
+        None => decode_embedded_json(right.as_bytes()).ok()?,
     };
     Some(JsonPathStep::Filter { left: path(text.get(..at)?)?, operator, right: Some(right) })
 }

@@ -21,7 +21,8 @@ impl EffectiveDefaultClass {
     pub fn among(kind: &Kind, objects: impl Iterator<Item = Value>) -> Option<Self> {
         let defaults = kind.printer.marks_effective_default.then_some(objects)?.filter(is_default);
         let order = |class: Value| {
-            let [created, name] = ["/metadata/creationTimestamp", "/metadata/name"].map(|at| text(&class, at).to_owned());
+            let [created, name] =
+                ["/metadata/creationTimestamp", "/metadata/name"].map(|at| text(&class, at).to_owned());
             (Reverse(created), name)
         };
         defaults.map(order).min().map(|(_, name)| Self(name))

@@ -110,7 +110,8 @@ impl Printer {
         let headings = versioned::columns_for(level, kind).or_else(|| cells::columns_for(group, kind));
         let printer = headings.map_or_else(Self::default, |headings| Self::from_specs(&headings));
         let conditions = if (group, kind) == ("", "Pod") { pod::row_conditions } else { printer.conditions };
-        let marks_effective_default = level >= Level::V1_37 && (group, kind) == ("storage.k8s.io", "StorageClass");
+        let marks_effective_default =
+            level >= Level::V1_37 && (group, kind) == ("storage.k8s.io", "StorageClass");
         Self { uses_storage_version: true, marks_effective_default, conditions, ..printer }
     }
 

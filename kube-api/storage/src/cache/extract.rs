@@ -22,12 +22,17 @@ pub(super) fn extract_values(document: &[u8], pointers: &[&str]) -> serde_json::
 fn scan_document(document: &[u8], pointers: &[&str]) -> Option<Vec<Value>> {
     let (mut scanner, mut values) = (JsonScanner::new(document), vec![Value::Null; pointers.len()]);
     let pending = pointers.iter().enumerate();
-    let pending: Vec<_> = pending.filter_map(|(slot, pointer)| Some((pointer.strip_prefix('/')?, slot))).collect();
+    let pending: Vec<_> =
+        pending.filter_map(|(slot, pointer)| Some((pointer.strip_prefix('/')?, slot))).collect();
     scan_value(&mut scanner, &pending, &mut values)?;
     scanner.rest().is_empty().then_some(values)
 }
 
-fn scan_value(scanner: &mut JsonScanner<'_>, pending: &[PendingPointer<'_>], values: &mut [Value]) -> Option<()> {
+fn scan_value(
+    scanner: &mut JsonScanner<'_>,
+    pending: &[PendingPointer<'_>],
+    values: &mut [Value],
+) -> Option<()> {
     if scanner.rest().first()?.is_ascii_whitespace() {
         return None;
     }
@@ -38,7 +43,9 @@ fn scan_value(scanner: &mut JsonScanner<'_>, pending: &[PendingPointer<'_>], val
     while has_more {
         let key = scanner.key()?;
         below.clear();
-        below.extend(pending.iter().filter_map(|(pointer, slot)| Some((strip_segment(pointer, &key)?, *slot))));
+        below.extend(
+            pending.iter().filter_map(|(pointer, slot)| Some((strip_segment(pointer, &key)?, *slot))),
+        );
         if below.iter().any(|(rest, _)| rest.is_empty()) {
             store(scanner.parse()?, &below, values)?;
         } else {

@@ -60,7 +60,8 @@ async fn decode_all(kind: &Arc<Kind>, kvs: Vec<KeyValue>) -> Result<Vec<DecodedO
 }
 
 fn decode_batch(kind: &Kind, kvs: Vec<KeyValue>) -> Vec<DecodedObject> {
-    let decode = |kv: KeyValue| match CacheEntry::new(kind, kv.key.clone(), kv.value.clone(), kv.mod_revision) {
+    let decode = |kv: KeyValue| match CacheEntry::new(kind, kv.key.clone(), kv.value.clone(), kv.mod_revision)
+    {
         Ok(entry) => Ok(Arc::new(entry)),
         Err(_) => Err(kv),
     };
@@ -101,7 +102,10 @@ mod tests {
         assert_eq!((cache.stats().objects, cache.undecodable(b"/x/")), (OBJECTS, 1));
         let stored = store.get("/x/1000").await.unwrap().unwrap();
         let cached = || cache.entry(&stored.key).unwrap().object();
-        assert_eq!((cached().stored.as_ptr(), cached().revision), (stored.value.as_ptr(), stored.mod_revision));
+        assert_eq!(
+            (cached().stored.as_ptr(), cached().revision),
+            (stored.value.as_ptr(), stored.mod_revision)
+        );
         tokio::time::sleep(Duration::from_secs(1)).await;
         assert!(cached().stored == stored.value && cached().stored.as_ptr() != stored.value.as_ptr());
     }

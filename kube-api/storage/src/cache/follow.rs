@@ -182,7 +182,10 @@ impl WatchCacheInner {
         Ok(())
     }
 
-    pub(super) fn decode_entry(&self, KeyValue { key, value, mod_revision, .. }: KeyValue) -> Option<Arc<CacheEntry>> {
+    pub(super) fn decode_entry(
+        &self,
+        KeyValue { key, value, mod_revision, .. }: KeyValue,
+    ) -> Option<Arc<CacheEntry>> {
         let entry = CacheEntry::new(&self.kind, key.clone(), value, mod_revision).map(Arc::new);
         if let Err(error) = &entry {
             tracing::error!(?key, %error, "failed to decode stored object");

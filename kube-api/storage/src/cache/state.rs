@@ -118,7 +118,9 @@ impl WatchCacheState {
 
     /// Compresses up to `budget` objects of the last list. Returns whether none is left.
     pub(super) fn pack_listed(&mut self, budget: usize) -> bool {
-        let (Some(packer), Some((listed, from))) = (&mut self.packer, self.unpacked.take()) else { return true };
+        let (Some(packer), Some((listed, from))) = (&mut self.packer, self.unpacked.take()) else {
+            return true;
+        };
         let mut objects = self.objects.range_mut(from..);
         // An object that has changed since the list is compressed when its change leaves the history.
         for (_, entry) in objects.by_ref().take(budget).filter(|(_, entry)| entry.revision() <= listed) {

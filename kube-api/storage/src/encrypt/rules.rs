@@ -64,7 +64,10 @@ impl EncryptionRules {
         let group = if group == "core" { "" } else { group };
         // There are few rules, and a hash lookup would allocate its key for every stored object.
         let rule = |group: &str, plural: &str| {
-            self.0.iter().find(|(pattern, _)| pattern.0 == group && pattern.1 == plural).map(|(_, chain)| chain)
+            self.0
+                .iter()
+                .find(|(pattern, _)| pattern.0 == group && pattern.1 == plural)
+                .map(|(_, chain)| chain)
         };
         rule(group, plural).or_else(|| rule(group, "*")).or_else(|| rule("*", "*"))
     }

@@ -228,6 +228,9 @@ async fn oidc_metrics_count_results_and_key_fetches() {
         format!("jwks_fetch_last_timestamp_seconds{{result=\"success\",{issuer}}} "),
         format!("jwks_fetch_last_key_set_info{{{issuer},hash=\"sha256:"),
     ] {
-        assert!(text.contains(&format!("apiserver_authentication_jwt_authenticator_{series}")), "{series}\n{text}");
+        assert!(
+            text.contains(&format!("apiserver_authentication_jwt_authenticator_{series}")),
+            "{series}\n{text}"
+        );
     }
 }

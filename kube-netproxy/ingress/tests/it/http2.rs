@@ -42,7 +42,9 @@ async fn generated_response_to_http2_head_has_length_but_no_body() {
     let (_running, client, _listener) = start_with_raw_endpoint(Config::default()).await;
     let mut client = http2_client(client).await;
     for (url, status) in [("http://b.test/", 404), ("http://a.test/empty", 503)] {
-        let mut send = |method| client.send_request(Request::builder().method(method).uri(url).body(Full::default()).unwrap());
+        let mut send = |method| {
+            client.send_request(Request::builder().method(method).uri(url).body(Full::default()).unwrap())
+        };
         let text = with_timeout(send("GET")).await.unwrap().collect().await.unwrap().to_bytes();
         let (head, body) = with_timeout(send("HEAD")).await.unwrap().into_parts();
         assert_eq!(head.status, status);

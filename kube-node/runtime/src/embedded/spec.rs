@@ -54,7 +54,10 @@ impl OciSpecInputs<'_> {
 
 /// Builds the OCI runtime spec with the edits of CDI devices, and returns their hooks separately. An error is a
 /// user-facing message about a config that cannot be satisfied.
-pub(super) fn build_with_edits(inputs: &OciSpecInputs<'_>, edits: ContainerEdits) -> Result<(Spec, Hooks), String> {
+pub(super) fn build_with_edits(
+    inputs: &OciSpecInputs<'_>,
+    edits: ContainerEdits,
+) -> Result<(Spec, Hooks), String> {
     let mut spec = build(inputs)?;
     let hooks = cdi::inject(&mut spec, edits)?;
     add_default_home(&mut spec.process.env, &inputs.identity.home);

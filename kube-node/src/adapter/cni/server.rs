@@ -60,7 +60,8 @@ impl CniServer {
             let listener = UnixListener::bind(path)?;
             std::fs::set_permissions(path, Permissions::from_mode(0o600)).map(|()| listener)
         };
-        let listener = ShortSocketPath::new(socket).and_then(|short| bind(short.as_path()))
+        let listener = ShortSocketPath::new(socket)
+            .and_then(|short| bind(short.as_path()))
             .map_err(Error::io(format!("listen on {}", socket.display())))?;
         Ok(Box::pin(self.clone().accept(listener)))
     }

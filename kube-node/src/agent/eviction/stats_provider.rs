@@ -10,7 +10,10 @@ use crate::{
     agent::PodTable,
     cgroups,
     config::Config,
-    node::{SignalObservations, container_fs_availability, disk_availability, image_fs_availability, read_eviction_signals},
+    node::{
+        SignalObservations, container_fs_availability, disk_availability, image_fs_availability,
+        read_eviction_signals,
+    },
     seam::{ContainerId, Runtime},
     stats::{
         StatsCollector, StatsScope,
@@ -79,7 +82,9 @@ impl EvictionStatsProvider for HostStatsProvider {
     }
 
     async fn has_layers_on_node_fs(&self) -> bool {
-        let Some([layers, _]) = container_fs_availability(&*self.runtime.images()).await else { return false };
+        let Some([layers, _]) = container_fs_availability(&*self.runtime.images()).await else {
+            return false;
+        };
         let root = self.config.root_dir.clone();
         let node_fs = tokio::task::spawn_blocking(move || disk_availability(&root)).await;
         node_fs.is_ok_and(|[bytes, _]| bytes.is_same_filesystem(layers))

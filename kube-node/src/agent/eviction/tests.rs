@@ -280,9 +280,12 @@ async fn disk_pressure_evicts_terminating_pod() {
 async fn writable_layers_count_toward_nodefs_if_image_filesystem_is_split() {
     const NODE_FS: usize = 1;
     const IMAGE_FS: usize = 3;
-    for (is_split, signal, victim) in
-        [(false, NODE_FS, "idle"), (false, IMAGE_FS, "writer"), (true, NODE_FS, "writer"), (true, IMAGE_FS, "idle")]
-    {
+    for (is_split, signal, victim) in [
+        (false, NODE_FS, "idle"),
+        (false, IMAGE_FS, "writer"),
+        (true, NODE_FS, "writer"),
+        (true, IMAGE_FS, "idle"),
+    ] {
         let mut node = EvictionFixture::new();
         node.add_pod("idle", json!({"priority": 0}), 0, 0);
         node.add_pod("writer", json!({"priority": 1}), 0, 100);

@@ -240,7 +240,8 @@ async fn accepted_resize_makes_room_for_earlier_deferred_one() {
 #[tokio::test(start_paused = true)]
 async fn cpu_limit_uses_configured_cfs_period() {
     let (cluster, config) = KubeletFixture::with_one_cpu();
-    let document = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\ncpuCFSQuotaPeriod: 10ms";
+    let document =
+        "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\ncpuCFSQuotaPeriod: 10ms";
     let cpu_cfs_quota_period = crate::Settings::from_yaml(document).unwrap().agent.cpu_cfs_quota_period;
     cluster.start_with(Config { cpu_cfs_quota_period, ..config }, Vec::new());
     cluster.api.put("pods", pod_with_cpu("web", "500m"));

@@ -139,7 +139,8 @@ async fn checkpoint_endpoint_explains_its_failures() {
 #[tokio::test(start_paused = true)]
 async fn head_request_for_metrics_is_authenticated() {
     let cluster = KubeletFixture::new();
-    let server = KubeletServer::new(Arc::new(cluster.runtime.clone()), cluster.clock, AllowedClients::default());
+    let server =
+        KubeletServer::new(Arc::new(cluster.runtime.clone()), cluster.clock, AllowedClients::default());
     let response = server.oneshot(Request::head("/metrics").body(()).unwrap()).await.unwrap();
     assert_eq!(response.status(), StatusCode::UNAUTHORIZED);
 }

@@ -98,18 +98,24 @@ async fn selinux_metrics_count_warnings_until_labels_are_enforced() {
         let CsiFixture { volumes, .. } = &selinux_node(minor, true, "ReadWriteOnce").await;
         let mut ambiguous = json!(labelled_pod("e", "s0:c1", None));
         ambiguous["spec"]["initContainers"] = ambiguous["spec"]["containers"].clone();
-        ambiguous["spec"]["initContainers"][0]["securityContext"] = json!({"seLinuxOptions": {"level": "s0:c2"}});
+        ambiguous["spec"]["initContainers"][0]["securityContext"] =
+            json!({"seLinuxOptions": {"level": "s0:c2"}});
         for pod in [labelled_pod("d", "s0 c1", None), serde_json::from_value(ambiguous).unwrap()] {
             assert_eq!(mount(volumes, &pod).await.is_ok(), minor == 36);
             volumes.unmount(pod.metadata.uid.as_deref().unwrap()).await.unwrap();
         }
-        for (name, level, is_ok) in [("a", "s0:c1", true), ("b", "s0:c1", true), ("c", "s0:c2", minor == 36)] {
+        for (name, level, is_ok) in [("a", "s0:c1", true), ("b", "s0:c1", true), ("c", "s0:c2", minor == 36)]
+        {
             assert_eq!(mount(volumes, &labelled_pod(name, level, None)).await.is_ok(), is_ok);
         }
         let page = volumes.metrics.render();
         let samples = page.lines().filter_map(|line| line.strip_prefix("volume_manager_selinux_"));
-        let counted_once = samples.map(|line| line.strip_suffix(" 1")?.split_once("_total{access_mode=\"RWO\""));
+        let counted_once =
+            samples.map(|line| line.strip_suffix(" 1")?.split_once("_total{access_mode=\"RWO\""));
         let names: Vec<_> = counted_once.map(|parts| parts.expect(&page).0.replace(severity, "*")).collect();
-        assert_eq!(names, ["volumes_admitted", "container_*", "pod_context_mismatch_*", "volume_context_mismatch_*"]);
+        assert_eq!(
+            names,
+            ["volumes_admitted", "container_*", "pod_context_mismatch_*", "volume_context_mismatch_*"]
+        );
     }
 }

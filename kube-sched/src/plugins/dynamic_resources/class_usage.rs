@@ -37,7 +37,9 @@ impl<'a> ClassDevices<'a> {
                 let is_per_device = slice.reachable == DeviceNodeAccess::PerDevice;
                 let is_accessible = slice.reachable.from_node(node);
                 for device in &slice.devices {
-                    if (is_accessible || is_per_device && device.reachable.from_node(node)) && self.selects(device)? {
+                    if (is_accessible || is_per_device && device.reachable.from_node(node))
+                        && self.selects(device)?
+                    {
                         total += 1;
                         allocated += i64::from(taken.is_some_and(|taken| taken.contains_key(&device.name)));
                     }

@@ -128,13 +128,16 @@ fn extended_resource_is_scored_by_allocated_devices_of_its_class() {
         let devices: Vec<_> = (0..count).map(|index| json!({"name": format!("gpu-{index}")})).collect();
         let pool = json!({"name": node, "generation": 1, "resourceSliceCount": 1});
         let spec = json!({"driver": "many.example.com", "nodeName": node, "pool": pool, "devices": devices});
-        snapshot.devices_mut().upsert_slice(&parse(json!({"metadata": {"name": format!("many-{node}")}, "spec": spec})));
+        snapshot
+            .devices_mut()
+            .upsert_slice(&parse(json!({"metadata": {"name": format!("many-{node}")}, "spec": spec})));
     }
     let resources = vec![ResourceWeight { name: GPU.into(), weight: 1 }];
     let plugin = NodeResourcesFit { resources, ..NodeResourcesFit::default() };
     let scores = |snapshot: &Snapshot| {
         let (pod, nodes) = (pod("p", GPU, 1), ["a", "b"].map(|name| snapshot.node(name).unwrap().id()));
-        let (mut scorer, mut scores) = (Score::compile(&plugin, &Cycle { snapshot, pod: &pod }, &nodes).unwrap(), [0; 2]);
+        let (mut scorer, mut scores) =
+            (Score::compile(&plugin, &Cycle { snapshot, pod: &pod }, &nodes).unwrap(), [0; 2]);
         scorer.score(&nodes, &mut scores);
         assert_eq!(scorer.reach(), ResultDependencies::Cluster);
         scores

@@ -104,7 +104,11 @@ impl<'a> ScoredResource<'a> {
             "cpu" => Self::Cpu(base.milli_cpu),
             "memory" => Self::Memory(base.memory),
             "ephemeral-storage" => Self::Ephemeral(pod.requests.base.ephemeral_storage),
-            name => Self::Extended(name, Some(pod.requests.get(name)).filter(|amount| *amount != 0)?, ClassDevices::of_resource(cycle.snapshot, name)),
+            name => Self::Extended(
+                name,
+                Some(pod.requests.get(name)).filter(|amount| *amount != 0)?,
+                ClassDevices::of_resource(cycle.snapshot, name),
+            ),
         })
     }
 
@@ -129,7 +133,8 @@ impl<'a> ScoredResource<'a> {
             Self::Extended(name, amount, ref devices) => {
                 let advertised = node.extended(name);
                 let devices = devices.as_ref().filter(|_| advertised.0 == 0);
-                let (total, used) = devices.and_then(|devices| devices.count_on(node.info()?)).unwrap_or(advertised);
+                let (total, used) =
+                    devices.and_then(|devices| devices.count_on(node.info()?)).unwrap_or(advertised);
                 (used + amount, total)
             }
         }

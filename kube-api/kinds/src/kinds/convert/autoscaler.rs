@@ -2,6 +2,7 @@
 //! utilization and keeps the rest in annotations, so that a round trip through a `v1` client loses nothing.
 
 use kube_api_schema::Level;
+use kube_api_schema::decode::decode_embedded_json;
 use kube_api_schema::object::{field_mut, map_mut};
 use serde_json::{Value, json};
 
@@ -78,7 +79,7 @@ pub(in crate::kinds) fn to_v2(object: &mut Value) {
             .get_mut("metadata")
             .and_then(|metadata| take(metadata, "annotations", &format!("{ANNOTATION_PREFIX}{name}")));
         let Some(mut value) =
-            annotation.and_then(|annotation| serde_json::from_str::<Value>(annotation.as_str()?).ok())
+            annotation.and_then(|annotation| decode_embedded_json(annotation.as_str()?.as_bytes()).ok())
         else {
             continue;
         };

@@ -1,9 +1,12 @@
 //! Validates ConfigMaps, Secrets, Leases, ControllerRevisions, Namespaces and StorageVersionMigrations.
 
+use std::collections::BTreeMap;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kube_api_schema::Level;
 use kube_api_schema::field::FieldError;
+use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
 
 use super::check::FieldConstraint::{
@@ -135,7 +138,7 @@ fn validate_secret(object: &Value) -> Vec<FieldError> {
 /// Returns the error if base64 text is not a JSON object. Errors at the start of the input use Go's wording.
 fn json_object_error(encoded: &str) -> Option<String> {
     let bytes = STANDARD.decode(encoded).ok()?;
-    let error = serde_json::from_slice::<Map<String, Value>>(&bytes).err()?;
+    let error = serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(&bytes).err()?;
     let text = String::from_utf8_lossy(&bytes);
     let text = text.trim_start();
     let Some(first) = text.chars().next() else { return Some("unexpected end of JSON input".to_owned()) };

@@ -113,7 +113,8 @@ async fn head_response_has_content_length_but_no_body() {
     for (path, length) in [("/", Some("1")), ("/long", Some("1048576")), ("/watch", None)] {
         let head = || Request::head(format!("https://localhost{path}")).body(Empty::new()).unwrap();
         http1.ready().await.unwrap();
-        for response in [http1.send_request(head()).await.unwrap(), http2.send_request(head()).await.unwrap()] {
+        for response in [http1.send_request(head()).await.unwrap(), http2.send_request(head()).await.unwrap()]
+        {
             let (parts, body) = response.into_parts();
             assert_eq!(parts.headers.get("content-length").map(|value| value.to_str().unwrap()), length);
             let body = tokio::time::timeout(TEST_TIMEOUT, body.collect()).await.unwrap().unwrap();

@@ -154,7 +154,8 @@ impl Mesh {
             return self.disabled_loop().await;
         }
         let source = Source::all::<Node>(self.client.clone(), seed_for(&self.config.node_name) ^ 6);
-        let mut watched = WatchedMap::of(source, |node: &Node| Some(WatchedNode::of(node))).paced(MAX_SYNC_PAUSE);
+        let mut watched =
+            WatchedMap::of(source, |node: &Node| Some(WatchedNode::of(node))).paced(MAX_SYNC_PAUSE);
         let (mut state, mut resync_at) = (MeshState::default(), Instant::now());
         let mut round = Box::pin(self.probe_round(&state));
         loop {
