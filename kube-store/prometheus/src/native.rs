@@ -28,6 +28,9 @@ thread_local! {
 #[derive(Debug, Default)]
 pub struct NativeBuckets(Mutex<Vec<u64>>);
 
+// Like the atomic counts beside them, the buckets are valid after a panic.
+impl std::panic::RefUnwindSafe for NativeBuckets {}
+
 impl NativeBuckets {
     /// Counts an observation. A negative one counts as zero.
     pub fn observe(&self, value: f64) {
