@@ -3,7 +3,7 @@
 
 use super::Component::{self, ControllerManager, Kubelet, Proxy, Scheduler};
 
-/// What turning a gate off does.
+/// The effect of disabling a feature gate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Effect {
     /// The component reads the gate.

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use kube_api_schema::Level;
 
 /// Settings of an audit log that take effect only if the cluster turns out to be at 1.36 or later, which is not known
-/// when the log is opened. The limits spare the files that were rotated before they first applied, since nobody asked
-/// to delete those. Clones share the version.
+/// when the log is opened. The default retention limits never delete files that were rotated before they first
+/// applied. Clones share the version.
 #[derive(Debug, Clone, Default)]
 #[doc(hidden)]
 pub struct VersionedLogDefaults {
