@@ -36,8 +36,9 @@ fn deployment(runtime: &Runtime) -> Value {
     });
     // Containers of the fake runtime would never pass a readiness probe.
     if *runtime != Runtime::Fake {
-        container["readinessProbe"] =
-            json!({"httpGet": {"path": "/readyz", "port": "http"}, "periodSeconds": 1});
+        // Without a delay, the first probe can precede the listener and record a Warning event.
+        container["readinessProbe"] = json!({
+            "httpGet": {"path": "/readyz", "port": "http"}, "initialDelaySeconds": 1, "periodSeconds": 1});
     }
     json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "demo"}, "spec": {
     "replicas": REPLICAS,
