@@ -1,5 +1,6 @@
 //! The watched API objects from which derived state, such as compiled RBAC rules, is computed.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,6 +24,8 @@ struct LazilyDecodedObject {
     /// The encoded object, shared with the watch cache.
     encoded: VersionedObject,
     value: OnceLock<Option<Value>>,
+    /// The result of [`WatchedObjects::compile_each`], which outlasts `value`.
+    compiled: OnceLock<Arc<dyn Any + Send + Sync>>,
     /// Whether the object has already been logged as malformed.
     is_logged: AtomicBool,
 }
@@ -47,6 +50,22 @@ impl WatchedObjects {
     ) -> impl Iterator<Item = T> {
         self.entries(group, plural).filter_map(move |(key, object)| {
             read(object.value(key)?).inspect_err(|error| object.log_malformed(key, error)).ok()
+        })
+    }
+
+    /// Compiles each object of a kind, once per revision. All calls for a kind must pass the same function.
+    pub(crate) fn compile_each<T: Send + Sync + 'static>(
+        &self,
+        (group, plural): StaticGroupResource,
+        compile: impl Fn(&Value) -> T,
+    ) -> impl Iterator<Item = Arc<T>> {
+        self.entries(group, plural).filter_map(move |(key, object)| {
+            if let Some(compiled) = object.compiled.get() {
+                return Arc::clone(compiled).downcast::<T>().ok();
+            }
+            let compiled = Arc::new(compile(object.value(key)?));
+            _ = object.compiled.set(compiled.clone());
+            Some(compiled)
         })
     }
 
@@ -109,7 +128,7 @@ impl WatchedObjects {
 
 impl LazilyDecodedObject {
     fn new(encoded: VersionedObject) -> Self {
-        Self { encoded, value: OnceLock::new(), is_logged: AtomicBool::new(false) }
+        Self { encoded, value: OnceLock::new(), compiled: OnceLock::new(), is_logged: AtomicBool::new(false) }
     }
 
     fn value(&self, key: &Bytes) -> Option<&Value> {

@@ -96,3 +96,20 @@ fn materialized_view_decodes_objects_again_after_cache_drop() {
     objects.drop_decoded();
     assert_eq!(versions(&objects), ["0"]);
 }
+
+#[test]
+fn view_compiles_each_revision_once() {
+    let (kind, calls) = (CONFIG_MAP_KINDS[0], AtomicUsize::new(0));
+    let mut objects = WatchedObjects::new(CONFIG_MAP_KINDS);
+    let mut compile_after = |name| {
+        objects.apply(kind, ReflectorEvent::Upsert(entry(name)));
+        objects.drop_decoded();
+        objects
+            .compile_each(kind, |_| calls.fetch_add(1, Ordering::Relaxed))
+            .map(|call| *call)
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(compile_after("a"), [0]);
+    assert_eq!(compile_after("b"), [0, 1]);
+    assert_eq!(compile_after("a"), [2, 1]);
+}

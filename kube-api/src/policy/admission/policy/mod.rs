@@ -1,6 +1,6 @@
 //! CEL admission policies: ValidatingAdmissionPolicy and MutatingAdmissionPolicy.
 //!
-//! Policies and their bindings are compiled together whenever any of them changes. A policy without a binding
+//! A policy or binding is compiled when it changes. A policy without a binding
 //! has no effect. An error in a policy surfaces only when the policy matches a request, and is handled
 //! according to its `failurePolicy`.
 
@@ -10,6 +10,7 @@ mod params;
 mod validating;
 mod validation;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use kube_api_cel::Environment;
@@ -38,9 +39,16 @@ pub(super) const VALIDATING: &[StaticGroupResource] =
 pub(super) const MUTATING: &[StaticGroupResource] =
     &[(GROUP, "mutatingadmissionpolicies"), (GROUP, "mutatingadmissionpolicybindings")];
 
-/// A compiled admission policy with its bindings. `R` holds its validations or mutations.
+/// A policy with its bindings.
 #[derive(Debug)]
-pub(super) struct CompiledPolicy<R> {
+pub(super) struct BoundPolicy<R> {
+    policy: Arc<CompiledPolicy<R>>,
+    bindings: Vec<Arc<PolicyBinding>>,
+}
+
+/// A compiled admission policy. `R` holds its validations or mutations.
+#[derive(Debug)]
+struct CompiledPolicy<R> {
     name: String,
     matcher: Option<RequestMatcher>,
     environment: Environment,
@@ -49,13 +57,13 @@ pub(super) struct CompiledPolicy<R> {
     ignores_failures: bool,
     param_kind: Option<ParamKind>,
     rules: R,
-    bindings: Vec<PolicyBinding>,
     metrics: AdmissionMetrics,
 }
 
 #[derive(Debug)]
 struct PolicyBinding {
     name: String,
+    policy_name: String,
     matcher: Option<RequestMatcher>,
     param_ref: Option<ParamRef>,
     /// The binding's `validationActions`: `Deny`, `Warn` or `Audit`.
@@ -65,7 +73,7 @@ struct PolicyBinding {
 /// The compiled policies and the authorizer, as used by both the validating and the mutating policy plugin.
 #[derive(Debug)]
 pub(super) struct PolicySource<R> {
-    pub(super) policies: AdmissionSource<CompiledPolicy<R>>,
+    pub(super) policies: AdmissionSource<BoundPolicy<R>>,
     pub(super) authorizer: Arc<dyn Authorizer>,
 }
 
@@ -73,7 +81,7 @@ pub(super) struct PolicySource<R> {
 pub(super) fn compile_mutating(
     objects: &WatchedObjects,
     metrics: &AdmissionMetrics,
-) -> Vec<CompiledPolicy<CompiledPolicyMutations>> {
+) -> Vec<BoundPolicy<CompiledPolicyMutations>> {
     compile_policies(objects, MUTATING, CompiledPolicyMutations::new, metrics)
 }
 
@@ -81,27 +89,29 @@ pub(super) fn compile_mutating(
 pub(super) fn compile_validating(
     objects: &WatchedObjects,
     metrics: &AdmissionMetrics,
-) -> Vec<CompiledPolicy<CompiledPolicyValidations>> {
+) -> Vec<BoundPolicy<CompiledPolicyValidations>> {
     compile_policies(objects, VALIDATING, CompiledPolicyValidations::new, metrics)
 }
 
 /// Compiles the policies of one kind with their bindings, sorted by name.
-fn compile_policies<R>(
+fn compile_policies<R: Send + Sync + 'static>(
     objects: &WatchedObjects,
     kinds: &[StaticGroupResource],
     rules: fn(&Value, &Environment) -> R,
     metrics: &AdmissionMetrics,
-) -> Vec<CompiledPolicy<R>> {
+) -> Vec<BoundPolicy<R>> {
     let [policies, bindings] = kinds else { return Vec::new() };
-    let bindings_for = |name: &str| {
-        let all = objects.list(bindings.0, bindings.1);
-        all.filter(|binding| text(binding, "/spec/policyName") == name).map(PolicyBinding::new).collect()
+    let bindings: Vec<_> = objects.compile_each(*bindings, PolicyBinding::new).collect();
+    let mut by_policy: HashMap<&str, Vec<_>> = HashMap::with_capacity(bindings.len());
+    for binding in &bindings {
+        by_policy.entry(&binding.policy_name).or_default().push(Arc::clone(binding));
+    }
+    let compile = |policy: &Value| CompiledPolicy::new(policy, rules, kinds == MUTATING, metrics.clone());
+    let bind = |policy: Arc<CompiledPolicy<R>>| BoundPolicy {
+        bindings: by_policy.remove(policy.name.as_str()).unwrap_or_default(),
+        policy,
     };
-    let policy = |policy: &Value| {
-        let name = meta(policy, "name");
-        CompiledPolicy::new(policy, rules, kinds == MUTATING, bindings_for(name), metrics.clone())
-    };
-    objects.list(policies.0, policies.1).map(policy).collect()
+    objects.compile_each(*policies, compile).map(bind).collect()
 }
 
 impl<R> CompiledPolicy<R> {
@@ -109,7 +119,6 @@ impl<R> CompiledPolicy<R> {
         policy: &Value,
         rules: fn(&Value, &Environment) -> R,
         is_mutating: bool,
-        bindings: Vec<PolicyBinding>,
         metrics: AdmissionMetrics,
     ) -> Self {
         let spec = policy.get("spec").unwrap_or(&Value::Null);
@@ -132,7 +141,6 @@ impl<R> CompiledPolicy<R> {
             param_kind: param,
             rules: rules(spec, &environment),
             environment,
-            bindings,
             metrics,
         }
     }
@@ -192,6 +200,7 @@ impl PolicyBinding {
         let actions = spec.get("validationActions").and_then(Value::as_array).into_iter().flatten();
         Self {
             name: meta(binding, "name").to_owned(),
+            policy_name: text(spec, "/policyName").to_owned(),
             matcher: spec.get("matchResources").filter(|of| of.is_object()).map(RequestMatcher::new),
             param_ref: spec.get("paramRef").filter(|of| of.is_object()).map(ParamRef::new),
             actions: actions.filter_map(|action| Some(action.as_str()?.to_owned())).collect(),

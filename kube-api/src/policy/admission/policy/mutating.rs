@@ -11,7 +11,7 @@ use super::super::expression::{COST_BUDGET, CelInputs, evaluate_with_authorizer}
 use super::super::matching::{AdmissionAttributes, MatchedApiVersion};
 use super::super::{Admission, Review, operation_name};
 use super::mutation::CompiledPolicyMutations;
-use super::{CompiledPolicy, PolicyBinding, PolicySource};
+use super::{BoundPolicy, CompiledPolicy, PolicyBinding, PolicySource};
 
 const PLUGIN_NAME: &str = "MutatingAdmissionPolicy";
 
@@ -39,7 +39,7 @@ impl Admission for MutatingAdmissionPolicyPlugin {
     ) -> Result<()> {
         let policies = self.0.policies.for_request(review);
         admission_context::with_reinvocation(|round| round.begin(PLUGIN_NAME, object));
-        for policy in policies.iter() {
+        for BoundPolicy { policy, bindings } in policies.iter() {
             let attrs = AdmissionAttributes {
                 review,
                 operation: operation_name(review.operation),
@@ -55,7 +55,7 @@ impl Admission for MutatingAdmissionPolicyPlugin {
                     continue;
                 }
             };
-            for binding in &policy.bindings {
+            for binding in bindings {
                 *object =
                     self.apply_binding(policy, binding, &matched, (review, object, old, lookup)).await?;
             }

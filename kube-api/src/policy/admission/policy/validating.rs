@@ -14,7 +14,7 @@ use super::super::expression::{COST_BUDGET, CelInputs, evaluate_with_authorizer}
 use super::super::matching::AdmissionAttributes;
 use super::super::{Admission, CONNECT, Review, operation_name};
 use super::validation::{CompiledPolicyValidations, ValidationFailure};
-use super::{CompiledPolicy, PolicyBinding, PolicySource};
+use super::{BoundPolicy, CompiledPolicy, PolicyBinding, PolicySource};
 
 #[derive(Debug)]
 pub(in crate::policy::admission) struct ValidatingAdmissionPolicyPlugin(
@@ -67,7 +67,7 @@ impl ValidatingAdmissionPolicyPlugin {
 
     async fn validate_policy(
         &self,
-        policy: &CompiledPolicy<CompiledPolicyValidations>,
+        BoundPolicy { policy, bindings }: &BoundPolicy<CompiledPolicyValidations>,
         attrs: &AdmissionAttributes<'_>,
     ) -> Result<()> {
         let matched = match policy.matches(attrs).await {
@@ -77,7 +77,7 @@ impl ValidatingAdmissionPolicyPlugin {
         };
         let mut result = Ok(());
         let mut annotations: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for binding in &policy.bindings {
+        for binding in bindings {
             let all_inputs = match policy.inputs_for_binding(binding, attrs, &matched).await {
                 Ok(all_inputs) => all_inputs,
                 Err(error) => {
