@@ -127,6 +127,14 @@ impl<K: Cached> Informer<K> {
         Self::all(self.cache.state.read().rarest(index, index_keys))
     }
 
+    /// Returns one object for each key of an index: the first by namespace and name that satisfies `predicate`,
+    /// if any. The keys are in no particular order. `predicate` must not use this informer, which is locked.
+    #[doc(hidden)]
+    pub fn first_per_index_key(&self, index: &str, predicate: impl Fn(&K) -> bool) -> Vec<Arc<K>> {
+        let predicate = |object: &dyn CachedObject| downcast_ref::<K>(object).is_some_and(&predicate);
+        Self::all(self.cache.state.read().first_per_key(index, &predicate))
+    }
+
     /// Lists the existing objects whose latest version could not be decoded, ordered by key.
     pub fn unreadable(&self) -> Vec<Arc<UndecodableObject>> {
         self.cache.state.read().unreadable.values().cloned().collect()

@@ -60,6 +60,32 @@ fn spec_mismatch(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Op
     Some(reason.to_owned())
 }
 
+/// Whether a PV may be bound to any PVC that it matches.
+pub(super) fn is_available(volume: &PersistentVolume) -> bool {
+    claim_of(volume).is_none() && phase(volume) == "Available" && volume.metadata.deletion_timestamp.is_none()
+}
+
+/// Returns an available PV's index key. PVs with the same key have the same [`mismatch`] with any PVC, and
+/// [`find_best_match`] ranks them by name.
+pub(super) fn offer_index_keys(volume: &PersistentVolume) -> Vec<String> {
+    let key = |spec: &PersistentVolumeSpec| {
+        let PersistentVolumeSpec {
+            access_modes, capacity, volume_attributes_class_name, volume_mode, ..
+        } = spec;
+        format!("{:?}", (class_of(volume), access_modes, capacity, volume_attributes_class_name, volume_mode))
+    };
+    volume.spec.iter().filter(|_| is_available(volume)).map(key).collect()
+}
+
+/// Returns a predicate for the PVs that a PVC's label selector matches, or `None` if the selector is invalid.
+pub(super) fn volume_selector(claim: &PersistentVolumeClaim) -> Option<impl Fn(&PersistentVolume) -> bool> {
+    let selector = claim.spec.as_ref().and_then(|spec| spec.selector.clone());
+    let (selector, none) = (selector.map(Selector::try_from).transpose().ok()?, BTreeMap::new());
+    Some(move |volume: &PersistentVolume| {
+        selector.as_ref().is_none_or(|s| s.matches(volume.metadata.labels.as_ref().unwrap_or(&none)))
+    })
+}
+
 /// Returns the PV that is pre-bound to a PVC, or else the match with the fewest access modes and smallest
 /// capacity. With `WaitForFirstConsumer` only a pre-bound PV is returned, since the scheduler chooses among
 /// the others.
@@ -68,18 +94,9 @@ pub(super) fn find_best_match<'a>(
     volumes: &'a [Arc<PersistentVolume>],
     delays_binding: bool,
 ) -> Option<&'a Arc<PersistentVolume>> {
-    let selector = claim.spec.as_ref().and_then(|spec| spec.selector.clone());
-    let selector = match selector.map(Selector::try_from).transpose() {
-        Ok(selector) => selector,
-        // An invalid selector matches no PV.
-        Err(_) => return None,
-    };
-    let none = BTreeMap::new();
-    let is_selected = |volume: &PersistentVolume| {
-        selector.as_ref().is_none_or(|s| s.matches(volume.metadata.labels.as_ref().unwrap_or(&none)))
-    };
+    let is_selected = volume_selector(claim)?;
     let is_match = |volume: &&Arc<PersistentVolume>| {
-        let free = || !delays_binding && claim_of(volume).is_none() && phase(volume) == "Available";
+        let free = || !delays_binding && is_available(volume);
         match is_bound_to_claim(volume, claim) {
             true => spec_mismatch(volume, claim).is_none(),
             false => free() && is_selected(volume) && mismatch(volume, claim).is_none(),

@@ -26,10 +26,15 @@ use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::api::Api;
 use std::sync::Arc;
+use std::time::Duration;
 
-/// The name of the index of PVs by `claimRef` and of PVCs by `volumeName`. Objects without that field are
+/// The name of the index of PVs by `claimRef` and of PVCs by `volumeName`. PVCs without that field are
 /// indexed by StorageClass.
 const BY_BINDING: &str = "purpose";
+/// The name of the index of available PVs by their StorageClass, size and modes.
+const BY_OFFER: &str = "offer";
+/// The longest delay before pending PVCs are matched against a new PV, in milliseconds. It is upstream's sync period.
+const MAX_MATCH_DELAY_MILLIS: usize = 15_000;
 
 /// Binds PVCs to PVs.
 #[derive(Debug)]
@@ -82,10 +87,8 @@ fn class_index_key(class: &str) -> String {
     format!("of class {class}")
 }
 
-/// Returns a PV's index key: its PVC, or its StorageClass if it has no `claimRef`.
 fn volume_index_keys(volume: &PersistentVolume) -> Vec<String> {
-    let claim = claim_of(volume).map(|claim| storage::key_of(claim).to_string());
-    vec![claim.unwrap_or_else(|| class_index_key(storage::class_of(volume)))]
+    claim_of(volume).map(|claim| storage::key_of(claim).to_string()).into_iter().collect()
 }
 
 /// Returns a PVC's index key: its `volumeName`, or its StorageClass if it names no PV.
@@ -108,6 +111,7 @@ impl ClaimBinder {
         let (claims, volumes, pods) = (informers.get(), informers.get(), informers.get());
         claims.index(BY_BINDING, claim_index_keys);
         volumes.index(BY_BINDING, volume_index_keys);
+        volumes.index(BY_OFFER, find::offer_index_keys);
         pods.index(BY_CLAIM, storage::claim_index_values);
         Self { claims, volumes, classes: informers.get(), pods }
     }
@@ -117,31 +121,51 @@ impl ClaimBinder {
         if is_bound(claim) || !named.is_empty() {
             return self.volumes.get(&Key::cluster(named)).into_iter().collect();
         }
-        let class = class_index_key(requested_class(claim).unwrap_or_default());
-        let reserved = self.volumes.by_index(BY_BINDING, &key.to_string()).into_iter();
+        let mut candidates = self.volumes.by_index(BY_BINDING, &key.to_string());
+        candidates.extend(self.available_matches(claim));
+        candidates
+    }
+
+    /// Returns available PVs that match a PVC, one for each combination of size and modes.
+    fn available_matches(&self, claim: &PersistentVolumeClaim) -> Vec<Arc<PersistentVolume>> {
+        let Some(is_selected) = find::volume_selector(claim) else { return Vec::new() };
+        let fits = |volume: &PersistentVolume| find::mismatch(volume, claim).is_none();
         // A manually bound PV may lack a `claimRef`, so check that no bound PVC names it.
-        let is_free = |volume: &Arc<PersistentVolume>| {
+        let is_free = |volume: &PersistentVolume| {
             let name = volume.metadata.name.as_deref().unwrap_or_default();
             !self.claims.by_index(BY_BINDING, name).iter().any(|claim| is_bound(claim))
         };
-        reserved.chain(self.volumes.by_index(BY_BINDING, &class).into_iter().filter(is_free)).collect()
+        // If one PV does not fit, no other with its index key does, so the search ends there too.
+        let ends_search =
+            |volume: &PersistentVolume| !fits(volume) || (is_selected(volume) && is_free(volume));
+        let mut found = self.volumes.first_per_index_key(BY_OFFER, ends_search);
+        found.retain(|volume| fits(volume));
+        found
+    }
+
+    fn default_class(&self) -> Option<String> {
+        storage::default_class(self.classes.list().iter().map(AsRef::as_ref))?.metadata.name.clone()
     }
 }
 
-/// Returns the PVCs affected by a PV change: its `claimRef`, PVCs that name it, and, if it is unclaimed,
-/// pending PVCs of its class.
+/// Returns the PVCs that a changed PV references, or that name it.
 fn affected_claims(claims: &Informer<PersistentVolumeClaim>, change: &Change<PersistentVolume>) -> Vec<Key> {
-    let mut keys = Vec::new();
-    for volume in change.versions() {
-        let mut index_keys = vec![volume.metadata.name.clone().unwrap_or_default()];
-        match claim_of(volume) {
-            Some(claim) => keys.push(storage::key_of(claim)),
-            None => index_keys.push(class_index_key(storage::class_of(volume))),
-        }
-        let waiting = index_keys.iter().flat_map(|index_key| claims.by_index(BY_BINDING, index_key));
-        keys.extend(waiting.map(|claim| Key::of(claim.as_ref())));
-    }
-    keys
+    let name = change.latest().and_then(|volume| volume.metadata.name.as_deref()).unwrap_or_default();
+    let referenced = change.versions().filter_map(|volume| claim_of(volume)).map(storage::key_of);
+    referenced.chain(claims.by_index(BY_BINDING, name).iter().map(|claim| Key::of(claim.as_ref()))).collect()
+}
+
+/// Returns the pending PVCs of an available PV's class, with a delay of 1 ms for each but the first. Only one of
+/// them can get the PV, so while many are pending, the PVs that arrive during the delay share one pass.
+fn waiting_claims(
+    claims: &Informer<PersistentVolumeClaim>,
+    change: &Change<PersistentVolume>,
+) -> (Duration, Vec<Key>) {
+    let available = change.new.iter().filter(|volume| find::is_available(volume));
+    let waiting =
+        available.flat_map(|volume| claims.by_index(BY_BINDING, &class_index_key(storage::class_of(volume))));
+    let keys: Vec<_> = waiting.map(|claim| Key::of(claim.as_ref())).collect();
+    (Duration::from_millis(keys.len().saturating_sub(1).min(MAX_MATCH_DELAY_MILLIS) as u64), keys)
 }
 
 impl Reconcile for ClaimBinder {
@@ -161,6 +185,8 @@ impl Reconcile for ClaimBinder {
         let claims = self.claims.clone();
         wiring.watch::<PersistentVolume>(move |change| affected_claims(&claims, change));
         let claims = self.claims.clone();
+        wiring.watch_with_delay::<PersistentVolume>(move |change| waiting_claims(&claims, change));
+        let claims = self.claims.clone();
         // Also enqueue PVCs without a class, since this StorageClass may be the default.
         wiring.watch::<StorageClass>(move |change| {
             let name = change.latest().and_then(|class| class.metadata.name.clone()).unwrap_or_default();
@@ -173,9 +199,7 @@ impl Reconcile for ClaimBinder {
         let Some(claim) = self.claims.get(key) else { return Ok(None) };
         let class = requested_class(&claim).filter(|class| !class.is_empty());
         let class = class.and_then(|class| self.classes.get(&Key::cluster(class)));
-        let classes = self.classes.list();
-        let default_class = storage::default_class(classes.iter().map(AsRef::as_ref));
-        let default_class = default_class.and_then(|class| class.metadata.name.clone());
+        let default_class = if requested_class(&claim).is_none() { self.default_class() } else { None };
         let volumes = self.candidate_volumes(&claim, key);
         let users = self.pods.by_index(BY_CLAIM, &key.to_string()).into_iter();
         let unscheduled_pods = users.filter(|pod| pods::node_name(pod).is_empty());

@@ -256,3 +256,34 @@ fn pv_phase_follows_pvc_and_reclaim_policy() {
         assert_eq!(summarize(volume::plan(&view)), expected, "{fields:?}");
     }
 }
+
+#[tokio::test]
+async fn pvc_considers_one_pv_of_each_size() {
+    let binder = ClaimBinder::new(&Informers::unresponsive());
+    let selector = ("spec/selector", json!({"matchLabels": {"disk": "ssd"}}));
+    binder.claims.apply(Arc::unwrap_or_clone(claim(&[selector])));
+    for size in ["1Gi", "3Gi", "10Gi"] {
+        for (name, disk) in [("a", "hdd"), ("b", "ssd"), ("c", "ssd")] {
+            let fields = [("spec/capacity/storage", json!(size)), ("metadata/labels/disk", json!(disk))];
+            binder.volumes.apply(Arc::unwrap_or_clone(volume(&format!("{name}{size}"), &fields)));
+        }
+    }
+    let view = binder.observe(&Key::new("ns", "data")).await.unwrap().unwrap();
+    assert_eq!(view.volumes.len(), 2);
+    assert_eq!(summarize(claim::plan(&view))[0], "b3Gi for c");
+}
+
+#[tokio::test]
+async fn pending_pvcs_are_enqueued_only_for_available_pv() {
+    let binder = ClaimBinder::new(&Informers::unresponsive());
+    for name in ["a", "b", "c"] {
+        binder.claims.apply(Arc::unwrap_or_clone(claim(&[("metadata/name", json!(name))])));
+    }
+    let (available, bound) = (volume("v", &[]), volume("v", &[claim_ref_field("a", json!("c"))]));
+    let enqueued = |old: &Arc<_>, new: &Arc<_>| {
+        let change = Change { old: Some(Arc::clone(old)), new: Some(Arc::clone(new)) };
+        let (delay, waiting) = waiting_claims(&binder.claims, &change);
+        (affected_claims(&binder.claims, &change).len(), waiting.len(), delay.as_millis())
+    };
+    assert_eq!([enqueued(&available, &bound), enqueued(&bound, &available)], [(1, 0, 0), (1, 3, 2)]);
+}

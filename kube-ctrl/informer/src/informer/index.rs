@@ -34,6 +34,19 @@ impl SecondaryIndex {
         }
     }
 
+    pub(super) fn first_per_key(
+        &self,
+        predicate: &dyn Fn(&dyn CachedObject) -> bool,
+    ) -> Vec<Arc<dyn CachedObject>> {
+        let matching =
+            |slot: &SharedObjectCell| Some(slot.read().clone()).filter(|object| predicate(&**object));
+        let first = |bucket: &IndexBucket| match bucket {
+            IndexBucket::One(_, slot) => matching(slot),
+            IndexBucket::Many(all) => all.values().find_map(matching),
+        };
+        self.entries.values().filter_map(first).collect()
+    }
+
     pub(super) fn count(&self, key: &str) -> usize {
         match self.entries.get(key) {
             None => 0,

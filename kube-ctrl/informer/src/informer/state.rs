@@ -86,6 +86,15 @@ impl CacheState {
         index.and_then(rarest).unwrap_or_default()
     }
 
+    pub(super) fn first_per_key(
+        &self,
+        index: &str,
+        predicate: &dyn Fn(&dyn CachedObject) -> bool,
+    ) -> Vec<Arc<dyn CachedObject>> {
+        let index = self.indexes.iter().find(|existing| existing.name == index);
+        index.map(|index| index.first_per_key(predicate)).unwrap_or_default()
+    }
+
     /// Adds an index, unless an index with this name exists.
     pub(super) fn index(&mut self, name: &'static str, index_fn: DynIndexFn) {
         if self.indexes.iter().all(|index| index.name != name) {
