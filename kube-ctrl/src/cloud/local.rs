@@ -1,22 +1,28 @@
 //! A load balancer provider that needs no cloud: it assigns virtual IPs that the local kube-proxies serve.
 
+mod assignments;
 mod sharing;
 #[cfg(test)]
 mod tests;
 
 use super::{CloudError, CloudProvider, LoadBalancers};
-use crate::runner::Informer;
+use crate::runner::{Informer, Key};
+use assignments::{Assignment, Assignments};
 use async_trait::async_trait;
 use ipnet::{IpAddrRange, IpNet, Ipv4AddrRange, Ipv6AddrRange};
 use k8s_openapi::api::core::v1::{LoadBalancerIngress, LoadBalancerStatus, Node, Service};
 use parking_lot::Mutex;
-use sharing::{AddressUse, requested_ip};
-use std::collections::{HashMap, HashSet};
+use sharing::{AddressUse, requested_ip, sharing_key};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 /// The maximum number of addresses scanned for a free IP.
 const MAX_SCANNED_IPS: usize = 1 << 16;
+/// The name of the index of Services by the load balancer IPs in their status.
+const BY_INGRESS_IP: &str = "load balancer IP";
+/// The name of the index of Services by their sharing key.
+const BY_SHARING_KEY: &str = "sharing key";
 
 /// A load balancer provider that assigns each Service an IP from a CIDR.
 ///
@@ -31,42 +37,38 @@ const MAX_SCANNED_IPS: usize = 1 << 16;
 pub struct LocalBalancers {
     services: Informer<Service>,
     range: LoadBalancerIpPool,
-    /// Assigned IPs by Service UID, kept because a Service's status may not show its IP yet.
-    assigned: Mutex<HashMap<String, Assignment>>,
+    /// The IPs assigned to the cached Services, kept because a Service's status may not show its IP yet.
+    assigned: Arc<Mutex<Assignments>>,
 }
 
-/// The last successful assignment to a Service.
-#[derive(Debug)]
-struct Assignment {
-    address: IpAddr,
-    /// The use for which the address was granted. A later edit of the Service does not displace the others.
-    granted: AddressUse,
+/// Looks up the other Services that use an IP.
+struct AddressUsers<'a> {
+    services: &'a Informer<Service>,
+    assigned: &'a Assignments,
+    /// The UID of the Service that needs an IP.
+    own_uid: &'a str,
 }
 
-/// The other Services that use each IP.
-#[derive(Default)]
-struct AddressUsers(HashMap<IpAddr, Vec<AddressUse>>);
-
-impl AddressUsers {
-    fn of<'a>(
-        services: impl Iterator<Item = &'a Arc<Service>>,
-        assigned: &HashMap<String, Assignment>,
-    ) -> Self {
-        let mut users = Self::default();
-        for service in services {
-            let assignment = assigned.get(&uid(service));
-            for address in ingress_ips(service).chain(assignment.map(|assignment| assignment.address)) {
-                let used = assignment
-                    .map_or_else(|| AddressUse::of(service), |assignment| assignment.granted.clone());
-                users.0.entry(address).or_default().push(used);
-            }
-        }
-        users
-    }
-
+impl AddressUsers<'_> {
     /// Returns the reason that `address` cannot be used in this way, if any.
     fn conflict(&self, address: &IpAddr, desired: &AddressUse) -> Option<String> {
-        self.0.get(address)?.iter().find_map(|other| desired.conflict_with(other))
+        let in_status = self.services.by_index(BY_INGRESS_IP, &address.to_string());
+        let in_status = in_status.iter().map(|service| (uid(service), Some(service)));
+        let users = self.assigned.holders(address).map(|uid| (uid, None)).chain(in_status);
+        users.filter(|(uid, _)| *uid != self.own_uid).find_map(|(uid, service)| {
+            match self.assigned.get(uid) {
+                Some(assignment) => desired.conflict_with(&assignment.granted),
+                None => desired.conflict_with(&AddressUse::of(service?)),
+            }
+        })
+    }
+
+    /// Returns the IPs of the Services that have the same sharing key as this one, in ascending order.
+    fn shared_with(&self, service: &Service) -> BTreeSet<IpAddr> {
+        let others =
+            sharing_key(service).map(|key| self.services.by_index(BY_SHARING_KEY, &key)).unwrap_or_default();
+        let assigned = others.iter().filter_map(|other| Some(self.assigned.get(uid(other))?.address));
+        others.iter().flat_map(|other| ingress_ips(other)).chain(assigned).collect()
     }
 }
 
@@ -118,31 +120,47 @@ fn ingress_ips(service: &Service) -> impl Iterator<Item = IpAddr> {
     ingress_entries(service).flatten()
 }
 
-fn uid(service: &Service) -> String {
-    service.metadata.uid.clone().unwrap_or_default()
+fn uid(service: &Service) -> &str {
+    service.metadata.uid.as_deref().unwrap_or_default()
 }
 
 impl LocalBalancers {
     /// Creates a provider that assigns IPs from `range` to the Services of this informer.
     pub fn new(services: Informer<Service>, range: IpNet) -> Self {
-        Self { services, range: LoadBalancerIpPool::Cidr(range), assigned: Mutex::default() }
+        Self::with_pool(services, LoadBalancerIpPool::Cidr(range))
     }
 
     /// Creates a provider that assigns the IPs from `first` to `last`, which are of one IP family.
     pub fn between(services: Informer<Service>, first: IpAddr, last: IpAddr) -> Self {
-        Self { services, range: LoadBalancerIpPool::Range(first, last), assigned: Mutex::default() }
+        Self::with_pool(services, LoadBalancerIpPool::Range(first, last))
+    }
+
+    fn with_pool(services: Informer<Service>, range: LoadBalancerIpPool) -> Self {
+        services.index(BY_INGRESS_IP, |service| ingress_ips(service).map(|ip| ip.to_string()).collect());
+        services.index(BY_SHARING_KEY, |service| sharing_key(service).into_iter().collect());
+        let assigned = Arc::<Mutex<Assignments>>::default();
+        let released = assigned.clone();
+        // A Service whose finalizer was removed by hand is deleted without a call to `remove`.
+        services.on_change(move |change| {
+            let [old, new] = [&change.old, &change.new].map(|service| service.as_deref().map(uid));
+            if let Some(deleted) = old.filter(|_| old != new) {
+                released.lock().remove(deleted);
+            }
+        });
+        Self { services, range, assigned }
     }
 
     fn allocate(&self, service: &Service) -> Result<IpAddr, CloudError> {
-        let (service_uid, all, mut assigned) = (uid(service), self.services.list(), self.assigned.lock());
-        let existing: HashSet<_> = all.iter().filter_map(|known| known.metadata.uid.as_ref()).collect();
-        assigned.retain(|uid, _| *uid == service_uid || existing.contains(uid));
-        let users = AddressUsers::of(all.iter().filter(|other| uid(other) != service_uid), &assigned);
-        let previous = assigned.get(&service_uid).map(|assignment| assignment.address);
+        let (own_uid, mut assigned) = (uid(service), self.assigned.lock());
+        let users = AddressUsers { services: &self.services, assigned: &assigned, own_uid };
+        let previous = assigned.get(own_uid).map(|assignment| assignment.address);
         let (desired, current) = (AddressUse::of(service), previous.into_iter().chain(ingress_ips(service)));
         match self.choose(service, current, &desired, &users) {
             Ok(address) => {
-                assigned.insert(service_uid, Assignment { address, granted: desired });
+                // Nothing would release the IP of a Service that has already left the cache.
+                if self.services.get(&Key::of(service)).is_some_and(|cached| uid(&cached) == own_uid) {
+                    assigned.insert(own_uid, Assignment { address, granted: desired });
+                }
                 Ok(address)
             }
             // kube-proxy serves whatever address the status has, so a Service could take another one's port.
@@ -153,7 +171,7 @@ impl LocalBalancers {
             }
             Err(reason) => {
                 if ingress_ips(service).next().is_none() {
-                    assigned.remove(&service_uid);
+                    assigned.remove(own_uid);
                 }
                 Err(CloudError::Failed(reason))
             }
@@ -166,7 +184,7 @@ impl LocalBalancers {
         service: &Service,
         current: impl Iterator<Item = IpAddr>,
         desired: &AddressUse,
-        users: &AddressUsers,
+        users: &AddressUsers<'_>,
     ) -> Result<IpAddr, String> {
         let range = &self.range;
         let family = if range.hosts().next().is_some_and(|ip| ip.is_ipv4()) { "IPv4" } else { "IPv6" };
@@ -184,8 +202,9 @@ impl LocalBalancers {
         }
         let is_usable =
             |address: &IpAddr| range.contains(address) && users.conflict(address, desired).is_none();
-        let shared = users.0.keys().copied().filter(is_usable).min();
-        let mut candidates = current.chain(shared).chain(range.hosts().take(MAX_SCANNED_IPS));
+        let unassigned =
+            range.hosts().take(MAX_SCANNED_IPS).filter(|ip| users.assigned.holders(ip).next().is_none());
+        let mut candidates = current.chain(users.shared_with(service)).chain(unassigned);
         candidates.find(is_usable).ok_or_else(|| format!("no free load balancer IP in {range}"))
     }
 }
@@ -214,7 +233,7 @@ impl LoadBalancers for LocalBalancers {
     }
 
     async fn remove(&self, service: &Service) -> Result<(), CloudError> {
-        self.assigned.lock().remove(&uid(service));
+        self.assigned.lock().remove(uid(service));
         Ok(())
     }
 }

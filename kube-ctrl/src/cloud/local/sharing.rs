@@ -12,6 +12,11 @@ fn annotation<'a>(service: &'a Service, name: &str) -> Option<&'a str> {
     Some(value.as_str()).filter(|value| !value.is_empty())
 }
 
+/// Returns the key that Services must have in common to share an IP.
+pub(super) fn sharing_key(service: &Service) -> Option<String> {
+    annotation(service, "allow-shared-ip").map(str::to_owned)
+}
+
 /// Returns the IP that a Service requests, or the reason that the request cannot be met.
 pub(super) fn requested_ip(service: &Service) -> Result<Option<&str>, String> {
     let field =
@@ -44,7 +49,7 @@ impl AddressUse {
         let port =
             |port: &ServicePort| format!("{}/{}", port.port, port.protocol.as_deref().unwrap_or("TCP"));
         Self {
-            sharing_key: annotation(service, "allow-shared-ip").map(str::to_owned),
+            sharing_key: sharing_key(service),
             ports: spec.ports.iter().flatten().map(port).collect(),
             is_local: spec.external_traffic_policy.as_deref() == Some("Local"),
             pods: service

@@ -78,3 +78,14 @@ fn service_edited_into_a_conflict_loses_the_shared_load_balancer_ip() {
     assert_eq!(balancers.allocate(&a).unwrap().to_string(), SHARED);
     assert!(matches!(balancers.allocate(&edited), Err(CloudError::Revoked(_))));
 }
+
+#[test]
+fn load_balancer_ip_is_held_until_its_service_is_deleted() {
+    let [a, b, c] = ["a", "b", "c"].map(|name| service(name, "", "80/TCP", json!({})));
+    let balancers = balancers(&[&a, &b, &c]);
+    let allocate = |service| balancers.allocate(service).unwrap().to_string();
+    assert_eq!([&a, &b, &a].map(allocate), ["192.0.2.1", "192.0.2.2", "192.0.2.1"]);
+    balancers.services.replace(vec![b.clone(), c.clone()], 2);
+    // The deleted Service is still being reconciled.
+    assert_eq!([&a, &c].map(allocate), ["192.0.2.1", "192.0.2.1"]);
+}
