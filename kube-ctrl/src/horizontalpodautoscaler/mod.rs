@@ -15,13 +15,14 @@ mod plan;
 mod proposal;
 mod quantity;
 mod replicas;
+mod selectors;
 mod telemetry;
 #[cfg(test)]
 mod tests;
 
 pub use config::AutoscalingConfig;
 
-use crate::label_index::{self, Labels};
+use crate::label_index;
 use crate::metrics::MetricSample;
 use crate::pods::Pod;
 use crate::runner::{Change, Informer, Informers, Key, Plan, Reconcile, ReconcileSummary, Wiring};
@@ -30,12 +31,13 @@ use crate::{Clock, Config, Error, Result};
 use jiff::Timestamp;
 use k8s_openapi::api::autoscaling::v2::{HorizontalPodAutoscaler, HorizontalPodAutoscalerSpec};
 use kube::api::ApiResource;
-use kube_api_values::selector::{LabelSelector, Operator};
+use kube_api_values::selector::LabelSelector;
 use kube_ctrl_informer::Field;
 use limits::ScalingHistory;
 use parking_lot::Mutex;
 use proposal::{MetricFailure, ReplicaProposalResult};
-use std::collections::HashMap;
+use selectors::{TargetSelectors, required_labels, selects};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -50,14 +52,9 @@ pub struct HorizontalPodAutoscalerController {
     scales: ScaleClient,
     clock: Clock,
     config: AutoscalingConfig,
-    /// The in-memory state of each existing HPA.
-    states: Mutex<HashMap<Key, HpaState>>,
-}
-
-#[derive(Debug, Default)]
-struct HpaState {
-    history: ScalingHistory,
-    selector: Option<LabelSelector>,
+    /// The history of each existing HPA.
+    histories: Mutex<HashMap<Key, ScalingHistory>>,
+    selectors: Mutex<TargetSelectors>,
 }
 
 /// The observed state of one HorizontalPodAutoscaler.
@@ -117,7 +114,8 @@ impl HorizontalPodAutoscalerController {
             scales: ScaleClient::new(informers),
             clock: config.clock,
             config: config.autoscaling,
-            states: Mutex::default(),
+            histories: Mutex::default(),
+            selectors: Mutex::default(),
         }
     }
 
@@ -157,24 +155,19 @@ impl HorizontalPodAutoscalerController {
                 format!("couldn't convert selector into a corresponding internal selector object: {why}");
             MetricFailure::new("InvalidSelector", why.clone(), why)
         })?;
-        let selects = |by: &LabelSelector, pod: &Pod| {
-            by.matches(|key| pod.metadata.labels.as_ref()?.get(key).map(String::as_str))
-        };
         let mut pods =
             label_index::with_labels(&self.pods, &key.namespace, Some(&required_labels(&selector)));
-        pods.retain(|pod| selects(&selector, pod));
-        let mut states = self.states.lock();
-        states.entry(key.clone()).or_default().selector = Some(selector);
-        let overlaps = |other: &HpaState| {
-            other.selector.as_ref().is_some_and(|by| pods.iter().any(|pod| selects(by, pod)))
-        };
-        let overlapping =
-            states.iter().filter(|(other, states)| other.namespace == key.namespace && overlaps(states));
-        let mut overlapping: Vec<String> = overlapping.map(|(other, _)| other.to_string()).collect();
+        pods.retain(|pod| selects(&selector, pod.metadata.labels.as_ref()));
+        let mut selectors = self.selectors.lock();
+        selectors.insert(key, selector);
+        let overlapping: BTreeSet<&Key> = pods
+            .iter()
+            .flat_map(|pod| selectors.selecting(&key.namespace, pod.metadata.labels.as_ref()))
+            .collect();
         if overlapping.len() < 2 {
             return Ok(pods);
         }
-        overlapping.sort();
+        let overlapping: Vec<String> = overlapping.iter().map(ToString::to_string).collect();
         let why =
             format!("pods by selector {} are controlled by multiple HPAs: {overlapping:?}", target.selector);
         Err(MetricFailure::new("AmbiguousSelector", why.clone(), why))
@@ -217,8 +210,8 @@ impl HorizontalPodAutoscalerController {
         target: &ScaleTarget,
         proposals: &[ReplicaProposalResult],
     ) -> ScalingHistory {
-        let (now, mut states) = (self.clock.now(), self.states.lock());
-        let history = &mut states.entry(key.clone()).or_default().history;
+        let (now, mut histories) = (self.clock.now(), self.histories.lock());
+        let history = histories.entry(key.clone()).or_default();
         history.adjust_for_clock_jump(self.clock.step());
         history.prune_and_seed(now, target.spec_replicas);
         if let Some(status) = &hpa.status
@@ -238,13 +231,6 @@ fn is_spec_change(change: &Change<HorizontalPodAutoscaler>) -> bool {
     change.old.as_ref().zip(change.new.as_ref()).is_none_or(|(old, new)| old.spec != new.spec)
 }
 
-/// Returns the labels that every object that matches `selector` has.
-fn required_labels(selector: &LabelSelector) -> Labels {
-    let exact =
-        selector.requirements.iter().filter(|term| term.operator == Operator::In && term.values.len() == 1);
-    exact.filter_map(|term| Some((term.key.clone(), term.values.first()?.clone()))).collect()
-}
-
 impl Reconcile for HorizontalPodAutoscalerController {
     type View = AutoscalerReconcileInput;
 
@@ -262,7 +248,8 @@ impl Reconcile for HorizontalPodAutoscalerController {
 
     async fn observe(&self, key: &Key) -> Result<Option<AutoscalerReconcileInput>> {
         let Some(hpa) = self.hpas.get(key) else {
-            self.states.lock().remove(key);
+            self.histories.lock().remove(key);
+            self.selectors.lock().remove(key);
             return Ok(None);
         };
         let Some(spec) = hpa.spec.given() else { return Ok(None) };
