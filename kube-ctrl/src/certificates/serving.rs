@@ -9,7 +9,7 @@ use super::request::{KUBELET_SERVING, ParsedCsr};
 use super::{CsrUpdate, has_certificate, has_condition, patch_csr, status_with_condition};
 use crate::runner::{Informer, Informers, Key, Plan, Reconcile, Wiring};
 use crate::{Error, Result};
-use address_owners::{AddressOwners, node_ips, parse_ip};
+use address_owners::{AddressOwners, node_ips, parse_ip, sharing_an_address};
 use jiff::Timestamp;
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest as Csr;
 use k8s_openapi::api::core::v1::{ConfigMap, Endpoints, Node, Service};
@@ -46,6 +46,7 @@ impl ServingApprover {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         let (requests, nodes, services) = (informers.get(), informers.get(), informers.get());
+        address_owners::add_indexes(&nodes, &services);
         Self {
             informers: informers.clone(),
             requests,
@@ -125,7 +126,8 @@ impl Reconcile for ServingApprover {
         let node =
             node.ok_or_else(|| Error::Pending(format!("node {name} is not in the informer cache yet")))?;
         let (api_server_ips, reserved) = (self.api_server_ips().await?, self.load_reserved_names().await?);
-        let (nodes, services) = (self.nodes.list(), self.services.list());
+        let (nodes, services) =
+            (sharing_an_address(&self.nodes, &node), sharing_an_address(&self.services, &node));
         // Retry the CSR, because the node may report its addresses later.
         manual_approval_reason(
             &request,

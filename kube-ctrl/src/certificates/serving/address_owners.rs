@@ -1,8 +1,12 @@
 //! Determines which Node or Service owns a DNS name or IP address.
 
+use crate::runner::{Cached, Informer};
 use k8s_openapi::api::core::v1::{LoadBalancerIngress, Node, Service};
 use std::net::IpAddr;
 use std::sync::Arc;
+
+/// The name of the index of Nodes by their name and addresses, and of Services by their load balancer's addresses.
+const BY_ADDRESS: &str = "address";
 
 /// The Nodes and Services that may own a requested DNS name or IP address.
 #[derive(Debug, Clone, Copy)]
@@ -41,6 +45,32 @@ fn is_service_name(name: &str) -> bool {
 fn load_balancer_ingress(service: &Service) -> impl Iterator<Item = &LoadBalancerIngress> {
     let balancers = service.status.iter().filter_map(|status| status.load_balancer.as_ref());
     balancers.flat_map(|balancer| balancer.ingress.iter().flatten())
+}
+
+/// Returns the index key of a DNS name or IP address.
+fn address_key(address: &str) -> String {
+    parse_ip(address).map_or_else(|| address.to_owned(), |ip| ip.to_string())
+}
+
+fn node_address_keys(node: &Node) -> Vec<String> {
+    let reported = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
+    reported.map(|reported| reported.address.as_str()).chain([node_name(node)]).map(address_key).collect()
+}
+
+/// Registers the indexes that [`sharing_an_address`] needs.
+pub(super) fn add_indexes(nodes: &Informer<Node>, services: &Informer<Service>) {
+    nodes.index(BY_ADDRESS, node_address_keys);
+    services.index(BY_ADDRESS, |service| {
+        let addresses =
+            load_balancer_ingress(service).flat_map(|ingress| ingress.ip.iter().chain(&ingress.hostname));
+        addresses.map(|address| address_key(address)).collect()
+    });
+}
+
+/// Returns the Nodes or Services that have a node's name or one of its addresses. No others can be in conflict with
+/// it, since it may request nothing else.
+pub(super) fn sharing_an_address<K: Cached>(objects: &Informer<K>, node: &Node) -> Vec<Arc<K>> {
+    node_address_keys(node).iter().flat_map(|key| objects.by_index(BY_ADDRESS, key)).collect()
 }
 
 impl AddressOwners<'_> {

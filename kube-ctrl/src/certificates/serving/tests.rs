@@ -40,10 +40,17 @@ fn check(
     expected: Option<&str>,
 ) {
     let servers = servers.iter().filter_map(|ip| parse_ip(ip)).collect();
+    let (nodes, services) = (Informer::<Node>::default(), Informer::<Service>::default());
+    address_owners::add_indexes(&nodes, &services);
+    nodes.replace(owners.nodes.iter().map(|node| Node::clone(node)).collect(), 1);
+    services.replace(owners.services.iter().map(|service| Service::clone(service)).collect(), 1);
     let found = manual_approval_reason(
         &csr(common_name, names),
         node,
-        owners,
+        AddressOwners {
+            nodes: &sharing_an_address(&nodes, node),
+            services: &sharing_an_address(&services, node),
+        },
         &servers,
         &ManualApprovalSans::default(),
     );
