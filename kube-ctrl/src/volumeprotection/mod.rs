@@ -4,6 +4,7 @@
 //! to older PVs and PVCs, and to VolumeAttributesClasses. From Kubernetes 1.37 on, a PVC's
 //! `Unused` condition records when the last pod stopped referencing it.
 
+mod live_usage;
 #[cfg(test)]
 mod tests;
 mod unused;
@@ -12,13 +13,11 @@ pub(crate) use unused::PvcUnusedConditionController;
 
 use crate::pods::{self, Pod};
 use crate::runner::{Action, Informer, Informers, Key, Kind, Object, Plan, Reconcile, Wiring};
-use crate::{Error, Result, storage};
-use futures::StreamExt;
+use crate::{Result, storage};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use k8s_openapi::api::storage::v1::VolumeAttributesClass;
-use kube::Resource;
-use kube_ctrl_informer::{Event, Source, UndecodableObject, decode, seed_for};
+use live_usage::LiveUsage;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -36,6 +35,7 @@ pub struct ClaimProtectionController {
     informers: Arc<Informers>,
     claims: Informer<PersistentVolumeClaim>,
     pods: Informer<Pod>,
+    live_usage: LiveUsage,
 }
 
 /// Removes the protection finalizer from deleted PVs that are not bound to a PVC.
@@ -68,31 +68,12 @@ impl ClaimProtectionController {
     pub fn new(informers: &Arc<Informers>) -> Self {
         let pods: Informer<Pod> = informers.get();
         pods.index(BY_CLAIM, |pod| claims_of(pod).iter().map(ToString::to_string).collect());
-        Self { informers: informers.clone(), claims: informers.get(), pods }
-    }
-
-    /// Whether any pod uses the PVC. The cache may be stale, so a miss is confirmed with a live list.
-    async fn is_used(&self, key: &Key) -> Result<bool> {
-        if !self.pods.by_index(BY_CLAIM, &key.to_string()).is_empty() {
-            return Ok(true);
+        Self {
+            informers: informers.clone(),
+            claims: informers.get(),
+            pods,
+            live_usage: LiveUsage::new(informers.get()),
         }
-        let path = Pod::url_path(&(), Some(&key.namespace));
-        let source = Source::new(self.informers.client(), path, seed_for(&key.name));
-        let mut pods = source.events(decode::<Pod>);
-        while let Some(event) = pods.next().await {
-            match event {
-                Event::Applied(pod) if claims_of(&pod).contains(key) => return Ok(true),
-                // No watch event would signal this undecodable pod's deletion, so fail and retry with backoff.
-                Event::Unreadable(pod) if claims_of(&partial_pod(&pod)).contains(key) => {
-                    return Err(Error::Pending(format!("PVC is in use by pod {}", pod.key())));
-                }
-                Event::Listed(_) => return Ok(false),
-                _ => {}
-            }
-        }
-        // The event stream should never end before the pod list is complete. If it does, assume that the PVC
-        // is in use.
-        Ok(true)
     }
 }
 
@@ -129,11 +110,6 @@ fn classes_of_claim(claim: &PersistentVolumeClaim) -> Vec<String> {
     ];
     let named: BTreeSet<String> = named.into_iter().flatten().filter(|class| !class.is_empty()).collect();
     named.into_iter().collect()
-}
-
-/// Rebuilds a pod from the parts of an undecodable object that still decode.
-fn partial_pod(pod: &UndecodableObject) -> Pod {
-    Pod { metadata: pod.metadata.clone(), spec: Some(pod.part("spec")), status: None }
 }
 
 /// Whether the kubelet has shut the pod down, so that it only waits for finalizers. These may in turn wait
@@ -201,10 +177,14 @@ impl Reconcile for ClaimProtectionController {
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<Self::View>> {
+        let is_known_unused = self.live_usage.take_unused(key);
         let Some(object) = filter_needing_finalizer_change(self.claims.get(key), PVC_FINALIZER) else {
             return Ok(None);
         };
-        let used = is_terminating(object.as_ref()) && self.is_used(key).await?;
+        // The pod cache may be stale, so a miss is confirmed with a live list.
+        let used = is_terminating(object.as_ref())
+            && (self.pods.count_by_index(BY_CLAIM, &key.to_string()) > 0
+                || (!is_known_unused && self.live_usage.is_used(self.informers.client(), key).await?));
         Ok(Some(ProtectedObject { object, used }))
     }
 

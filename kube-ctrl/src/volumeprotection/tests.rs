@@ -1,5 +1,7 @@
 use super::*;
+use kube::client::Body;
 use serde_json::json;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 fn pod(node: &str) -> Pod {
     let volumes = json!([
@@ -52,4 +54,32 @@ fn pvc_finalizer_is_added_when_missing() {
         filter_needing_finalizer_change(Some(Arc::new(claim)), PVC_FINALIZER).is_none(),
         "it is protected"
     );
+}
+
+#[tokio::test]
+async fn terminating_pvcs_share_one_pod_list() {
+    let lists = Arc::new(AtomicUsize::new(0));
+    let (counted, body) =
+        (lists.clone(), json!({"metadata": {"resourceVersion": "1"}, "items": [pod("node")]}));
+    let server = tower::service_fn(move |request: http::Request<Body>| {
+        counted.fetch_add(usize::from(!request.uri().to_string().contains("watch=")), Ordering::Relaxed);
+        std::future::ready(http::Response::builder().body(Body::from(body.to_string().into_bytes())))
+    });
+    let controller =
+        ClaimProtectionController::new(&Arc::new(Informers::new(kube::Client::new(server, "n"), 1)));
+    let terminate = |name: &str| {
+        let metadata = json!({"name": name, "namespace": "n", "resourceVersion": "1",
+            "deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers": [PVC_FINALIZER]});
+        controller.claims.apply(serde_json::from_value(json!({"metadata": metadata})).unwrap());
+    };
+    let observe = async |name: &str| {
+        let view = controller.observe(&Key::new("n", name)).await.unwrap().unwrap();
+        (view.used, lists.load(Ordering::Relaxed))
+    };
+    ["a", "b", "data"].into_iter().for_each(terminate);
+    assert_eq!([observe("a").await, observe("b").await], [(false, 1), (false, 1)]);
+    assert_eq!(observe("b").await, (false, 2), "a retry lists again");
+    assert_eq!(observe("data").await, (true, 3));
+    terminate("late");
+    assert_eq!(observe("late").await, (false, 4));
 }
