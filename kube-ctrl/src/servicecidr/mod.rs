@@ -17,6 +17,8 @@ use std::time::Duration;
 const FINALIZER: &str = "networking.k8s.io/service-cidr-finalizer";
 const MANAGED_BY: &str = "ipaddress.kubernetes.io/managed-by";
 const ALLOCATOR: &str = "ipallocator.k8s.io";
+/// The name and only key of the index of terminating ServiceCIDRs.
+const TERMINATING: &str = "terminating";
 /// The time for which API servers may still allocate IPs from a ServiceCIDR after its deletion.
 const DELETION_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(10);
 
@@ -41,8 +43,16 @@ pub use self::ServiceCidrReconcileInput as View;
 impl ServiceCidrController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
-        Self { ranges: informers.get(), addresses: informers.get() }
+        let ranges: Informer<ServiceCIDR> = informers.get();
+        ranges.index(TERMINATING, |range| {
+            range.metadata.deletion_timestamp.iter().map(|_| TERMINATING.to_owned()).collect()
+        });
+        Self { ranges, addresses: informers.get() }
     }
+}
+
+fn terminating(ranges: &Informer<ServiceCIDR>) -> Vec<Key> {
+    ranges.by_index(TERMINATING, TERMINATING).iter().map(|range| Key::of(range.as_ref())).collect()
 }
 
 fn networks(range: &ServiceCIDR) -> impl Iterator<Item = IpNet> {
@@ -77,16 +87,14 @@ impl Reconcile for ServiceCidrController {
     }
 
     fn wire(&self, wiring: &Wiring) {
+        wiring.primary::<ServiceCIDR>();
+        // A change to one ServiceCIDR may unblock the deletion of another.
         let ranges = self.ranges.clone();
-        let all = move || ranges.list().iter().map(|range| Key::of(range.as_ref())).collect::<Vec<_>>();
-        let service_cidrs = self.ranges.clone();
-        // Enqueue all ServiceCIDRs: there are few, and a change to one may unblock the deletion of another.
-        wiring.watch::<ServiceCIDR>(move |_| all());
-        wiring.watch::<IPAddress>(move |change| {
-            let ranges = if change.new.is_none() { service_cidrs.list() } else { Vec::new() };
-            let waiting = ranges.iter().filter(|range| range.metadata.deletion_timestamp.is_some());
-            waiting.map(|range| Key::of(range.as_ref())).collect()
-        });
+        wiring.watch::<ServiceCIDR>(move |_| terminating(&ranges));
+        let ranges = self.ranges.clone();
+        wiring.watch::<IPAddress>(
+            move |change| if change.new.is_none() { terminating(&ranges) } else { Vec::new() },
+        );
     }
 
     async fn observe(&self, key: &Key) -> Result<Option<ServiceCidrReconcileInput>> {
