@@ -1,4 +1,4 @@
-//! Finds work that grows faster than the number of objects: creates N and 10 N objects of each kind, each
+//! Finds work that grows faster than the number of objects: creates and deletes N and 10 N objects of each kind, each
 //! time in a new cluster, and compares the CPU time and memory that they cost.
 
 mod case;
@@ -18,6 +18,8 @@ const FACTOR: usize = 10;
 const MAX_RATIO: f64 = 13.0;
 /// Less growth than this, in MiB, is within what the allocator holds in reserve.
 const MIN_MEMORY_GROWTH: f64 = 4.0;
+/// Less CPU time than this, in seconds, is too few clock ticks to divide by.
+const MIN_CPU: f64 = 0.05;
 
 /// Options for `bench growth`.
 #[derive(Args)]
@@ -39,17 +41,33 @@ pub(crate) struct GrowthBenchOptions {
 struct Growth {
     name: String,
     count: usize,
-    small: Usage,
-    large: Usage,
+    small: Cost,
+    large: Cost,
+}
+
+/// The cost of one run.
+struct Cost {
+    create: Usage,
+    /// CPU time in seconds.
+    delete: f64,
 }
 
 impl fmt::Display for Growth {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { name, count, small, large } = self;
-        let (cpu, memory) = (large.cpu / small.cpu, large.memory / small.memory.max(MIN_MEMORY_GROWTH));
-        write!(f, "{name}\t{count}\t{:.2}\t{:.2}\t{cpu:.1}", small.cpu, large.cpu)?;
-        write!(f, "\t{:.0}\t{:.0}\t{memory:.1}", small.memory, large.memory)?;
-        if cpu.max(memory) > MAX_RATIO { write!(f, "\tabove {MAX_RATIO}") } else { Ok(()) }
+        let measures = [
+            (small.create.cpu, large.create.cpu, MIN_CPU, 2),
+            (small.create.memory, large.create.memory, MIN_MEMORY_GROWTH, 0),
+            (small.delete, large.delete, MIN_CPU, 2),
+        ];
+        write!(f, "{name}\t{count}")?;
+        let mut highest = 0.0_f64;
+        for (small, large, floor, digits) in measures {
+            let ratio = large / small.max(floor);
+            write!(f, "\t{small:.digits$}\t{large:.digits$}\t{ratio:.1}")?;
+            highest = highest.max(ratio);
+        }
+        if highest > MAX_RATIO { write!(f, "\tabove {MAX_RATIO}") } else { Ok(()) }
     }
 }
 
@@ -59,7 +77,9 @@ pub(crate) async fn run(options: GrowthBenchOptions) -> Result<(), Failure> {
     let table = options.table.map_or(Ok(case::TABLE.to_owned()), std::fs::read_to_string)?;
     let cases = Case::select(&table, &options.cases)?;
     crate::namespace::isolated(async move || {
-        println!("case\tN\tcpu-s\t10N-cpu-s\tratio\tmib\t10N-mib\tratio");
+        println!(
+            "case\tN\tcpu-s\t10N-cpu-s\tratio\tmib\t10N-mib\tratio\tdelete-cpu-s\t10N-delete-cpu-s\tratio"
+        );
         for case in cases {
             let count = options.count.unwrap_or(case.count);
             let small = measure(&program, &case, count).await?;
@@ -71,7 +91,7 @@ pub(crate) async fn run(options: GrowthBenchOptions) -> Result<(), Failure> {
     .await
 }
 
-async fn measure(program: &Path, case: &Case, count: usize) -> Result<Usage, Failure> {
+async fn measure(program: &Path, case: &Case, count: usize) -> Result<Cost, Failure> {
     let mut cluster = MeasuredCluster::spawn(program, &case.flags)?;
     let measured = async {
         let client = cluster.wait_until_serving().await?;
@@ -79,11 +99,13 @@ async fn measure(program: &Path, case: &Case, count: usize) -> Result<Usage, Fai
         let before = cluster.usage_when_idle().await?;
         case.create(&client, count).await?;
         let after = cluster.usage_when_idle().await?;
-        Ok(Usage { cpu: after.cpu - before.cpu, memory: after.memory - before.memory })
+        let create = Usage { cpu: after.cpu - before.cpu, memory: after.memory - before.memory };
+        case.delete(&client, count).await?;
+        Ok(Cost { create, delete: cluster.usage_when_idle().await?.cpu - after.cpu })
     };
-    let usage: Result<Usage, Failure> = measured.await;
+    let cost: Result<Cost, Failure> = measured.await;
     cluster.remove().await?;
-    usage.map_err(|error| format!("{}: {error}", case.name).into())
+    cost.map_err(|error| format!("{}: {error}", case.name).into())
 }
 
 #[cfg(test)]
@@ -92,11 +114,12 @@ mod tests {
 
     #[test]
     fn growth_above_limit_is_marked() {
-        let line = |cpu| {
-            let (small, large) = (Usage { cpu: 0.5, memory: 0.0 }, Usage { cpu, memory: 20.0 });
+        let line = |cpu, delete| {
+            let small = Cost { create: Usage { cpu: 0.5, memory: 0.0 }, delete: 0.2 };
+            let large = Cost { create: Usage { cpu, memory: 20.0 }, delete };
             Growth { name: "pods".to_owned(), count: 200, small, large }.to_string()
         };
-        assert_eq!(line(5.0), "pods\t200\t0.50\t5.00\t10.0\t0\t20\t5.0");
-        assert!(line(7.0).ends_with("above 13"));
+        assert_eq!(line(5.0, 2.0), "pods\t200\t0.50\t5.00\t10.0\t0\t20\t5.0\t0.20\t2.00\t10.0");
+        assert!(line(7.0, 2.0).ends_with("above 13") && line(5.0, 3.0).ends_with("above 13"));
     }
 }

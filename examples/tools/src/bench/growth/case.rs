@@ -1,14 +1,19 @@
-//! One row of the table of cases: the objects to create.
+//! One row of the table of cases: the objects to create and delete.
 
-use kube::api::{ApiResource, DynamicObject, Patch, PatchParams, PostParams};
+use std::time::Duration;
+
+use kube::api::{ApiResource, DeleteParams, DynamicObject, Patch, PatchParams, PostParams};
 use kube::core::GroupVersionKind;
 use kube::{Api, Client, ResourceExt};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
 
 use crate::Failure;
 
 pub(super) const TABLE: &str = include_str!("cases.yaml");
+/// The longest wait for finalizers after the last deletion.
+const FINALIZER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// See `cases.yaml` for the meaning of the fields.
 #[derive(Deserialize)]
@@ -23,6 +28,8 @@ pub(super) struct Case {
     #[serde(default)]
     each_hundred: Vec<Value>,
     each: Vec<Value>,
+    #[serde(default)]
+    then_each: Vec<Value>,
 }
 
 impl Case {
@@ -51,6 +58,30 @@ impl Case {
             }
             create_all(client, &self.each, number).await?;
         }
+        for number in 0..count {
+            create_all(client, &self.then_each, number).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the repeated objects one after the other, the last template first, and waits until those of the last
+    /// repetition are gone.
+    pub(super) async fn delete(&self, client: &Client, count: usize) -> Result<(), Failure> {
+        let params = DeleteParams::background().grace_period(0);
+        for templates in [&self.then_each, &self.each] {
+            for number in 0..count {
+                for template in templates.iter().rev() {
+                    let object = instantiate(template, number)?;
+                    match api_of(client, &object)?.delete(&object.name_any(), &params).await {
+                        Err(kube::Error::Api(status)) if status.code == 404 => {}
+                        deleted => drop(deleted?),
+                    }
+                }
+            }
+        }
+        for template in self.each.iter().chain(&self.then_each) {
+            wait_until_gone(client, &instantiate(template, count.saturating_sub(1))?).await?;
+        }
         Ok(())
     }
 }
@@ -61,15 +92,31 @@ fn instantiate(template: &Value, number: usize) -> Result<DynamicObject, Failure
     Ok(serde_json::from_str(&text.replace("$IP", &format!("172.16.{}.{}", number / 250, number % 250 + 1)))?)
 }
 
+fn api_of(client: &Client, object: &DynamicObject) -> Result<Api<DynamicObject>, Failure> {
+    let kind = GroupVersionKind::try_from(object.types.as_ref().ok_or("an object has no kind")?)?;
+    let resource = ApiResource::from_gvk(&kind);
+    Ok(match &object.metadata.namespace {
+        Some(namespace) => Api::namespaced_with(client.clone(), namespace, &resource),
+        None => Api::all_with(client.clone(), &resource),
+    })
+}
+
+async fn wait_until_gone(client: &Client, object: &DynamicObject) -> Result<(), Failure> {
+    let (api, name, deadline) =
+        (api_of(client, object)?, object.name_any(), Instant::now() + FINALIZER_TIMEOUT);
+    while api.get_opt(&name).await?.is_some() {
+        if Instant::now() > deadline {
+            return Err(format!("{name} still exists after its deletion").into());
+        }
+        sleep(Duration::from_millis(200)).await;
+    }
+    Ok(())
+}
+
 async fn create_all(client: &Client, templates: &[Value], number: usize) -> Result<(), Failure> {
     for template in templates {
         let object = instantiate(template, number)?;
-        let kind = GroupVersionKind::try_from(object.types.as_ref().ok_or("an object has no kind")?)?;
-        let resource = ApiResource::from_gvk(&kind);
-        let api: Api<DynamicObject> = match &object.metadata.namespace {
-            Some(namespace) => Api::namespaced_with(client.clone(), namespace, &resource),
-            None => Api::all_with(client.clone(), &resource),
-        };
+        let api = api_of(client, &object)?;
         api.create(&PostParams::default(), &object).await?;
         if let Some(status) = object.data.get("status") {
             let patch = Patch::Merge(json!({"status": status}));

@@ -1,5 +1,6 @@
 # The cases of `bench growth`. The objects under `once` are created before the measurement. Those under `each` are
-# created `count` times, and in a second run ten times as often; those under `each_hundred` once in a hundred times.
+# created `count` times, and in a second run ten times as often; those under `each_hundred` once in a hundred times,
+# and those under `then_each` after all others. The objects under `then_each` and `each` are then deleted.
 # $N is the repetition's number, $HUNDRED that divided by 100, and $IP an address of its own. A `status` is written
 # after the object is created. `flags` are passed to `cluster`, whose demo runs pods in the namespace `default`.
 cases:
@@ -21,6 +22,12 @@ cases:
   each:
   - {apiVersion: v1, kind: Node, metadata: {name: n$N}, status: {addresses: [{type: InternalIP, address: $IP}]}}
   - {apiVersion: storage.k8s.io/v1, kind: CSINode, metadata: {name: n$N}, spec: {drivers: []}}
+- name: daemon-pods
+  count: 100
+  once:
+  - {apiVersion: apps/v1, kind: DaemonSet, metadata: {name: d, namespace: default}, spec: {selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}}, spec: {nodeSelector: {a: b}, tolerations: [{operator: Exists}], containers: [{name: c, image: i}]}}}}
+  each:
+  - {apiVersion: v1, kind: Node, metadata: {name: n$N, labels: {a: b}}, status: {allocatable: {pods: "10"}}}
 - name: pending-pods
   count: 200
   each:
@@ -63,8 +70,18 @@ cases:
   each:
   - {apiVersion: v1, kind: Service, metadata: {name: s$N, namespace: default}, spec: {selector: *labels, ports: *ports}}
   - *pod
+- name: mirrored-endpoints
+  count: 100
+  each:
+  - {apiVersion: v1, kind: Service, metadata: {name: s$N, namespace: default}, spec: {ports: *ports}}
+  - {apiVersion: v1, kind: Endpoints, metadata: {name: s$N, namespace: default}, subsets: [{addresses: [{ip: $IP}], ports: *ports}]}
+- name: service-cidrs
+  count: 100
+  each:
+  - {apiVersion: networking.k8s.io/v1, kind: ServiceCIDR, metadata: {name: c$N}, spec: {cidrs: ["fd00:1:1$N::/112"]}}
 - name: load-balancers
-  count: 20
+  count: 100
+  flags: [--load-balancer-cidr=10.112.0.0/16]
   each:
   - {apiVersion: v1, kind: Service, metadata: {name: s$N, namespace: default}, spec: {type: LoadBalancer, ports: *ports}}
 - name: network-policies
@@ -84,6 +101,31 @@ cases:
   - {apiVersion: gateway.networking.k8s.io/v1, kind: Gateway, metadata: {name: g, namespace: default}, spec: {gatewayClassName: cluster, listeners: [{name: http, port: 80, protocol: HTTP}]}}
   each:
   - {apiVersion: gateway.networking.k8s.io/v1, kind: HTTPRoute, metadata: {name: r$N, namespace: default}, spec: {parentRefs: [{name: g}], hostnames: [h$N.example.com], rules: [{backendRefs: [{name: s, port: 80}]}]}}
+- name: other-routes
+  count: 50
+  flags: [--gateway-api]
+  once:
+  - *service
+  - apiVersion: gateway.networking.k8s.io/v1
+    kind: Gateway
+    metadata: {name: g, namespace: default}
+    spec:
+      gatewayClassName: cluster
+      allowedListeners: {namespaces: {from: Same}}
+      listeners:
+      - {name: http, port: 80, protocol: HTTP}
+      - {name: tls, port: 8443, protocol: TLS, tls: {mode: Passthrough}}
+      - {name: tcp, port: 8000, protocol: TCP}
+      - {name: udp, port: 8000, protocol: UDP}
+  each:
+  - {apiVersion: gateway.networking.k8s.io/v1, kind: GRPCRoute, metadata: &route {name: r$N, namespace: default}, spec: &hosts {parentRefs: [{name: g}], hostnames: [h$N.example.com], rules: &backends [{backendRefs: [{name: s, port: 80}]}]}}
+  - {apiVersion: gateway.networking.k8s.io/v1, kind: TLSRoute, metadata: *route, spec: *hosts}
+  - {apiVersion: gateway.networking.k8s.io/v1, kind: TCPRoute, metadata: *route, spec: {parentRefs: [{name: g}], rules: *backends}}
+  - {apiVersion: gateway.networking.k8s.io/v1, kind: UDPRoute, metadata: *route, spec: {parentRefs: [{name: g}], rules: *backends}}
+  - {apiVersion: gateway.networking.k8s.io/v1, kind: ListenerSet, metadata: *route, spec: {parentRef: {name: g}, listeners: [{name: http, port: 80, protocol: HTTP, hostname: l$N.example.com}]}}
+  - {apiVersion: gateway.networking.k8s.io/v1, kind: BackendTLSPolicy, metadata: *route, spec: {targetRefs: [{group: "", kind: Service, name: s$N}], validation: {hostname: example.com, wellKnownCACertificates: System}}}
+  - {apiVersion: gateway.networking.k8s.io/v1, kind: ReferenceGrant, metadata: *route, spec: {from: [{group: gateway.networking.k8s.io, kind: HTTPRoute, namespace: n$N}], to: [{group: "", kind: Service}]}}
+  - {apiVersion: gateway.networking.k8s.io/v1, kind: GatewayClass, metadata: {name: c$N}, spec: {controllerName: example.com/none}}
 - name: gateways
   count: 20
   flags: [--gateway-api]
@@ -116,8 +158,23 @@ cases:
 - name: volumes
   count: 100
   each:
-  - {apiVersion: v1, kind: PersistentVolume, metadata: {name: v$N}, spec: {storageClassName: static, capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], csi: {driver: example.com, volumeHandle: v$N}}}
-  - {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: c$N, namespace: default}, spec: {storageClassName: static, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}
+  - &volume {apiVersion: v1, kind: PersistentVolume, metadata: {name: v$N}, spec: {storageClassName: static, capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], csi: {driver: example.com, volumeHandle: v$N}}}
+  - &claim {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: c$N, namespace: default}, spec: {storageClassName: static, accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}
+- name: spare-volumes
+  count: 100
+  each_hundred: *nodes
+  each: [*volume, *pod]
+  then_each: [*claim]
+- name: waiting-claims
+  count: 100
+  each: [*claim]
+  then_each: [*volume]
+- name: attachments
+  count: 100
+  each:
+  - {apiVersion: storage.k8s.io/v1, kind: VolumeAttachment, metadata: {name: a$N}, spec: {attacher: example.com, nodeName: n$N, source: {persistentVolumeName: v$N}}}
+  - {apiVersion: storage.k8s.io/v1, kind: CSIStorageCapacity, metadata: {name: c$N, namespace: default}, storageClassName: static, capacity: 1Gi}
+  - {apiVersion: storage.k8s.io/v1, kind: VolumeAttributesClass, metadata: {name: c$N}, driverName: example.com, parameters: {a: b}}
 - name: classes
   count: 100
   each:
@@ -132,6 +189,15 @@ cases:
   each:
   - {apiVersion: resource.k8s.io/v1, kind: ResourceSlice, metadata: {name: s$N}, spec: {driver: example.com, allNodes: true, pool: {name: p$N, generation: 1, resourceSliceCount: 1}, devices: [{name: d}]}}
   - {apiVersion: resource.k8s.io/v1, kind: ResourceClaim, metadata: {name: c$N, namespace: default}, spec: {devices: {requests: [{name: r, exactly: {deviceClassName: c}}]}}}
+- name: device-taints
+  count: 100
+  each:
+  - {apiVersion: resource.k8s.io/v1, kind: DeviceTaintRule, metadata: {name: r$N}, spec: {deviceSelector: {pool: p$N}, taint: {key: example.com/a, effect: NoSchedule}}}
+  - {apiVersion: resource.k8s.io/v1, kind: ResourceClaimTemplate, metadata: {name: t$N, namespace: default}, spec: {spec: {devices: {}}}}
+- name: certificate-requests
+  count: 200
+  each:
+  - {apiVersion: certificates.k8s.io/v1, kind: CertificateSigningRequest, metadata: {name: r$N}, spec: {signerName: kubernetes.io/kube-apiserver-client, usages: [client auth], request: LS0tLS1CRUdJTiBDRVJUSUZJQ0FURSBSRVFVRVNULS0tLS0KTUlHTE1EOENBUUF3RERFS01BZ0dBMVVFQXd3QmRUQXFNQVVHQXl0bGNBTWhBT1NaSndtSWNUKzB0UmZycVEyRApVTGxlYTlLTWRjaG9VTmV1dFQ3OFpGU2dvQUF3QlFZREsyVndBMEVBdFloa3JENEJoSURLVjVsWWs0UGpYekVPCnRvdER4YzFTMEovU0hkT3FDTE9KbXJkOTQ2Z2QyL1dZZElyMmlVZS9MZzBkTHVmRHAxZG02bElsNWZad0NnPT0KLS0tLS1FTkQgQ0VSVElGSUNBVEUgUkVRVUVTVC0tLS0tCg==}}
 - name: roles
   count: 200
   each:
@@ -161,6 +227,10 @@ cases:
     kind: CustomResourceDefinition
     metadata: {name: things$N.example.com}
     spec: {group: example.com, scope: Namespaced, names: {plural: things$N, kind: Thing$N}, versions: *versions}
+- name: api-services
+  count: 50
+  each:
+  - {apiVersion: apiregistration.k8s.io/v1, kind: APIService, metadata: {name: v1.g$N.example.com}, spec: {group: g$N.example.com, version: v1, groupPriorityMinimum: 1, versionPriority: 1, service: {name: none, namespace: default}}}
 - name: webhooks
   count: 100
   each:
@@ -179,6 +249,11 @@ cases:
   each:
   - {apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicy, metadata: {name: p$N}, spec: {matchConstraints: {resourceRules: *match}, validations: [{expression: "object.metadata.name != 'n$N'"}]}}
   - {apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicyBinding, metadata: {name: p$N}, spec: {policyName: p$N, validationActions: [Deny]}}
+- name: mutating-policies
+  count: 100
+  each:
+  - {apiVersion: admissionregistration.k8s.io/v1, kind: MutatingAdmissionPolicy, metadata: {name: p$N}, spec: {matchConstraints: {resourceRules: *match}, reinvocationPolicy: Never, mutations: [{patchType: JSONPatch, jsonPatch: {expression: "[JSONPatch{op: 'remove', path: '/a$N'}]"}}]}}
+  - {apiVersion: admissionregistration.k8s.io/v1, kind: MutatingAdmissionPolicyBinding, metadata: {name: p$N}, spec: {policyName: p$N}}
 - name: flow-schemas
   count: 50
   each:
