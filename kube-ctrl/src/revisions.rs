@@ -43,7 +43,7 @@ pub(crate) fn name<O: Kind>(
 /// Decodes the pod template stored in a ControllerRevision.
 pub(crate) fn template_of(revision: &ControllerRevision) -> Option<PodTemplateSpec> {
     let template = revision.data.given()?.0.get("spec")?.get("template")?;
-    let mut decoded = serde_json::from_value(template.clone()).ok()?;
+    let mut decoded = kube_ctrl_json::from_value(template).ok()?;
     preserve_in_template(&mut decoded, &template["spec"].to_string());
     Some(decoded)
 }

@@ -20,9 +20,10 @@ use std::time::Duration;
 
 use ipnet::{IpNet, Ipv4Net};
 use k8s_openapi::api::core::v1::{Node, Service};
+use kube_ctrl_json::from_value;
 pub use kube_store_contract::Suite;
 use kube_store_contract::suite;
-use serde_json::{from_value, json};
+use serde_json::json;
 
 use crate::cloud::{CloudError, CloudProvider, Route};
 
@@ -78,13 +79,13 @@ impl CloudHarness {
 }
 
 fn node(name: &str, provider_id: Option<&str>) -> Node {
-    from_value(json!({"metadata": {"name": name}, "spec": {"providerID": provider_id}})).unwrap()
+    from_value(&json!({"metadata": {"name": name}, "spec": {"providerID": provider_id}})).unwrap()
 }
 
 fn service(name: &str) -> Service {
     let spec = json!({"type": "LoadBalancer", "ports": [{"protocol": "TCP", "port": 80, "nodePort": 30080}]});
     let metadata = json!({"namespace": "conformance", "name": name, "uid": name});
-    from_value(json!({"metadata": metadata, "spec": spec})).unwrap()
+    from_value(&json!({"metadata": metadata, "spec": spec})).unwrap()
 }
 
 mod instances {

@@ -89,7 +89,7 @@ const NON_POINTER_STRUCT_FIELDS: [&str; 5] =
 pub(crate) fn without_zeros(template: &PodTemplateSpec) -> PodTemplateSpec {
     let Ok(Value::Object(mut fields)) = serde_json::to_value(template) else { return template.clone() };
     strip(&mut fields);
-    serde_json::from_value(Value::Object(fields)).unwrap_or_else(|_| template.clone())
+    kube_ctrl_json::from_value(&Value::Object(fields)).unwrap_or_else(|_| template.clone())
 }
 
 fn strip(fields: &mut Map<String, Value>) {

@@ -13,7 +13,7 @@ pub(crate) const MAX_ATTEMPTS: usize = 5;
 
 /// Decodes the object in a response.
 pub(crate) fn decode<K: DeserializeOwned>(text: &str) -> kube::Result<K> {
-    serde_json::from_str(text).map_err(kube::Error::SerdeError)
+    kube_ctrl_json::from_str(text).map_err(kube::Error::SerdeError)
 }
 
 /// An untyped client for one resource, in one namespace if it is namespaced.

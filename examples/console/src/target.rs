@@ -67,7 +67,7 @@ impl ResourceRef {
     }
 
     pub(crate) async fn get<T: DeserializeOwned>(&self, client: &Client) -> Result<T> {
-        serde_json::from_value(fetch(client, self.object()?.request("", &[])?).await?).map_err(invalid)
+        kube_ctrl_json::from_value(&fetch(client, self.object()?.request("", &[])?).await?).map_err(invalid)
     }
 
     /// Fetches the list page at continue token `token`. Also returns the next token, which is empty on the
@@ -94,7 +94,7 @@ impl ResourceRef {
         loop {
             let (mut page, next) = self.page(client, JSON, &token).await?;
             let items = page["items"].as_array_mut().map(std::mem::take).unwrap_or_default();
-            items.into_iter().filter_map(|item| serde_json::from_value(item).ok()).for_each(&mut visit);
+            items.into_iter().filter_map(|item| kube_ctrl_json::from_value(&item).ok()).for_each(&mut visit);
             if next.is_empty() {
                 return Ok(());
             }

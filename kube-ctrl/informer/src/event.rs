@@ -4,6 +4,7 @@ use futures::stream::{BoxStream, StreamExt, unfold};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Resource;
 use kube::core::{PartialObjectMeta, PartialObjectMetaExt};
+use kube_ctrl_json::{from_str, to_string};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -61,12 +62,17 @@ const GO_ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 /// # Errors
 /// Fails if the JSON cannot be deserialized as `K`.
 pub fn decode<K: DeserializeOwned>(text: &RawValue) -> Result<K, ReadError> {
-    serde_json::from_str(text.get()).or_else(|error| {
-        let mut object: Value = serde_json::from_str(text.get())?;
-        fill_null_transition_times(&mut object);
-        // Decode from text, since decoding from a `Value` would instantiate a second deserializer for each kind.
-        serde_json::from_str(&object.to_string()).map_err(|_| error.into())
-    })
+    decode_text(text.get())
+}
+
+pub(crate) fn decode_text<K: DeserializeOwned>(text: &str) -> Result<K, ReadError> {
+    from_str(text).or_else(|error| from_str(&with_transition_times(text)?).map_err(|_| error.into()))
+}
+
+fn with_transition_times(text: &str) -> Result<String, ReadError> {
+    let mut object: Value = from_str(text)?;
+    fill_null_transition_times(&mut object);
+    Ok(to_string(&object)?)
 }
 
 /// Replaces every null `lastTransitionTime` with Go's zero time.

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube_ctrl_json::from_str;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use serde_json::value::RawValue;
-use serde_json::{Map, Value};
 
 use crate::Key;
 
@@ -47,16 +48,20 @@ pub(crate) fn lenient_metadata(text: &str) -> ObjectMeta {
 }
 
 fn part<T: DeserializeOwned + Default>(text: &str, field: &str) -> T {
+    let valid = valid_members(text, field, |object| from_str::<T>(object).is_ok());
+    valid.and_then(|object| from_str(&object).ok()).unwrap_or_default()
+}
+
+/// Returns the JSON object in `field` with only those members that are valid in an object by themselves.
+fn valid_members(text: &str, field: &str, is_valid: fn(&str) -> bool) -> Option<String> {
     // Raw values have no depth limit, so that one field that is nested too deeply does not hide the others.
     let members = |text| serde_json::from_str::<BTreeMap<String, &RawValue>>(text).unwrap_or_default();
-    let Some(part) = members(text).remove(field) else { return T::default() };
-    let parse = |(name, value): (String, &RawValue)| Some((name, serde_json::from_str(value.get()).ok()?));
-    let is_valid = |field: &(String, Value)| {
-        serde_json::from_value::<T>(Value::Object(Map::from_iter([field.clone()]))).is_ok()
-    };
-    let valid: Map<String, Value> =
-        members(part.get()).into_iter().filter_map(parse).filter(is_valid).collect();
-    serde_json::from_value(Value::Object(valid)).unwrap_or_default()
+    let valid: Vec<String> = members(members(text).remove(field)?.get())
+        .into_iter()
+        .map(|(name, value)| format!("{}:{value}", Value::String(name)))
+        .filter(|member| is_valid(&format!("{{{member}}}")))
+        .collect();
+    Some(format!("{{{}}}", valid.join(",")))
 }
 
 #[cfg(test)]

@@ -58,7 +58,7 @@ impl Reconcile for EndpointsController {
 
     fn plan(&self, view: &ServiceEndpointsReconcileInput, _: Timestamp) -> Plan {
         let trim =
-            |pod: &Arc<Pod>| serde_json::from_slice(&serde_json::to_vec(&**pod).ok()?).ok().map(Arc::new);
+            |pod: &Arc<Pod>| serde_json::from_str(&serde_json::to_string(&**pod).ok()?).ok().map(Arc::new);
         plan::plan(&match view {
             ServiceEndpointsReconcileInput::Left(endpoints) => {
                 EndpointsReconcileInput::Orphaned(endpoints.clone())

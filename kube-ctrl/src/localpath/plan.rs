@@ -174,7 +174,7 @@ fn build_volume(
         }
         false => volume["spec"]["local"] = json!({"path": path}),
     }
-    serde_json::from_value(volume).unwrap_or_default()
+    kube_ctrl_json::from_value(&volume).unwrap_or_default()
 }
 
 /// Expands a volume. A plain directory has no size limit, so only the PV and PVC capacities change. A volume

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use serde_json::value::{RawValue, to_raw_value};
+use serde_json::value::RawValue;
 
 use super::core::SchedulingCycleInputs;
 use crate::extender::{Extender, ExtenderNode, NodePreemptionVictims};
@@ -190,7 +190,9 @@ fn victims<'a>(
 }
 
 fn raw_pod(pod: &PodInfo) -> Result<Box<RawValue>, Error> {
-    to_raw_value(&pod.to_object()).map_err(|error| Error::Decode(Box::new(error)))
+    kube_ctrl_json::to_string(&pod.to_object())
+        .and_then(RawValue::from_string)
+        .map_err(|error| Error::Decode(Box::new(error)))
 }
 
 /// Turns an ignorable extender's error into `None`.

@@ -204,8 +204,14 @@ impl<K: Metadata<Ty = ObjectMeta>> HasMetadata for K {
     }
 }
 
+/// Decodes with this crate's own copy of the decoder, since the shared one is optimized for size.
+fn decode_fast<K: DeserializeOwned>(projection: &JsonProjection, text: &str) -> Result<K, ReadError> {
+    let decoded = projection.sift(text).and_then(|text| serde_json::from_str(&text).ok());
+    decoded.map_or_else(|| projection.decode(text), Ok)
+}
+
 fn decode_node(text: &str, shared: &mut Interners) -> Result<DecodedObject, ReadError> {
-    let node: Node = ANY.decode(text)?;
+    let node: Node = decode_fast(&ANY, text)?;
     let (key, version) = key_and_version(&node.metadata);
     let info = NodeInfo::parse_interned(&node, &mut shared.names)?;
     Ok(DecodedObject {
@@ -216,7 +222,7 @@ fn decode_node(text: &str, shared: &mut Interners) -> Result<DecodedObject, Read
 }
 
 fn decode_pod(text: &str, shared: &mut Interners) -> Result<DecodedObject, ReadError> {
-    let mut pod: Pod = POD.decode(text)?;
+    let mut pod: Pod = decode_fast(&POD, text)?;
     crate::workload::preserve_workload_ref(&mut pod, text);
     let (key, version) = key_and_version(&pod.metadata);
     let info = PodInfo::parse_interned(pod, &mut shared.templates)?;

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Node, Pod};
-use serde_json::{Value, from_value, json};
+use kube_ctrl_json::from_value;
+use serde_json::{Value, json};
 
 use crate::Error;
 
@@ -257,5 +258,5 @@ impl BenchPodGroup {
 }
 
 fn decode_all<K: serde::de::DeserializeOwned>(values: impl Iterator<Item = Value>) -> Result<Vec<K>, Error> {
-    values.map(|value| from_value(value).map_err(|error| Error::Decode(Box::new(error)))).collect()
+    values.map(|value| from_value(&value).map_err(|error| Error::Decode(Box::new(error)))).collect()
 }

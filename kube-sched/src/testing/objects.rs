@@ -12,7 +12,7 @@ use crate::{Decision, NodeInfo, PodInfo};
 /// Panics if the value does not deserialize as `T`.
 #[must_use]
 pub fn parse<T: DeserializeOwned>(value: Value) -> T {
-    serde_json::from_value(value).expect("the test's object is well-formed")
+    kube_ctrl_json::from_value(&value).expect("the test's object is well-formed")
 }
 
 /// Deep-merges the fields of `extra` into `target`; arrays and scalars are replaced.

@@ -192,5 +192,5 @@ fn pod_ips(pod: &Value) -> Vec<IpAddr> {
 }
 
 fn decode<T: DeserializeOwned>(object: &Value) -> Option<T> {
-    T::deserialize(object).ok()
+    kube_ctrl_json::from_value(object).ok()
 }

@@ -3,7 +3,8 @@
 use serde::de::DeserializeOwned;
 
 use super::JsonScanner;
-use crate::{ReadError, decode};
+use crate::ReadError;
+use crate::event::decode_text;
 
 /// A projection that selects which parts of a JSON value to keep. On an array it applies to each item.
 ///
@@ -34,14 +35,12 @@ impl JsonProjection {
         Some(output)
     }
 
-    /// Applies the projection and decodes the result as [`decode`] does.
+    /// Applies the projection and decodes the result as [`decode`](crate::decode) does.
     ///
     /// # Errors
     /// Fails if the projected JSON does not match the type.
     pub fn decode<K: DeserializeOwned>(&self, text: &str) -> Result<K, ReadError> {
-        let output = self.sift(text);
-        let text = output.as_deref().unwrap_or(text);
-        serde_json::from_str(text).or_else(|_| decode(serde_json::from_str(text)?))
+        decode_text(self.sift(text).as_deref().unwrap_or(text))
     }
 
     /// Consumes a value and appends its projection to `output`. Returns whether anything was kept.
