@@ -1,6 +1,7 @@
 //! One informer per kind, shared by all controllers.
 
-use super::{Informer, Kind, MetadataCache, Object, Target, lean};
+use super::object::to_json;
+use super::{Informer, Kind, MetadataCache, Target, lean};
 use crate::Result;
 use crate::discovery::DiscoveryResult;
 use crate::discovery_cache::DiscoveryCache;
@@ -129,9 +130,7 @@ impl<K: Kind> DynInformer for Informer<K> {
         let uid_matches = target.uid.is_empty() || object.meta().uid.as_deref() == Some(&target.uid);
         // Convert the object through JSON text, since instantiating a `Value` serializer for every kind is
         // expensive to compile.
-        uid_matches
-            .then(|| serde_json::from_slice(&Object::from(K::clone(&object)).json().ok()?).ok())
-            .flatten()
+        uid_matches.then(|| serde_json::from_slice(&to_json(&*object).ok()?).ok()).flatten()
     }
 
     fn as_metadata_cache(&self) -> Arc<dyn MetadataCache> {

@@ -52,19 +52,22 @@ fn owners(metadata: &ObjectMeta) -> impl Iterator<Item = &String> {
 fn with_undecodable<K: Cached>(
     objects: &Informer<K>,
     decoded: Vec<Arc<K>>,
-    predicate: impl Fn(&ObjectMeta) -> bool,
+    predicate: &dyn Fn(&ObjectMeta) -> bool,
 ) -> Vec<Arc<dyn DynObjectMetadata>> {
-    let undecodable = objects.unreadable();
-    let is_stale =
-        |object: &Arc<K>| undecodable.iter().any(|undecodable| undecodable.metadata.uid == object.meta().uid);
-    let decoded = decoded.into_iter().filter(|object| !is_stale(object));
-    let decoded = decoded.map(|object| object as Arc<dyn DynObjectMetadata>);
-    let metadata_only = |object: &Arc<UndecodableObject>| -> Arc<dyn DynObjectMetadata> {
-        Arc::new(object.metadata.clone().into_response_partial::<DynamicObject>())
-    };
-    decoded
-        .chain(undecodable.iter().filter(|object| predicate(&object.metadata)).map(metadata_only))
-        .collect()
+    let decoded = decoded.into_iter().map(|object| object as Arc<dyn DynObjectMetadata>).collect();
+    merge(decoded, &objects.unreadable(), predicate)
+}
+
+fn merge(
+    mut objects: Vec<Arc<dyn DynObjectMetadata>>,
+    undecodable: &[Arc<UndecodableObject>],
+    predicate: &dyn Fn(&ObjectMeta) -> bool,
+) -> Vec<Arc<dyn DynObjectMetadata>> {
+    objects.retain(|object| undecodable.iter().all(|latest| latest.metadata.uid != object.metadata().uid));
+    for object in undecodable.iter().filter(|object| predicate(&object.metadata)) {
+        objects.push(Arc::new(object.metadata.clone().into_response_partial::<DynamicObject>()));
+    }
+    objects
 }
 
 impl<K: Cached> MetadataCache for Informer<K> {
@@ -74,15 +77,15 @@ impl<K: Cached> MetadataCache for Informer<K> {
     }
 
     fn all(&self) -> Vec<Arc<dyn DynObjectMetadata>> {
-        with_undecodable(self, self.list(), |_| true)
+        with_undecodable(self, self.list(), &|_| true)
     }
 
     fn by_uid(&self, uid: &str) -> Vec<Arc<dyn DynObjectMetadata>> {
-        with_undecodable(self, self.by_index(BY_UID, uid), |metadata| metadata.uid.as_deref() == Some(uid))
+        with_undecodable(self, self.by_index(BY_UID, uid), &|metadata| metadata.uid.as_deref() == Some(uid))
     }
 
     fn owned_by(&self, uid: &str) -> Vec<Arc<dyn DynObjectMetadata>> {
-        with_undecodable(self, self.by_index(BY_OWNER, uid), |metadata| {
+        with_undecodable(self, self.by_index(BY_OWNER, uid), &|metadata| {
             owners(metadata).any(|owner| owner == uid)
         })
     }

@@ -90,8 +90,13 @@ impl<K: Kind> DynObject for K {
     }
 
     fn json(&self) -> serde_json::Result<Vec<u8>> {
-        unknown_fields::restore_in_json(&K::group(&()), serde_json::to_vec(self)?)
+        to_json(self)
     }
+}
+
+/// Serializes an object with the unknown fields that were preserved when it was decoded.
+pub(super) fn to_json<K: Kind>(object: &K) -> serde_json::Result<Vec<u8>> {
+    unknown_fields::restore_in_json(&K::group(&()), serde_json::to_vec(object)?)
 }
 
 /// An object of a kind without its own variant in [`Object`]. [`Object::get`] downcasts it.

@@ -50,11 +50,14 @@ impl DevicePluginClient {
         let mut grpc = self.0.clone();
         let response = async {
             grpc.ready().await.map_err(|error| Error::Failed(format!("device plugin: {error}")))?;
-            let (path, codec) = (PathAndQuery::from_static(method), ProstCodec::<Q, A>::default());
-            grpc.unary(Request::new(request), path, codec).await.map_err(|status| status_to_error(&status))
+            let (request, path) = (Request::new(rpc::encode(&request)), PathAndQuery::from_static(method));
+            let response = grpc.unary(request, path, rpc::BytesCodec).await;
+            response
+                .and_then(|response| rpc::decode(response.into_inner()))
+                .map_err(|status| status_to_error(&status))
         };
         let response = tokio::time::timeout(CALL_TIMEOUT, response).await;
-        Ok(response.map_err(|_| Error::Deadline(format!("device plugin {method}")))??.into_inner())
+        response.map_err(|_| Error::Deadline(format!("device plugin {method}")))?
     }
 
     /// Calls `ListAndWatch`, which streams the plugin's device list whenever it changes.

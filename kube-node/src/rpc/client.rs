@@ -16,6 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Streaming, body::Body, client::Grpc, transport::Uri};
 use tonic_prost::ProstCodec;
 
+use super::{BytesCodec, decode, encode};
 use crate::{Error, Result};
 
 /// The delay between connection attempts.
@@ -64,8 +65,8 @@ impl PluginConnection {
         Q: prost::Message + Send + Sync + 'static,
         A: prost::Message + Default + Send + Sync + 'static,
     {
-        let (path, codec) = (PathAndQuery::from_static(method), ProstCodec::<Q, A>::default());
-        self.grpc().unary(Request::new(message), path, codec).await.map(tonic::Response::into_inner)
+        let (request, path) = (Request::new(encode(&message)), PathAndQuery::from_static(method));
+        decode(self.grpc().unary(request, path, BytesCodec).await?.into_inner())
     }
 
     /// Makes a server-streaming call.

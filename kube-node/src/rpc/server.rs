@@ -1,14 +1,19 @@
 //! gRPC servers on Unix sockets.
 
-use std::{convert::Infallible, io::ErrorKind, path::Path, time::Duration};
+use std::{convert::Infallible, io::ErrorKind, path::Path, sync::Arc, time::Duration};
 
-use hyper::{body::Incoming, server::conn::http2, service::service_fn};
+use bytes::Bytes;
+use futures::future::{BoxFuture, FutureExt};
+use hyper::{body::Incoming, server::conn::http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::{net::UnixListener, task::JoinSet};
-use tonic::{Request, Response, Status, body::Body};
-use tonic_prost::ProstCodec;
+use tonic::{
+    Request, Response, Status,
+    body::Body,
+    server::{Grpc, UnaryService},
+};
 
-use super::ShortSocketPath;
+use super::{BytesCodec, ShortSocketPath, decode, encode};
 use crate::{Error, Result, volumes::blocking};
 
 /// The maximum number of concurrent connections per server. Further clients wait.
@@ -33,7 +38,7 @@ pub(crate) fn listen(socket: &Path) -> Result<UnixListener> {
 /// Serves `handler` on a socket, creating its directory. Never returns.
 pub(crate) async fn serve_at<F>(
     socket: &Path,
-    handler: impl Fn(http::Request<Incoming>) -> F + Clone + Send + 'static,
+    handler: impl Fn(http::Request<Incoming>) -> F + Send + Sync + 'static,
 ) where
     F: Future<Output = http::Response<Body>> + Send + 'static,
 {
@@ -53,20 +58,20 @@ pub(crate) async fn serve_at<F>(
 /// Accepts connections and passes their requests to `handler`. Never returns.
 pub(crate) async fn serve<F>(
     listener: UnixListener,
-    handler: impl Fn(http::Request<Incoming>) -> F + Clone + Send + 'static,
+    handler: impl Fn(http::Request<Incoming>) -> F + Send + Sync + 'static,
 ) where
     F: Future<Output = http::Response<Body>> + Send + 'static,
 {
+    accept(listener, HttpHandler(Arc::new(move |request| handler(request).map(Ok).boxed()))).await;
+}
+
+async fn accept(listener: UnixListener, handler: HttpHandler) {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
                 Ok((stream, _)) => {
-                    let handler = handler.clone();
-                    let service = service_fn(move |request| {
-                        let handler = handler(request);
-                        async move { Ok::<_, Infallible>(handler.await) }
-                    });
+                    let service = handler.clone();
                     connections.spawn(async move {
                         let ((from, to), (stripped, passed)) = (stream.into_split(), tokio::io::duplex(BUFFER_SIZE));
                         let io = TokioIo::new(tokio::io::join(stripped, to));
@@ -88,18 +93,57 @@ pub(crate) async fn serve<F>(
 }
 
 /// Handles one unary gRPC request.
-pub(crate) async fn unary<Q, A, F>(
+pub(crate) fn unary<'a, Q, A, F>(
     request: http::Request<Incoming>,
-    mut handler: impl FnMut(Q) -> F + Send,
-) -> http::Response<Body>
+    mut handler: impl FnMut(Q) -> F + Send + 'a,
+) -> BoxFuture<'a, http::Response<Body>>
 where
-    Q: prost::Message + Default + Send + 'static,
-    A: prost::Message + Send + 'static,
-    F: Future<Output = Result<A, Status>> + Send,
+    Q: prost::Message + Default + 'static,
+    A: prost::Message + 'static,
+    F: Future<Output = Result<A, Status>> + Send + 'a,
 {
-    let service = tower::service_fn(move |grpc_request: Request<Q>| {
-        let handler = handler(grpc_request.into_inner());
-        async move { handler.await.map(Response::new) }
-    });
-    tonic::server::Grpc::new(ProstCodec::<A, Q>::default()).unary(service, request).await
+    let handler = move |message: Bytes| -> UnaryFuture<'a> {
+        let reply = decode(message).map(&mut handler);
+        Box::pin(async move {
+            let reply = reply?.await?;
+            Ok(Response::new(encode(&reply)))
+        })
+    };
+    UnaryHandler(Box::new(handler)).respond(request)
+}
+
+/// A type-erased handler of HTTP requests, so that the HTTP/2 server is compiled once.
+#[derive(Clone)]
+struct HttpHandler(Arc<dyn Fn(http::Request<Incoming>) -> HttpFuture + Send + Sync>);
+
+type HttpFuture = BoxFuture<'static, Result<http::Response<Body>, Infallible>>;
+
+impl hyper::service::Service<http::Request<Incoming>> for HttpHandler {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = HttpFuture;
+
+    fn call(&self, request: http::Request<Incoming>) -> HttpFuture {
+        (self.0)(request)
+    }
+}
+
+/// A type-erased handler of one unary method.
+struct UnaryHandler<'a>(Box<dyn FnMut(Bytes) -> UnaryFuture<'a> + Send + 'a>);
+
+type UnaryFuture<'a> = BoxFuture<'a, Result<Response<Bytes>, Status>>;
+
+impl<'a> UnaryHandler<'a> {
+    fn respond(self, request: http::Request<Incoming>) -> BoxFuture<'a, http::Response<Body>> {
+        Box::pin(async move { Grpc::new(BytesCodec).unary(self, request).await })
+    }
+}
+
+impl<'a> UnaryService<Bytes> for UnaryHandler<'a> {
+    type Response = Bytes;
+    type Future = UnaryFuture<'a>;
+
+    fn call(&mut self, request: Request<Bytes>) -> Self::Future {
+        (self.0)(request.into_inner())
+    }
 }

@@ -1,5 +1,6 @@
 //! Runs filesystem calls that may block for a long time, or forever.
 
+use std::any::Any;
 use std::sync::{
     LazyLock,
     mpsc::{Sender, channel},
@@ -17,6 +18,8 @@ static POOL: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
     Builder::new_current_thread().thread_name("volumes").max_blocking_threads(MAX_THREADS).build()
 });
 
+type AnyOutput = Box<dyn Any + Send>;
+
 /// Runs `work` on a detached thread. The thread is never joined, so a hung disk blocks neither a caller that
 /// cancels nor process exit.
 ///
@@ -26,6 +29,12 @@ static POOL: LazyLock<std::io::Result<Runtime>> = LazyLock::new(|| {
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
+    let output = run(Box::new(move || Ok(Box::new(work()?) as AnyOutput))).await?;
+    output.downcast().map(|output| *output).map_err(|_| thread_ended())
+}
+
+/// Takes a trait object, so that the channel and the two tasks are compiled once instead of once per caller.
+async fn run(work: Box<dyn FnOnce() -> Result<AnyOutput> + Send>) -> Result<AnyOutput> {
     let (sender, receiver) = channel();
     let (working, _waiting) = (NotifyOnDrop(sender.clone()), NotifyOnDrop(sender));
     let pool = POOL
@@ -37,14 +46,17 @@ pub(crate) async fn blocking<T: Send + 'static>(
         let _ = working.0.send(Some(result));
     });
     let result = tokio::task::spawn_blocking(move || receiver.recv().ok().flatten()).await;
-    let broken = || Error::Unavailable { what: "thread for files", reason: "it has ended".to_owned() };
-    result.ok().flatten().unwrap_or_else(|| Err(broken()))
+    result.ok().flatten().unwrap_or_else(|| Err(thread_ended()))
+}
+
+fn thread_ended() -> Error {
+    Error::Unavailable { what: "thread for files", reason: "it has ended".to_owned() }
 }
 
 /// Wakes the waiting receiver when dropped, including on panic or cancellation.
-struct NotifyOnDrop<T>(Sender<Option<T>>);
+struct NotifyOnDrop(Sender<Option<Result<AnyOutput>>>);
 
-impl<T> Drop for NotifyOnDrop<T> {
+impl Drop for NotifyOnDrop {
     fn drop(&mut self) {
         let _ = self.0.send(None);
     }

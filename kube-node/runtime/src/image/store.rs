@@ -272,6 +272,8 @@ impl ImageStore {
 pub(super) async fn blocking<T: Send + 'static>(
     task: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
+    // A trait object, so that the task is compiled once per output type instead of once per caller.
+    let task: Box<dyn FnOnce() -> Result<T> + Send> = Box::new(task);
     tokio::task::spawn_blocking(task).await.map_err(|error| Error::Failed(error.to_string()))?
 }
 
