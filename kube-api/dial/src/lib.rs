@@ -27,6 +27,9 @@
 
 mod dialer;
 mod ecdsa;
+#[cfg(feature = "grpc")]
+#[doc(hidden)]
+pub mod grpc;
 mod happy_eyeballs;
 #[doc(hidden)]
 pub mod host_network;

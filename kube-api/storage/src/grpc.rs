@@ -1,18 +1,16 @@
 //! A client for gRPC calls to a plugin on a Unix socket.
 
 use std::fmt;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use http::uri::PathAndQuery;
-use hyper_util::rt::TokioIo;
+use kube_api_dial::grpc::lazy_unix_channel;
 use prost::Message;
-use tokio::net::UnixStream;
 use tonic::Status;
 use tonic::client::Grpc;
-use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::transport::Channel;
 use tonic_prost::ProstCodec;
 
 /// A gRPC client that connects lazily, and reconnects when the connection is lost.
@@ -33,14 +31,7 @@ pub struct GrpcError {
 impl UnixGrpcClient {
     /// Creates a client for the socket at `path`, or for the abstract socket `@name`.
     pub fn new(path: &str, timeout: Duration) -> Self {
-        let socket =
-            PathBuf::from(path.strip_prefix('@').map_or_else(|| path.to_owned(), |name| format!("\0{name}")));
-        let connector = tower::service_fn(move |_: Uri| {
-            let socket = socket.clone();
-            async move { UnixStream::connect(socket).await.map(TokioIo::new) }
-        });
-        let channel = Endpoint::from_static("http://localhost").connect_with_connector_lazy(connector);
-        Self { channel, timeout }
+        Self { channel: lazy_unix_channel(path), timeout }
     }
 
     /// Calls `method`, a path such as `/v2.KeyManagementService/Status`.

@@ -3,18 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::TryFutureExt;
-use http::Uri;
 use http::uri::PathAndQuery;
-use hyper_util::rt::TokioIo;
-use kube_api_dial::{Dialer, Stream};
+use kube_api_dial::Dialer;
+use kube_api_dial::grpc::{lazy_channel, lazy_unix_channel};
 use kube_store_diagnostics::{Outage, error_chain};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 use tonic::client::Grpc;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic_prost::ProstCodec;
 
 use crate::config::CollectorAddress;
@@ -91,23 +89,12 @@ impl Exporter {
     }
 
     fn connect(&self) -> Channel {
-        let (address, dialer) = (self.address.clone(), self.dialer.clone());
-        let connector = tower::service_fn(move |_: Uri| {
-            let (address, dialer) = (address.clone(), dialer.clone());
-            let stream = async move {
-                match address {
-                    CollectorAddress::Tcp(host, port) => dialer.dial(&host, port).await,
-                    CollectorAddress::Unix(path) => Stream::connect_unix(&path).await,
-                }
-            };
-            stream.map_ok(TokioIo::new)
-        });
         let origin = match &self.address {
             CollectorAddress::Tcp(host, port) if host.contains(':') => format!("http://[{host}]:{port}"),
             CollectorAddress::Tcp(host, port) => format!("http://{host}:{port}"),
-            CollectorAddress::Unix(_) => "http://localhost".to_owned(),
+            CollectorAddress::Unix(path) => return lazy_unix_channel(path),
         };
-        Endpoint::from(origin.parse::<Uri>().unwrap_or_default()).connect_with_connector_lazy(connector)
+        lazy_channel(origin.parse().unwrap_or_default(), self.dialer.clone())
     }
 
     async fn send(&self, channel: Channel, mut spans: Vec<Span>) -> Result<(), String> {
