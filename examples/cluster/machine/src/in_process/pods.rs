@@ -24,7 +24,7 @@ pub(super) fn pods(machine: &MachineConfig, command: &[String], since: &str) -> 
             json!({"name": name, "namespace": "kube-system", "labels": labels, "annotations": annotations});
         let spec = json!({"hostNetwork": true, "hostPID": true, "hostIPC": true,
             "priorityClassName": "system-node-critical", "containers": [container]});
-        Ok(serde_json::from_value(json!({"metadata": metadata, "spec": spec}))?)
+        Ok(kube_ctrl_json::from_value(&json!({"metadata": metadata, "spec": spec}))?)
     };
     COMPONENTS.into_iter().filter(is_in_process).map(pod).collect()
 }

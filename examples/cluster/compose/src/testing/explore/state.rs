@@ -43,7 +43,7 @@ impl StoredObject {
     }
 
     fn decode<K: DeserializeOwned>(&self) -> Result<K> {
-        Ok(serde_json::from_slice(&self.json).map_err(kube::Error::SerdeError)?)
+        Ok(serde_json::from_str(&String::from_utf8_lossy(&self.json)).map_err(kube::Error::SerdeError)?)
     }
 }
 
