@@ -26,7 +26,9 @@ pub(super) fn run_in_netns<T: Send>(
         action()
     };
     let broken = |_| io::Error::other("the thread in the network namespace panicked");
-    std::thread::scope(|threads| threads.spawn(enter).join().map_err(broken)?)
+    std::thread::scope(|threads| {
+        std::thread::Builder::new().spawn_scoped(threads, enter)?.join().map_err(broken)?
+    })
 }
 
 /// A netlink socket, which stays bound to its network namespace whichever thread uses it.

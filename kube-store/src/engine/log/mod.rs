@@ -12,8 +12,8 @@
 //! - **Segment size.** A segment is as large as the log before it, from 1 MiB to 64 MiB, or larger if a batch
 //!   needs it (up to 4 GiB). A background thread preallocates the next segment once the active one is half
 //!   full, recycling an obsolete file if there is one.
-//! - **Opening.** All segments are read once, in parallel. The live values stay cached until the store loads
-//!   them ([`Engine::load`]) or writes; see `value_cache`.
+//! - **Opening.** All segments are read once, in parallel, and large ones leave the page cache again. The live
+//!   values stay cached until the store loads them ([`Engine::load`]) or writes; see `value_cache`.
 //! - **Garbage collection.** The log is at most twice the size of the live data, plus four segments. Moving
 //!   live entries at most doubles the bytes written; see `clean`.
 //! - **Corruption.** Each frame records how far the log was synced when it was written; `recover` describes

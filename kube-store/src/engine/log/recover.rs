@@ -94,10 +94,10 @@ fn parse_all(
             let (sender, parsed) = mpsc::sync_channel(0);
             let mut numbers = run.iter().copied().skip(first).step_by(readers);
             // The reader thread stops early if the receiver of the parsed segments is dropped.
-            scope.spawn(move || numbers.try_for_each(|number| sender.send(parse_segment(disk, number))));
-            parsed
+            let read = move || numbers.try_for_each(|number| sender.send(parse_segment(disk, number)));
+            std::thread::Builder::new().spawn_scoped(scope, read).map(|_| parsed)
         };
-        let readers: Vec<_> = (0..readers).map(start).collect();
+        let readers = (0..readers).map(start).collect::<io::Result<Vec<_>>>()?;
         run.iter().zip(readers.iter().cycle()).try_for_each(|(_, reader)| {
             let parsed = reader.recv().map_err(|_| io::Error::other("segment reader thread panicked"))?;
             parsed.map(&mut take)
@@ -133,6 +133,7 @@ fn parse_segment(disk: &SegmentDir, segment: u32) -> io::Result<ParsedSegment> {
         parsed.last = Some(head.mark);
         at += frame::padded_len(head.length);
         parsed.extent.end = at as u32;
+        window.evict_before(at);
     }
     Ok(parsed)
 }
@@ -225,6 +226,7 @@ impl LogRecoveryState {
             self.extents.remove(&segment);
         }
         disk.sync_dir()?;
+        self.value_cache.remove_taken();
         let index = self.index.finish();
         Ok(RecoveredLog { index, value_cache: self.value_cache, extents: self.extents, mark })
     }

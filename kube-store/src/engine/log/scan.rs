@@ -93,7 +93,8 @@ fn scan_with_read_ahead(
     std::thread::scope(|scope| {
         let (sender, chunks) = mpsc::sync_channel(1);
         let (recycle, recycled) = mpsc::channel();
-        scope.spawn(move || read_ahead(disk, index, prefix, &sender, &recycled));
+        let read = move || read_ahead(disk, index, prefix, &sender, &recycled);
+        std::thread::Builder::new().spawn_scoped(scope, read)?;
         chunks.iter().try_for_each(|chunk: io::Result<ReadAheadChunk<'_>>| {
             let mut chunk = chunk?;
             for (key, range) in chunk.entries.drain(..) {

@@ -9,6 +9,8 @@ use super::frame::{self, FRAME_HEADER_LEN, FrameHeader};
 
 /// The read size: large enough for disk throughput, and small enough to stay in the CPU cache.
 pub(super) const READ_CHUNK_BYTES: usize = 512 << 10;
+/// The number of bytes that are evicted from the page cache at once.
+const EVICTION_BYTES: usize = 4 << 20;
 /// The offset of the first frame in a segment.
 pub(super) const FIRST_FRAME_OFFSET: usize = SEGMENT_HEADER_LEN as usize;
 
@@ -20,13 +22,15 @@ pub(super) struct SegmentReader {
     file: File,
     start: usize,
     buffer: Vec<u8>,
+    /// The offset before which the file has been evicted from the page cache.
+    evicted: usize,
 }
 
 impl SegmentReader {
     /// Opens a segment for reading.
     pub(super) fn open(disk: &SegmentDir, segment: u32) -> io::Result<Self> {
         let (file, capacity) = disk.open(segment)?;
-        Ok(Self { segment, capacity, file, start: 0, buffer: Vec::new() })
+        Ok(Self { segment, capacity, file, start: 0, buffer: Vec::new(), evicted: 0 })
     }
 
     /// Returns `length` bytes at `offset`, or `None` if they extend past the end of the segment.
@@ -44,12 +48,11 @@ impl SegmentReader {
     /// Moves the buffer to cover `len` bytes at `offset`, reusing the bytes that are already buffered.
     fn slide(&mut self, offset: usize, len: usize) -> io::Result<()> {
         let past = offset.checked_sub(self.start).filter(|past| *past <= self.buffer.len());
-        match past {
-            Some(past) => drop(self.buffer.drain(..past)),
-            None => self.buffer.clear(),
-        }
+        let buffered = past.map_or(0, |past| {
+            self.buffer.copy_within(past.., 0);
+            len.min(self.buffer.len() - past)
+        });
         self.start = offset;
-        let buffered = self.buffer.len().min(len);
         self.buffer.truncate(len);
         // Release the memory after reading an unusually large value.
         self.buffer.shrink_to(len.max(READ_CHUNK_BYTES));
@@ -60,6 +63,23 @@ impl SegmentReader {
             self.buffer.clear();
         }
         read
+    }
+
+    /// Lets the kernel reuse the cached pages before `offset`. Recovery copies what it needs, and filling fresh
+    /// pages with the whole log would take longer than parsing it.
+    pub(super) fn evict_before(&mut self, offset: usize) {
+        let end = offset - offset % EVICTION_BYTES;
+        if end > self.evicted {
+            self.evicted = end;
+            // The call is only advice, so its failure changes nothing.
+            #[cfg(target_os = "linux")]
+            let _ = rustix::fs::fadvise(
+                &self.file,
+                0,
+                std::num::NonZero::new(end as u64),
+                rustix::fs::Advice::DontNeed,
+            );
+        }
     }
 
     /// Returns the frame header at `offset`, if it is plausible and the frame fits in the segment.

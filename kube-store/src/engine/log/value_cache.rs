@@ -41,6 +41,12 @@ impl RecoveredValueCache {
         Some(value)
     }
 
+    /// Removes the slots of the values that were taken, so that taking the others in order needs no search.
+    pub(super) fn remove_taken(&mut self) {
+        self.values.retain(|(.., value)| !value.is_empty());
+        self.next = 0;
+    }
+
     /// Whether all values have been taken.
     pub(super) fn is_empty(&self) -> bool {
         self.remaining == 0
@@ -89,6 +95,7 @@ mod tests {
         assert_eq!(cache.take(location(1, 16, 1)).unwrap(), "c");
         assert_eq!(cache.take(location(1, 24, 1)).unwrap(), "d");
         assert_eq!(cache.take(location(1, 24, 1)), None);
+        cache.remove_taken();
         assert_eq!(cache.take(location(0, 16, 1)), None, "there is none");
         assert_eq!(cache.take(location(2, 0, 0)).unwrap(), "", "nothing needs no memory");
         assert_eq!(cache.take(location(0, 0, 1)).unwrap(), "a");
