@@ -36,8 +36,7 @@ pub struct Config {
     pub lease_checkpoints: Option<Duration>,
     /// Whether values are compressed in memory by a [`ValueCompressor`](crate::ValueCompressor), 256 revisions after they were written.
     /// This costs a few microseconds per write and about one per read. Loaded values are compressed in the background. The
-    /// quota, the data on disk and all responses are unaffected, except that a watcher overtaken by a compaction at
-    /// exactly its next revision gets no previous values for that revision, as in etcd. Default `false`.
+    /// quota, the data on disk and all responses are unaffected. Default `false`.
     #[doc(alias = "compress")]
     pub pack: bool,
     /// Seed for the lease IDs that the store generates; `None` takes one from the system. Default `None`.

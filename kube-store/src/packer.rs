@@ -64,7 +64,7 @@ impl ValueCompressor {
         let candidates =
             self.dictionaries.iter_mut().filter(|(dictionary, _)| distance(dictionary) <= value.len() / 4);
         if let Some((dictionary, output_bytes)) = candidates.max_by_key(|(dictionary, _)| {
-            (dictionary.shared_path_segments(key), Reverse(distance(dictionary)))
+            (dictionary.shared_directory_len(key), Reverse(distance(dictionary)))
         }) {
             if *output_bytes >= RENEWAL_FACTOR * value.len() {
                 *output_bytes = 0;
@@ -106,8 +106,27 @@ impl CompressionDictionary {
         })
     }
 
-    /// Returns the number of leading path segments that `key` shares with the dictionary's key.
-    fn shared_path_segments(&self, key: &[u8]) -> usize {
-        self.key.iter().zip(key).take_while(|(a, b)| a == b).filter(|(byte, _)| **byte == b'/').count()
+    /// Returns the length of the leading path segments that `key` shares with the dictionary's key.
+    fn shared_directory_len(&self, key: &[u8]) -> usize {
+        // This runs for every candidate, so most bytes are compared eight at a time.
+        let words = self.key.as_chunks::<8>().0.iter().zip(key.as_chunks::<8>().0);
+        let equal = 8 * words.take_while(|(a, b)| a == b).count();
+        let equal = equal + self.key[equal..].iter().zip(&key[equal..]).take_while(|(a, b)| a == b).count();
+        key[..equal].iter().rposition(|byte| *byte == b'/').map_or(0, |at| at + 1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shared_directory_ends_at_the_last_common_slash() {
+        let dictionary = CompressionDictionary { key: "/registry/pods/shop/web".into(), value: Bytes::new() };
+        for (shared, rest) in
+            [("", "x"), ("/", ""), ("/registry/pods/", "shops/web"), ("/registry/pods/shop/", "web")]
+        {
+            assert_eq!(dictionary.shared_directory_len([shared, rest].concat().as_bytes()), shared.len());
+        }
     }
 }

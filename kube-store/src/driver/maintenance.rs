@@ -7,7 +7,6 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -18,7 +17,7 @@ use crate::{AutoCompaction, Revision};
 
 /// Runs the maintenance loop until the store is dropped or `stop` is cancelled.
 pub(super) async fn run(shared: Weak<MvccDriverState>, wake: Arc<Notify>, stop: CancellationToken) {
-    let mut task = MaintenanceTask { unpacked_from: Some(Bytes::new()), ..MaintenanceTask::default() };
+    let mut task = MaintenanceTask::default();
     loop {
         let next = match shared.upgrade() {
             Some(shared) => task.tick(&shared, Instant::now()).await,
@@ -58,8 +57,8 @@ struct MaintenanceTask {
     next_sample: Option<Instant>,
     next_progress: Option<Instant>,
     next_checkpoint: Option<Instant>,
-    /// The key at which the compression of loaded values continues, or `None` once it is complete.
-    unpacked_from: Option<Bytes>,
+    /// Whether the loaded values have been compressed.
+    is_packed: bool,
 }
 
 impl MaintenanceTask {
@@ -80,9 +79,8 @@ impl MaintenanceTask {
     }
 
     fn pack_loaded(&mut self, shared: &MvccDriverState) -> Option<Instant> {
-        let from = self.unpacked_from.take().filter(|_| shared.config.pack)?;
-        self.unpacked_from = shared.state.write().pack_loaded(from, PACK_BATCH_SIZE);
-        self.unpacked_from.is_some().then(|| Instant::now() + PACK_PAUSE)
+        self.is_packed = self.is_packed || !shared.config.pack || shared.state.write().pack(PACK_BATCH_SIZE);
+        (!self.is_packed).then(|| Instant::now() + PACK_PAUSE)
     }
 
     async fn compact_by_age(
@@ -217,6 +215,8 @@ async fn expire_leases(shared: &MvccDriverState, now: Instant) -> Option<Instant
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
     use crate::driver::MvccDriver;
     use crate::{Config, PutRequest, StoreExt, TxnRequest};

@@ -1,5 +1,7 @@
 //! Compaction of the MVCC history.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 
 use super::history::KeyHistory;
@@ -16,6 +18,10 @@ impl MvccState {
         }
         if revision > self.visible {
             return Err(Error::FutureRevision { requested: revision, current: self.visible });
+        }
+        // The events at this revision stay watchable, but the sweep frees their previous values from the index.
+        if let Some(Cow::Owned(events)) = self.events(revision) {
+            self.log.expand(revision, events.into());
         }
         self.compacted = revision;
         self.queue_change(MvccChange::Compact { revision });

@@ -23,6 +23,20 @@ impl KeyHistory {
         self.older.push(std::mem::replace(&mut self.latest, version));
     }
 
+    pub(super) fn shrink_to_fit(&mut self) {
+        self.older.shrink_to_fit();
+    }
+
+    /// Iterates over the latest version and the older ones from this revision and sub-revision on, oldest first.
+    pub(super) fn versions_mut_from(
+        &mut self,
+        revision: Revision,
+        sub: u32,
+    ) -> impl Iterator<Item = &mut StoredKeyVersion> {
+        let at = self.count_before(revision, sub);
+        self.older.iter_mut().skip(at).chain([&mut self.latest])
+    }
+
     /// Iterates over all versions, oldest first.
     pub(crate) fn versions(&self) -> impl Iterator<Item = &StoredKeyVersion> {
         self.older.iter().chain([&self.latest])

@@ -1,20 +1,15 @@
 //! Rebuilds the MVCC state from a storage engine.
 
-use std::collections::HashMap;
-use std::collections::hash_map::Entry;
-
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::history::KeyHistory;
+use super::loaded_versions::LoadedVersions;
 use super::log::EventLog;
+use super::pack::PackCursor;
 use super::version::StoredKeyVersion;
 use super::{MvccChange, MvccState};
 use crate::engine::{Engine, has_prefix};
-use crate::{Error, Event, EventKind, KeyValue, Result, Revision};
-
-/// The minimum number of keys that are worth a thread for sorting.
-const MIN_KEYS_PER_THREAD: usize = 16_384;
+use crate::{Error, KeyValue, Result, Revision};
 
 impl MvccState {
     /// The sorted key prefixes of the MVCC data in an engine. A Raft member stores its own records under
@@ -51,17 +46,18 @@ impl MvccState {
     }
 }
 
-/// Builds the state from persisted changes in storage order. The index is bulk-built from sorted keys at the
-/// end, which takes less time and memory than single inserts.
+/// Builds the state from persisted changes in storage order. No key is looked up meanwhile: the index is
+/// bulk-built at the end, and the event log gets only keys, from which a watch reconstructs the events it needs.
 #[derive(Debug)]
 pub(crate) struct StateLoader {
     state: MvccState,
-    /// The histories in the order of their first versions, and each key's position among them.
-    histories: Vec<(Bytes, KeyHistory)>,
-    positions: HashMap<Bytes, usize>,
-    /// The revision being loaded, and its events so far.
+    versions: LoadedVersions,
+    /// The revision being loaded, and its changed keys so far with their sub-revisions.
     revision: Revision,
-    events: Vec<Event>,
+    changes: Vec<(Bytes, u32)>,
+    /// The revisions whose sub-revisions have gaps, which a compaction leaves. Their keys alone would not
+    /// identify their events.
+    sparse_revisions: Vec<(Revision, Vec<(Bytes, u32)>)>,
     has_format: bool,
     now: Instant,
 }
@@ -69,13 +65,12 @@ pub(crate) struct StateLoader {
 impl StateLoader {
     /// Creates an empty loader. Lease TTLs restart at `now`.
     pub(crate) fn new(now: Instant) -> Self {
-        let (histories, positions, events) = Default::default();
         Self {
             state: MvccState::new(true),
-            histories,
-            positions,
+            versions: LoadedVersions::default(),
             revision: 0,
-            events,
+            changes: Vec::new(),
+            sparse_revisions: Vec::new(),
             has_format: false,
             now,
         }
@@ -87,7 +82,7 @@ impl StateLoader {
         match change {
             MvccChange::Format => self.has_format = true,
             MvccChange::Grant { id, ttl, left } => state.leases.insert(id, ttl, left, self.now),
-            MvccChange::Compact { .. } if !self.histories.is_empty() => {
+            MvccChange::Compact { .. } if !self.versions.is_empty() => {
                 return Err(Error::corrupt("compaction record follows the key revisions"));
             }
             MvccChange::Compact { revision } => {
@@ -102,82 +97,68 @@ impl StateLoader {
         Ok(())
     }
 
-    fn add_version(&mut self, sub: u32, mut kv: KeyValue) -> Result<()> {
-        let revision = kv.mod_revision;
-        if revision < self.state.log.first() {
-            self.push_history(sub, kv);
-            return Ok(());
-        }
-        if revision != self.revision {
-            self.end_revision();
-            self.revision = revision;
-            if revision > self.state.compacted {
-                self.fill_compacted();
+    fn add_version(&mut self, sub: u32, kv: KeyValue) -> Result<()> {
+        let (key, version) = StoredKeyVersion::new(kv, sub);
+        if version.revision >= self.state.log.first() {
+            if version.revision != self.revision {
+                self.start_revision(version.revision)?;
             }
-            if revision != self.state.log.next() {
-                let expected = self.state.log.next();
-                return Err(Error::corrupt(format!(
-                    "found revision {revision}, but revision {expected} is missing"
-                )));
-            }
+            self.changes.push((key.clone(), sub));
         }
-        let kind = if kv.version > 0 { EventKind::Put } else { EventKind::Delete };
-        let prev = self.push_history(sub, kv.clone()).and_then(|(key, history)| {
-            // All versions of a key share its allocation.
-            kv.key = key.clone();
-            history.version_with_prev(revision, sub)?.0.map(|prev| prev.kv(key))
-        });
-        self.events.push(Event { kind, kv, prev });
+        self.versions.push(key, version);
         Ok(())
     }
 
-    /// Appends a version to its key's history. Returns the key and the history if there are earlier versions.
-    fn push_history(&mut self, sub: u32, kv: KeyValue) -> Option<(&Bytes, &KeyHistory)> {
-        let (key, version) = StoredKeyVersion::new(kv, sub);
-        match self.positions.entry(key) {
-            Entry::Occupied(known) => {
-                let (key, history) = self.histories.get_mut(*known.get())?;
-                history.push(version);
-                Some((&*key, &*history))
-            }
-            Entry::Vacant(new) => {
-                self.histories.push((new.key().clone(), KeyHistory::new(version)));
-                new.insert(self.histories.len() - 1);
-                None
-            }
+    fn start_revision(&mut self, revision: Revision) -> Result<()> {
+        self.end_revision();
+        self.revision = revision;
+        if revision > self.state.compacted {
+            self.fill_compacted();
         }
+        let expected = self.state.log.next();
+        if revision != expected {
+            return Err(Error::corrupt(format!(
+                "found revision {revision}, but revision {expected} is missing"
+            )));
+        }
+        Ok(())
     }
 
     /// Adds an empty log entry for the compaction revision if it has no events. A snapshot has none if that
     /// revision was a delete or was bumped.
     fn fill_compacted(&mut self) {
         if self.state.log.next() == self.state.compacted {
-            self.state.log.push(Box::default());
+            self.state.log.push_reduced(Box::default());
         }
     }
 
     fn end_revision(&mut self) {
-        if !self.events.is_empty() {
-            self.state.log.push(std::mem::take(&mut self.events).into());
-            self.state.head = self.revision;
+        if self.changes.is_empty() {
+            return;
         }
+        if self.changes.iter().zip(0..).any(|((_, sub), position)| *sub != position) {
+            self.sparse_revisions.push((self.revision, self.changes.clone()));
+        }
+        self.state.log.push_reduced(self.changes.drain(..).map(|(key, _)| key).collect());
+        self.state.head = self.revision;
     }
 
     /// Builds the key index, updates the totals and the leases, and drops compacted versions that were not
     /// deleted yet.
     fn build_index(&mut self) {
-        self.positions = HashMap::new();
-        let (mut histories, state) = (std::mem::take(&mut self.histories), &mut self.state);
-        sort_by_key(&mut histories);
-        histories.retain_mut(|(key, history)| {
-            state.bytes += history.versions().map(|version| version.cost(key)).sum::<u64>();
-            let is_removed = history.first_revision() <= state.compacted && state.prune_history(key, history);
+        let (versions, state) = (std::mem::take(&mut self.versions), &mut self.state);
+        let mut histories = Vec::with_capacity(versions.len());
+        for (key, mut history) in versions.into_histories() {
+            state.bytes += history.versions().map(|version| version.cost(&key)).sum::<u64>();
+            if history.first_revision() <= state.compacted && state.prune_history(&key, &mut history) {
+                continue;
+            }
             if let Some(version) = history.current() {
                 state.keys += 1;
-                state.leases.reattach(key, 0, version.lease);
+                state.leases.reattach(&key, 0, version.lease);
             }
-            !is_removed
-        });
+            histories.push((key, history));
+        }
         state.index = histories.into_iter().collect();
     }
 
@@ -187,7 +168,13 @@ impl StateLoader {
         self.fill_compacted();
         self.build_index();
         let mut state = self.state;
+        for (revision, changes) in self.sparse_revisions {
+            let events = changes.iter().filter_map(|(key, sub)| state.reconstruct_event(key, revision, *sub));
+            let events = events.collect();
+            state.log.expand(revision, events);
+        }
         (state.visible, state.staged_revision) = (state.head, state.head);
+        state.unpacked = Some(PackCursor::default());
         if !self.has_format {
             if state.head > 1 {
                 return Err(Error::corrupt("format record is missing"));
@@ -195,36 +182,5 @@ impl StateLoader {
             state.queue_change(MvccChange::Format);
         }
         Ok(state)
-    }
-}
-
-/// Sorts distinct keys, on several threads if there are many.
-fn sort_by_key<T: Send>(entries: &mut [(Bytes, T)]) {
-    let by_key = |a: &(Bytes, T), b: &(Bytes, T)| a.0.cmp(&b.0);
-    if entries.len() >= 2 * MIN_KEYS_PER_THREAD {
-        let threads = std::thread::available_parallelism().map_or(1, usize::from);
-        let length = entries.len().div_ceil(threads).max(MIN_KEYS_PER_THREAD);
-        std::thread::scope(|scope| {
-            for part in entries.chunks_mut(length) {
-                scope.spawn(move || part.sort_unstable_by(by_key));
-            }
-        });
-    }
-    // The stable sort only merges parts that are already sorted.
-    entries.sort_by(by_key);
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn parallel_sort_orders_all_keys() {
-        let numbers = 0..u32::try_from(2 * MIN_KEYS_PER_THREAD + 7).unwrap();
-        let sorted: Vec<_> = numbers.map(|n| (Bytes::copy_from_slice(&n.to_be_bytes()), n)).collect();
-        let mut entries = sorted.clone();
-        fastrand::Rng::with_seed(1).shuffle(&mut entries);
-        sort_by_key(&mut entries);
-        assert!(entries == sorted);
     }
 }

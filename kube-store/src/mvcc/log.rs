@@ -32,7 +32,7 @@ impl EventLogEntry {
 #[derive(Debug)]
 pub(crate) struct EventLog {
     first: Revision,
-    /// The number of entries at the front that hold only keys.
+    /// The number of entries at the front that have been reduced to their keys.
     reduced: usize,
     entries: VecDeque<EventLogEntry>,
 }
@@ -56,13 +56,33 @@ impl EventLog {
         self.entries.push_back(EventLogEntry::Events(events));
     }
 
+    /// Appends an entry that holds only keys. All earlier entries must have been reduced.
+    pub(super) fn push_reduced(&mut self, keys: Box<[Bytes]>) {
+        self.entries.push_back(EventLogEntry::Keys(keys));
+        self.reduced += 1;
+    }
+
+    /// Returns the revision after the reduced entries.
+    pub(super) fn reduced_end(&self) -> Revision {
+        self.first + self.reduced as Revision
+    }
+
+    /// Puts events into a reduced entry, where they stay until it is popped.
+    pub(super) fn expand(&mut self, revision: Revision, events: Box<[Event]>) {
+        if let Some(entry) =
+            usize::try_from(revision - self.first).ok().and_then(|at| self.entries.get_mut(at))
+        {
+            *entry = EventLogEntry::Events(events);
+        }
+    }
+
     pub(super) fn get(&self, revision: Revision) -> Option<&EventLogEntry> {
         self.entries.get(usize::try_from(revision - self.first).ok()?)
     }
 
     /// Reduces the oldest full entry to its keys if its revision is before `end`, and returns its events.
     pub(super) fn reduce_to_keys(&mut self, end: Revision) -> Option<Box<[Event]>> {
-        let is_due = self.first + (self.reduced as Revision) < end;
+        let is_due = self.reduced_end() < end;
         let entry = self.entries.get_mut(self.reduced).filter(|_| is_due)?;
         let EventLogEntry::Events(events) = entry else { return None };
         let events = std::mem::take(events);

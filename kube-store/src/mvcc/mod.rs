@@ -14,6 +14,7 @@ mod dump;
 mod history;
 mod lease;
 mod load;
+mod loaded_versions;
 mod log;
 mod metadata;
 mod pack;

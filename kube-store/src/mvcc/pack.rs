@@ -16,27 +16,44 @@ const UNPACKED_REVISIONS: Revision = 256;
 /// uncompressed.
 const MAX_PACKED_PER_REVISION: usize = 256;
 
+/// The position of a version in the index.
+#[derive(Debug, Default)]
+pub(super) struct PackCursor {
+    key: Bytes,
+    revision: Revision,
+    sub: u32,
+}
+
 impl MvccState {
-    /// Compresses up to `budget` revisions that are old enough. Returns whether none is left.
+    /// Compresses up to `budget` revisions that are old enough, and as many loaded versions. Returns whether none
+    /// is left.
     pub(crate) fn pack(&mut self, budget: usize) -> bool {
-        self.pack_before(self.visible - UNPACKED_REVISIONS, budget)
+        self.unpacked = self.unpacked.take().and_then(|from| self.pack_loaded(&from, budget));
+        self.pack_before(self.visible - UNPACKED_REVISIONS, budget) && self.unpacked.is_none()
     }
 
-    /// Compresses up to `budget` revisions or keys of a loaded state. Start with an empty `from`, and pass each
-    /// result to the next call, until it is `None`.
-    pub(crate) fn pack_loaded(&mut self, from: Bytes, budget: usize) -> Option<Bytes> {
-        // The event log goes first, because a compaction may drop its entries but keep their versions.
-        if !self.pack(budget) {
-            return Some(from);
-        }
-        let mut histories = self.index.range_mut((Bound::Included(from), Bound::Unbounded));
-        for (key, history) in histories.by_ref().take(budget) {
-            // Only a key's oldest version can predate the event log.
-            if history.first_revision() < self.log.first() {
-                history.pack(key, 0, 0, &mut self.packer);
+    /// Visits up to `budget` versions and returns the next one. Key order needs no lookups, and keeps similar values
+    /// together.
+    fn pack_loaded(&mut self, from: &PackCursor, mut budget: usize) -> Option<PackCursor> {
+        let end = self.log.reduced_end();
+        for (key, history) in self.index.range_mut::<Bytes, _>((Bound::Included(&from.key), Bound::Unbounded))
+        {
+            let (revision, sub) = if *key == from.key { (from.revision, from.sub) } else { (0, 0) };
+            for version in history.versions_mut_from(revision, sub) {
+                if budget == 0 {
+                    return Some(PackCursor {
+                        key: key.clone(),
+                        revision: version.revision,
+                        sub: version.sub,
+                    });
+                }
+                budget -= 1;
+                if version.revision < end {
+                    version.pack(key, &mut self.packer);
+                }
             }
         }
-        histories.next().map(|(key, _)| key.clone())
+        None
     }
 
     pub(super) fn pack_before(&mut self, end: Revision, budget: usize) -> bool {

@@ -23,7 +23,7 @@ const FORMAT_VERSION: i64 = 2;
 
 /// Values shorter than this are copied on load, because sharing the buffer would retain too much overhead
 /// from the rest of the entry.
-const COPY_THRESHOLD: usize = 1024;
+const COPY_THRESHOLD: usize = 512;
 
 /// A change to the MVCC state that must be persisted.
 #[derive(Debug, Clone, PartialEq, Eq)]

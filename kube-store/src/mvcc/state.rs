@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::history::KeyHistory;
 use super::lease::LeaseTable;
 use super::log::EventLog;
+use super::pack::PackCursor;
 use super::record::{MvccChange, encode_version};
 use super::version::StoredKeyVersion;
 use crate::engine::Batch;
@@ -19,6 +20,8 @@ pub(crate) struct MvccState {
     pub(super) index: BTreeMap<Bytes, KeyHistory>,
     pub(super) log: EventLog,
     pub(super) packer: ValueCompressor,
+    /// The next loaded version to compress, or `None` if none is left.
+    pub(super) unpacked: Option<PackCursor>,
     pub(super) leases: LeaseTable,
     pub(super) head: Revision,
     pub(super) visible: Revision,
@@ -47,6 +50,7 @@ impl MvccState {
             index: BTreeMap::new(),
             log: EventLog::starting_at(Self::INITIAL_REVISION + 1),
             packer: ValueCompressor::default(),
+            unpacked: None,
             leases: LeaseTable::default(),
             head: Self::INITIAL_REVISION,
             visible: Self::INITIAL_REVISION,

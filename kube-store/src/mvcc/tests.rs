@@ -2,9 +2,9 @@
 
 mod packed;
 
-use super::MvccState;
+use super::{MvccChange, MvccState};
 use crate::engine::{Batch, Engine, MemoryEngine};
-use crate::{Compare, DeleteRequest, KeyRange, Op, PutRequest, RangeRequest, TxnRequest};
+use crate::{Compare, DeleteRequest, KeyRange, KeyValue, Op, PutRequest, RangeRequest, TxnRequest};
 
 fn put(state: &mut MvccState, key: &'static str, value: &'static str) -> i64 {
     let revision = state.apply(TxnRequest::of([PutRequest::new(key, value).into()])).unwrap().revision;
@@ -110,7 +110,7 @@ fn commit(state: &mut MvccState, engine: &mut MemoryEngine) {
 fn loaded_state_equals_persisted_state() {
     let mut rng = fastrand::Rng::with_seed(11);
     let (mut state, mut engine) = (MvccState::new(true), MemoryEngine::default());
-    state.queue_change(super::MvccChange::Format);
+    state.queue_change(MvccChange::Format);
     for round in 0..40 {
         (0..rng.usize(1..30)).for_each(|_| apply_random_txn(&mut state, &mut rng));
         commit(&mut state, &mut engine);
@@ -129,4 +129,32 @@ fn loaded_state_equals_persisted_state() {
         apply_random_txn(&mut state, &mut rng);
         assert_same(&loaded, &state);
     }
+}
+
+/// Loads puts of these keys, each at a revision and sub-revision, after a compaction at revision 5.
+fn load_puts(puts: &[(&'static str, i64, u32)]) -> crate::Result<MvccState> {
+    let (mut batch, mut engine) = (Batch::default(), MemoryEngine::default());
+    MvccChange::Format.encode(&mut batch);
+    MvccChange::Compact { revision: 5 }.encode(&mut batch);
+    for &(key, mod_revision, sub) in puts {
+        let kv = KeyValue { key: key.into(), mod_revision, version: 1, ..KeyValue::default() };
+        MvccChange::Write { sub, kv }.encode(&mut batch);
+    }
+    engine.commit(&batch).unwrap();
+    MvccState::load(&engine, tokio::time::Instant::now())
+}
+
+#[test]
+fn loaded_revision_with_gaps_in_its_sub_revisions_has_all_events() {
+    let mut state = load_puts(&[("b", 5, 1), ("a", 5, 3), ("a", 6, 0)]).unwrap();
+    state.pack_before(i64::MAX, usize::MAX);
+    let events = state.events(5).unwrap();
+    assert_eq!(events.iter().map(|event| &event.kv.key[..]).collect::<Vec<_>>(), [b"b", b"a"]);
+    assert_eq!(state.events(6).unwrap()[0].prev.as_ref(), Some(&events[1].kv));
+}
+
+#[test]
+fn load_reports_missing_revision() {
+    let error = load_puts(&[("a", 6, 0), ("a", 8, 0)]).unwrap_err();
+    assert!(error.to_string().contains("revision 7 is missing"), "{error}");
 }

@@ -1,6 +1,5 @@
 //! Tests of in-memory value compression.
 
-use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::super::{MvccState, StateLoader};
@@ -65,21 +64,36 @@ fn compression_shrinks_similar_values_in_memory() {
 }
 
 #[test]
-fn versions_older_than_event_log_are_compressed_in_steps_after_load() {
-    let mut state = MvccState::new(false);
-    for number in 0..100 {
-        state
-            .apply(TxnRequest::of([PutRequest::new(format!("/{number}"), similar_value(number)).into()]))
-            .unwrap();
+fn loaded_versions_are_compressed_in_bounded_steps() {
+    for keys in [1, 7, 100] {
+        let mut state = MvccState::new(false);
+        for number in 0..100 {
+            let put = PutRequest::new(format!("/{}", number % keys), similar_value(number));
+            state.apply(TxnRequest::of([put.into()])).unwrap();
+        }
+        state.publish(i64::MAX);
+        state.compact(if keys == 100 { state.head } else { 2 }).unwrap();
+        state.sweep(usize::MAX);
+        let mut loaded = reloaded(&state);
+        assert_eq!((1..100).find(|_| loaded.pack(10)), Some(10));
+        assert!(pack(&mut loaded) < 5000);
+        assert_same(&loaded, &state);
     }
-    state.publish(i64::MAX);
-    state.compact(state.head).unwrap();
-    state.sweep(usize::MAX);
-    let mut loaded = reloaded(&state);
-    let steps = std::iter::successors(Some(Bytes::new()), |from| loaded.pack_loaded(from.clone(), 10));
-    assert_eq!(steps.count(), 10);
-    assert!(pack(&mut loaded) < 5000);
-    assert_same(&loaded, &reloaded(&state));
+}
+
+#[test]
+fn events_at_compaction_revision_keep_their_previous_values() {
+    let mut state = MvccState::new(false);
+    for number in 0..3 {
+        state.apply(TxnRequest::of([PutRequest::new("a", similar_value(number)).into()])).unwrap();
+    }
+    let (loaded, events) = (reloaded(&state), state.events(3).unwrap().into_owned());
+    pack(&mut state);
+    for mut state in [state, loaded] {
+        state.compact(3).unwrap();
+        state.sweep(usize::MAX);
+        assert!(events[0].prev.is_some() && state.events(3).unwrap() == events);
+    }
 }
 
 #[test]
