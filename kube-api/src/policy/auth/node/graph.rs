@@ -53,6 +53,8 @@ pub(super) struct NodeGraph {
     edges: HashMap<Bytes, ObjectEdges>,
     /// The reference count of each accessible object, by node.
     nodes: HashMap<Box<str>, HashMap<NodeGraphVertex, usize>>,
+    /// The PersistentVolumes that name each PVC.
+    volumes: HashMap<NodeGraphVertex, Vec<VolumeEdges>>,
 }
 
 impl NodeGraph {
@@ -65,35 +67,41 @@ impl NodeGraph {
         if !matches!(vertex.vertex_type, VertexType::Pv | VertexType::Secret) {
             return false;
         }
-        self.edges.values().any(|edges| match edges {
-            ObjectEdges::VolumeEdges(volume) => {
-                volume.grants(vertex) && accessible.contains_key(&volume.claim)
-            }
-            ObjectEdges::Node(_) => false,
-        })
+        let claims = accessible.keys().filter(|claim| claim.vertex_type == VertexType::Pvc);
+        claims.filter_map(|claim| self.volumes.get(claim)).flatten().any(|volume| volume.grants(vertex))
     }
 
     /// Replaces the edges of the object at `key`. `None` removes the object.
     pub(super) fn set(&mut self, key: &Bytes, edges: Option<ObjectEdges>) {
-        let existing = self.edges.get(key);
-        if existing == edges.as_ref() {
+        if self.edges.get(key) == edges.as_ref() {
             return;
         }
-        if let Some(ObjectEdges::Node(old)) = existing.cloned() {
-            self.update_ref_counts(&old, false);
+        match self.edges.remove(key) {
+            Some(ObjectEdges::Node(old)) => self.update_ref_counts(&old, false),
+            Some(ObjectEdges::VolumeEdges(old)) => self.remove_volume(&old),
+            None => {}
         }
-        if let Some(ObjectEdges::Node(new)) = &edges {
-            self.update_ref_counts(new, true);
+        let Some(edges) = edges else { return };
+        match &edges {
+            ObjectEdges::Node(new) => self.update_ref_counts(new, true),
+            ObjectEdges::VolumeEdges(new) => {
+                self.volumes.entry(new.claim.clone()).or_default().push(new.clone())
+            }
         }
-        match edges {
-            Some(edges) => self.edges.insert(key.clone(), edges),
-            None => self.edges.remove(key),
-        };
+        self.edges.insert(key.clone(), edges);
     }
 
     /// Returns the storage keys that start with `prefix`.
     pub(super) fn keys_with_prefix(&self, prefix: &[u8]) -> Vec<Bytes> {
         self.edges.keys().filter(|key| key.starts_with(prefix)).cloned().collect()
+    }
+
+    fn remove_volume(&mut self, volume: &VolumeEdges) {
+        let Some(volumes) = self.volumes.get_mut(&volume.claim) else { return };
+        volumes.retain(|other| other.name != volume.name);
+        if volumes.is_empty() {
+            self.volumes.remove(&volume.claim);
+        }
     }
 
     fn update_ref_counts(&mut self, node_edges: &NodeEdges, increment: bool) {

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use kube_api_storage::cache::CacheEntry;
 use parking_lot::{Mutex, RwLock};
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -30,8 +31,13 @@ const WATCHED_KINDS: [(StaticGroupResource, &str); 5] = [
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(100);
 /// The time that authorization checks wait for the graph's initial lists, during which a denial would be wrong.
 const INITIAL_SYNC_TIMEOUT: Duration = Duration::from_secs(10);
-/// The number of listed objects that are decoded before yielding to other tasks.
+/// The further time that a check waits for a list that is being applied.
+const REPLACE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The number of listed objects that are applied before yielding to other tasks.
 const YIELD_INTERVAL: usize = 128;
+/// The number of objects from which a list is applied on a blocking thread. While nodes reconnect, each yield
+/// would wait for thousands of their requests.
+const MIN_BLOCKING_LIST_LEN: usize = 2_000;
 
 /// The node authorizer's graph, continuously updated from the watch caches.
 #[derive(Debug)]
@@ -44,6 +50,8 @@ pub(super) struct SyncedGraph {
     changed: watch::Sender<()>,
     /// The kinds whose initial list is not in the graph yet.
     unlisted: watch::Sender<Vec<&'static str>>,
+    /// Whether a list is being applied.
+    is_replacing: watch::Sender<bool>,
     /// The end of the wait for initial lists. All checks share it, since an unreadable kind is never listed.
     sync_deadline: OnceLock<Instant>,
 }
@@ -57,6 +65,7 @@ impl SyncedGraph {
             hasher: RandomState::new(),
             changed: watch::Sender::new(()),
             unlisted: watch::Sender::default(),
+            is_replacing: watch::Sender::new(false),
             sync_deadline: OnceLock::new(),
         });
         let events = WATCHED_KINDS.into_iter().filter_map(|(kind, query)| {
@@ -76,39 +85,58 @@ impl SyncedGraph {
         synced
     }
 
-    async fn apply_event(&self, plural: &str, prefix: &Bytes, event: ReflectorEvent) {
-        let put = |entry: &CacheEntry| {
-            let fact = decode_edges(plural, &entry.object().stored).unwrap_or_else(|error| {
-                tracing::error!(key = ?entry.key, %error, "node authorizer failed to decode stored object, granting no access through it");
-                None
-            });
-            self.graph.write().set(&entry.key, fact);
-        };
+    async fn apply_event(self: &Arc<Self>, plural: &'static str, prefix: &Bytes, event: ReflectorEvent) {
         match event {
             ReflectorEvent::Upsert(entry) if self.is_unchanged(&entry) => return,
-            ReflectorEvent::Upsert(entry) => put(&entry),
+            ReflectorEvent::Upsert(entry) => self.put(plural, &entry),
             ReflectorEvent::Delete(key) => {
                 self.fingerprints.lock().remove(&key);
                 self.graph.write().set(&key, None);
             }
             ReflectorEvent::Replace(entries) => {
-                self.fingerprints.lock().retain(|key, _| !key.starts_with(prefix));
-                let is_deleted = |key: &Bytes| entries.binary_search_by(|entry| entry.key.cmp(key)).is_err();
-                let existing = self.graph.read().keys_with_prefix(prefix);
-                existing
-                    .iter()
-                    .filter(|key| is_deleted(key))
-                    .for_each(|key| self.graph.write().set(key, None));
-                for (at, entry) in entries.iter().enumerate() {
-                    put(entry);
-                    if (at + 1).is_multiple_of(YIELD_INTERVAL) {
-                        tokio::task::yield_now().await;
-                    }
-                }
+                self.is_replacing.send_replace(true);
+                self.remove_unlisted(prefix, &entries);
+                self.put_all(plural, entries).await;
                 self.unlisted.send_modify(|unlisted| unlisted.retain(|other| *other != plural));
+                self.is_replacing.send_replace(false);
             }
         }
         self.changed.send_replace(());
+    }
+
+    fn put(&self, plural: &str, entry: &CacheEntry) {
+        let edges = decode_edges(plural, &entry.object().stored).unwrap_or_else(|error| {
+            tracing::error!(key = ?entry.key, %error, "node authorizer failed to decode stored object, granting no access through it");
+            None
+        });
+        self.graph.write().set(&entry.key, edges);
+    }
+
+    async fn put_all(self: &Arc<Self>, plural: &'static str, entries: Vec<Arc<CacheEntry>>) {
+        // A current-thread runtime stays deterministic.
+        if entries.len() >= MIN_BLOCKING_LIST_LEN
+            && Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread
+        {
+            let synced = Arc::clone(self);
+            let put_all = move || entries.into_iter().for_each(|entry| synced.put(plural, &entry));
+            if let Err(error) = tokio::task::spawn_blocking(put_all).await {
+                tracing::debug!(%error, "node authorizer stopped applying a list");
+            }
+            return;
+        }
+        for (at, entry) in entries.iter().enumerate() {
+            self.put(plural, entry);
+            if (at + 1).is_multiple_of(YIELD_INTERVAL) {
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+
+    fn remove_unlisted(&self, prefix: &[u8], listed: &[Arc<CacheEntry>]) {
+        self.fingerprints.lock().retain(|key, _| !key.starts_with(prefix));
+        let is_deleted = |key: &&Bytes| listed.binary_search_by(|entry| entry.key.cmp(key)).is_err();
+        let existing = self.graph.read().keys_with_prefix(prefix);
+        existing.iter().filter(is_deleted).for_each(|key| self.graph.write().set(key, None));
     }
 
     /// Stores an object's fingerprint, and returns whether it equals the previous one.
@@ -124,8 +152,11 @@ impl SyncedGraph {
         }
         let (mut unlisted, mut changed) = (self.unlisted.subscribe(), self.changed.subscribe());
         let deadline = *self.sync_deadline.get_or_init(|| Instant::now() + INITIAL_SYNC_TIMEOUT);
-        // After a timeout, the incomplete graph decides.
+        // After a timeout, the incomplete graph decides, unless a list has arrived and only needs more time.
         let _ = tokio::time::timeout_at(deadline, unlisted.wait_for(Vec::is_empty)).await;
+        let mut is_replacing = self.is_replacing.subscribe();
+        let _ =
+            tokio::time::timeout(REPLACE_TIMEOUT, is_replacing.wait_for(|is_replacing| !is_replacing)).await;
         let reached = async {
             while !self.graph.read().has_path(node, object) {
                 if changed.changed().await.is_err() {
@@ -145,15 +176,52 @@ mod tests {
     use super::super::VertexType;
     use super::*;
 
-    fn graph_without_pods() -> SyncedGraph {
-        SyncedGraph {
+    fn graph_without_pods() -> Arc<SyncedGraph> {
+        Arc::new(SyncedGraph {
             graph: RwLock::default(),
             fingerprints: Mutex::default(),
             hasher: RandomState::new(),
             changed: watch::Sender::new(()),
             unlisted: watch::Sender::new(vec!["pods"]),
+            is_replacing: watch::Sender::new(false),
             sync_deadline: OnceLock::new(),
+        })
+    }
+
+    /// Applies a list of pods on the node `one`, whose names are numbers.
+    async fn list_pods(synced: &Arc<SyncedGraph>, count: usize) {
+        let kind = Kinds::builtin().find("", "v1", "pods").unwrap();
+        let entries = (0..count).map(|name| {
+            let pod =
+                format!(r#"{{"metadata":{{"namespace":"n","name":"{name}"}},"spec":{{"nodeName":"one"}}}}"#);
+            Arc::new(CacheEntry::new(kind, format!("/pods/{name:04}").into(), pod.into(), 2).unwrap())
+        });
+        synced.apply_event("pods", &"/pods/".into(), ReflectorEvent::Replace(entries.collect())).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn node_authorizer_applies_large_list_without_being_polled() {
+        let (synced, last) = (graph_without_pods(), (MIN_BLOCKING_LIST_LEN - 1).to_string());
+        let mut list = Box::pin(list_pods(&synced, MIN_BLOCKING_LIST_LEN));
+        _ = futures::poll!(&mut list);
+        let (vertex, started) = (NodeGraphVertex::new(VertexType::Pod, "n", &last), Instant::now());
+        while !synced.graph.read().has_path("one", &vertex) {
+            assert!(started.elapsed() < Duration::from_secs(60));
+            tokio::time::sleep(Duration::from_millis(5)).await;
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn node_authorizer_waits_past_initial_timeout_for_list_that_has_arrived() {
+        let (synced, last) = (graph_without_pods(), YIELD_INTERVAL.to_string());
+        let slow_list = async {
+            let mut list = Box::pin(list_pods(&synced, YIELD_INTERVAL + 1));
+            assert!(futures::poll!(&mut list).is_pending());
+            tokio::time::sleep(2 * INITIAL_SYNC_TIMEOUT).await;
+            list.await;
+        };
+        let vertex = NodeGraphVertex::new(VertexType::Pod, "n", &last);
+        assert!(tokio::join!(synced.wait_for_path("one", &vertex), slow_list).0);
     }
 
     #[tokio::test(start_paused = true)]
@@ -168,14 +236,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn node_authorizer_waits_for_initial_list_of_pods() {
         let synced = graph_without_pods();
-        let pod = r#"{"metadata":{"namespace":"n","name":"p"},"spec":{"nodeName":"one"}}"#;
-        let kind = Kinds::builtin().find("", "v1", "pods").unwrap();
-        let entry = Arc::new(CacheEntry::new(kind, "/pods/p".into(), pod.into(), 2).unwrap());
         let list = async {
             tokio::time::sleep(10 * CATCH_UP_TIMEOUT).await;
-            synced.apply_event("pods", &"/pods/".into(), ReflectorEvent::Replace(vec![entry])).await;
+            list_pods(&synced, 1).await;
         };
-        let vertex = NodeGraphVertex::new(VertexType::Pod, "n", "p");
+        let vertex = NodeGraphVertex::new(VertexType::Pod, "n", "0");
         let (own, other, ()) =
             tokio::join!(synced.wait_for_path("one", &vertex), synced.wait_for_path("two", &vertex), list);
         assert!(own && !other && synced.unlisted.borrow().is_empty());

@@ -118,6 +118,22 @@ fn node_graph_drops_access_with_last_referencing_pod() {
 }
 
 #[test]
+fn node_graph_follows_rebound_and_deleted_volumes() {
+    let mut graph = NodeGraph::default();
+    let reachable = |graph: &NodeGraph| {
+        ["v", "w"].map(|name| graph.has_path("one", &NodeGraphVertex::new(VertexType::Pv, "", name)))
+    };
+    put(&mut graph, "pods", &pod_with_all_references());
+    put(&mut graph, "persistentvolumes", &volume("v", "claim"));
+    put(&mut graph, "persistentvolumes", &volume("w", "claim"));
+    assert_eq!(reachable(&graph), [true, true]);
+    put(&mut graph, "persistentvolumes", &volume("v", "other"));
+    assert_eq!(reachable(&graph), [false, true]);
+    graph.set(&"persistentvolumes/\"w\"".into(), None);
+    assert_eq!(reachable(&graph), [false, false]);
+}
+
+#[test]
 fn node_graph_fingerprint_ignores_unrelated_pod_changes() {
     let state = std::hash::RandomState::new();
     let outline = |pod: &Value| fingerprint(pod.to_string().as_bytes(), &state).unwrap();
