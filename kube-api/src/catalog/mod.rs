@@ -14,6 +14,8 @@ pub mod openapi;
 mod reader;
 mod resource;
 mod shared;
+#[cfg(test)]
+mod tests;
 pub(crate) mod view;
 
 use std::sync::Arc;
@@ -68,6 +70,13 @@ impl ServedApiCatalog {
         let caches =
             self.resources.entries().map(|(_, resource)| (&resource.cache.kind().storage, &resource.cache));
         caches.map(|(storage, cache)| (&*storage.group, &*storage.plural, cache))
+    }
+
+    /// Waits until each watch cache has its initial list, has failed or has timed out. A starting server does this
+    /// before it accepts clients, because thousands of reconnecting nodes would delay the lists tenfold.
+    pub(crate) async fn wait_for_initial_lists(&self) {
+        // `/readyz` reports a cache that is still without its list.
+        futures::future::join_all(self.caches().map(|(.., cache)| cache.wait_ready())).await;
     }
 
     /// Terminates all open watches, in every API version.
