@@ -46,9 +46,7 @@ impl ProxyServer {
             limiter: ConnectionLimiter::new(config.connections),
             relayed_connections: RelayLimits::new(config.connections / 2),
             udp_flows: RelayLimits::new(config.connections / 4),
-            workers: runtimes
-                .map(|runtime| (runtime, Arc::new(ConnectionPool::new(config.connect_timeout))))
-                .collect(),
+            workers: runtimes.map(|runtime| (runtime, Arc::new(ConnectionPool::new(config)))).collect(),
             accepted: AtomicUsize::new(0),
         }
     }

@@ -10,23 +10,27 @@ mod request;
 mod response;
 #[cfg(test)]
 mod tests;
+mod upload;
 
 use std::future::poll_fn;
 use std::io;
 use std::mem::{replace, take};
 use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt;
 use http::{Request, Response, StatusCode};
 use tokio::io::{AsyncWriteExt, empty, join, sink, split};
+use tokio::sync::Notify;
 use tokio::task::unconstrained;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::{BoxError, BoxStream, UpstreamBody};
 pub(crate) use body::Http1Body;
 use decoder::BodyDecoder;
 use read_buffer::ReadBuffer;
 use request::Framing;
+use upload::BackgroundUpload;
 
 /// Why an exchange with an endpoint failed. The connection is then unusable.
 #[derive(Debug, thiserror::Error)]
@@ -49,7 +53,7 @@ pub(super) struct Http1Connection {
     /// Whether the endpoint keeps the connection open after the current response.
     is_persistent: bool,
     /// The task that sends the rest of the request body, if the endpoint responded before its end.
-    upload: Option<AbortOnDropHandle<()>>,
+    upload: Option<BackgroundUpload>,
 }
 
 impl Http1Connection {
@@ -95,8 +99,10 @@ impl Http1Connection {
     ) -> Result<Response<()>, Http1Error> {
         let (mut reader, mut writer) = split(replace(&mut self.stream, Box::new(empty())));
         let (head, body) = (take(&mut self.output), take(request.body_mut()));
+        let progress = Arc::new(Notify::new());
+        let notify = progress.clone();
         let mut upload =
-            Box::pin(async move { (request::send(&mut writer, head, body, framing).await, writer) });
+            Box::pin(async move { (request::send(&mut writer, head, body, framing, &notify).await, writer) });
         let mut finished = None;
         let response = {
             let mut head = pin!(response::read_head(&mut reader, &mut self.input, request.headers_mut()));
@@ -119,23 +125,24 @@ impl Http1Connection {
             return Ok(response);
         }
         self.stream = Box::new(join(reader, sink()));
-        self.upload = Some(AbortOnDropHandle::new(tokio::spawn(async move {
+        let upload = async move {
             if let (Err(_), mut writer) = upload.await {
                 _ = writer.shutdown().await;
             }
-        })));
+        };
+        self.upload = Some(BackgroundUpload::spawn(upload, progress));
         Ok(response)
     }
 
     /// Ends the current exchange, discarding the part of the response body that has been received but not
     /// read. Returns whether the connection can take another request.
-    fn finish(&mut self) -> bool {
+    fn finish(&mut self, upload_timeout: Duration) -> bool {
         while let Ok(Some(_)) = self.decoder.decode(&mut self.input.bytes) {}
         if self.decoder != BodyDecoder::DONE || !self.is_persistent {
             return false;
         }
         if let Some(upload) = self.upload.take() {
-            drop(upload.detach());
+            upload.detach(upload_timeout);
             return false;
         }
         // Bytes after the end of the response would be taken for the next client's response.

@@ -17,6 +17,7 @@ use tokio::time::timeout;
 
 use super::http1::{Http1Body, Http1Connection, Http1Error};
 use super::{BoxError, ServerValidation, UpstreamBody, UpstreamResponse, tls};
+use crate::Config;
 
 /// Maximum number of idle connections per endpoint.
 const MAX_IDLE_PER_ENDPOINT: usize = 256;
@@ -51,6 +52,8 @@ pub(super) struct SendError {
 pub(crate) struct ConnectionPool {
     idle: Mutex<BTreeMap<ConnectionPoolKey, Vec<(PooledConnection, u8)>>>,
     pub(super) connect_timeout: Duration,
+    /// How long an upload that outlasts its response may make no progress.
+    pub(super) upload_timeout: Duration,
 }
 
 impl PooledConnection {
@@ -66,8 +69,12 @@ impl ConnectionPool {
     /// The interval between sweeps for idle connections.
     pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 
-    pub(crate) fn new(connect_timeout: Duration) -> Self {
-        Self { idle: Mutex::default(), connect_timeout }
+    pub(crate) fn new(config: &Config) -> Self {
+        Self {
+            idle: Mutex::default(),
+            connect_timeout: config.connect_timeout,
+            upload_timeout: config.response_timeout,
+        }
     }
 
     /// Takes the most recently used open connection to an endpoint.
@@ -190,7 +197,8 @@ mod tests {
     #[tokio::test]
     async fn pool_evicts_idle_connections() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (pool, endpoint) = (ConnectionPool::new(Duration::MAX), listener.local_addr().unwrap());
+        let config = Config { connect_timeout: Duration::MAX, ..Config::default() };
+        let (pool, endpoint) = (ConnectionPool::new(&config), listener.local_addr().unwrap());
         let key = ConnectionPoolKey { endpoint, is_http2: false, server_name: None, validation: None };
         for (sweeps, stays) in [(MAX_IDLE_SWEEPS, true), (MAX_IDLE_SWEEPS + 1, false)] {
             pool.put(key.clone(), pool.connect(&key, None).await.unwrap());

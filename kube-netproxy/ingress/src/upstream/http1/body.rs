@@ -91,7 +91,7 @@ impl Body for Http1Body {
 impl Drop for Http1Body {
     fn drop(&mut self) {
         if let Some(mut connection) = self.connection.take()
-            && connection.finish()
+            && connection.finish(self.pool.upload_timeout)
         {
             self.pool.put(self.key.clone(), PooledConnection::Http1(connection));
         }

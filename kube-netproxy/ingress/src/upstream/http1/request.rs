@@ -8,6 +8,7 @@ use http::{Method, Request};
 use http_body::Body;
 use http_body_util::BodyExt;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
+use tokio::sync::Notify;
 
 use super::Http1Error;
 use super::response::content_length;
@@ -67,12 +68,13 @@ fn append<const N: usize>(out: &mut Vec<u8>, parts: [&[u8]; N]) {
 }
 
 /// Writes the encoded head in `buffer`, and then the body without its trailers. Parts that are ready together
-/// are written together.
+/// are written together. Notifies `progress` of each part.
 pub(super) async fn send(
     stream: &mut (impl AsyncWrite + Unpin),
     mut buffer: Vec<u8>,
     mut body: UpstreamBody,
     mut framing: Framing,
+    progress: &Notify,
 ) -> Result<(), Http1Error> {
     while framing != Framing::Length(0) {
         let ready = if buffer.len() < WRITE_SIZE { body.frame().now_or_never() } else { None };
@@ -83,6 +85,7 @@ pub(super) async fn send(
                 body.frame().await
             }
         };
+        progress.notify_one();
         match frame.transpose().map_err(Http1Error::RequestBody)? {
             Some(frame) => {
                 frame.data_ref().map_or(Ok(()), |data| encode_data(&mut framing, data, &mut buffer))?

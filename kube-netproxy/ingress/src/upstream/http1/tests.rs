@@ -1,9 +1,13 @@
 use bytes::Bytes;
+use futures::StreamExt;
 use http_body::Frame;
 use http_body_util::{BodyExt, Full, StreamBody};
-use tokio::io::{AsyncReadExt, duplex};
+use tokio::io::{AsyncReadExt, DuplexStream, duplex};
+use tokio::time::{sleep, timeout};
 
 use super::*;
+
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn request(method: &str, headers: &[(&str, &str)], body: UpstreamBody) -> Request<UpstreamBody> {
     let head = Request::builder().method(method).uri("/a?b");
@@ -29,7 +33,7 @@ async fn describe_response(connection: &mut Http1Connection, method: &str) -> Re
             Err(frame) => format!("{:?}", frame.trailers_ref().unwrap()),
         };
     }
-    Ok(text + if connection.finish() { " reusable" } else { " closed" })
+    Ok(text + if connection.finish(UPLOAD_TIMEOUT) { " reusable" } else { " closed" })
 }
 
 /// Receives `response` in reads of at most `read_size` bytes.
@@ -115,7 +119,7 @@ async fn request_framing_follows_body() {
         theirs.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
         let mut connection = Http1Connection::new(Box::new(ours));
         connection.send(&mut request).await.unwrap();
-        assert!(connection.finish() && connection.is_open());
+        assert!(connection.finish(UPLOAD_TIMEOUT) && connection.is_open());
         drop(connection);
         theirs.read_to_string(&mut sent).await.unwrap();
         assert_eq!(sent.replace("\r\n", "|"), format!("{} /a?b HTTP/1.1|{expected}", request.method()));
@@ -140,5 +144,45 @@ async fn early_response_survives_write_error() {
     let mut connection = Http1Connection::new(Box::new(ours));
     let response = connection.send(&mut request("POST", &[], sized("ab"))).await.unwrap();
     assert_eq!(response.extensions().get::<hyper::ext::ReasonPhrase>().unwrap().as_bytes(), b"Too Large");
-    assert!(!connection.finish() && !connection.is_open());
+    assert!(!connection.finish(UPLOAD_TIMEOUT) && !connection.is_open());
+}
+
+/// Uploads `parts` chunks, each after `interval`, and then stalls. The endpoint responds at once.
+async fn respond_early(parts: usize, interval: Duration) -> (Http1Connection, DuplexStream) {
+    let part = move |_| sleep(interval).map(|()| Ok::<_, BoxError>(Frame::data(Bytes::from("part"))));
+    let frames = futures::stream::iter(0..parts).then(part).chain(futures::stream::pending());
+    let body = UpstreamBody(Some(StreamBody::new(frames).boxed_unsync()));
+    let (ours, mut theirs) = duplex(4096);
+    theirs.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await.unwrap();
+    let mut connection = Http1Connection::new(Box::new(ours));
+    connection.send(&mut request("POST", &[], body)).await.unwrap();
+    (connection, theirs)
+}
+
+#[tokio::test(start_paused = true)]
+async fn upload_after_early_response_ends_when_client_stalls() {
+    let ((mut connection, mut theirs), mut sent) =
+        (respond_early(5, UPLOAD_TIMEOUT / 2).await, String::new());
+    assert!(!connection.finish(UPLOAD_TIMEOUT));
+    drop(connection);
+    timeout(4 * UPLOAD_TIMEOUT, theirs.read_to_string(&mut sent)).await.unwrap().unwrap();
+    assert_eq!(sent.matches("part").count(), 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn upload_after_early_response_ends_when_endpoint_stalls() {
+    let (mut connection, mut theirs) = respond_early(10_000, Duration::from_millis(1)).await;
+    assert!(!connection.finish(UPLOAD_TIMEOUT));
+    drop(connection);
+    sleep(2 * UPLOAD_TIMEOUT).await;
+    assert_eq!(theirs.write_all(b"x").await.unwrap_err().kind(), io::ErrorKind::BrokenPipe);
+}
+
+#[tokio::test(start_paused = true)]
+async fn upload_has_no_timeout_during_response_and_ends_with_connection() {
+    let ((connection, mut theirs), mut sent) = (respond_early(1, 9 * UPLOAD_TIMEOUT).await, String::new());
+    sleep(10 * UPLOAD_TIMEOUT).await;
+    drop(connection);
+    timeout(UPLOAD_TIMEOUT / 2, theirs.read_to_string(&mut sent)).await.unwrap().unwrap();
+    assert!(sent.contains("part"), "{sent}");
 }
