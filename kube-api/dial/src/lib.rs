@@ -43,6 +43,8 @@ mod verifier;
 
 pub use dialer::Dialer;
 pub use happy_eyeballs::{connect, connect_with};
+#[doc(hidden)]
+pub use kube_store_jwt::accept_tls;
 pub use kube_store_jwt::crypto_provider;
 pub use proxies::Proxies;
 pub use proxy::Proxy;

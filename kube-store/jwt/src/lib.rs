@@ -3,13 +3,17 @@
 //!
 //! This crate does not parse tokens or check claims, and the caller decides which algorithms to allow.
 //!
-//! As the lowest crate that uses rustls, it also selects the [`crypto_provider`] for the TLS of all others.
+//! As the lowest crate that uses rustls, it also selects the [`crypto_provider`] for the TLS of all others, and
+//! accepts their TLS connections.
 
 mod integer;
+mod key_exchange;
 mod provider;
 mod signing_key;
 mod verifying_key;
 
+#[doc(hidden)]
+pub use key_exchange::accept_tls;
 pub use provider::crypto_provider;
 pub use signing_key::SigningKey;
 pub use verifying_key::{EcdsaCurve, VerifyingKey};

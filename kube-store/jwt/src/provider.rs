@@ -1,6 +1,11 @@
 //! The rustls crypto provider.
 
+use std::sync::OnceLock;
+
+use rustls::NamedGroup;
 use rustls::crypto::CryptoProvider;
+
+use crate::key_exchange::SkippableP384;
 
 /// Returns the provider for all TLS connections of these crates: the process's default if one is installed, and
 /// otherwise ring's.
@@ -8,7 +13,17 @@ use rustls::crypto::CryptoProvider;
 /// ring builds with only a C compiler, but has no post-quantum key exchange. To use another provider, call
 /// [`CryptoProvider::install_default`] at the start of `main`. This function never installs one.
 pub fn crypto_provider() -> CryptoProvider {
-    CryptoProvider::get_default().map_or_else(ring_provider, |installed| CryptoProvider::clone(installed))
+    static RING_P384: OnceLock<SkippableP384> = OnceLock::new();
+    static INSTALLED_P384: OnceLock<SkippableP384> = OnceLock::new();
+    let (mut provider, p384) = match CryptoProvider::get_default() {
+        Some(installed) => (CryptoProvider::clone(installed), &INSTALLED_P384),
+        None => (ring_provider(), &RING_P384),
+    };
+    if let Some(group) = provider.kx_groups.iter_mut().find(|group| group.name() == NamedGroup::secp384r1) {
+        let skippable: &'static SkippableP384 = p384.get_or_init(|| SkippableP384(*group));
+        *group = skippable;
+    }
+    provider
 }
 
 // Not `expect`, which would warn with a rustls older than 0.23.48.

@@ -8,13 +8,12 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use kube_api_dial::Verifier;
+use kube_api_dial::{Verifier, accept_tls};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureScheme};
 use tokio::net::TcpStream;
-use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 tokio::task_local!(static REJECTED: Cell<Option<RejectedCertificate>>);
@@ -30,7 +29,7 @@ pub(super) async fn accept(config: Arc<ServerConfig>, stream: TcpStream) -> std:
     // If session resumption is enabled, a rejected client certificate must abort the handshake, because a
     // resumed session would restore it without verifying it again.
     let allows_resumption = config.ticketer.enabled() || config.session_storage.can_cache();
-    let handshake = TlsAcceptor::from(config).accept(stream);
+    let handshake = accept_tls(config, stream);
     if allows_resumption {
         return Ok((handshake.await?, None));
     }

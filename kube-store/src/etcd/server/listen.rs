@@ -7,7 +7,6 @@ use std::time::Duration;
 use futures::StreamExt;
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::sync::{Semaphore, mpsc, watch};
-use tokio_rustls::TlsAcceptor;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -203,7 +202,7 @@ async fn tls_handshake(
     config: Arc<rustls::ServerConfig>,
     traffic: Arc<TrafficCounters>,
 ) -> Option<AcceptedConnection> {
-    match tokio::time::timeout(TLS_HANDSHAKE_TIMEOUT, TlsAcceptor::from(config).accept(stream)).await {
+    match tokio::time::timeout(TLS_HANDSHAKE_TIMEOUT, kube_store_jwt::accept_tls(config, stream)).await {
         Ok(Ok(stream)) => {
             let client_identity = ClientIdentity::from_connection(stream.get_ref().1);
             Some(AuthorityRewriter::new(Box::new(stream), client_identity, traffic))
