@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use futures::{FutureExt, TryFutureExt};
 use kube::Client;
 use kube_api::{ApiServer, Clock, User};
 use kube_ctrl::ControllerManager;
@@ -133,7 +134,8 @@ impl Cluster {
         let manager = change(manager.acting_as(move |account| clients.controller(account)));
         let ready = manager.ready();
         self.roles.controllers.mark_started(ready.clone());
-        self.assembly.supervisor.spawn(NAME, manager.run(self.assembly.supervisor.shutdown()));
+        let supervisor = &self.assembly.supervisor;
+        supervisor.spawn_background(NAME, manager.run(supervisor.shutdown()).err_into());
         self.wait_until_ready(NAME, ready).await
     }
 
@@ -157,7 +159,8 @@ impl Cluster {
             Scheduler::new(self.assembly.clients.system(NAME), config).map_err(Error::for_component(NAME))?;
         let ready = scheduler.ready();
         self.roles.scheduler.mark_started(ready.clone());
-        self.assembly.supervisor.spawn_infallible(NAME, scheduler.run(self.assembly.supervisor.shutdown()));
+        let supervisor = &self.assembly.supervisor;
+        supervisor.spawn_background(NAME, scheduler.run(supervisor.shutdown()).map(Ok));
         Ok(ready)
     }
 

@@ -12,6 +12,7 @@
 //! | `testing` | A test cluster with simulated nodes, fault injection and paused time |
 
 mod assembly;
+mod background_runtime;
 mod builder;
 mod built_in;
 pub mod certificates;
@@ -40,6 +41,8 @@ pub mod volumes;
 pub mod wrap;
 
 pub use assembly::ComponentAssembler;
+#[doc(hidden)]
+pub use background_runtime::BackgroundRuntime;
 pub use builder::{Builder, StartingCluster};
 #[doc(hidden)]
 pub use client_metrics::{MeasuredService, PendingRequest};

@@ -6,10 +6,11 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::{Error, Failure, Result};
+use crate::{BackgroundRuntime, Error, Failure, Result};
 
 /// The time that components get to exit on shutdown. A component may hang on an API server that has lost quorum.
 const GRACE_PERIOD: Duration = Duration::from_secs(15);
@@ -23,12 +24,20 @@ pub struct TaskSupervisor {
     /// Cancelled when the shutdown grace period expires, which aborts the remaining tasks.
     abort: CancellationToken,
     first_error: Arc<Mutex<Option<Error>>>,
+    background: Option<Arc<BackgroundRuntime>>,
 }
 
 impl TaskSupervisor {
     /// Creates a supervisor that also shuts down when `parent` is cancelled.
     pub fn new(parent: &CancellationToken) -> Self {
         Self { shutdown: parent.child_token(), ..Self::default() }
+    }
+
+    /// Returns a supervisor of the same tasks that runs the controllers and the scheduler on `runtime`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_background_runtime(&self, runtime: BackgroundRuntime) -> Self {
+        Self { background: Some(Arc::new(runtime)), ..self.clone() }
     }
 
     /// Returns the token that signals components to shut down.
@@ -42,12 +51,22 @@ impl TaskSupervisor {
         component: &'static str,
         work: impl Future<Output = Result<(), E>> + Send + 'static,
     ) {
-        self.spawn_boxed(component, work.map(|result| result.map_err(Into::into)).boxed());
+        self.spawn_boxed(component, work.map(|result| result.map_err(Into::into)).boxed(), None);
+    }
+
+    /// Like [`spawn`](Self::spawn), but on the background runtime if there is one.
+    pub(crate) fn spawn_background(
+        &self,
+        component: &'static str,
+        work: impl Future<Output = Result<(), Failure>> + Send + 'static,
+    ) {
+        let runtime = self.background.as_ref().map(|runtime| runtime.handle().clone());
+        self.spawn_boxed(component, work.boxed(), runtime);
     }
 
     /// Like [`spawn`](Self::spawn), for a component that cannot fail.
     pub fn spawn_infallible(&self, component: &'static str, work: impl Future<Output = ()> + Send + 'static) {
-        self.spawn_boxed(component, work.map(Ok).boxed());
+        self.spawn_boxed(component, work.map(Ok).boxed(), None);
     }
 
     /// Spawns a future that is dropped on shutdown.
@@ -59,10 +78,10 @@ impl TaskSupervisor {
         self.spawn_infallible(component, self.shutdown().run_until_cancelled_owned(work).map(drop));
     }
 
-    fn spawn_boxed(&self, component: &'static str, work: BoxFuture<'static, Result<(), Failure>>) {
+    fn spawn_boxed(&self, component: &'static str, work: BoxFuture<'static, Result<(), Failure>>, runtime: Option<Handle>) {
         let this = self.clone();
         self.tasks.spawn(async move {
-            let mut task = tokio::spawn(work);
+            let mut task = runtime.unwrap_or_else(Handle::current).spawn(work);
             let Some(result) = this.abort.run_until_cancelled(&mut task).await else {
                 tracing::warn!(component, "shutdown timed out, aborting");
                 task.abort();
@@ -123,5 +142,18 @@ mod tests {
         let result = tokio::time::timeout(2 * GRACE_PERIOD, supervisor.wait()).await.unwrap();
         assert_eq!(result.unwrap_err().to_string(), "fails: broken");
         assert!(Arc::strong_count(&held) == 1 && !parent.is_cancelled());
+    }
+
+    #[tokio::test]
+    async fn busy_background_component_does_not_block_other_tasks() {
+        let supervisor = TaskSupervisor::default();
+        let (release, released) = std::sync::mpsc::channel();
+        let runtime = BackgroundRuntime::start("test").unwrap();
+        supervisor.with_background_runtime(runtime).spawn_background("busy", async move {
+            released.recv_timeout(Duration::from_secs(60))?;
+            Err(format!("ran on {}", std::thread::current().name().unwrap_or_default()).into())
+        });
+        supervisor.spawn("other", async move { release.send(()) });
+        assert_eq!(supervisor.wait().await.unwrap_err().to_string(), "busy: ran on test");
     }
 }

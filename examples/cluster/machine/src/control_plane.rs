@@ -7,7 +7,7 @@ use kube_api::auth::RequestHeaders;
 use kube_api::pki::Pki;
 use kube_api::serve::{FrontProxies, ServeConfig, serve};
 use kube_cluster_compose::{
-    Builder, Cluster, ComponentAssembler, Failure, StartingCluster, TaskSupervisor, rbac,
+    BackgroundRuntime, Builder, Cluster, ComponentAssembler, Failure, StartingCluster, TaskSupervisor, rbac,
 };
 use kube_cluster_programs::node_role::{bind, wildcard_address};
 use kube_cluster_programs::progress::Progress;
@@ -65,8 +65,8 @@ pub(crate) async fn start(
     } else {
         builder.compaction_interval(std::time::Duration::ZERO)
     };
-    let mut startup =
-        machine.backends.cluster.apply(builder).supervisor(supervisor.clone()).start_api_server().await?;
+    let builder = machine.backends.cluster.apply(builder).supervisor(with_controller_threads(supervisor)?);
+    let mut startup = builder.start_api_server().await?;
     if !Arc::ptr_eq(startup.cluster().store(), &store.wrapped) {
         return Err(
             "Backends::cluster has replaced the store, which backups would miss: use Backends::store".into(),
@@ -99,6 +99,12 @@ pub(crate) async fn start(
     .await?;
     node::simulated::start(machine, cluster, progress).await?;
     Ok(control_plane)
+}
+
+fn with_controller_threads(supervisor: &TaskSupervisor) -> std::io::Result<TaskSupervisor> {
+    let runtime = BackgroundRuntime::start("controllers")?;
+    runtime.handle().spawn(kube_cluster_programs::collect_periodically());
+    Ok(supervisor.with_background_runtime(runtime))
 }
 
 fn with_api_server(

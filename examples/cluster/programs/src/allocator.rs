@@ -31,7 +31,8 @@ pub(crate) fn set_purge_delay() {
 
 /// Releases the free memory that threads have cached, shortly after startup and then periodically. An idle
 /// thread would otherwise keep it forever.
-pub(crate) async fn collect_periodically() -> Infallible {
+#[doc(hidden)]
+pub async fn collect_periodically() -> Infallible {
     let mut pause = Duration::from_secs(1);
     loop {
         tokio::time::sleep(std::mem::replace(&mut pause, Duration::from_secs(60))).await;

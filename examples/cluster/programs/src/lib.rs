@@ -50,3 +50,5 @@ pub mod tls_flags;
 pub mod users;
 
 pub use allocator::Allocator;
+#[doc(hidden)]
+pub use allocator::collect_periodically;
