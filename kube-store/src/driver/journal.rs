@@ -4,7 +4,8 @@
 //! Callers evaluate their own transactions under the state lock. If no commit is in progress, the caller
 //! commits inline, because a round trip to another thread takes as long as a sync. It first yields once, so
 //! that other tasks' writes join the batch. Writes that arrive during the commit are left to the commit
-//! thread, so a caller commits at most one batch for others.
+//! thread, so a caller commits at most one batch for others. On a busy runtime a yield takes long, so a later
+//! write hands an overdue commit to the commit thread.
 //!
 //! Only one sync is in flight at a time. Overlapping two would help where a sync takes milliseconds:
 //! acknowledged callers return while the next sync is already running, so each joins only every second batch.
@@ -38,6 +39,8 @@ use crate::{Error, Result};
 
 /// The delay before a commit that failed on a full disk is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The time for which a caller may delay other writes before it starts its inline commit.
+const MAX_RESERVATION: Duration = Duration::from_millis(1);
 
 /// The group commit state shared by callers and the commit thread.
 #[derive(Debug)]
@@ -64,22 +67,23 @@ struct CommitQueue {
 enum CommitOwner {
     #[default]
     Idle,
+    /// A caller has yielded, and will commit when it runs again. Others may take over after this deadline.
+    Reserved(Instant),
     Caller,
     Thread,
 }
 
-/// The way in which a writing task's change gets committed to disk.
+/// A writing task's change on its way to disk.
 #[derive(Debug)]
-pub(super) enum PendingCommit<'a> {
-    /// The writing task waits for another task or the commit thread to commit its change.
-    Wait(oneshot::Receiver<Result<()>>),
-    /// The writing task commits the batch itself, on its own thread.
-    Inline(CommitPermit<'a>),
+pub(super) struct PendingCommit<'a> {
+    durable: oneshot::Receiver<Result<()>>,
+    /// Set if the writing task is to commit the batch itself, on its own thread.
+    inline: Option<CommitReservation<'a>>,
 }
 
-/// The exclusive right and obligation to commit. Dropping it hands the commit to the commit thread.
+/// The obligation to start the reserved commit. Dropping it hands the commit to the commit thread.
 #[derive(Debug)]
-pub(super) struct CommitPermit<'a>(&'a GroupCommitter);
+struct CommitReservation<'a>(&'a GroupCommitter);
 
 impl GroupCommitter {
     pub(super) fn new(engine: Box<dyn Engine>) -> Self {
@@ -99,20 +103,27 @@ impl GroupCommitter {
 
     /// Requests a commit of all applied changes. Must be called under the state lock.
     pub(super) fn enqueue(&self) -> PendingCommit<'_> {
+        let ((sender, durable), mut inline) = (oneshot::channel(), None);
         let mut queue = self.queue.lock();
-        if !queue.stop && queue.owner == CommitOwner::Idle && self.latency.allows_inline(1) {
-            queue.owner = CommitOwner::Caller;
-            return PendingCommit::Inline(CommitPermit(self));
+        if queue.stop {
+            return PendingCommit { durable, inline };
         }
-        let (sender, receiver) = oneshot::channel();
-        if !queue.stop {
-            queue.waiting.push(sender);
-            if queue.owner == CommitOwner::Idle {
-                queue.owner = CommitOwner::Thread;
-                self.wake.notify_one();
+        queue.waiting.push(sender);
+        match queue.owner {
+            CommitOwner::Idle if self.latency.allows_inline(1) => {
+                queue.owner = CommitOwner::Reserved(Instant::now() + MAX_RESERVATION);
+                inline = Some(CommitReservation(self));
             }
+            CommitOwner::Reserved(deadline) if Instant::now() < deadline => {}
+            CommitOwner::Idle | CommitOwner::Reserved(_) => self.hand_to_thread(&mut queue),
+            CommitOwner::Caller | CommitOwner::Thread => {}
         }
-        PendingCommit::Wait(receiver)
+        PendingCommit { durable, inline }
+    }
+
+    fn hand_to_thread(&self, queue: &mut CommitQueue) {
+        queue.owner = CommitOwner::Thread;
+        self.wake.notify_one();
     }
 
     /// Returns the size on disk in bytes. While a commit is in progress, returns a cached value that may be
@@ -154,7 +165,7 @@ impl GroupCommitter {
     /// Blocks until the commit thread has to commit. Returns `false` when it should stop.
     fn wait_for_work(&self) -> bool {
         let mut queue = self.queue.lock();
-        while queue.owner == CommitOwner::Caller || (queue.owner == CommitOwner::Idle && !queue.stop) {
+        while matches!(queue.owner, CommitOwner::Reserved(_) | CommitOwner::Caller) || (queue.owner == CommitOwner::Idle && !queue.stop) {
             if !queue.stalled {
                 self.wake.wait(&mut queue);
             } else if self.wake.wait_for(&mut queue, RETRY_INTERVAL).timed_out()
@@ -250,21 +261,57 @@ impl GroupCommitter {
     }
 }
 
-impl CommitPermit<'_> {
-    /// Commits all applied changes on the calling thread.
-    pub(super) fn commit(self, shared: &MvccDriverState) -> Result<()> {
-        let outcome = self.0.commit(shared);
-        self.0.release_permit();
-        std::mem::forget(self);
-        outcome
+impl PendingCommit<'_> {
+    /// Waits until the change is durable and visible.
+    pub(super) async fn complete(self, shared: &MvccDriverState) -> Result<()> {
+        if let Some(reservation) = self.inline {
+            // Yield so that other tasks' writes join this batch.
+            tokio::task::yield_now().await;
+            reservation.commit(shared);
+        }
+        // The commit thread drops the remaining senders when it exits, so this wait cannot hang.
+        self.durable.await.unwrap_or_else(|_| Err(Error::closed()))
     }
 }
 
-impl Drop for CommitPermit<'_> {
+impl CommitReservation<'_> {
+    /// Commits all applied changes on the calling thread, unless the commit thread has taken over. The reservation
+    /// may be a later caller's by now, whose change is then committed too.
+    fn commit(self, shared: &MvccDriverState) {
+        let journal = self.0;
+        std::mem::forget(self);
+        let mut queue = journal.queue.lock();
+        if matches!(queue.owner, CommitOwner::Reserved(_)) {
+            queue.owner = CommitOwner::Caller;
+            drop(queue);
+            let _permit = CommitPermit(journal);
+            // Ignore a failed commit here: the caller receives the error like the other waiting tasks.
+            let _ = journal.commit(shared);
+        }
+    }
+}
+
+impl Drop for CommitReservation<'_> {
     /// Hands the commit to the commit thread if the caller is cancelled before committing.
     fn drop(&mut self) {
-        self.0.queue.lock().owner = CommitOwner::Thread;
-        self.0.wake.notify_one();
+        let mut queue = self.0.queue.lock();
+        if matches!(queue.owner, CommitOwner::Reserved(_)) {
+            self.0.hand_to_thread(&mut queue);
+        }
+    }
+}
+
+/// A caller's exclusive right to commit, which is released on drop.
+struct CommitPermit<'a>(&'a GroupCommitter);
+
+impl Drop for CommitPermit<'_> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            // The commit thread finds the engine gone, and fails all further writes.
+            self.0.hand_to_thread(&mut self.0.queue.lock());
+        } else {
+            self.0.release_permit();
+        }
     }
 }
 
@@ -310,5 +357,29 @@ impl Drop for CommitThread {
         queue.waiting.clear();
         drop(queue);
         self.journal.writer.lock().take();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::driver::MvccDriver;
+    use crate::engine::MemoryEngine;
+    use crate::mvcc::MvccState;
+    use crate::{Config, PutRequest, Store, TxnRequest};
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn write_does_not_wait_for_caller_that_is_late_for_its_inline_commit() {
+        let engine = Box::new(MemoryEngine::default());
+        let store = MvccDriver::start_durable(MvccState::new(true), Config::default(), engine).unwrap();
+        let journal = store.shared.journal.as_ref().unwrap();
+        (0..1000).for_each(|_| journal.latency.record(Duration::ZERO));
+        let put = |key: &'static str| store.txn(TxnRequest::of([PutRequest::new(key, "value").into()]));
+        let mut late = put("a");
+        assert!(futures::poll!(&mut late).is_pending());
+        assert!(matches!(journal.queue.lock().owner, CommitOwner::Reserved(_)));
+        tokio::time::sleep(2 * MAX_RESERVATION).await;
+        let next = tokio::time::timeout(Duration::from_secs(60), put("b")).await.unwrap().unwrap();
+        assert_eq!(late.await.unwrap().revision + 1, next.revision);
     }
 }

@@ -129,15 +129,8 @@ impl MvccDriverState {
     /// Applies `change` to the state and returns once the result is durable and visible.
     async fn write<T>(&self, change: impl FnOnce(&mut MvccState) -> Result<T>) -> Result<T> {
         let (output, durable) = self.apply(change)?;
-        match durable {
-            None => {}
-            // The commit thread drops the remaining senders when it exits, so this wait for the commit cannot hang.
-            Some(PendingCommit::Wait(durable)) => durable.await.unwrap_or_else(|_| Err(Error::closed()))?,
-            Some(PendingCommit::Inline(permit)) => {
-                // Yield so that other tasks' writes join this batch.
-                tokio::task::yield_now().await;
-                permit.commit(self)?;
-            }
+        if let Some(commit) = durable {
+            commit.complete(self).await?;
         }
         if self.maintenance_idle.swap(false, Ordering::Relaxed) {
             self.wake_maintenance.notify_one();
