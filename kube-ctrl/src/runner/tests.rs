@@ -1,8 +1,10 @@
-use super::{Informers, Key, Queue, Wiring};
+use super::{Executor, Informers, Key, Plan, Queue, Reconcile, Recorder, Wiring, Worker};
+use crate::{Clock, Result};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 fn key(name: &str) -> Key {
     Key::new("ns", name)
@@ -90,4 +92,36 @@ async fn refill_requeues_keys_dropped_on_overflow() {
         queue.done(&next);
         seen.insert(next);
     }
+}
+
+struct IdleController;
+
+impl Reconcile for IdleController {
+    type View = ();
+
+    fn name(&self) -> &'static str {
+        "idle"
+    }
+
+    fn wire(&self, _: &Wiring) {}
+
+    async fn observe(&self, _: &Key) -> Result<Option<()>> {
+        Ok(Some(()))
+    }
+
+    fn plan(&self, (): &(), _: jiff::Timestamp) -> Plan {
+        Plan::nothing()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn worker_yields_during_many_keys_that_need_no_action() {
+    let (queue, informers, clock) = (Arc::new(Queue::new(10_000)), Informers::unresponsive(), Clock::system());
+    (0..1000).for_each(|number| queue.add(key(&number.to_string())));
+    let (recorder, _writer) = Recorder::new(informers.client(), clock);
+    let executor = Executor::new(informers, recorder, "idle");
+    let worker = Arc::new(Worker::new(Arc::new(IdleController), queue.clone(), executor, clock));
+    let mut running = Box::pin(worker.run(CancellationToken::new()));
+    assert!(futures::poll!(&mut running).is_pending());
+    assert!((800..1000).contains(&queue.len()), "{}", queue.len());
 }

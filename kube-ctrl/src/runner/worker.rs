@@ -81,6 +81,8 @@ impl DynWorker {
                 Err(_) => self.queue.add_rate_limited(key.clone()),
             }
             self.queue.done_with_cooldown(&key, cost.cooldown().saturating_sub(started.elapsed()));
+            // A key that needs no action never waits, and after a start nearly all keys are like that.
+            tokio::task::coop::consume_budget().await;
         }
     }
 
