@@ -25,7 +25,7 @@ use crate::Failure;
 pub(super) struct TimedResponse {
     status: StatusCode,
     pub(super) body: Bytes,
-    /// The start of the successful attempt.
+    /// The start of the successful attempt, once it had a connection.
     started: Instant,
 }
 
@@ -58,13 +58,14 @@ impl SimulatedClient {
         if let Some(sender) = cached.as_ref().filter(|sender| !sender.is_closed()) {
             return Ok(sender.clone());
         }
-        let socket = TcpSocket::new_v4()?;
+        let (started, socket) = (Instant::now(), TcpSocket::new_v4()?);
         socket.bind((self.source_ip, 0).into())?;
         let stream = socket.connect(SocketAddr::from((Ipv4Addr::LOCALHOST, PORT))).await?;
         stream.set_nodelay(true)?;
         let stream = self.tls.connect(Ipv4Addr::LOCALHOST.into(), stream).await?;
         let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
         tokio::spawn(connection);
+        self.stats.connect_latencies.borrow_mut().push(self.stats.time_available(started));
         Ok(cached.insert(sender).clone())
     }
 
@@ -100,8 +101,10 @@ impl SimulatedClient {
     /// Retries until there is a response.
     pub(super) async fn send_with_retry(&self, method: &Method, path: &str, body: Bytes) -> TimedResponse {
         loop {
-            let started = Instant::now();
-            if let Ok(response) = self.send(method, path, self.encoding, body.clone()).await
+            // Like upstream's SLO, a request's latency excludes the connection setup, which is reported separately.
+            if self.sender().await.is_ok()
+                && let started = Instant::now()
+                && let Ok(response) = self.send(method, path, self.encoding, body.clone()).await
                 && let (head, body) = response.into_parts()
                 && let Ok(body) = body.collect().await
             {

@@ -5,7 +5,6 @@ use std::rc::Rc;
 use futures::future::join_all;
 use http::Method;
 use serde_json::json;
-use tokio::runtime::Builder;
 use tokio::time::Instant;
 
 use super::client::SimulatedClient;
@@ -30,16 +29,13 @@ pub(super) async fn list_storm(harness: &mut ScaleHarness) -> Result<(), Failure
         .await;
     let identity = |number| harness.control_plane.identity(&format!("lister-{number}"), "listers");
     let identities = (0..LISTERS).map(identity).collect::<Result<Vec<_>, _>>()?;
-    // On the nodes' thread, reading the lists would delay their requests and count as the server's latency.
-    let lists = std::thread::spawn(move || list_concurrently(identities));
-    harness.wait_until("50 lists", |_| lists.is_finished()).await?;
-    let rejected = lists.join().map_err(|_| "the listers' thread panicked")??;
+    let rejected = harness.on_own_thread("50 lists", async move || list_concurrently(identities).await).await?;
     harness.admin.stats.rejected.update(|count| count + rejected);
     harness.end_phase("list-storm").map(drop)
 }
 
-/// Lists all pods once per identity, and returns the number of rejected requests. Blocks.
-fn list_concurrently(identities: Vec<rustls::ClientConfig>) -> std::io::Result<usize> {
+/// Lists all pods once per identity, and returns the number of rejected requests.
+async fn list_concurrently(identities: Vec<rustls::ClientConfig>) -> usize {
     let stats = Rc::<ClientStats>::default();
     let list = async |(tls, number): (rustls::ClientConfig, usize)| {
         let client = SimulatedClient::new(number, tls, Encoding::Json, Rc::clone(&stats));
@@ -47,9 +43,8 @@ fn list_concurrently(identities: Vec<rustls::ClientConfig>) -> std::io::Result<u
             client.back_off().await;
         }
     };
-    let lists = join_all(identities.into_iter().zip(FIRST_NON_NODE_CLIENT + 10..).map(list));
-    Builder::new_current_thread().enable_all().build()?.block_on(lists);
-    Ok(stats.rejected.get())
+    join_all(identities.into_iter().zip(FIRST_NON_NODE_CLIENT + 10..).map(list)).await;
+    stats.rejected.get()
 }
 
 /// Kills and restarts the control plane, so that all nodes reconnect at once. The phase `outage` lasts until the

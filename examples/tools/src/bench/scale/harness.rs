@@ -5,6 +5,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
+use tokio::runtime::Builder;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -55,6 +56,7 @@ impl ScaleHarness {
             ))
         };
         let (observed, mut observers) = (Rc::<RefCell<ObservedPodsAndNodes>>::default(), JoinSet::new());
+        observers.spawn_local(Rc::clone(&stats).monitor_lag());
         observers.spawn_local(observer::watch_pods(admin(1)?, Rc::clone(&observed)));
         observers.spawn_local(observer::watch_nodes(admin(2)?, Rc::clone(&observed)));
         let (admin, apps, options, phase_start) =
@@ -105,6 +107,20 @@ impl ScaleHarness {
         Ok(())
     }
 
+    /// Runs clients that read large responses. On the nodes' thread, they would delay the nodes' requests, which would
+    /// count as the server's latency.
+    pub(super) async fn on_own_thread<T: Send + 'static>(
+        &mut self,
+        what: &str,
+        clients: impl AsyncFnOnce() -> T + Send + 'static,
+    ) -> Result<T, Failure> {
+        let thread = std::thread::spawn(move || {
+            Builder::new_current_thread().enable_all().build().map(|runtime| runtime.block_on(clients()))
+        });
+        self.wait_until(what, |_| thread.is_finished()).await?;
+        Ok(thread.join().map_err(|_| format!("the thread of {what} panicked"))??)
+    }
+
     /// Sleeps briefly, or fails if the run has failed or timed out.
     pub(super) async fn pause(&mut self, awaited: &str) -> Result<(), Failure> {
         self.control_plane.check()?;
@@ -132,6 +148,8 @@ impl ScaleHarness {
             ("cpu-s", Some(cpu - self.phase_start.1)),
             ("peak-mib", Some(self.control_plane.take_peak_rss()?)),
             ("call-p99-ms", p99(stats.request_latencies.take())),
+            ("connect-p99-ms", p99(stats.connect_latencies.take())),
+            ("client-lag-ms", Some(stats.client_lag.take().as_secs_f64() * 1e3)),
             ("pod-start-p99-ms", p99(stats.pod_startup_latencies.take())),
             ("lease-gap-s", Some(stats.lease_gap.take().as_secs_f64())),
             ("false-alarms", counted(self.observed.borrow().false_alarms)),

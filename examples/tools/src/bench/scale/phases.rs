@@ -1,12 +1,15 @@
 //! The regular phases of the scale benchmark: join, create, update, list and delete.
 
+use std::rc::Rc;
+
 use futures::future::join_all;
 use http::Method;
 use serde_json::json;
 use tokio::time::Instant;
 
+use super::client::SimulatedClient;
 use super::encoding::Encoding;
-use super::harness::ScaleHarness;
+use super::harness::{FIRST_NON_NODE_CLIENT, ScaleHarness};
 use super::load::{self, JOB_COMPLETIONS};
 use super::{faults, reflector, verify};
 use crate::Failure;
@@ -110,15 +113,26 @@ async fn update(harness: &mut ScaleHarness) -> Result<(), Failure> {
 }
 
 async fn lists(harness: &mut ScaleHarness) -> Result<(), Failure> {
+    let admin = harness.control_plane.identity("admin", "system:masters")?;
+    for (name, seconds) in harness.on_own_thread("lists", async move || time_lists(admin).await).await?? {
+        harness.record(name, seconds);
+    }
+    harness.end_phase("lists").map(drop)
+}
+
+/// Lists all pods in each way, and returns the names of the measurements with their seconds.
+async fn time_lists(tls: rustls::ClientConfig) -> Result<Vec<(&'static str, f64)>, Failure> {
+    let client = SimulatedClient::new(FIRST_NON_NODE_CLIENT + 3, tls, Encoding::Json, Rc::default());
+    let mut times = Vec::new();
     for (name, accept) in [("list-json-s", Encoding::Json), ("list-protobuf-s", Encoding::Protobuf)] {
         let started = Instant::now();
-        harness.admin.drain("/api/v1/pods", accept).await?;
-        harness.record(name, started.elapsed().as_secs_f64());
+        client.drain("/api/v1/pods", accept).await?;
+        times.push((name, started.elapsed().as_secs_f64()));
     }
     let started = Instant::now();
-    reflector::list(&harness.admin, "/api/v1/pods?").await;
-    harness.record("list-pages-s", started.elapsed().as_secs_f64());
-    harness.end_phase("lists").map(drop)
+    reflector::list(&client, "/api/v1/pods?").await;
+    times.push(("list-pages-s", started.elapsed().as_secs_f64()));
+    Ok(times)
 }
 
 async fn delete(harness: &mut ScaleHarness) -> Result<(), Failure> {

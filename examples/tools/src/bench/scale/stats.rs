@@ -3,15 +3,22 @@
 use std::cell::{Cell, RefCell};
 use std::collections::HashSet;
 use std::ops::RangeInclusive;
+use std::rc::Rc;
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
+
+const LAG_PROBE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Statistics shared by all clients and reset after each phase.
 #[derive(Default)]
 pub(super) struct ClientStats {
     /// The latency of each completed single-object request.
     pub(super) request_latencies: RefCell<Vec<Duration>>,
+    /// The time that each connection took to set up, including its TLS handshake.
+    pub(super) connect_latencies: RefCell<Vec<Duration>>,
+    /// The longest time for which the clients' own thread was too busy to run a task. Latencies include it.
+    pub(super) client_lag: Cell<Duration>,
     /// Each pod's latency from creation to readiness, as seen by a watcher of all pods.
     pub(super) pod_startup_latencies: RefCell<Vec<Duration>>,
     /// The number of 429 and 5xx responses.
@@ -30,6 +37,15 @@ impl ClientStats {
     /// Returns the time since `start`, without the part before the API server became ready after its restart.
     pub(super) fn time_available(&self, start: Instant) -> Duration {
         self.ready_at.get().map_or(start, |ready| ready.max(start)).elapsed()
+    }
+
+    /// Measures `client_lag`. Never returns.
+    pub(super) async fn monitor_lag(self: Rc<Self>) {
+        loop {
+            let due = Instant::now() + LAG_PROBE_INTERVAL;
+            sleep_until(due).await;
+            self.client_lag.update(|longest| longest.max(due.elapsed()));
+        }
     }
 
     pub(super) fn record_latency(&self, start: Instant) {
