@@ -83,7 +83,8 @@ pub struct Config {
     /// Maximum number of mutating requests in flight, with the same exemptions as for read-only requests; 0 for no
     /// limit. Default: 200.
     pub max_mutating_requests_inflight: usize,
-    /// The interval between bookmarks for watches that allow them. Default: 60 s.
+    /// The interval between bookmarks for watches that allow them. Those of many watches are spread over up to half
+    /// of it. Default: 60 s.
     pub bookmark_interval: Duration,
     /// How long Events are retained. Default: 1 h.
     pub event_ttl: Duration,

@@ -26,6 +26,7 @@ use tokio::sync::Notify;
 use tokio::sync::mpsc::error::TryRecvError;
 use tokio_util::sync::CancellationToken;
 
+use super::bookmarks::BookmarkBatchTimer;
 use super::change::{ObjectChange, WatchEventType};
 use super::entry::CacheEntry;
 use super::filter::ObjectFilter;
@@ -159,6 +160,7 @@ impl WatchCacheInner {
     async fn convert_changes(&self, source: &ConversionSource, mut watcher: CacheWatcher) -> Result<()> {
         let mut revisions = source.cache.0.revision.subscribe();
         let mut bookmarks = tokio::time::interval(self.bookmark_interval);
+        let mut batches = BookmarkBatchTimer::new(self.bookmark_interval);
         let (mut pending, mut is_bookmark_due) = (VecDeque::new(), false);
         loop {
             // Read the source cache's revision. All changes up to that revision are already in the watcher's queue.
@@ -171,10 +173,11 @@ impl WatchCacheInner {
             let changes: Vec<UnconvertedChange> = pending.drain(..complete).collect();
             self.convert_and_apply(source, changes, revision).await?;
             if std::mem::take(&mut is_bookmark_due) {
-                self.state.lock().bookmark();
+                batches.after_batch(self.state.lock().start_bookmarks());
             }
             tokio::select! {
                 changed = revisions.changed() => changed.map_err(Error::internal)?,
+                () = batches.due() => batches.after_batch(self.state.lock().continue_bookmarks()),
                 _ = bookmarks.tick() => {
                     is_bookmark_due = true;
                     self.state.lock().evict_old_changes(tokio::time::Instant::now());

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use kube_api_kinds::kinds::Kind;
 
+use super::bookmarks::BookmarkRound;
 use super::broadcast_queue::WatchQueueLimits;
 use super::change::{ObjectChange, SharedWatchEvent};
 use super::filter::ObjectFilter;
@@ -65,6 +66,7 @@ struct WatcherGroupIndex {
 pub(super) struct WatchDispatcher {
     indexes: Vec<WatcherGroupIndex>,
     unindexed: Vec<WatcherGroup>,
+    pub(super) bookmarks: BookmarkRound,
     /// The number of watcher groups created since empty groups were last removed, and the number of groups
     /// that this cleanup kept.
     created_since_cleanup: usize,
@@ -126,14 +128,14 @@ impl WatchDispatcher {
         stats
     }
 
-    /// Sends a bookmark to the watchers that requested bookmarks.
-    pub(super) fn bookmark(&mut self, revision: kube_store::Revision) -> DispatchStats {
-        let mut stats = DispatchStats::default();
-        self.retain(|group| match group.bookmarks {
-            true => group.send(WatchMessage::Bookmark(revision), &mut stats),
-            false => group.readers() > 0,
-        });
-        stats
+    /// Starts a round of bookmarks for the watchers that requested them, unless the last one is incomplete.
+    pub(super) fn start_bookmarks(&mut self) {
+        self.retain(|group| group.readers() > 0);
+        if self.bookmarks.is_complete() {
+            let groups = self.groups().filter(|group| group.bookmarks);
+            self.bookmarks =
+                BookmarkRound::new(groups.map(|group| (Arc::clone(&group.channel), group.limits)).collect());
+        }
     }
 
     fn retain(&mut self, mut keep: impl FnMut(&WatcherGroup) -> bool) {

@@ -15,6 +15,7 @@ use kube_store::{
 use kube_store_diagnostics::Outage;
 use tokio::time::Instant;
 
+use super::bookmarks::BookmarkBatchTimer;
 use super::change::ObjectChange;
 use super::entry::CacheEntry;
 use super::fill::{PACK_BATCH_SIZE, pack_timer};
@@ -130,7 +131,7 @@ impl WatchCacheInner {
     async fn process_watch(&self, mut stream: WatchStream, listed: Revision) -> Result<()> {
         let mut bookmarks = tokio::time::interval(self.bookmark_interval);
         let progress = stream.progress();
-        let mut is_bookmark_due = false;
+        let (mut is_bookmark_due, mut batches) = (false, BookmarkBatchTimer::new(self.bookmark_interval));
         let (mut packing, mut is_packed) = (pack_timer(), self.state.lock().pack_listed(PACK_BATCH_SIZE));
         loop {
             tokio::select! {
@@ -138,12 +139,16 @@ impl WatchCacheInner {
                     Some(response) => {
                         let response = response?;
                         if response.revision > listed || response.events.is_empty() {
-                            self.apply_response(response, &mut is_bookmark_due)?;
+                            self.apply_response(response)?;
+                            if std::mem::take(&mut is_bookmark_due) {
+                                batches.after_batch(self.state.lock().start_bookmarks());
+                            }
                         }
                     }
                     None => return Ok(()),
                 },
                 _ = packing.tick(), if !is_packed => is_packed = self.state.lock().pack_listed(PACK_BATCH_SIZE),
+                () = batches.due() => batches.after_batch(self.state.lock().continue_bookmarks()),
                 _ = bookmarks.tick() => {
                     is_bookmark_due = true;
                     self.state.lock().evict_old_changes(Instant::now());
@@ -153,7 +158,7 @@ impl WatchCacheInner {
         }
     }
 
-    fn apply_response(&self, response: WatchResponse, is_bookmark_due: &mut bool) -> Result<()> {
+    fn apply_response(&self, response: WatchResponse) -> Result<()> {
         let (received, events) = (Instant::now(), response.events.len());
         let mut state = self.state.lock();
         for event in response.events {
@@ -170,9 +175,6 @@ impl WatchCacheInner {
             change.into_iter().for_each(|change| state.apply(change, self.history_bytes));
         }
         state.advance_to(response.revision);
-        if std::mem::take(is_bookmark_due) {
-            state.bookmark();
-        }
         let revision = state.revision;
         drop(state);
         self.publish_revision(revision);

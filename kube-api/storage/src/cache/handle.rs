@@ -202,7 +202,13 @@ impl WatchCache {
         self.0.state.lock().get(key).map_or(0, |entry| entry.length())
     }
 
-    /// Returns the cache's sizes and counters.
+    /// Returns the number of objects and their total size in bytes.
+    #[doc(hidden)]
+    pub fn size(&self) -> (usize, usize) {
+        self.0.state.lock().size()
+    }
+
+    /// Returns the cache's sizes and counters. Visits all watchers while it holds the cache's lock.
     pub fn stats(&self) -> WatchCacheStats {
         self.0.state.lock().stats()
     }

@@ -46,6 +46,23 @@ impl ChangeHistory {
         }
     }
 
+    /// Extends the history back to `after`, if it then stays within `budget`. `changes` must be all changes after
+    /// that revision, up to one in the history.
+    pub(super) fn backfill(&mut self, after: Revision, mut changes: Vec<ObjectChange>, budget: usize) {
+        let gap_end = self.evicted_through;
+        // Of a revision with several changes, only some may have been evicted.
+        let is_partly_evicted = self.changes.front().is_some_and(|first| first.revision <= gap_end);
+        if after >= gap_end || is_partly_evicted || changes.last().is_none_or(|last| last.revision < gap_end) {
+            return;
+        }
+        changes.retain(|change| change.revision <= gap_end);
+        let bytes = self.bytes + changes.iter().map(|change| change.entry.size()).sum::<usize>();
+        if bytes <= budget {
+            changes.into_iter().rev().for_each(|change| self.changes.push_front(change));
+            (self.bytes, self.evicted_through) = (bytes, after);
+        }
+    }
+
     /// Evicts expired changes from the history. Otherwise the last changes of a burst of writes would keep
     /// the heap fragmented, and its memory could not be released.
     pub(super) fn evict_old(&mut self, now: Instant, mut on_evict: impl FnMut(ObjectChange)) {

@@ -16,6 +16,7 @@
 //! the cache of the storage version (`converted`).
 
 mod activity;
+mod bookmarks;
 mod broadcast_queue;
 mod cache_kind;
 mod change;

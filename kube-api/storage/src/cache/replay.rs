@@ -27,6 +27,9 @@ pub(super) const MAX_FIELD_WATCH_REPLAYS: usize = 2;
 /// How long a watch with a field selector keeps its replay permit after replaying the maximum number of
 /// bytes, so that thousands of consecutive replays do not monopolize the CPU.
 const FIELD_WATCH_COOLDOWN: Duration = Duration::from_secs(4);
+/// The number of revisions whose scan costs about as much as a replay of the maximum number of bytes. The store
+/// scans the revisions of all resources.
+const FULL_COOLDOWN_REVISIONS: f64 = 500_000.0;
 
 impl WatchCache {
     /// Starts a watch after a revision, replaying from the store any changes that the cache no longer holds.
@@ -53,7 +56,8 @@ impl WatchCache {
         let replayed =
             tokio::time::timeout(READY_TIMEOUT, self.replay(&filter, after, last, &mut remaining)).await;
         if let Some(permit) = permit {
-            release_after_cooldown(permit, 1.0 - remaining as f64 / budget as f64);
+            let scanned = ((last - after) as f64 / FULL_COOLDOWN_REVISIONS).min(1.0);
+            release_after_cooldown(permit, scanned.max(1.0 - remaining as f64 / budget as f64));
         }
         let mut missed = replayed.ok().flatten().ok_or(expired)?;
         missed.retain(|delivery| delivery.revision() <= watcher.revision);
@@ -97,7 +101,8 @@ impl WatchCache {
     }
 
     /// Reads the changes after `after` up to `last` from the store. Returns `None` if they are
-    /// compacted or exceed `budget` bytes.
+    /// compacted or exceed `budget` bytes. If they fit, they also extend the in-memory history, because after a
+    /// restart thousands of watches resume from about the same revision.
     async fn replay(
         &self,
         filter: &ObjectFilter,
@@ -105,10 +110,17 @@ impl WatchCache {
         last: Revision,
         budget: &mut usize,
     ) -> Option<VecDeque<WatchMessage>> {
+        let (lists, history_budget) = {
+            let state = self.0.state.lock();
+            (state.list_count(), state.history_budget(self.0.history_bytes))
+        };
         let request = WatchRequest::prefix(self.0.prefix.clone()).from_revision(after + 1).with_prev();
         let mut stream = self.0.store.watch(request).await.ok()?;
         let (mut missed, mut revision) = (VecDeque::new(), after);
+        let (mut all, mut all_bytes) = (Some(Vec::new()), 0);
         while revision < last {
+            // A built-in store always has its history ready, so nothing else would yield during a long replay.
+            tokio::task::coop::consume_budget().await;
             let response = stream.next().await?.ok()?;
             revision = response.revision;
             for event in response.events {
@@ -116,10 +128,20 @@ impl WatchCache {
                     .checked_sub(event.prev.as_ref().unwrap_or(&event.kv).bytes().max(event.kv.bytes()))?;
                 let change =
                     ObjectChange::from_event_with_prev(event, revision, |kv| self.intern_entry(kv)).ok()?;
-                let watch_event =
-                    change.and_then(|change| Some(change.to_watch_event(filter.event_type(&change)?)));
+                let Some(change) = change else { continue };
+                let watch_event = filter.event_type(&change).map(|view| change.to_watch_event(view));
                 missed.extend(watch_event.map(WatchMessage::Change));
+                all_bytes += change.entry.size();
+                match &mut all {
+                    Some(all) if all_bytes <= history_budget => all.push(change),
+                    _ => all = None,
+                }
             }
+        }
+        let mut state = self.0.state.lock();
+        // After a relist, the store may be a restored one.
+        if let Some(all) = all.filter(|_| state.list_count() == lists) {
+            state.history.backfill(after, all, history_budget);
         }
         Some(missed)
     }

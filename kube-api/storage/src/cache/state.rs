@@ -219,8 +219,18 @@ impl WatchCacheState {
         let dispatched = self.dispatcher.dispatch(&change);
         self.counts.terminated_watchers += dispatched.terminated as u64;
         self.last_fanout.store(dispatched.notified, Ordering::Relaxed);
-        let budget = budget.max(self.cached_bytes() / IN_MEMORY_HISTORY_DIVISOR);
+        let budget = self.history_budget(budget);
         self.history.push(change, budget, compress_on_evict(&mut self.objects, &mut self.packer));
+    }
+
+    /// Returns the byte limit of the history, which grows from `minimum` with the cached objects.
+    pub(super) fn history_budget(&self, minimum: usize) -> usize {
+        minimum.max(self.cached_bytes() / IN_MEMORY_HISTORY_DIVISOR)
+    }
+
+    /// Returns the number of times that the cache has been filled from a list.
+    pub(super) fn list_count(&self) -> u64 {
+        self.counts.lists
     }
 
     /// Returns the size in bytes of a full list from this cache. A larger list takes longer to read, so the
@@ -233,6 +243,10 @@ impl WatchCacheState {
     pub(super) fn evict_old_changes(&mut self, now: Instant) {
         self.history.evict_old(now, compress_on_evict(&mut self.objects, &mut self.packer));
         self.weak_entries.sweep();
+    }
+
+    pub(super) fn size(&self) -> (usize, usize) {
+        (self.totals.objects, self.totals.bytes)
     }
 
     pub(super) fn stats(&self) -> WatchCacheStats {
@@ -258,9 +272,16 @@ impl WatchCacheState {
         self.pending_writes.advance_to(self.revision);
     }
 
-    /// Sends a bookmark with the current revision to the watchers that requested bookmarks.
-    pub(super) fn bookmark(&mut self) {
-        self.counts.terminated_watchers += self.dispatcher.bookmark(self.revision).terminated as u64;
+    /// Starts a round of bookmarks and sends its first batch. Returns whether the round is complete.
+    pub(super) fn start_bookmarks(&mut self) -> bool {
+        self.dispatcher.start_bookmarks();
+        self.continue_bookmarks()
+    }
+
+    /// Sends the current revision to the next batch of watchers. Returns whether the round is complete.
+    pub(super) fn continue_bookmarks(&mut self) -> bool {
+        self.counts.terminated_watchers += self.dispatcher.bookmarks.send_batch(self.revision) as u64;
+        self.dispatcher.bookmarks.is_complete()
     }
 
     /// Returns up to `limit` matching objects, and the number of remaining matches. That number is exact only

@@ -206,3 +206,33 @@ async fn watch_replay_over_deleted_corrupt_object_returns_expired() {
     assert_eq!(history_only.stats().objects, 0);
     assert!(matches!(history_only.watch_after(filter, known, false).await, Err(Error::Expired(_))));
 }
+
+#[tokio::test(start_paused = true)]
+async fn long_watch_replay_yields_to_other_tasks() {
+    let store = Arc::new(MemoryStore::new());
+    let (cache, filter) = cache(&store, REPLAYING_CACHES[0], 1 << 20).await;
+    let last = churn(&store, &mut fastrand::Rng::with_seed(3), 600).await;
+    cache.wait_for(last).await.unwrap();
+    let mut replay = Box::pin(cache.watch_after(filter, 2, false));
+    assert!(futures::poll!(&mut replay).is_pending());
+    assert!(replay.await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn watch_replay_after_restart_backfills_history_for_later_watches() {
+    let (store, mut rng) = (Arc::new(MemoryStore::new()), fastrand::Rng::with_seed(4));
+    let (full, filter) = cache(&store, ("secrets", false), 1 << 20).await;
+    let [first, _] = [churn(&store, &mut rng, 10).await, churn(&store, &mut rng, 20).await];
+    let (restarted, _) = cache(&store, REPLAYING_CACHES[1], 1 << 20).await;
+    let last = churn(&store, &mut rng, 10).await;
+    tokio::try_join!(restarted.wait_for(last), full.wait_for(last)).unwrap();
+    let from_memory = |cache: &WatchCache, after| {
+        cache.watch(filter.clone(), WatchStart::After(after), false).ok().as_mut().map(drain_events)
+    };
+    assert_eq!(from_memory(&restarted, first), None);
+    restarted.watch_after(filter.clone(), first, false).await.unwrap();
+    for after in first..=last {
+        assert_eq!(from_memory(&restarted, after), from_memory(&full, after), "{after}");
+    }
+    assert_eq!(from_memory(&restarted, first - 1), None);
+}
