@@ -1,6 +1,11 @@
 //! Paces background work by the speed of the runtime's run queue.
 
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::Semaphore;
+
+/// The length from which the global queue holds a backlog, rather than a few tasks that other threads have just
+/// woken. A worker whose own queue overflows moves 128 tasks there.
+const MIN_GLOBAL_BACKLOG: usize = 64;
 
 /// Lets a fixed number of tasks proceed per round of the run queue, and holds back the others in FIFO order.
 ///
@@ -18,7 +23,22 @@ impl Turnstile {
     /// Waits for a turn. The future must be polled until it completes or is dropped, or it blocks others.
     pub(crate) async fn pass(&self) {
         let _turn = self.0.acquire().await;
-        tokio::task::yield_now().await;
+        next_round().await;
+    }
+}
+
+/// Waits until the tasks that are runnable now have had their turn.
+pub(crate) async fn next_round() {
+    // A yielding task returns to its worker's own queue of at most 256 tasks, and so overtakes the global queue.
+    tokio::task::yield_now().await;
+    let runtime = Handle::current();
+    if runtime.runtime_flavor() == RuntimeFlavor::MultiThread
+        && runtime.metrics().global_queue_depth() >= MIN_GLOBAL_BACKLOG
+    {
+        // A task that is spawned outside the workers joins the end of the global queue.
+        if let Ok(marker) = runtime.spawn_blocking(|| tokio::spawn(async {})).await {
+            let _ = marker.await;
+        }
     }
 }
 
@@ -45,5 +65,20 @@ mod tests {
         assert!(passed_earlier <= 2, "{passed_earlier}");
         backlog.join_all().await;
         assert_eq!(passed.load(Ordering::Relaxed), 1000);
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn round_includes_the_global_queue_of_a_multi_thread_runtime() {
+        let waiting = tokio::spawn(async {
+            let done = Arc::new(AtomicUsize::new(0));
+            for _ in 0..10_000 {
+                let done = Arc::clone(&done);
+                tokio::spawn(async move { done.fetch_add(1, Ordering::Relaxed) });
+            }
+            next_round().await;
+            done.load(Ordering::Relaxed)
+        });
+        let done = waiting.await.unwrap();
+        assert!(done > 9_000, "{done}");
     }
 }

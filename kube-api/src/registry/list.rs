@@ -23,6 +23,8 @@ use crate::server::present::ItemTypeMeta;
 
 /// The number of keys read from the store per batch while filling a filtered page.
 const SCAN_BATCH_SIZE: usize = 500;
+/// The number of objects from which collecting a list occupies a thread for milliseconds.
+const LARGE_LIST_OBJECTS: usize = 5_000;
 
 /// One page of a list response.
 #[derive(Debug)]
@@ -78,6 +80,11 @@ impl Registry {
         if cache.is_history_only() {
             let page = self.list_at(&filter, self.store.revision().await?, None, options.limit).await?;
             return Ok(page.into_served_version(&subject.kind));
+        }
+        // Collecting a list cannot yield, so many large ones in a row would block all threads for seconds.
+        let is_indexed = filter.fields.requirements.iter().any(|requirement| requirement.equal);
+        if subject.namespace.is_empty() && !is_indexed && cache.size().0 >= LARGE_LIST_OBJECTS {
+            self.large_lists.pass().await;
         }
         let CachedList { revision, entries, remaining: rest, .. } = cache.list(&filter, options.limit);
         cache.ensure_running()?;
@@ -235,5 +242,37 @@ impl ListPage {
         let size = list.size(self.entries.len(), bytes);
         list.reserve(size);
         Body::lazy(list, Some(size))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http_body_util::Empty;
+    use kube_store::MemoryStore;
+    use tokio::task::JoinHandle;
+    use tower::ServiceExt;
+
+    use super::*;
+    use crate::{ApiServer, User};
+
+    #[tokio::test]
+    async fn small_list_overtakes_waiting_large_lists() {
+        let store = Arc::new(MemoryStore::new());
+        for name in 0..LARGE_LIST_OBJECTS {
+            let object = format!(r#"{{"metadata":{{"name":"{name}","namespace":"large"}}}}"#);
+            store.put(format!("/registry/core/configmaps/large/{name}"), object).await.unwrap();
+        }
+        let server = ApiServer::builder(store).build().await.unwrap();
+        let list = |scope: &str| {
+            let request = http::Request::get(format!("/api/v1{scope}/configmaps?resourceVersion=0"));
+            tokio::spawn(server.as_user(User::admin()).oneshot(request.body(Empty::<Bytes>::new()).unwrap()))
+        };
+        assert!(list("").await.unwrap().unwrap().status().is_success());
+        let large: Vec<_> = (0..20).map(|_| list("")).collect();
+        assert!(list("/namespaces/small").await.unwrap().unwrap().status().is_success());
+        assert!(!large.iter().all(JoinHandle::is_finished));
+        for response in futures::future::join_all(large).await {
+            assert!(response.unwrap().unwrap().status().is_success());
+        }
     }
 }

@@ -51,6 +51,7 @@ use tokio::sync::watch;
 use tokio_util::sync::DropGuard;
 
 use crate::catalog::ApiStateReader;
+use crate::net::turnstile::Turnstile;
 use crate::policy::admission::{Admission, AdmissionChain, Operation, Review};
 use crate::registry::allocate::ServiceIpPortRanges;
 
@@ -78,6 +79,7 @@ pub(crate) struct Registry {
     quota_locks: quota_write::QuotaLocks,
     event_lease: Mutex<Option<(i64, tokio::time::Instant)>>,
     pub(crate) frames: Arc<WatchFrameCache>,
+    large_lists: Turnstile,
     /// The revision up to which CRDs have been established or rejected.
     pub(crate) crd_revision: watch::Sender<Revision>,
     /// The UIDs of the CRDs whose custom resources are being deleted.
@@ -129,6 +131,7 @@ impl Registry {
             quota_locks: quota_write::QuotaLocks::default(),
             event_lease: Mutex::default(),
             frames: Arc::default(),
+            large_lists: Turnstile::new(1),
             crd_revision: watch::Sender::default(),
             finalizing_crds: Mutex::default(),
             this: Weak::new(),

@@ -61,13 +61,13 @@ pub use identity_files::IdentityFiles;
 pub use process_metrics::process_metrics_text;
 pub use tls::{TlsError, TlsLimits, tls_config, tls_config_with};
 
-use crate::net::turnstile::Turnstile;
+use crate::net::turnstile::{Turnstile, next_round};
 use connection::ConnectionServer;
 use limiter::ConnectionLimiter;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// The number of connections accepted per round of the run queue. Their TLS handshakes take about 10 ms.
+/// The number of connections accepted per round of the run queue. Their TLS handshakes take a few milliseconds.
 const CONNECTIONS_PER_ROUND: usize = 32;
 
 /// Serves `service` on `listener` over TLS until `shutdown` is cancelled, then gives in-flight requests a
@@ -113,7 +113,7 @@ async fn accept_loop(listener: TcpListener, server: Arc<ConnectionServer>) {
         let mut refusing = false;
         for in_round in (1..=CONNECTIONS_PER_ROUND).cycle() {
             if in_round == CONNECTIONS_PER_ROUND {
-                tokio::task::yield_now().await;
+                next_round().await;
             }
             let (stream, peer) = accept(&listener, &limiter).await;
             let Some(permit) = limiter.acquire(peer.ip()).await else {

@@ -7,7 +7,6 @@ use kube_api_http::config::Config;
 use kube_api_http::request::{QueryParams, RequestInfo, Verb};
 use kube_api_http::user::User;
 use kube_api_schema::error::{Error, Result};
-use kube_api_storage::cache::WatchCacheStats;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::level::PriorityLevels;
@@ -136,7 +135,7 @@ fn estimate_seats(reader: &ApiStateReader, info: &RequestInfo, query: &str) -> u
     }
     let kind = reader.kind(&info.group, &info.version, &info.resource);
     let Ok(cache) = kind.and_then(|kind| reader.cache(&kind)) else { return 1 };
-    let WatchCacheStats { objects, bytes, .. } = cache.stats();
+    let (objects, bytes) = cache.size();
     let limit = QueryParams::parse(query)
         .get("limit")
         .and_then(|limit| limit.parse().ok())

@@ -190,6 +190,13 @@ impl PriorityLevel {
         self.queues.lock().waiting
     }
 
+    /// Whether requests are queued, or run on borrowed seats.
+    pub(super) fn exceeds_nominal_seats(&self) -> bool {
+        let nominal = self.allocation().nominal;
+        let queues = self.queues.lock();
+        queues.waiting > 0 || queues.seats > nominal
+    }
+
     fn claim(&self, now: Instant) -> PriorityLevelSeatDemand {
         let demand = self.queues.lock().demand.take(now);
         let mut allocation = self.allocation.lock();

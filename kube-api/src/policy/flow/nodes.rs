@@ -4,6 +4,7 @@
 //! rejected like everything else. So renewals get spare seats, and lists and watches wait outside the queues
 //! until their priority level has room.
 
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -27,12 +28,17 @@ const READS_PER_ROUND: usize = 32;
 const LANES: usize = 128;
 /// The interval at which a waiting request looks at the queues of its priority level.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// The minimum interval between two lists of pods. The writes that follow a list arrive only later, so without it
+/// all returning nodes would find the priority level idle.
+const POD_RESYNC_INTERVAL: Duration = Duration::from_millis(4);
 
 /// The kinds of kubelet requests that are not simply queued.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum NodeRequest {
     LeaseRenewal,
-    /// A list of a collection, such as the node's pods, which is followed by a write for each of them.
+    /// A list of the node's pods, which may be followed by several writes for each of them.
+    PodResync,
+    /// A list of another collection.
     Resync,
     /// Any other list or watch.
     Read,
@@ -43,10 +49,11 @@ impl NodeRequest {
         let node = node_identity(user)?;
         let is_own_lease = info.resource == "leases" && info.name == node;
         let streams_list = || QueryParams::parse(query).flag("sendInitialEvents");
+        let resync = if info.resource == "pods" { Self::PodResync } else { Self::Resync };
         match info.verb {
             Verb::Get | Verb::Update if is_own_lease => Some(Self::LeaseRenewal),
-            Verb::List if info.name.is_empty() => Some(Self::Resync),
-            Verb::Watch if info.name.is_empty() && streams_list() => Some(Self::Resync),
+            Verb::List if info.name.is_empty() => Some(resync),
+            Verb::Watch if info.name.is_empty() && streams_list() => Some(resync),
             Verb::List | Verb::Watch => Some(Self::Read),
             _ => None,
         }
@@ -58,6 +65,7 @@ impl NodeRequest {
 pub(super) struct NodeRequestPacer {
     /// The users that hold a spare seat. Each seat is a semaphore that lives as long as its only permit.
     spare_lease_seats: parking_lot::Mutex<Vec<(String, Weak<Semaphore>)>>,
+    pod_resyncs: BacklogGate,
     resyncs: BacklogGate,
     reads: BacklogGate,
     turnstile: Turnstile,
@@ -67,9 +75,14 @@ impl NodeRequestPacer {
     pub(super) fn new() -> Self {
         Self {
             spare_lease_seats: parking_lot::Mutex::default(),
-            // Under a constant backlog, about 20 resyncs and 400 other reads still pass per second.
-            resyncs: BacklogGate::new(0, 20 * POLL_INTERVAL),
-            reads: BacklogGate::new(128, POLL_INTERVAL),
+            // Under a constant backlog, about 5 lists of pods, 20 other resyncs and 400 other reads still pass per
+            // second. Two cores complete the writes of about 10 nodes per second.
+            pod_resyncs: BacklogGate::new(
+                |level| !level.exceeds_nominal_seats(),
+                POD_RESYNC_INTERVAL..=100 * POLL_INTERVAL,
+            ),
+            resyncs: BacklogGate::new(|level| level.backlog() == 0, Duration::ZERO..=20 * POLL_INTERVAL),
+            reads: BacklogGate::new(|level| level.backlog() <= 128, Duration::ZERO..=POLL_INTERVAL),
             turnstile: Turnstile::new(READS_PER_ROUND),
         }
     }
@@ -98,6 +111,7 @@ impl NodeRequestPacer {
     pub(super) async fn wait(&self, request: NodeRequest, flow: u64, level: &PriorityLevel) {
         let gate = match request {
             NodeRequest::LeaseRenewal => return,
+            NodeRequest::PodResync => &self.pod_resyncs,
             NodeRequest::Resync => &self.resyncs,
             NodeRequest::Read => &self.reads,
         };
@@ -106,35 +120,46 @@ impl NodeRequestPacer {
     }
 }
 
-/// A queue whose head waits, for a limited time, until few requests are queued at its priority level.
+/// A queue whose head waits, for a limited time, until its priority level has room.
 #[derive(Debug)]
 struct BacklogGate {
     /// Flows are hashed to lanes, which take turns, so that one node's many requests do not starve the others.
     lanes: Vec<Mutex<()>>,
+    head: Mutex<GateHead>,
+    has_room: fn(&PriorityLevel) -> bool,
+    /// The least time between two requests, and the longest time that the head waits for room.
+    interval: RangeInclusive<Duration>,
+}
+
+#[derive(Debug, Default)]
+struct GateHead {
+    /// The time before which the head does not pass.
+    not_before: Option<Instant>,
     /// The time at which the head passes regardless. A cancelled head leaves it to its successor: in a long queue,
     /// every head is about to time out, and none would last through a wait of its own.
-    head: Mutex<Option<Instant>>,
-    max_backlog: u32,
-    max_wait: Duration,
+    deadline: Option<Instant>,
 }
 
 impl BacklogGate {
-    fn new(max_backlog: u32, max_wait: Duration) -> Self {
+    fn new(has_room: fn(&PriorityLevel) -> bool, interval: RangeInclusive<Duration>) -> Self {
         let lanes = std::iter::repeat_with(Mutex::default).take(LANES).collect();
-        Self { lanes, head: Mutex::default(), max_backlog, max_wait }
+        Self { lanes, head: Mutex::default(), has_room, interval }
     }
 
     async fn pass(&self, flow: u64, level: &PriorityLevel) {
-        let has_room = || level.backlog() <= self.max_backlog;
-        if has_room() {
+        let (min_interval, max_wait) = (*self.interval.start(), *self.interval.end());
+        if min_interval.is_zero() && (self.has_room)(level) {
             return;
         }
         let _lane = self.lanes[(flow % LANES as u64) as usize].lock().await;
         let mut head = self.head.lock().await;
-        let deadline = *head.get_or_insert_with(|| Instant::now() + self.max_wait);
-        while !has_room() && Instant::now() < deadline {
+        if let Some(not_before) = head.not_before.filter(|time| *time > Instant::now()) {
+            tokio::time::sleep_until(not_before).await;
+        }
+        let deadline = *head.deadline.get_or_insert_with(|| Instant::now() + max_wait);
+        while !(self.has_room)(level) && Instant::now() < deadline {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        *head = None;
+        *head = GateHead { not_before: Some(Instant::now() + min_interval), deadline: None };
     }
 }

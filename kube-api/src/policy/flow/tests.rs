@@ -252,8 +252,9 @@ fn apf_classifies_node_requests_for_pacing() {
         ("PUT", &*lease("a"), Some(NodeRequest::LeaseRenewal)),
         ("GET", &*lease("a"), Some(NodeRequest::LeaseRenewal)),
         ("PUT", &*lease("b"), None),
-        ("GET", "/api/v1/pods", Some(NodeRequest::Resync)),
-        ("GET", "/api/v1/pods?watch=1&sendInitialEvents=true", Some(NodeRequest::Resync)),
+        ("GET", "/api/v1/pods", Some(NodeRequest::PodResync)),
+        ("GET", "/api/v1/services", Some(NodeRequest::Resync)),
+        ("GET", "/api/v1/pods?watch=1&sendInitialEvents=true", Some(NodeRequest::PodResync)),
         ("GET", "/api/v1/pods?watch=1&resourceVersion=7", Some(NodeRequest::Read)),
         ("PATCH", "/api/v1/nodes/a/status", None),
     ] {
@@ -323,4 +324,27 @@ async fn apf_node_resyncs_pass_although_each_head_times_out_soon() {
         passed += usize::from(tokio::time::timeout(Duration::from_millis(10), waiting).await.is_ok());
     }
     assert!((15..=30).contains(&passed), "{passed}");
+}
+
+/// 300 nodes return at once, and each patches 30 pods after its list, on a server that completes 500 per second.
+#[tokio::test(start_paused = true)]
+async fn apf_admits_returning_nodes_at_the_pace_of_their_writes() {
+    let plan = CompiledFlowConfig::new(&objects(&[]), &PriorityLevels::new(600));
+    let schema = plan.schemas.iter().find(|schema| schema.name == "system-nodes").unwrap();
+    let (pacer, cpu, started) = (NodeRequestPacer::new(), tokio::sync::Mutex::new(()), Instant::now());
+    let write = async |flow| {
+        let sent = Instant::now();
+        let _seat = schema.level.acquire(schema, (1, flow), true, Duration::from_secs(15)).await.unwrap();
+        let _cpu = cpu.lock().await;
+        tokio::time::sleep(Duration::from_millis(2)).await;
+        sent.elapsed()
+    };
+    let node = async |flow| {
+        pacer.wait(NodeRequest::PodResync, flow, &schema.level).await;
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        futures::future::join_all((0..30).map(|_| write(flow))).await
+    };
+    let slowest = futures::future::join_all((0..300).map(node)).await.into_iter().flatten().max().unwrap();
+    assert!(slowest < Duration::from_secs(1), "{slowest:?}");
+    assert!(started.elapsed() < Duration::from_secs(20), "the server idled: {:?}", started.elapsed());
 }
