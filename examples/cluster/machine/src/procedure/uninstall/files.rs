@@ -101,7 +101,9 @@ fn is_own(name: &str) -> bool {
             && random.len() == RANDOM_LEN
             && random.chars().all(|char| char.is_ascii_alphanumeric())
     };
-    ENTRIES.contains(&name) || MARKERS.contains(&name) || PREFIXES.iter().any(is_generated)
+    // The API server writes this record next to its audit log. The log itself is the user's.
+    let is_audit_record = name.starts_with('.') && name.ends_with(".kept-until");
+    ENTRIES.contains(&name) || MARKERS.contains(&name) || PREFIXES.iter().any(is_generated) || is_audit_record
 }
 
 /// Deletes the cluster's entries of the canonical path `dir`. Follows no symbolic link, and deletes nothing if one of
@@ -166,6 +168,12 @@ mod tests {
             ["left-a1B2c3", ".partial-000000", "replaced-20260102T030405Z-a1B2c3"].into_iter().all(is_own)
         );
         assert!(!["left-", "left-overs", "left-ov.txt", "replaced-drives", "leftä"].into_iter().any(is_own));
+    }
+
+    #[test]
+    fn uninstall_deletes_audit_retention_record_but_not_the_log() {
+        let dir = dir_with(&["state.json", "audit.log", ".audit.log.kept-until", "notes.kept-until"]);
+        assert_eq!(delete(dir.path(), b"").unwrap(), ["audit.log", "notes.kept-until"]);
     }
 
     #[test]
