@@ -421,6 +421,7 @@ impl Kubelet {
             random: Mutex::new(fastrand::Rng::with_seed(self.config.seed)),
             pressures,
             devices,
+            node_ready: self.ready.subscribe(),
             shutting_down: closing,
             emulated_minor: self.emulated_minor.subscribe(),
             stages: PodTerminationTracker::default(),

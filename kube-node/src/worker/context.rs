@@ -80,6 +80,8 @@ pub(crate) struct PodWorkerContext {
     /// Whether the node is under memory, disk or PID pressure.
     pub(crate) pressures: watch::Receiver<[bool; 3]>,
     pub(crate) devices: Arc<DeviceManager>,
+    /// Whether the node is registered and Ready.
+    pub(crate) node_ready: watch::Receiver<bool>,
     /// Whether the node is shutting down.
     pub(crate) shutting_down: watch::Receiver<bool>,
     /// The API server's minor version, if the kubelet follows it.

@@ -29,6 +29,9 @@ use crate::{
     volumes::MountedVolumes,
 };
 
+/// How long a new sandbox waits for the pod network before it is attempted anyway, and the failure reported.
+const NETWORK_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// The result of a pod worker's background operation.
 #[derive(Debug)]
 pub(super) enum PodOperationResult {
@@ -217,6 +220,7 @@ async fn unmount(snapshot: &PodSnapshot) -> Result<()> {
 }
 
 async fn run_sandbox(snapshot: &PodSnapshot, attempt: u32) -> Result<()> {
+    wait_for_network(snapshot).await;
     claims::prepare(snapshot).await?;
     if attempt > 0 {
         let text = "Pod sandbox changed, it will be killed and re-created.".to_owned();
@@ -230,6 +234,18 @@ async fn run_sandbox(snapshot: &PodSnapshot, attempt: u32) -> Result<()> {
         warn_sandbox_failed(snapshot, error).await;
     }
     created.map(|_| ())
+}
+
+/// Waits briefly for the pod network of a node that is not Ready. A starting kubelet may see its pods before its
+/// pod CIDRs, which is no reason for a warning or a retry delay.
+async fn wait_for_network(snapshot: &PodSnapshot) {
+    let mut node_ready = snapshot.context.node_ready.clone();
+    if host_network(&snapshot.pod) || *node_ready.borrow() {
+        return;
+    }
+    if snapshot.context.runtime.info().await.is_ok_and(|info| !info.network_ready) {
+        let _ = tokio::time::timeout(NETWORK_TIMEOUT, node_ready.wait_for(|is_ready| *is_ready)).await;
+    }
 }
 
 async fn warn_sandbox_failed(snapshot: &PodSnapshot, error: &Error) {

@@ -73,3 +73,22 @@ async fn node_stays_ready_across_kubelet_restart() {
     sleep(Duration::from_secs(30)).await;
     assert_eq!(cluster.api.event_count("NodeNotReady"), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn pod_seen_before_pod_cidr_starts_without_warning() {
+    let mut cluster = KubeletFixture::new();
+    // The runtime's own range has room for only one pod, so the second would fail without the node's.
+    cluster.runtime = FakeRuntime::new(cluster.clock, vec!["10.9.0.0/30".parse().expect("a range")]);
+    cluster.runtime.forget_pod_cidrs();
+    for name in ["other", "web"] {
+        cluster.api.put("pods", pod(name, "Always", json!([{"name": "c", "image": "web"}])));
+    }
+    cluster.start();
+    sleep(Duration::from_millis(300)).await;
+    cluster.assign_cidr("10.1.7.0/24");
+    sleep(Duration::from_secs(1)).await;
+    for name in ["other", "web"] {
+        assert_eq!(phase(&cluster.api.get("pods", "default", name).expect("the pod")), "Running");
+    }
+    assert_eq!(cluster.api.event_count("NetworkNotReady"), 0);
+}

@@ -106,7 +106,7 @@ async fn sandbox_failure_without_network_is_recorded_as_network_not_ready() {
     for name in ["first", "second"] {
         cluster.api.put("pods", pod(name, "Always", json!([{"name": "c", "image": "web"}])));
     }
-    tokio::time::sleep(Duration::from_secs(5)).await;
+    tokio::time::sleep(Duration::from_secs(8)).await;
     assert_eq!(
         ["NetworkNotReady", "FailedCreatePodSandBox"].map(|reason| cluster.api.event_count(reason)),
         [1, 0]
