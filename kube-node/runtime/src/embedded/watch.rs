@@ -91,7 +91,7 @@ impl EmbeddedRuntimeInner {
                     tracing::warn!(sandbox, container = id, %error, "failed to save the container's start");
                 }
             }
-            if let Some(exit) = exit {
+            if let (Some(exit), None) = (exit, &record.end) {
                 self.record_exit(id, ContainerTermination::from(*exit));
             }
         }
