@@ -104,23 +104,16 @@ impl CgroupHierarchies {
     /// Creates the cgroup and its parents. On cgroup v2, enables all controllers for the children of each parent.
     pub fn create(&self, group: &str) -> io::Result<()> {
         for root in self.roots() {
-            let is_v1_cpuset =
-                root.join("cpuset.cpus").exists() && root.join("cgroup.clone_children").exists();
-            if !is_v1_cpuset && !self.is_unified() {
-                // The parents need no setup, and usually exist.
-                fs::create_dir_all(cgroup_dir(root, group))?;
+            if self.is_unified() && self.v2_root() == Some(root) {
+                create_with_controllers(root, group)?;
                 continue;
             }
-            let mut path = root.to_owned();
-            for part in path_components(group) {
-                if self.is_unified() {
-                    enable_controllers(&path);
-                }
-                path.push(part);
-                create_cgroup_dir(&path)?;
-                if is_v1_cpuset {
-                    copy_cpuset(&path)?;
-                }
+            let dir = cgroup_dir(root, group);
+            fs::create_dir_all(&dir)?;
+            if self.v1.get("cpuset").is_some_and(|cpuset| cpuset == root && root.join("cpuset.cpus").exists())
+            {
+                inherit_cpuset(&dir, "cpuset.cpus")?;
+                inherit_cpuset(&dir, "cpuset.mems")?;
             }
         }
         Ok(())
@@ -217,25 +210,27 @@ fn cgroup_dir(root: &Path, group: &str) -> PathBuf {
     path_components(group).fold(root.to_owned(), |path, part| path.join(part))
 }
 
-fn create_cgroup_dir(path: &Path) -> io::Result<()> {
-    match fs::create_dir(path) {
-        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
-        _ => Ok(()),
-    }
-}
-
-/// Copies the parent's cpuset: a new cgroup v1 cpuset is empty and accepts no process until it has CPUs and
-/// memory nodes.
-fn copy_cpuset(path: &Path) -> io::Result<()> {
-    for file in ["cpuset.cpus", "cpuset.mems"] {
-        let target = path.join(file);
-        if fs::read_to_string(&target)?.trim().is_empty()
-            && let Some(parent) = path.parent()
-        {
-            fs::write(&target, fs::read_to_string(parent.join(file))?.trim())?;
+fn create_with_controllers(root: &Path, group: &str) -> io::Result<()> {
+    let mut path = root.to_owned();
+    for part in path_components(group) {
+        enable_controllers(&path);
+        path.push(part);
+        match fs::create_dir(&path) {
+            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
+            _ => {}
         }
     }
     Ok(())
+}
+
+/// Fills an empty cpuset file from the nearest ancestor that has a value, and returns its value. A new cgroup v1
+/// cpuset accepts no process until it has CPUs and memory nodes.
+fn inherit_cpuset(dir: &Path, file: &str) -> io::Result<String> {
+    let own = fs::read_to_string(dir.join(file))?;
+    let Some(parent) = dir.parent().filter(|_| own.trim().is_empty()) else { return Ok(own) };
+    let inherited = inherit_cpuset(parent, file)?;
+    fs::write(dir.join(file), inherited.trim())?;
+    Ok(inherited)
 }
 
 /// Enables every available controller for the children of `path`, skipping controllers that cannot be enabled.
@@ -315,6 +310,18 @@ mod tests {
         let unified = CgroupHierarchies { v2: Some(root.path().to_owned()), ..CgroupHierarchies::default() };
         unified.create("/a").unwrap();
         assert_eq!(fs::read_to_string(control).unwrap(), "+cpu");
+    }
+
+    #[test]
+    fn cgroup_v1_cpuset_is_inherited_from_the_nearest_ancestor() {
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir_all(root.path().join("a/b/c")).unwrap();
+        let files = ["", "a", "a/b", "a/b/c"].map(|dir| root.path().join(dir).join("cpuset.cpus"));
+        for (file, cpus) in files.iter().zip(["0-3", "1", "\n", "\n"]) {
+            fs::write(file, cpus).unwrap();
+        }
+        inherit_cpuset(&root.path().join("a/b/c"), "cpuset.cpus").unwrap();
+        assert_eq!(files.map(|file| fs::read_to_string(file).unwrap()), ["0-3", "1", "1", "1"]);
     }
 
     #[test]

@@ -27,7 +27,10 @@ pub(super) fn write(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     path.parent().map_or(Ok(()), dirs::make)?;
     // Write in place instead of replacing the file, because running containers have this inode mounted.
     let mut file = open_shared(path, OpenOptions::new().write(true).create(true).truncate(false))?;
-    file.set_len(0)?;
+    // On ext4, truncating even an empty file makes closing it start a disk write.
+    if file.metadata()?.len() > 0 {
+        file.set_len(0)?;
+    }
     file.write_all(content)?;
     file.set_permissions(Permissions::from_mode(mode))
 }

@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
 
+use futures::future::join;
 use kube_node_host::cgroup::resources::limits;
 use kube_node_host::private::create_private_dir;
 use kube_node_host::safe_dir::SafeDir;
@@ -88,8 +89,10 @@ impl EmbeddedRuntime {
         let network = if linux.namespaces.network == NamespaceMode::Node {
             None
         } else {
-            crate::network::loopback_up(inner.layout.netns(&record.id)).await?;
-            Some(inner.config.network.add(&inner.pod_network(record)).await?)
+            let pod = inner.pod_network(record);
+            let (loopback, network) =
+                join(crate::network::loopback_up(pod.netns.clone()), inner.config.network.add(&pod)).await;
+            Some(loopback.and(network)?)
         };
         inner.update_sandbox(&record.id, |record| {
             record.network = network;
