@@ -119,6 +119,10 @@ impl Strategy for BuiltinStrategy {
         self.checks.validate_object(object)
     }
 
+    fn validate_ratcheting(&self, new: &Value, old: &Value) -> Option<Vec<FieldError>> {
+        self.checks.is_valid_where_changed(new, old).then(Vec::new)
+    }
+
     fn prepare_status_update(&self, new: &mut Value, old: &Value) {
         (self.on_status_update)(new, old);
     }

@@ -55,6 +55,9 @@ pub(super) enum FieldConstraint {
     Unique(&'static str),
     /// Runs a custom validation function on the value and its path.
     With(fn(&mut ErrorList, &Value, &FieldPath<'_>)),
+    /// Like `With`, for an expensive function. An update that leaves the value unchanged skips it, since ratcheting
+    /// would drop its errors.
+    WithIfChanged(fn(&mut ErrorList, &Value, &FieldPath<'_>)),
     /// Runs a custom validation function on a whole object.
     Object(fn(&Value) -> Vec<FieldError>),
     /// Applies another table of rules to the value.
@@ -109,6 +112,7 @@ impl FieldConstraint {
             }
             Self::Update(check) => errors.0.extend(check(value, cursor.old)),
             _ if value.is_null() => {}
+            Self::WithIfChanged(check) if value != cursor.old => check(errors, value, path),
             _ => self.run_if_present(errors, value, text, path),
         }
     }

@@ -12,6 +12,7 @@ use super::annotations::{
 };
 use super::check::FieldConstraint::{
     Forbidden, Format, InRange, MaxBytes, OneOf, OneOfIfSet, Required, StrictFormat, Update, When, With,
+    WithIfChanged,
 };
 use super::container::{ContainerValidationContext, validate_containers};
 use super::label_keys::validate_label_keys;
@@ -20,14 +21,14 @@ use super::requirements::{
 };
 use super::volume::{validate_ephemeral_claim_names, validate_volumes};
 use super::{
-    CompiledFieldRules, ErrorList, FieldConstraint, FieldPath, FieldRule, JsonLookupExt, SPEC, affinity,
-    classes, each, formats, has, is_new, is_true, names, number, pod_spec, pod_update, security, text,
-    windows,
+    CompiledFieldRules, ErrorList, FieldConstraint, FieldPath, FieldRule, JsonLookupExt, affinity, classes,
+    each, formats, has, is_new, is_true, names, number, pod_spec, pod_update, security, text, windows,
 };
 use crate::kinds::metadata;
 
 pub(super) const POD: &[FieldRule] = &[
     ("", With(validate_pod)),
+    ("spec", WithIfChanged(validate_spec_of_pod)),
     ("spec.volumes[].image.reference", Required("")),
     ("", With(validate_ephemeral_claim_names)),
     (
@@ -104,12 +105,13 @@ fn is_mirror_pod(pod: &Value) -> bool {
 
 fn validate_pod(errors: &mut ErrorList, object: &Value, path: &FieldPath<'_>) {
     validate_pod_annotations(errors, object, &path.child("metadata.annotations"));
-    match object.field("spec") {
-        Some(spec) => {
-            validate_pod_spec(errors, spec, SPEC, &PodSpecValidationContext { is_pod: true, claims: &[] })
-        }
-        None => errors.add(FieldError::required("spec.containers", "")),
+    if object["spec"].is_null() {
+        errors.add(FieldError::required("spec.containers", ""));
     }
+}
+
+fn validate_spec_of_pod(errors: &mut ErrorList, spec: &Value, path: &FieldPath<'_>) {
+    validate_pod_spec(errors, spec, path, &PodSpecValidationContext { is_pod: true, claims: &[] });
 }
 
 /// Validates the template of a PodTemplate object.

@@ -155,6 +155,12 @@ mod tests {
     }
 
     #[test]
+    fn unchanged_pod_spec_is_not_validated_again() {
+        let (kind, pod) = (Kinds::builtin().find("", "v1", "pods").unwrap(), invalid_stored_pod());
+        assert!(kind.strategy.validate_ratcheting(&pod, &pod).is_some_and(|errors| errors.is_empty()));
+    }
+
+    #[test]
     fn ratcheting_validates_changed_fields() {
         check(
             |pod| pod["spec"]["securityContext"]["sysctls"][0]["name"] = "net.core.rmem_max".into(),

@@ -128,6 +128,11 @@ impl KindValidator {
         self.object.validate_object(object, &Value::Null).0
     }
 
+    /// Whether an object is valid, except possibly in values that it has kept from `old`.
+    pub(in crate::kinds) fn is_valid_where_changed(&self, new: &Value, old: &Value) -> bool {
+        self.object.validate_object(new, old).0.is_empty()
+    }
+
     /// Validates the changes from `old` to `new`, such as to immutable fields.
     pub(in crate::kinds) fn validate_update(&self, new: &Value, old: &Value) -> Vec<FieldError> {
         self.changes.validate_object(new, old).0
