@@ -11,6 +11,7 @@ use kube_api_schema::schema;
 use kube_api_schema::schema::FieldValidation;
 
 use super::call::ApiRequest;
+use crate::policy::audit::SubmittedIdentity;
 use crate::registry::{PatchType, SubmittedObject};
 
 /// Returns the request's patch type, or an error if the kind does not support it.
@@ -26,7 +27,13 @@ pub(super) fn patch_type(call: &ApiRequest, kind: &Kind) -> Result<PatchType> {
 
 /// Decodes a request body.
 pub(super) fn parse(call: &ApiRequest, body: &Bytes) -> Result<Decoded> {
-    decode_body(call, call.offer, body)
+    decode_body(call, call.offer, body).inspect(|object| audit_identity(call, object))
+}
+
+fn audit_identity(call: &ApiRequest, object: &Decoded) {
+    if let Some(identity) = call.parts.extensions.get::<SubmittedIdentity>() {
+        identity.record(&object.value);
+    }
 }
 
 /// Decodes the body of an update, leaving `managedFields` unparsed. A body with duplicate keys is decoded in
@@ -41,6 +48,7 @@ pub(super) fn parse_update(call: &ApiRequest, body: &Bytes) -> Result<SubmittedO
     };
     match split {
         Some((object, given)) if object.duplicates.is_empty() => {
+            audit_identity(call, &object);
             Ok(SubmittedObject { client_managed_fields: given, ..object.into() })
         }
         _ => parse(call, body).map(SubmittedObject::from),

@@ -78,6 +78,20 @@ async fn audit_event_content_follows_policy_level() {
 }
 
 #[tokio::test]
+async fn audit_event_identifies_submitted_object_even_if_write_fails() {
+    let (admin, sink) = server_at_level(Level::Metadata).await;
+    let created = admin.post(CONFIG_MAPS, config_map("a")).await.ok();
+    admin.put(&format!("{CONFIG_MAPS}/a"), created.clone()).await.ok();
+    let updated = sink.take().remove(1).object_ref.unwrap();
+    assert_eq!(created["metadata"]["uid"], updated.uid);
+    assert_eq!(created["metadata"]["resourceVersion"], updated.resource_version);
+    admin.post(CONFIG_MAPS, config_map("-")).await;
+    let rejected = sink.take().remove(0);
+    assert_eq!(rejected.response_status.unwrap().code, 422);
+    assert_eq!(rejected.object_ref.unwrap().name, "-");
+}
+
+#[tokio::test]
 async fn audit_logs_watch_start_and_completion() {
     let (admin, sink) = server_at_level(Level::Metadata).await;
     let request = Request::get(format!("{CONFIG_MAPS}?watch=1"))

@@ -67,4 +67,4 @@ pub use sink::{AuditError, AuditSink};
 pub use webhook::{WebhookConfig, webhook};
 
 pub(crate) use latency::{LatencyTracker, Layer};
-pub(crate) use trail::{AuditContext, Auditor};
+pub(crate) use trail::{AuditContext, Auditor, SubmittedIdentity};

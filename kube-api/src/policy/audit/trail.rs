@@ -20,9 +20,11 @@ use super::{AuditSink, Event, LatencyTracker, Level, Policy, ResponseStatus, Sta
 use crate::policy::admission::AuditAnnotations;
 use crate::policy::auth::{AuthorizationRequest, AuthorizationResult};
 
+mod identity;
 mod object;
 mod request_head;
 
+pub(crate) use identity::SubmittedIdentity;
 #[cfg(test)]
 pub(super) use request_head::event;
 
@@ -52,6 +54,7 @@ struct AuditedRequestState {
     /// Whether the request was authenticated.
     is_authenticated: bool,
     latency: Option<Arc<LatencyTracker>>,
+    submitted: Option<SubmittedIdentity>,
 }
 
 impl Auditor {
@@ -96,6 +99,7 @@ impl Auditor {
             config,
             is_authenticated: user.is_ok(),
             latency: LatencyTracker::current(),
+            submitted: None,
         });
         if user.is_err() {
             // An unauthenticated request gets its response immediately, so it has no separate
@@ -122,6 +126,9 @@ impl AuditedRequestState {
             Stage::RequestReceived => event.request_received_timestamp,
             _ => self.auditor.clock.now(),
         };
+        if let (Some(submitted), Some(target)) = (&self.submitted, &mut event.object_ref) {
+            submitted.fill(target);
+        }
         if let Some(latency) = self.latency.as_ref().filter(|_| stage == Stage::ResponseComplete) {
             event.annotations.extend(latency.annotations());
         }
@@ -188,11 +195,13 @@ impl AuditContext {
         self.0.as_ref().is_some_and(|active| active.config.level == Level::RequestResponse)
     }
 
-    /// Records the request body.
-    pub(crate) async fn record_request_body(&mut self, parts: &Parts, body: &Bytes) {
-        if let Some(active) = &mut self.0 {
-            object::record_request_body(&mut active.event, &parts.headers, body, active.config).await;
+    /// Records the request body, and adds a [`SubmittedIdentity`] to the extensions of a create or update.
+    pub(crate) async fn record_request_body(&mut self, parts: &mut Parts, body: &Bytes) {
+        let Some(active) = &mut self.0 else { return };
+        if matches!(active.event.verb.as_str(), "create" | "update") {
+            parts.extensions.insert(active.submitted.get_or_insert_default().clone());
         }
+        object::record_request_body(&mut active.event, &parts.headers, body, active.config).await;
     }
 
     /// Records the response. For a long-running request, the `ResponseComplete` event follows when the body ends.

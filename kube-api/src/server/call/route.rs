@@ -48,7 +48,7 @@ impl ApiServerState {
             return Ok(response);
         }
         let bytes = self.read_body(&call, body).await?;
-        record.trail.record_request_body(&call.parts, &bytes).await;
+        record.trail.record_request_body(&mut call.parts, &bytes).await;
         if call.info.verb == Verb::Watch {
             // A watch holds its APF seats only until it has started.
             return Box::pin(self.begin_watch(call)).await;

@@ -7,7 +7,6 @@ use kube_api_http::body::LARGE_BODY_BYTES;
 use kube_api_schema::decode::{MediaType, decode};
 use kube_api_schema::nesting;
 use kube_api_schema::object::meta_mut;
-use serde::Deserialize;
 use serde_json::Value;
 
 use crate::policy::audit::policy::RequestAuditConfig;
@@ -66,74 +65,19 @@ fn strip_managed_fields(object: &mut Value) {
     }
 }
 
-/// The metadata fields that identify the object in a request body.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct ObjectIdentity {
-    name: Option<String>,
-    namespace: Option<String>,
-    uid: Option<String>,
-    resource_version: Option<String>,
-}
-
-#[derive(Debug, Deserialize)]
-struct PartialObject {
-    metadata: Option<ObjectIdentity>,
-}
-
-/// Adds a request body's object identity to the event, and the body itself if the audit level includes it.
+/// Adds a request body to the event of a resource request, if the audit level includes it.
 pub(super) async fn record_request_body(
     event: &mut Event,
     headers: &HeaderMap,
     body: &Bytes,
     config: RequestAuditConfig,
 ) {
-    let is_write = matches!(event.verb.as_str(), "create" | "update");
-    let is_needed = is_write || config.level >= Level::Request;
-    if body.is_empty() || event.object_ref.is_none() || !is_needed {
+    if config.level < Level::Request || body.is_empty() || event.object_ref.is_none() {
         return;
     }
     let Some(media) = media_type(headers) else { return };
-    let (identity, object) = read_body(body, move |body| parse_request_body(body, media, config)).await;
-    if let Some(identity) = identity.filter(|_| is_write) {
-        fill_object_ref(event, identity);
-    }
-    event.request_object = object;
-}
-
-/// Extracts the object's identity from a body, and the whole object if the audit level includes it.
-fn parse_request_body(
-    body: &[u8],
-    media: MediaType,
-    config: RequestAuditConfig,
-) -> (Option<ObjectIdentity>, Option<Value>) {
-    let includes_body = config.level >= Level::Request;
-    let (identified, object) = if includes_body || media != MediaType::Json {
-        let object = decode_value(body, media);
-        (object.as_ref().and_then(|object| PartialObject::deserialize(object).ok()), object)
-    } else {
-        // Only the object's name, namespace, UID and resourceVersion are needed, so the rest of the body is
-        // not decoded.
-        (serde_json::from_slice::<PartialObject>(body).ok(), None)
-    };
-    let object =
-        object.filter(|_| includes_body).map(|object| prepare_for_audit(object, config.omits_managed_fields));
-    (identified.and_then(|object| object.metadata), object)
-}
-
-fn fill_object_ref(event: &mut Event, identity: ObjectIdentity) {
-    let Some(target) = &mut event.object_ref else { return };
-    let given = [
-        (&mut target.name, identity.name),
-        (&mut target.namespace, identity.namespace),
-        (&mut target.uid, identity.uid),
-        (&mut target.resource_version, identity.resource_version),
-    ];
-    for (field, given) in given {
-        if field.is_empty() {
-            *field = given.unwrap_or_default();
-        }
-    }
+    let object = read_body(body, move |body| decode_value(body, media)).await;
+    event.request_object = object.map(|object| prepare_for_audit(object, config.omits_managed_fields));
 }
 
 #[cfg(test)]
@@ -159,7 +103,6 @@ mod tests {
             let object = json!({"metadata": {"name": "b"}, "data": {"c": "d".repeat(size)}});
             let config = RequestAuditConfig { level, omitted_stages: 0, omits_managed_fields: false };
             record_request_body(&mut event, &parts.headers, &object.to_string().into(), config).await;
-            assert_eq!(event.object_ref.unwrap().name, "b");
             assert!(event.request_object == (level == Level::Request).then_some(object), "{level:?} {size}");
         }
     }
