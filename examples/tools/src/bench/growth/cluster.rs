@@ -22,6 +22,9 @@ const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// The cluster is idle if it uses less than `IDLE_CPU` seconds in this time, which exceeds its longest batching delay.
 const IDLE_WINDOW: Duration = Duration::from_millis(1100);
 const IDLE_CPU: f64 = 0.03;
+/// The share of its CPU time so far that an idle cluster may use in addition. Periodic checks, as of thousands of
+/// nodes' heartbeats, never end, and waiting for them would add their cost to the larger run alone.
+const IDLE_SHARE: f64 = 0.01;
 /// The number of windows after which a cluster that is still busy is measured anyway.
 const MAX_WINDOWS: usize = 30;
 
@@ -71,7 +74,7 @@ impl MeasuredCluster {
         for _ in 0..MAX_WINDOWS {
             sleep(IDLE_WINDOW).await;
             let before = std::mem::replace(&mut cpu, machine::cpu_seconds(pid)?);
-            if cpu - before < IDLE_CPU {
+            if cpu - before < IDLE_CPU + IDLE_SHARE * cpu {
                 break;
             }
         }
