@@ -6,7 +6,6 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -60,8 +59,7 @@ impl TaskSupervisor {
         component: &'static str,
         work: impl Future<Output = Result<(), Failure>> + Send + 'static,
     ) {
-        let runtime = self.background.as_ref().map(|runtime| runtime.handle().clone());
-        self.spawn_boxed(component, work.boxed(), runtime);
+        self.spawn_boxed(component, work.boxed(), self.background.clone());
     }
 
     /// Like [`spawn`](Self::spawn), for a component that cannot fail.
@@ -78,10 +76,19 @@ impl TaskSupervisor {
         self.spawn_infallible(component, self.shutdown().run_until_cancelled_owned(work).map(drop));
     }
 
-    fn spawn_boxed(&self, component: &'static str, work: BoxFuture<'static, Result<(), Failure>>, runtime: Option<Handle>) {
+    fn spawn_boxed(
+        &self,
+        component: &'static str,
+        work: BoxFuture<'static, Result<(), Failure>>,
+        runtime: Option<Arc<BackgroundRuntime>>,
+    ) {
         let this = self.clone();
         self.tasks.spawn(async move {
-            let mut task = runtime.unwrap_or_else(Handle::current).spawn(work);
+            // This task keeps the runtime alive until the component has exited.
+            let mut task = match &runtime {
+                Some(runtime) => runtime.handle().spawn(work),
+                None => tokio::spawn(work),
+            };
             let Some(result) = this.abort.run_until_cancelled(&mut task).await else {
                 tracing::warn!(component, "shutdown timed out, aborting");
                 task.abort();
