@@ -78,9 +78,11 @@ impl StateDump {
                 (*revision, *number) = (*revision + 1, 0);
                 continue;
             };
+            // Skip a version that compaction has freed. It is unreadable, and its tombstone may be gone too.
+            let is_freed = || state.index.get(key).is_none_or(|history| history.first_revision() > *revision);
             let kv = match entry {
+                EventLogEntry::Events(_) if *revision < state.compacted && is_freed() => None,
                 EventLogEntry::Events(events) => events.get(*number).map(|event| event.kv.clone()),
-                // Skip a key version that compaction has already freed, because it is unreadable anyway.
                 EventLogEntry::Keys(_) => state.reconstruct_event(key, *revision, sub).map(|event| event.kv),
             };
             *number += 1;
