@@ -6,7 +6,7 @@ mod sharing;
 mod tests;
 
 use super::{CloudError, CloudProvider, LoadBalancers};
-use crate::runner::{Informer, Key};
+use crate::runner::Informer;
 use assignments::{Assignment, Assignments};
 use async_trait::async_trait;
 use ipnet::{IpAddrRange, IpNet, Ipv4AddrRange, Ipv6AddrRange};
@@ -21,6 +21,8 @@ use std::sync::Arc;
 const MAX_SCANNED_IPS: usize = 1 << 16;
 /// The name of the index of Services by the load balancer IPs in their status.
 const BY_INGRESS_IP: &str = "load balancer IP";
+/// The name of the index of Services by UID.
+const BY_UID: &str = "uid";
 /// The name of the index of Services by their sharing key.
 const BY_SHARING_KEY: &str = "sharing key";
 
@@ -137,6 +139,7 @@ impl LocalBalancers {
 
     fn with_pool(services: Informer<Service>, range: LoadBalancerIpPool) -> Self {
         services.index(BY_INGRESS_IP, |service| ingress_ips(service).map(|ip| ip.to_string()).collect());
+        services.index(BY_UID, |service| vec![uid(service).to_owned()]);
         services.index(BY_SHARING_KEY, |service| sharing_key(service).into_iter().collect());
         let assigned = Arc::<Mutex<Assignments>>::default();
         let released = assigned.clone();
@@ -158,7 +161,7 @@ impl LocalBalancers {
         match self.choose(service, current, &desired, &users) {
             Ok(address) => {
                 // Nothing would release the IP of a Service that has already left the cache.
-                if self.services.get(&Key::of(service)).is_some_and(|cached| uid(&cached) == own_uid) {
+                if self.services.count_by_index(BY_UID, own_uid) > 0 {
                     assigned.insert(own_uid, Assignment { address, granted: desired });
                 }
                 Ok(address)
