@@ -17,8 +17,10 @@ use std::time::Duration;
 const FINALIZER: &str = "networking.k8s.io/service-cidr-finalizer";
 const MANAGED_BY: &str = "ipaddress.kubernetes.io/managed-by";
 const ALLOCATOR: &str = "ipallocator.k8s.io";
-/// The name and only key of the index of terminating ServiceCIDRs.
-const TERMINATING: &str = "terminating";
+/// The name of the index of ServiceCIDRs by the reasons of their conditions.
+const BY_REASON: &str = "reason";
+/// The reason of the `Ready` condition while Service IPs block the deletion.
+const TERMINATING: &str = "Terminating";
 /// The time for which API servers may still allocate IPs from a ServiceCIDR after its deletion.
 const DELETION_GRACE_PERIOD: SignedDuration = SignedDuration::from_secs(10);
 
@@ -44,15 +46,17 @@ impl ServiceCidrController {
     /// Creates the controller from shared informers.
     pub fn new(informers: &Arc<Informers>) -> Self {
         let ranges: Informer<ServiceCIDR> = informers.get();
-        ranges.index(TERMINATING, |range| {
-            range.metadata.deletion_timestamp.iter().map(|_| TERMINATING.to_owned()).collect()
+        ranges.index(BY_REASON, |range| {
+            let conditions = range.status.iter().flat_map(|status| status.conditions.iter().flatten());
+            conditions.map(|condition| condition.reason.clone()).collect()
         });
         Self { ranges, addresses: informers.get() }
     }
 }
 
-fn terminating(ranges: &Informer<ServiceCIDR>) -> Vec<Key> {
-    ranges.by_index(TERMINATING, TERMINATING).iter().map(|range| Key::of(range.as_ref())).collect()
+/// Returns the ServiceCIDRs whose deletion is blocked. Other terminating ones are checked when their grace period ends.
+fn blocked(ranges: &Informer<ServiceCIDR>) -> Vec<Key> {
+    ranges.by_index(BY_REASON, TERMINATING).iter().map(|range| Key::of(range.as_ref())).collect()
 }
 
 fn networks(range: &ServiceCIDR) -> impl Iterator<Item = IpNet> {
@@ -90,10 +94,10 @@ impl Reconcile for ServiceCidrController {
         wiring.primary::<ServiceCIDR>();
         // A change to one ServiceCIDR may unblock the deletion of another.
         let ranges = self.ranges.clone();
-        wiring.watch::<ServiceCIDR>(move |_| terminating(&ranges));
+        wiring.watch::<ServiceCIDR>(move |_| blocked(&ranges));
         let ranges = self.ranges.clone();
         wiring.watch::<IPAddress>(
-            move |change| if change.new.is_none() { terminating(&ranges) } else { Vec::new() },
+            move |change| if change.new.is_none() { blocked(&ranges) } else { Vec::new() },
         );
     }
 
@@ -125,7 +129,7 @@ fn plan(view: &ServiceCidrReconcileInput, now: Timestamp) -> Plan {
     if view.needed {
         let message = "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR";
         return Plan::of(
-            set_ready_condition(range, "False", "Terminating", message, now).into_iter().collect(),
+            set_ready_condition(range, "False", TERMINATING, message, now).into_iter().collect(),
         );
     }
     let remaining = DELETION_GRACE_PERIOD - now.duration_since(deleted.0);

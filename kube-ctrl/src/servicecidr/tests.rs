@@ -51,3 +51,18 @@ fn service_cidr_finalizer_is_removed_after_grace_period() {
     assert_eq!(steps(&view(terminating.clone(), false), "04"), (vec![], Some(6)));
     assert_eq!(steps(&view(terminating, false), "11"), (vec!["[\"x/y\"]".to_owned()], None));
 }
+
+#[tokio::test]
+async fn only_blocked_service_cidr_waits_for_other_changes() {
+    let controller = ServiceCidrController::new(&Informers::unresponsive());
+    for (name, needed) in [("blocked", true), ("unused", false)] {
+        let deleted = json!({"finalizers": [FINALIZER], "deletionTimestamp": "2026-01-01T00:00:00Z"});
+        let view = ServiceCidrReconcileInput { range: service_cidr(name, &["10.0.0.0/24"], deleted), needed };
+        let mut range = ServiceCIDR::clone(&view.range);
+        if let [Action::Patch(patch)] = &plan(&view, Timestamp::UNIX_EPOCH).actions[..] {
+            range.status = serde_json::from_value(patch.body["status"].clone()).unwrap();
+        }
+        controller.ranges.apply(range);
+    }
+    assert_eq!(blocked(&controller.ranges), [Key::cluster("blocked")]);
+}
