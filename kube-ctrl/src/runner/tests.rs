@@ -116,7 +116,8 @@ impl Reconcile for IdleController {
 
 #[tokio::test(start_paused = true)]
 async fn worker_yields_during_many_keys_that_need_no_action() {
-    let (queue, informers, clock) = (Arc::new(Queue::new(10_000)), Informers::unresponsive(), Clock::system());
+    let (queue, informers, clock) =
+        (Arc::new(Queue::new(10_000)), Informers::unresponsive(), Clock::system());
     (0..1000).for_each(|number| queue.add(key(&number.to_string())));
     let (recorder, _writer) = Recorder::new(informers.client(), clock);
     let executor = Executor::new(informers, recorder, "idle");

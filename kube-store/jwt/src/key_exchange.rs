@@ -31,7 +31,8 @@ pub async fn accept_tls<S: AsyncRead + AsyncWrite + Unpin>(
     // Boxed so that this large future does not inflate the future of every connection.
     Box::pin(async {
         let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
-        let skips_p384 = prefers_faster_group(start.client_hello().named_groups().unwrap_or_default(), &config);
+        let skips_p384 =
+            prefers_faster_group(start.client_hello().named_groups().unwrap_or_default(), &config);
         // The scope spans the whole handshake, because rustls chooses again after a HelloRetryRequest.
         SKIPS_P384.scope(skips_p384, async { start.into_stream(config).await }).await
     })
@@ -101,7 +102,8 @@ mod tests {
         let server = server.with_single_cert(vec![certified.cert.der().clone()], key).unwrap();
         let mut roots = RootCertStore::empty();
         roots.add(certified.cert.der().clone()).unwrap();
-        let client = ClientConfig::builder_with_provider(provider(offered)).with_protocol_versions(&[version]);
+        let client =
+            ClientConfig::builder_with_provider(provider(offered)).with_protocol_versions(&[version]);
         let client = client.unwrap().with_root_certificates(roots).with_no_client_auth();
         let (near, far) = tokio::io::duplex(1 << 16);
         let connect = TlsConnector::from(Arc::new(client)).connect("a.test".try_into().unwrap(), near);

@@ -165,7 +165,9 @@ impl GroupCommitter {
     /// Blocks until the commit thread has to commit. Returns `false` when it should stop.
     fn wait_for_work(&self) -> bool {
         let mut queue = self.queue.lock();
-        while matches!(queue.owner, CommitOwner::Reserved(_) | CommitOwner::Caller) || (queue.owner == CommitOwner::Idle && !queue.stop) {
+        while matches!(queue.owner, CommitOwner::Reserved(_) | CommitOwner::Caller)
+            || (queue.owner == CommitOwner::Idle && !queue.stop)
+        {
             if !queue.stalled {
                 self.wake.wait(&mut queue);
             } else if self.wake.wait_for(&mut queue, RETRY_INTERVAL).timed_out()

@@ -28,7 +28,8 @@ impl BackgroundRuntime {
     /// Returns an error if the system is out of file descriptors.
     pub fn start(name: &str) -> std::io::Result<Self> {
         let threads = available_parallelism().map_or(1, usize::from).min(MAX_THREADS);
-        let runtime = Builder::new_multi_thread().worker_threads(threads).thread_name(name).enable_all().build()?;
+        let runtime =
+            Builder::new_multi_thread().worker_threads(threads).thread_name(name).enable_all().build()?;
         Ok(Self { handle: runtime.handle().clone(), runtime: Some(runtime) })
     }
 

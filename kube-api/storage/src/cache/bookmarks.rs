@@ -85,14 +85,17 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn bookmarks_for_many_watchers_are_spread_over_time() {
-        let (store, kind) = (Arc::new(MemoryStore::new()), Kinds::builtin().find("", "v1", "secrets").unwrap().clone());
+        let (store, kind) =
+            (Arc::new(MemoryStore::new()), Kinds::builtin().find("", "v1", "secrets").unwrap().clone());
         let (config, stop) = (Config::default(), CancellationToken::new());
         let cache = WatchCache::start(kind.clone(), "/x/".into(), store.clone(), &config, stop);
         tokio::time::sleep(Duration::from_secs(1)).await;
         let watch = |number| {
             let fields = FieldSelector::parse(&format!("metadata.name={number}")).unwrap();
             let (kind, labels) = (kind.clone(), LabelSelector::default());
-            cache.watch(ObjectFilter { kind, prefix: "/x/".into(), labels, fields }, WatchStart::Now, true).unwrap()
+            cache
+                .watch(ObjectFilter { kind, prefix: "/x/".into(), labels, fields }, WatchStart::Now, true)
+                .unwrap()
         };
         let watchers: Vec<_> = (0..10 * MIN_BATCH_SIZE).map(watch).collect();
         store.put("/other", "").await.unwrap();

@@ -52,7 +52,8 @@ impl ChangeHistory {
         let gap_end = self.evicted_through;
         // Of a revision with several changes, only some may have been evicted.
         let is_partly_evicted = self.changes.front().is_some_and(|first| first.revision <= gap_end);
-        if after >= gap_end || is_partly_evicted || changes.last().is_none_or(|last| last.revision < gap_end) {
+        if after >= gap_end || is_partly_evicted || changes.last().is_none_or(|last| last.revision < gap_end)
+        {
             return;
         }
         changes.retain(|change| change.revision <= gap_end);

@@ -29,7 +29,8 @@ pub(super) async fn list_storm(harness: &mut ScaleHarness) -> Result<(), Failure
         .await;
     let identity = |number| harness.control_plane.identity(&format!("lister-{number}"), "listers");
     let identities = (0..LISTERS).map(identity).collect::<Result<Vec<_>, _>>()?;
-    let rejected = harness.on_own_thread("50 lists", async move || list_concurrently(identities).await).await?;
+    let rejected =
+        harness.on_own_thread("50 lists", async move || list_concurrently(identities).await).await?;
     harness.admin.stats.rejected.update(|count| count + rejected);
     harness.end_phase("list-storm").map(drop)
 }
