@@ -47,23 +47,11 @@ pub fn main() -> ExitCode {
     })
 }
 
-/// Returns free memory to the kernel every few seconds. The allocator does so only while it allocates, so a
-/// mostly idle kubelet would keep the megabytes that each round of housekeeping frees.
-async fn release_free_memory() {
-    loop {
-        tokio::time::sleep(std::time::Duration::from_secs(3)).await;
-        crate::allocator::collect_free_memory();
-    }
-}
-
 async fn run(flags: &KubeletFlags, settings: Settings, shutdown: CancellationToken) -> Result<(), Failure> {
     // Simulated nodes store nothing and take no lock, so many can share one root directory.
     let _root_dir_lock = (!flags.fake_runtime).then(|| StateDir::open(&flags.root_dir)).transpose()?;
     let supervisor = TaskSupervisor::new(&shutdown);
     supervisor.spawn_until_shutdown("systemd watchdog", crate::systemd::feed_watchdog());
-    if !flags.fake_runtime {
-        supervisor.spawn_until_shutdown("memory release", release_free_memory());
-    }
     let client = identity::client(flags, &settings, &supervisor).await?;
     let node = Node::with_config(runtime::open(flags, &settings, &supervisor).await?, settings.agent.clone());
     let node = network::mesh(flags, &settings, &client).await?.into_iter().fold(node, Node::routes);
