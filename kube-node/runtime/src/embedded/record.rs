@@ -1,7 +1,7 @@
 //! The on-disk state records: `sandboxes/<id>/sandbox.json` and `sandboxes/<id>/containers/<id>/container.json`.
 //!
-//! Records are not synced while a pod starts, because the waits would block the kubelet's threads and no process
-//! survives a power loss. They are synced once they hold an exit status, which must survive it.
+//! Every save is synced, although that delays a pod's start. After a power loss, the sandbox's record is needed to
+//! release its IP, and the container's to keep its restart count and not to run a `restartPolicy: Never` pod twice.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -9,7 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
-use kube_node_host::private::{create_private_dir, replace, replace_unsynced};
+use kube_node_host::private::{create_private_dir, replace};
 use kube_node_seam::{
     ContainerConfig, ContainerFilter, ContainerId, ContainerReason, ContainerState, ContainerStatus,
     NetworkStatus, SandboxConfig, SandboxFilter, SandboxId, SandboxState, SandboxStatus,
@@ -217,24 +217,15 @@ impl DataDirLayout {
         self.netns_dir().join(sandbox)
     }
 
-    /// Saves a sandbox. Only one that has stopped is synced.
     pub(super) fn save_sandbox(&self, record: &SandboxRecord) -> io::Result<()> {
-        let path = self.sandbox(&record.id).join(SANDBOX_FILE);
-        let has_stopped = !record.ready && path.exists();
-        let save = if has_stopped { replace } else { replace_unsynced };
-        save(&path, &serde_json::to_vec(record)?)
+        replace(&self.sandbox(&record.id).join(SANDBOX_FILE), &serde_json::to_vec(record)?)
     }
 
-    /// Saves a container. One that has exited is synced together with its sandbox, without which it would be removed.
     pub(super) fn save_container(&self, record: &ContainerRecord) -> io::Result<()> {
-        let path = self.container(&record.sandbox, &record.id).join(CONTAINER_FILE);
-        let content = serde_json::to_vec(record)?;
-        if record.end.is_none() {
-            return replace_unsynced(&path, &content);
-        }
-        replace(&path, &content)?;
-        // The file is missing if the sandbox is a placeholder.
-        fs::File::open(self.sandbox(&record.sandbox).join(SANDBOX_FILE)).map_or(Ok(()), |file| file.sync_all())
+        replace(
+            &self.container(&record.sandbox, &record.id).join(CONTAINER_FILE),
+            &serde_json::to_vec(record)?,
+        )
     }
 
     /// Returns the IDs of all sandboxes on disk, each with its record if readable.
