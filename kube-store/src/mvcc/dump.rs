@@ -9,7 +9,6 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use super::log::EventLogEntry;
 use super::{MvccChange, MvccState};
 use crate::Revision;
 
@@ -78,16 +77,12 @@ impl StateDump {
                 (*revision, *number) = (*revision + 1, 0);
                 continue;
             };
-            // Skip a version that compaction has freed. It is unreadable, and its tombstone may be gone too.
-            let is_freed = || state.index.get(key).is_none_or(|history| history.first_revision() > *revision);
-            let kv = match entry {
-                EventLogEntry::Events(_) if *revision < state.compacted && is_freed() => None,
-                EventLogEntry::Events(events) => events.get(*number).map(|event| event.kv.clone()),
-                EventLogEntry::Keys(_) => state.reconstruct_event(key, *revision, sub).map(|event| event.kv),
-            };
             *number += 1;
-            if let Some(kv) = kv {
-                return Some(MvccChange::Write { sub, kv });
+            // The index has the true sub-revision, which is greater than the position if the revision has gaps.
+            // It lacks the versions that compaction has freed, whose tombstones may be gone too.
+            let version = state.index.get(key).map(|history| history.version_from(*revision, sub));
+            if let Some(version) = version.filter(|version| version.revision == *revision) {
+                return Some(MvccChange::Write { sub: version.sub, kv: version.kv(key) });
             }
         }
         None

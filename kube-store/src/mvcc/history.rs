@@ -61,6 +61,11 @@ impl KeyHistory {
         self.older.get(after.checked_sub(1)?).filter(|version| version.is_live())
     }
 
+    /// Returns the oldest version from this revision and sub-revision on, or else the latest.
+    pub(super) fn version_from(&self, revision: Revision, sub: u32) -> &StoredKeyVersion {
+        self.older.get(self.count_before(revision, sub)).unwrap_or(&self.latest)
+    }
+
     /// Returns the previous live version, if any, and the version written at this revision and sub-revision.
     pub(super) fn version_with_prev(
         &self,

@@ -154,6 +154,16 @@ fn loaded_revision_with_gaps_in_its_sub_revisions_has_all_events() {
 }
 
 #[test]
+fn dump_keeps_sub_revisions_with_gaps() {
+    let state = load_puts(&[("b", 5, 1), ("a", 5, 3), ("a", 6, 0)]).unwrap();
+    let subs = state.dump().into_iter().filter_map(|change| match change {
+        MvccChange::Write { sub, .. } => Some(sub),
+        _ => None,
+    });
+    assert_eq!(subs.collect::<Vec<_>>(), [1, 3, 0]);
+}
+
+#[test]
 fn load_reports_missing_revision() {
     let error = load_puts(&[("a", 6, 0), ("a", 8, 0)]).unwrap_err();
     assert!(error.to_string().contains("revision 7 is missing"), "{error}");
