@@ -58,11 +58,16 @@ impl MvccState {
 
     pub(super) fn pack_before(&mut self, end: Revision, budget: usize) -> bool {
         for _ in 0..budget {
+            let revision = self.log.reduced_end();
             let Some(events) = self.log.reduce_to_keys(end) else { return true };
             for (Event { kv, .. }, sub) in events.iter().zip(0..).take(MAX_PACKED_PER_REVISION) {
                 if let Some(history) = self.index.get_mut(&kv.key) {
                     history.pack(&kv.key, kv.mod_revision, sub, &mut self.packer);
                 }
+            }
+            // The previous values of these events may have left the index already.
+            if revision == self.compacted {
+                self.log.expand(revision, events);
             }
         }
         false

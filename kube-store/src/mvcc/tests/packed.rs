@@ -83,15 +83,20 @@ fn loaded_versions_are_compressed_in_bounded_steps() {
 
 #[test]
 fn events_at_compaction_revision_keep_their_previous_values() {
-    let mut state = MvccState::new(false);
-    for number in 0..3 {
-        state.apply(TxnRequest::of([PutRequest::new("a", similar_value(number)).into()])).unwrap();
-    }
-    let (loaded, events) = (reloaded(&state), state.events(3).unwrap().into_owned());
-    pack(&mut state);
-    for mut state in [state, loaded] {
+    let [plain, mut packed] = [(); 2].map(|()| {
+        let mut state = MvccState::new(false);
+        for number in 0..3 {
+            state.apply(TxnRequest::of([PutRequest::new("a", similar_value(number)).into()])).unwrap();
+        }
+        state.publish(i64::MAX);
+        state
+    });
+    let (loaded, events) = (reloaded(&plain), plain.events(3).unwrap().into_owned());
+    pack(&mut packed);
+    for mut state in [plain, packed, loaded] {
         state.compact(3).unwrap();
         state.sweep(usize::MAX);
+        pack(&mut state);
         assert!(events[0].prev.is_some() && state.events(3).unwrap() == events);
     }
 }
