@@ -158,7 +158,12 @@ impl GroupCommitter {
 
     /// Stops the commit thread once no commit is pending.
     pub(super) fn stop(&self) {
-        self.queue.lock().stop = true;
+        let mut queue = self.queue.lock();
+        queue.stop = true;
+        // The caller that holds the reservation may need the worker that is about to join the commit thread.
+        if matches!(queue.owner, CommitOwner::Reserved(_)) {
+            queue.owner = CommitOwner::Thread;
+        }
         self.wake.notify_one();
     }
 
@@ -184,7 +189,8 @@ impl GroupCommitter {
         let mut queue = self.queue.lock();
         let next = if queue.waiting.is_empty() { CommitOwner::Idle } else { CommitOwner::Thread };
         let before = std::mem::replace(&mut queue.owner, next);
-        if before == CommitOwner::Caller && (next == CommitOwner::Thread || queue.stop) {
+        // After a stall, the commit thread has to start its retry timer, because no further write will wake it.
+        if before == CommitOwner::Caller && (next == CommitOwner::Thread || queue.stop || queue.stalled) {
             self.wake.notify_one();
         }
     }
@@ -366,22 +372,87 @@ impl Drop for CommitThread {
 mod tests {
     use super::*;
     use crate::driver::MvccDriver;
-    use crate::engine::MemoryEngine;
+    use crate::engine::{Fault, MemoryEngine, ScanCallback};
     use crate::mvcc::MvccState;
     use crate::{Config, PutRequest, Store, TxnRequest};
 
+    const TIMEOUT: Duration = Duration::from_secs(60);
+
+    /// An engine whose failed commits can be retried, as on a full disk.
+    #[derive(Debug)]
+    struct RetryableEngine(MemoryEngine);
+
+    impl Engine for RetryableEngine {
+        fn scan(&self, prefix: &[u8], visit: &mut ScanCallback<'_>) -> io::Result<()> {
+            self.0.scan(prefix, visit)
+        }
+
+        fn commit(&mut self, batch: &Batch) -> io::Result<()> {
+            self.0.commit(batch)
+        }
+
+        fn can_go_on(&self) -> bool {
+            true
+        }
+
+        fn disk_bytes(&self) -> u64 {
+            0
+        }
+    }
+
+    fn put(key: &'static str) -> TxnRequest {
+        TxnRequest::of([PutRequest::new(key, "value").into()])
+    }
+
+    /// Starts a store whose commit thread has run once, and whose next write commits inline.
+    async fn inline_store(engine: &MemoryEngine) -> (MvccDriver, Arc<GroupCommitter>) {
+        let engine = Box::new(RetryableEngine(engine.clone()));
+        let store = MvccDriver::start_durable(MvccState::new(true), Config::default(), engine).unwrap();
+        let journal = store.shared.journal.clone().unwrap();
+        store.txn(put("first")).await.unwrap();
+        wait_until(|| journal.queue.lock().owner == CommitOwner::Idle).await;
+        (0..1000).for_each(|_| journal.latency.record(Duration::ZERO));
+        (store, journal)
+    }
+
+    async fn wait_until(condition: impl Fn() -> bool) {
+        let deadline = Instant::now() + TIMEOUT;
+        while !condition() {
+            assert!(Instant::now() < deadline, "timed out");
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }
+
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn write_does_not_wait_for_caller_that_is_late_for_its_inline_commit() {
-        let engine = Box::new(MemoryEngine::default());
-        let store = MvccDriver::start_durable(MvccState::new(true), Config::default(), engine).unwrap();
-        let journal = store.shared.journal.as_ref().unwrap();
-        (0..1000).for_each(|_| journal.latency.record(Duration::ZERO));
-        let put = |key: &'static str| store.txn(TxnRequest::of([PutRequest::new(key, "value").into()]));
-        let mut late = put("a");
+        let (store, journal) = inline_store(&MemoryEngine::default()).await;
+        let mut late = store.txn(put("a"));
         assert!(futures::poll!(&mut late).is_pending());
         assert!(matches!(journal.queue.lock().owner, CommitOwner::Reserved(_)));
         tokio::time::sleep(2 * MAX_RESERVATION).await;
-        let next = tokio::time::timeout(Duration::from_secs(60), put("b")).await.unwrap().unwrap();
+        let next = tokio::time::timeout(TIMEOUT, store.txn(put("b"))).await.unwrap().unwrap();
         assert_eq!(late.await.unwrap().revision + 1, next.revision);
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn inline_commit_that_fails_on_a_full_disk_is_retried() {
+        let engine = MemoryEngine::default();
+        let (store, _) = inline_store(&engine).await;
+        engine.break_with(Fault::Before);
+        store.txn(put("a")).await.unwrap_err();
+        engine.repair();
+        wait_until(|| store.shared.state.read().failure().is_none()).await;
+        assert_eq!(store.txn(put("b")).await.unwrap().revision, 4);
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn stop_takes_over_a_reserved_commit() {
+        let engine = MemoryEngine::default();
+        let (store, journal) = inline_store(&engine).await;
+        let mut late = store.txn(put("a"));
+        assert!(futures::poll!(&mut late).is_pending());
+        journal.stop();
+        wait_until(|| engine.commits() == 2).await;
+        late.await.unwrap();
     }
 }
