@@ -1,7 +1,10 @@
 //! Paces background work by the speed of the runtime's run queue.
 
+use std::sync::Arc;
+
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::Semaphore;
+use tokio_util::task::AbortOnDropHandle;
 
 /// The length from which the global queue holds a backlog, rather than a few tasks that other threads have just
 /// woken. A worker whose own queue overflows moves 128 tasks there.
@@ -25,6 +28,12 @@ impl Turnstile {
         let _turn = self.0.acquire().await;
         next_round().await;
     }
+
+    /// Waits for a turn in a task of its own, for a caller that may stop polling.
+    pub(crate) fn spawn_pass(self: &Arc<Self>) -> AbortOnDropHandle<()> {
+        let turnstile = Arc::clone(self);
+        AbortOnDropHandle::new(tokio::spawn(async move { turnstile.pass().await }))
+    }
 }
 
 /// Waits until the tasks that are runnable now have had their turn.
@@ -44,7 +53,6 @@ pub(crate) async fn next_round() {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use super::*;

@@ -84,7 +84,8 @@ impl Registry {
         // Collecting a list cannot yield, so many large ones in a row would block all threads for seconds.
         let is_indexed = filter.fields.requirements.iter().any(|requirement| requirement.equal);
         if subject.namespace.is_empty() && !is_indexed && cache.size().0 >= LARGE_LIST_OBJECTS {
-            self.large_lists.pass().await;
+            // An in-process client polls this future itself, and may leave it waiting while it does other work.
+            self.large_lists.spawn_pass().await.map_err(Error::internal)?;
         }
         let CachedList { revision, entries, remaining: rest, .. } = cache.list(&filter, options.limit);
         cache.ensure_running()?;
@@ -255,18 +256,33 @@ mod tests {
     use super::*;
     use crate::{ApiServer, User};
 
-    #[tokio::test]
-    async fn small_list_overtakes_waiting_large_lists() {
+    async fn server_with_large_list() -> ApiServer {
         let store = Arc::new(MemoryStore::new());
         for name in 0..LARGE_LIST_OBJECTS {
             let object = format!(r#"{{"metadata":{{"name":"{name}","namespace":"large"}}}}"#);
             store.put(format!("/registry/core/configmaps/large/{name}"), object).await.unwrap();
         }
-        let server = ApiServer::builder(store).build().await.unwrap();
-        let list = |scope: &str| {
-            let request = http::Request::get(format!("/api/v1{scope}/configmaps?resourceVersion=0"));
-            tokio::spawn(server.as_user(User::admin()).oneshot(request.body(Empty::<Bytes>::new()).unwrap()))
-        };
+        ApiServer::builder(store).build().await.unwrap()
+    }
+
+    fn list_request(scope: &str) -> http::Request<Empty<Bytes>> {
+        http::Request::get(format!("/api/v1{scope}/configmaps?resourceVersion=0")).body(Empty::new()).unwrap()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn large_list_that_is_not_polled_does_not_block_others() {
+        let server = server_with_large_list().await;
+        let list = || server.as_user(User::admin()).oneshot(list_request(""));
+        let mut stalled = Box::pin(list());
+        assert!(futures::poll!(&mut stalled).is_pending());
+        assert_eq!(list().await.unwrap().status(), 200);
+        assert_eq!(stalled.await.unwrap().status(), 200);
+    }
+
+    #[tokio::test]
+    async fn small_list_overtakes_waiting_large_lists() {
+        let server = server_with_large_list().await;
+        let list = |scope: &str| tokio::spawn(server.as_user(User::admin()).oneshot(list_request(scope)));
         assert!(list("").await.unwrap().unwrap().status().is_success());
         let large: Vec<_> = (0..20).map(|_| list("")).collect();
         assert!(list("/namespaces/small").await.unwrap().unwrap().status().is_success());

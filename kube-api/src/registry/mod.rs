@@ -79,7 +79,7 @@ pub(crate) struct Registry {
     quota_locks: quota_write::QuotaLocks,
     event_lease: Mutex<Option<(i64, tokio::time::Instant)>>,
     pub(crate) frames: Arc<WatchFrameCache>,
-    large_lists: Turnstile,
+    large_lists: Arc<Turnstile>,
     /// The revision up to which CRDs have been established or rejected.
     pub(crate) crd_revision: watch::Sender<Revision>,
     /// The UIDs of the CRDs whose custom resources are being deleted.
@@ -131,7 +131,7 @@ impl Registry {
             quota_locks: quota_write::QuotaLocks::default(),
             event_lease: Mutex::default(),
             frames: Arc::default(),
-            large_lists: Turnstile::new(1),
+            large_lists: Arc::new(Turnstile::new(1)),
             crd_revision: watch::Sender::default(),
             finalizing_crds: Mutex::default(),
             this: Weak::new(),

@@ -33,8 +33,7 @@ impl ResponsePacer {
         if self.sent_in_turn >= BYTES_PER_TURN {
             // The wait has a task of its own, because a body is not polled while its client does not read.
             let turn = self.next_turn.get_or_insert_with(|| {
-                let turnstile = Arc::clone(&self.turnstile);
-                AbortOnDropHandle::new(tokio::spawn(async move { turnstile.pass().await }))
+                self.turnstile.spawn_pass()
             });
             // The task fails only if the runtime shuts down.
             let _ = ready!(Pin::new(turn).poll(cx));
