@@ -111,6 +111,8 @@ impl NodeRequestPacer {
     pub(super) async fn wait(&self, request: NodeRequest, flow: u64, level: &PriorityLevel) {
         let gate = match request {
             NodeRequest::LeaseRenewal => return,
+            // An exempt level has no nominal seats by default, so any request in flight would exceed them.
+            NodeRequest::PodResync if level.allocation().is_exempt => &self.resyncs,
             NodeRequest::PodResync => &self.pod_resyncs,
             NodeRequest::Resync => &self.resyncs,
             NodeRequest::Read => &self.reads,

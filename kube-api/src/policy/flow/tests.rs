@@ -326,6 +326,18 @@ async fn apf_node_resyncs_pass_although_each_head_times_out_soon() {
     assert!((15..=30).contains(&passed), "{passed}");
 }
 
+#[tokio::test(start_paused = true)]
+async fn apf_does_not_delay_pod_lists_of_exempt_nodes() {
+    let plan = CompiledFlowConfig::new(&objects(&[]), &PriorityLevels::new(600));
+    let schema = plan.schemas.iter().find(|schema| schema.name == "exempt").unwrap();
+    let _seat = schema.level.acquire(schema, (1, 0), true, Duration::from_secs(15)).await.unwrap();
+    let (pacer, started) = (NodeRequestPacer::new(), Instant::now());
+    for flow in 0..3 {
+        pacer.wait(NodeRequest::PodResync, flow, &schema.level).await;
+    }
+    assert_eq!(started.elapsed(), Duration::ZERO);
+}
+
 /// 300 nodes return at once, and each patches 30 pods after its list, on a server that completes 500 per second.
 #[tokio::test(start_paused = true)]
 async fn apf_admits_returning_nodes_at_the_pace_of_their_writes() {
