@@ -32,9 +32,7 @@ impl ResponsePacer {
     pub(super) fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if self.sent_in_turn >= BYTES_PER_TURN {
             // The wait has a task of its own, because a body is not polled while its client does not read.
-            let turn = self.next_turn.get_or_insert_with(|| {
-                self.turnstile.spawn_pass()
-            });
+            let turn = self.next_turn.get_or_insert_with(|| self.turnstile.spawn_pass());
             // The task fails only if the runtime shuts down.
             let _ = ready!(Pin::new(turn).poll(cx));
             (self.sent_in_turn, self.next_turn) = (0, None);
