@@ -65,6 +65,8 @@ pub(crate) async fn run(
     let endpoints = async {
         let advertiser = EndpointAdvertiser::start(options.endpoints, registry).await;
         namespaces.ensure_created(registry).await?;
+        // Before the address is published, because the server refuses connections meanwhile.
+        timed_phase("watch caches", registry.catalog().wait_for_initial_lists()).await;
         if let Some(advertiser) = &advertiser {
             advertiser.publish(registry).await;
         }

@@ -531,7 +531,6 @@ impl Builder {
         let peers = OptionFuture::from(peers).await.transpose()?;
         let aggregation = aggregate::start(&registry, self.nodes.clone(), self.proxy_client);
         timed_phase("aggregation", aggregation).await?;
-        timed_phase("watch caches", registry.catalog().wait_for_initial_lists()).await;
         let mut metrics = ApiServerMetrics::new(&registry, calls);
         reload::register(metrics.registry(), reloads.into_iter().flatten());
         let auditing = |(policy, sink)| Arc::new(Auditor::new(policy, sink, clock, metrics.registry()));
