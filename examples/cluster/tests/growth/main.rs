@@ -27,6 +27,7 @@ const CYCLES_PER_DAY: u32 = 12;
 static SERIAL_LOCK: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
 
 #[test]
+#[ignore = "takes minutes in a debug build"]
 fn no_resource_leak_in_simulated_day() {
     let _guard = SERIAL_LOCK.lock();
     // The tolerance is higher because bounded caches, such as those of the event recorders, are still filling up.
