@@ -1,6 +1,6 @@
 //! A simulated API client with its own identity, source address and HTTP/2 connection, which reconnects when lost.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -14,13 +14,19 @@ use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::Value;
 use tokio::net::TcpSocket;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsConnector;
 
 use super::control_plane::PORT;
 use super::encoding::Encoding;
 use super::stats::ClientStats;
 use crate::Failure;
+
+/// client-go's timeout for the TLS handshake, which includes the wait in the server's listen backlog.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a failed connection attempt also fails the client's other requests. During an outage, an attempt for each
+/// watch would take a whole core from the starting server.
+const RECONNECT_DELAY: Duration = Duration::from_millis(800);
 
 pub(super) struct TimedResponse {
     status: StatusCode,
@@ -33,6 +39,7 @@ pub(super) struct SimulatedClient {
     source_ip: Ipv4Addr,
     tls: TlsConnector,
     sender: tokio::sync::Mutex<Option<SendRequest<Full<Bytes>>>>,
+    connect_failed_at: Cell<Option<Instant>>,
     jitter: RefCell<fastrand::Rng>,
     pub(super) encoding: Encoding,
     pub(super) stats: Rc<ClientStats>,
@@ -50,7 +57,16 @@ impl SimulatedClient {
         let [.., high, low] = number.to_be_bytes();
         let (source_ip, jitter) =
             (Ipv4Addr::new(127, 1, high, low), fastrand::Rng::with_seed(number as u64).into());
-        Rc::new(Self { source_ip, tls: Arc::new(tls).into(), sender: None.into(), jitter, encoding, stats })
+        let (sender, connect_failed_at) = Default::default();
+        Rc::new(Self {
+            source_ip,
+            tls: Arc::new(tls).into(),
+            sender,
+            connect_failed_at,
+            jitter,
+            encoding,
+            stats,
+        })
     }
 
     async fn sender(&self) -> Result<SendRequest<Full<Bytes>>, Failure> {
@@ -58,15 +74,25 @@ impl SimulatedClient {
         if let Some(sender) = cached.as_ref().filter(|sender| !sender.is_closed()) {
             return Ok(sender.clone());
         }
+        if self.connect_failed_at.get().is_some_and(|failed| failed.elapsed() < RECONNECT_DELAY) {
+            return Err("the last connection attempt failed".into());
+        }
+        let connected = self.connect().await;
+        let sender = connected.inspect_err(|_| self.connect_failed_at.set(Some(Instant::now())))?;
+        Ok(cached.insert(sender).clone())
+    }
+
+    async fn connect(&self) -> Result<SendRequest<Full<Bytes>>, Failure> {
         let (started, socket) = (Instant::now(), TcpSocket::new_v4()?);
         socket.bind((self.source_ip, 0).into())?;
         let stream = socket.connect(SocketAddr::from((Ipv4Addr::LOCALHOST, PORT))).await?;
         stream.set_nodelay(true)?;
-        let stream = self.tls.connect(Ipv4Addr::LOCALHOST.into(), stream).await?;
+        let stream =
+            timeout(HANDSHAKE_TIMEOUT, self.tls.connect(Ipv4Addr::LOCALHOST.into(), stream)).await??;
         let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
         tokio::spawn(connection);
         self.stats.connect_latencies.borrow_mut().push(self.stats.time_available(started));
-        Ok(cached.insert(sender).clone())
+        Ok(sender)
     }
 
     /// Sends a request once. A `PATCH` is sent as a strategic merge patch.

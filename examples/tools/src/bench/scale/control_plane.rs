@@ -115,8 +115,16 @@ impl ControlPlaneProcesses {
     }
 }
 
+/// Returns a command that yields the CPU to the simulated nodes. Real nodes have CPUs of their own; starved ones would
+/// miss their Lease renewals whatever the server does.
+pub(super) fn low_priority_command(program: &Path) -> Command {
+    let mut command = Command::new("nice");
+    command.args(["-n", "10"]).arg(program);
+    command
+}
+
 fn cluster_command(dir: &Path) -> Result<Command, Failure> {
-    let mut command = Command::new(std::env::current_exe()?.with_file_name("cluster"));
+    let mut command = low_priority_command(&std::env::current_exe()?.with_file_name("cluster"));
     command.args(["--runtime=fake", "--no-demo", "--cluster-cidr", POD_CIDR, "--service-cidr", SERVICE_CIDR]);
     // Disables the components that the upstream control plane does not have either.
     command.arg("--disable=dns,ingress,kube-proxy,metrics-server,network-policy");

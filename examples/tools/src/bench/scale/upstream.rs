@@ -7,7 +7,7 @@ use std::path::Path;
 use kube_api::pki::{self, Pki, Subject};
 use tokio::process::Command;
 
-use super::control_plane::{POD_CIDR, PORT, SERVICE_CIDR};
+use super::control_plane::{POD_CIDR, PORT, SERVICE_CIDR, low_priority_command};
 use crate::Failure;
 
 const CLIENT_FLAGS: &str = "--kubeconfig=data/admin.kubeconfig --leader-elect=false --secure-port=0 --kube-api-qps=5000 --kube-api-burst=5000";
@@ -31,7 +31,7 @@ pub(super) fn commands(bin: &Path, dir: &Path) -> Result<Vec<Command>, Failure> 
         ("kube-scheduler", CLIENT_FLAGS),
     ];
     let command = |(program, flags): (&str, &str)| {
-        let mut command = Command::new(std::path::absolute(bin.join(program))?);
+        let mut command = low_priority_command(&std::path::absolute(bin.join(program))?);
         command.args(flags.split_whitespace()).current_dir(dir);
         Ok(command)
     };
