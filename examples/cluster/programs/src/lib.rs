@@ -47,8 +47,11 @@ pub mod stock_flags;
 #[doc(hidden)]
 pub mod systemd;
 pub mod tls_flags;
+mod tls_provider;
 pub mod users;
 
 pub use allocator::Allocator;
 #[doc(hidden)]
 pub use allocator::collect_periodically;
+#[doc(hidden)]
+pub use tls_provider::install_tls_provider;

@@ -6,6 +6,8 @@
 pub mod cluster;
 
 pub use kube_cluster_compose::{Failure, cores, gated_network, kubelets as agents, rbac as rights, volumes};
+#[doc(hidden)]
+pub use kube_cluster_programs::install_tls_provider;
 pub use kube_cluster_programs::{
     Allocator, accounts, audit_flags, authorizers as deciders, binaries as programs, client, demo,
     demo_image, encryption, etcd, etcd_member, etcdctl, health, host as machine, kubeconfig, logging,

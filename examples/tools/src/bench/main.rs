@@ -78,6 +78,7 @@ enum BenchSubcommand {
 }
 
 fn main() -> ExitCode {
+    kube_cluster::cli::install_tls_provider();
     let flags = BenchFlags::parse();
     roles::main(|_| async move {
         let figures = match flags.what {

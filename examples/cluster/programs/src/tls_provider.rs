@@ -1,0 +1,29 @@
+//! The default TLS provider of our own binaries. Libraries leave that choice to the binary.
+
+use rustls::NamedGroup;
+use rustls::crypto::CryptoProvider;
+
+/// Installs a provider whose clients prefer X25519 to P-384, as Go's do, unless the process has one already.
+///
+/// ring's provider prefers P-384, which costs a server several times the CPU when all nodes reconnect.
+#[doc(hidden)]
+pub fn install_tls_provider() {
+    let _ = with_p384_last(kube_api_dial::crypto_provider()).install_default();
+}
+
+fn with_p384_last(mut provider: CryptoProvider) -> CryptoProvider {
+    provider.kx_groups.sort_by_key(|group| group.name() == NamedGroup::secp384r1);
+    provider
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tls_provider_prefers_x25519_and_keeps_p384() {
+        let groups = with_p384_last(kube_api_dial::crypto_provider()).kx_groups;
+        let names: Vec<_> = groups.iter().map(|group| group.name()).collect();
+        assert_eq!(names, [NamedGroup::X25519, NamedGroup::secp256r1, NamedGroup::secp384r1]);
+    }
+}
