@@ -22,14 +22,18 @@ pub struct BackgroundRuntime {
 }
 
 impl BackgroundRuntime {
-    /// Starts one thread per CPU, up to a limit.
+    /// Starts one thread per CPU, up to a limit. Each thread first calls `on_thread_start`.
     ///
     /// # Errors
     /// Returns an error if the system is out of file descriptors.
-    pub fn start(name: &str) -> std::io::Result<Self> {
+    pub fn start(name: &str, on_thread_start: impl Fn() + Send + Sync + 'static) -> std::io::Result<Self> {
         let threads = available_parallelism().map_or(1, usize::from).min(MAX_THREADS);
-        let runtime =
-            Builder::new_multi_thread().worker_threads(threads).thread_name(name).enable_all().build()?;
+        let runtime = Builder::new_multi_thread()
+            .worker_threads(threads)
+            .thread_name(name)
+            .on_thread_start(on_thread_start)
+            .enable_all()
+            .build()?;
         Ok(Self { handle: runtime.handle().clone(), runtime: Some(runtime) })
     }
 

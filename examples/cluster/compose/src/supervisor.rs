@@ -155,7 +155,7 @@ mod tests {
     async fn busy_background_component_does_not_block_other_tasks() {
         let supervisor = TaskSupervisor::default();
         let (release, released) = std::sync::mpsc::channel();
-        let runtime = BackgroundRuntime::start("test").unwrap();
+        let runtime = BackgroundRuntime::start("test", || {}).unwrap();
         supervisor.with_background_runtime(runtime).spawn_background("busy", async move {
             released.recv_timeout(Duration::from_secs(60))?;
             Err(format!("ran on {}", std::thread::current().name().unwrap_or_default()).into())

@@ -15,6 +15,7 @@ use kube_cluster_programs::scheduler;
 use kube_ctrl::ControllerManager;
 use kube_ctrl::cloud::{LocalBalancers, ServiceController};
 use prometheus_client::registry::Registry;
+use rustix::process::{getpriority_process, setpriority_process};
 
 use crate::node::ControlPlaneHosting;
 use crate::readiness::is_ready_in_time;
@@ -101,8 +102,13 @@ pub(crate) async fn start(
     Ok(control_plane)
 }
 
+/// Gives the controllers and the scheduler threads that get about a quarter of the CPU time while the API server
+/// needs it. After a restart, the nodes' connections and Leases are more urgent than the controllers' lists.
 fn with_controller_threads(supervisor: &TaskSupervisor) -> std::io::Result<TaskSupervisor> {
-    let runtime = BackgroundRuntime::start("controllers")?;
+    const NICE_INCREMENT: i32 = 5;
+    // On Linux, both calls apply to the calling thread. A thread whose priority stays as it is still works.
+    let nice = getpriority_process(None)? + NICE_INCREMENT;
+    let runtime = BackgroundRuntime::start("controllers", move || _ = setpriority_process(None, nice))?;
     runtime.handle().spawn(kube_cluster_programs::collect_periodically());
     Ok(supervisor.with_background_runtime(runtime))
 }

@@ -11,7 +11,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::level::PriorityLevels;
 use super::metrics::FlowMetricsCollector;
-use super::nodes::{NodeRequest, NodeRequestPacer};
+use super::nodes::{NodeRequest, NodeRequestPacer, max_pacing_wait};
 use super::plan::{CompiledFlowConfig, CompiledFlowSchema};
 use super::reconcile::PendingFlowWrite;
 use super::seat::SeatGuard;
@@ -106,7 +106,8 @@ impl FlowController {
                 return Ok((Some(spare), None));
             }
             // This wait has its own timeout, or a request would enter the queues with no time left.
-            if tokio::time::timeout(timeout, self.nodes.wait(request, flow, &schema.level)).await.is_err() {
+            let max_wait = max_pacing_wait(info, timeout);
+            if tokio::time::timeout(max_wait, self.nodes.wait(request, flow, &schema.level)).await.is_err() {
                 schema.metrics.rejected("time-out");
                 return Err(Error::Overloaded { retry_after: 1 });
             }

@@ -31,6 +31,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// The minimum interval between two lists of pods. The writes that follow a list arrive only later, so without it
 /// all returning nodes would find the priority level idle.
 const POD_RESYNC_INTERVAL: Duration = Duration::from_millis(4);
+/// The longest time that a watch waits for its turn. The gate for reads passes 48,000 in this time, more than the
+/// watches of 5,000 nodes.
+const MAX_WATCH_WAIT: Duration = Duration::from_secs(120);
 
 /// The kinds of kubelet requests that are not simply queued.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,6 +61,14 @@ impl NodeRequest {
             _ => None,
         }
     }
+}
+
+/// Returns how long a node's request may wait in the [`NodeRequestPacer`] before it is rejected.
+///
+/// A watch has no request timeout to meet. Rejecting it costs about as much as starting it, and the kubelet retries
+/// a second later, so after a restart the rejections would take the time of new connections and their Leases.
+pub(super) fn max_pacing_wait(info: &RequestInfo, queue_timeout: Duration) -> Duration {
+    if info.verb == Verb::Watch { MAX_WATCH_WAIT } else { queue_timeout }
 }
 
 /// Admits the requests of kubelets to their priority levels.

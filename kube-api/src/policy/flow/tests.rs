@@ -12,7 +12,7 @@ use super::borrow::{PriorityLevelSeatDemand, allocate_seats};
 use super::defaults::defaults;
 use super::demand::SeatDemandStats;
 use super::level::PriorityLevels;
-use super::nodes::{NodeRequest, NodeRequestPacer};
+use super::nodes::{NodeRequest, NodeRequestPacer, max_pacing_wait};
 use super::plan::{CompiledFlowConfig, CompiledFlowSchema};
 use super::queues::{ExecutingRequest, QueueDecision, QueueSet, QueueSetLimits};
 use super::reconcile::{FlowObjectChange, pending_writes, with_dangling_condition};
@@ -324,6 +324,20 @@ async fn apf_node_resyncs_pass_although_each_head_times_out_soon() {
         passed += usize::from(tokio::time::timeout(Duration::from_millis(10), waiting).await.is_ok());
     }
     assert!((15..=30).contains(&passed), "{passed}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn apf_backlog_rejects_lists_of_nodes_but_lets_their_watches_wait() {
+    let (schema, pacer) = (node_schema(), NodeRequestPacer::new());
+    let _backlog = backlog(&schema).await;
+    let rejected = async |target| {
+        let max_wait = max_pacing_wait(&info("GET", target), Duration::from_secs(15));
+        let wait =
+            |flow| tokio::time::timeout(max_wait, pacer.wait(NodeRequest::Resync, flow, &schema.level));
+        futures::future::join_all((0..1000).map(wait)).await.iter().filter(|waited| waited.is_err()).count()
+    };
+    assert!(rejected("/api/v1/services").await > 500);
+    assert_eq!(rejected("/api/v1/services?watch=1&sendInitialEvents=true").await, 0);
 }
 
 #[tokio::test(start_paused = true)]
