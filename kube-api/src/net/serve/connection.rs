@@ -1,7 +1,6 @@
 //! Serves one connection, from the TLS handshake until it closes.
 
 use std::convert::Infallible;
-use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
@@ -15,7 +14,6 @@ use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use socket2::{SockRef, TcpKeepalive};
-use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 use tower::Service;
@@ -101,10 +99,7 @@ impl ConnectionServer {
             tracing::debug!(%peer, %error, "failed to enable TCP keepalive");
         }
         let reloaded = self.config.tls.as_ref().map(|tls| tls.borrow().clone());
-        let accepting = async {
-            ensure_client_waits(&stream).await?;
-            client_auth::accept(reloaded.unwrap_or_else(|| Arc::clone(&self.tls)), stream).await
-        };
+        let accepting = client_auth::accept(reloaded.unwrap_or_else(|| Arc::clone(&self.tls)), stream);
         let accepted = tokio::time::timeout(self.config.handshake_timeout, accepting);
         match self.shutdown.run_until_cancelled(accepted).await? {
             Ok(Ok(stream)) => return Some(stream),
@@ -156,15 +151,6 @@ impl ConnectionServer {
             log_connection_error(peer, result);
         }
     }
-}
-
-/// Waits for the client's first bytes, and fails if it has closed the connection since.
-///
-/// Go's clients give up on a handshake after 10 s and connect again. A server that answered the abandoned ones in a
-/// long listen backlog would reach each of the others too late as well.
-async fn ensure_client_waits(stream: &TcpStream) -> std::io::Result<()> {
-    let is_closed = stream.ready(Interest::READABLE).await?.is_read_closed();
-    if is_closed { Err(ErrorKind::ConnectionAborted.into()) } else { Ok(()) }
 }
 
 /// Drops the body of a response to `HEAD`, which hyper would send over HTTP/2, and keeps its length.

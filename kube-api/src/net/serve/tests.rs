@@ -79,30 +79,6 @@ fn pki(dir: &std::path::Path) -> Pki {
 }
 
 #[tokio::test]
-async fn abandoned_tls_handshake_is_not_answered() {
-    let dir = tempfile::tempdir().unwrap();
-    let pki = pki(dir.path());
-    let (address, _shutdown, _server_task) =
-        start(&pki, tower::service_fn(respond_with_client_name), ServeConfig::default()).await;
-    let config = rustls::ClientConfig::builder_with_provider(Arc::new(kube_api_dial::crypto_provider()));
-    let config = config.with_safe_default_protocol_versions().unwrap();
-    let config = config.with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth();
-    let mut client =
-        rustls::ClientConnection::new(Arc::new(config), "localhost".try_into().unwrap()).unwrap();
-    // The server shares this thread, so it accepts the connection only after these blocking calls.
-    let mut socket = std::net::TcpStream::connect(address).unwrap();
-    client.write_tls(&mut socket).unwrap();
-    socket.shutdown(std::net::Shutdown::Write).unwrap();
-    socket.set_nonblocking(true).unwrap();
-    let mut answer = Vec::new();
-    // The unread ClientHello turns the server's close into a reset.
-    let _ =
-        tokio::io::AsyncReadExt::read_to_end(&mut TcpStream::from_std(socket).unwrap(), &mut answer).await;
-    assert!(answer.is_empty(), "{} bytes", answer.len());
-    assert_eq!(get(address, pki.ca_pem(), None).await.unwrap(), "anonymous");
-}
-
-#[tokio::test]
 async fn client_certificate_from_trusted_ca_identifies_user() {
     let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (pki, other) = (pki(dir.path()), pki(other.path()));
