@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use hickory_proto::op::{Message, Query, ResponseCode};
-use hickory_proto::rr::{Name, RecordType};
+use hickory_proto::rr::{Name, Record, RecordType};
 use k8s_openapi::api::core::v1::Pod;
 
 use super::forward::{DnsForwarder, UpstreamQuery};
@@ -68,9 +68,7 @@ pub(super) fn search_cluster(records: &Records, namespace: &str, queried: &Name)
             Answer::Foreign => return Some(SearchPathResult::External(relative_name)),
             // End the search path only at a name with A or AAAA records: resolvers differ in how they treat a
             // name without any, and a CNAME may lead to such a name.
-            Answer::Records { answers, .. }
-                if answers.iter().any(|record| record.record_type().is_ip_addr()) =>
-            {
+            Answer::Records { answers, .. } if has_address(&answers) => {
                 return Some(SearchPathResult::Cluster(name));
             }
             _ => return None,
@@ -86,7 +84,6 @@ pub(super) async fn search_upstream(
     relative_name: &Name,
     kind: RecordType,
 ) -> Option<(Name, Message)> {
-    let has_address = |found: &Message| found.answers.iter().any(|record| record.record_type().is_ip_addr());
     let other_family = if kind == RecordType::A { RecordType::AAAA } else { RecordType::A };
     let upstream_query = |name: &Name, kind| UpstreamQuery {
         query: Query::query(name.clone(), kind),
@@ -98,10 +95,14 @@ pub(super) async fn search_upstream(
         let name = name.filter(|name| !forwarder.is_customized(name, kind))?;
         let found = forwarder.resolve(&upstream_query(&name, kind)).await.ok()?;
         if found.metadata.response_code != ResponseCode::NXDomain {
-            let is_final = has_address(&found)
-                || has_address(&forwarder.resolve(&upstream_query(&name, other_family)).await.ok()?);
+            let is_final = has_address(&found.answers)
+                || has_address(&forwarder.resolve(&upstream_query(&name, other_family)).await.ok()?.answers);
             return is_final.then_some((name, found));
         }
     }
     None
+}
+
+pub(super) fn has_address(answers: &[Record]) -> bool {
+    answers.iter().any(|record| record.record_type().is_ip_addr())
 }

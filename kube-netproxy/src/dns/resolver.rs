@@ -180,8 +180,8 @@ impl Lookup<'_> {
             Some(SearchPathResult::Cluster(name)) if !self.forwarder.is_customized(&name, kind) => {
                 let answer = self.resolver.records.read().lookup(&name, kind);
                 let Answer::Records { answers, .. } = answer else { return QueryResolution::Ready(nxdomain) };
-                let answers = [autopath_cname(query.name, name), answers].concat();
-                QueryResolution::Ready(self.cluster_response(ResponseCode::NoError, answers))
+                let found = self.cluster_response(ResponseCode::NoError, answers);
+                QueryResolution::Ready(autopath_response(query.name, name, found))
             }
             Some(SearchPathResult::External(relative_name))
                 if self.forwarder.config.shortcuts == AutopathMode::All =>
@@ -190,7 +190,7 @@ impl Lookup<'_> {
                 QueryResolution::Pending(Box::pin(async move {
                     let found = autopath::search_upstream(&forwarder, &relative_name, kind).await;
                     found.map_or(nxdomain, |(name, found)| {
-                        prepend(autopath_cname(query.name, name), relay(&request, found))
+                        autopath_response(query.name, name, relay(&request, found))
                     })
                 }))
             }
@@ -224,9 +224,17 @@ impl Lookup<'_> {
     }
 }
 
-/// Builds the autopath CNAME. Its TTL is short because a name earlier in the search path may be created.
-fn autopath_cname(queried: Name, target: Name) -> Vec<Record> {
-    vec![Record::from_rdata(queried, 5, RData::CNAME(CNAME(target)))]
+/// Turns the response for `target` into one for `queried`. The CNAME's TTL is short because a name earlier in the
+/// search path may be created.
+///
+/// A CNAME without addresses is left out. glibc would end its search there and fail, if the query for the other
+/// address family got `NXDOMAIN` because it arrived just before the pod or the Service was known.
+fn autopath_response(queried: Name, target: Name, mut found: Message) -> Message {
+    if !autopath::has_address(&found.answers) {
+        found.answers.clear();
+        return found;
+    }
+    prepend(vec![Record::from_rdata(queried, 5, RData::CNAME(CNAME(target)))], found)
 }
 
 fn prepend(mut aliases: Vec<Record>, mut response: Message) -> Message {

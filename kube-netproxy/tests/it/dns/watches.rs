@@ -40,7 +40,12 @@ async fn autopath_resolves_search_path_in_first_query() {
     for relative_name in ["web.default", "web.default.svc", "web.default.svc.cluster.local"] {
         let name = format!("{relative_name}.shop.svc.cluster.local.");
         server.wait_for_answer(&name, &[WEB, "10.96.0.10"]).await;
-        assert_eq!(answer_data(&lookup(server.udp, &name, RecordType::AAAA).await), [WEB]);
+        // A CNAME alone would end glibc's search, even if the query for A records had failed.
+        let other_family = lookup(server.udp, &name, RecordType::AAAA).await;
+        assert_eq!(
+            (other_family.metadata.response_code, other_family.answers),
+            (ResponseCode::NoError, vec![])
+        );
     }
     for name in ["web.default.other", "no.default.shop", "default.svc.shop", "example.test.shop", "shop"] {
         server.assert_nxdomain(name).await;
