@@ -3,9 +3,9 @@
 use std::io::{self, BufRead, Read};
 
 use flate2::bufread::MultiGzDecoder;
+use ring::digest::{Context, SHA256};
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
-use sha2::{Digest, Sha256};
 
 use super::format_digest;
 
@@ -15,19 +15,20 @@ const MAX_LAYER_BYTES: u64 = 64 << 30;
 /// A reader that hashes and counts the bytes it reads.
 pub(super) struct HashingReader<R> {
     inner: R,
-    hasher: Sha256,
+    /// On CPUs without SHA instructions, `ring` is faster than `sha2`.
+    hasher: Context,
     bytes: u64,
 }
 
 impl<R: Read> HashingReader<R> {
     pub(super) fn new(inner: R) -> Self {
-        Self { inner, hasher: Sha256::new(), bytes: 0 }
+        Self { inner, hasher: Context::new(&SHA256), bytes: 0 }
     }
 
     /// Reads to EOF and returns the digest (`sha256:…`) and the byte count.
     pub(super) fn finish(mut self) -> io::Result<(String, u64)> {
         io::copy(&mut self, &mut io::sink())?;
-        Ok((format_digest(&self.hasher.finalize()), self.bytes))
+        Ok((format_digest(self.hasher.finish().as_ref()), self.bytes))
     }
 }
 

@@ -1,51 +1,35 @@
 //! Verifies content against its digest.
 
-use sha2::{Digest, Sha256, Sha512};
+use ring::digest::{Context, SHA256, SHA512};
 
 /// Hashes content incrementally and compares it with an expected digest.
 pub(super) struct DigestVerifier {
-    expected: String,
-    state: HashState,
-}
-
-enum HashState {
-    Sha256(Sha256),
-    Sha512(Sha512),
+    expected_hex: String,
+    hasher: Context,
 }
 
 impl DigestVerifier {
     /// Creates a verifier for a `sha256:…` or `sha512:…` digest. Returns `None` if the digest is malformed or
     /// unsupported.
     pub(super) fn for_digest(digest: &str) -> Option<Self> {
-        let (algorithm, hex) = digest.split_once(':')?;
-        let (state, length) = match algorithm {
-            "sha256" => (HashState::Sha256(Sha256::new()), 64),
-            "sha512" => (HashState::Sha512(Sha512::new()), 128),
+        let (algorithm, hex) = match digest.split_once(':')? {
+            ("sha256", hex) => (&SHA256, hex),
+            ("sha512", hex) => (&SHA512, hex),
             _ => return None,
         };
         let is_hex = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
-        (hex.len() == length && hex.bytes().all(is_hex)).then(|| Self { expected: digest.to_owned(), state })
+        (hex.len() == 2 * algorithm.output_len() && hex.bytes().all(is_hex))
+            .then(|| Self { expected_hex: hex.to_owned(), hasher: Context::new(algorithm) })
     }
 
     pub(super) fn update(&mut self, bytes: &[u8]) {
-        match &mut self.state {
-            HashState::Sha256(hash) => hash.update(bytes),
-            HashState::Sha512(hash) => hash.update(bytes),
-        }
+        self.hasher.update(bytes);
     }
 
     /// Returns whether the hashed content matches the expected digest.
     pub(super) fn matches(self) -> bool {
-        let found = match self.state {
-            HashState::Sha256(hash) => format_digest("sha256:", &hash.finalize()),
-            HashState::Sha512(hash) => format_digest("sha512:", &hash.finalize()),
-        };
-        found == self.expected
+        hex::encode(self.hasher.finish()) == self.expected_hex
     }
-}
-
-fn format_digest(algorithm: &str, hash: &[u8]) -> String {
-    algorithm.to_owned() + &hex::encode(hash)
 }
 
 #[cfg(test)]
