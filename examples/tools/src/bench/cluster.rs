@@ -48,16 +48,16 @@ async fn measure_starts() -> Result<NamedValues, Failure> {
         }
         process::clean(dir.path()).await?;
     }
+    let first_response = median(fresh.iter().filter_map(|times| times.first_response).collect());
     let median = |samples: &[StartupTimes], part: fn(&StartupTimes) -> Duration| {
         median(samples.iter().map(part).collect())
     };
     Ok(vec![
         ("fresh-first-line-ms", median(&fresh, |times| times.first_line)),
         ("fresh-node-ready-ms", median(&fresh, |times| times.node_ready)),
-        ("fresh-first-answer-ms", median(&fresh, |times| times.first_response)),
+        ("fresh-first-answer-ms", first_response),
         ("again-first-line-ms", median(&restart, |times| times.first_line)),
         ("again-node-ready-ms", median(&restart, |times| times.node_ready)),
-        ("again-first-answer-ms", median(&restart, |times| times.first_response)),
     ])
 }
 

@@ -17,7 +17,8 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 pub(super) struct StartupTimes {
     pub(super) first_line: Duration,
     pub(super) node_ready: Duration,
-    pub(super) first_response: Duration,
+    /// Only the first start queries the demo.
+    pub(super) first_response: Option<Duration>,
 }
 
 /// A running `cluster` process, which is killed on drop.
@@ -25,6 +26,7 @@ pub(super) struct ClusterProcess {
     child: Child,
     lines: Lines<BufReader<ChildStdout>>,
     started: Instant,
+    is_first_start: bool,
 }
 
 fn program() -> Result<PathBuf, Failure> {
@@ -34,6 +36,7 @@ fn program() -> Result<PathBuf, Failure> {
 impl ClusterProcess {
     /// Starts `cluster` in the calling thread's network namespace, with `dir` as its data directory.
     pub(super) fn start(dir: &Path) -> Result<Self, Failure> {
+        let is_first_start = dir.read_dir()?.next().is_none();
         let (program, started) = (program()?, Instant::now());
         let mut command = Command::new(&program);
         // Disables disk eviction and image GC, so that the benchmark also runs on a nearly full disk.
@@ -41,18 +44,21 @@ impl ClusterProcess {
         command.arg("--data-dir").arg(dir).stdout(Stdio::piped()).kill_on_drop(true);
         let mut child = command.spawn().map_err(|error| format!("{}: {error}", program.display()))?;
         let stdout = child.stdout.take().ok_or("the cluster has no output")?;
-        Ok(Self { child, lines: BufReader::new(stdout).lines(), started })
+        Ok(Self { child, lines: BufReader::new(stdout).lines(), started, is_first_start })
     }
 
     pub(super) fn pid(&self) -> Result<u32, Failure> {
         self.child.id().ok_or_else(|| "the cluster has ended".into())
     }
 
-    /// Waits until every demo replica has responded and startup is complete.
+    /// Waits until startup is complete.
     pub(super) async fn wait_until_serving(&mut self) -> Result<StartupTimes, Failure> {
         let first_line = self.wait_for_line("").await?;
         let node_ready = self.wait_for_line("is Ready").await?;
-        let first_response = self.wait_for_line("first answer").await?;
+        let first_response = match self.is_first_start {
+            true => Some(self.wait_for_line("first answer").await?),
+            false => None,
+        };
         self.wait_for_line("Ctrl-C").await?;
         Ok(StartupTimes { first_line, node_ready, first_response })
     }
