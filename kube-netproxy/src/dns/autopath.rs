@@ -13,7 +13,7 @@ use super::{Answer, Records};
 ///
 /// A pod in `shop` that resolves `db.other` first queries `db.other.shop.svc.cluster.local`. The response is a CNAME to
 /// the name at which its search would end, with that name's addresses. Names below a Service in the pod's own namespace
-/// are always taken literally.
+/// are always taken literally. If that name has no address of the queried family, the response is empty.
 #[doc(alias = "autopath")]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
