@@ -22,7 +22,7 @@ pub async fn run(mut machine: MachineConfig, shutdown: CancellationToken) -> Res
     // Reject a joined machine before taking the data directory's lock, which the joined node's process may hold.
     join::refuse_joined(&machine.data_dir)?;
     machine.validate()?;
-    let _lock = StateDir::open(&machine.data_dir)?;
+    let _lock = StateDir::open(&machine.data_dir)?.hold_until_exit();
     rootless::select_runtime(&mut machine).await?;
     let mut machine = join::with_former_settings(machine)?;
     node_name::resolve_and_save(&mut machine)?;

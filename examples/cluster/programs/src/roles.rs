@@ -11,7 +11,7 @@ use kube_ctrl_informer::leader::LeadershipEnd;
 use tokio_util::sync::CancellationToken;
 
 use crate::logging::{LogFlags, LogSetup};
-use crate::{allocator, host, reach, stock_flags};
+use crate::{allocator, host, reach, state_dir, stock_flags};
 
 /// Runs a component as a binary: logs to stderr, shuts down on SIGINT or SIGTERM, and prints any error.
 pub fn main<F, W>(role: F) -> ExitCode
@@ -53,6 +53,7 @@ where
     W: Future<Output = Result<(), Failure>>,
 {
     allocator::set_purge_delay();
+    state_dir::exit_follows_role();
     log.install();
     host::raise_open_files();
     reach::proxy::install();

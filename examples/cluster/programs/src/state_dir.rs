@@ -1,5 +1,6 @@
 //! A component's state directory, private to its owner and locked by one process at a time.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::fs::{DirBuilder, File, Permissions};
 use std::io::ErrorKind;
@@ -7,6 +8,7 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use kube_cluster_compose::Failure;
+use parking_lot::Mutex;
 use rustix::process::Pid;
 
 /// Entries that identify a state directory created by this workspace's binaries.
@@ -33,10 +35,20 @@ const STATE_ENTRIES: [&str; 15] = [
 const PREPARED_ENTRIES: [&str; 8] =
     ["addons", "manifests", "lost+found", ".snapshot", ".snapshots", ".zfs", ".keep", ".gitkeep"];
 
+/// Duplicates of the locks that [`StateDir::hold_until_exit`] keeps, by the lock file's path. `None` in a process that
+/// may go on after its role has ended.
+static HELD_UNTIL_EXIT: Mutex<Option<BTreeMap<PathBuf, File>>> = Mutex::new(None);
+
+/// Declares that this process exits when its role ends.
+pub(crate) fn exit_follows_role() {
+    HELD_UNTIL_EXIT.lock().get_or_insert_default();
+}
+
 /// An exclusive lock on a state directory, released on drop.
 #[derive(Debug)]
 pub struct StateDir {
-    _lock: File,
+    path: PathBuf,
+    file: File,
 }
 
 impl StateDir {
@@ -47,15 +59,29 @@ impl StateDir {
     pub fn open(dir: &Path) -> Result<Self, Failure> {
         make_private(dir)?;
         let lock = dir.join("lock");
+        if let Some(held) = &mut *HELD_UNTIL_EXIT.lock() {
+            held.remove(&lock);
+        }
         let file = File::options().create(true).truncate(false).write(true).open(&lock);
         let file = file.map_err(|error| format!("{}: {error}", lock.display()))?;
         match file.try_lock() {
-            Ok(()) => Ok(Self { _lock: file }),
+            Ok(()) => Ok(Self { path: lock, file }),
             Err(fs::TryLockError::WouldBlock) => {
                 Err(format!("another process uses {}: stop it first", dir.display()).into())
             }
             Err(fs::TryLockError::Error(error)) => Err(format!("{}: {error}", lock.display()).into()),
         }
+    }
+
+    /// In a process that exits when its role ends, keeps other processes out until then. A role's last tasks end,
+    /// and its store closes, only when the tokio runtime shuts down. This process can open the directory again.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn hold_until_exit(self) -> Self {
+        if let (Some(held), Ok(duplicate)) = (&mut *HELD_UNTIL_EXIT.lock(), self.file.try_clone()) {
+            held.insert(self.path.clone(), duplicate);
+        }
+        self
     }
 }
 
@@ -191,6 +217,15 @@ mod tests {
         assert_eq!(holder(dir.path()), Some(rustix::process::getpid()));
         drop(held);
         assert_eq!(holder(dir.path()), None);
+    }
+
+    #[test]
+    fn lock_held_until_exit_excludes_only_other_processes() {
+        let dir = tempfile::tempdir().unwrap();
+        exit_follows_role();
+        drop(StateDir::open(dir.path()).unwrap().hold_until_exit());
+        assert!(File::open(dir.path().join("lock")).unwrap().try_lock().is_err());
+        StateDir::open(dir.path()).unwrap();
     }
 
     #[test]

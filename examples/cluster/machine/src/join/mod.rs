@@ -79,7 +79,8 @@ pub async fn join(
     match next.ok_or("interrupted while starting")?? {
         JoinOutcome::Nothing => Ok(()),
         JoinOutcome::StartOwnCluster => start::run(machine, shutdown).await,
-        JoinOutcome::StartNode { joined, lock: _lock } => {
+        JoinOutcome::StartNode { joined, lock } => {
+            let _lock = lock.hold_until_exit();
             lifecycle::run(shutdown, async |supervisor, progress| {
                 start(machine, *joined, &request, supervisor, progress).await
             })

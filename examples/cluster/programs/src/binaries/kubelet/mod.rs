@@ -49,7 +49,9 @@ pub fn main() -> ExitCode {
 
 async fn run(flags: &KubeletFlags, settings: Settings, shutdown: CancellationToken) -> Result<(), Failure> {
     // Simulated nodes store nothing and take no lock, so many can share one root directory.
-    let _root_dir_lock = (!flags.fake_runtime).then(|| StateDir::open(&flags.root_dir)).transpose()?;
+    let _root_dir_lock = (!flags.fake_runtime)
+        .then(|| StateDir::open(&flags.root_dir).map(StateDir::hold_until_exit))
+        .transpose()?;
     let supervisor = TaskSupervisor::new(&shutdown);
     supervisor.spawn_until_shutdown("systemd watchdog", crate::systemd::feed_watchdog());
     let client = identity::client(flags, &settings, &supervisor).await?;
