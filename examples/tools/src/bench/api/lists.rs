@@ -17,8 +17,8 @@ const CLIENTS: usize = 16;
 pub(super) struct ListWorkload;
 
 impl Workload<ApiServerBinary> for ListWorkload {
-    /// The server, a connection, and the server's RSS in MiB before the pods were created.
-    type Ready = (ApiServerProcess, Http1Connection, f64);
+    /// The server, and its RSS in MiB before the pods were created.
+    type Ready = (ApiServerProcess, f64);
 
     fn measurements(&self) -> Vec<(String, OptimizationGoal)> {
         let names = ["list-10000-ms", "list-10000-cpu-ms", "list-10000-rss-mib", "resident-per-100-bytes"];
@@ -30,11 +30,12 @@ impl Workload<ApiServerBinary> for ListWorkload {
         objects::create_service_account(&server).await?;
         let before = machine::memory(server.pid(), "VmRSS")?;
         create_pods(&server).await?;
-        let connection = server.client.connect().await?;
-        Ok((server, connection, before))
+        Ok((server, before))
     }
 
-    async fn sample(&self, (server, connection, before): &mut Self::Ready) -> Result<Vec<f64>, Failure> {
+    async fn sample(&self, (server, before): &mut Self::Ready) -> Result<Vec<f64>, Failure> {
+        // The server would close a connection that stays unused while the other server is prepared.
+        let mut connection = server.client.connect().await?;
         let (grown, mut size) = (machine::memory(server.pid(), "VmRSS")? - *before, 0.0);
         let (started, cpu) = (Instant::now(), server.cpu()?);
         for _ in 0..LISTS {
