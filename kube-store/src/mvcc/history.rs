@@ -62,6 +62,7 @@ impl KeyHistory {
     }
 
     /// Returns the oldest version from this revision and sub-revision on, or else the latest.
+    #[cfg(feature = "raft")]
     pub(super) fn version_from(&self, revision: Revision, sub: u32) -> &StoredKeyVersion {
         self.older.get(self.count_before(revision, sub)).unwrap_or(&self.latest)
     }
