@@ -12,8 +12,8 @@ use super::{Answer, Records};
 /// How far a pod's DNS search path is resolved server-side, like CoreDNS's `autopath`.
 ///
 /// A pod in `shop` that resolves `db.other` first queries `db.other.shop.svc.cluster.local`. The response is a CNAME to
-/// the name at which its search would end, with that name's addresses. Names below a Service in the pod's own namespace
-/// are always taken literally. If that name has no address of the queried family, the response is empty.
+/// the name at which its search would end, with that name's addresses. If it has none of the queried family, the response
+/// is empty. Names below a Service in the pod's own namespace are always taken literally.
 #[doc(alias = "autopath")]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]

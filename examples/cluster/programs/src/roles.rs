@@ -53,7 +53,7 @@ where
     W: Future<Output = Result<(), Failure>>,
 {
     allocator::set_purge_delay();
-    state_dir::exit_follows_role();
+    state_dir::enable_hold_until_exit();
     log.install();
     host::raise_open_files();
     reach::proxy::install();

@@ -39,8 +39,8 @@ const PREPARED_ENTRIES: [&str; 8] =
 /// may go on after its role has ended.
 static HELD_UNTIL_EXIT: Mutex<Option<BTreeMap<PathBuf, File>>> = Mutex::new(None);
 
-/// Declares that this process exits when its role ends.
-pub(crate) fn exit_follows_role() {
+/// Makes [`StateDir::hold_until_exit`] take effect. Only for a process that exits when its role ends.
+pub(crate) fn enable_hold_until_exit() {
     HELD_UNTIL_EXIT.lock().get_or_insert_default();
 }
 
@@ -222,7 +222,7 @@ mod tests {
     #[test]
     fn lock_held_until_exit_excludes_only_other_processes() {
         let dir = tempfile::tempdir().unwrap();
-        exit_follows_role();
+        enable_hold_until_exit();
         drop(StateDir::open(dir.path()).unwrap().hold_until_exit());
         assert!(File::open(dir.path().join("lock")).unwrap().try_lock().is_err());
         StateDir::open(dir.path()).unwrap();
