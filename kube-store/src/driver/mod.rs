@@ -3,6 +3,7 @@
 mod commit_latency;
 mod journal;
 mod maintenance;
+mod range_index;
 #[cfg(feature = "raft")]
 mod replicated;
 mod watcher;

@@ -4,12 +4,11 @@
 //! events from the MVCC history. A slow watcher therefore costs nothing until compaction overtakes it, and is
 //! then cancelled.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::ops::RangeInclusive;
 use std::task::Waker;
 
-use bytes::Bytes;
-
+use super::range_index::RangeIndex;
 use crate::mvcc::MvccState;
 use crate::{Event, EventFilter, KeyRange, Revision, WatchRequest};
 
@@ -17,10 +16,7 @@ use crate::{Event, EventFilter, KeyRange, Revision, WatchRequest};
 #[derive(Debug, Default)]
 pub(crate) struct WatcherRegistry {
     slots: HashMap<u64, RegisteredWatcher>,
-    /// Single-key watchers, indexed by key to avoid scanning all watchers.
-    by_key: HashMap<Bytes, BTreeSet<u64>>,
-    /// The watchers of key ranges, with their ranges. A typical change matches about 1% of these watchers.
-    ranges: BTreeMap<u64, KeyRange>,
+    ranges: RangeIndex,
     /// Watchers whose progress notification is deferred until the store reaches their start revision, ordered
     /// by that revision.
     deferred_progress: BTreeSet<(Revision, u64)>,
@@ -71,10 +67,7 @@ impl WatcherRegistry {
     pub(crate) fn add(&mut self, request: &WatchRequest, start: Revision, visible: Revision) -> u64 {
         let id = self.next_id;
         self.next_id += 1;
-        match &request.range {
-            KeyRange::Key(key) => self.by_key.entry(key.clone()).or_default().insert(id),
-            range => self.ranges.insert(id, range.clone()).is_none(),
-        };
+        self.ranges.insert(id, &request.range);
         let slot = RegisteredWatcher {
             range: request.range.clone(),
             filter: request.filter,
@@ -90,16 +83,8 @@ impl WatcherRegistry {
 
     pub(crate) fn remove(&mut self, id: u64) {
         let Some(slot) = self.slots.remove(&id) else { return };
-        self.ranges.remove(&id);
+        self.ranges.remove(id, &slot.range);
         self.deferred_progress.remove(&(slot.start, id));
-        if let KeyRange::Key(key) = &slot.range
-            && let Some(ids) = self.by_key.get_mut(key)
-        {
-            ids.remove(&id);
-            if ids.is_empty() {
-                self.by_key.remove(key);
-            }
-        }
     }
 
     pub(crate) fn watcher_count(&self) -> u64 {
@@ -120,10 +105,8 @@ impl WatcherRegistry {
         }
         for revision in revisions {
             for event in state.events(revision).unwrap_or_default().iter() {
-                let by_key = self.by_key.get(&event.kv.key).into_iter().flatten();
-                let by_range = self.ranges.iter().filter(|(_, range)| range.contains(&event.kv.key));
-                for id in by_key.chain(by_range.map(|(id, _)| id)) {
-                    if let Some(slot) = self.slots.get_mut(id)
+                for id in self.ranges.containing(&event.kv.key) {
+                    if let Some(slot) = self.slots.get_mut(&id)
                         && slot.matches(event)
                     {
                         slot.mark_pending(revision, &mut woken);
