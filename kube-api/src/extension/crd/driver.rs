@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
+use std::{iter, mem};
 
 use bytes::Bytes;
-use futures::FutureExt;
 use kube_api_http::request::{ListOptions, QueryParams};
 use kube_api_http::user::User;
 use kube_api_kinds::apply::LiveObject;
@@ -14,7 +14,10 @@ use kube_api_kinds::crd::{GROUP, PLURAL, conditions};
 use kube_api_kinds::kinds::{Kind, ResourceOrSubresource};
 use kube_api_schema::error::{Error, Result};
 use kube_api_schema::object::meta;
-use kube_api_storage::cache::{CacheEntry, CacheWatcher, CachedList, ObjectFilter, WatchCache, WatchStart};
+use kube_api_storage::cache::{
+    CacheEntry, CacheWatcher, CachedList, ObjectFilter, WatchCache, WatchEventType, WatchMessage, WatchStart,
+};
+use kube_store::Revision;
 use kube_store_diagnostics::Outage;
 use serde_json::Value;
 
@@ -35,13 +38,14 @@ const MAX_BACKOFF: Duration = Duration::from_secs(10);
 /// Fails if the CRDs cannot be read.
 pub(crate) async fn start(registry: &Arc<Registry>) -> Result<()> {
     let Ok(kind) = registry.kind(GROUP, "v1", PLURAL) else { return Ok(()) };
-    let mut controller = CrdController { kind, crds: BTreeMap::new() };
+    let mut controller = CrdController::new(kind);
     let (cache, filter) = controller.watch_source(registry)?;
     cache.wait_for_own_writes().await?;
-    let entries = cache.list(&filter, 0).entries;
+    let CachedList { revision, entries, .. } = cache.list(&filter, 0);
+    controller.replace(revision, entries.into_iter().map(WatchMessage::added));
     // Startup serves the CRDs' kinds but defers their status updates, because an admission webhook for those
     // updates may run in this same cluster.
-    let changes = controller.update_cache(&entries).await;
+    let changes = controller.update_cache().await;
     registry.shared_catalog.update_crd_kinds(&changes);
     tokio::spawn(controller.run(Arc::downgrade(registry)));
     Ok(())
@@ -52,9 +56,17 @@ pub(crate) async fn start(registry: &Arc<Registry>) -> Result<()> {
 struct CrdController {
     kind: Arc<Kind>,
     crds: BTreeMap<Bytes, CachedCrd>,
+    /// The CRDs that have changed since `crds` was updated; `None` for a deleted one.
+    unapplied: BTreeMap<Bytes, Option<Arc<CacheEntry>>>,
+    /// The revision up to which changes have been observed.
+    revision: Revision,
 }
 
 impl CrdController {
+    fn new(kind: Arc<Kind>) -> Self {
+        Self { kind, crds: BTreeMap::new(), unapplied: BTreeMap::new(), revision: 0 }
+    }
+
     fn watch_source(&self, registry: &Registry) -> Result<(WatchCache, ObjectFilter)> {
         let everything = ListOptions::parse(&QueryParams::default(), true)?;
         let filter = registry.filter(&self.kind, "", "", &everything)?;
@@ -90,29 +102,56 @@ impl CrdController {
 
     /// Reconciles on every CRD change, until the watch ends and events may have been missed.
     async fn process_watch(&mut self, registry: &Weak<Registry>, mut watcher: CacheWatcher) {
-        while watcher.next().await.is_some() {
-            let (mut backoff, mut outage) = (INITIAL_BACKOFF, Outage::default());
-            loop {
-                // Drain pending events, so that a burst causes one reconcile.
-                while let Some(Some(_)) = watcher.next().now_or_never() {}
-                let Some(registry) = registry.upgrade() else { return };
-                let Err(error) = self.reconcile(&registry).await else { break outage.recovered() };
-                drop(registry);
-                outage.failed("sync the CustomResourceDefinitions", &error);
-                // A new change cuts the backoff short.
-                if let Ok(None) = tokio::time::timeout(backoff, watcher.next()).await {
-                    return;
+        self.replace(watcher.revision, iter::from_fn(|| watcher.next_initial()));
+        let (mut backoff, mut outage) = (INITIAL_BACKOFF, Outage::default());
+        loop {
+            // Drain pending events, so that a burst causes one reconcile.
+            while let Ok(message) = watcher.try_next() {
+                self.observe(message);
+            }
+            let Some(registry) = registry.upgrade() else { return };
+            let outcome = self.reconcile(&registry).await;
+            drop(registry);
+            let next = match outcome {
+                Ok(()) => {
+                    outage.recovered();
+                    backoff = INITIAL_BACKOFF;
+                    Ok(watcher.next().await)
                 }
-                backoff = (backoff * 2).min(MAX_BACKOFF);
+                Err(error) => {
+                    outage.failed("sync the CustomResourceDefinitions", &error);
+                    // A new change cuts the backoff short.
+                    let next = tokio::time::timeout(backoff, watcher.next());
+                    backoff = (backoff * 2).min(MAX_BACKOFF);
+                    next.await
+                }
+            };
+            match next {
+                Ok(Some(message)) => self.observe(message),
+                Ok(None) => return,
+                Err(_elapsed) => {}
             }
         }
     }
 
+    /// Records the complete list of CRDs. Cached CRDs that it omits have been deleted. After a restore,
+    /// `revision` may be lower than before.
+    fn replace(&mut self, revision: Revision, existing: impl Iterator<Item = WatchMessage>) {
+        self.revision = revision;
+        self.unapplied = self.crds.keys().map(|key| (key.clone(), None)).collect();
+        existing.for_each(|message| self.observe(message));
+    }
+
+    fn observe(&mut self, message: WatchMessage) {
+        let WatchMessage::Change(event) = message else { return };
+        self.revision = self.revision.max(event.entry.revision());
+        let entry = (event.kind != WatchEventType::Deleted).then(|| Arc::clone(&event.entry));
+        self.unapplied.insert(event.entry.key.clone(), entry);
+    }
+
     /// Reconciles all CRDs: accepts names, serves the established CRDs, and starts cleanup for terminating ones.
     async fn reconcile(&mut self, registry: &Arc<Registry>) -> Result<()> {
-        let (cache, filter) = self.watch_source(registry)?;
-        let CachedList { revision, entries, .. } = cache.list(&filter, 0);
-        let changes = self.update_cache(&entries).await;
+        let changes = self.update_cache().await;
         registry.shared_catalog.update_crd_kinds(&changes);
         let (mut has_written, mut outcome) = (false, Ok(()));
         for updated in self.status_updates(&registry.config.clock.rfc3339()) {
@@ -135,49 +174,35 @@ impl CrdController {
         if !has_written {
             registry
                 .crd_revision
-                .send_if_modified(|updated| std::mem::replace(updated, revision) != revision);
+                .send_if_modified(|updated| mem::replace(updated, self.revision) != self.revision);
         }
         outcome
     }
 
-    /// Brings the cached CRDs in line with `entries`, which are sorted by key, and returns the changed kinds.
-    async fn update_cache(&mut self, entries: &[Arc<CacheEntry>]) -> Vec<CrdKindsChange> {
-        let (outdated, changed) = self.compare(entries);
-        let mut before: BTreeMap<_, _> =
-            outdated.iter().filter_map(|key| self.crds.remove_entry(key)).collect();
+    /// Applies the observed changes to the cached CRDs, and returns the changed kinds.
+    async fn update_cache(&mut self) -> Vec<CrdKindsChange> {
         let mut changes = Vec::new();
-        for entry in changed {
-            match CachedCrd::parse(self.kind.level(), entry, before.get(&entry.key)) {
-                Ok(next) => {
-                    if before.remove(&entry.key).is_none_or(|old| !Arc::ptr_eq(&old.rows, &next.rows)) {
-                        changes.push((entry.key.clone(), Some(Arc::clone(&next.rows))));
-                    }
-                    self.crds.insert(entry.key.clone(), next);
-                }
-                Err(error) => tracing::error!(key = ?entry.key, %error, "skipping malformed CRD"),
+        for (key, entry) in mem::take(&mut self.unapplied) {
+            if self.crds.get(&key).zip(entry.as_ref()).is_some_and(|(crd, entry)| crd.is_parsed_from(entry)) {
+                continue;
             }
-            // Parsing a CRD is slow, so let other tasks run.
-            tokio::task::yield_now().await;
+            let old = self.crds.remove(&key);
+            let new = entry.and_then(|entry| {
+                CachedCrd::parse(self.kind.level(), &entry, old.as_ref())
+                    .inspect_err(|error| tracing::error!(?key, %error, "skipping malformed CRD"))
+                    .ok()
+            });
+            let kinds = new.as_ref().map(|crd| Arc::clone(&crd.rows));
+            if old.as_ref().map(|crd| Arc::as_ptr(&crd.rows)) != kinds.as_ref().map(Arc::as_ptr) {
+                changes.push((key.clone(), kinds));
+            }
+            if let Some(new) = new {
+                self.crds.insert(key, new);
+                // Parsing a CRD is slow, so let other tasks run.
+                tokio::task::yield_now().await;
+            }
         }
-        changes.extend(before.into_keys().map(|key| (key, None)));
         changes
-    }
-
-    /// Returns the keys of the cached CRDs that were changed or deleted, and the entries that are new or changed.
-    fn compare<'e>(&self, entries: &'e [Arc<CacheEntry>]) -> (Vec<Bytes>, Vec<&'e Arc<CacheEntry>>) {
-        let (mut outdated, mut changed, mut cached) = (Vec::new(), Vec::new(), self.crds.iter().peekable());
-        for entry in entries {
-            while let Some((key, _)) =
-                cached.next_if(|(key, crd)| !crd.is_parsed_from(entry) && **key <= entry.key)
-            {
-                outdated.push(key.clone());
-            }
-            if cached.next_if(|(_, crd)| crd.is_parsed_from(entry)).is_none() {
-                changed.push(entry);
-            }
-        }
-        outdated.extend(cached.map(|(key, _)| key.clone()));
-        (outdated, changed)
     }
 
     /// Returns the CRDs whose status needs an update, with the new status set.
@@ -222,34 +247,81 @@ impl CrdController {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt;
+    use kube_api_http::config::Config;
     use kube_api_kinds::kinds::Kinds;
+    use kube_api_storage::cache::SharedWatchEvent;
+    use kube_store::MemoryStore;
 
     use super::*;
 
-    #[tokio::test]
-    async fn unchanged_crd_is_not_parsed_again() {
-        let kind = Kinds::builtin().find(GROUP, "v1", PLURAL).unwrap().clone();
+    fn crd_kind() -> Arc<Kind> {
+        Kinds::builtin().find(GROUP, "v1", PLURAL).unwrap().clone()
+    }
+
+    fn event(kind: WatchEventType, key: &'static str, revision: Revision) -> WatchMessage {
         let stored = Bytes::from(r#"{"metadata":{"name":"as.example.com"}}"#);
-        let at =
-            |revision| [Arc::new(CacheEntry::new(&kind, "/a".into(), stored.clone(), revision).unwrap())];
-        let (mut controller, first) = (CrdController { kind: kind.clone(), crds: BTreeMap::new() }, at(2));
-        // Counts parsed CRDs by counting yields, because `update_cache` yields after each CRD that it parses.
-        let mut parses = |entries: &[_]| controller.update_cache(entries).now_or_never().is_none();
-        assert_eq!([parses(&first), parses(&first), parses(&at(3))], [true, false, true]);
+        let entry = CacheEntry::new(&crd_kind(), key.into(), stored, revision).unwrap();
+        WatchMessage::Change(Arc::new(SharedWatchEvent::new(kind, Arc::new(entry))))
+    }
+
+    fn added(key: &'static str) -> WatchMessage {
+        event(WatchEventType::Added, key, 2)
+    }
+
+    /// Returns the keys whose kinds have changed, and whether each still exists.
+    async fn changed_kinds(controller: &mut CrdController) -> Vec<(Bytes, bool)> {
+        controller.update_cache().await.into_iter().map(|(key, kinds)| (key, kinds.is_some())).collect()
     }
 
     #[tokio::test]
-    async fn only_changed_crds_reach_catalog() {
-        let kind = Kinds::builtin().find(GROUP, "v1", PLURAL).unwrap().clone();
-        let stored = Bytes::from(r#"{"metadata":{"name":"as.example.com"}}"#);
-        let entry =
-            |key: &'static str| Arc::new(CacheEntry::new(&kind, key.into(), stored.clone(), 2).unwrap());
-        let [a, b, c, d] = ["/a", "/b", "/c", "/d"].map(entry);
-        let mut controller = CrdController { kind: kind.clone(), crds: BTreeMap::new() };
-        assert_eq!(controller.update_cache(&[a.clone(), c, d]).await.len(), 3);
-        let changes = controller.update_cache(&[a, b, entry("/d")]).await;
-        let changes: Vec<_> = changes.into_iter().map(|(key, kinds)| (key, kinds.is_some())).collect();
-        assert_eq!(changes, [(Bytes::from("/b"), true), (Bytes::from("/c"), false)]);
+    async fn unchanged_crd_is_not_parsed_again() {
+        let (mut controller, first) = (CrdController::new(crd_kind()), added("/a"));
+        // Counts parsed CRDs by counting yields, because `update_cache` yields after each CRD that it parses.
+        let mut parses = |message: &WatchMessage| {
+            controller.replace(2, iter::once(message.clone()));
+            controller.update_cache().now_or_never().is_none()
+        };
+        assert_eq!([parses(&first), parses(&first), parses(&added("/a"))], [true, false, true]);
+    }
+
+    #[tokio::test]
+    async fn crd_relist_reports_only_changed_kinds() {
+        let (mut controller, a) = (CrdController::new(crd_kind()), added("/a"));
+        controller.replace(2, [a.clone(), added("/c"), added("/d")].into_iter());
+        assert_eq!(changed_kinds(&mut controller).await.len(), 3);
+        controller.replace(2, [a, added("/b"), added("/d")].into_iter());
+        assert_eq!(changed_kinds(&mut controller).await, [("/b".into(), true), ("/c".into(), false)]);
         assert_eq!(Vec::from_iter(controller.crds.keys()), ["/a", "/b", "/d"]);
+    }
+
+    #[tokio::test]
+    async fn last_event_of_each_crd_wins() {
+        let mut controller = CrdController::new(crd_kind());
+        controller.replace(2, [added("/a"), added("/b")].into_iter());
+        controller.update_cache().await;
+        controller.observe(event(WatchEventType::Deleted, "/a", 3));
+        controller.observe(event(WatchEventType::Added, "/c", 4));
+        controller.observe(event(WatchEventType::Deleted, "/c", 5));
+        assert_eq!(changed_kinds(&mut controller).await, [("/a".into(), false)]);
+        assert_eq!(Vec::from_iter(controller.crds.keys()), ["/b"]);
+        assert_eq!(controller.revision, 5);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn empty_relist_at_lower_revision_removes_all_crds() {
+        let (store, kinds) = (Arc::new(MemoryStore::new()), Arc::clone(Kinds::builtin()));
+        let registry = Arc::new(Registry::start(store, kinds, Config::default(), Vec::new()));
+        let mut controller = CrdController::new(crd_kind());
+        controller.replace(99, iter::once(added("/a")));
+        controller.reconcile(&registry).await.unwrap();
+
+        let (cache, filter) = controller.watch_source(&registry).unwrap();
+        cache.wait_ready().await.unwrap();
+        let watcher = cache.watch(filter, WatchStart::Current, false).unwrap();
+        let (revision, weak) = (watcher.revision, Arc::downgrade(&registry));
+        tokio::time::timeout(MAX_BACKOFF, controller.process_watch(&weak, watcher)).await.unwrap_err();
+        assert!(controller.crds.is_empty());
+        assert_eq!(*registry.crd_revision.borrow(), revision);
     }
 }
