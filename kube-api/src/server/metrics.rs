@@ -12,6 +12,7 @@ mod store;
 use std::borrow::Cow;
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use http::{HeaderValue, Method, Response};
 use kube_api_http::body::Body;
@@ -32,6 +33,9 @@ type LabelValue = Cow<'static, str>;
 /// The label value for any resource or subresource that the server does not know.
 const OTHER: LabelValue = LabelValue::Borrowed("other");
 const NONE: LabelValue = LabelValue::Borrowed("");
+
+/// Only one in this many DELETE requests for CRDs prunes their series, because pruning visits all series.
+const CRD_DELETES_PER_PRUNE: usize = 64;
 
 /// The metric labels of a request. They come from the server's own tables, so a client cannot create new
 /// label values.
@@ -99,6 +103,7 @@ pub(crate) struct ApiServerMetrics {
     requests: RequestMetrics,
     /// The object registry and the store request metrics, used to prune the series of deleted CRDs.
     stored: Option<(Arc<crate::registry::Registry>, StoreMetrics)>,
+    crd_deletes: AtomicUsize,
 }
 
 impl ApiServerMetrics {
@@ -118,7 +123,7 @@ impl ApiServerMetrics {
     fn empty() -> Self {
         let (mut registry, requests) = (Registry::default(), RequestMetrics::default());
         registry.register_collector(Box::new(requests.clone()));
-        Self { registry, requests, stored: None }
+        Self { registry, requests, stored: None, crd_deletes: AtomicUsize::new(0) }
     }
 
     /// Returns the Prometheus registry, where other modules register their collectors.
@@ -134,7 +139,10 @@ impl ApiServerMetrics {
     /// Records a request. The returned observer tracks the response until it is dropped.
     pub(crate) fn observe(&self, target: RequestLabels, outcome: RequestOutcome) -> ResponseMetricsRecorder {
         // Also prune the series of deleted CRDs here, in case the metrics are never scraped.
-        if target.verb == "DELETE" && target.resource == "customresourcedefinitions" {
+        if target.verb == "DELETE"
+            && target.resource == "customresourcedefinitions"
+            && self.crd_deletes.fetch_add(1, Ordering::Relaxed).is_multiple_of(CRD_DELETES_PER_PRUNE)
+        {
             self.prune_deleted_crd_series();
         }
         self.requests.observe(target, outcome)
