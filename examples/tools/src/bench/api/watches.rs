@@ -57,7 +57,7 @@ impl Workload<ApiServerBinary> for WatchWorkload {
                 let (_connection, mut body) = (connection, response.into_body());
                 while let Some(Ok(frame)) = body.frame().await {
                     let data = frame.into_data().unwrap_or_default();
-                    let events = data.iter().filter(|byte| **byte == b'\n').count();
+                    let events = memchr::memchr_iter(b'\n', &data).count();
                     count.send_modify(|count| *count += events);
                 }
             });
