@@ -1,6 +1,9 @@
 //! Tests etcd's cluster membership and maintenance APIs.
 
+use std::time::Duration;
+
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType, MemberAddOptions};
+use test_support::Deadline;
 
 use super::{StoreProcess, error_message};
 
@@ -8,6 +11,11 @@ use super::{StoreProcess, error_message};
 async fn membership_api_adds_updates_and_removes_learner() {
     let server = StoreProcess::start().await;
     let mut client = server.client().await;
+    // A member already serves while it publishes its client URLs.
+    let deadline = Deadline::start();
+    while client.member_list().await.unwrap().members()[0].client_urls().is_empty() {
+        deadline.sleep(Duration::from_millis(20)).await;
+    }
     let list = client.member_list().await.unwrap();
     let [local_member] = list.members() else { panic!("{list:?}") };
     assert_eq!((local_member.name(), local_member.is_learner()), ("one", false));
