@@ -34,9 +34,6 @@ type LabelValue = Cow<'static, str>;
 const OTHER: LabelValue = LabelValue::Borrowed("other");
 const NONE: LabelValue = LabelValue::Borrowed("");
 
-/// Only one in this many DELETE requests for CRDs prunes their series, because pruning visits all series.
-const CRD_DELETES_PER_PRUNE: usize = 64;
-
 /// The metric labels of a request. They come from the server's own tables, so a client cannot create new
 /// label values.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -103,7 +100,8 @@ pub(crate) struct ApiServerMetrics {
     requests: RequestMetrics,
     /// The object registry and the store request metrics, used to prune the series of deleted CRDs.
     stored: Option<(Arc<crate::registry::Registry>, StoreMetrics)>,
-    crd_deletes: AtomicUsize,
+    /// The number of series that the last pruning kept.
+    series_after_prune: AtomicUsize,
 }
 
 impl ApiServerMetrics {
@@ -123,7 +121,7 @@ impl ApiServerMetrics {
     fn empty() -> Self {
         let (mut registry, requests) = (Registry::default(), RequestMetrics::default());
         registry.register_collector(Box::new(requests.clone()));
-        Self { registry, requests, stored: None, crd_deletes: AtomicUsize::new(0) }
+        Self { registry, requests, stored: None, series_after_prune: AtomicUsize::new(0) }
     }
 
     /// Returns the Prometheus registry, where other modules register their collectors.
@@ -138,11 +136,9 @@ impl ApiServerMetrics {
 
     /// Records a request. The returned observer tracks the response until it is dropped.
     pub(crate) fn observe(&self, target: RequestLabels, outcome: RequestOutcome) -> ResponseMetricsRecorder {
-        // Also prune the series of deleted CRDs here, in case the metrics are never scraped.
-        if target.verb == "DELETE"
-            && target.resource == "customresourcedefinitions"
-            && self.crd_deletes.fetch_add(1, Ordering::Relaxed).is_multiple_of(CRD_DELETES_PER_PRUNE)
-        {
+        // Also prune the series of deleted CRDs here, in case the metrics are never scraped. Pruning visits
+        // all series, so it waits until their number has doubled.
+        if self.series_count() > 2 * self.series_after_prune.load(Ordering::Relaxed) {
             self.prune_deleted_crd_series();
         }
         self.requests.observe(target, outcome)
@@ -161,6 +157,11 @@ impl ApiServerMetrics {
         };
         self.requests.retain(|target| should_keep(&target.group, &target.resource));
         calls.retain(should_keep);
+        self.series_after_prune.store(self.series_count(), Ordering::Relaxed);
+    }
+
+    fn series_count(&self) -> usize {
+        self.requests.series_count() + self.stored.as_ref().map_or(0, |(_, calls)| calls.resource_count())
     }
 
     /// Renders the metrics in the format that this `Accept` header prefers.
@@ -265,6 +266,23 @@ mod tests {
         }
         drop(watching);
         assert!(scrape(&metrics).contains(&format!("apiserver_longrunning_requests{}}} 0", of("WATCH", ""))));
+    }
+
+    #[tokio::test]
+    async fn series_of_deleted_crds_are_bounded_without_scrapes() {
+        let store = Arc::new(kube_store::MemoryStore::new());
+        let server = crate::ApiServer::builder(store).build().await.unwrap();
+        let metrics = &server.0.metrics;
+        let observe = |group: &'static str, resource: String| {
+            let labels = RequestLabels::new(Kinds::builtin(), None, &Method::GET, false);
+            let labels = RequestLabels { group: group.into(), resource: resource.into(), ..labels };
+            drop(metrics.observe(labels, outcome(StatusCode::OK)));
+        };
+        observe("networking.k8s.io", "ingresses".to_owned());
+        let served = metrics.series_count();
+        (0..10 * served).for_each(|number| observe("example.com", format!("deleted{number}")));
+        assert!(metrics.series_count() <= 2 * served + 1, "{}", metrics.series_count());
+        assert!(scrape(metrics).contains(r#"version="",resource="ingresses""#));
     }
 
     #[test]

@@ -88,6 +88,10 @@ impl RequestMetrics {
         Arc::clone(self.series.write().entry(target).or_insert_with(|| Arc::new(RequestMetricSeries::new())))
     }
 
+    pub(super) fn series_count(&self) -> usize {
+        self.series.read().len()
+    }
+
     /// Drops the series for which `should_keep` returns `false`.
     pub(super) fn retain(&self, should_keep: impl Fn(&RequestLabels) -> bool) {
         self.series.write().retain(|target, _| should_keep(target));

@@ -83,6 +83,10 @@ impl StoreMetrics {
         Arc::clone(self.0.write().entry(resource.into()).or_insert_with(|| Arc::new(new())))
     }
 
+    pub(super) fn resource_count(&self) -> usize {
+        self.0.read().len()
+    }
+
     /// Drops the series of resources for which `should_keep(group, plural)` returns `false`.
     pub(super) fn retain(&self, should_keep: impl Fn(&str, &str) -> bool) {
         self.0.write().retain(|resource, _| match resource.split_once('/') {
