@@ -9,6 +9,7 @@ use kube_netproxy::dns::{self, Dns};
 use kube_netproxy::policy::Policies;
 use kube_netproxy::{Config, Dataplane, Nftables, compile};
 use serde_json::{from_value, json};
+use test_support::retry_on_interrupt;
 use tokio_util::sync::CancellationToken;
 
 use crate::dns::{answer_data, query_message};
@@ -82,7 +83,7 @@ async fn as_root_dns_serves_a_and_aaaa_over_both_families() {
         for (kind, expected) in [(RecordType::A, "10.96.0.10"), (RecordType::AAAA, "fd00:96::10")] {
             socket.send(&query_message("web.default.svc.cluster.local.", kind).to_vec().unwrap()).unwrap();
             let mut buffer = [0; 512];
-            let length = socket.recv(&mut buffer).unwrap();
+            let length = retry_on_interrupt(|| socket.recv(&mut buffer)).unwrap();
             assert_eq!(answer_data(&Message::from_vec(&buffer[..length]).unwrap()), [expected]);
         }
     }

@@ -7,7 +7,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use rustix::thread::{UnshareFlags, gettid};
-use test_support::{require_programs, require_root};
+use test_support::{require_programs, require_root, retry_on_interrupt};
 
 type NetNsTask = Box<dyn FnOnce() + Send>;
 
@@ -167,7 +167,7 @@ pub(crate) fn udp_client(from: &NetNs, target: &str) -> UdpSocket {
 pub(crate) fn probe_udp(socket: &UdpSocket) -> ProbeResult {
     socket.send(b"?")?;
     let mut buffer = [0; 64];
-    let length = socket.recv(&mut buffer)?;
+    let length = retry_on_interrupt(|| socket.recv(&mut buffer))?;
     Ok(parse_reply(&String::from_utf8_lossy(&buffer[..length])))
 }
 

@@ -6,6 +6,7 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use kube_netproxy::{Dataplane, Nftables};
+use rustix::io::retry_on_intr;
 use rustix::net::{self, AddressFamily, RecvFlags, SendFlags, SocketType, ipproto, sockopt};
 use serde_json::json;
 
@@ -48,7 +49,8 @@ impl SctpPeer {
     /// Receives a packet and returns its source address, its source and destination ports, and its chunk type.
     fn receive(&self) -> (Ipv4Addr, [u16; 2], u8) {
         let mut buffer = [0; 256];
-        let (length, _) = net::recv(&self.0, &mut buffer, RecvFlags::empty()).expect("a packet");
+        let (length, _) =
+            retry_on_intr(|| net::recv(&self.0, &mut buffer, RecvFlags::empty())).expect("a packet");
         let sender = Ipv4Addr::from(*buffer[12..].first_chunk::<4>().expect("an address"));
         let packet = &buffer[usize::from(buffer[0] & 15) * 4..length];
         let port = |offset: usize| u16::from_be_bytes([packet[offset], packet[offset + 1]]);

@@ -17,6 +17,7 @@ use kube_node::network::mesh::{Mesh, MeshConfig, MeshNode, Mode, Router};
 use kube_node::network::{NetworkConfig, RoutedNetwork};
 use kube_node::seam::{NetworkPlugin, PodNetwork, SandboxId};
 use serde_json::json;
+use test_support::retry_on_interrupt;
 use tokio_util::sync::CancellationToken;
 
 use super::node::{TestNetns, in_netns};
@@ -254,7 +255,7 @@ impl PodUdpListener {
     /// Receives the next datagram, and returns its payload and source IP.
     fn receive(&self) -> (String, String) {
         let mut buffer = [0; 16];
-        let (length, from) = self.socket.recv_from(&mut buffer).unwrap();
+        let (length, from) = retry_on_interrupt(|| self.socket.recv_from(&mut buffer)).unwrap();
         (String::from_utf8_lossy(&buffer[..length]).into_owned(), from.ip().to_string())
     }
 
