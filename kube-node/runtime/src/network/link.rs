@@ -8,12 +8,13 @@ use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use ipnet::IpNet;
 use kube_node_seam::{Error, Result};
 use netlink_packet_core::{NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE};
 use netlink_packet_route::RouteNetlinkMessage as Message;
-use netlink_packet_route::link::{InfoData, InfoKind, InfoVeth, LinkAttribute, LinkInfo, LinkMessage};
+use netlink_packet_route::link::{InfoData, InfoKind, InfoVeth, LinkAttribute, LinkInfo, LinkMessage, State};
 use netlink_packet_route::route::{RouteAttribute, RouteFlags, RouteScope, RouteType};
 
 use super::family::IpFamily;
@@ -30,6 +31,9 @@ pub(super) const LOOPBACK: u32 = 1;
 /// Netlink flags: `CREATE` fails if the object exists, while `REPLACE` overwrites it.
 const CREATE: u16 = NLM_F_CREATE | NLM_F_EXCL;
 const REPLACE: u16 = NLM_F_CREATE | NLM_F_REPLACE;
+const LINK_POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// Enough polls for two seconds, since the kernel may defer a link's state change by one.
+const MAX_LINK_POLLS: u32 = 2000;
 
 /// A pod's veth pair.
 #[derive(Clone, Debug)]
@@ -86,11 +90,13 @@ pub(crate) async fn loopback_up(netns: PathBuf) -> Result<()> {
     done.map_err(Error::io("bring up the pod's loopback interface"))
 }
 
-fn interface_not_found(interface: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::NotFound, format!("interface {interface} is gone"))
+/// Returns the index of an interface that must exist.
+fn require_interface(routes: &NetnsSocket, name: &str) -> io::Result<u32> {
+    let not_found = || io::Error::new(io::ErrorKind::NotFound, format!("interface {name} is gone"));
+    routes.interface_index(name)?.ok_or_else(not_found)
 }
 
-/// The host's network namespace. Its methods block on netlink for a few milliseconds at most.
+/// The host's network namespace. Its methods block on netlink, usually for a few milliseconds.
 #[derive(Clone, Debug)]
 pub(super) struct HostNetns {
     pub(super) netns: Option<PathBuf>,
@@ -154,9 +160,7 @@ impl HostNetns {
         routes
             .execute(vec![(CREATE, veth.create_message(&netns))])
             .map_err(Error::io("create the veth pair"))?;
-        let set_up = self
-            .set_up_host_side(&routes, veth)
-            .and_then(|()| pod_end(veth).map_err(Error::io("set up the pod's end of the veth pair")));
+        let set_up = self.set_up_veth(&routes, veth);
         if set_up.is_err() {
             // Remove the partly configured veth pair, because an existing one is assumed to be fully set up.
             // Report the original error.
@@ -165,21 +169,38 @@ impl HostNetns {
         set_up
     }
 
-    fn set_up_host_side(&self, routes: &NetnsSocket, veth: &VethPair) -> Result<()> {
+    fn set_up_veth(&self, routes: &NetnsSocket, veth: &VethPair) -> Result<()> {
         let name = &veth.host.interface;
         self.set_veth_sysctls(&veth.host)?;
-        let index =
-            routes.interface_index(name).and_then(|index| index.ok_or_else(|| interface_not_found(name)));
-        index
-            .and_then(|index| routes.execute(veth.host.messages(index)))
-            .map_err(Error::io("set up the host's end of the veth pair"))
+        let failed = || Error::io("set up the host's end of the veth pair");
+        let index = require_interface(routes, name).map_err(failed())?;
+        routes.execute(veth.host.messages(index)).map_err(failed())?;
+        set_up_pod_side(veth).map_err(Error::io("set up the pod's end of the veth pair"))?;
+        wait_until_operational(routes, index).map_err(failed())
     }
 }
 
-fn pod_end(veth: &VethPair) -> io::Result<()> {
+/// Waits for a link's operational state to become `UP`.
+///
+/// The end of a veth pair that is brought up first has no carrier yet. When it gets one, a kernel worker
+/// activates its transmit queue, and until then it drops every packet. A timeout is not an error, since the
+/// link still comes up by itself.
+fn wait_until_operational(routes: &NetnsSocket, index: u32) -> io::Result<()> {
+    let up = LinkAttribute::OperState(State::Up);
+    for _ in 0..MAX_LINK_POLLS {
+        if routes.link(index)?.is_none_or(|link| link.attributes.contains(&up)) {
+            return Ok(());
+        }
+        #[expect(clippy::disallowed_methods, reason = "the kernel does not follow a paused clock")]
+        std::thread::sleep(LINK_POLL_INTERVAL);
+    }
+    tracing::warn!(index, "a pod's veth is not up yet, and may drop its first packets");
+    Ok(())
+}
+
+fn set_up_pod_side(veth: &VethPair) -> io::Result<()> {
     let routes = NetnsSocket::open(Some(&veth.netns), NetlinkSubsystem::Routing)?;
-    let index =
-        routes.interface_index(&veth.interface)?.ok_or_else(|| interface_not_found(&veth.interface))?;
+    let index = require_interface(&routes, &veth.interface)?;
     if veth.host.has_family(IpFamily::V6) {
         // A new network namespace may inherit `disable_ipv6=1`.
         let parameter = format!("net/ipv6/conf/{}/disable_ipv6", veth.interface);

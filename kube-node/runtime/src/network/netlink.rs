@@ -10,6 +10,8 @@ use kube_netproxy_netlink::message::{Ack, NetlinkBatch, ProtocolFamily};
 use kube_netproxy_netlink::socket;
 pub(super) use kube_netproxy_netlink::socket::NetlinkSubsystem;
 use netlink_packet_core::{NetlinkDeserializable, NetlinkMessage, NetlinkPayload, NetlinkSerializable};
+use netlink_packet_route::RouteNetlinkMessage;
+use netlink_packet_route::link::LinkMessage;
 use rustix::io::Errno;
 use rustix::net;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
@@ -75,6 +77,18 @@ impl NetnsSocket {
     /// Returns an interface's name, or `None` if it no longer exists.
     pub(super) fn interface_name(&self, index: u32) -> Option<String> {
         net::netdevice::index_to_name(&self.0, index).ok()
+    }
+
+    /// Returns an interface's flags and attributes, or `None` if the kernel's reply cannot be parsed.
+    pub(super) fn link(&self, index: u32) -> io::Result<Option<LinkMessage>> {
+        let (mut request, mut found) = (LinkMessage::default(), None);
+        request.header.index = index;
+        self.query(0, RouteNetlinkMessage::GetLink(request), |reply| {
+            if let RouteNetlinkMessage::NewLink(link) = reply {
+                found = Some(link);
+            }
+        })?;
+        Ok(found)
     }
 
     /// Sends one message, treating the `ignored` errnos as success.

@@ -8,9 +8,11 @@ use std::sync::Arc;
 
 use kube_node::network::{NetworkConfig, RoutedNetwork};
 use kube_node::seam::{NetworkPlugin, PodNetwork, PortMapping, Protocol, Runtime, SandboxFilter, SandboxId};
-use test_support::Deadline;
+use test_support::{Deadline, retry_on_interrupt};
 
 use super::node::{NodeFixture, TestNetns, in_netns, skip};
+
+const UDP_PORT: u16 = 8125;
 
 /// Accepts one connection in a network namespace, and responds with the client's IP.
 pub(super) fn serve(netns: &Path) -> (u16, std::thread::JoinHandle<()>) {
@@ -102,6 +104,32 @@ pub(super) async fn open(dir: &Path, host: &TestNetns) -> RoutedNetwork {
     network
 }
 
+fn bind_udp(netns: &TestNetns) -> UdpSocket {
+    let socket = in_netns(&netns.path, || UdpSocket::bind(("0.0.0.0", UDP_PORT)).unwrap()).join().unwrap();
+    socket.set_read_timeout(Some(std::time::Duration::from_secs(10))).unwrap();
+    socket
+}
+
+#[tokio::test]
+async fn as_root_first_packet_reaches_new_pod() {
+    if skip() {
+        return;
+    }
+    let (dir, host) = (tempfile::tempdir().unwrap(), TestNetns::new());
+    let (network, sender) = (open(dir.path(), &host).await, bind_udp(&host));
+    // The kernel activates a link asynchronously, and is late for only a few of many pods.
+    let namespaces: Vec<_> = (0..100).map(|_| TestNetns::new()).collect();
+    let receivers: Vec<_> = namespaces.iter().map(bind_udp).collect();
+    let add_and_send = async |number: usize| {
+        let status = network.add(&pod(&format!("pod-{number}"), &namespaces[number].path)).await.unwrap();
+        sender.send_to(b"x", (status.ips[0].addr(), UDP_PORT)).unwrap();
+    };
+    futures::future::join_all((0..namespaces.len()).map(&add_and_send)).await;
+    for receiver in receivers {
+        assert_eq!(retry_on_interrupt(|| receiver.recv(&mut [0; 8])).unwrap(), 1);
+    }
+}
+
 #[tokio::test]
 async fn as_root_udp_host_port_reaches_each_new_pod() {
     if skip() {
@@ -110,24 +138,20 @@ async fn as_root_udp_host_port_reaches_each_new_pod() {
     let (dir, host, client) = (tempfile::tempdir().unwrap(), TestNetns::new(), TestNetns::new());
     let network = open(dir.path(), &host).await;
     network.add(&pod("client", &client.path)).await.unwrap();
-    let bind = |netns: &TestNetns| {
-        in_netns(&netns.path, || UdpSocket::bind("0.0.0.0:8125").unwrap()).join().unwrap()
-    };
-    let sender = bind(&client);
+    let sender = bind_udp(&client);
     let send = || sender.send_to(b"x", "10.98.0.1:125").unwrap();
     // The flow begins before any pod has the port.
     send();
     for name in ["first", "second"] {
         let netns = TestNetns::new();
         let mapping =
-            |protocol| PortMapping { protocol, container_port: 8125, host_port: 125, host_ip: None };
+            |protocol| PortMapping { protocol, container_port: UDP_PORT, host_port: 125, host_ip: None };
         let port_mappings = vec![mapping(Protocol::Udp), mapping(Protocol::Sctp)];
         let server = PodNetwork { port_mappings, ..pod(name, &netns.path) };
         network.add(&server).await.unwrap();
-        let receiver = bind(&netns);
-        receiver.set_read_timeout(Some(std::time::Duration::from_secs(10))).unwrap();
+        let receiver = bind_udp(&netns);
         send();
-        assert_eq!(receiver.recv(&mut [0; 8]).unwrap(), 1, "{name}");
+        assert_eq!(retry_on_interrupt(|| receiver.recv(&mut [0; 8])).unwrap(), 1, "{name}");
         network.remove(&server).await.unwrap();
     }
 }

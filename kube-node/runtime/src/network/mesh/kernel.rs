@@ -77,13 +77,7 @@ impl RtnetlinkClient {
     }
 
     fn link(&self, index: u32) -> Result<Option<LinkMessage>> {
-        let mut found = None;
-        let result = self.socket.query(0, Message::GetLink(message::link(index)), |reply| {
-            if let Message::NewLink(link) = reply {
-                found = Some(link);
-            }
-        });
-        result.map(|()| found).map_err(Error::io(format!("get interface {index}")))
+        self.socket.link(index).map_err(Error::io(format!("get interface {index}")))
     }
 
     /// Returns the MTU of the interface that has this address, or `None` if no interface or only loopback has it.
