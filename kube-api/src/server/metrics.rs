@@ -137,7 +137,8 @@ impl ApiServerMetrics {
     /// Records a request. The returned observer tracks the response until it is dropped.
     pub(crate) fn observe(&self, target: RequestLabels, outcome: RequestOutcome) -> ResponseMetricsRecorder {
         // Also prune the series of deleted CRDs here, in case the metrics are never scraped. Pruning visits
-        // all series, so it waits until their number has doubled.
+        // all series, so it waits until their number has doubled. Pruning on DELETE requests would miss the
+        // CRDs that are deleted through another API server.
         if self.series_count() > 2 * self.series_after_prune.load(Ordering::Relaxed) {
             self.prune_deleted_crd_series();
         }
@@ -160,6 +161,7 @@ impl ApiServerMetrics {
         self.series_after_prune.store(self.series_count(), Ordering::Relaxed);
     }
 
+    /// Counts the request and store series, where those of one label set or stored resource count as one.
     fn series_count(&self) -> usize {
         self.requests.series_count() + self.stored.as_ref().map_or(0, |(_, calls)| calls.resource_count())
     }
@@ -279,9 +281,9 @@ mod tests {
             drop(metrics.observe(labels, outcome(StatusCode::OK)));
         };
         observe("networking.k8s.io", "ingresses".to_owned());
-        let served = metrics.series_count();
-        (0..10 * served).for_each(|number| observe("example.com", format!("deleted{number}")));
-        assert!(metrics.series_count() <= 2 * served + 1, "{}", metrics.series_count());
+        let initial_count = metrics.series_count();
+        (0..10 * initial_count).for_each(|number| observe("example.com", format!("deleted{number}")));
+        assert!(metrics.series_count() <= 2 * initial_count + 1, "{}", metrics.series_count());
         assert!(scrape(metrics).contains(r#"version="",resource="ingresses""#));
     }
 

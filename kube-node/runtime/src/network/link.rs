@@ -32,7 +32,7 @@ pub(super) const LOOPBACK: u32 = 1;
 const CREATE: u16 = NLM_F_CREATE | NLM_F_EXCL;
 const REPLACE: u16 = NLM_F_CREATE | NLM_F_REPLACE;
 const LINK_POLL_INTERVAL: Duration = Duration::from_millis(1);
-/// Enough polls for two seconds, since the kernel may defer a link's state change by one.
+/// Enough polls for two seconds, since the kernel may defer a link's state change by up to a second.
 const MAX_LINK_POLLS: u32 = 2000;
 
 /// A pod's veth pair.
@@ -183,12 +183,16 @@ impl HostNetns {
 /// Waits for a link's operational state to become `UP`.
 ///
 /// The end of a veth pair that is brought up first has no carrier yet. When it gets one, a kernel worker
-/// activates its transmit queue, and until then it drops every packet. A timeout is not an error, since the
-/// link still comes up by itself.
+/// activates its transmit queue, and until then the link drops every packet. A timeout is not an error, since
+/// the link still comes up by itself.
 fn wait_until_operational(routes: &NetnsSocket, index: u32) -> io::Result<()> {
     let up = LinkAttribute::OperState(State::Up);
     for _ in 0..MAX_LINK_POLLS {
-        if routes.link(index)?.is_none_or(|link| link.attributes.contains(&up)) {
+        let Some(link) = routes.link(index)? else {
+            tracing::debug!(index, "failed to parse the state of a pod's veth, not waiting for it");
+            return Ok(());
+        };
+        if link.attributes.contains(&up) {
             return Ok(());
         }
         #[expect(clippy::disallowed_methods, reason = "the kernel does not follow a paused clock")]

@@ -117,7 +117,7 @@ async fn as_root_first_packet_reaches_new_pod() {
     }
     let (dir, host) = (tempfile::tempdir().unwrap(), TestNetns::new());
     let (network, sender) = (open(dir.path(), &host).await, bind_udp(&host));
-    // The kernel activates a link asynchronously, and is late for only a few of many pods.
+    // The race with the kernel's activation of a link is rare, so add many pods concurrently.
     let namespaces: Vec<_> = (0..100).map(|_| TestNetns::new()).collect();
     let receivers: Vec<_> = namespaces.iter().map(bind_udp).collect();
     let add_and_send = async |number: usize| {
