@@ -79,3 +79,16 @@ pub(crate) fn valid_snapshot(state: &MvccState) -> Vec<u8> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Other versions of the `protobuf` crate overflow the stack here (RUSTSEC-2024-0437).
+    #[test]
+    fn raft_message_with_nested_groups_is_refused() {
+        let start_of_unknown_group = [0xa3, 0x06];
+
+        assert!(Message::parse_from_bytes(&start_of_unknown_group.repeat(1 << 20)).is_err());
+    }
+}
