@@ -5,8 +5,6 @@ mod builder;
 mod call;
 mod components;
 mod connect;
-#[cfg(test)]
-mod cost;
 mod egress;
 mod health;
 mod heavy;

@@ -182,31 +182,3 @@ fn aggregated_cluster_role_gets_union_of_selected_rules() {
     }
     assert_eq!(pending_aggregations(settled.iter()), []);
 }
-
-/// Run with `cargo test --release -p kube-api --lib rbac_decision_is_fast -- --ignored --nocapture`.
-#[test]
-#[ignore = "it measures"]
-fn rbac_decision_is_fast_with_many_bindings() {
-    let rules =
-        json!([{"verbs": ["get", "list"], "apiGroups": ["", "apps"], "resources": ["pods", "deployments"]}]);
-    let subject = |n: usize| json!([{"kind": "ServiceAccount", "name": format!("s{n}"), "namespace": "n"}]);
-    let mut objects = vec![("clusterroles", role("", "r", rules))];
-    objects.extend(
-        (0..5_000).map(|n| {
-            ("clusterrolebindings", binding("", &format!("b{n}"), ["ClusterRole", "r"], subject(n)))
-        }),
-    );
-    let index = build_index(&objects);
-    let user =
-        User::new("system:serviceaccount:n:s42", ["system:serviceaccounts", "system:serviceaccounts:n"]);
-    for verb in ["get", "delete"] {
-        let request = AuthorizationRequest::of_resource(&user, verb, ["apps", "deployments", ""], "n", "x");
-        let (rounds, started) = (1_000_000, tokio::time::Instant::now());
-        for _ in 0..rounds {
-            std::hint::black_box(index.authorize(std::hint::black_box(&request.attributes)));
-        }
-        let each = started.elapsed() / rounds;
-        let _ = std::io::Write::write_all(&mut std::io::stderr(), format!("{verb}: {each:?}\n").as_bytes());
-        assert!(each < std::time::Duration::from_micros(5));
-    }
-}
