@@ -120,6 +120,7 @@ async fn bytes_per_pod(full_pods: bool) -> usize {
 }
 
 #[tokio::test]
+#[ignore = "slow without optimization; .ci/long runs it"]
 async fn cached_pod_uses_less_than_six_kilobytes() {
     // The allocator reuses freed memory, so the pods with stripped fields must be measured before the full pods.
     let (lean, whole) = (bytes_per_pod(false).await, bytes_per_pod(true).await);

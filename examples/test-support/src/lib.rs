@@ -18,6 +18,7 @@
 //! ```
 //!
 //! - [`skip`] and the `require` functions report a test that cannot run on this machine, and fail it under `CI=true`.
+//! - [`sweep_size`] limits a slow test to a sample of its cases.
 //! - [`Deadline`] ends a polling loop whose condition never holds.
 //! - [`reserve_port`] finds a port for a server in a child process.
 //! - [`retry_on_interrupt`] wraps a blocking read from a socket that has a timeout.
@@ -26,8 +27,10 @@ mod deadline;
 mod interrupt;
 mod port;
 mod skip;
+mod sweep;
 
 pub use deadline::Deadline;
 pub use interrupt::retry_on_interrupt;
 pub use port::reserve_port;
 pub use skip::{require, require_programs, require_root, skip};
+pub use sweep::sweep_size;

@@ -14,6 +14,7 @@ use kube_ctrl::Clock;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
+use test_support::sweep_size;
 use tokio_util::sync::CancellationToken;
 
 /// The number of runs per scenario with delayed and duplicated watch events. The real API server, which is
@@ -148,9 +149,28 @@ async fn run(
     (summary.unwrap_or_else(|_| panic!("it never settled: {fault:?}")), writes.load(Ordering::Relaxed))
 }
 
-/// Asserts that a scenario reaches the same final state under every fault: a crash before and after each
-/// write, the loss of each write, unreliable watches and tiny work queues.
-#[expect(clippy::print_stdout, reason = "how much was tried is worth knowing")]
+/// Returns the faults for a scenario with this many writes: all in a full sweep, and otherwise one of each kind.
+fn faults(server: ApiServerVariant, writes: usize) -> Vec<InjectedFault> {
+    let flaky_runs =
+        if matches!(server, ApiServerVariant::Fake) { FLAKY_WATCH_RUNS } else { FLAKY_WATCH_RUNS / 2 };
+    let crashes =
+        (0..writes).flat_map(|write| [false, true].map(|after| InjectedFault::Crash { write, after }));
+    let kinds = [
+        crashes.collect(),
+        (0..writes).map(|write| InjectedFault::LostWrite { write }).collect(),
+        (1..=flaky_runs).map(|seed| InjectedFault::FlakyWatch { seed }).collect(),
+        vec![InjectedFault::TinyQueues],
+    ];
+
+    let mut random = fastrand::Rng::with_seed(writes as u64);
+    let sample = |kind: Vec<InjectedFault>| {
+        let size = sweep_size(1, kind.len());
+        random.choose_multiple(kind, size)
+    };
+    kinds.into_iter().flat_map(sample).collect()
+}
+
+/// Asserts that a scenario reaches the same final state under each of its [`faults`].
 pub(crate) async fn assert_converges_under_faults(
     server: ApiServerVariant,
     controllers: &'static [&'static str],
@@ -158,17 +178,11 @@ pub(crate) async fn assert_converges_under_faults(
 ) {
     let (expected, writes) = run(server, controllers, scenario, None).await;
     assert!(writes > 0, "nothing was written");
-    let flaky_runs =
-        if matches!(server, ApiServerVariant::Fake) { FLAKY_WATCH_RUNS } else { FLAKY_WATCH_RUNS / 2 };
-    let crashes =
-        (0..writes).flat_map(|write| [false, true].map(|after| InjectedFault::Crash { write, after }));
-    let others =
-        (1..=flaky_runs).map(|seed| InjectedFault::FlakyWatch { seed }).chain([InjectedFault::TinyQueues]);
-    for fault in crashes.chain((0..writes).map(|write| InjectedFault::LostWrite { write })).chain(others) {
+
+    for fault in faults(server, writes) {
         let (summary, _) = run(server, controllers, scenario, Some(fault)).await;
         assert_eq!(summary, expected, "{fault:?}, {writes} writes");
     }
-    println!("{}: {} ends, {writes} losses, {flaky_runs} storms", controllers.join(", "), 2 * writes);
 }
 
 /// Sleeps long enough for in-flight reconciliations to finish.

@@ -83,7 +83,7 @@ async fn idle_cluster_causes_no_writes(server: ApiServerVariant) {
 
     kubelet.abort();
     let before = revision(&cluster).await;
-    let hours = 6;
+    let hours = test_support::sweep_size(1, 6);
     tokio::time::sleep(Duration::from_secs(hours * 3600)).await;
     let renewals = hours * 360;
     // Events expire in the meantime, and the real store counts their deletions as writes.

@@ -335,7 +335,6 @@ async fn token_controllers_converge_under_fault_injection() {
 }
 
 #[tokio::test(start_paused = true)]
-#[ignore = "it takes minutes: .ci/long runs it"]
 async fn csr_controllers_converge_under_fault_injection() {
     assert_converges_under_faults(ApiServerVariant::Real, CERTIFICATES, |cluster| {
         async move {
@@ -401,7 +400,6 @@ async fn quota_rbac_and_policy_controllers_converge_under_fault_injection() {
 }
 
 #[tokio::test(start_paused = true)]
-#[ignore = "it takes minutes: .ci/long runs it"]
 async fn hpa_converges_under_fault_injection() {
     assert_converges_under_faults(ApiServerVariant::Real, AUTOSCALING, |cluster| {
         async move {

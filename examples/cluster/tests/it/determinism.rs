@@ -203,7 +203,7 @@ fn assert_deterministic(seed: u64) {
 
 #[test]
 fn random_operations_are_deterministic() {
-    (0..2).for_each(assert_deterministic);
+    (0..test_support::sweep_size(1, 2)).for_each(assert_deterministic);
 }
 
 #[test]

@@ -45,7 +45,7 @@ async fn record_writes(seed: u64) -> Vec<String> {
 fn same_seed_produces_identical_store_writes() {
     let first = record_writes(7);
     assert!(first.len() > 500, "{}", first.len());
-    for run in 1..3 {
+    for run in 1..test_support::sweep_size(2, 3) {
         let again = record_writes(7);
         let difference = first.iter().zip(&again).find(|(first, again)| first != again);
         assert!(difference.is_none(), "run {run}:\n{}\n{}", difference.unwrap().0, difference.unwrap().1);

@@ -1,5 +1,7 @@
 //! Runs the Raft simulation, and tests that it detects injected bugs.
 
+use test_support::sweep_size;
+
 use super::event_loop::has_majorities;
 use super::scenario::{InjectedBug, Scenario};
 use super::{InstallStep, Mutation, OperationMix, Report, Settings, run};
@@ -10,7 +12,8 @@ const MAX_SEEDS: u64 = 1000;
 #[test]
 fn raft_simulation_upholds_invariants_across_seeds() {
     let (mut sum, mut stuck) = (Report::default(), 0);
-    for seed in 0..200 {
+    let seeds: usize = sweep_size(40, 200);
+    for seed in 0..seeds as u64 {
         let report = run(seed, &Settings::default())
             .unwrap_or_else(|violation| panic!("seed {seed}: {violation}\n{}", violation.trace.join("\n")));
         sum.answered += report.answered;
@@ -21,15 +24,15 @@ fn raft_simulation_upholds_invariants_across_seeds() {
         stuck += usize::from(report.stuck);
     }
     // Make sure that the runs covered enough of each kind of event.
-    assert!(sum.answered > 10_000 && sum.leaders > 500 && sum.crashes > 500, "{sum:?}");
-    assert!(sum.snapshots > 50 && sum.changes > 50, "{sum:?}");
+    assert!(sum.answered > 50 * seeds && sum.leaders > 5 * seeds / 2 && sum.crashes > 5 * seeds / 2, "{sum:?}");
+    assert!(sum.snapshots > seeds / 4 && sum.changes > seeds / 4, "{sum:?}");
     // A group without a quorum skips the convergence check, so that must be rare.
     assert!(stuck <= 4, "{stuck} groups were left without a majority");
 }
 
 #[test]
 fn raft_simulation_upholds_invariants_with_five_members() {
-    for seed in 0..20 {
+    for seed in 0..sweep_size(4, 20) {
         let violation = run(seed, &Settings { members: 5, ..Settings::default() }).err();
         assert!(violation.is_none(), "seed {seed}: {violation:?}");
     }
@@ -37,7 +40,7 @@ fn raft_simulation_upholds_invariants_with_five_members() {
 
 #[test]
 fn raft_simulation_upholds_invariants_with_lease_reads() {
-    for seed in 0..150 {
+    for seed in 0..sweep_size(20, 150) {
         let settings = Settings { lease_reads: true, ..Settings::default() };
         let violation = run(seed, &settings).err();
         assert!(violation.is_none(), "seed {seed}: {violation:?}");
@@ -68,13 +71,14 @@ fn raft_simulation_upholds_invariants_with_interrupted_snapshots() {
 #[test]
 fn two_member_group_survives_leader_removal() {
     let mut changes = 0;
-    for seed in 0..100 {
+    let seeds: usize = sweep_size(20, 100);
+    for seed in 0..seeds as u64 {
         let settings = Settings { members: 2, removes_leaders: true, ..Settings::default() };
         let report = run(seed, &settings)
             .unwrap_or_else(|violation| panic!("seed {seed}: {violation}\n{}", violation.trace.join("\n")));
         changes += report.changes;
     }
-    assert!(changes > 300, "{changes} members came and went");
+    assert!(changes > 3 * seeds, "{changes} members came and went");
 }
 
 #[test]
